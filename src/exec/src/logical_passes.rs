@@ -1,7 +1,7 @@
 //! Runs the logical rules. DataFusion repeats all rules until a pass changes nothing. Most statements read one table, and for
 //! them a single pass over a few rules gives the same plan.
 
-use crate::effects::lock_rows::{is_lock_rows, locks_rows};
+use crate::plan_nodes::{is_lock_rows, locks_rows};
 use datafusion::common::tree_node::TreeNode;
 use datafusion::error::Result;
 use datafusion::execution::session_state::SessionState;

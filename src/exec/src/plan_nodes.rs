@@ -2,7 +2,9 @@
 //!
 //! An operator that is not named here gets the cautious defaults: nothing is passed through it, and its plan is never reused.
 
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::datasource::memory::{DataSourceExec, MemorySourceConfig};
+use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::aggregates::AggregateExec;
@@ -103,6 +105,24 @@ impl Node {
 /// The role of the top operator of a plan.
 pub(crate) fn role(plan: &Plan) -> Role {
     Node::of(plan).role
+}
+
+/// Whether the top node of a plan locks rows.
+pub fn is_lock_rows(plan: &LogicalPlan) -> bool {
+    matches!(plan, LogicalPlan::Extension(it) if it.node.name() == LOCK_ROWS)
+}
+
+/// Whether a plan or one of its subqueries locks rows.
+pub fn locks_rows(plan: &LogicalPlan) -> bool {
+    let visit = |node: &LogicalPlan| {
+        Ok(if is_lock_rows(node) { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
+    };
+    !matches!(plan.apply_with_subqueries(visit), Ok(TreeNodeRecursion::Continue))
+}
+
+/// Whether a plan locks rows, or has an operator that passes single rows to a function with side effects.
+pub(crate) fn runs_on_demand(plan: &Plan) -> bool {
+    [LOCK_ROWS, "RowByRowExec"].contains(&plan.name()) || plan.children().into_iter().any(runs_on_demand)
 }
 
 /// Whether an operator returns exactly the rows and columns of its input, perhaps in other partitions.

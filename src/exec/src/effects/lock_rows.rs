@@ -67,19 +67,6 @@ pub fn lock_rows(input: LogicalPlan, scans: Vec<LockedScan>, is_outermost: bool)
         .into_plan()
 }
 
-/// Whether the top node of a plan locks rows.
-pub fn is_lock_rows(plan: &LogicalPlan) -> bool {
-    LockRows::of(plan).is_some()
-}
-
-/// Whether a plan or one of its subqueries locks rows.
-pub fn locks_rows(plan: &LogicalPlan) -> bool {
-    let visit = |node: &LogicalPlan| {
-        Ok(if is_lock_rows(node) { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
-    };
-    !matches!(plan.apply_with_subqueries(visit), Ok(TreeNodeRecursion::Continue))
-}
-
 impl LockRows {
     pub(crate) fn of(plan: &LogicalPlan) -> Option<&LockRows> {
         let LogicalPlan::Extension(Extension { node }) = plan else { return None };

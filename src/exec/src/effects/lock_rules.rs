@@ -1,9 +1,10 @@
 //! The rules for [`LockRows`]: one that prepares its recheck, and one that moves conditions and limits below it.
 
-use super::lock_rows::{LockRows, Rounds, locks_rows};
+use super::lock_rows::{LockRows, Rounds};
 use super::recheck::Recheck;
 use crate::correlated::{columns_of, is_correlated, is_volatile};
 use crate::expressions::subqueries::has_subquery;
+use crate::plan_nodes::locks_rows;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
 use datafusion::error::Result;

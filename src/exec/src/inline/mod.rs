@@ -81,6 +81,7 @@ pub(crate) fn rows(plan: &Arc<dyn ExecutionPlan>, run: &Run<'_>) -> Result<Optio
             let found = found.into_iter().filter(|batch| batch.num_rows() > 0);
             found.map(|batch| projected(projection, &batch)).collect::<Result<_>>().map(Some)
         }
+        Role::Unites if crate::plan_nodes::runs_on_demand(plan) => Ok(None),
         Role::Unites => {
             let branches = plan.children().into_iter().map(|branch| rows(branch, run));
             let branches = branches.collect::<Result<Option<Vec<_>>>>()?;

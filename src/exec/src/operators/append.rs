@@ -1,7 +1,7 @@
 //! UNION ALL in the order of its branches. The operator returns one partition after the other, while the next ones are already
 //! being computed.
 
-use crate::plan_nodes::{Role, role};
+use crate::plan_nodes::{Role, role, runs_on_demand};
 use datafusion::common::internal_err;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::config::ConfigOptions;
@@ -20,7 +20,7 @@ use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, InputDistributionRequirements,
     Partitioning, PlanProperties, SendableRecordBatchStream,
 };
-use futures::{StreamExt, stream};
+use futures::{StreamExt, TryStreamExt, stream};
 use std::fmt;
 use std::sync::Arc;
 
@@ -145,16 +145,19 @@ impl ExecutionPlan for AppendExec {
         let branches = 0..input.output_partitioning().partition_count();
         let concurrency = task.session_config().target_partitions().max(1);
         let metrics = BaselineMetrics::new(&self.metrics, partition);
-        // Each begins when it comes into the window of `concurrency`; dropping a stream stops its branch.
-        let batches = stream::iter(branches)
-            .map(move |branch| std::future::ready(begin(&input, branch, task.clone())))
-            .buffered(concurrency)
-            .flatten()
-            .inspect(move |batch| {
-                if let Ok(batch) = batch {
-                    metrics.record_output(batch.num_rows());
-                }
-            });
+        let batches = if runs_on_demand(&input) {
+            // A branch that ran ahead would lock rows that a LIMIT never takes.
+            stream::iter(branches)
+                .map(move |branch| input.execute(branch, task.clone()))
+                .try_flatten()
+                .boxed()
+        } else {
+            // Each begins when it comes into the window of `concurrency`; dropping a stream stops its branch.
+            let begun = stream::iter(branches)
+                .map(move |branch| std::future::ready(begin(&input, branch, task.clone())));
+            begun.buffered(concurrency).flatten().boxed()
+        };
+        let batches = batches.inspect_ok(move |batch| metrics.record_output(batch.num_rows()));
         Ok(Box::pin(RecordBatchStreamAdapter::new(schema, batches)))
     }
 
