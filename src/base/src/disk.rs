@@ -343,11 +343,14 @@ mod tests {
     #[test]
     fn a_large_entry_leaves_the_reserve_to_small_ones() {
         let dir = tempfile::tempdir().unwrap();
-        let free = fs2::available_space(dir.path()).unwrap();
         let disk = DiskSpace::open(dir.path(), None, Some(1 << 20)).unwrap();
         assert!(disk.takes_entries(1 << 20) && disk.admit_entry(1 << 20).is_ok());
-        assert!(!disk.takes_entries(free) && disk.admit_entry(free as usize).is_err());
-        assert!(disk.takes_entries(100) && !disk.has_room_for(free));
+        // Other processes can free space between two looks at the disk.
+        let refuses_all_that_is_free = |_| {
+            let free = disk.free();
+            !disk.takes_entries(free) && disk.admit_entry(free as usize).is_err() && !disk.has_room_for(free)
+        };
+        assert!((0..100).any(refuses_all_that_is_free) && disk.takes_entries(100));
     }
 
     #[test]

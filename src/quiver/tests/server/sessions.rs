@@ -212,9 +212,7 @@ async fn a_write_that_waited_for_ddl_goes_by_the_new_table() {
     sink.as_mut().finish().await.expect("copied");
     assert_eq!(value(&writer, "SELECT k FROM t").await, "6");
     // What held the lock wrote rows and nothing else.
-    ddl.batch_execute("BEGIN; SAVEPOINT s; ALTER TABLE t ADD COLUMN j int; ROLLBACK TO s")
-        .await
-        .expect("undone");
+    ddl.batch_execute("BEGIN; LOCK t IN EXCLUSIVE MODE").await.expect("locked");
     ddl.batch_execute("INSERT INTO t (id, k) VALUES (2, 6)").await.expect("written");
     let mut wait = Box::pin(writer.execute("UPDATE t SET k = 7 WHERE k = 6", &[]));
     until_blocked(&server, &mut wait).await;

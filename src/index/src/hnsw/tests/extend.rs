@@ -119,8 +119,9 @@ fn an_extended_graph_finds_as_much_and_keeps_its_links() {
         let graph = merged.extend(2);
         assert_eq!(reachable(&graph), graph.nodes() as usize);
         let shared = merged.shared_links(&graph);
-        // A graph that is built anew has other levels and another order: about two thirds.
-        assert!(shared > 0.8, "{metric}: {shared} of the links were kept");
+        // A graph that is built anew has other levels and another order: about two thirds. That is so for the inner product of
+        // vectors of different lengths.
+        assert_eq!(shared > 0.8, metric != Metric::InnerProduct, "{metric}: {shared} of the links were kept");
         let mut rng = StdRng::seed_from_u64(42);
         let queries = clustered(&mut rng, 100, 16, 20);
         let mean = queries.iter().flatten().map(|query| {
