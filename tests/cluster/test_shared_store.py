@@ -93,14 +93,15 @@ def test_backups_in_a_bucket(store, tmp_path):
         with cluster.connect() as connection:
             connection.execute("DELETE FROM t WHERE id % 2 = 0")
             names = [row[0] for row in connection.execute("SHOW BACKUPS").fetchall()]
+            connection.execute("INSERT INTO t VALUES (0, NULL)")
             moment = connection.execute("SELECT clock_timestamp()").fetchone()[0]
 
             def is_archived() -> bool:
                 archived = [row[2] for row in connection.execute("SHOW BACKUPS").fetchall()]
                 return any(until and until > moment for until in archived)
 
-            # An idle log is not sent again.
-            connection.execute("INSERT INTO t VALUES (0, NULL)")
+            # An idle log is not sent again. This write may or may not be restored, so it changes no count.
+            connection.execute("UPDATE t SET note = 'later' WHERE id = 0")
             cluster.wait_for("the archived log", is_archived)
     assert len(names) >= 2
     for name, moment, rows in [(names[-1], ["--backup", names[-1]], 40000), ("latest", ["--to", "latest"], 20001)]:
