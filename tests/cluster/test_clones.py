@@ -291,6 +291,22 @@ def test_the_past_shows_nothing_that_views_functions_and_memberships_deny_today(
     assert len(sql(f"SELECT * FROM narrowed {then}")) == len(sql(f"SELECT * FROM joined {then}")) == 2
 
 
+@pytest.mark.parametrize("seconds", [86_400, -86_400])
+def test_a_clock_that_is_wrong_for_a_moment_leaves_the_history_whole(sql, cluster, seconds):
+    sql.retain()
+    sql("CREATE TABLE t (id int); INSERT INTO t VALUES (1)")
+    before = sql.as_of_now()
+    cluster.set_clock(1, seconds)
+    try:
+        sql("DELETE FROM t; INSERT INTO t VALUES (2); CREATE TABLE other ()")
+        sql("VACUUM FULL t")
+    finally:
+        cluster.set_clock(1, 0)
+    after = sql.as_of_now()
+    sql("INSERT INTO t VALUES (3)")
+    assert [sql(f"SELECT id FROM t {then}") for then in (before, after)] == [[(1,)], [(2,)]]
+
+
 def test_a_moment_that_has_just_passed_has_one_answer(sql, cluster):
     sql.retain()
     sql("CREATE TABLE t (id int)")

@@ -45,6 +45,7 @@ mod simulation;
 mod state_bytes;
 mod stateless;
 mod stats;
+mod steady_clock;
 mod successors;
 mod table_options;
 #[cfg(any(test, feature = "testing"))]

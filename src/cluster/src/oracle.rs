@@ -20,9 +20,9 @@ pub(crate) struct Oracle {
     last_clocked: AtomicU64,
 }
 
-/// The wall-clock time as a timestamp.
+/// The time of the [steady clock](crate::steady_clock) as a timestamp.
 pub(crate) fn clock() -> Timestamp {
-    Timestamp(crate::usage::now_us().cast_unsigned()).max(FIRST_CLOCK_TS)
+    Timestamp(crate::steady_clock::now_us().cast_unsigned()).max(FIRST_CLOCK_TS)
 }
 
 impl Oracle {

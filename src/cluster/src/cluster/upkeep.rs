@@ -224,6 +224,7 @@ impl Upkeep {
                 .into_iter()
                 .for_each(|shard| group.changes.note(shard));
         }
+        crate::steady_clock::now_us();
         let leads = cluster.is_serving();
         self.mirror(cluster, leads);
         self.collect_released(cluster, leads);

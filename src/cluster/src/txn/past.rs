@@ -34,7 +34,8 @@ impl Txn {
             return Err(Error::new(
                 SqlState::INVALID_PARAMETER_VALUE,
                 "AS OF SYSTEM TIME cannot be in the future",
-            ));
+            )
+            .with_detail(format!("The history ends at {}.", shown(clock()))));
         }
         if group.last_commit().0 > clock().0 + CLOCK_OFFSET_MAX {
             let message = "cannot run AS OF SYSTEM TIME while the system clock is behind the last commit";
