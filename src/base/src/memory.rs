@@ -18,6 +18,9 @@ pub struct MemoryBudget {
     used_bytes: Arc<AtomicUsize>,
     caches: Arc<Mutex<Vec<Weak<dyn MemoryCache>>>>,
     quotas: Vec<MemoryQuota>,
+    /// The part of `used_bytes` that was reserved [with an overdraft](MemoryBudget::with_overdraft).
+    overdrawn_bytes: Arc<AtomicUsize>,
+    has_overdraft: bool,
 }
 
 /// A cache whose entries hold reservations and can be dropped at any time. Any thread that reserves memory may call these
@@ -82,6 +85,8 @@ impl MemoryBudget {
             limit_bytes,
             used_bytes: Arc::default(),
             caches: Arc::default(),
+            overdrawn_bytes: Arc::default(),
+            has_overdraft: false,
             quotas: Vec::new(),
         })
     }
@@ -92,6 +97,8 @@ impl MemoryBudget {
             limit_bytes: self.limit_bytes,
             used_bytes: self.used_bytes.clone(),
             caches: self.caches.clone(),
+            overdrawn_bytes: self.overdrawn_bytes.clone(),
+            has_overdraft: false,
             quotas,
         })
     }
@@ -103,6 +110,8 @@ impl MemoryBudget {
             limit_bytes: self.limit_bytes.saturating_add(self.limit_bytes / 4),
             used_bytes: self.used_bytes.clone(),
             caches: self.caches.clone(),
+            overdrawn_bytes: self.overdrawn_bytes.clone(),
+            has_overdraft: true,
             quotas: Vec::new(),
         })
     }
@@ -159,6 +168,7 @@ impl MemoryBudget {
     pub fn reserve_spare(self: &Arc<Self>, bytes: usize) -> Option<Reservation> {
         debug_assert!(self.quotas.is_empty(), "caches belong to the process, not to a session");
         add_within(&self.used_bytes, bytes, self.limit_bytes).ok()?;
+        self.note_overdrawn(bytes);
         Some(Reservation { budget: self.clone(), bytes })
     }
 
@@ -170,13 +180,25 @@ impl MemoryBudget {
         }
     }
 
+    /// The limit for the next reservation. The quarter that an overdraft adds is used first, so that it takes nothing from other work.
+    fn ceiling_bytes(&self) -> usize {
+        let overdrawn = if self.has_overdraft { 0 } else { self.overdrawn_bytes.load(Ordering::Relaxed) };
+        self.limit_bytes.saturating_add(overdrawn.min(self.limit_bytes / 4))
+    }
+
+    fn note_overdrawn(&self, bytes: usize) {
+        if self.has_overdraft {
+            self.overdrawn_bytes.fetch_add(bytes, Ordering::Relaxed);
+        }
+    }
+
     fn live_caches(&self) -> Vec<Arc<dyn MemoryCache>> {
         self.caches.lock().iter().filter_map(Weak::upgrade).collect()
     }
 
     /// By how many bytes a reservation of `bytes` would pass the limit.
     fn shortfall(&self, bytes: usize) -> usize {
-        self.used_bytes().saturating_add(bytes).saturating_sub(self.limit_bytes)
+        self.used_bytes().saturating_add(bytes).saturating_sub(self.ceiling_bytes())
     }
 
     fn evict_for(&self, bytes: usize, caches: &[Arc<dyn MemoryCache>]) {
@@ -191,7 +213,7 @@ impl MemoryBudget {
     /// Adds `bytes` to the count if they fit, after evicting caches if that helps. The error is the count otherwise.
     fn add_evicting(&self, bytes: usize) -> std::result::Result<(), usize> {
         for _ in 0..EVICTIONS_MAX {
-            let Err(used) = add_within(&self.used_bytes, bytes, self.limit_bytes) else { return Ok(()) };
+            let Err(used) = add_within(&self.used_bytes, bytes, self.ceiling_bytes()) else { return Ok(()) };
             let caches = self.live_caches();
             // A request that fails in any case must not cost the other sessions their caches.
             if self.shortfall(bytes) > caches.iter().map(|cache| cache.reserved_bytes()).sum() {
@@ -199,7 +221,7 @@ impl MemoryBudget {
             }
             self.evict_for(bytes, &caches);
         }
-        add_within(&self.used_bytes, bytes, self.limit_bytes)
+        add_within(&self.used_bytes, bytes, self.ceiling_bytes())
     }
 
     /// A reservation of nothing, to grow later.
@@ -216,6 +238,7 @@ impl MemoryBudget {
     }
 
     fn add(&self, bytes: usize) {
+        self.note_overdrawn(bytes);
         self.used_bytes.fetch_add(bytes, Ordering::Relaxed);
         for quota in &self.quotas {
             quota.used_bytes.fetch_add(bytes, Ordering::Relaxed);
@@ -227,7 +250,7 @@ impl MemoryBudget {
         for (at, quota) in self.quotas.iter().enumerate() {
             quota.try_add(what, bytes).inspect_err(|_| give_back(&self.quotas[..at], bytes))?;
         }
-        self.add_evicting(bytes).map_err(|used| {
+        self.add_evicting(bytes).map(|()| self.note_overdrawn(bytes)).map_err(|used| {
             give_back(&self.quotas, bytes);
             Error::new(SqlState::OUT_OF_MEMORY, "out of memory").with_detail(format!(
                 "{what} needs {bytes} bytes; {used} of {} bytes are in use.",
@@ -281,6 +304,9 @@ impl Reservation {
         self.bytes -= bytes;
         self.budget.used_bytes.fetch_sub(bytes, Ordering::Relaxed);
         give_back(&self.budget.quotas, bytes);
+        if self.budget.has_overdraft {
+            self.budget.overdrawn_bytes.fetch_sub(bytes, Ordering::Relaxed);
+        }
     }
 
     /// What is held, in bytes.
@@ -308,6 +334,17 @@ mod tests {
         drop(held);
         assert_eq!(budget.used_bytes(), 0);
         assert_eq!(budget.try_reserve("test", 100).expect("fits again").bytes(), 100);
+    }
+
+    #[test]
+    fn an_overdraft_takes_no_memory_from_other_work() {
+        let budget = MemoryBudget::new(100);
+        let _statement = budget.try_reserve("test", 90).expect("fits");
+        let flush = budget.with_overdraft().try_reserve("test", 25).expect("may pass the limit");
+        let other = budget.try_reserve("test", 10).expect("still fits");
+        assert!(budget.try_reserve("test", 1).is_err());
+        drop((flush, other));
+        assert!(budget.try_reserve("test", 11).is_err());
     }
 
     struct Entries(Mutex<Vec<Reservation>>);
