@@ -24,7 +24,7 @@ PROGRAMS = {
     "QUIVER_RUST_CLIENTS": str(BINARIES / "rust-clients"),
 }
 # `scripts/test tools` runs the tests of dumps that take long.
-SLOW_DUMPS = "test_dumps.py or pginstall18"
+SLOW_DUMPS = "test_dumps.py or pginstall18 or pg_dumpall"
 
 
 def pytest(*arguments: str, workers: int = 1, venv: Path = VENV, **env: str) -> Callable[[Runner], None]:
@@ -112,7 +112,9 @@ def tests() -> list[Step]:
     usual = ["-k", f"not ({SLOW_DUMPS})"]
     # These cases expect the use of an index, which an optional rule chooses.
     by_index = "page-fails-on-later-row or hybrid-index-lost or search-index-limits"
-    unoptimized = pytest("-k", f"not ({by_index})", "tests/cases", QUIVER_TEST_TOPOLOGY="unoptimized")
+    # Without those rules, this case takes a third of the step's time.
+    slow = "" if os.environ.get("QUIVER_LONG") else " or routines-in-queries"
+    unoptimized = pytest("-k", f"not ({by_index}{slow})", "tests/cases", QUIVER_TEST_TOPOLOGY="unoptimized")
     drivers = ["-k", "asyncpg or defaults", "tests/clients/test_asyncpg.py", "tests/clients/test_java.py"]
     return [
         BUILD,

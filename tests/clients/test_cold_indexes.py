@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 
 import psycopg
 import pytest
-from harness import cold_node, nodes, throttled_s3, waiting
+from harness import cold_node, nodes, runs, throttled_s3, waiting
 
 BINARY = os.environ.get("QUIVER_BIN", "")
 pytestmark = pytest.mark.skipif(not BINARY, reason="QUIVER_BIN names no binary")
@@ -115,7 +115,7 @@ def store(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Store]:
 
 def test_answers_are_those_of_a_warm_node(store: Store) -> None:
     # Frequent restarts keep the files from being promoted.
-    for first in range(5):
+    for first in range(runs.sized(2, 5)):
         with store.start(*SMALL_CACHE) as db:
             for sql in STATEMENTS[first::5]:
                 store.check(db, sql)

@@ -120,7 +120,7 @@ def connection(server, request) -> Iterator[psycopg.Connection]:
 @pytest.mark.parametrize("connection", runs.sized([3], [1, 3]), indirect=True)
 def test_answers_do_not_depend_on_the_join_method(connection: psycopg.Connection) -> None:
     queries = [form.format(on=on) for form in FORMS for on in CONDITIONS] + OTHERS
-    numbers = [36, 40, 1]
+    numbers = runs.sized([36], [36, 40, 1])
     connection.execute("SET quiver.enable_optional_rules = off")
     expected = {(query, n): connection.execute(query, {"n": n}).fetchall() for query in queries for n in numbers}
     connection.execute("RESET quiver.enable_optional_rules")

@@ -92,9 +92,9 @@ def test_copies_of_all_stopped_nodes_are_the_cluster(three):
 @pytest.mark.parametrize(
     ("way", "was_running"),
     [
-        (copying.changed_files, False),
+        pytest.param(copying.changed_files, False, marks=pytest.mark.long),
         (copying.changed_files, True),
-        (copying.in_place, True),
+        pytest.param(copying.in_place, True, marks=pytest.mark.long),
         (copying.contents, False),
     ],
 )

@@ -35,7 +35,7 @@ def small_disks(folder: pathlib.Path, count: int) -> Iterator[None]:
             subprocess.run(["umount", "--lazy", place], check=False)
 
 
-@pytest.fixture(params=[3, 1])
+@pytest.fixture(params=[1, 3])
 def cluster(tmp_path, request) -> Iterator[nodes.Cluster]:
     with (
         small_disks(tmp_path, request.param),

@@ -114,6 +114,7 @@ def test_what_is_being_written_is_no_stray(cluster):
     lose_leader_after_rewrite(cluster, restart_later)
 
 
+@pytest.mark.long
 def test_a_publish_names_what_a_majority_has_then(cluster):
     def replace(others: list[int], _written: set[str]) -> None:
         for other in others:

@@ -48,10 +48,10 @@ def test_what_was_acknowledged_is_read_on_every_node_at_once(cluster):
     ]
     places[0].execute("CREATE TABLE seen (id int PRIMARY KEY, n int)")
     places[1].execute("INSERT INTO seen VALUES (1, 0)")
-    for n in range(1, 300):
+    for n in range(1, runs.sized(60, 300)):
         places[n % 3].execute("UPDATE seen SET n = %s WHERE id = 1", (n,))
         assert [value(place, "SELECT n FROM seen WHERE id = 1") for place in places] == [n] * 3
-    for n in range(20):
+    for n in range(runs.sized(6, 20)):
         places[n % 3].execute(f"CREATE TABLE made_{n} AS SELECT {n} AS n")
         assert [value(place, f"SELECT n FROM made_{n}") for place in places] == [n] * 3
 

@@ -204,7 +204,7 @@ def test_random_queries_give_the_same_rows(session: psycopg.Connection) -> None:
     session.execute("CREATE SCHEMA random; SET search_path = random, public")
     for statement in [*SETUP, "VACUUM"]:
         session.execute(statement)
-    spread, count = 0, runs.sized(50, 150)
+    spread, count = 0, runs.sized(25, 150)
     for query in queries(runs.SEED, count):
         try:
             expected = on_one_node(session, query.text)

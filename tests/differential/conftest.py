@@ -10,9 +10,9 @@ from harness.answers import Session
 def pytest_addoption(parser):
     parser.addoption("--all-statements", action="store_true", help="run every generated statement, not a sample")
     parser.addoption("--seed", type=int, default=runs.SEED, help="chooses edge values and the sample")
-    parser.addoption("--sample", type=int, default=runs.sized(2_500, 10_000), help="how many generated statements run")
-    parser.addoption("--queries", type=int, default=runs.sized(400, 1_500), help="how many random queries run")
-    parser.addoption("--schedules", type=int, default=runs.sized(100, 3_000), help="how many random schedules run")
+    parser.addoption("--sample", type=int, default=runs.sized(1_500, 10_000), help="how many generated statements run")
+    parser.addoption("--queries", type=int, default=runs.sized(200, 1_500), help="how many random queries run")
+    parser.addoption("--schedules", type=int, default=runs.sized(50, 3_000), help="how many random schedules run")
     parser.addoption("--topic", help="run every generated statement whose topic has this in it")
     parser.addoption("--open", help="a file to which the lines for open.txt are added")
     parser.addoption("--differences", help="a file for every difference found, explained or not")

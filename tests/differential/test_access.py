@@ -91,7 +91,7 @@ def client_of(server: servers.Server):
 
 
 # A usual run has time for one topology per file. Only the first two files have searches, which query nodes run.
-USUAL_TOPOLOGIES = {"privileges": "query-nodes", "row_security": "query-nodes", "grants": "follower"}
+USUAL_TOPOLOGIES = {"privileges": "follower", "row_security": "query-nodes"}
 RUNS = [
     (topology, script)
     for topology in ["single", "follower", "query-nodes"]

@@ -5,6 +5,7 @@ import pytest
 from harness import nodes, released
 
 
+@pytest.mark.one_of("name")
 @pytest.mark.parametrize("name", fixture.FOLDERS)
 @pytest.mark.parametrize("version", released.versions())
 def test_a_folder_opens_whole(version: str, name: str) -> None:
