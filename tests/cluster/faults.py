@@ -21,7 +21,7 @@ import time
 from collections.abc import Callable, Iterator
 
 import psycopg
-from harness import copying, network, nodes, runs
+from harness import copying, network, nodes, runs, servers
 from harness.backups import Backups
 from harness.lineage import Lineage
 from harness.serial_order import SerialOrder
@@ -33,6 +33,10 @@ QUIET_BYTES = 72 << 20
 PADDING_BYTES = 1 << 20
 # How long each mix of releases serves during a rolling upgrade.
 MIXED_SECONDS = 5
+SECTOR_BYTES = 512
+FRAGILE = """CREATE TABLE fragile (id int PRIMARY KEY, note text, v vector(3)) WITH (shards = 1);
+    INSERT INTO fragile SELECT g, md5(g::text), ARRAY[g, g % 7, 1] FROM generate_series(1, 2000) g"""
+FRAGILE_DIGEST = "SELECT md5(string_agg(id || note || v::text, '' ORDER BY id)) FROM fragile"
 
 
 class Faults:
@@ -65,6 +69,7 @@ class Faults:
             self.all_moved,
             self.quiet_groups_restarted,
             self.writes_seldom,
+            self.files_damaged,
         ]
 
     def run(self, fault: Callable[[], None]) -> None:
@@ -250,6 +255,46 @@ class Faults:
             for number in [1, 2, 3]:
                 self.cluster.set_clock(number, 0)
 
+    def files_damaged(self) -> None:
+        """A sector goes bad in each file of a table on one node, which has read them before. A merge, a backup and a new replica follow."""
+        cluster, number = self.cluster, self.dice.choice([self.leader(), self.follower()])
+        cluster.execute(f"DROP TABLE IF EXISTS fragile; {FRAGILE}")
+        cluster.execute("VACUUM fragile")
+        cluster.wait_whole(3)
+        (shard,) = cluster.execute("SELECT DISTINCT shard FROM quiver.segments WHERE table_name = 'fragile'")[0]
+        intact = cluster.execute(FRAGILE_DIGEST)
+
+        def is_intact(node: int) -> bool:
+            with cluster.connect(node) as connection:
+                assert connection.execute(FRAGILE_DIGEST).fetchall() == intact, f"node {node} has other rows"
+            return True
+
+        def damage() -> None:
+            cluster.wait_for("the rows", lambda: is_intact(number))
+            files = nodes.file_sizes(cluster.node(number).folder / "data" / "objects" / "shards" / str(shard))
+            assert files
+            for file, size in files.items():
+                with contextlib.suppress(FileNotFoundError), file.open("r+b") as opened:
+                    opened.seek(self.dice.randrange(max(1, size - SECTOR_BYTES)))
+                    opened.write(self.dice.randbytes(min(size, SECTOR_BYTES)))
+
+        damage()
+        with tempfile.TemporaryDirectory(prefix="quiver-damage-") as place:
+            # The first attempt may fail with XX001, and has the file fetched again.
+            cluster.wait_for("a backup", lambda: cluster.execute(f"BACKUP TO '{place}/backups'"))
+            restore = [cluster.binary, "restore", f"{place}/backups", "--data-dir", f"{place}/data"]
+            subprocess.run(restore, check=True, capture_output=True)
+            with servers.quiver(cluster.binary, place, has_nodes=False) as restored:
+                assert psycopg.connect(restored.url()).execute(FRAGILE_DIGEST).fetchall() == intact
+        cluster.wait_for("a merge", lambda: cluster.execute("VACUUM FULL fragile") == [])
+        cluster.wait_whole(3)
+        damage()
+        cluster.replace(next(other for other in [1, 2, 3] if other not in (number, self.leader())))
+        cluster.wait_whole(3)
+        cluster.wait_for("a check", lambda: cluster.connect(number).execute("SELECT quiver.verify_objects()"))
+        for node in [1, 2, 3]:
+            cluster.wait_for("the rows", lambda node=node: is_intact(node))
+
     def disk_full(self) -> None:
         """A node whose disk is full stops; it comes back once there is room."""
         node = self.cluster.nodes[self.follower()]
@@ -311,7 +356,7 @@ def round_of_faults(
     pause: float = 0,
     earlier: str | None = None,
 ) -> Faults:
-    """Faults in random order until the time is over, but each of them at least once if it is long enough."""
+    """Damages files, and then runs faults in random order until the time is over. A long round has each of them at least once."""
     dice = random.Random(seed)
     with contextlib.ExitStack() as stack:
         folder = stack.enter_context(tempfile.TemporaryDirectory(prefix="quiver-faults-"))
@@ -360,6 +405,7 @@ def round_of_faults(
             backups.start()
         deadline = time.monotonic() + seconds
         try:
+            faults.run(faults.files_damaged)
             while time.monotonic() < deadline:
                 for fault in dice.sample(faults.all(), len(faults.all())):
                     if time.monotonic() >= deadline:
