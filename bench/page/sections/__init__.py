@@ -4,10 +4,14 @@ from typing import Any
 
 from page.section import Section
 from page.sections import (
+    chunks,
     clusters,
     cold_reads,
+    contention,
+    databases,
     failover,
     filters,
+    imports,
     ingest,
     libraries,
     loading,
@@ -22,14 +26,18 @@ SECTIONS: list[Section[Any]] = [
     # Sections that share the loaded servers stay together, and `ingest` is their last because it changes the table.
     searches.SECTION,
     filters.SECTION,
+    databases.SECTION,
     loading.SECTION,
     memory.SECTION,
     ingest.SECTION,
+    chunks.SECTION,
     libraries.SECTION,
     quantization.SECTION,
     cold_reads.SECTION,
+    imports.SECTION,
     text.SECTION,
     statements.SECTION,
+    contention.SECTION,
     clusters.SECTION,
     failover.SECTION,
 ]

@@ -17,6 +17,7 @@ from page.section import Section
 EFS = (10, 20, 40, 60, 80, 120, 160)
 PACKAGES = {"faiss": "faiss-cpu", "faiss SQ8": "faiss-cpu", "ScaNN": "scann", "SVS": "scalable-vs", "VSAG": "pyvsag"}
 NOTES = {
+    "hnsw_rs": "hnsw_rs uses Quiver's distance kernel.",
     "SVS": "SVS searches 16-bit floats, without its proprietary codes for Intel's CPUs.",
     "ScaNN": "ScaNN is called from Python once for each query.",
     "VSAG": "VSAG is called from Python once for each query.",
@@ -49,6 +50,7 @@ def measure(context: Context) -> Result:
             sweep = process.submit(index_only.theirs, index_only.LIBRARIES[name], vectors, EFS).result()
         result["sweeps"][name] = cast(Sweep, sweep)
         result["versions"][name] = importlib.metadata.version(PACKAGES.get(name, name))
+    result["sweeps"]["hnsw_rs"] = sweep_quiver(context, EFS, "hnsw_rs")
     return result
 
 

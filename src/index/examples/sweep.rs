@@ -3,8 +3,9 @@
 //! `sweep FOLDER DIM THREADS EF,EF,… [QUANTIZATION [METRIC]]`: the folder holds `base` and `queries` (f32, little-endian, row after row) and `truth` (i32, the ten
 //! nearest rows of each query). One thread searches; a speed is the best of three passes, by the clock,
 //! with passes at all other efs between them. Vectors and graph are files that are mapped, written in pieces like a server's, which Linux may keep in
-//! huge pages.
+//! huge pages. With `hnsw_rs` as the quantization, that library builds and searches the graph.
 
+use hnsw_rs::prelude::Hnsw;
 use quiver_index::{
     BuildControl, Effort, HnswGraph, HnswParams, Mapped, Metric, Quantization, VectorColumn, VectorIndex,
     search_segment,
@@ -25,17 +26,31 @@ fn main() -> Result<(), AnyError> {
     let [folder, dim, threads, efs, options @ ..] = arguments.as_slice() else {
         return Err("usage: sweep FOLDER DIM THREADS EF,EF,… [QUANTIZATION [l2|cosine|ip]]".into());
     };
-    let quantization = options.first().map_or(Ok(Quantization::Auto), |text| text.parse())?;
+    let is_peer = options.first().is_some_and(|it| it == "hnsw_rs");
+    let quantization =
+        options.first().filter(|_| !is_peer).map_or(Ok(Quantization::Auto), |text| text.parse())?;
     let metric = match options.get(1).map(String::as_str) {
         None | Some("l2") => Metric::L2,
         Some("cosine") => Metric::Cosine,
         Some("ip") => Metric::InnerProduct,
         Some(other) => return Err(format!("unknown metric {other}").into()),
     };
-    let (folder, dim, threads) = (Path::new(folder), dim.parse()?, threads.parse()?);
+    let (folder, dim, threads) = (Path::new(folder), dim.parse::<u16>()?, threads.parse()?);
     let base = floats(&folder.join("base"))?;
     let queries = floats(&folder.join("queries"))?;
     let truth: Vec<u32> = words(&folder.join("truth"))?.into_iter().map(u32::from_le_bytes).collect();
+    let efs = efs.split(',').map(str::parse).collect::<Result<Vec<usize>, _>>()?;
+    if is_peer {
+        let began = Instant::now();
+        let graph =
+            build_with_hnsw_rs(&base.chunks_exact(usize::from(dim)).collect::<Vec<_>>(), metric, threads);
+        let build = began.elapsed().as_secs_f64();
+        let lines = sweep(&efs, &queries, &truth, |query, ef| {
+            graph.search(query, K, ef).iter().map(|it| it.d_id as u32).collect()
+        });
+        println!("{{\"build_s\": {build:.2}, \"bytes\": null, \"ef\": {{{}}}}}", lines.join(", "));
+        return Ok(());
+    }
 
     let mut bytes = Vec::new();
     VectorColumn::write(&mut bytes, dim, base.chunks_exact(dim.into()).map(Some))?;
@@ -50,13 +65,35 @@ fn main() -> Result<(), AnyError> {
     let size = graph.len();
     let graph = VectorIndex::open(mapped(&folder.join("graph"), &graph)?)?;
 
-    let efs = efs.split(',').map(str::parse).collect::<Result<Vec<usize>, _>>()?;
     let lines = sweep(&efs, &queries, &truth, |query, ef| {
         let found = search_segment(&vectors, Some(&graph), metric, query, K, Effort::new(ef, 1), None, false);
         found.neighbors.iter().map(|it| it.row).collect()
     });
     println!("{{\"build_s\": {build:.2}, \"bytes\": {size}, \"ef\": {{{}}}}}", lines.join(", "));
     Ok(())
+}
+
+/// Quiver's distance kernels, because those of hnsw_rs use SIMD only with a feature that is off by default.
+struct Kernel(Metric);
+
+impl anndists::dist::Distance<f32> for Kernel {
+    fn eval(&self, a: &[f32], b: &[f32]) -> f32 {
+        self.0.score(a, b)
+    }
+}
+
+fn build_with_hnsw_rs(rows: &[&[f32]], metric: Metric, threads: usize) -> Hnsw<'static, f32, Kernel> {
+    let mut graph = Hnsw::new(16, rows.len(), 16, 64, Kernel(metric));
+    std::thread::scope(|scope| {
+        for first in 0..threads {
+            let graph = &graph;
+            scope.spawn(move || {
+                (first..rows.len()).step_by(threads).for_each(|at| graph.insert((rows[at], at)))
+            });
+        }
+    });
+    graph.set_searching_mode(true);
+    graph
 }
 
 /// Recall and speed at each ef, as JSON.
