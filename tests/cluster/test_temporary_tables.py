@@ -2,7 +2,7 @@
 
 import psycopg
 import pytest
-from harness import nodes, servers
+from harness import nodes, servers, waiting
 
 MARK = "only_in_memory"
 
@@ -33,18 +33,31 @@ def test_temporary_tables_through_a_follower(tmp_path):
                 one.execute(f"TABLE {MARK}")
 
 
-def test_temporary_tables_are_bounded_and_freed():
-    fill = "INSERT INTO big SELECT repeat('x', 100000) FROM generate_series(1, 200)"
-    with servers.quiver(nodes.binary(), options=["--memory-limit", "512MB"]) as server:
-        for _ in range(2):
-            with psycopg.connect(server.url(), autocommit=True) as session:
-                session.execute("CREATE TEMP TABLE big (body text)")
-                for _ in range(8):
-                    session.execute(f"DELETE FROM big; {fill}")
-                with pytest.raises(psycopg.errors.OutOfMemory, match="temporary tables"):
-                    for _ in range(8):
-                        session.execute(fill)
-                session.execute("DISCARD TEMP")
+def test_temporary_tables_outgrow_the_memory_and_are_freed():
+    fill = "INSERT INTO big SELECT g, repeat(md5(g::text), 1000) FROM generate_series({0} * 100, {0} * 100 + 99) g"
+    intact = "SELECT count(*) FROM big WHERE body = repeat(md5(id::text), 1000)"
+    file_bytes = "SELECT value FROM quiver.metrics WHERE name = 'quiver_temp_bytes'"
+    with (
+        servers.quiver(nodes.binary(), options=["--memory-limit", "64MB"]) as server,
+        psycopg.connect(server.url(), autocommit=True) as session,
+    ):
+        session.execute("CREATE TEMP TABLE big (id int PRIMARY KEY, body text)")
+        for turn in range(30):
+            session.execute(fill.format(turn))
+        assert session.execute(intact).fetchone() == (3000,)
+        assert session.execute(file_bytes).fetchone()[0] > 90e6
+        with pytest.raises(psycopg.errors.UniqueViolation):
+            session.execute(fill.format(3))
+        session.execute("DELETE FROM big WHERE id % 3 > 0")
+        assert session.execute(intact).fetchone() == (1000,)
+        waiting.until("the dead rows are freed", lambda: session.execute(file_bytes).fetchone()[0] < 40e6)
+        session.execute("DISCARD TEMP")
+        waiting.until("the files are gone", lambda: session.execute(file_bytes).fetchone() == (0,))
+        # The id of each row stays in memory.
+        session.execute("CREATE TEMP TABLE narrow (n bigint)")
+        with pytest.raises(psycopg.errors.OutOfMemory, match="temporary tables"):
+            for _ in range(12):
+                session.execute("INSERT INTO narrow SELECT generate_series(1, 250000)")
 
 
 def test_a_temporary_table_follows_the_types_that_another_session_extends():

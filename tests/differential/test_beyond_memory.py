@@ -68,6 +68,17 @@ STATEMENTS = {
     ],
     "delete": ["DELETE FROM event WHERE id > 10", EVENT_SUMS],
     "insert": [f"INSERT INTO event SELECT id + {EVENTS}, owner, body FROM event", EVENT_SUMS],
+    "temporary table": [
+        "CREATE TEMP TABLE copied AS SELECT * FROM chunk",
+        "UPDATE copied SET tenant = id WHERE id % 7 = 0",
+        CHUNK_SUMS.replace("chunk", "copied"),
+    ],
+    "cursor of a function": [
+        """DO $$ DECLARE c SCROLL CURSOR FOR SELECT * FROM chunk ORDER BY id; r record; s record; BEGIN OPEN c;
+        FETCH LAST FROM c INTO r; FETCH ABSOLUTE 777 FROM c INTO s;
+        PERFORM set_config('cursor.ids', r.id || ' ' || s.id || ' ' || s.embedding::text, true); END $$""",
+        "SELECT current_setting('cursor.ids')",
+    ],
     "loop": [
         """DO $$ DECLARE r record; total bigint := 0; BEGIN FOR r IN SELECT * FROM chunk LOOP total := total + r.id; END LOOP;
         PERFORM set_config('loop.total', total::text, true); END $$""",
@@ -108,6 +119,23 @@ def metric(connection, name):
 @pytest.mark.parametrize("name", STATEMENTS)
 def test_statements_give_the_answers_of_postgresql(small, reference_server, name):
     assert digest(small, STATEMENTS[name]) == digest(reference_server, STATEMENTS[name])
+
+
+def test_rows_under_a_savepoint_and_for_triggers_outgrow_the_memory(small, reference_server):
+    statements = f"""CREATE TABLE copy (LIKE chunk INCLUDING ALL); CREATE TABLE audit (n bigint);
+        CREATE FUNCTION audit() RETURNS trigger LANGUAGE plpgsql
+            AS 'BEGIN INSERT INTO audit SELECT NEW.id; RETURN NULL; END';
+        CREATE TRIGGER audit AFTER INSERT ON copy FOR EACH ROW WHEN (NEW.id % 1000 = 7) EXECUTE FUNCTION audit();
+        SAVEPOINT s; INSERT INTO copy TABLE chunk; DELETE FROM copy WHERE id % 5 = 0;
+        SAVEPOINT t; UPDATE copy SET tenant = -1 WHERE id < {CHUNKS // 2}; ROLLBACK TO t;
+        UPDATE copy SET tenant = 3 WHERE id % 9 = 0; INSERT INTO copy VALUES (5, 5), (6, 6) ON CONFLICT DO NOTHING"""
+    found = []
+    for server in (small, reference_server):
+        with connect(server) as connection:
+            connection.execute(f"BEGIN; {statements}; COMMIT")
+            found.append([connection.execute(it).fetchall() for it in (CHUNK_SUMS.replace("chunk", "copy"), "TABLE audit ORDER BY n")])
+            connection.execute("DROP TABLE copy, audit; DROP FUNCTION audit")
+    assert found[0] == found[1]
 
 
 def test_concurrent_sorts_share_the_memory(small):

@@ -49,8 +49,8 @@ pub struct WrittenRows {
     pub triggered: Triggered,
     /// OLD and NEW, as arrays of records.
     pub versions: [ArrayRef; 2],
-    /// For the rows.
-    pub _memory: Arc<Reservation>,
+    /// For the rows, unless they are in a mapped file.
+    pub memory: Arc<Reservation>,
 }
 
 /// The work of a statement while a function runs other statements inside it.

@@ -144,6 +144,12 @@ impl SessionInfo {
         TemporaryFiles { disk, session_bytes, limit_bytes: limit_kb.map(|it| it << 10) }
     }
 
+    /// Waits, for at most its `lock_timeout`, until no other transaction is altering a sequence.
+    pub async fn wait_for_sequence(&self, cluster: &Cluster, sequence: TableId) -> quiver_base::Result<()> {
+        let timeout = || self.settings.get().and_then(|it| it.timeout("lock_timeout"));
+        cluster.wait_for_sequence(self.owner(), (self.database_id, sequence), timeout).await
+    }
+
     /// As the cluster knows it: whose transactions, locks and uncommitted sequences are its own.
     pub fn owner(&self) -> u64 {
         self.pid.unsigned_abs().into()

@@ -47,7 +47,7 @@ pub use records::RecordType;
 pub use row_store::RowStore;
 pub use scheduling::{STACK_BYTES, Turns, allow_blocking, may_block, take_turns, yield_to_others};
 pub use secret::Secret;
-pub use temporary_files::{TemporaryFile, TemporaryFiles};
+pub use temporary_files::{TemporaryBytes, TemporaryFile, TemporaryFiles};
 pub use text_search_kind::TextSearchKind;
 pub use types::{FIELD_ID_KEY, SQL_TYPE_KEY, SqlType, stored as stored_type};
 

@@ -22,6 +22,12 @@ pub struct TemporaryFiles {
 #[derive(Debug)]
 pub struct TemporaryFile {
     file: File,
+    bytes: TemporaryBytes,
+}
+
+/// The size of a temporary file, which counts towards the limits and the metrics until this is dropped.
+#[derive(Debug)]
+pub struct TemporaryBytes {
     size: AtomicU64,
     owner: TemporaryFiles,
 }
@@ -32,20 +38,21 @@ impl TemporaryFiles {
         let file = tempfile::tempfile_in(self.disk.data_dir())
             .map_err(|cause| Error::io("could not create a temporary file", cause))?;
         self.disk.temporary.files.fetch_add(1, Ordering::Relaxed);
-        Ok(TemporaryFile { file, size: AtomicU64::new(0), owner: self.clone() })
+        Ok(TemporaryFile { file, bytes: TemporaryBytes { size: AtomicU64::new(0), owner: self.clone() } })
     }
 }
 
 impl TemporaryFile {
     /// Appends bytes, and returns where they are. Fails with 53400 beyond the session's limit, and with 53100 at the disk's reserve.
     pub fn append(&self, bytes: &[u8]) -> Result<Range<u64>> {
-        let (TemporaryFiles { disk, session_bytes, limit_bytes }, count) = (&self.owner, bytes.len() as u64);
+        let (TemporaryFiles { disk, session_bytes, limit_bytes }, count) =
+            (&self.bytes.owner, bytes.len() as u64);
         if let Some(limit) = limit_bytes.filter(|it| session_bytes.load(Ordering::Relaxed) + count > *it) {
             let message = format!("temporary file size exceeds temp_file_limit ({}kB)", limit >> 10);
             return Err(Error::new(SqlState::CONFIGURATION_LIMIT_EXCEEDED, message));
         }
         disk.admit(count)?;
-        let start = self.size.fetch_add(count, Ordering::Relaxed);
+        let start = self.bytes.size.fetch_add(count, Ordering::Relaxed);
         for counter in [session_bytes, &disk.temporary.written_bytes, &disk.temporary.present_bytes] {
             counter.fetch_add(count, Ordering::Relaxed);
         }
@@ -66,14 +73,19 @@ impl TemporaryFile {
 
     /// The size in bytes.
     pub fn size(&self) -> u64 {
-        self.size.load(Ordering::Relaxed)
+        self.bytes.size.load(Ordering::Relaxed)
+    }
+
+    /// Separates the descriptor from the size, for a caller that maps the file and then closes it.
+    pub fn into_parts(self) -> (File, TemporaryBytes) {
+        (self.file, self.bytes)
     }
 }
 
-impl Drop for TemporaryFile {
+impl Drop for TemporaryBytes {
     fn drop(&mut self) {
         for counter in [&self.owner.session_bytes, &self.owner.disk.temporary.present_bytes] {
-            counter.fetch_sub(self.size(), Ordering::Relaxed);
+            counter.fetch_sub(self.size.load(Ordering::Relaxed), Ordering::Relaxed);
         }
     }
 }

@@ -17,7 +17,7 @@ use quiver_storage::{CloneSource, ObjectRef, Publish, PublishOutcome, Shard, Sha
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use tokio::sync::{Notify, watch};
 
 /// The shards of temporary tables have the ids from this one on, so that no later leader gives a permanent table one of them.
@@ -36,6 +36,8 @@ pub(crate) struct DataGroup {
     shards: RwLock<HashMap<ShardId, Arc<Shard>>>,
     /// The shards of this node's temporary tables. They are not part of the replicated state, and background maintenance never sees them.
     pub(crate) temporary_shards: RwLock<HashMap<ShardId, Arc<Shard>>>,
+    /// The bytes of their rows that are in memory.
+    pub(crate) temporary_bytes: AtomicUsize,
     /// The recent commits of serializable transactions, on the leader.
     pub(crate) serial_history: tokio::sync::Mutex<crate::serializable::History>,
     /// The row versions that recent commits have replaced, on the leader.
@@ -82,6 +84,7 @@ impl DataGroup {
             oracle,
             shards: RwLock::default(),
             temporary_shards: RwLock::default(),
+            temporary_bytes: AtomicUsize::new(0),
             serial_history: Default::default(),
             successors: Successors::default(),
             last_commit: AtomicU64::new(0),

@@ -11,6 +11,7 @@ mod fetch;
 mod import;
 mod insert;
 mod locking;
+mod mapping;
 pub(crate) mod new_indexes;
 mod own_keys;
 mod partitions;
@@ -488,9 +489,8 @@ impl Txn {
     pub fn rollback_to(&mut self, savepoint: Savepoint) {
         let Some(mark) = self.savepoints.get(savepoint.0).copied() else { return };
         self.savepoints.truncate(savepoint.0 + 1);
-        let before = self.buffer.bytes();
         self.buffer.truncate(mark.writes);
-        self.memory.shrink(before - self.buffer.bytes());
+        self.release_buffer_memory();
         self.own_keys.truncate(mark.writes);
         self.undo_edits(mark.edits);
         self.duplicates.reopen();
@@ -503,7 +503,7 @@ impl Txn {
         }
     }
 
-    /// Forgets a savepoint and those after it; what was written since stays. While one is kept, rows stay in memory: what has
+    /// Forgets a savepoint and those after it; what was written since stays. While one is kept, rows stay in the buffer: what has
     /// gone to the log cannot be taken back in part.
     pub fn release(&mut self, savepoint: Savepoint) {
         self.savepoints.truncate(savepoint.0);

@@ -80,9 +80,15 @@ impl Mapped {
 
     /// Maps a file.
     pub fn from_file(path: &Path) -> Result<Mapped> {
-        let file = File::open(path).map_err(|e| Error::io(path.display(), e))?;
+        File::open(path)
+            .and_then(|file| Mapped::from_open_file(&file))
+            .map_err(|e| Error::io(path.display(), e))
+    }
+
+    /// Maps a file, whose descriptor may be closed afterwards.
+    pub fn from_open_file(file: &File) -> std::io::Result<Mapped> {
         // SAFETY: the file is not changed while it is mapped, as the type's documentation demands.
-        let map = unsafe { Mmap::map(&file) }.map_err(|e| Error::io(path.display(), e))?;
+        let map = unsafe { Mmap::map(file) }?;
         let watched = Watched::new(map.as_ptr() as usize, map.len());
         let last = map.iter().rposition(|byte| *byte != 0).map(|at| (at, map[at]));
         Ok(Mapped::of(Bytes::File(MappedFile { watched, map, last, is_marked: AtomicBool::new(false) })))

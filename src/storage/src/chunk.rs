@@ -81,6 +81,18 @@ impl Chunk {
         chunk
     }
 
+    /// Rows whose values lie in a [mapped file](crate::MappedRows), so that only their ids are counted.
+    pub(crate) fn mapped(rows: Arc<RowBatch>, born: Born, memory: &Arc<MemoryBudget>) -> Chunk {
+        let mut chunk = Chunk::uncounted(rows, born, memory);
+        chunk.memory.grow_unchecked(size_of_val(chunk.row_ids()));
+        chunk
+    }
+
+    /// The part of [`Chunk::bytes`] that it counts against the memory limit.
+    pub(crate) fn resident_bytes(&self) -> usize {
+        self.memory.bytes()
+    }
+
     /// Rows whose memory someone else counts: those a transaction still holds.
     pub(crate) fn uncounted(rows: Arc<RowBatch>, born: Born, memory: &Arc<MemoryBudget>) -> Chunk {
         let first = rows.row_ids.iter().map(|id| id.0).min().unwrap_or(0);

@@ -26,6 +26,7 @@ mod layout;
 mod lazy;
 mod lookup;
 mod manifest;
+mod mapped_rows;
 mod memtable;
 mod merge;
 pub mod objects;
@@ -71,6 +72,7 @@ pub use key::{KeyEncoder, encode_key, key_hash};
 pub use layout::{ColumnDef, ComputedColumn, Indexed, KeyDef, TableLayout, VectorIndexDef};
 pub use lookup::{Allowed, Constraint, Formula, LexemeQuery, LookupCode, LookupDef, LookupKind, Near, Share};
 pub use manifest::{FIRST_CLOCK_TS, objects_of_state};
+pub use mapped_rows::MappedRows;
 pub use objects::{ObjectRef, Objects};
 pub use ordered::{FirstRows, IndexScan, OrderDef, OrderKey};
 pub use publish::{Publish, PublishOutcome};
@@ -94,6 +96,7 @@ pub use segment::{
     SegmentWriter,
 };
 pub use shard::Findings;
+pub use shard::temporary::TemporaryStore;
 pub use shard::{CloneSource, Shard, ShardStats};
 pub use snapshot::{
     BestRanks, IndexPosition, IndexProbe, IndexReader, Locator, Matches, OwnRows, PartRows, ScanBatch,

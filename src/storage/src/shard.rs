@@ -4,7 +4,7 @@ mod backlog;
 mod clone;
 mod import;
 mod integrity;
-mod temporary;
+pub(crate) mod temporary;
 mod value_indexes;
 
 pub use integrity::Findings;

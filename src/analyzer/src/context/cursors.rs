@@ -49,8 +49,8 @@ pub struct OpenCursor {
     pub sql: Arc<str>,
     /// The columns of the query.
     pub columns: SchemaRef,
-    /// The rows that have been read. They are one batch, unless the query locks them, in which case each is a batch.
-    pub rows: Vec<RecordBatch>,
+    /// The rows that have been read. Each batch comes with the number of rows up to its end.
+    pub rows: Vec<(RecordBatch, usize)>,
     /// The rows that a locking query has not locked yet.
     pub rest: Option<SendableRecordBatchStream>,
     /// The stored rows behind the rows of a locking query.
@@ -70,12 +70,19 @@ pub struct OpenCursor {
 impl OpenCursor {
     /// The number of rows that have been read.
     pub fn count(&self) -> usize {
-        if let [only] = self.rows.as_slice() { only.num_rows() } else { self.rows.len() }
+        self.rows.last().map_or(0, |(_, end)| *end)
+    }
+
+    /// Adds rows that have been read.
+    pub fn push(&mut self, batch: RecordBatch) {
+        let end = self.count() + batch.num_rows();
+        self.rows.push((batch, end));
     }
 
     /// One of these rows, counted from 0.
     pub fn row(&self, at: usize) -> RecordBatch {
-        if let [only] = self.rows.as_slice() { only.slice(at, 1) } else { self.rows[at].clone() }
+        let (batch, end) = &self.rows[self.rows.partition_point(|(_, end)| *end <= at)];
+        batch.slice(at + batch.num_rows() - end, 1)
     }
 }
 

@@ -62,9 +62,9 @@ fn keys(context: &FunctionContext, args: &Args<'_>, name: &str) -> Result<Vec<Op
 }
 
 /// Waits, but not past a cancel.
-fn wait_for<T>(cancel: &Cancel, wait: impl Future<Output = Result<T>>) -> Result<T> {
+pub(super) fn wait_for<T>(cancel: &Cancel, wait: impl Future<Output = Result<T>>) -> Result<T> {
     let handle = tokio::runtime::Handle::try_current()
-        .map_err(|_| Error::internal("an advisory lock outside of the server's threads"))?;
+        .map_err(|_| Error::internal("a lock outside of the server's threads"))?;
     quiver_exec::off_the_runtime(|| {
         handle.block_on(async {
             tokio::select! {

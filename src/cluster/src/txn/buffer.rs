@@ -39,6 +39,8 @@ pub(crate) struct ShardBuffer {
     pub(crate) deletes: Arc<HashSet<RowId>>,
     /// First id and one past the last of runs of rows that it inserted, staged ones included; ascending.
     own_rows: Vec<(u64, u64)>,
+    /// The first of `inserts` lie in mapped files. For each of these, this has the bytes of memory that it saves.
+    mapped: Vec<usize>,
 }
 
 #[derive(Clone, Debug)]
@@ -92,7 +94,7 @@ impl ShardBuffer {
             _ => self.own_rows.push((first.0, last.0 + 1)),
         }
         self.inserts.push(OwnRows::new(rows));
-        while let [.., older, newer] = self.inserts.as_slice() {
+        while let [.., older, newer] = &self.inserts[self.mapped.len()..] {
             let Some(merged) = merged(older, newer) else { break };
             self.inserts.truncate(self.inserts.len() - 2);
             self.inserts.push(OwnRows::new(merged));
@@ -107,25 +109,33 @@ impl ShardBuffer {
                 break;
             }
             let kept = RowBatch { batch: last.batch.slice(0, keep), row_ids: last.row_ids[..keep].to_vec() };
+            if let Some(saved) = self.mapped.get_mut(self.inserts.len() - 1) {
+                *saved =
+                    saved.saturating_sub(batch_bytes(&last.batch).saturating_sub(batch_bytes(&kept.batch)));
+            }
             self.inserts.pop();
             if keep > 0 {
                 self.inserts.push(OwnRows::new(kept));
             }
         }
+        self.mapped.truncate(self.inserts.len());
         self.own_rows.retain(|(start, _)| *start < from.0);
         if let Some((_, end)) = self.own_rows.last_mut() {
             *end = (*end).min(from.0);
         }
     }
 
-    /// What is to be made durable: rows that came and went within the transaction are left out.
-    fn to_write(&self, pending_deletes: &[RowId]) -> Result<ShardWrite> {
+    /// What is to be made durable. Rows that came and went within the transaction are left out, except from the first `whole` batches.
+    fn to_write(&self, pending_deletes: &[RowId], whole: usize) -> Result<ShardWrite> {
+        let (whole, others) = self.inserts.split_at(whole);
         let mut write = ShardWrite::default();
-        for batch in &self.inserts {
+        write.inserts.extend(whole.iter().map(|batch| batch.rows.clone()));
+        let last_whole = whole.last().and_then(|batch| batch.row_ids.last());
+        for batch in others {
             write.inserts.extend(without(&batch.rows, &self.deletes)?);
         }
-        let buffered = |row: &&RowId| self.find(**row).is_none();
-        write.deletes = pending_deletes.iter().filter(buffered).copied().collect();
+        let is_written = |row: &&RowId| Some(*row) <= last_whole || self.find(**row).is_none();
+        write.deletes = pending_deletes.iter().filter(is_written).copied().collect();
         Ok(write)
     }
 }
@@ -204,6 +214,45 @@ impl Buffer {
     /// Bytes of buffered rows.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    /// The part of [`Buffer::bytes`] that takes memory.
+    pub(crate) fn resident_bytes(&self) -> usize {
+        self.bytes.saturating_sub(self.written.shards.values().flat_map(|part| &part.mapped).sum())
+    }
+
+    /// Replaces the rows in memory of some shards with the copies that `map` makes, if they have more than `threshold` bytes. Each row
+    /// goes on taking `row_bytes` of memory.
+    pub(crate) fn map_rows(
+        &mut self,
+        is_wanted: impl Fn(ShardId) -> bool,
+        threshold: usize,
+        row_bytes: usize,
+        map: impl FnOnce(Vec<RecordBatch>) -> Result<Vec<RecordBatch>>,
+    ) -> Result<()> {
+        let parts = self.written.shards.iter().filter(|(shard, _)| is_wanted(**shard));
+        let resident = parts.flat_map(|(_, part)| &part.inserts[part.mapped.len()..]).map(|rows| &rows.batch);
+        if resident.clone().map(batch_bytes).sum::<usize>() <= threshold {
+            return Ok(());
+        }
+        let mut copies = map(resident.cloned().collect())?.into_iter();
+        for (_, part) in Arc::make_mut(&mut self.written).shards.iter_mut().filter(|(it, _)| is_wanted(**it))
+        {
+            for (rows, batch) in part.inserts[part.mapped.len()..].iter_mut().zip(&mut copies) {
+                part.mapped.push(batch_bytes(&rows.batch).saturating_sub(batch.num_rows() * row_bytes));
+                *rows = OwnRows::new(RowBatch { batch, row_ids: rows.row_ids.clone() });
+            }
+        }
+        Ok(())
+    }
+
+    /// The mapped rows of each shard of a permanent table that has some.
+    pub(crate) fn mapped_rows(&self) -> Vec<(ShardId, Vec<Arc<RowBatch>>)> {
+        let parts =
+            self.written.shards.iter().filter(|(shard, it)| !is_temporary(**shard) && !it.mapped.is_empty());
+        let rows =
+            |part: &ShardBuffer| part.inserts[..part.mapped.len()].iter().map(|it| it.rows.clone()).collect();
+        parts.map(|(shard, part)| (*shard, rows(part))).collect()
     }
 
     /// The number of buffered rows of permanent tables.
@@ -306,7 +355,8 @@ impl Buffer {
         let mut writes = Vec::new();
         for (shard, part) in self.written.shards.iter().filter(|(shard, _)| is_wanted(**shard)) {
             let pending = self.pending_deletes.get(shard).map_or(&[][..], Vec::as_slice);
-            let write = part.to_write(pending)?;
+            // Leaving rows out of a mapped batch would copy the others into memory.
+            let write = part.to_write(pending, if is_temporary(*shard) { part.mapped.len() } else { 0 })?;
             if !write.is_empty() {
                 writes.push((*shard, write));
             }
@@ -318,8 +368,10 @@ impl Buffer {
     /// ended become deletes of staged rows. Savepoints from before are void.
     pub(crate) fn set_staged(&mut self, shard: ShardId, last: RowId) {
         let part = self.shard_mut(shard);
+        let before = part.inserts.len();
         part.inserts =
             part.inserts.iter().filter_map(|rows| rows_after(rows, last)).map(OwnRows::new).collect();
+        part.mapped.drain(..part.mapped.len().min(before - part.inserts.len()));
         self.ops.retain(|op| match op {
             Op::Insert { shard: at, first, bytes } if *at == shard && *first <= last => {
                 self.bytes -= bytes;
@@ -335,6 +387,7 @@ impl Buffer {
             Arc::make_mut(&mut self.written).shards.iter_mut().filter(|(shard, _)| !is_temporary(**shard))
         {
             part.inserts.clear();
+            part.mapped.clear();
         }
         self.pending_deletes.retain(|shard, _| is_temporary(*shard));
         self.ops.retain(|op| matches!(op, Op::Insert { shard, .. } if is_temporary(*shard)));

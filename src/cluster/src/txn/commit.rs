@@ -54,6 +54,7 @@ impl Txn {
 
     async fn commit_all(&mut self) -> Result<()> {
         self.check_deferred_keys(|_, _| true)?;
+        self.check_mapped_rows()?;
         let temporary = self.take_temporary_changes()?;
         let committed = match self.footprint.take() {
             Some(footprint) => Box::pin(self.commit_validated(footprint)).await,
@@ -175,16 +176,19 @@ impl Txn {
 
     fn encode_writes(&self) -> Result<Vec<(u64, Bytes)>> {
         let writes = self.buffer.to_writes()?;
-        writes.iter().map(|(shard, write)| Ok((shard.0, Bytes::from(write.encode()?)))).collect()
+        let encoded =
+            writes.iter().map(|(shard, write)| Ok((shard.0, Bytes::from(write.encode()?)))).collect();
+        self.check_mapped_rows().and(encoded)
     }
 
     /// Sends buffered rows ahead if they are many, unless a savepoint may want to take some of them back. Storage finds
     /// one row for a key, so rows also stay while a deferrable key has duplicates.
     pub(super) async fn stage_if_large(&mut self) -> Result<()> {
-        let is_due = self.is_buffer_large() && self.savepoints.is_empty() && self.duplicates.is_empty();
-        if is_due && !Box::pin(self.write_early()).await? {
+        let can_be_staged = self.savepoints.is_empty() && self.duplicates.is_empty();
+        if can_be_staged && self.is_buffer_large() && !Box::pin(self.write_early()).await? {
             self.stage().await?;
         }
+        self.map_if_large(can_be_staged);
         Ok(())
     }
 
@@ -200,6 +204,7 @@ impl Txn {
     async fn stage(&mut self) -> Result<()> {
         let (txn, term) = self.begin_staging().await?;
         Box::pin(self.stage_early_segments(txn, term)).await?;
+        Box::pin(self.stage_mapped_rows(txn, term)).await?;
         let mut entries = Vec::new();
         let mut writes = self.buffer.to_writes()?;
         let imported = self.take_imported(&mut writes);
@@ -214,7 +219,7 @@ impl Txn {
         self.stage_segments(txn, term, imported).await?;
         self.buffer.set_flushed();
         self.own_keys.set_flushed();
-        self.memory.shrink(self.memory.bytes().saturating_sub(self.buffer.bytes()));
+        self.release_buffer_memory();
         Ok(())
     }
 

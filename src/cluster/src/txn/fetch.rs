@@ -5,7 +5,7 @@ use super::{RowRef, Txn};
 use crate::Table;
 use crate::keys::{KeyValues, as_shown, cannot_create};
 use crate::layout::unique_indexes;
-use arrow::array::UInt32Array;
+use arrow::array::{ArrayRef, UInt32Array};
 use arrow::compute::{concat_batches, take_record_batch};
 use arrow::datatypes::Schema;
 use arrow::record_batch::RecordBatch;
@@ -22,6 +22,24 @@ impl Txn {
     pub fn fetch(&self, table: &Arc<Table>, rows: &[RowRef]) -> Result<RecordBatch> {
         let layout = self.layout(table);
         self.fetch_columns(&layout, &layout.columns.iter().map(|column| column.id).collect::<Vec<_>>(), rows)
+    }
+
+    /// As [`Txn::fetch`], but takes the columns at the positions `skipped` from `others`, which has as many rows.
+    pub fn fetch_except(
+        &self,
+        table: &Arc<Table>,
+        rows: &[RowRef],
+        skipped: &[usize],
+        others: &RecordBatch,
+    ) -> Result<Vec<ArrayRef>> {
+        let layout = self.layout(table);
+        let (positions, ids): (Vec<usize>, Vec<ColumnId>) =
+            layout.columns.iter().map(|it| it.id).enumerate().filter(|(at, _)| !skipped.contains(at)).unzip();
+        let mut columns = others.columns().to_vec();
+        for (at, fetched) in positions.into_iter().zip(self.fetch_columns(&layout, &ids, rows)?.columns()) {
+            columns[at] = fetched.clone();
+        }
+        Ok(columns)
     }
 
     pub(super) fn fetch_columns(

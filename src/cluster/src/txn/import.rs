@@ -194,7 +194,10 @@ impl Txn {
     /// Starts early segments for the buffered rows that have none, and stages the previous ones. Returns false, without doing either,
     /// if a part of the buffer must go through the log.
     pub(super) async fn write_early(&mut self) -> Result<bool> {
-        if self.import != Import::Running || self.buffer.has_pending_deletes() {
+        if self.import != Import::Running
+            || self.buffer.has_pending_deletes()
+            || !self.buffer.mapped_rows().is_empty()
+        {
             return Ok(false);
         }
         let (txn, term) = self.begin_staging().await?;
@@ -244,7 +247,7 @@ impl Txn {
             self.buffer.set_staged(shard, early.last_id);
         }
         self.own_keys.keep_buffered(&self.buffer);
-        self.memory.shrink(self.memory.bytes().saturating_sub(self.buffer.bytes()));
+        self.release_buffer_memory();
         Ok(())
     }
 

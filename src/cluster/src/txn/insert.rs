@@ -218,11 +218,7 @@ impl Txn {
         rows: &[RowRef],
         kept: &[ColumnId],
     ) -> Result<Vec<bool>> {
-        let is_over_columns = |index: &&Index| {
-            index.predicate.is_none() && index.columns.iter().all(|it| it.expression.is_none())
-        };
-        let keys = unique_indexes(table).filter(is_over_columns).flat_map(|index| &index.columns);
-        let set: Vec<ColumnId> = keys.map(|it| it.column).filter(|id| !kept.contains(id)).collect();
+        let set = table.key_columns_except(kept);
         let mut keeps = vec![true; rows.len()];
         if !set.is_empty() {
             let old = self.fetch_columns(&new.layout, &set, rows)?;
@@ -482,6 +478,17 @@ impl Txn {
             self.end_expired(&expired.map(|(_, row)| *row).collect::<Vec<_>>())?;
         }
         Ok(inserted)
+    }
+}
+
+impl Table {
+    /// The columns of the keys to which a foreign key could refer, without those that an update leaves alone.
+    pub fn key_columns_except(&self, kept: &[ColumnId]) -> Vec<ColumnId> {
+        let is_over_columns = |index: &&Index| {
+            index.predicate.is_none() && index.columns.iter().all(|it| it.expression.is_none())
+        };
+        let keys = unique_indexes(self).filter(is_over_columns).flat_map(|index| &index.columns);
+        keys.map(|it| it.column).filter(|id| !kept.contains(id)).collect()
     }
 }
 

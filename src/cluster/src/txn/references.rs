@@ -1,7 +1,6 @@
 //! Finds the rows to which foreign keys refer, and locks them FOR KEY SHARE so that they keep their keys.
 
 use super::insert::{blocking, take_rows};
-use super::row_locks::RowLocker;
 use super::{Isolation, RowRef, Txn, concurrent_update, outdated};
 use crate::keys::KeyValues;
 use crate::{LockWait, Locked, RowLock, Table, TableLock};
@@ -15,7 +14,7 @@ const INLINE_KEYS_MAX: usize = 256;
 
 impl Txn {
     /// Locks the rows that have some keys of a unique index, and says for each key whether there is one. `keys` has one array for each
-    /// column. A transaction with one snapshot fails with 40001 for a key that has gone since.
+    /// column. A transaction with one snapshot finds only the rows of that snapshot, and fails with 40001 for a key that has gone since.
     pub async fn lock_referenced(
         &mut self,
         table: &Arc<Table>,
@@ -24,28 +23,20 @@ impl Txn {
     ) -> Result<Vec<bool>> {
         let table = &self.referenced_table(table, index).await?;
         loop {
-            let found = self.rows_with_keys(table, index, keys, self.group.last_commit()).await?;
+            let has_one_snapshot = self.options.isolation != Isolation::ReadCommitted;
+            let read_ts = if has_one_snapshot { self.lease.read_ts } else { self.group.last_commit() };
+            let found = self.rows_with_keys(table, index, keys, read_ts).await?;
             let mut rows: Vec<RowRef> = found.iter().flatten().copied().collect();
             rows.sort_unstable();
             rows.dedup();
-            let source = self.source();
-            let locker = RowLocker { isolation: Isolation::ReadCommitted, ..self.locker(&source) };
+            let locked = self.lock_rows(table, &rows, RowLock::KeyShare, LockWait::Block).await?;
             // A row that has lost its key meanwhile may have passed it on to another one.
-            if locker
-                .lock(table, &rows, RowLock::KeyShare, LockWait::Block)
-                .await?
-                .iter()
-                .any(|it| *it != Locked::Same)
-            {
-                continue;
+            if locked.iter().all(|it| *it == Locked::Same) {
+                return Ok(found.iter().map(Option::is_some).collect());
             }
-            if self.options.isolation != Isolation::ReadCommitted && found.contains(&None) {
-                let seen = self.rows_with_keys(table, index, keys, self.lease.read_ts).await?;
-                if seen.iter().zip(&found).any(|(seen, found)| seen.is_some() && found.is_none()) {
-                    return Err(concurrent_update());
-                }
+            if has_one_snapshot {
+                return Err(concurrent_update());
             }
-            return Ok(found.iter().map(Option::is_some).collect());
         }
     }
 

@@ -8,16 +8,21 @@ use crate::data::{DataGroup, is_temporary};
 use crate::{Catalog, CatalogEdit, Cluster, ON_COMMIT_OPTION};
 use parking_lot::Mutex;
 use quiver_base::{Error, Result, ShardId, SqlState, Term, batch_bytes};
-use quiver_storage::{Shard, ShardWrite};
-use std::collections::{BTreeMap, BTreeSet};
+use quiver_storage::{MappedRows, Shard, ShardWrite, TemporaryStore};
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
-/// All temporary tables of a node may fill its memory limit divided by this. No flush can free that memory for other writers.
+/// The rows of temporary tables that are not in files may fill the memory limit divided by this. No flush can free that memory for other writers.
 const MEMORY_DIVISOR: usize = 4;
 
 /// The committed temporary objects of one session. Dropping it frees them.
 #[derive(Default)]
-pub struct TemporarySpace(Mutex<Option<Objects>>);
+pub struct TemporarySpace {
+    objects: Mutex<Option<Objects>>,
+    /// The files of its temporary tables, and of the other rows that its transactions cannot keep in memory.
+    pub(super) mapped: MappedRows,
+}
 
 quiver_base::opaque_debug!(TemporarySpace);
 
@@ -29,7 +34,8 @@ struct Objects {
     term: Term,
     /// The edits that add the objects to a catalog.
     edits: BTreeMap<Subject, CatalogEdit>,
-    shards: BTreeSet<ShardId>,
+    /// Its shards, each with the bytes of its rows in memory.
+    shards: BTreeMap<ShardId, usize>,
     /// The last committed catalog that was asked for, and the same with the objects.
     base: Arc<Catalog>,
     catalog: Arc<Catalog>,
@@ -50,12 +56,12 @@ pub(super) struct TemporaryChanges {
 impl TemporarySpace {
     /// Whether the session has nothing but, perhaps, its empty schema.
     pub fn is_empty(&self) -> bool {
-        self.0.lock().as_ref().is_none_or(|it| it.edits.len() <= 1)
+        self.objects.lock().as_ref().is_none_or(|it| it.edits.len() <= 1)
     }
 
     /// A committed catalog as the session sees it.
     pub fn laid_over(&self, base: &Arc<Catalog>) -> Arc<Catalog> {
-        let mut objects = self.0.lock();
+        let mut objects = self.objects.lock();
         let Some(objects) = objects.as_mut() else { return base.clone() };
         if !Arc::ptr_eq(base, &objects.base) {
             let mut catalog = base.with_edits(&objects.edits.values().cloned().collect::<Vec<_>>());
@@ -91,7 +97,9 @@ impl Objects {
                 |edit| if let CatalogEdit::PutTable(_, it) = edit { it.shards.clone() } else { Vec::new() },
             )
             .collect();
-        self.shards.extend(&made);
+        for shard in &made {
+            self.shards.entry(*shard).or_default();
+        }
         for shard in replaced
             .into_iter()
             .chain(made)
@@ -113,7 +121,13 @@ impl Objects {
         }
     }
 
+    fn set_resident(&mut self, shard: ShardId, bytes: usize) {
+        let before = self.shards.insert(shard, bytes).unwrap_or(0);
+        self.group.temporary_bytes.fetch_add(bytes.wrapping_sub(before), Ordering::Relaxed);
+    }
+
     fn free(&mut self, shard: ShardId) {
+        self.set_resident(shard, 0);
         self.shards.remove(&shard);
         self.group.temporary_shards.write().remove(&shard);
         self.cluster.forget_rows(shard);
@@ -122,7 +136,7 @@ impl Objects {
 
 impl Drop for Objects {
     fn drop(&mut self) {
-        std::mem::take(&mut self.shards).into_iter().for_each(|shard| self.free(shard));
+        self.shards.clone().into_keys().for_each(|shard| self.free(shard));
         self.cluster.sequences.own.forget_kept(self.session);
     }
 }
@@ -130,7 +144,7 @@ impl Drop for Objects {
 impl Txn {
     /// Lets a new transaction see and change the temporary objects of its session.
     pub fn with_temporary_space(mut self, space: Arc<TemporarySpace>) -> Txn {
-        let is_used = space.0.lock().is_some();
+        let is_used = space.objects.lock().is_some();
         self.temporary = Some(space);
         if is_used {
             self.redo_edits();
@@ -138,13 +152,17 @@ impl Txn {
         self
     }
 
-    /// Drops the temporary objects if the leader has changed since they were created, and reports that once.
+    /// Drops the temporary objects if the leader has changed since they were created or a file is unreadable, and reports that once.
     pub(super) fn check_temporary_space(&mut self) -> Result<()> {
-        let is_outdated = |objects: &mut Objects| objects.term != *self.cluster.meta.term.borrow();
-        let Some(lost) = self.temporary.as_ref().and_then(|space| space.0.lock().take_if(is_outdated)) else {
-            return Ok(());
+        let is_whole = self.check_mapped_rows();
+        let is_outdated =
+            |objects: &mut Objects| objects.term != *self.cluster.meta.term.borrow() || is_whole.is_err();
+        let Some(lost) = self.temporary.as_ref().and_then(|space| space.objects.lock().take_if(is_outdated))
+        else {
+            return is_whole;
         };
         self.redo_edits();
+        is_whole.map_err(|error| error.with_detail("The temporary objects of the session were dropped."))?;
         if lost.edits.len() <= 1 {
             return Ok(());
         }
@@ -183,12 +201,15 @@ impl Txn {
     }
 
     fn refuse_excess(&self, writes: &[(ShardId, ShardWrite)]) -> Result<()> {
-        let added: usize =
-            writes.iter().flat_map(|(_, write)| &write.inserts).map(|rows| batch_bytes(&rows.batch)).sum();
+        let is_mapped = |batch| self.temporary.as_ref().is_some_and(|space| space.mapped.contains(batch));
+        let inserts = writes.iter().flat_map(|(_, write)| &write.inserts);
+        let added: usize = inserts
+            .map(|it| {
+                size_of_val(&it.row_ids[..]) + if is_mapped(&it.batch) { 0 } else { batch_bytes(&it.batch) }
+            })
+            .sum();
         let (memory, limit) = (self.cluster.memory(), self.cluster.memory().limit_bytes() / MEMORY_DIVISOR);
-        let of_group = |group: &Arc<DataGroup>| {
-            group.temporary_shards.read().values().map(|it| it.stats().memtable_bytes as usize).sum::<usize>()
-        };
+        let of_group = |group: &Arc<DataGroup>| group.temporary_bytes.load(Ordering::Relaxed);
         if added == 0
             || memory.used_bytes() <= limit
             || added + self.cluster.data.values().map(of_group).sum::<usize>() <= limit
@@ -196,7 +217,7 @@ impl Txn {
             return Ok(());
         }
         Err(Error::new(SqlState::OUT_OF_MEMORY, format!("temporary tables would exceed their limit of {} MB", limit >> 20))
-            .with_detail("Temporary tables are kept in memory, and together may use a quarter of the server's memory limit.")
+            .with_detail("The row ids and the newest rows of all temporary tables may use a quarter of the server's memory limit. So may their other rows if the disk is full.")
             .with_hint("Use a permanent table for these rows."))
     }
 
@@ -205,14 +226,16 @@ impl Txn {
         let Some(space) = self.temporary.as_ref().filter(|_| has_committed) else {
             return self.cluster.sequences.own.forget(self.options.session, &changes.edits, &[]);
         };
-        let mut space = space.0.lock();
+        let store =
+            TemporaryStore { memory: self.memory.budget(), mapped: &space.mapped, disk: self.cluster.disk() };
+        let mut space = space.objects.lock();
         let objects = space.get_or_insert_with(|| Objects {
             cluster: self.cluster.clone(),
             group: self.group.clone(),
             session: self.options.session,
             term: self.meta_term.unwrap_or(Term(0)),
             edits: BTreeMap::new(),
-            shards: BTreeSet::new(),
+            shards: BTreeMap::new(),
             base: self.base.clone(),
             catalog: self.base.clone(),
         });
@@ -227,7 +250,7 @@ impl Txn {
                 .entry(id)
                 .or_insert_with(|| Shard::temporary(id, self.group.env.clone()))
                 .clone();
-            shard.commit_temporary(write, self.memory.budget());
+            objects.set_resident(id, shard.commit_temporary(write, store));
         }
         space.take_if(|objects| objects.edits.is_empty());
     }

@@ -12,6 +12,7 @@ mod carried;
 mod flat;
 mod grouped;
 mod join;
+mod on_demand;
 mod row_numbers;
 mod rule;
 mod scope;
@@ -20,6 +21,7 @@ mod values;
 
 pub(crate) use batched::{BatchedQuery, OuterRows};
 pub(crate) use join::{first_for_each, for_one_row, with_outer_row};
+pub(crate) use on_demand::SubqueriesOnDemand;
 pub(crate) use rule::{CorrelatedToJoins, FiltersBeforeSubqueries};
 
 /// The columns of rows further out that a subquery reads, be it in a subquery of its own.

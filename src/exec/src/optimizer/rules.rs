@@ -3,7 +3,7 @@
 //! Every rule is named here, so that an upgrade of DataFusion enables nothing by itself. The tests fail when DataFusion adds, removes or
 //! renames a rule. `docs/internals/optimizer.md` records what each rule was checked for.
 
-use crate::correlated::{CorrelatedToJoins, FiltersBeforeSubqueries};
+use crate::correlated::{CorrelatedToJoins, FiltersBeforeSubqueries, SubqueriesOnDemand};
 use crate::effects::lock_rules::{NarrowLocks, PrepareRechecks};
 use crate::effects::on_demand::EffectsOnDemand;
 use crate::index_plans::first_rows::FirstRowsByIndex;
@@ -79,6 +79,7 @@ pub(crate) type Physical = Arc<dyn PhysicalOptimizerRule + Send + Sync>;
 /// The rules that run once, before the optimizer. Correlated subqueries become joins before type coercion, so that it sees the final schemas.
 pub(crate) fn analysis() -> Vec<Analysis> {
     vec![
+        Arc::new(SubqueriesOnDemand),
         Arc::new(PrepareRechecks),
         Arc::new(CorrelatedToJoins),
         Arc::new(ResolveGroupingFunction::new()),

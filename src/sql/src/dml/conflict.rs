@@ -14,13 +14,13 @@ use super::triggers::BeforeRows;
 use super::write::kept_columns;
 use arrow::array::{Array, ArrayRef, AsArray, RecordBatch};
 use arrow::datatypes::{Field, Schema};
-use datafusion::common::{DFSchema, DFSchemaRef, TableReference};
+use datafusion::common::{Column, DFSchema, DFSchemaRef, TableReference};
 use datafusion::sql::sqlparser::ast::{OnConflict, OnConflictAction, OnInsert};
 use quiver_analyzer::bind::{Analyzer, Binder, Clause, WriteTarget};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, IndexId, Result, SqlState};
 use quiver_catalog::live_columns;
-use quiver_cluster::{ConflictMode, Prior, RowRef, Table, TriggerEvent};
+use quiver_cluster::{ConflictMode, LockWait, Prior, RowLock, RowRef, Table, TriggerEvent};
 use quiver_parser::IndexTarget;
 
 use quiver_types::from_datafusion;
@@ -40,6 +40,8 @@ struct BoundUpdate {
     assignments: Vec<(usize, RowExpr)>,
     condition: Option<RowExpr>,
     kept_columns: Vec<ColumnId>,
+    /// The positions of the columns that it sets and whose old values nothing reads.
+    overwritten: Vec<usize>,
     schema: DFSchemaRef,
 }
 
@@ -98,7 +100,15 @@ pub(super) fn bind_conflict(
             };
             let kept_columns =
                 kept_columns(table, |at| assignments.iter().any(|(position, _)| *position == at));
-            Some(BoundUpdate { assignments, condition, kept_columns, schema })
+            let (live, keys) = (live_columns(table), table.key_columns_except(&[]));
+            let is_read = |at: usize| {
+                let (id, old) = (&live[at].id, Column::from(schema.qualified_field(at)));
+                assignments.iter().map(|(_, expr)| expr).chain(&condition).any(|expr| expr.may_read(&old))
+                    || keys.contains(id)
+                    || table.foreign_keys().any(|(_, key)| key.columns.contains(id))
+            };
+            let overwritten = assignments.iter().map(|(at, _)| *at).filter(|at| !is_read(*at)).collect();
+            Some(BoundUpdate { assignments, condition, kept_columns, overwritten, schema })
         }
     };
     Ok(BoundConflict { keys, update })
@@ -251,10 +261,22 @@ impl BoundUpdate {
         written: &mut Written,
     ) -> Result<(RecordBatch, Vec<(usize, RowRef)>)> {
         let Target { table, checks, references, leaf } = target;
-        let existing = leaf.map_or_else(|| ctx.txn.fetch(table, rows), |leaf| leaf.fetch(ctx, rows))?;
+        // As in PostgreSQL, the lock depends on the columns that are set, because their values are not known yet.
+        if !table.key_columns_except(&self.kept_columns).is_empty() {
+            Box::pin(ctx.txn.lock_rows(table, rows, RowLock::Remove, LockWait::Block)).await?;
+        }
+        let before = BeforeRows::of(ctx, table, TriggerEvent::Update, &self.kept_columns);
+        let existing = match leaf {
+            Some(leaf) => leaf.fetch(ctx, rows)?.columns().to_vec(),
+            // Triggers and policies see whole rows.
+            None if before.is_some() || table.row_security.enabled => {
+                ctx.txn.fetch(table, rows)?.columns().to_vec()
+            }
+            None => ctx.txn.fetch_except(table, rows, &self.overwritten, proposed)?,
+        };
         let mut rows = rows.to_vec();
         let mut kept_rows: Vec<usize> = (0..rows.len()).collect();
-        let mut existing = checks.rows(existing.columns().to_vec(), rows.len())?;
+        let mut existing = checks.rows(existing, rows.len())?;
         // Unlike in PostgreSQL this comes first, because the condition could reveal the values of a hidden row.
         checks.check_policies(run.binder, Conflicting, &existing).await?;
         let mut both = side_by_side(&existing, proposed)?;
@@ -279,7 +301,7 @@ impl BoundUpdate {
         }
         let is_set = |at| self.assignments.iter().any(|(position, _)| *position == at);
         let mut new_rows = checks.rows(columns, rows.len())?;
-        if let Some(before) = BeforeRows::of(ctx, table, TriggerEvent::Update, &self.kept_columns) {
+        if let Some(before) = before {
             let (returned, left) =
                 Box::pin(before.fire_for_stored(ctx, &rows, [Some(&existing), Some(&new_rows)])).await?;
             checks.check_domains(&returned)?;

@@ -49,6 +49,12 @@ impl RowExpr {
         self.has_subquery
     }
 
+    /// Whether it may read a column of its row.
+    pub(super) fn may_read(&self, column: &Column) -> bool {
+        let is_it = |it: &Column| it.name == column.name && it.relation.as_ref().is_none_or(|_| it == column);
+        self.has_subquery || self.expr.column_refs().into_iter().any(is_it)
+    }
+
     /// The expression with the run's parameters, to be evaluated over rows that `schema` describes. Not for one with a subquery.
     pub(super) fn ready(&self, run: Run<'_>, schema: &DFSchemaRef) -> Result<Arc<dyn PhysicalExpr>> {
         if let Some(ready) = self.ready.get() {

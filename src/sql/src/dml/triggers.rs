@@ -21,6 +21,9 @@ use std::sync::Arc;
 const TABLE_WORDS: [&str; 9] =
     ["call", "delete", "execute", "insert", "merge", "perform", "select", "table", "update"];
 
+/// Fewer bytes of queued rows are not worth a file.
+const MAPPED_BYTES_MIN: usize = 128 << 10;
+
 /// OLD and NEW.
 type Versions<'a> = [Option<&'a RecordBatch>; 2];
 
@@ -137,15 +140,22 @@ impl AfterRows {
     }
 
     pub(super) fn queue(self, ctx: &mut StatementContext<'_>, rows: Versions<'_>) -> Result<()> {
-        let memory = ctx
-            .memory
-            .try_reserve("rows for AFTER triggers", rows.into_iter().flatten().map(batch_bytes).sum())?;
-        let versions = as_records(&self.0.table, rows)?;
+        let bytes: usize = rows.into_iter().flatten().map(batch_bytes).sum();
+        let queued = || ctx.pending.triggers.rows.iter().map(|it| it.memory.bytes()).sum::<usize>();
+        let is_large = bytes >= MAPPED_BYTES_MIN && bytes + queued() > ctx.memory.least_limit_bytes() / 8;
+        // Rows for which the disk has no room may still fit in memory.
+        let mapped =
+            is_large.then(|| ctx.txn.map_rows(rows.into_iter().flatten().cloned().map(Ok)).ok()).flatten();
+        let memory =
+            ctx.memory.try_reserve("rows for AFTER triggers", if mapped.is_some() { 0 } else { bytes })?;
+        let mut copies = mapped.iter().flatten();
+        let versions =
+            as_records(&self.0.table, rows.map(|rows| rows.map(|it| copies.next().unwrap_or(it))))?;
         if !versions[0].is_empty() {
             ctx.pending.triggers.rows.push(WrittenRows {
                 triggered: self.0,
                 versions,
-                _memory: Arc::new(memory),
+                memory: Arc::new(memory),
             });
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! The cursor statements. A cursor variable holds the name of a cursor, and OPEN reads all rows of the query into memory.
+//! The cursor statements. A cursor variable holds the name of a cursor, and OPEN reads all rows of the query into memory or a mapped file.
 //! Only a query that locks its rows is read as they are fetched.
 
 use super::frame::Frame;
@@ -62,9 +62,14 @@ impl Frame<'_> {
                 "cannot open a statement that returns no rows as cursor",
             )
         })?;
-        let mut memory = result.held.reserve_copy()?;
+        let is_large = result.held.has_spilled();
+        let mut memory = if is_large { self.ctx.memory.empty() } else { result.held.reserve_copy()? };
         memory.try_grow("a cursor", CURSOR_BYTES + result.sql().len())?;
-        let rows = result.rest.is_none().then(|| result.held.concatenated(&columns)).transpose()?;
+        let rows = match &result.rest {
+            Some(_) => Vec::new(),
+            None if is_large => self.ctx.txn.map_rows(result.held.batches())?,
+            None => vec![result.held.concatenated(&columns)?],
+        };
         let mut cursors = self.ctx.calls.cursors.lock();
         cursors.opened += 1;
         let (number, sql) = (cursors.opened, result.sql().into());
@@ -73,13 +78,12 @@ impl Frame<'_> {
             format!("<unnamed portal {}>", cursors.unnamed)
         });
         let ResultRows { ty, rest, locked, .. } = result;
-        let (rows, scrolls, is_of_loop) =
-            (Vec::from_iter(rows), opening == Opening::Scroll, opening == Opening::Loop);
-        let cursor = OpenCursor {
+        let (scrolls, is_of_loop) = (opening == Opening::Scroll, opening == Opening::Loop);
+        let mut cursor = OpenCursor {
             number,
             sql,
             columns,
-            rows,
+            rows: Vec::new(),
             rest,
             locked,
             ty,
@@ -88,6 +92,7 @@ impl Frame<'_> {
             is_of_loop,
             memory,
         };
+        rows.into_iter().for_each(|batch| cursor.push(batch));
         cursors.open.insert(name.clone(), cursor);
         Ok(name)
     }
@@ -109,7 +114,7 @@ impl Frame<'_> {
                     // A slice would keep the rows around it, and be counted with them.
                     let row = take_record_batch(&batch, &UInt32Array::from(vec![at as u32]))?;
                     it.memory.try_grow("a cursor", row.get_array_memory_size())?;
-                    it.rows.push(row);
+                    it.push(row);
                 }
                 Ok(())
             })?;

@@ -277,8 +277,8 @@ impl Session {
                 cursor.memory,
             );
             // With no bytes counted, the rows that the routine has read are forgotten only together with later ones.
-            let rows =
-                ScrollRows { rows: count, batches: cursor.rows.into(), position: cursor.position, ..rest };
+            let batches = cursor.rows.into_iter().map(|(batch, _)| batch).collect();
+            let rows = ScrollRows { rows: count, batches, position: cursor.position, ..rest };
             let portal = Portal {
                 state: PortalState::Scroll(rows),
                 columns: Some(columns),

@@ -1,14 +1,25 @@
-//! Writes to the shard of a temporary table. Its rows stay in memory, and only one session reads them, so it keeps no history.
+//! Writes to the shard of a temporary table. Its rows stay in memory or in mapped files. Only one session reads them, so it keeps no history.
 
 use super::Shard;
 use crate::chunk::{Born, Chunk};
-use crate::memtable::Memtable;
+use crate::memtable::{MemChunk, Memtable};
 use crate::version::Version;
-use crate::{RowBatch, ShardWrite, StorageEnv};
+use crate::{MappedRows, RowBatch, ShardWrite, StorageEnv};
 use arrow::array::BooleanArray;
 use arrow::compute::filter_record_batch;
-use quiver_base::{MemoryBudget, Result, RowId, ShardId, Timestamp};
+use quiver_base::{DiskSpace, MemoryBudget, Result, RowId, ShardId, Timestamp};
 use std::sync::Arc;
+
+/// Where the rows of a session's temporary tables are kept.
+#[derive(Clone, Copy, Debug)]
+pub struct TemporaryStore<'a> {
+    /// The budget for the rows in memory.
+    pub memory: &'a Arc<MemoryBudget>,
+    /// The session's mapped files.
+    pub mapped: &'a MappedRows,
+    /// The disk for further files.
+    pub disk: &'a Arc<DiskSpace>,
+}
 
 impl Shard {
     /// An empty shard of which background maintenance is not told.
@@ -16,31 +27,59 @@ impl Shard {
         Shard::of(id, env, Version::default())
     }
 
-    /// Makes a write visible to every later snapshot, whatever its timestamp. The rows are counted against `memory`.
-    pub fn commit_temporary(&self, write: ShardWrite, memory: &Arc<MemoryBudget>) {
+    /// Makes a write visible to every later snapshot, whatever its timestamp. Returns the bytes of all rows that are then in memory.
+    pub fn commit_temporary(&self, write: ShardWrite, store: TemporaryStore<'_>) -> usize {
         self.change(|version| {
             for rows in write.inserts {
-                version.memtable.append(Chunk::new(rows, Born::All(Timestamp::ZERO), memory), memory);
+                version.memtable.append(store.chunk(rows), store.memory);
             }
             write.deletes.iter().for_each(|row| version.delete(*row, Timestamp::ZERO));
             // No flush ever removes the dead rows. They are dropped once they outnumber the others, which costs a constant per delete.
             if version.tombstones.len() * 2 > version.memtable.rows()
-                && let Ok(memtable) = live_rows(version, memory)
+                && let Ok(memtable) = store.live_rows(version)
             {
                 *version = Version { memtable, ..Version::default() };
             }
-        });
+            // Rows for which the disk has no room stay in memory, whose limit then refuses further ones.
+            drop(store.map_if_large(&mut version.memtable));
+            version.memtable.chunks().iter().map(|it| it.chunk.resident_bytes()).sum()
+        })
     }
 }
 
-fn live_rows(version: &Version, memory: &Arc<MemoryBudget>) -> Result<Memtable> {
-    let (mut live, is_live) = (Memtable::default(), |row: &RowId| !version.tombstones.contains(*row));
-    for entry in version.memtable.chunks() {
-        let RowBatch { batch, row_ids } = entry.chunk.rows().as_ref();
-        let batch =
-            filter_record_batch(batch, &BooleanArray::from(row_ids.iter().map(is_live).collect::<Vec<_>>()))?;
-        let rows = RowBatch { batch, row_ids: row_ids.iter().copied().filter(is_live).collect() };
-        live.append(Chunk::new(Arc::new(rows), Born::All(Timestamp::ZERO), memory), memory);
+impl TemporaryStore<'_> {
+    fn chunk(self, rows: Arc<RowBatch>) -> Chunk {
+        let new = if self.mapped.contains(&rows.batch) { Chunk::mapped } else { Chunk::new };
+        new(rows, Born::All(Timestamp::ZERO), self.memory)
     }
-    Ok(live)
+
+    fn map_if_large(self, memtable: &mut Memtable) -> Result<()> {
+        let resident = || memtable.chunks().iter().filter(|it| it.chunk.resident_bytes() == it.chunk.bytes());
+        if resident().map(|it| it.chunk.bytes()).sum::<usize>() <= MappedRows::threshold_bytes(self.memory) {
+            return Ok(());
+        }
+        let resident: Vec<MemChunk> = resident().cloned().collect();
+        let batches =
+            self.mapped.map(self.disk, resident.iter().map(|it| Ok(it.chunk.rows().batch.clone())))?;
+        for (old, batch) in resident.chunks(1).zip(batches) {
+            let rows = Arc::new(RowBatch { batch, row_ids: old[0].chunk.row_ids().to_vec() });
+            memtable.join(old, &Arc::new(Chunk::mapped(rows, Born::All(Timestamp::ZERO), self.memory)));
+        }
+        Ok(())
+    }
+
+    fn live_rows(self, version: &Version) -> Result<Memtable> {
+        let (mut live, is_live) = (Memtable::default(), |row: &RowId| !version.tombstones.contains(*row));
+        for entry in version.memtable.chunks() {
+            let RowBatch { batch, row_ids } = entry.chunk.rows().as_ref();
+            let batch = filter_record_batch(
+                batch,
+                &BooleanArray::from(row_ids.iter().map(is_live).collect::<Vec<_>>()),
+            )?;
+            let rows = RowBatch { batch, row_ids: row_ids.iter().copied().filter(is_live).collect() };
+            live.append(self.chunk(Arc::new(rows)), self.memory);
+            self.map_if_large(&mut live)?;
+        }
+        Ok(live)
+    }
 }

@@ -1,16 +1,22 @@
 //! Sequences as a transaction has made or restarted them. Its session takes values of them in memory; their positions go to the log with its
-//! edits, and are gone if it rolls back. Others go on with what is committed. Temporary sequences stay here after their commit.
+//! edits, and are gone if it rolls back. Others wait until it has ended. Temporary sequences stay here after their commit.
 
 use crate::cluster::sequences::Key;
 use crate::{Catalog, CatalogEdit, Sequence};
 use parking_lot::Mutex;
 use quiver_base::Result;
+use std::collections::hash_map::Entry;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-/// By session, database and oid.
+/// What sessions have done to sequences and not committed.
 #[derive(Debug, Default)]
-pub(crate) struct OwnSequences(Mutex<HashMap<(u64, Key), Own>>);
+pub(crate) struct OwnSequences {
+    /// By session, database and oid.
+    all: Mutex<HashMap<(u64, Key), Own>>,
+    /// The session that has altered a committed sequence.
+    altered: Mutex<HashMap<Key, u64>>,
+}
 
 #[derive(Clone, Debug)]
 struct Own {
@@ -29,10 +35,13 @@ impl OwnSequences {
         let sequence_in = |catalog: &Catalog, (database, id): Key| {
             catalog.databases.get(&database).and_then(|database| database.sequences.get(&id)).cloned()
         };
+        if let Some(key) = sequence_of(edit).filter(|key| sequence_in(before, *key).is_some()) {
+            self.altered.lock().insert(key, session);
+        }
         match edit {
             CatalogEdit::PutSequence(database, sequence) => {
                 let key = (*database, sequence.id);
-                let mut own = self.0.lock();
+                let mut own = self.all.lock();
                 let is_known = sequence_in(before, key).is_some();
                 match own.get_mut(&(session, key)) {
                     Some(own) => own.redefine(sequence),
@@ -44,7 +53,7 @@ impl OwnSequences {
                 let key = (*database, *id);
                 if let Some(mut restarted) = sequence_in(after, key) {
                     Arc::make_mut(&mut restarted).set_position(*position);
-                    let mut all = self.0.lock();
+                    let mut all = self.all.lock();
                     let own = all.entry((session, key)).or_insert_with(|| Own::new(&restarted));
                     own.remember();
                     (own.sequence, own.last) = (Sequence::clone(&restarted), None);
@@ -54,9 +63,14 @@ impl OwnSequences {
         }
     }
 
+    /// Whether the open transaction of another session has altered a sequence.
+    pub(super) fn is_altered_by_other(&self, session: u64, key: Key) -> bool {
+        self.altered.lock().get(&key).is_some_and(|it| *it != session)
+    }
+
     /// Writes where a committing session has come to into its edits.
     pub(crate) fn put_positions(&self, session: u64, edits: &mut [CatalogEdit]) {
-        let own = self.0.lock();
+        let own = self.all.lock();
         for edit in edits {
             let Some(key) = sequence_of(edit) else { continue };
             let Some(now) = own.get(&(session, key)).map(|own| own.sequence.position()) else { continue };
@@ -72,7 +86,12 @@ impl OwnSequences {
     pub(crate) fn forget(&self, session: u64, edits: &[CatalogEdit], kept: &[CatalogEdit]) {
         let kept: HashSet<Key> = kept.iter().filter_map(sequence_of).collect();
         for key in edits.iter().filter_map(sequence_of).filter(|key| !kept.contains(key)) {
-            let mut all = self.0.lock();
+            if let Entry::Occupied(altered) = self.altered.lock().entry(key)
+                && *altered.get() == session
+            {
+                altered.remove();
+            }
+            let mut all = self.all.lock();
             match all.get_mut(&(session, key)).filter(|own| own.is_kept) {
                 Some(own) => {
                     own.before.take().into_iter().for_each(|before| (own.sequence, own.last) = before)
@@ -84,7 +103,7 @@ impl OwnSequences {
 
     /// Commits edits of a session's temporary objects.
     pub(crate) fn keep(&self, session: u64, edits: &[CatalogEdit]) {
-        let mut all = self.0.lock();
+        let mut all = self.all.lock();
         for edit in edits {
             if let CatalogEdit::DropSequence(database, id) = edit {
                 all.remove(&(session, (*database, *id)));
@@ -96,12 +115,12 @@ impl OwnSequences {
 
     /// Forgets the temporary sequences of a session.
     pub(crate) fn forget_kept(&self, session: u64) {
-        self.0.lock().retain(|(owner, _), own| *owner != session || !own.is_kept);
+        self.all.lock().retain(|(owner, _), own| *owner != session || !own.is_kept);
     }
 
     /// A sequence of the session, if it has made or restarted it, and the last value that it took.
     pub(super) fn get(&self, session: u64, key: Key) -> Option<(Sequence, Option<i64>)> {
-        self.0.lock().get(&(session, key)).map(|own| (own.sequence.clone(), own.last))
+        self.all.lock().get(&(session, key)).map(|own| (own.sequence.clone(), own.last))
     }
 
     /// Moves such a sequence. Returns whether there is one.
@@ -112,7 +131,7 @@ impl OwnSequences {
         position: Option<i64>,
         last: Option<i64>,
     ) -> bool {
-        let mut all = self.0.lock();
+        let mut all = self.all.lock();
         let Some(own) = all.get_mut(&(session, key)) else { return false };
         own.sequence.set_position(position);
         own.last = last;
@@ -121,7 +140,7 @@ impl OwnSequences {
 
     /// Values of such a sequence.
     pub(super) fn take(&self, session: u64, key: Key, count: usize) -> Option<Result<Vec<i64>>> {
-        let mut all = self.0.lock();
+        let mut all = self.all.lock();
         let Own { sequence, last, .. } = all.get_mut(&(session, key))?;
         let mut values = Vec::with_capacity(count);
         while values.len() < count {

@@ -1,0 +1,57 @@
+//! Keeps the buffered rows that cannot go to the log yet in mapped files: those of temporary tables, and those that a savepoint may take back.
+
+use super::Txn;
+use super::buffer::split_write;
+use crate::data::is_temporary;
+use arrow::array::RecordBatch;
+use quiver_base::{Error, Result, RowId, Term, TxnId};
+use quiver_storage::{MappedRows, ShardWrite};
+
+/// The memory of one entry of [`OwnKeys`](super::own_keys::OwnKeys), in bytes.
+const OWN_KEY_BYTES: usize = 112;
+
+impl Txn {
+    /// Returns the same rows in a [mapped file](MappedRows), where they take no memory. The transaction fails if the file cannot be read.
+    pub fn map_rows(&self, rows: impl IntoIterator<Item = Result<RecordBatch>>) -> Result<Vec<RecordBatch>> {
+        let space = self.temporary.as_ref().ok_or_else(|| Error::internal("only a session can map rows"))?;
+        space.mapped.map(self.cluster.disk(), rows)
+    }
+
+    /// Maps the buffered rows of temporary tables if they are many, and those of the other tables too unless these `can_be_staged`.
+    pub(super) fn map_if_large(&mut self, can_be_staged: bool) {
+        let threshold = MappedRows::threshold_bytes(self.memory.budget());
+        let Some(space) = self.temporary.as_ref().filter(|_| self.buffer.bytes() > threshold) else { return };
+        let row_bytes = size_of::<RowId>() + self.own_keys.indexes() * OWN_KEY_BYTES;
+        let is_wanted = |shard| !can_be_staged || is_temporary(shard);
+        let map = |rows: Vec<RecordBatch>| space.mapped.map(self.cluster.disk(), rows.into_iter().map(Ok));
+        // Rows for which the disk has no room stay in memory, whose limit then applies.
+        if self.buffer.map_rows(is_wanted, threshold, row_bytes, map).is_ok() {
+            self.release_buffer_memory();
+        }
+    }
+
+    /// Gives back the memory of the rows that the buffer has let go of.
+    pub(super) fn release_buffer_memory(&mut self) {
+        self.memory.shrink(self.memory.bytes().saturating_sub(self.buffer.resident_bytes()));
+    }
+
+    /// Fails with XX001 if mapped rows of the session could not be read.
+    pub(super) fn check_mapped_rows(&self) -> Result<()> {
+        self.temporary.as_ref().map_or(Ok(()), |space| space.mapped.check())
+    }
+
+    /// Sends the mapped rows of permanent tables to the log, one entry at a time so that flushes can keep up.
+    pub(super) async fn stage_mapped_rows(&mut self, txn: TxnId, term: Term) -> Result<()> {
+        for (shard, batches) in self.buffer.mapped_rows() {
+            let Some(last) = batches.last().and_then(|rows| rows.row_ids.last()).copied() else { continue };
+            let write = ShardWrite { inserts: batches, deletes: Vec::new() };
+            for piece in split_write(write, super::commit::ENTRY_BYTES) {
+                self.cluster.upkeep.admit_write(&self.cluster).await?;
+                self.stage_entry(txn, term, shard.0, piece).await?.into_result()?;
+            }
+            self.check_mapped_rows()?;
+            self.buffer.set_staged(shard, last);
+        }
+        Ok(())
+    }
+}

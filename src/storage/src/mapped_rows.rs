@@ -1,0 +1,152 @@
+//! Moves rows that have no place in a segment out of the server's memory: they are written to an unnamed file, which is then mapped.
+//!
+//! The result is an ordinary batch whose buffers lie in the operating system's page cache, so its readers need no change. The file is
+//! removed when the last slice of its rows is dropped.
+
+use arrow::array::{Array, ArrayData, RecordBatch, RecordBatchOptions};
+use arrow::buffer::Buffer;
+use arrow::ipc::reader::StreamDecoder;
+use arrow::ipc::writer::StreamWriter;
+use bytes::Bytes;
+use parking_lot::Mutex;
+use quiver_base::{DiskSpace, Error, MemoryBudget, Result, SqlState, TemporaryBytes, TemporaryFiles};
+use quiver_index::Mapped;
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
+
+/// Arrow copies buffers that are not aligned.
+const ALIGNMENT: usize = 64;
+/// Linux allows a process 65,530 mappings by default, and segments need the others.
+const MAPPINGS_MAX: usize = 16_384;
+
+static MAPPINGS: AtomicUsize = AtomicUsize::new(0);
+
+/// The mapped files of one session, by their addresses.
+#[derive(Debug, Default)]
+pub struct MappedRows(Mutex<BTreeMap<usize, Weak<Mapping>>>);
+
+#[derive(Debug)]
+struct Mapping {
+    bytes: Mapped,
+    _counted: TemporaryBytes,
+}
+
+impl Drop for Mapping {
+    fn drop(&mut self) {
+        MAPPINGS.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+struct Owner(Arc<Mapping>);
+
+impl AsRef<[u8]> for Owner {
+    fn as_ref(&self) -> &[u8] {
+        &self.0.bytes
+    }
+}
+
+impl MappedRows {
+    /// The size in bytes from which rows are worth a file of their own.
+    pub fn threshold_bytes(memory: &MemoryBudget) -> usize {
+        (memory.least_limit_bytes() / 32).clamp(1 << 20, 32 << 20)
+    }
+
+    /// Returns the same batches in one mapped file. Fails with 53100 at the disk's reserve.
+    pub fn map(
+        &self,
+        disk: &Arc<DiskSpace>,
+        batches: impl IntoIterator<Item = Result<RecordBatch>>,
+    ) -> Result<Vec<RecordBatch>> {
+        if MAPPINGS.load(Ordering::Relaxed) >= MAPPINGS_MAX {
+            let message = format!("the server cannot map more than {MAPPINGS_MAX} temporary files");
+            return Err(Error::new(SqlState::OUT_OF_MEMORY, message));
+        }
+        // As in PostgreSQL, `temp_file_limit` does not apply to the rows of tables.
+        let files = TemporaryFiles { disk: disk.clone(), session_bytes: Arc::default(), limit_bytes: None };
+        let (file, mut places) = (files.create()?, Vec::new());
+        for batch in batches {
+            let batch = batch?;
+            let mut writer = StreamWriter::try_new(Vec::new(), batch.schema_ref())?;
+            writer.write(&batch)?;
+            let mut encoded = writer.into_inner()?;
+            encoded.resize(encoded.len().next_multiple_of(ALIGNMENT), 0);
+            places.push((batch.schema(), file.append(&encoded)?));
+        }
+        if places.is_empty() {
+            return Ok(Vec::new());
+        }
+        let (file, counted) = file.into_parts();
+        let bytes =
+            Mapped::from_open_file(&file).map_err(|it| Error::io("could not map a temporary file", it))?;
+        MAPPINGS.fetch_add(1, Ordering::Relaxed);
+        let mapping = Arc::new(Mapping { bytes, _counted: counted });
+        let mut all = self.0.lock();
+        all.retain(|_, it| it.strong_count() > 0);
+        all.insert(mapping.bytes.as_ptr() as usize, Arc::downgrade(&mapping));
+        drop(all);
+        let whole = Buffer::from(Bytes::from_owner(Owner(mapping)));
+        let decoded = places.into_iter().map(|(schema, place)| {
+            let mut part = whole.slice_with_length(place.start as usize, (place.end - place.start) as usize);
+            let rows = StreamDecoder::new().decode(&mut part)?.ok_or_else(unreadable)?;
+            let options = RecordBatchOptions::new().with_row_count(Some(rows.num_rows()));
+            Ok(RecordBatch::try_new_with_options(schema, rows.columns().to_vec(), &options)?)
+        });
+        decoded.collect()
+    }
+
+    /// Whether all values of a batch lie in these files.
+    pub fn contains(&self, batch: &RecordBatch) -> bool {
+        let all = self.0.lock();
+        !all.is_empty() && batch.columns().iter().all(|column| lies_in(&all, &column.to_data()))
+    }
+
+    /// Fails with XX001 if the disk could not read a page of a file that is still in use. Its readers have seen zeros.
+    pub fn check(&self) -> Result<()> {
+        let is_whole = self.0.lock().values().filter_map(Weak::upgrade).all(|it| it.bytes.is_whole());
+        if is_whole { Ok(()) } else { Err(unreadable()) }
+    }
+}
+
+fn lies_in(all: &BTreeMap<usize, Weak<Mapping>>, data: &ArrayData) -> bool {
+    let is_mapped = |buffer: &Buffer| {
+        let below = all.range(..=buffer.as_ptr() as usize).next_back().and_then(|(_, it)| it.upgrade());
+        buffer.is_empty() || below.is_some_and(|it| it.bytes.as_ptr_range().contains(&buffer.as_ptr()))
+    };
+    data.buffers().iter().all(is_mapped) && data.child_data().iter().all(|child| lies_in(all, child))
+}
+
+fn unreadable() -> Error {
+    Error::new(SqlState::DATA_CORRUPTED, "could not read the rows of this session from a temporary file")
+        .with_hint("Check the disk of the data directory.")
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)] // tests
+mod tests {
+    use super::*;
+    use arrow::array::{ArrayRef, FixedSizeListArray, StringArray};
+    use arrow::datatypes::Float32Type;
+
+    #[test]
+    fn rows_are_read_in_place_until_their_last_slice_is_dropped() {
+        let folder = tempfile::tempdir().unwrap();
+        let (disk, mapped) = (DiskSpace::open(folder.path(), None, Some(0)).unwrap(), MappedRows::default());
+        let texts: ArrayRef = Arc::new(StringArray::from(vec![Some("one"), None, Some("three")]));
+        let vectors = [Some([Some(1.0), Some(2.0)]), None, Some([Some(3.0), Some(4.0)])];
+        let vectors: ArrayRef =
+            Arc::new(FixedSizeListArray::from_iter_primitive::<Float32Type, _, _>(vectors, 2));
+        let batch = RecordBatch::try_from_iter([("t", texts), ("v", vectors)]).unwrap();
+        let given = [batch.clone(), batch.slice(1, 2)];
+        let found = mapped.map(&disk, given.clone().map(Ok)).unwrap();
+        assert_eq!(found, given);
+        assert!(found.iter().all(|it| mapped.contains(it)) && !mapped.contains(&batch));
+        let slice = found[1].slice(1, 1);
+        drop(found);
+        let mapping = mapped.0.lock().values().find_map(Weak::upgrade).unwrap();
+        mapping.bytes.mark_damaged();
+        assert_eq!(mapped.check().unwrap_err().state(), SqlState::DATA_CORRUPTED);
+        drop((slice, mapping));
+        mapped.check().unwrap();
+    }
+}
