@@ -3,7 +3,7 @@
     scripts/test          all lints and a share of every kind of test, with fixed seeds; CI runs this
     scripts/test quick    the Rust lints and the unit tests
     scripts/test tools    whole applications, migration tools, the console and the deployment files
-    scripts/test long     the tests of the first mode with a new seed and more repetitions
+    scripts/test long     the tests of the default mode with a new seed and more repetitions
 
 Clients are installed into Cargo's target directory, and root is not needed. Tests that lack an optional client or root are
 skipped and listed at the end. With CI=true, a skipped test is a failure.

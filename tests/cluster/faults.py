@@ -69,7 +69,8 @@ class Faults:
             self.all_moved,
             self.quiet_groups_restarted,
             self.writes_seldom,
-            self.files_damaged,
+            self.leader_files_damaged,
+            self.follower_files_damaged,
         ]
 
     def run(self, fault: Callable[[], None]) -> None:
@@ -255,9 +256,15 @@ class Faults:
             for number in [1, 2, 3]:
                 self.cluster.set_clock(number, 0)
 
-    def files_damaged(self) -> None:
-        """A sector goes bad in each file of a table on one node, which has read them before. A merge, a backup and a new replica follow."""
-        cluster, number = self.cluster, self.dice.choice([self.leader(), self.follower()])
+    def leader_files_damaged(self) -> None:
+        self.damage_files(self.leader())
+
+    def follower_files_damaged(self) -> None:
+        self.damage_files(self.follower())
+
+    def damage_files(self, number: int) -> None:
+        """Before a backup, a merge and the arrival of a new replica, a sector goes bad in each file of a table that a node has read."""
+        cluster = self.cluster
         cluster.execute(f"DROP TABLE IF EXISTS fragile; {FRAGILE}")
         cluster.execute("VACUUM fragile")
         cluster.wait_whole(3)
@@ -268,6 +275,9 @@ class Faults:
             with cluster.connect(node) as connection:
                 assert connection.execute(FRAGILE_DIGEST).fetchall() == intact, f"node {node} has other rows"
             return True
+
+        def repair() -> None:
+            cluster.wait_for("a check", lambda: cluster.connect(number).execute("SELECT quiver.verify_objects()"))
 
         def damage() -> None:
             cluster.wait_for("the rows", lambda: is_intact(number))
@@ -284,14 +294,19 @@ class Faults:
             cluster.wait_for("a backup", lambda: cluster.execute(f"BACKUP TO '{place}/backups'"))
             restore = [cluster.binary, "restore", f"{place}/backups", "--data-dir", f"{place}/data"]
             subprocess.run(restore, check=True, capture_output=True)
-            with servers.quiver(cluster.binary, place, has_nodes=False) as restored:
-                assert psycopg.connect(restored.url()).execute(FRAGILE_DIGEST).fetchall() == intact
+            with (
+                servers.quiver(cluster.binary, place, has_nodes=False) as restored,
+                psycopg.connect(restored.url(), user="quiver", dbname="quiver") as connection,
+            ):
+                assert connection.execute(FRAGILE_DIGEST).fetchall() == intact
+        repair()
+        damage()
         cluster.wait_for("a merge", lambda: cluster.execute("VACUUM FULL fragile") == [])
         cluster.wait_whole(3)
         damage()
         cluster.replace(next(other for other in [1, 2, 3] if other not in (number, self.leader())))
         cluster.wait_whole(3)
-        cluster.wait_for("a check", lambda: cluster.connect(number).execute("SELECT quiver.verify_objects()"))
+        repair()
         for node in [1, 2, 3]:
             cluster.wait_for("the rows", lambda node=node: is_intact(node))
 
@@ -403,9 +418,9 @@ def round_of_faults(
             place = stack.enter_context(tempfile.TemporaryDirectory(prefix="quiver-backups-"))
             backups = Backups(cluster, load, lineage, pathlib.Path(place), backup_pause)
             backups.start()
-        deadline = time.monotonic() + seconds
         try:
-            faults.run(faults.files_damaged)
+            faults.run(faults.leader_files_damaged)
+            deadline = time.monotonic() + seconds
             while time.monotonic() < deadline:
                 for fault in dice.sample(faults.all(), len(faults.all())):
                     if time.monotonic() >= deadline:

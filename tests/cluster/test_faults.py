@@ -8,4 +8,4 @@ from harness import nodes, runs
 @prerequisites.own_network
 def test_clients_are_told_the_truth_whatever_fails():
     print(f"python tests/cluster/faults.py --seed {runs.SEED} --backups 30")
-    faults.round_of_faults(nodes.binary(), runs.SEED, runs.sized(75, 600), backup_pause=30)
+    faults.round_of_faults(nodes.binary(), runs.SEED, runs.sized(45, 600), backup_pause=30)

@@ -92,6 +92,8 @@ pub enum ConflictMode {
     Error,
     /// Report it and insert the others: of the named keys (all keys if empty); other keys still raise 23505.
     Report(Vec<IndexId>),
+    /// As `Report`, for a statement that goes on to set a key of the existing rows. It also waits for FOR KEY SHARE.
+    ReportToSetKey(Vec<IndexId>),
     /// Report conflicts on the named keys and insert the other rows, as `Report` does, but leave the existing rows alone: they do not stay locked.
     Skip(Vec<IndexId>),
 }

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use quiver_base::{DiskSpace, Error, MemoryBudget, Result, SqlState, TemporaryBytes, TemporaryFiles};
 use quiver_index::Mapped;
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
 /// Arrow copies buffers that are not aligned.
@@ -22,19 +22,25 @@ const MAPPINGS_MAX: usize = 16_384;
 
 static MAPPINGS: AtomicUsize = AtomicUsize::new(0);
 
-/// The mapped files of one session, by their addresses.
+/// The mapped files of one session.
 #[derive(Debug, Default)]
-pub struct MappedRows(Mutex<BTreeMap<usize, Weak<Mapping>>>);
+pub struct MappedRows {
+    by_address: Mutex<BTreeMap<usize, Weak<Mapping>>>,
+    /// Whether a file that is gone had a read fault. Its zeros may have been copied anywhere.
+    has_failed: Arc<AtomicBool>,
+}
 
 #[derive(Debug)]
 struct Mapping {
     bytes: Mapped,
     _counted: TemporaryBytes,
+    has_failed: Arc<AtomicBool>,
 }
 
 impl Drop for Mapping {
     fn drop(&mut self) {
         MAPPINGS.fetch_sub(1, Ordering::Relaxed);
+        self.has_failed.fetch_or(!self.bytes.is_whole(), Ordering::SeqCst);
     }
 }
 
@@ -80,8 +86,8 @@ impl MappedRows {
         let bytes =
             Mapped::from_open_file(&file).map_err(|it| Error::io("could not map a temporary file", it))?;
         MAPPINGS.fetch_add(1, Ordering::Relaxed);
-        let mapping = Arc::new(Mapping { bytes, _counted: counted });
-        let mut all = self.0.lock();
+        let mapping = Arc::new(Mapping { bytes, _counted: counted, has_failed: self.has_failed.clone() });
+        let mut all = self.by_address.lock();
         all.retain(|_, it| it.strong_count() > 0);
         all.insert(mapping.bytes.as_ptr() as usize, Arc::downgrade(&mapping));
         drop(all);
@@ -97,14 +103,15 @@ impl MappedRows {
 
     /// Whether all values of a batch lie in these files.
     pub fn contains(&self, batch: &RecordBatch) -> bool {
-        let all = self.0.lock();
+        let all = self.by_address.lock();
         !all.is_empty() && batch.columns().iter().all(|column| lies_in(&all, &column.to_data()))
     }
 
-    /// Fails with XX001 if the disk could not read a page of a file that is still in use. Its readers have seen zeros.
+    /// Fails with XX001 if the disk could not read a page of one of the files. Its readers have seen zeros.
     pub fn check(&self) -> Result<()> {
-        let is_whole = self.0.lock().values().filter_map(Weak::upgrade).all(|it| it.bytes.is_whole());
-        if is_whole { Ok(()) } else { Err(unreadable()) }
+        let is_whole =
+            self.by_address.lock().values().filter_map(Weak::upgrade).all(|it| it.bytes.is_whole());
+        if is_whole && !self.has_failed.load(Ordering::SeqCst) { Ok(()) } else { Err(unreadable()) }
     }
 }
 
@@ -118,7 +125,7 @@ fn lies_in(all: &BTreeMap<usize, Weak<Mapping>>, data: &ArrayData) -> bool {
 
 fn unreadable() -> Error {
     Error::new(SqlState::DATA_CORRUPTED, "could not read the rows of this session from a temporary file")
-        .with_hint("Check the disk of the data directory.")
+        .with_hint("Check the disk of the data directory, and start a new session.")
 }
 
 #[cfg(test)]
@@ -143,10 +150,11 @@ mod tests {
         assert!(found.iter().all(|it| mapped.contains(it)) && !mapped.contains(&batch));
         let slice = found[1].slice(1, 1);
         drop(found);
-        let mapping = mapped.0.lock().values().find_map(Weak::upgrade).unwrap();
+        let mapping = mapped.by_address.lock().values().find_map(Weak::upgrade).unwrap();
         mapping.bytes.mark_damaged();
         assert_eq!(mapped.check().unwrap_err().state(), SqlState::DATA_CORRUPTED);
         drop((slice, mapping));
-        mapped.check().unwrap();
+        assert!(mapped.by_address.lock().values().all(|it| it.strong_count() == 0));
+        assert!(mapped.check().is_err());
     }
 }

@@ -227,7 +227,7 @@ impl Buffer {
         &mut self,
         is_wanted: impl Fn(ShardId) -> bool,
         threshold: usize,
-        row_bytes: usize,
+        row_bytes: impl Fn(ShardId) -> usize,
         map: impl FnOnce(Vec<RecordBatch>) -> Result<Vec<RecordBatch>>,
     ) -> Result<()> {
         let parts = self.written.shards.iter().filter(|(shard, _)| is_wanted(**shard));
@@ -236,10 +236,12 @@ impl Buffer {
             return Ok(());
         }
         let mut copies = map(resident.cloned().collect())?.into_iter();
-        for (_, part) in Arc::make_mut(&mut self.written).shards.iter_mut().filter(|(it, _)| is_wanted(**it))
+        for (shard, part) in
+            Arc::make_mut(&mut self.written).shards.iter_mut().filter(|(it, _)| is_wanted(**it))
         {
             for (rows, batch) in part.inserts[part.mapped.len()..].iter_mut().zip(&mut copies) {
-                part.mapped.push(batch_bytes(&rows.batch).saturating_sub(batch.num_rows() * row_bytes));
+                part.mapped
+                    .push(batch_bytes(&rows.batch).saturating_sub(batch.num_rows() * row_bytes(*shard)));
                 *rows = OwnRows::new(RowBatch { batch, row_ids: rows.row_ids.clone() });
             }
         }

@@ -266,8 +266,11 @@ impl Txn {
     ) -> Result<Verdict> {
         let alone = self.locks.is_alone_in(table);
         let keys = if alone { Vec::new() } else { incoming.resources(self.database_id) };
-        let row_mode =
-            if matches!(mode, ConflictMode::Report(_)) { RowLock::Replace } else { RowLock::Probe };
+        let row_mode = match mode {
+            ConflictMode::Report(_) => RowLock::Replace,
+            ConflictMode::ReportToSetKey(_) => RowLock::Remove,
+            ConflictMode::Error | ConflictMode::Skip(_) => RowLock::Probe,
+        };
         self.cover_own_keys(&incoming.layout, &incoming.keys, &incoming.shards)?;
         let (mut attempts, mut met_rows) = (0, false);
         loop {
@@ -337,7 +340,7 @@ impl Txn {
     fn release_checks(&self, mark: usize, is_done_with: impl Fn(Resource) -> bool) {
         self.locks.set.release_since(mark, |resource, mode| {
             let is_of_check = matches!(resource, Resource::Key(..))
-                || [RowLock::Probe, RowLock::Replace].map(Mode::from).contains(&mode);
+                || [RowLock::Probe, RowLock::Replace, RowLock::Remove].map(Mode::from).contains(&mode);
             is_of_check && is_done_with(resource)
         });
     }
@@ -351,7 +354,9 @@ impl Txn {
                 return self.release_checks(before, |lock| matches!(lock, Resource::Row(_)));
             }
             ConflictMode::Skip(_) => verdict.accepted.iter().map(|row| *row as usize).collect(),
-            ConflictMode::Error | ConflictMode::Report(_) => (0..incoming.rows()).collect(),
+            ConflictMode::Error | ConflictMode::Report(_) | ConflictMode::ReportToSetKey(_) => {
+                (0..incoming.rows()).collect()
+            }
         };
         for key in &incoming.keys {
             needed.extend(
@@ -400,9 +405,9 @@ impl Txn {
     ) -> Result<Verdict> {
         let is_reported = |index: IndexId| match mode {
             ConflictMode::Error => false,
-            ConflictMode::Report(indexes) | ConflictMode::Skip(indexes) => {
-                indexes.is_empty() || indexes.contains(&index)
-            }
+            ConflictMode::Report(indexes)
+            | ConflictMode::ReportToSetKey(indexes)
+            | ConflictMode::Skip(indexes) => indexes.is_empty() || indexes.contains(&index),
         };
         let accepted = Vec::with_capacity(incoming.rows());
         let mut verdict =

@@ -3,6 +3,7 @@
 use super::Txn;
 use super::buffer::split_write;
 use crate::data::is_temporary;
+use crate::layout::unique_indexes;
 use arrow::array::RecordBatch;
 use quiver_base::{Error, Result, RowId, Term, TxnId};
 use quiver_storage::{MappedRows, ShardWrite};
@@ -11,7 +12,7 @@ use quiver_storage::{MappedRows, ShardWrite};
 const OWN_KEY_BYTES: usize = 112;
 
 impl Txn {
-    /// Returns the same rows in a [mapped file](MappedRows), where they take no memory. The transaction fails if the file cannot be read.
+    /// Returns the same rows in a [mapped file](MappedRows), where they take no memory. The session fails if the file cannot be read.
     pub fn map_rows(&self, rows: impl IntoIterator<Item = Result<RecordBatch>>) -> Result<Vec<RecordBatch>> {
         let space = self.temporary.as_ref().ok_or_else(|| Error::internal("only a session can map rows"))?;
         space.mapped.map(self.cluster.disk(), rows)
@@ -21,7 +22,8 @@ impl Txn {
     pub(super) fn map_if_large(&mut self, can_be_staged: bool) {
         let threshold = MappedRows::threshold_bytes(self.memory.budget());
         let Some(space) = self.temporary.as_ref().filter(|_| self.buffer.bytes() > threshold) else { return };
-        let row_bytes = size_of::<RowId>() + self.own_keys.indexes() * OWN_KEY_BYTES;
+        let keys = |shard| self.catalog.owner_of(shard).map_or(0, |(_, table)| unique_indexes(table).count());
+        let row_bytes = |shard| size_of::<RowId>() + keys(shard) * OWN_KEY_BYTES;
         let is_wanted = |shard| !can_be_staged || is_temporary(shard);
         let map = |rows: Vec<RecordBatch>| space.mapped.map(self.cluster.disk(), rows.into_iter().map(Ok));
         // Rows for which the disk has no room stay in memory, whose limit then applies.

@@ -96,11 +96,6 @@ impl OwnKeys {
         Ok(None)
     }
 
-    /// The number of indexes whose keys it holds.
-    pub(super) fn indexes(&self) -> usize {
-        self.0.len()
-    }
-
     pub(super) fn add(&mut self, index: IndexId, hash: u64, row: RowRef, position: usize) {
         self.0.entry(index).or_default().entry(hash).or_default().push(OwnKey { row, position });
     }

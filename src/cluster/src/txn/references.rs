@@ -1,9 +1,10 @@
 //! Finds the rows to which foreign keys refer, and locks them FOR KEY SHARE so that they keep their keys.
 
 use super::insert::{blocking, take_rows};
+use super::row_locks::RowLocker;
 use super::{Isolation, RowRef, Txn, concurrent_update, outdated};
 use crate::keys::KeyValues;
-use crate::{LockWait, Locked, RowLock, Table, TableLock};
+use crate::{Catalog, LockWait, Locked, RowLock, Table, TableLock};
 use arrow::array::ArrayRef;
 use quiver_base::{Error, IndexId, Result, Timestamp};
 use quiver_storage::KeyDef;
@@ -14,22 +15,29 @@ const INLINE_KEYS_MAX: usize = 256;
 
 impl Txn {
     /// Locks the rows that have some keys of a unique index, and says for each key whether there is one. `keys` has one array for each
-    /// column. A transaction with one snapshot finds only the rows of that snapshot, and fails with 40001 for a key that has gone since.
+    /// column. A transaction with one snapshot finds only the rows of that snapshot, and fails with 40001 for a key that has gone since, unless it `reads_newest`.
     pub async fn lock_referenced(
         &mut self,
         table: &Arc<Table>,
         index: IndexId,
         keys: &[ArrayRef],
+        reads_newest: bool,
     ) -> Result<Vec<bool>> {
         let table = &self.referenced_table(table, index).await?;
+        let isolation = if reads_newest { Isolation::ReadCommitted } else { self.options.isolation };
+        let has_one_snapshot = isolation != Isolation::ReadCommitted;
+        if has_one_snapshot && self.database.leaves(table).iter().any(|leaf| self.is_replaced(leaf)) {
+            return Err(outdated(table));
+        }
         loop {
-            let has_one_snapshot = self.options.isolation != Isolation::ReadCommitted;
             let read_ts = if has_one_snapshot { self.lease.read_ts } else { self.group.last_commit() };
             let found = self.rows_with_keys(table, index, keys, read_ts).await?;
             let mut rows: Vec<RowRef> = found.iter().flatten().copied().collect();
             rows.sort_unstable();
             rows.dedup();
-            let locked = self.lock_rows(table, &rows, RowLock::KeyShare, LockWait::Block).await?;
+            let source = self.source();
+            let locker = RowLocker { isolation, ..self.locker(&source) };
+            let locked = locker.lock(table, &rows, RowLock::KeyShare, LockWait::Block).await?;
             // A row that has lost its key meanwhile may have passed it on to another one.
             if locked.iter().all(|it| *it == Locked::Same) {
                 return Ok(found.iter().map(Option::is_some).collect());
@@ -38,6 +46,15 @@ impl Txn {
                 return Err(concurrent_update());
             }
         }
+    }
+
+    /// Whether another transaction has truncated or rewritten a table after the snapshot, in which it would seem empty.
+    fn is_replaced(&self, table: &Table) -> bool {
+        let has_these_shards = |catalog: &Catalog| {
+            Some(catalog.databases.get(&self.database_id)?.tables.get(&table.id)?.shards == table.shards)
+        };
+        self.snapshot_catalog.as_deref().and_then(has_these_shards) == Some(false)
+            && has_these_shards(&self.base) == Some(true)
     }
 
     /// Locks a referenced table, and returns its definition as it is then. The key must have kept its types.

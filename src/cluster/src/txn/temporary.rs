@@ -152,17 +152,15 @@ impl Txn {
         self
     }
 
-    /// Drops the temporary objects if the leader has changed since they were created or a file is unreadable, and reports that once.
+    /// Drops the temporary objects if the leader has changed since they were created, and reports that once.
     pub(super) fn check_temporary_space(&mut self) -> Result<()> {
-        let is_whole = self.check_mapped_rows();
-        let is_outdated =
-            |objects: &mut Objects| objects.term != *self.cluster.meta.term.borrow() || is_whole.is_err();
+        self.check_mapped_rows()?;
+        let is_outdated = |objects: &mut Objects| objects.term != *self.cluster.meta.term.borrow();
         let Some(lost) = self.temporary.as_ref().and_then(|space| space.objects.lock().take_if(is_outdated))
         else {
-            return is_whole;
+            return Ok(());
         };
         self.redo_edits();
-        is_whole.map_err(|error| error.with_detail("The temporary objects of the session were dropped."))?;
         if lost.edits.len() <= 1 {
             return Ok(());
         }

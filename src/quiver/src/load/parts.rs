@@ -42,7 +42,8 @@ pub(super) fn of(load: &Load) -> Result<Vec<Part>> {
             "there are {} files of rows, but {} of vectors",
             parts.len(),
             vectors.len()
-        )));
+        ))
+        .with_hint("Put a pattern for --vectors in quotes, so that the shell does not expand it."));
     }
     let rows: Vec<&str> = parts.iter().map(|part| part.file.name()).collect();
     let order = pairing(&rows, &vectors.iter().map(Input::name).collect::<Vec<_>>())?;

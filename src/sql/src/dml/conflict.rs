@@ -20,7 +20,7 @@ use quiver_analyzer::bind::{Analyzer, Binder, Clause, WriteTarget};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, IndexId, Result, SqlState};
 use quiver_catalog::live_columns;
-use quiver_cluster::{ConflictMode, LockWait, Prior, RowLock, RowRef, Table, TriggerEvent};
+use quiver_cluster::{ConflictMode, Prior, RowRef, Table, TriggerEvent};
 use quiver_parser::IndexTarget;
 
 use quiver_types::from_datafusion;
@@ -42,6 +42,7 @@ struct BoundUpdate {
     kept_columns: Vec<ColumnId>,
     /// The positions of the columns that it sets and whose old values nothing reads.
     overwritten: Vec<usize>,
+    sets_key: bool,
     schema: DFSchemaRef,
 }
 
@@ -108,7 +109,8 @@ pub(super) fn bind_conflict(
                     || table.foreign_keys().any(|(_, key)| key.columns.contains(id))
             };
             let overwritten = assignments.iter().map(|(at, _)| *at).filter(|at| !is_read(*at)).collect();
-            Some(BoundUpdate { assignments, condition, kept_columns, overwritten, schema })
+            let sets_key = keys.iter().any(|id| !kept_columns.contains(id));
+            Some(BoundUpdate { assignments, condition, kept_columns, overwritten, sets_key, schema })
         }
     };
     Ok(BoundConflict { keys, update })
@@ -161,7 +163,12 @@ impl BoundConflict {
         written: &mut Written,
     ) -> Result<(RecordBatch, Vec<Upserted>)> {
         let Target { table, references, leaf, .. } = target;
-        let mode = if self.update.is_some() { ConflictMode::Report } else { ConflictMode::Skip };
+        // As in PostgreSQL, the lock depends on the columns that are set, because their values are not known yet.
+        let mode = match &self.update {
+            Some(update) if update.sets_key => ConflictMode::ReportToSetKey,
+            Some(_) => ConflictMode::Report,
+            None => ConflictMode::Skip,
+        };
         let outcome = match leaf {
             Some(leaf) => {
                 let keys = leaf.indexes(ctx, &self.keys)?;
@@ -261,10 +268,6 @@ impl BoundUpdate {
         written: &mut Written,
     ) -> Result<(RecordBatch, Vec<(usize, RowRef)>)> {
         let Target { table, checks, references, leaf } = target;
-        // As in PostgreSQL, the lock depends on the columns that are set, because their values are not known yet.
-        if !table.key_columns_except(&self.kept_columns).is_empty() {
-            Box::pin(ctx.txn.lock_rows(table, rows, RowLock::Remove, LockWait::Block)).await?;
-        }
         let before = BeforeRows::of(ctx, table, TriggerEvent::Update, &self.kept_columns);
         let existing = match leaf {
             Some(leaf) => leaf.fetch(ctx, rows)?.columns().to_vec(),

@@ -138,7 +138,7 @@ impl References {
             if referring.true_count() == 0 || is_replica(ctx) {
                 continue;
             }
-            let missing = own.missing(ctx, &some_of(&values, &referring)?).await?;
+            let missing = own.missing(ctx, &some_of(&values, &referring)?, false).await?;
             if missing.first().is_some_and(|keys| !keys.is_empty()) {
                 let referrer = Referrer { table: own.table.id, constraint: own.constraint.id };
                 let deferred = ctx.pending.is_deferred(own.constraint.id, &own.key);
@@ -223,12 +223,17 @@ impl OwnKey {
     }
 
     /// The keys among `keys` that no row of the parent has. The others stay locked until the transaction ends.
-    async fn missing(&self, ctx: &mut StatementContext<'_>, keys: &[ArrayRef]) -> Result<Vec<ArrayRef>> {
+    async fn missing(
+        &self,
+        ctx: &mut StatementContext<'_>,
+        keys: &[ArrayRef],
+        reads_newest: bool,
+    ) -> Result<Vec<ArrayRef>> {
         let style = quiver_analyzer::bind::cast_style(ctx);
         let wanted =
             converted(&self.table, &self.key.columns, keys, &self.parent, &self.key.referenced, &style)?;
         let wanted = in_order(&self.parent, &self.key, &wanted)?;
-        let found = ctx.txn.lock_referenced(&self.parent, self.key.index, &wanted).await?;
+        let found = ctx.txn.lock_referenced(&self.parent, self.key.index, &wanted, reads_newest).await?;
         let missing = BooleanArray::from(found.into_iter().map(|found| !found).collect::<Vec<_>>());
         some_of(keys, &missing)
     }

@@ -62,12 +62,15 @@ impl Frame<'_> {
                 "cannot open a statement that returns no rows as cursor",
             )
         })?;
-        let is_large = result.held.has_spilled();
-        let mut memory = if is_large { self.ctx.memory.empty() } else { result.held.reserve_copy()? };
+        // Rows that cannot be mapped may still fit in memory.
+        let is_large = result.rest.is_none() && result.held.has_spilled();
+        let mapped = is_large.then(|| self.ctx.txn.map_rows(result.held.batches()).ok()).flatten();
+        let mut memory =
+            if mapped.is_some() { self.ctx.memory.empty() } else { result.held.reserve_copy()? };
         memory.try_grow("a cursor", CURSOR_BYTES + result.sql().len())?;
-        let rows = match &result.rest {
-            Some(_) => Vec::new(),
-            None if is_large => self.ctx.txn.map_rows(result.held.batches())?,
+        let rows = match mapped {
+            Some(rows) => rows,
+            None if result.rest.is_some() => Vec::new(),
             None => vec![result.held.concatenated(&columns)?],
         };
         let mut cursors = self.ctx.calls.cursors.lock();

@@ -71,7 +71,8 @@ pub(super) enum Placement {
 pub(super) fn placement(text: &str) -> Placement {
     let (mut found, mut sets_isolation) = (Placement::Session, false);
     let (mut beginning, mut word) = (None, String::new());
-    for token in Tokens(text) {
+    let mut tokens = Tokens(text).peekable();
+    while let Some(token) = tokens.next() {
         let Token::Word(written) = token else {
             if let Some((_, false)) = beginning.take() {
                 return Placement::Leader;
@@ -101,6 +102,9 @@ pub(super) fn placement(text: &str) -> Placement {
             "snapshot" if known == "set" => return Placement::Leader,
             // SET quiver.consistency and its kin.
             "quiver" if ["set", "show", "reset"].contains(&known) => {}
+            // Each node verifies its own files.
+            "quiver" if matches!(tokens.peek(), Some(Token::Word(it)) if it.eq_ignore_ascii_case("verify_objects")) =>
+                {}
             word if needs_leader(word) => return Placement::Leader,
             _ => {}
         }

@@ -69,7 +69,7 @@ pub(crate) async fn verify(
     while let Some(batch) = rows.try_next().await.map_err(from_datafusion)? {
         let values = super::pick(&batch, &own.places);
         let values = some_of(&values, &own.referring(&values)?)?;
-        let missing = own.missing(ctx, &values).await?;
+        let missing = own.missing(ctx, &values, true).await?;
         if missing.first().is_some_and(|keys| !keys.is_empty()) {
             return Err(own.not_present(ctx, &missing, 0));
         }
@@ -140,7 +140,7 @@ impl Subject {
         let references = References::of(&database, &self.table)?;
         let own = references.own.iter().find(|own| own.constraint.id == self.constraint.id);
         let Some(own) = own else { return Ok(()) };
-        let missing = own.missing(ctx, keys).await?;
+        let missing = own.missing(ctx, keys, false).await?;
         if missing.first().is_none_or(|keys| keys.is_empty()) {
             return Ok(());
         }
