@@ -2,11 +2,11 @@
 
 mod binary;
 mod column;
+mod float;
 mod list;
 pub(crate) mod range;
 mod record;
 pub mod scalar;
-mod shortest;
 #[cfg(test)]
 mod tests;
 mod vector;

@@ -1,6 +1,6 @@
 //! The text forms of single values, digit for digit as PostgreSQL prints them.
 
-use super::shortest::{Shortest, parse_exponent};
+pub use super::float::{put_float4, put_float8};
 use crate::calendar::Zone;
 use crate::calendar::{DAY_US, civil_from_days, is_day, is_instant, offset_at_s};
 use std::io::Write;
@@ -11,72 +11,6 @@ pub(super) const VEC_WRITES: &str = "a Vec takes all bytes";
 /// An integer.
 pub fn put_int(value: i64, out: &mut Vec<u8>) {
     write!(out, "{value}").expect(VEC_WRITES);
-}
-
-/// float4: the fewest digits that read back as the same value.
-pub fn put_float4(value: f32, out: &mut Vec<u8>) {
-    if !put_special(f64::from(value), out) {
-        put_scientific(Shortest::of(value).text(), 6, out);
-    }
-}
-
-/// float8: the fewest digits that read back as the same value.
-pub fn put_float8(value: f64, out: &mut Vec<u8>) {
-    if !put_special(value, out) {
-        put_scientific(Shortest::of(value).text(), 15, out);
-    }
-}
-
-fn put_special(value: f64, out: &mut Vec<u8>) -> bool {
-    if value.is_nan() {
-        out.extend_from_slice(b"NaN");
-    } else if value.is_infinite() {
-        out.extend_from_slice(if value > 0.0 { b"Infinity" } else { b"-Infinity" });
-    } else if value == 0.0 {
-        out.extend_from_slice(if value.is_sign_negative() { b"-0" } else { b"0" });
-    } else {
-        return false;
-    }
-    true
-}
-
-/// `text` is Rust's `-1.25e-7`; PostgreSQL writes exponents below -4 and from `limit` on as `e-07`, others plainly.
-fn put_scientific(text: &[u8], limit: i32, out: &mut Vec<u8>) {
-    let length = text.len();
-    let split = text.iter().position(|byte| *byte == b'e').unwrap_or(length);
-    let exponent = parse_exponent(&text[(split + 1).min(length)..]);
-    let (negative, mantissa) = match text[..split].split_first() {
-        Some((b'-', mantissa)) => (true, mantissa),
-        _ => (false, &text[..split]),
-    };
-    if negative {
-        out.push(b'-');
-    }
-    if exponent < -4 || exponent >= limit {
-        out.extend_from_slice(mantissa);
-        let sign = if exponent < 0 { '-' } else { '+' };
-        write!(out, "e{sign}{:02}", exponent.abs()).expect(VEC_WRITES);
-        return;
-    }
-    let digits = mantissa.iter().copied().filter(|byte| *byte != b'.');
-    let count = mantissa.len() as i32 - i32::from(mantissa.len() > 1);
-    put_plain(digits, count, exponent, out);
-}
-
-fn put_plain(digits: impl Iterator<Item = u8>, count: i32, exponent: i32, out: &mut Vec<u8>) {
-    if exponent < 0 {
-        out.extend_from_slice(b"0.");
-        out.extend(std::iter::repeat_n(b'0', (-exponent - 1) as usize));
-        out.extend(digits);
-        return;
-    }
-    for (position, digit) in (0..).zip(digits) {
-        if position == exponent + 1 {
-            out.push(b'.');
-        }
-        out.push(digit);
-    }
-    out.extend(std::iter::repeat_n(b'0', (exponent + 1 - count).max(0) as usize));
 }
 
 /// date, from days since 1970.
