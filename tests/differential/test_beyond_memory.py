@@ -133,7 +133,12 @@ def test_rows_under_a_savepoint_and_for_triggers_outgrow_the_memory(small, refer
     for server in (small, reference_server):
         with connect(server) as connection:
             connection.execute(f"BEGIN; {statements}; COMMIT")
-            found.append([connection.execute(it).fetchall() for it in (CHUNK_SUMS.replace("chunk", "copy"), "TABLE audit ORDER BY n")])
+            found.append(
+                [
+                    connection.execute(it).fetchall()
+                    for it in (CHUNK_SUMS.replace("chunk", "copy"), "TABLE audit ORDER BY n")
+                ]
+            )
             connection.execute("DROP TABLE copy, audit; DROP FUNCTION audit")
     assert found[0] == found[1]
 

@@ -84,7 +84,13 @@ def measure(context: Context) -> Result:
     def values(run: int) -> dict[str, object]:
         doc = run * 7 % (rows // PER_DOCUMENT)
         of_document = {"doc": doc, "source": f"{doc}.pdf", "meta": Jsonb({"source": f"{doc}.pdf"})}
-        return {"q": vectors[rows + run], "collection": run % 20, "year": 2000 + run % 20, "id": key(run), **of_document}
+        return {
+            "q": vectors[rows + run],
+            "collection": run % 20,
+            "year": 2000 + run % 20,
+            "id": key(run),
+            **of_document,
+        }
 
     with (
         servers.quiver(context.options.quiver) as quiver,
