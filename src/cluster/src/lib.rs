@@ -109,6 +109,7 @@ pub use table_options::{
 };
 pub use txn::new_indexes::NewIndex;
 pub use txn::read::ReadView;
+pub use txn::references::KeyCheck;
 pub use txn::refused_row::RefusedRow;
 pub use txn::row_locks::{LockWait, Locked, RowLocker, ShardReplaced};
 pub use txn::snapshots::ExportedSnapshot;

@@ -18,7 +18,7 @@ mod partitions;
 mod past;
 pub(crate) mod read;
 mod reader;
-mod references;
+pub(crate) mod references;
 pub(crate) mod refused_row;
 pub(crate) mod row_locks;
 pub(crate) mod snapshots;

@@ -13,39 +13,60 @@ use std::sync::Arc;
 /// Above so many keys look-ups leave the async thread.
 const INLINE_KEYS_MAX: usize = 256;
 
+/// The occasion on which a foreign key looks for the rows to which it refers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KeyCheck {
+    /// Rows have just been written. The check never waits, and leaves a busy row to [`KeyCheck::Due`].
+    Early,
+    /// The constraint is due.
+    Due,
+    /// A new constraint is validated against the newest state, whatever the isolation level.
+    Validation,
+}
+
 impl Txn {
     /// Locks the rows that have some keys of a unique index, and says for each key whether there is one. `keys` has one array for each
-    /// column. A transaction with one snapshot finds only the rows of that snapshot, and fails with 40001 for a key that has gone since, unless it `reads_newest`.
+    /// column. A transaction with one snapshot finds only the rows of that snapshot, and fails with 40001 for a key that has gone since.
+    /// As in PostgreSQL, a row that loses its key during the wait counts as missing, even if another row has that key by then.
     pub async fn lock_referenced(
         &mut self,
         table: &Arc<Table>,
         index: IndexId,
         keys: &[ArrayRef],
-        reads_newest: bool,
+        check: KeyCheck,
     ) -> Result<Vec<bool>> {
         let table = &self.referenced_table(table, index).await?;
-        let isolation = if reads_newest { Isolation::ReadCommitted } else { self.options.isolation };
+        let isolation =
+            if check == KeyCheck::Validation { Isolation::ReadCommitted } else { self.options.isolation };
         let has_one_snapshot = isolation != Isolation::ReadCommitted;
         if has_one_snapshot && self.database.leaves(table).iter().any(|leaf| self.is_replaced(leaf)) {
             return Err(outdated(table));
         }
-        loop {
-            let read_ts = if has_one_snapshot { self.lease.read_ts } else { self.group.last_commit() };
-            let found = self.rows_with_keys(table, index, keys, read_ts).await?;
-            let mut rows: Vec<RowRef> = found.iter().flatten().copied().collect();
-            rows.sort_unstable();
-            rows.dedup();
-            let source = self.source();
-            let locker = RowLocker { isolation, ..self.locker(&source) };
-            let locked = locker.lock(table, &rows, RowLock::KeyShare, LockWait::Block).await?;
-            // A row that has lost its key meanwhile may have passed it on to another one.
-            if locked.iter().all(|it| *it == Locked::Same) {
-                return Ok(found.iter().map(Option::is_some).collect());
-            }
-            if has_one_snapshot {
-                return Err(concurrent_update());
-            }
-        }
+        let read_ts = if has_one_snapshot { self.lease.read_ts } else { self.group.last_commit() };
+        let found = self.rows_with_keys(table, index, keys, read_ts).await?;
+        let mut rows: Vec<RowRef> = found.iter().flatten().copied().collect();
+        rows.sort_unstable();
+        rows.dedup();
+        let source = self.source();
+        let wait = if check == KeyCheck::Early { LockWait::Skip } else { LockWait::Block };
+        let locked = RowLocker { isolation, ..self.locker(&source) }
+            .lock(table, &rows, RowLock::KeyShare, wait)
+            .await?;
+        let newest = match locked.iter().any(|it| matches!(it, Locked::Newer(_))) {
+            true => self.rows_with_keys(table, index, keys, self.group.last_commit()).await?,
+            false => Vec::new(),
+        };
+        let term = self.pin_term()?;
+        // The locked version can still be replaced by an update that keeps its keys.
+        let versions =
+            |row| std::iter::successors(Some(row), |row| Some(self.group.successors.of(term, *row)?.row));
+        let lock_of = |row: RowRef| Some(locked[rows.binary_search(&row).ok()?]);
+        let has_key = |(at, row): (usize, &Option<RowRef>)| match row.and_then(lock_of) {
+            Some(Locked::Same) => true,
+            Some(Locked::Newer(row)) => versions(row).any(|version| newest[at] == Some(version)),
+            Some(Locked::Gone | Locked::Busy) | None => false,
+        };
+        Ok(found.iter().enumerate().map(has_key).collect())
     }
 
     /// Whether another transaction has truncated or rewritten a table after the snapshot, in which it would seem empty.

@@ -1,5 +1,5 @@
 //! Foreign keys while rows are written. A new row looks for the row to which it refers at once, and locks it FOR KEY SHARE. A key that is
-//! missing is looked for again at the end of the statement or of the transaction. For a key that goes, [`settle()`] finds the referring
+//! missing or whose row is busy is looked for again at the end of the statement or of the transaction. For a key that goes, [`settle()`] finds the referring
 //! rows at the end of the statement, and applies the foreign key's action to them.
 
 mod keys;
@@ -14,7 +14,7 @@ use quiver_analyzer::constraints::{Change, Event};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, Result, SqlState, TableId};
 use quiver_catalog::live_columns;
-use quiver_cluster::{Constraint, Database, ForeignKey, Referrer, Table};
+use quiver_cluster::{Constraint, Database, ForeignKey, KeyCheck, Referrer, Table};
 use std::sync::Arc;
 
 /// The foreign keys of a table, and those that refer to it. Most tables have none.
@@ -138,7 +138,7 @@ impl References {
             if referring.true_count() == 0 || is_replica(ctx) {
                 continue;
             }
-            let missing = own.missing(ctx, &some_of(&values, &referring)?, false).await?;
+            let missing = own.missing(ctx, &some_of(&values, &referring)?, KeyCheck::Early).await?;
             if missing.first().is_some_and(|keys| !keys.is_empty()) {
                 let referrer = Referrer { table: own.table.id, constraint: own.constraint.id };
                 let deferred = ctx.pending.is_deferred(own.constraint.id, &own.key);
@@ -227,13 +227,13 @@ impl OwnKey {
         &self,
         ctx: &mut StatementContext<'_>,
         keys: &[ArrayRef],
-        reads_newest: bool,
+        check: KeyCheck,
     ) -> Result<Vec<ArrayRef>> {
         let style = quiver_analyzer::bind::cast_style(ctx);
         let wanted =
             converted(&self.table, &self.key.columns, keys, &self.parent, &self.key.referenced, &style)?;
         let wanted = in_order(&self.parent, &self.key, &wanted)?;
-        let found = ctx.txn.lock_referenced(&self.parent, self.key.index, &wanted, reads_newest).await?;
+        let found = ctx.txn.lock_referenced(&self.parent, self.key.index, &wanted, check).await?;
         let missing = BooleanArray::from(found.into_iter().map(|found| !found).collect::<Vec<_>>());
         some_of(keys, &missing)
     }

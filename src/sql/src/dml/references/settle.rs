@@ -17,8 +17,8 @@ use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, Result, RowId, ShardId, SqlState};
 use quiver_catalog::live_columns;
 use quiver_cluster::{
-    Constraint, ForeignKey, LockWait, Locked, ReferentialAction, Referrer, RowLock, RowRef, ShardReplaced,
-    Table, TableLock, TriggerEvent,
+    Constraint, ForeignKey, KeyCheck, LockWait, Locked, ReferentialAction, Referrer, RowLock, RowRef,
+    ShardReplaced, Table, TableLock, TriggerEvent,
 };
 use quiver_exec::{ROW_COLUMN, SHARD_COLUMN};
 use quiver_settings::NestedSettings;
@@ -69,7 +69,7 @@ pub(crate) async fn verify(
     while let Some(batch) = rows.try_next().await.map_err(from_datafusion)? {
         let values = super::pick(&batch, &own.places);
         let values = some_of(&values, &own.referring(&values)?)?;
-        let missing = own.missing(ctx, &values, true).await?;
+        let missing = own.missing(ctx, &values, KeyCheck::Validation).await?;
         if missing.first().is_some_and(|keys| !keys.is_empty()) {
             return Err(own.not_present(ctx, &missing, 0));
         }
@@ -140,7 +140,7 @@ impl Subject {
         let references = References::of(&database, &self.table)?;
         let own = references.own.iter().find(|own| own.constraint.id == self.constraint.id);
         let Some(own) = own else { return Ok(()) };
-        let missing = own.missing(ctx, keys, false).await?;
+        let missing = own.missing(ctx, keys, KeyCheck::Due).await?;
         if missing.first().is_none_or(|keys| keys.is_empty()) {
             return Ok(());
         }
