@@ -5,7 +5,9 @@ use super::{Backends, watchdog};
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 use quiver_base::{DatabaseId, DiskSpace, InterruptFlag, Secret, SqlType, TableId, TemporaryFiles};
-use quiver_cluster::{AdvisoryLocks, BOOTSTRAP_ROLE, Cluster, Database, ExportedSnapshot};
+use quiver_cluster::{
+    AdvisoryLocks, BOOTSTRAP_ROLE, Cluster, Database, ExportedSnapshot, SequenceLocker, Txn,
+};
 use quiver_settings::Settings;
 use quiver_types::Clock;
 use quiver_wire::connection::Encryption;
@@ -49,6 +51,7 @@ pub struct SessionInfo {
     pub interrupt: Interrupt,
     /// What it has locked by pg_advisory_lock.
     pub advisory: tokio::sync::Mutex<AdvisoryLocks>,
+    sequence_locker: Mutex<SequenceLocker>,
     /// What it has prepared and remembers, once it has logged in.
     statements: OnceLock<Arc<dyn ListsStatements>>,
     /// Cursors that were open when the running statement began.
@@ -144,10 +147,14 @@ impl SessionInfo {
         TemporaryFiles { disk, session_bytes, limit_bytes: limit_kb.map(|it| it << 10) }
     }
 
-    /// Waits, for at most its `lock_timeout`, until no other transaction is altering a sequence.
-    pub async fn wait_for_sequence(&self, cluster: &Cluster, sequence: TableId) -> quiver_base::Result<()> {
-        let timeout = || self.settings.get().and_then(|it| it.timeout("lock_timeout"));
-        cluster.wait_for_sequence(self.owner(), (self.database_id, sequence), timeout).await
+    /// Takes the locks on sequences for its open transaction.
+    pub fn sequence_locker(&self) -> SequenceLocker {
+        self.sequence_locker.lock().clone()
+    }
+
+    /// Names the transaction that holds the locks on the sequences which the session uses from now on.
+    pub fn lock_sequences_in(&self, txn: &Txn) {
+        *self.sequence_locker.lock() = txn.sequence_locker();
     }
 
     /// As the cluster knows it: whose transactions, locks and uncommitted sequences are its own.
@@ -248,6 +255,7 @@ impl SessionInfo {
             mailbox: crate::Mailbox::new(pid, identity.database_id),
             interrupt: Interrupt::default(),
             advisory: tokio::sync::Mutex::new(advisory),
+            sequence_locker: Mutex::default(),
             statements: OnceLock::new(),
             cursors: Mutex::default(),
             warnings: Mutex::default(),

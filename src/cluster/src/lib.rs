@@ -112,6 +112,7 @@ pub use txn::read::ReadView;
 pub use txn::references::KeyCheck;
 pub use txn::refused_row::RefusedRow;
 pub use txn::row_locks::{LockWait, Locked, RowLocker, ShardReplaced};
+pub use txn::sequence_locks::SequenceLocker;
 pub use txn::snapshots::ExportedSnapshot;
 pub use txn::temporary::TemporarySpace;
 pub use txn::{ConflictMode, InsertOutcome, Isolation, Prior, RowRef, Savepoint, Txn, TxnOptions, Undoable};

@@ -21,6 +21,7 @@ mod reader;
 pub(crate) mod references;
 pub(crate) mod refused_row;
 pub(crate) mod row_locks;
+pub(crate) mod sequence_locks;
 pub(crate) mod snapshots;
 pub(crate) mod temporary;
 mod validation;

@@ -57,18 +57,18 @@ impl FunctionContext {
         self.database.sequences.get(&id).cloned().ok_or_else(|| no_relation(&id.to_string()))
     }
 
-    fn wait_for_sequence(&self, sequence: TableId) -> Result<()> {
-        let waiting = || self.session.wait_for_sequence(&self.cluster, sequence);
-        match self.cluster.is_sequence_altered(self.session.owner(), (self.session.database_id, sequence)) {
-            true => wait_for(&Cancel::of(&self.session), waiting()),
-            false => Ok(()),
+    fn lock_sequence(&self, sequence: TableId) -> Result<()> {
+        let locker = self.session.sequence_locker();
+        match locker.try_lock(sequence) {
+            true => Ok(()),
+            false => wait_for(&Cancel::of(&self.session), locker.lock(sequence)),
         }
     }
 
     /// The next value, remembered for currval. Waits for the log when the cached range is used up.
     pub fn next_value(&self, sequence: TableId) -> Result<i64> {
         let database = self.session.database_id;
-        self.wait_for_sequence(sequence)?;
+        self.lock_sequence(sequence)?;
         let value = wait(self.cluster.next_value(self.session.owner(), database, sequence))?;
         self.session.set_current_value(sequence, value);
         Ok(value)
@@ -184,7 +184,7 @@ fn set_value(args: &Args<'_>, context: &FunctionContext) -> Result<ArrayRef> {
         }
         let called = called.as_ref().is_none_or(|called| called.value(row));
         let database = context.session.database_id;
-        context.wait_for_sequence(sequence.id)?;
+        context.lock_sequence(sequence.id)?;
         wait(context.cluster.set_value(context.session.owner(), database, sequence.id, value, called))?;
         if called {
             context.session.put_current_value(sequence.id, value);

@@ -5,17 +5,15 @@ mod own;
 
 use crate::cluster::Cluster;
 use crate::command::{Command, Kind};
-use crate::locks::Resource;
 use crate::meta::{SequenceMove, Version, encode_content};
 use crate::proposer::Stamp;
-use crate::{CatalogEdit, Sequence, TableLock};
+use crate::{CatalogEdit, Sequence};
 use bytes::Bytes;
 use own::OwnSequences;
 use parking_lot::Mutex;
 use quiver_base::{DatabaseId, Error, Result, SqlState, TableId, TxnId};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::sync::OwnedMutexGuard;
 
 /// How many values one log entry makes available, as in PostgreSQL. A crash skips what was left of them.
@@ -115,25 +113,6 @@ impl Cluster {
     /// 57P03 on a node that follows: what sessions share in memory is on the leader.
     pub fn require_lead(&self) -> Result<()> {
         self.meta.leader_term().map(drop)
-    }
-
-    /// Whether the open transaction of another session has altered a sequence.
-    pub fn is_sequence_altered(&self, session: u64, key: (DatabaseId, TableId)) -> bool {
-        self.sequences.own.is_altered_by_other(session, key)
-    }
-
-    /// Waits until another transaction that has altered a sequence has ended. Values from before a RESTART could otherwise be given twice.
-    pub async fn wait_for_sequence(
-        &self,
-        session: u64,
-        key: (DatabaseId, TableId),
-        timeout: impl FnOnce() -> Option<Duration>,
-    ) -> Result<()> {
-        if self.is_sequence_altered(session, key) {
-            let (locks, resource) = (self.locks.new_set(session), Resource::Table(key.0, key.1));
-            Box::pin(locks.wait_for(resource, TableLock::RowExclusive.into(), timeout())).await?;
-        }
-        Ok(())
     }
 
     /// The next value of a sequence: durable before it is given out, never given twice, not undone by ROLLBACK. `session` is that of

@@ -66,7 +66,7 @@ impl std::error::Error for ShardReplaced {}
 pub(crate) struct TxnLocks {
     pub(super) set: LockSet,
     pub(super) cluster: Arc<Cluster>,
-    database: DatabaseId,
+    pub(super) database: DatabaseId,
     is_read_only: bool,
     timeout: Mutex<Option<Duration>>,
     /// The term in which locks were taken. A commit in another one is refused.

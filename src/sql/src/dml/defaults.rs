@@ -74,7 +74,7 @@ impl DefaultValues<'_> {
         match source {
             Source::Null => Ok(new_null_array(&ty.arrow_type(), rows)),
             Source::Sequence(sequence) => {
-                self.session.wait_for_sequence(self.cluster, *sequence).await?;
+                self.session.sequence_locker().lock(*sequence).await?;
                 let mut values = Vec::with_capacity(rows);
                 for _ in 0..rows {
                     let (owner, database) = (self.session.owner(), self.session.database_id);

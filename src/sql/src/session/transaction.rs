@@ -160,17 +160,10 @@ impl Session {
         let lock_timeout = self.settings.timeout("lock_timeout");
         let (session, reads) = (self.info.owner(), self.reads());
         let options = TxnOptions { isolation, read_only, lock_timeout, session, reads };
-        self.transaction = Transaction {
-            txn: Some(Box::new(
-                self.shared
-                    .cluster
-                    .begin(self.info.database_id, options)
-                    .with_undoable(self.info.mailbox.clone())
-                    .with_temporary_space(self.temporary.clone()),
-            )),
-            block,
-            ..Transaction::default()
-        };
+        let txn = self.shared.cluster.begin(self.info.database_id, options);
+        let txn = txn.with_undoable(self.info.mailbox.clone()).with_temporary_space(self.temporary.clone());
+        self.info.lock_sequences_in(&txn);
+        self.transaction = Transaction { txn: Some(Box::new(txn)), block, ..Transaction::default() };
         if self.quotas.limits_memory()
             && let Some(txn) = &mut self.transaction.txn
         {

@@ -5,7 +5,6 @@ use crate::cluster::sequences::Key;
 use crate::{Catalog, CatalogEdit, Sequence};
 use parking_lot::Mutex;
 use quiver_base::Result;
-use std::collections::hash_map::Entry;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
@@ -14,8 +13,6 @@ use std::sync::Arc;
 pub(crate) struct OwnSequences {
     /// By session, database and oid.
     all: Mutex<HashMap<(u64, Key), Own>>,
-    /// The session that has altered a committed sequence.
-    altered: Mutex<HashMap<Key, u64>>,
 }
 
 #[derive(Clone, Debug)]
@@ -35,9 +32,6 @@ impl OwnSequences {
         let sequence_in = |catalog: &Catalog, (database, id): Key| {
             catalog.databases.get(&database).and_then(|database| database.sequences.get(&id)).cloned()
         };
-        if let Some(key) = sequence_of(edit).filter(|key| sequence_in(before, *key).is_some()) {
-            self.altered.lock().insert(key, session);
-        }
         match edit {
             CatalogEdit::PutSequence(database, sequence) => {
                 let key = (*database, sequence.id);
@@ -63,11 +57,6 @@ impl OwnSequences {
         }
     }
 
-    /// Whether the open transaction of another session has altered a sequence.
-    pub(super) fn is_altered_by_other(&self, session: u64, key: Key) -> bool {
-        self.altered.lock().get(&key).is_some_and(|it| *it != session)
-    }
-
     /// Writes where a committing session has come to into its edits.
     pub(crate) fn put_positions(&self, session: u64, edits: &mut [CatalogEdit]) {
         let own = self.all.lock();
@@ -86,11 +75,6 @@ impl OwnSequences {
     pub(crate) fn forget(&self, session: u64, edits: &[CatalogEdit], kept: &[CatalogEdit]) {
         let kept: HashSet<Key> = kept.iter().filter_map(sequence_of).collect();
         for key in edits.iter().filter_map(sequence_of).filter(|key| !kept.contains(key)) {
-            if let Entry::Occupied(altered) = self.altered.lock().entry(key)
-                && *altered.get() == session
-            {
-                altered.remove();
-            }
             let mut all = self.all.lock();
             match all.get_mut(&(session, key)).filter(|own| own.is_kept) {
                 Some(own) => {
