@@ -168,36 +168,40 @@ fn containment(name: &str, order: [usize; 2]) -> Function {
 }
 
 fn keys(name: &str, all: bool) -> Function {
-    Function::new(name, Volatility::Immutable, SqlType::Bool, move |args| {
+    let test = Function::new(name, Volatility::Immutable, SqlType::Bool, move |args| {
         let documents = args.text(0)?;
         let wanted = match args.ty(1) {
             SqlType::Array(_) => args.array(1).clone(),
             _ => args.cast(1, &SqlType::Text)?,
         };
-        let mut out = BooleanBuilder::new();
+        let lists = wanted.as_list_opt::<i32>();
+        let texts = lists.map_or(&wanted, |lists| lists.values()).as_string::<i32>();
+        let place = |argument: usize, row: usize| if args.is_constant(argument) { 0 } else { row };
+        let (mut out, mut names) = (BooleanBuilder::with_capacity(args.rows()), Vec::new());
         for row in 0..args.rows() {
-            if documents.is_null(row) || wanted.is_null(row) {
+            let (of_document, of_keys) = (place(0, row), place(1, row));
+            if documents.is_null(of_document) || wanted.is_null(of_keys) {
                 out.append_null();
                 continue;
             }
-            let document = documents.value(row);
-            let names: Vec<&str> = match document.as_bytes().first() {
-                Some(b'{') => members(document)?.map(|(name, _)| name).collect(),
-                Some(b'[') => elements(document)?.collect(),
-                _ => vec![document],
+            let document = documents.value(of_document);
+            names.clear();
+            match document.as_bytes().first() {
+                Some(b'{') => names.extend(members(document)?.map(|(name, _)| name)),
+                Some(b'[') => names.extend(elements(document)?),
+                _ => names.push(document),
+            }
+            let keys = match lists.map(|lists| &lists.value_offsets()[of_keys..]) {
+                Some(offsets) => offsets[0] as usize..offsets[1] as usize,
+                None => of_keys..of_keys + 1,
             };
+            let mut keys = keys.filter(|at| texts.is_valid(*at)).map(|at| texts.value(at));
             let has = |key: &str| names.iter().any(|name| name.starts_with('"') && is_text(name, key));
-            out.append_value(match wanted.as_list_opt::<i32>() {
-                Some(list) => {
-                    let items = list.value(row);
-                    let mut items = items.as_string::<i32>().iter().flatten();
-                    if all { items.all(has) } else { items.any(has) }
-                }
-                None => has(wanted.as_string::<i32>().value(row)),
-            });
+            out.append_value(if all { keys.all(has) } else { keys.any(has) });
         }
         Ok(Arc::new(out.finish()))
-    })
+    });
+    test.keeping_constants()
 }
 
 fn combine(name: &str, both: fn(Json, Json) -> Json) -> Function {

@@ -15,7 +15,7 @@ const BLOCK_BYTES_GUESS: usize = 32 * 1024;
 /// An eviction visits every block, so it frees at least one part in this many.
 const EVICTED_SHARE: usize = 8;
 
-/// A run of rows of one column.
+/// A run of rows of one column. For a field of documents, `row_group` is the first row and `block` is the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct BlockKey {
     /// The open segment: a number given in this process.

@@ -52,9 +52,35 @@ pub trait RowFilter: Any + Send + Sync + Debug {
     fn implies(&self, _condition: &dyn ComputedValues) -> bool {
         false
     }
+    /// The predicate over fields that it extracts from documents; `None` if it extracts none.
+    fn over_fields(&self) -> Option<&FieldFilter> {
+        None
+    }
     /// Equal keys mean equal predicates: results may be cached under it. `None`: do not cache (volatile).
     fn cache_key(&self) -> Option<&str>;
 }
+
+/// A filter that reads fields of documents as if they were columns. Segments keep their values, so that the next filter on a field
+/// parses no document.
+#[derive(Debug)]
+pub struct FieldFilter {
+    /// The fields.
+    pub fields: Vec<DocumentField>,
+    /// The predicate. Its batches have the fields behind the columns that it asks for.
+    pub test: Arc<dyn RowFilter>,
+}
+
+/// A value that depends on nothing but one column of its row.
+pub struct DocumentField {
+    /// The column.
+    pub column: ColumnId,
+    /// Equal names mean equal values.
+    pub name: String,
+    /// Computes the field from values of the column.
+    pub extract: Box<dyn Fn(ArrayRef) -> Result<ArrayRef> + Send + Sync>,
+}
+
+quiver_base::opaque_debug!(DocumentField);
 
 /// A filter that has conditions of the form `vector @@ query`. Gin indexes answer these exactly, so that they need no recheck.
 #[derive(Debug)]

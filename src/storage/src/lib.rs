@@ -62,8 +62,8 @@ pub use counters::{CacheStats, damaged_copies, request_counts};
 pub use env::{StorageEnv, StorageOptions};
 pub use expiry::{Expiry, ExpiryRule};
 pub use filter::{
-    ColumnStats, ComputedValues, ComputedVectors, LexemeFilter, Matched, RowFilter, ScoreCondition,
-    ScoreFilter, VectorForm,
+    ColumnStats, ComputedValues, ComputedVectors, DocumentField, FieldFilter, LexemeFilter, Matched,
+    RowFilter, ScoreCondition, ScoreFilter, VectorForm,
 };
 pub use gc::DeletionGuard;
 pub use inventory::{SegmentSummary, StoredBytes};

@@ -4,6 +4,7 @@
 use super::shards::{Nearest, TableView};
 use crate::operators::rounds::{candidates_for, next_round};
 use crate::scan::filter::Predicate;
+use crate::scan::filter::fields::document_of;
 use arrow::array::Array;
 use arrow::datatypes::Schema;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
@@ -24,6 +25,8 @@ const CALL_NANOS: u64 = 15;
 const LONG_CALL_NANOS: u64 = 100;
 /// The time to find one more candidate in an index and to read its columns.
 const CANDIDATE_NANOS: u64 = 2_000;
+/// That time grows in proportion for vectors of more dimensions than these.
+const CANDIDATE_DIMENSIONS: u64 = 384;
 /// A bitmap that takes less than this is always built. Each round is charged as much beside its candidates, so that a repeated
 /// filter soon gets its bitmap.
 const ROUND_NANOS: u64 = 200_000;
@@ -68,7 +71,8 @@ impl FilteredSearch<'_> {
         let (mut stats, mut rounds) = (SearchStats::default(), Vec::new());
         // The first shard keeps the account of the whole table.
         let is_cheaper = |wanted: usize| {
-            let cost = ROUND_NANOS + wanted as u64 * CANDIDATE_NANOS;
+            let dimensions = self.vector.map_or(0, |it| it.len() as u64).max(CANDIDATE_DIMENSIONS);
+            let cost = ROUND_NANOS + wanted as u64 * CANDIDATE_NANOS * dimensions / CANDIDATE_DIMENSIONS;
             is_repeated || shards[0].1.charge_filter(filter, cost, ROUND_NANOS + budget)
         };
         let mut found = None;
@@ -147,6 +151,10 @@ fn row_nanos(predicate: &Arc<dyn PhysicalExpr>, table: &Schema) -> u64 {
     let mut nanos = ROW_NANOS;
     // The closure never fails.
     let _ = predicate.apply(|expr| {
+        // Segments cache the fields of documents, which then cost as much as columns.
+        if document_of(expr).is_some() {
+            return Ok(TreeNodeRecursion::Jump);
+        }
         if expr.is::<ScalarFunctionExpr>() || expr.is::<LikeExpr>() || expr.is::<InListExpr>() {
             nanos += collect_columns(expr).iter().map(call_nanos).max().unwrap_or(0);
         }

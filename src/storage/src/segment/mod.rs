@@ -11,6 +11,7 @@ mod data_file;
 mod data_writer;
 mod deletes;
 mod extend;
+mod fields;
 mod group_graphs;
 mod integrity;
 mod key_groups;

@@ -4,6 +4,7 @@ use super::blocks::Blocks;
 use super::cold::{ColdLists, ColdOwners};
 use super::cold_vectors::ColdVectors;
 use super::data_file::DataFile;
+use super::fields::FieldNumbers;
 use super::group_graphs::GroupGraphs;
 use super::key_groups::KeyGroups;
 use super::places::Places;
@@ -52,6 +53,7 @@ pub(super) struct Parts {
     /// What the cache of decoded columns knows the segment by.
     pub(super) number: u64,
     pub(super) ahead: ReadAhead,
+    pub(super) fields: FieldNumbers,
     pub(super) env: Arc<StorageEnv>,
     pub(super) data: Files<(), DataFile>,
     pub(super) vectors: Files<ColumnId, Opened<VectorColumn>>,
@@ -148,6 +150,7 @@ impl Segment {
         let parts = Arc::new(Parts {
             number: OPENED.fetch_add(1, Ordering::Relaxed),
             ahead: ReadAhead::default(),
+            fields: FieldNumbers::default(),
             env: env.clone(),
             data: Files::new(&env.open_files, is_small),
             vectors: Files::new(&env.open_files, is_small),

@@ -7,8 +7,11 @@ use super::{Locator, ScanBatch, ScanPart, ScanRequest, Snapshot};
 use crate::filter::Matched;
 use crate::lookup::{near_candidates, partition_key_candidates};
 use crate::visibility::Alive;
-use crate::{RowFilter, TableLayout};
-use arrow::array::Array;
+use crate::{FieldFilter, RowFilter, Segment, TableLayout, batch_of};
+use arrow::array::{Array, UInt32Array};
+use arrow::compute::take;
+use arrow::datatypes::{Field, Schema};
+use arrow::record_batch::RecordBatch;
 use quiver_base::{ColumnId, Error, IndexId, Result, batch_bytes};
 use std::ops::Range;
 use std::sync::Arc;
@@ -329,6 +332,28 @@ pub(crate) fn passing(
     Ok((pieces.len(), index))
 }
 
+/// The fields of fewer rows are not worth a place in the cache.
+const FIELD_ROWS_MIN: usize = 256;
+
+/// Appends the fields of a filter to the stored columns of a range of rows, or of `seen` in it.
+fn with_fields(
+    stored: RecordBatch,
+    (segment, layout): (&Segment, &TableLayout),
+    filter: &FieldFilter,
+    range: &Range<u32>,
+    seen: Option<&[u32]>,
+) -> Result<RecordBatch> {
+    let seen = seen.map(|rows| UInt32Array::from_iter_values(rows.iter().map(|row| row - range.start)));
+    let (schema, mut columns, rows) = stored.into_parts();
+    let mut fields = schema.fields().to_vec();
+    for field in &filter.fields {
+        let all = segment.field(layout, field, range.clone())?;
+        fields.push(Arc::new(Field::new("field", all.data_type().clone(), true)));
+        columns.push(seen.as_ref().map_or(Ok(all.clone()), |seen| take(&all, seen, None))?);
+    }
+    batch_of(Arc::new(Schema::new(fields)), columns, rows)
+}
+
 /// The rows out of a range, or out of `seen` in it, that pass. A row that the reader cannot see is not looked at: the filter
 /// might fail on it.
 pub(super) fn evaluate(
@@ -338,9 +363,23 @@ pub(super) fn evaluate(
     range: Range<u32>,
     seen: Option<&[u32]>,
 ) -> Result<Vec<u32>> {
-    let batch = match seen {
-        Some(rows) => container.take(layout, filter.columns(), rows)?,
-        None => container.read(layout, filter.columns(), range.clone())?,
+    let read = |filter: &dyn RowFilter| match seen {
+        Some(rows) => container.take(layout, filter.columns(), rows),
+        None => container.read(layout, filter.columns(), range.clone()),
+    };
+    let reads_most = range.len() >= FIELD_ROWS_MIN && seen.is_none_or(|rows| 2 * rows.len() >= range.len());
+    let (filter, batch) = match container {
+        // A document from which a field cannot be extracted may be one that the filter never gets to see.
+        Part::Segment(sealed)
+            if reads_most
+                && let Some(over) = filter.over_fields()
+                && let Ok(batch) = read(over.test.as_ref()).and_then(|stored| {
+                    with_fields(stored, (&sealed.segment, layout), over, &range, seen)
+                }) =>
+        {
+            (over.test.as_ref(), batch)
+        }
+        _ => (filter, read(filter)?),
     };
     let mask = filter.evaluate(&batch)?;
     if mask.len() != batch.num_rows() {

@@ -1,6 +1,7 @@
 //! Adapts a predicate to storage's `RowFilter`. DataFusion evaluates it, and prunes row groups by their statistics.
 
 mod cache_key;
+pub(crate) mod fields;
 mod gin;
 pub(crate) mod indexed_values;
 mod partitions;
@@ -35,8 +36,8 @@ use quiver_base::{ColumnId, Result};
 use quiver_cluster::{Index, IndexMethod, Table};
 use quiver_index::VectorIndexKind;
 use quiver_storage::{
-    Allowed, ColumnStats, ComputedColumn, ComputedValues, Constraint, LexemeFilter, LookupKind, RowFilter,
-    ScoreFilter, TableLayout, batch_of,
+    Allowed, ColumnStats, ComputedColumn, ComputedValues, Constraint, FieldFilter, LexemeFilter, LookupKind,
+    RowFilter, ScoreFilter, TableLayout, batch_of,
 };
 use std::any::Any;
 use std::collections::HashSet;
@@ -202,6 +203,7 @@ pub(crate) struct ExprFilter {
     pruning: OnceLock<Option<Arc<PruningPredicate>>>,
     cache_key: OnceLock<Option<String>>,
     constraints: OnceLock<Constraints>,
+    over_fields: OnceLock<Option<FieldFilter>>,
     /// A condition has failed on a row that one before it might have left out.
     in_turn: AtomicBool,
 }
@@ -218,9 +220,9 @@ impl ExprFilter {
 
     fn of(of: Narrow, seen: Option<String>) -> ExprFilter {
         let volatile = datafusion::physical_expr_common::physical_expr::is_volatile(&of.predicate);
-        let (pruning, cache_key, constraints) = Default::default();
+        let (pruning, cache_key, constraints, over_fields) = Default::default();
         let in_turn = AtomicBool::new(of.is_fenced);
-        ExprFilter { of, seen, volatile, pruning, cache_key, constraints, in_turn }
+        ExprFilter { of, seen, volatile, pruning, cache_key, constraints, over_fields, in_turn }
     }
 
     fn understood(&self) -> &Constraints {
@@ -366,6 +368,10 @@ impl RowFilter for ExprFilter {
             Some(value) => self.on_value(value, column).unwrap_or_default(),
             None => Vec::new(),
         }
+    }
+
+    fn over_fields(&self) -> Option<&FieldFilter> {
+        self.over_fields.get_or_init(|| self.split_at_fields()).as_ref()
     }
 
     fn cache_key(&self) -> Option<&str> {

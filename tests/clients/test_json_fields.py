@@ -1,0 +1,73 @@
+"""Filters on fields of JSON documents, whose values segments cache, give the rows that the documents do."""
+
+import json
+
+import psycopg
+import pytest
+
+ROWS = 3_000
+
+
+def document(id):
+    if id % 11 == 0:
+        return [None, [1, "a"], "text"][id % 3]
+    return {"source": f"file{id % 7}", 'a"b': id % 5, "year": 2000 + id % 9, "in": {"groups": [f"g{id % 4}", "all"]}}
+
+
+def member(value, *keys):
+    for key in keys:
+        value = value.get(key) if isinstance(value, dict) else None
+    return value
+
+
+FILTERS = [
+    ("meta->>'source' = %s", ["file3"], lambda id, it: member(it, "source") == "file3"),
+    ("meta->>'source' = %s", ["file4"], lambda id, it: member(it, "source") == "file4"),
+    ("meta->>%s = '2003'", ["year"], lambda id, it: member(it, "year") == 2003),
+    ("meta->>%s = '2003'", ["source"], lambda id, it: False),
+    ("meta->>'a\"b' = '2' AND id %% 2 = 0", [], lambda id, it: member(it, 'a"b') == 2 and id % 2 == 0),
+    ("other->>'source' = 'file3'", [], lambda id, it: member(document(id + 1), "source") == "file3"),
+    ("(meta->>'year')::int > 2006 OR meta->>'year' IS NULL", [], lambda id, it: (member(it, "year") or 9999) > 2006),
+    ("meta->'in'->'groups' ?| %s", [["g1", None]], lambda id, it: "g1" in (member(it, "in", "groups") or [])),
+    ("meta #> '{in,groups}' ?& %s", [["g2", "all"]], lambda id, it: "g2" in (member(it, "in", "groups") or [])),
+    ("meta #>> '{in,groups,0}' = 'g3' AND meta ? 'year'", [], lambda id, it: member(it, "year") and id % 4 == 3),
+    ("meta->>1 = 'a'", [], lambda id, it: isinstance(it, list)),
+]
+
+
+@pytest.fixture
+def docs(admin):
+    admin.execute("CREATE TABLE docs (id int, meta jsonb, other json, v vector(2))")
+    with admin.cursor().copy("COPY docs FROM STDIN") as copy:
+        for id in range(ROWS):
+            copy.write_row((id, json.dumps(document(id)), json.dumps(document(id + 1)), f"[{id},0]"))
+    admin.execute("VACUUM docs")
+    return admin
+
+
+@pytest.mark.parametrize("prepare", [False, True])
+def test_scans_and_searches_find_the_rows(docs, prepare):
+    for deleted in (0, ROWS // 5):
+        docs.execute("DELETE FROM docs WHERE id < %s", [deleted])
+        for condition, values, passes in FILTERS:
+            expected = [(id,) for id in range(deleted, ROWS) if passes(id, document(id))]
+            for order, count in [("id", ROWS), ("v <-> '[0,0]' LIMIT 9", 9)]:
+                rows = docs.execute(f"SELECT id FROM docs WHERE {condition} ORDER BY {order}", values, prepare=prepare)
+                assert rows.fetchall() == expected[:count], condition
+
+
+def test_a_renamed_column_keeps_its_own_fields(docs):
+    count = "SELECT min(id) FROM docs WHERE meta->>'source' = 'file3'"
+    assert docs.execute(count).fetchone() == (3,)
+    docs.execute("ALTER TABLE docs RENAME meta TO old; ALTER TABLE docs RENAME other TO meta")
+    assert docs.execute(count).fetchone() == (2,)
+
+
+def test_only_a_visible_document_raises_an_error(docs):
+    docs.execute("""INSERT INTO docs (id, other) VALUES (-1, '{"source": "\\u0000"}')""")
+    docs.execute("VACUUM FULL docs")
+    count = "SELECT count(*) FROM docs WHERE other->>'source' = 'file3'"
+    with pytest.raises(psycopg.errors.UntranslatableCharacter):
+        docs.execute(count)
+    docs.execute("DELETE FROM docs WHERE id = -1")
+    assert docs.execute(count).fetchone()[0] > 0
