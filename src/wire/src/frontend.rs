@@ -139,11 +139,8 @@ impl Body {
 
     /// Text up to a NUL.
     pub fn text(&mut self) -> Result<String> {
-        let end = self
-            .bytes
-            .iter()
-            .position(|byte| *byte == 0)
-            .ok_or_else(|| violation("invalid string in message"))?;
+        let text = std::ffi::CStr::from_bytes_until_nul(&self.bytes);
+        let end = text.map_err(|_| violation("invalid string in message"))?.count_bytes();
         let text = match self.encoding {
             None => utf8(&self.bytes[..end])?.to_owned(),
             Some(encoding) => encoding.decode(&self.bytes[..end])?.into_owned(),

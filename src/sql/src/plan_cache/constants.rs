@@ -475,8 +475,9 @@ fn finished<'a>(mut lifted: Lifted<'a>, query: &str, kept: usize) -> Option<Lift
 }
 
 fn is_vector(text: &str) -> bool {
-    text.starts_with('[')
-        && text.bytes().all(|byte| byte.is_ascii_digit() || b"[]+-.,eE \t\n\r".contains(&byte))
+    let is_allowed = |byte: u8| matches!(byte, b'+'..=b'.' | b'0'..=b'9' | b'[' | b']' | b'e' | b'E' | b' ' | b'\t' | b'\n' | b'\r');
+    // Without an early exit, the compiler tests many bytes at once.
+    text.starts_with('[') && text.bytes().fold(true, |all, byte| all & is_allowed(byte))
 }
 
 #[cfg(test)]

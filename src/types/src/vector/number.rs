@@ -25,7 +25,7 @@ pub(super) fn read_number(text: &str, start: usize) -> Option<Number> {
     let bytes = text.as_bytes();
     let negative = bytes.get(start) == Some(&b'-');
     let at = start + usize::from(matches!(bytes.get(start), Some(b'+' | b'-')));
-    if let Some((end, value)) = named(bytes, at) {
+    if let Some((end, value)) = plain_decimal(bytes, at).or_else(|| named(bytes, at)) {
         let value = if negative { -value } else { value };
         return Some(Number { end, value, overflow: false, underflow: false });
     }
@@ -40,6 +40,32 @@ pub(super) fn read_number(text: &str, start: usize) -> Option<Number> {
     let mantissa = bytes[at..end].iter().take_while(|byte| !matches!(byte, b'e' | b'E'));
     let nonzero = mantissa.into_iter().any(|byte| matches!(byte, b'1'..=b'9'));
     Some(finished(end, value, nonzero))
+}
+
+/// The powers of ten that an f64 holds exactly.
+const POWERS_OF_TEN: [f64; 23] = [
+    1e0, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10, 1e11, 1e12, 1e13, 1e14, 1e15, 1e16, 1e17, 1e18,
+    1e19, 1e20, 1e21, 1e22,
+];
+/// The bits of an f64 that an f32 lacks.
+const EXTRA_BITS: u32 = f64::MANTISSA_DIGITS - f32::MANTISSA_DIGITS;
+
+/// Reads the usual elements of embeddings in one pass: digits with a point, and no exponent. Returns `None` for all other numbers.
+fn plain_decimal(bytes: &[u8], start: usize) -> Option<(usize, f32)> {
+    let mut digits = 0_u64;
+    let mut read = |mut at: usize| {
+        while let Some(digit) = bytes.get(at).filter(|byte| byte.is_ascii_digit()) {
+            digits = digits.checked_mul(10)?.checked_add(u64::from(digit - b'0'))?;
+            at += 1;
+        }
+        Some(at)
+    };
+    let point = read(start).filter(|point| *point > start && bytes.get(*point) == Some(&b'.'))?;
+    let end = read(point + 1).filter(|end| !matches!(bytes.get(*end), Some(b'e' | b'E')))?;
+    let wide = digits as f64 / POWERS_OF_TEN.get(end - point - 1)?;
+    // The quotient is within two units of its last place. That decides the rounding unless it lies halfway between two f32 values.
+    let from_halfway = (wide.to_bits() % (1 << EXTRA_BITS)).abs_diff(1 << (EXTRA_BITS - 1));
+    (from_halfway > 4).then_some((end, wide as f32))
 }
 
 fn finished(end: usize, value: f32, nonzero: bool) -> Number {
@@ -135,4 +161,34 @@ pub(super) fn read_integer(bytes: &[u8], start: usize) -> Option<(i32, usize)> {
     let value = if negative { -size } else { size };
     let inside = value.clamp(i32::MIN.into(), i32::MAX.into());
     i32::try_from(inside).ok().map(|value| (value, end))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn agrees(text: &str) -> bool {
+        let read = read_number(text, 0).map(|it| (it.end, it.value.to_bits()));
+        read == text.parse::<f32>().ok().map(|it| (text.len(), it.to_bits()))
+    }
+
+    #[test]
+    fn plain_decimals_are_rounded_as_the_standard_library_does() {
+        for bits in (0x3500_0000..0x4c00_0000_u32).step_by(7_919) {
+            let [low, high] = [bits, bits + 1].map(|bits| f64::from(f32::from_bits(bits)));
+            let halfway = low.midpoint(high);
+            for text in [
+                format!("{low:?}"),
+                format!("-{:?}", low as f32),
+                format!("{halfway:?}"),
+                format!("{halfway:.19}"),
+            ] {
+                assert!(agrees(&text), "{text}");
+            }
+        }
+        for text in ["-0.0", "5.", "16777217.0", "16777217.00000000001", "1.5e3", "0.00000000000000000000001"]
+        {
+            assert!(agrees(text), "{text}");
+        }
+    }
 }
