@@ -112,6 +112,15 @@ def test_keys_and_columns_are_read_by_range(start, bucket):
         assert db.execute("SELECT max(body), count(v) FROM t").fetchone() == totals
 
 
+def test_new_keys_are_checked_without_the_key_files(start, bucket):
+    with start(*SMALL_CACHE) as db, db.transaction(force_rollback=True):
+        db.execute(f"INSERT INTO t (id, tenant) SELECT generate_series({ROWS}, {ROWS + 99}), 1")
+        assert fetched(bucket, ".key") == 0
+        with pytest.raises(psycopg.errors.UniqueViolation), db.transaction():
+            db.execute(f"INSERT INTO t (id, tenant) SELECT {ROWS - 1}, 1 UNION ALL SELECT -generate_series(1, 99), 1")
+        assert 0 < fetched(bucket, ".key") < stored(bucket, ".key") / 4
+
+
 def test_concurrent_searches_share_their_fetches(start, bucket, monkeypatch):
     with start(*SMALL_CACHE) as db:
         expected, alone = search(db, 1), fetched(bucket, ".lists")

@@ -1,5 +1,5 @@
 //! Key lookups in a key file that stays in a remote store. The file has only one checksum, so the footer of the segment's Parquet
-//! object holds a directory of its pages.
+//! object holds the range of its keys and a directory of its pages.
 
 use super::remote_object::Reading;
 use super::{KeyMatch, Segment};
@@ -15,12 +15,60 @@ use std::ops::Range;
 const PAGE_ENTRIES: u64 = 4096;
 /// A page is described by its first hash and by the checksums of its hashes and its positions, in so many hexadecimal digits.
 const PAGE_DIGITS: usize = 32;
-/// A smaller file is downloaded whole, and so is any file for more keys than `KEYS_MAX`.
+/// A smaller file is downloaded whole. So is any file of which more than `KEYS_MAX` keys need over half of the pages.
 const RANGED_BYTES_MIN: u64 = 256 << 10;
 const KEYS_MAX: usize = 32;
 
+/// A smaller file takes no longer to download than the footer with its range does.
+const BOUNDED_BYTES_MIN: u64 = 16 << 10;
+/// A range compares only this many bytes of each key.
+const BOUND_BYTES: usize = 16;
+
+fn property_name(kind: &str, file: &ObjectRef) -> String {
+    format!("quiver.{kind}.{}", file.path.rsplit('/').next().unwrap_or_default())
+}
+
 fn directory_name(file: &ObjectRef) -> String {
-    format!("quiver.key_pages.{}", file.path.rsplit('/').next().unwrap_or_default())
+    property_name("key_pages", file)
+}
+
+/// The least and the greatest prefix of some encoded keys. Serial numbers, times and UUIDs of version 7 ascend in that order, so new
+/// ones lie outside of the ranges of all older segments.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct KeyRange {
+    least: u128,
+    greatest: u128,
+}
+
+impl KeyRange {
+    pub(super) const EMPTY: KeyRange = KeyRange { least: u128::MAX, greatest: 0 };
+
+    fn prefix(key: &[u8]) -> u128 {
+        let (mut prefix, length) = ([0; BOUND_BYTES], key.len().min(BOUND_BYTES));
+        prefix[..length].copy_from_slice(&key[..length]);
+        u128::from_be_bytes(prefix)
+    }
+
+    pub(super) fn add(&mut self, key: &[u8]) {
+        let prefix = KeyRange::prefix(key);
+        (self.least, self.greatest) = (self.least.min(prefix), self.greatest.max(prefix));
+    }
+
+    fn contains(self, key: &[u8]) -> bool {
+        (self.least..=self.greatest).contains(&KeyRange::prefix(key))
+    }
+
+    /// The footer's entry for the file of these keys, if that is large enough to need one.
+    pub(super) fn property(self, file: &ObjectRef) -> Option<KeyValue> {
+        let text = format!("{:x}-{:x}", self.least, self.greatest);
+        (file.bytes >= BOUNDED_BYTES_MIN).then(|| KeyValue::new(property_name("key_range", file), text))
+    }
+
+    fn parse(text: &str) -> Option<KeyRange> {
+        let (least, greatest) = text.split_once('-')?;
+        let [least, greatest] = [least, greatest].map(|it| u128::from_str_radix(it, 16).ok());
+        Some(KeyRange { least: least?, greatest: greatest? })
+    }
 }
 
 /// The hashes and the positions of a page. Both are empty behind the last page.
@@ -63,25 +111,37 @@ impl Segment {
         key: &KeyDef,
         wanted: &[&[u8]],
     ) -> Result<Option<Vec<KeyMatch>>> {
-        let is_ranged = |file: &&ObjectRef| file.bytes >= RANGED_BYTES_MIN && wanted.len() <= KEYS_MAX;
-        let Some(file) = self.cold_key_file(key).filter(is_ranged) else { return Ok(None) };
+        let Some(file) = self.cold_key_file(key).filter(|file| file.bytes >= BOUNDED_BYTES_MIN) else {
+            return Ok(None);
+        };
         if wanted.is_empty() {
             return Ok(Some(Vec::new()));
         }
         let data = self.data()?;
+        let range = data.property(&property_name("key_range", file)).and_then(KeyRange::parse);
+        let possible = wanted.iter().enumerate().filter(|(_, key)| range.is_none_or(|it| it.contains(key)));
+        let possible: Vec<(usize, u64)> = possible.map(|(at, key)| (at, key_hash(key))).collect();
+        if possible.is_empty() {
+            return Ok(Some(Vec::new()));
+        }
         let parse =
             |text: &str| text.as_bytes().chunks(PAGE_DIGITS).map(parse_page).collect::<Option<Vec<_>>>();
         let Some(directory) = data.property(&directory_name(file)).and_then(parse) else { return Ok(None) };
         let mut probes = Vec::new();
-        for (wanted, hash) in wanted.iter().map(|bytes| key_hash(bytes)).enumerate() {
+        for &(wanted, hash) in &possible {
             // The entries of one hash may begin at the end of a page and continue over the next ones.
             let start = directory.partition_point(|(first, _)| *first < hash).saturating_sub(1);
             let end = directory.partition_point(|(first, _)| *first <= hash);
             probes.extend((start..end).map(|page| (page, wanted, hash)));
         }
-        let ranges: Vec<_> = probes.iter().flat_map(|(page, ..)| page_ranges(file.bytes, *page)).collect();
+        probes.sort_unstable();
+        let pages: Vec<_> = probes.chunk_by(|one, next| one.0 == next.0).collect();
+        if possible.len() > KEYS_MAX && 2 * pages.len() > directory.len() {
+            return Ok(None);
+        }
+        let ranges: Vec<_> = pages.iter().flat_map(|probes| page_ranges(file.bytes, probes[0].0)).collect();
         let check = |at: usize, bytes: &[u8]| {
-            let (page, ..) = probes[at / 2];
+            let (page, ..) = pages[at / 2][0];
             if crc32c::crc32c(bytes) == directory[page].1[at % 2] {
                 return Ok(());
             }
@@ -91,7 +151,10 @@ impl Segment {
         remote.note_use(Access::Point);
         let (read, mut found) =
             (remote.read(&ranges, check, Access::Point, &Reading::default())?, Vec::new());
-        for (&(_, wanted, hash), [hashes, positions]) in probes.iter().zip(read.as_chunks::<2>().0) {
+        let pages = pages.iter().zip(read.as_chunks::<2>().0);
+        for (&(_, wanted, hash), [hashes, positions]) in
+            pages.flat_map(|(probes, page)| probes.iter().map(move |probe| (probe, page)))
+        {
             let (hashes, positions) =
                 (hashes.as_chunks::<HASH_BYTES>().0, positions.as_chunks::<POSITION_BYTES>().0);
             let start = hashes.partition_point(|other| u64::from_le_bytes(*other) < hash);

@@ -2,7 +2,7 @@
 //! once, so memory holds a row group and the entries of those indexes.
 
 use super::block_table::BlockTable;
-use super::cold_keys::key_directory;
+use super::cold_keys::{KeyRange, key_directory};
 use super::data_writer::{DataWriter, WrittenData};
 use super::meta::places_id;
 use super::places::{self, Places};
@@ -49,7 +49,7 @@ pub struct SegmentWriter {
     columns: Vec<ColumnDef>,
     schema: SchemaRef,
     parquet: DataWriter,
-    keys: Vec<(KeyDef, Vec<usize>, KeyIndexBuilder)>,
+    keys: Vec<(KeyDef, Vec<usize>, KeyIndexBuilder, KeyRange)>,
     lookups: Vec<(LookupDef, LookupCode, usize, LookupBuilder)>,
     orders: Vec<(OrderDef, Vec<usize>, OrderBuilder)>,
     nan_columns: BTreeSet<ColumnId>,
@@ -91,7 +91,7 @@ impl SegmentWriter {
         let mut keys = Vec::new();
         for key in &layout.keys {
             let places = key.columns.iter().map(|id| place(*id)).collect::<Result<_>>()?;
-            keys.push((key.clone(), places, KeyIndexBuilder::new(memory)));
+            keys.push((key.clone(), places, KeyIndexBuilder::new(memory), KeyRange::EMPTY));
         }
         let mut lookups = Vec::new();
         for def in &layout.lookups {
@@ -199,7 +199,7 @@ impl SegmentWriter {
 
     fn append_keys(&mut self, arrays: &[ArrayRef], rows: usize) -> Result<()> {
         let mut bytes = Vec::new();
-        for (_, places, index) in &mut self.keys {
+        for (_, places, index, range) in &mut self.keys {
             let values: Vec<ArrayRef> = places.iter().map(|at| arrays[*at].clone()).collect();
             let encoder = KeyEncoder::new(&values)?;
             index.reserve(rows)?;
@@ -207,6 +207,7 @@ impl SegmentWriter {
                 bytes.clear();
                 if encoder.encode(row, &mut bytes) {
                     index.add(key_hash(&bytes), self.rows + row as u32);
+                    range.add(&bytes);
                 }
             }
         }
@@ -253,13 +254,13 @@ impl SegmentWriter {
             object
         };
         let mut keys = Vec::new();
-        for (key, _, mut index) in self.keys {
+        for (key, _, mut index, range) in self.keys {
             let content = index.frame(self.rows);
             let file = keep(objects.put(&unique_path(shard, segment, &key.id.to_string(), "key"), &content)?);
-            if !objects.is_local()
-                && let Some(directory) = key_directory(&file, &content)
-            {
-                self.parquet.append_key_value_metadata(directory);
+            if !objects.is_local() {
+                for property in range.property(&file).into_iter().chain(key_directory(&file, &content)) {
+                    self.parquet.append_key_value_metadata(property);
+                }
             }
             keys.push((key.id, key.columns, file));
         }
