@@ -143,6 +143,18 @@ def test_rows_under_a_savepoint_and_for_triggers_outgrow_the_memory(small, refer
     assert found[0] == found[1]
 
 
+def test_a_new_unique_key_is_checked_in_several_passes(small):
+    with connect(small) as connection, connection.transaction(force_rollback=True):
+        rows = LIMIT_MB * 10_000
+        connection.execute(
+            f"CREATE TABLE keys AS SELECT n, n % {rows - 1} once, 7 same FROM generate_series(1, {rows}) n"
+        )
+        connection.execute("CREATE UNIQUE INDEX ON keys (n)")
+        for column, value in [("once", 1), ("same", 7)]:
+            with pytest.raises(psycopg.errors.UniqueViolation, match=rf"=\({value}\) is dup"), connection.transaction():
+                connection.execute(f"CREATE UNIQUE INDEX ON keys ({column})")
+
+
 def test_concurrent_sorts_share_the_memory(small):
     with concurrent.futures.ThreadPoolExecutor(3) as pool:
         results = list(pool.map(lambda _: digest(small, [SORT]), range(3)))

@@ -13,6 +13,7 @@ mod insert;
 mod locking;
 mod mapping;
 pub(crate) mod new_indexes;
+mod new_keys;
 mod own_keys;
 mod partitions;
 mod past;

@@ -1,21 +1,15 @@
-//! Rows read back by reference, and a new key checked over all rows.
+//! Reads rows back by reference.
 
-use super::insert::blocking;
 use super::{RowRef, Txn};
 use crate::Table;
-use crate::keys::{KeyValues, as_shown, cannot_create};
-use crate::layout::unique_indexes;
 use arrow::array::{ArrayRef, UInt32Array};
 use arrow::compute::{concat_batches, take_record_batch};
 use arrow::datatypes::Schema;
 use arrow::record_batch::RecordBatch;
-use quiver_base::{ColumnId, Error, IndexId, Result, RowId, ShardId};
-use quiver_storage::{KeyDef, ScanRequest, Snapshot, TableLayout};
-use std::collections::{BTreeMap, HashSet};
+use quiver_base::{ColumnId, Result, RowId, ShardId};
+use quiver_storage::TableLayout;
+use std::collections::BTreeMap;
 use std::sync::Arc;
-
-/// Rows of a piece of a scan over keys.
-const SCAN_BATCH_ROWS: usize = 8_192;
 
 impl Txn {
     /// Columns (all live ones, in order) of rows that this transaction can see or has locked.
@@ -75,63 +69,4 @@ impl Txn {
         }
         Ok(take_record_batch(&fetched, &UInt32Array::from(inverse))?)
     }
-
-    /// Checks a new key over the rows a table has; 23505 naming a duplicate. The caller holds the exclusive lock.
-    pub async fn check_unique(&mut self, table: &Arc<Table>, index: IndexId) -> Result<()> {
-        self.delete_expired(table).await?;
-        let Some(index) = unique_indexes(table).find(|candidate| candidate.id == index) else {
-            return Err(Error::internal(format!("table {} has no unique index {index}", table.id)));
-        };
-        let layout = self.layout(table);
-        let key = layout.keys.iter().find(|key| key.id == index.id).cloned();
-        let key = key.ok_or_else(|| Error::internal("a unique index without its key"))?;
-        let newest = self.group.last_commit();
-        let source = self.source();
-        let snapshots: Vec<_> = table.shards.iter().map(|shard| source.snapshot(*shard, newest)).collect();
-        let (table, schema) = (table.clone(), self.schema_name(table));
-        blocking(move || find_duplicate(&table, &schema, &layout, &key, &snapshots)).await
-    }
-}
-
-fn find_duplicate(
-    table: &Table,
-    schema: &str,
-    layout: &TableLayout,
-    key: &KeyDef,
-    snapshots: &[Arc<Snapshot>],
-) -> Result<()> {
-    let narrow = TableLayout {
-        columns: key.columns.iter().filter_map(|id| layout.column(*id)).cloned().collect(),
-        ..TableLayout::default()
-    };
-    // An error shows the columns, and no bytes made of them.
-    let index = unique_indexes(table).find(|index| index.id == key.id && index.nulls_equal);
-    let shown = index.into_iter().flat_map(|index| &index.columns).map(|key| key.column);
-    let shown: Vec<ColumnId> = shown.filter(|id| layout.column(*id).is_some()).collect();
-    let narrow = TableLayout {
-        columns: narrow
-            .columns
-            .into_iter()
-            .chain(shown.iter().filter_map(|id| layout.column(*id)).cloned())
-            .collect(),
-        ..narrow
-    };
-    let columns = key.columns.iter().copied().chain(shown).collect();
-    let request = ScanRequest { columns, filter: None, batch_rows: SCAN_BATCH_ROWS };
-    let mut seen: HashSet<Vec<u8>> = HashSet::new();
-    for snapshot in snapshots {
-        for part in snapshot.scan_parts(layout, &request)? {
-            for batch in snapshot.scan_part(layout, &request, &part)? {
-                let mut values = KeyValues::new(&narrow, key, &batch.batch)?;
-                for row in 0..values.encoded.len() {
-                    let Some((bytes, _)) = values.encoded[row].take() else { continue };
-                    if !seen.insert(bytes) {
-                        let values = as_shown(table, &narrow, &values, &batch.batch)?;
-                        return Err(cannot_create(table, schema, &values, row));
-                    }
-                }
-            }
-        }
-    }
-    Ok(())
 }
