@@ -39,7 +39,7 @@ pub use interrupts::{
     InterruptFlag, InterruptPace, Interruptible, check_interrupts, interrupt_flag, interruptible,
 };
 pub use intervals::{IntervalField, IntervalFields, IntervalModifier};
-pub use memory::{MemoryBudget, MemoryCache, MemoryQuota, Reservation};
+pub use memory::{MemoryBudget, MemoryCache, MemoryQuota, Reservation, resident_bytes};
 pub use message_text::{bounded_field, without_debug_output};
 pub use network::Network;
 pub use qualified_name::split_name;

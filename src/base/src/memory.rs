@@ -11,6 +11,14 @@ use std::sync::{Arc, Weak};
 /// How often one reservation evicts caches. Another thread can take the freed memory before the reservation does.
 const EVICTIONS_MAX: usize = 8;
 
+/// The anonymous memory of this process, which a container's limit cannot reclaim. Only Linux tells it.
+pub fn resident_bytes() -> Option<u64> {
+    let status = std::fs::read_to_string("/proc/self/status").ok()?;
+    let kilobytes =
+        status.lines().find_map(|line| line.strip_prefix("RssAnon:"))?.split_whitespace().next()?;
+    Some(kilobytes.parse::<u64>().ok()? << 10)
+}
+
 /// A shared limit in bytes.
 #[derive(Debug)]
 pub struct MemoryBudget {

@@ -1,10 +1,10 @@
 //! The allocator of the process, and giving back to the system what is no longer used. Knows nothing of who allocates.
 
 use mimalloc::MiMalloc;
-use quiver_base::{Error, Result};
+use quiver_base::{Error, Result, resident_bytes};
 use std::alloc::{GlobalAlloc, Layout};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 #[global_allocator]
 static ALLOCATOR: Allocator = Allocator;
@@ -48,26 +48,83 @@ unsafe impl GlobalAlloc for Allocator {
 const LIMIT_BYTES_PER_MS: usize = 400_000;
 const TRIM_EVERY_MS_MAX: usize = 10_000;
 
+/// How often the resident size is compared with the limit.
+const WATCH_EVERY: Duration = Duration::from_millis(100);
+/// Under a lower limit, the partly used huge pages of all threads would be a large share of it.
+const HUGE_PAGES_LIMIT_MIN: usize = 1 << 30;
+
 /// mimalloc's `mi_option_purge_delay`, in milliseconds, for which its crate has no name.
 const PURGE_DELAY: libmimalloc_sys::mi_option_t = 15;
 
-/// Gives freed memory back at intervals, for as long as the process lives. The allocator does so only where memory is asked for
-/// again: an idle server would keep what its start, a load or an index build had used. The allocator's own purge is put off:
-/// while rows arrive, it would give back memory that the system then has to clear anew.
+/// Gives freed memory back for as long as the process lives.
+///
+/// The allocator does so only when memory is asked for again, so an idle server would keep what a load or an index build had used.
+/// Its own purge is put off, because the system would have to clear the same memory again and again while rows arrive. Once the
+/// process outgrows its limit, memory goes back as soon as it is freed.
 pub(crate) fn trim_in_background(memory_limit_bytes: usize) -> Result<()> {
+    if memory_limit_bytes < HUGE_PAGES_LIMIT_MIN {
+        avoid_huge_pages();
+    }
     let every =
         Duration::from_millis((memory_limit_bytes / LIMIT_BYTES_PER_MS).min(TRIM_EVERY_MS_MAX) as u64);
-    // SAFETY: sets a number, unless the environment has.
-    unsafe { libmimalloc_sys::mi_option_set_default(PURGE_DELAY, 2 * every.as_millis() as libc::c_long) };
+    // SAFETY: these functions set and read a number. The environment takes precedence over the default.
+    let usual_delay = unsafe {
+        libmimalloc_sys::mi_option_set_default(PURGE_DELAY, 2 * every.as_millis() as libc::c_long);
+        libmimalloc_sys::mi_option_get(PURGE_DELAY)
+    };
+    let mut pressure = Pressure::new(memory_limit_bytes as u64, resident_bytes().unwrap_or(0));
     let trim = move || {
+        let mut trimmed = Instant::now();
         loop {
-            thread::sleep(every);
-            // SAFETY: may be called at any time from any thread.
-            unsafe { libmimalloc_sys::mi_collect(true) };
+            thread::sleep(WATCH_EVERY);
+            let is_high = resident_bytes().is_some_and(|bytes| pressure.is_high_at(bytes));
+            // SAFETY: both functions may be called at any time from any thread.
+            unsafe {
+                if is_high || trimmed.elapsed() >= every {
+                    // Without a delay the allocator assumes that nothing waits to be purged, and would not look.
+                    libmimalloc_sys::mi_option_set(PURGE_DELAY, usual_delay);
+                    libmimalloc_sys::mi_collect(true);
+                    trimmed = Instant::now();
+                }
+                libmimalloc_sys::mi_option_set(PURGE_DELAY, if is_high { 0 } else { usual_delay });
+            }
         }
     };
     let thread = thread::Builder::new().name("quiver-trim".to_owned()).spawn(trim);
     thread.map(drop).map_err(|cause| Error::io("cannot start the thread that trims memory", cause))
+}
+
+fn avoid_huge_pages() {
+    // SAFETY: this sets a flag of the process. A kernel that refuses it leaves everything as it was.
+    #[cfg(target_os = "linux")]
+    unsafe {
+        libc::prctl(
+            libc::PR_SET_THP_DISABLE,
+            1 as libc::c_ulong,
+            0 as libc::c_ulong,
+            0 as libc::c_ulong,
+            0 as libc::c_ulong,
+        );
+    }
+}
+
+/// Decides whether the process has outgrown its limit. Two thresholds keep a size near the limit from changing the answer every time.
+struct Pressure {
+    low_bytes: u64,
+    high_bytes: u64,
+    is_high: bool,
+}
+
+impl Pressure {
+    fn new(limit_bytes: u64, empty_bytes: u64) -> Pressure {
+        let low_bytes = limit_bytes.saturating_add(empty_bytes);
+        Pressure { low_bytes, high_bytes: low_bytes.saturating_add(limit_bytes / 16), is_high: false }
+    }
+
+    fn is_high_at(&mut self, resident_bytes: u64) -> bool {
+        self.is_high = resident_bytes > if self.is_high { self.low_bytes } else { self.high_bytes };
+        self.is_high
+    }
 }
 
 #[cfg(test)]
@@ -85,6 +142,13 @@ mod tests {
                 blocks.into_iter().for_each(|block| Allocator.dealloc(block, layout));
             }
         }
+    }
+
+    #[test]
+    fn pressure_begins_above_the_limit_and_ends_within_it() {
+        let mut pressure = Pressure::new(1_600, 50);
+        let answers = [1_700, 1_751, 1_700, 1_650, 1_700].map(|bytes| pressure.is_high_at(bytes));
+        assert_eq!(answers, [false, true, true, false, false]);
     }
 
     #[test]

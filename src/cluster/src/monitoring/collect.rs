@@ -49,21 +49,13 @@ const OF_ARCHIVE: [Definition<ArchiveStatus, f64>; 6] = [
     }),
 ];
 
-/// The anonymous memory of this process, which a container's limit cannot reclaim. Only Linux tells it.
-fn resident_bytes() -> Option<u64> {
-    let status = std::fs::read_to_string("/proc/self/status").ok()?;
-    let kilobytes =
-        status.lines().find_map(|line| line.strip_prefix("RssAnon:"))?.split_whitespace().next()?;
-    Some(kilobytes.parse::<u64>().ok()? << 10)
-}
-
 /// The metrics that nodes of all roles have.
 pub(crate) fn of_process(is_ready: bool, env: &StorageEnv, disk: &DiskSpace) -> Metrics {
     let (mut metrics, memory) = (Metrics::default(), &env.memory);
     metrics.gauge("quiver_ready", "1 if /readyz answers 200", is_ready.into());
     metrics.gauge("quiver_memory_used_bytes", "Bytes reserved from the limit", memory.used_bytes() as u64);
     metrics.gauge("quiver_memory_limit_bytes", "The memory limit", memory.limit_bytes() as u64);
-    if let Some(bytes) = resident_bytes() {
+    if let Some(bytes) = quiver_base::resident_bytes() {
         metrics.gauge("quiver_memory_resident_bytes", "Resident memory that no file backs", bytes);
     }
     let temporary = [&disk.temporary.files, &disk.temporary.written_bytes, &disk.temporary.present_bytes];
