@@ -116,12 +116,14 @@ def tests() -> list[Step]:
     slow = "" if os.environ.get("QUIVER_LONG") else " or routines-in-queries"
     unoptimized = pytest("-k", f"not ({by_index}{slow})", "tests/cases", QUIVER_TEST_TOPOLOGY="unoptimized")
     drivers = ["-k", "asyncpg or defaults", "tests/clients/test_asyncpg.py", "tests/clients/test_java.py"]
+    spilling = pytest("tests/differential/test_queries.py", QUIVER_TEST_TOPOLOGY="spilling")
     return [
         BUILD,
         suite("clusters", pytest(*usual, "tests/cluster", "tests/released", "tests/manual", workers=2)),
         suite("drivers through a follower", pytest(*drivers, QUIVER_TEST_TOPOLOGY="follower"), "clusters"),
         suite("cases without optimizations", unoptimized, "drivers through a follower"),
-        suite("packages", test_packages, "cases without optimizations"),
+        suite("queries that spill", spilling, "cases without optimizations"),
+        suite("packages", test_packages, "queries that spill"),
         UNITS,
         suite("server tests", test_server),
         suite(

@@ -204,8 +204,19 @@ def unoptimized(binary: str) -> contextlib.AbstractContextManager[Server]:
     return quiver(binary, options=[f"--session-options={off}"])
 
 
+def spilling(binary: str) -> contextlib.AbstractContextManager[Server]:
+    """A server whose statements use temporary files for all but the smallest tables."""
+    return quiver(binary, options=["--spill-limit", "1kB"])
+
+
 # What QUIVER_TEST_TOPOLOGY can name. Each takes the program and yields the server that clients connect to.
-TOPOLOGIES = {"single": quiver, "follower": follower, "query-nodes": query_nodes, "unoptimized": unoptimized}
+TOPOLOGIES = {
+    "single": quiver,
+    "follower": follower,
+    "query-nodes": query_nodes,
+    "unoptimized": unoptimized,
+    "spilling": spilling,
+}
 
 
 def run_unprivileged(*command: str | pathlib.Path) -> None:

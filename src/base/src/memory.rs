@@ -23,6 +23,8 @@ pub fn resident_bytes() -> Option<u64> {
 #[derive(Debug)]
 pub struct MemoryBudget {
     limit_bytes: usize,
+    /// Statements size their work as if this were the limit, but are not refused beyond it.
+    spill_limit_bytes: usize,
     used_bytes: Arc<AtomicUsize>,
     caches: Arc<Mutex<Vec<Weak<dyn MemoryCache>>>>,
     quotas: Vec<MemoryQuota>,
@@ -89,8 +91,14 @@ fn give_back(quotas: &[MemoryQuota], bytes: usize) {
 impl MemoryBudget {
     /// A budget of `limit_bytes`.
     pub fn new(limit_bytes: usize) -> Arc<Self> {
+        MemoryBudget::spilling_early(limit_bytes, limit_bytes)
+    }
+
+    /// A budget of `limit_bytes` whose statements use temporary files as they would under a limit of `spill_limit_bytes`.
+    pub fn spilling_early(limit_bytes: usize, spill_limit_bytes: usize) -> Arc<Self> {
         Arc::new(MemoryBudget {
             limit_bytes,
+            spill_limit_bytes: spill_limit_bytes.min(limit_bytes),
             used_bytes: Arc::default(),
             caches: Arc::default(),
             overdrawn_bytes: Arc::default(),
@@ -103,6 +111,7 @@ impl MemoryBudget {
     pub fn with_quotas(&self, quotas: Vec<MemoryQuota>) -> Arc<Self> {
         Arc::new(MemoryBudget {
             limit_bytes: self.limit_bytes,
+            spill_limit_bytes: self.spill_limit_bytes,
             used_bytes: self.used_bytes.clone(),
             caches: self.caches.clone(),
             overdrawn_bytes: self.overdrawn_bytes.clone(),
@@ -116,6 +125,7 @@ impl MemoryBudget {
     pub fn with_overdraft(&self) -> Arc<Self> {
         Arc::new(MemoryBudget {
             limit_bytes: self.limit_bytes.saturating_add(self.limit_bytes / 4),
+            spill_limit_bytes: self.spill_limit_bytes,
             used_bytes: self.used_bytes.clone(),
             caches: self.caches.clone(),
             overdrawn_bytes: self.overdrawn_bytes.clone(),
@@ -144,9 +154,9 @@ impl MemoryBudget {
         &self.quotas
     }
 
-    /// The least of the limit and the quotas, in bytes.
+    /// The limit by which statements size their work: the least of the limit, the spill limit and the quotas, in bytes.
     pub fn least_limit_bytes(&self) -> usize {
-        self.quotas.iter().map(|quota| quota.limit_bytes).fold(self.limit_bytes, usize::min)
+        self.quotas.iter().map(|quota| quota.limit_bytes).fold(self.spill_limit_bytes, usize::min)
     }
 
     /// No limit, for tests and tools.

@@ -111,6 +111,9 @@ pub(crate) struct Options {
     /// Memory for queries, memtables, index builds and caches, as 8GB, 512MB … [default: 60 % of the machine's]
     #[arg(long, env = "QUIVER_MEMORY_LIMIT", value_name = "SIZE")]
     memory_limit: Option<String>,
+    /// Statements use temporary files as they would under this memory limit [default: the memory limit]
+    #[arg(long, env = "QUIVER_SPILL_LIMIT", value_name = "SIZE")]
+    spill_limit: Option<String>,
     /// Connections served at once [default: 1000]
     #[arg(long, env = "QUIVER_MAX_CONNECTIONS", value_name = "N")]
     max_connections: Option<usize>,
@@ -180,6 +183,7 @@ pub(crate) struct Config {
     pub(crate) hba: Option<HbaSource>,
     pub(crate) session_options: String,
     pub(crate) memory_limit_bytes: usize,
+    pub(crate) spill_limit_bytes: usize,
     pub(crate) max_connections: usize,
     pub(crate) background_threads: usize,
     pub(crate) memtable_bytes: usize,
@@ -239,6 +243,8 @@ impl Config {
                 Some(bytes) => bytes,
                 None => machine_memory_bytes() / 10 * 6,
             },
+            spill_limit_bytes: size("spill-limit", given.spill_limit, file.spill_limit)?
+                .unwrap_or(usize::MAX),
             max_connections: given.max_connections.or(file.max_connections).unwrap_or(1000),
             background_threads: given.background_threads.or(file.background_threads).unwrap_or(cores),
             memtable_bytes: size("memtable-size", given.memtable_size, file.memtable_size)?
@@ -268,6 +274,7 @@ impl Config {
             return Err(config_error(message));
         }
         at_least("memory-limit", self.memory_limit_bytes, 64 << 20)?;
+        at_least("spill-limit", self.spill_limit_bytes, 1 << 10)?;
         at_least("memtable-size", self.memtable_bytes, 64 << 10)?;
         at_least("cache-size", self.cache_bytes as usize, 1 << 20)?;
         at_least("max-connections", self.max_connections, 1)?;

@@ -38,7 +38,7 @@ pub(crate) struct Server {
 impl Server {
     /// Opens the data folder and binds both addresses.
     pub(crate) async fn open(config: &Config) -> Result<Server> {
-        let memory = MemoryBudget::new(config.memory_limit_bytes);
+        let memory = MemoryBudget::spilling_early(config.memory_limit_bytes, config.spill_limit_bytes);
         let cluster = Cluster::open(cluster_config(config, memory.clone())).await?;
         let engine = Engine::new(memory)?;
         let sql_config = ServerConfig {

@@ -125,6 +125,12 @@ async fn files_answer_the_same_without_optimizations() {
     run(&share_of_files(7), Topology::Unoptimized).await;
 }
 
+/// Temporary files must change no answer.
+#[tokio::test(flavor = "multi_thread")]
+async fn files_answer_the_same_when_they_spill() {
+    run(&share_of_files(11), Topology::Spilling).await;
+}
+
 /// These files count how often cached plans are used.
 const OF_THE_PLAN_CACHE: [&str; 2] = ["quiver/plan_cache.slt", "quiver/plan_versions.slt"];
 
@@ -162,7 +168,7 @@ async fn run_file(file: &Path, topology: Topology) -> bool {
     let address = deployment.address;
     let mut runner = Runner::new(move || async move { Ok(Wire { client: try_connect(address).await? }) });
     let outcome = match topology {
-        Topology::Unoptimized => run_ignoring_plans(&mut runner, file).await,
+        Topology::Unoptimized | Topology::Spilling => run_ignoring_plans(&mut runner, file).await,
         _ => runner.run_file_async(file).await,
     };
     match &outcome {
@@ -176,7 +182,7 @@ async fn run(found: &[PathBuf], topology: Topology) {
     let left_out: &[&str] = match topology {
         Topology::Follower => &OF_ONE_NODE,
         Topology::Unoptimized => &OF_THE_PLAN_CACHE,
-        Topology::Single | Topology::QueryNodes => &[],
+        Topology::Single | Topology::QueryNodes | Topology::Spilling => &[],
     };
     let files = found.iter().filter(|file| !left_out.iter().any(|name| file.ends_with(name)));
     let runs = files.map(|file| async move { (!run_file(file, topology).await).then_some(file) });

@@ -20,6 +20,8 @@ pub(crate) enum Topology {
     QueryNodes,
     /// One server whose sessions use no plan cache, no inline execution and no optional rules.
     Unoptimized,
+    /// One server whose statements use temporary files for all but the smallest tables.
+    Spilling,
 }
 
 /// The running processes of a topology. They are killed when this is dropped.
@@ -37,8 +39,11 @@ impl Topology {
             Ok("follower") => Topology::Follower,
             Ok("query-nodes") => Topology::QueryNodes,
             Ok("unoptimized") => Topology::Unoptimized,
+            Ok("spilling") => Topology::Spilling,
             Ok(other) => {
-                panic!("QUIVER_TEST_TOPOLOGY is single, follower, query-nodes or unoptimized, not {other}")
+                panic!(
+                    "QUIVER_TEST_TOPOLOGY is single, follower, query-nodes, unoptimized or spilling, not {other}"
+                )
             }
         }
     }
@@ -50,6 +55,7 @@ impl Topology {
             Topology::Follower => cluster().await,
             Topology::QueryNodes => with_query_nodes().await,
             Topology::Unoptimized => vec![TestServer::start_with(&[("--session-options", UNOPTIMIZED)])],
+            Topology::Spilling => vec![TestServer::start_with(&[("--spill-limit", "64kB")])],
         };
         Deployment { address: nodes.last().expect("a node").address(), _nodes: nodes }
     }
