@@ -28,7 +28,7 @@ pub use column_parts::{ColumnHead, ColumnParts};
 pub use element::Element;
 pub use hnsw::{
     BuildControl, BuildStats, Earlier, EarlierGraph, HnswGraph, HnswParams, MemtableGraph, MemtableLinks,
-    Quantization, Wanted,
+    Quantization, Wanted, follow_vectors,
 };
 pub use ivf::{
     Breadth, ColdLayout, IvfIndex, IvfParams, ListHead, ListOwners, ListSource, WantedList, WantedVector,

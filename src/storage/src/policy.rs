@@ -1,5 +1,7 @@
 //! Which background job is the most useful now.
 
+mod reunions;
+
 use crate::job::{Job, JobInput, JobKind};
 use crate::merge::unknown_columns;
 use crate::run::{
@@ -12,6 +14,7 @@ use crate::snapshot::part::Part;
 use crate::version::Version;
 use crate::{StorageEnv, TableLayout};
 use quiver_base::{ColumnId, SegmentId, ShardId, Timestamp};
+use reunions::Reunion;
 use std::collections::BTreeMap;
 
 /// Segments are of similar size if none is larger than this many times all smaller ones together.
@@ -99,6 +102,8 @@ pub(crate) struct Policy<'a> {
     pub(crate) without_thread: &'a [JobKind],
     pub(crate) oldest_read_ts: Timestamp,
     pub(crate) pace: Pace,
+    /// The result of [`Policy::find_reunions`].
+    pub(crate) reunions: Vec<Reunion>,
 }
 
 impl Policy<'_> {
@@ -114,6 +119,7 @@ impl Policy<'_> {
             .or_else(|| self.spill())
             .or_else(|| self.link())
             .or_else(|| self.split())
+            .or_else(|| self.reunite())
             .or_else(graph_first)
             .or_else(|| self.merge())
             .or_else(|| self.rewrite())
@@ -121,6 +127,11 @@ impl Policy<'_> {
             .or_else(|| self.write_deletes())
             .or_else(|| self.build_cold_lists())
             .or_else(|| self.replace_graph())
+    }
+
+    fn reunite(&self) -> Option<Job> {
+        let ready = self.reunions.iter().find(|reunion| reunion.is_ready)?;
+        self.job(JobKind::Compact, JobInput::Segments(ready.segments.clone()))
     }
 
     /// Whether some rows lack a graph, but so few that building it adds little to the merge that follows.
@@ -377,14 +388,15 @@ impl Policy<'_> {
         self.job(JobKind::WriteDeletes, JobInput::Segments(vec![most.meta().id]))
     }
 
-    /// Segments that no running job works on.
+    /// Segments that no running job works on, and that are not set aside for a reunion.
     fn free_segments(&self) -> impl Iterator<Item = &Sealed> {
         self.version.segments.iter().filter(|sealed| {
             let id = sealed.meta().id;
-            !self.running.iter().any(|job| match &job.input {
-                JobInput::Segments(segments) => job.shard == self.shard && segments.contains(&id),
-                _ => false,
-            })
+            self.reunions.iter().all(|reunion| !reunion.segments.contains(&id))
+                && !self.running.iter().any(|job| match &job.input {
+                    JobInput::Segments(segments) => job.shard == self.shard && segments.contains(&id),
+                    _ => false,
+                })
         })
     }
 }

@@ -412,6 +412,11 @@ fn runs(batch: &RecordBatch, rows: Range<usize>, bytes_max: usize) -> Vec<(Range
     both
 }
 
+/// Whether a single row of a batch has more than `bytes_max`.
+pub(super) fn has_row_over(batch: &RecordBatch, bytes_max: usize) -> bool {
+    runs(batch, 0..batch.num_rows(), bytes_max).iter().any(|(_, bytes)| *bytes > bytes_max)
+}
+
 /// Cuts a write into pieces of about `bytes_max`, so that each fits an entry.
 pub(crate) fn split_write(write: ShardWrite, bytes_max: usize) -> Vec<ShardWrite> {
     let mut pieces = Vec::new();

@@ -8,15 +8,15 @@
 //! where key checks and triggers find them, until the next segment's rows have arrived.
 
 use super::Txn;
-use super::buffer::rows_after;
-use crate::Cluster;
+use super::buffer::{has_row_over, rows_after};
 use crate::command::{Command, Kind};
 use crate::data::DataGroup;
 use crate::proposer::Stamp;
 use crate::requests::{Outcome, leader_changed};
 use crate::threads::blocking;
+use crate::{Cluster, Table};
 use bytes::Bytes;
-use quiver_base::{Error, Result, RowId, ShardId, Term, TxnId, batch_bytes, interrupt_flag};
+use quiver_base::{Error, Result, RowId, ShardId, SqlType, Term, TxnId, batch_bytes, interrupt_flag};
 use quiver_storage::{JobControl, Publish, RowBatch, Shard, ShardWrite, TableLayout};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -125,6 +125,19 @@ impl Txn {
         }
     }
 
+    /// Begins an import for a statement that is about to replace rows of `bytes` in all, if that keeps many vectors out of the log.
+    /// Returns whether the statement has to [end](Txn::end_import) one.
+    pub fn begin_import_of_versions(&mut self, table: &Table, bytes: usize) -> bool {
+        let is_vector = |ty: &SqlType| matches!(ty, SqlType::Vector(_) | SqlType::Halfvec(_));
+        let pays = bytes > self.cluster.config.txn_stage_bytes
+            && table.columns.iter().any(|column| !column.dropped && is_vector(&column.ty));
+        if !pays || self.import != Import::Off {
+            return false;
+        }
+        self.begin_import();
+        self.import != Import::Off
+    }
+
     /// Writes the last segments of an import.
     pub async fn end_import(&mut self) -> Result<()> {
         if self.import == Import::Off {
@@ -167,10 +180,11 @@ impl Txn {
             return Vec::new();
         }
         let take = |(shard, write): &mut (ShardId, ShardWrite)| {
-            let sizes = || write.inserts.iter().map(|rows| batch_bytes(&rows.batch));
+            let batches = || write.inserts.iter().map(|rows| &rows.batch);
             // The path through the log refuses a row that is too long.
-            let may_be_too_long = sizes().any(|bytes| bytes > self.cluster.config.row_bytes_max);
-            if may_be_too_long || sizes().sum::<usize>() < self.import_bytes() / SMALLEST_SHARE {
+            let is_too_long = batches().any(|batch| has_row_over(batch, self.cluster.config.row_bytes_max));
+            if is_too_long || batches().map(batch_bytes).sum::<usize>() < self.import_bytes() / SMALLEST_SHARE
+            {
                 return None;
             }
             let layout = self.layout(self.catalog.owner_of(*shard)?.1);

@@ -13,7 +13,7 @@ use arrow::datatypes::Schema;
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use hashbrown::{HashMap, HashSet};
 use quiver_base::{ColumnId, Error, IndexId, Result, RowId, ShardId, batch_bytes};
-use quiver_storage::{RowBatch, TableLayout, encode_key};
+use quiver_storage::{LINEAGE_STRIDE, RowBatch, TableLayout, encode_key};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -204,10 +204,25 @@ impl Txn {
         };
         let inserted = self.add(&incoming, &accepted)?;
         self.note_replaced(inserted.iter().map(|(at, new)| (rows[*at], *new, keeps_keys[*at])));
+        if !incoming.layout.vector_indexes.is_empty() {
+            self.note_lineage(rows, &inserted);
+        }
         self.note_inserted(table, &incoming.batch, &accepted, &[])?;
         self.cluster.usage().updated(self.database_id, table.id, inserted.len());
         self.stage_if_large().await?;
         Ok(inserted.into_iter().map(|(_, row)| row).collect())
+    }
+
+    /// Tells the shards which rows a large update has replaced, so that the new versions can keep their places in the graphs.
+    fn note_lineage(&self, old: &[RowRef], new: &[(usize, RowRef)]) {
+        if new.len() < LINEAGE_STRIDE as usize {
+            return;
+        }
+        for (at, new) in new.iter().filter(|(_, new)| new.row.0.is_multiple_of(LINEAGE_STRIDE)) {
+            if let Some(shard) = self.group.shard(new.shard).filter(|_| old[*at].shard == new.shard) {
+                shard.note_replacement(old[*at].row, new.row);
+            }
+        }
     }
 
     /// For each updated row, whether it keeps its values in all keys to which a foreign key could refer.

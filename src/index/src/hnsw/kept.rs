@@ -5,8 +5,9 @@ use super::format::{NO_LINK, Section};
 use super::nodes::Nodes;
 use super::rows::NodeRows;
 use super::{HnswGraph, HnswParams};
-use crate::{Metric, VectorColumn};
-use quiver_base::{Error, Result};
+use crate::{Metric, RowSet, VectorColumn};
+use quiver_base::{Error, MemoryBudget, Result};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// A graph over some of the rows that another is to be built over.
@@ -99,6 +100,35 @@ impl<'a> EarlierGraph<'a> {
 impl Earlier<'_> {
     /// Stands for a row that is gone.
     pub const NO_ROW: u32 = u32::MAX;
+}
+
+/// Completes [`Earlier::rows`]: a row that is gone passes its place on to a new row with the same vector, such as its updated version.
+/// Without enough memory, `rows` stays as it is.
+pub fn follow_vectors(old: &VectorColumn, new: &VectorColumn, rows: &mut [u32], memory: &Arc<MemoryBudget>) {
+    let hash = |vectors: &VectorColumn, row: u32| xxhash_rust::xxh3::xxh3_64(vectors.row_bytes(row));
+    let gone = || (0..).zip(rows.iter()).filter(|(at, row)| **row == Earlier::NO_ROW && old.is_present(*at));
+    let count = gone().count();
+    let memory = memory.try_reserve("Building an hnsw index", count * size_of::<(u64, u32)>());
+    if count == 0 || rows.len() - count == new.rows() as usize || memory.is_err() {
+        return;
+    }
+    let mut hashed = Vec::with_capacity(count);
+    hashed.extend(gone().map(|(at, _)| (hash(old, at), at)));
+    hashed.sort_unstable();
+    let mut placed = RowSet::new(new.rows());
+    for row in rows.iter().filter(|row| **row < new.rows()) {
+        placed.insert(*row);
+    }
+    for row in (0..new.rows()).filter(|row| !placed.contains(*row) && new.is_present(*row)) {
+        // Equal vectors share a node, so the first of their rows is enough.
+        let wanted = hash(new, row);
+        if let Some((found, at)) = hashed.get(hashed.partition_point(|(other, _)| *other < wanted))
+            && *found == wanted
+            && old.row_bytes(*at) == new.row_bytes(row)
+        {
+            rows[*at as usize] = row;
+        }
+    }
 }
 
 /// Links of the lowest level that are there before anything is linked.

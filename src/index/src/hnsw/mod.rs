@@ -38,7 +38,7 @@ use rabitq_codes::NodeCoder;
 use search::Question;
 use sketch::Certainty;
 
-pub use kept::{Earlier, EarlierGraph, MemtableLinks};
+pub use kept::{Earlier, EarlierGraph, MemtableLinks, follow_vectors};
 pub use memtable_graph::{MemtableGraph, Wanted};
 pub use quantization::Quantization;
 

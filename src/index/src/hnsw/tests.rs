@@ -205,6 +205,19 @@ fn a_filter_far_from_the_query_keeps_its_recall() {
 }
 
 #[test]
+fn a_row_that_is_gone_passes_its_place_to_its_vector() {
+    let vectors = |values: &[Option<f32>]| {
+        column(1, &values.iter().map(|it| it.map(|it| vec![it])).collect::<Vec<_>>())
+    };
+    let old = vectors(&[Some(1.0), Some(2.0), None, Some(3.0), Some(0.0)]);
+    let new = vectors(&[Some(2.0), None, Some(3.5), Some(1.0)]);
+    let gone = Earlier::NO_ROW;
+    let mut rows = [gone, 0, gone, gone, gone];
+    follow_vectors(&old, &new, &mut rows, &MemoryBudget::unlimited());
+    assert_eq!(rows, [3, 0, gone, gone, gone]);
+}
+
+#[test]
 fn duplicates_share_a_node() {
     let mut rng = StdRng::seed_from_u64(4);
     let mut rows = clustered(&mut rng, 2000, 32, 10);

@@ -203,6 +203,7 @@ pub(crate) async fn run_change(
             Box::pin(change.finder.with_plan(plan).rows(ctx, (params, types), sets_keys)).await?
         }
     };
+    let is_import = change.is_update() && ctx.txn.begin_import_of_versions(&change.table, pieces.bytes());
     let (mut before, mut seen, mut count) = (None, RowRefSet::default(), 0);
     let mut returned = change.returning.as_ref().map(|it| (it, ctx.row_store("rows of RETURNING")));
     while let Some(found) = pieces.next_piece()? {
@@ -229,6 +230,9 @@ pub(crate) async fn run_change(
         }
     }
     before.into_iter().for_each(|(_, savepoint)| ctx.txn.release(savepoint));
+    if is_import {
+        Box::pin(ctx.txn.end_import()).await?;
+    }
     let tag = format!("{} {count}", event.keyword());
     Ok(match returned {
         Some((returning, returned)) => rows_outcome(returning, returned, tag),

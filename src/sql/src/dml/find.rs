@@ -76,6 +76,11 @@ pub(super) struct Pieces {
 }
 
 impl Pieces {
+    /// The bytes of all rows.
+    pub(super) fn bytes(&self) -> usize {
+        self.rows.bytes()
+    }
+
     /// Whether one piece has all rows.
     pub(super) fn is_whole(&self) -> bool {
         self.piece_bytes == usize::MAX

@@ -250,6 +250,8 @@ impl BoundMerge {
         let replaces_rows = has(TriggerEvent::Delete) && has(TriggerEvent::Insert);
         let sets_keys = sets_keys(&self.table, if replaces_rows { &[] } else { &self.kept_columns });
         let mut pieces = self.finder.rows(ctx, (params, types), sets_keys).await?;
+        let is_import =
+            has(TriggerEvent::Update) && ctx.txn.begin_import_of_versions(&self.table, pieces.bytes());
         let (mut before, mut seen, mut count) = (None, RowRefSet::default(), 0);
         // The savepoint keeps the earlier pieces out of the shards, which subqueries read.
         let savepoint = (!pieces.is_whole() && self.has_subqueries()).then(|| ctx.txn.savepoint());
@@ -261,6 +263,9 @@ impl BoundMerge {
             count += self.write_piece(ctx, Run { binder, params, types }, &found).await?;
         }
         savepoint.into_iter().for_each(|it| ctx.txn.release(it));
+        if is_import {
+            Box::pin(ctx.txn.end_import()).await?;
+        }
         Ok(Outcome::Done(format!("MERGE {count}")))
     }
 

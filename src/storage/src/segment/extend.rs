@@ -2,9 +2,12 @@
 
 use super::{RowIds, Segment};
 use crate::segment::reader::Opened;
-use crate::{StorageEnv, VectorIndexDef};
+use crate::{Indexed, VectorIndexDef};
 use quiver_base::{Reservation, Result};
-use quiver_index::{Earlier, EarlierGraph, HnswGraph, RowSet, VectorIndex, VectorIndexKind};
+use quiver_index::{
+    Earlier, EarlierGraph, HnswGraph, RowSet, VectorColumn, VectorIndex, VectorIndexKind, follow_vectors,
+};
+use std::cmp::Reverse;
 use std::sync::Arc;
 
 /// Rows that an index is built over.
@@ -26,24 +29,57 @@ pub(super) struct Heritage {
     _memory: Reservation,
 }
 
-impl Heritage {
-    /// What `earlier` leaves to a segment of rows `ids`, whose vectors have `dim` dimensions. `None` if its graph is of another kind than is declared now.
-    pub(super) fn of(
-        earlier: &Segment,
+impl Segment {
+    /// The graphs of `earlier` that can go on in this segment, beginning with the one that has most of its `vectors`.
+    pub(super) fn heritage(
+        &self,
+        earlier: &[&Segment],
         def: &VectorIndexDef,
-        ids: &RowIds,
-        dim: u16,
-        env: &StorageEnv,
-    ) -> Result<Option<Heritage>> {
-        let Some(index) = earlier.graph(def.id)? else { return Ok(None) };
-        if Heritage::continuable(&index, def, dim).is_none() {
-            return Ok(None);
-        }
-        let memory = env.memory.try_reserve("Building an hnsw index", earlier.meta().rows as usize * 4)?;
-        let rows = successors(&earlier.meta().row_ids, ids);
-        Ok(Some(Heritage { index, rows, _memory: memory }))
+        vectors: &VectorColumn,
+    ) -> Vec<Heritage> {
+        // A merge is no worse off without a graph that it cannot read, and may be what repairs it.
+        let inherit = |earlier: &&Segment| {
+            self.inherit_from(earlier, def, vectors).unwrap_or_else(|error| {
+                tracing::warn!(
+                    %error, index = %def.id,
+                    "merge: could not reuse the hnsw graph of an input segment; indexing its rows from \
+                     scratch"
+                );
+                None
+            })
+        };
+        let mut all: Vec<Heritage> = earlier.iter().filter_map(inherit).collect();
+        all.sort_by_cached_key(|it| Reverse(it.rows.iter().filter(|row| **row != Earlier::NO_ROW).count()));
+        all
     }
 
+    /// Returns `None` if the graph of `earlier` is of another kind than is declared now.
+    fn inherit_from(
+        &self,
+        earlier: &Segment,
+        def: &VectorIndexDef,
+        vectors: &VectorColumn,
+    ) -> Result<Option<Heritage>> {
+        let Some(index) = earlier.graph(def.id)? else { return Ok(None) };
+        if Heritage::continuable(&index, def, vectors.dim()).is_none() {
+            return Ok(None);
+        }
+        let budget = &self.parts.env.memory;
+        let memory = budget.try_reserve("Building an hnsw index", earlier.meta().rows as usize * 4)?;
+        let mut rows = successors(&earlier.meta().row_ids, &self.meta.row_ids);
+        let old_vectors = match &def.of {
+            Indexed::Column { column, .. } => earlier.vectors(*column)?,
+            Indexed::Computed(_) | Indexed::Unknown => earlier.index_vectors(def.id)?,
+        };
+        if let Some(old_vectors) = old_vectors {
+            follow_vectors(&old_vectors, vectors, &mut rows, budget);
+            old_vectors.intact()?;
+        }
+        Ok(Some(Heritage { index, rows, _memory: memory }))
+    }
+}
+
+impl Heritage {
     /// The graph of an index file, if it was built as the index is declared now.
     pub(super) fn continuable<'a>(
         index: &'a VectorIndex,

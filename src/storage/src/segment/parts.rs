@@ -463,19 +463,7 @@ impl Segment {
     ) -> Result<ObjectRef> {
         let is_checked = |earlier: &&Segment| !earlier.meta.has_unchecked_graph(index.id);
         let earlier = &earlier.iter().copied().filter(is_checked).collect::<Vec<_>>()[..];
-        let heritage = earlier.iter().filter_map(|earlier| {
-            let heritage = Heritage::of(earlier, index, &self.meta.row_ids, vectors.dim(), &self.parts.env);
-            // A merge is no worse off than without it, and perhaps is what mends it.
-            heritage.unwrap_or_else(|error| {
-                tracing::warn!(
-                    %error, index = %index.id,
-                    "merge: could not reuse the hnsw graph of an input segment; indexing its rows from \
-                     scratch"
-                );
-                None
-            })
-        });
-        let heritage: Vec<Heritage> = heritage.collect();
+        let heritage = self.heritage(earlier, index, vectors);
         let groups = self.groups_to_index(layout, index, only)?;
         let linked = |vectors: &VectorColumn| {
             u64::from(only.map_or(vectors.present(), |only| only.len().min(vectors.present())))

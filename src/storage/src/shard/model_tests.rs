@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used)] // tests
 
 use super::*;
+use crate::gc;
 use crate::objects::{LocalFs, RealFs};
 use crate::testing::{
     DIM, EXTRA, EXTRA_MISSING, Halved, KEY, KeyBetween, Row, VECTOR, layout, rows, wide_layout,

@@ -1,0 +1,119 @@
+//! Deletes or evicts the objects that a shard no longer needs.
+
+use super::{Local, Shard};
+use crate::Publish;
+use crate::gc::{self, Retired};
+use crate::version::Version;
+use quiver_base::{Result, Timestamp};
+use std::collections::HashSet;
+
+impl Shard {
+    /// Deletes the objects of a publish that came back stale or was never proposed. A failure leaves them to
+    /// [`Shard::collect_garbage`].
+    pub fn discard(&self, publish: &Publish) {
+        let failed = gc::discard(&self.env, publish, &gc::named(&self.version())).err();
+        let mut local = self.local.lock();
+        local.unpublished.retain(|own| own != publish);
+        if let Some(error) = failed {
+            tracing::warn!(
+                shard = self.id.0, %error,
+                "background job: could not delete the objects of a discarded job; garbage collection will \
+                 retry"
+            );
+            local.to_sweep = true;
+        }
+    }
+
+    /// Deletes objects that neither the manifest nor a live snapshot names. Returns how many. Call it when the log has been
+    /// replayed: before that the manifest is of the past.
+    ///
+    /// `confirm` fails if another node may lead. It is asked after it is known what could go and before anything does: whatever a successor
+    /// needs was written or let go of later, so it is not among that.
+    pub fn collect_garbage(&self, confirm: &dyn Fn() -> Result<()>) -> Result<usize> {
+        let collected = self.collect_retired(confirm);
+        let Some(_alone) = self.writing_objects.try_write() else { return collected };
+        Ok(collected? + self.sweep(confirm)?)
+    }
+
+    /// Deletes only what has left the manifest since this process began: on a node that follows, and has objects of its own.
+    pub fn collect_retired(&self, confirm: &dyn Fn() -> Result<()>) -> Result<usize> {
+        let _collecting = self.collecting.lock();
+        let mut retired = std::mem::take(&mut self.local.lock().retired);
+        let confirmed = if retired.is_empty() { Ok(()) } else { confirm() };
+        let collected =
+            confirmed.and_then(|()| gc::collect(&self.env, &mut retired, &gc::named(&self.version())));
+        self.local.lock().retired.extend(retired);
+        collected
+    }
+
+    /// Another node leads and deletes objects in the store that both use. Once this one leads it looks for what is left. The cache makes room for
+    /// others.
+    pub fn leave_garbage(&self) {
+        let retired = {
+            let mut local = self.local.lock();
+            local.to_sweep = true;
+            std::mem::take(&mut local.retired)
+        };
+        let named = gc::named(&self.version());
+        let gone: Vec<String> =
+            retired.iter().flat_map(Retired::paths).filter(|path| !named.contains(path)).collect();
+        gc::evict(&self.env, gone);
+    }
+
+    /// Evicts all objects of a dropped shard from the cache, and leaves their deletion from the shared store to the node that leads.
+    pub fn leave(&self) {
+        gc::evict(&self.env, gc::named(&self.version()).into_iter().collect());
+        self.leave_garbage();
+    }
+
+    /// Whether objects that left the manifest are still to be deleted.
+    pub fn has_retired(&self) -> bool {
+        !self.local.lock().retired.is_empty()
+    }
+
+    /// Paths of objects that this process needs: what the manifest names, what left it and may still be read, and what jobs have made whose publish is
+    /// on its way.
+    pub fn needed_objects(&self) -> HashSet<String> {
+        // One after the other would miss what is published in between.
+        let local = self.local.lock();
+        let mut needed = gc::named(&self.version());
+        needed.extend(local.retired.iter().flat_map(Retired::paths));
+        let unpublished = local.unpublished.iter().flat_map(Publish::objects);
+        needed.extend(unpublished.map(|object| object.path.clone()));
+        needed
+    }
+
+    /// The caller sees to it that no job runs.
+    fn sweep(&self, confirm: &dyn Fn() -> Result<()>) -> Result<usize> {
+        let is_due = |local: &Local| local.to_sweep && local.unpublished.is_empty();
+        if !is_due(&self.local.lock()) {
+            return Ok(0);
+        }
+        let stored = self.env.objects.list(&gc::prefix(self.id))?;
+        confirm()?;
+        let named = {
+            let mut local = self.local.lock();
+            if !is_due(&local) {
+                return Ok(0);
+            }
+            local.to_sweep = false;
+            let mut named = gc::named(&self.version());
+            named.extend(local.retired.iter().flat_map(Retired::paths));
+            named
+        };
+        let swept = gc::sweep(&self.env, &stored, &named);
+        self.local.lock().to_sweep |= swept.is_err();
+        swept
+    }
+
+    /// Deletes the objects of a dropped shard that no other shard needs. Waits for jobs that run; none starts after it.
+    pub fn destroy(&self) -> Result<()> {
+        self.local.lock().destroyed = true;
+        let _alone = self.writing_objects.write();
+        let mut paths = self.needed_objects();
+        // The manifest would pin its own objects.
+        self.change(|version| *version = Version { horizon: Timestamp::MAX, ..Version::default() });
+        paths.extend(self.env.objects.list(&gc::prefix(self.id))?.into_iter().map(|object| object.path));
+        gc::delete(&self.env, paths.into_iter().collect()).map(drop)
+    }
+}
