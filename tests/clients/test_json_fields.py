@@ -56,6 +56,17 @@ def test_scans_and_searches_find_the_rows(docs, prepare):
                 assert rows.fetchall() == expected[:count], condition
 
 
+def test_paths_and_keys_that_print_alike_are_told_apart(docs):
+    docs.execute("""UPDATE docs SET meta = '{"a": {"b": "nested", "": "empty"}, "a, b": "flat"}'""")
+    docs.execute("VACUUM FULL docs")
+    for path, value in [(["a", "b"], "nested"), (["a, b"], "flat"), (["a", None], None), (["a", ""], "empty")]:
+        sql = "SELECT count(*) FROM docs WHERE meta #>> %s IS NOT DISTINCT FROM %s"
+        assert docs.execute(sql, [path, value]).fetchone() == (ROWS,)
+    for keys, count in [(["a", "b"], 0), (["a, b"], 3)]:
+        sql = "SELECT id FROM docs WHERE meta ?& %s ORDER BY v <-> '[0,0]' LIMIT 3"
+        assert len(docs.execute(sql, [keys]).fetchall()) == count
+
+
 def test_a_renamed_column_keeps_its_own_fields(docs):
     count = "SELECT min(id) FROM docs WHERE meta->>'source' = 'file3'"
     assert docs.execute(count).fetchone() == (3,)

@@ -4,13 +4,17 @@ use crate::context::Statement;
 use crate::expressions::lists::Listed;
 use crate::expressions::params::Param;
 use crate::short_circuit::inlined;
-use arrow::datatypes::Schema;
+use arrow::datatypes::{DataType, Schema};
+use datafusion::common::ScalarValue;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::error::Result;
 use datafusion::logical_expr::Volatility;
+use datafusion::physical_expr::expressions::Literal;
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use quiver_base::ColumnId;
 use quiver_functions::{Properties, Reads, text_search};
+use quiver_storage::encode_key;
+use quiver_types::to_datafusion;
 use std::fmt::{self, Write};
 use std::sync::Arc;
 
@@ -94,6 +98,19 @@ pub(in crate::scan) fn is_lasting(condition: &Arc<dyn PhysicalExpr>, schema: &Sc
         && !datafusion::physical_expr_common::physical_expr::is_volatile(condition)
 }
 
+/// Appends what `Debug` leaves open of a value. It escapes no text, and quotes none within an array, so `{a,b}` and `{"a, b"}` look alike.
+fn disambiguate(value: &ScalarValue, name: &mut String) -> Result<()> {
+    let written = match value.data_type() {
+        DataType::List(item) | DataType::FixedSizeList(item, _) if item.data_type().is_primitive() => Ok(()),
+        ty if ty.is_nested() => {
+            let key = encode_key(&[value.to_array()?], 0).map_err(to_datafusion)?.unwrap_or_default();
+            write!(Capped(name), " {}:{}", key.len(), key.escape_ascii())
+        }
+        _ => value.try_as_str().flatten().map_or(Ok(()), |text| write!(name, " {}", text.len())),
+    };
+    Ok(written?)
+}
+
 /// The predicate's text after the ids of its columns: a renamed column must not share a name with its old name's successor.
 /// Literals are printed with their types by `Debug`, long lists by a digest. `seen`: see [`Dependence::text`].
 pub(super) fn name(
@@ -113,6 +130,9 @@ pub(super) fn name(
         if let Some(list) = Listed::list_of(expr) {
             name.push(' ');
             name.push_str(list.digest()?);
+        }
+        if let Some(literal) = expr.downcast_ref::<Literal>() {
+            disambiguate(literal.value(), &mut name)?;
         }
         // A text search configuration can be altered, though the functions that read it count as immutable.
         let call = expr.downcast_ref::<ScalarFunctionExpr>();
