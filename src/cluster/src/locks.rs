@@ -308,10 +308,13 @@ impl LockSet {
         LockSavepoint { listed: held.list.len(), packs: held.packs.len() }
     }
 
-    /// Releases the locks that were taken after a savepoint.
-    pub(crate) fn rollback_to(&self, savepoint: LockSavepoint) {
+    /// Releases the locks that were taken after a savepoint, except those that `is_kept` selects.
+    pub(crate) fn rollback_to(&self, savepoint: LockSavepoint, is_kept: impl Fn(Resource, Mode) -> bool) {
         let held = &mut *self.held.lock();
-        self.release_all(&held.list.split_off(savepoint.listed.min(held.list.len())));
+        let later = savepoint.listed.min(held.list.len())..;
+        let released: Vec<_> =
+            held.list.extract_if(later, |(resource, mode)| !is_kept(*resource, *mode)).collect();
+        self.release_all(&released);
         if held.packs.len() > savepoint.packs {
             let packs = self.locks.table.lock().remove_packs(self.owner, savepoint.packs);
             packs.iter().for_each(|pack| self.release_all(&pack.unpacked));
@@ -383,7 +386,7 @@ impl LockSet {
 
 impl Drop for LockSet {
     fn drop(&mut self) {
-        self.rollback_to(LockSavepoint { listed: 0, packs: 0 });
+        self.rollback_to(LockSavepoint { listed: 0, packs: 0 }, |_, _| false);
     }
 }
 

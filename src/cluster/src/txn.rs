@@ -32,10 +32,10 @@ use crate::cluster::Cluster;
 use crate::cuts::{Cut, Reads};
 use crate::data::{DataGroup, FIRST_TEMPORARY_SHARD};
 use crate::leases::Lease;
-use crate::locks::LockSavepoint;
+use crate::locks::{LockSavepoint, Resource};
 use crate::serializable::Footprint;
 use crate::txn::read::SnapshotSource;
-use crate::{Catalog, CatalogEdit, Database, ReadView, Table};
+use crate::{Catalog, CatalogEdit, Database, ReadView, Table, TableLock};
 use buffer::Buffer;
 use own_keys::OwnKeys;
 use parking_lot::Mutex;
@@ -503,7 +503,11 @@ impl Txn {
         }
         // A reader shares the locks of the transaction that it was made from.
         if !self.is_reader {
-            self.locks.set.rollback_to(mark.locks);
+            // As in PostgreSQL, the use of a sequence outlasts the savepoint.
+            self.locks.set.rollback_to(mark.locks, |resource, mode| {
+                mode == TableLock::RowExclusive.into()
+                    && matches!(resource, Resource::Table(_, id) if self.database.sequences.contains_key(&id))
+            });
         }
     }
 

@@ -177,7 +177,7 @@ fn packed_locks_conflict_as_others_do_and_end_with_their_savepoint() {
     assert_eq!(locks.counts(), (0, 0), "no lock has a slot");
     let are_free = || [7, 7_000, 15_000].map(|id| other.try_acquire(row(id), mode).is_some());
     assert_eq!(are_free(), [false; 3]);
-    large.rollback_to(savepoint);
+    large.rollback_to(savepoint, |_, _| false);
     assert_eq!(are_free(), [false, false, true]);
     drop(large);
     assert_eq!(are_free(), [true; 3]);
