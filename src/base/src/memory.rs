@@ -23,7 +23,7 @@ pub fn resident_bytes() -> Option<u64> {
 #[derive(Debug)]
 pub struct MemoryBudget {
     limit_bytes: usize,
-    /// Statements size their work as if this were the limit, but are not refused beyond it.
+    /// Statements use temporary files as if this were the limit, but are not refused beyond it.
     spill_limit_bytes: usize,
     used_bytes: Arc<AtomicUsize>,
     caches: Arc<Mutex<Vec<Weak<dyn MemoryCache>>>>,
@@ -98,7 +98,7 @@ impl MemoryBudget {
     pub fn spilling_early(limit_bytes: usize, spill_limit_bytes: usize) -> Arc<Self> {
         Arc::new(MemoryBudget {
             limit_bytes,
-            spill_limit_bytes: spill_limit_bytes.min(limit_bytes),
+            spill_limit_bytes,
             used_bytes: Arc::default(),
             caches: Arc::default(),
             overdrawn_bytes: Arc::default(),
@@ -154,9 +154,14 @@ impl MemoryBudget {
         &self.quotas
     }
 
-    /// The limit by which statements size their work: the least of the limit, the spill limit and the quotas, in bytes.
+    /// The limit by which statements decide to use temporary files, in bytes.
+    pub fn spill_limit_bytes(&self) -> usize {
+        self.least_limit_bytes().min(self.spill_limit_bytes)
+    }
+
+    /// The least of the limit and the quotas, in bytes.
     pub fn least_limit_bytes(&self) -> usize {
-        self.quotas.iter().map(|quota| quota.limit_bytes).fold(self.spill_limit_bytes, usize::min)
+        self.quotas.iter().map(|quota| quota.limit_bytes).fold(self.limit_bytes, usize::min)
     }
 
     /// No limit, for tests and tools.

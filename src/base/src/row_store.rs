@@ -33,7 +33,7 @@ enum Entry {
 impl RowStore {
     /// An empty store. Without `files`, it fails with 53200 when memory runs out, and names its rows by `what`.
     pub fn new(memory: &Arc<MemoryBudget>, what: &'static str, files: Option<TemporaryFiles>) -> RowStore {
-        let memory_bytes_max = memory.least_limit_bytes() / MEMORY_SHARE;
+        let memory_bytes_max = memory.spill_limit_bytes() / MEMORY_SHARE;
         RowStore {
             entries: Vec::new(),
             memory: memory.empty(),

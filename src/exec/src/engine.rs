@@ -142,7 +142,7 @@ impl Engine {
     /// See [`Engine::for_one_run`].
     pub(crate) fn fitted(&self, plan: Plan, context: &Arc<QueryContext>) -> datafusion::error::Result<Plan> {
         let plan = crate::distributed::spread(self, plan, context)?;
-        Ok(spill::within_memory(plan, self.memory().least_limit_bytes())?.data)
+        Ok(spill::within_memory(plan, self.memory().spill_limit_bytes())?.data)
     }
 
     /// Runs a physical plan as one stream.
@@ -164,7 +164,7 @@ impl Engine {
             return execute_stream(plan, Arc::new(task));
         };
         let tasks = task.session_config().target_partitions();
-        let task = match spill::batch_rows(&plan, self.memory().least_limit_bytes(), tasks) {
+        let task = match spill::batch_rows(&plan, self.memory().spill_limit_bytes(), tasks) {
             BATCH_ROWS => task,
             rows => {
                 let config = task.session_config().clone().with_batch_size(rows);

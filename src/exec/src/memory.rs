@@ -51,7 +51,7 @@ impl BudgetPool {
 
     /// When memory is short, the operators that hold more than the average spill first.
     fn should_spill(&self, state: &mut State, spiller: usize, additional: usize) -> bool {
-        let (limit, all) = (self.budget.least_limit_bytes(), state.spilling_bytes + additional);
+        let (limit, all) = (self.budget.spill_limit_bytes(), state.spilling_bytes + additional);
         let average = all / state.spilling.len().max(1);
         let Some(own) = state.spilling.get_mut(&spiller) else { return false };
         let wanted = own.bytes + additional;
@@ -108,7 +108,10 @@ impl MemoryPool for BudgetPool {
     fn try_grow(&self, reservation: &MemoryReservation, additional: usize) -> Result<()> {
         let (mut state, spiller) = (self.state.lock(), self.spiller(reservation));
         let name = reservation.consumer().name();
-        if reservation.size() > 0 && spiller.is_some_and(|it| self.should_spill(&mut state, it, additional)) {
+        // An operator collects its input in one reservation. With several, it is merging its files, and would fail if it were refused.
+        let is_collecting =
+            |it: &usize| state.spilling.get(it).is_some_and(|own| own.bytes == reservation.size());
+        if spiller.filter(is_collecting).is_some_and(|it| self.should_spill(&mut state, it, additional)) {
             return Err(DataFusionError::ResourcesExhausted(format!(
                 "{name} has used its share of the memory."
             )));
@@ -127,5 +130,23 @@ impl MemoryPool for BudgetPool {
 
     fn memory_limit(&self) -> MemoryLimit {
         MemoryLimit::Finite(self.budget.least_limit_bytes())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use datafusion::execution::memory_pool::MemoryConsumer;
+
+    #[test]
+    fn an_operator_is_told_to_spill_only_while_it_collects_its_input() {
+        let pool: Arc<dyn MemoryPool> = Arc::new(BudgetPool::new(MemoryBudget::new(1_000), true));
+        let merge = MemoryConsumer::new("aggregate").with_can_spill(true).register(&pool);
+        assert!(merge.try_grow(490).is_ok());
+        let groups = merge.new_empty();
+        assert!(groups.try_grow(5).is_ok() && groups.try_grow(100).is_ok());
+        assert!(groups.try_grow(500).is_err(), "the limit itself still holds");
+        drop(groups);
+        assert!(merge.try_grow(100).is_err());
     }
 }

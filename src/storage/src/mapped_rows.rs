@@ -55,7 +55,7 @@ impl AsRef<[u8]> for Owner {
 impl MappedRows {
     /// The size in bytes from which rows are worth a file of their own.
     pub fn threshold_bytes(memory: &MemoryBudget) -> usize {
-        (memory.least_limit_bytes() / 32).clamp(1 << 20, 32 << 20)
+        (memory.spill_limit_bytes() / 32).clamp(1 << 20, 32 << 20)
     }
 
     /// Returns the same batches in one mapped file. Fails with 53100 at the disk's reserve.

@@ -83,7 +83,7 @@ impl SpillingJoinExec {
         let hash: &HashJoinExec =
             self.join.downcast_ref().ok_or_else(|| internal_datafusion_err!("only hash joins spill"))?;
         let bytes_max =
-            build_bytes_max(budget_of(task.memory_pool()).least_limit_bytes()) / self.chosen.len();
+            build_bytes_max(budget_of(task.memory_pool()).spill_limit_bytes()) / self.chosen.len();
         let mut rest = hash.left().execute(unit, task.clone())?;
         let (mut head, mut rows) = (row_store(task, "the build side of a join").keeping(bytes_max), 0);
         let mut fits = true;

@@ -114,7 +114,10 @@ pub(crate) async fn locked_rows(
     may_repeat: bool,
     sets_keys: bool,
 ) -> Result<RowStore> {
-    let memory_bytes_max = ctx.memory.least_limit_bytes() / if sets_keys { 2 } else { TOGETHER_SHARE };
+    let memory_bytes_max = match sets_keys {
+        true => ctx.memory.least_limit_bytes() / 2,
+        false => ctx.memory.spill_limit_bytes() / TOGETHER_SHARE,
+    };
     loop {
         let mut held = ctx.row_store("rows to change").keeping(memory_bytes_max);
         let loan = ctx.lend();

@@ -142,7 +142,7 @@ impl AfterRows {
     pub(super) fn queue(self, ctx: &mut StatementContext<'_>, rows: Versions<'_>) -> Result<()> {
         let bytes: usize = rows.into_iter().flatten().map(batch_bytes).sum();
         let queued = || ctx.pending.triggers.rows.iter().map(|it| it.memory.bytes()).sum::<usize>();
-        let is_large = bytes >= MAPPED_BYTES_MIN && bytes + queued() > ctx.memory.least_limit_bytes() / 8;
+        let is_large = bytes >= MAPPED_BYTES_MIN && bytes + queued() > ctx.memory.spill_limit_bytes() / 8;
         // Rows for which the disk has no room may still fit in memory.
         let mapped =
             is_large.then(|| ctx.txn.map_rows(rows.into_iter().flatten().cloned().map(Ok)).ok()).flatten();

@@ -270,7 +270,7 @@ impl Driver {
     /// Joins the pending rows and the rest of the outer side.
     async fn whole_join(mut self: Box<Self>, mut pending: Pending) -> Result<Batches> {
         let inner_rows = self.exec.inner_table_rows()?;
-        let bytes_max = build_bytes_max(budget_of(self.task.memory_pool()).least_limit_bytes()) / 2;
+        let bytes_max = build_bytes_max(budget_of(self.task.memory_pool()).spill_limit_bytes()) / 2;
         while !pending.is_complete
             && pending.rows <= inner_rows.max(KEPT_ROWS_MIN)
             && self.memory.size() <= bytes_max
