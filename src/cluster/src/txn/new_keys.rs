@@ -9,7 +9,9 @@ use crate::keys::{KeyValues, as_shown, cannot_create};
 use crate::layout::unique_indexes;
 use arrow::record_batch::RecordBatch;
 use hashbrown::HashSet;
-use quiver_base::{ColumnId, Error, IndexId, MemoryBudget, Result};
+use quiver_base::{
+    ColumnId, Error, IndexId, MemoryBudget, Result, check_interrupts, interrupt_flag, interruptible,
+};
 use quiver_storage::{KeyDef, ScanRequest, Snapshot, TableLayout};
 use std::sync::Arc;
 
@@ -34,10 +36,11 @@ impl Txn {
         let source = self.source();
         let snapshots: Vec<_> = table.shards.iter().map(|shard| source.snapshot(*shard, newest)).collect();
         let (table, schema) = (table.clone(), self.schema_name(table));
-        let memory = self.memory.budget().clone();
+        let (memory, flag) = (self.memory.budget().clone(), interrupt_flag());
         blocking(move || {
-            NewKey { table: &table, schema: &schema, layout: &layout, key: &key, snapshots: &snapshots }
-                .check(&memory)
+            let key =
+                NewKey { table: &table, schema: &schema, layout: &layout, key: &key, snapshots: &snapshots };
+            interruptible(flag, || key.check(&memory))
         })
         .await
     }
@@ -126,6 +129,7 @@ impl NewKey<'_> {
         for snapshot in snapshots {
             for part in snapshot.scan_parts(layout, &request)? {
                 for rows in snapshot.read_part(layout, &request, &part)? {
+                    check_interrupts()?;
                     let batch = rows?.batch;
                     visit(&narrow, &batch, &KeyValues::new(&narrow, key, &batch)?)?;
                 }
