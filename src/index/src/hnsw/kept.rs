@@ -120,7 +120,7 @@ pub fn follow_vectors(old: &VectorColumn, new: &VectorColumn, rows: &mut [u32], 
         placed.insert(*row);
     }
     for row in (0..new.rows()).filter(|row| !placed.contains(*row) && new.is_present(*row)) {
-        // Equal vectors share a node, so the first of their rows is enough.
+        // Equal vectors share a node, so any one of their rows is enough.
         let wanted = hash(new, row);
         if let Some((found, at)) = hashed.get(hashed.partition_point(|(other, _)| *other < wanted))
             && *found == wanted

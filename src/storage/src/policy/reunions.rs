@@ -52,8 +52,18 @@ impl Policy<'_> {
     }
 
     fn reunion(&self, parent: &Sealed, children: &[&Sealed], lineage: &mut Lineage) -> Option<Reunion> {
-        let is_ready = self.pace == Pace::Awaited
-            || parent.deletes.settled_by(self.oldest_read_ts) == parent.deletes.len()
+        let (objects, is_settled) =
+            (&self.env.objects, parent.deletes.settled_by(self.oldest_read_ts) == parent.deletes.len());
+        // A merge that has to keep the old versions frees nothing, so it leaves the reserve of the disk alone.
+        let has_room = |bytes| {
+            if is_settled {
+                objects.has_room_for_merge(bytes)
+            } else {
+                objects.has_room_beside_reserve(bytes)
+            }
+        };
+        let is_ready = is_settled
+            || self.pace == Pace::Awaited
             || lineage.waited(parent.meta().id) >= self.env.options.settle_after * READERS_PATIENCE;
         let (mut rows, mut bytes) = (self.written_rows(parent), self.written_bytes(parent));
         let fits = |child: &&&Sealed| {
@@ -61,7 +71,7 @@ impl Policy<'_> {
             !is_ready
                 || rows <= segment_rows_max(self.env, self.layout) as u64
                     && bytes <= SEGMENT_BYTES_MAX
-                    && self.env.objects.has_room_for_merge(bytes)
+                    && has_room(bytes)
         };
         let members = std::iter::once(&parent).chain(children.iter().take_while(fits));
         let segments: Vec<SegmentId> = members.map(|sealed| sealed.meta().id).collect();
