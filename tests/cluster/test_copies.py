@@ -203,7 +203,7 @@ def test_a_damaged_file_comes_back_from_another_node(three, tmp_path):
     follower = next(number for number in three.nodes if number != three.leader())
     (copy,) = three.nodes[follower].folder.rglob("*.parquet")
     copy.write_bytes(intact[::-1])
-    assert three.connect(follower).execute("SELECT quiver.verify_objects()").fetchone() == (1,)
+    assert three.connect_follower(follower).execute("SELECT quiver.verify_objects()").fetchone() == (1,)
     assert copy.read_bytes() == intact
     with psycopg.connect(three.conninfo(three.leader()), autocommit=True) as connection:
         damage()

@@ -230,7 +230,12 @@ async fn whole_way(embeddings: &Embeddings, options: &[(&str, &str)], before_res
     let started = Instant::now();
     let server = TestServer::start_on(dir.path(), options);
     println!("restart after kill -9: {:.1} s", started.elapsed().as_secs_f64());
-    check(&server.connect().await, embeddings).await;
+    let client = server.connect().await;
+    // Without a cache, a large segment would be searched through its cold lists.
+    let prewarm =
+        "CREATE EXTENSION pg_prewarm; SELECT pg_prewarm('wordnet'), pg_prewarm('wordnet_embedding_idx')";
+    client.batch_execute(prewarm).await.expect("prewarmed");
+    check(&client, embeddings).await;
 }
 
 /// The restarted server finds its segments in the bucket: its cache folder is gone.
