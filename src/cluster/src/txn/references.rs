@@ -16,7 +16,7 @@ const INLINE_KEYS_MAX: usize = 256;
 /// The occasion on which a foreign key looks for the rows to which it refers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyCheck {
-    /// Rows have just been written. The check never waits, and leaves a busy row to [`KeyCheck::Due`].
+    /// Rows have just been written. The check waits for no row, and leaves a busy row to [`KeyCheck::Due`].
     Early,
     /// The constraint is due.
     Due,
