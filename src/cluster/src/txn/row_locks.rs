@@ -287,11 +287,11 @@ impl RowLocker<'_> {
 
     /// Follows a row until it has locked a version that is still the newest. `grant` is the last new lock that it has taken.
     async fn lock_newest(&self, request: Request<'_>, first: RowRef, grant: &mut Grant) -> Result<Locked> {
-        let (mut row, mut is_locked, mut still_counts) = (first, false, true);
+        let (mut row, mut is_locked, mut still_counts, mut has_waited) = (first, false, true, false);
         loop {
             if !self.is_newest(row)? {
                 let Some(next) = self.successor(request, row)? else { return Ok(Locked::Gone) };
-                still_counts &= next.keeps_keys && request.lock == RowLock::KeyShare;
+                still_counts &= next.keeps_keys && request.lock == RowLock::KeyShare && !has_waited;
                 if !still_counts && self.isolation != Isolation::ReadCommitted {
                     return Err(concurrent_update());
                 }
@@ -308,7 +308,12 @@ impl RowLocker<'_> {
             if *grant != Grant::New(self.locks.cluster.locks.resolve(Resource::Row(row))) {
                 self.locks.set.give_back(std::mem::replace(grant, Grant::Held), request.lock.into());
             }
-            match self.take(request, row).await? {
+            // FOR KEY SHARE waits only for the strongest lock, and an update under that lock counts as one of the key.
+            let mut taken = self.locks.set.try_acquire(Resource::Row(row), request.lock.into());
+            if taken.is_none() {
+                (has_waited, taken) = (true, self.take(request, row).await?);
+            }
+            match taken {
                 None => return Ok(Locked::Busy),
                 Some(Grant::Held) => {}
                 Some(new) => *grant = new,
