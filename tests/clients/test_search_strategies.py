@@ -5,6 +5,8 @@ import re
 import pytest
 
 ORDER = "ORDER BY v <-> '[100.3,0.1]' LIMIT 5"
+# This filter reads whole documents. One over a single field is so cheap that it always becomes a bitmap.
+COSTLY = """NOT meta @> '{"n": 100}'"""
 
 
 @pytest.fixture(params=[("hnsw", 1), ("ivfflat", 3)], ids=["hnsw", "ivfflat in shards"])
@@ -44,16 +46,16 @@ def strategies(connection, query: str) -> list[str]:
 
 
 def test_only_a_selective_filter_becomes_a_bitmap(docs):
-    assert strategies(docs, "SELECT id FROM docs WHERE meta->>'n' <> '100'") == ["candidates"]
+    assert strategies(docs, f"SELECT id FROM docs WHERE {COSTLY}") == ["candidates"]
     assert strategies(docs, "SELECT id FROM docs WHERE owner = 7") == ["bitmap"]
     assert strategies(docs, "SELECT id FROM docs WHERE meta->>'n' LIKE '%777'") == ["bitmap"]
-    [far_away] = strategies(docs, "SELECT id FROM docs WHERE (meta->>'n')::int > 5000")
+    [far_away] = strategies(docs, "SELECT id FROM docs WHERE meta @? '$.n ? (@ > 5000)'")
     assert far_away.startswith("candidates")
     assert far_away.endswith("then bitmap")
 
 
 def test_a_repeated_filter_gets_a_bitmap_and_keeps_it(docs):
-    query = "SELECT id FROM docs WHERE meta->>'n' <> '100'"
+    query = f"SELECT id FROM docs WHERE {COSTLY}"
     found = [reported(docs, query, f"ORDER BY v <-> '[{near},0]' LIMIT 5")[0] for near in range(12)]
     # The next page of the first search must get the same rows from it.
     assert reported(docs, query, "ORDER BY v <-> '[0,0]' LIMIT 5") == ["candidates"]
@@ -77,4 +79,4 @@ def test_each_branch_of_a_union_chooses_for_itself(docs):
     docs.execute(
         "CREATE VIEW two AS SELECT * FROM docs WHERE owner = 90 UNION ALL SELECT * FROM docs WHERE owner <> 90"
     )
-    assert strategies(docs, "SELECT id FROM two WHERE meta->>'n' <> '100'") == ["bitmap", "candidates"]
+    assert strategies(docs, f"SELECT id FROM two WHERE {COSTLY}") == ["bitmap", "candidates"]
