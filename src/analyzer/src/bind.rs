@@ -12,6 +12,7 @@
 //! - `types`, `operators`, `functions`: PostgreSQL's rules over operands that are analysed already. They know no syntax.
 //! - `routines`: calls of user-defined functions, and the variables inside them.
 //! - `access`: the privileges that a statement needs, and the policies of row-level security.
+//! - `definitions`: the texts that the catalog stores, resolved to objects and printed from them.
 //! - `context`, `statement`: what a statement is analysed against, and what becomes of its plan.
 //! - `legacy`: forms that only released versions accept, not PostgreSQL.
 //!
@@ -27,6 +28,7 @@ mod analyzer;
 mod build;
 mod clause;
 mod context;
+mod definitions;
 mod expressions;
 mod functions;
 mod late;
@@ -47,6 +49,7 @@ pub use build::{has_subquery, with_unique_names};
 pub use clause::Clause;
 pub use context::INTERMEDIATE_SCHEMA;
 pub use context::{Binder, cast_style, catalog_context};
+pub use definitions::{Change, Object, Resolved, Site, is_same_type};
 pub use expressions::rows::row_values;
 pub use late::LateBinder;
 pub use names::relations::{RelationName, find_table, find_view, relation_name};

@@ -51,6 +51,8 @@ states! {
     DATETIME_FIELD_OVERFLOW = "22008";
     INTERVAL_FIELD_OVERFLOW = "22015";
     ARRAY_SUBSCRIPT_ERROR = "2202E";
+    INVALID_TABLESAMPLE_REPEAT = "2202G";
+    INVALID_TABLESAMPLE_ARGUMENT = "2202H";
     INVALID_ARGUMENT_FOR_LOGARITHM = "2201E";
     INVALID_ARGUMENT_FOR_POWER_FUNCTION = "2201F";
     INVALID_ARGUMENT_FOR_WIDTH_BUCKET_FUNCTION = "2201G";
@@ -233,6 +235,7 @@ struct Inner {
     table: Option<String>,
     column: Option<String>,
     constraint: Option<String>,
+    data_type: Option<String>,
     routine: Option<&'static str>,
     source: Option<std::sync::Arc<dyn std::error::Error + Send + Sync>>,
 }
@@ -337,6 +340,12 @@ impl Error {
         self
     }
 
+    /// Names the domain whose condition is violated.
+    pub fn with_data_type(mut self, name: impl Into<String>) -> Self {
+        self.0.data_type = Some(name.into());
+        self
+    }
+
     /// Keeps the cause for the log.
     pub fn with_source(mut self, source: impl std::error::Error + Send + Sync + 'static) -> Self {
         self.0.source = Some(std::sync::Arc::new(source));
@@ -396,6 +405,10 @@ impl Error {
     /// The violated constraint.
     pub fn constraint(&self) -> Option<&str> {
         self.0.constraint.as_deref()
+    }
+    /// The domain whose condition is violated.
+    pub fn data_type(&self) -> Option<&str> {
+        self.0.data_type.as_deref()
     }
     /// The function of PostgreSQL's source that reports such an error; `None` where nobody looks at it.
     pub fn routine(&self) -> Option<&'static str> {

@@ -1,4 +1,4 @@
-//! The built-in functions that are written in PL/pgSQL. They are resolved like user-defined ones, and every role may call them.
+//! The built-in functions that are written in SQL or PL/pgSQL. They are resolved like user-defined ones, and every role may call them.
 
 use quiver_base::SqlType::{self, Array, Float8, Int4, Numeric, Regclass, Text};
 use quiver_cluster::{PG_CATALOG_SCHEMA, ParameterMode, Routine, RoutineParameter, RoutineVolatility};
@@ -16,11 +16,15 @@ static OF_PG_CATALOG: LazyLock<[Arc<Routine>; 3]> = LazyLock::new(|| {
     .map(Arc::new)
 });
 
+static OF_INFORMATION_SCHEMA: LazyLock<Vec<Arc<Routine>>> =
+    LazyLock::new(|| super::information_schema_functions::all().map(Arc::new).collect());
+
 /// The built-in routine with this name.
 pub fn named(schema: Option<&str>, name: &str) -> Option<&'static Arc<Routine>> {
     let routines = match schema {
         Some("quiver") => OF_QUIVER.as_slice(),
         Some("pg_catalog") | None => OF_PG_CATALOG.as_slice(),
+        Some("information_schema") => OF_INFORMATION_SCHEMA.as_slice(),
         Some(_) => return None,
     };
     routines.iter().find(|routine| routine.name == name)
@@ -28,7 +32,11 @@ pub fn named(schema: Option<&str>, name: &str) -> Option<&'static Arc<Routine>> 
 
 /// Whether a routine is one of these.
 pub fn contains(routine: &Routine) -> bool {
-    OF_QUIVER.iter().chain(OF_PG_CATALOG.iter()).any(|own| own.oid == routine.oid)
+    OF_QUIVER
+        .iter()
+        .chain(OF_PG_CATALOG.iter())
+        .chain(OF_INFORMATION_SCHEMA.iter())
+        .any(|own| own.oid == routine.oid)
 }
 
 fn input(name: &str, ty: &SqlType, default: Option<&str>) -> RoutineParameter {

@@ -21,6 +21,7 @@ pub(super) fn access_method(index: &Index) -> &'static str {
     match index.method {
         IndexMethod::BTree => "btree",
         IndexMethod::Hash => "hash",
+        IndexMethod::Brin => "brin",
         IndexMethod::Bm25(_) => "bm25",
         IndexMethod::Gin => "gin",
         IndexMethod::Gist => "gist",
@@ -59,7 +60,7 @@ pub(super) fn index_definition(
     };
     let predicate = match &index.predicate {
         Some(predicate) => {
-            let usual = || expression_text(table, &predicate.sql, pretty);
+            let usual = |sql: &str| expression_text(table, sql, pretty);
             format!(" WHERE {}", qualified::text_or(context, Some(table), &predicate.sql, usual))
         }
         None => String::new(),
@@ -88,7 +89,7 @@ fn key_column(
     let expression = key.expression.as_ref().filter(|_| qualified::is_wanted(context));
     let expression = expression.and_then(|it| qualified::expression(context, Some(table), &it.sql));
     let mut text = expression.map_or_else(|| key_name(table, key, pretty), |it| format!("({})", it.text));
-    if let Some(class) = &key.class {
+    if let Some(class) = key.declared_class() {
         text.push(' ');
         let schema = super::operator_classes::extension_schema(context, class);
         if let Some(schema) = schema.filter(|schema| !context.search_path().contains(schema)) {
@@ -216,7 +217,7 @@ pub(super) fn constraint_definition(
         }
         ConstraintKind::Check { sql, not_valid, .. } => {
             let left = if *not_valid { " NOT VALID" } else { "" };
-            let usual = || super::checks::condition(sql, table, pretty);
+            let usual = |sql: &str| super::checks::condition(sql, table, pretty);
             format!("CHECK ({}){left}", qualified::text_or(context, Some(table), sql, usual))
         }
         ConstraintKind::ForeignKey(key) => foreign_key_definition(context, table, key),

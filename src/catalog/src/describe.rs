@@ -5,7 +5,9 @@ use super::context::CatalogContext;
 use super::functions::{Arguments, Body, Returns, Value, int, oid, text, user_table};
 use super::names;
 use super::relations::{PG_ATTRDEF, PG_CLASS, PG_CONSTRAINT};
+use datafusion::common::ScalarValue;
 use quiver_base::{Error, IndexId, Result, SqlState, TableId, TextSearchKind};
+use quiver_cluster::TriggerEvent;
 use quiver_types::catalog::{FixedTable, fixed};
 
 /// The rest of the catalog's functions.
@@ -45,6 +47,20 @@ pub(super) const FUNCTIONS: &[(&str, Returns, Body)] = &[
             user_table(context, relation)
                 .map_or(of_view == Some(true), |it| column > 0 && !it.is_materialized()),
         ))
+    }),
+    ("pg_relation_is_updatable", Returns::Int8, |context, args| {
+        let (Some(relation), Some(ScalarValue::Boolean(Some(with_triggers)))) = (oid(args, 0), args.get(1))
+        else {
+            return Ok(Value::Null);
+        };
+        let events =
+            super::simple_views::writable_events(&context.database, TableId(relation), *with_triggers);
+        let bit = |event| match event {
+            TriggerEvent::Update => 4,
+            TriggerEvent::Insert => 8,
+            TriggerEvent::Delete | TriggerEvent::Truncate => 16,
+        };
+        Ok(Value::Int(events.into_iter().map(bit).sum()))
     }),
     ("pg_my_temp_schema", Returns::Oid, |context, _| {
         Ok(Value::Int(context.schema(quiver_cluster::TEMPORARY_SCHEMA).map_or(0, |it| it.id.into())))

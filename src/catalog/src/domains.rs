@@ -24,8 +24,7 @@ pub(super) fn pg_type(context: &CatalogContext, rows: &mut Rows<'_>) {
         let row = rows_with("pg_type", "oid", &base).next();
         let of_base = |column| row.and_then(|row| types.value(row, column)).unwrap_or_default();
         let number = |column| of_base(column).parse::<i64>().unwrap_or(-1);
-        let default =
-            it.default.as_deref().map(|sql| qualified::text_or(context, None, sql, || default_text(sql)));
+        let default = it.default.as_deref().map(|sql| qualified::text_or(context, None, sql, default_text));
         let collation =
             it.collation.as_deref().map(|name| quiver_types::catalog::Collation::oid_of(Some(name)));
         rows.push([

@@ -87,6 +87,7 @@ pub(super) fn of_function(name: &str, first: Operand) -> Option<&'static str> {
         "unaccent" => Some("unaccent"),
         "pg_prewarm" => Some("pg_prewarm"),
         "digest" | "hmac" | "gen_random_bytes" => Some("pgcrypto"),
+        _ if quiver_functions::fuzzystrmatch::has_function(name) => Some("fuzzystrmatch"),
         _ if quiver_functions::uuid_ossp::function(name).is_some() => Some("uuid-ossp"),
         _ => {
             let row = rows_with("pg_proc", "proname", name).next()?;

@@ -3,6 +3,7 @@
 use super::context::CatalogContext;
 use super::relations::PG_CLASS;
 use super::rows::Rows;
+use super::vector_schema;
 use quiver_cluster::{BOOTSTRAP_ROLE, Database, View};
 use quiver_types::catalog::{PG_CATALOG, fixed};
 use std::sync::Arc;
@@ -32,7 +33,7 @@ const STAT_STATEMENTS_VIEWS: [&str; 2] = ["pg_stat_statements", "pg_stat_stateme
 const FIRST_DUMPED: u32 = 1_000_000_000;
 
 /// The extensions that a new database does not have yet.
-pub static EXTENSIONS: [Extension; 9] = [
+pub static EXTENSIONS: [Extension; 10] = [
     Extension {
         name: "pg_stat_statements",
         version: "1.10",
@@ -95,6 +96,13 @@ pub static EXTENSIONS: [Extension; 9] = [
         is_trusted: false,
         oid: FIRST_DUMPED + 7,
         comment: "prewarm relation data",
+    },
+    Extension {
+        name: "fuzzystrmatch",
+        version: "1.2",
+        is_trusted: true,
+        oid: FIRST_DUMPED + 8,
+        comment: "determine similarities and distance between strings",
     },
 ];
 
@@ -162,13 +170,16 @@ pub(super) fn pg_extension(context: &CatalogContext, rows: &mut Rows<'_>) {
     let Some(known) = fixed().tables.get("pg_extension") else { return };
     for row in &known.rows {
         let name = known.value(row, "extname").unwrap_or_default();
-        let built_in = (name == "plpgsql").then_some(&PG_CATALOG);
-        let Some(schema) = built_in.or_else(|| context.database.extensions.get(name)) else { continue };
+        let schema = match name {
+            "plpgsql" => PG_CATALOG,
+            _ if context.database.extensions.contains_key(name) => vector_schema::shown(&context.database),
+            _ => continue,
+        };
         rows.push([
             ("oid", known.value(row, "oid").and_then(|it| it.parse::<i64>().ok()).into()),
             ("extname", name.into()),
             ("extowner", BOOTSTRAP_ROLE.into()),
-            ("extnamespace", (*schema).into()),
+            ("extnamespace", schema.into()),
             ("extversion", known.value(row, "extversion").into()),
         ]);
     }

@@ -18,8 +18,13 @@ pub(super) const FUNCTIONS: &[(&str, Returns, Body)] = &[
         );
         Ok(match property.to_ascii_lowercase().as_str() {
             "clusterable" => Value::Bool(is_btree),
-            "index_scan" => Value::Bool(!is_gin),
-            "bitmap_scan" => Value::Bool(is_btree || is_hash || is_gin || index.method == IndexMethod::Gist),
+            "index_scan" => Value::Bool(!is_gin && index.method != IndexMethod::Brin),
+            "bitmap_scan" => Value::Bool(
+                is_btree
+                    || is_hash
+                    || is_gin
+                    || matches!(index.method, IndexMethod::Gist | IndexMethod::Brin),
+            ),
             "backward_scan" => Value::Bool(is_btree || is_hash),
             _ => Value::Null,
         })

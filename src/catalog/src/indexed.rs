@@ -5,11 +5,13 @@ use super::fixed_rows::FixedRows;
 use super::privileges::with_current_acls;
 use super::rows::Rows;
 use super::selection::{Key, Selection};
+use super::vector_schema;
 use arrow::array::{Array, UInt32Array};
 use arrow::compute::{concat, take};
 use arrow::datatypes::SchemaRef;
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use quiver_base::Result;
+use quiver_cluster::PUBLIC_SCHEMA;
 use quiver_exec::{Lookup, SystemRelation};
 use quiver_types::catalog::{FixedColumn, fixed};
 use std::collections::BTreeSet;
@@ -108,6 +110,13 @@ impl IndexedRelation {
         self.key(lookup.column)?.objects(&self.context.database, lookup.keys)
     }
 
+    /// Whether a column of the fixed rows names the schema of the extension `vector`, and that schema has been dropped.
+    fn names_dropped_schema(&self, column: usize) -> bool {
+        self.fixed.is_some()
+            && self.columns[column].name.ends_with("namespace")
+            && !self.context.database.schemas.contains_key(&PUBLIC_SCHEMA)
+    }
+
     fn fixed_count(&self) -> usize {
         self.fixed.map_or(0, FixedRows::count)
     }
@@ -140,6 +149,9 @@ impl SystemRelation for IndexedRelation {
     }
 
     fn lookup_cost(&self, lookup: Lookup<'_>) -> Option<usize> {
+        if self.names_dropped_schema(lookup.column) {
+            return None;
+        }
         let objects = if self.generated.is_some() { self.objects(lookup)?.len() } else { 0 };
         Some(objects + self.fixed.map_or(0, |rows| rows.positions(lookup).map(<[u32]>::len).sum()))
     }
@@ -184,7 +196,10 @@ impl SystemRelation for IndexedRelation {
             if fixed_count > 0 {
                 let all = fixed.batch(self.columns)?;
                 for (array, column) in arrays.iter_mut().zip(columns) {
-                    let whole = with_current_acls(&self.context, self.name, self.columns, all, *column)?;
+                    let whole = match self.names_dropped_schema(*column) {
+                        true => vector_schema::moved(&self.context.database, all.column(*column))?,
+                        false => with_current_acls(&self.context, self.name, self.columns, all, *column)?,
+                    };
                     let first = match &positions {
                         Some(positions) => take(&whole, positions, None)?,
                         None => whole,

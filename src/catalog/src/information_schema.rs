@@ -75,8 +75,9 @@ pub(super) fn columns(context: &CatalogContext, rows: &mut Rows<'_>) {
         }
     }
     for view in rows.selection().views(context) {
-        for (column, is_updatable) in
-            view.as_table().columns.into_iter().zip(updatable_columns(&context.database, view))
+        for (column, is_updatable) in Column::of_fields(&super::declared_columns(view))
+            .into_iter()
+            .zip(updatable_columns(&context.database, view))
         {
             if visible.shows_column(view.id, column.id) {
                 push_column(context, rows, (view.schema, &view.name, is_updatable), &column);
@@ -121,7 +122,14 @@ fn push_column(
         ("table_name", relation.into()),
         ("column_name", column.name.as_str().into()),
         ("ordinal_position", i64::from(column.id.0).into()),
-        ("column_default", column.default.as_ref().map(|it| default_text(&it.sql)).into()),
+        (
+            "column_default",
+            column
+                .default
+                .as_ref()
+                .map(|it| default_text(&super::visible::expression(context, &it.sql)))
+                .into(),
+        ),
         ("is_nullable", yes_no(!column.not_null && !domain.is_some_and(|it| it.not_null)).into()),
         ("data_type", data_type.into()),
         ("character_maximum_length", length),

@@ -23,6 +23,7 @@ mod index_properties;
 mod index_text;
 mod indexed;
 mod information_schema;
+mod information_schema_functions;
 mod keywords;
 mod metric_views;
 mod names;
@@ -57,6 +58,7 @@ mod triggers;
 mod user_routines;
 mod vector_schema;
 mod views;
+mod visible;
 
 pub use context::CatalogContext;
 pub use extensions::{EXTENSIONS, Extension, extension, extension_version, extension_views, is_of_extension};
@@ -70,6 +72,7 @@ pub use table_options::{COMPRESSION, REPLICA_IDENTITY, STATISTICS, STORAGE, colu
 pub use text_search::templates;
 pub use user_routines::{routine_signature, variadic_item};
 pub use vector_schema::vector_function;
+pub use views::declared_columns;
 
 /// Columns that exist, in order: what rows of the table consist of.
 pub fn live_columns(table: &Table) -> Vec<&Column> {

@@ -23,9 +23,7 @@ fn command_names(command: PolicyCommand) -> (&'static str, &'static str) {
 fn condition_text(context: &CatalogContext, table: &Table, condition: Option<&PolicyCondition>) -> Cell {
     condition
         .map(|it| {
-            super::qualified::text_or(context, Some(table), &it.sql, || {
-                expression_text(table, &it.sql, false)
-            })
+            super::qualified::text_or(context, Some(table), &it.sql, |sql| expression_text(table, sql, false))
         })
         .into()
 }

@@ -30,13 +30,15 @@ pub(super) fn is_wanted(context: &CatalogContext) -> bool {
     context.search_path() == [PG_CATALOG]
 }
 
-/// The qualified text of an expression if the session needs that, and otherwise its `usual` text.
+/// The qualified text of an expression if the session needs that, and otherwise the `usual` text of the expression
+/// without the schemas that the session does not need.
 pub(super) fn text_or(
     context: &CatalogContext,
     table: Option<&Table>,
     sql: &str,
-    usual: impl FnOnce() -> String,
+    usual: impl FnOnce(&str) -> String,
 ) -> String {
+    let usual = || usual(&super::visible::expression(context, sql));
     is_wanted(context).then(|| expression(context, table, sql)).flatten().map_or_else(usual, |it| it.text)
 }
 

@@ -31,6 +31,7 @@ pub(super) const PG_CONSTRAINT: u32 = 2606;
 const HEAP: u32 = 2;
 const BTREE: u32 = 403;
 const HASH: u32 = 405;
+const BRIN: u32 = 3580;
 pub(super) const GIN: u32 = 2742;
 pub(super) const GIST: u32 = 783;
 const ANYARRAY: u32 = 2277;
@@ -236,10 +237,11 @@ pub(super) fn pg_attribute(context: &CatalogContext, rows: &mut Rows<'_>) {
             }
         }
     }
-    let views = rows.selection().views(context).into_iter().map(|it| (it.id.0, &it.columns));
-    let composites = rows.selection().composites(context).into_iter().map(|it| (it.relation, &it.row.fields));
+    let views = rows.selection().views(context).into_iter().map(|it| (it.id.0, super::declared_columns(it)));
+    let composites =
+        rows.selection().composites(context).into_iter().map(|it| (it.relation, it.row.fields.clone()));
     for (relation, fields) in views.chain(composites).collect::<Vec<_>>() {
-        for column in Column::of_fields(fields) {
+        for column in Column::of_fields(&fields) {
             push_column(context, rows, relation, column.id.0.into(), &column, &ColumnSettings::default());
         }
     }
@@ -280,6 +282,7 @@ fn access_method_oid(index: &Index) -> u32 {
     match index.method {
         IndexMethod::BTree => BTREE,
         IndexMethod::Hash => HASH,
+        IndexMethod::Brin => BRIN,
         IndexMethod::Bm25(_) => BM25,
         IndexMethod::Gin => GIN,
         IndexMethod::Gist => GIST,
@@ -345,10 +348,11 @@ pub(super) fn pg_attrdef(context: &CatalogContext, rows: &mut Rows<'_>) {
     for table in rows.selection().tables(context) {
         for column in table.columns.iter().filter(|it| !it.dropped) {
             if let Some(sql) = column.generated.as_ref().or(column.default.as_ref().map(|it| &it.sql)) {
-                let text = super::qualified::text_or(context, Some(table), sql, || match column.generated {
-                    Some(_) => expression_text(table, sql, false),
-                    None => default_text(sql),
-                });
+                let text =
+                    super::qualified::text_or(context, Some(table), sql, |sql| match column.generated {
+                        Some(_) => expression_text(table, sql, false),
+                        None => default_text(sql),
+                    });
                 rows.push([
                     ("oid", default_oid(table.id.0, column.id.0).into()),
                     ("adrelid", table.id.0.into()),
@@ -372,7 +376,7 @@ pub(super) fn constraint_of(table: &Table, index: &Index) -> Option<(&'static st
 /// The oid of a key's operator class, or of the default one for its type.
 fn operator_class_oid(index: &Index, key: &KeyColumn, ty: &SqlType) -> i64 {
     let Some(classes) = fixed().tables.get("pg_opclass") else { return 0 };
-    let (method, name) = (access_method_oid(index), key.class.as_deref());
+    let (method, name) = (access_method_oid(index), key.declared_class());
     let ty = match ty {
         // varchar has no class of its own in PostgreSQL: text's is taken.
         SqlType::Varchar(_) | SqlType::Citext => oids::type_oid(&SqlType::Text),

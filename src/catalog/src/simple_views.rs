@@ -4,7 +4,7 @@ use datafusion::sql::sqlparser::ast::{
     self, Expr, GroupByExpr, Select, SelectItem, SetExpr, TableAlias, TableFactor, TableWithJoins,
 };
 use quiver_base::TableId;
-use quiver_cluster::{Database, View};
+use quiver_cluster::{Database, TriggerEvent, View};
 use quiver_parser::{Statement, folded, idents};
 
 /// The query of such a view. Only the analyser can tell whether its select list has aggregates or returns sets.
@@ -48,7 +48,13 @@ impl SimpleView {
             _ if !matches!(&select.group_by, GroupByExpr::Expressions(keys, _) if keys.is_empty()) => {
                 return Err("containing GROUP BY");
             }
+            [TableWithJoins { relation: TableFactor::Table { sample: Some(_), .. }, .. }] => {
+                return Err("containing TABLESAMPLE");
+            }
             _ if select.having.is_some() => return Err("containing HAVING"),
+            _ if select.projection.iter().filter_map(expression).any(calls_aggregate) => {
+                return Err("that return aggregate functions");
+            }
             _ if !select.named_window.is_empty()
                 || select.projection.iter().any(
                     |it| matches!(expression(it), Some(Expr::Function(call)) if call.over.is_some()),
@@ -101,6 +107,21 @@ impl SimpleView {
     }
 }
 
+/// Whether an expression is a call of a common aggregate. The analyser finds the other calls when the view is written to.
+fn calls_aggregate(expr: &Expr) -> bool {
+    const AGGREGATES: [&str; 9] =
+        ["array_agg", "avg", "count", "json_agg", "jsonb_agg", "max", "min", "string_agg", "sum"];
+    match expr {
+        Expr::Cast { expr, .. } | Expr::Nested(expr) => calls_aggregate(expr),
+        Expr::BinaryOp { left, right, .. } => calls_aggregate(left) || calls_aggregate(right),
+        Expr::Function(call) => {
+            call.over.is_none()
+                && matches!(&idents(&call.name)[..], [name] if AGGREGATES.contains(&folded(name).as_str()))
+        }
+        _ => false,
+    }
+}
+
 fn expression(item: &SelectItem) -> Option<&Expr> {
     let (SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. }) = item else { return None };
     std::iter::successors(Some(expr), |expr| if let Expr::Nested(inner) = expr { Some(inner) } else { None })
@@ -118,6 +139,28 @@ fn column_names(database: &Database, relation: TableId, alias: Option<&TableAlia
         .zip(alias.iter().flat_map(|it| &it.columns))
         .for_each(|(name, given)| *name = folded(&given.name));
     Some(names)
+}
+
+/// The kinds of statements that can write to a relation, perhaps through INSTEAD OF triggers.
+pub(super) fn writable_events(database: &Database, id: TableId, with_triggers: bool) -> Vec<TriggerEvent> {
+    let mut events = vec![TriggerEvent::Insert, TriggerEvent::Update, TriggerEvent::Delete];
+    match (database.tables.contains_key(&id), database.views.get(&id)) {
+        (true, None) => {}
+        (false, Some(view)) => {
+            let simple = SimpleView::of(database, view).ok();
+            let below = simple
+                .as_ref()
+                .map(|it| writable_events(database, it.base, with_triggers))
+                .unwrap_or_default();
+            let has_columns = simple.is_some_and(|it| it.columns.iter().any(Option::is_some));
+            events.retain(|event| {
+                with_triggers && view.has_instead_trigger(*event)
+                    || below.contains(event) && (has_columns || *event == TriggerEvent::Delete)
+            });
+        }
+        _ => events.clear(),
+    }
+    events
 }
 
 /// For each column of a view, whether it can be written without a trigger.

@@ -93,7 +93,7 @@ pub(super) fn definition(context: &CatalogContext, args: Arguments<'_>) -> Resul
     let referencing =
         named.reduce(|old, new| old + &new).map(|all| format!(" REFERENCING{all}")).unwrap_or_default();
     let condition = it.condition.as_ref().map(|sql| {
-        let usual = || if is_pretty { sql.clone() } else { format!("({sql})") };
+        let usual = |sql: &str| if is_pretty { sql.to_owned() } else { format!("({sql})") };
         format!("WHEN ({}) ", super::qualified::text_or(context, Some(table), sql, usual))
     });
     let (kind, deferral) = match it.constraint {

@@ -168,7 +168,7 @@ fn arguments(context: &CatalogContext, routine: &Routine, with_defaults: bool) -
             .then(|| format!("{} ", mode_names(it.mode).1));
         let default =
             it.default.as_ref().filter(|_| with_defaults).map(|sql| {
-                format!(" DEFAULT {}", super::qualified::text_or(context, None, sql, || sql.clone()))
+                format!(" DEFAULT {}", super::qualified::text_or(context, None, sql, str::to_owned))
             });
         mode.unwrap_or_default() + &name_and_type(context, it) + &default.unwrap_or_default()
     });

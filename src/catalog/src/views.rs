@@ -13,6 +13,17 @@ use quiver_cluster::{Privileges, Securable, TriggerEvent, View};
 use quiver_types::Clock;
 use quiver_types::oids;
 
+/// The columns of a view with the types that a client is told. A computed column has no modifier.
+pub fn declared_columns(view: &View) -> Vec<(String, SqlType)> {
+    let mut columns = view.columns.clone();
+    for (_, ty) in
+        columns.iter_mut().enumerate().filter(|(at, _)| view.computed.contains(at)).map(|(_, it)| it)
+    {
+        *ty = quiver_types::without_modifier(ty);
+    }
+    columns
+}
+
 /// A view's query as pg_get_viewdef lays it out: a line for each column and clause.
 pub(super) fn definition(context: &CatalogContext, view: &View) -> String {
     if qualified::is_wanted(context)
@@ -20,11 +31,11 @@ pub(super) fn definition(context: &CatalogContext, view: &View) -> String {
     {
         return format!(" {};", query.text);
     }
-    let parsed =
-        Parser::new(&PostgreSqlDialect {}).try_with_sql(&view.sql).and_then(|mut it| it.parse_query());
+    let sql = super::visible::query(context, &view.sql);
+    let parsed = Parser::new(&PostgreSqlDialect {}).try_with_sql(&sql).and_then(|mut it| it.parse_query());
     // sqlparser alone takes some operators apart, such as `@@@`.
-    let Some(query) = parsed.ok().filter(|query| query.to_string() == view.sql) else {
-        return format!("{};", view.sql);
+    let Some(query) = parsed.ok().filter(|query| query.to_string() == sql) else {
+        return format!("{sql};");
     };
     let SetExpr::Select(select) = query.body.as_ref() else { return format!(" {query};") };
     let simple = query.with.is_none()

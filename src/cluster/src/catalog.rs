@@ -400,6 +400,19 @@ pub struct IndexText {
 }
 
 impl KeyColumn {
+    /// The internal operator class of a `jsonb` key that is indexed by the bytes in whose order documents are compared.
+    pub const DOCUMENT_CLASS: &str = "jsonb_key_ops";
+
+    /// Whether it has that class.
+    pub fn has_document_class(&self) -> bool {
+        self.class.as_deref() == Some(KeyColumn::DOCUMENT_CLASS)
+    }
+
+    /// The operator class as PostgreSQL knows it, unless it is the default one.
+    pub fn declared_class(&self) -> Option<&str> {
+        self.class.as_deref().filter(|_| !self.has_document_class())
+    }
+
     /// A column in ascending order, NULLs last, in the default operator class.
     pub fn ascending(column: ColumnId) -> KeyColumn {
         KeyColumn { column, descending: false, nulls_first: false, expression: None, class: None }
@@ -423,7 +436,7 @@ impl Index {
     pub fn lookup(&self) -> Option<LookupKind> {
         match self.method {
             IndexMethod::Vector { .. } | IndexMethod::Bm25(_) | IndexMethod::Gin | IndexMethod::Gist => None,
-            IndexMethod::BTree | IndexMethod::Hash => {
+            IndexMethod::BTree | IndexMethod::Hash | IndexMethod::Brin => {
                 let is_key = self.columns.len() == 1 && self.is_strict_key();
                 (!is_key).then_some(LookupKind::Values)
             }
@@ -468,6 +481,8 @@ pub enum IndexMethod {
     Bm25(#[serde(with = "arc")] Arc<TextIndex>),
     /// An index of lexemes or trigrams. Kept as a gin index is.
     Gist,
+    /// An index for ranges of values. Kept as a B-tree is, without an order.
+    Brin,
 }
 
 /// A sequence. Its position advances through the log in steps of a cached range.
@@ -515,6 +530,9 @@ pub struct View {
     /// Columns with their types, in attnum order.
     #[serde(with = "view_columns")]
     pub columns: Vec<(String, SqlType)>,
+    /// The positions of the computed columns. The modifiers of their types only say how the values are represented.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub computed: Vec<usize>,
     /// SQL text that the binder parses again; no `*` in its select list.
     pub sql: String,
     /// Where its unqualified names are looked up, whatever the session's search_path.

@@ -314,20 +314,31 @@ impl Layouts {
 
 /// Whether a btree or hash index holds something other than the stored values of a column.
 fn is_computed(table: &Table, key: &KeyColumn) -> bool {
-    key.expression.is_some() || key_type(table, key).has_canonical_form()
+    key.expression.is_some() || is_document(table, key) || key_type(table, key).has_canonical_form()
 }
 
 /// How rows are found by the first key of an index. Queries cannot use the file of a unique key that holds canonical forms.
 fn lookup_kind(table: &Table, index: &Index, first: &KeyColumn) -> Option<LookupKind> {
     let ty = key_type(table, first);
-    if ty.has_canonical_form() && matches!(index.method, IndexMethod::BTree | IndexMethod::Hash) {
+    if ty.has_canonical_form()
+        && matches!(index.method, IndexMethod::BTree | IndexMethod::Hash | IndexMethod::Brin)
+    {
         return (!ty.arrow_type().is_nested()).then_some(LookupKind::Values);
     }
     index.lookup()
 }
 
-/// The type of a key.
+/// Whether the index holds the bytes by which documents are compared. The class stays if the column gets another type.
+fn is_document(table: &Table, key: &KeyColumn) -> bool {
+    key.has_document_class() && value_type(table, key) == SqlType::Jsonb
+}
+
+/// The type of a key as the index holds it.
 fn key_type(table: &Table, key: &KeyColumn) -> SqlType {
+    if is_document(table, key) { SqlType::Bytea } else { value_type(table, key) }
+}
+
+fn value_type(table: &Table, key: &KeyColumn) -> SqlType {
     match &key.expression {
         Some(text) => text.ty.clone(),
         None => {

@@ -264,7 +264,11 @@ fn layout_of(table: &Table) -> TableLayout {
     for index in &table.indexes {
         let columns: Vec<ColumnId> = index.columns.iter().map(|key| key.column).collect();
         match &index.method {
-            IndexMethod::BTree | IndexMethod::Hash | IndexMethod::Gin | IndexMethod::Gist => {
+            IndexMethod::BTree
+            | IndexMethod::Hash
+            | IndexMethod::Brin
+            | IndexMethod::Gin
+            | IndexMethod::Gist => {
                 layout.keys.push(KeyDef { id: index.id, columns });
             }
             IndexMethod::Bm25(_) => unreachable!("fixtures have no bm25 indexes"),

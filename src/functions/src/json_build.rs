@@ -110,7 +110,11 @@ fn or_null(text: &Option<String>) -> &str {
     text.as_deref().unwrap_or("null")
 }
 
-fn build_object(args: &Args<'_>, ty: &SqlType, style: &CastStyle) -> Result<ArrayRef> {
+fn build_object<const SKIPS_NULLS: bool>(
+    args: &Args<'_>,
+    ty: &SqlType,
+    style: &CastStyle,
+) -> Result<ArrayRef> {
     if args.count() % 2 == 1 {
         return Err(Error::new(
             SqlState::INVALID_PARAMETER_VALUE,
@@ -127,7 +131,9 @@ fn build_object(args: &Args<'_>, ty: &SqlType, style: &CastStyle) -> Result<Arra
                 let message = "key value must be scalar, not array, composite, or json";
                 return Err(Error::new(SqlState::INVALID_PARAMETER_VALUE, message));
             }
-            pairs.push(format!("{} : {}", as_key(key), or_null(&pair[1][row])));
+            if !SKIPS_NULLS || pair[1][row].is_some() {
+                pairs.push(format!("{} : {}", as_key(key), or_null(&pair[1][row])));
+            }
         }
         out.push(Some(format!("{{{}}}", pairs.join(", "))));
     }
@@ -144,10 +150,19 @@ fn as_key(json: &str) -> String {
     out
 }
 
-fn build_array(args: &Args<'_>, ty: &SqlType, style: &CastStyle) -> Result<ArrayRef> {
+fn build_array<const SKIPS_NULLS: bool>(
+    args: &Args<'_>,
+    ty: &SqlType,
+    style: &CastStyle,
+) -> Result<ArrayRef> {
     let columns = columns(args, style)?;
     let row = |row: usize| {
-        let items: Vec<&str> = columns.iter().map(|column| or_null(&column[row])).collect();
+        let items: Vec<&str> = columns
+            .iter()
+            .map(|column| &column[row])
+            .filter(|it| !SKIPS_NULLS || it.is_some())
+            .map(or_null)
+            .collect();
         Some(format!("[{}]", items.join(", ")))
     };
     finish((0..args.rows()).map(row).collect(), ty)
@@ -232,8 +247,11 @@ pub(super) fn functions(context: &SessionContext) -> Vec<Function> {
                 body,
             ));
         };
-        add("json_build_object", build_object);
-        add("json_build_array", build_array);
+        add("json_build_object", build_object::<false>);
+        add("json_build_array", build_array::<false>);
+        // ABSENT ON NULL in the constructors of SQL/JSON.
+        add("json_build_object_without_nulls", build_object::<true>);
+        add("json_build_array_without_nulls", build_array::<true>);
         add("json_object", object_of_arrays);
         add("to_json", |args, ty, style| finish(json_texts(args.array(0), args.ty(0), style)?, ty));
         if ty == SqlType::Json {

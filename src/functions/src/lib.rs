@@ -26,6 +26,7 @@ mod exact;
 mod float_extreme;
 mod float_sum;
 mod framed;
+pub mod fuzzystrmatch;
 mod group_value;
 mod hash_text;
 mod hypothetical;
@@ -69,6 +70,7 @@ mod regex;
 mod regexp;
 mod regression;
 mod row_arguments;
+mod sampling;
 mod series;
 mod sliding;
 mod steady;
@@ -79,6 +81,8 @@ mod time;
 mod to_char;
 mod trigram;
 pub mod uuid_ossp;
+
+pub use sampling::sampled;
 mod vectors;
 mod zones;
 

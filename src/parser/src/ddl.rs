@@ -72,6 +72,11 @@ pub enum Ddl {
         change: TextSearchChange,
     },
     Drop(DropObjects),
+    /// DROP … IF EXISTS of objects of a kind that Quiver does not have.
+    DropAbsent {
+        kind: &'static str,
+        names: Vec<ObjectName>,
+    },
     Truncate(Truncate),
     /// REFRESH MATERIALIZED VIEW.
     Refresh {

@@ -27,10 +27,9 @@ const ALIASES: [Keyword; 9] = [
 ];
 
 /// Keywords that sqlparser would take for the name of an ordinary function if a parenthesis follows them in an expression.
-const NO_FUNCTIONS: [&str; 11] = [
+const NO_FUNCTIONS: [&str; 10] = [
     "cube",
     "current_time",
-    "json_array",
     "json_arrayagg",
     "json_objectagg",
     "normalize",
@@ -129,6 +128,9 @@ impl Dialect for Bounded {
             let marked = |value| Expr::Prefixed { prefix: "VARIADIC".into(), value: Box::new(value) };
             return Some(parser.parse_expr().map(marked));
         }
+        if super::json_object::is_next(parser) {
+            return Some(super::json_object::parse(parser));
+        }
         super::operators::prefix(parser, self)
     }
 
@@ -212,7 +214,8 @@ impl Dialect for Bounded {
     }
 
     fn is_column_alias(&self, kw: &Keyword, parser: &mut Parser<'_>) -> bool {
-        ALIASES.contains(kw) || POSTGRESQL.is_column_alias(kw, parser)
+        // ON CONFLICT can follow a select list.
+        *kw != Keyword::ON && (ALIASES.contains(kw) || POSTGRESQL.is_column_alias(kw, parser))
     }
 
     fn is_custom_operator_part(&self, ch: char) -> bool {

@@ -15,8 +15,10 @@ mod errors;
 mod extensions;
 mod findings;
 mod foreign;
+mod json_object;
 mod literals;
 mod locking;
+mod named_constants;
 mod names;
 mod only;
 mod operators;
@@ -36,7 +38,6 @@ mod substrings;
 mod system_time;
 mod system_time_words;
 mod text;
-mod text_search_names;
 mod tree;
 mod types;
 mod utility;
@@ -51,6 +52,7 @@ pub use commands::{
 pub use dump_comments::for_quiver_only;
 pub use extensions::{DO_NOTHING, Extensions, FRAME_EXCLUDES, IndexTarget, Overriding};
 pub use locking::{LockingClause, current_of};
+pub use named_constants::{visit_relation_constants, visit_text_search_names};
 pub use names::{NAME_BYTES_MAX, assigned_path, column_name, cut, folded};
 pub use only::is_only;
 pub use place::{first_parameter, located, placed};
@@ -58,9 +60,9 @@ pub use rows_from::ROWS_FROM;
 pub use statement::{Parsed, Statement, is_write, refuse_writes, writes};
 pub use storage::{ColumnSetting, Parameter, ParameterChange, StorageChange};
 pub use system_time::{HistoricalQuery, SystemTime};
-pub use text_search_names::visit_text_search_names;
 pub use tree::{
-    at_end_of, at_name, at_span, bare_select, idents, is_call_syntax, query_of, select_all, table_factor,
+    at_end_of, at_name, at_span, bare_select, idents, is_call_syntax, query_of, row_call, select_all,
+    table_factor,
 };
 pub use types::{is_lost_in_choice, is_type_of_postgresql, needs_label, serial, sql_type, sql_type_or};
 

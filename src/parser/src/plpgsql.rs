@@ -10,6 +10,7 @@ mod statements;
 pub use reader::{parse, words};
 
 use crate::ddl::TypeReference;
+use datafusion::sql::sqlparser::ast::ObjectName;
 use quiver_base::{Error, Result, SqlState};
 
 /// The number of a variable. The predefined variables come first, and FOUND follows them.
@@ -28,6 +29,8 @@ pub struct Program {
     /// The variables that are declared CONSTANT, and those declared NOT NULL.
     pub constants: Vec<Slot>,
     pub not_null: Vec<Slot>,
+    /// The variables that are declared with COLLATE.
+    pub collations: Vec<(Slot, ObjectName)>,
 }
 
 /// The position of a fragment in its program.

@@ -1,8 +1,9 @@
 //! Small parts of sqlparser's tree: those that statements build for themselves, and the places of names in the text.
 
 use datafusion::sql::sqlparser::ast::{
-    Expr, GroupByExpr, Ident, ObjectName, Query, Select, SelectFlavor, SelectItem, SetExpr, Spanned,
-    TableFactor, TableWithJoins, WildcardAdditionalOptions, helpers,
+    Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentClause, FunctionArgumentList,
+    FunctionArguments, GroupByExpr, Ident, ObjectName, Query, Select, SelectFlavor, SelectItem, SetExpr,
+    Spanned, TableFactor, TableWithJoins, WildcardAdditionalOptions, helpers,
 };
 use datafusion::sql::sqlparser::tokenizer::Span;
 use quiver_base::Error;
@@ -44,6 +45,31 @@ pub fn table_factor(name: ObjectName) -> TableFactor {
         json_path: None,
         sample: None,
         index_hints: Vec::new(),
+    }
+}
+
+/// The call `function(relation.*)`, for which the path `relation.function` can stand.
+pub fn row_call(path: &[Ident]) -> Function {
+    let (relation, function) = path.split_at(path.len().saturating_sub(1));
+    let row = FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(relation.to_vec().into()));
+    call_of(function.to_vec().into(), vec![row], Vec::new())
+}
+
+/// A plain call.
+pub(crate) fn call_of(
+    name: ObjectName,
+    args: Vec<FunctionArg>,
+    clauses: Vec<FunctionArgumentClause>,
+) -> Function {
+    Function {
+        name,
+        uses_odbc_syntax: false,
+        parameters: FunctionArguments::None,
+        args: FunctionArguments::List(FunctionArgumentList { duplicate_treatment: None, args, clauses }),
+        filter: None,
+        null_treatment: None,
+        over: None,
+        within_group: Vec::new(),
     }
 }
 

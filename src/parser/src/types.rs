@@ -111,6 +111,9 @@ fn custom(name: &ObjectName, modifiers: &[String], made: Made<'_>) -> Result<Sql
     if let Some(ty) = with_modifiers(&last, modifiers) {
         return ty;
     }
+    if let Some(ty) = of_information_schema(name, &last) {
+        return Ok(ty);
+    }
     Ok(match last.as_str() {
         "vector" => SqlType::Vector(short_dimensions("vector", modifiers)?),
         "halfvec" => SqlType::Halfvec(short_dimensions("halfvec", modifiers)?),
@@ -172,6 +175,20 @@ fn custom(name: &ObjectName, modifiers: &[String], made: Made<'_>) -> Result<Sql
             return made(name).ok_or_else(|| unknown(&parts.collect::<Vec<_>>().join(".")));
         }
     })
+}
+
+/// The base type of a domain of `information_schema`.
+fn of_information_schema(name: &ObjectName, last: &str) -> Option<SqlType> {
+    let [schema, _] = name.0.as_slice() else { return None };
+    let ty = match last {
+        "sql_identifier" => SqlType::Name,
+        "character_data" => SqlType::Varchar(None),
+        "yes_or_no" => SqlType::Varchar(Some(3)),
+        "cardinal_number" => SqlType::Int4,
+        "time_stamp" => SqlType::Timestamptz(Some(2)),
+        _ => return None,
+    };
+    (crate::folded(schema.as_ident()?) == "information_schema").then_some(ty)
 }
 
 /// An array type by its name in pg_type, such as `_text`, which is how some tools write it.

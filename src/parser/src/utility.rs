@@ -252,6 +252,9 @@ impl Cursor<'_> {
     }
 
     fn drop_statement(&mut self) -> Result<Statement> {
+        if let Some(statement) = self.drop_absent()? {
+            return Ok(statement.into());
+        }
         self.refuse_missing_kind("DROP")?;
         if let Some(statement) = self.drop_routine()? {
             return Ok(Ddl::Routine(statement).into());

@@ -12,7 +12,7 @@ mod composites;
 mod constant;
 mod constraint;
 mod create;
-mod dependents;
+mod dependencies;
 mod domains;
 mod drop;
 mod extension;
@@ -30,12 +30,10 @@ mod names;
 mod objects;
 mod partitions;
 mod policy;
-mod policy_dependencies;
 mod relation;
 mod restored;
 mod retype;
 mod routine;
-mod routine_dependencies;
 mod sequence;
 mod storage;
 mod storage_parameters;
@@ -45,12 +43,10 @@ mod text_index;
 mod text_search;
 mod trigger;
 mod truncate;
-mod type_texts;
 mod types;
 mod view;
 mod view_options;
 
-pub(crate) use policy_dependencies::follow_changes;
 pub(crate) use restored::create_restored;
 pub(crate) use storage_parameters::suspends_expiry;
 pub(crate) use table_options::report_expired;
@@ -59,6 +55,7 @@ pub(crate) use trigger::begin_truncate;
 use crate::outcome::Outcome;
 use crate::privileges::{self, Authorization, DropOwned};
 use datafusion::sql::sqlparser::ast::{Ident, ObjectName};
+use dependencies::Intent;
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState};
 use quiver_cluster::Table;
@@ -71,24 +68,23 @@ pub(crate) async fn execute(ctx: &mut StatementContext<'_>, statement: &Ddl) -> 
     temporary::prepare(ctx, statement).await?;
     let authorization = Authorization::begin(ctx, statement)?;
     let before = ctx.txn.database();
-    let outcome = Box::pin(execute_unchecked(ctx, statement)).await?;
-    Box::pin(routine_dependencies::follow_changes(ctx, statement, &before)).await?;
+    let outcome = Box::pin(change_named(ctx, statement)).await?;
+    Box::pin(dependencies::follow(ctx, Intent::of(statement), &before)).await?;
+    table_options::refuse_dependents_of_expiry(ctx)?;
     temporary::refuse_permanent_dependents(ctx)?;
     authorization.finish(ctx, statement).await?;
     Ok(outcome)
 }
 
-/// Runs a DDL statement that has been authorised.
-async fn execute_unchecked(ctx: &mut StatementContext<'_>, statement: &Ddl) -> Result<Outcome> {
+/// Changes the objects that an authorised statement names, with their partitions and the copies of their types.
+async fn change_named(ctx: &mut StatementContext<'_>, statement: &Ddl) -> Result<Outcome> {
     let (before, trees) = (ctx.txn.database(), partitions::Trees::before(ctx, statement));
     let outcome = Box::pin(dispatch(ctx, statement)).await?;
     // A cloned tree is complete, and checking its bounds would read its rows.
     if !matches!(statement, Ddl::CloneTable(_)) {
         Box::pin(trees.reconcile(ctx)).await?;
     }
-    Box::pin(composites::follow_changes(ctx, &before)).await?;
-    Box::pin(text_search::follow_changes(ctx, &before)).await?;
-    table_options::refuse_expiring_references(ctx)?;
+    Box::pin(types::renew_copies(ctx, &before)).await?;
     Ok(outcome)
 }
 
@@ -116,6 +112,7 @@ async fn dispatch(ctx: &mut StatementContext<'_>, statement: &Ddl) -> Result<Out
         Ddl::AlterExtension(name, change) => extension::alter_extension(ctx, name, change).await,
         Ddl::AlterTextSearch { kind, name, change } => text_search::alter(ctx, *kind, name, change).await,
         Ddl::Drop(objects) => drop_statement(ctx, objects).await,
+        Ddl::DropAbsent { kind, names } => drop::drop_absent(ctx, kind, names),
         Ddl::Refresh { name, concurrently, with_data } => {
             Box::pin(materialized::refresh(ctx, name, *concurrently, *with_data)).await
         }
@@ -144,8 +141,8 @@ pub(crate) async fn discard_temporary(ctx: &mut StatementContext<'_>) -> Result<
         concurrently: false,
     });
     let (before, told) = (ctx.txn.database(), ctx.notices.len());
-    Box::pin(execute_unchecked(ctx, &drop)).await?;
-    Box::pin(routine_dependencies::follow_changes(ctx, &drop, &before)).await?;
+    Box::pin(change_named(ctx, &drop)).await?;
+    Box::pin(dependencies::follow(ctx, Intent::CASCADE, &before)).await?;
     ctx.notices.truncate(told);
     Ok(())
 }
@@ -155,7 +152,7 @@ async fn drop_owned(ctx: &mut StatementContext<'_>, roles: &[RoleSpec], cascade:
     let owned = DropOwned::begin(ctx, roles).await?;
     while let Some(drop) = owned.next_statement(&ctx.txn.database(), cascade) {
         let before = ctx.txn.catalog().definitions;
-        Box::pin(execute_unchecked(ctx, &drop)).await.map_err(|error| owned.refusal(error))?;
+        Box::pin(change_named(ctx, &drop)).await.map_err(|error| owned.refusal(error))?;
         if ctx.txn.catalog().definitions == before {
             return Err(Error::internal("DROP OWNED did not find an object by its name"));
         }
@@ -174,14 +171,11 @@ async fn drop_statement(ctx: &mut StatementContext<'_>, objects: &DropObjects) -
         text_search::leave_schemas(ctx, names, cascade).await?;
         Box::pin(composites::leave_schemas(ctx, names, cascade)).await?;
     }
-    if kind == ObjectKind::Schema && cascade {
-        types::leave_schemas(ctx, names).await?;
-    }
     match kind {
-        ObjectKind::Type => types::drop_types(ctx, names, if_exists, cascade).await,
-        ObjectKind::Domain => domains::drop_domains(ctx, names, if_exists, cascade).await,
+        ObjectKind::Type => types::drop_types(ctx, names, if_exists).await,
+        ObjectKind::Domain => domains::drop_domains(ctx, names, if_exists).await,
         ObjectKind::Extension => extension::drop_extension(ctx, names, if_exists, cascade).await,
-        ObjectKind::TextSearch(kind) => text_search::drop_objects(ctx, kind, names, if_exists, cascade).await,
+        ObjectKind::TextSearch(kind) => text_search::drop_objects(ctx, kind, names, if_exists).await,
         _ => drop::drop_objects(ctx, kind, if_exists, names, cascade).await,
     }
 }

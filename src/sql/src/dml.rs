@@ -25,7 +25,7 @@ mod values;
 mod write;
 
 pub(crate) use change::{BoundChange, bind_delete, bind_update, run_change};
-pub(crate) use checks::{RowChecks, row_condition};
+pub(crate) use checks::RowChecks;
 pub(crate) use constraint_modes::set_constraints;
 pub(crate) use defaults::{DefaultValues, Defaults, default_of};
 pub(crate) use find::{locked_rows, row_at};

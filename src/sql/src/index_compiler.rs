@@ -95,10 +95,15 @@ impl IndexCompiler for Compiler {
             false => LogicalPlanBuilder::from(binder.scan(&table)?),
         };
         let schema = plan.schema().clone();
-        let values = keys.iter().map(|key| value_of(&binder, &table, key, &schema));
+        let values = keys.iter().map(|key| {
+            let (value, ty) = value_of(&binder, &table, key, &schema)?;
+            let is_document = key.has_document_class() && ty == SqlType::Jsonb;
+            let bytes = is_document.then(|| quiver_functions::key(&ty, value.clone())).flatten();
+            Ok(bytes.map_or((value, ty), |bytes| (bytes, SqlType::Bytea)))
+        });
         let (values, types): (Vec<Expr>, Vec<SqlType>) =
             values.collect::<Result<Vec<_>>>()?.into_iter().unzip();
-        let is_by_value = matches!(index.method, IndexMethod::BTree | IndexMethod::Hash);
+        let is_by_value = matches!(index.method, IndexMethod::BTree | IndexMethod::Hash | IndexMethod::Brin);
         let values = values
             .into_iter()
             .zip(&types)

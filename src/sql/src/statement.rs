@@ -464,14 +464,11 @@ async fn change_catalog(ctx: &mut StatementContext<'_>, statement: &Statement) -
 }
 
 async fn run_ddl(ctx: &mut StatementContext<'_>, statement: &quiver_parser::ddl::Ddl) -> Result<Outcome> {
-    let before = ctx.txn.database();
     let has_query = matches!(statement, quiver_parser::ddl::Ddl::CreateTable(it) if it.query.is_some());
-    let calls = ctx.open_any_calls(has_query || !before.routines.is_empty());
+    let calls = ctx.open_any_calls(has_query || !ctx.txn.database().routines.is_empty());
     let outcome = ddl::execute(ctx, statement).await;
     calls.close(ctx);
-    let outcome = outcome?;
-    ddl::follow_changes(ctx, statement, &before).await?;
-    Ok(outcome)
+    outcome
 }
 
 /// Checks a statement's privileges and locks the tables whose rows it writes or locks, before it reads. Whether one of them was changed first:

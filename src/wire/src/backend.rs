@@ -196,6 +196,7 @@ pub fn error(out: &mut Vec<u8>, error: &Error, fatal: bool) {
             (b's', error.schema()),
             (b't', error.table()),
             (b'c', error.column()),
+            (b'd', error.data_type()),
             (b'n', error.constraint()),
             (b'R', error.routine()),
         ];

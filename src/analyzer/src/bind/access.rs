@@ -11,10 +11,8 @@
 //! | `target.rs` | Resolves the target of a write, through any views |
 //! | `writes.rs` | The privileges and policies of that target |
 //! | `policies.rs` | Chooses the policies of a table and analyses their conditions |
-//! | `policy_text.rs` | The form in which the catalog stores a condition |
 
 mod policies;
-pub(super) mod policy_text;
 pub(super) mod requirements;
 pub(super) mod tables;
 pub(super) mod target;

@@ -1,6 +1,5 @@
 //! The state of the walk over one statement: a scope for each query level, and the WITH queries that can be read.
 
-use super::access::policy_text::ResolvedNames;
 use super::access::target::WriteTarget;
 use super::build::UniqueNames;
 use super::clause::Clause;
@@ -12,7 +11,6 @@ use super::types::typing::Typing;
 use arrow::datatypes::FieldRef;
 use datafusion::common::{DFSchema, TableReference};
 use datafusion::logical_expr::{Expr, LogicalPlan};
-use parking_lot::Mutex;
 use quiver_base::Result;
 use quiver_cluster::Table;
 use quiver_exec::LockedScan;
@@ -36,8 +34,6 @@ pub struct Analyzer<'a> {
     pub(super) next_locked: Locked,
     /// The scans that the last subquery has left for its outer query to lock.
     pub(super) passed_scans: Vec<LockedScan>,
-    /// What the names stand for, if the condition of a policy is being defined.
-    pub(super) resolved_names: Option<Mutex<ResolvedNames>>,
     /// Whether the text is a definition that the catalog stores already, possibly since a version that checked less.
     pub(super) is_stored: bool,
 }
@@ -92,7 +88,6 @@ impl<'a> Analyzer<'a> {
             target: None,
             next_locked: Locked::default(),
             passed_scans: Vec::new(),
-            resolved_names: None,
             is_stored: false,
         }
     }

@@ -1,6 +1,7 @@
 //! What one statement is analysed against: the catalog, the session's names and functions, and the types of its parameters.
 
 use crate::bind::access::Viewpoint;
+use crate::bind::definitions::notes::Notes;
 use crate::bind::names::relations::{RelationName, find_sequence, no_relation};
 use crate::bind::names::types::TypeNames;
 use crate::bind::reads::{Reads, Relation};
@@ -10,6 +11,7 @@ use arrow::datatypes::Schema;
 use datafusion::catalog::TableProvider;
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::ScalarUDF;
+use parking_lot::Mutex;
 use quiver_backends::functions::{FunctionContext, FunctionSet};
 use quiver_backends::{SessionInfo, StatementInputs};
 use quiver_base::{Error, Result, SqlState, SqlType};
@@ -84,6 +86,8 @@ pub struct Binder {
     pub(super) site: Option<Arc<CallSite>>,
     /// The variables in scope, if the statement is part of such a function.
     pub variables: Option<Arc<Variables>>,
+    /// What the names stand for, if a definition is being resolved.
+    pub(super) notes: Option<Arc<Mutex<Notes>>>,
 }
 
 impl Binder {
@@ -212,6 +216,7 @@ impl Binder {
             viewpoint: Viewpoint::default(),
             nesting: 0,
             site: None,
+            notes: None,
             variables: None,
             engine: engine.clone(),
             state,
@@ -237,6 +242,7 @@ impl Binder {
             search_path,
             params: Arc::new(params),
             variables: None,
+            notes: None,
             text_id: Binder::unique_id(),
             shares_with_queries: false,
             intermediates: Vec::new(),
@@ -246,7 +252,7 @@ impl Binder {
     }
 
     /// This binder with the names of another version of its database, also in literals such as `'name'::regconfig`.
-    pub(super) fn with_database(self, database: Arc<Database>) -> Binder {
+    pub fn with_database(self, database: Arc<Database>) -> Binder {
         let system =
             Arc::new(CatalogContext { database: database.clone(), ..CatalogContext::clone(&self.system) });
         let names = Arc::new(CatalogNames { system: system.clone(), is_used: Arc::default() });

@@ -7,6 +7,7 @@ mod casts;
 mod collate;
 mod conditions;
 mod fusion;
+mod json_constructors;
 pub(super) mod literals;
 pub(super) mod rows;
 pub(super) mod set_returning;
@@ -24,7 +25,7 @@ use datafusion::logical_expr::expr::Placeholder;
 use datafusion::logical_expr::{Expr, Operator, lit};
 use datafusion::sql::sqlparser::ast::{self, BinaryOperator, CastKind, UnaryOperator};
 use quiver_base::{Error, Result, SqlState, SqlType, check_interrupts};
-use quiver_parser::at_end_of;
+use quiver_parser::{at_end_of, folded, row_call};
 
 impl Analyzer<'_> {
     /// Analyses an expression that stands in a clause.
@@ -66,7 +67,7 @@ impl Analyzer<'_> {
                 self.typing().call(&ident.value.to_ascii_lowercase(), Vec::new())
             }
             Ast::Identifier(ident) => self.collated_column(std::slice::from_ref(ident)),
-            Ast::CompoundIdentifier(path) => self.collated_column(path),
+            Ast::CompoundIdentifier(path) => self.column_or_row_call(path),
             Ast::QualifiedWildcard(name, _) => self.row_named(name),
             Ast::CompoundFieldAccess { root, access_chain } => self.accessed(root, access_chain),
             Ast::Value(value) => self.literal(&value.value),
@@ -119,6 +120,21 @@ impl Analyzer<'_> {
             },
             Ast::Extract { field, expr, .. } => self.extract(field, expr),
             other => self.special_form(other),
+        }
+    }
+
+    /// A qualified name. If its relation has no such column, it may call a function with the relation's row.
+    fn column_or_row_call(&mut self, path: &[ast::Ident]) -> Result<Expr> {
+        let is_function = |name| self.binder.database.routines.named(&folded(name)).next().is_some();
+        let may_be_call = !self.binder.database.routines.is_empty() && path.last().is_some_and(is_function);
+        match self.collated_column(path) {
+            Err(error) if may_be_call && error.state() == SqlState::UNDEFINED_COLUMN => {
+                let call = self.function(&row_call(path));
+                call.map_err(
+                    |other| if other.state() == SqlState::UNDEFINED_FUNCTION { error } else { other },
+                )
+            }
+            column => column,
         }
     }
 

@@ -11,6 +11,7 @@ pub(super) mod nesting;
 pub(super) mod overloads;
 mod populate;
 pub(super) mod resolve;
+mod send;
 pub(super) mod text_search;
 pub(super) mod trigram;
 pub(super) mod vectors;

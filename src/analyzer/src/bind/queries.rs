@@ -9,6 +9,7 @@ mod joins;
 pub(super) mod limits;
 pub(super) mod locking;
 mod read_parquet;
+mod sampling;
 mod scores;
 mod select;
 mod set_operations;

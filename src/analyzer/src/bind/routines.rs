@@ -40,6 +40,10 @@ pub(super) struct RoutineCall {
 }
 
 impl RoutineCall {
+    pub(super) fn result(&self) -> &SqlType {
+        &self.callee.result
+    }
+
     pub(super) fn gives_records(&self) -> bool {
         matches!(self.callee.result, SqlType::Record(_))
     }
@@ -90,6 +94,9 @@ impl Analyzer<'_> {
             ));
         }
         let (binder, routine) = (self.binder, &call.callee.routine);
+        if !routine.returns_set && binder.is_resolving() {
+            return Ok(self.invocation(call, CallKind::Value));
+        }
         if !routine.returns_set {
             let is_immutable = routine.volatility == RoutineVolatility::Immutable;
             if matches!(self.scope.clause, Clause::IndexExpression | Clause::IndexPredicate) {
@@ -138,10 +145,11 @@ impl Analyzer<'_> {
         }
         let output = call.callee.routine.outputs().map(|it| it.name.clone()).find(|name| !name.is_empty());
         let only_name = (!call.gives_records()).then(|| output.unwrap_or(relation));
-        let mut rows = match (!ordinality).then(|| self.inlined_rows(&call)).flatten() {
-            Some(rows) => rows,
-            None => self.rows_of_array(self.invocation(call, CallKind::Rows), ordinality)?,
-        };
+        let mut rows =
+            match (!ordinality && !self.binder.is_resolving()).then(|| self.inlined_rows(&call)).flatten() {
+                Some(rows) => rows,
+                None => self.rows_of_array(self.invocation(call, CallKind::Rows), ordinality)?,
+            };
         if let Some(name) = only_name {
             rows.names[0] = name;
         }

@@ -53,9 +53,9 @@ impl Database {
     /// `None` if they have not.
     pub(crate) fn renewed_temporary_table(&self, table: &Table) -> Option<Table> {
         let mut renewed = table.clone();
-        self.types.values().filter(|it| table.has_type(it.ty.oid)).for_each(|it| renewed.renew_type(&it.ty));
         for column in &mut renewed.columns {
-            if let Some(ty) = self.renewed_type(&column.ty).filter(|new| extends(new, &column.ty)) {
+            let is_usable = |new: &SqlType| super::enum_within(new).is_some() || extends(new, &column.ty);
+            if let Some(ty) = self.renewed_type(&column.ty).filter(is_usable) {
                 column.ty = ty;
             }
         }

@@ -35,7 +35,7 @@ pub(crate) enum Version {
     Seventh,
     /// Functions, procedures and triggers. The retained past.
     Eighth,
-    /// BM25 indexes of technical text. A suspended time to live.
+    /// BM25 indexes of technical text. A suspended time to live. BRIN indexes, btree indexes over `jsonb`, and `fuzzystrmatch`.
     Ninth,
 }
 
@@ -72,6 +72,7 @@ fn of_extension(name: &str) -> Version {
     Version::Seventh
         .when(!matches!(name, "vector" | "plpgsql" | "pg_stat_statements"))
         .max(Version::Eighth.when(name == "citext"))
+        .max(Version::Ninth.when(name == "fuzzystrmatch"))
 }
 
 impl Stored for State {
@@ -397,6 +398,7 @@ impl Stored for Index {
             && (columns.len() > 1 || columns.iter().any(|key| key.class.as_deref() == Some("gin_trgm_ops")));
         own.max(Version::Seventh.when(is_new_gin))
             .max(Version::Eighth.when(!deferral.is_never()))
+            .max(Version::Ninth.when(columns.iter().any(KeyColumn::has_document_class)))
             .max(method.format())
             .max(newest(columns))
             .max(newest(predicate))
@@ -407,6 +409,7 @@ impl Stored for IndexMethod {
     fn format(&self) -> Version {
         match self {
             IndexMethod::BTree | IndexMethod::Hash | IndexMethod::Gin => Version::First,
+            IndexMethod::Brin => Version::Ninth,
             IndexMethod::Bm25(index) if index.configuration.parser() != quiver_text::PARSER_OID => {
                 Version::Ninth
             }

@@ -108,7 +108,8 @@ fn wants_single_rows(node: &Plan, demand: Demand) -> bool {
         return demand == Demand::Unknown || demand == Demand::Counted && !locks.has_limit();
     }
     if let Some(filter) = node.downcast_ref::<FilterExec>() {
-        return demand != Demand::All && calls(filter.predicate(), Effect::Changes);
+        let has_call = |effect| calls(filter.predicate(), effect);
+        return has_call(Effect::Changes) && (demand != Demand::All || has_call(Effect::Observes));
     }
     if let Some(apply) = node.downcast_ref::<LateralApplyExec>() {
         return demand != Demand::All && apply.has_effects();

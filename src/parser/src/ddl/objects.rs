@@ -134,7 +134,7 @@ pub enum TypeChange {
 #[allow(missing_docs)] // the variants and fields are named after the clauses
 pub enum AttributeChange {
     Add(Ident, DataType),
-    Drop { name: Ident, if_exists: bool },
+    Drop { name: Ident, if_exists: bool, cascade: bool },
     Type(Ident, DataType),
     Rename(Ident, Ident),
 }

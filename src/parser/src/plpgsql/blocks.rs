@@ -114,9 +114,7 @@ impl Reader<'_> {
         }
         let is_cursor = self.cursor.is_any(&["refcursor", "constant refcursor"]);
         let (is_constant, ty) = (self.cursor.take("constant"), self.cursor.type_reference()?);
-        if self.cursor.is("collate") {
-            return Err(Error::unsupported("COLLATE in the declaration of a variable"));
-        }
+        let collation = self.cursor.clause("collate", |cursor| cursor.object_name())?;
         let path: Vec<String> = match &ty {
             TypeReference::Of(path) => idents(path).iter().map(folded).collect(),
             TypeReference::Named(_) => Vec::new(),
@@ -136,6 +134,7 @@ impl Reader<'_> {
                 format!("variable \"{name}\" must have a default value, since it's declared NOT NULL");
             return Err(Error::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));
         }
+        self.program.collations.extend(collation.map(|name| (slot, name)));
         self.program.not_null.extend(not_null.then_some(slot));
         self.program.constants.extend(is_constant.then_some(slot));
         Ok(Some(Declaration { slot, ty, like, not_null, default }))

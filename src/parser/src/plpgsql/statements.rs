@@ -6,7 +6,7 @@ use crate::cursor::Kind;
 use quiver_base::{Error, Result, SqlState};
 use quiver_cluster::Routine;
 
-const STACKED_ITEMS: [&str; 9] = [
+const STACKED_ITEMS: [&str; 10] = [
     "returned_sqlstate",
     "message_text",
     "pg_exception_detail",
@@ -14,12 +14,13 @@ const STACKED_ITEMS: [&str; 9] = [
     "pg_exception_context",
     "column_name",
     "constraint_name",
+    "pg_datatype_name",
     "table_name",
     "schema_name",
 ];
 
-const RAISE_OPTIONS: [&str; 8] =
-    ["errcode", "message", "detail", "hint", "column", "constraint", "table", "schema"];
+const RAISE_OPTIONS: [&str; 9] =
+    ["errcode", "message", "detail", "hint", "column", "constraint", "datatype", "table", "schema"];
 
 impl Reader<'_> {
     pub(super) fn statement(&mut self) -> Result<Action> {
@@ -193,7 +194,7 @@ impl Reader<'_> {
         let items = self.list(|it| {
             let target = it.target()?;
             it.cursor.expect_any(&[":=", "="])?;
-            if let Some(item) = it.cursor.take_any(&["pg_context", "pg_routine_oid", "pg_datatype_name"]) {
+            if let Some(item) = it.cursor.take_any(&["pg_context", "pg_routine_oid"]) {
                 return Err(Error::unsupported(format!("the diagnostics item {}", item.to_uppercase())));
             }
             Ok((target, it.cursor.expect_any(if is_stacked { &STACKED_ITEMS } else { &["row_count"] })?))

@@ -83,7 +83,7 @@ impl Cursor<'_> {
         } else {
             self.skip_relation()?;
             self.skip_alias()?;
-            if self.take_lacking("tablesample", "TABLESAMPLE") {
+            if self.take_lacking("tablesample", "this form of TABLESAMPLE") {
                 self.object_name()?;
                 self.parenthesized(Self::skip_expression)?;
                 self.clause("repeatable", Self::skip_group)?;

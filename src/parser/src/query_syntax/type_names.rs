@@ -70,7 +70,18 @@ impl Cursor<'_> {
     }
 
     pub(super) fn skip_modifiers(&mut self) -> Result<()> {
-        if self.is("(") { self.parenthesized(Self::skip_expression).map(drop) } else { Ok(()) }
+        if self.is("(") { self.parenthesized(Self::skip_modifier).map(drop) } else { Ok(()) }
+    }
+
+    /// sqlparser reads no parentheses around a modifier.
+    fn skip_modifier(&mut self) -> Result<()> {
+        if !(self.is("(") && self.is_kind(1, Kind::Number) && self.is_ahead(2, ")")) {
+            return self.skip_expression();
+        }
+        let (start, number) = (self.at, self.peek(1).map(|it| Token::Number(it.value.clone(), false)));
+        self.at += 3;
+        self.respell(start, number.into_iter().collect());
+        Ok(())
     }
 
     /// `DAY TO SECOND(3)` and the like, if they come next.

@@ -2,6 +2,7 @@
 
 use crate::Statement;
 use crate::cursor::Cursor;
+use crate::ddl::Ddl;
 use quiver_base::{Error, Result};
 
 /// A kind comes before any other kind whose name begins its own.
@@ -35,7 +36,41 @@ const KINDS: [&str; 24] = [
 /// Words between the verb and one of the kinds.
 const MODIFIERS: [&str; 5] = ["or replace", "constraint", "default", "trusted", "procedural"];
 
+/// The kinds whose objects can be told from the built-in ones by their names.
+const NAMED_KINDS: [&str; 10] = [
+    "aggregate",
+    "collation",
+    "event trigger",
+    "foreign data wrapper",
+    "foreign table",
+    "publication",
+    "rule",
+    "server",
+    "statistics",
+    "subscription",
+];
+
 impl Cursor<'_> {
+    /// DROP … IF EXISTS of such a kind, which migrations use to clean up after their earlier versions.
+    pub(super) fn drop_absent(&mut self) -> Result<Option<Ddl>> {
+        let start = self.at;
+        let Some(kind) = self.take_any(&NAMED_KINDS).filter(|_| self.take("if exists")) else {
+            self.at = start;
+            return Ok(None);
+        };
+        let names = self.list(|cursor| {
+            let name = cursor.object_name()?;
+            match kind {
+                "aggregate" => cursor.skip_parentheses()?,
+                "rule" => drop(cursor.expect("on").and_then(|()| cursor.object_name())?),
+                _ => {}
+            }
+            Ok(name)
+        })?;
+        self.cascade();
+        Ok(Some(Ddl::DropAbsent { kind, names }))
+    }
+
     /// Fails with 0A000 if a kind of object that Quiver lacks comes next.
     pub(super) fn refuse_missing_kind(&mut self, verb: &str) -> Result<()> {
         if self.is_any(&["user mapping for", "user mapping if"]) {

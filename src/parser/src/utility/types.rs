@@ -61,7 +61,7 @@ impl Cursor<'_> {
         let (if_exists, name) = (verb == "drop" && self.take("if exists"), self.ident()?);
         let change = match verb {
             "add" => AttributeChange::Add(name, self.attribute_type()?),
-            "drop" => AttributeChange::Drop { name, if_exists },
+            "drop" => return Ok(AttributeChange::Drop { name, if_exists, cascade: self.cascade() }),
             "alter" => {
                 self.expect_any(&["type", "set data type"])?;
                 AttributeChange::Type(name, self.attribute_type()?)

@@ -3,11 +3,10 @@
 use super::alter_column::alter_column;
 use super::constraint::{TableMaker, skipping};
 use super::done;
-use super::drop::{depends, drop_column_objects, drop_referrers_of_index, drop_views};
-use super::foreign_key::{cascades, forget};
+use super::drop::{drop_column_objects, drop_referrers_of_index};
+use super::foreign_key::forget;
 use super::names::{cut, is_taken};
 use super::retype::{Conversion, move_rows, rewrite};
-use super::view::{changed_readers, check_readers};
 use crate::dml::{DefaultValues, Defaults, RowChecks, default_of, verify};
 use crate::outcome::Outcome;
 use arrow::array::{Array, StringArray};
@@ -19,7 +18,6 @@ use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, Result, SqlState, SqlType};
 use quiver_catalog::live_columns;
 use quiver_cluster::{CatalogEdit, ConstraintKind, Referrer, Table, TableLock};
-use quiver_functions::quote_ident;
 use quiver_parser::ddl::{ColumnAction, ConstraintDefinition, TableAction, TableConstraint};
 use quiver_parser::folded;
 use quiver_types::{CastContext, from_datafusion};
@@ -53,7 +51,10 @@ pub(super) async fn alter_found(
         apply(ctx, &mut maker, action).await?;
     }
     maker.add_later_foreign_keys(ctx)?;
-    super::table_options::check(ctx, &mut maker.table)?;
+    // The time to live follows a renamed column after the statement, as all definitions do.
+    if !matches!(actions, [TableAction::RenameColumn { .. }]) {
+        super::table_options::check(ctx, &mut maker.table)?;
+    }
     let (keys, checks, not_null) =
         (maker.new_keys.clone(), maker.new_checks.clone(), maker.new_not_null.clone());
     let foreign_keys = maker.new_foreign_keys.clone();
@@ -65,7 +66,6 @@ pub(super) async fn alter_found(
     ctx.txn.edit(edits).await?;
     let database = ctx.txn.database();
     let table = database.tables.get(&id).cloned().ok_or_else(|| Error::internal("a table is gone"))?;
-    see_to_readers(ctx, &table, actions).await?;
     if table.is_partitioned() {
         return done("ALTER TABLE");
     }
@@ -93,27 +93,6 @@ pub(super) async fn alter_found(
         verify_referrers(ctx, &table).await?;
     }
     done("ALTER TABLE")
-}
-
-/// Views that read a column which was dropped go with it, or keep it from going.
-async fn see_to_readers(
-    ctx: &mut StatementContext<'_>,
-    table: &Table,
-    actions: &[TableAction],
-) -> Result<()> {
-    let dropped = actions.iter().find_map(|action| match action {
-        TableAction::DropColumn { name, cascade, .. } => Some((name, *cascade)),
-        _ => None,
-    });
-    let Some((column, cascade)) = dropped else { return check_readers(ctx, table) };
-    let changed = changed_readers(ctx, table.id);
-    let Some(first) = changed.first() else { return Ok(()) };
-    if !cascade {
-        let column = format!("column {} of table {}", folded(column), table.name);
-        return Err(depends(&column).with_detail(format!("view {} depends on {column}", first.name)));
-    }
-    ctx.notices.push(cascades(changed.iter().map(|view| format!("view {}", view.name)).collect()));
-    drop_views(ctx, &changed).await
 }
 
 /// 55006 while checks or triggers of a table are left for the end of the transaction.
@@ -185,7 +164,7 @@ async fn apply(ctx: &mut StatementContext<'_>, maker: &mut TableMaker, action: &
                     format!("column \"{new}\" of relation \"{}\" already exists", maker.table.name),
                 ));
             }
-            rename_in_checks(maker, &folded(old_column_name), &new)?;
+            super::table_options::rename_column(&mut maker.table, &folded(old_column_name), &new);
             maker.table.columns[usize::from(id.0) - 1].name = new;
             Ok(())
         }
@@ -197,8 +176,6 @@ async fn apply(ctx: &mut StatementContext<'_>, maker: &mut TableMaker, action: &
                     format!("relation \"{new}\" already exists"),
                 ));
             }
-            let (id, schema) = (maker.table.id, maker.table.schema);
-            maker.edits.extend(super::alter_view::renamed(ctx, id, schema, &new)?);
             maker.table.name = new;
             Ok(())
         }
@@ -339,24 +316,6 @@ fn as_kept(ty: &SqlType) -> SqlType {
 pub(super) fn has_rows(ctx: &StatementContext<'_>, table: &Table) -> Result<bool> {
     let snapshots = ctx.txn.newest_view().snapshots(table)?;
     Ok(snapshots.iter().any(|snapshot| snapshot.row_count() > 0))
-}
-
-/// Conditions and indexed expressions are kept as text: a renamed column is renamed there too.
-fn rename_in_checks(maker: &mut TableMaker, old: &str, new: &str) -> Result<()> {
-    super::table_options::rename_column(&mut maker.table, old, new);
-    for (sql, _) in maker.table.texts_mut() {
-        let mut expr = quiver_parser::parse_expression(sql)?;
-        let _ = datafusion::sql::sqlparser::ast::visit_expressions_mut(&mut expr, |expr| {
-            if let datafusion::sql::sqlparser::ast::Expr::Identifier(ident) = expr
-                && folded(ident) == old
-            {
-                *ident = if quote_ident(new) == new { Ident::new(new) } else { Ident::with_quote('"', new) };
-            }
-            std::ops::ControlFlow::<()>::Continue(())
-        });
-        *sql = expr.to_string();
-    }
-    Ok(())
 }
 
 fn no_constraint(table: &Table, name: &str) -> Error {

@@ -173,7 +173,7 @@ impl Cloning<'_> {
         edits.extend(comments.map(|((.., column), text)| {
             CatalogEdit::PutComment(self.origin.id, (PG_CLASS, table.id.0, *column), Some(text.clone()))
         }));
-        let table = super::routine_dependencies::with_calls(ctx, table);
+        let table = super::dependencies::with_calls(ctx, table);
         edits.push(CatalogEdit::PutTable(self.origin.id, table.clone()));
         ctx.txn.edit(edits).await?;
         Ok(table)

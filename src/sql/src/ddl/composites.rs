@@ -1,23 +1,18 @@
 //! CREATE, ALTER and DROP TYPE of composite types. Tables, views and other composite types hold copies of a type's definition, which
-//! [`follow_changes`] renews after each statement.
+//! [`renew_copies`](super::types::renew_copies) renews after each statement.
 
 use super::alter::drop_comments;
 use super::comment::PG_CLASS;
 use super::constraint::skipping;
-use super::create::put;
-use super::dependents::{Dependents, Needs};
 use super::done;
 use super::names::{creation_schema, cut, last_part, new_owner, schema, split, type_names};
-use super::type_texts::TypeTexts;
 use super::types::{check_free, spelled};
-use crate::dml::row_condition;
 use crate::outcome::Outcome;
 use datafusion::sql::sqlparser::ast::{DataType, Ident, ObjectName};
-use quiver_analyzer::bind::Binder;
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, RecordType, Result, SqlState, SqlType};
 use quiver_catalog::live_columns;
-use quiver_cluster::{CatalogEdit, Column, Composite, Database, Table, TableLock, View, row_within};
+use quiver_cluster::{CatalogEdit, Column, Composite, Database};
 use quiver_parser::ddl::{AttributeChange, TypeChange};
 use quiver_parser::folded;
 use quiver_types::oids;
@@ -64,7 +59,7 @@ fn check_name(database: &Database, schema: u32, name: &str) -> Result<()> {
     }
 }
 
-fn check_size(row: &RecordType) -> Result<()> {
+pub(super) fn check_size(row: &RecordType) -> Result<()> {
     fn count(row: &RecordType, depth: usize) -> Result<usize> {
         if depth > DEPTH_MAX {
             return Err(Error::new(
@@ -123,7 +118,7 @@ pub(super) async fn alter(
     found: &Composite,
     change: &TypeChange,
 ) -> Result<Outcome> {
-    let (database, binder, mut changed) = (ctx.txn.database(), Binder::new(ctx, &[]), found.clone());
+    let (database, mut changed) = (ctx.txn.database(), found.clone());
     match change {
         TypeChange::Rename(new) => changed.name = cut(&folded(new)),
         TypeChange::SetSchema(to) => changed.schema = schema(&database, &folded(to))?.id,
@@ -141,10 +136,6 @@ pub(super) async fn alter(
         check_name(&database, changed.schema, &changed.name)?;
     }
     ctx.txn.edit(vec![CatalogEdit::PutComposite(database.id, Arc::new(changed))]).await?;
-    if matches!(change, TypeChange::Attributes(_)) {
-        follow_changes(ctx, &database).await?;
-        check_definitions(ctx, found, &database, &binder)?;
-    }
     done("ALTER TYPE")
 }
 
@@ -180,7 +171,7 @@ async fn change_attribute(
             refuse_columns(ctx, ty, |_| true)?;
             ty.row.fields[at].1 = attribute_type(ctx, ty.oid, written)?;
         }
-        AttributeChange::Drop { name, if_exists: true } if position(name).is_err() => {
+        AttributeChange::Drop { name, if_exists: true, .. } if position(name).is_err() => {
             skipping(ctx, SqlState::UNDEFINED_COLUMN, format!("{} does not exist, skipping", describe(name)));
         }
         AttributeChange::Drop { name, .. } => {
@@ -221,62 +212,12 @@ fn refuse_columns(
     Ok(())
 }
 
-/// 0A000 if a change of attributes has broken a view or an expression of a table. These are stored as text.
-fn check_definitions(
-    ctx: &StatementContext<'_>,
-    ty: &Composite,
-    before: &Database,
-    old: &Binder,
-) -> Result<()> {
-    let new = Binder::new(ctx, &[]);
-    let shape = |binder: &Binder, view: &View| {
-        Some(binder.view_columns(view).ok()?.iter().map(|(_, ty)| oids::type_oid(ty)).collect::<Vec<_>>())
-    };
-    let needs = Needs {
-        column: &|_| None,
-        expression: &|table, sql| {
-            Ok(row_condition(&new, table, sql).is_err()
-                && row_condition(old, &before.tables[&table.id], sql).is_ok())
-        },
-        index: &|_, _| false,
-        view: &|view| Ok(before.views.get(&view.id).is_some_and(|it| shape(old, it) != shape(&new, view))),
-    };
-    let broken =
-        Dependents::find(ctx, "type", &ty.name, &needs, |table| before.tables.contains_key(&table.id))?;
-    broken.first().map_or(Ok(()), |user| Err(in_use(ty, &user)))
-}
-
 /// DROP TYPE.
-async fn drop_type(ctx: &mut StatementContext<'_>, ty: &Composite, cascade: bool) -> Result<()> {
-    let name = full_name(&ctx.txn.database(), ty);
-    let is_own = |other: &SqlType| row_within(other) == Some(ty.oid);
-    let of_type = |column: &Column| is_own(&column.ty).then(|| name.clone());
-    let mut dependents = Dependents::of_type(
-        ctx,
-        &name,
-        of_type,
-        |_| true,
-        |view| view.columns.iter().any(|(_, ty)| is_own(ty)),
-    )?;
-    dependents.add_attributes(&ctx.txn.database(), is_own);
-    dependents.drop(ctx, cascade).await?;
-    let mut edits = [ty.oid, ty.relation].map(|oid| drop_comments(ctx, oid)).concat();
-    edits.push(CatalogEdit::DropType(ctx.session.database_id, ty.oid));
-    ctx.txn.edit(edits).await
-}
-
-/// Drops several types, each before those that it contains.
-pub(super) async fn drop_types(
-    ctx: &mut StatementContext<'_>,
-    types: &[Arc<Composite>],
-    cascade: bool,
-) -> Result<()> {
-    let mut ordered = types.to_vec();
-    ordered.sort_by_cached_key(|ty| {
-        types.iter().filter(|outer| outer.row.fields.iter().any(|(_, it)| holds(it, ty.oid))).count()
-    });
-    for ty in ordered {
-        drop_type(ctx, &ty, cascade).await?;
+pub(super) async fn drop_types(ctx: &mut StatementContext<'_>, types: &[Arc<Composite>]) -> Result<()> {
+    for ty in types {
+        let mut edits = [ty.oid, ty.relation].map(|oid| drop_comments(ctx, oid)).concat();
+        edits.push(CatalogEdit::DropType(ctx.session.database_id, ty.oid));
+        ctx.txn.edit(edits).await?;
     }
     Ok(())
 }
@@ -295,64 +236,7 @@ pub(super) async fn leave_schemas(
             let detail = format!("type {} depends on schema {}", full_name(&database, first), going.name);
             return Err(super::drop::depends(&format!("schema {}", going.name)).with_detail(detail));
         }
-        drop_types(ctx, &types, cascade).await?;
+        drop_types(ctx, &types).await?;
     }
     Ok(())
-}
-
-/// Renews the copies of composite types, and their names in stored SQL. `before` is the database as the statement found it.
-pub(super) async fn follow_changes(ctx: &mut StatementContext<'_>, before: &Database) -> Result<()> {
-    let now = ctx.txn.database();
-    if now.composites.is_empty()
-        || now.composites.ptr_eq(&before.composites)
-            && now.types.ptr_eq(&before.types)
-            && now.schemas.ptr_eq(&before.schemas)
-    {
-        return Ok(());
-    }
-    let (mut edits, mut renames) = (Vec::new(), Vec::new());
-    for ty in now.composites.values() {
-        if let Some(SqlType::Record(row)) = now.renewed_type(&ty.sql_type()) {
-            check_size(&row)?;
-            edits.push(CatalogEdit::PutComposite(
-                now.id,
-                Arc::new(Composite { row: *row, ..Composite::clone(ty) }),
-            ));
-        }
-        let (old, new) =
-            (before.composites.get(&ty.oid).map(|it| full_name(before, it)), full_name(&now, ty));
-        if let Some(old) = old.filter(|old| *old != new) {
-            renames.push(TypeTexts::of_names(ctx, &old, &new)?);
-        }
-    }
-    let renew = |ty: &mut SqlType| {
-        if let Some(renewed) = now.renewed_type(ty) {
-            *ty = renewed;
-        }
-    };
-    let renewed = |table: &Table| -> Result<Option<Table>> {
-        let mut renewed = table.clone();
-        renewed.columns.iter_mut().filter(|it| !it.dropped).for_each(|column| renew(&mut column.ty));
-        let mut has_changed = renewed.columns != table.columns;
-        for texts in &renames {
-            has_changed |= texts.rewrite_table(&mut renewed)?;
-        }
-        Ok(has_changed.then_some(renewed))
-    };
-    for table in now.tables.values() {
-        if renewed(table)?.is_some() {
-            ctx.txn.lock_table(table.id, TableLock::AccessExclusive).await?;
-            let locked = ctx.txn.database().tables.get(&table.id).map(|table| renewed(table)).transpose()?;
-            edits.extend(locked.flatten().map(|table| put(ctx, table)));
-        }
-    }
-    for view in ctx.txn.database().views.values() {
-        let mut renewed = View::clone(view);
-        renewed.columns.iter_mut().for_each(|(_, ty)| renew(ty));
-        renames.iter().try_for_each(|texts| texts.rewrite_view(&mut renewed))?;
-        if renewed != **view {
-            edits.push(CatalogEdit::PutView(now.id, Arc::new(renewed)));
-        }
-    }
-    if edits.is_empty() { Ok(()) } else { ctx.txn.edit(edits).await }
 }

@@ -4,16 +4,14 @@ use super::changes::Changes;
 use super::column_checks::{check_column, is_system_column};
 use super::constant::{is_string_of, text_of_constant};
 use super::index_key::{self};
-use super::names::{choose, cut, is_taken};
+use super::names::{choose, cut, is_taken, row_site, stored_text, type_names};
 use super::retype::Conversion;
 use super::sequence::{SequenceSpec, next_value};
-use crate::ddl::names::own_text;
-use crate::ddl::names::type_names;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::common::{DFSchema, TableReference};
 use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast;
-use quiver_analyzer::bind::{Binder, Clause, RelationName};
+use quiver_analyzer::bind::{Binder, Clause, RelationName, Site};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, IndexId, Result, SqlState, SqlType, TableId};
 use quiver_catalog::live_columns;
@@ -232,7 +230,7 @@ impl TableMaker {
             ColumnConstraint::Default(expr) => self.set_default(ctx, id, expr)?,
             ColumnConstraint::Identity { always, options } => self.set_identity(ctx, id, *always, options)?,
             ColumnConstraint::Generated(expr) => {
-                self.column_mut(id).generated = Some(own_text(ctx, expr, &self.table.name));
+                self.column_mut(id).generated = Some(quiver_parser::text_of(expr));
                 self.new_generated.push(id);
             }
             ColumnConstraint::Table(constraint) => self.add_constraint(ctx, constraint)?,
@@ -302,12 +300,18 @@ impl TableMaker {
         };
         let sql = match (constant, expr) {
             (Some(constant), _) => constant,
-            (None, ast::Expr::Value(_)) if matches!(base, SqlType::Regconfig | SqlType::Regdictionary) => {
-                own_text(ctx, &quiver_parser::parse_expression(&format!("{expr}::{base}"))?, "")
+            (None, ast::Expr::Value(_))
+                if matches!(base, SqlType::Regclass | SqlType::Regconfig | SqlType::Regdictionary) =>
+            {
+                stored_text(
+                    ctx,
+                    &Site::Default(None),
+                    &quiver_parser::parse_expression(&format!("{expr}::{base}"))?,
+                )?
             }
             // What a name stands for is looked up each time.
             (None, ast::Expr::Value(_)) if is_oid(&base) => format!("{expr}::{base}"),
-            (None, _) => own_text(ctx, &shown(expr), ""),
+            (None, _) => stored_text(ctx, &Site::Default(None), &shown(expr))?,
         };
         // A NULL default is kept only where it overrides the default of a domain.
         let is_null = matches!(expr, ast::Expr::Value(value) if value.value == ast::Value::Null);
@@ -346,6 +350,7 @@ impl TableMaker {
             }
             let parsed = quiver_parser::parse_expression(sql)?;
             let (expr, schema) = index_key::bound(ctx, &self.table, &parsed, Clause::Generation)?;
+            self.column_mut(id).generated = Some(stored_text(ctx, &row_site(&self.table), &parsed)?);
             let generated = |name: &str| self.column(name).is_some_and(|column| column.generated.is_some());
             let mut other = None;
             expr.apply(|part| {
@@ -416,7 +421,7 @@ impl TableMaker {
                 choose(&self.table.name, &second, "check", |name| self.has_constraint(name))
             }
         };
-        let sql = own_text(ctx, expr, &self.table.name);
+        let sql = stored_text(ctx, &row_site(&self.table), expr)?;
         let kind = ConstraintKind::Check { sql: sql.clone(), columns, not_valid: false };
         self.table.constraints.push(Constraint { id: ctx.txn.new_oid(), name: name.clone(), kind });
         self.new_checks.push(name);
@@ -471,7 +476,7 @@ impl TableMaker {
         edits.extend(self.others.edits(ctx, &[self.table.id]));
         edits.push(CatalogEdit::PutTable(
             ctx.session.database_id,
-            super::routine_dependencies::with_calls(ctx, self.table),
+            super::dependencies::with_calls(ctx, self.table),
         ));
         edits
     }

@@ -198,5 +198,5 @@ pub(super) fn as_stored(
 /// Puts a changed table.
 pub(super) fn put(ctx: &StatementContext<'_>, mut table: Table) -> CatalogEdit {
     table.version += 1;
-    CatalogEdit::PutTable(ctx.session.database_id, super::routine_dependencies::with_calls(ctx, table))
+    CatalogEdit::PutTable(ctx.session.database_id, super::dependencies::with_calls(ctx, table))
 }

@@ -3,21 +3,19 @@
 use super::constant::{is_string_of, text_of_constant};
 use super::constraint::skipping;
 use super::create::put;
-use super::dependents::Dependents;
-use super::names::{creation_schema, cut, new_owner, own_text, schema, split, type_names};
-use super::type_texts::TypeTexts;
-use super::types::{check_free, spelled};
+use super::names::{creation_schema, cut, new_owner, schema, split, stored_text, type_names};
+use super::types::check_free;
 use super::{alter::drop_comments, done};
 use crate::outcome::Outcome;
 use datafusion::common::DFSchema;
 use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast::{self, Ident, ObjectName};
 use futures::StreamExt;
-use quiver_analyzer::bind::{Binder, Clause, DomainChecks, find_domain};
+use quiver_analyzer::bind::{Analyzer, Binder, Clause, DomainChecks, Site, find_domain};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_catalog::live_columns;
-use quiver_cluster::{CatalogEdit, Database, Domain, DomainCheck, Table, TableLock, View, enum_within};
+use quiver_cluster::{CatalogEdit, Domain, DomainCheck, Table, TableLock, enum_within};
 use quiver_parser::ddl::{CreateDomain, DomainChange};
 use quiver_parser::folded;
 use quiver_types::{CastContext, from_datafusion, literal_type, oids, without_modifier};
@@ -28,11 +26,10 @@ pub(super) async fn drop_domains(
     ctx: &mut StatementContext<'_>,
     names: &[ObjectName],
     if_exists: bool,
-    cascade: bool,
 ) -> Result<Outcome> {
     for name in names {
         match find(ctx, name) {
-            Ok(found) => drop_domain(ctx, &found, cascade).await?,
+            Ok(found) => drop_domain(ctx, &found).await?,
             Err(error) if if_exists => skipping(ctx, error.state(), format!("{}, skipping", error.message())),
             Err(error) => return Err(error),
         }
@@ -88,16 +85,15 @@ pub(super) async fn create_domain(ctx: &mut StatementContext<'_>, create: &Creat
 /// A default as the catalog keeps it; `None` for NULL.
 fn default_text(ctx: &StatementContext<'_>, expr: &ast::Expr, base: &SqlType) -> Result<Option<String>> {
     let (binder, schema) = (Binder::new(ctx, &[]), DFSchema::empty());
-    let mut qualified = expr.clone();
-    super::routine_dependencies::qualify_calls(ctx, &mut qualified);
-    let bound = binder.expression(&qualified, &schema, Clause::Default)?;
+    let bound = Analyzer::new(&binder).expression(expr, Clause::Default)?;
+    let text = stored_text(ctx, &Site::Default(None), expr)?;
     let plain = without_modifier(base);
     match binder.assigned(bound, &schema, &literal_type(base), "value", CastContext::Assignment)? {
         Expr::Literal(value, _) if value.is_null() => Ok(None),
         Expr::Literal(value, _) if is_string_of(expr, &plain, &type_names(ctx)) => {
-            Ok(text_of_constant(&value, &plain)?.or_else(|| Some(own_text(ctx, expr, ""))))
+            Ok(text_of_constant(&value, &plain)?.or(Some(text)))
         }
-        _ => Ok(Some(own_text(ctx, expr, ""))),
+        _ => Ok(Some(text)),
     }
 }
 
@@ -116,7 +112,9 @@ fn add_check(
         Some(name) => name,
         None => super::names::choose(&domain.name, "", "check", is_taken),
     };
-    let sql = own_text(ctx, condition, "");
+    let site = Site::Domain(domain.base.clone());
+    Binder::new(ctx, &[]).check_definition(&site, condition)?;
+    let sql = stored_text(ctx, &site, condition)?;
     // What cannot be evaluated is said at once.
     DomainChecks::validate(&Binder::new(ctx, &[]), domain, &sql)?;
     domain.checks.push(DomainCheck { id: ctx.txn.new_oid(), name, sql });
@@ -150,12 +148,7 @@ pub(super) async fn alter_domain(
             validate = *valid;
         }
         DomainChange::DropConstraint(name, if_exists) => match place(name) {
-            Ok(place) => {
-                let comments = drop_comments(ctx, changed.checks.remove(place).id);
-                if !comments.is_empty() {
-                    ctx.txn.edit(comments).await?;
-                }
-            }
+            Ok(place) => drop(changed.checks.remove(place)),
             Err(error) if *if_exists => {
                 skipping(ctx, error.state(), format!("{}, skipping", error.message()));
                 return done("ALTER DOMAIN");
@@ -186,56 +179,19 @@ pub(super) async fn alter_domain(
             }
         }
     }
-    let old = full_name(&ctx.txn.database(), &found);
-    renew(ctx, &old, changed, validate).await?;
-    done("ALTER DOMAIN")
-}
-
-/// The name as any session finds it.
-pub(super) fn full_name(database: &Database, domain: &Domain) -> String {
-    let schema = database.schemas.get(&domain.schema).map(|it| it.name.as_str()).unwrap_or_default();
-    spelled(schema, &domain.name)
-}
-
-/// Spells the domains of a schema anew, which had another name.
-pub(super) async fn respelled(ctx: &mut StatementContext<'_>, old: &str, new: &str) -> Result<()> {
     let database = ctx.txn.database();
-    let Ok(schema) = schema(&database, new) else { return Ok(()) };
-    for domain in database.domains.values().filter(|domain| domain.schema == schema.id) {
-        renew(ctx, &spelled(old, &domain.name), Domain::clone(domain), false).await?;
+    // The plans of statements that write these tables hold the domain's conditions.
+    let mut edits = Vec::new();
+    for table in database.tables.values().filter(|table| has_domain(table, found.oid)) {
+        ctx.txn.lock_table(table.id, TableLock::AccessExclusive).await?;
+        edits.push(put(ctx, Table::clone(table)));
     }
-    Ok(())
-}
-
-/// Puts a changed domain, and whatever calls it by its old name; checks the values that are there if they have to fulfil more.
-async fn renew(ctx: &mut StatementContext<'_>, old: &str, changed: Domain, validate: bool) -> Result<()> {
-    let database = ctx.txn.database();
-    let texts = TypeTexts::of_names(ctx, old, &full_name(&database, &changed))?;
-    let oid = changed.oid;
-    let renewed = |table: &Table| -> Result<Option<Table>> {
-        let mut renewed = table.clone();
-        let rewritten = texts.rewrite_table(&mut renewed)?;
-        Ok((rewritten || has_domain(table, oid)).then_some(renewed))
-    };
-    for table in database.tables.values() {
-        if renewed(table)?.is_some() {
-            ctx.txn.lock_table(table.id, TableLock::AccessExclusive).await?;
-        }
-    }
-    let (database, id) = (ctx.txn.database(), ctx.session.database_id);
-    let mut edits = vec![CatalogEdit::PutDomain(id, Arc::new(changed))];
-    for table in database.tables.values() {
-        edits.extend(renewed(table)?.map(|table| put(ctx, table)));
-    }
-    for view in database.views.values() {
-        let mut renewed = View::clone(view);
-        texts.rewrite_view(&mut renewed)?;
-        if renewed != **view {
-            edits.push(CatalogEdit::PutView(id, Arc::new(renewed)));
-        }
-    }
+    edits.push(CatalogEdit::PutDomain(database.id, Arc::new(changed)));
     ctx.txn.edit(edits).await?;
-    if validate { check_values(ctx, oid).await } else { Ok(()) }
+    if validate {
+        check_values(ctx, found.oid).await?;
+    }
+    done("ALTER DOMAIN")
 }
 
 fn has_domain(table: &Table, domain: u32) -> bool {
@@ -271,16 +227,8 @@ async fn check_values(ctx: &StatementContext<'_>, domain: u32) -> Result<()> {
     Ok(())
 }
 
-/// Drops a domain, with the columns that are of it if CASCADE says so.
-pub(super) async fn drop_domain(
-    ctx: &mut StatementContext<'_>,
-    domain: &Domain,
-    cascade: bool,
-) -> Result<()> {
-    let dependents = Dependents::of_domain(ctx, domain, |_| true)?;
-    dependents.drop(ctx, cascade).await?;
+pub(super) async fn drop_domain(ctx: &mut StatementContext<'_>, domain: &Domain) -> Result<()> {
     let mut edits = drop_comments(ctx, domain.oid);
-    edits.extend(domain.checks.iter().flat_map(|check| drop_comments(ctx, check.id)));
     edits.push(CatalogEdit::DropDomain(ctx.session.database_id, domain.oid));
     ctx.txn.edit(edits).await
 }

@@ -9,13 +9,13 @@ use super::foreign_key::{Going, cascades, drop_referrers, forget};
 use super::names::{index, is_missing, schema, sequence, split, table, table_of_kind, view};
 use crate::outcome::Outcome;
 use datafusion::sql::sqlparser::ast::{Expr, ObjectName, visit_expressions};
-use quiver_analyzer::bind::RelationName;
+use quiver_analyzer::bind::{RelationName, relation_name};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, IndexId, Result, SqlState, TableId};
-use quiver_cluster::{CatalogEdit, Column, ConstraintKind, ForeignKey, Sequence, Table, View};
+use quiver_cluster::{CatalogEdit, Column, ConstraintKind, ForeignKey, Sequence, Table};
 use quiver_parser::ddl::ObjectKind;
 use quiver_parser::{folded, parse_expression};
-
+use quiver_types::catalog::{Collation, is_function};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
@@ -34,9 +34,9 @@ pub(super) async fn drop_objects(
     for name in names {
         let dropped = match kind {
             ObjectKind::Index => drop_index(ctx, name, if_exists, cascade).await,
-            ObjectKind::Sequence => drop_sequence(ctx, name, if_exists, cascade).await,
+            ObjectKind::Sequence => drop_sequence(ctx, name, if_exists).await,
             ObjectKind::Schema => drop_schema(ctx, name, if_exists, cascade).await,
-            ObjectKind::View => drop_view(ctx, name, if_exists, cascade).await,
+            ObjectKind::View => drop_view(ctx, name, if_exists).await,
             other => {
                 return Err(Error::internal(format!("DROP {} has a handler of its own", other.keyword())));
             }
@@ -49,6 +49,31 @@ pub(super) async fn drop_objects(
         }
     }
     done(&format!("DROP {}", kind.keyword()))
+}
+
+/// DROP … IF EXISTS of a kind that has only built-in objects, if any.
+pub(super) fn drop_absent(
+    ctx: &mut StatementContext<'_>,
+    kind: &str,
+    names: &[ObjectName],
+) -> Result<Outcome> {
+    let tag = format!("DROP {}", kind.to_uppercase());
+    for name in names {
+        let name = relation_name(name, &ctx.session.database)?;
+        let may_be_built_in = name.schema.as_ref().is_none_or(|it| it == "pg_catalog");
+        let exists = match kind {
+            "aggregate" => may_be_built_in && is_function(&name.name),
+            "collation" => may_be_built_in && Collation::named(&name.name).is_some(),
+            "foreign table" => table(ctx, &name).is_ok() || view(ctx, &name).is_some(),
+            "rule" => name.name == "_RETURN",
+            _ => false,
+        };
+        if exists {
+            return Err(Error::unsupported(tag));
+        }
+        missing(ctx, true, kind, &name.to_string(), SqlState::UNDEFINED_OBJECT)?;
+    }
+    done(&tag)
 }
 
 fn missing(
@@ -100,10 +125,7 @@ pub(super) async fn drop_found_tables(
     let mut changes = Changes::new(ctx);
     for table in &tables {
         refuse_pending(ctx, table, "DROP TABLE")?;
-        edits.extend(view_edits(ctx, "table", &table.name, &[table.id], cascade)?);
         let what = format!("table {}", table.name);
-        let goes = |sequence: &Sequence| is_owned(sequence, table.id, None);
-        drop_defaults(ctx, &mut changes, &what, goes, &gone, cascade)?;
         let going = Going { needed: what.clone(), what, table };
         drop_referrers(ctx, &mut changes, &going, |_| true, &gone, cascade)?;
         edits.extend(table_edits(ctx, &mut changes, table));
@@ -122,12 +144,7 @@ fn named(error: Error, kind: ObjectKind, name: &RelationName) -> Error {
     }
 }
 
-async fn drop_view(
-    ctx: &mut StatementContext<'_>,
-    name: &ObjectName,
-    if_exists: bool,
-    cascade: bool,
-) -> Result<()> {
+async fn drop_view(ctx: &mut StatementContext<'_>, name: &ObjectName, if_exists: bool) -> Result<()> {
     let name = split(ctx, name)?;
     let Some(found) = view(ctx, &name) else {
         if table(ctx, &name).is_ok() {
@@ -136,49 +153,8 @@ async fn drop_view(
         }
         return missing(ctx, if_exists, "view", &name.to_string(), SqlState::UNDEFINED_TABLE);
     };
-    let mut edits = view_edits(ctx, "view", &found.name, &[found.id], cascade)?;
-    edits.extend(drop_comments(ctx, found.id.0));
+    let mut edits = drop_comments(ctx, found.id.0);
     edits.push(CatalogEdit::DropView(ctx.session.database_id, found.id));
-    ctx.txn.edit(edits).await
-}
-
-/// Drops the views that read something which goes; refused without CASCADE.
-fn view_edits(
-    ctx: &StatementContext<'_>,
-    kind: &str,
-    name: &str,
-    gone: &[TableId],
-    cascade: bool,
-) -> Result<Vec<CatalogEdit>> {
-    let readers = super::view::readers(&ctx.txn.database(), gone);
-    if let (Some(first), false) = (readers.first(), cascade) {
-        let detail = format!("view {} depends on {kind} {name}", first.name);
-        return Err(depends(&format!("{kind} {name}")).with_detail(detail));
-    }
-    let mut edits = Vec::new();
-    for view in readers {
-        edits.extend(
-            ctx.txn
-                .database()
-                .tables
-                .get(&view.id)
-                .into_iter()
-                .flat_map(|it| super::comment::of_dropped_parts(ctx, it, None)),
-        );
-        edits.extend(drop_comments(ctx, view.id.0));
-        edits.push(CatalogEdit::DropView(ctx.session.database_id, view.id));
-    }
-    Ok(edits)
-}
-
-/// Drops views and whatever reads them.
-pub(super) async fn drop_views(ctx: &mut StatementContext<'_>, views: &[Arc<View>]) -> Result<()> {
-    let ids: Vec<TableId> = views.iter().map(|view| view.id).collect();
-    let mut edits = view_edits(ctx, "view", "", &ids, true)?;
-    for view in views {
-        edits.extend(drop_comments(ctx, view.id.0));
-        edits.push(CatalogEdit::DropView(ctx.session.database_id, view.id));
-    }
     ctx.txn.edit(edits).await
 }
 
@@ -205,41 +181,6 @@ fn owned(ctx: &StatementContext<'_>, table: TableId, column: Option<ColumnId>) -
     let database = ctx.txn.database();
     let owned = database.sequences.values().filter(|sequence| is_owned(sequence, table, column));
     owned.map(|sequence| CatalogEdit::DropSequence(ctx.session.database_id, sequence.id)).collect()
-}
-
-/// Drops the defaults that take values from sequences which go, in tables that stay; refused without CASCADE.
-pub(super) fn drop_defaults(
-    ctx: &StatementContext<'_>,
-    changes: &mut Changes,
-    what: &str,
-    goes: impl Fn(&Sequence) -> bool,
-    tables: &[TableId],
-    cascade: bool,
-) -> Result<()> {
-    let database = ctx.txn.database();
-    if !database.sequences.values().any(|sequence| goes(sequence)) {
-        return Ok(());
-    }
-    let used = |column: &Column| {
-        let id = column.default.as_ref()?.sequence?;
-        database.sequences.get(&id).filter(|sequence| goes(sequence))
-    };
-    // Partitions follow their ancestors.
-    let stays =
-        |table: &&Arc<Table>| database.ancestors(table).chain([*table]).all(|it| !tables.contains(&it.id));
-    for table in database.tables.values().filter(stays) {
-        let first = table.columns.iter().find_map(|column| Some((column, used(column)?)));
-        let Some((column, sequence)) = first else { continue };
-        if !cascade {
-            return Err(depends(what).with_detail(format!(
-                "default value for column {} of table {} depends on sequence {}",
-                column.name, table.name, sequence.name
-            )));
-        }
-        let changed = changes.table(table.id).into_iter().flat_map(|table| &mut table.columns);
-        changed.filter(|column| used(column).is_some()).for_each(|column| column.default = None);
-    }
-    Ok(())
 }
 
 async fn drop_index(
@@ -278,12 +219,7 @@ async fn drop_index(
     ctx.txn.edit(edits).await
 }
 
-async fn drop_sequence(
-    ctx: &mut StatementContext<'_>,
-    name: &ObjectName,
-    if_exists: bool,
-    cascade: bool,
-) -> Result<()> {
+async fn drop_sequence(ctx: &mut StatementContext<'_>, name: &ObjectName, if_exists: bool) -> Result<()> {
     let name = split(ctx, name)?;
     let Some(found) = sequence(ctx, &name) else {
         return missing(ctx, if_exists, "sequence", &name.name, SqlState::UNDEFINED_TABLE);
@@ -301,11 +237,7 @@ async fn drop_sequence(
         )
         .with_hint(format!("You can drop column {} of table {} instead.", column.name, table.name)));
     }
-    let what = format!("sequence {}", found.name);
-    let mut changes = Changes::new(ctx);
-    drop_defaults(ctx, &mut changes, &what, |it| it.id == found.id, &[], cascade)?;
-    let mut edits = changes.edits(ctx, &[]);
-    edits.extend(drop_comments(ctx, found.id.0));
+    let mut edits = drop_comments(ctx, found.id.0);
     edits.push(CatalogEdit::DropSequence(ctx.session.database_id, found.id));
     ctx.txn.edit(edits).await
 }
@@ -373,13 +305,7 @@ async fn drop_schema(
     }
     let gone: Vec<TableId> =
         tables.iter().map(|table| table.id).chain(views.iter().map(|view| view.id)).collect();
-    let mut edits = view_edits(ctx, "schema", &name, &gone, true)?;
-    let goes = |sequence: &Sequence| {
-        let owner = sequence.owned_by.map(|(table, _)| table);
-        sequence.schema == found.id || owner.is_some_and(|table| gone.contains(&table))
-    };
-    let mut changes = Changes::new(ctx);
-    drop_defaults(ctx, &mut changes, &name, goes, &gone, true)?;
+    let (mut edits, mut changes) = (Vec::new(), Changes::new(ctx));
     for table in &tables {
         let what = format!("table {name}.{}", table.name);
         let going = Going { needed: what.clone(), what, table };
@@ -450,7 +376,6 @@ pub(super) fn drop_column_objects(
     let own = maker.table.id;
     let what =
         format!("column {} of table {}", maker.table.columns[usize::from(id.0) - 1].name, maker.table.name);
-    drop_defaults(ctx, &mut maker.others, &what, |it| is_owned(it, own, Some(id)), &[own], cascade)?;
     // Foreign keys over the column itself go with it.
     let is_left = |key: &ForeignKey| key.referenced.contains(&id) && !key.columns.contains(&id);
     drop_references_to_itself(ctx, maker, &what, is_left, cascade)?;

@@ -1,27 +1,20 @@
 //! CREATE, ALTER and DROP EXTENSION. All extensions are built in. `pg_stat_statements` brings views, and `unaccent` a dictionary.
 
+use super::alter::drop_comments;
 use super::alter_view::alter_view;
 use super::constraint::skipping;
-use super::dependents::{Dependents, Needs};
-use super::drop::drop_views;
 use super::names::{last_part, schema};
 use super::view::create_view;
 use super::{done, text_search};
-use crate::dml::row_condition;
 use crate::outcome::Outcome;
 use datafusion::sql::sqlparser::ast::{Ident, ObjectName};
-use quiver_analyzer::bind::Binder;
-use quiver_analyzer::bind::DomainChecks;
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_catalog::{EXTENSIONS, extension, extension_version, extension_views, is_of_extension};
-use quiver_cluster::{
-    CatalogEdit, Database, Index, IndexMethod, KeyColumn, Table, TextSearchDefinition, TextSearchObject, View,
-};
+use quiver_cluster::{CatalogEdit, Database, TextSearchObject};
 use quiver_functions::quote_ident;
 use quiver_parser::ddl::{CreateExtension, Ddl, ExtensionChange, TableAction};
 use quiver_parser::{Statement, folded};
-use quiver_text::Template;
 use quiver_wire::notice::Notice;
 use std::sync::Arc;
 
@@ -137,13 +130,7 @@ pub(super) async fn drop_extension(
             skipping(ctx, SqlState::UNDEFINED_OBJECT, format!("{message}, skipping"));
             continue;
         }
-        let views = database.views.values().filter(|view| is_of_extension(&database, view, &name));
-        let own: Vec<Arc<View>> = views.cloned().collect();
-        let user = match name.as_str() {
-            "vector" => column_of_vectors(&database),
-            _ => reader_of(&database, &own),
-        };
-        if let Some(user) = user.filter(|_| !cascades || name == "vector") {
+        if let Some(user) = (name == "vector").then(|| column_of_vectors(&database)).flatten() {
             if cascades {
                 return Err(Error::unsupported("DROP EXTENSION vector CASCADE"));
             }
@@ -152,14 +139,16 @@ pub(super) async fn drop_extension(
                 .with_detail(user)
                 .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
         }
-        if extension(&name).is_some() && own.is_empty() {
-            dependents(ctx, &name).await?.drop(ctx, cascades).await?;
-        }
         for object in members(&database, &name) {
-            text_search::drop_object(ctx, object, cascades).await?;
+            text_search::drop_object(ctx, object).await?;
         }
-        drop_views(ctx, &own).await?;
-        ctx.txn.edit(vec![CatalogEdit::DropExtension(ctx.session.database_id, name)]).await?;
+        let mut edits = Vec::new();
+        for view in database.views.values().filter(|view| is_of_extension(&database, view, &name)) {
+            edits.extend(drop_comments(ctx, view.id.0));
+            edits.push(CatalogEdit::DropView(database.id, view.id));
+        }
+        edits.push(CatalogEdit::DropExtension(database.id, name));
+        ctx.txn.edit(edits).await?;
     }
     done("DROP EXTENSION")
 }
@@ -167,68 +156,6 @@ pub(super) async fn drop_extension(
 /// The text search objects that an extension has created.
 fn members<'a>(database: &'a Database, name: &'a str) -> impl Iterator<Item = &'a Arc<TextSearchObject>> {
     database.text_search.iter().filter(move |object| object.extension.as_deref() == Some(name))
-}
-
-/// Whatever needs an extension. Which function or operator an expression uses depends on types, so the expressions and views that need it
-/// are those that no longer bind without it.
-async fn dependents(ctx: &mut StatementContext<'_>, name: &str) -> Result<Dependents> {
-    let database = ctx.txn.database();
-    let schema = database.extensions.get(name).copied().unwrap_or_default();
-    let mut remove = vec![CatalogEdit::DropExtension(database.id, name.to_owned())];
-    let mut restore = vec![CatalogEdit::PutExtension(database.id, name.to_owned(), schema)];
-    for object in members(&database, name) {
-        remove.push(CatalogEdit::DropTextSearch(database.id, object.oid));
-        restore.push(CatalogEdit::PutTextSearch(database.id, object.clone()));
-    }
-    ctx.txn.edit(remove).await?;
-    let without = Binder::new(ctx, &[]);
-    ctx.txn.edit(restore).await?;
-    let with = Binder::new(ctx, &[]);
-    let binds = |binder: &Binder, table: &Arc<Table>, sql: &str| row_condition(binder, table, sql).is_ok();
-    let is_member = |ty: &SqlType| name == "citext" && *ty.leaf() == SqlType::Citext;
-    let needs = Needs {
-        column: &|column| is_member(&column.ty).then(|| name.to_owned()),
-        expression: &|table, sql| Ok(!binds(&without, table, sql) && binds(&with, table, sql)),
-        index: &|table, index| is_index_of(name, table, index),
-        view: &|view| Ok(without.view_columns(view).is_err() && with.view_columns(view).is_ok()),
-    };
-    let mut found = Dependents::find(ctx, "extension", name, &needs, |_| true)?;
-    found.add_domains(&database, |domain, sql| {
-        let binds = |binder| DomainChecks::validate(binder, domain, &format!("({sql}) IS NULL")).is_ok();
-        Ok(!binds(&without) && binds(&with))
-    })?;
-    found.add_attributes(&database, is_member);
-    for domain in database.domains.values().filter(|it| is_member(&it.base)) {
-        let schema = quote_ident(database.schemas.get(&domain.schema).map_or("", |it| &it.name));
-        found.add(
-            format!("type {}", domain.name),
-            format!("DROP DOMAIN {schema}.{} CASCADE", quote_ident(&domain.name)),
-        );
-    }
-    let own: Vec<u32> = members(&database, name).map(|object| object.oid).collect();
-    text_search::add_dependent_objects(ctx, &mut found, |object| match object.definition {
-        TextSearchDefinition::Configuration(_) => object.dictionaries().any(|oid| own.contains(&oid)),
-        TextSearchDefinition::Dictionary { template, .. } => {
-            name == "unaccent" && template == Template::Unaccent && !own.contains(&object.oid)
-        }
-    });
-    Ok(found)
-}
-
-/// Whether an index has the access method or an operator class of an extension.
-fn is_index_of(extension: &str, table: &Table, index: &Index) -> bool {
-    let is_scalar = |key: &KeyColumn| {
-        let of_column = table.columns.iter().find(|column| column.id == key.column).map(|column| &column.ty);
-        let ty = key.expression.as_ref().map(|text| &text.ty).or(of_column);
-        key.class.is_none() && !matches!(ty, Some(SqlType::Tsvector | SqlType::Array(_) | SqlType::Jsonb))
-    };
-    let mut classes = index.columns.iter().filter_map(|key| key.class.as_deref());
-    match extension {
-        "btree_gin" => index.method == IndexMethod::Gin && index.columns.iter().any(is_scalar),
-        "pg_textsearch" => matches!(index.method, IndexMethod::Bm25(_)),
-        "pg_trgm" => classes.any(|class| class.ends_with("_trgm_ops")),
-        _ => false,
-    }
 }
 
 /// The edits for the extensions in a schema that is being dropped. They are dropped with it, except `vector`: its types stay usable, so
@@ -250,12 +177,4 @@ fn column_of_vectors(database: &Database) -> Option<String> {
         let column = table.columns.iter().find(is_vector)?;
         Some(format!("column {} of table {} depends on type vector", column.name, table.name))
     })
-}
-
-/// A view of somebody's that reads one of these.
-fn reader_of(database: &Database, views: &[Arc<View>]) -> Option<String> {
-    let ids: Vec<_> = views.iter().map(|view| view.id).collect();
-    let reader = super::view::readers(database, &ids).into_iter().next()?;
-    let read = views.iter().find(|view| reader.reads.contains(&view.id))?;
-    Some(format!("view {} depends on view {}", reader.name, read.name))
 }

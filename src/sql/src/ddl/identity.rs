@@ -2,7 +2,6 @@
 
 use super::alter::drop_comments;
 use super::constraint::{TableMaker, skipping};
-use super::drop::drop_defaults;
 use super::sequence::altered;
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, Result, SqlState};
@@ -48,18 +47,8 @@ impl TableMaker {
         let Some(identity) = self.column_mut(id).identity.take() else {
             return skip_or_fail(ctx, self.is_not(id, "an identity column"), if_exists);
         };
-        let database = ctx.txn.database();
-        let name = database.sequences.get(&identity.sequence).map_or("", |sequence| &sequence.name);
-        drop_defaults(
-            ctx,
-            &mut self.others,
-            &format!("sequence {name}"),
-            |it| it.id == identity.sequence,
-            &[],
-            false,
-        )?;
         self.edits.extend(drop_comments(ctx, identity.sequence.0));
-        self.edits.push(CatalogEdit::DropSequence(database.id, identity.sequence));
+        self.edits.push(CatalogEdit::DropSequence(ctx.session.database_id, identity.sequence));
         Ok(())
     }
 

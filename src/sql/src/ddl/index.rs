@@ -20,7 +20,7 @@ use quiver_analyzer::bind::{Binder, RelationName};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, IndexId, Result, SqlState, SqlType};
 use quiver_catalog::live_columns;
-use quiver_cluster::{CatalogEdit, Index, IndexMethod, Table, TableLock};
+use quiver_cluster::{CatalogEdit, Index, IndexMethod, KeyColumn, Table, TableLock};
 use quiver_parser::ddl::CreateIndex;
 use quiver_parser::{ParameterChange, folded};
 use quiver_types::{from_datafusion, without_modifier};
@@ -165,16 +165,24 @@ pub(super) fn check_dimensions(method: Method, ty: &SqlType) -> Result<()> {
 }
 
 fn key_index(create: &CreateIndex, method: Method, mut keys: Vec<Key>) -> Result<Declared> {
-    if method == Method::Hash {
-        check_hash(create)?;
+    if method != Method::BTree {
+        check_unordered(method, create)?;
     }
     for (key, item) in keys.iter_mut().zip(&create.columns) {
         key.column.class = key_class(method, item.operator_class.as_ref(), &key.ty)?;
     }
-    if let Some(first) = keys.first().filter(|_| !create.unique) {
-        check_used(method, &first.ty)?;
+    match keys.first_mut().filter(|_| !create.unique) {
+        Some(first) if first.ty == SqlType::Jsonb => {
+            first.column.class = Some(KeyColumn::DOCUMENT_CLASS.to_owned())
+        }
+        Some(first) => check_used(method, &first.ty)?,
+        None => {}
     }
-    let kept = if method == Method::Hash { IndexMethod::Hash } else { IndexMethod::BTree };
+    let kept = match method {
+        Method::Hash => IndexMethod::Hash,
+        Method::Brin => IndexMethod::Brin,
+        _ => IndexMethod::BTree,
+    };
     Ok((kept, key_options(method, options_of(&create.parameters)?)?, keys))
 }
 
@@ -205,16 +213,17 @@ fn finds_rows(ty: &SqlType) -> bool {
     }
 }
 
-fn check_hash(create: &CreateIndex) -> Result<()> {
+fn check_unordered(method: Method, create: &CreateIndex) -> Result<()> {
     let options = create.columns.first().map(|item| item.column.options);
     let refused = match options {
         _ if create.unique => "unique indexes",
-        _ if create.columns.len() > 1 => "multicolumn indexes",
+        _ if method == Method::Hash && create.columns.len() > 1 => "multicolumn indexes",
+        _ if method == Method::Brin && !create.include.is_empty() => "included columns",
         Some(options) if options.asc.is_some() => "ASC/DESC options",
         Some(options) if options.nulls_first.is_some() => "NULLS FIRST/LAST options",
         _ => return Ok(()),
     };
-    Err(Method::Hash.refuses(refused))
+    Err(method.refuses(refused))
 }
 
 fn inverted_index(
@@ -299,6 +308,7 @@ pub(super) async fn alter_parameters(
     index.options = match index.method {
         IndexMethod::BTree => key_options(Method::BTree, options)?,
         IndexMethod::Hash => key_options(Method::Hash, options)?,
+        IndexMethod::Brin => key_options(Method::Brin, options)?,
         IndexMethod::Gin => key_options(Method::Gin, options)?,
         IndexMethod::Gist => key_options(Method::Gist, options)?,
         IndexMethod::Bm25(_) => {

@@ -14,6 +14,8 @@ pub(super) enum Method {
     BTree,
     /// Single values, for equality.
     Hash,
+    /// Ranges of values, in the files of a btree.
+    Brin,
     /// Items of arrays, leaves and keys of jsonb, lexemes and trigrams.
     Gin,
     /// Lexemes and trigrams, in the files of gin.
@@ -32,13 +34,14 @@ impl Method {
         match name {
             "btree" => Ok(Method::BTree),
             "hash" => Ok(Method::Hash),
+            "brin" => Ok(Method::Brin),
             "gin" => Ok(Method::Gin),
             "gist" => Ok(Method::Gist),
             "bm25" => Ok(Method::Bm25),
             "hnsw" => Ok(Method::Hnsw),
             "ivfflat" => Ok(Method::IvfFlat),
-            "spgist" | "brin" => Err(Error::unsupported(format!("access method \"{name}\""))
-                .with_hint("Indexes are btree (the default), hash, gin, gist, bm25, hnsw or ivfflat.")),
+            "spgist" => Err(Error::unsupported(format!("access method \"{name}\""))
+                .with_hint("Indexes are btree (the default), hash, brin, gin, gist, bm25, hnsw or ivfflat.")),
             other => Err(Error::new(
                 SqlState::UNDEFINED_OBJECT,
                 format!("access method \"{other}\" does not exist"),
@@ -59,6 +62,7 @@ impl Method {
         match self {
             Method::BTree => "btree",
             Method::Hash => "hash",
+            Method::Brin => "brin",
             Method::Gin => "gin",
             Method::Gist => "gist",
             Method::Bm25 => "bm25",
@@ -201,6 +205,9 @@ pub(super) fn vector_class(
 /// The class of a btree's or a hash index's key: checked, and kept if it is one of those that compare text by bytes, which is how text is compared here
 /// in any case.
 pub(super) fn key_class(method: Method, class: Option<&ObjectName>, ty: &SqlType) -> Result<Option<String>> {
+    if method == Method::Brin {
+        return brin_class(class, ty);
+    }
     let Some(class) = class else {
         return if matches!(ty, SqlType::Json | SqlType::Jsonpath | SqlType::Bm25query) {
             Err(no_default(ty, method))
@@ -223,6 +230,24 @@ pub(super) fn key_class(method: Method, class: Option<&ObjectName>, ty: &SqlType
         _ if default_key_class(ty).is_some_and(|default| default == name) => Ok(None),
         _ if is_key_class(&name) => Err(wrong_type(&name, ty)),
         _ => Err(no_class(&name, method)),
+    }
+}
+
+/// The class of a brin index's key. All classes are served by the same file.
+fn brin_class(class: Option<&ObjectName>, ty: &SqlType) -> Result<Option<String>> {
+    let of_btree = if is_text(ty) { Some("text_ops") } else { default_key_class(ty) };
+    let stem = of_btree.and_then(|it| it.strip_suffix("ops"));
+    let stem = stem.filter(|it| !["bool_", "jsonb_", "vector_", "array_", "enum_", "citext_"].contains(it));
+    let Some(name) = class.map(class_name) else {
+        return stem.map(|_| None).ok_or_else(|| no_default(ty, Method::Brin));
+    };
+    match ["minmax_ops", "minmax_multi_ops", "bloom_ops", "inclusion_ops"]
+        .into_iter()
+        .find(|it| name.ends_with(it))
+    {
+        None => Err(no_class(&name, Method::Brin)),
+        Some(kind) if name.strip_suffix(kind) != stem => Err(wrong_type(&name, ty)),
+        Some(kind) => Ok((kind != "minmax_ops").then_some(name)),
     }
 }
 
@@ -319,7 +344,7 @@ pub(super) fn check_params(kind: VectorIndexKind, metric: Metric, ty: &SqlType) 
     params.check(metric)
 }
 
-/// Reads `WITH (…)` of a btree, hash, gin or gist index, whose options change nothing here.
+/// Reads `WITH (…)` of a btree, hash, brin, gin or gist index, whose options change nothing here.
 pub(super) fn key_options(method: Method, options: Options) -> Result<Options> {
     for (name, value) in &options {
         match name.as_str() {
@@ -327,7 +352,11 @@ pub(super) fn key_options(method: Method, options: Options) -> Result<Options> {
             "gin_pending_list_limit" if method == Method::Gin => {
                 bounded::<i64>(name, value, 64, 2_147_483_647)?;
             }
-            "fillfactor" if method != Method::Gin => {
+            "pages_per_range" if method == Method::Brin => {
+                bounded::<i64>(name, value, 1, 131_072)?;
+            }
+            "autosummarize" if method == Method::Brin => boolean(name, value)?,
+            "fillfactor" if !matches!(method, Method::Gin | Method::Brin) => {
                 bounded::<i64>(name, value, 10, 100)?;
             }
             "buffering" if method == Method::Gist => {

@@ -1,12 +1,12 @@
 //! What CREATE INDEX is over: columns and expressions, and the condition of a partial index; named, typed and found fit to be kept.
 
-use crate::ddl::names::{own_text, type_names};
+use crate::ddl::names::{row_site, type_names};
 use crate::index_compiler::{as_written, server_binder};
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::common::{DFSchema, DFSchemaRef, TableReference};
 use datafusion::logical_expr::{Expr, Volatility};
 use datafusion::sql::sqlparser::ast;
-use quiver_analyzer::bind::{Binder, Clause, callee_of};
+use quiver_analyzer::bind::{Binder, Clause, Object, callee_of};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, Result, SqlState, SqlType};
 use quiver_catalog::live_columns;
@@ -84,10 +84,11 @@ pub(super) fn stored(
             "an index expression that builds a value of a composite type or a domain",
         ));
     }
-    let sql = own_text(ctx, expr, &table.name);
+    let defined = Binder::new(ctx, &[]).define(&row_site(table), &quiver_parser::text_of(expr))?;
+    let (has_call, sql) = (defined.needs().iter().any(|it| matches!(it, Object::Routine(_))), defined.sql);
     let text_search = super::text_search::copy_for(&ctx.txn.database(), &table.columns, &sql, &columns)?;
     let mut text = IndexText { sql, ty, columns, text_search, routines: None };
-    if super::routine_dependencies::qualify_calls(ctx, &mut expr.clone()) {
+    if has_call {
         copy_routines(ctx, table, &mut text)?;
     }
     Ok(text)

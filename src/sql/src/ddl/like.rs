@@ -33,7 +33,7 @@ pub(super) fn copy(ctx: &mut StatementContext<'_>, maker: &mut TableMaker, like:
     match (table(ctx, &name), view(ctx, &name)) {
         (Ok(source), _) => copying.table(ctx, &source)?,
         (Err(_), Some(source)) => {
-            for (position, (name, ty)) in (1..).zip(&source.columns) {
+            for (position, (name, ty)) in (1..).zip(&quiver_catalog::declared_columns(&source)) {
                 let id = copying.maker.push_column(name.clone(), ty.clone())?;
                 copying.copies.push(((PG_CLASS, source.id.0, position), copying.column_comment(id)));
             }

@@ -27,7 +27,7 @@ pub(super) async fn create(ctx: &mut StatementContext<'_>, create: &CreateTable)
     const TAG: &str = "CREATE MATERIALIZED VIEW";
     let query =
         create.query.as_ref().ok_or_else(|| Error::internal("a materialized view without a query"))?;
-    if view::reads_temporary(ctx, &query.query)? {
+    if view::reads_temporary(ctx, &query.query) {
         return Err(Error::new(
             SqlState::FEATURE_NOT_SUPPORTED,
             "materialized views must not use temporary tables or views",

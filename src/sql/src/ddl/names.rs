@@ -2,17 +2,15 @@
 
 pub(super) use crate::privileges::shared_objects::new_owner;
 
-use datafusion::sql::sqlparser::ast::{Expr, ObjectName, visit_expressions_mut};
-use quiver_analyzer::bind::TypeNames;
+use datafusion::sql::sqlparser::ast::{Expr, ObjectName};
+use quiver_analyzer::bind::{Binder, Site, TypeNames};
 use quiver_analyzer::bind::{RelationName, find_table, relation_name};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState};
-use quiver_catalog::vector_function;
 use quiver_cluster::{Database, Schema, Sequence, TEMPORARY_SCHEMA_NAME, Table, View};
 use quiver_parser::NAME_BYTES_MAX;
 use quiver_parser::admin::RoleSpec;
-use quiver_parser::folded;
-use std::ops::ControlFlow;
+use quiver_parser::{folded, text_of};
 use std::sync::Arc;
 
 /// As much of a name as counts.
@@ -211,26 +209,12 @@ fn join(first: &str, second: &str, suffix: &str) -> String {
     if second.is_empty() { format!("{first}_{suffix}") } else { format!("{first}_{second}_{suffix}") }
 }
 
-/// An expression over a table's row as the catalog keeps it: without the table's name, which may change, and with the schemas of types.
-pub(super) fn own_text(ctx: &StatementContext<'_>, expr: &Expr, table: &str) -> String {
-    let (mut expr, database) = (expr.clone(), ctx.txn.database());
-    type_names(ctx).with_schemas(&mut expr);
-    super::text_search::qualify_names(ctx, &mut expr);
-    super::routine_dependencies::qualify_calls(ctx, &mut expr);
-    let _ = visit_expressions_mut(&mut expr, |expr| {
-        if let Expr::CompoundIdentifier(path) = expr
-            && let [.., of, column] = path.as_slice()
-            && folded(of) == table
-        {
-            *expr = Expr::Identifier(column.clone());
-        }
-        // The extension may move to another schema, and its functions are found without one.
-        if let Expr::Function(call) = expr
-            && let Some(name) = vector_function(&database, &call.name).cloned()
-        {
-            call.name = ObjectName::from(vec![name]);
-        }
-        ControlFlow::<()>::Continue(())
-    });
-    expr.to_string()
+/// An expression as the catalog stores it.
+pub(super) fn stored_text(ctx: &StatementContext<'_>, site: &Site, expr: &Expr) -> Result<String> {
+    Ok(Binder::new(ctx, &[]).define(site, &text_of(expr))?.sql)
+}
+
+/// The site of an expression over a row of a table.
+pub(super) fn row_site(table: &Table) -> Site {
+    Site::Row(Arc::new(table.clone()), None)
 }

@@ -3,7 +3,6 @@
 use super::constraint::skipping;
 use super::done;
 use super::names::{new_owner, role_name, schema};
-use super::{domains, types};
 use crate::outcome::Outcome;
 use datafusion::sql::sqlparser::ast::{Ident, ObjectName};
 use quiver_analyzer::context::StatementContext;
@@ -117,10 +116,8 @@ pub(super) async fn alter_schema(
                 ));
             }
             check_name(&new)?;
-            let changed = Schema { name: new.clone(), ..(*found).clone() };
+            let changed = Schema { name: new, ..(*found).clone() };
             ctx.txn.edit(vec![CatalogEdit::PutSchema(ctx.session.database_id, Arc::new(changed))]).await?;
-            types::respelled(ctx).await?;
-            domains::respelled(ctx, &name, &new).await?;
         }
         SchemaChange::Owner(owner) => {
             let changed = Schema { owner: new_owner(ctx, owner)?, ..(*found).clone() };

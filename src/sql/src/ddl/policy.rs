@@ -7,13 +7,13 @@ use super::done;
 use super::names::{cut, is_missing, split, table};
 use crate::outcome::Outcome;
 use datafusion::sql::sqlparser::ast::{Expr, Ident, ObjectName};
-use quiver_analyzer::bind::Binder;
+use quiver_analyzer::bind::{Binder, Object, Site};
 use quiver_analyzer::context::StatementContext;
-use quiver_base::{Error, Result, SqlState};
+use quiver_base::{ColumnId, Error, Result, SqlState};
 use quiver_cluster::{PUBLIC_ROLE, Policy, PolicyCommand, PolicyCondition, Table, TableLock};
 use quiver_parser::admin::RoleSpec;
 use quiver_parser::ddl::{self, AlterPolicy, CreatePolicy, DropPolicy, Grantee, RowSecurity};
-use quiver_parser::folded;
+use quiver_parser::{first_parameter, folded, text_of};
 use quiver_wire::notice::Notice;
 use std::sync::Arc;
 
@@ -131,7 +131,7 @@ pub(super) fn adopt_restored(ctx: &mut StatementContext<'_>, table: &mut Table) 
             // A condition without a subquery reads only its own table.
             are_valid &= condition.reads.iter().all(|(_, column)| column.0 != 0);
             condition.reads.iter_mut().for_each(|(relation, _)| *relation = table.id);
-            are_valid &= binder.still_resolves(&copy, condition);
+            are_valid &= binder.resolve(&Site::Policy(copy.clone()), &condition.sql).is_ok();
         }
     }
     if are_valid {
@@ -208,13 +208,26 @@ fn conditions(
     written: [&Option<Expr>; 2],
 ) -> Result<[Option<PolicyCondition>; 2]> {
     let binder = Binder::new(ctx, &[]);
-    let define = |mut condition: Expr| {
-        super::text_search::qualify_names(ctx, &mut condition);
-        super::routine_dependencies::qualify_calls(ctx, &mut condition);
-        binder.define_condition(table, &condition)
-    };
-    let [using, check] = written.map(|written| written.clone().map(define).transpose());
+    let [using, check] =
+        written.map(|written| written.as_ref().map(|it| condition(&binder, table, it)).transpose());
     Ok([using?, check?])
+}
+
+/// Checks a condition, and returns it as the catalog stores it.
+fn condition(binder: &Binder, table: &Arc<Table>, written: &Expr) -> Result<PolicyCondition> {
+    let (site, sql) = (Site::Policy(table.clone()), text_of(written));
+    if let Some(id) = first_parameter(&sql, 0) {
+        return Err(Error::new(SqlState::UNDEFINED_PARAMETER, format!("there is no parameter {id}")));
+    }
+    binder.check_definition(&site, written)?;
+    let defined = binder.define(&site, &sql)?;
+    let relations = defined.relations(&binder.database);
+    let columns = defined.needs().into_iter().filter_map(|object| match object {
+        Object::Column(id, column) if id == table.id || relations.contains(&id) => Some((id, column)),
+        _ => None,
+    });
+    let reads = columns.chain(relations.iter().map(|id| (*id, ColumnId(0)))).collect();
+    Ok(PolicyCondition { sql: defined.sql, reads })
 }
 
 /// 42710 if the table has a policy of this name.

@@ -127,7 +127,7 @@ async fn move_table(ctx: &mut StatementContext<'_>, name: &RelationName, to: &Id
     names.extend(owned().map(|sequence| sequence.name.as_str()));
     let Some(schema) = new_schema(&database, found.schema, to, &names)? else { return Ok(()) };
     let id = ctx.session.database_id;
-    let mut edits = alter_view::renamed(ctx, found.id, schema, &found.name)?;
+    let mut edits = Vec::new();
     for sequence in owned() {
         let moved = quiver_cluster::Sequence { schema, ..(**sequence).clone() };
         edits.push(CatalogEdit::PutSequence(id, Arc::new(moved)));

@@ -40,7 +40,7 @@ pub(crate) async fn create_restored(
             (column.identity, column.missing) = (None, None);
         }
         let table = own_parts(ctx, table, &source.name)?;
-        let table = super::routine_dependencies::with_calls(ctx, table);
+        let table = super::dependencies::with_calls(ctx, table);
         ctx.txn.edit(vec![CatalogEdit::PutTable(ctx.session.database_id, table.clone())]).await?;
         if !ctx.txn.restart_if_catalog_changed().await? {
             return Ok(table);

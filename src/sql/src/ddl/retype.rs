@@ -220,10 +220,11 @@ fn check_index(ctx: &StatementContext<'_>, table: &Table, index: &Index) -> Resu
     }
     for key in index.columns.iter().filter(|key| key.expression.is_none()) {
         let ty = &table.columns[usize::from(key.column.0) - 1].ty;
-        let class = key.class.as_ref().map(|name| ObjectName::from(vec![Ident::new(name)]));
+        let class = key.declared_class().map(|name| ObjectName::from(vec![Ident::new(name)]));
         let method = match index.method {
             IndexMethod::BTree => Method::BTree,
             IndexMethod::Hash => Method::Hash,
+            IndexMethod::Brin => Method::Brin,
             IndexMethod::Gin => Method::Gin,
             IndexMethod::Gist => Method::Gist,
             IndexMethod::Bm25(_) => Method::Bm25,
@@ -234,9 +235,10 @@ fn check_index(ctx: &StatementContext<'_>, table: &Table, index: &Index) -> Resu
                 super::inverted_class::inverted_class(&ctx.txn.database(), method, class.as_ref(), ty)?;
                 check_used(method, ty)?;
             }
-            IndexMethod::BTree | IndexMethod::Hash => {
+            IndexMethod::BTree | IndexMethod::Hash | IndexMethod::Brin => {
                 key_class(method, class.as_ref(), ty)?;
-                if !index.unique && index.columns.first() == Some(key) {
+                let is_document = key.has_document_class() && *ty == SqlType::Jsonb;
+                if !index.unique && !is_document && index.columns.first() == Some(key) {
                     check_used(method, ty)?;
                 }
             }

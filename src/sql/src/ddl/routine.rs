@@ -5,13 +5,13 @@ mod standard_body;
 
 use super::constraint::skipping;
 use super::done;
-use super::names::{creation_schema, new_owner, own_text, split};
+use super::names::{creation_schema, new_owner, split, stored_text};
 use crate::outcome::Outcome;
 use crate::privileges::{access, denied, existing_routine};
 use datafusion::common::DFSchema;
 use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast;
-use quiver_analyzer::bind::{Analyzer, Binder, Clause, RelationName, catalog_context};
+use quiver_analyzer::bind::{Analyzer, Binder, Clause, RelationName, Site, catalog_context};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_catalog::{routine_signature, variadic_item};
@@ -218,7 +218,7 @@ fn default_text(
 ) -> Result<String> {
     let (value, text, row): (Expr, _, _) = (
         Analyzer::new(binder).expression(default, Clause::Default)?,
-        own_text(ctx, default, ""),
+        stored_text(ctx, &Site::Default(None), default)?,
         DFSchema::empty(),
     );
     let Some(ty) = ty.map(without_modifier) else { return Ok(text) };

@@ -1,14 +1,13 @@
 //! CREATE SEQUENCE and ALTER SEQUENCE, and the sequences behind serial and identity columns.
 
 use super::constraint::skipping;
-use super::create::put;
 use super::done;
 use super::names::{creation_schema, is_missing, is_taken, last_part, schema, sequence, split, table};
 use crate::outcome::Outcome;
 use datafusion::sql::sqlparser::ast::{DataType, ObjectName};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, Result, SqlState, SqlType, TableId};
-use quiver_cluster::{CatalogEdit, Sequence, Table};
+use quiver_cluster::{CatalogEdit, Sequence};
 use quiver_functions::quote_ident;
 use quiver_parser::ddl::{AlterSequence, CreateSequence, SequenceOption};
 use quiver_parser::{folded, sql_type};
@@ -21,27 +20,6 @@ pub(super) fn next_value(schema: &str, name: &str) -> String {
         schema => format!("{}.{}", quote_ident(schema), quote_ident(name)),
     };
     format!("nextval('{}'::regclass)", name.replace('\'', "''"))
-}
-
-/// Defaults that call a sequence by its name.
-fn renamed_in_defaults(ctx: &StatementContext<'_>, sequence: &Sequence) -> Vec<CatalogEdit> {
-    let database = ctx.txn.database();
-    let schema = database.schemas.get(&sequence.schema).map(|it| it.name.as_str()).unwrap_or_default();
-    let call = next_value(schema, &sequence.name);
-    let mut edits = Vec::new();
-    for table in database.tables.values() {
-        let mut changed = Table::clone(table);
-        let defaults = changed.columns.iter_mut().filter_map(|column| column.default.as_mut());
-        let mut found = false;
-        for default in defaults.filter(|it| it.sequence == Some(sequence.id) && it.sql != call) {
-            default.sql.clone_from(&call);
-            found = true;
-        }
-        if found {
-            edits.push(put(ctx, changed));
-        }
-    }
-    edits
 }
 
 /// What a sequence's options say.
@@ -359,7 +337,5 @@ pub(super) fn altered(
         )));
     }
     let restart = restart.map(|value| value.unwrap_or(changed.start));
-    let mut edits = renamed_in_defaults(ctx, &changed);
-    edits.extend(put_sequence(ctx, changed, restart)?);
-    Ok(edits)
+    put_sequence(ctx, changed, restart)
 }

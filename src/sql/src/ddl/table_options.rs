@@ -4,7 +4,7 @@
 use super::drop::depends;
 use super::foreign_key::cascades;
 use super::index_key::row;
-use super::names::{own_text, type_names};
+use super::names::{row_site, stored_text, type_names};
 use datafusion::common::DFSchema;
 use datafusion::common::tree_node::TreeNode;
 use datafusion::logical_expr::Expr;
@@ -13,7 +13,9 @@ use quiver_analyzer::bind::{Binder, Clause};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, Result, SqlState, SqlType};
 use quiver_catalog::live_columns;
-use quiver_cluster::{CatalogEdit, EXPIRATION_OPTION, PARTITION_KEY_OPTION, SUSPENDED_OPTION, Table};
+use quiver_cluster::{
+    CatalogEdit, EXPIRATION_OPTION, PARTITION_KEY_OPTION, SUSPENDED_OPTION, Table, TriggerEvent,
+};
 use quiver_functions::{Properties, Reads, quote_ident};
 use quiver_parser::{folded, parse_expression};
 use quiver_types::decode::bool_word;
@@ -140,7 +142,7 @@ fn checked_expiration(ctx: &StatementContext<'_>, table: &Table, text: &str) -> 
     };
     let lacks_zone = bound.column_refs().iter().any(|column| is_local_time(&column.name))
         && !contains(&expr, |expr| matches!(expr, ast::Expr::AtTimeZone { .. }));
-    Ok((own_text(ctx, &expr, &table.name), lacks_zone))
+    Ok((stored_text(ctx, &row_site(table), &expr)?, lacks_zone))
 }
 
 /// Whether an expression is a parameter, or a call that reads more than its arguments and the time zone, which is always UTC here.
@@ -178,7 +180,7 @@ fn remove(table: &mut Table, option: &str) {
     table.options.retain(|(name, _)| name != option);
 }
 
-/// Follows a renamed column with the partition key. The time to live is among [`Table::texts_mut`].
+/// Follows a renamed column with the partition key.
 pub(super) fn rename_column(table: &mut Table, old: &str, new: &str) {
     if table.option(PARTITION_KEY_OPTION) == Some(old) {
         set(table, PARTITION_KEY_OPTION, new.to_owned());
@@ -217,16 +219,23 @@ pub(super) fn without_expiration(mut table: Table) -> Table {
     table
 }
 
-/// Refuses a statement after which a foreign key would refer to rows that can expire, directly or through a partitioned table.
-pub(super) fn refuse_expiring_references(ctx: &StatementContext<'_>) -> Result<()> {
+/// Refuses a statement after which a foreign key or a DELETE trigger would concern rows that can expire, directly or through a partitioned
+/// table. Rows expire without a statement, so neither would notice.
+pub(super) fn refuse_dependents_of_expiry(ctx: &StatementContext<'_>) -> Result<()> {
     let database = ctx.txn.database();
     for edit in ctx.txn.statement_edits() {
         let CatalogEdit::PutTable(_, table) = edit else { continue };
         let Some(table) = database.tables.get(&table.id) else { continue };
-        if std::iter::once(table).chain(database.ancestors(table)).all(|it| it.referrers.is_empty()) {
+        let levels = || std::iter::once(table).chain(database.ancestors(table));
+        let has_trigger =
+            levels().flat_map(|it| &it.triggers).any(|it| it.events.contains(&TriggerEvent::Delete));
+        if !has_trigger && levels().all(|it| it.referrers.is_empty()) {
             continue;
         }
         if let Some(expiring) = database.leaves(table).iter().find(|leaf| leaf.expiration().is_some()) {
+            if has_trigger {
+                return Err(Error::unsupported("a DELETE trigger on a table whose rows expire"));
+            }
             let feature =
                 format!("a foreign key that references table \"{}\" with a time to live", expiring.name);
             return Err(Error::unsupported(feature)

@@ -1,16 +1,17 @@
 //! Creates the temporary schema of a session when a statement first needs it, keeps permanent objects independent of it, and
 //! carries out ON COMMIT DROP.
 
+use super::dependencies::{self, Intent};
 use crate::privileges::{access, denied, see_catalog};
-use quiver_analyzer::bind::{Binder, relation_name, type_of_routine};
+use quiver_analyzer::bind::{relation_name, type_of_routine};
 use quiver_analyzer::context::StatementContext;
-use quiver_base::{Error, Result, SqlState, SqlType, TableId};
+use quiver_base::{Error, Result, SqlType, TableId};
 use quiver_catalog::live_columns;
 use quiver_cluster::{
     BOOTSTRAP_ROLE, CatalogEdit, ON_COMMIT_OPTION, Privileges, Schema, Securable, TEMPORARY_ALIAS,
-    TEMPORARY_SCHEMA, TEMPORARY_SCHEMA_NAME, Table, enum_within, row_within,
+    TEMPORARY_SCHEMA, TEMPORARY_SCHEMA_NAME, enum_within, row_within,
 };
-use quiver_parser::ddl::{Ddl, DropObjects, ObjectKind, RoutineStatement};
+use quiver_parser::ddl::{Ddl, RoutineStatement};
 use quiver_types::oids::relation_of_row_type;
 use std::sync::Arc;
 
@@ -68,23 +69,13 @@ pub(super) fn refuse_permanent_dependents(ctx: &StatementContext<'_>) -> Result<
             CatalogEdit::PutTable(_, it)
                 if let Some(table) = database.tables.get(&it.id).filter(|it| !it.is_temporary()) =>
             {
-                let columns = live_columns(table);
-                let defaults = columns.iter().filter_map(|it| Some(&it.default.as_ref()?.sql));
-                let policies =
-                    table.row_security.policies.iter().flat_map(|it| it.conditions()).map(|it| &it.sql);
-                let triggers = table.triggers.iter().filter_map(|it| it.condition.as_ref());
-                defaults.chain(policies).chain(triggers).any(|sql| names_schema(sql))
-                    || Table::clone(table).texts_mut().any(|(sql, _)| names_schema(sql))
-                    || columns.iter().any(|it| is_outdated(&it.ty))
+                dependencies::texts_of(table).any(names_schema)
+                    || live_columns(table).iter().any(|it| is_outdated(&it.ty))
             }
             CatalogEdit::PutView(_, it)
                 if let Some(view) = database.views.get(&it.id).filter(|it| it.schema != TEMPORARY_SCHEMA) =>
             {
-                // Its own search path lacks the temporary schema, so it does not find a temporary type.
                 names_schema(&view.sql)
-                    || Binder::new(ctx, &[])
-                        .view_columns(view)
-                        .is_err_and(|it| it.state() == SqlState::UNDEFINED_OBJECT)
             }
             CatalogEdit::PutDomain(_, it) if it.schema != TEMPORARY_SCHEMA => {
                 it.texts().any(|sql| names_schema(sql))
@@ -118,14 +109,7 @@ pub(crate) async fn drop_on_commit(ctx: &mut StatementContext<'_>) -> Result<()>
         .collect();
     if !tables.is_empty() {
         super::drop::drop_found_tables(ctx, tables, true).await?;
-        let drop = Ddl::Drop(DropObjects {
-            kind: ObjectKind::Table,
-            names: Vec::new(),
-            if_exists: true,
-            cascade: true,
-            concurrently: false,
-        });
-        Box::pin(super::routine_dependencies::follow_changes(ctx, &drop, &database)).await?;
+        Box::pin(dependencies::follow(ctx, Intent::CASCADE, &database)).await?;
         ctx.notices.truncate(told);
     }
     Ok(())

@@ -1,15 +1,14 @@
 //! CREATE, ALTER and DROP of text search configurations and dictionaries.
 
 mod definition;
-mod follow;
+mod indexes;
 mod references;
 
-pub(super) use follow::{follow_changes, rebuild_indexes, renew_copies};
-pub(super) use references::{copy_for, qualify_names, stored_name};
+pub(super) use indexes::{rebuild_indexes, renew_copies, renew_indexes};
+pub(super) use references::{bm25_configuration, copy_for, qualify_names, stored_name};
 
 use super::alter::drop_comments;
 use super::constraint::skipping;
-use super::dependents::{Dependents, Needs};
 use super::done;
 use super::drop::depends;
 use super::names::{creation_schema, new_owner, schema, split};
@@ -173,7 +172,6 @@ pub(super) async fn drop_objects(
     kind: TextSearchKind,
     names: &[ObjectName],
     if_exists: bool,
-    cascade: bool,
 ) -> Result<Outcome> {
     let mut oids = Vec::new();
     for name in names {
@@ -203,56 +201,15 @@ pub(super) async fn drop_objects(
             return Err(refusal(&format!("extension {extension} requires it"))
                 .with_hint(format!("You can drop extension {extension} instead.")));
         }
-        drop_object(ctx, object, cascade).await?;
+        drop_object(ctx, object).await?;
     }
     tag("DROP", kind)
 }
 
-/// Drops an object unless it is gone already.
-pub(super) async fn drop_object(
-    ctx: &mut StatementContext<'_>,
-    object: &TextSearchObject,
-    cascade: bool,
-) -> Result<()> {
-    if ctx.txn.database().text_search.get(object.oid).is_none() {
-        return Ok(());
-    }
-    dependents(ctx, object)?.drop(ctx, cascade).await?;
+pub(super) async fn drop_object(ctx: &mut StatementContext<'_>, object: &TextSearchObject) -> Result<()> {
     let mut edits = drop_comments(ctx, object.oid);
     edits.push(CatalogEdit::DropTextSearch(ctx.session.database_id, object.oid));
     ctx.txn.edit(edits).await
-}
-
-fn dependents(ctx: &StatementContext<'_>, object: &TextSearchObject) -> Result<Dependents> {
-    let (database, kind) = (ctx.txn.database(), object.kind());
-    let name = stored_name(&database, kind, object.oid).unwrap_or_default();
-    let needs = Needs {
-        column: &|_| None,
-        expression: &|_, sql| references::expression_names(sql, kind, &name),
-        index: &|_, index| {
-            kind == TextSearchKind::Configuration && references::bm25_configuration(index) == Some(&name)
-        },
-        view: &|view| references::view_names(view, kind, &name),
-    };
-    let mut found = Dependents::find(ctx, kind.noun(), &shown(ctx, kind, object.oid), &needs, |_| true)?;
-    found.add_domains(&database, |_, sql| references::expression_names(sql, kind, &name))?;
-    add_dependent_objects(ctx, &mut found, |other| other.dictionaries().any(|oid| oid == object.oid));
-    Ok(found)
-}
-
-/// Adds the text search objects that `is_dependent` accepts to the dependents of something.
-pub(super) fn add_dependent_objects(
-    ctx: &StatementContext<'_>,
-    dependents: &mut Dependents,
-    is_dependent: impl Fn(&TextSearchObject) -> bool,
-) {
-    let database = ctx.txn.database();
-    for object in database.text_search.iter().filter(|object| is_dependent(object)) {
-        let (kind, keyword) = (object.kind(), ObjectKind::TextSearch(object.kind()).keyword());
-        let name = stored_name(&database, kind, object.oid).unwrap_or_default();
-        let what = format!("{} {}", kind.noun(), shown(ctx, kind, object.oid));
-        dependents.add(what, format!("DROP {keyword} IF EXISTS {name} CASCADE"));
-    }
 }
 
 /// Drops the text search objects and the extensions in schemas that are about to be dropped; 2BP01 without CASCADE.
@@ -285,7 +242,7 @@ pub(super) async fn leave_schemas(
             ctx.notices.push(super::foreign_key::cascades(contents));
         }
         for object in objects {
-            drop_object(ctx, object, true).await?;
+            drop_object(ctx, object).await?;
         }
         for extension in extensions {
             let name = ObjectName::from(vec![Ident::with_quote('"', extension)]);

@@ -3,14 +3,14 @@
 use super::constraint::skipping;
 use super::create::put;
 use super::done;
-use super::names::{is_missing, own_text, split, table_of_kind, view};
+use super::names::{is_missing, split, stored_text, table_of_kind, view};
 use crate::dml::{row_schema, triggers};
 use crate::outcome::Outcome;
 use crate::privileges::{Authorization, access, existing_routine};
 use datafusion::common::{DFSchema, TableReference};
 use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast::{self, Ident, ObjectName};
-use quiver_analyzer::bind::{Binder, Clause};
+use quiver_analyzer::bind::{Binder, Clause, Site};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState};
 use quiver_catalog::live_columns;
@@ -212,7 +212,7 @@ fn check_transition_tables(table: &Table, create: &CreateTrigger) -> Result<()> 
 }
 
 /// Analyses the condition of a trigger over OLD and NEW.
-pub(super) fn bind_condition(binder: &Binder, table: &Table, condition: &ast::Expr) -> Result<Expr> {
+fn bind_condition(binder: &Binder, table: &Table, condition: &ast::Expr) -> Result<Expr> {
     let row = row_schema(table);
     let fields = ["old", "new"].into_iter().flat_map(|name| {
         row.fields().iter().map(move |field| (Some(TableReference::bare(name)), field.clone()))
@@ -242,7 +242,7 @@ fn condition_text(
             ));
         }
     }
-    Ok(own_text(ctx, condition, ""))
+    stored_text(ctx, &Site::Trigger(Arc::new(table.clone())), condition)
 }
 
 /// ENABLE or DISABLE TRIGGER, of one trigger or of all.

@@ -3,10 +3,8 @@
 use super::alter::drop_comments;
 use super::constraint::skipping;
 use super::create::put;
-use super::dependents::Dependents;
 use super::domains::{self, drop_domain};
 use super::names::{creation_schema, cut, new_owner, schema, split};
-use super::type_texts::TypeTexts;
 use super::{composites, done};
 use crate::ddl::names::is_type;
 use crate::outcome::Outcome;
@@ -14,8 +12,8 @@ use datafusion::sql::sqlparser::ast::ObjectName;
 use quiver_analyzer::bind::find_domain;
 use quiver_analyzer::bind::{RelationName, find_type};
 use quiver_analyzer::context::StatementContext;
-use quiver_base::{EnumType, Error, Result, SqlState};
-use quiver_cluster::{CatalogEdit, Database, Table, TableLock, UserType, View};
+use quiver_base::{EnumType, Error, Result, SqlState, SqlType};
+use quiver_cluster::{CatalogEdit, Composite, Database, Table, UserType, View};
 use quiver_functions::quote_ident;
 use quiver_parser::ddl::{DomainChange, LabelPosition, TypeChange};
 use quiver_parser::folded;
@@ -135,7 +133,7 @@ pub(super) async fn alter_type(
             changed.ty.labels[place].name = to;
         }
     }
-    renew(ctx, &found, changed).await?;
+    ctx.txn.edit(vec![CatalogEdit::PutType(ctx.session.database_id, Arc::new(changed))]).await?;
     done("ALTER TYPE")
 }
 
@@ -180,51 +178,52 @@ fn add_label(
     }
 }
 
-/// Spells types anew whose schema has another name.
-pub(super) async fn respelled(ctx: &mut StatementContext<'_>) -> Result<()> {
-    let database = ctx.txn.database();
-    for found in database.types.values() {
-        let schema = database.schemas.get(&found.schema).map(|it| it.name.as_str()).unwrap_or_default();
-        if spelled(schema, &found.name) != found.ty.name {
-            renew(ctx, found, UserType::clone(found)).await?;
+/// Renews the copies of enum and composite types that other objects hold. `before` is the database as the statement found it.
+pub(super) async fn renew_copies(ctx: &mut StatementContext<'_>, before: &Database) -> Result<()> {
+    let now = ctx.txn.database();
+    if now.types.ptr_eq(&before.types)
+        && now.composites.ptr_eq(&before.composites)
+        && now.schemas.ptr_eq(&before.schemas)
+    {
+        return Ok(());
+    }
+    let respelled = now.types.values().filter_map(|old| {
+        let name = spelled(&now.schemas.get(&old.schema)?.name, &old.name);
+        let new =
+            || UserType { ty: EnumType { name: name.clone(), ..old.ty.clone() }, ..UserType::clone(old) };
+        (name != old.ty.name).then(|| CatalogEdit::PutType(now.id, Arc::new(new())))
+    });
+    let respelled: Vec<_> = respelled.collect();
+    if !respelled.is_empty() {
+        ctx.txn.edit(respelled).await?;
+    }
+    let (now, mut edits) = (ctx.txn.database(), Vec::new());
+    let renew = |ty: &mut SqlType| *ty = now.renewed_type(ty).unwrap_or_else(|| ty.clone());
+    let is_outdated = |ty: &SqlType| now.renewed_type(ty).is_some();
+    for old in now.composites.values() {
+        if let Some(SqlType::Record(row)) = now.renewed_type(&old.sql_type()) {
+            composites::check_size(&row)?;
+            edits.push(CatalogEdit::PutComposite(
+                now.id,
+                Arc::new(Composite { row: *row, ..Composite::clone(old) }),
+            ));
         }
     }
-    Ok(())
-}
-
-/// Puts a changed type, and whatever holds it or names it.
-async fn renew(ctx: &mut StatementContext<'_>, before: &UserType, mut changed: UserType) -> Result<()> {
-    let database = ctx.txn.database();
-    let schema = database.schemas.get(&changed.schema).map(|it| it.name.clone()).unwrap_or_default();
-    changed.ty.name = spelled(&schema, &changed.name);
-    let (oid, id) = (changed.ty.oid, ctx.session.database_id);
-    let texts = TypeTexts::of(ctx, before, &changed)?;
-    let renewed = |table: &Table| -> Result<Option<Table>> {
-        let mut renewed = table.clone();
-        let rewritten = texts.rewrite_table(&mut renewed)?;
-        renewed.renew_type(&changed.ty);
-        Ok((rewritten || table.has_type(oid)).then_some(renewed))
-    };
-    for table in database.tables.values() {
-        if renewed(table)?.is_some() {
-            ctx.txn.lock_table(table.id, TableLock::AccessExclusive).await?;
-        }
+    for old in
+        now.tables.values().filter(|table| table.columns.iter().any(|it| !it.dropped && is_outdated(&it.ty)))
+    {
+        let mut table = Table::clone(old);
+        table.columns.iter_mut().filter(|it| !it.dropped).for_each(|column| renew(&mut column.ty));
+        let keys = table.indexes.iter_mut().flat_map(|index| &mut index.columns);
+        keys.flat_map(|key| &mut key.expression).for_each(|text| renew(&mut text.ty));
+        edits.push(put(ctx, table));
     }
-    let mut edits = Vec::new();
-    let database = ctx.txn.database();
-    for table in database.tables.values() {
-        edits.extend(renewed(table)?.map(|table| put(ctx, table)));
+    for old in now.views.values().filter(|view| view.columns.iter().any(|(_, ty)| is_outdated(ty))) {
+        let mut view = View::clone(old);
+        view.columns.iter_mut().for_each(|(_, ty)| renew(ty));
+        edits.push(CatalogEdit::PutView(now.id, Arc::new(view)));
     }
-    for view in database.views.values() {
-        let mut renewed = View::clone(view);
-        texts.rewrite_view(&mut renewed)?;
-        renewed.renew_type(&changed.ty);
-        if renewed != **view {
-            edits.push(CatalogEdit::PutView(id, Arc::new(renewed)));
-        }
-    }
-    edits.push(CatalogEdit::PutType(id, Arc::new(changed)));
-    ctx.txn.edit(edits).await
+    if edits.is_empty() { Ok(()) } else { ctx.txn.edit(edits).await }
 }
 
 /// DROP TYPE.
@@ -232,17 +231,16 @@ pub(super) async fn drop_types(
     ctx: &mut StatementContext<'_>,
     names: &[ObjectName],
     if_exists: bool,
-    cascade: bool,
 ) -> Result<Outcome> {
     let rows: Vec<_> = names.iter().filter_map(|name| composites::find(ctx, name)).collect();
     let others: Vec<_> = names.iter().filter(|name| composites::find(ctx, name).is_none()).collect();
-    Box::pin(composites::drop_types(ctx, &rows, cascade)).await?;
+    composites::drop_types(ctx, &rows).await?;
     for name in others {
         let path = ctx.settings.search_path();
         let domain = split(ctx, name).ok();
         let domain = domain.and_then(|name| find_domain(&ctx.txn.database(), &path, &name).cloned());
         if let Some(domain) = domain {
-            drop_domain(ctx, &domain, cascade).await?;
+            drop_domain(ctx, &domain).await?;
             continue;
         }
         let found = match split(ctx, name).and_then(|name| find(ctx, &name)) {
@@ -253,27 +251,9 @@ pub(super) async fn drop_types(
             }
             Err(error) => return Err(error),
         };
-        let dependents = Dependents::of_enum(ctx, &found, |_| true)?;
-        dependents.drop(ctx, cascade).await?;
         let mut edits = drop_comments(ctx, found.ty.oid);
         edits.push(CatalogEdit::DropType(ctx.session.database_id, found.ty.oid));
         ctx.txn.edit(edits).await?;
     }
     done("DROP TYPE")
-}
-
-/// Drops the columns of tables elsewhere that are of types in schemas which go.
-pub(super) async fn leave_schemas(ctx: &mut StatementContext<'_>, names: &[ObjectName]) -> Result<()> {
-    for name in names {
-        let database = ctx.txn.database();
-        let Ok(going) = split(ctx, name).and_then(|name| schema(&database, &name.name)) else { continue };
-        let stays = |table: &Table| table.schema != going.id;
-        for found in database.types.values().filter(|it| it.schema == going.id) {
-            Dependents::of_enum(ctx, found, stays)?.drop(ctx, true).await?;
-        }
-        for found in database.domains.values().filter(|it| it.schema == going.id) {
-            Dependents::of_domain(ctx, found, stays)?.drop(ctx, true).await?;
-        }
-    }
-    Ok(())
 }

@@ -246,7 +246,7 @@ fn shortened(text: &str) -> String {
 }
 
 /// A condition over a row of the table, from the text that the catalog keeps.
-pub(crate) fn row_condition(binder: &Binder, table: &Arc<Table>, sql: &str) -> Result<Arc<dyn PhysicalExpr>> {
+pub(super) fn row_condition(binder: &Binder, table: &Arc<Table>, sql: &str) -> Result<Arc<dyn PhysicalExpr>> {
     let schema = qualified(table, &table.name)?;
     let expr = binder.stored_row_expression(&parse_expression(sql)?, table, &schema, Clause::Check)?;
     binder.engine.bind_expr(&binder.state, expr, &schema)

@@ -110,6 +110,7 @@ impl<'a> Check<'a> {
             Ddl::DropPolicy(policy) => self.own_part_of(&policy.table),
             // These have rules of their own, which they apply as they run.
             Ddl::Routine(_)
+            | Ddl::DropAbsent { .. }
             | Ddl::Grant(_)
             | Ddl::DefaultPrivileges(_)
             | Ddl::ReassignOwned { .. }

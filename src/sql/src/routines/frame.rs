@@ -327,7 +327,7 @@ impl<'a> Frame<'a> {
         let declared = match like {
             _ if self.compiled.declared[slot].is_some() => return Ok(()),
             Some(other) => self.compiled.declared[other].clone(),
-            None => match Binder::new(&self.ctx, &[]).referenced_type(ty)? {
+            None => match Binder::new(&self.ctx, &[]).variable_type(ty)? {
                 (oid, Some(ty)) => Some(Declared::new(&self.ctx, &ty, oid)?),
                 (Routine::RECORD, None) => None,
                 _ => return Err(Error::unsupported("a variable of a pseudo-type")),

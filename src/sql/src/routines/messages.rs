@@ -114,6 +114,7 @@ impl Frame<'_> {
             "hint" => error.with_hint(text),
             "column" => error.with_column(text),
             "constraint" => error.with_constraint(text),
+            "datatype" => error.with_data_type(text),
             _ => error.with_table(option("schema"), option("table")),
         }))
     }
@@ -158,6 +159,7 @@ impl Frame<'_> {
             "pg_exception_context" => error.whereabouts(),
             "column_name" => error.column(),
             "constraint_name" => error.constraint(),
+            "pg_datatype_name" => error.data_type(),
             "table_name" => error.table(),
             _ => error.schema(),
         };

@@ -19,13 +19,15 @@ use std::sync::Arc;
 impl Binder {
     /// A binder for the query of a view.
     pub(in crate::bind) fn for_view(&self, view: &View) -> Binder {
-        let mut binder = self.inside(Params::default(), view.search_path.clone());
-        binder.viewpoint = Viewpoint {
-            role: view.reads_as(),
-            is_stored_text: true,
-            defined_reads: view.reads.clone(),
-            ..binder.viewpoint
-        };
+        let mut binder = self.for_stored_query(view.search_path.clone(), view.reads.clone());
+        binder.viewpoint.role = view.reads_as();
+        binder
+    }
+
+    /// A binder for a stored text, with the search path along which it was defined and the relations that it read then.
+    pub(in crate::bind) fn for_stored_query(&self, path: Vec<String>, reads: Vec<TableId>) -> Binder {
+        let mut binder = self.inside(Params::default(), path);
+        binder.viewpoint = Viewpoint { is_stored_text: true, defined_reads: reads, ..binder.viewpoint };
         binder
     }
 

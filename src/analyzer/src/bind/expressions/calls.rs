@@ -182,6 +182,9 @@ fn default_value(parameter: &str) -> Expr {
 
 impl Analyzer<'_> {
     pub(super) fn function(&mut self, node: &ast::Function) -> Result<Expr> {
+        if let Some(value) = self.json_constructor(node)? {
+            return Ok(value);
+        }
         let mut call = Call::of(node)?;
         if let Some(name) = quiver_catalog::vector_function(&self.binder.database, &node.name) {
             call.name = folded(name);

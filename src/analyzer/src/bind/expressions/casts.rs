@@ -41,7 +41,7 @@ impl Analyzer<'_> {
             return self.typing().call("make_array", items);
         }
         let value = self.cast_to(operand, &to)?;
-        Ok(match types.domain(written) {
+        Ok(match types.domain(written).filter(|_| !self.binder.is_resolving()) {
             Some(domain) => {
                 if domain.collation.is_some() {
                     self.scope.collation = Derivation::stored(domain.collation.as_deref());

@@ -64,8 +64,21 @@ impl Analyzer<'_> {
     /// The column or the whole row that a path names. The current node gets its collation.
     pub(super) fn collated_column(&mut self, path: &[ast::Ident]) -> Result<Expr> {
         let reference = self.column_or_variable(path)?;
-        self.scope.collation = self.collation_of(&reference);
+        self.scope.collation = match self.declared_collation(path, &reference) {
+            Some(name) => Derivation::Explicit(find_collation(name, &self.typing().of(&reference)?)?)
+                .seen_from_outside(),
+            None => self.collation_of(&reference),
+        };
         Ok(reference)
+    }
+
+    /// The collation of a variable that is declared with one.
+    fn declared_collation(&self, path: &[ast::Ident], reference: &Expr) -> Option<&ast::ObjectName> {
+        let variables = self.variables().filter(|it| !it.program.collations.is_empty())?;
+        let path: Vec<String> = path.iter().map(quiver_parser::folded).collect();
+        let (name, _) = variables.program.resolve(variables.scope, &path)?;
+        let (_, collation) = variables.program.collations.iter().find(|(slot, _)| *slot == name.slot)?;
+        (!matches!(reference, Expr::Column(_) | Expr::OuterReferenceColumn(..))).then_some(collation)
     }
 
     /// The collation of a column, of the column that USING has made of two, or of a relation's row.

@@ -80,7 +80,7 @@ impl Analyzer<'_> {
 }
 
 /// The text of a string literal of any form.
-pub(super) fn string(value: &Value) -> Option<&str> {
+pub(in crate::bind) fn string(value: &Value) -> Option<&str> {
     match value {
         Value::SingleQuotedString(text)
         | Value::EscapedStringLiteral(text)

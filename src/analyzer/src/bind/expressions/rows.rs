@@ -194,12 +194,13 @@ impl Analyzer<'_> {
         };
         for step in steps {
             value = match step {
-                AccessExpr::Dot(ast::Expr::Identifier(name)) => {
-                    let name = folded(name);
+                AccessExpr::Dot(ast::Expr::Identifier(written)) => {
+                    let name = folded(written);
                     if let SqlType::Record(record) = self.typing().of(&value)?
                         && let Some(at) = record.fields.iter().position(|(field, _)| *field == name)
                     {
                         self.scope.collation = self.scope.collation.field(at).clone();
+                        self.binder.note_attribute(written, &record, at);
                     }
                     records::field(value, &name, &self.typing())?
                 }

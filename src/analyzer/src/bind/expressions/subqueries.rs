@@ -36,7 +36,12 @@ impl Analyzer<'_> {
             return self.query(query, Untyped::AsText);
         }
         if let Some((_, rows)) = self.scope.subqueries.iter().find(|(known, _)| known == query) {
-            return Ok(rows.clone());
+            let rows = rows.clone();
+            // The names of a repeated subquery have positions of their own.
+            if self.binder.is_resolving() {
+                self.query(query, Untyped::AsText)?;
+            }
+            return Ok(rows);
         }
         let rows = self.query(query, Untyped::AsText)?;
         if !quiver_exec::is_volatile(&rows.plan) {

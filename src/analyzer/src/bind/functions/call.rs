@@ -33,6 +33,7 @@ const RESOLVERS: &[Resolver] = &[
     super::citext::function,
     super::overloads::function,
     super::populate::function,
+    super::send::function,
     crate::bind::types::collations::function,
 ];
 

@@ -6,7 +6,7 @@ use crate::bind::types::typing::Typing;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{Expr, lit};
 use quiver_base::{Error, Result, SqlType};
-use quiver_functions::{pgcrypto, uuid_ossp};
+use quiver_functions::{fuzzystrmatch, pgcrypto, uuid_ossp};
 use quiver_types::catalog::{Reach, can_coerce};
 use quiver_types::oids::type_oid;
 use quiver_types::without_modifier;
@@ -14,7 +14,7 @@ use quiver_types::without_modifier;
 const MISSING_OF_PGCRYPTO: [&str; 8] =
     ["armor", "crypt", "dearmor", "decrypt", "decrypt_iv", "encrypt", "encrypt_iv", "gen_salt"];
 
-/// The call of a function of `uuid-ossp`, `pgcrypto` or `pg_prewarm`, or `None` if no installed extension has the name.
+/// The call of a function of `uuid-ossp`, `pgcrypto`, `fuzzystrmatch` or `pg_prewarm`, or `None` if no installed extension has the name.
 pub(super) fn function(written: &str, args: &[Expr], typing: &Typing<'_>) -> Result<Option<Expr>> {
     let (schema, name) = split_schema(written);
     let has_pgcrypto = || is_installed("pgcrypto", schema, typing);
@@ -36,6 +36,16 @@ pub(super) fn function(written: &str, args: &[Expr], typing: &Typing<'_>) -> Res
         }
         _ if (name.starts_with("pgp_") || MISSING_OF_PGCRYPTO.contains(&name)) && has_pgcrypto() => {
             return Err(Error::unsupported(format!("the function {name}")));
+        }
+        "metaphone" | "dmetaphone" | "dmetaphone_alt" | "daitch_mokotoff"
+            if is_installed("fuzzystrmatch", schema, typing) =>
+        {
+            return Err(Error::unsupported(format!("the function {name}")));
+        }
+        _ if let Some(found) = fuzzystrmatch::function(name, args.len())
+            && is_installed("fuzzystrmatch", schema, typing) =>
+        {
+            found
         }
         _ => match uuid_ossp::function(name).filter(|_| is_installed("uuid-ossp", schema, typing)) {
             Some(found) => found,

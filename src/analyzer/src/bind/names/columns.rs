@@ -10,6 +10,7 @@ use datafusion::common::ExprSchema;
 use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast::Ident;
 use quiver_base::{Error, Result, SqlState};
+use quiver_catalog::live_columns;
 
 use quiver_parser::folded;
 use std::sync::Arc;
@@ -41,7 +42,7 @@ impl Analyzer<'_> {
         let name = folded(ident);
         for (distance, scope) in self.levels().enumerate() {
             match scope.column(&name) {
-                Match::One(reference) => return self.permitted(distance, &reference, (None, ident)),
+                Match::One(reference) => return self.permitted(distance, &reference, ident),
                 Match::Many => return Err(errors::ambiguous(ident, &name)),
                 Match::None => {
                     match scope
@@ -70,9 +71,7 @@ impl Analyzer<'_> {
         let (distance, at) = self.relation(qualifier)?;
         let relation = &self.level(distance).relations[at];
         match relation.find(&name).collect() {
-            Match::One(position) => {
-                self.permitted(distance, &Reference::Column(at, position), (qualifier.last(), column))
-            }
+            Match::One(position) => self.permitted(distance, &Reference::Column(at, position), column),
             Match::Many => Err(errors::ambiguous(column, &name)),
             Match::None => match self.system_column(distance, relation, &name) {
                 Some(value) => value,
@@ -99,7 +98,10 @@ impl Analyzer<'_> {
                     && schema.as_ref().is_none_or(|schema| self.is_in_schema(relation, schema))
             };
             match scope.visible.relations.iter().copied().filter(is_meant).collect() {
-                Match::One(relation) => return Ok((distance, relation)),
+                Match::One(relation) => {
+                    self.note_reference(last, &scope.relations[relation]);
+                    return Ok((distance, relation));
+                }
                 Match::Many => return Err(errors::ambiguous_relation(last, &name)),
                 Match::None => {}
             }
@@ -123,14 +125,9 @@ impl Analyzer<'_> {
     }
 
     /// The value of a column, unless a RIGHT or FULL JOIN bars its relation.
-    fn permitted(
-        &self,
-        distance: usize,
-        reference: &Reference,
-        path: (Option<&Ident>, &Ident),
-    ) -> Result<Expr> {
-        self.note_column(distance, reference, path);
-        let (scope, ident) = (self.level(distance), path.1);
+    fn permitted(&self, distance: usize, reference: &Reference, ident: &Ident) -> Result<Expr> {
+        self.note_column(ident, distance, reference);
+        let scope = self.level(distance);
         match reference {
             Reference::Column(at, _) if scope.barred.contains(at) => {
                 Err(errors::barred(scope.relations[*at].label(), ident))
@@ -188,7 +185,17 @@ impl Analyzer<'_> {
             Source::System | Source::Query => None,
         };
         let oid = id.map(|id| quiver_types::oids::row_type(id.0));
-        records::row(self.columns_of(distance, at)?, oid, relation.is_nullable, &self.typing())
+        let mut columns = self.noting_whole_row(Some(relation), || self.columns_of(distance, at))?;
+        // The row has the type of its table or view, so column aliases do not rename its fields.
+        let stored: Vec<&str> = match &relation.source {
+            Source::Table(table) => live_columns(table).into_iter().map(|it| it.name.as_str()).collect(),
+            Source::View(view) => view.columns.iter().map(|(name, _)| name.as_str()).collect(),
+            _ => Vec::new(),
+        };
+        for ((name, _), stored) in columns.iter_mut().zip(stored).take(relation.names.len()) {
+            stored.clone_into(name);
+        }
+        records::row(columns, oid, relation.is_nullable, &self.typing())
     }
 }
 

@@ -74,6 +74,8 @@ pub(in crate::bind) struct Relation {
     pub used: Option<usize>,
     /// The collations of the first columns. The others have the default.
     pub collations: Vec<Derivation>,
+    /// Its position among the notes, if a definition is being resolved.
+    pub noted: Option<usize>,
 }
 
 /// The collations that a table's columns with the names of these fields have. The list is empty if all have the default.
@@ -108,6 +110,7 @@ impl Relation {
             is_nullable: false,
             untyped: Vec::new(),
             used: None,
+            noted: None,
         }
     }
 

@@ -1,14 +1,13 @@
 //! Names of types: those that everybody has, then those that statements made, along search_path.
 
 use super::relations::{RelationName, relation_name};
-use datafusion::sql::sqlparser::ast::{ArrayElemTypeDef, DataType, Expr, Ident, visit_expressions_mut};
+use crate::bind::definitions::Object;
+use datafusion::sql::sqlparser::ast::{ArrayElemTypeDef, DataType};
 use quiver_base::{Error, RecordType, Result, SqlType};
 use quiver_catalog::live_columns;
 use quiver_cluster::{Composite, Database, Domain, UserType, row_within};
-use quiver_functions::quote_ident;
 use quiver_parser::{sql_type, sql_type_or};
 use quiver_types::oids;
-use std::ops::ControlFlow;
 use std::sync::Arc;
 
 /// Finds types by what a statement calls them.
@@ -37,8 +36,8 @@ impl TypeNames {
             find_type(database, path, &name)
                 .map(|it| SqlType::Enum(Box::new(it.ty.clone())))
                 .or_else(|| Some(find_domain(database, path, &name)?.base.clone()))
-                .or_else(|| self.added_type(&name))
-                .or_else(|| Some(SqlType::Record(Box::new(self.row_type(&name)?.1))))
+                .or_else(|| added_type(database, &name))
+                .or_else(|| Some(SqlType::Record(Box::new(row_type(database, path, &name)?))))
         })
     }
 
@@ -55,76 +54,21 @@ impl TypeNames {
         }
     }
 
-    /// A built-in type that earlier releases lacked. A database may have a domain in its place, which therefore takes precedence.
-    fn added_type(&self, name: &RelationName) -> Option<SqlType> {
-        let ty = SqlType::parse(&name.name)?;
-        let exists = match ty {
-            // The extension may have moved since a definition was stored, so the schema is not checked.
-            SqlType::Citext => self.database.extensions.contains_key("citext"),
-            SqlType::Inet | SqlType::Cidr | SqlType::Range(_) | SqlType::Tid => {
-                name.schema.as_ref().is_none_or(|it| it == "pg_catalog")
-            }
-            _ => false,
-        };
-        exists.then_some(ty)
-    }
-
-    /// A composite type or the row type of a relation, and the oid of its schema.
-    fn row_type(&self, name: &RelationName) -> Option<(u32, RecordType)> {
-        let database = &self.database;
-        schemas(database, &self.search_path, name).find_map(|schema| {
-            let (id, fields) = if let Some(table) = database.table_named(schema, &name.name) {
-                (table.id, live_columns(table).iter().map(|it| (it.name.clone(), it.ty.clone())).collect())
-            } else if let Some(view) = database.view_named(schema, &name.name) {
-                (view.id, view.columns.clone())
-            } else {
-                return database.composite_named(schema, &name.name).map(|it| (schema, it.row.clone()));
-            };
-            Some((schema, RecordType { oid: Some(oids::row_type(id.0)), fields }))
-        })
-    }
-
-    /// Gives the types in an expression that statements made the schemas that they are in: a text that is kept means the same under any
-    /// search_path.
-    pub fn with_schemas(&self, expr: &mut Expr) {
-        let _ = visit_expressions_mut(expr, |expr| {
-            if let Expr::Cast { data_type, .. } = expr {
-                self.give_schema(data_type);
-            }
-            ControlFlow::<()>::Continue(())
-        });
-    }
-
-    fn give_schema(&self, ty: &mut DataType) {
-        match ty {
-            DataType::Array(ArrayElemTypeDef::SquareBracket(item, _)) => self.give_schema(item),
-            DataType::Custom(..) if sql_type(ty).is_ok() => {}
-            DataType::Custom(name, _) => {
-                let Ok(said) = relation_name(name, &self.database.name) else { return };
-                let found =
-                    find_type(&self.database, &self.search_path, &said).map(|it| (it.schema, &it.name));
-                let found = found.or_else(|| {
-                    find_domain(&self.database, &self.search_path, &said).map(|it| (it.schema, &it.name))
-                });
-                let of_rows = || self.row_type(&said).filter(|_| self.added_type(&said).is_none());
-                let found = found.or_else(|| Some((of_rows()?.0, &said.name)));
-                if let Some((schema, own)) = found
-                    && let Some(schema) = self.database.schemas.get(&schema)
-                {
-                    let ident = |part: &String| match quote_ident(part) == *part {
-                        true => Ident::new(part),
-                        false => Ident::with_quote('"', part),
-                    };
-                    *name = vec![ident(&schema.name), ident(own)].into();
-                }
-            }
-            _ => {}
-        }
+    /// The user-defined type or the relation that the name of a type stands for.
+    pub(in crate::bind) fn object(database: &Database, path: &[String], ty: &DataType) -> Option<Object> {
+        let DataType::Custom(name, _) = ty else { return None };
+        let name = relation_name(name, &database.name).ok().filter(|_| sql_type(ty).is_err())?;
+        let oid = (find_type(database, path, &name).map(|it| it.ty.oid))
+            .or_else(|| Some(find_domain(database, path, &name)?.oid))
+            .or_else(|| {
+                row_type(database, path, &name).filter(|_| added_type(database, &name).is_none())?.oid
+            })?;
+        Object::of_type(database, oid)
     }
 
     /// A composite type by name.
     pub fn composite(&self, name: &RelationName) -> Option<Arc<Composite>> {
-        self.database.composites.get(&self.row_type(name)?.1.oid?).cloned()
+        self.database.composites.get(&row_type(&self.database, &self.search_path, name)?.oid?).cloned()
     }
 
     /// The domain that a name in a statement stands for.
@@ -138,21 +82,41 @@ impl TypeNames {
     }
 }
 
-/// A type that a statement made, by name, along the search path.
+/// A built-in type that earlier releases lacked. A database may have a domain in its place, which therefore takes precedence.
+fn added_type(database: &Database, name: &RelationName) -> Option<SqlType> {
+    let ty = SqlType::parse(&name.name)?;
+    let exists = match ty {
+        // The extension may have moved since a definition was stored, so the schema is not checked.
+        SqlType::Citext => database.extensions.contains_key("citext"),
+        SqlType::Inet | SqlType::Cidr | SqlType::Range(_) | SqlType::Tid => {
+            name.schema.as_ref().is_none_or(|it| it == "pg_catalog")
+        }
+        _ => false,
+    };
+    exists.then_some(ty)
+}
+
+/// A composite type or the row type of a relation.
+fn row_type(database: &Database, path: &[String], name: &RelationName) -> Option<RecordType> {
+    let schema = schema_of_type(database, path, name)?;
+    let (id, fields) = if let Some(table) = database.table_named(schema, &name.name) {
+        (table.id, live_columns(table).iter().map(|it| (it.name.clone(), it.ty.clone())).collect())
+    } else if let Some(view) = database.view_named(schema, &name.name) {
+        (view.id, view.columns.clone())
+    } else {
+        return database.composite_named(schema, &name.name).map(|it| it.row.clone());
+    };
+    Some(RecordType { oid: Some(oids::row_type(id.0)), fields })
+}
+
+/// An enum by name, along the search path.
 pub fn find_type<'a>(
     database: &'a Database,
     path: &[String],
     name: &RelationName,
 ) -> Option<&'a Arc<UserType>> {
-    let in_schema = |schema: &String| {
-        let id = database.schema_named(schema)?.id;
-        database.types.values().find(|ty| ty.schema == id && ty.name == name.name)
-    };
-    match &name.schema {
-        _ if database.types.is_empty() => None,
-        Some(schema) => in_schema(schema),
-        None => path.iter().find_map(in_schema),
-    }
+    let schema = schema_of_type(database, path, name)?;
+    database.types.values().find(|ty| ty.schema == schema && ty.name == name.name)
 }
 
 /// A domain by name, along the search path.
@@ -161,19 +125,20 @@ pub fn find_domain<'a>(
     path: &[String],
     name: &RelationName,
 ) -> Option<&'a Arc<Domain>> {
-    let in_schema = |schema: &String| {
-        let id = database.schema_named(schema)?.id;
-        database.domains.values().find(|domain| domain.schema == id && domain.name == name.name)
-    };
-    match &name.schema {
-        _ if database.domains.is_empty() => None,
-        Some(schema) => in_schema(schema),
-        None => path.iter().find_map(in_schema),
-    }
+    let schema = schema_of_type(database, path, name)?;
+    database.domains.values().find(|domain| domain.schema == schema && domain.name == name.name)
 }
 
-/// The oids of the schemas in which a name is looked up.
-fn schemas<'a>(database: &Database, path: &'a [String], name: &'a RelationName) -> impl Iterator<Item = u32> {
+/// The first schema that has a type of any kind with the name. It hides the types of later schemas.
+fn schema_of_type(database: &Database, path: &[String], name: &RelationName) -> Option<u32> {
     let path = path.iter().filter(|_| name.schema.is_none());
-    name.schema.iter().chain(path).filter_map(|schema| Some(database.schema_named(schema)?.id))
+    let mut schemas = name.schema.iter().chain(path).filter_map(|it| Some(database.schema_named(it)?.id));
+    let name = name.name.as_str();
+    schemas.find(|&schema| {
+        database.types.values().any(|it| it.schema == schema && it.name == name)
+            || database.domains.values().any(|it| it.schema == schema && it.name == name)
+            || database.composite_named(schema, name).is_some()
+            || database.table_named(schema, name).is_some()
+            || database.view_named(schema, name).is_some()
+    })
 }

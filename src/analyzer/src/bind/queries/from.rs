@@ -10,7 +10,7 @@ use datafusion::catalog::TableProvider;
 use datafusion::common::{JoinType, TableReference};
 use datafusion::datasource::provider_as_source;
 use datafusion::logical_expr::{LogicalPlan, LogicalPlanBuilder};
-use datafusion::sql::sqlparser::ast::{ObjectName, TableAlias, TableFactor, TableWithJoins};
+use datafusion::sql::sqlparser::ast::{ObjectName, TableAlias, TableFactor, TableSampleKind, TableWithJoins};
 use quiver_base::{Error, Result, SqlState};
 use quiver_exec::outer_columns;
 use quiver_parser::{at_name, at_span, folded, select_all};
@@ -108,10 +108,27 @@ impl Analyzer<'_> {
     }
 
     fn factor(&mut self, factor: &TableFactor, before: &Before<'_>) -> Result<FromItem> {
+        let item = self.factor_rows(factor, before)?;
+        if !matches!(factor, TableFactor::NestedJoin { alias: None, .. }) {
+            self.note_relation(Some(factor));
+        }
+        Ok(item)
+    }
+
+    fn factor_rows(&mut self, factor: &TableFactor, before: &Before<'_>) -> Result<FromItem> {
         match factor {
-            TableFactor::Table { sample: Some(_), .. } => Err(Error::unsupported("TABLESAMPLE")),
-            TableFactor::Table { name, alias, args: None, .. } => {
-                let FromItem { mut plan, visible } = self.stored(name, alias.as_ref())?;
+            TableFactor::Table { sample: Some(_), args: Some(_), .. } => {
+                Err(Error::unsupported("TABLESAMPLE of a function"))
+            }
+            TableFactor::Table { name, alias, args: None, sample, .. } => {
+                let sample = sample
+                    .as_ref()
+                    .map(|(TableSampleKind::BeforeTableAlias(it) | TableSampleKind::AfterTableAlias(it))| it);
+                let needs_places = sample.is_some_and(|it| it.seed.is_some());
+                let FromItem { mut plan, visible } = self.stored(name, alias.as_ref(), needs_places)?;
+                if let Some(sample) = sample {
+                    plan = self.sampled(plan, sample)?;
+                }
                 let source = self.scope.relations.last().map(|relation| &relation.source);
                 // A partitioned table has no rows of its own.
                 if quiver_parser::is_only(factor)
@@ -200,7 +217,12 @@ impl Analyzer<'_> {
     }
 
     /// A table, a view, a system relation or a WITH query.
-    fn stored(&mut self, name: &ObjectName, given: Option<&TableAlias>) -> Result<FromItem> {
+    fn stored(
+        &mut self,
+        name: &ObjectName,
+        given: Option<&TableAlias>,
+        needs_places: bool,
+    ) -> Result<FromItem> {
         let written = relation_name(name, &self.binder.database.name)?;
         let called = given.map_or_else(|| written.name.clone(), |alias| folded(&alias.name));
         if let Some(target) = self.target.take() {
@@ -224,7 +246,7 @@ impl Analyzer<'_> {
         let (mut used, mut collations) = (None, Vec::new());
         let (plan, source, names) = match self
             .binder
-            .stored(&written, self.scope.locked.of(Some(&called)).is_some())
+            .stored(&written, needs_places || self.scope.locked.of(Some(&called)).is_some())
             .map_err(|error| at_name(error, name))?
         {
             Stored::Table(table, rows) => {
@@ -245,7 +267,6 @@ impl Analyzer<'_> {
                 (rows.plan, Source::View(view), names)
             }
         };
-        self.note_relation(name, &source);
         let mut relation =
             Relation::new(Some(called), Some(qualifier), plan.schema().fields().clone(), source);
         relation.collations.extend(collations);

@@ -181,6 +181,7 @@ impl Analyzer<'_> {
                     return Err(Error::unsupported("a user-defined function beside others in ROWS FROM"));
                 }
                 functions.has_record_routine.set(found.gives_records());
+                self.binder.note_returned(found.result());
                 return self.routine_rows(
                     found,
                     &call.definitions,
@@ -206,6 +207,9 @@ impl Analyzer<'_> {
                     && matches!(self.typing().of(&value)?, SqlType::Record(it) if it.oid.is_some())
                 {
                     functions.has_record_routine.set(true);
+                    if is_alone {
+                        self.binder.note_returned(&self.typing().of(&value)?);
+                    }
                     columns.extend(
                         records::fields(value, &self.typing())?
                             .into_iter()

@@ -11,6 +11,7 @@ use crate::bind::types::collations::Derivation;
 use arrow::datatypes::Field;
 use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast::{self, SelectItem, SelectItemQualifiedWildcardKind, Value};
+use datafusion::sql::sqlparser::tokenizer::Span;
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_parser::{at_span, column_name, folded};
 
@@ -77,8 +78,16 @@ impl Analyzer<'_> {
                         "SELECT * with no tables specified is not valid",
                     ));
                 }
-                SelectItem::Wildcard(_) => {
-                    outputs.extend(self.as_outputs(self.named_values(0, &self.scope.visible.columns)?))
+                SelectItem::Wildcard(options) => {
+                    let (place, items) = (options.wildcard_token.0.span, &self.scope.visible.columns);
+                    // A star without a position stands for the columns of a join that has an alias.
+                    let columns = if place == Span::empty() {
+                        self.noting_whole_row(None, || self.named_values(0, items))?
+                    } else {
+                        self.note_star(Some(place), 0, items);
+                        self.named_values(0, items)?
+                    };
+                    outputs.extend(self.as_outputs(columns));
                 }
                 SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::ObjectName(name), _) => {
                     outputs.extend(self.as_outputs(self.fields_named(name)?));

@@ -4,6 +4,7 @@ use super::RoutineCall;
 use super::types::{callee_with, type_of_routine};
 use super::variadic::variadic_array;
 use crate::bind::analyzer::Analyzer;
+use crate::bind::build::null;
 use crate::bind::clause::Clause;
 use crate::bind::functions::resolve::{ambiguous_function, undefined_function, undetermined};
 use crate::bind::{RelationName, relation_name};
@@ -118,6 +119,9 @@ impl Analyzer<'_> {
             return Ok(None);
         };
         self.check_use(&chosen.0, &name, is_procedure)?;
+        if binder.is_resolving() && !built_in_routines::contains(&chosen.0) {
+            binder.note_call(written, chosen.0.oid, &types, &self.signature(&chosen, &types).args);
+        }
         self.arranged(&chosen, &args, &types).map(Some)
     }
 
@@ -245,23 +249,6 @@ impl Analyzer<'_> {
         if clause == Clause::Expiration {
             return Err(Error::unsupported(format!("a user-defined function in {}", clause.name())));
         }
-        if name.schema.is_none()
-            && is_function(&name.name)
-            && (self.binder.is_for_definition()
-                || matches!(
-                    clause,
-                    Clause::Check
-                        | Clause::Default
-                        | Clause::Generation
-                        | Clause::IndexExpression
-                        | Clause::IndexPredicate
-                ))
-        {
-            return Err(Error::unsupported(format!(
-                "storing an unqualified call of an overload of the built-in function {name}"
-            ))
-            .with_hint("Qualify the name with its schema."));
-        }
         if !self.is_checked_at_call() && !built_in_routines::contains(routine) {
             self.binder.use_routine(routine.oid);
         }
@@ -300,6 +287,7 @@ impl Analyzer<'_> {
                         own.iter().map(|it| typing.cast(it.value.clone(), item)).collect::<Result<_>>()?,
                     )?,
                 (Some(only), ..) => only.value.clone(),
+                (None, Some(_), _) if self.binder.is_resolving() => null(),
                 (None, Some(default), _) => self.default_argument(default)?,
                 (None, None, _) => continue,
             };

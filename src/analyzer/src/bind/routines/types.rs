@@ -1,7 +1,8 @@
 //! The types of parameters, results and variables: from their names to the oids that the catalog stores, and from these to SQL types.
 
 use crate::bind::reads::Relation;
-use crate::bind::{Binder, can_assign, relation_name};
+use crate::bind::statement::shown_type;
+use crate::bind::{Binder, RelationName, can_assign, relation_name};
 use crate::context::{CallKind, Callee};
 use datafusion::sql::sqlparser::ast::{ArrayElemTypeDef, DataType, ObjectName};
 use quiver_base::{Error, RecordType, Result, SqlState, SqlType, TableId};
@@ -122,6 +123,23 @@ impl Binder {
         }
     }
 
+    /// As [`Self::referenced_type`], for a variable. It may also have the row type of a system catalog, which is an anonymous record.
+    pub fn variable_type(&self, reference: &TypeReference) -> Result<(u32, Option<SqlType>)> {
+        self.referenced_type(reference).or_else(|error| {
+            let TypeReference::Named(DataType::Custom(name, _)) = reference else { return Err(error) };
+            let columns = self.system_columns(&relation_name(name, &self.database.name)?)?.ok_or(error)?;
+            Ok((Routine::RECORD, Some(record(None, columns))))
+        })
+    }
+
+    /// The columns of a system catalog, if the name is that of one.
+    fn system_columns(&self, name: &RelationName) -> Result<Option<Vec<(String, SqlType)>>> {
+        let rows = quiver_catalog::table(name.schema.as_deref(), &name.name, &self.system)?;
+        Ok(rows.map(|rows| {
+            rows.schema().fields().iter().map(|it| (it.name().clone(), shown_type(it))).collect()
+        }))
+    }
+
     fn row_type_oid(&self, written: &DataType) -> Option<u32> {
         match written {
             DataType::Array(ArrayElemTypeDef::SquareBracket(item, _)) => Some(self.row_type_oid(item)? | 1),
@@ -142,6 +160,10 @@ impl Binder {
             return Err(Error::new(SqlState::SYNTAX_ERROR, format!("invalid type name \"{written}%TYPE\"")));
         };
         let relation = relation_name(&path.into(), &self.database.name)?;
+        let mut of_catalog = self.system_columns(&relation)?.into_iter().flatten();
+        if let Some((_, ty)) = of_catalog.find(|(name, _)| *name == column) {
+            return Ok((told_oid(&ty), Some(ty)));
+        }
         let found = match self.relation(&relation)? {
             Relation::Table(table) => {
                 live_columns(&table).iter().find(|it| it.name == column).map(|it| (it.domain, it.ty.clone()))

@@ -2,6 +2,8 @@
 
 use crate::bind::analyzer::{AnalyzedQuery, Analyzer};
 use crate::bind::build::null;
+use crate::bind::definitions::notes::place_of;
+use crate::bind::names::scope::Item;
 use crate::bind::operators::records;
 use crate::context::{VariableUse, Variables, transition_variable};
 use datafusion::logical_expr::{Expr, placeholder};
@@ -93,6 +95,7 @@ impl Analyzer<'_> {
             return records::fields(row, &self.typing());
         }
         let (distance, relation) = self.relation(&idents(name))?;
+        self.note_star(place_of(name), distance, &[Item::All(relation)]);
         self.columns_of(distance, relation)
     }
 

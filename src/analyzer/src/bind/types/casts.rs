@@ -10,7 +10,8 @@ use quiver_functions::{PgCast, is_time, label};
 use quiver_types::catalog::{Reach, can_coerce};
 use quiver_types::oids::type_oid;
 use quiver_types::{
-    CastContext, CastStyle, can_cast, cast_array, from_datafusion, is_integer, without_modifier,
+    CastContext, CastStyle, can_cast, cast_array, from_datafusion, is_integer, is_vector_like,
+    without_modifier,
 };
 use std::sync::Arc;
 
@@ -33,6 +34,7 @@ pub fn cast_scalar(
     context: CastContext,
     style: &CastStyle,
 ) -> Result<ScalarValue> {
+    refuse_flattening(from, to)?;
     let array = value.to_array().map_err(from_datafusion)?;
     let result = cast_array(&array, from, to, context, style)?;
     quiver_types::only_value(&result).map_err(from_datafusion)
@@ -53,6 +55,17 @@ pub(crate) fn cast_expr(
             expr => expr,
         });
     }
+    if let (true, SqlType::Array(inner)) = (context == CastContext::Explicit && is_flattening(from, to), from)
+    {
+        return cast_expr(
+            expr,
+            from,
+            &SqlType::Array(Box::new(with_dimensions_of(inner, to))),
+            context,
+            style,
+        );
+    }
+    refuse_flattening(from, to)?;
     if !can_cast(from, to) {
         return Err(cannot_cast(from, to));
     }
@@ -80,6 +93,31 @@ pub(crate) fn cast_expr(
         return Ok(Expr::Cast(Cast::new(Box::new(expr), to.arrow_type())));
     }
     Ok(Expr::ScalarFunction(ScalarFunction::new_udf(PgCast::udf(from, to, context, style), vec![expr])))
+}
+
+/// Whether a cast to an array type meets an array of several dimensions, whose inner arrays are not its elements.
+fn is_flattening(from: &SqlType, to: &SqlType) -> bool {
+    matches!((from, to), (SqlType::Array(from), SqlType::Array(to))
+        if matches!(**from, SqlType::Array(_)) && !matches!(**to, SqlType::Array(_)) && !is_vector_like(to))
+}
+
+/// The array type `to` with as many dimensions as the array type `from` has.
+fn with_dimensions_of(from: &SqlType, to: &SqlType) -> SqlType {
+    match from {
+        SqlType::Array(inner) if is_flattening(from, to) => {
+            SqlType::Array(Box::new(with_dimensions_of(inner, to)))
+        }
+        _ => to.clone(),
+    }
+}
+
+/// A column or a variable holds arrays of one dimension.
+fn refuse_flattening(from: &SqlType, to: &SqlType) -> Result<()> {
+    if is_flattening(from, to) {
+        Err(Error::unsupported("storing an array of more than one dimension"))
+    } else {
+        Ok(())
+    }
 }
 
 /// The error of a literal that is no value of a type: it is about the literal, unless that only does not fit the type's modifier.

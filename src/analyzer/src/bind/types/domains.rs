@@ -45,7 +45,7 @@ impl DomainChecks {
         let name = &self.domain.name;
         if self.domain.not_null && values.null_count() > 0 {
             let message = format!("domain {name} does not allow null values");
-            return Err(Error::new(SqlState::NOT_NULL_VIOLATION, message));
+            return Err(Error::new(SqlState::NOT_NULL_VIOLATION, message).with_data_type(name));
         }
         if self.checks.is_empty() {
             return Ok(());
@@ -55,7 +55,9 @@ impl DomainChecks {
             let passes = check.evaluate(&batch).and_then(|it| it.into_array(values.len()));
             if passes.map_err(from_datafusion)?.as_boolean().iter().any(|passes| passes == Some(false)) {
                 let message = format!("value for domain {name} violates check constraint \"{constraint}\"");
-                return Err(Error::new(SqlState::CHECK_VIOLATION, message).with_constraint(constraint));
+                return Err(Error::new(SqlState::CHECK_VIOLATION, message)
+                    .with_data_type(name)
+                    .with_constraint(constraint));
             }
         }
         Ok(())

@@ -185,6 +185,7 @@ impl Typing<'_> {
     }
 
     fn literal(&self, text: &str, to: &SqlType) -> Result<Expr> {
+        self.binder.note_constant(text, to);
         if is_oid(to) || is_text(to) || shows_name(to) {
             let value = ScalarValue::Utf8(Some(text.to_owned()));
             return cast_expr(
@@ -217,6 +218,9 @@ impl Typing<'_> {
         let from = self.of(&expr)?;
         if from == SqlType::Unknown && matches!(&expr, Expr::Literal(ScalarValue::Null, _)) {
             return self.adapt(expr, to);
+        }
+        if let Expr::Literal(ScalarValue::Utf8(Some(text)), None) = &expr {
+            self.binder.note_constant(text, to);
         }
         let style = if is_untyped(&expr) { self.literal_style() } else { self.style };
         cast_expr(expr, &from, to, CastContext::Explicit, style)

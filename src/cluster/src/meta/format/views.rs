@@ -11,6 +11,7 @@ impl Stored for View {
             name: _,
             owner: _,
             columns,
+            computed: _,
             sql: _,
             search_path: _,
             reads: _,

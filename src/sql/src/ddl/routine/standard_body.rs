@@ -1,13 +1,14 @@
 //! Bodies in the form of the SQL standard: RETURN and BEGIN ATOMIC. PostgreSQL resolves their names when the routine is created, so they
 //! are stored with the schemas of all that they name, and with their dependencies.
 
-use crate::ddl::routine_dependencies::{qualified_name, qualify_calls, visit_calls};
-use datafusion::sql::sqlparser::ast::{ObjectName, Query, VisitMut, VisitorMut};
+use datafusion::sql::sqlparser::ast::{self, Ident, ObjectName, Query, TableFactor, VisitMut, VisitorMut};
 use quiver_analyzer::bind::{catalog_context, find_table, find_view, relation_name};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState, TableId};
-use quiver_cluster::Routine;
+use quiver_cluster::{Database, Routine};
+use quiver_functions::quote_ident;
 use quiver_parser::{Statement, folded, parse, text_of};
+use quiver_types::catalog::is_function;
 use std::ops::ControlFlow;
 
 /// Makes some statements the body of a routine.
@@ -81,4 +82,63 @@ impl VisitorMut for Names<'_, '_> {
         }
         ControlFlow::Continue(())
     }
+}
+
+fn ident(name: &str) -> Ident {
+    if quote_ident(name) == name { Ident::new(name) } else { Ident::with_quote('"', name) }
+}
+
+/// The name of an object with its schema.
+fn qualified_name(database: &Database, schema: u32, name: &str) -> ObjectName {
+    vec![ident(database.schemas.get(&schema).map_or("", |it| &it.name)), ident(name)].into()
+}
+
+/// Visits the name of each call in a tree.
+fn visit_calls(tree: &mut impl VisitMut, visit: impl FnMut(&mut ObjectName)) {
+    struct Calls<F>(F);
+    impl<F: FnMut(&mut ObjectName)> VisitorMut for Calls<F> {
+        type Break = ();
+
+        fn pre_visit_expr(&mut self, expr: &mut ast::Expr) -> ControlFlow<()> {
+            if let ast::Expr::Function(call @ ast::Function { args: ast::FunctionArguments::List(_), .. }) =
+                expr
+            {
+                self.0(&mut call.name);
+            }
+            ControlFlow::Continue(())
+        }
+
+        fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<()> {
+            if let TableFactor::Table { name, args: Some(_), .. } | TableFactor::Function { name, .. } =
+                factor
+            {
+                self.0(name);
+            }
+            ControlFlow::Continue(())
+        }
+    }
+    let _ = tree.visit(&mut Calls(visit));
+}
+
+/// Gives the calls of user-defined functions in a tree that is about to be stored their schemas.
+fn qualify_calls(ctx: &StatementContext<'_>, tree: &mut impl VisitMut) {
+    let (database, path) = (ctx.txn.database(), ctx.settings.search_path());
+    visit_calls(tree, |written| {
+        let Ok(name) = relation_name(written, &database.name) else { return };
+        let path =
+            if name.schema.is_some() || is_function(&name.name) || quiver_parser::is_call_syntax(written) {
+                name.schema.as_slice()
+            } else {
+                &path
+            };
+        let mut schemas = path
+            .iter()
+            .filter_map(|it| database.schema_named(it))
+            .filter(|it| name.schema.is_some() || it.id != quiver_cluster::TEMPORARY_SCHEMA);
+        if let Some(schema) =
+            schemas.find(|schema| database.routines.named(&name.name).any(|it| it.schema == schema.id))
+        {
+            *written = vec![ident(&schema.name), ident(&name.name)].into();
+        }
+    });
 }

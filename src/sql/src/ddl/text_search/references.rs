@@ -1,11 +1,10 @@
 //! How stored definitions refer to text search objects. Each object has one spelling there, which does not depend on the search path, so
 //! references are compared as strings.
 
-use crate::ddl::alter_view::query_of;
 use datafusion::sql::sqlparser::ast::VisitMut;
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Result, SqlType};
-use quiver_cluster::{Column, Database, Index, TextSearchCopy, TextSearchKind, View, may_name_text_search};
+use quiver_cluster::{Column, Database, Index, TextSearchCopy, TextSearchKind};
 use quiver_functions::quote_ident;
 use quiver_parser::{parse_expression, visit_text_search_names};
 
@@ -32,24 +31,8 @@ pub(in crate::ddl) fn qualify_names<T: VisitMut>(ctx: &StatementContext<'_>, tre
     });
 }
 
-fn names<T: VisitMut>(mut tree: T, kind: TextSearchKind, stored: &str) -> bool {
-    let mut is_found = false;
-    visit_text_search_names(&mut tree, |own, name| is_found |= own == kind && name == stored);
-    is_found
-}
-
-/// Whether a stored expression names an object.
-pub(super) fn expression_names(sql: &str, kind: TextSearchKind, stored: &str) -> Result<bool> {
-    Ok(may_name_text_search(sql) && names(parse_expression(sql)?, kind, stored))
-}
-
-/// Whether a view names an object.
-pub(super) fn view_names(view: &View, kind: TextSearchKind, stored: &str) -> Result<bool> {
-    Ok(may_name_text_search(&view.sql) && names(query_of(view)?, kind, stored))
-}
-
 /// The name of the configuration of a bm25 index.
-pub(super) fn bm25_configuration(index: &Index) -> Option<&String> {
+pub(in crate::ddl) fn bm25_configuration(index: &Index) -> Option<&String> {
     index.text_index()?;
     index.options.iter().find(|(name, _)| name == BM25_OPTION).map(|(_, value)| value)
 }

@@ -1,95 +1,25 @@
-//! Brings stored definitions up to date after a statement has changed text search objects or their schemas. Names follow their objects, and
-//! an index is rebuilt if its keys would now be computed differently, so that a query has the same result with and without the index.
+//! Brings indexes up to date after a statement has changed text search objects or their schemas. An index is rebuilt if its keys would now
+//! be computed differently, so that a query has the same result with and without the index.
 
 use super::references::{BM25_OPTION, bm25_configuration, copy_for, stored_name};
-use crate::ddl::alter_view::query_of;
 use crate::ddl::comment::PG_CLASS;
 use crate::ddl::create::put;
-use datafusion::sql::sqlparser::ast::VisitMut;
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, IndexId, Result, SqlState};
-use quiver_cluster::{
-    CatalogEdit, Database, Domain, IndexMethod, Table, TextSearchKind, View, may_name_text_search,
-};
-use quiver_parser::{parse_expression, text_of, visit_text_search_names};
+use quiver_cluster::{CatalogEdit, Database, IndexMethod, Table, TextSearchKind};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The old and the new spelling of each object that has been renamed or moved.
-struct Renamed(Vec<(TextSearchKind, String, String)>);
-
-impl Renamed {
-    fn between(before: &Database, now: &Database) -> Renamed {
-        let changed = now.text_search.iter().filter_map(|object| {
-            let kind = object.kind();
-            let (old, new) = (stored_name(before, kind, object.oid)?, stored_name(now, kind, object.oid)?);
-            (old != new).then_some((kind, old, new))
-        });
-        Renamed(changed.collect())
-    }
-
-    /// This and the following functions return whether they have changed anything.
-    fn name(&self, kind: TextSearchKind, name: &mut String) -> bool {
-        let found = self.0.iter().find(|(own, old, _)| *own == kind && old == name);
-        found.map(|(_, _, new)| name.clone_from(new)).is_some()
-    }
-
-    fn tree<T: VisitMut>(&self, tree: &mut T) -> bool {
-        let mut is_changed = false;
-        visit_text_search_names(tree, |kind, name| is_changed |= self.name(kind, name));
-        is_changed
-    }
-
-    fn expression(&self, sql: &mut String) -> Result<bool> {
-        if self.0.is_empty() || !may_name_text_search(sql) {
-            return Ok(false);
-        }
-        let mut expr = parse_expression(sql)?;
-        let is_changed = self.tree(&mut expr);
-        if is_changed {
-            *sql = text_of(&expr);
-        }
-        Ok(is_changed)
-    }
-
-    fn table(&self, table: &mut Table) -> Result<bool> {
-        let mut is_changed = false;
-        for default in table.columns.iter_mut().filter_map(|column| column.default.as_mut()) {
-            is_changed |= self.expression(&mut default.sql)?;
-        }
-        for (sql, _) in table.texts_mut() {
-            is_changed |= self.expression(sql)?;
-        }
-        let options = table.indexes.iter_mut().flat_map(|index| &mut index.options);
-        for (_, name) in options.filter(|(option, _)| option == BM25_OPTION) {
-            is_changed |= self.name(TextSearchKind::Configuration, name);
-        }
-        Ok(is_changed)
-    }
-
-    /// The edits of views and domains.
-    fn edits(&self, database: &Database) -> Result<Vec<CatalogEdit>> {
-        let mut edits = Vec::new();
-        for view in
-            database.views.values().filter(|view| !self.0.is_empty() && may_name_text_search(&view.sql))
+/// Gives the options of bm25 indexes the current names of their configurations.
+fn rename_options(before: &Database, now: &Database, table: &mut Table) {
+    let kind = TextSearchKind::Configuration;
+    let options = table.indexes.iter_mut().flat_map(|index| &mut index.options);
+    for (_, name) in options.filter(|(option, _)| option == BM25_OPTION) {
+        if let Some(new) =
+            before.text_search_oid(kind, &[], name).ok().and_then(|oid| stored_name(now, kind, oid))
         {
-            let mut query = query_of(view)?;
-            if self.tree(&mut query) {
-                let changed = View { sql: text_of(&query), ..View::clone(view) };
-                edits.push(CatalogEdit::PutView(database.id, Arc::new(changed)));
-            }
+            *name = new;
         }
-        for domain in database.domains.values() {
-            let mut changed = Domain::clone(domain);
-            for sql in changed.default.iter_mut().chain(changed.checks.iter_mut().map(|check| &mut check.sql))
-            {
-                self.expression(sql)?;
-            }
-            if changed != **domain {
-                edits.push(CatalogEdit::PutDomain(database.id, Arc::new(changed)));
-            }
-        }
-        Ok(edits)
     }
 }
 
@@ -120,38 +50,35 @@ pub(in crate::ddl) fn renew_copies(database: &Database, table: &mut Table) -> Re
 }
 
 /// `before` is the database as the statement found it.
-pub(in crate::ddl) async fn follow_changes(ctx: &mut StatementContext<'_>, before: &Database) -> Result<()> {
+pub(in crate::ddl) async fn renew_indexes(ctx: &mut StatementContext<'_>, before: &Database) -> Result<()> {
     let now = ctx.txn.database();
     let may_have_moved = !now.text_search.is_empty() && !now.schemas.ptr_eq(&before.schemas);
     if now.text_search.ptr_eq(&before.text_search) && !may_have_moved {
         return Ok(());
     }
-    let renamed = Renamed::between(before, &now);
-    let edits = renamed.edits(&now)?;
     // The files of an index go by its oid, so an index with a new oid is built from the rows when the transaction commits.
     let (mut tables, mut new_ids) = (Vec::new(), BTreeMap::new());
     for table in now.tables.values().filter(|table| table.may_use_text_search()) {
         let mut changed = Table::clone(table);
-        let is_renamed = renamed.table(&mut changed)?;
+        rename_options(before, &now, &mut changed);
         for outdated in renew_copies(&now, &mut changed)? {
             new_ids.insert(outdated, IndexId(ctx.txn.new_oid()));
         }
-        if is_renamed || changed.indexes != table.indexes {
+        if changed.indexes != table.indexes {
             tables.push(changed);
         }
     }
-    rebuild_indexes(ctx, edits, tables, new_ids, "text search objects").await
+    rebuild_indexes(ctx, tables, new_ids, "text search objects").await
 }
 
-/// Stores changed tables along with other edits, and gives the outdated indexes among them their new oids. `cause` names what has changed.
+/// Stores changed tables, and gives the outdated indexes among them their new oids. `cause` names what has changed.
 pub(in crate::ddl) async fn rebuild_indexes(
     ctx: &mut StatementContext<'_>,
-    mut edits: Vec<CatalogEdit>,
     tables: Vec<Table>,
     new_ids: BTreeMap<IndexId, IndexId>,
     cause: &str,
 ) -> Result<()> {
-    let now = ctx.txn.database();
+    let (now, mut edits) = (ctx.txn.database(), Vec::new());
     for (old, new) in &new_ids {
         if let Some(comment) = now.comments.get(&(PG_CLASS, old.0, 0)) {
             edits.push(CatalogEdit::PutComment(now.id, (PG_CLASS, old.0, 0), None));

@@ -1,4 +1,4 @@
-//! Finds the string constants in a syntax tree that name text search configurations and dictionaries. The catalog keeps expressions as text,
+//! Finds the string constants in a syntax tree that name relations or text search objects. The catalog keeps expressions as text,
 //! so these names have to be qualified when they are stored, and rewritten when their objects are renamed.
 
 use crate::folded;
@@ -6,7 +6,7 @@ use datafusion::sql::sqlparser::ast::{
     CastKind, DataType, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, ObjectName,
     Value, ValueWithSpan, VisitMut, visit_expressions_mut,
 };
-use quiver_base::TextSearchKind;
+use quiver_base::{SqlType, TextSearchKind};
 use std::ops::ControlFlow;
 
 /// Calls `visit` with each name, which it may change, and gives a name without a cast its cast. Returns whether the tree also computes a
@@ -35,6 +35,26 @@ pub fn visit_text_search_names<T: VisitMut>(
         ControlFlow::<()>::Continue(())
     });
     is_computed
+}
+
+/// Calls `visit` with each constant that is cast to `regclass` or names the sequence of a call. It may change the text.
+pub fn visit_relation_constants<T: VisitMut>(tree: &mut T, mut visit: impl FnMut(&mut String)) {
+    let _ = visit_expressions_mut(tree, |expr| {
+        let constant = match expr {
+            Expr::Cast { expr, data_type, .. }
+                if matches!(crate::sql_type(data_type), Ok(SqlType::Regclass)) =>
+            {
+                Some(&mut **expr)
+            }
+            Expr::Function(call) => match last_part(&call.name).as_deref() {
+                Some("nextval" | "currval" | "setval") => arguments(call).into_iter().next(),
+                _ => None,
+            },
+            _ => None,
+        };
+        constant.and_then(string_of).into_iter().for_each(&mut visit);
+        ControlFlow::<()>::Continue(())
+    });
 }
 
 fn last_part(name: &ObjectName) -> Option<String> {

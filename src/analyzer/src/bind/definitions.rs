@@ -1,0 +1,263 @@
+//! Resolves the definitions that the catalog stores as SQL text: the queries of views, and the expressions of tables, policies, triggers,
+//! domains and parameters. A definition is analysed once to learn which objects its names stand for, and is then printed from these
+//! objects. Each printed text is analysed again, and is accepted only if it resolves to the same objects.
+//!
+//! | file | job |
+//! |---|---|
+//! | `objects.rs` | The objects that a definition can need, by id, and what a change of the catalog makes of them |
+//! | `notes.rs` | Records relations, columns and calls during the analysis |
+//! | `mentions.rs` | Finds the names that need no scope: types, and objects in string constants |
+//! | `labels.rs` | Finds the string constants that hold renamed enum labels |
+//! | `printer.rs` | Writes a resolved definition with the current names of its objects |
+
+mod labels;
+mod mentions;
+pub(super) mod notes;
+mod objects;
+mod printer;
+
+pub use objects::{Change, Object, is_same_type};
+
+use super::analyzer::{Analyzer, Untyped};
+use super::clause::Clause;
+use super::context::Binder;
+use super::names::scope::{Relation, Source, Visible};
+use super::statement::shown_type;
+use arrow::datatypes::Fields;
+use datafusion::sql::sqlparser::ast;
+use notes::{Notes, Target, Use};
+use parking_lot::Mutex;
+use printer::Form;
+use quiver_base::{Error, Result, SqlType, TableId};
+use quiver_catalog::live_columns;
+use quiver_cluster::{Database, Table};
+use quiver_parser::{Extensions, Statement, parse_expression, text_of};
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+
+/// The place of a definition, which decides what its names can refer to.
+#[derive(Clone, Debug)]
+pub enum Site {
+    /// The query of a view, with the search path and the relations that the view has stored.
+    View(Vec<String>, Vec<TableId>),
+    /// An expression over a row of a table, and the type to which its value is assigned, if any.
+    Row(Arc<Table>, Option<SqlType>),
+    /// The condition of a policy, which may have subqueries.
+    Policy(Arc<Table>),
+    /// The condition of a trigger, over OLD and NEW.
+    Trigger(Arc<Table>),
+    /// The condition of a domain, over a VALUE of its base type.
+    Domain(SqlType),
+    /// A default, and the type to which its value is assigned, if that is known.
+    Default(Option<SqlType>),
+}
+
+/// A definition whose names have been resolved.
+#[derive(Debug)]
+pub struct Resolved {
+    /// The definition's text.
+    pub sql: String,
+    /// The types of a view's columns.
+    pub types: Vec<SqlType>,
+    /// The syntax tree, in which a view's query is a subquery.
+    tree: ast::Expr,
+    extensions: Arc<Extensions>,
+    notes: Notes,
+}
+
+impl Resolved {
+    /// The objects without which the definition has no meaning.
+    pub fn needs(&self) -> BTreeSet<Object> {
+        self.notes.uses.iter().filter_map(|it| it.target.object()).collect()
+    }
+
+    /// The tables and views in its FROM clauses.
+    pub fn relations(&self, database: &Database) -> Vec<TableId> {
+        let mut relations = Vec::new();
+        for id in self.notes.relations.iter().filter(|it| it.place.is_some()).filter_map(|it| it.stored) {
+            if !relations.contains(&id) && !database.sequences.contains_key(&id) {
+                relations.push(id);
+            }
+        }
+        relations
+    }
+
+    /// Whether `other`, which was resolved after a change, uses the same objects in the same places.
+    fn is_equivalent(&self, other: &Resolved, change: &Change<'_>) -> bool {
+        let is_same = |(old, new): (&Use, &Use)| {
+            old.relation == new.relation
+                && match old.target {
+                    Target::Object(object) => change.successor(object) == new.target.object(),
+                    _ => old.target == new.target,
+                }
+        };
+        self.notes.uses.len() == other.notes.uses.len()
+            && self.notes.uses.iter().zip(&other.notes.uses).all(is_same)
+            && self.types.len() <= other.types.len()
+            && self.types.iter().zip(&other.types).all(|(old, new)| is_same_type(old, new))
+    }
+}
+
+impl Binder {
+    /// Resolves a definition as a statement has written it, and returns it as the catalog stores it: with the schemas of its objects, and
+    /// with the columns that `*` stands for.
+    pub fn define(&self, site: &Site, sql: &str) -> Result<Resolved> {
+        let written = self.clone().for_definition().resolve_text(site, sql, false)?;
+        let unchanged = Change { before: &self.database, now: &self.database, renames_attribute: false };
+        let found = self.respelled(site, &written, &self.search_path, &unchanged, &HashMap::new());
+        found.ok_or_else(|| Error::unsupported("storing a definition whose names cannot be made unambiguous"))
+    }
+
+    /// Analyses an expression in the tree of its statement, so that an error has its position there.
+    pub fn check_definition(&self, site: &Site, written: &ast::Expr) -> Result<()> {
+        Analyzer::new(&self.clone().for_definition()).definition(site, written).map(drop)
+    }
+
+    /// Resolves a definition that the catalog stores.
+    pub fn resolve(&self, site: &Site, sql: &str) -> Result<Resolved> {
+        self.for_site(site).resolve_text(site, sql, true)
+    }
+
+    /// Returns a text that means after a change what `old` meant before it, or `None` if there is none. The text stays as it is where
+    /// possible. `earlier` is the binder and the site with which `old` was resolved.
+    pub fn follow(
+        &self,
+        site: &Site,
+        old: &Resolved,
+        earlier: (&Binder, &Site),
+        change: &Change<'_>,
+    ) -> Option<Resolved> {
+        self.resolve(site, &old.sql).ok().filter(|new| old.is_equivalent(new, change)).or_else(|| {
+            let binder = earlier.0.for_site(earlier.1);
+            let labels = labels::renamed(&binder, earlier.1, old, change.now);
+            self.respelled(site, old, &binder.search_path, change, &labels)
+        })
+    }
+
+    /// Prints a definition in the plainest form that keeps its meaning. It was resolved along `path`.
+    fn respelled(
+        &self,
+        site: &Site,
+        old: &Resolved,
+        path: &[String],
+        change: &Change<'_>,
+        labels: &labels::Labels,
+    ) -> Option<Resolved> {
+        [Form::Qualified, Form::Aliased, Form::Written].into_iter().find_map(|form| {
+            let mut tree = old.tree.clone();
+            labels::replace(&mut tree, labels);
+            mentions::visit(&mut tree, change.before, path, |object| object.name(change.now));
+            printer::respell(&mut tree, old, change, form);
+            let sql = match (site, &tree) {
+                (Site::View(..), ast::Expr::Subquery(query)) => text_of(&**query),
+                _ => text_of(&tree),
+            };
+            self.resolve(site, &sql).ok().filter(|new| old.is_equivalent(new, change))
+        })
+    }
+
+    /// A binder with the search path along which the stored definitions of a site are read.
+    fn for_site(&self, site: &Site) -> Binder {
+        match site {
+            Site::View(path, reads) => self.for_stored_query(path.clone(), reads.clone()),
+            Site::Policy(_) => self.for_stored_query(Vec::new(), Vec::new()),
+            // Constants and serial defaults leave out this schema, and no other.
+            _ => self.for_stored_query(vec!["public".to_owned()], Vec::new()),
+        }
+        .for_definition()
+    }
+
+    fn resolve_text(&self, site: &Site, sql: &str, is_stored: bool) -> Result<Resolved> {
+        let (mut tree, extensions) = parse(site, sql)?;
+        let mut mentioned = Vec::new();
+        mentions::visit(&mut tree, &self.database, &self.search_path, |object| {
+            mentioned.push(Use { relation: None, target: Target::Object(object) });
+            None
+        });
+        let (mut notes, types) = self.noting(site, &tree, &extensions, is_stored);
+        notes.uses.extend(mentioned);
+        Ok(Resolved { sql: sql.to_owned(), types: types?, tree, extensions, notes })
+    }
+
+    /// Analyses a definition. The notes are also of use if that fails.
+    fn noting(
+        &self,
+        site: &Site,
+        tree: &ast::Expr,
+        extensions: &Arc<Extensions>,
+        is_stored: bool,
+    ) -> (Notes, Result<Vec<SqlType>>) {
+        let (notes, mut binder) = (Arc::new(Mutex::new(Notes::default())), self.clone());
+        (binder.notes, binder.extensions, binder.variables) = (Some(notes.clone()), extensions.clone(), None);
+        let analyze = |binder: &Binder| {
+            *notes.lock() = Notes::default();
+            Analyzer { is_stored, ..Analyzer::new(binder) }.definition(site, tree)
+        };
+        let types = binder.functions.assuming_fixed_settings(|| binder.or_with_untyped_columns(analyze));
+        (std::mem::take(&mut *notes.lock()), types)
+    }
+}
+
+fn parse(site: &Site, sql: &str) -> Result<(ast::Expr, Arc<Extensions>)> {
+    if !matches!(site, Site::View(..)) {
+        return Ok((parse_expression(sql)?, Arc::default()));
+    }
+    let parsed = quiver_parser::parse(sql)?.swap_remove(0);
+    match &parsed.statement {
+        Statement::Plannable(statement) if let ast::Statement::Query(query) = &**statement => {
+            Ok((ast::Expr::Subquery(query.clone()), parsed.extensions.clone()))
+        }
+        _ => Err(Error::internal("the definition of a view is not a query")),
+    }
+}
+
+impl Analyzer<'_> {
+    /// Analyses a definition, and returns the types of its columns if it is a query.
+    fn definition(mut self, site: &Site, tree: &ast::Expr) -> Result<Vec<SqlType>> {
+        let (clause, assigned) = match (site, tree) {
+            (Site::View(..), ast::Expr::Subquery(query)) => {
+                let rows = self.query(query, Untyped::AsText)?;
+                return Ok(rows.plan.schema().fields().iter().map(|field| shown_type(field)).collect());
+            }
+            (Site::View(..), _) => return Err(Error::internal("the definition of a view is not a query")),
+            (Site::Row(table, assigned), _) => {
+                self.add_row(table, None);
+                (Clause::Check, assigned.as_ref())
+            }
+            (Site::Policy(table), _) => {
+                self.add_row(table, None);
+                return self
+                    .in_clause(Clause::Policy, |this| this.boolean(tree, "POLICY"))
+                    .map(|_| Vec::new());
+            }
+            (Site::Trigger(table), _) => {
+                self.add_row(table, Some("old"));
+                self.add_row(table, Some("new"));
+                (Clause::Check, None)
+            }
+            (Site::Domain(base), _) => {
+                let fields = vec![base.field("value", true)].into();
+                self.scope.relations.push(Relation::new(None, None, fields, Source::Query));
+                self.scope.visible = Visible::of(0);
+                (Clause::Check, None)
+            }
+            (Site::Default(assigned), _) => (Clause::Default, assigned.as_ref()),
+        };
+        let value = self.expression(tree, clause)?;
+        if let Some(ty) = assigned.filter(|ty| labels::may_hold_labels(ty)) {
+            self.typing().adapt(value, ty)?;
+        }
+        Ok(Vec::new())
+    }
+
+    /// Puts a row of a table in scope.
+    fn add_row(&mut self, table: &Arc<Table>, alias: Option<&str>) {
+        let fields: Fields = live_columns(table).iter().map(|it| it.ty.field(&it.name, true)).collect();
+        let name = alias.unwrap_or(&table.name);
+        let qualifier = Some(self.qualifier(name));
+        let relation = Relation::new(Some(name.to_owned()), qualifier, fields, Source::Table(table.clone()));
+        self.scope.visible.append(Visible::of(self.scope.relations.len()));
+        self.scope.relations.push(Relation { has_alias: alias.is_some(), ..relation });
+        self.note_relation(None);
+    }
+}

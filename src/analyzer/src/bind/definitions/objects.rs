@@ -1,0 +1,134 @@
+//! The objects that a definition can need, by id, and what a change of the catalog makes of them.
+
+use quiver_base::{ColumnId, IndexId, SqlType, TableId};
+use quiver_catalog::live_columns;
+use quiver_cluster::{Composite, Database};
+use quiver_types::oids::{enum_of, relation_of_row_type, row_type};
+
+/// An object of a database.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Object {
+    /// A table, a view, a sequence or an index. The row type of a relation counts as the relation.
+    Relation(TableId),
+    /// An enum type, a composite type or a domain.
+    Type(u32),
+    /// A column of a table or a view, or an attribute of the composite type that has this relation oid.
+    Column(TableId, ColumnId),
+    /// A function.
+    Routine(u32),
+    /// A text search configuration or dictionary.
+    TextSearch(u32),
+}
+
+impl Object {
+    /// The object behind the oid of a user-defined type, or of an array of one.
+    pub fn of_type(database: &Database, oid: u32) -> Option<Object> {
+        match relation_of_row_type(oid) {
+            Some((id, _)) if database.composites.contains_key(&row_type(id)) => {
+                Some(Object::Type(row_type(id)))
+            }
+            Some((id, _)) => Some(Object::Relation(TableId(id))),
+            None => enum_of(oid).map(|(oid, _)| Object::Type(oid)),
+        }
+    }
+
+    /// The names of the object's schema and of the object, or `None` if either does not exist. A column has its relation's name
+    /// in place of a schema.
+    pub fn name(self, database: &Database) -> Option<(&str, &str)> {
+        let (schema, name) = match self {
+            Object::Relation(id) => (database.tables.get(&id).map(|it| (it.schema, &it.name)))
+                .or_else(|| database.views.get(&id).map(|it| (it.schema, &it.name)))
+                .or_else(|| database.sequences.get(&id).map(|it| (it.schema, &it.name)))
+                .or_else(|| database.index(IndexId(id.0)).map(|(it, at)| (it.schema, &it.indexes[at].name)))
+                .or_else(|| composite(database, id).map(|it| (it.schema, &it.name)))?,
+            Object::Type(oid) => (database.types.get(&oid).map(|it| (it.schema, &it.name)))
+                .or_else(|| database.domains.get(&oid).map(|it| (it.schema, &it.name)))
+                .or_else(|| database.composites.get(&oid).map(|it| (it.schema, &it.name)))?,
+            Object::Column(id, column) => {
+                return Some((Object::Relation(id).name(database)?.1, column_of(database, id, column)?.0));
+            }
+            Object::Routine(oid) => database.routines.get(oid).map(|it| (it.schema, &it.name))?,
+            Object::TextSearch(oid) => database.text_search.get(oid).map(|it| (it.schema, &it.name))?,
+        };
+        Some((&database.schemas.get(&schema)?.name, name))
+    }
+}
+
+fn composite(database: &Database, relation: TableId) -> Option<&Composite> {
+    database.composites.get(&row_type(relation.0)).map(|it| &**it)
+}
+
+/// The columns of a table or a view, or the attributes of a composite type, in their order.
+pub(super) fn columns(database: &Database, id: TableId) -> Vec<(ColumnId, &str)> {
+    if let Some(table) = database.tables.get(&id) {
+        return live_columns(table).into_iter().map(|it| (it.id, it.name.as_str())).collect();
+    }
+    fields(database, id).iter().zip(1..).map(|((name, _), at)| (ColumnId(at), name.as_str())).collect()
+}
+
+fn fields(database: &Database, id: TableId) -> &[(String, SqlType)] {
+    let of_view = database.views.get(&id).map(|view| view.columns.as_slice());
+    of_view.or_else(|| Some(composite(database, id)?.row.fields.as_slice())).unwrap_or_default()
+}
+
+fn column_of(database: &Database, id: TableId, column: ColumnId) -> Option<(&str, &SqlType)> {
+    let at = usize::from(column.0).checked_sub(1)?;
+    match database.tables.get(&id) {
+        Some(table) => table.columns.get(at).filter(|it| !it.dropped).map(|it| (it.name.as_str(), &it.ty)),
+        None => fields(database, id).get(at).map(|(name, ty)| (name.as_str(), ty)),
+    }
+}
+
+/// Two versions of a database.
+#[derive(Clone, Copy, Debug)]
+pub struct Change<'a> {
+    /// The database as the statement found it.
+    pub before: &'a Database,
+    /// The database with the statement's edits.
+    pub now: &'a Database,
+    /// Whether the statement renames an attribute. Attributes have no ids, so a rename looks like a drop and an addition.
+    pub renames_attribute: bool,
+}
+
+impl Change<'_> {
+    /// Whether both versions are the same, as they are for a definition whose table may not be in the catalog yet.
+    pub(super) fn is_empty(&self) -> bool {
+        std::ptr::eq(self.before, self.now)
+    }
+
+    /// The object after the change, or `None` if it has been dropped.
+    pub fn successor(&self, object: Object) -> Option<Object> {
+        match object {
+            _ if self.is_empty() => Some(object),
+            Object::Column(id, column) if !self.renames_attribute && composite(self.before, id).is_some() => {
+                let (name, _) = column_of(self.before, id, column)?;
+                let (moved, _) = columns(self.now, id).into_iter().find(|(_, own)| *own == name)?;
+                Some(Object::Column(id, moved))
+            }
+            _ => object.name(self.now).map(|_| object),
+        }
+    }
+
+    /// Whether an object is a column that now has another type.
+    pub fn is_retyped(&self, object: Object) -> bool {
+        let (Object::Column(id, old), Some(Object::Column(_, new))) = (object, self.successor(object)) else {
+            return false;
+        };
+        let types = column_of(self.before, id, old).zip(column_of(self.now, id, new));
+        types.is_some_and(|((_, old), (_, new))| !is_same_type(old, new))
+    }
+}
+
+/// Whether two types are the same, although the names, labels or attributes of user-defined types may differ.
+pub fn is_same_type(one: &SqlType, other: &SqlType) -> bool {
+    match (one, other) {
+        (SqlType::Array(one), SqlType::Array(other)) => is_same_type(one, other),
+        (SqlType::Enum(one), SqlType::Enum(other)) => one.oid == other.oid,
+        (SqlType::Record(one), SqlType::Record(other)) if one.oid.is_some() => one.oid == other.oid,
+        (SqlType::Record(one), SqlType::Record(other)) => {
+            one.fields.len() == other.fields.len()
+                && one.fields.iter().zip(&other.fields).all(|((_, one), (_, other))| is_same_type(one, other))
+        }
+        _ => one == other,
+    }
+}

@@ -1,0 +1,419 @@
+//! Writes the relations, columns and functions of a resolved definition with the names that they have after a change. The output columns
+//! of every query keep their names, so nothing that reads a query has to change with it.
+
+use super::Resolved;
+use super::notes::{NotedCall, NotedColumn, NotedRelation, Notes, alias_and_place, place_of};
+use super::objects::{Change, Object, columns};
+use crate::bind::routines::type_of_routine;
+use datafusion::sql::sqlparser::ast::{
+    self, AccessExpr, CastKind, DataType, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident,
+    ObjectName, Select, SelectItem, SelectItemQualifiedWildcardKind, TableAlias, TableAliasColumnDef,
+    TableFactor, VisitMut, VisitorMut,
+};
+use datafusion::sql::sqlparser::tokenizer::Span;
+use quiver_base::{ColumnId, SqlType};
+use quiver_catalog::vector_function;
+use quiver_functions::quote_ident;
+use quiver_parser::{column_name, folded, idents, parse_expression, row_call};
+use quiver_types::oids::told_oid;
+use quiver_types::without_modifier;
+use std::ops::ControlFlow;
+
+/// A way to write a definition. One form can fail to keep the meaning where another succeeds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Form {
+    /// As PostgreSQL prints it: a column has a qualifier if there are several relations, and stars are spelled out.
+    Qualified,
+    /// Aliases give all relations and columns the names that they had, and arguments are cast to the types of their parameters.
+    /// This form keeps USING and NATURAL joins intact, and a call with its overload.
+    Aliased,
+    /// Names are replaced where they stand, and nothing is added.
+    Written,
+}
+
+/// The longest part of a name that precedes a distinguishing number.
+const STEM_BYTES_MAX: usize = 56;
+
+pub(super) fn respell(tree: &mut Expr, old: &Resolved, change: &Change<'_>, form: Form) {
+    let mut printer = Printer {
+        notes: &old.notes,
+        change,
+        form,
+        taken: old.sql.to_lowercase(),
+        relation_names: Vec::new(),
+        output_names: Vec::new(),
+    };
+    for relation in &old.notes.relations {
+        let name = printer.relation_name(relation);
+        printer.relation_names.push(name);
+    }
+    let _ = tree.visit(&mut printer);
+}
+
+fn ident(name: &str) -> Ident {
+    if quote_ident(name) == name { Ident::new(name) } else { Ident::with_quote('"', name) }
+}
+
+/// The name of an object with its schema.
+pub(super) fn qualified((schema, name): (&str, &str)) -> ObjectName {
+    vec![ident(schema), ident(name)].into()
+}
+
+fn path_expr(mut path: Vec<Ident>) -> Expr {
+    if path.len() == 1 { Expr::Identifier(path.remove(0)) } else { Expr::CompoundIdentifier(path) }
+}
+
+/// An item of a select list that has a certain name.
+fn named(expr: Expr, name: &str) -> SelectItem {
+    match column_name(&expr) == name {
+        true => SelectItem::UnnamedExpr(expr),
+        false => SelectItem::ExprWithAlias { expr, alias: ident(name) },
+    }
+}
+
+struct Printer<'a> {
+    notes: &'a Notes,
+    change: &'a Change<'a>,
+    form: Form,
+    /// A text in which no new name may occur.
+    taken: String,
+    /// The new name of each noted relation.
+    relation_names: Vec<Option<String>>,
+    /// For each SELECT that is being visited, the former names of its items that have no alias.
+    output_names: Vec<Vec<Option<String>>>,
+}
+
+impl Printer<'_> {
+    /// A name like `stem` that the definition does not use.
+    fn unused_name(&mut self, stem: &str) -> String {
+        let stem = &stem[..stem.floor_char_boundary(STEM_BYTES_MAX)];
+        let mut names = (1..u32::MAX).map(|number| format!("{stem}_{number}"));
+        let name = names.find(|name| !self.taken.contains(&name.to_lowercase())).unwrap_or_default();
+        self.taken.push_str(&format!(" {}", name.to_lowercase()));
+        name
+    }
+
+    /// The current name of an object, without its schema.
+    fn current_name(&self, object: Object) -> Option<&str> {
+        let object = self.change.successor(object).filter(|_| !self.change.is_empty())?;
+        Some(object.name(self.change.now)?.1)
+    }
+
+    fn relation_name(&mut self, relation: &NotedRelation) -> Option<String> {
+        let old = relation.name.as_deref()?;
+        if relation.hides_another && relation.place.is_some() && self.form != Form::Written {
+            return Some(self.unused_name(old));
+        }
+        let keeps_name = relation.has_alias || self.form == Form::Aliased && relation.place.is_some();
+        let stored = relation.stored.filter(|_| !keeps_name);
+        Some(stored.and_then(|id| self.current_name(Object::Relation(id))).unwrap_or(old).to_owned())
+    }
+
+    /// Whether the relation's columns get aliases for the names that they had.
+    fn keeps_column_names(&self, relation: &NotedRelation) -> bool {
+        relation.place.is_some() && (relation.has_column_aliases || self.form == Form::Aliased)
+    }
+
+    /// The former name of a column, and the path that refers to it now.
+    fn column<'c>(&'c self, column: &'c NotedColumn, had_qualifier: bool) -> (&'c str, Vec<Ident>) {
+        let (at, position, is_among_others) = match column {
+            NotedColumn::Merged(name) => return (name, vec![ident(name)]),
+            NotedColumn::Of { relation, at, is_among_others } => (*relation, *at, *is_among_others),
+        };
+        let relation = &self.notes.relations[at];
+        let (old, id) = &relation.columns[position];
+        let stored = relation.row.zip(*id).filter(|_| !self.keeps_column_names(relation));
+        let name = stored.and_then(|(row, id)| self.current_name(Object::Column(row, id))).unwrap_or(old);
+        let has_qualifier = match self.form {
+            Form::Qualified => is_among_others,
+            Form::Aliased => is_among_others || relation.place.is_some(),
+            Form::Written => had_qualifier,
+        };
+        let qualifier = self.relation_names[at].as_deref().filter(|_| has_qualifier);
+        (old, qualifier.into_iter().chain([name]).map(ident).collect())
+    }
+
+    /// The new name of the relation to which the last part of a path refers.
+    fn reference(&self, path: &[Ident]) -> Option<Ident> {
+        self.relation_names[*self.notes.references.get(&path.last()?.span)?].as_deref().map(ident)
+    }
+
+    /// The new path of a column, a system column or a whole row.
+    fn path(&self, path: &[Ident]) -> Option<Vec<Ident>> {
+        let (last, qualifier) = path.split_last()?;
+        match self.notes.columns.get(&last.span) {
+            Some(column) => Some(self.column(column, !qualifier.is_empty()).1),
+            None if qualifier.is_empty() => Some(vec![self.reference(path)?]),
+            None => Some(vec![self.reference(qualifier)?, last.clone()]),
+        }
+    }
+
+    fn rename_reference(&self, name: &mut ObjectName) {
+        if let Some(new) = self.reference(&idents(name)) {
+            *name = vec![new].into();
+        }
+    }
+
+    /// The columns of the star at a position, each with its former name.
+    fn star(&self, place: Option<Span>) -> Option<impl Iterator<Item = (&str, Expr)>> {
+        let columns =
+            self.notes.stars.get(&place?).filter(|it| self.form != Form::Written && !it.is_empty())?;
+        Some(columns.iter().map(|it| self.column(it, false)).map(|(name, path)| (name, path_expr(path))))
+    }
+
+    /// The values that an item of a row constructor stands for, if it is `relation.*`.
+    fn row_item(&self, relation: &ObjectName) -> Option<Vec<Expr>> {
+        Some(self.star(place_of(relation))?.map(|(_, value)| value).collect())
+    }
+
+    /// Writes the name and the arguments of a call.
+    fn call(&self, name: &mut ObjectName, args: &mut Vec<FunctionArg>) {
+        for mut arg in std::mem::take(args) {
+            if let FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(relation)) = &mut arg {
+                if let Some(values) = self.row_item(relation) {
+                    args.extend(values.into_iter().map(|it| FunctionArg::Unnamed(FunctionArgExpr::Expr(it))));
+                    continue;
+                }
+                self.rename_reference(relation);
+            }
+            args.push(arg);
+        }
+        match place_of(name).and_then(|place| self.notes.calls.get(&place)) {
+            Some(call) => {
+                if let Some(new) = Object::Routine(call.routine).name(self.change.now) {
+                    *name = qualified(new);
+                }
+                if self.form == Form::Aliased {
+                    self.cast_arguments(call, args);
+                }
+            }
+            // The extension may move to another schema, and its functions are found without one.
+            None => {
+                if let Some(bare) = vector_function(self.change.before, name).cloned() {
+                    *name = vec![bare].into();
+                }
+            }
+        }
+    }
+
+    fn cast_arguments(&self, call: &NotedCall, args: &mut [FunctionArg]) {
+        for (arg, conversion) in args.iter_mut().zip(&call.conversions) {
+            let (FunctionArg::Unnamed(arg)
+            | FunctionArg::Named { arg, .. }
+            | FunctionArg::ExprNamed { arg, .. }) = arg;
+            if let (FunctionArgExpr::Expr(value), Some(data_type)) =
+                (arg, conversion.and_then(|it| self.data_type(it)))
+            {
+                let expr = Box::new(Expr::Nested(Box::new(value.clone())));
+                *value =
+                    Expr::Cast { kind: CastKind::DoubleColon, expr, data_type, array: false, format: None };
+            }
+        }
+    }
+
+    /// The name of a parameter's type. A polymorphic type has none, and a cast to `char` or `bit` would cut the value.
+    fn data_type(&self, oid: u32) -> Option<DataType> {
+        let ty = type_of_routine(self.change.now, oid)?;
+        let text = match Object::of_type(self.change.now, told_oid(&ty)) {
+            Some(object) => {
+                let brackets = if matches!(ty, SqlType::Array(_)) { "[]" } else { "" };
+                format!("{}{brackets}", qualified(object.name(self.change.now)?))
+            }
+            None if matches!(ty.leaf(), SqlType::Bpchar(_) | SqlType::Bit(_)) => return None,
+            None => without_modifier(&ty).to_string(),
+        };
+        match parse_expression(&format!("NULL::{text}")).ok()? {
+            Expr::Cast { data_type, .. } => Some(data_type),
+            _ => None,
+        }
+    }
+
+    /// The list of aliases under which the current columns of a relation have the names that the definition knows.
+    fn column_aliases(&mut self, relation: &NotedRelation) -> Option<Vec<String>> {
+        let row = relation.row.filter(|_| self.keeps_column_names(relation) && !self.change.is_empty())?;
+        let change = self.change;
+        let known = |id: ColumnId| {
+            let is_it =
+                |old: ColumnId| change.successor(Object::Column(row, old)) == Some(Object::Column(row, id));
+            relation.columns.iter().find(|(_, old)| old.is_some_and(is_it)).map(|(name, _)| name.clone())
+        };
+        let current = columns(change.now, row);
+        current.iter().for_each(|(_, name)| self.taken.push_str(&format!(" {}", name.to_lowercase())));
+        let (mut aliases, mut needed) = (Vec::new(), 0);
+        for (id, name) in current {
+            aliases.push(match known(id) {
+                Some(known) => known,
+                None if self.form == Form::Aliased => self.unused_name(name),
+                None => name.to_owned(),
+            });
+            if aliases.last().is_some_and(|alias| alias != name) {
+                needed = aliases.len();
+            }
+        }
+        // WITH ORDINALITY adds a column after those of the row type.
+        match relation.columns.last().filter(|(_, id)| id.is_none()) {
+            Some((name, _)) => aliases.push(name.clone()),
+            None => aliases.truncate(needed),
+        }
+        Some(aliases)
+    }
+
+    /// Gives an item of FROM the alias that it needs. Without one, it is known as `own_name`.
+    fn alias(&mut self, at: usize, own_name: Option<&str>, alias: &mut Option<TableAlias>) {
+        let relation = &self.notes.relations[at];
+        let Some(name) = self.relation_names[at].clone() else { return };
+        // The column of a function has the name of its relation.
+        let of_function = || {
+            let is_renamed = relation.row.is_none() && relation.name.as_ref() != Some(&name);
+            let names = relation.columns.iter().map(|(name, _)| name.clone());
+            (is_renamed && !relation.has_column_aliases).then(|| names.collect::<Vec<_>>())
+        };
+        let columns = self.column_aliases(relation).or_else(of_function);
+        let has_columns = columns.as_ref().is_some_and(|it| !it.is_empty());
+        if alias.is_none() && !has_columns && own_name.or(relation.name.as_deref()) == Some(&name) {
+            return;
+        }
+        let alias = alias.get_or_insert(TableAlias {
+            explicit: true,
+            name: ident(&name),
+            columns: Vec::new(),
+            at: None,
+        });
+        if folded(&alias.name) != name {
+            alias.name = ident(&name);
+        }
+        if let Some(columns) = columns {
+            alias.columns =
+                columns.iter().map(|it| TableAliasColumnDef { name: ident(it), data_type: None }).collect();
+        }
+    }
+
+    /// Writes `name[…]`, `relation.name[…]` and `(value).field`.
+    fn access(&self, root: &mut Expr, steps: &mut Vec<AccessExpr>) {
+        for step in steps.iter_mut() {
+            if let AccessExpr::Dot(Expr::Identifier(field)) = step
+                && let Some(name) =
+                    self.notes.attributes.get(&field.span).and_then(|it| self.current_name(*it))
+            {
+                *field = ident(name);
+            }
+        }
+        let Expr::Identifier(first) = root else { return };
+        let name = |step: &AccessExpr| match step {
+            AccessExpr::Dot(Expr::Identifier(name)) => Some(name.clone()),
+            _ => None,
+        };
+        let written: Vec<Ident> =
+            std::iter::once(first.clone()).chain(steps.iter().map_while(name)).collect();
+        if let Some(mut path) = self.path(&written) {
+            *first = path.remove(0);
+            steps.splice(
+                ..written.len() - 1,
+                path.into_iter().map(|it| AccessExpr::Dot(Expr::Identifier(it))),
+            );
+        }
+    }
+}
+
+impl VisitorMut for Printer<'_> {
+    type Break = ();
+
+    fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<()> {
+        let name = |item: &SelectItem| match item {
+            SelectItem::UnnamedExpr(expr) => Some(column_name(expr)),
+            _ => None,
+        };
+        self.output_names.push(select.projection.iter().map(name).collect());
+        ControlFlow::Continue(())
+    }
+
+    fn post_visit_select(&mut self, select: &mut Select) -> ControlFlow<()> {
+        let names = self.output_names.pop().unwrap_or_default();
+        for (mut item, name) in std::mem::take(&mut select.projection).into_iter().zip(names) {
+            let place = match &mut item {
+                SelectItem::Wildcard(options) => Some(options.wildcard_token.0.span),
+                SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::ObjectName(relation), _) => {
+                    let place = place_of(relation);
+                    self.rename_reference(relation);
+                    place
+                }
+                _ => None,
+            };
+            match (self.star(place), item, name) {
+                (Some(columns), ..) => {
+                    select.projection.extend(columns.map(|(name, value)| named(value, name)))
+                }
+                (None, SelectItem::UnnamedExpr(expr), Some(name)) => {
+                    select.projection.push(named(expr, &name))
+                }
+                (None, item, _) => select.projection.push(item),
+            }
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<()> {
+        let (notes, now, (_, place)) = (self.notes, self.change.now, alias_and_place(factor));
+        let at = place.and_then(|_| notes.relations.iter().position(|it| it.place == place));
+        let (own_name, alias) = match factor {
+            TableFactor::Table { name, args: None, alias, .. } => {
+                let stored = at.and_then(|at| Object::Relation(notes.relations[at].stored?).name(now));
+                if let Some(stored) = stored {
+                    *name = qualified(stored);
+                }
+                (stored.map(|(_, name)| name), alias)
+            }
+            TableFactor::Table { name, args: Some(ast::TableFunctionArgs { args, .. }), alias, .. }
+            | TableFactor::Function { name, args, alias, .. } => {
+                let call = place_of(name).and_then(|place| notes.calls.get(&place));
+                self.call(name, args);
+                (call.and_then(|it| Some(Object::Routine(it.routine).name(now)?.1)), alias)
+            }
+            TableFactor::Derived { alias, .. }
+            | TableFactor::NestedJoin { alias, .. }
+            | TableFactor::UNNEST { alias, .. } => (None, alias),
+            _ => return ControlFlow::Continue(()),
+        };
+        if let Some(at) = at {
+            self.alias(at, own_name, alias);
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
+        // `relation.function` is written as the call that it is.
+        if let Expr::CompoundIdentifier(path) = expr
+            && path.last().is_some_and(|last| self.notes.calls.contains_key(&last.span))
+        {
+            *expr = Expr::Function(row_call(path));
+        }
+        match expr {
+            Expr::Identifier(name) => {
+                if let Some(path) = self.path(std::slice::from_ref(name)) {
+                    *expr = path_expr(path);
+                }
+            }
+            Expr::CompoundIdentifier(path) => {
+                if let Some(path) = self.path(path) {
+                    *expr = path_expr(path);
+                }
+            }
+            Expr::CompoundFieldAccess { root, access_chain } => self.access(root, access_chain),
+            Expr::QualifiedWildcard(relation, _) => self.rename_reference(relation),
+            Expr::Tuple(items) => {
+                let values = |item: Expr| match &item {
+                    Expr::QualifiedWildcard(relation, _) => {
+                        self.row_item(relation).unwrap_or_else(|| vec![item])
+                    }
+                    _ => vec![item],
+                };
+                *items = std::mem::take(items).into_iter().flat_map(values).collect();
+            }
+            Expr::Function(ast::Function { name, args: FunctionArguments::List(list), .. }) => {
+                self.call(name, &mut list.args);
+            }
+            _ => {}
+        }
+        ControlFlow::Continue(())
+    }
+}

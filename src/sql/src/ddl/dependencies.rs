@@ -1,0 +1,107 @@
+//! Keeps the objects of a database consistent with a DDL statement that has just run. The statement changes only the objects that it
+//! names. The database is then compared with its earlier version: an object that has lost something it needs makes the statement fail, or
+//! is dropped under CASCADE, and a definition whose names would now mean something else is printed again.
+//!
+//! | file | job |
+//! |---|---|
+//! | `altered.rs` | What the statement has changed, and which definitions that may concern |
+//! | `dependent.rs` | The objects and parts of objects that can depend on another, and their SQL texts |
+//! | `definitions.rs` | Follows the change with each text |
+//! | `references.rs` | Finds the dependents that refer to a dropped object by its id |
+//! | `cascade.rs` | Refuses the statement, or drops the dependents |
+//! | `calls.rs` | Records the functions that definitions call |
+//! | `indexes.rs` | Rebuilds the indexes whose functions have changed |
+
+mod altered;
+mod calls;
+mod cascade;
+mod definitions;
+mod dependent;
+mod indexes;
+mod references;
+
+pub(super) use calls::{calls_of_view, with_calls};
+
+use altered::Altered;
+use quiver_analyzer::bind::Change;
+use quiver_analyzer::context::StatementContext;
+use quiver_base::Result;
+use quiver_cluster::{Database, Table};
+use quiver_parser::ddl::{AttributeChange, Ddl, RoutineStatement, TableAction, TypeChange};
+use std::sync::Arc;
+
+/// The SQL texts of a table.
+pub(super) fn texts_of(table: &Arc<Table>) -> impl Iterator<Item = &str> {
+    dependent::Holder::Table(table).texts().into_iter().map(|(_, sql)| sql.as_str())
+}
+
+/// What a statement means for the objects that depend on those that it changes.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Intent {
+    /// CASCADE.
+    pub cascade: bool,
+    pub renames_attribute: bool,
+}
+
+impl Intent {
+    pub(super) const CASCADE: Intent = Intent { cascade: true, renames_attribute: false };
+
+    pub(super) fn of(statement: &Ddl) -> Intent {
+        let cascade = match statement {
+            Ddl::Drop(drop) => drop.cascade,
+            Ddl::DropOwned { cascade, .. } | Ddl::Routine(RoutineStatement::Drop { cascade, .. }) => *cascade,
+            Ddl::AlterRelation(alter) => alter.actions.iter().any(|it| {
+                matches!(
+                    it,
+                    TableAction::DropColumn { cascade: true, .. }
+                        | TableAction::DropConstraint { cascade: true, .. }
+                )
+            }),
+            Ddl::AlterType(_, TypeChange::Attributes(changes)) => {
+                return Intent {
+                    cascade: changes
+                        .iter()
+                        .any(|it| matches!(it, AttributeChange::Drop { cascade: true, .. })),
+                    renames_attribute: matches!(changes[..], [AttributeChange::Rename(..)]),
+                };
+            }
+            _ => false,
+        };
+        Intent { cascade, renames_attribute: false }
+    }
+}
+
+/// Follows a statement with everything that depends on its objects. `before` is the database as the statement found it.
+pub(super) async fn follow(
+    ctx: &mut StatementContext<'_>,
+    intent: Intent,
+    before: &Arc<Database>,
+) -> Result<()> {
+    let mut dropped = Vec::new();
+    // A dropped dependent can have dependents of its own. Texts are rewritten only once nothing more is dropped.
+    loop {
+        let now = ctx.txn.database();
+        let change = Change { before, now: &now, renames_attribute: intent.renames_attribute };
+        let altered = Altered::by(ctx.txn.statement_edits(), &change);
+        if altered.is_empty() {
+            break;
+        }
+        let mut lost = references::lost(ctx, before, &change, &altered)?;
+        let edits = definitions::follow(ctx, before, &change, &altered, &mut lost)?;
+        if !lost.is_empty() {
+            dropped.extend(Box::pin(cascade::drop_all(ctx, before, lost, &altered, intent.cascade)).await?);
+        } else if !edits.is_empty() {
+            ctx.txn.edit(edits).await?;
+        } else {
+            break;
+        }
+    }
+    if !dropped.is_empty() {
+        ctx.notices.push(super::foreign_key::cascades(dropped));
+    }
+    super::text_search::renew_indexes(ctx, before).await?;
+    indexes::renew(ctx, before).await?;
+    let mut edits = calls::renew(ctx);
+    edits.extend(cascade::orphaned_comments(ctx, before));
+    if edits.is_empty() { Ok(()) } else { ctx.txn.edit(edits).await }
+}

@@ -1,0 +1,181 @@
+//! Follows a change of the catalog with the SQL texts that it concerns. Each is resolved in the database as it was, and must mean the same
+//! in the database as it is.
+
+use super::altered::Altered;
+use super::dependent::{
+    Dependent, Descriptions, Holder, Lost, domain_texts, routine_texts, table_texts, view_texts,
+};
+use crate::ddl::create::put;
+use quiver_analyzer::bind::{Binder, Change, Object, Resolved, Site};
+use quiver_analyzer::context::StatementContext;
+use quiver_base::{Error, Result, SqlState, SqlType, check_interrupts};
+use quiver_cluster::{CatalogEdit, Database, Domain, Routine, Table, View};
+use std::cell::LazyCell;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// Returns the edits that rewrite definitions, and adds to `lost` the dependents whose definitions have lost an object.
+pub(super) fn follow(
+    ctx: &StatementContext<'_>,
+    before: &Arc<Database>,
+    change: &Change<'_>,
+    altered: &Altered,
+    lost: &mut Vec<Lost>,
+) -> Result<Vec<CatalogEdit>> {
+    let follower = LazyCell::new(|| Follower {
+        earlier: Binder::new(ctx, &[]).with_database(before.clone()),
+        binder: Binder::new(ctx, &[]),
+        descriptions: Descriptions { ctx, database: before },
+        change,
+        altered,
+    });
+    let (mut edits, mut gone) = (Vec::new(), lost.iter().map(|(it, _)| *it).collect::<BTreeSet<_>>());
+    for holder in Holder::all(change.now) {
+        let Some(old_holder) = holder.within(before) else { continue };
+        let (mut texts, mut types) = (Vec::new(), None);
+        let old_texts = LazyCell::new(|| old_holder.texts());
+        for (at, (dependent, sql)) in holder.texts().into_iter().enumerate() {
+            if !(altered.concerns(sql) || reads_altered_row(dependent, altered)) || gone.contains(&dependent)
+            {
+                continue;
+            }
+            // A text that the statement has written itself is right.
+            let Some(old_at) = old_texts.iter().position(|old| *old == (dependent, sql)) else { continue };
+            check_interrupts()?;
+            let sites = [old_holder.site(before, dependent, old_at), holder.site(change.now, dependent, at)];
+            match follower.text(dependent, sql, &sites)? {
+                Followed::Unchanged => {}
+                Followed::Lost(object) => {
+                    gone.insert(dependent);
+                    lost.extend((!dependent.is_inherited(change.now)).then_some((dependent, object)));
+                }
+                Followed::Kept(new) => {
+                    let Resolved { sql: new_sql, types: new_types, .. } = *new;
+                    types = types.or(matches!(dependent, Dependent::View(_)).then_some(new_types));
+                    texts.extend((new_sql != *sql).then_some((at, new_sql)));
+                }
+            }
+        }
+        edits.extend(edit(ctx, holder, texts, types));
+    }
+    Ok(edits)
+}
+
+/// Whether a text reads the row of its own table, which has changed.
+fn reads_altered_row(dependent: Dependent, altered: &Altered) -> bool {
+    use Dependent::{Check, Column, Expiry, Index, Policy, Table, Trigger};
+    matches!(
+        dependent,
+        Table(id) | Expiry(id) | Policy(id, _) | Trigger(id, _) | Check(id, _) | Index(id, _) | Column(id, _)
+            if altered.tables.contains(&id)
+    )
+}
+
+/// The edit that stores new texts, and the types that the columns of a view now have.
+fn edit(
+    ctx: &StatementContext<'_>,
+    holder: Holder<'_>,
+    texts: Vec<(usize, String)>,
+    types: Option<Vec<SqlType>>,
+) -> Option<CatalogEdit> {
+    if texts.is_empty() && types.is_none() {
+        return None;
+    }
+    let database = ctx.session.database_id;
+    let store = |mut places: Vec<&mut String>| texts.into_iter().for_each(|(at, sql)| *places[at] = sql);
+    match holder {
+        Holder::Table(old) => {
+            let mut table = Table::clone(old);
+            store(table_texts(&mut table));
+            Some(put(ctx, table))
+        }
+        Holder::View(old) => {
+            let mut view = View::clone(old);
+            store(view_texts(&mut view));
+            // A column of a relation's row type has that relation's columns.
+            for ((_, ty), new) in view.columns.iter_mut().zip(types.into_iter().flatten()) {
+                if quiver_cluster::row_within(ty).is_some() {
+                    *ty = new;
+                }
+            }
+            (view != **old).then(|| CatalogEdit::PutView(database, Arc::new(view)))
+        }
+        Holder::Domain(old) => {
+            let mut domain = Domain::clone(old);
+            store(domain_texts(&mut domain));
+            Some(CatalogEdit::PutDomain(database, Arc::new(domain)))
+        }
+        Holder::Routine(old) => {
+            let mut routine = Routine::clone(old);
+            store(routine_texts(&mut routine));
+            Some(CatalogEdit::PutRoutine(database, Arc::new(routine)))
+        }
+    }
+}
+
+enum Followed {
+    Unchanged,
+    Kept(Box<Resolved>),
+    /// The object that the text needs, as messages name it.
+    Lost(String),
+}
+
+struct Follower<'a, 'c> {
+    earlier: Binder,
+    binder: Binder,
+    descriptions: Descriptions<'a, 'c>,
+    change: &'a Change<'a>,
+    altered: &'a Altered,
+}
+
+impl Follower<'_, '_> {
+    fn text(&self, dependent: Dependent, sql: &str, [old_site, site]: &[Site; 2]) -> Result<Followed> {
+        // An earlier release may have left a definition without its objects. It stays as it is, and must not block the statement.
+        let Ok(old) = self.earlier.resolve(old_site, sql) else {
+            return check_interrupts().map(|()| Followed::Unchanged);
+        };
+        let needs = old.needs();
+        if let Some(gone) = needs.iter().find(|it| self.change.successor(**it).is_none()) {
+            return Ok(Followed::Lost(super::references::cause(&self.descriptions, *gone, self.change.now)));
+        }
+        let retyped = needs.iter().copied().find(|it| self.change.is_retyped(*it));
+        match (retyped, dependent) {
+            (Some(column), Dependent::Policy(..)) => {
+                return Err(self.retyped(column, dependent, "in a policy definition"));
+            }
+            (Some(column), Dependent::Trigger(..)) => {
+                return Err(self.retyped(column, dependent, "in a trigger definition"));
+            }
+            // ALTER TABLE has checked the table's own expressions with the new type.
+            (
+                Some(Object::Column(of, _)),
+                Dependent::Check(id, _) | Dependent::Index(id, _) | Dependent::Expiry(id),
+            ) if of == id => {
+                return Ok(Followed::Unchanged);
+            }
+            _ => {}
+        }
+        if let Some(new) = self.binder.follow(site, &old, (&self.earlier, old_site), self.change) {
+            return Ok(Followed::Kept(Box::new(new)));
+        }
+        check_interrupts()?;
+        match (retyped, &self.altered.unnamed) {
+            (Some(column), _) => Err(self.retyped(column, dependent, "by a view or rule")),
+            (None, Some(object)) => Ok(Followed::Lost(object.clone())),
+            (None, None) => {
+                let name = self.descriptions.dependent(dependent);
+                Err(Error::new(
+                    SqlState::FEATURE_NOT_SUPPORTED,
+                    format!("cannot make this change because {name} would change its meaning"),
+                )
+                .with_hint(format!("Drop {name} first, and create it again afterwards.")))
+            }
+        }
+    }
+
+    fn retyped(&self, column: Object, dependent: Dependent, place: &str) -> Error {
+        let (_, name) = column.name(self.change.before).unwrap_or_default();
+        Error::new(SqlState::FEATURE_NOT_SUPPORTED, format!("cannot alter type of a column used {place}"))
+            .with_detail(format!("{} depends on column \"{name}\"", self.descriptions.dependent(dependent)))
+    }
+}

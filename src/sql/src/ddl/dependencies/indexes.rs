@@ -1,0 +1,47 @@
+//! Rebuilds the indexes whose functions have changed, so that a query has the same result with and without them.
+
+use quiver_analyzer::context::StatementContext;
+use quiver_base::{Error, IndexId, Result, SqlState};
+use quiver_cluster::{Database, Table};
+use std::collections::BTreeMap;
+
+pub(super) async fn renew(ctx: &mut StatementContext<'_>, before: &Database) -> Result<()> {
+    let now = ctx.txn.database();
+    if now.routines.ptr_eq(&before.routines)
+        && now.text_search.ptr_eq(&before.text_search)
+        && now.schemas.ptr_eq(&before.schemas)
+    {
+        return Ok(());
+    }
+    let (mut tables, mut new_ids) = (Vec::new(), BTreeMap::new());
+    for table in now
+        .tables
+        .values()
+        .filter(|it| it.indexes.iter().flat_map(|it| it.texts()).any(|it| it.routines.is_some()))
+    {
+        let mut changed = Table::clone(table);
+        for (index, old) in changed.indexes.iter_mut().zip(&table.indexes) {
+            let keys = index.columns.iter_mut().filter_map(|key| key.expression.as_mut());
+            for text in keys
+                .chain(&mut index.predicate)
+                .filter(|it| it.routines.as_ref().is_some_and(|it| it.may_differ(before, &now)))
+            {
+                crate::ddl::index_key::copy_routines(ctx, table, text).map_err(|error| {
+                    let state = match error.state() {
+                        SqlState::UNDEFINED_OBJECT | SqlState::UNDEFINED_FUNCTION => {
+                            SqlState::DEPENDENT_OBJECTS_STILL_EXIST
+                        }
+                        state => state,
+                    };
+                    Error::new(state, format!("cannot rebuild index \"{}\" after this change", old.name))
+                        .with_detail(error.message())
+                })?;
+            }
+            if index != old {
+                new_ids.insert(old.id, IndexId(ctx.txn.new_oid()));
+            }
+        }
+        tables.extend((changed.indexes != table.indexes).then_some(changed));
+    }
+    crate::ddl::text_search::rebuild_indexes(ctx, tables, new_ids, "function").await
+}

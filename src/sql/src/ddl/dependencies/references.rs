@@ -1,0 +1,217 @@
+//! Finds the dependents that refer to a dropped object by its id, and not by a name in an SQL text.
+
+use super::altered::Altered;
+use super::dependent::{Dependent, Descriptions, Lost};
+use crate::ddl::text_search::bm25_configuration;
+use quiver_analyzer::bind::{Change, Object, type_of_routine};
+use quiver_analyzer::context::StatementContext;
+use quiver_base::{Error, Result, SqlType, TableId};
+use quiver_catalog::live_columns;
+use quiver_cluster::{
+    Column, Database, Index, IndexMethod, KeyColumn, Routine, Table, TextSearchDefinition, TextSearchKind,
+    Trigger,
+};
+use quiver_text::Template;
+use quiver_types::oids::{told_oid, type_oid};
+use std::sync::Arc;
+
+pub(super) fn lost(
+    ctx: &StatementContext<'_>,
+    before: &Arc<Database>,
+    change: &Change<'_>,
+    altered: &Altered,
+) -> Result<Vec<Lost>> {
+    let now = change.now;
+    let mut finder =
+        Finder { descriptions: Descriptions { ctx, database: before }, change, lost: Vec::new() };
+    for routine in now.routines.iter() {
+        finder.routine(routine)?;
+    }
+    if !altered.has_drops {
+        return Ok(finder.lost);
+    }
+    now.tables.values().filter(|it| !it.is_materialized()).for_each(|table| finder.columns(table));
+    for table in now.tables.values() {
+        finder.triggers(table.id, &table.triggers);
+        for index in &table.indexes {
+            finder.add(Dependent::Index(table.id, index.id), finder.of_index(table, index));
+        }
+    }
+    for composite in now.composites.values() {
+        for (at, (_, ty)) in composite.row.fields.iter().enumerate() {
+            finder.add(Dependent::Attribute(composite.oid, at), finder.of_type(ty));
+        }
+    }
+    for domain in now.domains.values() {
+        finder.add(Dependent::Domain(domain.oid), finder.of_type(&domain.base));
+    }
+    for object in now.text_search.iter() {
+        let of_template = match object.definition {
+            TextSearchDefinition::Dictionary { template: Template::Unaccent, .. } => {
+                finder.extension("unaccent")
+            }
+            _ => None,
+        };
+        let of_mappings = object.dictionaries().find_map(|oid| finder.gone(Object::TextSearch(oid)));
+        finder.add(Dependent::TextSearch(object.oid), of_template.or(of_mappings));
+    }
+    for view in now.views.values() {
+        let read = view.reads.iter().find_map(|id| finder.gone(Object::Relation(*id)));
+        finder.add(
+            Dependent::View(view.id),
+            read.or_else(|| view.columns.iter().find_map(|(_, ty)| finder.of_type(ty))),
+        );
+        finder.triggers(view.id, &view.triggers);
+    }
+    Ok(finder.lost)
+}
+
+/// A dropped object as messages name it. A function of a dropped schema has not been dropped itself yet, so the schema is named.
+pub(super) fn cause(descriptions: &Descriptions<'_, '_>, object: Object, now: &Database) -> String {
+    match (object, object.name(descriptions.database)) {
+        (Object::Routine(_), Some((schema, _))) if now.schema_named(schema).is_none() => {
+            format!("schema {schema}")
+        }
+        _ => descriptions.object(object),
+    }
+}
+
+struct Finder<'a, 'c> {
+    descriptions: Descriptions<'a, 'c>,
+    change: &'a Change<'a>,
+    lost: Vec<Lost>,
+}
+
+impl Finder<'_, '_> {
+    fn add(&mut self, dependent: Dependent, object: Option<String>) {
+        self.lost
+            .extend(object.filter(|_| !dependent.is_inherited(self.change.now)).map(|it| (dependent, it)));
+    }
+
+    /// The name of an object if the statement has dropped it. The following methods return such names too.
+    fn gone(&self, object: Object) -> Option<String> {
+        let is_gone = self.change.successor(object).is_none() && object.name(self.change.before).is_some();
+        is_gone.then(|| cause(&self.descriptions, object, self.change.now))
+    }
+
+    fn extension(&self, name: &str) -> Option<String> {
+        let Change { before, now, .. } = self.change;
+        (before.extensions.contains_key(name) && !now.extensions.contains_key(name))
+            .then(|| format!("extension {name}"))
+    }
+
+    fn of_type(&self, ty: &SqlType) -> Option<String> {
+        match ty.leaf() {
+            SqlType::Citext => self.extension("citext"),
+            leaf @ (SqlType::Enum(_) | SqlType::Record(_)) => {
+                let name = self.gone(Object::of_type(self.change.before, told_oid(leaf))?)?;
+                Some(if leaf != ty && name.starts_with("type ") { name + "[]" } else { name })
+            }
+            _ => None,
+        }
+    }
+
+    fn of_column(&self, column: &Column) -> Option<String> {
+        column.domain.and_then(|oid| self.gone(Object::Type(oid))).or_else(|| self.of_type(&column.ty))
+    }
+
+    fn columns(&mut self, table: &Table) {
+        let mut keys = crate::ddl::partitions::key_columns(table);
+        if let Some(object) = keys.find_map(|id| self.of_column(&table.columns[usize::from(id.0) - 1])) {
+            return self.add(Dependent::Table(table.id), Some(object));
+        }
+        for column in table.columns.iter().filter(|it| !it.dropped) {
+            self.add(Dependent::Column(table.id, column.id), self.of_column(column));
+            let sequence = column.default.as_ref().and_then(|it| it.sequence);
+            self.add(
+                Dependent::Default(table.id, column.id),
+                sequence.and_then(|id| self.gone(Object::Relation(id))),
+            );
+        }
+    }
+
+    fn triggers(&mut self, id: TableId, triggers: &[Arc<Trigger>]) {
+        for trigger in triggers {
+            let columns = trigger.columns.iter().map(|column| Object::Column(id, *column));
+            let gone = columns.chain([Object::Routine(trigger.function)]).find_map(|it| self.gone(it));
+            self.add(Dependent::Trigger(id, trigger.oid), gone);
+        }
+    }
+
+    /// An index also needs the functions that its functions call, and the extension of its access method or operator class.
+    fn of_index(&self, table: &Table, index: &Index) -> Option<String> {
+        let is_scalar = |key: &KeyColumn| {
+            let of_column =
+                table.columns.iter().find(|column| column.id == key.column).map(|column| &column.ty);
+            let ty = key.expression.as_ref().map(|text| &text.ty).or(of_column);
+            key.class.is_none() && !matches!(ty, Some(SqlType::Tsvector | SqlType::Array(_) | SqlType::Jsonb))
+        };
+        let mut classes = index.columns.iter().filter_map(|key| key.class.as_deref());
+        let extension = match index.method {
+            IndexMethod::Bm25(_) => self.extension("pg_textsearch"),
+            IndexMethod::Gin if index.columns.iter().any(is_scalar) => self.extension("btree_gin"),
+            _ => None,
+        };
+        let of_class = || self.extension("pg_trgm").filter(|_| classes.any(|it| it.ends_with("_trgm_ops")));
+        let configuration = || {
+            let oid = self.change.before.text_search_oid(
+                TextSearchKind::Configuration,
+                &[],
+                bm25_configuration(index)?,
+            );
+            self.gone(Object::TextSearch(oid.ok()?))
+        };
+        let mut called = index.texts().flat_map(|it| &it.routines).flat_map(|it| &it.routines);
+        extension
+            .or_else(of_class)
+            .or_else(configuration)
+            .or_else(|| called.find_map(|it| self.gone(Object::Routine(it.oid))))
+    }
+
+    fn routine(&mut self, routine: &Routine) -> Result<()> {
+        let before = self.change.before;
+        let of_type = |oid| match Object::of_type(before, oid) {
+            Some(object) => self.gone(object),
+            None => self.extension("citext").and_then(|_| self.of_type(&type_of_routine(before, oid)?)),
+        };
+        let body = routine.calls.iter().map(|oid| Object::Routine(*oid));
+        let body: Vec<Object> = body.chain(routine.reads.iter().map(|id| Object::Relation(*id))).collect();
+        let gone = (self.gone(Object::Routine(routine.oid)))
+            .or_else(|| routine.types().find_map(of_type))
+            .or_else(|| body.iter().find_map(|it| self.gone(*it)));
+        if gone.is_none() {
+            body.iter().try_for_each(|object| self.check_body(routine, *object))?;
+        }
+        self.add(Dependent::Routine(routine.oid), gone);
+        Ok(())
+    }
+
+    /// 0A000 if a name in a body of the SQL standard's form is out of date. Such a body is not rewritten.
+    fn check_body(&self, routine: &Routine, object: Object) -> Result<()> {
+        let Change { before, now, .. } = self.change;
+        let outdated = |what: String| {
+            let routine = self.descriptions.object(Object::Routine(routine.oid));
+            Err(Error::unsupported(format!("changing {what}, which the body of {routine} names,")))
+        };
+        if object.name(before).is_some_and(|old| Some(old) != object.name(now)) {
+            return outdated(self.descriptions.object(object));
+        }
+        let Object::Relation(id) = object else { return Ok(()) };
+        let new = columns_of(now, id);
+        for (column, _) in columns_of(before, id).iter().filter(|it| !new.contains(it)) {
+            if quiver_parser::plpgsql::words(&routine.body)?.iter().any(|word| word == column) {
+                return outdated(format!("column {column} of {}", self.descriptions.object(object)));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The names and type oids of the columns of a table or a view.
+fn columns_of(database: &Database, id: TableId) -> Vec<(&str, u32)> {
+    if let Some(table) = database.tables.get(&id) {
+        return live_columns(table).into_iter().map(|it| (it.name.as_str(), type_oid(&it.ty))).collect();
+    }
+    let columns = database.views.get(&id).into_iter().flat_map(|view| &view.columns);
+    columns.map(|(name, ty)| (name.as_str(), type_oid(ty))).collect()
+}

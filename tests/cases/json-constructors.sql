@@ -1,0 +1,9 @@
+-- JSON_OBJECT and JSON_ARRAY, as ORMs write them.
+CREATE TABLE t (id int, name text);
+INSERT INTO t VALUES (1, 'a'), (2, NULL);
+SELECT JSON_OBJECT((('id')::text) VALUE id, 'na' || 'me' : name RETURNING JSONB) FROM t ORDER BY id;
+SELECT JSON_OBJECT('name' VALUE name ABSENT ON NULL), JSON_OBJECT(), json_object('{a,b}') FROM t ORDER BY id;
+SELECT JSON_ARRAY(id, name), JSON_ARRAY(id, name NULL ON NULL), JSON_ARRAY(), JSON_ARRAY('x' RETURNING text) FROM t ORDER BY id;
+CREATE VIEW v AS SELECT JSON_OBJECT('k' : name ABSENT ON NULL RETURNING jsonb) AS o, JSON_ARRAY(id NULL ON NULL) AS a FROM t;
+ALTER TABLE t RENAME name TO label;
+SELECT * FROM v ORDER BY o;
