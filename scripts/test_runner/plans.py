@@ -123,7 +123,8 @@ def tests() -> list[Step]:
         suite("drivers through a follower", pytest(*drivers, QUIVER_TEST_TOPOLOGY="follower"), "clusters"),
         suite("cases without optimizations", unoptimized, "drivers through a follower"),
         suite("queries that spill", spilling, "cases without optimizations"),
-        suite("packages", test_packages, "queries that spill"),
+        suite("Python module", pytest("tests/wheel"), "queries that spill"),
+        suite("packages", test_packages, "Python module"),
         UNITS,
         suite("server tests", test_server),
         suite(

@@ -2,7 +2,7 @@
 
 The examples run as printed, with three substitutions. Well-known ports become free ones, so that tests can run side by
 side. `cargo run` and `cargo install` use the binary under test. pip installs nothing: it succeeds only for packages
-that tests/requirements.txt has already installed.
+that tests/requirements.txt has already installed. The wheel's module and its pytest plugin come from the checkout.
 """
 
 import contextlib
@@ -15,7 +15,7 @@ import sysconfig
 from pathlib import Path
 
 from harness import servers, waiting
-from pages import Example
+from pages import ROOT, Example
 
 SECONDS = 300
 PORT = re.compile(r"\b(?:543\d|743\d|843\d)\b")
@@ -52,7 +52,8 @@ class Terminal:
         inherited = {name: value for name, value in os.environ.items() if not name.startswith(("QUIVER_", "PG"))}
         self.environment = inherited | {
             "PATH": os.pathsep.join([str(programs), str(Path(sys.executable).parent), os.environ["PATH"]]),
-            "PYTHONPATH": sysconfig.get_path("purelib"),
+            "PYTHONPATH": os.pathsep.join([sysconfig.get_path("purelib"), str(ROOT / "packaging" / "wheel")]),
+            "PYTEST_PLUGINS": "quiver_server.pytest_plugin",
             "PIP_NO_INDEX": "1",
             "PSQLRC": os.devnull,
             "PGCLIENTENCODING": "UTF8",
