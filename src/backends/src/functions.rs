@@ -2,6 +2,7 @@
 //! others are in the crate `functions`.
 
 mod advisory;
+mod models;
 mod nodes;
 mod notify;
 mod prewarm;
@@ -9,8 +10,10 @@ mod sequence;
 mod session;
 mod signal;
 mod stat_statements;
+mod subscriptions;
 mod verification;
 
+pub use models::{usable_model, vector_array};
 pub use sequence::wait;
 pub use session::FunctionContext;
 
@@ -71,6 +74,11 @@ impl FunctionSet {
         })
     }
 
+    /// A function that calls a model, with the number of its parameters.
+    pub fn of_model(&self, name: &str) -> Option<(quiver_functions::Function, usize)> {
+        models::function(&self.context, name)
+    }
+
     /// A function by its name in lower case.
     pub fn get(&self, name: &str) -> Option<Arc<ScalarUDF>> {
         if let Some(function) = fixed().get(name) {
@@ -118,6 +126,7 @@ fn session_functions(context: &Arc<FunctionContext>) -> HashMap<String, Arc<Scal
         nodes::functions(context),
         verification::functions(context),
         notify::functions(context),
+        subscriptions::functions(context),
         stat_statements::functions(context),
     ];
     by_name(lists.into_iter().flatten())

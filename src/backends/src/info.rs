@@ -4,7 +4,9 @@ use super::counts::DatabaseCounts;
 use super::{Backends, watchdog};
 use hashbrown::HashMap;
 use parking_lot::Mutex;
-use quiver_base::{DatabaseId, DiskSpace, InterruptFlag, Secret, SqlType, TableId, TemporaryFiles};
+use quiver_base::{
+    DatabaseId, DiskSpace, Error, InterruptFlag, Result, Secret, SqlState, SqlType, TableId, TemporaryFiles,
+};
 use quiver_cluster::{
     AdvisoryLocks, BOOTSTRAP_ROLE, Cluster, Database, ExportedSnapshot, SequenceLocker, Txn,
 };
@@ -309,10 +311,7 @@ impl SessionInfo {
     }
 
     /// The id of the open transaction. The first call in a transaction gets it from `assign`.
-    pub(crate) fn transaction_id(
-        &self,
-        assign: impl FnOnce() -> quiver_base::Result<i64>,
-    ) -> quiver_base::Result<i64> {
+    pub(crate) fn transaction_id(&self, assign: impl FnOnce() -> Result<i64>) -> Result<i64> {
         if self.transaction_id.load(Ordering::Relaxed) == 0 {
             // Two partitions of one statement may ask at once, and the first id stays.
             let _ = self.transaction_id.compare_exchange(0, assign()?, Ordering::Relaxed, Ordering::Relaxed);
@@ -349,6 +348,11 @@ impl SessionInfo {
         let mut activity = self.activity.lock();
         activity.state = state;
         activity.state_change_us = now_us();
+    }
+
+    /// What all sessions share; 57P01 once the server has stopped.
+    pub fn server(&self) -> Result<Arc<Backends>> {
+        self.backends.upgrade().ok_or_else(|| Error::new(SqlState::ADMIN_SHUTDOWN, "the server is stopping"))
     }
 
     /// Marks the session as active and records the start of `query`, with credentials removed.

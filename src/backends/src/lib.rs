@@ -10,6 +10,7 @@ mod remote;
 mod roles;
 mod snapshots;
 mod watchdog;
+mod workers;
 
 use counts::DatabaseCounts;
 pub use info::{
@@ -21,10 +22,12 @@ pub use notifications::{Channels, Mailbox, Notification, NotifyingCommit};
 pub use remote::{LocalSessions, Status, is_remote, remote_statuses, statements_of_all_nodes};
 pub(crate) use remote::{reset_statements_everywhere, stop_anywhere};
 pub use roles::{NO_ROLE, current_role, is_superuser, set_authorization, set_role};
+pub use workers::{EmbeddingStatus, SubscriptionStatus, Workers, parse_lsn, show_lsn};
 
 use parking_lot::{Mutex, RwLock};
 use quiver_base::{DatabaseId, Error, Reservation, Result, SqlState};
 use quiver_cluster::Cluster;
+use quiver_models::Models;
 use quiver_stat_statements::StatStatements;
 use quiver_wire::hba::Hba;
 use std::collections::{BTreeMap, HashMap};
@@ -42,6 +45,10 @@ pub struct Backends {
     pub statements: StatStatements,
     /// The channels on which they listen.
     pub channels: Arc<Channels>,
+    /// The models that they call.
+    pub models: Models,
+    /// The state of subscriptions and of columns that are embedded in the background.
+    pub workers: Workers,
     /// When the server started, in microseconds since 1970.
     pub started_us: i64,
 }
@@ -58,7 +65,12 @@ struct Sessions {
 
 impl Backends {
     /// None yet, and at most so many. `memory` grows with what is known of their statements.
-    pub fn new(connections_max: usize, hba: Option<Arc<Hba>>, memory: Reservation) -> Arc<Backends> {
+    pub fn new(
+        connections_max: usize,
+        hba: Option<Arc<Hba>>,
+        memory: Reservation,
+        models: Models,
+    ) -> Arc<Backends> {
         let (hba, sessions, statements) = (RwLock::new(hba), Mutex::default(), StatStatements::new(memory));
         let backends = Arc::new(Backends {
             connections_max,
@@ -66,6 +78,8 @@ impl Backends {
             sessions,
             statements,
             channels: Arc::default(),
+            models,
+            workers: Workers::default(),
             started_us: now_us(),
         });
         watchdog::start(&backends);

@@ -133,7 +133,7 @@ pub fn functions_in(database: &Database, schema: u32) -> Vec<Protected> {
 
 /// Raises 42501 unless the role has `wanted` on the system relation with this name. A name that is no system relation passes.
 pub fn require_system_relation(access: &Access, schema: u32, name: &str, wanted: Privileges) -> Result<()> {
-    // PostgreSQL lets everybody read all columns of pg_subscription but one, and the relation has no rows here.
+    // PostgreSQL lets everybody read all columns of pg_subscription but one, which is NULL for them here.
     if access.is_superuser() || name == "pg_subscription" {
         return Ok(());
     }

@@ -8,7 +8,9 @@ use super::{
     information_schema as standard, nodes, objects, plans, privileges, relations, routines, row_types,
     sessions, settings, shared, stat_statements, statistics, views,
 };
-use crate::{enum_types, extensions, metric_views, storage_views, table_views, text_search};
+use crate::{
+    enum_types, extensions, metric_views, models, storage_views, subscriptions, table_views, text_search,
+};
 use arrow::datatypes::SchemaRef;
 use datafusion::catalog::{Session, TableProvider};
 use datafusion::datasource::memory::{DataSourceExec, MemorySourceConfig};
@@ -39,6 +41,12 @@ pub fn table(
                 "tables" => (&storage_views::TABLES, Source::Tried(storage_views::tables)),
                 "segments" => (&storage_views::SEGMENTS, Source::Tried(storage_views::segments)),
                 "indexes" => (&storage_views::INDEXES, Source::Awaited(storage_views::indexes)),
+                "subscriptions" => {
+                    (&subscriptions::SUBSCRIPTIONS, Source::Tried(subscriptions::subscriptions))
+                }
+                "models" => (&models::MODELS, Source::Made(models::models)),
+                "embeddings" => (&models::EMBEDDINGS, Source::Tried(models::embeddings)),
+                "embedding_failures" => (&models::FAILURES, Source::Tried(models::failures)),
                 "jobs" => (&storage_views::JOBS, Source::Tried(storage_views::jobs)),
                 _ => return Ok(None),
             };
@@ -54,8 +62,10 @@ pub fn table(
     let Some(source) = source(*schema == PG_CATALOG, name) else {
         return Err(Error::unsupported(format!("system view \"{name}\"")));
     };
-    let (is_standard, is_leaders) =
-        (*schema != PG_CATALOG, name.starts_with("pg_stat_") || name == "pg_locks");
+    let (is_standard, is_leaders) = (
+        *schema != PG_CATALOG,
+        name.starts_with("pg_stat_") || name == "pg_locks" || name == "pg_subscription_rel",
+    );
     let (schema, context) = (Rows::schema(columns), context.clone());
     let (fixed, generated) = match (source, keys_of(!is_standard, name)) {
         (Source::Empty, _) if !is_leaders => (None, None),
@@ -230,6 +240,10 @@ fn source(is_pg_catalog: bool, name: &str) -> Option<Source> {
         "pg_ts_template" => Source::Made(text_search::pg_ts_template),
         "pg_timezone_names" => Source::Made(views::time_zones),
         "pg_proc" => Source::Extended(super::user_routines::pg_proc),
+        "pg_subscription" => Source::Made(subscriptions::pg_subscription),
+        "pg_subscription_rel" => Source::Made(subscriptions::pg_subscription_rel),
+        "pg_stat_subscription" => Source::Made(subscriptions::pg_stat_subscription),
+        "pg_stat_subscription_stats" => Source::Made(subscriptions::pg_stat_subscription_stats),
         "pg_trigger" => Source::Made(super::triggers::pg_trigger),
         "pg_operator" | "pg_cast" | "pg_opfamily"
         | "pg_amop" | "pg_amproc" | "pg_collation" | "pg_language" | "pg_aggregate" | "pg_range"
@@ -246,8 +260,6 @@ fn source(is_pg_catalog: bool, name: &str) -> Option<Source> {
         | "pg_publication_rel"
         | "pg_publication_namespace"
         | "pg_publication_tables"
-        | "pg_subscription"
-        | "pg_subscription_rel"
         | "pg_statistic_ext"
         | "pg_statistic_ext_data"
         | "pg_stats_ext"
@@ -262,7 +274,6 @@ fn source(is_pg_catalog: bool, name: &str) -> Option<Source> {
         | "pg_prepared_xacts"
         | "pg_parameter_acl"
         | "pg_stat_replication"
-        | "pg_stat_subscription"
         | "pg_replication_origin"
         // Statistics that ANALYZE would gather, and progress of what runs elsewhere.
         | "pg_statistic"

@@ -39,13 +39,14 @@ mod unarchived;
 pub(crate) use archive::Archiver;
 pub(crate) use destination::check_archive;
 pub use monitor::ArchiveStatus;
+pub(crate) use piece::{PieceContent, Positions, Records, read_piece, write_piece};
 pub use place::{BackupInfo, list_backups, show_moment};
 pub(crate) use record::BackupRecord;
 pub use replay::{OpenedBackup, Wanted};
 pub use take::{BackupProgress, TakenBackup};
 
 /// Microseconds since 1970.
-fn now_micros() -> u64 {
+pub(crate) fn now_micros() -> u64 {
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
     now.unwrap_or_default().as_micros() as u64
 }

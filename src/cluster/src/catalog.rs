@@ -7,6 +7,7 @@ mod composite;
 mod definitions;
 mod domain;
 mod edit;
+mod external;
 mod foreign_key;
 mod lookup;
 mod object;
@@ -33,6 +34,8 @@ pub use boot::{BOOTSTRAP_ROLE, PG_CATALOG_SCHEMA, PUBLIC_SCHEMA};
 pub use composite::{Composite, row_within};
 pub use definitions::Definitions;
 pub use domain::{Domain, DomainCheck};
+pub use edit::CatalogEdit;
+pub use external::{External, ExternalKind, Model, SubscribedTable, Subscription};
 pub use foreign_key::{ForeignKey, ReferentialAction, Referrer};
 use imbl::OrdMap;
 use lookup::{Keys, ShardOwners};
@@ -157,6 +160,9 @@ pub struct Database {
     /// Functions and procedures.
     #[serde(default, skip_serializing_if = "Routines::is_empty")]
     pub routines: Routines,
+    /// Models and subscriptions, by oid.
+    #[serde(default, with = "arc_map", skip_serializing_if = "OrdMap::is_empty")]
+    pub externals: OrdMap<u32, Arc<External>>,
     /// Installed extensions: name and the schema's oid. `vector` is there from the start, as template databases have it.
     pub extensions: OrdMap<String, u32>,
     /// Comments: (class oid, object oid, column number or 0) to text.
@@ -548,46 +554,6 @@ pub struct View {
     /// The routines that its stored expressions call.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub calls: Vec<RoutineCall>,
-}
-
-/// A change. Whole objects are put, so that applying one needs no look at what was there.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[allow(missing_docs)] // verb and object say it
-pub enum CatalogEdit {
-    PutDatabase(#[serde(with = "arc")] Arc<Database>),
-    DropDatabase(DatabaseId),
-    PutRole(#[serde(with = "arc")] Arc<Role>),
-    DropRole(u32),
-    PutSchema(DatabaseId, #[serde(with = "arc")] Arc<Schema>),
-    DropSchema(DatabaseId, u32),
-    PutTable(DatabaseId, #[serde(with = "arc")] Arc<Table>),
-    DropTable(DatabaseId, TableId),
-    PutSequence(DatabaseId, #[serde(with = "arc")] Arc<Sequence>),
-    DropSequence(DatabaseId, TableId),
-    PutExtension(DatabaseId, String, u32),
-    DropExtension(DatabaseId, String),
-    PutComment(DatabaseId, (u32, u32, u32), Option<String>),
-    /// Counters only rise.
-    RaiseCounters {
-        next_oid: u32,
-        next_shard: u64,
-    },
-    PutView(DatabaseId, #[serde(with = "arc")] Arc<View>),
-    DropView(DatabaseId, TableId),
-    /// The next value that it gives; `None`: all are used up. [`CatalogEdit::PutSequence`] leaves that as it is.
-    RestartSequence(DatabaseId, TableId, Option<i64>),
-    PutType(DatabaseId, #[serde(with = "arc")] Arc<UserType>),
-    DropType(DatabaseId, u32),
-    PutDomain(DatabaseId, #[serde(with = "arc")] Arc<Domain>),
-    DropDomain(DatabaseId, u32),
-    /// Stores an ACL. `None` removes it, which gives the object its initial ACL again.
-    PutAcl(DatabaseId, Securable, Option<Arc<Acl>>),
-    PutTextSearch(DatabaseId, #[serde(with = "arc")] Arc<TextSearchObject>),
-    DropTextSearch(DatabaseId, u32),
-    PutRoutine(DatabaseId, Arc<Routine>),
-    DropRoutine(DatabaseId, u32),
-    /// [`CatalogEdit::DropType`] drops it.
-    PutComposite(DatabaseId, Arc<Composite>),
 }
 
 /// Names and types of a view's columns, the types as [`Column`] keeps them.

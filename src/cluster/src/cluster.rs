@@ -1,5 +1,6 @@
 //! The door: opens a node's data folder, hands out transactions, runs the upkeep, stops.
 
+pub(crate) mod bucket;
 pub(crate) mod history;
 pub(crate) mod leadership;
 pub(crate) mod open;
@@ -9,6 +10,7 @@ pub(crate) mod sequences;
 pub(crate) mod upkeep;
 
 use crate::backup::{Archiver, BackupProgress, check_archive};
+use crate::cluster::bucket::{Bucket, Durability};
 use crate::cluster::leadership::ServingTerms;
 use crate::cluster::open::{Opened, Seat};
 use crate::cluster::sequences::Sequences;
@@ -49,6 +51,8 @@ pub struct ClusterConfig {
     pub data_dir: PathBuf,
     /// Where segments go; `None`: `data_dir/objects`.
     pub object_store: Option<String>,
+    /// Whether commits wait for the object store.
+    pub durability: Durability,
     /// Bytes of a remote store's objects that are kept in the data folder.
     pub cache_bytes_max: u64,
     /// The process's memory limit.
@@ -92,6 +96,7 @@ impl ClusterConfig {
         ClusterConfig {
             data_dir: data_dir.into(),
             object_store: None,
+            durability: Durability::Disk,
             open_access: false,
             cache_bytes_max: CACHE_BYTES_MAX,
             memory,
@@ -142,6 +147,8 @@ pub struct Cluster {
     pub(crate) archiver: Archiver,
     pub(crate) cuts: Cuts,
     pub(crate) history: history::History,
+    /// Not set if the objects are in the data folder.
+    bucket: std::sync::OnceLock<Arc<Bucket>>,
     pub(crate) workers: Workers,
     pub(crate) monitoring: crate::monitoring::Monitoring,
     pub(crate) session_service: std::sync::OnceLock<Arc<dyn crate::SessionService>>,
@@ -168,6 +175,7 @@ impl Cluster {
                 Error::new(SqlState::CONFIG_FILE_ERROR, message).with_hint("Run \"quiver restore\" again.")
             );
         }
+        Cluster::start_from_bucket(&config).await?;
         if let Some(others) = config.nodes.clone() {
             return Cluster::open_among_others(config, others).await;
         }
@@ -189,6 +197,7 @@ impl Cluster {
         }
         Upkeep::start(&cluster);
         Archiver::start(&cluster);
+        cluster.start_checkpoint_uploads();
         Ok(cluster)
     }
 
@@ -214,6 +223,7 @@ impl Cluster {
             archiver: Archiver::default(),
             cuts: Cuts::default(),
             history: history::History::default(),
+            bucket: Default::default(),
             workers: Workers::default(),
             monitoring: Default::default(),
             session_service: Default::default(),
@@ -251,7 +261,7 @@ impl Cluster {
     }
 
     /// What tells this cluster from others.
-    pub(crate) fn id(&self) -> u64 {
+    pub fn id(&self) -> u64 {
         self.folder.cluster()
     }
 
@@ -319,7 +329,8 @@ impl Cluster {
     /// is alone goes on to answer what it can.
     pub fn failure(&self) -> Option<Error> {
         let raft = self.proposer.raft().ok()?;
-        if let Some(error) = self.history.failure().or_else(|| self.nodes.as_ref()?.failure()) {
+        let of_store = self.history.failure().or_else(|| self.bucket.get()?.failure());
+        if let Some(error) = of_store.or_else(|| self.nodes.as_ref()?.failure()) {
             return Some(error).filter(|_| !self.is_stopping());
         }
         raft.failure().filter(|_| self.nodes.is_some() && !self.is_stopping() && !self.is_sole_voter())
@@ -337,9 +348,23 @@ impl Cluster {
         }
         self.archiver.finish(self).await;
         self.record_before_shutdown().await;
+        self.checkpoint_to_store().await;
         // Nobody waits for a store in trouble: what a job wanted to write there is in the log.
         self.data.values().for_each(|group| group.env.objects.close());
         self.disk.close();
+        let has_log = self.close_bucket_after(self.finish_work()).await;
+        let checkpoint = if has_log { self.checkpoint().await } else { Ok(()) };
+        let cluster = self.clone();
+        let stopped = tokio::task::spawn_blocking(move || cluster.proposer.stop()).await;
+        let closed = self.nodes.as_ref().map_or(Ok(()), |nodes| nodes.standing.close());
+        self.folder.unlock();
+        stopped.map_err(|panic| Error::internal(format!("could not stop the Raft log: {panic}")))?;
+        closed?;
+        checkpoint
+    }
+
+    /// Ends the background work and returns the unused sequence values.
+    async fn finish_work(self: &Arc<Self>) {
         self.upkeep.stop().await;
         if let Some(nodes) = &self.nodes {
             nodes.stop_listening();
@@ -353,14 +378,6 @@ impl Cluster {
                  restart"
             );
         }
-        let checkpoint = self.checkpoint().await;
-        let cluster = self.clone();
-        let stopped = tokio::task::spawn_blocking(move || cluster.proposer.stop()).await;
-        let closed = self.nodes.as_ref().map_or(Ok(()), |nodes| nodes.standing.close());
-        self.folder.unlock();
-        stopped.map_err(|panic| Error::internal(format!("could not stop the Raft log: {panic}")))?;
-        closed?;
-        checkpoint
     }
 
     /// Ends as a crash would: no checkpoint, no flush.

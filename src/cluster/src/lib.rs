@@ -77,6 +77,7 @@ pub use catalog::{
     is_partition_key_type,
 };
 pub use catalog::{CheckOption, Deferral, Policy, PolicyCommand, PolicyCondition, RowSecurity, ViewOptions};
+pub use catalog::{External, ExternalKind, Model, SubscribedTable, Subscription};
 pub use catalog::{
     Language, ParameterMode, Routine, RoutineCall, RoutineCopy, RoutineParameter, RoutineVolatility,
     Routines, Trigger, TriggerEvent, TriggerFiring,
@@ -86,6 +87,7 @@ pub use catalog::{
     TextSearchCopy, TextSearchDefinition, TextSearchObject, TextSearchObjects, TokenMappings,
     may_name_text_search,
 };
+pub use cluster::bucket::Durability;
 pub use cluster::upkeep::RunningJob;
 pub use cluster::{Cluster, ClusterConfig, ROW_BYTES_MAX};
 pub use cuts::{Consistency, Cut, Reads};

@@ -9,6 +9,7 @@ mod bits;
 mod bytes;
 mod cast;
 mod checked_sum;
+mod chunks;
 mod collation;
 mod collect;
 mod containment;
@@ -163,7 +164,8 @@ pub struct Function {
     keeps_constants: bool,
     body: Body,
     signature: Signature,
-    pace: Pace,
+    /// It is `None` for a function that checks for a cancel itself.
+    pace: Option<Pace>,
     /// How another node makes it, if it is in no table of functions and needs no catalog.
     recipe: Option<Recipe>,
 }
@@ -196,7 +198,7 @@ impl Function {
             keeps_constants: false,
             body: Arc::new(body),
             signature: Signature::variadic_any(volatility),
-            pace: Pace::default(),
+            pace: Some(Pace::default()),
             recipe: None,
         }
     }
@@ -215,6 +217,12 @@ impl Function {
     /// Constants come as arrays of one row: see [`Args::is_constant`].
     pub fn keeping_constants(mut self) -> Function {
         self.keeps_constants = true;
+        self
+    }
+
+    /// Gets whole batches however long it takes for them.
+    pub fn unpaced(mut self) -> Function {
+        self.pace = None;
         self
     }
 
@@ -322,7 +330,7 @@ impl ScalarUDFImpl for Function {
         let once = constant && self.signature.volatility != Volatility::Volatile;
         let rows = if once { 1 } else { args.number_rows };
         let repeated = if self.keeps_constants { rows } else { pieces::rows_at_once(&args.args, rows) };
-        let at_once = || self.pace.rows_at_once().min(repeated);
+        let at_once = || self.pace.as_ref().map_or(usize::MAX, Pace::rows_at_once).min(repeated);
         if !once && at_once() < rows {
             return pieces::in_pieces(self, &args, at_once, None);
         }
@@ -331,7 +339,8 @@ impl ScalarUDFImpl for Function {
         let array = |arg: &ColumnarValue| arg.to_array(if is_kept(arg) { 1 } else { rows });
         let arrays = args.args.iter().map(array).collect::<DfResult<Vec<_>>>()?;
         let types = types(&args.arg_fields);
-        let result = self.pace.timed(rows, || (self.body)(&Args { arrays: &arrays, types: &types, rows }));
+        let body = || (self.body)(&Args { arrays: &arrays, types: &types, rows });
+        let result = self.pace.as_ref().map_or_else(body, |pace| pace.timed(rows, body));
         // Constants are evaluated even for a batch without rows, which must not raise an error.
         if result.is_err() && args.number_rows == 0 {
             return Ok(ColumnarValue::Array(arrow::array::new_empty_array(args.return_field.data_type())));
@@ -486,6 +495,7 @@ pub fn fixed() -> &'static HashMap<String, Arc<ScalarUDF>> {
             text_search::functions(),
             vec![
                 between::between_once(),
+                chunks::chunk_text(),
                 pattern::unchecked_like_escape(),
                 similar_to_escape(),
                 number_parse::to_number(),

@@ -188,6 +188,8 @@ impl Properties {
             "phraseto_tsquery" | "plainto_tsquery" | "to_tsvector" | "tsvector_concat" | "websearch_to_tsquery" => {
                 Properties { fails: Fails::OutOfRange, ..DEFAULT }
             }
+            "embed" | "embed_async" | "embed_query" | "rerank" => Properties { reads: Reads::Statement, ..DEFAULT },
+            "quiver.wait_for_lsn" => Properties { effect: Effect::Changes, waits: true, ..ON_LEADER },
             "get_current_ts_config" => Properties { reads: Reads::Statement, ..DEFAULT },
             // With two arguments, ts_rewrite() waits for a query, as ts_stat() does.
             "ts_rewrite" | "ts_stat_list" => Properties { waits: true, ..DEFAULT },

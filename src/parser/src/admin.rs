@@ -1,8 +1,12 @@
-//! The syntax trees of statements about roles and databases.
+//! The syntax trees of statements about roles, databases, models and subscriptions.
+
+mod external;
+
+pub use external::{Embedding, ModelCommand, Options, SubscriptionCommand};
 
 use quiver_base::Secret;
 
-/// A statement about roles or databases.
+/// A statement about roles, databases, models or subscriptions.
 #[derive(Clone, Debug)]
 #[allow(missing_docs)] // the fields are named after the clauses
 pub enum AdminCommand {
@@ -36,6 +40,10 @@ pub enum AdminCommand {
     AlterDatabaseSetting { name: String, change: SettingChange },
     /// DROP DATABASE.
     DropDatabase { name: String, if_exists: bool, force: bool },
+    /// A statement about the model with this name.
+    Model(String, ModelCommand),
+    /// A statement about the subscription with this name.
+    Subscription(String, SubscriptionCommand),
 }
 
 /// A role as statements name it.

@@ -13,13 +13,16 @@ const NESTING_MAX: usize = 8;
 /// Stands in for a password.
 const HIDDEN: &str = "'********'";
 
+/// The words after which a literal is a password, a connection string or a key.
+const SECRET_WORDS: [&str; 3] = ["password", "connection", "api_key"];
+
 struct Literal {
     /// The literal's bytes in the query, with its quotes.
     range: Range<usize>,
     value: String,
     /// The literal has the form `E'...'`.
     has_escapes: bool,
-    /// The literal follows the word PASSWORD.
+    /// The literal follows one of the [`SECRET_WORDS`].
     is_password: bool,
     /// The literal is the body of a DO statement, or lies within one and may be executed.
     is_code: bool,
@@ -41,9 +44,12 @@ fn literals(sql: &str, is_within_code: bool) -> Option<Vec<Literal>> {
         sql.len() - characters.as_str().len()
     };
     let (mut found, mut is_password, mut is_in_do) = (Vec::new(), false, None);
+    let mut follows_key = false;
     for token in tokens {
         let is_word = |expected: &str| matches!(&token.token, Token::Word(word) if word.quote_style.is_none() && word.value.eq_ignore_ascii_case(expected));
-        let (is_do, precedes_password) = (is_word("do"), is_word("password"));
+        let (is_do, is_key) = (is_word("do"), is_word("api_key"));
+        let precedes_password =
+            SECRET_WORDS.into_iter().any(is_word) || follows_key && token.token == Token::Eq;
         let (value, has_escapes) = match token.token {
             Token::Whitespace(_) => continue,
             Token::EscapedStringLiteral(value) => (value, true),
@@ -51,7 +57,7 @@ fn literals(sql: &str, is_within_code: bool) -> Option<Vec<Literal>> {
             Token::DollarQuotedString(string) => (string.value, false),
             other => {
                 is_in_do = if other == Token::SemiColon { None } else { is_in_do.or(Some(is_do)) };
-                is_password = precedes_password;
+                (is_password, follows_key) = (precedes_password, is_key);
                 continue;
             }
         };
@@ -102,19 +108,22 @@ fn find_backslash_quote(sql: &str, depth: usize) -> Option<usize> {
     literals(sql, false)?.into_iter().find(is_unsafe).map(|literal| literal.range.start)
 }
 
-/// Returns `sql` with a placeholder for each literal after the word PASSWORD, also within DO blocks.
+/// Returns `sql` with a placeholder for each literal after PASSWORD, CONNECTION or `api_key =`, also within DO blocks.
 pub fn without_passwords(sql: &str) -> Cow<'_, str> {
     hide_passwords(sql, 0)
 }
 
 fn hide_passwords(sql: &str, depth: usize) -> Cow<'_, str> {
-    const WORD: &[u8] = b"password";
-    let Some(first) = sql.as_bytes().windows(WORD.len()).position(|it| it.eq_ignore_ascii_case(WORD)) else {
+    let end_of = |word: &str| {
+        let mut windows = sql.as_bytes().windows(word.len());
+        windows.position(|it| it.eq_ignore_ascii_case(word.as_bytes())).map(|at| at + word.len())
+    };
+    let Some(end) = SECRET_WORDS.into_iter().filter_map(end_of).min() else {
         return Cow::Borrowed(sql);
     };
     let Some(literals) = literals(sql, depth > 0).filter(|_| depth < NESTING_MAX) else {
         // The text is malformed or was truncated, so the end of a password cannot be found.
-        return Cow::Owned(format!("{} ...", &sql[..first + WORD.len()]));
+        return Cow::Owned(format!("{} ...", &sql[..end]));
     };
     let (mut shown, mut copied) = (String::new(), 0);
     for literal in literals {

@@ -10,6 +10,7 @@ mod cursors;
 mod databases;
 mod drop;
 mod embedded;
+mod external;
 mod lock;
 mod maintenance;
 mod missing;
@@ -147,6 +148,9 @@ const ROLE: [&str; 3] = ["role", "user", "group"];
 impl Cursor<'_> {
     fn create(&mut self) -> Result<Statement> {
         self.refuse_missing_kind("CREATE")?;
+        if let Some(command) = self.external("create")? {
+            return Ok(command.into());
+        }
         if let Some(statement) = self.create_routine()? {
             return Ok(Ddl::Routine(statement).into());
         }
@@ -208,6 +212,9 @@ impl Cursor<'_> {
     fn alter(&mut self) -> Result<Statement> {
         use crate::ddl::RelationKind::{Index, MaterializedView, Table, View};
         self.refuse_missing_kind("ALTER")?;
+        if let Some(command) = self.external("alter")? {
+            return Ok(command.into());
+        }
         if let Some(statement) = self.alter_routine()? {
             return Ok(Ddl::Routine(statement).into());
         }
@@ -256,6 +263,9 @@ impl Cursor<'_> {
             return Ok(statement.into());
         }
         self.refuse_missing_kind("DROP")?;
+        if let Some(command) = self.external("drop")? {
+            return Ok(command.into());
+        }
         if let Some(statement) = self.drop_routine()? {
             return Ok(Ddl::Routine(statement).into());
         }

@@ -49,13 +49,16 @@ struct Recovery {
     /// Go on without the objects that this node lacks: the rows in them are lost
     #[arg(long)]
     accept_missing: bool,
+    /// Fill an empty data directory from the --object-store, after all data directories are lost
+    #[arg(long)]
+    from_bucket: bool,
 }
 
 /// What is done with a data folder.
 enum Task {
     Serve,
     Demo,
-    Recover { accept_missing: bool },
+    Recover { accept_missing: bool, from_bucket: bool },
     Restore(Box<backup::Restore>),
 }
 
@@ -77,7 +80,9 @@ pub(crate) fn run(cli: Cli) -> Result<()> {
         Command::Nodes(address) => return nodes::print(&address),
         Command::Start(options) => (options, Task::Serve),
         Command::Demo(options) => (options, Task::Demo),
-        Command::Recover(Recovery { options, accept_missing }) => (options, Task::Recover { accept_missing }),
+        Command::Recover(Recovery { options, accept_missing, from_bucket }) => {
+            (options, Task::Recover { accept_missing, from_bucket })
+        }
     };
     let config = Config::load(options.clone())?;
     if config.worker_role.is_some() && !matches!(task, Task::Serve) {
@@ -98,8 +103,8 @@ pub(crate) fn run(cli: Cli) -> Result<()> {
         .build()
         .map_err(|cause| Error::io("cannot start threads", cause))?;
     match &task {
-        Task::Recover { accept_missing } => {
-            return runtime.block_on(server::recover(&config, *accept_missing));
+        Task::Recover { accept_missing, from_bucket } => {
+            return runtime.block_on(server::recover(&config, *accept_missing, *from_bucket));
         }
         Task::Restore(restore) => return runtime.block_on(backup::restore(restore, &config)),
         Task::Serve | Task::Demo => {}

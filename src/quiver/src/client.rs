@@ -1,16 +1,13 @@
 //! A connection to a running server, for the commands that ask one.
 
-mod parameters;
 mod tls;
-mod verifier;
 
 use clap::Args;
-use parameters::Parameters;
 use quiver_base::{Error, Result, SqlState};
+use quiver_wire::outgoing::{Attempt, Encryption, Parameters};
 use std::error::Error as _;
 use std::time::Duration;
-use tls::{Connector, Encryption};
-use tokio_postgres::config::SslMode;
+use tls::{Connector, ssl_mode};
 use tokio_postgres::{AsyncMessage, Client, Config, SimpleQueryMessage};
 
 /// The default of `connect_timeout`, in seconds.
@@ -68,15 +65,15 @@ pub(crate) async fn connect(address: &Address) -> Result<Client> {
     let mut failures = Vec::new();
     for host in parameters.by_host()? {
         let mut config: Config = host.to_connection_string().parse().map_err(|cause| failed(&cause))?;
-        let ((first, second), connector) = (encryption.attempts, encryption.connector());
-        match connect_once(config.ssl_mode(first), connector.clone()).await {
+        let ((first, second), connector) = (encryption.attempts, Connector::new(&encryption));
+        match connect_once(config.ssl_mode(ssl_mode(first)), connector.clone()).await {
             Ok(client) => return Ok(client),
             Err((error, is_refused)) => {
                 failures.push(error);
                 // A second attempt helps only if it differs from the first in whether it is encrypted.
-                let differs = if first == SslMode::Disable { is_refused } else { connector.is_used() };
+                let differs = if first == Attempt::Plain { is_refused } else { connector.is_used() };
                 let Some(second) = second.filter(|_| differs) else { continue };
-                match connect_once(config.ssl_mode(second), connector).await {
+                match connect_once(config.ssl_mode(ssl_mode(second)), connector).await {
                     Ok(client) => return Ok(client),
                     Err((error, _)) => failures.push(error),
                 }

@@ -3,7 +3,8 @@
 use crate::log_format::LogFormat;
 use clap::{Args, ValueEnum};
 use quiver_base::{Error, Result, SqlState};
-use quiver_cluster::{NodesConfig, ROW_BYTES_MAX, RpcConfig, TlsConfig, WorkerRole};
+use quiver_cluster::{Durability, NodesConfig, ROW_BYTES_MAX, RpcConfig, TlsConfig, WorkerRole};
+use quiver_models::Allowed;
 use quiver_sql::{HbaSource, TlsFiles};
 use quiver_storage::objects::CACHE_BYTES_MAX;
 use serde::{Deserialize, Deserializer};
@@ -54,6 +55,9 @@ pub(crate) struct Options {
     /// Where segments go: file:///path, s3://bucket/prefix, gs://…, az://… [default: inside the data directory]
     #[arg(long, env = "QUIVER_OBJECT_STORE", value_name = "URL", hide_env_values = true)]
     object_store: Option<String>,
+    /// Where a commit is stored before it is acknowledged. With bucket, a server can start from its --object-store alone [default: disk]
+    #[arg(long, env = "QUIVER_DURABILITY", value_name = "MODE")]
+    durability: Option<DurabilityOption>,
     /// Disk space in the data directory for cached copies of a remote store's objects [default: 64GB]
     #[arg(long, env = "QUIVER_CACHE_SIZE", value_name = "SIZE")]
     cache_size: Option<String>,
@@ -85,6 +89,10 @@ pub(crate) struct Options {
     )]
     #[serde(default, deserialize_with = "addresses")]
     export_to: Option<Vec<String>>,
+    /// Endpoints and directories that models may use, as URL prefixes, absolute paths and the word huggingface [default: none]
+    #[arg(long, env = "QUIVER_MODELS_FROM", value_name = "URL,…", value_delimiter = ',')]
+    #[serde(default, deserialize_with = "addresses")]
+    models_from: Option<Vec<String>>,
     /// Gives a new cluster's databases open access: every role may use, alter and drop every object, as in the releases without
     /// privileges. Has no effect on a cluster that exists [default: false]
     #[arg(long, env = "QUIVER_OPEN_ACCESS", value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
@@ -160,6 +168,16 @@ enum Role {
     Data,
 }
 
+/// Where a commit is stored before it is acknowledged.
+#[derive(Clone, Copy, Debug, ValueEnum, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum DurabilityOption {
+    /// On the disks of a majority of the replicas
+    Disk,
+    /// Also in the object store
+    Bucket,
+}
+
 /// Settings in force.
 #[derive(Clone, Debug)]
 pub(crate) struct Config {
@@ -173,10 +191,12 @@ pub(crate) struct Config {
     pub(crate) console_hosts: Vec<String>,
     pub(crate) nodes: Option<NodesConfig>,
     pub(crate) object_store: Option<String>,
+    pub(crate) durability: Durability,
     pub(crate) archive: Option<String>,
     pub(crate) archive_retention: Option<Duration>,
     pub(crate) import_from: Vec<String>,
     pub(crate) export_to: Vec<String>,
+    pub(crate) models_from: Allowed,
     pub(crate) open_access: bool,
     pub(crate) password: Option<quiver_base::Secret<String>>,
     pub(crate) tls: Option<TlsFiles>,
@@ -223,6 +243,10 @@ impl Config {
             console_hosts: given.console_hosts.or(file.console_hosts).unwrap_or_default(),
             nodes: nodes(given.rpc.or(file.rpc), given.join.or(file.join), rpc_tls)?,
             object_store: given.object_store.or(file.object_store),
+            durability: match given.durability.or(file.durability) {
+                None | Some(DurabilityOption::Disk) => Durability::Disk,
+                Some(DurabilityOption::Bucket) => Durability::Bucket,
+            },
             archive: given.archive.or(file.archive),
             archive_retention: given
                 .archive_retention
@@ -231,6 +255,7 @@ impl Config {
                 .transpose()?,
             import_from: locations("import-from", given.import_from.or(file.import_from))?,
             export_to: locations("export-to", given.export_to.or(file.export_to))?,
+            models_from: Allowed::parse(&given.models_from.or(file.models_from).unwrap_or_default())?,
             open_access: given.open_access.or(file.open_access).unwrap_or(false),
             password: given.password.or(file.password),
             tls: tls_files(given.tls_cert.or(file.tls_cert), given.tls_key.or(file.tls_key))?,
@@ -268,6 +293,9 @@ impl Config {
         };
         if self.archive_retention.is_some() && self.archive.is_none() {
             return Err(config_error("archive-retention requires archive to be set"));
+        }
+        if self.durability == Durability::Bucket && self.object_store.is_none() {
+            return Err(config_error("durability \"bucket\" requires object-store to be set"));
         }
         if let Some(host) = self.console_hosts.iter().find(|host| host.contains([':', '/', '*', ' '])) {
             let message = format!("console-hosts takes names without a scheme, port or wildcard: \"{host}\"");

@@ -6,7 +6,7 @@ use crate::signals::Signals;
 use crate::{console, http_listener};
 use axum::Router;
 use quiver_base::{Error, MemoryBudget, Result, SqlState};
-use quiver_cluster::{Cluster, ClusterConfig};
+use quiver_cluster::{Cluster, ClusterConfig, show_moment};
 use quiver_exec::Engine;
 use quiver_sql::{Reload, ServerConfig, SqlServer};
 use quiver_storage::StorageOptions;
@@ -46,6 +46,7 @@ impl Server {
             tls: config.tls.clone(),
             hba: config.hba.clone(),
             session_options: config.session_options.clone(),
+            models_from: config.models_from.clone(),
             max_connections: config.max_connections,
             message_bytes_max: config.message_bytes,
             ..ServerConfig::new(config.listen)
@@ -110,6 +111,10 @@ impl Server {
             async move {
                 let stopped = async {
                     stop.cancelled().await;
+                    // The node that stops last has no quorum, so it could not upload the last checkpoint.
+                    if cluster.has_other_nodes() {
+                        cluster.checkpoint_to_store().await;
+                    }
                     // Another node serves before this one stops to.
                     cluster.hand_over().await;
                 };
@@ -145,6 +150,7 @@ pub(crate) fn cluster_config(config: &Config, memory: Arc<MemoryBudget>) -> Clus
     ClusterConfig {
         data_dir: config.data_dir.clone(),
         object_store: config.object_store.clone(),
+        durability: config.durability,
         cache_bytes_max: config.cache_bytes,
         memory,
         storage: StorageOptions {
@@ -172,10 +178,13 @@ pub(crate) fn cluster_config(config: &Config, memory: Arc<MemoryBudget>) -> Clus
 }
 
 /// Makes the data folder the only node of a new cluster, and says so. An error if it lacks objects, unless that is accepted.
-pub(crate) async fn recover(config: &Config, accepts_missing: bool) -> Result<()> {
+pub(crate) async fn recover(config: &Config, accepts_missing: bool, from_bucket: bool) -> Result<()> {
     let memory = MemoryBudget::new(config.memory_limit_bytes);
     let cluster_config = ClusterConfig { nodes: None, ..cluster_config(config, memory) };
-    if !accepts_missing {
+    if from_bucket {
+        let at = Cluster::fill_from_bucket(cluster_config.clone()).await?;
+        println!("recovered all commits up to {}", show_moment(at));
+    } else if !accepts_missing {
         Cluster::refuse_lossy_recovery(&cluster_config).await?;
     }
     let missing = Cluster::go_on_alone(cluster_config).await?;

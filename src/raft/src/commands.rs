@@ -5,7 +5,9 @@ use quiver_base::{GroupId, LogIndex, Result};
 use raft::prelude::Snapshot;
 use tokio::sync::oneshot;
 
-use crate::group::{ArrivalJob, Arrived, CheckpointJob, Group, LogEnd, MembershipRequest, Proposal};
+use crate::group::{
+    ApplyLimit, ArrivalJob, Arrived, CheckpointJob, Group, LogEnd, MembershipRequest, Proposal,
+};
 
 /// Whoever waits for an answer of the event loop.
 pub(crate) type Answer<T> = oneshot::Sender<Result<T>>;
@@ -20,6 +22,7 @@ pub(crate) enum Command {
     /// Sets the floor of a replica that may be an older copy. Answered like `Add`.
     Floor(GroupId, LogEnd, Sender<Result<()>>),
     Propose(GroupId, Proposal),
+    LimitApply(GroupId, ApplyLimit),
     Membership(GroupId, MembershipRequest),
     Transfer(GroupId, u64, Answer<()>),
     Campaign(GroupId, Answer<()>),

@@ -205,6 +205,7 @@ impl EventLoop {
             }
             Command::Remove(id, done) => self.remove(id, done)?,
             Command::Propose(id, proposal) => self.queue(id, proposal),
+            Command::LimitApply(id, limit) => drop(self.touch(id).map(|group| group.limit_apply(limit))),
             Command::Membership(id, request) => match self.touch(id) {
                 Ok(group) => group.change_membership(request),
                 Err(e) => drop(request.done.send(Err(e))),

@@ -71,7 +71,7 @@ pub use checkpoint::{CheckpointStore, FileCheckpoints};
 pub use clock::{Clock, SET_BACK_MIN, boot_time};
 pub use config::RaftConfig;
 pub use fs::{DiskFs, RaftFile, RaftFs, ReservedFs};
-pub use group::LogEnd;
+pub use group::{ApplyLimit, LogEnd};
 pub use incarnation::{Incarnation, Incarnations};
 pub use machine::{DecodedState, Entry, Leadership, SnapshotDecoder, SnapshotEncoder, StateMachine};
 pub use node::{EncodedGroup, FrozenGroup, LogRecord, Peer, RaftNode};

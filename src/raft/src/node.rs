@@ -24,7 +24,7 @@ use crate::config::RaftConfig;
 use crate::driver::{Driver, Parts, Threads};
 use crate::event_loop::EventLoop;
 use crate::fs::RaftFs;
-use crate::group::{Group, LogEnd, Membership, MembershipRequest, Proposal};
+use crate::group::{ApplyLimit, Group, LogEnd, Membership, MembershipRequest, Proposal};
 use crate::identity;
 use crate::jobs::Worker;
 use crate::log::{GroupLog, GroupState, SharedLog};
@@ -322,6 +322,11 @@ impl RaftNode {
             self.command(Command::Propose(group, proposal))?;
         }
         answer.await.unwrap_or_else(|_| Err(self.0.shared.failure()))
+    }
+
+    /// Keeps this node from applying entries past a limit, as long as it leads in the limit's term.
+    pub fn limit_apply(&self, group: GroupId, limit: ApplyLimit) -> Result<()> {
+        self.command(Command::LimitApply(group, limit))
     }
 
     /// Takes a frame that another node's `Wire` sent. Never blocks; drops it when too many wait.

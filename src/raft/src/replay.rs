@@ -15,7 +15,7 @@ use crate::fs::RaftFs;
 use crate::identity;
 use crate::log::{GroupLog, GroupState, SharedLog};
 use crate::machine::{Entry, StateMachine};
-use crate::node::LOG_DIR;
+use crate::node::{LOG_DIR, Peer};
 
 /// A group of a backup with the state machine that has its state.
 pub struct ReplayedGroup {
@@ -58,6 +58,12 @@ impl ReplayedGroup {
             self.tell(&entry.data);
         }
         Ok(())
+    }
+
+    /// Makes a replica the only member of the group.
+    pub fn keep_only(&mut self, peer: Peer) {
+        self.frame.conf_state = (vec![peer.replica.0], Vec::new()).into();
+        self.frame.peers.nodes = [(peer.replica.0, peer.node.0)].into();
     }
 
     /// Whether an entry was proposed by a user of the log. Raft's own entries change no state machine.

@@ -1,10 +1,12 @@
-//! Statements about what all databases share: roles, memberships, databases, the settings that sessions begin with. Parsed by
-//! hand; carried out as edits of the catalog inside the session's transaction.
+//! Statements about what all databases share: roles, memberships, databases, the settings that sessions begin with; and about
+//! models and subscriptions. They are carried out as edits of the catalog inside the session's transaction.
 
 mod database;
 mod membership;
+mod model;
 mod role;
 mod setting;
+mod subscription;
 
 use crate::outcome::Outcome;
 use crate::privileges::shared_objects::{name_of, no_role, require_set_role, role_id, role_oid};
@@ -38,6 +40,8 @@ pub(crate) async fn execute(ctx: &mut StatementContext<'_>, command: &AdminComma
         C::RenameDatabase { name, to } => database::rename(ctx, name, to).await?,
         C::AlterDatabaseSetting { name, change } => setting::of_database(ctx, name, change).await?,
         C::DropDatabase { name, if_exists, force } => database::drop(ctx, name, *if_exists, *force).await?,
+        C::Model(name, command) => Box::pin(model::execute(ctx, name, command)).await?,
+        C::Subscription(name, command) => Box::pin(subscription::execute(ctx, name, command)).await?,
     };
     see_catalog(ctx);
     Ok(Outcome::Done(tag.to_owned()))
@@ -73,6 +77,16 @@ fn role_named(ctx: &StatementContext<'_>, name: &str) -> Result<Role> {
 
 async fn put(ctx: &mut StatementContext<'_>, role: Role) -> Result<()> {
     ctx.txn.edit(vec![CatalogEdit::PutRole(Arc::new(role))]).await
+}
+
+/// Runs DDL that a statement has written for itself.
+async fn run_ddl(ctx: &mut StatementContext<'_>, sql: &str) -> Result<()> {
+    match quiver_parser::parse(sql)?.pop().map(|parsed| parsed.statement) {
+        Some(quiver_parser::Statement::Ddl(statement)) => {
+            Box::pin(crate::ddl::execute(ctx, &statement)).await.map(drop)
+        }
+        _ => Err(Error::internal("a generated statement is not DDL")),
+    }
 }
 
 fn skipping(ctx: &mut StatementContext<'_>, message: String) {

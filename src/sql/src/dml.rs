@@ -9,6 +9,7 @@ mod conflict;
 mod constraint_modes;
 mod current_of;
 mod defaults;
+mod embedded;
 mod evaluate;
 mod find;
 mod held;

@@ -22,10 +22,10 @@ mod server;
 mod session;
 mod statement;
 mod system_time;
+mod workers;
 
 pub use backup::parse_moment;
 pub use quiver_analyzer::context::BLOCKING_CALLS_MAX;
 pub use quiver_wire::connection::Encryption;
-pub use quiver_wire::tls::end_point as tls_end_point;
 pub use quiver_wire::{HbaSource, TlsFiles};
 pub use server::{Gateway, Reload, ServerConfig, SqlServer, Visitor};

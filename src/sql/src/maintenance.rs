@@ -35,6 +35,7 @@ pub(crate) async fn execute(ctx: &mut StatementContext<'_>, command: &Maintenanc
         }
         MaintenanceCommand::Checkpoint => {
             ctx.cluster.checkpoint_making_room().await?;
+            ctx.cluster.checkpoint_to_store().await;
             Ok(Outcome::Done("CHECKPOINT".to_owned()))
         }
         MaintenanceCommand::Reindex { kind, name, concurrently } => {

@@ -1,14 +1,17 @@
 //! Counters of connections and statements, and how long statements took.
 
+use quiver_backends::{Backends, Workers};
 use quiver_base::SqlState;
 use quiver_cluster::{Cluster, MetricKind, Metrics, MetricsSource};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 /// Counters, for /metrics.
 #[derive(Debug, Default)]
 pub(crate) struct SqlMetrics {
+    /// The server's sessions, which know the state of the workers.
+    backends: Weak<Backends>,
     connections_limit: u64,
     connections: AtomicU64,
     connections_total: AtomicU64,
@@ -98,6 +101,9 @@ impl MetricsSource for SqlMetrics {
         for ((_, cause), count) in FAULTS.iter().zip(&self.faults) {
             faults.sample(&[("cause", cause)], get(count) as f64);
         }
+        if let Some(backends) = self.backends.upgrade() {
+            collect_workers(&backends.workers, metrics);
+        }
         let statements = self.latencies.iter().flat_map(|latencies| &latencies.counts).map(get).sum();
         metrics.counter("quiver_statements_total", "Statements completed", statements);
         let durations =
@@ -115,11 +121,36 @@ impl MetricsSource for SqlMetrics {
     }
 }
 
+/// Sums up the workers, because anybody who reaches the HTTP port can read the metrics. The views have the names.
+fn collect_workers(workers: &Workers, metrics: &mut Metrics) {
+    let subscriptions = workers.subscriptions.lock();
+    let failing = subscriptions.values().filter(|it| it.error.is_some()).count() as u64;
+    let running = subscriptions.values().filter(|it| it.pid.is_some() || it.error.is_some());
+    let lag = running.filter_map(|it| it.lag_seconds()).fold(0.0, f64::max);
+    drop(subscriptions);
+    metrics.gauge("quiver_subscriptions_failing", "Subscriptions that an error has stopped", failing);
+    metrics
+        .add(MetricKind::Gauge, "quiver_subscription_lag_seconds", "The greatest lag of a subscription")
+        .sample(&[], lag);
+    let embeddings = workers.embeddings.lock();
+    let (pending, failed) =
+        (embeddings.values().map(|it| it.pending), embeddings.values().map(|it| it.failures.len() as u64));
+    metrics.gauge("quiver_embeddings_pending", "Rows that wait for their vectors", pending.sum());
+    metrics.gauge("quiver_embeddings_failed", "Rows whose texts a model has refused", failed.sum());
+}
+
 impl SqlMetrics {
     /// New counters, which the node reports among its metrics.
-    pub(crate) fn register(cluster: &Cluster, connections_limit: usize) -> Arc<SqlMetrics> {
-        let metrics =
-            Arc::new(SqlMetrics { connections_limit: connections_limit as u64, ..SqlMetrics::default() });
+    pub(crate) fn register(
+        cluster: &Cluster,
+        backends: &Arc<Backends>,
+        connections_limit: usize,
+    ) -> Arc<SqlMetrics> {
+        let metrics = Arc::new(SqlMetrics {
+            backends: Arc::downgrade(backends),
+            connections_limit: connections_limit as u64,
+            ..SqlMetrics::default()
+        });
         cluster.set_sql_metrics(metrics.clone());
         metrics
     }

@@ -22,6 +22,11 @@ impl StorageEnv {
         self.pins.defer(paths);
     }
 
+    /// Deletes objects that nothing names any more, as far as the guard permits, and returns their number. Blocks.
+    pub fn delete_unused(&self, paths: Vec<String>) -> Result<usize> {
+        delete(self, paths)
+    }
+
     /// Whether [`StorageEnv::delete_released`] has anything to do.
     pub fn has_released(&self) -> bool {
         self.pins.has_released()

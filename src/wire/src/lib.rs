@@ -11,6 +11,7 @@ pub mod frontend;
 pub mod hba;
 pub mod keepalive;
 pub mod notice;
+pub mod outgoing;
 pub mod recode;
 pub mod scram;
 pub(crate) mod socket;

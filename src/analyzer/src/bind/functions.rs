@@ -7,6 +7,7 @@ mod citext;
 mod export_snapshot;
 mod extensions;
 pub(super) mod maxsim;
+mod models;
 pub(super) mod nesting;
 pub(super) mod overloads;
 mod populate;

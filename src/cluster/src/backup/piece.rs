@@ -16,10 +16,10 @@ const MAGIC: &[u8; 4] = b"QVL1";
 const WATERMARK: u64 = 1 << 63;
 
 /// An entry of each group.
-pub(super) type Positions = BTreeMap<GroupId, LogIndex>;
+pub(crate) type Positions = BTreeMap<GroupId, LogIndex>;
 
 /// For each group, the index behind which its entries begin, and these entries.
-pub(super) type Records = Vec<(GroupId, LogIndex, Vec<LogRecord>)>;
+pub(crate) type Records = Vec<(GroupId, LogIndex, Vec<LogRecord>)>;
 
 /// Entries with the times at which they were applied.
 type TimedEntries = Vec<(u64, Bytes)>;
@@ -87,9 +87,9 @@ impl LogTail {
 }
 
 /// What a piece contains.
-pub(super) struct PieceContent {
+pub(crate) struct PieceContent {
     /// For each group, the index behind which its entries begin, and these entries.
-    pub(super) groups: Vec<(GroupId, LogIndex, TimedEntries)>,
+    pub(crate) groups: Vec<(GroupId, LogIndex, TimedEntries)>,
     /// Empty in the pieces of earlier releases, which sent all objects before the piece that names them.
     pub(super) watermark: Positions,
 }
@@ -104,7 +104,7 @@ impl PieceContent {
     }
 }
 
-pub(super) fn write_piece(records: &Records, watermark: &Positions) -> Bytes {
+pub(crate) fn write_piece(records: &Records, watermark: &Positions) -> Bytes {
     let head = |group: u64, index: &LogIndex| [group.to_le_bytes(), index.0.to_le_bytes()].concat();
     let entries = records.iter().map(|(group, after, records)| {
         let mut part = head(group.0, after);
@@ -120,7 +120,7 @@ pub(super) fn write_piece(records: &Records, watermark: &Positions) -> Bytes {
 }
 
 /// Reads what [`write_piece`] wrote.
-pub(super) fn read_piece(bytes: &Bytes) -> Result<PieceContent> {
+pub(crate) fn read_piece(bytes: &Bytes) -> Result<PieceContent> {
     let read = |part: &[u8]| {
         let (group, rest) = part.split_first_chunk::<8>()?;
         let (after, mut rest) = rest.split_first_chunk::<8>()?;

@@ -46,6 +46,7 @@ impl Database {
             text_search: TextSearchObjects::default(),
             routines: super::Routines::default(),
             extensions: OrdMap::unit("vector".to_owned(), PUBLIC_SCHEMA),
+            externals: OrdMap::new(),
             comments: OrdMap::new(),
             acls: OrdMap::new(),
             open_access: true,

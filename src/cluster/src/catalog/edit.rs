@@ -1,9 +1,56 @@
 //! Applying edits: a new catalog that shares with the old one what did not change. Infallible, since a log entry that holds
 //! edits is applied on every replica: an edit whose database is gone does nothing.
 
-use super::{Catalog, CatalogEdit, Database, Definitions, Sequence};
-use quiver_base::{DatabaseId, ShardId};
+use super::{
+    Acl, Catalog, Composite, Database, Definitions, Domain, External, Role, Routine, Schema, Securable,
+    Sequence, Table, TextSearchObject, UserType, View,
+};
+use crate::shared_serde::arc;
+use quiver_base::{DatabaseId, ShardId, TableId};
+use serde::{Deserialize, Serialize};
 use std::sync::Arc;
+
+/// A change. Whole objects are put, so that applying one needs no look at what was there.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[allow(missing_docs)] // verb and object say it
+pub enum CatalogEdit {
+    PutDatabase(#[serde(with = "arc")] Arc<Database>),
+    DropDatabase(DatabaseId),
+    PutRole(#[serde(with = "arc")] Arc<Role>),
+    DropRole(u32),
+    PutSchema(DatabaseId, #[serde(with = "arc")] Arc<Schema>),
+    DropSchema(DatabaseId, u32),
+    PutTable(DatabaseId, #[serde(with = "arc")] Arc<Table>),
+    DropTable(DatabaseId, TableId),
+    PutSequence(DatabaseId, #[serde(with = "arc")] Arc<Sequence>),
+    DropSequence(DatabaseId, TableId),
+    PutExtension(DatabaseId, String, u32),
+    DropExtension(DatabaseId, String),
+    PutComment(DatabaseId, (u32, u32, u32), Option<String>),
+    /// Counters only rise.
+    RaiseCounters {
+        next_oid: u32,
+        next_shard: u64,
+    },
+    PutView(DatabaseId, #[serde(with = "arc")] Arc<View>),
+    DropView(DatabaseId, TableId),
+    /// The next value that it gives; `None`: all are used up. [`CatalogEdit::PutSequence`] leaves that as it is.
+    RestartSequence(DatabaseId, TableId, Option<i64>),
+    PutType(DatabaseId, #[serde(with = "arc")] Arc<UserType>),
+    DropType(DatabaseId, u32),
+    PutDomain(DatabaseId, #[serde(with = "arc")] Arc<Domain>),
+    DropDomain(DatabaseId, u32),
+    /// Stores an ACL. `None` removes it, which gives the object its initial ACL again.
+    PutAcl(DatabaseId, Securable, Option<Arc<Acl>>),
+    PutTextSearch(DatabaseId, #[serde(with = "arc")] Arc<TextSearchObject>),
+    DropTextSearch(DatabaseId, u32),
+    PutRoutine(DatabaseId, Arc<Routine>),
+    DropRoutine(DatabaseId, u32),
+    /// [`CatalogEdit::DropType`] drops it.
+    PutComposite(DatabaseId, Arc<Composite>),
+    PutExternal(DatabaseId, Arc<External>),
+    DropExternal(DatabaseId, u32),
+}
 
 /// A sequence that is there keeps its position: values may have been given out since the edit was made.
 fn with_position_of(present: Option<&Arc<Sequence>>, sequence: &Arc<Sequence>) -> Arc<Sequence> {
@@ -124,6 +171,12 @@ impl Catalog {
             CatalogEdit::DropRoutine(database, id) => {
                 self.change(*database, |database| database.routines.remove(*id))
             }
+            CatalogEdit::PutExternal(database, object) => self.change(*database, |database| {
+                database.externals.insert(object.oid, object.clone());
+            }),
+            CatalogEdit::DropExternal(database, id) => self.change(*database, |database| {
+                database.externals.remove(id);
+            }),
             CatalogEdit::PutExtension(database, name, schema) => self.change(*database, |database| {
                 database.extensions.insert(name.clone(), *schema);
             }),
@@ -216,7 +269,7 @@ impl Catalog {
     pub(crate) fn with_sequence_position(
         &self,
         database: DatabaseId,
-        sequence: quiver_base::TableId,
+        sequence: TableId,
         next: i64,
         exhausted: bool,
     ) -> Catalog {

@@ -24,6 +24,8 @@ pub(crate) enum CatalogObject {
     TextSearch(DatabaseId),
     /// A function or a procedure.
     Routine(DatabaseId, u32),
+    /// A model or a subscription.
+    External(DatabaseId, u32),
 }
 
 /// An object, and the version that somebody knew; `None`: there was none.
@@ -40,6 +42,7 @@ impl CatalogObject {
             | CatalogObject::TextSearch(database)
             | CatalogObject::Acl(database, _)
             | CatalogObject::Routine(database, _)
+            | CatalogObject::External(database, _)
             | CatalogObject::Type(database, _) => Some(database),
         }
     }
@@ -56,6 +59,7 @@ impl std::fmt::Display for CatalogObject {
             CatalogObject::Extensions(_) => (0, 3079),
             CatalogObject::TextSearch(_) => (0, 3602),
             CatalogObject::Routine(_, id) => (*id, 1255),
+            CatalogObject::External(_, id) => (*id, 6100),
             CatalogObject::Type(_, id) => (*id, 1247),
             CatalogObject::Acl(database, securable) => match securable {
                 Securable::Database => (database.0, 1262),
@@ -105,6 +109,8 @@ impl CatalogEdit {
             }
             CatalogEdit::PutRoutine(database, routine) => CatalogObject::Routine(*database, routine.oid),
             CatalogEdit::DropRoutine(database, id) => CatalogObject::Routine(*database, *id),
+            CatalogEdit::PutExternal(database, object) => CatalogObject::External(*database, object.oid),
+            CatalogEdit::DropExternal(database, id) => CatalogObject::External(*database, *id),
             CatalogEdit::PutAcl(database, securable, _) => CatalogObject::Acl(*database, *securable),
             CatalogEdit::PutComment(..) | CatalogEdit::RaiseCounters { .. } => return None,
         })
@@ -132,6 +138,7 @@ impl Catalog {
             }
             (CatalogObject::Acl(_, securable), Some(database)) => database.acls.contains_key(&securable),
             (CatalogObject::Routine(_, id), Some(database)) => database.routines.get(id).is_some(),
+            (CatalogObject::External(_, id), Some(database)) => database.externals.contains_key(&id),
             (_, None) => false,
         }
     }

@@ -1,4 +1,4 @@
-//! Inverts the edits of the objects in a database. Roles and the properties of databases have no past.
+//! Inverts the edits of the objects in a database. Roles, models, subscriptions and the properties of databases have no past.
 
 use super::{Catalog, CatalogEdit};
 use quiver_base::DatabaseId;
@@ -73,6 +73,8 @@ impl CatalogEdit {
             }
             Edit::PutDatabase(_)
             | Edit::DropDatabase(_)
+            | Edit::PutExternal(..)
+            | Edit::DropExternal(..)
             | Edit::PutRole(_)
             | Edit::DropRole(_)
             | Edit::RaiseCounters { .. } => return None,

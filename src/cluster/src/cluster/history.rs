@@ -18,6 +18,7 @@ use parking_lot::Mutex;
 use quiver_base::{Error, LogIndex, Result, SqlState};
 use quiver_storage::DeletionGuard;
 use quiver_storage::objects::until_cancelled;
+pub(super) use receipt::Receipt;
 use record::Progress;
 use std::collections::HashSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -104,6 +105,10 @@ impl Standpoint for Leader<'_> {
     fn is_alone(&self) -> bool {
         self.cluster.is_sole_voter()
     }
+
+    fn is_proven_newest(&self) -> Result<bool> {
+        self.cluster.is_proven_newest()
+    }
 }
 
 #[derive(Debug)]
@@ -121,6 +126,7 @@ impl DeletionGuard for Guard {
         }
         ledger.keep_if_incomplete(&cluster.leader()?)?;
         paths.retain(|path| !ledger.kept.contains(path));
+        cluster.postpone_checkpointed(&mut paths);
         Ok(paths)
     }
 }
@@ -251,7 +257,7 @@ impl Cluster {
     }
 
     /// Checks and renews the record. If a later history owns the store, the node stops.
-    async fn renew_record(self: &Arc<Self>) -> Result<()> {
+    pub(super) async fn renew_record(self: &Arc<Self>) -> Result<()> {
         let (terms, cluster) = (self.terms(), self.clone());
         let why = match blocking(move || cluster.record()).await? {
             Recorded::Written => return Ok(()),
@@ -280,6 +286,14 @@ impl Cluster {
             nodes.standing.fail(failure.clone());
         }
         Err(self.history.failure.get_or_init(|| failure).clone())
+    }
+
+    /// Fails if a later history has used the store. Blocks.
+    pub(super) fn confirm_history(&self) -> Result<()> {
+        match self.record()? {
+            Recorded::Written | Recorded::Unwritten(_) => Ok(()),
+            Recorded::Overtaken(why) => Err(self.overtaken(&why)),
+        }
     }
 
     fn record(&self) -> Result<Recorded> {

@@ -95,7 +95,7 @@ impl Cluster {
             || Error::new(SqlState::CANNOT_CONNECT_NOW, "this node is not the leader of every Raft group");
         let terms = self.terms().ok_or_else(not_leading)?;
         self.groups().zip(&terms).for_each(|(group, term)| self.cuts.read_leases.begin_term(group, *term));
-        self.begin_history(&terms).await?;
+        self.take_store(&terms).await?;
         self.raise_bound().await?;
         if self.catalog().version == 0 {
             let edits = first_edits(self.data_groups(), self.config.open_access);
@@ -252,7 +252,7 @@ impl Cluster {
     pub(crate) async fn wait_readable(&self, group: &DataGroup) -> Result<()> {
         group.leader_term()?;
         if self.reads_alone(group) {
-            return Ok(());
+            return self.wait_unfenced().await;
         }
         let raft = self.proposer.raft()?;
         if self.is_serving() && raft.holds_lease(GroupId::META) && raft.holds_lease(group.id) {

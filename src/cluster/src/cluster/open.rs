@@ -131,6 +131,9 @@ impl Cluster {
         let cluster = Arc::new(Cluster::of(opened));
         if has_history {
             cluster.open_history(store_use != StoreUse::Claim)?;
+            if store_use == StoreUse::Claim {
+                cluster.open_bucket()?;
+            }
         }
         Ok(cluster)
     }

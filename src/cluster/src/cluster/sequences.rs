@@ -7,7 +7,7 @@ use crate::cluster::Cluster;
 use crate::command::{Command, Kind};
 use crate::meta::{SequenceMove, Version, encode_content};
 use crate::proposer::Stamp;
-use crate::{CatalogEdit, Sequence};
+use crate::{CatalogEdit, Durability, Sequence};
 use bytes::Bytes;
 use own::OwnSequences;
 use parking_lot::Mutex;
@@ -18,6 +18,8 @@ use tokio::sync::OwnedMutexGuard;
 
 /// How many values one log entry makes available, as in PostgreSQL. A crash skips what was left of them.
 const RANGE: usize = 32;
+/// With bucket durability, each range costs a request.
+const BUCKET_RANGE: usize = 1_024;
 
 type Key = (DatabaseId, TableId);
 
@@ -140,7 +142,9 @@ impl Cluster {
         while values.len() < count {
             let sequence = self.refresh(key, &mut slot)?;
             if slot.left == 0 {
-                self.extend_range(key, &sequence, &mut slot, RANGE.max(count - values.len())).await?;
+                let range = if self.config.durability == Durability::Bucket { BUCKET_RANGE } else { RANGE };
+                let extended = self.extend_range(key, &sequence, &mut slot, range.max(count - values.len()));
+                self.unless_bucket_stalls(SqlState::IO_ERROR, Box::pin(extended)).await?;
             }
             let Some(value) = slot.next else { return Err(sequence.used_up()) };
             values.push(value);

@@ -52,7 +52,7 @@ struct Desk {
 
 impl Cluster {
     /// Whether another node can lead while this one runs.
-    pub(crate) fn has_other_nodes(&self) -> bool {
+    pub fn has_other_nodes(&self) -> bool {
         #[cfg(test)]
         if self.cuts.questions.simulated.get().is_some() {
             return true;

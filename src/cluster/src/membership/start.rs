@@ -111,6 +111,7 @@ impl Cluster {
         nodes.threads().spawn(Cluster::serve_cluster(Arc::downgrade(&cluster)));
         Upkeep::start(&cluster);
         Archiver::start(&cluster);
+        cluster.start_checkpoint_uploads();
         Ok(cluster)
     }
 

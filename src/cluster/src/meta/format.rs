@@ -35,7 +35,8 @@ pub(crate) enum Version {
     Seventh,
     /// Functions, procedures and triggers. The retained past.
     Eighth,
-    /// BM25 indexes of technical text. A suspended time to live. BRIN indexes, btree indexes over `jsonb`, and `fuzzystrmatch`.
+    /// BM25 indexes of technical text. A suspended time to live. BRIN indexes, btree indexes over `jsonb`, and `fuzzystrmatch`. Models and
+    /// subscriptions.
     Ninth,
 }
 
@@ -115,6 +116,7 @@ impl Stored for CatalogEdit {
             CatalogEdit::DropTextSearch(_, _) => Version::Seventh,
             CatalogEdit::PutRoutine(_, routine) => routine.format(),
             CatalogEdit::DropRoutine(_, _) => Version::Eighth,
+            CatalogEdit::PutExternal(_, _) | CatalogEdit::DropExternal(_, _) => Version::Ninth,
             CatalogEdit::PutExtension(_, name, _) => of_extension(name),
             CatalogEdit::DropDatabase(_)
             | CatalogEdit::DropRole(_)
@@ -165,6 +167,7 @@ impl Stored for CatalogObject {
             CatalogObject::Acl(_, _) => Version::Sixth,
             CatalogObject::TextSearch(_) => Version::Seventh,
             CatalogObject::Routine(_, _) => Version::Eighth,
+            CatalogObject::External(_, _) => Version::Ninth,
         }
     }
 }
@@ -226,6 +229,7 @@ impl Stored for Database {
             domains,
             text_search,
             routines,
+            externals,
             extensions,
             comments: _,
             acls,
@@ -244,6 +248,7 @@ impl Stored for Database {
             .max(newest(domains.values()))
             .max(newest(text_search.iter()))
             .max(newest(routines.iter()))
+            .max(Version::Ninth.when(!externals.is_empty()))
             .max(extensions.keys().map(|name| of_extension(name)).max().unwrap_or(Version::First))
     }
 }

@@ -31,6 +31,7 @@ impl Txn {
         if !self.has_writes() {
             return Ok(());
         }
+        let cluster = self.cluster.clone();
         // Locks must be held until the outcome is known, even if nobody waits for it any more.
         let work = async move {
             match AssertUnwindSafe(self.commit_all()).catch_unwind().await {
@@ -38,7 +39,10 @@ impl Txn {
                 Err(_) => self.settle().await,
             }
         };
-        ToItsEnd::new(work).await
+        let mut work = Some(Box::pin(work));
+        // The work begins with the first poll, so a commit that is refused at once leaves no trace.
+        let commit = async { ToItsEnd { work: work.take(), runtime: Handle::current() }.await };
+        cluster.unless_bucket_stalls(SqlState::TRANSACTION_RESOLUTION_UNKNOWN, commit).await
     }
 
     /// After a panic: a transaction of rows and DDL is brought to its end, as the meta group knows which it is. Of others nobody does.
@@ -213,7 +217,8 @@ impl Txn {
                 entries.push(self.stage_entry(txn, term, shard.0, piece));
             }
         }
-        for outcome in futures::future::try_join_all(entries).await? {
+        let entries = futures::future::try_join_all(entries);
+        for outcome in self.cluster.unless_bucket_stalls(SqlState::IO_ERROR, entries).await? {
             outcome.into_result()?;
         }
         self.stage_segments(txn, term, imported).await?;
@@ -276,12 +281,6 @@ impl Txn {
 struct ToItsEnd<F: Future<Output: Send> + Send + 'static> {
     work: Option<Pin<Box<F>>>,
     runtime: Handle,
-}
-
-impl<F: Future<Output: Send> + Send + 'static> ToItsEnd<F> {
-    fn new(work: F) -> ToItsEnd<F> {
-        ToItsEnd { work: Some(Box::pin(work)), runtime: Handle::current() }
-    }
 }
 
 impl<F: Future<Output: Send> + Send + 'static> Future for ToItsEnd<F> {

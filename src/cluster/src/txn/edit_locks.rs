@@ -4,11 +4,12 @@
 use crate::catalog::CatalogObject;
 use crate::locks::{Mode, Resource};
 use crate::{
-    Catalog, CatalogEdit, Database, RoutineCall, Securable, TableLock, enum_within, may_name_text_search,
-    row_within,
+    Catalog, CatalogEdit, Database, External, RoutineCall, Securable, TableLock, enum_within,
+    may_name_text_search, row_within,
 };
 use quiver_base::{DatabaseId, IndexId, TableId};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// Classes of what comments are on: the oids of PostgreSQL's catalogs.
@@ -120,10 +121,11 @@ fn text_search_of(edit: &CatalogEdit) -> Option<CatalogObject> {
     may_use.then_some(CatalogObject::TextSearch(*database))
 }
 
-/// Whoever refers to a relation counts on its columns and bounds, too. Likewise, the names and definitions of text search objects count.
+/// Whoever refers to a relation counts on its columns and bounds, too. Likewise, the names and definitions of text search objects and
+/// models count.
 fn existence(object: CatalogObject) -> Resource {
     match object {
-        CatalogObject::TextSearch(_) => itself(object),
+        CatalogObject::TextSearch(_) | CatalogObject::External(..) => itself(object),
         CatalogObject::Relation(database, id) => Resource::Table(database, id),
         other => Resource::Existence(other),
     }
@@ -224,6 +226,15 @@ impl Claims {
                     claims.needs.extend(it.calls.iter().map(|oid| CatalogObject::Routine(database, *oid)));
                 }
             }
+            CatalogObject::External(database, id) => {
+                if let Some(it) = catalog.databases.get(&database).and_then(|found| found.externals.get(&id))
+                {
+                    claims.names.insert(shared_name(&format!("{} in {}", it.noun(), database.0), &it.name));
+                    claims.needs.insert(CatalogObject::Database(database));
+                    let users = it.model().into_iter().flat_map(|model| &model.users);
+                    users.chain([&it.owner]).for_each(|role| claims.needs_role(*role));
+                }
+            }
             CatalogObject::Extensions(_) => {}
         }
         claims
@@ -252,6 +263,10 @@ impl Claims {
                 let default = column.default.as_ref().and_then(|default| default.sequence);
                 let sequences = default.into_iter().chain(column.identity.map(|identity| identity.sequence));
                 self.needs.extend(sequences.map(|sequence| CatalogObject::Relation(database.id, sequence)));
+                let names =
+                    |it: &&Arc<External>| column.generated.as_ref().is_some_and(|sql| sql.contains(&it.name));
+                let models = database.externals.values().filter(|it| it.model().is_some()).filter(names);
+                self.needs.extend(models.map(|it| CatalogObject::External(database.id, it.oid)));
                 let ty =
                     if column.dropped { None } else { enum_within(&column.ty).or(row_within(&column.ty)) };
                 self.needs.extend(

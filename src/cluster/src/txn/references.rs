@@ -111,6 +111,17 @@ impl Txn {
             .collect())
     }
 
+    /// The rows that have these keys in the statement's snapshot. They are not locked.
+    pub async fn visible_rows_with_keys(
+        &mut self,
+        table: &Arc<Table>,
+        index: IndexId,
+        keys: &[ArrayRef],
+    ) -> Result<arrow::array::RecordBatch> {
+        let rows = self.rows_with_keys(table, index, keys, self.lease.read_ts).await?;
+        self.fetch(table, &rows.into_iter().flatten().collect::<Vec<_>>())
+    }
+
     /// For each key the row that has it at a timestamp, with this transaction's changes.
     async fn rows_with_keys(
         &mut self,

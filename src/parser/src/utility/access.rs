@@ -56,6 +56,9 @@ const COMMANDS: [(&str, PolicyCommand); 5] = [
 impl Cursor<'_> {
     /// GRANT or REVOKE, of privileges or of membership in roles.
     pub(super) fn grant(&mut self, revokes: bool) -> Result<Statement> {
+        if let Some(command) = self.model_usage(revokes)? {
+            return Ok(command.into());
+        }
         let grant_option = revokes && self.take("grant option for");
         let mut revoked = GrantOptions::default();
         while revokes && self.is_ahead(1, "option for") {

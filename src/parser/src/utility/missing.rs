@@ -6,7 +6,7 @@ use crate::ddl::Ddl;
 use quiver_base::{Error, Result};
 
 /// A kind comes before any other kind whose name begins its own.
-const KINDS: [&str; 24] = [
+const KINDS: [&str; 23] = [
     "access method",
     "aggregate",
     "assertion",
@@ -25,7 +25,6 @@ const KINDS: [&str; 24] = [
     "rule",
     "server",
     "statistics",
-    "subscription",
     "system",
     "tablespace",
     "text search parser",
@@ -37,7 +36,7 @@ const KINDS: [&str; 24] = [
 const MODIFIERS: [&str; 5] = ["or replace", "constraint", "default", "trusted", "procedural"];
 
 /// The kinds whose objects can be told from the built-in ones by their names.
-const NAMED_KINDS: [&str; 10] = [
+const NAMED_KINDS: [&str; 9] = [
     "aggregate",
     "collation",
     "event trigger",
@@ -47,7 +46,6 @@ const NAMED_KINDS: [&str; 10] = [
     "rule",
     "server",
     "statistics",
-    "subscription",
 ];
 
 impl Cursor<'_> {

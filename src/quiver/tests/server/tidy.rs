@@ -4,13 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 /// For each crate, the crates of the workspace it may name. `workspace-hack` holds no code.
-const ALLOWED: [(&str, &[&str]); 21] = [
+const ALLOWED: [(&str, &[&str]); 22] = [
     ("workspace-hack", &[]),
     ("base", &["workspace-hack"]),
     ("text", &["base"]),
     ("types", &["base", "text"]),
     ("index", &["base"]),
     ("storage", &["base", "index", "text"]),
+    ("models", &["base"]),
     ("raft", &["base"]),
     ("rpc", &["base"]),
     ("cluster", &["base", "index", "raft", "rpc", "storage", "text"]),
@@ -21,7 +22,10 @@ const ALLOWED: [(&str, &[&str]); 21] = [
     ("settings", &["base", "cluster", "types", "wire"]),
     ("stat-statements", &["base", "cluster", "types"]),
     ("parser", &["base", "cluster", "functions", "settings", "stat-statements", "types"]),
-    ("backends", &["base", "cluster", "exec", "functions", "settings", "stat-statements", "types", "wire"]),
+    (
+        "backends",
+        &["base", "cluster", "exec", "functions", "models", "settings", "stat-statements", "types", "wire"],
+    ),
     (
         "catalog",
         &[
@@ -67,6 +71,7 @@ const ALLOWED: [(&str, &[&str]); 21] = [
             "files",
             "functions",
             "index",
+            "models",
             "parser",
             "rpc",
             "settings",
@@ -76,11 +81,11 @@ const ALLOWED: [(&str, &[&str]); 21] = [
             "wire",
         ],
     ),
-    ("quiver", &["base", "cluster", "exec", "files", "sql", "storage"]),
+    ("quiver", &["base", "cluster", "exec", "files", "models", "sql", "storage", "wire"]),
 ];
 
 /// Crates from outside that only these may name.
-const OWNERS: [(&str, &[&str]); 8] = [
+const OWNERS: [(&str, &[&str]); 9] = [
     ("socket2", &["rpc", "wire"]),
     (
         "datafusion",
@@ -91,6 +96,7 @@ const OWNERS: [(&str, &[&str]); 8] = [
     ("object_store", &["storage"]),
     ("hnsw_rs", &["index"]),
     ("parquet", &["storage", "index", "files", "quiver"]),
+    ("rten", &["models"]),
     ("axum", &["quiver"]),
 ];
 

@@ -101,7 +101,7 @@ impl Group {
         self.applied = index;
         self.status.set_applied(index);
         self.checkpointing.installed(index);
-        self.lose_proposals_through(index);
+        self.lose_proposals_through(index, "the leader changed, and the log was replaced by a snapshot");
         Ok(())
     }
 }

@@ -2,6 +2,7 @@
 //! `prepare` (before the fsync), the loop's one fsync for all groups, `complete` (after it).
 //! Knows no threads and no channels but those of its waiters.
 
+mod apply_limit;
 mod arrivals;
 mod checkpointing;
 mod elections;
@@ -21,6 +22,8 @@ use raft::prelude::{Config, Entry as LogEntry, EntryType, Message, MessageType};
 use raft::{RawNode, Ready, StateRole};
 use raft_engine::LogBatch;
 
+pub use self::apply_limit::ApplyLimit;
+use self::apply_limit::Committed;
 pub(crate) use self::arrivals::{ArrivalJob, Arrived};
 pub(crate) use self::checkpointing::CheckpointJob;
 use self::checkpointing::Checkpointing;
@@ -68,6 +71,7 @@ pub(crate) struct Group {
     /// A snapshot that Raft has been shown and may go on from.
     arrived: Option<Arrived>,
     proposals: Proposals,
+    committed: Committed,
     membership: PendingMembership,
     checkpointing: Checkpointing,
     election_timeouts: ElectionTimeouts,
@@ -120,6 +124,7 @@ impl Group {
             arriving: None,
             arrived: None,
             proposals: Proposals::default(),
+            committed: Committed::default(),
             membership: PendingMembership::default(),
             checkpointing: Checkpointing::new(applied),
             election_timeouts: ElectionTimeouts::new(config.seed, id, raft_config.id),
@@ -192,6 +197,7 @@ impl Group {
     pub(crate) fn has_work(&self) -> bool {
         self.raw.has_ready()
             || self.can_append()
+            || self.can_apply()
             || self.has_new_reads()
             || !self.membership.applied.is_empty()
             || self.checkpointing.compact_to.is_some()
@@ -234,17 +240,18 @@ impl Group {
     /// After the fsync: what was persisted counts, followers' answers leave, committed entries are applied, at `now`.
     pub(crate) fn complete(&mut self, turn: Turn, now: u64, outbox: &mut Outbox) -> Result<()> {
         turn.membership.finish();
+        let (mut committed, has_ready) = (Vec::new(), turn.ready.is_some());
         if let Some(mut ready) = turn.ready {
             self.queue_messages(ready.take_persisted_messages(), outbox);
-            let mut committed = ready.take_committed_entries();
+            committed = ready.take_committed_entries();
             let mut light = self.raw.advance_append(ready);
             self.queue_messages(light.take_messages(), outbox);
             committed.append(&mut light.take_committed_entries());
+        }
+        if has_ready || self.can_apply() {
             self.observe_role();
             let (before, has_led) = (self.applied, self.announced.is_some());
-            for entry in committed {
-                self.apply(entry)?;
-            }
+            self.apply_committed(committed)?;
             if self.config.is_archived && self.applied > before {
                 // A follower applies later, and all at once what it had missed.
                 match has_led {
@@ -257,6 +264,7 @@ impl Group {
             self.raw.mut_store().set_hard_state(&hard_state);
         }
         self.publish_status();
+        self.announce_delayed();
         Ok(())
     }
 

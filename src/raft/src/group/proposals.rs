@@ -173,11 +173,11 @@ impl Group {
         }
     }
 
-    /// A snapshot jumped over these entries: whether they were in it is not told.
-    pub(super) fn lose_proposals_through(&mut self, index: u64) {
+    /// Tells the proposers of these entries that their outcome is unknown.
+    pub(super) fn lose_proposals_through(&mut self, index: u64, why: &str) {
         let later = self.proposals.waiters.split_off(&(index + 1));
         let lost = mem::replace(&mut self.proposals.waiters, later);
-        let error = unknown_outcome("the leader changed, and the log was replaced by a snapshot");
+        let error = unknown_outcome(why);
         self.lose(lost, &error);
         self.membership.lose_through(index, &error);
     }
@@ -248,7 +248,8 @@ impl Group {
             let Some(at) = self.proposals.questions.iter().position(is_answered) else { continue };
             let Question { asked, waiting, .. } = self.proposals.questions.swap_remove(at);
             self.extend_lease(asked);
-            if state.index > self.applied {
+            // An entry that a limit delays has not been acknowledged.
+            if state.index > self.applied && self.apply_limit().is_none() {
                 self.proposals.reads_at.entry(state.index).or_default().extend(waiting);
                 continue;
             }

@@ -156,6 +156,13 @@ pub(super) async fn drop(
     if found.id == ctx.session.database_id {
         return Err(Error::new(SqlState::OBJECT_IN_USE, "cannot drop the currently open database"));
     }
+    // Its slot would make the publisher keep its log for ever.
+    let home = (ctx.cluster.id(), found.id);
+    if let Some((object, _)) = found.subscriptions().find(|(_, it)| it.home == home && it.slot.is_some()) {
+        let message = format!("database \"{name}\" is being used by logical replication subscription");
+        return Err(Error::new(SqlState::OBJECT_IN_USE, message)
+            .with_hint(format!("Drop subscription \"{}\" first.", object.name)));
+    }
     let closed = close(ctx.cluster, ctx.session, &found, force).await?;
     let catalog = ctx.txn.catalog();
     let mut edits = vec![CatalogEdit::DropDatabase(found.id)];
@@ -229,7 +236,7 @@ fn apply(ctx: &StatementContext<'_>, database: &mut Database, options: &Database
     Ok(())
 }
 
-fn refuse_in_block(ctx: &StatementContext<'_>, what: &str) -> Result<()> {
+pub(super) fn refuse_in_block(ctx: &StatementContext<'_>, what: &str) -> Result<()> {
     if !ctx.in_block {
         return Ok(());
     }

@@ -106,7 +106,7 @@ impl TableWriter {
         for rows in destination.groups(ctx, batch, &[TriggerEvent::Insert]) {
             let group = kept.split_off(..rows.num_rows()).unwrap_or_default();
             let written: Result<usize> = async {
-                let rows = destination.admitted(ctx, &self.checks, &LateBinder::new(ctx), rows).await?;
+                let rows = destination.admitted(ctx, &self.checks, &LateBinder::new(ctx), rows, None).await?;
                 destination.insert(ctx, &rows).await?;
                 Ok(rows.num_rows())
             }

@@ -135,7 +135,8 @@ async fn apply(ctx: &mut StatementContext<'_>, maker: &mut TableMaker, action: &
             }
             maker.add_column(ctx, definition)?;
             if let Some((id, value)) = maker.bind_generated(ctx)?.pop() {
-                if has_rows(ctx, &maker.table)? {
+                let embedding = quiver_catalog::embedding_of(&ctx.txn.database(), maker.column_mut(id));
+                if embedding.is_none_or(|it| !it.is_async) && has_rows(ctx, &maker.table)? {
                     maker.conversions.push(Conversion::of_new(&maker.table, id, value));
                 }
                 return Ok(());

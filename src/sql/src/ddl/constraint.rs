@@ -349,7 +349,7 @@ impl TableMaker {
                 return Err(Error::new(SqlState::SYNTAX_ERROR, message));
             }
             let parsed = quiver_parser::parse_expression(sql)?;
-            let (expr, schema) = index_key::bound(ctx, &self.table, &parsed, Clause::Generation)?;
+            let (expr, schema) = index_key::generation(ctx, &self.table, &column, &parsed)?;
             self.column_mut(id).generated = Some(stored_text(ctx, &row_site(&self.table), &parsed)?);
             let generated = |name: &str| self.column(name).is_some_and(|column| column.generated.is_some());
             let mut other = None;

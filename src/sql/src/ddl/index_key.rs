@@ -184,6 +184,36 @@ pub(super) fn bound(
     Ok((bound.expr, bound.schema))
 }
 
+/// As [`bound`], for the expression of a generated column. A call of a model may be the whole expression, although it is not immutable.
+pub(super) fn generation(
+    ctx: &StatementContext<'_>,
+    table: &Table,
+    column: &Column,
+    expr: &ast::Expr,
+) -> Result<(Expr, DFSchemaRef)> {
+    let schema = row(table)?;
+    let whole = Binder::new(ctx, &[]).row_expression(expr, table, &schema, Clause::Generation)?;
+    let is_model = matches!(&whole, Expr::ScalarFunction(call) if call.func.name().starts_with("embed"));
+    let Some(embedding) =
+        column.generated.as_deref().and_then(quiver_parser::admin::Embedding::of).filter(|_| is_model)
+    else {
+        return bound(ctx, table, expr, Clause::Generation);
+    };
+    bound(ctx, table, &embedding.input, Clause::Generation)?;
+    quiver_backends::functions::usable_model(&ctx.txn.access(table.owner), &embedding.model)?;
+    if !matches!(column.ty, SqlType::Vector(_) | SqlType::Halfvec(_)) || column.domain.is_some() {
+        let message =
+            format!("column \"{}\" must have type vector or halfvec to hold embeddings", column.name);
+        return Err(Error::new(SqlState::DATATYPE_MISMATCH, message));
+    }
+    if embedding.is_async && (column.not_null || table.is_temporary()) {
+        let message = format!("column \"{}\" cannot be filled in the background", column.name);
+        return Err(Error::new(SqlState::INVALID_OBJECT_DEFINITION, message)
+            .with_hint("Use embed() for a column that is NOT NULL or in a temporary table."));
+    }
+    Ok((whole, schema))
+}
+
 fn refused(expr: &Expr, place: Clause) -> Option<Error> {
     match expr {
         _ if place == Clause::Generation
@@ -196,6 +226,9 @@ fn refused(expr: &Expr, place: Clause) -> Option<Error> {
             if place != Clause::Transform && call.func.signature().volatility != Volatility::Immutable =>
         {
             let message = match place {
+                Clause::Generation if call.func.name().starts_with("embed") => {
+                    "a call of a model must be the whole generation expression, and name its model with a constant".to_owned()
+                }
                 Clause::Generation => "generation expression is not immutable".to_owned(),
                 _ => format!("functions in {} must be marked IMMUTABLE", place.name().trim_end_matches('s')),
             };

@@ -1,5 +1,6 @@
 //! NOT NULL and CHECK, over the rows about to be written.
 
+use super::embedded::EmbeddedColumn;
 use super::partitions::PartitionConstraint;
 use super::policies::RowPolicies;
 use super::target::{qualified, row_schema};
@@ -8,6 +9,7 @@ use arrow::compute::{cast, filter_record_batch};
 use arrow::datatypes::SchemaRef;
 use datafusion::physical_plan::PhysicalExpr;
 use quiver_analyzer::bind::{Binder, Clause, DomainChecks};
+use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_catalog::live_columns;
 use quiver_cluster::{ConstraintKind, IndexText, RefusedRow, Table};
@@ -31,6 +33,8 @@ pub(crate) struct RowChecks {
     domains: Vec<(usize, DomainChecks)>,
     /// Generated columns by their place.
     generated: Vec<(usize, Arc<dyn PhysicalExpr>)>,
+    /// The generated columns that models fill, by their place.
+    embedded: Vec<(usize, EmbeddedColumn)>,
     indexes: Option<IndexChecks>,
     /// What other indexes are over, with the conditions of those that have some rows only.
     indexed: Vec<IndexedRows>,
@@ -61,9 +65,13 @@ impl RowChecks {
                 indexed.push((index.predicate.as_ref().map(compiled).transpose()?, values));
             }
         }
-        let mut generated = Vec::new();
+        let (mut generated, mut embedded) = (Vec::new(), Vec::new());
         for (place, column) in live_columns(table).into_iter().enumerate() {
             let Some(sql) = &column.generated else { continue };
+            if let Some(column) = EmbeddedColumn::of(binder, table, place, column)? {
+                embedded.push((place, column));
+                continue;
+            }
             let schema = qualified(table, &table.name)?;
             let expr =
                 binder.stored_row_expression(&parse_expression(sql)?, table, &schema, Clause::Generation)?;
@@ -85,6 +93,7 @@ impl RowChecks {
             checks,
             domains,
             generated,
+            embedded,
             indexes,
             indexed,
             partition: PartitionConstraint::new(binder, table)?,
@@ -97,6 +106,26 @@ impl RowChecks {
     pub(crate) fn rows(&self, columns: Vec<ArrayRef>, rows: usize) -> Result<RecordBatch> {
         let options = RecordBatchOptions::new().with_row_count(Some(rows));
         Ok(RecordBatch::try_new_with_options(self.rows.clone(), columns, &options)?)
+    }
+
+    /// Whether a model fills a column.
+    pub(super) fn has_embedded(&self) -> bool {
+        !self.embedded.is_empty()
+    }
+
+    /// The rows with the columns that models fill. This comes before the other generated columns, and is done once for a row. A text
+    /// that one of the `earlier` rows has is not embedded again.
+    pub(super) async fn with_embedded(
+        &self,
+        ctx: &mut StatementContext<'_>,
+        rows: RecordBatch,
+        earlier: &[&RecordBatch],
+    ) -> Result<RecordBatch> {
+        let mut columns = rows.columns().to_vec();
+        for (place, column) in &self.embedded {
+            columns[*place] = column.values(ctx, &self.table, &rows, earlier).await?;
+        }
+        self.rows(columns, rows.num_rows())
     }
 
     /// The rows with their generated columns, checked.

@@ -153,6 +153,11 @@ impl BoundConflict {
         !exprs.into_iter().any(RowExpr::has_subquery)
     }
 
+    /// The indexes in which conflicts are looked for; none stands for all.
+    pub(super) fn arbiters(&self) -> &[IndexId] {
+        &self.keys
+    }
+
     /// Inserts what has no conflict, updates or leaves the rest. Returns the rows written, in their order in `batch`.
     pub(super) async fn write(
         &self,
@@ -271,8 +276,8 @@ impl BoundUpdate {
         let before = BeforeRows::of(ctx, table, TriggerEvent::Update, &self.kept_columns);
         let existing = match leaf {
             Some(leaf) => leaf.fetch(ctx, rows)?.columns().to_vec(),
-            // Triggers and policies see whole rows.
-            None if before.is_some() || table.row_security.enabled => {
+            // Triggers and policies see whole rows, and a stored vector must come with its own text.
+            None if before.is_some() || table.row_security.enabled || checks.has_embedded() => {
                 ctx.txn.fetch(table, rows)?.columns().to_vec()
             }
             None => ctx.txn.fetch_except(table, rows, &self.overwritten, proposed)?,
@@ -313,6 +318,9 @@ impl BoundUpdate {
             if rows.is_empty() {
                 return Ok((existing, Vec::new()));
             }
+        }
+        if checks.has_embedded() {
+            new_rows = Box::pin(checks.with_embedded(ctx, new_rows, &[&existing, proposed])).await?;
         }
         checks.check_policies(run.binder, Updated, &new_rows).await?;
         let mut new_rows = checks.completed_in_part(new_rows, is_set).map_err(moved)?;

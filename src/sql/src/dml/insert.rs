@@ -410,7 +410,9 @@ impl<'a> Writer<'a> {
             batch,
             &events[..=usize::from(conflict.as_ref().and_then(BoundConflict::kept_columns).is_some())],
         ) {
-            let rows = destination.admitted(ctx, checks, self.run.binder, rows).await?;
+            let rows = destination
+                .admitted(ctx, checks, self.run.binder, rows, conflict.as_ref().map(BoundConflict::arbiters))
+                .await?;
             if rows.num_rows() > 0 {
                 self.write_admitted(ctx, destination, rows).await?;
             }

@@ -361,7 +361,7 @@ impl BoundMerge {
         if event == TriggerEvent::Insert {
             let mut count = 0;
             for rows in destination.groups(ctx, new, &[event]) {
-                let rows = destination.admitted(ctx, &self.checks, binder, rows).await?;
+                let rows = destination.admitted(ctx, &self.checks, binder, rows, None).await?;
                 destination.insert(ctx, &rows).await?;
                 count += rows.num_rows();
             }

@@ -1,6 +1,7 @@
 //! The steps between a statement's rows and their storage, in PostgreSQL's order: BEFORE triggers, policies, generated columns and checks,
 //! routing to partitions, and foreign keys. INSERT, UPDATE, DELETE, MERGE, COPY and the actions of foreign keys all write through here.
 
+use super::embedded::conflicting_rows;
 use super::find::place_columns;
 use super::insert::batch_of;
 use super::partitions::{picked, rows_at};
@@ -11,7 +12,7 @@ use arrow::array::{ArrayRef, RecordBatch};
 use arrow::compute::concat;
 use quiver_analyzer::bind::LateBinder;
 use quiver_analyzer::context::StatementContext;
-use quiver_base::{ColumnId, Result};
+use quiver_base::{ColumnId, IndexId, Result};
 use quiver_catalog::live_columns;
 use quiver_cluster::{ConflictMode, RowRef, Table, TriggerEvent};
 use std::sync::Arc;
@@ -69,13 +70,15 @@ impl Destination<'_> {
             .map(move |at| if size == count { rows.clone() } else { rows.slice(at, size) })
     }
 
-    /// The rows of a group as the BEFORE triggers leave them, completed and checked. `binder` evaluates the policies.
+    /// The rows of a group as the BEFORE triggers leave them, completed and checked. `binder` evaluates the policies, and `arbiters`
+    /// are those of ON CONFLICT.
     pub(crate) async fn admitted(
         self,
         ctx: &mut StatementContext<'_>,
         checks: &RowChecks,
         binder: &LateBinder,
         mut rows: RecordBatch,
+        arbiters: Option<&[IndexId]>,
     ) -> Result<RecordBatch> {
         if let Some(before) = BeforeRows::of(ctx, self.table, TriggerEvent::Insert, &[]) {
             let holders = match self.router {
@@ -83,6 +86,13 @@ impl Destination<'_> {
                 None => Vec::new(),
             };
             rows = Box::pin(before.fire(ctx, &holders, [None, Some(&rows)])).await?.0;
+        }
+        if checks.has_embedded() {
+            let stored = match arbiters {
+                Some(arbiters) => Box::pin(conflicting_rows(ctx, self.table, arbiters, &rows)).await?,
+                None => None,
+            };
+            rows = Box::pin(checks.with_embedded(ctx, rows, stored.as_ref().as_slice())).await?;
         }
         checks.check_policies(binder, Written::Inserted, &rows).await?;
         checks.completed(rows)
@@ -169,7 +179,7 @@ impl Destination<'_> {
         ctx.modifying_cte.iter_mut().for_each(|modifying_cte| modifying_cte.ended.extend(rows));
         let needs_old = !references.is_empty() || router.is_some();
         let old_rows = needs_old.then(|| batch_of(table, old.clone(), rows.len())).transpose()?;
-        let Some(Update { checks, rows: new, kept }) = update else {
+        let Some(Update { checks, rows: mut new, kept }) = update else {
             if let Some(old_rows) = &old_rows {
                 references.ending(ctx, old_rows, None)?;
             }
@@ -179,6 +189,10 @@ impl Destination<'_> {
             }
             return Ok(old);
         };
+        if checks.has_embedded() {
+            let old = batch_of(table, old, rows.len())?;
+            new = Box::pin(checks.with_embedded(ctx, new, &[&old])).await?;
+        }
         if checks.policies.is_some() {
             checks.check_policies(&LateBinder::new(ctx), Written::Updated, &new).await?;
         }

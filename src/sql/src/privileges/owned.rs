@@ -8,9 +8,9 @@ use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState, TextSearchKind};
 use quiver_catalog::privileges::protected;
 use quiver_cluster::{
-    Access, Acl, BOOTSTRAP_ROLE, CatalogEdit, Composite, Database, Domain, ObjectKind, PUBLIC_ROLE,
-    PredefinedRole, Protected, Role, Routine, Schema, Securable, Sequence, Table, TextSearchObject, UserType,
-    View,
+    Access, Acl, BOOTSTRAP_ROLE, CatalogEdit, Composite, Database, Domain, External, ExternalKind,
+    ObjectKind, PUBLIC_ROLE, PredefinedRole, Protected, Role, Routine, Schema, Securable, Sequence, Table,
+    TextSearchObject, UserType, View,
 };
 use quiver_parser::admin::RoleSpec;
 use quiver_parser::ddl::{self, Ddl, DropObjects};
@@ -77,6 +77,12 @@ pub(crate) async fn reassign_owned(
             Arc::new(TextSearchObject { owner, ..TextSearchObject::clone(object) }),
         )
     }));
+    for object in database.externals.values().filter(|it| roles.contains(&it.owner)) {
+        edits.push(CatalogEdit::PutExternal(
+            database.id,
+            Arc::new(External { owner, ..External::clone(object) }),
+        ));
+    }
     for owned in access.catalog().databases.values().filter(|it| roles.contains(&it.owner)) {
         require_may_give_database(ctx, owner)?;
         let mut changed = Database::clone(owned);
@@ -171,6 +177,16 @@ impl DropOwned {
         let roles = self.roles;
         let access = access(ctx);
         let mut edits = without_grants(&access, &roles)?;
+        for object in access.database().externals.values() {
+            let mut changed = External::clone(object);
+            if let ExternalKind::Model(model) = &mut changed.kind {
+                model.users.retain(|role| !roles.contains(role));
+            }
+            edits.extend(
+                (changed != **object)
+                    .then(|| CatalogEdit::PutExternal(access.database().id, Arc::new(changed))),
+            );
+        }
         for member in access.catalog().roles.values() {
             if member.member_of.iter().any(|membership| roles.contains(&membership.grantor)) {
                 let mut changed = Role::clone(member);
@@ -332,6 +348,13 @@ fn dependents_in(access: &Access, database: &Database, role: u32) -> Vec<String>
     lines.extend(
         text_search_of(database, &[role]).map(|it| format!("owner of {} {}", it.kind().noun(), it.name)),
     );
+    for object in database.externals.values() {
+        if object.owner == role {
+            lines.push(format!("owner of {} {}", object.noun(), object.name));
+        } else if object.model().is_some_and(|model| model.users.contains(&role)) {
+            lines.push(format!("privileges for model {}", object.name));
+        }
+    }
     for (key, acl) in &database.acls {
         let is_named = acl.roles().any(|it| it == role);
         match *key {

@@ -2,8 +2,9 @@
 //! start and log in like all others, with the client's own address and encryption.
 
 use super::listener::Server;
-use quiver_base::{Error, Result, SqlState};
-use quiver_wire::client::Client;
+use quiver_base::{Error, Result, Secret, SqlState};
+use quiver_cluster::{Catalog, Database};
+use quiver_wire::client::{Client, Login};
 use quiver_wire::connection::Encryption;
 use quiver_wire::tls::Tls;
 use std::net::SocketAddr;
@@ -43,10 +44,31 @@ impl Gateway {
             return Err(Error::new(SqlState::INVALID_AUTHORIZATION_SPECIFICATION, message)
                 .with_hint("Set --listen to an address that other machines can reach."));
         }
+        let Visitor { peer, encryption } = visitor.clone();
+        self.open(Client { peer, encryption, end_point: None, login: None }).await
+    }
+
+    /// Returns a stream on which a session of a role has begun without a login, for a worker of this server.
+    pub(crate) async fn connect_worker(
+        &self,
+        catalog: &Catalog,
+        database: &Database,
+        role: u32,
+    ) -> Result<UnixStream> {
+        let login = Login {
+            user: catalog.role_name(role).unwrap_or_default().to_owned(),
+            database: database.name.clone(),
+            pid: 0,
+            secret: Secret::new(rand::random::<[u8; 32]>().to_vec()),
+            role: Some(role),
+        };
+        let peer = SocketAddr::from(([127, 0, 0, 1], 0));
+        self.open(Client { peer, encryption: None, end_point: None, login: Some(login) }).await
+    }
+
+    async fn open(&self, client: Client) -> Result<UnixStream> {
         let failed = |cause| Error::io("could not open a connection", cause);
         let (near, far) = UnixStream::pair().map_err(failed)?;
-        let Visitor { peer, encryption } = visitor.clone();
-        let client = Client { peer, encryption, end_point: None, login: None };
         let sent = self.arrivals.send((far.into_std().map_err(failed)?, client)).await;
         sent.map_err(|_| Error::new(SqlState::CANNOT_CONNECT_NOW, "the database system is shutting down"))?;
         Ok(near)

@@ -13,6 +13,7 @@ use quiver_backends::{Backends, LocalSessions, Stop};
 use quiver_base::{Error, Result, Secret};
 use quiver_cluster::{Cluster, PassedSession};
 use quiver_exec::Engine;
+use quiver_models::{Allowed, Models};
 use quiver_rpc::{Renewed, Stream};
 use quiver_wire::backend;
 use quiver_wire::client::Client;
@@ -48,6 +49,8 @@ pub struct ServerConfig {
     pub hba: Option<HbaSource>,
     /// Settings that every session begins with, as PGOPTIONS has them.
     pub session_options: String,
+    /// The endpoints and directories that models may use.
+    pub models_from: Allowed,
     /// More sessions than this are refused with 53300.
     pub max_connections: usize,
     /// Longer messages end the connection with 08P01, in bytes.
@@ -67,6 +70,7 @@ impl ServerConfig {
             tls: None,
             hba: None,
             session_options: String::new(),
+            models_from: Allowed::default(),
             max_connections: 500,
             message_bytes_max: 256 * 1024 * 1024,
             startup_timeout: Duration::from_secs(60),
@@ -111,12 +115,14 @@ impl SqlServer {
         let local_addr =
             listener.local_addr().map_err(|error| Error::io("could not read the listen address", error))?;
         Compiler::install(&cluster, &engine);
-        let backends = Backends::new(config.max_connections, hba, cluster.memory().empty());
+        let downloads = cluster.config().data_dir.join("models");
+        let models = Models::new(config.models_from.clone(), downloads, cluster.memory().clone());
+        let backends = Backends::new(config.max_connections, hba, cluster.memory().empty(), models);
         cluster.set_session_service(Arc::new(LocalSessions(Arc::downgrade(&backends))));
         let shared = Shared {
+            metrics: SqlMetrics::register(&cluster, &backends, config.max_connections),
             backends,
             accounts: Accounts::new(&cluster, engine),
-            metrics: SqlMetrics::register(&cluster, config.max_connections),
             cluster,
             shutdown: CancellationToken::new(),
             processors: std::thread::available_parallelism().map_or(1, std::num::NonZero::get),
@@ -165,6 +171,8 @@ impl SqlServer {
         let cluster = self.server.shared.cluster.clone();
         let watch = tokio::spawn(end_sessions_with_the_lead(self.server.shared.clone()));
         let certificates = tokio::spawn(watch_certificates(self.server.clone()));
+        let workers =
+            tokio::spawn(crate::workers::supervise(self.server.shared.clone(), self.gateway.clone()));
         loop {
             let accepted = tokio::select! {
                 biased;
@@ -197,6 +205,7 @@ impl SqlServer {
         drop((self.listener, self.from_gateway));
         watch.abort();
         certificates.abort();
+        workers.abort();
         self.server.shared.shutdown.cancel();
         let have_ended = tokio::select! {
             ended = tokio::time::timeout(self.server.config.shutdown_grace, all(&mut tasks)) => ended.is_ok(),

@@ -186,7 +186,7 @@ async fn serves_here(server: &Server, first: &First) -> bool {
     }
 }
 
-/// The place on the leader of a session that another node serves.
+/// The place on the leader of a session that another node serves, or the session of a worker, whose pid is 0.
 fn forwarded(server: &Server, conn: &Connection, login: Login) -> Result<Session> {
     let cluster = &server.shared.cluster;
     if !cluster.is_serving() {
@@ -210,7 +210,8 @@ fn forwarded(server: &Server, conn: &Connection, login: Login) -> Result<Session
         role_limit: role.filter(|_| !is_superuser).map_or(-1, |role| role.connection_limit),
         database_limit: if is_superuser { -1 } else { database.connection_limit },
     };
-    let registered = server.shared.backends.add(identity, Some(login.pid), cluster)?;
+    let registered =
+        server.shared.backends.add(identity, Some(login.pid).filter(|pid| *pid != 0), cluster)?;
     still_there(&cluster.catalog(), &catalog, &database)?;
     Ok(Session::new(server.shared.clone(), registered, Settings::of_login(&login.user, role_id), None))
 }

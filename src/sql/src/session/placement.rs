@@ -43,6 +43,7 @@ const OF_LEADER: &[&str] = &[
     "pg_locks",
     "pg_prepared_statements",
     "pg_sequences",
+    "pg_subscription_rel",
     "prepared",
     "quiver",
     "read_parquet",

@@ -202,7 +202,7 @@ impl RemoteStore {
     /// Writes a small object unless there is one: of several who try at once, one is told `true`. 0A000 if the server cannot do that.
     pub(super) fn put_new(&self, path: &str, content: Bytes) -> Result<bool> {
         let asked = Asked { patience: self.reading_patience(), ..self.writing(path) };
-        self.ask(asked, move |store, at| {
+        self.ask(asked.with_timeouts(self.timeouts(content.len() as u64)), move |store, at| {
             let content = PutPayload::from_bytes(content.clone());
             async move {
                 match store.put_opts(&at, content, PutMode::Create.into()).await {

@@ -19,6 +19,7 @@ use std::sync::Arc;
 fn definition(function: &str) -> Option<(&'static [&'static str], &'static [&'static str])> {
     Some(match function {
         "generate_series" => (&["generate_series_list"], &[]),
+        "chunk_text" => (&["chunk_text_list"], &[]),
         "generate_subscripts" => (&["generate_subscripts_list"], &[]),
         "regexp_split_to_table" => (&["regexp_split_to_array"], &[]),
         "regexp_matches" => (&["regexp_matches_list"], &[]),

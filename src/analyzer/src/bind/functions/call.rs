@@ -34,6 +34,7 @@ const RESOLVERS: &[Resolver] = &[
     super::overloads::function,
     super::populate::function,
     super::send::function,
+    super::models::function,
     crate::bind::types::collations::function,
 ];
 

@@ -19,6 +19,7 @@ impl CatalogObject {
             CatalogObject::Role(_)
             | CatalogObject::Extensions(_)
             | CatalogObject::TextSearch(_)
+            | CatalogObject::External(..)
             | CatalogObject::Acl(..) => None,
         }
     }

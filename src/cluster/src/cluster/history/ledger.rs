@@ -3,6 +3,7 @@
 use super::kept;
 use super::receipt::Receipt;
 use super::record::{Progress, Record};
+use crate::folder::HISTORY_FILE;
 use quiver_base::{Error, NodeId, Result, SqlState};
 use quiver_storage::Objects;
 use std::collections::{BTreeSet, HashSet};
@@ -24,6 +25,8 @@ pub(super) trait Standpoint {
     fn known(&self) -> HashSet<String>;
     /// Whether no other node votes, so that a refusal to start takes nothing down that was running.
     fn is_alone(&self) -> bool;
+    /// Whether the log in the bucket shows that no later history exists.
+    fn is_proven_newest(&self) -> Result<bool>;
 }
 
 /// The result of an attempt to write a record.
@@ -64,7 +67,7 @@ pub(super) struct Ledger {
 impl Ledger {
     /// The ledger of the node with this data folder.
     pub(super) fn open(objects: Arc<Objects>, dir: &Path, cluster: u64, node: NodeId) -> Result<Ledger> {
-        let receipt = Receipt::open(dir)?;
+        let receipt = Receipt::open(dir, HISTORY_FILE)?;
         Ok(Ledger {
             objects,
             cluster,
@@ -80,7 +83,10 @@ impl Ledger {
     pub(super) fn record(&mut self, own: &dyn Standpoint) -> Result<Recorded> {
         for _ in 0..TRIES {
             let newest = self.newest()?;
-            if let Some(why) = newest.as_ref().and_then(|newest| self.why_behind(newest, own)) {
+            if let Some(newest) = &newest
+                && let Some(why) = self.why_behind(newest, own)
+                && (newest.cluster != self.cluster || !own.is_proven_newest()?)
+            {
                 return Ok(Recorded::Overtaken(why));
             }
             if newest.as_ref().is_none_or(|newest| self.is_from_the_past(newest)) {

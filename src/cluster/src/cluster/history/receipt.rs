@@ -10,24 +10,23 @@ use std::io::ErrorKind;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-/// The file's name in the data folder.
-pub(super) const FILE: &str = crate::folder::HISTORY_FILE;
 const HEAD: &[u8; 8] = b"QVHR\x01\0\0\0";
 
 /// The record that this folder wrote last, or was about to write.
 #[derive(Debug)]
-pub(super) struct Receipt {
+pub(in crate::cluster) struct Receipt {
     dir: PathBuf,
+    file: &'static str,
     /// The record's number; 0 if the folder has written none.
-    pub(super) number: u64,
+    pub(in crate::cluster) number: u64,
     token: u64,
     previous: u64,
 }
 
 impl Receipt {
-    /// Reads the receipt of a data folder.
-    pub(super) fn open(dir: &Path) -> Result<Receipt> {
-        let path = dir.join(FILE);
+    /// Reads the receipt in a file of the data folder.
+    pub(in crate::cluster) fn open(dir: &Path, file: &'static str) -> Result<Receipt> {
+        let path = dir.join(file);
         let bytes = match std::fs::read(&path) {
             Err(cause) if cause.kind() == ErrorKind::NotFound => Vec::new(),
             read => read.map_err(|cause| Error::io(path.display(), cause))?,
@@ -43,21 +42,21 @@ impl Receipt {
                 .with_hint("Unless a newer Quiver wrote it, remove the file and run \"quiver recover\".")
             })?,
         };
-        Ok(Receipt { dir: dir.to_owned(), number, token, previous })
+        Ok(Receipt { dir: dir.to_owned(), file, number, token, previous })
     }
 
     /// Whether this folder knows the record with this token.
-    pub(super) fn has(&self, token: u64) -> bool {
+    pub(in crate::cluster) fn has(&self, token: u64) -> bool {
         [self.token, self.previous].contains(&token)
     }
 
     /// Returns the token for record `number`, which is durable by then. `previous` is the token of the store's newest record.
-    pub(super) fn prepare(&mut self, number: u64, previous: u64) -> Result<u64> {
+    pub(in crate::cluster) fn prepare(&mut self, number: u64, previous: u64) -> Result<u64> {
         // An earlier attempt to write this record may still arrive, so it keeps its token.
         if (self.number, self.previous) == (number, previous) {
             return Ok(self.token);
         }
-        let (token, path) = (uuid::Uuid::new_v4().as_u64_pair().1, self.dir.join(FILE));
+        let (token, path) = (uuid::Uuid::new_v4().as_u64_pair().1, self.dir.join(self.file));
         let write = || {
             let file = OpenOptions::new().create(true).truncate(false).write(true).open(&path)?;
             file.write_all_at(&encode([number, token, previous]), 0)?;

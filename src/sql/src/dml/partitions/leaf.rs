@@ -31,6 +31,16 @@ impl Leaf {
         let positions = |of: &Table, within: &Table| {
             live_columns(of).iter().map(|column| column_position(within, &column.name)).collect::<Result<_>>()
         };
+        // The named table has embedded the rows already.
+        let model = |of: &Table, name: &str| {
+            let column = of.columns.iter().find(|it| it.name == name && !it.dropped)?;
+            quiver_catalog::embedding_of(&binder.database, column).map(|it| (it.model, it.input.to_string()))
+        };
+        if live_columns(table).iter().any(|it| model(table, &it.name) != model(named, &it.name)) {
+            return Err(Error::unsupported(
+                "a partition whose embedded column differs from that of its parent",
+            ));
+        }
         Ok(Leaf {
             table: table.clone(),
             named: named.clone(),

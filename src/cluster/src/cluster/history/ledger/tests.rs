@@ -1,7 +1,6 @@
 //! A simulation of data folders that are copied, started in any order and run side by side on one store.
 #![allow(clippy::unwrap_used)] // tests
 
-use super::super::receipt;
 use super::*;
 use quiver_base::{GroupId, LogIndex};
 use quiver_raft::testing::{Dice, run_seeds};
@@ -20,6 +19,10 @@ struct Folder {
 }
 
 impl Standpoint for Folder {
+    fn is_proven_newest(&self) -> Result<bool> {
+        Ok(false)
+    }
+
     fn inherited(&self) -> &Progress {
         &self.progress
     }
@@ -84,8 +87,8 @@ impl World {
 
     fn copy(&mut self, folder: &Folder) -> Folder {
         let dir = self.new_dir();
-        if folder.dir.join(receipt::FILE).exists() {
-            std::fs::copy(folder.dir.join(receipt::FILE), dir.join(receipt::FILE)).unwrap();
+        if folder.dir.join(HISTORY_FILE).exists() {
+            std::fs::copy(folder.dir.join(HISTORY_FILE), dir.join(HISTORY_FILE)).unwrap();
         }
         Folder { dir, ..folder.clone() }
     }

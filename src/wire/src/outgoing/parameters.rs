@@ -39,7 +39,9 @@ const LOCAL_SERVER: [(&str, &str); 3] = [("port", "5433"), ("user", "quiver"), (
 
 /// Parameters by name. Whoever uses one takes it out, so that none is ignored.
 #[derive(Clone, Default)]
-pub(super) struct Parameters(BTreeMap<String, String>);
+pub struct Parameters(BTreeMap<String, String>);
+
+quiver_base::opaque_debug!(Parameters);
 
 /// An error in the parameters. The message never repeats the connection string, which may contain a password.
 pub(super) fn invalid(message: impl Into<String>) -> Error {
@@ -53,7 +55,7 @@ pub(super) fn in_home(name: &str) -> Option<PathBuf> {
 
 impl Parameters {
     /// Reads all sources. A connection string that names a host gets libpq's defaults, and any other those of a local Quiver.
-    pub(super) fn read(connection: &str) -> Result<Parameters> {
+    pub fn read(connection: &str) -> Result<Parameters> {
         let mut parameters = Parameters::parse(connection)?;
         let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
         if let Some(service) = parameters.take("service").or_else(|| variable("PGSERVICE")) {
@@ -79,7 +81,7 @@ impl Parameters {
         Ok(parameters)
     }
 
-    fn parse(connection: &str) -> Result<Parameters> {
+    pub(super) fn parse(connection: &str) -> Result<Parameters> {
         match connection.strip_prefix("postgresql://").or_else(|| connection.strip_prefix("postgres://")) {
             Some(rest) => Parameters::parse_uri(rest),
             None => Parameters::parse_pairs(connection),
@@ -160,11 +162,23 @@ impl Parameters {
         Ok(())
     }
 
-    fn names_host(&self) -> bool {
+    pub(super) fn names_host(&self) -> bool {
         self.get("host").or(self.get("hostaddr")).is_some()
     }
 
-    pub(super) fn default_to(&mut self, key: &str, value: &str) {
+    /// A connection string without its passwords.
+    pub fn without_secrets(connection: &str) -> String {
+        let mut parameters = Parameters::parse(connection).unwrap_or_default();
+        parameters.0.retain(|key, _| !key.contains("password"));
+        parameters.to_connection_string().trim_end().to_owned()
+    }
+
+    pub(super) fn keys(&self) -> impl Iterator<Item = &String> {
+        self.0.keys()
+    }
+
+    /// Sets a parameter unless it is given.
+    pub fn default_to(&mut self, key: &str, value: &str) {
         self.0.entry(key.to_owned()).or_insert_with(|| value.to_owned());
     }
 
@@ -179,7 +193,7 @@ impl Parameters {
 
     /// One set of parameters for each host of a list, in the order in which they are tried. Each has its password from the password file, if
     /// no other source gives one.
-    pub(super) fn by_host(mut self) -> Result<Vec<Parameters>> {
+    pub fn by_host(mut self) -> Result<Vec<Parameters>> {
         let mut list =
             |key| self.take(key).map_or_else(Vec::new, |it| it.split(',').map(str::to_owned).collect());
         let (hosts, addresses, ports) = (list("host"), list("hostaddr"), list("port"));
@@ -226,7 +240,7 @@ impl Parameters {
     }
 
     /// The remaining parameters as a connection string.
-    pub(super) fn to_connection_string(&self) -> String {
+    pub fn to_connection_string(&self) -> String {
         let pair = |(key, value): (&String, &String)| {
             format!("{key}='{}' ", value.replace('\\', "\\\\").replace('\'', "\\'"))
         };

@@ -1,0 +1,100 @@
+//! `embed()`, `embed_query()` and `rerank()`. Each call handles a batch of rows with as few requests as the model allows.
+
+use super::FunctionContext;
+use arrow::array::{Array, ArrayRef, Float32Builder, Float64Array, ListBuilder};
+use datafusion::logical_expr::Volatility;
+use quiver_base::{Error, Result, SqlState, SqlType, interruptible};
+use quiver_cluster::Access;
+use quiver_functions::{Args, Function};
+use quiver_models::{Definition, Embedding, Models, Purpose};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The model with a name, if the role may use it.
+pub fn usable_model(access: &Access, name: &str) -> Result<Definition> {
+    let Some((_, model)) = access.database().model(name) else {
+        return Err(Error::new(SqlState::UNDEFINED_OBJECT, format!("model \"{name}\" does not exist")));
+    };
+    if !model.is_usable_by(access) {
+        return Err(Error::new(
+            SqlState::INSUFFICIENT_PRIVILEGE,
+            format!("permission denied for model {name}"),
+        ));
+    }
+    Definition::new(name, &model.options, model.key.clone())
+}
+
+/// Vectors as an array of the type `vector` without a dimension.
+pub fn vector_array(vectors: impl IntoIterator<Item = Option<Embedding>>) -> Result<ArrayRef> {
+    let mut out = ListBuilder::new(Float32Builder::new());
+    for vector in vectors {
+        out.values().append_slice(vector.as_deref().unwrap_or_default());
+        out.append(vector.is_some());
+    }
+    Ok(arrow::compute::cast(&out.finish(), &SqlType::Vector(None).arrow_type())?)
+}
+
+/// The function with a name, and the number of its parameters, all of which are texts.
+pub(super) fn function(context: &Arc<FunctionContext>, name: &str) -> Option<(Function, usize)> {
+    let context = context.clone();
+    let purpose = match name {
+        "embed" | "embed_async" => Purpose::Document,
+        "embed_query" => Purpose::Query,
+        "rerank" => {
+            let body = move |args: &Args<'_>| rerank(&context, args);
+            return Some((Function::new(name, Volatility::Stable, SqlType::Float8, body).unpaced(), 3));
+        }
+        _ => return None,
+    };
+    let body = move |args: &Args<'_>| embed(&context, purpose, args);
+    Some((Function::new(name, Volatility::Stable, SqlType::Vector(None), body).unpaced(), 2))
+}
+
+fn embed(context: &FunctionContext, purpose: Purpose, args: &Args<'_>) -> Result<ArrayRef> {
+    let (names, texts) = (args.text(0)?, args.text(1)?);
+    let mut vectors = vec![None; args.rows()];
+    let has_text = |row: &usize| texts.is_valid(*row) && !texts.value(*row).is_empty();
+    for (name, rows) in
+        grouped((0..args.rows()).filter(has_text), |row| names.is_valid(row).then(|| names.value(row)))
+    {
+        let inputs: Vec<&str> = rows.iter().map(|row| texts.value(*row)).collect();
+        let made = context.call_model(name, |models, model| models.embed(model, purpose, &inputs))?;
+        for (row, vector) in rows.into_iter().zip(made) {
+            vectors[row] = Some(vector?);
+        }
+    }
+    vector_array(vectors)
+}
+
+/// The scores are negated, so that the best row comes first in ascending order, as it does with distances.
+fn rerank(context: &FunctionContext, args: &Args<'_>) -> Result<ArrayRef> {
+    let (names, queries, texts) = (args.text(0)?, args.text(1)?, args.text(2)?);
+    let mut scores = vec![None; args.rows()];
+    let has_text = |row: &usize| texts.is_valid(*row) && !texts.value(*row).is_empty();
+    let key =
+        |row| (names.is_valid(row) && queries.is_valid(row)).then(|| (names.value(row), queries.value(row)));
+    for ((name, query), rows) in grouped((0..args.rows()).filter(has_text), key) {
+        let inputs: Vec<&str> = rows.iter().map(|row| texts.value(*row)).collect();
+        let found = context.call_model(name, |models, model| models.rerank(model, query, &inputs))?;
+        rows.into_iter().zip(found).for_each(|(row, score)| scores[row] = Some(-score));
+    }
+    Ok(Arc::new(Float64Array::from(scores)))
+}
+
+fn grouped<K: Ord>(
+    rows: impl Iterator<Item = usize>,
+    key: impl Fn(usize) -> Option<K>,
+) -> BTreeMap<K, Vec<usize>> {
+    let mut groups = BTreeMap::<K, Vec<usize>>::new();
+    rows.filter_map(|row| Some((key(row)?, row)))
+        .for_each(|(key, row)| groups.entry(key).or_default().push(row));
+    groups
+}
+
+impl FunctionContext {
+    fn call_model<T>(&self, name: &str, call: impl FnOnce(&Models, &Definition) -> Result<T>) -> Result<T> {
+        let (model, backends) = (usable_model(&self.access(), name)?, self.session.server()?);
+        let flag = self.session.interrupt.flag();
+        quiver_exec::off_the_runtime(|| interruptible(Some(flag), || call(&backends.models, &model)))
+    }
+}

@@ -1,0 +1,116 @@
+//! Keeps enough in the object store to start again without the data directory. See docs/internals/bucket-durability.md.
+//!
+//! | file | job |
+//! |---|---|
+//! | `store` | the names and formats of checkpoints, log objects and fences |
+//! | `checkpoints` | uploads checkpoints, and delays the deletion of the objects that they name |
+//! | `takeover` | fences earlier writers before a leader serves |
+//! | `writer` | uploads committed entries, and lets Raft apply them afterwards |
+//! | `lease` | keeps a fenced server from answering strong reads |
+//! | `rebuild` | fills a data directory from the bucket |
+
+mod checkpoints;
+mod lease;
+mod rebuild;
+mod store;
+mod takeover;
+mod writer;
+
+use super::Cluster;
+use checkpoints::Checkpoints;
+use parking_lot::RwLock;
+use quiver_base::{Error, Result, SqlState};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+use store::RecoveryStore;
+use writer::OpenLog;
+
+/// After a request to the bucket has taken this long, statements that depend on it fail.
+const STALL: Duration = Duration::from_secs(10);
+
+/// The file that says which fence this data directory wrote last.
+const RECEIPT_FILE: &str = "FENCE";
+
+/// Where a commit must be stored before it is acknowledged.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Durability {
+    /// On the disks of a quorum.
+    #[default]
+    Disk,
+    /// On the disks of a quorum and in the object store.
+    Bucket,
+}
+
+/// A node's part in the checkpoints and the log in its object store.
+#[derive(Debug)]
+pub(crate) struct Bucket {
+    store: RecoveryStore,
+    checkpoints: Checkpoints,
+    /// The log that this node has written last. It is `None` with [`Durability::Disk`].
+    log: RwLock<Option<Arc<OpenLog>>>,
+    failure: OnceLock<Error>,
+}
+
+impl Bucket {
+    fn log(&self) -> Option<Arc<OpenLog>> {
+        self.log.read().clone()
+    }
+
+    /// Why this node may not use its bucket any more.
+    pub(crate) fn failure(&self) -> Option<Error> {
+        self.failure.get().cloned()
+    }
+
+    /// Records that another server writes the log now, and returns the error for clients.
+    fn fenced(&self) -> Error {
+        let error = || {
+            let message = "another server has taken over the object store";
+            tracing::error!("{message}; this server stops");
+            Error::new(SqlState::CANNOT_CONNECT_NOW, message)
+                .with_hint("Connect to the other server. Only one server or cluster can use a prefix.")
+        };
+        self.failure.get_or_init(error).clone()
+    }
+}
+
+impl Cluster {
+    /// Prepares the node for the checkpoints and the log in its object store. Blocks.
+    pub(super) fn open_bucket(&self) -> Result<()> {
+        let store = RecoveryStore::open(&self.objects(), &self.config.data_dir)?;
+        store.set_disk(self.disk.clone());
+        let (checkpoints, log, failure) = Default::default();
+        self.bucket.get_or_init(|| Arc::new(Bucket { store, checkpoints, log, failure }));
+        Ok(())
+    }
+
+    fn bucket_log(&self) -> Option<Arc<OpenLog>> {
+        self.bucket.get().filter(|_| self.config.durability == Durability::Bucket)?.log()
+    }
+
+    /// Waits for work that needs the log, unless the bucket stops accepting the log. The work is then dropped, and `state` says what
+    /// has become of it. Work that would begin during such an outage fails at once with 58030.
+    pub(crate) async fn unless_bucket_stalls<T>(
+        &self,
+        state: SqlState,
+        work: impl Future<Output = Result<T>>,
+    ) -> Result<T> {
+        let Some(log) = self.bucket_log() else { return work.await };
+        let message = "could not write the log to the object store";
+        let detail = format!("The store has not accepted a write for {} seconds.", STALL.as_secs());
+        if log.is_stalled() {
+            let error = Error::new(SqlState::IO_ERROR, message).with_detail(detail);
+            return Err(error.with_hint("Nothing was changed. Retry when the store is available again."));
+        }
+        tokio::select! {
+            biased;
+            done = work => done,
+            () = Box::pin(log.stall()) => Err(match state {
+                SqlState::TRANSACTION_RESOLUTION_UNKNOWN => {
+                    Error::new(state, format!("the outcome of the commit is unknown: {message}"))
+                        .with_hint("The transaction may still commit. Check before you repeat it.")
+                }
+                _ => Error::new(state, message),
+            }.with_detail(detail)),
+        }
+    }
+}

@@ -1,0 +1,241 @@
+//! Uploads checkpoints of all groups. A checkpoint names the live segments and does not copy them.
+//!
+//! With bucket durability, a checkpoint bounds the log that a start replays. Without it, the checkpoint is all that a recovery has, so
+//! the objects that it names are deleted only after the next one is stored.
+
+use super::store::Ends;
+use super::{Bucket, Durability};
+use crate::Cluster;
+use crate::data::objects_of_state;
+use crate::threads::{blocking, yielding};
+use parking_lot::Mutex;
+use quiver_base::{Error, GroupId, Result, SqlState, Term};
+use quiver_raft::RaftNode;
+use std::collections::HashSet;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+/// The time between checks whether a checkpoint is due.
+const ROUND: Duration = Duration::from_millis(100);
+/// The time between the checkpoints of a growing log, if no log follows them.
+const PERIOD: Duration = Duration::from_secs(60);
+/// The pause after a checkpoint, as a multiple of the time that it took. The shorter one applies if deletions or a long log wait.
+const PAUSE_FACTOR: u32 = 50;
+const URGENT_PAUSE_FACTOR: u32 = 4;
+/// The pause after a failure, and the number of failures in a row after which deletions stop waiting.
+const RETRY: Duration = Duration::from_secs(1);
+const FAILURES_MAX: u32 = 10;
+/// A checkpoint is due when a start would have to read this many pieces, or this many bytes and more than the checkpoint has.
+const PIECES_MAX: u64 = 256;
+const PIECE_BYTES_MAX: u64 = 64 << 20;
+/// How long a shutdown waits for a first response of the store, and for the whole checkpoint.
+const RESPONSE_WAIT: Duration = Duration::from_secs(2);
+const UPLOAD_WAIT: Duration = Duration::from_secs(300);
+
+#[derive(Debug, Default)]
+pub(super) struct Checkpoints {
+    state: Mutex<State>,
+    uploading: tokio::sync::Mutex<()>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// The objects that the newest checkpoint names. It is `None` while that is unknown, so that every deletion waits.
+    named: Option<HashSet<String>>,
+    /// The objects whose deletion waits for the next checkpoint.
+    postponed: HashSet<String>,
+    /// The entries that the last checkpoint of this leader includes, and its bytes.
+    stored: Ends,
+    bytes: u64,
+    /// When the last attempt ended or the term began, and how long that attempt took.
+    last: Option<(Instant, Duration)>,
+    failures: u32,
+}
+
+impl Checkpoints {
+    /// Forgets what an earlier term knew. The objects that it did not delete are found by the sweeps of the new one.
+    pub(super) fn begin_term(&self) {
+        *self.state.lock() = State { last: Some((Instant::now(), Duration::ZERO)), ..State::default() };
+    }
+}
+
+impl Cluster {
+    /// Removes the objects that the checkpoint in the store may name from a list of objects to delete. They are deleted later.
+    pub(in crate::cluster) fn postpone_checkpointed(&self, paths: &mut Vec<String>) {
+        let Some(bucket) = self.bucket.get().filter(|_| self.config.durability == Durability::Disk) else {
+            return;
+        };
+        let State { named, postponed, .. } = &mut *bucket.checkpoints.state.lock();
+        postponed.extend(paths.extract_if(.., |path| named.as_ref().is_none_or(|it| it.contains(path))));
+    }
+
+    /// Uploads checkpoints in the background while this node serves.
+    pub(crate) fn start_checkpoint_uploads(self: &Arc<Self>) {
+        if let Some(bucket) = self.bucket.get() {
+            drop(tokio::spawn(run(Arc::downgrade(self), bucket.clone())));
+        }
+    }
+
+    /// Uploads a checkpoint now, if this node serves and the store lacks one of its present state. A failure is only logged.
+    pub async fn checkpoint_to_store(self: &Arc<Self>) {
+        let Some(bucket) = self.bucket.get().filter(|it| self.is_serving() && it.failure().is_none()) else {
+            return;
+        };
+        let upload = async {
+            let (store, silent) = (bucket.store.clone(), |_| Error::new(SqlState::IO_ERROR, "no response"));
+            if self.has_new_entries(bucket) {
+                tokio::time::timeout(RESPONSE_WAIT, blocking(move || store.list()))
+                    .await
+                    .map_err(silent)??;
+                tokio::time::timeout(UPLOAD_WAIT, self.checkpoint_and_delete(bucket))
+                    .await
+                    .map_err(silent)??;
+            }
+            Ok(())
+        };
+        if let Err(error) = Box::pin(upload).await {
+            warn(&error);
+        }
+    }
+
+    fn has_new_entries(&self, bucket: &Bucket) -> bool {
+        let Ok(raft) = self.proposer.raft() else { return false };
+        let state = bucket.checkpoints.state.lock();
+        self.groups().any(|group| raft.applied_index(group) != state.stored.get(&group).map(|end| end.0))
+    }
+
+    fn is_checkpoint_due(&self, bucket: &Bucket) -> bool {
+        let state = bucket.checkpoints.state.lock();
+        let Some((ended, took)) = state.last else { return false };
+        let is_urgent = match self.bucket_log() {
+            Some(log) => {
+                log.unpruned.0.load(Ordering::Relaxed) >= PIECES_MAX
+                    || log.unpruned.1.load(Ordering::Relaxed) >= PIECE_BYTES_MAX.max(state.bytes)
+            }
+            None => !state.postponed.is_empty(),
+        };
+        let pause = match state.failures {
+            0 if is_urgent => took * URGENT_PAUSE_FACTOR,
+            0 => PERIOD.max(took * PAUSE_FACTOR),
+            _ => RETRY,
+        };
+        drop(state);
+        let is_periodic = || self.config.durability == Durability::Disk && self.has_new_entries(bucket);
+        ended.elapsed() >= pause && (is_urgent || is_periodic())
+    }
+
+    /// Uploads a checkpoint, and deletes the objects that have waited for it.
+    async fn checkpoint_and_delete(self: &Arc<Self>, bucket: &Arc<Bucket>) -> Result<()> {
+        let _turn = bucket.checkpoints.uploading.lock().await;
+        let (begun, log) = (Instant::now(), self.bucket_log());
+        let waiting = bucket.checkpoints.state.lock().postponed.clone();
+        let mut number = None;
+        if let Some(log) = &log {
+            let (last, ends) = log.end.lock().clone();
+            self.wait_released(&self.proposer.raft()?, &ends).await?;
+            number = Some(last);
+        }
+        let uploaded = self.upload_checkpoint(bucket, number).await;
+        let failures = {
+            let mut state = bucket.checkpoints.state.lock();
+            state.last = Some((Instant::now(), begun.elapsed()));
+            state.failures = if uploaded.is_ok() { 0 } else { state.failures + 1 };
+            state.failures
+        };
+        if let Some(log) = log.filter(|_| uploaded.is_ok()) {
+            log.unpruned.0.store(0, Ordering::Relaxed);
+            log.unpruned.1.store(0, Ordering::Relaxed);
+        }
+        if !waiting.is_empty() && (uploaded.is_ok() || failures >= FAILURES_MAX) {
+            let (cluster, bucket) = (self.clone(), bucket.clone());
+            blocking(move || cluster.delete_postponed(&bucket, waiting, failures > 0)).await?;
+        }
+        uploaded.map(drop)
+    }
+
+    /// A full store accepts no checkpoint until something is deleted. With `gives_up`, the stale checkpoint is deleted first. Blocks.
+    fn delete_postponed(&self, bucket: &Bucket, paths: HashSet<String>, gives_up: bool) -> Result<()> {
+        if gives_up {
+            let listing = bucket.store.list()?;
+            self.confirm_history()?;
+            bucket.store.prune(&listing, 0)?;
+            tracing::warn!(
+                "object store: deleted the last checkpoint, because it kept unused objects alive and the store \
+                 accepts no new one; the database cannot be recovered from the store alone until it does"
+            );
+            bucket.checkpoints.state.lock().named = Some(HashSet::new());
+        }
+        bucket.checkpoints.state.lock().postponed.retain(|path| !paths.contains(path));
+        let Some(group) = self.data.values().next() else { return Ok(()) };
+        let deleted = group.env.delete_unused(paths.iter().cloned().collect());
+        deleted.map(drop).inspect_err(|_| bucket.checkpoints.state.lock().postponed.extend(paths))
+    }
+
+    /// Waits until Raft has applied the entries that the writer has released.
+    async fn wait_released(&self, raft: &RaftNode, ends: &Ends) -> Result<()> {
+        while ends.iter().any(|(group, end)| raft.applied_index(*group) < Some(end.0)) {
+            self.meta.leader_term()?;
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+        Ok(())
+    }
+
+    /// Uploads the applied state, and deletes what it replaces. `log` is a log object whose entries have all been applied. Returns the
+    /// entries at which the state ends.
+    pub(super) async fn upload_checkpoint(
+        self: &Arc<Self>,
+        bucket: &Arc<Bucket>,
+        log: Option<u64>,
+    ) -> Result<Ends> {
+        let (raft, cluster, store) = (self.proposer.raft()?, self.clone(), bucket.store.clone());
+        // The listing comes first, so that it has nothing of a leader that this node does not know of yet.
+        let listing =
+            blocking(move || store.list().and_then(|it| cluster.confirm_history().map(|()| it))).await?;
+        let mut header = self.header(&raft)?;
+        let name = self.next_checkpoint(&listing, &header, log.unwrap_or(0));
+        // An upload that seems to fail may have arrived, so nothing is known of the newest checkpoint until one succeeds.
+        bucket.checkpoints.state.lock().named = None;
+        let frozen;
+        (header.at, frozen) = raft.freeze().await?;
+        self.meta.check()?;
+        self.data.values().try_for_each(|group| group.check())?;
+        let ends: Ends = frozen.iter().map(|it| (it.group(), (it.index(), Term(0)))).collect();
+        let (bucket, stored) = (bucket.clone(), ends.clone());
+        yielding(move || {
+            let (mut groups, mut named) = (Vec::new(), HashSet::new());
+            for frozen in frozen {
+                let (group, encoded) = (frozen.group(), frozen.encode());
+                if group != GroupId::META {
+                    named.extend(objects_of_state(encoded.state())?.into_iter().map(|object| object.path));
+                }
+                groups.push((group, encoded.into_bytes()?));
+            }
+            let bytes = bucket.store.put_checkpoint(&name, &header, groups)?;
+            let mut state = bucket.checkpoints.state.lock();
+            (state.named, state.stored, state.bytes) = (Some(named), stored, bytes);
+            drop(state);
+            bucket.store.prune(&listing, log.unwrap_or(u64::MAX))
+        })
+        .await?;
+        Ok(ends)
+    }
+}
+
+async fn run(cluster: Weak<Cluster>, bucket: Arc<Bucket>) {
+    loop {
+        tokio::time::sleep(ROUND).await;
+        let Some(cluster) = cluster.upgrade().filter(|it| !it.is_stopping()) else { return };
+        if cluster.is_serving()
+            && cluster.is_checkpoint_due(&bucket)
+            && let Err(error) = cluster.checkpoint_and_delete(&bucket).await
+            && !cluster.is_stopping()
+        {
+            warn(&error);
+        }
+    }
+}
+
+fn warn(error: &Error) {
+    tracing::warn!(%error, "object store: could not upload a checkpoint; the previous one stays in use");
+}

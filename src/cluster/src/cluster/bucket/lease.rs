@@ -1,0 +1,88 @@
+//! Keeps a single server that has been fenced from answering strong reads.
+//!
+//! A request that finds no fence shows that no successor had begun when it was sent. A successor waits for longer than the lease before it
+//! acknowledges anything, so reads need no request until then. Only reads renew the lease, and they write nothing.
+
+use super::writer::OpenLog;
+use super::{Bucket, STALL};
+use crate::Cluster;
+use crate::threads::blocking;
+use quiver_base::{Error, Result, SqlState};
+use quiver_raft::boot_time;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+#[derive(Debug, Default)]
+pub(super) struct Lease {
+    /// When it ends, in microseconds since the machine started.
+    until: AtomicU64,
+    renewing: Arc<tokio::sync::Mutex<()>>,
+}
+
+impl Lease {
+    pub(super) const TIME: Duration = Duration::from_secs(1);
+    /// How long a successor waits. The excess is for clocks that run at different speeds.
+    pub(super) const WAIT: Duration = Duration::from_millis(1_050);
+
+    /// Records that there was no fence at this time.
+    pub(super) fn extend(&self, asked: Duration) {
+        self.until.fetch_max((asked + Lease::TIME).as_micros() as u64, Ordering::AcqRel);
+    }
+
+    fn holds_at(&self, time: Duration) -> bool {
+        (time.as_micros() as u64) < self.until.load(Ordering::Acquire)
+    }
+}
+
+impl Bucket {
+    /// Fails if the bucket has a fence after this writer's last object. Blocks.
+    pub(super) fn confirm(&self, log: &OpenLog) -> Result<()> {
+        let (asked, last) = (boot_time(), log.end.lock().0);
+        if self.store.has_fence_after(last)? {
+            return Err(self.fenced());
+        }
+        log.lease.extend(asked);
+        Ok(())
+    }
+}
+
+impl Cluster {
+    /// Returns once it is certain that no successor of this single server has acknowledged a commit before the call.
+    pub(crate) async fn wait_unfenced(&self) -> Result<()> {
+        let Some((bucket, log)) = self.bucket.get().zip(self.bucket_log()) else { return Ok(()) };
+        let now = boot_time();
+        if log.lease.holds_at(now + Lease::TIME / 4) {
+            return Ok(());
+        }
+        bucket.failure().map_or(Ok(()), Err)?;
+        let (bucket, renewing) = (bucket.clone(), log.lease.renewing.clone());
+        if log.lease.holds_at(now) {
+            if let Ok(turn) = renewing.try_lock_owned() {
+                // A failure shows when the lease has ended.
+                drop(tokio::task::spawn_blocking(move || (bucket.confirm(&log), turn).0));
+            }
+            return Ok(());
+        }
+        let renewed = async {
+            let turn = renewing.lock_owned().await;
+            if log.lease.holds_at(now) {
+                return Ok(());
+            }
+            blocking(move || (bucket.confirm(&log), turn).0).await
+        };
+        let silent = |_| Err(Error::new(SqlState::IO_ERROR, "the object store does not respond"));
+        match Box::pin(tokio::time::timeout(STALL, renewed)).await.unwrap_or_else(silent) {
+            Err(error) if error.state() == SqlState::IO_ERROR => Err(error
+                .context("could not confirm that no other server has taken over the object store")
+                .with_hint("Retry when the store is available again.")),
+            confirmed => confirmed,
+        }
+    }
+
+    /// Whether the log in the bucket shows that this server has the newest history, whatever the history records say. Blocks.
+    pub(in crate::cluster) fn is_proven_newest(&self) -> Result<bool> {
+        let log = self.bucket_log().filter(|log| log.proves_history);
+        self.bucket.get().zip(log).map_or(Ok(false), |(bucket, log)| bucket.confirm(&log).map(|()| true))
+    }
+}

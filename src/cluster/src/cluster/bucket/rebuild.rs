@@ -1,0 +1,236 @@
+//! Fills a data directory from the newest checkpoint in the bucket and the log after it. No segment is downloaded.
+
+use super::lease::Lease;
+use super::store::{CheckpointName, Ends, Header, Listing, LogObject, RecoveryStore, encode_piece};
+use super::takeover::Head;
+use super::{Durability, RECEIPT_FILE};
+use crate::backup::Records;
+use crate::cluster::history::Receipt;
+use crate::data::{DataGroup, DataMachine};
+use crate::folder::{Folder, Joined};
+use crate::meta::{MetaGroup, MetaMachine};
+use crate::oracle::Oracle;
+use crate::threads::blocking;
+use crate::{Cluster, ClusterConfig, redact_url};
+use quiver_base::{Error, GroupId, Result, SqlState, Term};
+use quiver_raft::{
+    DiskFs, FileCheckpoints, Peer, RaftConfig, RaftFs, ReplayedGroup, StateMachine, write_node,
+};
+use quiver_storage::objects::ObjectsOptions;
+use quiver_storage::{Objects, StorageEnv};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Instant;
+
+/// The pieces that are read concurrently, and their bytes.
+const PIECES_AT_ONCE: usize = 64;
+const PIECE_BYTES_AT_ONCE: u64 = 64 << 20;
+/// How often the bucket is listed again, if a checkpoint of the fenced server replaces the objects that are being read.
+const TRIES: usize = 3;
+
+impl ClusterConfig {
+    /// Whether this server takes its state from the bucket. A node that names others takes it from them.
+    pub(super) fn can_start_from_bucket(&self) -> bool {
+        let names_others =
+            self.nodes.as_ref().is_some_and(|it| it.join.iter().any(|to| *to != it.rpc.address));
+        self.durability == Durability::Bucket && !names_others
+    }
+}
+
+impl Cluster {
+    /// Rebuilds the data directory of a single server with bucket durability, if it is empty or another server has written the log since.
+    pub(in crate::cluster) async fn start_from_bucket(config: &ClusterConfig) -> Result<()> {
+        if !config.can_start_from_bucket() {
+            return Ok(());
+        }
+        let config = config.clone();
+        blocking(move || {
+            let mut source = Source::open(config)?;
+            let listing = source.store.list()?;
+            let head = Head::read(&source.store, &listing)?.map(|head| head.last);
+            let folder = &source.folder;
+            match head.filter(|head| head.is_alone) {
+                Some(head) if folder.groups == 0 => source.rebuild(listing, Some(head)).map(drop),
+                Some(head) if (folder.cluster(), folder.node) == (head.cluster, head.node) => {
+                    match Receipt::open(&source.config.data_dir, RECEIPT_FILE)?.has(head.token) {
+                        true => Ok(()),
+                        false => source.rebuild(listing, Some(head)).map(drop),
+                    }
+                }
+                None if folder.groups == 0 && !listing.checkpoints.is_empty() => Err(needs_recovery(head)),
+                _ => Ok(()),
+            }
+        })
+        .await
+    }
+
+    /// Fills an empty data directory with what its object store has. Returns the moment of that state, in microseconds since 1970.
+    /// [`Cluster::go_on_alone`] must follow.
+    pub async fn fill_from_bucket(config: ClusterConfig) -> Result<u64> {
+        blocking(move || {
+            let mut source = Source::open(config)?;
+            if source.folder.groups > 0 {
+                let message = format!("data directory \"{}\" is not empty", source.config.data_dir.display());
+                let hint = "--from-bucket fills a new data directory. Set --data-dir to an empty directory.";
+                return Err(Error::new(SqlState::OBJECT_IN_USE, message).with_hint(hint));
+            }
+            let listing = source.store.list()?;
+            let head = Head::read(&source.store, &listing)?.map(|head| head.last);
+            source.rebuild(listing, head)
+        })
+        .await
+    }
+}
+
+/// A locked data directory and its bucket.
+struct Source {
+    config: ClusterConfig,
+    folder: Folder,
+    objects: Arc<Objects>,
+    store: RecoveryStore,
+}
+
+impl Source {
+    fn open(config: ClusterConfig) -> Result<Source> {
+        let Some(url) = &config.object_store else {
+            return Err(Error::new(SqlState::CONFIG_FILE_ERROR, "object-store must be set"));
+        };
+        let folder = Folder::open(&config.data_dir)?;
+        let options =
+            ObjectsOptions { cache_bytes_max: config.cache_bytes_max, ..ObjectsOptions::new(folder.cache()) };
+        let objects = Objects::open_to_append(url, options)?;
+        let store = RecoveryStore::open(&objects, &config.data_dir)?;
+        Ok(Source { config, folder, objects, store })
+    }
+
+    /// Fences the writer with this header, and writes the directory. Returns the moment of its state.
+    fn rebuild(&mut self, mut listing: Listing, writer: Option<Header>) -> Result<u64> {
+        let mut fence = None;
+        if let Some(writer) = writer {
+            // From here on the old content must not be used, even after a crash, because the receipt would vouch for it.
+            self.folder
+                .begin_anew(writer.node, Joined { cluster: writer.cluster, replica: writer.replica })?;
+            let number = listing.log.last().map_or(0, |last| last.number) + 1;
+            let token = Receipt::open(&self.config.data_dir, RECEIPT_FILE)?.prepare(number, 0)?;
+            let header = Header { token, is_closed: false, ..writer };
+            let number;
+            (number, listing) = self.store.fence(&listing, &header)?;
+            fence = Some((number, header, Instant::now()));
+        }
+        let mut replayed = self.replay(&listing);
+        for _ in 1..TRIES {
+            if replayed.as_ref().is_err_and(|error| error.state() == SqlState::UNDEFINED_FILE) {
+                replayed = self.replay(&self.store.list()?);
+            }
+        }
+        let (last, mut groups) = replayed?;
+        let ends: Ends = groups.iter().map(|(id, group)| (*id, (group.index(), Term(0)))).collect();
+        let own = writer.unwrap_or(last);
+        if writer.is_none() {
+            self.folder.begin_anew(own.node, Joined { cluster: own.cluster, replica: own.replica })?;
+        }
+        groups.values_mut().for_each(|group| group.keep_only(Peer { replica: own.replica, node: own.node }));
+        let (fs, count): (Arc<dyn RaftFs>, _) = (Arc::new(DiskFs), groups.len() as u64);
+        let checkpoints = FileCheckpoints::open(self.folder.checkpoints(), fs.clone())?;
+        let raft = RaftConfig::new(own.node, self.folder.raft());
+        write_node(&raft, &fs, &checkpoints, own.replica, groups.into_values().collect())?;
+        if let Some((number, header, fenced_at)) = fence {
+            if !own.is_closed {
+                std::thread::sleep(Lease::WAIT.saturating_sub(fenced_at.elapsed()));
+            }
+            // This piece tells the start that follows where the log ends, and that no lease is left.
+            let piece =
+                encode_piece(&Header { is_closed: true, at: last.at, ..header }, &ends, &Records::new());
+            if !self.store.create(number + 1, &piece)? {
+                return Err(Error::new(
+                    SqlState::OBJECT_IN_USE,
+                    "another server is taking over the object store",
+                ));
+            }
+        }
+        self.folder.set_groups(count)?;
+        Ok(last.at)
+    }
+
+    /// Returns the state of each group, with the header of the last object that went into it.
+    fn replay(&self, listing: &Listing) -> Result<(Header, BTreeMap<GroupId, ReplayedGroup>)> {
+        let base = listing.checkpoints.last().ok_or_else(|| self.no_checkpoint())?;
+        let (mut last, states) = self.store.read_checkpoint(base)?;
+        let env =
+            StorageEnv::new(self.objects.clone(), self.config.memory.clone(), self.config.storage.clone());
+        let oracle = Arc::new(Oracle::default());
+        let (meta, mut data, mut groups) = (MetaGroup::new(oracle.clone()), Vec::new(), BTreeMap::new());
+        for (id, state) in states {
+            let machine: Box<dyn StateMachine> = match id {
+                GroupId::META => MetaMachine::new(meta.clone()),
+                _ => DataMachine::new(data.push_mut(DataGroup::new(id, env.clone(), oracle.clone())).clone()),
+            };
+            groups.insert(id, ReplayedGroup::open(id, state, machine)?);
+        }
+        for batch in batches(listing, base)? {
+            let pieces: Vec<_> = std::thread::scope(|scope| {
+                let store = &self.store;
+                let threads: Vec<_> =
+                    batch.iter().map(|it| scope.spawn(move || store.read_log(*it))).collect();
+                let panicked = |_| Err(Error::internal("a thread that reads the log panicked"));
+                threads.into_iter().map(|thread| thread.join().unwrap_or_else(panicked)).collect()
+            });
+            for piece in pieces {
+                let piece = piece?;
+                for (id, _, entries) in piece.entries.into_iter().flat_map(|it| it.groups) {
+                    let group =
+                        groups.get_mut(&id).ok_or_else(|| Error::corrupt(format!("unknown group {id}")))?;
+                    entries.iter().try_for_each(|(_, entry)| group.apply(entry))?;
+                }
+                last = piece.header;
+            }
+        }
+        meta.check()?;
+        data.iter().try_for_each(|group| group.check())?;
+        Ok((last, groups))
+    }
+
+    fn no_checkpoint(&self) -> Error {
+        let url = redact_url(self.config.object_store.as_deref().unwrap_or_default());
+        Error::new(SqlState::UNDEFINED_OBJECT, format!("object store \"{url}\" has no checkpoint"))
+            .with_hint("Check the URL, or restore a backup with \"quiver restore\".")
+    }
+}
+
+/// The pieces after a checkpoint, in the batches in which they are read. Fails if a number is missing among them.
+fn batches(listing: &Listing, base: &CheckpointName) -> Result<Vec<Vec<LogObject>>> {
+    let (mut batches, mut bytes) = (Vec::<Vec<LogObject>>::new(), 0);
+    let end = listing.last_piece().filter(|_| base.log > 0).map_or(0, |piece| piece.number);
+    let later = listing.log.iter().filter(|it| it.number > base.log && it.number <= end);
+    for (number, object) in (base.log + 1..).zip(later) {
+        if object.number != number {
+            return Err(Error::corrupt(format!("object \"recovery/log/{number:020}\" is missing")));
+        }
+        match batches.last_mut() {
+            _ if object.is_fence() => continue,
+            Some(batch) if batch.len() < PIECES_AT_ONCE && bytes < PIECE_BYTES_AT_ONCE => batch.push(*object),
+            _ => {
+                batches.push(vec![*object]);
+                bytes = 0;
+            }
+        }
+        bytes += object.bytes;
+    }
+    Ok(batches)
+}
+
+/// The error for an empty directory whose bucket has a database that a start may not take over by itself.
+fn needs_recovery(head: Option<Header>) -> Error {
+    let (message, hint) = match head {
+        Some(_) => (
+            "the object store belongs to a cluster of several nodes",
+            "Start this node with --join. If all nodes are lost, run \"quiver recover --from-bucket\".",
+        ),
+        None => (
+            "the object store has a checkpoint, but not the commits after it",
+            "The last server did not use --durability bucket. Start on its data directory, or run \"quiver \
+             recover --from-bucket\" to continue from the checkpoint.",
+        ),
+    };
+    Error::new(SqlState::OBJECT_IN_USE, message).with_hint(hint)
+}

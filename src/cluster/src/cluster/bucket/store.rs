@@ -1,0 +1,327 @@
+//! The objects under `recovery/` in an object store: checkpoints, pieces of the log, and fences. Every method blocks.
+//!
+//! A piece and a fence share the names `log/<number>`, and each is created with a conditional write. A writer takes the numbers after
+//! its own fence, so the first object that a successor creates is in its way. Fences are never deleted, because a paused writer could
+//! then take the number. See docs/internals/formats.md for the bytes.
+
+use crate::backup::{PieceContent, Positions, Records, read_piece, write_piece};
+use crate::state_bytes;
+use bytes::Bytes;
+use quiver_base::{DiskSpace, Error, GroupId, LogIndex, NodeId, ReplicaId, Result, SqlState, Term};
+use quiver_storage::Objects;
+use quiver_storage::objects::ObjectsOptions;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+const LOG_MAGIC: &[u8; 4] = b"QVB1";
+const CHECKPOINT_MAGIC: &[u8; 4] = b"QVC1";
+/// A fence has a header and nothing else, so a listing tells it from a piece by its length.
+const FENCE_BYTES: u64 = 8 + 8 + 7 * 8 + 4;
+/// How far ahead a fence is placed at most, to get in front of a busy writer.
+const FENCE_STEP_MAX: u64 = 64;
+const FENCE_TRIES: usize = 20;
+/// How long a failing request is repeated. Callers repeat their own work, and a shutdown must not wait for long.
+const PATIENCE: Duration = Duration::from_secs(3);
+
+/// The index and the term of the last stored entry of each group. The term is 0 if the writer did not know it.
+pub(super) type Ends = BTreeMap<GroupId, (LogIndex, Term)>;
+
+/// Who wrote an object, and when.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Header {
+    pub(super) cluster: u64,
+    pub(super) node: NodeId,
+    pub(super) replica: ReplicaId,
+    /// The writer's term in the meta group.
+    pub(super) term: Term,
+    /// A random value that the writer stored in its data directory before it wrote its fence.
+    pub(super) token: u64,
+    /// In microseconds since 1970.
+    pub(super) at: u64,
+    /// Whether the writer was the only replica.
+    pub(super) is_alone: bool,
+    /// Whether the writer has stopped, so that no lease has to be waited for.
+    pub(super) is_closed: bool,
+}
+
+impl Header {
+    fn encode(&self) -> Vec<u8> {
+        let flags = u64::from(self.is_alone) | u64::from(self.is_closed) << 1;
+        words(&[self.cluster, self.node.0, self.replica.0, self.term.0, self.token, self.at, flags])
+    }
+
+    fn decode(part: &[u8]) -> Option<Header> {
+        let [cluster, node, replica, term, token, at, flags] = numbers(part).try_into().ok()?;
+        let (node, replica, term) = (NodeId(node), ReplicaId(replica), Term(term));
+        Some(Header {
+            cluster,
+            node,
+            replica,
+            term,
+            token,
+            at,
+            is_alone: flags & 1 > 0,
+            is_closed: flags & 2 > 0,
+        })
+    }
+}
+
+fn words(numbers: &[u64]) -> Vec<u8> {
+    numbers.iter().flat_map(|number| number.to_le_bytes()).collect()
+}
+
+fn numbers(part: &[u8]) -> Vec<u64> {
+    part.as_chunks::<8>().0.iter().map(|word| u64::from_le_bytes(*word)).collect()
+}
+
+/// A piece or a fence, as a listing shows it.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct LogObject {
+    pub(super) number: u64,
+    pub(super) bytes: u64,
+}
+
+impl LogObject {
+    pub(super) fn is_fence(&self) -> bool {
+        self.bytes == FENCE_BYTES
+    }
+}
+
+/// The content of a piece. A fence has only the header.
+pub(super) struct Piece {
+    pub(super) header: Header,
+    pub(super) ends: Ends,
+    pub(super) entries: Option<PieceContent>,
+}
+
+/// A checkpoint, as a listing shows it. The greatest one is the newest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct CheckpointName {
+    /// One more than that of the newest checkpoint that the writer found.
+    pub(super) sequence: u64,
+    /// The writer's term in the meta group. It decides between a deposed leader and its successor.
+    pub(super) term: u64,
+    pub(super) cluster: u64,
+    /// The state includes all pieces up to this number, and the later ones continue it. It is 0 if no log follows.
+    pub(super) log: u64,
+    pub(super) bytes: u64,
+}
+
+impl CheckpointName {
+    fn path(&self) -> String {
+        format!(
+            "checkpoints/{:016x}-{:016x}-{:016x}-{:016x}",
+            self.sequence, self.term, self.cluster, self.log
+        )
+    }
+
+    fn parse(path: &str, bytes: u64) -> Option<CheckpointName> {
+        let mut parts = path.strip_prefix("checkpoints/")?.split('-');
+        let mut next = || u64::from_str_radix(parts.next()?, 16).ok();
+        Some(CheckpointName { sequence: next()?, term: next()?, cluster: next()?, log: next()?, bytes })
+    }
+}
+
+/// The objects under `recovery/` at one moment.
+#[derive(Debug)]
+pub(super) struct Listing {
+    /// The oldest comes first.
+    pub(super) checkpoints: Vec<CheckpointName>,
+    pub(super) log: Vec<LogObject>,
+}
+
+impl Listing {
+    /// The newest checkpoint, if the log continues it.
+    pub(super) fn base(&self) -> Option<CheckpointName> {
+        self.checkpoints.last().copied().filter(|it| it.log > 0)
+    }
+
+    pub(super) fn last_piece(&self) -> Option<LogObject> {
+        self.log.iter().rfind(|it| !it.is_fence()).copied()
+    }
+}
+
+/// The directory `recovery/` of an object store.
+#[derive(Clone, Debug)]
+pub(super) struct RecoveryStore(Arc<Objects>);
+
+impl RecoveryStore {
+    /// Opens the directory with connections of its own, so that commits do not queue behind the transfers of segments.
+    pub(super) fn open(objects: &Objects, data_dir: &Path) -> Result<RecoveryStore> {
+        let options = ObjectsOptions {
+            cache_bytes_max: 0,
+            tries_min: 2,
+            read_patience: PATIENCE,
+            write_patience: PATIENCE,
+            ..ObjectsOptions::new(data_dir.join("uploads"))
+        };
+        objects.below("recovery", options).map(RecoveryStore)
+    }
+
+    pub(super) fn set_disk(&self, disk: Arc<DiskSpace>) {
+        self.0.set_disk(disk);
+    }
+
+    /// Ends the requests in progress.
+    pub(super) fn close(&self) {
+        self.0.close();
+    }
+
+    pub(super) fn list(&self) -> Result<Listing> {
+        let found = self.0.list("")?;
+        let checkpoints = found.iter().filter_map(|it| CheckpointName::parse(&it.path, it.bytes)).collect();
+        Ok(Listing {
+            checkpoints,
+            log: found.iter().filter_map(|it| log_object(&it.path, it.bytes)).collect(),
+        })
+    }
+
+    /// Whether somebody has placed a fence after this number.
+    pub(super) fn has_fence_after(&self, number: u64) -> Result<bool> {
+        let found = self.0.list_after("log", Some(&log_path(number)))?;
+        Ok(found.iter().filter_map(|it| log_object(&it.path, it.bytes)).any(|it| it.is_fence()))
+    }
+
+    /// Stops all earlier writers. Returns the number of the fence, and a listing that has everything that they wrote.
+    pub(super) fn fence(&self, listing: &Listing, header: &Header) -> Result<(u64, Listing)> {
+        let bytes = state_bytes::encode(LOG_MAGIC, std::iter::once(header.encode()));
+        let (mut number, mut step) = (listing.log.last().map_or(0, |it| it.number), 1);
+        for _ in 0..FENCE_TRIES {
+            number += step;
+            step = (step * 2).min(FENCE_STEP_MAX);
+            if !self.create(number, &bytes)? {
+                continue;
+            }
+            if self.0.put_new(&log_path(number), &bytes)? {
+                return Err(no_conditional_writes());
+            }
+            // An earlier writer can go on as long as a number before the fence is free.
+            let taken: BTreeSet<u64> = listing.log.iter().map(|it| it.number).collect();
+            let first = listing.last_piece().map_or(1, |it| it.number + 1);
+            for free in (first..number).filter(|it| !taken.contains(it)) {
+                self.0.put_new(&log_path(free), &bytes)?;
+            }
+            return Ok((number, self.list()?));
+        }
+        Err(Error::new(SqlState::OBJECT_IN_USE, "another server keeps writing the log in the object store"))
+    }
+
+    /// Creates a log object. Returns false if another writer has the number.
+    pub(super) fn create(&self, number: u64, bytes: &[u8]) -> Result<bool> {
+        let path = log_path(number);
+        match self.0.put_new(&path, bytes) {
+            Err(error) if error.state() == SqlState::FEATURE_NOT_SUPPORTED => Err(no_conditional_writes()),
+            // A repeated request can collide with its own first attempt.
+            Ok(false) => Ok(self.0.get(&path)? == bytes),
+            created => created,
+        }
+    }
+
+    pub(super) fn read_log(&self, object: LogObject) -> Result<Piece> {
+        let path = log_path(object.number);
+        let bytes = self.0.get_range(&path, 0..object.bytes)?;
+        let parts = state_bytes::decode(LOG_MAGIC, &bytes).map_err(|_| damaged(&path))?;
+        let header = parts.first().and_then(|part| Header::decode(part)).ok_or_else(|| damaged(&path))?;
+        let ends = parts.get(1).map(|part| numbers(part)).unwrap_or_default();
+        let ends = ends.as_chunks::<3>().0.iter();
+        let ends =
+            ends.map(|[group, index, term]| (GroupId(*group), (LogIndex(*index), Term(*term)))).collect();
+        let entries = parts.get(2).map(|part| read_piece(&bytes.slice_ref(part))).transpose()?;
+        Ok(Piece { header, ends, entries })
+    }
+
+    pub(super) fn put_checkpoint(
+        &self,
+        name: &CheckpointName,
+        header: &Header,
+        groups: Vec<(GroupId, Vec<u8>)>,
+    ) -> Result<u64> {
+        let groups = groups.into_iter().flat_map(|(group, state)| [words(&[group.0]), state]);
+        let bytes = state_bytes::encode(CHECKPOINT_MAGIC, std::iter::once(header.encode()).chain(groups));
+        Ok(self.0.put(&name.path(), &bytes)?.bytes)
+    }
+
+    pub(super) fn read_checkpoint(&self, name: &CheckpointName) -> Result<(Header, Vec<(GroupId, Bytes)>)> {
+        let bytes = self.0.get_range(&name.path(), 0..name.bytes)?;
+        let read = || {
+            let parts = state_bytes::decode(CHECKPOINT_MAGIC, &bytes).ok()?;
+            let (header, groups) = parts.split_first()?;
+            let group =
+                |[id, state]: &[&[u8]; 2]| Some((GroupId(*numbers(id).first()?), bytes.slice_ref(state)));
+            Some((
+                Header::decode(header)?,
+                groups.as_chunks::<2>().0.iter().map(group).collect::<Option<_>>()?,
+            ))
+        };
+        read().ok_or_else(|| damaged(&name.path()))
+    }
+
+    /// Deletes the listed checkpoints, and the listed pieces before a number. The piece with that number shows where the log ends.
+    pub(super) fn prune(&self, listing: &Listing, before: u64) -> Result<()> {
+        let pieces = listing.log.iter().filter(|it| it.number < before && !it.is_fence());
+        self.0.delete_all(&listing.checkpoints.iter().map(CheckpointName::path).collect::<Vec<_>>())?;
+        self.0.delete_all(&pieces.map(|it| log_path(it.number)).collect::<Vec<_>>())
+    }
+}
+
+/// The bytes of a piece. `ends` include its entries.
+pub(super) fn encode_piece(header: &Header, ends: &Ends, records: &Records) -> Vec<u8> {
+    let ends: Vec<u64> = ends.iter().flat_map(|(group, (index, term))| [group.0, index.0, term.0]).collect();
+    let parts = [header.encode(), words(&ends), write_piece(records, &Positions::new()).into()];
+    state_bytes::encode(LOG_MAGIC, parts.into_iter())
+}
+
+fn log_path(number: u64) -> String {
+    format!("log/{number:020}")
+}
+
+fn log_object(path: &str, bytes: u64) -> Option<LogObject> {
+    Some(LogObject { number: path.strip_prefix("log/")?.parse().ok()?, bytes })
+}
+
+fn damaged(path: &str) -> Error {
+    Error::corrupt(format!("object \"recovery/{path}\" is damaged, or a newer version of Quiver wrote it"))
+}
+
+fn no_conditional_writes() -> Error {
+    Error::new(SqlState::CONFIG_FILE_ERROR, "the object store does not support conditional writes")
+        .with_detail("Without them, two servers could both acknowledge commits.")
+        .with_hint("Use a store that honours If-None-Match, or start the server with --durability disk.")
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)] // tests
+    use super::*;
+    use quiver_storage::objects::RealFs;
+
+    fn header(token: u64) -> Header {
+        let (node, replica, term) = (NodeId(1), ReplicaId(1), Term(1));
+        Header { cluster: 1, node, replica, term, token, at: 0, is_alone: true, is_closed: false }
+    }
+
+    fn piece(token: u64) -> Vec<u8> {
+        encode_piece(&header(token), &Ends::new(), &Records::new())
+    }
+
+    #[test]
+    fn a_fence_stops_a_writer_that_is_ahead_of_the_listing_and_survives_pruning() {
+        let dir = tempfile::tempdir().unwrap();
+        let objects = Objects::local(dir.path(), Arc::new(RealFs)).unwrap();
+        let store = RecoveryStore::open(&objects, dir.path()).unwrap();
+        let (first, old) = store.fence(&store.list().unwrap(), &header(1)).unwrap();
+        assert!(old.log[0].is_fence() && !store.has_fence_after(first).unwrap());
+        (2..=4).for_each(|number| assert!(store.create(number, &piece(1)).unwrap()));
+        assert!(store.create(4, &piece(1)).unwrap(), "a repeated request is no collision");
+
+        let (second, listing) = store.fence(&old, &header(2)).unwrap();
+        assert!(second > 5 && listing.log.iter().map(|it| it.number).eq(1..=second));
+        assert!(store.create(second + 1, &piece(2)).unwrap());
+        store.prune(&store.list().unwrap(), second + 1).unwrap();
+        assert!(store.has_fence_after(4).unwrap() && !store.create(5, &piece(1)).unwrap());
+        let last = store.list().unwrap().last_piece().unwrap();
+        assert_eq!(store.read_log(last).unwrap().header, header(2));
+    }
+}

@@ -1,0 +1,197 @@
+//! What a new leader does about the bucket before it serves, and what it does before it stops.
+
+use super::lease::Lease;
+use super::store::{CheckpointName, Ends, Header, Listing, Piece, RecoveryStore};
+use super::writer::{OpenLog, Writer, is_alone};
+use super::{Bucket, Durability, RECEIPT_FILE};
+use crate::Cluster;
+use crate::backup::now_micros;
+use crate::cluster::history::Receipt;
+use crate::cluster::leadership::ServingTerms;
+use crate::threads::blocking;
+use quiver_base::{Error, GroupId, LogIndex, Result, SqlState, Term};
+use quiver_raft::RaftNode;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// How long a shutdown waits for the last piece.
+const CLOSE_WAIT: Duration = Duration::from_secs(3);
+
+/// The end of a log that continues the newest checkpoint.
+pub(super) struct Head {
+    /// The header of the last piece or fence.
+    pub(super) last: Header,
+    /// How far the last piece reaches. It is empty if there is no piece yet.
+    ends: Ends,
+}
+
+impl Head {
+    pub(super) fn read(store: &RecoveryStore, listing: &Listing) -> Result<Option<Head>> {
+        let (Some(base), Some(last)) = (listing.base(), listing.log.last()) else { return Ok(None) };
+        let Piece { header, mut ends, .. } = store.read_log(*last)?;
+        if let Some(piece) = listing.last_piece().filter(|piece| last.is_fence() && piece.number >= base.log)
+        {
+            ends = store.read_log(piece)?.ends;
+        }
+        Ok((header.cluster == base.cluster).then_some(Head { last: header, ends }))
+    }
+}
+
+impl Cluster {
+    /// Checks the object store before this node serves in these terms. With bucket durability, it also becomes the writer of the log.
+    pub(in crate::cluster) async fn take_store(self: &Arc<Self>, terms: &ServingTerms) -> Result<()> {
+        let Some(bucket) = self.bucket.get() else { return self.begin_history(terms).await };
+        bucket.checkpoints.begin_term();
+        if self.config.durability == Durability::Bucket {
+            return Box::pin(self.take_log(bucket, terms)).await;
+        }
+        self.begin_history(terms).await?;
+        // The log in the bucket ends here. A checkpoint without a log keeps a later start from taking it for complete.
+        let receipt = self.config.data_dir.join(RECEIPT_FILE);
+        if receipt.exists() {
+            self.upload_checkpoint(bucket, None).await?;
+            std::fs::remove_file(&receipt).map_err(|cause| Error::io(receipt.display(), cause))?;
+        }
+        Ok(())
+    }
+
+    async fn take_log(self: &Arc<Self>, bucket: &Arc<Bucket>, terms: &ServingTerms) -> Result<()> {
+        if let Some(earlier) = bucket.log() {
+            earlier.stop().await;
+        }
+        let (raft, store) = (self.proposer.raft()?, bucket.store.clone());
+        let (listing, head) = blocking(move || {
+            let listing = store.list()?;
+            Head::read(&store, &listing).map(|head| (listing, head))
+        })
+        .await?;
+        let head = head.filter(|head| head.last.cluster == self.id());
+        let mut receipt = Receipt::open(&self.config.data_dir, RECEIPT_FILE)?;
+        match &head {
+            Some(head) => self.check_head(&raft, head, &receipt)?,
+            // Nothing may be written before the history records have shown that this directory is the newest.
+            None => {
+                self.begin_history(terms).await?;
+                self.renew_record().await?;
+            }
+        }
+        let number = listing.log.last().map_or(0, |last| last.number) + 1;
+        let token = receipt.prepare(number, head.as_ref().map_or(0, |head| head.last.token))?;
+        let (header, store) = (Header { token, ..self.header(&raft)? }, bucket.store.clone());
+        let known = listing.last_piece().map(|piece| piece.number);
+        let (fence, later) = blocking(move || {
+            let (fence, listing) = store.fence(&listing, &header)?;
+            let later = listing.last_piece().filter(|piece| Some(piece.number) != known);
+            Ok((fence, later.map(|piece| store.read_log(piece)).transpose()?))
+        })
+        .await?;
+        let fenced_at = Instant::now();
+        let head = head.map(|head| later.map_or(head, |it| Head { last: it.header, ends: it.ends }));
+        if let Some(head) = &head {
+            self.check_head(&raft, head, &receipt)?;
+        }
+        let log = Arc::new(OpenLog::new(fence, head.as_ref().is_some_and(|head| head.last.is_alone)));
+        *bucket.log.write() = Some(log.clone());
+        if head.is_some() {
+            self.begin_history(terms).await?;
+        }
+        let has_lease = head.as_ref().is_some_and(|head| head.last.is_alone && !head.last.is_closed);
+        let ends = match head.map(|head| head.ends).filter(|ends| reaches(&raft, ends)) {
+            Some(ends) => ends,
+            None => self.upload_checkpoint(bucket, Some(fence)).await?,
+        };
+        log.end.lock().1 = ends;
+        let terms = self.groups().zip(terms.iter().copied()).collect();
+        Writer { bucket: bucket.clone(), log, raft, header, terms }.start().await?;
+        if has_lease {
+            tokio::time::sleep_until(fenced_at + Lease::WAIT).await;
+        }
+        Ok(())
+    }
+
+    /// Fails unless the log in the bucket is a part of this node's log.
+    fn check_head(&self, raft: &RaftNode, head: &Head, receipt: &Receipt) -> Result<()> {
+        if !head.last.is_alone && head.last.term > self.meta.leader_term()? {
+            let message = "a leader of a later term has written the log in the object store";
+            return Err(Error::new(SqlState::CANNOT_CONNECT_NOW, message));
+        }
+        let is_own = !head.last.is_alone || receipt.has(head.last.token);
+        if is_own && head.ends.iter().all(|(group, end)| has_entry(raft, *group, *end)) {
+            return Ok(());
+        }
+        let dir = &self.config.data_dir;
+        let message =
+            format!("data directory \"{}\" lacks commits that are in its object store", dir.display());
+        if is_own && head.last.is_alone && self.config.can_start_from_bucket() {
+            // This is an older copy of the writer's directory. Without the receipt, the next start rebuilds it.
+            let receipt = dir.join(RECEIPT_FILE);
+            std::fs::remove_file(&receipt).map_err(|cause| Error::io(receipt.display(), cause))?;
+            return Err(Error::new(SqlState::SNAPSHOT_TOO_OLD, message));
+        }
+        Err(Error::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message).with_hint(
+            "Another server may be using the store. If none is, run \"quiver recover --from-bucket\" with an \
+             empty data directory.",
+        ))
+    }
+
+    /// This node as the writer of an object.
+    pub(super) fn header(&self, raft: &RaftNode) -> Result<Header> {
+        Ok(Header {
+            cluster: self.id(),
+            node: raft.node(),
+            replica: raft.status(GroupId::META).map(|status| status.replica).unwrap_or_default(),
+            term: self.meta.leader_term()?,
+            token: 0,
+            at: now_micros(),
+            is_alone: is_alone(raft),
+            is_closed: false,
+        })
+    }
+
+    /// The name of the checkpoint after those of a listing.
+    pub(super) fn next_checkpoint(&self, listing: &Listing, header: &Header, log: u64) -> CheckpointName {
+        let sequence = listing.checkpoints.last().map_or(1, |newest| newest.sequence + 1);
+        CheckpointName { sequence, term: header.term.0, cluster: header.cluster, log, bytes: 0 }
+    }
+
+    /// Runs the last steps of a shutdown that need the log, and closes the log in the bucket. If the bucket does not respond, Raft is
+    /// stopped, so that nothing waits for it. Returns whether Raft still runs.
+    pub(in crate::cluster) async fn close_bucket_after(&self, steps: impl Future<Output = ()>) -> bool {
+        let Some((bucket, log)) = self.bucket.get().zip(self.bucket_log()) else {
+            steps.await;
+            return true;
+        };
+        let mut steps = Box::pin(steps);
+        let is_done = tokio::select! {
+            () = &mut steps => true,
+            () = log.stall() => false,
+        };
+        if is_done && tokio::time::timeout(CLOSE_WAIT, log.stop()).await.is_ok() {
+            return bucket.failure().is_none();
+        }
+        bucket.store.close();
+        log.stop().await;
+        if let Ok(raft) = self.proposer.raft() {
+            let _stopped = tokio::task::spawn_blocking(move || raft.stop()).await;
+        }
+        if !is_done {
+            steps.await;
+        }
+        false
+    }
+}
+
+/// Whether this node has committed an entry. One that has left its log is older than its checkpoint.
+fn has_entry(raft: &RaftNode, group: GroupId, (index, term): (LogIndex, Term)) -> bool {
+    let is_committed = raft.status(group).is_some_and(|status| status.commit >= index);
+    let found = raft.read_log(group, LogIndex(index.0.saturating_sub(1)), index, 1).ok().flatten();
+    is_committed && (term.0 == 0 || found.is_none_or(|entries| entries.iter().all(|it| it.term == term)))
+}
+
+/// Whether the log of this node has all entries after those in the bucket.
+fn reaches(raft: &RaftNode, ends: &Ends) -> bool {
+    let has_next =
+        |group, index: LogIndex| raft.status(group).is_some_and(|it| it.first_index.0 <= index.0 + 1);
+    !ends.is_empty() && ends.iter().all(|(group, (index, _))| has_next(*group, *index))
+}
