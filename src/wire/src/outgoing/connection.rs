@@ -38,7 +38,7 @@ pub enum Parameter<'a> {
     Texts(Vec<Option<&'a [u8]>>),
 }
 
-/// A connection to a server. After an error in a COPY or in [`Outgoing::receive`], it must not be used any more.
+/// A connection to a server. After an error in a COPY or in `receive`, it must not be used any more.
 pub struct Outgoing {
     socket: Box<dyn Socket>,
     input: BytesMut,
