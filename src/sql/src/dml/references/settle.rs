@@ -162,10 +162,21 @@ impl Subject {
     /// Keys of the parent, as its rows had them: 23503 if any row refers to one.
     async fn refuse_referring(&self, ctx: &mut StatementContext<'_>, keys: &[ArrayRef]) -> Result<()> {
         let (own, places) = self.in_own_types(ctx, keys)?;
-        let found = self.referring(ctx, &own).await?;
-        let Some(key) = found.keys.first() else { return Ok(()) };
+        let key = loop {
+            let found = self.referring(ctx, &own).await?;
+            let Some(key) = found.keys.first() else { return Ok(()) };
+            // Another transaction may be deleting the row, so the check waits for it.
+            match ctx.txn.lock_rows(&self.table, &found.rows[..1], RowLock::KeyShare, LockWait::Block).await {
+                Ok(locked) if locked == [Locked::Same] => break *key,
+                Ok(_) => {}
+                Err(error) if ShardReplaced::has_caused(&error) && ctx.txn.reads_committed() => {
+                    ctx.txn.refresh_catalog().await?
+                }
+                Err(error) => return Err(error),
+            }
+        };
         let style = quiver_analyzer::bind::cast_style(ctx);
-        let shown = shown(&self.parent, &self.key.referenced, keys, places[*key] as usize, &style);
+        let shown = shown(&self.parent, &self.key.referenced, keys, places[key] as usize, &style);
         let message = format!(
             "update or delete on table \"{}\" violates foreign key constraint \"{}\" on table \"{}\"",
             self.parent.name, self.constraint.name, self.table.name
