@@ -13,6 +13,7 @@ def pytest_addoption(parser):
     parser.addoption("--sample", type=int, default=runs.sized(1_500, 10_000), help="how many generated statements run")
     parser.addoption("--queries", type=int, default=runs.sized(200, 1_500), help="how many random queries run")
     parser.addoption("--schedules", type=int, default=runs.sized(50, 3_000), help="how many random schedules run")
+    parser.addoption("--migrations", type=int, default=runs.sized(10, 500), help="how many random sequences of DDL run")
     parser.addoption("--topic", help="run every generated statement whose topic has this in it")
     parser.addoption("--open", help="a file to which the lines for open.txt are added")
     parser.addoption("--differences", help="a file for every difference found, explained or not")
