@@ -92,10 +92,10 @@ fn check(found: &[u8], mark: &[u8], url: &str) -> Result<()> {
     }
     let message = format!("object store \"{url}\" belongs to another cluster");
     Err(Error::new(SqlState::OBJECT_IN_USE, message).with_hint(
-        "Give each cluster its own prefix. If the cluster has lost its data directories, run \"quiver recover \
-         --from-bucket\", or start with --durability bucket if it used that setting. If \"quiver recover\" made another node the owner, join that \
-         node from an empty data directory. To make this directory the owner instead, stop that node and \
-         run \"quiver recover\" here.",
+        "Give each cluster its own prefix. If the cluster has lost all data directories, run \"quiver \
+         recover --from-bucket\". If \"quiver recover\" made another node the owner, join that node from an \
+         empty data directory. To make this directory the owner instead, stop that node and run \"quiver \
+         recover\" here.",
     ))
 }
 

@@ -183,7 +183,8 @@ impl Cluster {
         if self.sequences.own.set_position(session, key, position, last) {
             return Ok(());
         }
-        self.move_sequence(key, position, value).await?;
+        let moved = Box::pin(self.move_sequence(key, position, value));
+        self.unless_bucket_stalls(SqlState::TRANSACTION_RESOLUTION_UNKNOWN, moved).await?;
         // Whose steps it goes on by is known, so that it is seen if they are altered.
         let sequence = self.committed_sequence(key)?;
         let next = last.map_or(sequence.position(), |last| sequence.after(last));

@@ -11,10 +11,10 @@ fn options<'a>(endpoint: &'a str, url: &'a str) -> Vec<(&'a str, &'a str)> {
     options
 }
 
-/// Counts the objects in a folder, apart from the history records, which come and go.
+/// Counts the objects in a folder, apart from the history records and the checkpoints, which come and go.
 fn files_below(folder: &Path) -> usize {
     let entries = std::fs::read_dir(folder).expect("a folder").map(|entry| entry.expect("an entry").path());
-    let entries = entries.filter(|path| !path.ends_with("history"));
+    let entries = entries.filter(|path| !path.ends_with("history") && !path.ends_with("recovery"));
     entries.map(|path| if path.is_dir() { files_below(&path) } else { 1 }).sum()
 }
 

@@ -3,7 +3,7 @@
 //! With bucket durability, a checkpoint bounds the log that a start replays. Without it, the checkpoint is all that a recovery has, so
 //! the objects that it names are deleted only after the next one is stored.
 
-use super::store::Ends;
+use super::store::{CheckpointName, Ends, Header, Listing};
 use super::{Bucket, Durability};
 use crate::Cluster;
 use crate::data::objects_of_state;
@@ -23,15 +23,17 @@ const PERIOD: Duration = Duration::from_secs(60);
 /// The pause after a checkpoint, as a multiple of the time that it took. The shorter one applies if deletions or a long log wait.
 const PAUSE_FACTOR: u32 = 50;
 const URGENT_PAUSE_FACTOR: u32 = 4;
-/// The pause after a failure, and the number of failures in a row after which deletions stop waiting.
+/// An upload that a slow store has delayed must not cause a longer pause than this.
+const PAUSE_MAX: Duration = Duration::from_secs(600);
+/// The pause grows by this much with each failure. After a full store has refused so many uploads in a row, deletions stop waiting.
 const RETRY: Duration = Duration::from_secs(1);
-const FAILURES_MAX: u32 = 10;
+const REFUSALS_MAX: u32 = 3;
 /// A checkpoint is due when a start would have to read this many pieces, or this many bytes and more than the checkpoint has.
 const PIECES_MAX: u64 = 256;
 const PIECE_BYTES_MAX: u64 = 64 << 20;
 /// How long a shutdown waits for a first response of the store, and for the whole checkpoint.
-const RESPONSE_WAIT: Duration = Duration::from_secs(2);
-const UPLOAD_WAIT: Duration = Duration::from_secs(300);
+const RESPONSE_WAIT: Duration = Duration::from_secs(5);
+const UPLOAD_WAIT: Duration = Duration::from_secs(45);
 
 #[derive(Debug, Default)]
 pub(super) struct Checkpoints {
@@ -50,13 +52,28 @@ struct State {
     bytes: u64,
     /// When the last attempt ended or the term began, and how long that attempt took.
     last: Option<(Instant, Duration)>,
+    /// The attempts in a row that have failed.
     failures: u32,
+    /// The attempts in a row in which the store had no room for the checkpoint.
+    refusals: u32,
+    /// The sequence number of the last attempt. A failed upload may still arrive, and must not replace a later one.
+    sequence: u64,
 }
 
 impl Checkpoints {
     /// Forgets what an earlier term knew. The objects that it did not delete are found by the sweeps of the new one.
     pub(super) fn begin_term(&self) {
         *self.state.lock() = State { last: Some((Instant::now(), Duration::ZERO)), ..State::default() };
+    }
+
+    /// Returns the name of the checkpoint after those of a listing.
+    fn begin_upload(&self, listing: &Listing, header: &Header, log: u64) -> CheckpointName {
+        let mut state = self.state.lock();
+        // An upload that seems to fail may have arrived, so nothing is known of the newest checkpoint until one succeeds.
+        state.named = None;
+        let sequence = listing.checkpoints.iter().map(|it| it.sequence).fold(state.sequence, u64::max) + 1;
+        state.sequence = sequence;
+        CheckpointName { sequence, term: header.term.0, cluster: header.cluster, log, bytes: 0 }
     }
 }
 
@@ -82,17 +99,19 @@ impl Cluster {
         let Some(bucket) = self.bucket.get().filter(|it| self.is_serving() && it.failure().is_none()) else {
             return;
         };
+        if !self.has_new_entries(bucket) {
+            return;
+        }
         let upload = async {
-            let (store, silent) = (bucket.store.clone(), |_| Error::new(SqlState::IO_ERROR, "no response"));
-            if self.has_new_entries(bucket) {
-                tokio::time::timeout(RESPONSE_WAIT, blocking(move || store.list()))
-                    .await
-                    .map_err(silent)??;
-                tokio::time::timeout(UPLOAD_WAIT, self.checkpoint_and_delete(bucket))
-                    .await
-                    .map_err(silent)??;
-            }
-            Ok(())
+            let silent = |_| Error::new(SqlState::IO_ERROR, "the store did not respond in time");
+            let cluster = self.clone();
+            let responds = blocking(move || cluster.confirm_history());
+            tokio::time::timeout(RESPONSE_WAIT, responds).await.map_err(silent)??;
+            // The task keeps its turn until the upload has ended, even if the caller stops waiting.
+            let (cluster, bucket) = (self.clone(), bucket.clone());
+            let task = tokio::spawn(async move { cluster.checkpoint_and_delete(&bucket).await });
+            let ended = tokio::time::timeout(UPLOAD_WAIT, task).await.map_err(silent)?;
+            ended.unwrap_or_else(|panic| Err(Error::internal(format!("the upload failed: {panic}"))))
         };
         if let Err(error) = Box::pin(upload).await {
             warn(&error);
@@ -116,9 +135,9 @@ impl Cluster {
             None => !state.postponed.is_empty(),
         };
         let pause = match state.failures {
-            0 if is_urgent => took * URGENT_PAUSE_FACTOR,
-            0 => PERIOD.max(took * PAUSE_FACTOR),
-            _ => RETRY,
+            0 if is_urgent => PERIOD.min(took * URGENT_PAUSE_FACTOR),
+            0 => (took * PAUSE_FACTOR).clamp(PERIOD, PAUSE_MAX),
+            failures => PERIOD.min(RETRY * failures),
         };
         drop(state);
         let is_periodic = || self.config.durability == Durability::Disk && self.has_new_entries(bucket);
@@ -137,21 +156,22 @@ impl Cluster {
             number = Some(last);
         }
         let uploaded = self.upload_checkpoint(bucket, number).await;
-        let failures = {
+        let gives_up = {
             let mut state = bucket.checkpoints.state.lock();
             state.last = Some((Instant::now(), begun.elapsed()));
-            state.failures = if uploaded.is_ok() { 0 } else { state.failures + 1 };
-            state.failures
+            // It is reset once the deletions have succeeded, too.
+            state.failures += 1;
+            state.refusals >= REFUSALS_MAX
         };
         if let Some(log) = log.filter(|_| uploaded.is_ok()) {
             log.unpruned.0.store(0, Ordering::Relaxed);
             log.unpruned.1.store(0, Ordering::Relaxed);
         }
-        if !waiting.is_empty() && (uploaded.is_ok() || failures >= FAILURES_MAX) {
+        if !waiting.is_empty() && (uploaded.is_ok() || gives_up) {
             let (cluster, bucket) = (self.clone(), bucket.clone());
-            blocking(move || cluster.delete_postponed(&bucket, waiting, failures > 0)).await?;
+            blocking(move || cluster.delete_postponed(&bucket, waiting, gives_up)).await?;
         }
-        uploaded.map(drop)
+        uploaded.map(|_| bucket.checkpoints.state.lock().failures = 0)
     }
 
     /// A full store accepts no checkpoint until something is deleted. With `gives_up`, the stale checkpoint is deleted first. Blocks.
@@ -162,7 +182,7 @@ impl Cluster {
             bucket.store.prune(&listing, 0)?;
             tracing::warn!(
                 "object store: deleted the last checkpoint, because it kept unused objects alive and the store \
-                 accepts no new one; the database cannot be recovered from the store alone until it does"
+                 is full; the database cannot be recovered from the store alone until a new one is uploaded"
             );
             bucket.checkpoints.state.lock().named = Some(HashSet::new());
         }
@@ -193,9 +213,13 @@ impl Cluster {
         let listing =
             blocking(move || store.list().and_then(|it| cluster.confirm_history().map(|()| it))).await?;
         let mut header = self.header(&raft)?;
-        let name = self.next_checkpoint(&listing, &header, log.unwrap_or(0));
-        // An upload that seems to fail may have arrived, so nothing is known of the newest checkpoint until one succeeds.
-        bucket.checkpoints.state.lock().named = None;
+        let name = bucket.checkpoints.begin_upload(&listing, &header, log.unwrap_or(0));
+        if log.is_none() && listing.base().is_some_and(|base| base.cluster == header.cluster) {
+            tracing::warn!(
+                "object store: the previous leader ran with --durability bucket and this one does not; \
+                 commits no longer wait for the store"
+            );
+        }
         let frozen;
         (header.at, frozen) = raft.freeze().await?;
         self.meta.check()?;
@@ -211,8 +235,11 @@ impl Cluster {
                 }
                 groups.push((group, encoded.into_bytes()?));
             }
-            let bytes = bucket.store.put_checkpoint(&name, &header, groups)?;
+            let put = bucket.store.put_checkpoint(&name, &header, groups);
             let mut state = bucket.checkpoints.state.lock();
+            let is_full = put.as_ref().is_err_and(|error| bucket.store.is_full(error));
+            state.refusals = if is_full { state.refusals + 1 } else { 0 };
+            let bytes = put?;
             (state.named, state.stored, state.bytes) = (Some(named), stored, bytes);
             drop(state);
             bucket.store.prune(&listing, log.unwrap_or(u64::MAX))

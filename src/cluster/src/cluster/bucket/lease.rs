@@ -73,9 +73,13 @@ impl Cluster {
         };
         let silent = |_| Err(Error::new(SqlState::IO_ERROR, "the object store does not respond"));
         match Box::pin(tokio::time::timeout(STALL, renewed)).await.unwrap_or_else(silent) {
-            Err(error) if error.state() == SqlState::IO_ERROR => Err(error
-                .context("could not confirm that no other server has taken over the object store")
-                .with_hint("Retry when the store is available again.")),
+            // The cause may name the endpoint and the key, which clients must not see.
+            Err(error) if error.state() != SqlState::CANNOT_CONNECT_NOW => {
+                let message = "could not confirm that no other server has taken over the object store";
+                tracing::warn!(%error, "object store: {message}");
+                Err(Error::new(SqlState::IO_ERROR, message)
+                    .with_hint("Retry when the store is available again. The server log has the details."))
+            }
             confirmed => confirmed,
         }
     }

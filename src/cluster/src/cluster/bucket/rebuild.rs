@@ -112,7 +112,8 @@ impl Source {
                 .begin_anew(writer.node, Joined { cluster: writer.cluster, replica: writer.replica })?;
             let number = listing.log.last().map_or(0, |last| last.number) + 1;
             let token = Receipt::open(&self.config.data_dir, RECEIPT_FILE)?.prepare(number, 0)?;
-            let header = Header { token, is_closed: false, ..writer };
+            // `is_alone` tells the leader of a cluster that this is no late fence of one of its own nodes.
+            let header = Header { token, is_alone: true, is_closed: false, ..writer };
             let number;
             (number, listing) = self.store.fence(&listing, &header)?;
             fence = Some((number, header, Instant::now()));

@@ -15,8 +15,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-const LOG_MAGIC: &[u8; 4] = b"QVB1";
-const CHECKPOINT_MAGIC: &[u8; 4] = b"QVC1";
+const LOG_MAGIC: &[u8; 4] = b"QVG1";
+const CHECKPOINT_MAGIC: &[u8; 4] = b"QVR1";
 /// A fence has a header and nothing else, so a listing tells it from a piece by its length.
 const FENCE_BYTES: u64 = 8 + 8 + 7 * 8 + 4;
 /// How far ahead a fence is placed at most, to get in front of a busy writer.
@@ -24,6 +24,8 @@ const FENCE_STEP_MAX: u64 = 64;
 const FENCE_TRIES: usize = 20;
 /// How long a failing request is repeated. Callers repeat their own work, and a shutdown must not wait for long.
 const PATIENCE: Duration = Duration::from_secs(3);
+/// The status and the error code with which a remote store says that it is full.
+const FULL: [&str; 2] = ["507 Insufficient Storage", "QuotaExceeded"];
 
 /// The index and the term of the last stored entry of each group. The term is 0 if the writer did not know it.
 pub(super) type Ends = BTreeMap<GroupId, (LogIndex, Term)>;
@@ -96,12 +98,12 @@ pub(super) struct Piece {
     pub(super) entries: Option<PieceContent>,
 }
 
-/// A checkpoint, as a listing shows it. The greatest one is the newest.
+/// A checkpoint, as a listing shows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct CheckpointName {
     /// One more than that of the newest checkpoint that the writer found.
     pub(super) sequence: u64,
-    /// The writer's term in the meta group. It decides between a deposed leader and its successor.
+    /// The writer's term in the meta group. Within a cluster, it outranks the sequence number.
     pub(super) term: u64,
     pub(super) cluster: u64,
     /// The state includes all pieces up to this number, and the later ones continue it. It is 0 if no log follows.
@@ -141,6 +143,13 @@ impl Listing {
     pub(super) fn last_piece(&self) -> Option<LogObject> {
         self.log.iter().rfind(|it| !it.is_fence()).copied()
     }
+
+    /// The number of pieces that a start would replay, and their bytes.
+    pub(super) fn unpruned(&self) -> (u64, u64) {
+        let first = self.base().map_or(0, |base| base.log);
+        let pieces = self.log.iter().filter(|it| it.number > first && !it.is_fence());
+        pieces.fold((0, 0), |(count, bytes), piece| (count + 1, bytes + piece.bytes))
+    }
 }
 
 /// The directory `recovery/` of an object store.
@@ -169,9 +178,22 @@ impl RecoveryStore {
         self.0.close();
     }
 
+    /// Whether the error of a write says that the store has no room.
+    pub(super) fn is_full(&self, error: &Error) -> bool {
+        match error.state() {
+            // With a remote store, it is the data directory that is full.
+            SqlState::DISK_FULL => self.0.is_local(),
+            _ => FULL.iter().any(|words| error.message().contains(words)),
+        }
+    }
+
     pub(super) fn list(&self) -> Result<Listing> {
         let found = self.0.list("")?;
-        let checkpoints = found.iter().filter_map(|it| CheckpointName::parse(&it.path, it.bytes)).collect();
+        let mut checkpoints: Vec<CheckpointName> =
+            found.iter().filter_map(|it| CheckpointName::parse(&it.path, it.bytes)).collect();
+        // A deposed leader's upload may arrive late, and its failed attempts have raised its sequence number.
+        let cluster = checkpoints.iter().max().map(|it| it.cluster);
+        checkpoints.sort_by_key(|it| ((Some(it.cluster) == cluster).then_some(it.term), it.sequence));
         Ok(Listing {
             checkpoints,
             log: found.iter().filter_map(|it| log_object(&it.path, it.bytes)).collect(),
@@ -258,8 +280,10 @@ impl RecoveryStore {
         read().ok_or_else(|| damaged(&name.path()))
     }
 
-    /// Deletes the listed checkpoints, and the listed pieces before a number. The piece with that number shows where the log ends.
+    /// Deletes the listed checkpoints, and the listed pieces before a number. The last piece stays, because a later fence fills all
+    /// free numbers after it.
     pub(super) fn prune(&self, listing: &Listing, before: u64) -> Result<()> {
+        let before = before.min(listing.last_piece().map_or(0, |last| last.number));
         let pieces = listing.log.iter().filter(|it| it.number < before && !it.is_fence());
         self.0.delete_all(&listing.checkpoints.iter().map(CheckpointName::path).collect::<Vec<_>>())?;
         self.0.delete_all(&pieces.map(|it| log_path(it.number)).collect::<Vec<_>>())
@@ -307,6 +331,21 @@ mod tests {
     }
 
     #[test]
+    fn the_late_checkpoint_of_a_deposed_leader_is_not_the_newest() {
+        let dir = tempfile::tempdir().unwrap();
+        let objects = Objects::local(dir.path(), Arc::new(RealFs)).unwrap();
+        let store = RecoveryStore::open(&objects, dir.path()).unwrap();
+        let newest_after = |sequence, term, cluster| {
+            let name = CheckpointName { sequence, term, cluster, log: 0, bytes: 0 };
+            store.put_checkpoint(&name, &header(1), Vec::new()).unwrap();
+            store.list().unwrap().checkpoints.last().unwrap().sequence
+        };
+        assert_eq!(newest_after(2, 8, 1), 2);
+        assert_eq!(newest_after(5, 7, 1), 2);
+        assert_eq!(newest_after(6, 3, 2), 6, "a recovered cluster may have a lower term");
+    }
+
+    #[test]
     fn a_fence_stops_a_writer_that_is_ahead_of_the_listing_and_survives_pruning() {
         let dir = tempfile::tempdir().unwrap();
         let objects = Objects::local(dir.path(), Arc::new(RealFs)).unwrap();
@@ -319,7 +358,7 @@ mod tests {
         let (second, listing) = store.fence(&old, &header(2)).unwrap();
         assert!(second > 5 && listing.log.iter().map(|it| it.number).eq(1..=second));
         assert!(store.create(second + 1, &piece(2)).unwrap());
-        store.prune(&store.list().unwrap(), second + 1).unwrap();
+        store.prune(&store.list().unwrap(), u64::MAX).unwrap();
         assert!(store.has_fence_after(4).unwrap() && !store.create(5, &piece(1)).unwrap());
         let last = store.list().unwrap().last_piece().unwrap();
         assert_eq!(store.read_log(last).unwrap().header, header(2));

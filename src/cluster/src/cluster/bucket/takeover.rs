@@ -1,7 +1,7 @@
 //! What a new leader does about the bucket before it serves, and what it does before it stops.
 
 use super::lease::Lease;
-use super::store::{CheckpointName, Ends, Header, Listing, Piece, RecoveryStore};
+use super::store::{Ends, Header, Listing, Piece, RecoveryStore};
 use super::writer::{OpenLog, Writer, is_alone};
 use super::{Bucket, Durability, RECEIPT_FILE};
 use crate::Cluster;
@@ -12,6 +12,7 @@ use crate::threads::blocking;
 use quiver_base::{Error, GroupId, LogIndex, Result, SqlState, Term};
 use quiver_raft::RaftNode;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -80,6 +81,7 @@ impl Cluster {
         let token = receipt.prepare(number, head.as_ref().map_or(0, |head| head.last.token))?;
         let (header, store) = (Header { token, ..self.header(&raft)? }, bucket.store.clone());
         let known = listing.last_piece().map(|piece| piece.number);
+        let (pieces, bytes) = listing.unpruned();
         let (fence, later) = blocking(move || {
             let (fence, listing) = store.fence(&listing, &header)?;
             let later = listing.last_piece().filter(|piece| Some(piece.number) != known);
@@ -98,7 +100,12 @@ impl Cluster {
         }
         let has_lease = head.as_ref().is_some_and(|head| head.last.is_alone && !head.last.is_closed);
         let ends = match head.map(|head| head.ends).filter(|ends| reaches(&raft, ends)) {
-            Some(ends) => ends,
+            Some(ends) => {
+                // Without these, a server that restarts often would never shorten the log.
+                log.unpruned.0.store(pieces, Ordering::Relaxed);
+                log.unpruned.1.store(bytes, Ordering::Relaxed);
+                ends
+            }
             None => self.upload_checkpoint(bucket, Some(fence)).await?,
         };
         log.end.lock().1 = ends;
@@ -147,12 +154,6 @@ impl Cluster {
             is_alone: is_alone(raft),
             is_closed: false,
         })
-    }
-
-    /// The name of the checkpoint after those of a listing.
-    pub(super) fn next_checkpoint(&self, listing: &Listing, header: &Header, log: u64) -> CheckpointName {
-        let sequence = listing.checkpoints.last().map_or(1, |newest| newest.sequence + 1);
-        CheckpointName { sequence, term: header.term.0, cluster: header.cluster, log, bytes: 0 }
     }
 
     /// Runs the last steps of a shutdown that need the log, and closes the log in the bucket. If the bucket does not respond, Raft is

@@ -211,6 +211,7 @@ impl Writer {
         let last = listing.log.last().map(|last| store.read_log(*last)).transpose()?.map(|it| it.header);
         match last {
             Some(last) if last.cluster != self.header.cluster => Err(self.bucket.fenced()),
+            Some(last) if last.is_alone && last.token != self.header.token => Err(self.bucket.fenced()),
             Some(last) if last.term > self.header.term => {
                 Err(Error::new(SqlState::CANNOT_CONNECT_NOW, "a later leader writes the log"))
             }
