@@ -81,6 +81,8 @@ def test_hostile_text_stays_text(cluster, db, tab):
     shows_text(console.card("Indexes"))
     console.click("Measure recall")
     expect(page.get_by_label("Recall curve")).to_be_visible()
+    page.get_by_role("link", name="Browse rows").click()
+    shows_text(console.card("Rows"))
     console.open("Explore")
     # The legend shortens its labels.
     shows_text(page.get_by_label("Legend"), length=30)

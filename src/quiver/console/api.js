@@ -8,10 +8,18 @@ import { yieldToBrowser } from "./dom.js";
 /** @typedef {{message: string, severity?: string, code?: string, detail?: string, hint?: string, position?: string, context?: string}} Report */
 /** @typedef {{columns?: Column[], complete?: string, notice?: Report, error?: Report, ready?: string}} QueryEvent */
 /** @typedef {{token: string, user: string, database: string}} Login */
+/** @typedef {[name: string, value: string]} Setting */
 
 const LOGIN_KEY = "quiver.login";
+/** Present while a page uses the login. */
+const IN_USE_KEY = "quiver.inUse";
+const SETTINGS_KEY = "quiver.settings";
 /** Aborting a query closes its connection, so a page that was left gives its query this long to finish. */
 const ABORT_GRACE_MS = 500;
+const NO_SETTINGS = "[]";
+
+/** @type {string | null} The settings that the pages' session has, as JSON, or null if they are unknown. */
+let applied = NO_SETTINGS;
 
 /** An error of the database or of the connection to it. */
 export class SqlError extends Error {
@@ -32,6 +40,19 @@ function unreachable() {
 /** @returns {Login | null} */
 export function currentLogin() {
   return JSON.parse(sessionStorage.getItem(LOGIN_KEY) ?? "null");
+}
+
+/**
+ * The settings of the pages' session. They outlast a login that has expired, but only for the same role and database.
+ * @returns {Setting[]}
+ */
+export function currentSettings() {
+  return JSON.parse(sessionStorage.getItem(settingsKey()) ?? NO_SETTINGS);
+}
+
+function settingsKey() {
+  const login = currentLogin();
+  return JSON.stringify([SETTINGS_KEY, login?.user, login?.database]);
 }
 
 /** @param {string} action @param {object} body @param {RequestInit} options */
@@ -57,16 +78,28 @@ async function post(action, body = {}, options = {}) {
 export async function logIn(user, password, database) {
   const { token } = await (await post("login", { user, password, database })).json();
   sessionStorage.setItem(LOGIN_KEY, JSON.stringify({ token, user, database }));
+  applied = NO_SETTINGS;
 }
 
-/** Forgets the login and the editor's text, even if the server cannot be reached. */
+/** Forgets the login, the settings and the editor's text, even if the server cannot be reached. */
 export function logOut() {
   void Promise.allSettled([post("logout", {}, { keepalive: true })]);
   sessionStorage.clear();
 }
 
+/** Marks the login as this page's until `disconnect`. */
+export function claimLogin() {
+  sessionStorage.setItem(IN_USE_KEY, "true");
+}
+
+/** A duplicated tab inherits the login. It would share the original's sessions, with their settings and transactions. */
+export function forgetInheritedLogin() {
+  if (sessionStorage.getItem(IN_USE_KEY)) sessionStorage.removeItem(LOGIN_KEY);
+}
+
 /** Closes the database connections of a page that is going away. The login stays valid. */
 export function disconnect() {
+  sessionStorage.removeItem(IN_USE_KEY);
   if (currentLogin()) void Promise.allSettled([post("disconnect", {}, { keepalive: true })]);
 }
 
@@ -118,17 +151,56 @@ let previousQuery = Promise.resolve();
  * @param {Value[]} parameters
  */
 export function query(signal, sql, ...parameters) {
-  const attempt = () => collect(signal, sql, parameters);
-  const rows = previousQuery.then(attempt).catch((error) => {
-    if (error instanceof SqlError && /^(08|57P0)/.test(error.report.code ?? "")) return attempt();
-    throw error;
+  return enqueue(async () => {
+    const settings = currentSettings();
+    if (applied !== JSON.stringify(settings)) await configure(signal, settings);
+    return collect(signal, sql, parameters, settings.length > 0);
   });
-  previousQuery = Promise.allSettled([rows]);
-  return rows;
 }
 
-/** @param {AbortSignal} signal @param {string} sql @param {Value[]} parameters @returns {Promise<Row[]>} */
-async function collect(signal, sql, parameters) {
+/**
+ * Replaces the settings of the pages. If the server refuses one, the previous settings stay.
+ * @param {Setting[]} settings
+ */
+export function changeSettings(settings) {
+  const key = settingsKey();
+  return enqueue(async () => {
+    await configure(new AbortController().signal, settings);
+    sessionStorage.setItem(key, JSON.stringify(settings));
+  });
+}
+
+/**
+ * Runs a task after the earlier ones, and once more if its session has ended.
+ * @template T
+ * @param {() => Promise<T>} attempt
+ */
+function enqueue(attempt) {
+  const result = previousQuery.then(attempt).catch((error) => {
+    if (!(error instanceof SqlError && /^(08|57P0)/.test(error.report.code ?? ""))) throw error;
+    if (applied !== NO_SETTINGS) applied = null;
+    return attempt();
+  });
+  previousQuery = Promise.allSettled([result]);
+  return result;
+}
+
+/** @param {AbortSignal} signal @param {Setting[]} settings */
+async function configure(signal, settings) {
+  applied = null;
+  await collect(signal, "DISCARD ALL", [], false);
+  for (const setting of settings) await collect(signal, "SELECT pg_catalog.set_config($1, $2, false)", setting, true);
+  applied = JSON.stringify(settings);
+}
+
+/**
+ * @param {AbortSignal} signal
+ * @param {string} sql
+ * @param {Value[]} parameters
+ * @param {boolean} needsSession Whether to fail with 08006, as in a transaction, rather than run in a new session without the settings.
+ * @returns {Promise<Row[]>}
+ */
+async function collect(signal, sql, parameters, needsSession) {
   signal.throwIfAborted();
   const request = new AbortController();
   const abortSoon = () => setTimeout(() => request.abort(), ABORT_GRACE_MS);
@@ -138,7 +210,7 @@ async function collect(signal, sql, parameters) {
   /** @type {Value[][]} */
   const rows = [];
   await stream(
-    { connection: "pages", sql, parameters },
+    { connection: "pages", sql, parameters, in_transaction: needsSession },
     (row) => rows.push(JSON.parse(row)),
     (event) => Object.assign(answer, event),
     request.signal,

@@ -1,14 +1,17 @@
 // Starts the console: shows the login form, or the navigation and the page that the address names.
 
-import { currentLogin, disconnect, logOut, query } from "./api.js";
+import { claimLogin, currentLogin, disconnect, forgetInheritedLogin, logOut, query } from "./api.js";
 import { fill, h } from "./dom.js";
 import { clusterPage } from "./pages/cluster.js";
 import { explorePage } from "./pages/explore.js";
 import { loginPage } from "./pages/login.js";
 import { queryPage } from "./pages/query.js";
+import { rowsPage } from "./pages/rows.js";
+import { searchPage } from "./pages/search.js";
 import { statementsPage } from "./pages/statements.js";
 import { tablePage } from "./pages/table.js";
 import { tablesPage } from "./pages/tables.js";
+import { settingsButton } from "./settings.js";
 import { button, empty, loading } from "./widgets.js";
 
 /** @typedef {(signal: AbortSignal, path: string[]) => import("./dom.js").Child[]} Page */
@@ -31,14 +34,19 @@ function start(reason) {
 
 /** @param {import("./api.js").Login} login */
 function showConsole(login) {
+  claimLogin();
   // The editor outlives a visit to another page, so that its statement can be watched there.
   const editor = queryPage(login);
   /** @type {[string, Page][]} */
   const pages = [
     ["Cluster", clusterPage],
-    ["Tables", (signal, [oid]) => (oid ? tablePage(signal, oid) : tablesPage(signal))],
+    [
+      "Tables",
+      (signal, [oid, part]) => (oid ? (part === "rows" ? rowsPage : tablePage)(signal, oid) : tablesPage(signal)),
+    ],
     ["Statements", statementsPage],
     ["Query", () => editor],
+    ["Search", searchPage],
     ["Explore", explorePage],
   ];
   const links = pages.map(([title]) => h("a", { href: `#/${title.toLowerCase()}` }, title));
@@ -58,6 +66,7 @@ function showConsole(login) {
       h("span", { class: "brand" }, h("img", { src: "console/icon.svg", alt: "" }), "Quiver"),
       h("nav", { "aria-label": "Pages" }, links),
       account,
+      settingsButton(route),
       button("", switchTheme, {
         class: "theme",
         "aria-label": "Switch between light and dark",
@@ -112,4 +121,5 @@ addEventListener("loginended", (event) => start(/** @type {CustomEvent} */ (even
 addEventListener("pagehide", disconnect);
 // A page that the browser restores from its cache would show a transaction that has been rolled back.
 addEventListener("pageshow", (event) => event.persisted && start());
+forgetInheritedLogin();
 start();

@@ -15,8 +15,12 @@ const CSV_BATCH_ROWS = 5000;
 /** The oids of int8, int2, int4, oid, float4, float8 and numeric. */
 const NUMBER_TYPES = [20, 21, 23, 26, 700, 701, 1700];
 
-/** @param {Column[]} columns @param {string[]} rows JSON arrays. Call `draw` after adding more. */
-export function resultGrid(columns, rows) {
+/**
+ * @param {Column[]} columns
+ * @param {string[]} rows JSON arrays. Call `draw` after adding more.
+ * @param {{skipped?: number, visibleRows?: number}} options The rows are numbered from `skipped + 1`.
+ */
+export function resultGrid(columns, rows, { skipped = 0, visibleRows = VISIBLE_ROWS } = {}) {
   const styles = columns.map(({ type }) => (NUMBER_TYPES.includes(type) ? "number" : undefined));
   const headings = [
     h("th", { class: "number" }, "#"),
@@ -49,7 +53,7 @@ export function resultGrid(columns, rows) {
   }
 
   function draw() {
-    const visible = Math.min(rows.length, VISIBLE_ROWS);
+    const visible = Math.min(rows.length, visibleRows);
     const hidden = rows.length - visible;
     const height = (visible + 1) * ROW_PX;
     track.style.height = `${height + Math.min(hidden * ROW_PX, SCROLL_PX_MAX)}px`;
@@ -70,7 +74,7 @@ export function resultGrid(columns, rows) {
           h(
             "tr",
             { "aria-rowindex": first + i + 2 },
-            h("th", { class: "number", scope: "row" }, format.count(first + i + 1)),
+            h("th", { class: "number", scope: "row" }, format.count(skipped + first + i + 1)),
             JSON.parse(row).map(cell),
           ),
         ),

@@ -31,7 +31,7 @@ WHERE t.typname IN (${VECTOR_TYPES.map((name) => `'${name}'`)}) AND NOT a.attisd
   AND pg_catalog.has_schema_privilege(n.oid, 'USAGE') AND pg_catalog.has_column_privilege(c.oid, a.attnum, 'SELECT')
 ORDER BY c.oid <> $1, n.nspname, c.relname, a.attnum LIMIT ${SOURCES_MAX}`;
 
-const COLUMNS = `SELECT a.attnum, a.attname, a.attnotnull, t.typname, t.typcategory, pg_catalog.format_type(a.atttypid, a.atttypmod) AS type,
+const COLUMNS = `SELECT a.attnum, a.attname, a.atttypid, a.attnotnull, t.typname, t.typcategory, pg_catalog.format_type(a.atttypid, a.atttypmod) AS type,
   pg_catalog.has_column_privilege(a.attrelid, a.attnum, 'SELECT') AS is_readable
 FROM pg_attribute a JOIN pg_type t ON t.oid = a.atttypid WHERE a.attrelid = $1 AND a.attnum > 0 AND NOT a.attisdropped ORDER BY a.attnum`;
 

@@ -15,6 +15,8 @@ const PAGE_ROWS = 50;
 /** Live figures are marked as old when their refresh takes this long. */
 const OVERDUE_MS = 10_000;
 
+export const SETTINGS_ADVICE = "If a policy reads a setting, enter its value under Settings at the top.";
+
 /** @param {Child} title @param {Child} subtitle @param {Child[]} actions */
 export function heading(title, subtitle, ...actions) {
   return h(
@@ -132,22 +134,31 @@ export function pagedTable(rows, columns) {
   return h("div", {}, body, rows.length > PAGE_ROWS && h("div", { class: "footer" }, range, previous, next));
 }
 
+/** @param {string} title @param {Child[]} body */
+export function showDialog(title, ...body) {
+  const dialog = h("dialog", { "aria-label": title }, h("h2", {}, title), body);
+  dialog.addEventListener("close", () => dialog.remove());
+  document.body.append(dialog);
+  dialog.showModal();
+  return dialog;
+}
+
 /**
  * Opens a dialog with the whole of a long text.
  * @param {string} title
  * @param {string} text
  */
 export function showText(title, text) {
-  const dialog = h("dialog", { "aria-label": title });
-  fill(
-    dialog,
-    h("h2", {}, title),
+  const dialog = showDialog(
+    title,
     h("pre", { tabindex: 0 }, text),
     button("Close", () => dialog.close(), { autofocus: true }),
   );
-  dialog.addEventListener("close", () => dialog.remove());
-  document.body.append(dialog);
-  dialog.showModal();
+}
+
+/** @param {unknown} error */
+function isUnknownSetting(error) {
+  return error instanceof SqlError && error.message.startsWith("unrecognized configuration parameter");
 }
 
 /**
@@ -166,6 +177,7 @@ export function loader(pageSignal, className = "") {
     const contents = await render(signal).catch((error) =>
       failure(
         error,
+        isUnknownSetting(error) && SETTINGS_ADVICE,
         button("Try again", () => load(render, waiting)),
       ),
     );

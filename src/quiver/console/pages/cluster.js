@@ -1,6 +1,7 @@
-// The Cluster page: nodes, caches, background jobs, backups and the archive.
+// The Cluster page: nodes, subscriptions, embeddings, caches, background jobs, backups and the archive.
 
 import { query } from "../api.js";
+import { backlogCards } from "../backlog.js";
 import { h } from "../dom.js";
 import * as format from "../format.js";
 import { badge, button, card, empty, heading, live, loader, meter, pagedTable, table, tiles } from "../widgets.js";
@@ -30,6 +31,7 @@ export function clusterPage(signal) {
     return [
       summary(nodes, jobs, metric),
       card("Nodes", nodesTable(nodes, metric)),
+      ...(await backlogCards(signal)),
       h("div", { class: "pair" }, card("Caches", cachesTable(caches)), card("Background jobs", jobsTable(jobs))),
       card("Backups and archive", archive(nodes, metric)),
     ];

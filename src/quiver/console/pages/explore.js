@@ -5,7 +5,7 @@ import * as format from "../format.js";
 import { ScatterMap, colourScale } from "../map.js";
 import { project } from "../projection.js";
 import { SOURCES_MAX, VectorColumn, readSources } from "../vectors.js";
-import { button, empty, field, heading, loader } from "../widgets.js";
+import { SETTINGS_ADVICE, button, empty, field, heading, loader } from "../widgets.js";
 
 /** @import { Distance, Item } from "../vectors.js" */
 /** @import { Group } from "../map.js" */
@@ -95,7 +95,7 @@ function sampler(pageSignal, column, picker) {
         return h(
           "div",
           { class: "card" },
-          empty("There are no vectors to show", "The column is empty, or a policy hides its rows from your role."),
+          empty("There are no vectors to show", "The column is empty, or a policy hides its rows. ", SETTINGS_ADVICE),
         );
       if (!hasDefaults) [colour.selectedIndex, label.selectedIndex] = defaultColumns(column, items);
       hasDefaults = true;

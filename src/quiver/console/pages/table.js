@@ -6,6 +6,7 @@ import * as format from "../format.js";
 import { recallCard } from "../recall.js";
 import { isVectorType, readColumns } from "../vectors.js";
 import { badge, button, card, empty, heading, loader, meter, pagedTable } from "../widgets.js";
+import { readSearchable } from "./search.js";
 import { readTables, storageTiles, tableList } from "./tables.js";
 
 /** @import { Row } from "../api.js" */
@@ -35,10 +36,14 @@ export function tablePage(pageSignal, oid) {
     );
     const vectorIndexes = indexes.filter((it) => it.amname === "hnsw" || it.amname === "ivfflat");
     const hasVectors = columns.some((it) => it.is_readable === "t" && isVectorType(it.typname));
+    const isSearchable = (await readSearchable(signal, oid))[0]?.oid === oid;
     return [
       heading(
         table.name,
         table.parent ? h("a", { href: `#/tables/${table.parent}` }, "Parent table") : back,
+        columns.some((it) => it.is_readable === "t") &&
+          h("a", { class: "button", href: `#/tables/${oid}/rows` }, "Browse rows"),
+        isSearchable && h("a", { class: "button", href: `#/search/${oid}` }, "Search rows"),
         hasVectors && h("a", { class: "button", href: `#/explore/${oid}` }, "Explore vectors"),
         button("Refresh", () => body.load(render)),
       ),
