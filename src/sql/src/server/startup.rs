@@ -213,7 +213,12 @@ fn forwarded(server: &Server, conn: &Connection, login: Login) -> Result<Session
     let registered =
         server.shared.backends.add(identity, Some(login.pid).filter(|pid| *pid != 0), cluster)?;
     still_there(&cluster.catalog(), &catalog, &database)?;
-    Ok(Session::new(server.shared.clone(), registered, Settings::of_login(&login.user, role_id), None))
+    let settings = Settings::of_login(&login.user, role_id);
+    // A follower sends the settings of its session, but a worker has only these.
+    if login.pid == 0 && is_superuser {
+        settings.set_fixed("is_superuser", "on");
+    }
+    Ok(Session::new(server.shared.clone(), registered, settings, None))
 }
 
 fn still_there(now: &Catalog, before: &Catalog, database: &Database) -> Result<()> {
