@@ -3,7 +3,7 @@
 use super::FunctionContext;
 use super::sequence::wait;
 use super::session::Cancel;
-use crate::parse_lsn;
+use crate::{SubscriptionStatus, parse_lsn};
 use arrow::array::{Array, ArrayRef, BooleanArray};
 use datafusion::logical_expr::Volatility;
 use quiver_base::{Error, Result, SqlState, SqlType};
@@ -43,19 +43,23 @@ fn each(context: &FunctionContext, args: &Args<'_>) -> Result<ArrayRef> {
     Ok(Arc::new((0..args.rows()).map(one).collect::<Result<BooleanArray>>()?))
 }
 
-/// Returns false if the subscription has not applied the position in time.
+/// Returns false if the subscription has not copied its tables and applied the position in time.
 async fn reaches(context: &FunctionContext, name: &str, lsn: u64, seconds: f64) -> Result<bool> {
     context.cluster.require_lead()?;
     let (database, backends, begun) = (&context.database, context.session.server()?, Instant::now());
-    let Some((subscription, _)) = database.subscriptions().find(|(it, _)| it.name == name) else {
+    let Some((object, subscription)) = database.subscriptions().find(|(it, _)| it.name == name) else {
         return Err(Error::new(
             SqlState::UNDEFINED_OBJECT,
             format!("subscription \"{name}\" does not exist"),
         ));
     };
-    let (key, cancel) = ((database.id, subscription.oid), Cancel::of(&context.session));
+    let (key, cancel) = ((database.id, object.oid), Cancel::of(&context.session));
+    let has_reached = |status: &SubscriptionStatus| {
+        status.applied >= lsn
+            && subscription.tables.iter().all(|it| !it.copies || status.copied.contains(&it.id))
+    };
     loop {
-        if backends.workers.subscriptions.lock().get(&key).is_some_and(|status| status.applied >= lsn) {
+        if backends.workers.subscriptions.lock().get(&key).is_some_and(has_reached) {
             return Ok(true);
         }
         if begun.elapsed().as_secs_f64() >= seconds {

@@ -74,6 +74,9 @@ impl Cursor<'_> {
         if self.is_any(&["user mapping for", "user mapping if"]) {
             return Err(Error::unsupported(format!("{verb} USER MAPPING")));
         }
+        if verb == "COMMENT ON" && self.is("subscription") {
+            return Err(Error::unsupported("COMMENT ON SUBSCRIPTION"));
+        }
         let start = self.at;
         // After COMMENT ON, CONSTRAINT is itself a kind.
         while (verb == "CREATE" || self.is("procedural")) && self.take_any(&MODIFIERS).is_some() {}

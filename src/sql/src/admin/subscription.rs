@@ -151,7 +151,7 @@ pub(super) async fn execute(
         Command::Rename(new) => object.name = named(new).map_or(Ok(new.clone()), |_| Err(exists(new)))?,
         Command::Publications { verb, names, options } => {
             change_publications(&mut subscription, name, verb, names)?;
-            alter_tables(ctx, name, &mut subscription, Given::of(options), *verb == "refresh").await?;
+            alter_tables(ctx, &object, &mut subscription, Given::of(options), *verb == "refresh").await?;
         }
     }
     put(ctx, object, subscription).await.map(|()| "ALTER SUBSCRIPTION")
@@ -192,16 +192,8 @@ async fn create(
             ..Notice::warning(SqlState::WARNING, "subscription was created, but is not connected")
         }),
     }
-    let (database, oid, owner) = (ctx.txn.database(), ctx.txn.new_oid(), ctx.current_role());
-    if database.schema_named(PROGRESS_SCHEMA).is_none() {
-        let schema =
-            Schema { id: ctx.txn.new_oid(), name: PROGRESS_SCHEMA.to_owned(), owner: BOOTSTRAP_ROLE };
-        ctx.txn.edit(vec![CatalogEdit::PutSchema(database.id, Arc::new(schema))]).await?;
-    }
-    let (table, keeper) =
-        (progress_table(oid), ctx.txn.catalog().role_name(BOOTSTRAP_ROLE).map(quiver_functions::quote_ident));
-    run_ddl(ctx, &format!("CREATE TABLE {table} (id bigint PRIMARY KEY, value text NOT NULL)")).await?;
-    run_ddl(ctx, &format!("ALTER TABLE {table} OWNER TO {}", keeper.unwrap_or_default())).await?;
+    let (oid, owner) = (ctx.txn.new_oid(), ctx.current_role());
+    create_progress(ctx, oid).await?;
     let object = External {
         oid,
         name: name.to_owned(),
@@ -214,6 +206,22 @@ async fn create(
         Some(mut publisher) => create_slot(ctx, &mut publisher, &subscription).await,
         None => Ok(()),
     }
+}
+
+/// Creates the table for the position of a subscription, unless it exists.
+async fn create_progress(ctx: &mut StatementContext<'_>, subscription: u32) -> Result<()> {
+    let database = ctx.txn.database();
+    if database.schema_named(PROGRESS_SCHEMA).is_none() {
+        let schema =
+            Schema { id: ctx.txn.new_oid(), name: PROGRESS_SCHEMA.to_owned(), owner: BOOTSTRAP_ROLE };
+        ctx.txn.edit(vec![CatalogEdit::PutSchema(database.id, Arc::new(schema))]).await?;
+    }
+    let (table, told) = (progress_table(subscription), ctx.notices.len());
+    let keeper = ctx.txn.catalog().role_name(BOOTSTRAP_ROLE).map(quiver_functions::quote_ident);
+    run_ddl(ctx, &format!("CREATE TABLE IF NOT EXISTS {table} (id bigint PRIMARY KEY, value text NOT NULL)"))
+        .await?;
+    ctx.notices.truncate(told);
+    run_ddl(ctx, &format!("ALTER TABLE {table} OWNER TO {}", keeper.unwrap_or_default())).await
 }
 
 async fn create_slot(
@@ -268,7 +276,7 @@ fn change_publications(
 /// The refresh of ALTER SUBSCRIPTION … PUBLICATION.
 async fn alter_tables(
     ctx: &mut StatementContext<'_>,
-    name: &str,
+    object: &External,
     subscription: &mut Subscription,
     mut given: Given,
     is_refresh: bool,
@@ -284,8 +292,11 @@ async fn alter_tables(
         return Ok(());
     }
     refuse_in_block(ctx, "ALTER SUBSCRIPTION with refresh")?;
-    let mut publisher = Publisher::connect(name, subscription).await?;
+    let mut publisher = Publisher::connect(&object.name, subscription).await?;
     refresh(ctx, &mut publisher, subscription, copies, resyncs).await?;
+    if resyncs {
+        create_progress(ctx, object.oid).await?;
+    }
     let Some(slot) = subscription.slot.as_deref().filter(|_| resyncs) else { return Ok(()) };
     if publisher.slot_position(slot).await?.is_none() {
         publisher.drop_slot(slot).await?;
@@ -307,11 +318,18 @@ async fn refresh(
         return Err(Error::new(SqlState::UNDEFINED_OBJECT, message));
     }
     let known = std::mem::take(&mut subscription.tables);
-    for published in publisher.tables(&subscription.publications).await? {
+    let all = publisher.tables(&subscription.publications).await?;
+    for published in &all {
         let database = ctx.txn.database();
-        let old = published.among(&known).filter(|it| database.tables.contains_key(&it.table));
+        // A renamed table leaves its local table to the one that has taken its name.
+        let is_taken = |old: &SubscribedTable| {
+            all.iter()
+                .any(|it| it.oid != published.oid && it.schema == old.source.1 && it.name == old.source.2)
+        };
+        let old =
+            published.among(&known).filter(|it| database.tables.contains_key(&it.table) && !is_taken(it));
         if old.is_none() && published.local(&database).is_none() && subscription.is_on("create_tables") {
-            let columns = publisher.columns(&published).await?;
+            let columns = publisher.columns(published).await?;
             let (statements, notes) = published.definition(&database, &columns);
             notes.into_iter().for_each(|note| skipping(ctx, note));
             for sql in statements {
@@ -325,9 +343,10 @@ async fn refresh(
                     .with_hint("Create the table, or set the option create_tables.")
             })?;
         let source = (published.oid, published.schema.clone(), published.name.clone());
-        subscription.tables.push(match old.filter(|_| !resyncs) {
+        let replaces = resyncs || (copies && old.is_some_and(|it| it.source.0 != published.oid));
+        subscription.tables.push(match old.filter(|_| !replaces) {
             Some(old) => SubscribedTable { source, ..old.clone() },
-            None => SubscribedTable { id: ctx.txn.new_oid(), table, source, copies, replaces: resyncs },
+            None => SubscribedTable { id: ctx.txn.new_oid(), table, source, copies, replaces },
         });
     }
     Ok(())

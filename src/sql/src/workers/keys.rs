@@ -9,7 +9,7 @@ use quiver_wire::outgoing::{Outgoing, Parameter};
 #[derive(Clone, Debug)]
 pub(super) struct LocalColumn {
     pub(super) name: String,
-    /// Its type as SQL, without the modifier. An explicit cast to `varchar(n)` would cut a value that an assignment refuses.
+    /// Its type as SQL, without a domain or a modifier. An explicit cast to `varchar(n)` would cut a value that an assignment refuses.
     pub(super) ty: String,
     pub(super) declared_type: String,
     pub(super) is_generated: bool,
@@ -19,9 +19,11 @@ pub(super) struct LocalColumn {
 /// Reads the columns of a table in the session's transaction, which may have added some.
 pub(super) async fn local_columns(session: &mut Outgoing, table: TableId) -> Result<Vec<LocalColumn>> {
     let sql = format!(
-        "SELECT attname, pg_catalog.format_type(atttypid, -1), pg_catalog.format_type(atttypid, atttypmod), attgenerated <> '',
+        "SELECT attname, pg_catalog.format_type(CASE typtype WHEN 'd' THEN typbasetype ELSE atttypid END, -1),
+                pg_catalog.format_type(atttypid, atttypmod), attgenerated <> '',
                 attnum IN (SELECT pg_catalog.unnest(conkey) FROM pg_catalog.pg_constraint WHERE conrelid = {0} AND contype = 'p')
-         FROM pg_catalog.pg_attribute WHERE attrelid = {0} AND attnum > 0 AND NOT attisdropped ORDER BY attnum",
+         FROM pg_catalog.pg_attribute JOIN pg_catalog.pg_type t ON t.oid = atttypid
+         WHERE attrelid = {0} AND attnum > 0 AND NOT attisdropped ORDER BY attnum",
         table.0
     );
     let column = |row: Vec<Option<String>>| {
@@ -83,7 +85,7 @@ impl<'a> Keyed<'a> {
             let list =
                 |item: fn(usize) -> String| (1..=columns.len()).map(item).collect::<Vec<_>>().join(", ");
             source = Some(format!(
-                "unnest({}) c ({})",
+                "pg_catalog.unnest({}) c ({})",
                 list(|at| format!("${at}::text[]")),
                 list(|at| format!("v{at}"))
             ));

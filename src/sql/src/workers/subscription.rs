@@ -54,11 +54,26 @@ struct Apply<'a> {
     questions: Option<Publisher>,
 }
 
+/// How changes are applied again after an error. Each transaction then commits alone, so that the error names the failing one and
+/// all earlier ones are kept.
+#[derive(Clone, Copy, Default)]
+struct Caution {
+    /// The position from which transactions are combined again.
+    until: u64,
+    /// Whether each change is written alone, too. Combined changes may pass through a state that a second unique key forbids.
+    is_by_row: bool,
+}
+
+/// Whether an error says nothing about the changes: a lost connection, a deadlock, a lack of resources or a shutdown.
+fn is_transient(error: &Error) -> bool {
+    ["08", "40", "53", "55006", "57"].iter().any(|it| error.state().code().starts_with(it))
+}
+
 /// Follows a subscription until the task is aborted. After an error, it starts again from the last commit.
 pub(super) async fn run(host: Host, object: Arc<External>) {
     let Some(subscription) = object.subscription() else { return };
     let worker = Worker { host: &host, object: &object, subscription };
-    let (mut pause, mut careful_until) = (RETRY_MIN, 0);
+    let (mut pause, mut caution) = (RETRY_MIN, Caution::default());
     let is_enabled = subscription.runs_in(host.shared.cluster.id(), host.database);
     worker.status(|status| drop(status.error.take_if(|_| is_enabled)));
     loop {
@@ -66,20 +81,19 @@ pub(super) async fn run(host: Host, object: Arc<External>) {
             (status.pid, status.is_copying) = (None, false);
             status.applied
         });
-        let Err(error) = Box::pin(worker.follow(is_enabled, careful_until)).await else {
+        let Err(error) = Box::pin(worker.follow(is_enabled, caution)).await else {
             return std::future::pending().await;
         };
         let (received, applied, is_copying) = worker.status(|it| (it.received, it.applied, it.is_copying));
-        // Combined changes may pass through a state that a second unique key forbids, although the single changes do not.
-        if error.state() == SqlState::UNIQUE_VIOLATION && !is_copying && applied >= careful_until {
-            careful_until = received.max(applied + 1);
+        let is_by_row = error.state() == SqlState::UNIQUE_VIOLATION;
+        let was_hasty = applied >= caution.until || (is_by_row && !caution.is_by_row);
+        if was_hasty && received > applied && !is_transient(&error) {
+            caution = Caution { until: received, is_by_row };
             continue;
         }
         worker.report(&error, is_copying);
-        let is_transient =
-            ["08", "40", "53", "55006", "57"].iter().any(|it| error.state().code().starts_with(it));
         if subscription.is_on("disable_on_error")
-            && !is_transient
+            && !is_transient(&error)
             && let Err(error) = worker.disable().await
         {
             tracing::warn!(%error, subscription = object.name, "subscription: could not disable it after an error; retrying");
@@ -116,7 +130,7 @@ impl Worker<'_> {
     }
 
     /// Copies and streams until an error occurs. A disabled subscription only reads its progress for the views.
-    async fn follow(&self, is_enabled: bool, careful_until: u64) -> Result<()> {
+    async fn follow(&self, is_enabled: bool, caution: Caution) -> Result<()> {
         let (catalog, name) = (self.host.shared.cluster.catalog(), &self.object.name);
         if !catalog.roles.get(&self.object.owner).is_some_and(|role| role.superuser) {
             return Err(Error::new(
@@ -126,7 +140,9 @@ impl Worker<'_> {
             .with_hint("Use ALTER SUBSCRIPTION ... OWNER TO."));
         }
         let mut local = self.host.connect(self.object.owner, &format!("subscription {name}")).await?;
-        let progress = Progress::read(&mut local, self.object.oid).await?;
+        let progress = Progress::read(&mut local, self.object.oid).await.map_err(|error| {
+            if error.state() == SqlState::UNDEFINED_TABLE { error.with_hint(RESYNC) } else { error }
+        })?;
         self.status(|status| {
             (status.applied, status.copied) = (status.applied.max(progress.position), progress.tables())
         });
@@ -157,8 +173,12 @@ impl Worker<'_> {
             if uncopied.is_empty() { None } else { Some(apply.copy(&mut publisher, &uncopied).await?) };
         let start = copied_at.filter(|_| starts_anew).unwrap_or(apply.progress.position.max(confirmed));
         let copied = copied_at.map(|at| (at, uncopied.iter().map(|it| it.id).collect()));
+        if starts_anew && copied_at.is_some() {
+            // The publisher may be another server than before, with lower positions.
+            self.status(|it| (it.applied, it.received) = (it.applied.min(start), it.received.min(start)));
+        }
         publisher.start(slot, start, self.subscription).await?;
-        stream::Stream::new(apply, publisher, start, copied, careful_until).run().await
+        stream::Stream::new(apply, publisher, start, copied, caution).run().await
     }
 }
 

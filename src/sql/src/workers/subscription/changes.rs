@@ -20,6 +20,8 @@ struct Change {
     /// Whether the stored row is deleted first.
     deletes: bool,
     inserted: Option<Tuple>,
+    /// New rows are stored in the publisher's order, which keeps ranges of keys together.
+    order: usize,
     updated: Option<Tuple>,
 }
 
@@ -58,7 +60,9 @@ impl Changes {
         if self.by_key.get(&key).is_some_and(|it| it.inserted.is_some() || it.updated.is_some()) {
             self.write(session).await?;
         }
-        self.by_key.entry(key).or_default().inserted = Some(row);
+        let order = self.by_key.len();
+        let change = self.by_key.entry(key).or_default();
+        (change.inserted, change.order) = (Some(row), order);
         Ok(())
     }
 
@@ -106,10 +110,13 @@ impl Changes {
     ) -> Result<()> {
         self.write(session).await?;
         let sent = |row: &Tuple| (0..row.len()).filter(|at| !row[*at].is_unchanged()).collect::<Vec<_>>();
-        let (found, set) = (
-            if self.key.is_empty() { sent(old) } else { self.key.clone() },
-            new.map(sent).unwrap_or_default(),
-        );
+        let found = if self.key.is_empty() { sent(old) } else { self.key.clone() };
+        let mut set = new.map(sent).unwrap_or_default();
+        // An identity column may refuse even the value that it has.
+        set.retain(|at| !found.contains(at) || new.is_some_and(|new| value(&new[*at]) != value(&old[*at])));
+        if new.is_some() && set.is_empty() {
+            return Ok(());
+        }
         let columns: Vec<&LocalColumn> = found.iter().chain(&set).map(|at| &self.columns[*at]).collect();
         let new_values = new.into_iter().flat_map(|new| set.iter().map(move |at| value(&new[*at])));
         let row = found.iter().map(|at| value(&old[*at])).chain(new_values).collect();
@@ -157,8 +164,10 @@ impl Changes {
             let columns: Vec<&LocalColumn> = places.iter().map(|at| &self.columns[*at]).collect();
             self.run_update(session, &columns, key.len(), &Keyed::new(&columns, key.len(), &rows)).await?;
         }
+        let mut ordered: Vec<&Change> = changes.values().collect();
+        ordered.sort_unstable_by_key(|change| change.order);
         let inserted: Vec<&Tuple> =
-            changes.values().filter_map(|change| change.inserted.as_ref()).chain(&appended).collect();
+            ordered.iter().filter_map(|change| change.inserted.as_ref()).chain(&appended).collect();
         if inserted.is_empty() { Ok(()) } else { self.run_copy(session, &inserted).await }
     }
 

@@ -9,8 +9,8 @@ use quiver_wire::outgoing::{Outgoing, Row, Target};
 /// The first version with row filters and column lists.
 const VERSION_MIN: u32 = 15;
 
-/// With these, the text of a value means the same on both servers, and no timeout ends a long copy.
-const SETTINGS: [(&str, &str); 9] = [
+/// With these, the text of a value means the same on both servers, no timeout ends a long copy, and no policy hides rows from it.
+const SETTINGS: [(&str, &str); 11] = [
     ("replication", "database"),
     ("client_encoding", "UTF8"),
     ("DateStyle", "ISO"),
@@ -18,7 +18,9 @@ const SETTINGS: [(&str, &str); 9] = [
     ("extra_float_digits", "3"),
     ("search_path", "pg_catalog"),
     ("standard_conforming_strings", "on"),
+    ("row_security", "off"),
     ("statement_timeout", "0"),
+    ("idle_session_timeout", "0"),
     ("idle_in_transaction_session_timeout", "0"),
 ];
 
@@ -48,9 +50,9 @@ pub(crate) struct RemoteColumn {
     pub(super) is_array: bool,
     /// Its position in the replica identity's index, or else in the primary key, and the number of columns there.
     pub(super) key: Option<(usize, usize)>,
-    /// The value that older rows got when the column was added.
+    /// The value that older rows got when the column was added. A partitioned table keeps it in its partitions.
     pub(super) missing: Option<String>,
-    /// Whether the publisher may have computed a value for each older row when the column was added.
+    /// Whether older rows may have other values: the publisher has computed one for each, or has begun to publish an existing column.
     pub(super) may_be_filled: bool,
 }
 
@@ -95,7 +97,7 @@ impl Publisher {
             [&SETTINGS[..], &[("application_name", name)]].concat(),
         );
         let connected = Box::pin(target.connect(&settings)).await;
-        let connection = connected.map_err(|error| error.context("could not connect to the publisher"))?;
+        let connection = connected.map_err(|error| remote(error, "could not connect to the publisher"))?;
         if connection.version < VERSION_MIN {
             return Err(Error::unsupported(format!("a publisher older than PostgreSQL {VERSION_MIN}")));
         }
@@ -103,7 +105,7 @@ impl Publisher {
     }
 
     pub(super) async fn query(&mut self, sql: &str) -> Result<Vec<Row>> {
-        Ok(self.connection.query(sql).await.map_err(|error| error.context("on the publisher"))?.rows)
+        Ok(self.connection.query(sql).await.map_err(|error| remote(error, "on the publisher"))?.rows)
     }
 
     pub(crate) async fn create_slot(&mut self, slot: &str, fails_over: bool) -> Result<()> {
@@ -220,9 +222,13 @@ impl Publisher {
             "SELECT a.attname, a.atttypid, a.atttypmod, format_type(b.oid, b.modifier), n.nspname, e.typname, e.oid <> b.oid,
                     (SELECT json_agg(enumlabel ORDER BY enumsortorder) FROM pg_enum WHERE enumtypid = e.oid),
                     array_position(k.columns, a.attnum), cardinality(k.columns),
-                    CASE WHEN a.atthasmissing THEN substring(a.attmissingval::text FROM '^.(.*).$') END,
-                    NOT a.atthasmissing AND (a.atthasdef OR a.attidentity <> '' OR a.attnotnull)
+                    substring(m.value FROM '^.(.*).$'),
+                    m.value IS NULL AND (a.atthasdef OR a.attidentity <> '' OR a.attnotnull)
+                    OR EXISTS (SELECT FROM pg_publication_rel r WHERE r.prrelid = a.attrelid
+                               AND (a.attnum = ANY (r.prattrs::int2[]) OR age(r.xmin) BETWEEN 0 AND age(a.xmin)))
              FROM pg_attribute a
+             CROSS JOIN LATERAL (SELECT min(attmissingval::text) AS value FROM pg_attribute WHERE attname = a.attname
+                 AND atthasmissing AND attrelid IN (SELECT a.attrelid UNION SELECT relid FROM pg_partition_tree(a.attrelid))) m
              CROSS JOIN LATERAL (WITH RECURSIVE d (oid, modifier, depth) AS (SELECT a.atttypid, a.atttypmod, 0 UNION ALL
                  SELECT typbasetype, typtypmod, depth + 1 FROM d JOIN pg_type USING (oid) WHERE typtype = 'd')
                  SELECT * FROM d ORDER BY depth DESC LIMIT 1) b
@@ -252,6 +258,16 @@ impl Publisher {
             })
         };
         self.query(&sql).await?.into_iter().map(|row| column(row).ok_or_else(unexpected)).collect()
+    }
+}
+
+/// An error of the publisher. A state that would end the session of a client here is replaced.
+fn remote(error: Error, context: &str) -> Error {
+    let ends_session =
+        [SqlState::CONNECTION_FAILURE, SqlState::ADMIN_SHUTDOWN, SqlState::TRANSACTION_TIMEOUT];
+    match SqlState::of_code("08001").filter(|_| ends_session.contains(&error.state())) {
+        Some(state) => Error::new(state, error.message()).context(context),
+        None => error.context(context),
     }
 }
 

@@ -11,6 +11,8 @@ use quiver_base::{Error, Result, SqlState};
 use quiver_cluster::SubscribedTable;
 use quiver_functions::quote_literal;
 
+const VARCHAR_OID: u32 = 1043;
+
 impl Apply<'_> {
     /// Returns the name of the local table as SQL, and the local column for each published one. `copied` are the publisher's columns if
     /// all rows are about to be copied.
@@ -33,17 +35,23 @@ impl Apply<'_> {
                     return Err(stopped(format!("published {subject} is a generated column here"))
                         .with_hint("Use ALTER TABLE ... DROP EXPRESSION, or leave the column out of the publication."));
                 }
-                // A longer varchar changes no value, and a value that does not fit is refused when it comes.
-                Some(own) if was(column_name).is_some_and(|old| old.1 != column.1) => {
+                // A longer varchar changes no value, and a value that does not fit is refused when it comes. Other types would round it.
+                Some(own)
+                    if was(column_name).is_some_and(|old| {
+                        old.1 != column.1 || (old.2 != column.2 && column.1 != VARCHAR_OID)
+                    }) =>
+                {
                     let remote = self.remote_column(oid, column_name, &subject).await?;
                     let wanted = remote
                         .local_type(&self.worker.host.database()?, &mut Vec::new())
                         .unwrap_or_else(|| "text".to_owned());
                     let same = format!(
-                        "SELECT WHERE pg_typeof(NULL::{wanted}) = pg_typeof(NULL::{})",
+                        "SELECT 1 WHERE pg_catalog.pg_typeof(NULL::{wanted}) = pg_catalog.pg_typeof(NULL::{})",
                         own.declared_type
                     );
-                    if self.local.query(&same).await?.count == 0 {
+                    let holds_all =
+                        modifier(&own.declared_type).is_none_or(|it| Some(it) == modifier(&remote.ty));
+                    if !holds_all || self.local.query(&same).await?.count == 0 {
                         return Err(stopped(format!(
                             "{subject} has changed its type to {} on the publisher",
                             remote.ty
@@ -151,6 +159,11 @@ impl Apply<'_> {
         }
         Ok(())
     }
+}
+
+/// The text between the parentheses of a type's name.
+fn modifier(ty: &str) -> Option<&str> {
+    Some(ty.split_once('(')?.1.split_once(')')?.0)
 }
 
 fn stopped(message: String) -> Error {
