@@ -19,7 +19,8 @@ const FIGURES = ["live_rows", "growing_rows", "segments", "bytes", "index_bytes"
 const TABLES = `SELECT c.oid, n.nspname || '.' || c.relname AS name, i.inhparent, ${FIGURES}
 FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
 LEFT JOIN pg_inherits i ON i.inhrelid = c.oid LEFT JOIN quiver.tables t ON t.relid = c.oid
-WHERE c.relkind IN ('r', 'p', 'm') AND c.relpersistence <> 't' AND n.nspname NOT IN ('pg_catalog', 'information_schema')`;
+WHERE c.relkind IN ('r', 'p', 'm') AND c.relpersistence <> 't'
+  AND n.nspname NOT IN ('pg_catalog', 'information_schema', 'pg_subscriptions')`;
 
 /** @param {(Record<string, format.Figure> | null)[]} parts */
 function sum(parts) {
