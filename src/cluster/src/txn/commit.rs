@@ -313,13 +313,18 @@ impl Cluster {
 #[allow(clippy::unwrap_used)] // tests
 mod tests {
     use super::ToItsEnd;
+    use tokio::runtime::Handle;
     use tokio::sync::oneshot;
+
+    fn to_its_end<F: Future<Output: Send> + Send + 'static>(work: F) -> ToItsEnd<F> {
+        ToItsEnd { work: Some(Box::pin(work)), runtime: Handle::current() }
+    }
 
     #[tokio::test]
     async fn what_nobody_waits_for_any_more_is_done_nevertheless() {
         let (go, wait) = oneshot::channel();
         let (done, is_done) = oneshot::channel();
-        let mut work = ToItsEnd::new(async move {
+        let mut work = to_its_end(async move {
             wait.await.unwrap();
             done.send(7).unwrap();
         });
@@ -327,6 +332,6 @@ mod tests {
         drop(work);
         go.send(()).unwrap();
         assert_eq!(is_done.await, Ok(7));
-        assert_eq!(ToItsEnd::new(async { 8 }).await, 8);
+        assert_eq!(to_its_end(async { 8 }).await, 8);
     }
 }

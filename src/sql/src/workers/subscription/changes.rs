@@ -153,7 +153,7 @@ impl Changes {
         if !deleted.is_empty() {
             self.run_delete(session, &Keyed::new(&key, key.len(), &deleted)).await?;
         }
-        let mut by_columns: BTreeMap<Vec<usize>, Vec<Vec<Option<&[u8]>>>> = BTreeMap::new();
+        let mut by_columns: BTreeMap<Vec<usize>, Vec<Vec<_>>> = BTreeMap::new();
         for row in changes.values().filter_map(|change| change.updated.as_ref()) {
             let set = (0..row.len()).filter(|at| !row[*at].is_unchanged() && !self.key.contains(at));
             let places: Vec<usize> = self.key.iter().copied().chain(set).collect();
