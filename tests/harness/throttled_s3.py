@@ -44,7 +44,7 @@ def round_trips(requests: list[Request]) -> int:
 
 
 class Bucket(http.server.ThreadingHTTPServer):
-    """Tests change `latency`, `bandwidth`, `page`, `is_append_only` and `refusal` while it runs."""
+    """Tests change `latency`, `bandwidth`, `page`, `is_append_only`, `ignores_conditions` and `refusal` while it runs."""
 
     daemon_threads, request_queue_size = True, 256
 
@@ -52,6 +52,7 @@ class Bucket(http.server.ThreadingHTTPServer):
         super().__init__(("127.0.0.1", 0), Handler)
         self.folder, self.lock, self.link_free_at = folder, threading.Lock(), 0.0
         self.latency, self.bandwidth, self.page, self.is_append_only = 0.0, float("inf"), 1000, False
+        self.ignores_conditions = False
         # Returns the status with which a kind of request for a key is refused, if it is.
         self.refusal: Callable[[str, str], int | None] = lambda _kind, _key: None
         # An object is the list of the files of its parts.
@@ -182,7 +183,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
             return 200, {}, f"<Result><UploadId>{upload}</UploadId></Result>".encode()
         if upload is None:
             parts = [bucket.store(body)]
-            if self.headers.get("If-None-Match") != "*":
+            if self.headers.get("If-None-Match") != "*" or bucket.ignores_conditions:
                 bucket.objects[key] = parts
             elif bucket.objects.setdefault(key, parts) is not parts:
                 return error(412, "PreconditionFailed")

@@ -10,6 +10,7 @@ passwordSecret: ""
 
 bucket:
   # Where the segments are stored, such as s3://bucket/prefix. Without it, each replica keeps all of them on its volume.
+  # With `durability: bucket` among the options below, commits wait until they are in the bucket, too.
   url: ""
   # A secret whose keys become environment variables, such as AWS_ACCESS_KEY_ID and AWS_ENDPOINT_URL.
   credentialsSecret: ""

@@ -1,0 +1,333 @@
+"""Servers that lose their data directories and continue from the bucket, with and without `--durability bucket`."""
+
+import concurrent.futures
+import contextlib
+import datetime
+import itertools
+import os
+import random
+import re
+import signal
+import subprocess
+import threading
+import time
+from collections.abc import Iterator
+
+import prerequisites
+import psycopg
+import pytest
+from harness import nodes, runs, servers, throttled_s3, waiting
+
+STORE = ["--object-store", "s3://bucket/data"]
+DURABLE = [*STORE, "--durability", "bucket"]
+TABLE = "CREATE TABLE t (id bigserial PRIMARY KEY, note text)"
+
+
+@pytest.fixture
+def bucket(tmp_path, monkeypatch) -> Iterator[throttled_s3.Bucket]:
+    with throttled_s3.bucket(tmp_path / "bucket") as running:
+        for name, value in running.environment.items():
+            monkeypatch.setenv(name, value)
+        yield running
+
+
+@pytest.fixture
+def cluster(tmp_path) -> Iterator[nodes.Cluster]:
+    """Has no running node yet."""
+    cluster = nodes.Cluster(nodes.binary(), str(tmp_path / "nodes"))
+    yield cluster
+    cluster.stop()
+
+
+def log(cluster: nodes.Cluster, number: int) -> str:
+    return (cluster.nodes[number].folder / "log").read_text()
+
+
+def serve(cluster: nodes.Cluster, number: int, *options: str) -> psycopg.Connection:
+    """Starts a single server and connects to it."""
+    process = cluster.start(number, *options, joins=False).process
+
+    def connect() -> psycopg.Connection:
+        assert process.poll() is None, log(cluster, number)
+        return cluster.connect(number)
+
+    return waiting.until(f"server {number}", connect, ignoring=(psycopg.OperationalError,))
+
+
+def refusal(cluster: nodes.Cluster, number: int, *options: str) -> str:
+    cluster.start(number, *options, joins=False)
+    assert cluster.wait_ended(number) != 0
+    return log(cluster, number)
+
+
+def run_recover(cluster: nodes.Cluster, number: int) -> subprocess.CompletedProcess:
+    command = [cluster.binary, "recover", "--from-bucket", "--data-dir", cluster.node(number).folder / "data", *STORE]
+    return subprocess.run(command, capture_output=True, text=True, check=False, timeout=waiting.PATIENCE)
+
+
+def recover(cluster: nodes.Cluster, number: int) -> datetime.datetime:
+    """Fills a node's directory from the bucket, and returns the moment that the command prints."""
+    done = run_recover(cluster, number)
+    assert done.returncode == 0, done.stderr
+    return datetime.datetime.fromisoformat(re.search("recovered all commits up to (.*)", done.stdout)[1])
+
+
+def insert(db: psycopg.Connection) -> int:
+    return db.execute("INSERT INTO t (note) VALUES (repeat('x', 2000)) RETURNING id").fetchone()[0]
+
+
+def ids(db: psycopg.Connection) -> set[int]:
+    return {id for (id,) in db.execute("SELECT id FROM t WHERE length(note) = 2000")}
+
+
+def now(db: psycopg.Connection) -> datetime.datetime:
+    return db.execute("SELECT clock_timestamp()").fetchone()[0]
+
+
+@contextlib.contextmanager
+def writing(conninfo: str, acknowledged: list[int], clients: int = 4) -> Iterator[None]:
+    """Enters the block once some inserts are acknowledged. The block must end the sessions, for example with a kill."""
+
+    def write() -> None:
+        with contextlib.suppress(psycopg.OperationalError), psycopg.connect(conninfo, autocommit=True) as db:
+            while not failed.is_set():
+                acknowledged.append(insert(db))
+
+    failed, wanted = threading.Event(), len(acknowledged) + 5 * clients
+    with concurrent.futures.ThreadPoolExecutor(clients) as pool:
+        writers = [pool.submit(write) for _ in range(clients)]
+        try:
+            waiting.until("acknowledged rows", lambda: len(acknowledged) >= wanted)
+            yield
+        except BaseException:
+            failed.set()
+            raise
+        for writer in writers:
+            writer.result(waiting.PATIENCE)
+
+
+def test_an_empty_directory_starts_with_every_row_and_no_segment(bucket, cluster):
+    db = serve(cluster, 1, *DURABLE)
+    db.execute(f"{TABLE}; CREATE TABLE items (id int PRIMARY KEY, v vector(2)); CREATE ROLE reader")
+    db.execute("INSERT INTO items SELECT g, ARRAY[g, 0] FROM generate_series(1, 500) g")
+    db.execute("CREATE INDEX ON items USING hnsw (v vector_l2_ops)")
+    db.execute("CHECKPOINT")
+    # The log after the checkpoint replaces and deletes the segment that the checkpoint names.
+    db.execute("DELETE FROM items WHERE id = 7")
+    db.execute("VACUUM FULL items")
+    acknowledged = []
+    bucket.latency = 0.05
+    with writing(cluster.conninfo(1), acknowledged, clients=8):
+        cluster.kill(1)
+    bucket.latency = 0
+    bucket.requests.clear()
+    db = serve(cluster, 2, *DURABLE)
+    assert not [it for it in bucket.requests if it.kind == "GET" and "/shards/" in it.key]
+    assert ids(db) >= set(acknowledged) and insert(db) > max(acknowledged)
+    assert db.execute("SELECT id FROM items ORDER BY v <-> '[7.1,0]' LIMIT 2").fetchall() == [(8,), (6,)]
+    db.execute("SET ROLE reader")
+
+
+def test_concurrent_commits_share_a_write_and_stay_invisible_until_it_succeeds(bucket, cluster):
+    db, released = serve(cluster, 1, *DURABLE), threading.Event()
+    db.execute(TABLE)
+    before = {insert(db)}
+    sessions = [cluster.connect(1) for _ in range(16)]
+    bucket.requests.clear()
+    bucket.refusal = lambda kind, key: None if kind != "PUT" or released.wait(waiting.PATIENCE) else 503
+    running = "SELECT count(*) FROM pg_stat_activity WHERE state = 'active' AND query LIKE 'INSERT%'"
+    with concurrent.futures.ThreadPoolExecutor(len(sessions)) as pool:
+        try:
+            commits = [pool.submit(insert, session) for session in sessions]
+            waiting.until("all commits wait", lambda: db.execute(running).fetchone() == (len(sessions),))
+            assert ids(db) == before and not any(commit.done() for commit in commits)
+        finally:
+            released.set()
+        assert before | {commit.result() for commit in commits} == ids(db)
+    assert sum(it.kind == "PUT" and "/recovery/log/" in it.key for it in bucket.requests) <= len(sessions) / 2
+
+
+def test_a_second_server_fences_the_first(bucket, cluster):
+    first = serve(cluster, 1, *DURABLE)
+    first.execute(TABLE)
+    acknowledged = [insert(first)]
+    with cluster.frozen(1):
+        second = serve(cluster, 2, *DURABLE)
+        acknowledged.append(insert(second))
+        # These delete the log that follows the fence, and the segments that the first server knows.
+        second.execute("VACUUM FULL t")
+        second.execute("CHECKPOINT")
+    with pytest.raises(psycopg.errors.CannotConnectNow, match="another server has taken over"):
+        ids(first)
+    assert cluster.wait_ended(1) != 0
+    # The first server returns on its stale directory, and fences one that is busy.
+    with writing(cluster.conninfo(2), acknowledged):
+        first = serve(cluster, 1, *DURABLE)
+    assert cluster.wait_ended(2) != 0 and "another server has taken over" in log(cluster, 2)
+    assert ids(first) >= set(acknowledged)
+
+
+def test_a_store_that_ignores_conditional_writes_is_refused(bucket, cluster):
+    assert "requires object-store" in refusal(cluster, 1, "--durability", "bucket")
+    bucket.ignores_conditions = True
+    assert "the object store does not support conditional writes" in refusal(cluster, 1, *DURABLE)
+
+
+def test_an_outage_gives_errors_and_ends_by_itself(bucket, cluster):
+    db = serve(cluster, 1, *DURABLE)
+    db.execute(TABLE)
+    acknowledged = {insert(db)}
+    bucket.refusal = lambda kind, _key: 503 if kind == "PUT" else None
+    with pytest.raises(psycopg.errors.TransactionResolutionUnknown, match="could not write the log"):
+        insert(db)
+    for statement in ["INSERT INTO t VALUES (-1, repeat('x', 2000))", "SELECT setval('t_id_seq', 1)"]:
+        with pytest.raises(psycopg.errors.IoError, match="could not write the log"):
+            db.execute(statement)
+    assert ids(db) == acknowledged
+    bucket.refusal = lambda _kind, _key: None
+    acknowledged.add(waiting.until("a commit", lambda: insert(db), ignoring=(psycopg.errors.IoError,)))
+    assert ids(db) >= acknowledged and -1 not in ids(db)
+
+
+@pytest.mark.long
+def test_a_server_stops_during_an_outage_and_keeps_its_rows(bucket, cluster):
+    db = serve(cluster, 1, *DURABLE)
+    db.execute(TABLE)
+    acknowledged = {insert(db)}
+    bucket.refusal = lambda _kind, _key: 503
+    with pytest.raises(psycopg.errors.IoError, match="could not confirm") as raised:
+        waiting.until("the lease ends", lambda: not ids(db))
+    assert "127.0.0.1" not in str(raised.value)
+    cluster.terminate(1)
+    bucket.refusal = lambda _kind, _key: None
+    assert ids(serve(cluster, 1, *DURABLE)) == acknowledged
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("options", [STORE, DURABLE], ids=["disk", "bucket"])
+def test_an_idle_server_writes_nothing(bucket, cluster, options):
+    db = serve(cluster, 1, *options)
+    db.execute(TABLE)
+    insert(db)
+    db.execute("VACUUM t")
+    db.execute("CHECKPOINT")
+
+    def is_quiet() -> bool:
+        bucket.requests.clear()
+        # Longer than the period of checkpoints.
+        time.sleep(65)
+        return not bucket.requests
+
+    waiting.within_attempts("a minute without requests", is_quiet)
+
+
+def test_three_nodes_keep_the_log_through_a_failover_and_are_recovered_by_a_command(bucket, tmp_path):
+    with nodes.cluster(nodes.binary(), str(tmp_path / "nodes"), options=DURABLE) as three:
+        three.execute(TABLE)
+        acknowledged, leader = [], three.leader()
+        with writing(three.conninfo(leader), acknowledged):
+            three.kill(leader)
+        three.wait_for("another leader", lambda: three.leader() != leader)
+        with writing(three.conninfo(three.leader()), acknowledged):
+            assert "belongs to a cluster of several nodes" in refusal(three, 4)
+            # The old nodes still run, and must acknowledge nothing that the recovery lacks.
+            recover(three, 4)
+        assert ids(serve(three, 4)) >= set(acknowledged)
+        acknowledged.append(insert(three.connect(4)))
+        three.kill(4)
+        assert ids(serve(three, 5)) >= set(acknowledged)
+
+
+def test_the_default_mode_recovers_everything_after_a_clean_stop(bucket, cluster):
+    db = serve(cluster, 1, *STORE)
+    db.execute(TABLE)
+    acknowledged = {insert(db)}
+    db.execute("VACUUM t")
+    acknowledged.add(insert(db))
+    last = now(db)
+    cluster.terminate(1)
+    assert "is not empty" in run_recover(cluster, 1).stderr
+    assert "--from-bucket" in refusal(cluster, 2, *STORE)
+    assert "has a checkpoint, but not the commits after it" in refusal(cluster, 2, *DURABLE)
+    assert recover(cluster, 2) >= last
+    with (
+        servers.quiver(cluster.binary, str(cluster.nodes[2].folder), has_nodes=False, options=STORE) as server,
+        psycopg.connect(server.url(), dbname="quiver", autocommit=True) as db,
+    ):
+        assert ids(db) == acknowledged and insert(db) > max(acknowledged)
+
+
+def test_the_default_mode_recovers_its_last_checkpoint_after_a_kill(bucket, cluster):
+    assert "has no checkpoint" in run_recover(cluster, 2).stderr
+    db = serve(cluster, 1, *STORE)
+    db.execute(TABLE)
+    stored = {insert(db)}
+    db.execute("VACUUM t")
+    db.execute("CHECKPOINT")
+    later = now(db)
+    bucket.refusal = lambda kind, key: 403 if kind == "PUT" and "/checkpoints/" in key else None
+    insert(db)
+    db.execute("VACUUM FULL t")
+    waiting.until("a deletion waits for a checkpoint", lambda: "could not upload a checkpoint" in log(cluster, 1))
+    cluster.kill(1)
+    bucket.refusal = lambda _kind, _key: None
+    assert recover(cluster, 2) <= later
+    assert ids(serve(cluster, 2, *STORE)) == stored
+
+
+@pytest.mark.long
+def test_only_a_full_store_loses_its_checkpoint_to_a_deletion(bucket, cluster):
+    db = serve(cluster, 1, *STORE)
+    db.execute(TABLE)
+    insert(db)
+    db.execute("VACUUM t")
+    db.execute("CHECKPOINT")
+    bucket.refusal = lambda kind, _key: 403 if kind == "PUT" else None
+    db.execute("DROP TABLE t")
+    waiting.until("several failures", lambda: log(cluster, 1).count("could not upload a checkpoint") >= 5)
+    assert bucket.stored("/shards/") and bucket.stored("/checkpoints/")
+    bucket.refusal = lambda kind, key: (
+        507 if kind == "PUT" and "/recovery/" in key and bucket.stored("/shards/") else None
+    )
+    waiting.until("the objects are deleted", lambda: not bucket.stored("/shards/"))
+    assert "deleted the last checkpoint" in log(cluster, 1)
+    waiting.until("a new checkpoint", lambda: bucket.stored("/checkpoints/"))
+
+
+def test_the_mode_can_change_at_a_restart(bucket, cluster):
+    db = serve(cluster, 1, *DURABLE)
+    db.execute(TABLE)
+    acknowledged = {insert(db) for _ in range(30)}
+    for options in [STORE, DURABLE]:
+        cluster.kill(1)
+        acknowledged.add(insert(serve(cluster, 1, *options)))
+        if options == STORE:
+            assert "has a checkpoint, but not the commits after it" in refusal(cluster, 2, *DURABLE)
+    assert len(bucket.stored("/recovery/log/")) < 15 and len(bucket.stored("/recovery/checkpoints/")) == 1
+    cluster.kill(1)
+    assert ids(serve(cluster, 2, *DURABLE)) == acknowledged
+
+
+@prerequisites.S3
+def test_kills_that_delete_the_directory_lose_no_row(cluster, tmp_path, monkeypatch):
+    """The server flushes and merges meanwhile, the store loses responses, and some servers are only paused."""
+    dice, acknowledged, numbers = random.Random(runs.SEED), [], itertools.count(1)
+    options = [*DURABLE, "--memtable-size", "256kB"]
+    with servers.s3(os.environ["QUIVER_S3_SERVER"], tmp_path) as (store, environment):
+        for name, value in environment.items():
+            monkeypatch.setenv(name, value)
+        db = serve(cluster, number := next(numbers), *options)
+        db.execute(TABLE)
+        for turn in range(runs.sized(2, 200)):
+            old, number = number, next(numbers)
+            with writing(cluster.conninfo(old), acknowledged):
+                print(f"lose {dice.randint(1, 3)}", file=store.stdin, flush=True)
+                time.sleep(dice.uniform(0.1, 0.5))
+                cluster.signal(old, signal.SIGSTOP if turn % 2 else signal.SIGKILL)
+                db = serve(cluster, number, *options)
+                acknowledged.append(insert(db))
+                cluster.signal(old, signal.SIGCONT)
+            assert cluster.wait_ended(old) != 0
+            cluster.lose_disk(old)
+            assert ids(db) >= set(acknowledged), turn
+        assert len(acknowledged) == len(set(acknowledged))
