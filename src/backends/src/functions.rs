@@ -13,6 +13,7 @@ mod stat_statements;
 mod subscriptions;
 mod verification;
 
+pub(crate) use models::ModelFailure;
 pub use models::{usable_model, vector_array};
 pub use sequence::wait;
 pub use session::FunctionContext;

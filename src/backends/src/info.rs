@@ -58,6 +58,12 @@ pub struct SessionInfo {
     statements: OnceLock<Arc<dyn ListsStatements>>,
     /// Cursors that were open when the running statement began.
     pub cursors: Mutex<Vec<ListedCursor>>,
+    /// The table whose vectors the session stores, if it is a worker's. It skips that table's policies and ordinary triggers.
+    pub embedded_table: OnceLock<TableId>,
+    /// The vectors that such a worker is about to store, by [`quiver_models::Definition::key_of`] their texts.
+    pub ready_vectors: Mutex<HashMap<u128, quiver_models::Embedding>>,
+    /// The last failure of a model.
+    pub(crate) model_failure: Mutex<Option<crate::functions::ModelFailure>>,
     /// Warnings of functions, for the client.
     warnings: Mutex<Vec<String>>,
     activity: Mutex<Activity>,
@@ -260,6 +266,9 @@ impl SessionInfo {
             sequence_locker: Mutex::default(),
             statements: OnceLock::new(),
             cursors: Mutex::default(),
+            embedded_table: OnceLock::new(),
+            ready_vectors: Mutex::default(),
+            model_failure: Mutex::default(),
             warnings: Mutex::default(),
             activity: Mutex::new(Activity { state: "idle", state_change_us: now, ..Activity::default() }),
             transaction_start_us: AtomicI64::new(now),

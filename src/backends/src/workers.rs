@@ -3,7 +3,6 @@
 
 use parking_lot::Mutex;
 use quiver_base::{ColumnId, DatabaseId, Error, Result, SqlState, TableId};
-use quiver_models::Embedding;
 use std::collections::{BTreeSet, HashMap};
 
 /// The state of all workers.
@@ -15,8 +14,6 @@ pub struct Workers {
     pub paused: Mutex<Vec<(DatabaseId, u32)>>,
     /// The columns that are filled in the background. A partitioned table stands for its partitions.
     pub embeddings: Mutex<HashMap<(DatabaseId, TableId, ColumnId), EmbeddingStatus>>,
-    /// The vectors that workers are about to store, by [`quiver_models::Definition::key_of`] their texts.
-    pub ready: Mutex<HashMap<u128, Embedding>>,
 }
 
 quiver_base::opaque_debug!(Workers);

@@ -66,7 +66,8 @@ impl Definition {
         let required =
             |option| get(option).ok_or_else(|| invalid(format!("option \"{option}\" is required")));
         let (provider, endpoint, batch_size, own) = match required("provider")? {
-            "openai" => (Provider::OpenAi, "https://api.openai.com/v1", 2_048, &OF_REMOTE[..]),
+            // OpenAI takes 2,048 texts, but such a response can have more than 100 MB.
+            "openai" => (Provider::OpenAi, "https://api.openai.com/v1", 512, &OF_REMOTE[..]),
             "cohere" => (Provider::Cohere, "https://api.cohere.com/v2", 96, &OF_REMOTE[..]),
             "local" => (Provider::Local, "https://huggingface.co", 32, &OF_LOCAL[..]),
             other => {

@@ -1,6 +1,7 @@
 //! Sends requests to allowed endpoints, and repeats those that fail for a while.
 
 use crate::allowed::{Allowed, refused};
+use crate::definition::Provider;
 use crate::{Definition, POLL, failed};
 use bytes::Bytes;
 use quiver_base::{Error, Result, SqlState, check_interrupts};
@@ -12,13 +13,15 @@ use std::time::{Duration, Instant};
 use tokio::runtime::Runtime;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a server may be silent.
-const READ_TIMEOUT: Duration = Duration::from_secs(120);
+/// How long a provider may be silent. A hub gets longer, because a mirror may fetch a whole file before it answers.
+const SILENCE_MAX: Duration = Duration::from_secs(120);
+const HUB_SILENCE_MAX: Duration = Duration::from_secs(300);
 /// How long a request is repeated after errors of the server or the network, and after status 429.
 const PATIENCE: Duration = Duration::from_secs(5);
 const RATE_LIMIT_PATIENCE: Duration = Duration::from_secs(120);
 const FIRST_PAUSE: Duration = Duration::from_millis(200);
 const REDIRECTS_MAX: usize = 5;
+const ERROR_BYTES_MAX: u64 = 64 << 10;
 
 pub(crate) struct Http {
     pub(crate) allowed: Allowed,
@@ -59,12 +62,16 @@ impl Http {
         let (begun, mut pause) = (Instant::now(), FIRST_PAUSE);
         loop {
             let (error, asked, patience) = match self.follow(model, method, url, body.as_ref()) {
-                Ok(Answer { status, response, .. })
-                    if status.is_server_error() || [408, 429].contains(&status.as_u16()) =>
+                Ok(answer)
+                    if answer.status.is_server_error() || [408, 429].contains(&answer.status.as_u16()) =>
                 {
-                    let seconds =
-                        response.headers().get(RETRY_AFTER).and_then(|it| it.to_str().ok()?.parse().ok());
+                    let (status, header) = (answer.status, answer.response.headers().get(RETRY_AFTER));
+                    let seconds = header.and_then(|it| it.to_str().ok()?.parse().ok());
                     let asked = seconds.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
+                    if status.as_u16() == 429 && self.lacks_credit(model, answer) {
+                        return Err(failed(model, "the account has exceeded its quota")
+                            .with_hint("Check the plan and the billing details at the provider."));
+                    }
                     let patience = if status.as_u16() == 429 { RATE_LIMIT_PATIENCE } else { PATIENCE };
                     (unavailable(model, &format_args!("it answered with status {status}")), asked, patience)
                 }
@@ -83,6 +90,16 @@ impl Http {
         }
     }
 
+    /// OpenAI also answers with status 429 when an account has no credit, and no pause helps then.
+    fn lacks_credit(&self, model: &Definition, answer: Answer) -> bool {
+        let mut body = Vec::new();
+        let read = self.read(model, answer, ERROR_BYTES_MAX, |bytes| {
+            body.extend_from_slice(bytes);
+            Ok(())
+        });
+        read.is_ok() && String::from_utf8_lossy(&body).contains("\"insufficient_quota\"")
+    }
+
     /// Sends one request, and follows its redirects to allowed endpoints. Only the first origin gets the key.
     fn follow(&self, model: &Definition, method: &Method, url: &str, body: Option<&Bytes>) -> Result<Answer> {
         let (mut url, mut commit) = (self.allowed.url(url)?, None);
@@ -96,7 +113,7 @@ impl Http {
                 request = request.header(CONTENT_TYPE, "application/json").body(body.clone());
             }
             let response =
-                self.wait(async move { request.send().await })?.map_err(|it| network(model, it))?;
+                self.wait(model, async move { request.send().await })?.map_err(|it| network(model, it))?;
             let header = |name: &str| Some(response.headers().get(name)?.to_str().ok()?.to_owned());
             commit = commit.or_else(|| header("x-repo-commit"));
             let status = response.status();
@@ -124,7 +141,7 @@ impl Http {
         let (mut response, mut bytes) = (answer.response, 0);
         loop {
             let chunk;
-            (chunk, response) = self.wait(async move { (response.chunk().await, response) })?;
+            (chunk, response) = self.wait(model, async move { (response.chunk().await, response) })?;
             let Some(chunk) = chunk.map_err(|cause| network(model, cause))? else { return Ok(()) };
             bytes += chunk.len() as u64;
             if bytes > bytes_max {
@@ -136,7 +153,7 @@ impl Http {
 
     fn client(&self) -> Result<&(Runtime, Client)> {
         let make = || {
-            let builder = Client::builder().connect_timeout(CONNECT_TIMEOUT).read_timeout(READ_TIMEOUT);
+            let builder = Client::builder().connect_timeout(CONNECT_TIMEOUT);
             let builder = builder.redirect(reqwest::redirect::Policy::none());
             let client = builder.user_agent(concat!("quiver/", env!("CARGO_PKG_VERSION"))).build();
             let client =
@@ -148,14 +165,24 @@ impl Http {
         self.client.get_or_init(make).as_ref().map_err(Error::clone)
     }
 
-    fn wait<T: Send + 'static>(&self, work: impl Future<Output = T> + Send + 'static) -> Result<T> {
+    fn wait<T: Send + 'static>(
+        &self,
+        model: &Definition,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> Result<T> {
         let (sender, result) = sync_channel(1);
+        let limit = if model.provider == Provider::Local { HUB_SILENCE_MAX } else { SILENCE_MAX };
+        let begun = Instant::now();
         let task = self.client()?.0.spawn(async move { drop(sender.send(work.await)) });
         loop {
             check_interrupts().inspect_err(|_| task.abort())?;
             match result.recv_timeout(POLL) {
                 Ok(result) => return Ok(result),
-                Err(RecvTimeoutError::Timeout) => {}
+                Err(RecvTimeoutError::Timeout) if begun.elapsed() < limit => {}
+                Err(RecvTimeoutError::Timeout) => {
+                    task.abort();
+                    return Err(unavailable(model, &format_args!("it was silent for {limit:?}")));
+                }
                 Err(RecvTimeoutError::Disconnected) => {
                     return Err(Error::internal("a request to a model panicked"));
                 }

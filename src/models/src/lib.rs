@@ -28,13 +28,16 @@ use parking_lot::Mutex;
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
 use quiver_base::{Error, MemoryBudget, Result, SqlState, check_interrupts};
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
+use xxhash_rust::xxh3::xxh3_128;
 
 /// The bytes of the vectors that are kept for recent queries.
 const QUERY_CACHE_BYTES: u64 = 8 << 20;
+/// The number of recent scores that are kept.
+const SCORES_KEPT: usize = 65_536;
 /// pgvector's limit.
 const DIMENSIONS_MAX: usize = 16_000;
 /// How often a waiting thread checks whether its statement has been cancelled.
@@ -72,6 +75,8 @@ pub struct Models {
     /// By the identity of their definitions.
     loaded: Mutex<HashMap<u64, Slot>>,
     queries: Cache<u128, Embedding, ByBytes>,
+    /// A sort computes its keys more than once, and must get the same scores without further requests.
+    scores: Cache<(u128, u128), f64>,
 }
 
 quiver_base::opaque_debug!(Models);
@@ -80,7 +85,8 @@ impl Models {
     /// Nothing is loaded or contacted until a statement needs it.
     pub fn new(allowed: Allowed, directory: PathBuf, memory: Arc<MemoryBudget>) -> Models {
         let queries = Cache::with_weighter(2_048, QUERY_CACHE_BYTES, ByBytes);
-        Models { http: Http::new(allowed), directory, memory, loaded: Mutex::default(), queries }
+        let scores = Cache::new(SCORES_KEPT);
+        Models { http: Http::new(allowed), directory, memory, loaded: Mutex::default(), queries, scores }
     }
 
     /// Checks that a new model may be used, and loads it if it is local. Returns the commit of a model from Hugging Face, which makes
@@ -127,10 +133,22 @@ impl Models {
 
     /// The relevance of each text for a query. A higher score is better.
     pub fn rerank(&self, model: &Definition, query: &str, texts: &[&str]) -> Result<Vec<f64>> {
-        match model.provider {
-            Provider::Local => self.local(model)?.rerank(model, query, texts),
-            _ => provider::rerank(&self.http, model, query, texts),
+        let of_query = model.key_of(query);
+        let key = |text: &str| (of_query, xxh3_128(text.as_bytes()));
+        let mut scores: HashMap<&str, f64> =
+            texts.iter().filter_map(|&text| Some((text, self.scores.get(&key(text))?))).collect();
+        let mut seen: HashSet<&str> = scores.keys().copied().collect();
+        let new: Vec<&str> = texts.iter().copied().filter(|&text| seen.insert(text)).collect();
+        let found = match model.provider {
+            _ if new.is_empty() => Vec::new(),
+            Provider::Local => self.local(model)?.rerank(model, query, &new)?,
+            _ => provider::rerank(&self.http, model, query, &new)?,
+        };
+        for (text, score) in new.into_iter().zip(found) {
+            self.scores.insert(key(text), score);
+            scores.insert(text, score);
         }
+        Ok(texts.iter().map(|&text| scores[text]).collect())
     }
 
     /// Frees the memory of all local models but these.

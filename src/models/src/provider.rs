@@ -133,6 +133,9 @@ fn post(http: &Http, model: &Definition, path: &str, request: &Value) -> Result<
             SqlState::DATA_EXCEPTION,
             format!("model \"{}\" refused the input: {said}", model.name),
         ),
+        404 => failed(model, format!("it answered with status {status}: {said}")).with_hint(format!(
+            "Check the options \"model\" and \"endpoint\". The server appends /{path} to the endpoint."
+        )),
         _ => failed(model, format!("it answered with status {status}: {said}")),
     })
 }

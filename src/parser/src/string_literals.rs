@@ -44,10 +44,11 @@ fn literals(sql: &str, is_within_code: bool) -> Option<Vec<Literal>> {
         sql.len() - characters.as_str().len()
     };
     let (mut found, mut is_password, mut is_in_do) = (Vec::new(), false, None);
-    let mut follows_key = false;
+    let (mut follows_key, mut is_key_value) = (false, false);
     for token in tokens {
         let is_word = |expected: &str| matches!(&token.token, Token::Word(word) if word.quote_style.is_none() && word.value.eq_ignore_ascii_case(expected));
-        let (is_do, is_key) = (is_word("do"), is_word("api_key"));
+        let is_do = is_word("do");
+        let is_key = matches!(&token.token, Token::Word(word) if word.value.eq_ignore_ascii_case("api_key"));
         let precedes_password =
             SECRET_WORDS.into_iter().any(is_word) || follows_key && token.token == Token::Eq;
         let (value, has_escapes) = match token.token {
@@ -55,7 +56,10 @@ fn literals(sql: &str, is_within_code: bool) -> Option<Vec<Literal>> {
             Token::EscapedStringLiteral(value) => (value, true),
             Token::SingleQuotedString(value) | Token::UnicodeStringLiteral(value) => (value, false),
             Token::DollarQuotedString(string) => (string.value, false),
+            // A key in double quotes is a mistake, but still a key.
+            Token::Word(word) if is_key_value && word.quote_style.is_some() => (word.value, false),
             other => {
+                is_key_value = follows_key && other == Token::Eq;
                 is_in_do = if other == Token::SemiColon { None } else { is_in_do.or(Some(is_do)) };
                 (is_password, follows_key) = (precedes_password, is_key);
                 continue;
@@ -165,6 +169,11 @@ mod tests {
             ("ALTER ROLE é PASSWORD 'a''b'; DROP TABLE t", "ALTER ROLE é PASSWORD '********'; DROP TABLE t"),
             ("CREATE USER u password /**/ $x$a$x$ LOGIN", "CREATE USER u password /**/ '********' LOGIN"),
             ("ALTER ROLE u PASSWORD E'a'\n'b'", "ALTER ROLE u PASSWORD '********'\n'********'"),
+            (
+                "ALTER SUBSCRIPTION s CONNECTION 'postgres://u:p@h'",
+                "ALTER SUBSCRIPTION s CONNECTION '********'",
+            ),
+            ("ALTER MODEL m SET (api_key = \"k\")", "ALTER MODEL m SET (api_key = '********')"),
             ("ALTER ROLE u PASSWORD 'trunc", "ALTER ROLE u PASSWORD ..."),
             (
                 "DO $$ BEGIN EXECUTE 'ALTER ROLE u PASSWORD ''a'''; END $$",

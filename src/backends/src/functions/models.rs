@@ -7,8 +7,21 @@ use quiver_base::{Error, Result, SqlState, SqlType, interruptible};
 use quiver_cluster::Access;
 use quiver_functions::{Args, Function};
 use quiver_models::{Definition, Embedding, Models, Purpose};
+use quiver_types::Clock;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// How long a statement gets a model's failure again without another request. A loop that handles the error can then try anew.
+const FAILURE_KEPT: Duration = Duration::from_secs(1);
+
+/// Planning tries a failed call several times, and each attempt would wait as long as the first for a model that is not available.
+pub(crate) struct ModelFailure {
+    statement_start_us: i64,
+    at: Instant,
+    model: String,
+    error: Error,
+}
 
 /// The model with a name, if the role may use it.
 pub fn usable_model(access: &Access, name: &str) -> Result<Definition> {
@@ -94,7 +107,27 @@ fn grouped<K: Ord>(
 impl FunctionContext {
     fn call_model<T>(&self, name: &str, call: impl FnOnce(&Models, &Definition) -> Result<T>) -> Result<T> {
         let (model, backends) = (usable_model(&self.access(), name)?, self.session.server()?);
-        let flag = self.session.interrupt.flag();
-        quiver_exec::off_the_runtime(|| interruptible(Some(flag), || call(&backends.models, &model)))
+        let (flag, statement_start_us) = (self.session.interrupt.flag(), self.session.statement_start_us());
+        if let Some(last) = &*self.session.model_failure.lock()
+            && last.statement_start_us == statement_start_us
+            && last.model == name
+            && last.at.elapsed() < FAILURE_KEPT
+        {
+            return Err(last.error.clone());
+        }
+        let result =
+            quiver_exec::off_the_runtime(|| interruptible(Some(flag), || call(&backends.models, &model)));
+        if let Err(error) = &result
+            && error.state() != SqlState::DATA_EXCEPTION
+        {
+            let failure = ModelFailure {
+                statement_start_us,
+                at: Instant::now(),
+                model: name.to_owned(),
+                error: error.clone(),
+            };
+            *self.session.model_failure.lock() = Some(failure);
+        }
+        result
     }
 }

@@ -97,6 +97,12 @@ impl Cursor<'_> {
                 return Err(cursor.invalid_at(start, "conflicting or redundant options"));
             }
             names.push(name.clone());
+            if name == "api_key" {
+                // A name would be folded or cut, and a syntax error would quote the key.
+                let key = cursor.expect("=").and_then(|()| cursor.string());
+                let key = key.map_err(|_| cursor.invalid_at(start, "write the key as api_key = '...'"))?;
+                return Ok((name, key));
+            }
             Ok((name, cursor.clause("=", Self::value)?.unwrap_or_else(|| "true".to_owned())))
         };
         self.parenthesized(option).map(Secret::new)

@@ -99,7 +99,7 @@ impl EmbeddedColumn {
         let (model, backends) =
             (usable_model(&ctx.txn.access(table.owner), &self.model)?, ctx.session.server()?);
         if self.is_async {
-            let ready = backends.workers.ready.lock();
+            let ready = ctx.session.ready_vectors.lock();
             let vectors: Vec<_> = texts.iter().map(|text| ready.get(&model.key_of(text)).cloned()).collect();
             drop(ready);
             let database = ctx.txn.database();

@@ -63,7 +63,10 @@ fn is_enabled(ctx: &StatementContext<'_>, trigger: &Trigger) -> bool {
     match trigger.firing {
         TriggerFiring::Always => true,
         TriggerFiring::Disabled => false,
-        firing => (firing == TriggerFiring::Replica) == super::references::is_replica(ctx),
+        firing => {
+            let stores_vectors = ctx.calls.depth == 0 && ctx.session.embedded_table.get().is_some();
+            (firing == TriggerFiring::Replica) == (stores_vectors || super::references::is_replica(ctx))
+        }
     }
 }
 

@@ -66,7 +66,11 @@ impl Session {
                     )
             }
             Statement::Admin(_) => false,
-            Statement::Do(_) => self.tracking.has_commands && !sql.to_ascii_lowercase().contains("password"),
+            Statement::Do(_) => {
+                self.tracking.has_commands
+                    && !sql.to_ascii_lowercase().contains("password")
+                    && quiver_parser::string_literals::without_passwords(sql) == sql
+            }
             _ => self.tracking.has_commands,
         };
         if !(self.tracking.is_on && is_counted) {

@@ -4,11 +4,11 @@
 //! then updates the rows, and the write path looks up each row's text. A row whose text has changed meanwhile therefore stays NULL.
 
 use super::keys::{Keyed, LocalColumn, local_columns};
-use super::{Host, RETRY_MAX, RETRY_MIN, ROUND, qualified_name, runs_untrusted_code};
+use super::{Host, RETRY_MAX, RETRY_MIN, ROUND, qualified_name};
 use quiver_backends::functions::usable_model;
-use quiver_backends::{Backends, EmbeddingStatus};
+use quiver_backends::{Backends, EmbeddingStatus, SessionInfo};
 use quiver_base::{ColumnId, Error, Result, TableId, interruptible};
-use quiver_cluster::{Access, BOOTSTRAP_ROLE};
+use quiver_cluster::Access;
 use quiver_functions::quote_ident;
 use quiver_models::{Definition, Embedding, Purpose};
 use quiver_wire::outgoing::{Outgoing, Parameter, Row};
@@ -28,14 +28,19 @@ const SEARCH_PAUSE_FACTOR: u32 = 3;
 /// How many refused texts are remembered, and for how long they are not sent again.
 const REFUSED_MAX: usize = 10_000;
 const REFUSED_FOR: Duration = Duration::from_secs(3_600);
+/// Deleting a row wakes no worker, so a column with failed rows is searched again after this time, or this multiple of a search's time.
+const FAILURES_CHECKED_AFTER: Duration = Duration::from_secs(10);
+const FAILURES_PAUSE_FACTOR: u32 = 100;
 
 struct Worker {
     host: Host,
     table: TableId,
     column: ColumnId,
-    /// The reason for each refused text, by its MD5 hash.
+    /// The reason for each refused text by its MD5 hash, and for each row that could not be written by [`Pending::identity`].
     refused: HashMap<String, String>,
     refused_since: Instant,
+    /// When the list of failed rows is to be renewed.
+    failures_expire: Instant,
     /// The vectors of rows that others had locked, which are tried again.
     spare: HashMap<u128, Embedding>,
 }
@@ -46,28 +51,51 @@ struct Plan {
     column: String,
     key: Vec<LocalColumn>,
     model: Arc<Definition>,
+    /// The server's side of the worker's session.
+    info: Arc<SessionInfo>,
 }
 
 /// A row without its vector.
 struct Pending {
     key: Row,
     hash: String,
-    /// It is not fetched if the model has refused it.
+    /// It is `None` if the text or the row has been refused.
     text: Option<String>,
+}
+
+impl Pending {
+    fn key_text(&self) -> String {
+        self.key.iter().map(|it| it.as_deref().unwrap_or_default()).collect::<Vec<_>>().join(", ")
+    }
+
+    /// Tells this row from others with the same text.
+    fn identity(&self) -> String {
+        format!("{} {}", self.hash, self.key_text())
+    }
 }
 
 pub(super) async fn run(host: Host, table: TableId, column: ColumnId) {
     let (refused, spare) = Default::default();
-    let mut worker = Worker { host, table, column, refused, refused_since: Instant::now(), spare };
+    let mut worker = Worker {
+        host,
+        table,
+        column,
+        refused,
+        refused_since: Instant::now(),
+        failures_expire: Instant::now(),
+        spare,
+    };
     worker.status(|status| status.searched = None);
     let mut retry = RETRY_MIN;
     loop {
         let version = worker.host.shared.cluster.catalog_version();
         let (requested, searched, pending) = worker.status(|it| (it.requested, it.searched, it.pending));
+        let has_old_failures =
+            worker.failures_expire < Instant::now() && worker.status(|it| !it.failures.is_empty());
         let forgets = !worker.refused.is_empty() && worker.refused_since.elapsed() > REFUSED_FOR;
         if forgets {
             (worker.refused, worker.refused_since) = (HashMap::new(), Instant::now());
-        } else if searched == Some((requested, version)) && pending == 0 {
+        } else if searched == Some((requested, version)) && pending == 0 && !has_old_failures {
             tokio::time::sleep(ROUND).await;
             continue;
         }
@@ -108,28 +136,33 @@ impl Worker {
             &Access::new(catalog.clone(), database.clone(), table.owner),
             &embedding.model,
         )?);
-        let role = if runs_untrusted_code(&catalog, &database, table) { table.owner } else { BOOTSTRAP_ROLE };
-        let mut session = self.host.connect(role, "embedding worker").await?;
-        // A policy would hide pending rows without an error.
-        session.query("SET row_security = off").await?;
+        // The owner decides which checks and triggers a write runs, so these must get no other privileges.
+        let mut session = self.host.connect(table.owner, "embedding worker").await?;
+        let rows = session.query("SELECT pg_catalog.pg_backend_pid()").await?.rows;
+        let pid = rows.into_iter().flatten().flatten().next();
+        let info = pid.and_then(|pid| self.host.shared.backends.find(pid.parse().ok()?));
+        let info = info.ok_or_else(|| Error::internal("the session of a worker has ended"))?;
+        _ = info.embedded_table.set(self.table);
         let mut key = local_columns(&mut session, self.table).await?;
         key.retain(|column| column.is_in_primary_key);
         if key.is_empty() {
-            let (name, ty) = ("ctid".to_owned(), "tid".to_owned());
-            key.push(LocalColumn {
-                name,
-                declared_type: ty.clone(),
-                ty,
-                is_generated: false,
-                is_in_primary_key: false,
-            });
+            // A ctid is unique only within its partition.
+            key.extend(table.is_partitioned().then(|| system_column("tableoid", "oid")));
+            key.push(system_column("ctid", "tid"));
         }
-        let plan =
-            Plan { table: qualified_name(&database, table), column: quote_ident(&column.name), key, model };
+        let plan = Plan {
+            table: qualified_name(&database, table),
+            column: quote_ident(&column.name),
+            key,
+            model,
+            info,
+        };
         let begun = Instant::now();
         let (rows, count) =
             self.search(&mut session, &plan, &quiver_parser::text_of(&embedding.input)).await?;
         let pause = begun.elapsed() * SEARCH_PAUSE_FACTOR;
+        self.failures_expire =
+            Instant::now() + FAILURES_CHECKED_AFTER.max(begun.elapsed() * FAILURES_PAUSE_FACTOR);
         let (waiting, failed): (Vec<_>, Vec<_>) = rows.into_iter().partition(|row| row.text.is_some());
         let failures: Vec<_> = failed.iter().filter_map(|row| self.failure(row)).collect();
         let pending = count.saturating_sub(failed.len() as u64);
@@ -154,14 +187,22 @@ impl Worker {
         session
             .execute(&query, &[Parameter::Texts(self.refused.keys().map(|it| Some(it.as_bytes())).collect())])
             .await?;
-        let (mut rows, mut bytes, mut is_complete) = (Vec::new(), 0, false);
-        while !is_complete && rows.len() < ROUND_ROWS_MAX + self.refused.len() && bytes < ROUND_BYTES_MAX {
+        let (mut rows, mut waiting, mut bytes, mut is_complete) = (Vec::new(), 0, 0, false);
+        while !is_complete && waiting < ROUND_ROWS_MAX && bytes < ROUND_BYTES_MAX {
             let fetched = session.query(&format!("FETCH {FETCHED_ROWS} FROM pending")).await?.rows;
             is_complete = fetched.len() < FETCHED_ROWS;
             for mut key in fetched {
                 let (text, hash) = (key.pop().flatten(), key.pop().flatten().unwrap_or_default());
-                bytes += text.as_ref().map_or(0, String::len);
-                rows.push(Pending { key, hash, text });
+                let mut row = Pending { key, hash, text };
+                if !self.refused.is_empty() && self.refused.contains_key(&row.identity()) {
+                    row.text = None;
+                }
+                bytes += row.text.as_ref().map_or(0, String::len);
+                // Many rows can share a refused text, and they must not keep the search from the others.
+                waiting += usize::from(row.text.is_some());
+                if row.text.is_some() || rows.len() - waiting < REFUSED_MAX {
+                    rows.push(row);
+                }
             }
         }
         let count = match is_complete {
@@ -171,9 +212,17 @@ impl Worker {
         session.query("COMMIT").await.map(|_| (rows, count))
     }
 
+    fn refuse(&mut self, what: String, error: Error) -> Result<()> {
+        if self.refused.len() >= REFUSED_MAX {
+            return Err(error.context("too many texts have been refused"));
+        }
+        self.refused.insert(what, error.message().to_owned());
+        Ok(())
+    }
+
     fn failure(&self, row: &Pending) -> Option<(String, String)> {
-        let key: Vec<&str> = row.key.iter().map(|it| it.as_deref().unwrap_or_default()).collect();
-        Some((key.join(", "), self.refused.get(&row.hash)?.clone()))
+        let reason = self.refused.get(&row.hash).or_else(|| self.refused.get(&row.identity()))?;
+        Some((row.key_text(), reason.clone()))
     }
 
     async fn fill(
@@ -191,20 +240,33 @@ impl Worker {
         for (row, made) in new.into_iter().zip(embed(&self.host.shared.backends, &plan.model, texts).await?) {
             match made {
                 Ok(vector) => drop(vectors.insert(key_of(row), vector)),
-                Err(error) if self.refused.len() >= REFUSED_MAX => {
-                    return Err(error.context("too many texts have been refused"));
-                }
-                Err(error) => drop(self.refused.insert(row.hash.clone(), error.message().to_owned())),
+                Err(error) => self.refuse(row.hash.clone(), error)?,
             }
         }
-        let (embedded, failed): (Vec<&Pending>, Vec<&Pending>) =
+        let (embedded, mut failed): (Vec<&Pending>, Vec<&Pending>) =
             rows.iter().partition(|row| vectors.contains_key(&key_of(row)));
         // Whatever goes wrong from here on, the provider is not asked for these again.
         self.spare.extend(vectors.clone());
-        let offered = Offered::new(&self.host.shared.backends, vectors);
-        let stored = plan.store(session, &embedded).await?;
-        if stored == embedded.len() {
-            self.spare.retain(|key, _| !offered.keys.contains(key));
+        *plan.info.ready_vectors.lock() = vectors.clone().into_iter().collect();
+        let (mut stored, mut left) = (0, vec![embedded.as_slice()]);
+        while let Some(part) = left.pop() {
+            match plan.store(session, part).await {
+                Ok(count) => stored += count,
+                // A row that a trigger or a constraint refuses, such as one that is NOT VALID, must not block the others.
+                Err(error) if ["23", "P0"].iter().any(|it| error.state().code().starts_with(it)) => {
+                    session.query("ROLLBACK").await?;
+                    if let [row] = part {
+                        self.refuse(row.identity(), error)?;
+                        failed.push(*row);
+                    } else {
+                        left.extend(part.chunks(part.len().div_ceil(2)));
+                    }
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        if stored + failed.len() == rows.len() {
+            self.spare.retain(|key, _| !vectors.contains_key(key));
         }
         let failures: Vec<_> = failed.iter().filter_map(|row| self.failure(row)).collect();
         self.status(|status| {
@@ -257,6 +319,11 @@ impl Plan {
     }
 }
 
+fn system_column(name: &str, ty: &str) -> LocalColumn {
+    let (name, ty) = (name.to_owned(), ty.to_owned());
+    LocalColumn { name, declared_type: ty.clone(), ty, is_generated: false, is_in_primary_key: false }
+}
+
 /// Calls the model on a thread that may block. The call ends if the worker is stopped.
 async fn embed(
     backends: &Arc<Backends>,
@@ -278,24 +345,4 @@ async fn embed(
     tokio::task::spawn_blocking(call)
         .await
         .map_err(|panic| Error::internal(format!("a model failed: {panic}")))?
-}
-
-/// Vectors that the write path can find until this is dropped.
-struct Offered {
-    backends: Arc<Backends>,
-    keys: std::collections::HashSet<u128>,
-}
-
-impl Offered {
-    fn new(backends: &Arc<Backends>, vectors: HashMap<u128, Embedding>) -> Offered {
-        let keys = vectors.keys().copied().collect();
-        backends.workers.ready.lock().extend(vectors);
-        Offered { backends: backends.clone(), keys }
-    }
-}
-
-impl Drop for Offered {
-    fn drop(&mut self) {
-        self.backends.workers.ready.lock().retain(|key, _| !self.keys.contains(key));
-    }
 }

@@ -65,6 +65,12 @@ impl Binder {
             return Ok(None);
         }
         let reader = self.reader();
+        // FORCE must hide no row from the worker, and the owner could turn it off anyway.
+        if self.system.session.embedded_table.get() == Some(&table.id)
+            && reader.has_privileges_of(table.owner)
+        {
+            return Ok(None);
+        }
         let positions = applicable(table, &reader);
         self.reads.requirements.note_policies(table, self.viewpoint.role, positions.clone());
         if positions.is_some() && !self.settings().is_on("row_security") {
