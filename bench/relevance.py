@@ -3,7 +3,7 @@
     python bench/relevance.py target/release/quiver
 
 The collection has 1,400 abstracts and 225 questions, with the judgements of Cyril Cleverdon's experiments. The vectors
-come from all-MiniLM-L6-v2, which reads the first 128 tokens of a text, as in the tutorial. They are computed once and
+come from all-MiniLM-L6-v2, which reads the first 128 tokens of a text. They are computed once and
 kept in the user's cache directory. A result counts as relevant if its judgement is above zero.
 
 MaxSim is measured over the normalised vectors of the tokens, although the model was not trained for that.
