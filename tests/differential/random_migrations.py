@@ -30,10 +30,12 @@ CREATE FUNCTION public.fired() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN
 OWN = "IN (SELECT oid FROM pg_namespace WHERE nspname IN ('public', 'north', 'south', 'east'))"
 
 # Each row has a kind, a name as the search path finds it, and the name of a part.
+# An enum earlier in the search path can hide a composite type, so that is named as a type.
+NAME = "CASE relkind WHEN 'c' THEN reltype::regtype::text ELSE c.oid::regclass::text END"
 OBJECTS = f"""
-SELECT 'relation ' || relkind::text, oid::regclass::text, '' FROM pg_class WHERE relnamespace {OWN}
+SELECT 'relation ' || relkind::text, {NAME}, '' FROM pg_class c WHERE relnamespace {OWN}
 UNION ALL SELECT CASE WHEN atttypid = 23 THEN 'int' WHEN typtype = 'e' THEN 'enum' WHEN typtype = 'c' THEN 'row' ELSE 'other' END,
-    attrelid::regclass::text, quote_ident(attname)
+    {NAME}, quote_ident(attname)
   FROM pg_attribute JOIN pg_class c ON c.oid = attrelid JOIN pg_type t ON t.oid = atttypid
   WHERE relnamespace {OWN} AND relkind <> 'i' AND relkind <> 'S' AND attnum > 0 AND NOT attisdropped
 UNION ALL SELECT 'type ' || typtype::text, oid::regtype::text, '' FROM pg_type WHERE typnamespace {OWN} AND typtype IN ('e', 'd')
