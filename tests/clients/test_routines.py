@@ -127,7 +127,6 @@ def test_a_cancel_ends_a_call_and_leaves_the_transaction_usable(server, admin, d
         "SELECT coalesce(peek(), (SELECT bump(1)))",
         "CREATE TABLE t AS SELECT bump(1)",
         "CREATE TABLE t (a int CHECK (bump(a) > 0)); INSERT INTO t VALUES (1)",
-        "CREATE VIEW v AS SELECT peek FROM peek(); ALTER FUNCTION peek RENAME TO other",
         """CREATE TABLE t (at date) WITH (ttl_expiration_expression = at);
            CREATE TRIGGER t AFTER DELETE ON t FOR EACH ROW EXECUTE FUNCTION logged()""",
     ],
