@@ -198,6 +198,8 @@ def test_a_server_stops_during_an_outage_and_keeps_its_rows(bucket, cluster):
     with pytest.raises(psycopg.errors.IoError, match="could not confirm") as raised:
         waiting.until("the lease ends", lambda: not ids(db))
     assert "127.0.0.1" not in str(raised.value)
+    with pytest.raises(psycopg.OperationalError, match="could not confirm"):
+        ids(cluster.connect(1))
     cluster.terminate(1)
     bucket.refusal = lambda _kind, _key: None
     assert ids(serve(cluster, 1, *DURABLE)) == acknowledged

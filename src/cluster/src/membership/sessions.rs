@@ -100,7 +100,8 @@ impl Cluster {
 
     /// Whether a quorum still takes this node for the leader: one that was cut off learns late that it is none.
     async fn is_followed(&self) -> bool {
-        let Some(group) = self.data.values().next() else { return true };
+        // A single server would ask its bucket, whose delay is no lack of a leader. Each statement checks for a fence itself.
+        let Some(group) = self.data.values().next().filter(|_| !self.is_sole_voter()) else { return true };
         matches!(tokio::time::timeout(ANSWER_MAX, self.wait_readable(group)).await, Ok(Ok(())))
     }
 
