@@ -100,9 +100,9 @@ class Context:
         return self.options.sweep
 
     @contextlib.contextmanager
-    def postgresql(self) -> Iterator[servers.Server]:
+    def postgresql(self, **settings: str) -> Iterator[servers.Server]:
         """An empty server with pgvector, of the one version and configuration that the page names."""
-        with servers.pgvector("pginstall18", **POSTGRESQL_SETTINGS) as server:
+        with servers.pgvector("pginstall18", **POSTGRESQL_SETTINGS, **settings) as server:
             with wire.connect(server.url()) as connection:
                 sql = "SELECT current_setting('server_version'), extversion FROM pg_extension WHERE extname = 'vector'"
                 [(self.peers["PostgreSQL"], self.peers[PGVECTOR])] = connection.execute(sql).fetchall()

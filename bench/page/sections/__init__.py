@@ -16,9 +16,11 @@ from page.sections import (
     libraries,
     loading,
     memory,
+    models,
     quantization,
     searches,
     statements,
+    subscriptions,
     text,
 )
 
@@ -38,6 +40,8 @@ SECTIONS: list[Section[Any]] = [
     text.SECTION,
     statements.SECTION,
     contention.SECTION,
+    subscriptions.SECTION,
+    models.SECTION,
     clusters.SECTION,
     failover.SECTION,
 ]
