@@ -8,6 +8,8 @@ mod role;
 mod setting;
 mod subscription;
 
+pub(crate) use subscription::progress_table;
+
 use crate::outcome::Outcome;
 use crate::privileges::shared_objects::{name_of, no_role, require_set_role, role_id, role_oid};
 use crate::privileges::{denied, see_catalog};

@@ -47,6 +47,7 @@ mod types;
 mod view;
 mod view_options;
 
+pub(crate) use names::qualified_name;
 pub(crate) use restored::create_restored;
 pub(crate) use storage_parameters::suspends_expiry;
 pub(crate) use table_options::report_expired;

@@ -16,6 +16,7 @@ mod notifications;
 mod outcome;
 mod plan_cache;
 mod privileges;
+mod publisher;
 mod quotas;
 mod routines;
 mod server;

@@ -7,18 +7,16 @@ mod embedding;
 mod keys;
 mod subscription;
 
-pub(crate) use subscription::{PROGRESS_SCHEMA, Publisher, progress_table};
-
-use crate::server::Gateway;
 use crate::session::Shared;
+use futures::future::BoxFuture;
 use quiver_base::{ColumnId, DatabaseId, Error, Result, SqlState, TableId};
 use quiver_cluster::{Catalog, Database, External, Table};
-use quiver_functions::quote_ident;
 use quiver_models::Definition;
 use quiver_wire::outgoing::Outgoing;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::net::UnixStream;
 use tokio_util::task::AbortOnDropHandle;
 
 /// The time between checks of the catalog and of this node's role.
@@ -26,6 +24,10 @@ const ROUND: Duration = Duration::from_millis(50);
 /// The pauses of a worker after a first error, and after many.
 const RETRY_MIN: Duration = Duration::from_millis(200);
 const RETRY_MAX: Duration = Duration::from_secs(5);
+
+/// Returns a stream on which a session of a role has begun without a login.
+pub(crate) type OpenSession =
+    Arc<dyn Fn(Arc<Catalog>, Arc<Database>, u32) -> BoxFuture<'static, Result<UnixStream>> + Send + Sync>;
 
 /// What a worker is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -38,7 +40,7 @@ enum Job {
 #[derive(Clone)]
 struct Host {
     shared: Arc<Shared>,
-    gateway: Gateway,
+    open_session: OpenSession,
     database: DatabaseId,
 }
 
@@ -52,7 +54,7 @@ impl Host {
     async fn connect(&self, role: u32, name: &str) -> Result<Outgoing> {
         let (catalog, database) = (self.shared.cluster.catalog(), self.database()?);
         let mut session =
-            Outgoing::logged_in(self.gateway.connect_worker(&catalog, &database, role).await?).await?;
+            Outgoing::logged_in((self.open_session)(catalog.clone(), database, role).await?).await?;
         session.query(&format!("SET application_name = {}", quiver_functions::quote_literal(name))).await?;
         if catalog.roles.get(&role).is_some_and(|role| role.superuser) {
             session.query("SET session_replication_role = replica").await?;
@@ -62,7 +64,7 @@ impl Host {
 }
 
 /// Starts and stops workers as the catalog changes, until it is aborted. A worker restarts when its subscription or its model changes.
-pub(crate) async fn supervise(shared: Arc<Shared>, gateway: Gateway) {
+pub(crate) async fn supervise(shared: Arc<Shared>, open_session: OpenSession) {
     let mut running: HashMap<Job, (Arc<External>, AbortOnDropHandle<()>)> = HashMap::new();
     let mut seen = None;
     loop {
@@ -85,7 +87,7 @@ pub(crate) async fn supervise(shared: Arc<Shared>, gateway: Gateway) {
         running.retain(|job, (object, task)| wanted.get(job) == Some(object) && !task.is_finished());
         for (job, object) in wanted {
             let (Job::Subscription(database, _) | Job::Embedding(database, ..)) = job;
-            let host = Host { shared: shared.clone(), gateway: gateway.clone(), database };
+            let host = Host { shared: shared.clone(), open_session: open_session.clone(), database };
             running.entry(job).or_insert_with(|| {
                 let task = match job {
                     Job::Subscription(..) => tokio::spawn(subscription::run(host, object.clone())),
@@ -116,12 +118,6 @@ fn jobs(catalog: &Catalog) -> HashMap<Job, Arc<External>> {
         }
     }
     jobs
-}
-
-/// The name of a table with its schema, as SQL.
-pub(crate) fn qualified_name(database: &Database, table: &Table) -> String {
-    let schema = database.schemas.get(&table.schema).map_or("", |schema| &schema.name);
-    format!("{}.{}", quote_ident(schema), quote_ident(&table.name))
 }
 
 /// Whether a worker's write to a table may run a function that a role other than a superuser has written.

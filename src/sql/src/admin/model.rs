@@ -131,7 +131,7 @@ async fn drop_model(ctx: &mut StatementContext<'_>, object: &External, cascade: 
     }
     for (table, column) in users {
         skipping(ctx, format!("drop cascades to column {} of table {}", column.name, table.name));
-        let table = crate::workers::qualified_name(&database, table);
+        let table = crate::ddl::qualified_name(&database, table);
         super::run_ddl(ctx, &format!("ALTER TABLE {table} DROP {} CASCADE", quote_ident(&column.name)))
             .await?;
     }

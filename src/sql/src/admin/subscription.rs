@@ -4,7 +4,7 @@ use super::database::refuse_in_block;
 use super::model::skip_if;
 use super::{denied, role_oid, run_ddl, skipping};
 use crate::privileges::access;
-use crate::workers::{PROGRESS_SCHEMA, Publisher, progress_table};
+use crate::publisher::Publisher;
 use quiver_analyzer::context::StatementContext;
 use quiver_backends::{Backends, parse_lsn};
 use quiver_base::{DatabaseId, Error, Result, SqlState};
@@ -16,6 +16,9 @@ use quiver_wire::notice::Notice;
 use quiver_wire::outgoing::Target;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+
+/// pg_dump and most other tools skip a schema with this prefix, and no statement can create one.
+const PROGRESS_SCHEMA: &str = "pg_subscriptions";
 
 /// The options that stay with a subscription. All are Boolean but those with a list of values.
 const KEPT: [(&str, &[&str]); 10] = [
@@ -412,4 +415,9 @@ fn syntax(message: String) -> Error {
 
 fn invalid(message: String) -> Error {
     Error::new(SqlState::INVALID_PARAMETER_VALUE, message)
+}
+
+/// The name of the table in which a subscription keeps its position.
+pub(crate) fn progress_table(subscription: u32) -> String {
+    format!("{PROGRESS_SCHEMA}.progress_{subscription}")
 }

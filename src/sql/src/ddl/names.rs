@@ -8,6 +8,7 @@ use quiver_analyzer::bind::{RelationName, find_table, relation_name};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState};
 use quiver_cluster::{Database, Schema, Sequence, TEMPORARY_SCHEMA_NAME, Table, View};
+use quiver_functions::quote_ident;
 use quiver_parser::NAME_BYTES_MAX;
 use quiver_parser::admin::RoleSpec;
 use quiver_parser::{folded, text_of};
@@ -217,4 +218,10 @@ pub(super) fn stored_text(ctx: &StatementContext<'_>, site: &Site, expr: &Expr) 
 /// The site of an expression over a row of a table.
 pub(super) fn row_site(table: &Table) -> Site {
     Site::Row(Arc::new(table.clone()), None)
+}
+
+/// The name of a table with its schema, as SQL.
+pub(crate) fn qualified_name(database: &Database, table: &Table) -> String {
+    let schema = database.schemas.get(&table.schema).map_or("", |schema| &schema.name);
+    format!("{}.{}", quote_ident(schema), quote_ident(&table.name))
 }

@@ -48,13 +48,16 @@ impl Gateway {
         self.open(Client { peer, encryption, end_point: None, login: None }).await
     }
 
-    /// Returns a stream on which a session of a role has begun without a login, for a worker of this server.
-    pub(crate) async fn connect_worker(
-        &self,
-        catalog: &Catalog,
-        database: &Database,
-        role: u32,
-    ) -> Result<UnixStream> {
+    /// The function with which the workers of this server open their sessions.
+    pub(super) fn for_workers(&self) -> crate::workers::OpenSession {
+        let gateway = self.clone();
+        Arc::new(move |catalog, database, role| {
+            let gateway = gateway.clone();
+            Box::pin(async move { gateway.connect_worker(&catalog, &database, role).await })
+        })
+    }
+
+    async fn connect_worker(&self, catalog: &Catalog, database: &Database, role: u32) -> Result<UnixStream> {
         let login = Login {
             user: catalog.role_name(role).unwrap_or_default().to_owned(),
             database: database.name.clone(),

@@ -172,7 +172,7 @@ impl SqlServer {
         let watch = tokio::spawn(end_sessions_with_the_lead(self.server.shared.clone()));
         let certificates = tokio::spawn(watch_certificates(self.server.clone()));
         let workers =
-            tokio::spawn(crate::workers::supervise(self.server.shared.clone(), self.gateway.clone()));
+            tokio::spawn(crate::workers::supervise(self.server.shared.clone(), self.gateway.for_workers()));
         loop {
             let accepted = tokio::select! {
                 biased;

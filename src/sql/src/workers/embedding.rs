@@ -4,7 +4,8 @@
 //! then updates the rows, and the write path looks up each row's text. A row whose text has changed meanwhile therefore stays NULL.
 
 use super::keys::{Keyed, LocalColumn, local_columns};
-use super::{Host, RETRY_MAX, RETRY_MIN, ROUND, qualified_name};
+use super::{Host, RETRY_MAX, RETRY_MIN, ROUND};
+use crate::ddl::qualified_name;
 use quiver_backends::functions::usable_model;
 use quiver_backends::{Backends, EmbeddingStatus, SessionInfo};
 use quiver_base::{ColumnId, Error, Result, TableId, interruptible};

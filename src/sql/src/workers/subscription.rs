@@ -5,7 +5,6 @@
 //!
 //! | file | job |
 //! |---|---|
-//! | `publisher.rs` | Asks the publisher about its slots, tables and columns |
 //! | `definitions.rs` | Writes the DDL for tables and columns like the publisher's |
 //! | `progress.rs` | The table that has the position and the copied tables |
 //! | `copy.rs` | Copies the existing rows |
@@ -17,14 +16,11 @@ mod changes;
 mod copy;
 mod definitions;
 mod progress;
-mod publisher;
 mod stream;
 mod target;
 
-pub(crate) use progress::{PROGRESS_SCHEMA, progress_table};
-pub(crate) use publisher::Publisher;
-
 use super::{Host, RETRY_MAX, RETRY_MIN};
+use crate::publisher::Publisher;
 use progress::Progress;
 use quiver_backends::{SubscriptionStatus, show_lsn};
 use quiver_base::{Error, Result, SqlState};

@@ -3,7 +3,7 @@
 //! The publisher omits large values that an UPDATE leaves unchanged. Such a column is left out of the local UPDATE, or keeps the value
 //! of the earlier change that is combined with it.
 
-use super::publisher::quoted;
+use crate::publisher::quoted;
 use crate::workers::keys::{Keyed, LocalColumn};
 use bytes::Bytes;
 use pg_walstream::ColumnData;

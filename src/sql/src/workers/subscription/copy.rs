@@ -1,7 +1,7 @@
 //! Copies the existing rows of tables from one snapshot of the publisher, in one local transaction.
 
 use super::Apply;
-use super::publisher::{Publisher, quoted};
+use crate::publisher::{Publisher, quoted};
 use quiver_base::{Error, Result, SqlState};
 use quiver_cluster::SubscribedTable;
 

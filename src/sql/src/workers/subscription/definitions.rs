@@ -1,7 +1,7 @@
 //! Writes the DDL for local tables and columns like the publisher's. Only the types and the key are taken over, because the publisher
 //! does not tell when its other constraints change.
 
-use super::publisher::{Published, RemoteColumn, quoted};
+use crate::publisher::{Published, RemoteColumn, quoted};
 use datafusion::sql::sqlparser::ast::Expr;
 use quiver_analyzer::bind::TypeNames;
 use quiver_cluster::Database;

@@ -1,23 +1,16 @@
 //! The table in which a subscription keeps its position, and the published columns of each table that it has begun to fill.
 
+use crate::admin::progress_table;
 use quiver_backends::{parse_lsn, show_lsn};
 use quiver_base::{Error, Result, SqlState};
 use quiver_wire::outgoing::{Outgoing, Parameter};
 use std::collections::{BTreeMap, BTreeSet};
-
-/// pg_dump and most other tools skip a schema with this prefix, and no statement can create one.
-pub(crate) const PROGRESS_SCHEMA: &str = "pg_subscriptions";
 
 /// The id of the row with the position. The other rows have the ids of subscribed tables.
 const POSITION: u32 = 0;
 
 /// The name, the type's oid and the type's modifier of each published column.
 pub(super) type Shape = Vec<(String, u32, i32)>;
-
-/// The name of the table of a subscription.
-pub(crate) fn progress_table(subscription: u32) -> String {
-    format!("{PROGRESS_SCHEMA}.progress_{subscription}")
-}
 
 /// The content of the table, as the worker's transaction sees it.
 pub(super) struct Progress {

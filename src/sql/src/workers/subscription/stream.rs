@@ -4,8 +4,8 @@
 //! a single transaction at once. Only a position that has been committed here is acknowledged.
 
 use super::changes::{Changes, Tuple};
-use super::publisher::{Publisher, quoted, subscribed};
 use super::{Apply, Caution, RESYNC, is_transient};
+use crate::publisher::{Publisher, quoted, subscribed};
 use crate::workers::keys::fires_in_replica;
 use bytes::{Buf, Bytes};
 use futures::FutureExt;

@@ -3,10 +3,11 @@
 //! The publisher sends no DDL. A change shows only when it describes a table anew, and is found by comparing with the last description.
 
 use super::progress::Shape;
-use super::publisher::{RemoteColumn, quoted};
 use super::{Apply, RESYNC};
+use crate::ddl::qualified_name;
+use crate::publisher::{RemoteColumn, quoted};
 use crate::workers::keys::{LocalColumn, local_columns};
-use crate::workers::{qualified_name, runs_untrusted_code};
+use crate::workers::runs_untrusted_code;
 use quiver_base::{Error, Result, SqlState};
 use quiver_cluster::SubscribedTable;
 use quiver_functions::quote_literal;

@@ -30,9 +30,9 @@ pub(crate) struct Published {
     pub(crate) oid: u32,
     pub(crate) schema: String,
     pub(crate) name: String,
-    pub(super) is_partitioned: bool,
+    pub(crate) is_partitioned: bool,
     /// The condition of the published rows, as SQL.
-    pub(super) filter: Option<String>,
+    pub(crate) filter: Option<String>,
     /// The names of the published columns, as the text of an array.
     columns: String,
 }
@@ -40,29 +40,29 @@ pub(crate) struct Published {
 /// A column of a table on the publisher.
 #[derive(Debug)]
 pub(crate) struct RemoteColumn {
-    pub(super) name: String,
-    pub(super) type_oid: u32,
-    pub(super) modifier: i32,
+    pub(crate) name: String,
+    pub(crate) type_oid: u32,
+    pub(crate) modifier: i32,
     /// Its type as SQL. A domain is replaced by its base type.
-    pub(super) ty: String,
+    pub(crate) ty: String,
     /// The schema and the name of that type or its items, and the labels if that is an enum.
-    pub(super) item: (String, String, Option<Vec<String>>),
-    pub(super) is_array: bool,
+    pub(crate) item: (String, String, Option<Vec<String>>),
+    pub(crate) is_array: bool,
     /// Its position in the replica identity's index, or else in the primary key, and the number of columns there.
-    pub(super) key: Option<(usize, usize)>,
+    pub(crate) key: Option<(usize, usize)>,
     /// The value that older rows got when the column was added. A partitioned table keeps it in its partitions.
-    pub(super) missing: Option<String>,
+    pub(crate) missing: Option<String>,
     /// Whether older rows may have other values: the publisher has computed one for each, or has begun to publish an existing column.
-    pub(super) may_be_filled: bool,
+    pub(crate) may_be_filled: bool,
 }
 
 #[derive(Debug)]
 pub(crate) struct Publisher {
-    pub(super) connection: Outgoing,
+    pub(crate) connection: Outgoing,
 }
 
 /// A name as SQL for the publisher, whose keywords may differ from this server's.
-pub(super) fn quoted(name: &str) -> String {
+pub(crate) fn quoted(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }
 
@@ -80,7 +80,7 @@ impl Published {
 }
 
 /// The entry of a subscription for a table of the publisher.
-pub(super) fn subscribed<'a>(
+pub(crate) fn subscribed<'a>(
     tables: &'a [SubscribedTable],
     oid: u32,
     schema: &str,
@@ -104,7 +104,7 @@ impl Publisher {
         Ok(Publisher { connection })
     }
 
-    pub(super) async fn query(&mut self, sql: &str) -> Result<Vec<Row>> {
+    pub(crate) async fn query(&mut self, sql: &str) -> Result<Vec<Row>> {
         Ok(self.connection.query(sql).await.map_err(|error| remote(error, "on the publisher"))?.rows)
     }
 
@@ -135,7 +135,7 @@ impl Publisher {
     }
 
     /// Begins a transaction that sees exactly the commits before a position, and returns that position.
-    pub(super) async fn begin_snapshot(&mut self, slot: &str) -> Result<u64> {
+    pub(crate) async fn begin_snapshot(&mut self, slot: &str) -> Result<u64> {
         self.query("BEGIN READ ONLY ISOLATION LEVEL REPEATABLE READ").await?;
         let sql =
             format!("CREATE_REPLICATION_SLOT {} TEMPORARY LOGICAL pgoutput (SNAPSHOT 'use')", quoted(slot));
@@ -143,7 +143,7 @@ impl Publisher {
     }
 
     /// Starts the stream with the first transaction that commits at or after a position.
-    pub(super) async fn start(
+    pub(crate) async fn start(
         &mut self,
         slot: &str,
         position: u64,
@@ -217,7 +217,7 @@ impl Publisher {
         .await
     }
 
-    pub(super) async fn columns_where(&mut self, table: u32, condition: &str) -> Result<Vec<RemoteColumn>> {
+    pub(crate) async fn columns_where(&mut self, table: u32, condition: &str) -> Result<Vec<RemoteColumn>> {
         let sql = format!(
             "SELECT a.attname, a.atttypid, a.atttypmod, format_type(b.oid, b.modifier), n.nspname, e.typname, e.oid <> b.oid,
                     (SELECT json_agg(enumlabel ORDER BY enumsortorder) FROM pg_enum WHERE enumtypid = e.oid),
