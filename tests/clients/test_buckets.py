@@ -258,6 +258,7 @@ def test_a_cold_table_warms_although_every_statement_times_out(tmp_path, bucket)
     with started(tmp_path / "data", *options) as node:
         node.insert(0, 20_000)
         node.db.execute("VACUUM FULL t")
+        waiting.until("the replaced segment is deleted", lambda: len(bucket.stored(".parquet")) == 1)
         state, size = node.state(), sum(map(bucket.size, bucket.stored(".parquet")))
         node.process.send_signal(signal.SIGTERM)
         node.process.wait()

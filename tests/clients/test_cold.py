@@ -46,6 +46,7 @@ def start(bucket):
         db.execute("CREATE INDEX graph ON t USING hnsw (v vector_l2_ops)")
         db.execute("VACUUM t")
         db.execute("DELETE FROM t WHERE id % 1000 = 8")
+        waiting.until("replaced segments are deleted", lambda: len(bucket.stored(".parquet")) == 1)
     return start
 
 
