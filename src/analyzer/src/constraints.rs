@@ -5,7 +5,7 @@ use arrow::array::ArrayRef;
 use hashbrown::HashMap;
 use imbl::Vector;
 use quiver_base::{Reservation, TableId};
-use quiver_cluster::{Deferral, ForeignKey, Referrer, Table, Trigger, TriggerEvent};
+use quiver_catalog::{Deferral, ForeignKey, Referrer, Table, Trigger, TriggerEvent};
 use std::sync::Arc;
 
 /// What is left to be done for foreign keys. A savepoint keeps a copy: what was checked after it is due again once it is rolled back.

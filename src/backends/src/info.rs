@@ -7,9 +7,8 @@ use parking_lot::Mutex;
 use quiver_base::{
     DatabaseId, DiskSpace, Error, InterruptFlag, Result, Secret, SqlState, SqlType, TableId, TemporaryFiles,
 };
-use quiver_cluster::{
-    AdvisoryLocks, BOOTSTRAP_ROLE, Cluster, Database, ExportedSnapshot, SequenceLocker, Txn,
-};
+use quiver_catalog::{BOOTSTRAP_ROLE, Database};
+use quiver_cluster::{AdvisoryLocks, Cluster, ExportedSnapshot, SequenceLocker, Txn};
 use quiver_settings::Settings;
 use quiver_types::Clock;
 use quiver_wire::connection::Encryption;
@@ -369,7 +368,7 @@ impl SessionInfo {
         /// As track_activity_query_size.
         const QUERY_BYTES_MAX: usize = 1_024;
         let end = (0..=QUERY_BYTES_MAX.min(query.len())).rev().find(|end| query.is_char_boundary(*end));
-        let query = quiver_cluster::redact_store_urls(&query[..end.unwrap_or(0)]);
+        let query = quiver_base::redact_store_urls(&query[..end.unwrap_or(0)]);
         let mut activity = self.activity.lock();
         activity.query.clear();
         activity.query.push_str(&query);

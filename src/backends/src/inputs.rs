@@ -38,7 +38,7 @@ impl SessionInputs for StatementInputs {
         self.session.transaction_start_us()
     }
 
-    fn role(&self, catalog: &quiver_cluster::Catalog) -> Option<u32> {
+    fn role(&self, catalog: &quiver_catalog::Catalog) -> Option<u32> {
         Some(self.settings.current_role(catalog))
     }
 

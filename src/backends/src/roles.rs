@@ -3,7 +3,7 @@
 
 use super::SessionInfo;
 use quiver_base::{Error, Result, SqlState};
-use quiver_cluster::Catalog;
+use quiver_catalog::Catalog;
 use quiver_settings::{SetScope, Settings};
 
 pub use quiver_settings::NO_ROLE;

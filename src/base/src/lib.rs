@@ -3,7 +3,9 @@
 
 mod array_bytes;
 pub mod bits;
+mod computed_values;
 mod conditions;
+mod cut;
 mod disk;
 mod enums;
 mod error;
@@ -11,6 +13,7 @@ mod hash_bytes;
 mod ids;
 mod interrupts;
 mod intervals;
+pub mod key;
 mod memory;
 mod message_text;
 mod network;
@@ -24,9 +27,13 @@ mod secret;
 pub mod sparse;
 mod temporary_files;
 mod text_search_kind;
+mod transaction_modes;
 mod types;
+mod url_credentials;
 
 pub use array_bytes::{array_bytes, batch_bytes};
+pub use computed_values::ComputedValues;
+pub use cut::Cut;
 pub use disk::{DiskSpace, TemporaryUsage};
 pub use enums::{EnumLabel, EnumType};
 pub use error::{Error, Result, SqlState, Subject};
@@ -49,7 +56,9 @@ pub use scheduling::{STACK_BYTES, Turns, allow_blocking, may_block, take_turns, 
 pub use secret::Secret;
 pub use temporary_files::{TemporaryBytes, TemporaryFile, TemporaryFiles};
 pub use text_search_kind::TextSearchKind;
+pub use transaction_modes::{Isolation, LockWait, RowLock, TableLock};
 pub use types::{FIELD_ID_KEY, SQL_TYPE_KEY, SqlType, stored as stored_type};
+pub use url_credentials::{has_credentials, redact_store_urls, redact_url, redact_urls};
 
 /// The oid of schema information_schema. PostgreSQL's own differs from build to build; it is below the first user oid.
 pub const INFORMATION_SCHEMA: u32 = 13_000;

@@ -1,83 +1,578 @@
-//! The system catalogs: pg_catalog and information_schema as tables that any query may join, and the functions that read
-//! them. Fixed rows (types, functions, operators) are PostgreSQL 16's and pgvector's own; the rest is made from the
-//! catalog that the statement sees. Knows no plans and no protocol.
+//! What exists: databases, schemas, tables with columns, constraints and indexes, sequences, roles. An immutable value; an
+//! edit makes a new one that shares what did not change. Decides nothing: names are checked and oids given out before an
+//! edit is proposed, so applying one cannot fail.
 
-use quiver_cluster::{Column, Table};
-
-pub mod built_in_routines;
-pub mod built_in_triggers;
-mod checks;
-mod citext;
-mod constraints;
-mod context;
-mod deparse;
-mod dependencies;
-mod describe;
-mod domains;
-mod enum_types;
-mod extension_members;
-mod extensions;
-mod fixed_rows;
-mod functions;
-mod index_properties;
-mod index_text;
-mod indexed;
-mod information_schema;
-mod information_schema_functions;
-mod keywords;
-mod metric_views;
-mod models;
-mod names;
-mod nodes;
-mod objects;
-mod oid_names;
-mod operator_classes;
+mod boot;
+mod composite;
+mod definitions;
+mod domain;
+mod edit;
+mod external;
+mod foreign_key;
+mod lookup;
+mod object;
 mod partitions;
-mod plans;
-mod policies;
-pub mod privileges;
-mod qualified;
-mod references;
-mod relations;
-mod routines;
-mod row_types;
-mod rows;
-mod selection;
-mod sessions;
-mod settings;
-mod shared;
-pub mod simple_views;
-mod sizes;
-mod stat_statements;
-mod statistics;
-mod storage_views;
-mod subscriptions;
-mod table;
+mod past;
+mod past_access;
+mod predefined_roles;
+mod privileges;
+mod roles;
+mod routine;
+mod routine_copy;
+mod row_security;
+mod sequence;
+mod shared_serde;
 mod table_options;
-mod table_views;
+mod temporary;
+mod text_index;
 mod text_search;
-mod triggers;
-mod user_routines;
-mod vector_schema;
-mod views;
-mod visible;
+mod trigger;
+mod undo;
+mod user_type;
+mod view;
 
-pub use context::CatalogContext;
-pub use extensions::{EXTENSIONS, Extension, extension, extension_version, extension_views, is_of_extension};
-pub use functions::function;
-pub use models::{embedded_columns, embedding_of};
-pub use oid_names::CatalogNames;
-pub use partitions::{bound_values_text, partition_key_names};
-pub use qualified::qualify_statement;
-pub(crate) use references::{object_name, object_oid};
-pub use table::{is_table_function, sequence_row, table, table_function};
-pub use table_options::{COMPRESSION, REPLICA_IDENTITY, STATISTICS, STORAGE, column_key, type_storage};
-pub use text_search::templates;
-pub use user_routines::{routine_signature, variadic_item};
-pub use vector_schema::vector_function;
-pub use views::declared_columns;
+use crate::shared_serde::{arc, arc_map};
+pub use boot::first_edits;
+pub use boot::{BOOTSTRAP_ROLE, PG_CATALOG_SCHEMA, PUBLIC_SCHEMA};
+pub use composite::{Composite, row_within};
+pub use definitions::Definitions;
+pub use domain::{Domain, DomainCheck};
+pub use edit::CatalogEdit;
+pub use external::{External, ExternalKind, Model, SubscribedTable, Subscription};
+pub use foreign_key::{ForeignKey, ReferentialAction, Referrer};
+use imbl::OrdMap;
+pub use lookup::{Keys, ShardOwners};
+pub use object::{Basis, CatalogObject};
+pub use partitions::{
+    BoundValue, KeyValues, PartitionBound, PartitionDirectory, PartitionOf, PartitionStrategy, Partitioning,
+    RangeEdge, is_partition_key_type,
+};
+pub use past::RETENTION_SETTING;
+pub use past::{Change, Past, RowsVisible};
+pub use predefined_roles::PredefinedRole;
+pub use privileges::{Access, Acl, AclItem, ObjectKind, PUBLIC_ROLE, Privileges, Protected, Securable};
+use quiver_base::{ColumnId, DatabaseId, GroupId, IndexId, ShardId, SqlType, TableId};
+use quiver_index::{Metric, VectorIndexKind};
+pub use roles::{DefaultSetting, Membership, Role};
+pub use routine::{
+    Language, ParameterMode, Routine, RoutineCall, RoutineParameter, RoutineVolatility, Routines,
+};
+pub use routine_copy::RoutineCopy;
+pub use row_security::{Policy, PolicyCommand, PolicyCondition, RowSecurity};
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+pub use table_options::{
+    EXPIRATION_OPTION, MATERIALIZED_OPTION, ON_COMMIT_OPTION, PARTITION_KEY_OPTION, SUSPENDED_OPTION,
+    UNLOGGED_OPTION,
+};
+pub use temporary::{TEMPORARY_ALIAS, TEMPORARY_SCHEMA, TEMPORARY_SCHEMA_NAME};
+pub use text_index::TextIndex;
+pub use text_search::{
+    TextSearchCopy, TextSearchDefinition, TextSearchObject, TextSearchObjects, TokenMappings,
+    may_name_text_search,
+};
+pub use trigger::{Trigger, TriggerEvent, TriggerFiring};
+pub use user_type::{UserType, enum_within};
+pub use view::{CheckOption, ViewOptions};
 
-/// Columns that exist, in order: what rows of the table consist of.
-pub fn live_columns(table: &Table) -> Vec<&Column> {
-    table.columns.iter().filter(|column| !column.dropped).collect()
+/// Oids below are PostgreSQL's own (pg_type, pg_proc, …) and those of the vector extension.
+pub const FIRST_USER_OID: u32 = 16_384;
+
+/// Everything that exists, at one version.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub struct Catalog {
+    /// Rises with every edit.
+    pub version: u64,
+    /// The next oid to give out.
+    pub next_oid: u32,
+    /// The next shard id to give out.
+    pub next_shard: u64,
+    /// By oid.
+    #[serde(with = "arc_map")]
+    pub databases: OrdMap<DatabaseId, Arc<Database>>,
+    /// Roles of the cluster, by oid.
+    #[serde(with = "arc_map")]
+    pub roles: OrdMap<u32, Arc<Role>>,
+    /// The version in which each object last changed. Checkpoints of the first release have none.
+    #[serde(default)]
+    pub changed_in: OrdMap<CatalogObject, u64>,
+    /// Another one after each edit.
+    #[serde(skip)]
+    pub definitions: Definitions,
+    /// Finds the table of a shard. It is derived from the tables.
+    #[serde(skip)]
+    pub shard_owners: ShardOwners,
+    /// The oid of each role by its name.
+    #[serde(skip)]
+    pub role_names: OrdMap<String, u32>,
+    /// The recent changes of the databases that retain their past.
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    pub pasts: OrdMap<DatabaseId, Past>,
+    /// If this catalog shows a database as it was, the last version of each of its objects. Their privileges apply too.
+    #[serde(skip)]
+    pub latest: Option<Arc<Database>>,
+    /// In such a catalog, the tables whose policies consult rows that have changed since.
+    #[serde(skip)]
+    pub undecidable: Vec<TableId>,
+    /// The names of dropped and renamed roles, with the version that removed each.
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    pub former_roles: OrdMap<String, u64>,
+}
+
+quiver_base::opaque_debug!(Catalog);
+
+/// A database.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Database {
+    /// The database's oid.
+    pub id: DatabaseId,
+    /// The database's name.
+    pub name: String,
+    /// The owning role's oid.
+    pub owner: u32,
+    /// The Raft group that holds its shards.
+    pub group: GroupId,
+    /// Sessions at once; -1: any number.
+    pub connection_limit: i32,
+    /// Whether anybody may connect.
+    pub allow_connections: bool,
+    /// Marked as a template; kept and shown.
+    pub is_template: bool,
+    /// What sessions in it begin with, whoever's they are.
+    pub settings: Vec<DefaultSetting>,
+    /// By oid. Always has pg_catalog (11), public (2200) and information_schema.
+    #[serde(with = "arc_map")]
+    pub schemas: OrdMap<u32, Arc<Schema>>,
+    /// By oid.
+    #[serde(with = "arc_map")]
+    pub tables: OrdMap<TableId, Arc<Table>>,
+    /// By oid.
+    #[serde(with = "arc_map")]
+    pub sequences: OrdMap<TableId, Arc<Sequence>>,
+    /// By oid.
+    #[serde(with = "arc_map")]
+    pub views: OrdMap<TableId, Arc<View>>,
+    /// Types that statements made, by oid.
+    #[serde(default, with = "arc_map", skip_serializing_if = "OrdMap::is_empty")]
+    pub types: OrdMap<u32, Arc<UserType>>,
+    /// Composite types by oid.
+    #[serde(default, with = "arc_map", skip_serializing_if = "OrdMap::is_empty")]
+    pub composites: OrdMap<u32, Arc<Composite>>,
+    /// Domains by oid.
+    #[serde(default, with = "arc_map", skip_serializing_if = "OrdMap::is_empty")]
+    pub domains: OrdMap<u32, Arc<Domain>>,
+    /// The text search configurations and dictionaries that statements have created.
+    #[serde(default, skip_serializing_if = "TextSearchObjects::is_empty")]
+    pub text_search: TextSearchObjects,
+    /// Functions and procedures.
+    #[serde(default, skip_serializing_if = "Routines::is_empty")]
+    pub routines: Routines,
+    /// Models and subscriptions, by oid.
+    #[serde(default, with = "arc_map", skip_serializing_if = "OrdMap::is_empty")]
+    pub externals: OrdMap<u32, Arc<External>>,
+    /// Installed extensions: name and the schema's oid. `vector` is there from the start, as template databases have it.
+    pub extensions: OrdMap<String, u32>,
+    /// Comments: (class oid, object oid, column number or 0) to text.
+    pub comments: OrdMap<(u32, u32, u32), String>,
+    /// The ACLs and default privileges that statements have changed. [`Database::acl`] knows the others.
+    #[serde(default, with = "arc_map", skip_serializing_if = "OrdMap::is_empty")]
+    pub acls: OrdMap<Securable, Arc<Acl>>,
+    /// Whether objects without a stored ACL grant everything to PUBLIC, as they do in every database of a release without privileges.
+    #[serde(default = "is_open_unless_stored", skip_serializing_if = "Clone::clone")]
+    pub open_access: bool,
+    /// Finds objects by their names. It is derived from the objects.
+    #[serde(skip)]
+    pub keys: Keys,
+}
+
+fn is_open_unless_stored() -> bool {
+    true
+}
+
+quiver_base::opaque_debug!(Database);
+
+/// A schema.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Schema {
+    /// The schema's oid.
+    pub id: u32,
+    /// The schema's name.
+    pub name: String,
+    /// The owning role's oid.
+    pub owner: u32,
+}
+
+/// A table (a collection is the same thing).
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Table {
+    /// The table's oid.
+    pub id: TableId,
+    /// The schema's oid.
+    pub schema: u32,
+    /// The table's name.
+    pub name: String,
+    /// The owning role's oid.
+    pub owner: u32,
+    /// All columns ever, dropped ones included, in attnum order: `columns[i].id == i + 1`.
+    pub columns: Vec<Column>,
+    /// Constraints.
+    pub constraints: Vec<Constraint>,
+    /// Indexes, those behind constraints included.
+    pub indexes: Vec<Index>,
+    /// Where its rows are. TRUNCATE and rewrites give new ones.
+    pub shards: Vec<ShardId>,
+    /// Columns whose hash picks the shard; empty: any shard will do.
+    pub shard_key: Vec<ColumnId>,
+    /// `WITH (…)` options as given.
+    pub options: Vec<(String, String)>,
+    /// Rises with every change of this table.
+    pub version: u64,
+    /// Foreign keys that refer to it, its own among them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub referrers: Vec<Referrer>,
+    /// Row-level security and its policies.
+    #[serde(default, skip_serializing_if = "RowSecurity::is_unused")]
+    pub row_security: RowSecurity,
+    /// Triggers.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub triggers: Vec<Arc<Trigger>>,
+    /// The routines that its stored expressions call.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub calls: Vec<RoutineCall>,
+    /// PARTITION BY. Such a table has no shards.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub partitioning: Option<Box<Partitioning>>,
+    /// PARTITION OF.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub partition_of: Option<Box<PartitionOf>>,
+}
+
+/// A column.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Column {
+    /// The column's attnum.
+    pub id: ColumnId,
+    /// The column's name.
+    pub name: String,
+    /// The column's type.
+    #[serde(with = "quiver_base::stored_type")]
+    pub ty: SqlType,
+    /// NOT NULL.
+    pub not_null: bool,
+    /// DEFAULT.
+    pub default: Option<ColumnDefault>,
+    /// GENERATED … AS IDENTITY.
+    pub identity: Option<Identity>,
+    /// The value of rows older than the column, as the type's text form.
+    pub missing: Option<String>,
+    /// Dropped: keeps its place, is seen by nobody.
+    pub dropped: bool,
+    /// GENERATED ALWAYS AS (…) STORED: SQL text that the binder parses again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub generated: Option<String>,
+    /// The domain that its values are of.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub domain: Option<u32>,
+    /// COLLATE, or the collation of its domain: a name in pg_collation other than `default`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub collation: Option<String>,
+}
+
+/// A default expression.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ColumnDefault {
+    /// SQL text, in the form pg_get_expr shows, that the binder parses again.
+    pub sql: String,
+    /// The sequence that it takes values from, if it is a serial column's.
+    pub sequence: Option<TableId>,
+}
+
+/// An identity column.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Identity {
+    /// ALWAYS (an explicit value is refused) or BY DEFAULT.
+    pub always: bool,
+    /// The sequence that generates the column's values.
+    pub sequence: TableId,
+}
+
+/// A table constraint.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Constraint {
+    /// The constraint's oid in pg_constraint.
+    pub id: u32,
+    /// The constraint's name, unique in the table.
+    pub name: String,
+    /// What it demands.
+    pub kind: ConstraintKind,
+}
+
+/// What a constraint demands.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ConstraintKind {
+    /// PRIMARY KEY, enforced by an index of the same name.
+    PrimaryKey {
+        /// That index.
+        index: IndexId,
+    },
+    /// UNIQUE, enforced by an index of the same name.
+    Unique {
+        /// That index.
+        index: IndexId,
+    },
+    /// CHECK.
+    Check {
+        /// SQL text that the binder parses again.
+        sql: String,
+        /// Columns it reads.
+        columns: Vec<ColumnId>,
+        /// Rows that were there before it may break it.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        not_valid: bool,
+    },
+    /// FOREIGN KEY.
+    ForeignKey(ForeignKey),
+}
+
+/// An index.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Index {
+    /// The index's oid.
+    pub id: IndexId,
+    /// The index's name, unique in the schema.
+    pub name: String,
+    /// How it works.
+    pub method: IndexMethod,
+    /// Key columns.
+    pub columns: Vec<KeyColumn>,
+    /// No two rows share a key.
+    pub unique: bool,
+    /// `WITH (…)` options as given.
+    pub options: Vec<(String, String)>,
+    /// WHERE: which rows are in it.
+    pub predicate: Option<IndexText>,
+    /// INCLUDE: columns that are no keys.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub include: Vec<ColumnId>,
+    /// NULLS NOT DISTINCT: of rows with NULL for a key there is one, too.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub nulls_equal: bool,
+    /// When the key of a constraint is checked.
+    #[serde(default, skip_serializing_if = "Deferral::is_never")]
+    pub deferral: Deferral,
+}
+
+/// Whether the check of a unique key, or a constraint trigger, can wait for the end of the transaction.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Deferral {
+    /// NOT DEFERRABLE.
+    #[default]
+    Never,
+    /// DEFERRABLE INITIALLY IMMEDIATE.
+    OnRequest,
+    /// DEFERRABLE INITIALLY DEFERRED.
+    Initially,
+}
+
+impl Deferral {
+    /// Whether the constraint is not deferrable.
+    pub fn is_never(&self) -> bool {
+        *self == Deferral::Never
+    }
+}
+
+/// A key column of an index.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyColumn {
+    /// The column; 0 where an expression is in its place.
+    pub column: ColumnId,
+    /// DESC.
+    pub descending: bool,
+    /// NULLS FIRST.
+    pub nulls_first: bool,
+    /// The expression in place of a column.
+    pub expression: Option<IndexText>,
+    /// The operator class, where it is not the default one.
+    pub class: Option<String>,
+}
+
+/// An expression over a row that the catalog keeps for an index.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct IndexText {
+    /// SQL text, in the form pg_get_expr shows, that the binder parses again.
+    pub sql: String,
+    /// The expression's type.
+    pub ty: SqlType,
+    /// Columns it reads.
+    pub columns: Vec<ColumnId>,
+    /// The text search objects that it needs. `None` if it can never need one that a statement has created.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub text_search: Option<Box<TextSearchCopy>>,
+    /// The user-defined functions that it calls.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub routines: Option<Box<RoutineCopy>>,
+}
+
+impl KeyColumn {
+    /// The internal operator class of a `jsonb` key that is indexed by the bytes in whose order documents are compared.
+    pub const DOCUMENT_CLASS: &str = "jsonb_key_ops";
+
+    /// Whether it has that class.
+    pub fn has_document_class(&self) -> bool {
+        self.class.as_deref() == Some(KeyColumn::DOCUMENT_CLASS)
+    }
+
+    /// The operator class as PostgreSQL knows it, unless it is the default one.
+    pub fn declared_class(&self) -> Option<&str> {
+        self.class.as_deref().filter(|_| !self.has_document_class())
+    }
+
+    /// A column in ascending order, NULLs last, in the default operator class.
+    pub fn ascending(column: ColumnId) -> KeyColumn {
+        KeyColumn { column, descending: false, nulls_first: false, expression: None, class: None }
+    }
+}
+
+impl Index {
+    /// The expressions among its keys, and its condition.
+    pub fn texts(&self) -> impl Iterator<Item = &IndexText> {
+        self.columns.iter().filter_map(|key| key.expression.as_ref()).chain(&self.predicate)
+    }
+
+    /// Whether it cannot do without a column.
+    pub fn reads(&self, column: ColumnId) -> bool {
+        self.columns.iter().any(|key| key.column == column)
+            || self.include.contains(&column)
+            || self.texts().any(|text| text.columns.contains(&column))
+    }
+
+    /// Whether it has all rows, by columns, and those with NULLs as often as they come.
+    pub fn is_plain(&self) -> bool {
+        self.predicate.is_none()
+            && !self.nulls_equal
+            && self.columns.iter().all(|key| key.expression.is_none())
+    }
+
+    /// Whether a plan may count on one row at most for any values of its columns. A deferrable key can have duplicates for a while.
+    pub fn is_strict_key(&self) -> bool {
+        self.unique && self.is_plain() && self.deferral.is_never()
+    }
+
+    /// Whether it is over vectors.
+    pub fn is_vector(&self) -> bool {
+        matches!(self.method, IndexMethod::Vector { .. })
+    }
+}
+
+/// How an index works.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum IndexMethod {
+    /// An index of values: unique checks, look-ups of keys, and the rows of a filter. Shown as btree.
+    BTree,
+    /// A graph, or lists, per sealed segment.
+    Vector {
+        /// The operator class's distance.
+        metric: Metric,
+        /// hnsw or ivfflat, with build parameters.
+        kind: VectorIndexKind,
+    },
+    /// An index of single values, for equality. Kept as a B-tree is.
+    Hash,
+    /// An index of the items of arrays, the leaves and keys of jsonb, the lexemes of tsvectors or the trigrams of texts.
+    Gin,
+    /// The terms of texts, for ranking by BM25.
+    Bm25(#[serde(with = "arc")] Arc<TextIndex>),
+    /// An index of lexemes or trigrams. Kept as a gin index is.
+    Gist,
+    /// An index for ranges of values. Kept as a B-tree is, without an order.
+    Brin,
+}
+
+/// A sequence. Its position advances through the log in steps of a cached range.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Sequence {
+    /// The sequence's oid.
+    pub id: TableId,
+    /// The schema's oid.
+    pub schema: u32,
+    /// The sequence's name.
+    pub name: String,
+    /// The owning role's oid.
+    pub owner: u32,
+    /// smallint, integer or bigint.
+    pub ty: SqlType,
+    /// START WITH.
+    pub start: i64,
+    /// INCREMENT BY.
+    pub increment: i64,
+    /// MINVALUE.
+    pub min: i64,
+    /// MAXVALUE.
+    pub max: i64,
+    /// CYCLE.
+    pub cycle: bool,
+    /// The first value that nobody has been given; durable.
+    pub next: i64,
+    /// All values are used up.
+    pub exhausted: bool,
+    /// OWNED BY: dropped with it.
+    pub owned_by: Option<(TableId, ColumnId)>,
+}
+
+/// A view: a query under a name. A materialized view is a view and a table that have the same oid.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct View {
+    /// The view's oid.
+    pub id: TableId,
+    /// The schema's oid.
+    pub schema: u32,
+    /// The view's name.
+    pub name: String,
+    /// The owning role's oid.
+    pub owner: u32,
+    /// Columns with their types, in attnum order.
+    #[serde(with = "view_columns")]
+    pub columns: Vec<(String, SqlType)>,
+    /// The positions of the computed columns. The modifiers of their types only say how the values are represented.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub computed: Vec<usize>,
+    /// SQL text that the binder parses again; no `*` in its select list.
+    pub sql: String,
+    /// Where its unqualified names are looked up, whatever the session's search_path.
+    pub search_path: Vec<String>,
+    /// Tables and views that it reads.
+    pub reads: Vec<TableId>,
+    /// `WITH (…)` options.
+    #[serde(default, skip_serializing_if = "ViewOptions::is_empty")]
+    pub options: ViewOptions,
+    /// Triggers.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub triggers: Vec<Arc<Trigger>>,
+    /// The routines that its stored expressions call.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub calls: Vec<RoutineCall>,
+}
+
+/// Names and types of a view's columns, the types as [`Column`] keeps them.
+mod view_columns {
+    use quiver_base::SqlType;
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+    #[derive(Serialize, Deserialize)]
+    struct Named(String, #[serde(with = "quiver_base::stored_type")] SqlType);
+
+    pub(super) fn serialize<S: Serializer>(
+        columns: &[(String, SqlType)],
+        serializer: S,
+    ) -> Result<S::Ok, S::Error> {
+        let named: Vec<_> = columns.iter().map(|(name, ty)| Named(name.clone(), ty.clone())).collect();
+        named.serialize(serializer)
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(
+        deserializer: D,
+    ) -> Result<Vec<(String, SqlType)>, D::Error> {
+        let named = Vec::<Named>::deserialize(deserializer)?;
+        Ok(named.into_iter().map(|Named(name, ty)| (name, ty)).collect())
+    }
 }

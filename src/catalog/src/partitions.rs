@@ -1,178 +1,134 @@
-//! Partitioned tables in the system catalogs: pg_inherits, pg_partitioned_table, and the functions that walk partition trees.
+//! Declarative partitioning as the catalog stores it. A partitioned table has a partition key and no shards. Each partition is a table of
+//! its own that names its parent and its bound, so adding a partition logs no list of its siblings.
+//!
+//! A partition may order and number its columns differently from its parent. Columns correspond by name.
 
-mod text;
+mod directory;
+mod hash;
+mod pruning;
+mod tree;
+mod values;
 
-pub(super) use text::bound_text;
-pub use text::{bound_values_text, partition_key_names};
+pub use directory::PartitionDirectory;
+pub use pruning::KeyValues;
+pub(super) use tree::PartitionTrees;
+pub use values::is_partition_key_type;
 
-use super::context::CatalogContext;
-use super::deparse::index_key_text;
-use super::fixed_rows::rows_with;
-use super::functions::{Arguments, Body, Returns, Value, missing, oid, text, user_table};
-use super::names;
-use super::rows::Rows;
-use arrow::array::{BooleanArray, Int32Array, Int64Array};
-use quiver_base::{IndexId, Result, SqlState, SqlType, TableId};
-use quiver_cluster::{Database, PartitionStrategy, Table};
-use quiver_types::catalog::fixed;
-use quiver_types::oids::type_oid;
-use std::sync::Arc;
+use super::{Column, KeyColumn, Table};
+use quiver_base::{ColumnId, IndexId, SqlType, TableId};
+use serde::{Deserialize, Serialize};
 
-/// The functions. Those whose names end in `_list` give the columns of set-returning functions.
-pub(super) const FUNCTIONS: &[(&str, Returns, Body)] = &[
-    ("pg_get_partkeydef", Returns::Text, |context, args| {
-        let table = oid(args, 0).and_then(|oid| user_table(context, oid));
-        Ok(table.and_then(|table| text::key_definition(table)).map_or(Value::Null, Value::Text))
-    }),
-    ("pg_get_partition_constraintdef", Returns::Text, |context, args| {
-        let table = oid(args, 0).and_then(|oid| user_table(context, oid));
-        Ok(table
-            .and_then(|table| text::constraint_definition(context, table))
-            .map_or(Value::Null, Value::Text))
-    }),
-    ("pg_partition_root", Returns::Regclass, |context, args| {
-        Ok(ancestors(context, args)?.last().map_or(Value::Null, |root| Value::Int(*root)))
-    }),
-    ("pg_partition_ancestors_list", Returns::Regclasses, |context, args| {
-        ancestors(context, args).map(Value::Ints)
-    }),
-    ("pg_partition_tree_list", Returns::Regclasses, |context, args| {
-        Ok(Value::Ints(tree(context, args)?.iter().map(|(member, _)| member.oid().into()).collect()))
-    }),
-    ("pg_partition_parents_list", Returns::Regclasses, |context, args| {
-        let parent =
-            |(member, _): &(Member<'_>, i32)| member.parent(&context.database).map(|it| i64::from(it.oid()));
-        Ok(Value::Items(Arc::new(tree(context, args)?.iter().map(parent).collect::<Int64Array>())))
-    }),
-    ("pg_partition_leaves_list", Returns::Bools, |context, args| {
-        let is_leaf = |(member, _): &(Member<'_>, i32)| Some(!member.table.is_partitioned());
-        Ok(Value::Items(Arc::new(tree(context, args)?.iter().map(is_leaf).collect::<BooleanArray>())))
-    }),
-    ("pg_partition_levels_list", Returns::Int4s, |context, args| {
-        Ok(Value::Items(Arc::new(
-            tree(context, args)?.iter().map(|(_, level)| *level).collect::<Int32Array>(),
-        )))
-    }),
-];
-
-/// A table, or an index of it, in a partition tree.
-#[derive(Clone, Copy)]
-pub(super) struct Member<'a> {
-    pub(super) table: &'a Table,
-    pub(super) index: Option<IndexId>,
+/// PARTITION BY: how a table distributes its rows over its partitions.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Partitioning {
+    /// RANGE, LIST or HASH.
+    pub strategy: PartitionStrategy,
+    /// The columns and expressions of the partition key.
+    pub keys: Vec<KeyColumn>,
+    /// The indexes that were created with ONLY and that some partition still lacks. No query uses them.
+    pub invalid_indexes: Vec<IndexId>,
 }
 
-impl<'a> Member<'a> {
-    /// The relation that the first argument names, if it is partitioned or a partition.
-    fn named(context: &'a CatalogContext, args: Arguments<'_>) -> Result<Option<Member<'a>>> {
-        let oid = match (oid(args, 0), text(args, 0)) {
-            (Some(oid), _) => oid,
-            (None, Some(name)) => names::regclass(context, name)?
-                .ok_or_else(|| missing(SqlState::UNDEFINED_TABLE, "relation", name))?,
-            (None, None) => return Ok(None),
+/// How partition bounds are written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[allow(missing_docs)] // PostgreSQL's words
+pub enum PartitionStrategy {
+    Range,
+    List,
+    Hash,
+}
+
+/// PARTITION OF: the place of a table below its parent.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PartitionOf {
+    /// The partitioned table.
+    pub parent: TableId,
+    /// The rows that belong to the partition.
+    pub bound: PartitionBound,
+    /// Pairs of an index of the parent and the partition's index that is attached to it.
+    pub indexes: Vec<(IndexId, IndexId)>,
+    /// Pairs of the oids of a constraint of the parent and of the partition's copy of it.
+    pub constraints: Vec<(u32, u32)>,
+}
+
+/// FOR VALUES or DEFAULT.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[allow(missing_docs)] // the fields are named after the clauses
+pub enum PartitionBound {
+    /// The rows that belong to no other partition.
+    Default,
+    /// `IN (…)`, in the order in which it was written. `None` stands for NULL.
+    List(Vec<Option<BoundValue>>),
+    /// `FROM (…) TO (…)`, which includes the lower bound and excludes the upper one.
+    Range { from: Vec<RangeEdge>, to: Vec<RangeEdge> },
+    /// `WITH (MODULUS m, REMAINDER r)`.
+    Hash { modulus: u32, remainder: u32 },
+}
+
+/// One key's part of a range bound.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum RangeEdge<T = BoundValue> {
+    /// MINVALUE.
+    Min,
+    /// A value of the key's type.
+    Value(T),
+    /// MAXVALUE.
+    Max,
+}
+
+/// A value in a bound.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BoundValue {
+    /// Bytes that compare as the values of the key's type do.
+    key: Vec<u8>,
+    /// The value's text form, in UTC and ISO style.
+    pub text: String,
+}
+
+impl Table {
+    /// Whether the table has a partition key, and therefore stores no rows itself.
+    pub fn is_partitioned(&self) -> bool {
+        self.partitioning.is_some()
+    }
+
+    /// The columns and expressions of PARTITION BY; none for a table that is not partitioned.
+    pub fn partition_keys(&self) -> &[KeyColumn] {
+        self.partitioning.as_ref().map_or(&[], |partitioning| &partitioning.keys)
+    }
+
+    /// The type of each column or expression of PARTITION BY.
+    pub fn partition_key_types(&self) -> Vec<SqlType> {
+        let type_of = |key: &KeyColumn| match &key.expression {
+            Some(expression) => Some(expression.ty.clone()),
+            None => self.column_by_id(key.column).map(|column| column.ty.clone()),
         };
-        let database = &context.database;
-        let table = database.tables.get(&TableId(oid)).map(|table| Member { table, index: None });
-        let index =
-            || database.index(IndexId(oid)).map(|(table, _)| Member { table, index: Some(IndexId(oid)) });
-        Ok(table.or_else(index).filter(|it| it.table.is_partitioned() || it.parent(database).is_some()))
+        self.partition_keys().iter().filter_map(type_of).collect()
     }
 
-    fn oid(self) -> u32 {
-        self.index.map_or(self.table.id.0, |index| index.0)
+    /// Whether every partition has an index that is attached to this one. The indexes of other tables are always valid.
+    pub fn is_valid_index(&self, index: IndexId) -> bool {
+        self.partitioning.as_ref().is_none_or(|partitioning| !partitioning.invalid_indexes.contains(&index))
     }
 
-    fn parent(self, database: &'a Database) -> Option<Member<'a>> {
-        let table = database.ancestors(self.table).next()?;
-        match self.index {
-            Some(index) => Some(Member { table, index: Some(self.table.parent_index(index)?) }),
-            None => Some(Member { table, index: None }),
-        }
+    /// The index of the parent to which an index of this partition is attached.
+    pub fn parent_index(&self, index: IndexId) -> Option<IndexId> {
+        self.partition_of.as_ref()?.indexes.iter().find(|(_, own)| *own == index).map(|(parent, _)| *parent)
     }
 
-    /// The direct partitions, in the order of their tables' oids.
-    pub(super) fn children(self, database: &'a Database) -> impl Iterator<Item = Member<'a>> {
-        database.partitions(self.table.id).filter_map(move |table| match self.index {
-            Some(index) => {
-                Some(Member { table, index: Some(database.inherited_index(table, self.table.id, index)?) })
-            }
-            None => Some(Member { table, index: None }),
-        })
+    /// The constraint of the parent from which a constraint of this partition is inherited.
+    pub fn parent_constraint(&self, constraint: u32) -> Option<u32> {
+        let links = &self.partition_of.as_ref()?.constraints;
+        links.iter().find(|(_, own)| *own == constraint).map(|(parent, _)| *parent)
     }
-}
 
-/// The oids of a relation and of its ancestors.
-fn ancestors(context: &CatalogContext, args: Arguments<'_>) -> Result<Vec<i64>> {
-    let members = std::iter::successors(Member::named(context, args)?, |it| it.parent(&context.database));
-    Ok(members.map(|member| member.oid().into()).collect())
-}
-
-/// A relation and its partitions, level by level, each with its distance from the first.
-fn tree<'a>(context: &'a CatalogContext, args: Arguments<'_>) -> Result<Vec<(Member<'a>, i32)>> {
-    let (mut found, mut next) = (Vec::from_iter(Member::named(context, args)?.map(|root| (root, 0))), 0);
-    while let Some((member, level)) = found.get(next).copied() {
-        found.extend(member.children(&context.database).map(|child| (child, level + 1)));
-        next += 1;
+    /// The column of this table that has the name of a column of another table in the same partition tree.
+    pub fn counterpart(&self, other: &Table, column: ColumnId) -> Option<&Column> {
+        let name = &other.column_by_id(column)?.name;
+        let is_it = |column: &&Column| !column.dropped && column.name == *name;
+        self.column_by_id(column).filter(is_it).or_else(|| self.columns.iter().find(is_it))
     }
-    Ok(found)
-}
 
-/// pg_inherits: each partition with its parent, and each attached index with the parent's.
-pub(super) fn pg_inherits(context: &CatalogContext, rows: &mut Rows<'_>) {
-    for table in rows.selection().tables(context) {
-        let Some(place) = &table.partition_of else { continue };
-        let indexes = place.indexes.iter().map(|(parent, own)| (parent.0, own.0));
-        for (parent, own) in std::iter::once((place.parent.0, table.id.0)).chain(indexes) {
-            rows.push([("inhrelid", own.into()), ("inhparent", parent.into()), ("inhseqno", 1.into())]);
-        }
+    fn column_by_id(&self, id: ColumnId) -> Option<&Column> {
+        self.columns.get(usize::from(id.0).checked_sub(1)?)
     }
-}
-
-/// pg_partitioned_table.
-pub(super) fn pg_partitioned_table(context: &CatalogContext, rows: &mut Rows<'_>) {
-    for table in rows.selection().tables(context) {
-        let Some(partitioning) = &table.partitioning else { continue };
-        let (letter, method) = match partitioning.strategy {
-            PartitionStrategy::Range => ("r", "403"),
-            PartitionStrategy::List => ("l", "403"),
-            PartitionStrategy::Hash => ("h", "405"),
-        };
-        let directory = context.database.partition_directory(table.id);
-        let default = directory.and_then(|it| it.default_partition()).map_or(0, |it| it.id.0);
-        let (keys, types) = (&partitioning.keys, table.partition_key_types());
-        let expressions: Vec<String> = keys.iter().filter_map(|key| index_key_text(table, key)).collect();
-        let collation = |ty: &SqlType| match ty {
-            SqlType::Text | SqlType::Varchar(_) | SqlType::Bpchar(_) => 100_i64,
-            _ => 0,
-        };
-        rows.push([
-            ("partrelid", table.id.0.into()),
-            ("partstrat", letter.into()),
-            ("partnatts", keys.len().into()),
-            ("partdefid", default.into()),
-            ("partattrs", keys.iter().map(|key| i64::from(key.column.0)).collect::<Vec<_>>().into()),
-            (
-                "partclass",
-                types.iter().map(|ty| default_class(method, ty).unwrap_or(0)).collect::<Vec<_>>().into(),
-            ),
-            ("partcollation", types.iter().map(collation).collect::<Vec<_>>().into()),
-            ("partexprs", (!expressions.is_empty()).then(|| expressions.join(", ")).into()),
-        ]);
-    }
-}
-
-/// The oid of a type's default operator class for the access method with this oid.
-fn default_class(method: &str, ty: &SqlType) -> Option<i64> {
-    const ANYENUM: u32 = 3500;
-    let input = match ty {
-        SqlType::Varchar(_) => type_oid(&SqlType::Text),
-        SqlType::Enum(_) => ANYENUM,
-        other => type_oid(other),
-    };
-    let classes = fixed().tables.get("pg_opclass")?;
-    let input = input.to_string();
-    let found = rows_with("pg_opclass", "opcintype", &input).find(|row| {
-        classes.value(row, "opcmethod") == Some(method) && classes.value(row, "opcdefault") == Some("t")
-    })?;
-    classes.value(found, "oid")?.parse().ok()
 }

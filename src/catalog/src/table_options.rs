@@ -1,125 +1,59 @@
-//! What [`Table::options`] holds, and how pg_class and pg_attribute show it.
-//!
-//! Besides the table's storage parameters, the list holds its replica identity and the storage settings of its columns. Their keys contain a
-//! space, which the name of no parameter does. Every released version keeps unknown keys, so these settings need no format of their own.
+//! Reads the table options that change how rows are stored and which rows are visible.
 
-use super::context::CatalogContext;
-use super::rows::Cell;
-use quiver_base::{ColumnId, SqlType};
-use quiver_cluster::{EXPIRATION_OPTION, PARTITION_KEY_OPTION, Table};
-use quiver_types::catalog::fixed;
-use quiver_types::oids;
+use crate::Table;
+use quiver_base::ColumnId;
 
-/// The option of a table under which its letter for `relreplident` is kept, unless that is the default.
-pub const REPLICA_IDENTITY: &str = "replica identity";
-/// The column setting that holds the letter for `attstorage`.
-pub const STORAGE: &str = "storage";
-/// The column setting that holds the letter for `attcompression`.
-pub const COMPRESSION: &str = "compression";
-/// The column setting that holds `attstattarget`.
-pub const STATISTICS: &str = "statistics";
+/// The option that names the column by which flushes and merges group a table's rows.
+pub const PARTITION_KEY_OPTION: &str = "partition_key";
+/// The option that holds the SQL expression for the time at which a row expires.
+pub const EXPIRATION_OPTION: &str = "ttl_expiration_expression";
+/// The option that, if it is `true`, keeps the rows of a table with a time to live from expiring.
+pub const SUSPENDED_OPTION: &str = "ttl_suspended";
 
-const N_DISTINCT: &str = "n_distinct";
+/// The option that a materialized view has. Its value says whether the view is populated. No statement can set a key with a space.
+pub const MATERIALIZED_OPTION: &str = "materialized view";
+/// The option that an unlogged table has. Such a table is stored like any other.
+pub const UNLOGGED_OPTION: &str = "unlogged table";
+/// The option of a temporary table that holds `drop` or `delete rows`.
+pub const ON_COMMIT_OPTION: &str = "on commit";
 
-/// The key of a column's setting or parameter. With an empty name it is the prefix of all keys of the column.
-pub fn column_key(column: ColumnId, name: &str) -> String {
-    format!("column {} {name}", column.0)
-}
-
-/// typstorage of a type: how PostgreSQL keeps large values.
-pub fn type_storage(ty: &SqlType) -> &'static str {
-    if let SqlType::Enum(_) = ty {
-        return "p";
+impl Table {
+    /// Whether it holds the rows of a materialized view.
+    pub fn is_materialized(&self) -> bool {
+        self.option(MATERIALIZED_OPTION).is_some()
     }
-    let oid = oids::type_oid(ty).to_string();
-    let table = fixed().tables.get("pg_type");
-    let found = table.and_then(|table| {
-        let row = table.rows.iter().find(|row| table.value(row, "oid") == Some(&oid))?;
-        table.value(row, "typstorage")
-    });
-    found.unwrap_or("x")
-}
 
-/// An array of `name=value`, or NULL if there are no options.
-pub(super) fn shown<'a>(options: impl IntoIterator<Item = &'a (String, String)>) -> Cell {
-    let texts: Vec<String> = options.into_iter().map(|(name, value)| format!("{name}={value}")).collect();
-    if texts.is_empty() { Cell::Null } else { Cell::Texts(texts) }
-}
+    /// False for a materialized view that was created or refreshed WITH NO DATA.
+    pub fn is_populated(&self) -> bool {
+        self.option(MATERIALIZED_OPTION) != Some("false")
+    }
 
-/// Whether an option of a table or an index has to go into a comment, because pg_dump is asking and PostgreSQL does not know the option.
-pub(super) fn is_commented(context: &CatalogContext, name: &str) -> bool {
-    ["shards", "quantization", EXPIRATION_OPTION, PARTITION_KEY_OPTION].contains(&name)
-        && context.settings.with("application_name", |it| it == "pg_dump")
-}
+    /// The value of an option.
+    pub fn option(&self, name: &str) -> Option<&str> {
+        self.options.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str())
+    }
 
-/// `reloptions` of a table.
-pub(super) fn storage_parameters(context: &CatalogContext, table: &Table) -> Cell {
-    shown(table.options.iter().filter(|(name, _)| !name.contains(' ') && !is_commented(context, name)))
-}
+    /// The column of the partition key.
+    pub fn partition_key(&self) -> Option<ColumnId> {
+        let name = self.option(PARTITION_KEY_OPTION)?;
+        self.columns.iter().find(|column| !column.dropped && column.name == name).map(|column| column.id)
+    }
 
-/// `relreplident` of a table.
-pub(super) fn replica_identity(table: &Table) -> &str {
-    value_of(&table.options, REPLICA_IDENTITY).unwrap_or("d")
-}
+    /// The expression for the time at which a row expires, if the table has a time to live.
+    pub fn expiration(&self) -> Option<&str> {
+        self.option(EXPIRATION_OPTION)
+    }
 
-fn value_of<'a>(options: &'a [(String, String)], key: &str) -> Option<&'a str> {
-    options.iter().find(|(name, _)| name == key).map(|(_, value)| value.as_str())
-}
+    /// Whether the table has a time to live that is not suspended.
+    pub fn is_expiring(&self) -> bool {
+        self.expiration().is_some() && self.option(SUSPENDED_OPTION) != Some("true")
+    }
 
-/// The storage settings and parameters of one column, by their names. Columns of views and indexes have none.
-#[derive(Debug, Default)]
-pub(super) struct ColumnSettings {
-    options: Vec<(String, String)>,
-    /// Whether the column is that of a partition.
-    pub(super) is_inherited: bool,
-}
-
-impl ColumnSettings {
-    pub(super) fn of(context: &CatalogContext, table: &Table, column: ColumnId) -> ColumnSettings {
-        let prefix = column_key(column, "");
-        let own =
-            |(key, value): &(String, String)| Some((key.strip_prefix(&prefix)?.to_owned(), value.clone()));
-        let mut options: Vec<_> = table.options.iter().filter_map(own).collect();
-        // pg_dump quotes the options of a table, but prints those of a column as they are. So the first column carries the table's options
-        // in a comment after its own `n_distinct`, whose default is 0.
-        if table.columns.iter().find(|it| !it.dropped).is_some_and(|it| it.id == column) {
-            let comment = quiver_parser::for_quiver_only(
-                "), SET (",
-                table.options.iter().filter(|(name, _)| is_commented(context, name)),
-                "",
-            );
-            if !comment.is_empty() {
-                let value = options
-                    .iter()
-                    .position(|(name, _)| name == N_DISTINCT)
-                    .map_or_else(|| "0".to_owned(), |at| options.remove(at).1);
-                options.push((N_DISTINCT.to_owned(), value + &comment));
-            }
+    /// Suspends the time to live, if the table has one.
+    pub fn suspend_expiry(&mut self) {
+        if self.is_expiring() {
+            self.options.retain(|(name, _)| name != SUSPENDED_OPTION);
+            self.options.push((SUSPENDED_OPTION.to_owned(), "true".to_owned()));
         }
-        ColumnSettings { options, is_inherited: table.partition_of.is_some() }
-    }
-
-    /// `attstorage`.
-    pub(super) fn storage(&self, ty: &SqlType) -> Cell {
-        value_of(&self.options, STORAGE).unwrap_or_else(|| type_storage(ty)).into()
-    }
-
-    /// `attcompression`.
-    pub(super) fn compression(&self) -> Cell {
-        value_of(&self.options, COMPRESSION).unwrap_or_default().into()
-    }
-
-    /// `attstattarget`.
-    pub(super) fn statistics(&self) -> Cell {
-        value_of(&self.options, STATISTICS).and_then(|target| target.parse().ok()).unwrap_or(-1_i32).into()
-    }
-
-    /// `attoptions`.
-    pub(super) fn parameters(&self) -> Cell {
-        shown(
-            self.options
-                .iter()
-                .filter(|(name, _)| ![STORAGE, COMPRESSION, STATISTICS].contains(&name.as_str())),
-        )
     }
 }

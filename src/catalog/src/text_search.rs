@@ -1,260 +1,313 @@
-//! Text search objects in the system catalogs: pg_ts_config and its kin, their visibility, and what `regconfig` and `regdictionary` read
-//! and print.
+//! The text search configurations and dictionaries that statements have created, and how oids and names lead to these or to the built-in
+//! ones.
 
-use super::context::CatalogContext;
-use super::extensions::{PG_EXTENSION, extension};
-use super::functions::{self, Arguments, Body, Returns, Value};
-use super::names::{quote_ident, split_name};
-use super::rows::Rows;
-use quiver_base::Result;
-use quiver_cluster::{
-    BOOTSTRAP_ROLE, Database, PG_CATALOG_SCHEMA, Privileges, Securable, TextSearchDefinition, TextSearchKind,
-};
-use quiver_text::{
-    Configuration, Dictionary, PARSER_OID, PARSERS, SIMPLE_TEMPLATE_OID, SNOWBALL_TEMPLATE_OID,
-    TECHNICAL_PARSER_OID, Template,
-};
+use super::{ConstraintKind, Database, Domain, Schema, Table};
+use crate::shared_serde::arc_map;
+use imbl::OrdMap;
+use quiver_base::{Error, Result, SqlState, TextSearchKind, split_name};
+use quiver_text::{Configuration, Dictionary, Template, TokenType};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::hash::{Hash, Hasher};
+use std::sync::{Arc, LazyLock};
+use xxhash_rust::xxh3::Xxh3;
 
-// The oids of the system catalogs.
-const PG_NAMESPACE: u32 = 2615;
-const PG_TS_PARSER: u32 = 3601;
-const PG_TS_TEMPLATE: u32 = 3764;
-
-/// The oid of the template that the extension unaccent brings, below those of what is in the packed catalog.
-const UNACCENT_TEMPLATE: u32 = 14_998;
-
-/// The comment on the dictionary `simple` and on its template.
-const SIMPLE: &str = "simple dictionary: just lower case and check for stopword";
-
-/// PostgreSQL's templates, with their oids, the oids of their two functions, and their comments.
-const TEMPLATES: [(&str, u32, [u32; 2], &str); 5] = [
-    ("simple", SIMPLE_TEMPLATE_OID, [3725, 3726], SIMPLE),
-    ("synonym", 3730, [3728, 3729], "synonym dictionary: replace word by its synonym"),
-    ("ispell", 3733, [3731, 3732], "ispell dictionary"),
-    ("thesaurus", 3742, [3740, 3741], "thesaurus dictionary: phrase by phrase substitution"),
-    ("snowball", SNOWBALL_TEMPLATE_OID, [12_345, 12_346], "snowball stemmer"),
-];
-
-/// The functions that tell whether an unqualified name finds an object.
-pub(super) const FUNCTIONS: &[(&str, Returns, Body)] = &[
-    ("pg_ts_config_is_visible", Returns::Bool, |context, args| {
-        Ok(object_is_visible(context, TextSearchKind::Configuration, args))
-    }),
-    ("pg_ts_dict_is_visible", Returns::Bool, |context, args| {
-        Ok(object_is_visible(context, TextSearchKind::Dictionary, args))
-    }),
-    ("pg_ts_parser_is_visible", Returns::Bool, |_, args| {
-        Ok(if PARSERS.iter().any(|it| functions::oid(args, 0) == Some(it.0)) {
-            Value::Bool(true)
-        } else {
-            Value::Null
-        })
-    }),
-    ("pg_ts_template_is_visible", Returns::Bool, |context, args| {
-        let found = templates(&context.database).find(|(_, oid, _)| functions::oid(args, 0) == Some(*oid));
-        Ok(found.map_or(Value::Null, |(_, _, schema)| Value::Bool(context.search_path().contains(&schema))))
-    }),
-];
-
-fn is_visible(context: &CatalogContext, kind: TextSearchKind, oid: u32, name: &str) -> bool {
-    context.database.find_text_search(kind, &context.settings.search_path(), None, name) == Some(oid)
+/// A configuration or a dictionary in a schema.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct TextSearchObject {
+    /// The object's oid in pg_ts_config or pg_ts_dict.
+    pub oid: u32,
+    /// The schema's oid.
+    pub schema: u32,
+    /// The object's name.
+    pub name: String,
+    /// The owning role's oid.
+    pub owner: u32,
+    /// The extension that has created the object, and with which it is dropped.
+    pub extension: Option<String>,
+    /// How it processes text.
+    pub definition: TextSearchDefinition,
 }
 
-fn object_is_visible(context: &CatalogContext, kind: TextSearchKind, args: Arguments<'_>) -> Value {
-    let found =
-        functions::oid(args, 0).and_then(|oid| Some((oid, context.database.text_search_name(kind, oid)?.1)));
-    found.map_or(Value::Null, |(oid, name)| Value::Bool(is_visible(context, kind, oid, name)))
+/// The oids of the dictionaries that a configuration consults for each type of token, in order. No list is empty.
+pub type TokenMappings = BTreeMap<TokenType, Vec<u32>>;
+
+/// How a text search object processes text.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum TextSearchDefinition {
+    /// A configuration. All of them use the default parser.
+    Configuration(TokenMappings),
+    /// A dictionary.
+    Dictionary {
+        /// TEMPLATE.
+        template: Template,
+        /// The other options, in the order in which they were set.
+        options: Vec<(String, String)>,
+    },
 }
 
-/// The input of `regconfig` or `regdictionary`. A qualified name needs USAGE on its schema.
-pub(super) fn oid(context: &CatalogContext, kind: TextSearchKind, name: &str) -> Result<u32> {
-    if let [.., schema, _] = split_name(name)?.as_slice()
-        && let Some(schema) = context.database.schema_named(schema)
-    {
-        context.access().require(Securable::Schema(schema.id), Privileges::USAGE)?;
+impl TextSearchObject {
+    /// Whether it is a configuration or a dictionary.
+    pub fn kind(&self) -> TextSearchKind {
+        match self.definition {
+            TextSearchDefinition::Configuration(_) => TextSearchKind::Configuration,
+            TextSearchDefinition::Dictionary { .. } => TextSearchKind::Dictionary,
+        }
     }
-    context.database.text_search_oid(kind, &context.settings.search_path(), name)
-}
 
-/// The output of `regconfig` or `regdictionary`: the name, qualified unless the search path finds it.
-pub(super) fn name(context: &CatalogContext, kind: TextSearchKind, oid: u32) -> Option<String> {
-    let (schema, name) = context.database.text_search_name(kind, oid)?;
-    Some(match is_visible(context, kind, oid, name) {
-        true => quote_ident(name),
-        false => format!("{}.{}", quote_ident(schema), quote_ident(name)),
-    })
-}
-
-/// The name, the oid and the schema of each template that a database has.
-pub fn templates(database: &Database) -> impl Iterator<Item = (&'static str, u32, u32)> + use<> {
-    let unaccent = database.extensions.get("unaccent").map(|schema| ("unaccent", UNACCENT_TEMPLATE, *schema));
-    TEMPLATES.iter().map(|(name, oid, ..)| (*name, *oid, PG_CATALOG_SCHEMA)).chain(unaccent)
-}
-
-fn template_oid(template: Template) -> u32 {
-    match template {
-        Template::Simple => SIMPLE_TEMPLATE_OID,
-        Template::Snowball => SNOWBALL_TEMPLATE_OID,
-        Template::Unaccent => UNACCENT_TEMPLATE,
+    /// The dictionaries that a configuration consults, possibly with repetitions.
+    pub fn dictionaries(&self) -> impl Iterator<Item = u32> + use<'_> {
+        let mappings = match &self.definition {
+            TextSearchDefinition::Configuration(mappings) => Some(mappings),
+            TextSearchDefinition::Dictionary { .. } => None,
+        };
+        mappings.into_iter().flat_map(BTreeMap::values).flatten().copied()
     }
 }
 
-/// The rows of pg_ts_config that follow the fixed ones.
-pub(super) fn pg_ts_config(context: &CatalogContext, rows: &mut Rows<'_>) {
-    for builtin in Configuration::builtins().iter().filter(|it| it.configuration.parser() != PARSER_OID) {
-        rows.push([
-            ("oid", builtin.oid.into()),
-            ("cfgname", builtin.name.into()),
-            ("cfgnamespace", PG_CATALOG_SCHEMA.into()),
-            ("cfgowner", 10.into()),
-            ("cfgparser", TECHNICAL_PARSER_OID.into()),
-        ]);
+/// Text search objects by oid. The built-in ones are not listed, but their oids are resolved.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct TextSearchObjects(#[serde(with = "arc_map")] pub(super) OrdMap<u32, Arc<TextSearchObject>>);
+
+impl TextSearchObjects {
+    /// Whether no object is listed.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
     }
-    for object in context.database.text_search.iter().filter(|it| it.kind() == TextSearchKind::Configuration)
-    {
-        rows.push([
-            ("oid", object.oid.into()),
-            ("cfgname", object.name.as_str().into()),
-            ("cfgnamespace", object.schema.into()),
-            ("cfgowner", object.owner.into()),
-            ("cfgparser", PARSER_OID.into()),
-        ]);
+
+    /// The listed objects in the order of their oids.
+    pub fn iter(&self) -> impl Iterator<Item = &Arc<TextSearchObject>> {
+        self.0.values()
+    }
+
+    /// A listed object by its oid.
+    pub fn get(&self, oid: u32) -> Option<&Arc<TextSearchObject>> {
+        self.0.get(&oid)
+    }
+
+    /// A listed object by its name in a schema.
+    pub fn named(&self, kind: TextSearchKind, schema: u32, name: &str) -> Option<&Arc<TextSearchObject>> {
+        self.iter().find(|it| it.schema == schema && it.name == name && it.kind() == kind)
+    }
+
+    /// Whether no edit lies between the two. This takes constant time.
+    pub fn ptr_eq(&self, other: &TextSearchObjects) -> bool {
+        self.0.ptr_eq(&other.0)
+    }
+
+    /// The mappings of a configuration.
+    pub fn mappings(&self, oid: u32) -> Result<TokenMappings> {
+        if let Some(TextSearchDefinition::Configuration(mappings)) = self.get(oid).map(|it| &it.definition) {
+            return Ok(mappings.clone());
+        }
+        let builtin = Configuration::builtin_by_oid(oid);
+        let builtin = builtin.ok_or_else(|| lookup_failed(TextSearchKind::Configuration, oid))?;
+        let mapping = |token: TokenType| {
+            let dictionaries = builtin.configuration.mapping(token);
+            let oids: Vec<u32> =
+                dictionaries.filter_map(|it| Some(Dictionary::builtin(&it.name)?.oid)).collect();
+            (!oids.is_empty()).then_some((token, oids))
+        };
+        Ok(TokenType::ALL.into_iter().filter_map(mapping).collect())
+    }
+
+    /// The configuration with an oid, ready to run. A listed one is assembled at each call.
+    pub fn configuration(&self, oid: u32) -> Result<Arc<Configuration>> {
+        static BUILTIN: LazyLock<BTreeMap<u32, Arc<Configuration>>> = LazyLock::new(|| {
+            Configuration::builtins().iter().map(|it| (it.oid, Arc::new(it.configuration.clone()))).collect()
+        });
+        if let Some(builtin) = BUILTIN.get(&oid) {
+            return Ok(builtin.clone());
+        }
+        let mut configuration = Configuration::default();
+        for (token, oids) in self.mappings(oid)? {
+            let dictionaries = oids.into_iter().map(|oid| self.dictionary(oid).map(Arc::unwrap_or_clone));
+            configuration.set_mapping(token, &dictionaries.collect::<Result<Vec<_>>>()?);
+        }
+        Ok(Arc::new(configuration))
+    }
+
+    /// The dictionary with an oid, ready to run.
+    pub fn dictionary(&self, oid: u32) -> Result<Arc<Dictionary>> {
+        if let Some(object) = self.get(oid)
+            && let TextSearchDefinition::Dictionary { template, options } = &object.definition
+        {
+            return Dictionary::new(&object.name, *template, options).map(Arc::new);
+        }
+        let builtin = Dictionary::builtin_by_oid(oid);
+        builtin
+            .map(|it| Arc::new(it.dictionary.clone()))
+            .ok_or_else(|| lookup_failed(TextSearchKind::Dictionary, oid))
+    }
+
+    /// Only the object with this oid and its dictionaries. The result is empty for a built-in object.
+    #[must_use]
+    pub fn needed_by(&self, oid: u32) -> TextSearchObjects {
+        self.needed_by_all([oid])
+    }
+
+    fn needed_by_all(&self, oids: impl IntoIterator<Item = u32>) -> TextSearchObjects {
+        let objects = oids.into_iter().filter_map(|oid| self.get(oid));
+        let needed = objects.flat_map(|object| object.dictionaries().chain([object.oid]));
+        TextSearchObjects(needed.filter_map(|oid| Some((oid, self.get(oid)?.clone()))).collect())
+    }
+
+    /// A number that changes with any listed object. It is not stable across releases.
+    pub fn fingerprint(&self) -> u64 {
+        let mut hasher = Xxh3::new();
+        self.hash(&mut hasher);
+        hasher.finish()
     }
 }
 
-/// pg_ts_config_map.
-pub(super) fn pg_ts_config_map(context: &CatalogContext, rows: &mut Rows<'_>) -> Result<()> {
-    let objects = &context.database.text_search;
-    let created = objects.iter().filter(|it| it.kind() == TextSearchKind::Configuration).map(|it| it.oid);
-    for oid in Configuration::builtins().iter().map(|it| it.oid).chain(created) {
-        for (token, dictionaries) in objects.mappings(oid)? {
-            for (position, dictionary) in (1_i32..).zip(dictionaries) {
-                rows.push([
-                    ("mapcfg", oid.into()),
-                    ("maptokentype", token.id().into()),
-                    ("mapseqno", position.into()),
-                    ("mapdict", dictionary.into()),
-                ]);
+fn builtin_oid(kind: TextSearchKind, name: &str) -> Option<u32> {
+    match kind {
+        TextSearchKind::Configuration => Configuration::builtin(name).map(|it| it.oid),
+        TextSearchKind::Dictionary => Dictionary::builtin(name).map(|it| it.oid),
+    }
+}
+
+fn builtin_name(kind: TextSearchKind, oid: u32) -> Option<&'static str> {
+    match kind {
+        TextSearchKind::Configuration => Configuration::builtin_by_oid(oid).map(|it| it.name),
+        TextSearchKind::Dictionary => Dictionary::builtin_by_oid(oid).map(|it| it.dictionary.name.as_str()),
+    }
+}
+
+/// PostgreSQL reports an oid without an object as an internal error.
+fn lookup_failed(kind: TextSearchKind, oid: u32) -> Error {
+    Error::new(SqlState::INTERNAL_ERROR, format!("cache lookup failed for {} {oid}", kind.noun()))
+}
+
+/// The text search objects that an index expression needs, with their schemas. An expression is compiled from its table alone, which may
+/// not be committed yet, so it carries this copy. A statement that changes an object updates the copies.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TextSearchCopy {
+    pub(crate) objects: TextSearchObjects,
+    pub(crate) schemas: Vec<Schema>,
+}
+
+impl TextSearchCopy {
+    /// Whether the expression needs no object that a statement has created.
+    pub fn is_empty(&self) -> bool {
+        self.objects.is_empty()
+    }
+
+    /// Whether every object of this copy still processes text in the same way in `now`, so that computed keys stay valid.
+    pub fn is_current(&self, now: &TextSearchObjects) -> bool {
+        self.objects.iter().all(|old| now.get(old.oid).is_some_and(|new| new.definition == old.definition))
+    }
+
+    /// Adds the objects of another copy.
+    pub fn extend(&mut self, other: &TextSearchCopy) {
+        self.objects.0.extend(other.objects.iter().map(|object| (object.oid, object.clone())));
+        self.schemas.extend(other.schemas.iter().cloned());
+    }
+}
+
+impl Database {
+    /// The oid of the object with this name in a schema, or without one the first along the search path.
+    pub fn find_text_search(
+        &self,
+        kind: TextSearchKind,
+        search_path: &[String],
+        schema: Option<&str>,
+        name: &str,
+    ) -> Option<u32> {
+        let in_schema = |schema: &str| {
+            let builtin = builtin_oid(kind, name).filter(|_| schema == "pg_catalog");
+            builtin.or_else(|| Some(self.text_search.named(kind, self.schema_named(schema)?.id, name)?.oid))
+        };
+        match schema {
+            Some(schema) => in_schema(schema),
+            None => {
+                in_schema("pg_catalog").or_else(|| search_path.iter().find_map(|schema| in_schema(schema)))
             }
         }
     }
-    Ok(())
-}
 
-/// pg_ts_dict.
-pub(super) fn pg_ts_dict(context: &CatalogContext, rows: &mut Rows<'_>) {
-    let mut push = |[oid, schema, owner]: [u32; 3], name: &str, template, options: &[(String, String)]| {
-        let option = |(name, value): &(String, String)| match value.parse::<i32>() {
-            Ok(number) => format!("{} = {number}", quote_ident(name)),
-            Err(_) => format!("{} = '{}'", quote_ident(name), value.replace('\'', "''")),
-        };
-        let options: Vec<String> = options.iter().map(option).collect();
-        rows.push([
-            ("oid", oid.into()),
-            ("dictname", name.into()),
-            ("dictnamespace", schema.into()),
-            ("dictowner", owner.into()),
-            ("dicttemplate", template_oid(template).into()),
-            ("dictinitoption", (!options.is_empty()).then(|| options.join(", ")).into()),
-        ]);
-    };
-    for builtin in Dictionary::builtins() {
-        let dictionary = &builtin.dictionary;
-        let oids = [builtin.oid, PG_CATALOG_SCHEMA, BOOTSTRAP_ROLE];
-        push(oids, &dictionary.name, dictionary.template(), &builtin.options);
-    }
-    for object in context.database.text_search.iter() {
-        if let TextSearchDefinition::Dictionary { template, options } = &object.definition {
-            push([object.oid, object.schema, object.owner], &object.name, *template, options);
+    /// The oid that a text stands for as a `regconfig` or a `regdictionary`: a name that may be qualified, or digits.
+    pub fn text_search_oid(&self, kind: TextSearchKind, search_path: &[String], text: &str) -> Result<u32> {
+        if let Ok(oid) = text.trim().parse() {
+            return Ok(oid);
         }
-    }
-}
-
-/// pg_ts_parser.
-pub(super) fn pg_ts_parser(_: &CatalogContext, rows: &mut Rows<'_>) {
-    for (oid, name) in PARSERS {
-        rows.push([
-            ("oid", oid.into()),
-            ("prsname", name.into()),
-            ("prsnamespace", PG_CATALOG_SCHEMA.into()),
-            ("prsstart", 3717.into()),
-            ("prstoken", 3718.into()),
-            ("prsend", 3719.into()),
-            ("prsheadline", 3720.into()),
-            ("prslextype", 3721.into()),
-        ]);
-    }
-}
-
-/// pg_ts_template. The functions of the template `unaccent` are not in pg_proc.
-pub(super) fn pg_ts_template(context: &CatalogContext, rows: &mut Rows<'_>) {
-    for (name, oid, schema) in templates(&context.database) {
-        let [init, lexize] = TEMPLATES.iter().find(|it| it.1 == oid).map_or([0, 0], |it| it.2);
-        rows.push([
-            ("oid", oid.into()),
-            ("tmplname", name.into()),
-            ("tmplnamespace", schema.into()),
-            ("tmplinit", init.into()),
-            ("tmpllexize", lexize.into()),
-        ]);
-    }
-}
-
-/// The oids of all built-in text search objects.
-pub(super) fn builtin_oids() -> impl Iterator<Item = u32> {
-    let configurations = Configuration::builtins().iter().map(|it| it.oid);
-    let dictionaries = Dictionary::builtins().iter().map(|it| it.oid);
-    configurations.chain(dictionaries).chain(TEMPLATES.iter().map(|it| it.1)).chain(PARSERS.map(|it| it.0))
-}
-
-/// The system catalog and the comment of a built-in text search object.
-pub(super) fn builtin_comment(oid: u32) -> Option<(u32, String)> {
-    if let Some(builtin) = Configuration::builtin_by_oid(oid) {
-        let comment = match builtin.name {
-            "simple" => "simple configuration".to_owned(),
-            name if let Some(like) = name.strip_suffix("_technical") => {
-                format!("{like} configuration for technical text")
+        let parts = split_name(text)?;
+        let (schema, name) = match parts.as_slice() {
+            [name] => (None, name),
+            [schema, name] => (Some(schema.as_str()), name),
+            [database, schema, name] if *database == self.name => (Some(schema.as_str()), name),
+            [_, _, _] => {
+                let message = format!("cross-database references are not implemented: {}", parts.join("."));
+                return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message));
             }
-            language => format!("configuration for {language} language"),
+            _ => {
+                let message = format!("improper qualified name (too many dotted names): {}", parts.join("."));
+                return Err(Error::new(SqlState::SYNTAX_ERROR, message));
+            }
         };
-        return Some((TextSearchKind::Configuration.class(), comment));
+        self.find_text_search(kind, search_path, schema, name).ok_or_else(|| kind.missing(&parts.join(".")))
     }
-    if let Some(builtin) = Dictionary::builtin_by_oid(oid) {
-        let language = builtin.dictionary.name.strip_suffix("_stem");
-        let comment =
-            language.map_or_else(|| SIMPLE.to_owned(), |it| format!("snowball stemmer for {it} language"));
-        return Some((TextSearchKind::Dictionary.class(), comment));
+
+    /// The names of an object's schema and of the object itself.
+    pub fn text_search_name(&self, kind: TextSearchKind, oid: u32) -> Option<(&str, &str)> {
+        match self.text_search.get(oid).filter(|object| object.kind() == kind) {
+            Some(object) => Some((&self.schemas.get(&object.schema)?.name, &object.name)),
+            None => Some(("pg_catalog", builtin_name(kind, oid)?)),
+        }
     }
-    let template = TEMPLATES.iter().find(|it| it.1 == oid).map(|it| (PG_TS_TEMPLATE, it.3.to_owned()));
-    template.or_else(|| (oid == PARSER_OID).then(|| (PG_TS_PARSER, "default word parser".to_owned())))
+
+    /// A copy of the objects with these oids, and of their dictionaries. Owners are left out, so that a new owner changes no table.
+    pub fn text_search_copy(&self, oids: impl IntoIterator<Item = u32>) -> TextSearchCopy {
+        let (mut objects, mut schemas) = (OrdMap::new(), BTreeMap::new());
+        for object in self.text_search.needed_by_all(oids).iter() {
+            objects.insert(
+                object.oid,
+                Arc::new(TextSearchObject { owner: 0, ..TextSearchObject::clone(object) }),
+            );
+            schemas.extend(
+                self.schemas.get(&object.schema).map(|it| (it.id, Schema { owner: 0, ..Schema::clone(it) })),
+            );
+        }
+        TextSearchCopy { objects: TextSearchObjects(objects), schemas: schemas.into_values().collect() }
+    }
+
+    /// This database with the text search objects of a copy in place of its own.
+    #[must_use]
+    pub fn with_text_search(&self, copy: &TextSearchCopy) -> Database {
+        let mut database = self.clone();
+        database.text_search = copy.objects.clone();
+        copy.schemas.iter().for_each(|schema| database.replace_schema(schema));
+        database
+    }
 }
 
-/// What pg_depend says of text search objects. Dumps leave out those that belong to an extension.
-pub(super) fn pg_depend(context: &CatalogContext, rows: &mut Rows<'_>) {
-    let database = &context.database;
-    let mut push = |(class, oid): (u32, u32), (on_class, on): (u32, u32), kind: &str| {
-        rows.push([
-            ("classid", class.into()),
-            ("objid", oid.into()),
-            ("refclassid", on_class.into()),
-            ("refobjid", on.into()),
-            ("deptype", kind.into()),
-        ]);
-    };
-    if let Some(unaccent) = extension("unaccent").filter(|it| database.extensions.contains_key(it.name)) {
-        push((PG_TS_TEMPLATE, UNACCENT_TEMPLATE), (PG_EXTENSION, unaccent.oid), "e");
+/// Whether a stored expression may name a text search object. Such names are always stored with a cast.
+pub fn may_name_text_search(sql: &str) -> bool {
+    let sql = sql.to_ascii_lowercase();
+    sql.contains("regconfig") || sql.contains("regdictionary")
+}
+
+impl Table {
+    /// Whether the definition of the table may depend on text search objects. An index may also take its configuration from a column.
+    pub fn may_use_text_search(&self) -> bool {
+        let of_columns = self.columns.iter().flat_map(|column| {
+            column.generated.iter().chain(column.default.as_ref().map(|default| &default.sql))
+        });
+        let checks = self.constraints.iter().filter_map(|constraint| match &constraint.kind {
+            ConstraintKind::Check { sql, .. } => Some(sql),
+            _ => None,
+        });
+        let policies = self.row_security.policies.iter().flat_map(|it| it.conditions()).map(|it| &it.sql);
+        let is_computed = |index: &super::Index| index.texts().any(|text| text.text_search.is_some());
+        of_columns.chain(checks).chain(policies).any(|sql| may_name_text_search(sql))
+            || self.indexes.iter().any(|index| is_computed(index) || index.text_index().is_some())
     }
-    for object in database.text_search.iter() {
-        let itself = (object.kind().class(), object.oid);
-        push(itself, (PG_NAMESPACE, object.schema), "n");
-        if let Some(extension) = object.extension.as_deref().and_then(extension) {
-            push(itself, (PG_EXTENSION, extension.oid), "e");
-        }
-        if let TextSearchDefinition::Dictionary { template: Template::Unaccent, .. } = object.definition {
-            push(itself, (PG_TS_TEMPLATE, UNACCENT_TEMPLATE), "n");
-        }
-        for dictionary in std::collections::BTreeSet::from_iter(object.dictionaries()) {
-            push(itself, (TextSearchKind::Dictionary.class(), dictionary), "n");
-        }
+}
+
+impl Domain {
+    /// The default and the conditions.
+    pub fn texts(&self) -> impl Iterator<Item = &String> {
+        self.default.iter().chain(self.checks.iter().map(|check| &check.sql))
     }
 }

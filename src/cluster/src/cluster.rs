@@ -26,12 +26,13 @@ use crate::nodes::{Nodes, NodesConfig};
 use crate::proposer::{Proposer, Stamp, StampTs, no_timestamp};
 use crate::requests::Outcome;
 use crate::workers::Workers;
-use crate::{Catalog, Database, FIRST_USER_OID, Table, Txn, TxnOptions};
+use crate::{Txn, TxnOptions};
 use parking_lot::Mutex;
 use quiver_base::{
     DatabaseId, DiskSpace, Error, GroupId, MemoryBudget, Result, RowId, ShardId, SqlState, Term, Timestamp,
     TxnId,
 };
+use quiver_catalog::{Catalog, Database, FIRST_USER_OID, Table};
 use quiver_storage::objects::CACHE_BYTES_MAX;
 use quiver_storage::{Objects, Shard, StorageOptions};
 use std::collections::{BTreeMap, HashMap};

@@ -8,15 +8,17 @@ mod questions;
 mod read_leases;
 mod revocations;
 
+use crate::Cluster;
 use crate::data::DataGroup;
 use crate::nodes::Nodes;
 use crate::nodes::ask::Answer;
 use crate::nodes::leaderless::no_leader;
-use crate::{Catalog, Cluster};
 use known::{Known, KnownCut};
 use parking_lot::Mutex;
 use questions::Questions;
+use quiver_base::Cut;
 use quiver_base::{DatabaseId, Error, GroupId, NodeId, Result, SqlState, Timestamp};
+use quiver_catalog::Catalog;
 use read_leases::ReadLeases;
 use revocations::Revocations;
 use std::collections::BTreeMap;
@@ -36,28 +38,6 @@ pub enum Consistency {
     Bounded(Duration),
     /// What is known here.
     Eventual,
-}
-
-/// A catalog and a timestamp that belong together. Of two cuts of a group the later one has more of both.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Cut {
-    /// The catalog's version.
-    pub catalog: u64,
-    /// Commits up to here.
-    pub ts: Timestamp,
-}
-
-impl Cut {
-    /// As a session shows it to its client, for another session.
-    pub fn to_token(self) -> String {
-        format!("1-{}-{}", self.catalog, self.ts.0)
-    }
-
-    /// Reads it back.
-    pub fn of_token(token: &str) -> Option<Cut> {
-        let (catalog, ts) = token.strip_prefix("1-")?.split_once('-')?;
-        Some(Cut { catalog: catalog.parse().ok()?, ts: Timestamp(ts.parse().ok()?) })
-    }
 }
 
 /// What a transaction wants of its cuts.

@@ -1,6 +1,5 @@
 //! Keys of rows on their way in: their bytes and hashes, duplicates among them, their shard, and how an error shows them.
 
-use crate::Table;
 use crate::layout::unique_indexes;
 use arrow::array::{Array, ArrayRef, AsArray};
 use arrow::datatypes::{DataType, Float32Type, Int64Type};
@@ -11,6 +10,7 @@ use quiver_base::numeric::Numerics;
 use quiver_base::ranges::{Element, Range};
 use quiver_base::sparse::SparseRef;
 use quiver_base::{ColumnId, Error, IndexId, Network, Result, SqlState, SqlType};
+use quiver_catalog::Table;
 use quiver_storage::{KeyDef, KeyEncoder, TableLayout, key_hash};
 use quiver_text::{Query, Vector};
 

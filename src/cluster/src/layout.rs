@@ -2,7 +2,7 @@
 
 mod expiry_rules;
 
-use crate::{Column, Index, IndexMethod, KeyColumn, Table, Usage};
+use crate::Usage;
 use arrow::array::{
     Array, ArrayRef, AsArray, BinaryArray, FixedSizeBinaryArray, StringArray, new_null_array,
 };
@@ -14,6 +14,7 @@ use hashbrown::HashMap;
 use parking_lot::Mutex;
 use quiver_base::numeric::{NumericBuilder, trimmed_documents};
 use quiver_base::{ColumnId, Error, FIELD_ID_KEY, IndexId, Result, SqlType, TableId};
+use quiver_catalog::{Column, Index, IndexMethod, KeyColumn, Table};
 use quiver_storage::{
     ColumnDef, ComputedColumn, ComputedValues, Indexed, KeyDef, LookupDef, LookupKind, OrderDef, OrderKey,
     TableLayout, TextIndexDef, VectorIndexDef,
@@ -325,7 +326,10 @@ fn lookup_kind(table: &Table, index: &Index, first: &KeyColumn) -> Option<Lookup
     {
         return (!ty.arrow_type().is_nested()).then_some(LookupKind::Values);
     }
-    index.lookup()
+    // A key of one column is looked up as a whole instead.
+    let is_key = index.columns.len() == 1 && index.is_strict_key();
+    let is_scalar = matches!(index.method, IndexMethod::BTree | IndexMethod::Hash | IndexMethod::Brin);
+    (is_scalar && !is_key).then_some(LookupKind::Values)
 }
 
 /// Whether the index holds the bytes by which documents are compared. The class stays if the column gets another type.
@@ -418,11 +422,9 @@ pub(crate) fn column_def(column: &Column) -> ColumnDef {
     ColumnDef { id: column.id, field: Arc::new(field), missing }
 }
 
-impl Column {
-    /// The value that older rows would have if `missing` were this text. Not every text form of every type can be read here.
-    pub fn read_missing(&self, text: &str) -> Result<ArrayRef> {
-        parse(&self.ty, text)
-    }
+/// The value that older rows would have if `missing` of the column were this text. Not every text form of every type can be read here.
+pub fn read_missing(column: &Column, text: &str) -> Result<ArrayRef> {
+    parse(&column.ty, text)
 }
 
 /// One row from a value's text form. The value was evaluated when the column was added, so text that cannot be read is not

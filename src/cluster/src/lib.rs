@@ -1,4 +1,4 @@
-//! Joins Raft with storage: the catalog, shards with leaders, transactions, locks and background upkeep.
+//! Joins Raft with storage: the replicated catalog, shards with leaders, transactions, locks and background upkeep.
 //! The only crate that sees both. Knows no SQL text, no DataFusion and no wire protocol.
 //!
 //! A node holds the meta group (`meta`: catalog, timestamp bound, decisions, sequences) and data groups (`data`: shards, what
@@ -14,7 +14,6 @@
 //! 5. `upkeep` flushes, merges and indexes in the background, through `Publish` entries. `recovery` ends what a crash left open.
 
 mod backup;
-mod catalog;
 mod changes;
 mod cluster;
 mod command;
@@ -39,7 +38,6 @@ mod recovery;
 mod requests;
 mod row_refs;
 mod serializable;
-mod shared_serde;
 #[cfg(test)]
 mod simulation;
 mod state_bytes;
@@ -47,7 +45,6 @@ mod stateless;
 mod stats;
 mod steady_clock;
 mod successors;
-mod table_options;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 #[cfg(test)]
@@ -63,61 +60,30 @@ mod workers;
 pub use backup::{
     ArchiveStatus, BackupInfo, BackupProgress, OpenedBackup, TakenBackup, Wanted, list_backups, show_moment,
 };
-pub use catalog::{
-    Access, Acl, AclItem, ObjectKind, PUBLIC_ROLE, PredefinedRole, Privileges, Protected, Securable,
-};
-pub use catalog::{
-    BOOTSTRAP_ROLE, Catalog, CatalogEdit, Column, ColumnDefault, Composite, Constraint, ConstraintKind,
-    Database, DefaultSetting, Definitions, Domain, DomainCheck, FIRST_USER_OID, ForeignKey, Identity, Index,
-    IndexMethod, IndexText, KeyColumn, Membership, PG_CATALOG_SCHEMA, PUBLIC_SCHEMA, ReferentialAction,
-    Referrer, Role, Schema, Sequence, Table, TextIndex, UserType, View, enum_within, row_within,
-};
-pub use catalog::{
-    BoundValue, PartitionBound, PartitionDirectory, PartitionOf, PartitionStrategy, Partitioning, RangeEdge,
-    is_partition_key_type,
-};
-pub use catalog::{CheckOption, Deferral, Policy, PolicyCommand, PolicyCondition, RowSecurity, ViewOptions};
-pub use catalog::{External, ExternalKind, Model, SubscribedTable, Subscription};
-pub use catalog::{
-    Language, ParameterMode, Routine, RoutineCall, RoutineCopy, RoutineParameter, RoutineVolatility,
-    Routines, Trigger, TriggerEvent, TriggerFiring,
-};
-pub use catalog::{RETENTION_SETTING, TEMPORARY_ALIAS, TEMPORARY_SCHEMA, TEMPORARY_SCHEMA_NAME};
-pub use catalog::{
-    TextSearchCopy, TextSearchDefinition, TextSearchObject, TextSearchObjects, TokenMappings,
-    may_name_text_search,
-};
 pub use cluster::bucket::Durability;
 pub use cluster::upkeep::RunningJob;
 pub use cluster::{Cluster, ClusterConfig, ROW_BYTES_MAX};
-pub use cuts::{Consistency, Cut, Reads};
-pub use layout::{IndexCompiler, KeyPart};
+pub use cuts::{Consistency, Reads};
+pub use layout::{IndexCompiler, KeyPart, read_missing};
 pub use locks::advisory::{AdvisoryKey, AdvisoryLocks, AdvisoryMode, LockInfo, LockTarget};
-pub use locks::modes::{RowLock, TableLock};
 pub use membership::{NodeStatus, RestoreReport, Served, SessionService, restore};
 pub use monitoring::{Metric, MetricKind, Metrics, MetricsSource, NodeMetrics, RecallResults, Sample};
 pub use nodes::leaderless::Leaderless;
 pub use nodes::{NodesConfig, PassedSession};
-pub use quiver_base::TextSearchKind;
 pub use quiver_rpc::{RpcConfig, TlsConfig};
 pub use quiver_storage::SegmentSummary;
-pub use quiver_storage::objects::{redact_store_urls, redact_url, redact_urls};
 pub use row_refs::RowRefSet;
 pub use stateless::StatelessNode;
 pub use stats::{GroupStats, TableStats};
-pub use table_options::{
-    EXPIRATION_OPTION, MATERIALIZED_OPTION, ON_COMMIT_OPTION, PARTITION_KEY_OPTION, SUSPENDED_OPTION,
-    UNLOGGED_OPTION,
-};
 pub use txn::new_indexes::NewIndex;
 pub use txn::read::ReadView;
 pub use txn::references::KeyCheck;
 pub use txn::refused_row::RefusedRow;
-pub use txn::row_locks::{LockWait, Locked, RowLocker, ShardReplaced};
+pub use txn::row_locks::{Locked, RowLocker, ShardReplaced};
 pub use txn::sequence_locks::SequenceLocker;
 pub use txn::snapshots::ExportedSnapshot;
 pub use txn::temporary::TemporarySpace;
-pub use txn::{ConflictMode, InsertOutcome, Isolation, Prior, RowRef, Savepoint, Txn, TxnOptions, Undoable};
+pub use txn::{ConflictMode, InsertOutcome, Prior, RowRef, Savepoint, Txn, TxnOptions, Undoable};
 pub use usage::{RelationUsage, Usage};
 pub use workers::{
     FragmentInput, FragmentRunner, NodeShare, QueryNodes, ScanAnswer, SpreadHits, SpreadMode, SpreadScan,

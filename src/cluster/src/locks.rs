@@ -10,10 +10,10 @@ pub(crate) use modes::Mode;
 pub(crate) use table::ListedLock;
 
 use crate::RowRef;
-use crate::catalog::CatalogObject;
 use crate::locks::advisory::AdvisoryKey;
 use parking_lot::Mutex;
 use quiver_base::{DatabaseId, Error, IndexId, Reservation, Result, SqlState, TableId};
+use quiver_catalog::CatalogObject;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;

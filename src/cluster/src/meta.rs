@@ -4,17 +4,17 @@
 mod format;
 mod members;
 
-use crate::catalog::Basis;
 use crate::changes::Changes;
 use crate::command::{Command, Kind};
 use crate::requests::{Outcome, Outcomes, Requests};
-use crate::{Catalog, CatalogEdit};
 pub(crate) use format::{Stored, Version};
 pub(crate) use members::{Member, Members};
 use parking_lot::{Mutex, RwLock};
 use quiver_base::{
     DatabaseId, Error, GroupId, NodeId, Result, ShardId, SqlState, TableId, Term, Timestamp, TxnId,
 };
+use quiver_catalog::Basis;
+use quiver_catalog::{Catalog, CatalogEdit};
 use quiver_raft::{DecodedState, Entry, Leadership, SnapshotDecoder, SnapshotEncoder, StateMachine};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};

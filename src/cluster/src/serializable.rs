@@ -1,12 +1,12 @@
 //! The reads and writes of serializable transactions, and the test whether they conflict. A read is a filter, and a write is the old and
 //! the new version of a row, so phantoms are found without locks on ranges. Past any of the limits here, a whole table counts.
 
-use crate::Table;
 use arrow::record_batch::RecordBatch;
 use hashbrown::{HashMap, HashSet};
 use quiver_base::{
     ColumnId, DatabaseId, FIELD_ID_KEY, RowId, ShardId, TableId, Term, Timestamp, batch_bytes,
 };
+use quiver_catalog::Table;
 use quiver_storage::RowFilter;
 use std::collections::VecDeque;
 use std::sync::Arc;

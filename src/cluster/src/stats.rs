@@ -1,8 +1,9 @@
 //! Numbers about a node, for metrics and views, and a check of everything it stores. Changes nothing.
 
+use crate::Usage;
 use crate::cluster::Cluster;
-use crate::{Table, Usage};
 use quiver_base::{Error, GroupId, IndexId, LogIndex, ReplicaId, Result, ShardId, Term};
+use quiver_catalog::Table;
 use quiver_storage::{SegmentSummary, ShardStats};
 use std::collections::BTreeMap;
 

@@ -27,22 +27,26 @@ pub(crate) mod snapshots;
 pub(crate) mod temporary;
 mod validation;
 
-use crate::catalog::CatalogObject;
+use crate::ReadView;
 use crate::cluster::Cluster;
-use crate::cuts::{Cut, Reads};
+use crate::cuts::Reads;
 use crate::data::{DataGroup, FIRST_TEMPORARY_SHARD};
 use crate::leases::Lease;
 use crate::locks::{LockSavepoint, Resource};
 use crate::serializable::Footprint;
 use crate::txn::read::SnapshotSource;
-use crate::{Catalog, CatalogEdit, Database, ReadView, Table, TableLock};
 use buffer::Buffer;
 use own_keys::OwnKeys;
 use parking_lot::Mutex;
+use quiver_base::Cut;
+use quiver_base::Isolation;
+use quiver_base::TableLock;
 use quiver_base::{
     DatabaseId, Error, GroupId, IndexId, MemoryBudget, Reservation, Result, RowId, ShardId, SqlState, Term,
     TxnId,
 };
+use quiver_catalog::CatalogObject;
+use quiver_catalog::{Catalog, CatalogEdit, Database, Table};
 use quiver_storage::TableLayout;
 use row_locks::TxnLocks;
 use std::any::Any;
@@ -50,18 +54,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-
-/// How much of others' commits a transaction sees.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
-pub enum Isolation {
-    /// A snapshot per statement; waits for locked rows and then sees their new versions.
-    #[default]
-    ReadCommitted,
-    /// One snapshot; the first committer wins, the other gets 40001.
-    RepeatableRead,
-    /// One snapshot, and the commit fails with 40001 if another serializable transaction has changed the rows that were read.
-    Serializable,
-}
 
 /// How a transaction begins.
 #[derive(Clone, Copy, Debug, Default)]
@@ -202,11 +194,16 @@ pub trait Undoable: Send + Sync + std::fmt::Debug {
 const DELETE_BYTES: usize = 20;
 
 impl Txn {
+    /// The privileges of `role`, by the catalog that this transaction sees.
+    pub fn access(&self, role: u32) -> quiver_catalog::Access {
+        quiver_catalog::Access::new(self.catalog(), self.database(), role)
+    }
+
     pub(crate) fn new(cluster: Arc<Cluster>, database_id: DatabaseId, options: TxnOptions) -> Txn {
         let base = cluster.meta.catalog();
         let database = base.databases.get(&database_id).cloned().unwrap_or_else(|| {
             // Dropped since the session connected: the first statement says so.
-            Arc::new(Database::new(database_id, "", crate::BOOTSTRAP_ROLE, GroupId(1)))
+            Arc::new(Database::new(database_id, "", quiver_catalog::BOOTSTRAP_ROLE, GroupId(1)))
         });
         let group = cluster.data_group(database.group);
         let installs = group.installs();
@@ -470,7 +467,7 @@ impl Txn {
 
     /// Fresh shards for a table in a schema.
     pub fn new_shards(&mut self, schema: u32, count: usize) -> Vec<ShardId> {
-        let offset = if schema == crate::TEMPORARY_SCHEMA { FIRST_TEMPORARY_SHARD } else { 0 };
+        let offset = if schema == quiver_catalog::TEMPORARY_SCHEMA { FIRST_TEMPORARY_SHARD } else { 0 };
         let first = offset + self.cluster.next_shard.fetch_add(count as u64, Ordering::Relaxed);
         (first..first + count as u64).map(ShardId).collect()
     }

@@ -13,7 +13,7 @@ use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::Column;
 use datafusion::physical_expr::utils::{collect_columns, conjunction};
 use quiver_base::{ColumnId, Error, Result, SqlType};
-use quiver_cluster::Table;
+use quiver_catalog::Table;
 use quiver_storage::{ComputedValues, Indexed, RowFilter};
 use quiver_types::from_datafusion;
 use std::sync::Arc;

@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use quiver_base::{
     ColumnId, FIELD_ID_KEY, IndexId, MemoryBudget, Result, RowId, ShardId, SqlType, TableId, Timestamp,
 };
-use quiver_cluster::{Column, Index, IndexMethod, KeyColumn, Table};
+use quiver_catalog::{Column, Index, IndexMethod, KeyColumn, Table};
 use quiver_index::{HnswParams, Metric, VectorIndexKind};
 use quiver_storage::{
     ColumnDef, Indexed, JobControl, KeyDef, Objects, RowBatch, Shard, ShardWrite, Snapshot, StorageEnv,

@@ -2,7 +2,8 @@
 
 use crate::{Input, Location, Output, Scratch};
 use quiver_base::{Error, Result, SqlState};
-use quiver_cluster::{Access, Cluster, PredefinedRole};
+use quiver_catalog::{Access, PredefinedRole};
+use quiver_cluster::Cluster;
 use quiver_storage::objects::stored_key;
 use std::path::{Component, PathBuf};
 use std::sync::Arc;

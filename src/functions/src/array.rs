@@ -1,5 +1,12 @@
 //! Arrays: comparison with ANY and ALL, subscripts, and PostgreSQL's names for what DataFusion calls otherwise.
 
+pub(crate) mod assign;
+pub(crate) mod containment;
+pub(crate) mod each_item;
+pub(crate) mod empty_array;
+pub(crate) mod lists;
+pub(crate) mod nested_arrays;
+
 use super::numeric::numeric_keys;
 use super::ordering::{comparable, lengths, unsigned_zeros};
 use super::{Args, Function};
@@ -133,7 +140,7 @@ fn compare_items(left: &ArrayRef, right: &ArrayRef, operator: &str) -> Result<Bo
         _ => (unsigned_zeros(left), unsigned_zeros(&right)),
     };
     if operator.contains('~') && !operator.contains("~~") {
-        return super::regex::matches(&left, &right, operator);
+        return crate::strings::regex::matches(&left, &right, operator);
     }
     let item = (right.len() == 1).then(|| Scalar::new(right.clone()));
     let right: &dyn Datum = item.as_ref().map_or(&right, |item| item);

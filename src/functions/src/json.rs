@@ -1,13 +1,20 @@
 //! json and jsonb: operators and the functions that applications use most.
 
-use super::json_contains::{Part, is_text};
-use super::json_text::{as_text, as_written, elements, members};
+pub(crate) mod build;
+pub(crate) mod contains;
+pub(crate) mod edit;
+pub(crate) mod raw;
+pub(crate) mod record;
+pub(crate) mod sort_key;
+
 use super::{Args, Function};
 use crate::recipe::Recipe;
 use arrow::array::{Array, ArrayRef, AsArray, BooleanBuilder, StringBuilder};
+use contains::{Part, is_text};
 use datafusion::logical_expr::Volatility;
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_types::decode::Json;
+use raw::{as_text, as_written, elements, members};
 use std::borrow::Cow;
 use std::sync::Arc;
 
@@ -78,7 +85,7 @@ pub fn json_operator(symbol: &str) -> Result<Function> {
         "?&" => keys("jsonb_exists_all", true).operator("?&"),
         "||" => combine("jsonb_concat", concat).operator("||"),
         "-" => Function::new("jsonb_minus", immutable, SqlType::Jsonb, delete).operator("-"),
-        "#-" => super::json_edit::delete_path(),
+        "#-" => edit::delete_path(),
         other => {
             return Err(Error::new(
                 SqlState::UNDEFINED_FUNCTION,

@@ -1,112 +1,60 @@
 //! PostgreSQL's functions and operators that DataFusion lacks or defines differently, and those of vectors. Those that read the
 //! session, the cluster or the system catalogs are in the crate `sql`.
 
+mod aggregates;
 mod array;
-mod assign;
 mod between;
-mod bit_aggregate;
-mod bits;
-mod bytes;
 mod cast;
-mod checked_sum;
-mod chunks;
-mod collation;
-mod collect;
-mod containment;
-mod date_parse;
-mod date_trunc;
-mod dates;
-mod degrees;
-mod each_group;
-mod each_item;
-mod empty_array;
-mod encodings;
+mod datetime;
 mod enums;
-mod erf;
-mod exact;
-mod float_extreme;
-mod float_sum;
-mod framed;
-pub mod fuzzystrmatch;
-mod group_value;
-mod hash_text;
-mod hypothetical;
-mod identifiers;
-mod interval_extreme;
-mod interval_mean;
-mod intervals;
-mod item_labels;
+mod extensions;
 mod json;
-mod json_build;
-mod json_contains;
-mod json_edit;
-mod json_key;
-mod json_record;
-mod json_text;
 mod jsonpath;
-mod labelled;
-mod lists;
-mod make_dates;
 mod math;
-mod maxsim;
 mod misc;
-mod nested_arrays;
-mod number_format;
-mod number_parse;
 mod numeric;
-mod ordered_sets;
 mod ordering;
-mod overlaps;
 mod overloads;
-mod pattern;
-pub mod pgcrypto;
 pub mod pgvector;
 mod pieces;
 mod portable;
 mod properties;
-mod real_sum;
 mod recipe;
 mod records;
-mod regex;
 mod regexp;
-mod regression;
-mod row_arguments;
 mod sampling;
-mod series;
-mod sliding;
 mod steady;
-mod sums;
-mod text;
+mod strings;
 pub mod text_search;
-mod time;
-mod to_char;
-mod trigram;
-pub mod uuid_ossp;
+mod windows;
 
+pub use extensions::fuzzystrmatch;
+pub use extensions::pgcrypto;
+pub use extensions::uuid_ossp;
 pub use sampling::sampled;
 mod vectors;
-mod zones;
 
+pub use aggregates::bit_aggregate::bit_aggregate;
+pub use aggregates::collect::{aggregate, array_agg, bytes_collected, is_collected, on_lines};
+pub use aggregates::each_group::{for_each_group, for_one_group};
+pub use aggregates::group_value::group_value;
+pub use aggregates::interval_extreme::interval_extreme_aggregate;
+pub use aggregates::item_labels::keeping_item_labels;
+pub use aggregates::labelled::labelled_aggregate;
+pub use aggregates::real_sum::real_sum;
+pub use aggregates::sums::called;
+pub use array::assign::{Step, assign_part};
+pub use array::each_item::{each_item, each_pair};
+pub use array::empty_array::array_of_nothing;
+pub use array::nested_arrays::{array_of_arrays, matching_arrays};
 pub use array::{Quantifier, compare_array};
-pub use assign::{Step, assign_part};
-pub use bit_aggregate::bit_aggregate;
 pub use cast::{LABEL, PgCast, beyond_timestamps, first_instant, is_time, label};
-pub use collect::{aggregate, array_agg, bytes_collected, is_collected, on_lines};
-pub use dates::extract;
-pub use each_group::{for_each_group, for_one_group};
-pub use each_item::{each_item, each_pair};
-pub use empty_array::array_of_nothing;
-pub use framed::{Edge, Exclusion, Frame, framed};
-pub use group_value::group_value;
-pub use identifiers::quote_ident;
-pub use interval_extreme::interval_extreme_aggregate;
-pub use item_labels::keeping_item_labels;
+pub use datetime::dates::extract;
+pub use datetime::zones::interval_math;
+pub use extensions::trigram::unaccent_by_dictionary;
 pub use json::json_operator;
-pub use json_record::populate;
-pub use labelled::labelled_aggregate;
+pub use json::record::populate;
 pub use math::{date_math, int_math};
-pub use maxsim::{MAXSIM, VectorItems};
-pub use nested_arrays::{array_of_arrays, matching_arrays};
 pub use numeric::{
     NUMERIC_KEY, Neighbour, is_numeric_neighbour, numeric_aggregate, numeric_function, numeric_neighbour,
     numeric_result_type, under_numeric_key,
@@ -116,19 +64,18 @@ pub use ordering::{
     one_zero,
 };
 pub use overloads::{has_overloads, overload};
-pub use pattern::{like_escape, similar_to_escape};
 pub use portable::{PortableAggregate, PortableFunction};
 pub use properties::{Effect, Fails, Properties, Reads};
-pub use real_sum::real_sum;
 pub use records::{make_row, row_field, row_is_null, row_values};
-pub use regex::{check_pattern, plain_pattern, regex_operator, required_texts};
-pub use row_arguments::with_row_arguments;
-pub use sliding::windowed;
 pub use steady::steady;
-pub use sums::called;
-pub use text::quote_literal;
-pub use trigram::unaccent_by_dictionary;
-pub use zones::interval_math;
+pub use strings::identifiers::quote_ident;
+pub use strings::pattern::{like_escape, similar_to_escape};
+pub use strings::regex::{check_pattern, plain_pattern, regex_operator, required_texts};
+pub use strings::text::quote_literal;
+pub use vectors::maxsim::{MAXSIM, VectorItems};
+pub use windows::framed::{Edge, Exclusion, Frame, framed};
+pub use windows::row_arguments::with_row_arguments;
+pub use windows::sliding::windowed;
 
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Int64Array, ListArray, StringArray, StructArray};
 use arrow::datatypes::{DataType, FieldRef, Float64Type, Int64Type};
@@ -469,44 +416,44 @@ pub fn fixed() -> &'static HashMap<String, Arc<ScalarUDF>> {
     FIXED.get_or_init(|| {
         let lists = [
             array::functions(),
-            collation::functions(),
-            containment::functions(),
-            bytes::functions(),
-            degrees::functions(),
-            encodings::functions(),
+            ordering::collation::functions(),
+            array::containment::functions(),
+            strings::bytes::functions(),
+            math::degrees::functions(),
+            strings::encodings::functions(),
             enums::functions(),
-            exact::functions(),
-            hash_text::functions(),
-            intervals::functions(),
+            math::exact::functions(),
+            strings::hash_text::functions(),
+            datetime::intervals::functions(),
             json::functions(),
-            lists::functions(),
+            array::lists::functions(),
             math::functions(),
-            regex::functions(),
-            hypothetical::functions(),
-            json_edit::functions(),
-            json_record::functions(),
+            strings::regex::functions(),
+            aggregates::hypothetical::functions(),
+            json::edit::functions(),
+            json::record::functions(),
             jsonpath::functions(),
             misc::functions(),
             numeric::functions(),
-            ordered_sets::functions(),
-            maxsim::functions(),
+            aggregates::ordered_sets::functions(),
+            vectors::maxsim::functions(),
             overloads::functions(),
-            trigram::functions(),
+            extensions::trigram::functions(),
             text_search::functions(),
             vec![
                 between::between_once(),
-                chunks::chunk_text(),
-                pattern::unchecked_like_escape(),
+                strings::chunks::chunk_text(),
+                strings::pattern::unchecked_like_escape(),
                 similar_to_escape(),
-                number_parse::to_number(),
-                identifiers::parse_ident(),
+                numeric::number_parse::to_number(),
+                strings::identifiers::parse_ident(),
             ],
         ];
         let own_name = |function: &Function| {
             let shared = ["length", "bit_length", "octet_length", "substring", "overlay", "position"];
             !shared.contains(&function.name.as_str())
         };
-        let bits = bits::functions().into_iter().filter(own_name);
+        let bits = strings::bits::functions().into_iter().filter(own_name);
         by_name(lists.into_iter().flatten().chain(vectors::functions()).chain(bits))
     })
 }
@@ -515,7 +462,7 @@ pub fn fixed() -> &'static HashMap<String, Arc<ScalarUDF>> {
 pub fn extension_function(name: &str) -> Option<Arc<ScalarUDF>> {
     static EXTENSION: OnceLock<HashMap<String, Arc<ScalarUDF>>> = OnceLock::new();
     let all = EXTENSION.get_or_init(|| {
-        let mut all = by_name(bits::functions().into_iter().chain(vectors::functions()));
+        let mut all = by_name(strings::bits::functions().into_iter().chain(vectors::functions()));
         for function in pgvector::extension_functions() {
             for alias in function.aliases() {
                 all.insert(alias.clone(), function.clone());
@@ -552,15 +499,15 @@ type SessionList = fn(&Arc<SessionContext>) -> Vec<Function>;
 
 /// The lists of the functions whose results depend on the session's settings or on the time.
 const SESSION_LISTS: [SessionList; 9] = [
-    date_parse::functions,
-    dates::functions,
+    datetime::date_parse::functions,
+    datetime::dates::functions,
     jsonpath::session_functions,
-    make_dates::functions,
-    overlaps::functions,
-    series::functions,
-    time::functions,
-    text::functions,
-    |context| json_build::functions(context),
+    datetime::make_dates::functions,
+    datetime::overlaps::functions,
+    datetime::series::functions,
+    datetime::time::functions,
+    strings::text::functions,
+    |context| json::build::functions(context),
 ];
 
 /// The function of this name, if its results depend on the session's settings or on the time.

@@ -1,5 +1,9 @@
 //! Arithmetic that fails where PostgreSQL's fails: integers past their range, division by zero; and days as integers.
 
+pub(crate) mod degrees;
+pub(crate) mod erf;
+pub(crate) mod exact;
+
 use super::{Args, Function};
 use crate::recipe::{Recipe, Symbol, Type};
 use arrow::array::{Array, ArrayRef, AsArray, Date32Array, Float64Array};
@@ -41,7 +45,7 @@ pub fn int_math(operator: &'static str, ty: &SqlType) -> Function {
         let computed = computed.map_err(|error| match error {
             ArrowError::DivideByZero => division_by_zero(),
             ArrowError::ArithmeticOverflow(_) if matches!(result, SqlType::Interval(_)) => {
-                super::time::out_of_range()
+                crate::datetime::time::out_of_range()
             }
             ArrowError::ArithmeticOverflow(_) => out_of_range(&result),
             other => other.into(),
@@ -76,7 +80,7 @@ fn check_range(result: &ArrayRef, left: &ArrayRef, right: &ArrayRef, operator: &
             _ => true,
         };
         let unbounded = left.is_infinite() || right.is_infinite();
-        super::exact::in_range(values.value(row), unbounded, vanishes)?;
+        exact::in_range(values.value(row), unbounded, vanishes)?;
     }
     Ok(())
 }

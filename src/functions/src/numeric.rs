@@ -2,6 +2,8 @@
 
 mod aggregates;
 mod comparison;
+pub(crate) mod number_format;
+pub(crate) mod number_parse;
 mod operators;
 mod powers;
 mod series;
@@ -23,6 +25,9 @@ use quiver_base::numeric::{
 use quiver_base::{Error, Result, SqlState, SqlType, check_interrupts};
 use std::collections::HashMap;
 use std::sync::{Arc, LazyLock};
+
+/// The name of `sum` in plans.
+pub(crate) const TOTAL: &str = "total";
 
 const NUMERIC: SqlType = SqlType::Numeric(None);
 

@@ -1,9 +1,11 @@
 //! Keys by which values compare whose stored form does not sort or equal as they do: intervals, jsonb, tsquery, arrays,
 //! and numerics in the variable-length form.
 
-use super::json_key::document_key;
+pub(crate) mod collation;
+
 use super::numeric::{NUMERIC_KEY, numeric_key, numeric_keys};
 use super::{Args, Function};
+use crate::json::sort_key::document_key;
 use crate::recipe::{Recipe, Type};
 use crate::text_search::query_keys;
 use arrow::array::{

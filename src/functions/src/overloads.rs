@@ -4,7 +4,8 @@ mod networks;
 mod ranges;
 mod values;
 
-use crate::{Function, exact};
+use crate::Function;
+use crate::exact;
 use datafusion::logical_expr::ScalarUDF;
 use quiver_base::SqlType;
 use std::collections::HashSet;

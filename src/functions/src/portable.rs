@@ -123,7 +123,7 @@ enum AggregateRecipe {
 impl PortableAggregate {
     /// Describes an aggregate; `None` if no recipe makes an equal one.
     pub fn of(function: &AggregateUDF, engine: &SessionState) -> Option<PortableAggregate> {
-        if let Some((inner, ty, is_distinct)) = crate::labelled::label_of(function) {
+        if let Some((inner, ty, is_distinct)) = crate::aggregates::labelled::label_of(function) {
             let inner = Box::new(PortableAggregate::of(inner, engine)?);
             return Some(PortableAggregate(AggregateRecipe::Labelled(inner, Type::of(ty), is_distinct)));
         }

@@ -1,5 +1,7 @@
 //! pgvector's cast functions and the parts of its aggregates, as functions; and keys that sort as vectors and bit strings do.
 
+pub(crate) mod maxsim;
+
 use super::{Args, Function};
 use arrow::array::{
     Array, ArrayRef, AsArray, BinaryBuilder, BooleanArray, Float64Array, Float64Builder, Int64Array,

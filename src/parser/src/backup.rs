@@ -2,7 +2,7 @@
 
 use datafusion::sql::sqlparser::ast::ObjectName;
 use quiver_base::Error;
-use quiver_cluster::{redact_store_urls, redact_urls};
+use quiver_base::{redact_store_urls, redact_urls};
 
 /// A statement about backups.
 #[derive(Clone, Debug)]

@@ -79,7 +79,7 @@ pub struct LockTables {
     /// The tables and views, each with whether ONLY precedes it.
     pub relations: Vec<(ast::ObjectName, bool)>,
     /// The mode.
-    pub mode: quiver_cluster::TableLock,
+    pub mode: quiver_base::TableLock,
     /// NOWAIT.
     pub nowait: bool,
 }

@@ -31,7 +31,7 @@ pub use text_search::{DefinitionOption, MappingChange, OptionValue, TextSearchCh
 use crate::admin::RoleSpec;
 use datafusion::sql::sqlparser::ast::{DataType, Ident, ObjectName};
 use quiver_base::{Error, Result, SqlState, TextSearchKind};
-use quiver_cluster::{TEMPORARY_ALIAS, TEMPORARY_SCHEMA_NAME};
+use quiver_catalog::{TEMPORARY_ALIAS, TEMPORARY_SCHEMA_NAME};
 
 /// A statement that changes the catalog of the session's database.
 #[derive(Clone, Debug)]

@@ -5,7 +5,7 @@ use datafusion::sql::sqlparser::ast::{
     self, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, LockClause, LockType, NonBlock,
 };
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
-use quiver_cluster::{LockWait, RowLock};
+use quiver_base::{LockWait, RowLock};
 
 /// The first name after OF in a clause that was written with KEY or NO KEY.
 const WEAKER: &str = "\u{1}key";

@@ -7,8 +7,8 @@ pub use crate::utility::isolation_named;
 
 use crate::Parsed;
 use datafusion::scalar::ScalarValue;
+use quiver_base::Isolation;
 use quiver_base::SqlType;
-use quiver_cluster::Isolation;
 use quiver_settings::SetScope;
 
 /// A statement about the session itself.

@@ -1,7 +1,7 @@
 //! Formats the lines of the log as text or as JSON, with the credentials in URLs hidden.
 
 use clap::ValueEnum;
-use quiver_cluster::redact_store_urls;
+use quiver_base::redact_store_urls;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 use std::fmt;

@@ -19,7 +19,7 @@ mod signals;
 mod stateless;
 
 use clap::Parser;
-use quiver_cluster::redact_store_urls;
+use quiver_base::redact_store_urls;
 use std::process::ExitCode;
 
 fn main() -> ExitCode {

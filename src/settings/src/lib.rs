@@ -58,7 +58,7 @@ struct State {
     /// Whether these are the settings inside a SECURITY DEFINER function, which may not change its role.
     is_role_fixed: bool,
     /// The catalog that the session's statement sees, and the session's database.
-    seen: Option<(Arc<quiver_cluster::Catalog>, quiver_base::DatabaseId)>,
+    seen: Option<(Arc<quiver_catalog::Catalog>, quiver_base::DatabaseId)>,
     /// What RESET goes back to where it is not the table's default: what the client asked for when it connected.
     initial: Values,
     /// What counts now.

@@ -3,7 +3,7 @@
 
 use super::{Settings, State};
 use quiver_base::DatabaseId;
-use quiver_cluster::{
+use quiver_catalog::{
     Access, BOOTSTRAP_ROLE, Catalog, Privileges, Securable, TEMPORARY_ALIAS, TEMPORARY_SCHEMA_NAME,
 };
 use std::sync::{Arc, OnceLock};

@@ -3,7 +3,7 @@
 
 use super::{SetScope, Settings, Values};
 use quiver_base::{Error, Result, SqlState};
-use quiver_cluster::Role;
+use quiver_catalog::Role;
 use std::sync::{Arc, OnceLock};
 
 /// The settings of one function. Its cached plans hold the handle, so the same one serves all its calls.

@@ -3,7 +3,7 @@
 use super::value::canonical;
 use super::{Settings, definition};
 use quiver_base::{Error, Result, SqlState};
-use quiver_cluster::{DefaultSetting, RETENTION_SETTING};
+use quiver_catalog::{DefaultSetting, RETENTION_SETTING};
 
 /// Whose quota a setting is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

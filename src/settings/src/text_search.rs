@@ -1,8 +1,8 @@
 //! `default_text_search_config`, whose value is checked against the catalog.
 
 use super::{Settings, is_identifier};
+use quiver_base::TextSearchKind::Configuration;
 use quiver_base::{Error, Result, SqlState};
-use quiver_cluster::TextSearchKind::Configuration;
 use quiver_types::catalog::is_reserved;
 
 impl Settings {

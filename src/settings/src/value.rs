@@ -1,8 +1,8 @@
 //! Values of settings: checked when set, printed as SHOW prints them.
 
 use super::kind::{Definition, Kind, Special, Unit};
+use quiver_base::Cut;
 use quiver_base::{Error, Result, SqlState};
-use quiver_cluster::Cut;
 use quiver_types::calendar::Zone;
 use quiver_types::calendar::posix_offset_s;
 use quiver_types::decode::{DateOrder, bool_word};

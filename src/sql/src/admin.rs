@@ -15,7 +15,7 @@ use crate::privileges::shared_objects::{name_of, no_role, require_set_role, role
 use crate::privileges::{denied, see_catalog};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState};
-use quiver_cluster::{BOOTSTRAP_ROLE, CatalogEdit, Role};
+use quiver_catalog::{BOOTSTRAP_ROLE, CatalogEdit, Role};
 use quiver_parser::admin::AdminCommand;
 use quiver_wire::notice::Notice;
 use std::sync::Arc;

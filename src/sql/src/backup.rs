@@ -10,9 +10,10 @@ use counterparts::Counterparts;
 use datafusion::scalar::ScalarValue;
 use quiver_analyzer::bind::{find_table, relation_name};
 use quiver_analyzer::context::StatementContext;
+use quiver_base::redact_url;
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_cluster::{
-    BackupInfo, BackupProgress, ConflictMode, OpenedBackup, Wanted, list_backups, redact_url, show_moment,
+    BackupInfo, BackupProgress, ConflictMode, OpenedBackup, Wanted, list_backups, show_moment,
 };
 use quiver_exec::Rows;
 use quiver_parser::{BackupCommand, RestoreTable};
@@ -206,8 +207,8 @@ async fn copy_rows(
         adapted.suspend_expiry();
     }
     let table = ddl::create_restored(ctx, &adapted, &restore.name).await?;
-    let types = |table: &quiver_cluster::Table| -> Vec<SqlType> {
-        quiver_catalog::live_columns(table).iter().map(|column| column.ty.clone()).collect()
+    let types = |table: &quiver_catalog::Table| -> Vec<SqlType> {
+        quiver_pg_catalog::live_columns(table).iter().map(|column| column.ty.clone()).collect()
     };
     let types: Vec<(SqlType, SqlType)> = types(&source).into_iter().zip(types(&table)).collect();
     let (sender, mut batches) = mpsc::channel(BATCHES_WAITING);
@@ -215,8 +216,8 @@ async fn copy_rows(
     let reading = tokio::task::spawn_blocking(move || {
         database.leaves(&source).iter().try_fold(0, |expired, leaf| {
             // A partition may have its parent's columns in another order.
-            let own = quiver_catalog::live_columns(leaf);
-            let columns = quiver_catalog::live_columns(&source).into_iter();
+            let own = quiver_pg_catalog::live_columns(leaf);
+            let columns = quiver_pg_catalog::live_columns(&source).into_iter();
             let order: Vec<usize> =
                 columns.filter_map(|it| own.iter().position(|own| own.name == it.name)).collect();
             let more = opened.read_rows(&cluster, &database, leaf, suspends_expiry, &mut |batch| {

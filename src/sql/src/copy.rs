@@ -26,11 +26,11 @@ use options::Format;
 use quiver_analyzer::bind::{Binder, relation_name};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState};
-use quiver_catalog::live_columns;
-use quiver_cluster::Table;
+use quiver_catalog::Table;
 use quiver_files::ServerFiles;
 use quiver_parser::{CopySource, CopyStatement, CopyTarget};
 use quiver_parser::{bare_select, query_of, table_factor};
+use quiver_pg_catalog::live_columns;
 use quiver_wire::backend::CopyFormat;
 use writer::TableWriter;
 
@@ -69,7 +69,7 @@ async fn copy_in(
     };
     let relation = relation_name(name, &ctx.session.database)?;
     let table = loop {
-        let target = Binder::new(ctx, &[]).write_target(&relation, quiver_cluster::TriggerEvent::Insert)?;
+        let target = Binder::new(ctx, &[]).write_target(&relation, quiver_catalog::TriggerEvent::Insert)?;
         if target.is_indirect() {
             return Err(Error::new(
                 SqlState::WRONG_OBJECT_TYPE,
@@ -83,11 +83,11 @@ async fn copy_in(
             break table;
         }
     };
-    triggers::begin_statement(ctx, &table, quiver_cluster::TriggerEvent::Insert, &[]).await?;
+    triggers::begin_statement(ctx, &table, quiver_catalog::TriggerEvent::Insert, &[]).await?;
     let positions = copied_columns(&table, columns)?;
     let writer = {
         let binder = Binder::new(ctx, &[]);
-        let target = binder.write_target(&relation, quiver_cluster::TriggerEvent::Insert)?;
+        let target = binder.write_target(&relation, quiver_catalog::TriggerEvent::Insert)?;
         TableWriter::new(&binder, &target, &positions, copy.selection.as_deref())?
     };
     let rows = match (layout, files) {

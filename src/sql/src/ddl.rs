@@ -1,56 +1,29 @@
 //! CREATE, ALTER, DROP, TRUNCATE, COMMENT: checked here, then edits of the catalog inside the session's transaction.
 
-mod alter;
-mod alter_column;
-mod alter_view;
-mod changes;
-mod clone;
-mod collations;
-mod column_checks;
 mod comment;
-mod composites;
-mod constant;
 mod constraint;
-mod create;
 mod dependencies;
-mod domains;
 mod drop;
 mod extension;
-mod foreign_key;
-mod identity;
 mod index;
-mod index_class;
-mod index_key;
-mod inverted_class;
-mod ivfflat_notices;
-mod keys;
-mod like;
-mod materialized;
 mod names;
 mod objects;
 mod partitions;
 mod policy;
 mod relation;
-mod restored;
-mod retype;
 mod routine;
 mod sequence;
-mod storage;
-mod storage_parameters;
-mod table_options;
+mod tables;
 pub(crate) mod temporary;
-mod text_index;
 mod text_search;
 mod trigger;
-mod truncate;
 mod types;
 mod view;
-mod view_options;
 
 pub(crate) use names::qualified_name;
-pub(crate) use restored::create_restored;
-pub(crate) use storage_parameters::suspends_expiry;
-pub(crate) use table_options::report_expired;
+pub(crate) use tables::restored::create_restored;
+pub(crate) use tables::storage_parameters::suspends_expiry;
+pub(crate) use tables::table_options::report_expired;
 pub(crate) use trigger::begin_truncate;
 
 use crate::outcome::Outcome;
@@ -59,7 +32,7 @@ use datafusion::sql::sqlparser::ast::{Ident, ObjectName};
 use dependencies::Intent;
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState};
-use quiver_cluster::Table;
+use quiver_catalog::Table;
 use quiver_parser::admin::RoleSpec;
 use quiver_parser::ddl::{Ddl, DropObjects, ObjectKind, TableKind};
 use std::sync::Arc;
@@ -71,7 +44,7 @@ pub(crate) async fn execute(ctx: &mut StatementContext<'_>, statement: &Ddl) -> 
     let before = ctx.txn.database();
     let outcome = Box::pin(change_named(ctx, statement)).await?;
     Box::pin(dependencies::follow(ctx, Intent::of(statement), &before)).await?;
-    table_options::refuse_dependents_of_expiry(ctx)?;
+    tables::table_options::refuse_dependents_of_expiry(ctx)?;
     temporary::refuse_permanent_dependents(ctx)?;
     authorization.finish(ctx, statement).await?;
     Ok(outcome)
@@ -92,32 +65,32 @@ async fn change_named(ctx: &mut StatementContext<'_>, statement: &Ddl) -> Result
 async fn dispatch(ctx: &mut StatementContext<'_>, statement: &Ddl) -> Result<Outcome> {
     match statement {
         Ddl::CreateTable(create) if create.kind == TableKind::MaterializedView => {
-            Box::pin(materialized::create(ctx, create)).await
+            Box::pin(view::materialized::create(ctx, create)).await
         }
-        Ddl::CreateTable(create) => create::create_table(ctx, create).await,
-        Ddl::CloneTable(statement) => Box::pin(clone::clone_table(ctx, statement)).await,
+        Ddl::CreateTable(create) => tables::create::create_table(ctx, create).await,
+        Ddl::CloneTable(statement) => Box::pin(tables::clone::clone_table(ctx, statement)).await,
         Ddl::CreateIndex(create) => index::create_index(ctx, create).await,
         Ddl::CreateView(create) => view::create_view(ctx, create).await,
         Ddl::CreateSchema(create) => objects::create_schema(ctx, create).await,
         Ddl::CreateSequence(create) => sequence::create_sequence(ctx, create).await,
         Ddl::CreateEnum { name, labels } => types::create_type(ctx, name, labels).await,
-        Ddl::CreateComposite { name, attributes } => composites::create(ctx, name, attributes).await,
-        Ddl::CreateDomain(create) => domains::create_domain(ctx, create).await,
+        Ddl::CreateComposite { name, attributes } => types::composites::create(ctx, name, attributes).await,
+        Ddl::CreateDomain(create) => types::domains::create_domain(ctx, create).await,
         Ddl::CreateExtension(create) => extension::create_extension(ctx, create).await,
         Ddl::CreateTextSearch { kind, name, options } => text_search::create(ctx, *kind, name, options).await,
         Ddl::AlterRelation(alter) => relation::alter_relation(ctx, alter).await,
         Ddl::AlterSequence(alter) => sequence::alter_sequence(ctx, alter).await,
         Ddl::AlterSchema(name, change) => objects::alter_schema(ctx, name, change).await,
         Ddl::AlterType(name, change) => types::alter_type(ctx, name, change).await,
-        Ddl::AlterDomain(name, change) => domains::alter_domain(ctx, name, change).await,
+        Ddl::AlterDomain(name, change) => types::domains::alter_domain(ctx, name, change).await,
         Ddl::AlterExtension(name, change) => extension::alter_extension(ctx, name, change).await,
         Ddl::AlterTextSearch { kind, name, change } => text_search::alter(ctx, *kind, name, change).await,
         Ddl::Drop(objects) => drop_statement(ctx, objects).await,
         Ddl::DropAbsent { kind, names } => drop::drop_absent(ctx, kind, names),
         Ddl::Refresh { name, concurrently, with_data } => {
-            Box::pin(materialized::refresh(ctx, name, *concurrently, *with_data)).await
+            Box::pin(view::materialized::refresh(ctx, name, *concurrently, *with_data)).await
         }
-        Ddl::Truncate(truncate) => truncate::truncate(ctx, truncate).await,
+        Ddl::Truncate(truncate) => tables::truncate::truncate(ctx, truncate).await,
         Ddl::Comment(target, text) => comment::comment(ctx, target, text.as_deref()).await,
         Ddl::Grant(grant) => privileges::grant(ctx, grant).await,
         Ddl::DefaultPrivileges(alter) => privileges::alter_default_privileges(ctx, alter).await,
@@ -133,7 +106,7 @@ async fn dispatch(ctx: &mut StatementContext<'_>, statement: &Ddl) -> Result<Out
 
 /// DISCARD TEMP.
 pub(crate) async fn discard_temporary(ctx: &mut StatementContext<'_>) -> Result<()> {
-    let names = vec![vec![Ident::new(quiver_cluster::TEMPORARY_ALIAS)].into()];
+    let names = vec![vec![Ident::new(quiver_catalog::TEMPORARY_ALIAS)].into()];
     let drop = Ddl::Drop(DropObjects {
         kind: ObjectKind::Schema,
         names,
@@ -170,11 +143,11 @@ async fn drop_statement(ctx: &mut StatementContext<'_>, objects: &DropObjects) -
     }
     if kind == ObjectKind::Schema {
         text_search::leave_schemas(ctx, names, cascade).await?;
-        Box::pin(composites::leave_schemas(ctx, names, cascade)).await?;
+        Box::pin(types::composites::leave_schemas(ctx, names, cascade)).await?;
     }
     match kind {
         ObjectKind::Type => types::drop_types(ctx, names, if_exists).await,
-        ObjectKind::Domain => domains::drop_domains(ctx, names, if_exists).await,
+        ObjectKind::Domain => types::domains::drop_domains(ctx, names, if_exists).await,
         ObjectKind::Extension => extension::drop_extension(ctx, names, if_exists, cascade).await,
         ObjectKind::TextSearch(kind) => text_search::drop_objects(ctx, kind, names, if_exists).await,
         _ => drop::drop_objects(ctx, kind, if_exists, names, cascade).await,

@@ -5,10 +5,8 @@ use datafusion::logical_expr::{Expr, LogicalPlanBuilder, lit};
 use datafusion::sql::sqlparser::ast::{self, BinaryOperator, DataType, visit_expressions_mut};
 use quiver_analyzer::bind::{Binder, Clause};
 use quiver_base::{Error, Result, SqlType};
-use quiver_cluster::{
-    Cluster, Index, IndexCompiler, IndexMethod, IndexText, KeyColumn, KeyPart, Table, TextSearchCopy,
-    enum_within,
-};
+use quiver_catalog::{Index, IndexMethod, IndexText, KeyColumn, Table, TextSearchCopy, enum_within};
+use quiver_cluster::{Cluster, IndexCompiler, KeyPart};
 use quiver_exec::{
     CollectionTable, ComputedValues, Engine, Indexed, IndexedType, compile_index, compile_key,
 };

@@ -4,8 +4,9 @@ use crate::outcome::Outcome;
 use crate::privileges::access;
 use quiver_analyzer::bind::{find_table, find_view, relation_name};
 use quiver_analyzer::context::StatementContext;
+use quiver_base::TableLock;
 use quiver_base::{Error, Result, SqlState, TableId};
-use quiver_cluster::{Privileges, Securable, TableLock};
+use quiver_catalog::{Privileges, Securable};
 use quiver_parser::LockTables;
 use std::collections::HashSet;
 

@@ -6,7 +6,7 @@ use datafusion::sql::sqlparser::ast::ObjectName;
 use quiver_analyzer::bind::{find_table, relation_name};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState};
-use quiver_cluster::Table;
+use quiver_catalog::Table;
 use quiver_parser::MaintenanceCommand;
 use std::sync::Arc;
 

@@ -26,7 +26,7 @@ use authorize::Authority;
 use names::Names;
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState};
-use quiver_cluster::Access;
+use quiver_catalog::Access;
 use quiver_parser::admin::RoleSpec;
 use quiver_parser::ddl::Ddl;
 

@@ -2,7 +2,7 @@
 
 use quiver_backends::{parse_lsn, show_lsn};
 use quiver_base::{Error, Result, SqlState, TableId};
-use quiver_cluster::{Database, SubscribedTable, Subscription};
+use quiver_catalog::{Database, SubscribedTable, Subscription};
 use quiver_functions::quote_literal;
 use quiver_wire::outgoing::{Outgoing, Row, Target};
 

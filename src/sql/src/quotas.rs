@@ -5,7 +5,8 @@ mod rate;
 
 use parking_lot::Mutex;
 use quiver_base::{DatabaseId, Error, MemoryBudget, MemoryQuota, Result, SqlState};
-use quiver_cluster::{Catalog, Cluster};
+use quiver_catalog::Catalog;
+use quiver_cluster::Cluster;
 use quiver_exec::Engine;
 use quiver_settings::{Holder, QuotaLimits};
 use rate::TokenBucket;

@@ -10,7 +10,7 @@ mod subscription;
 use crate::session::Shared;
 use futures::future::BoxFuture;
 use quiver_base::{ColumnId, DatabaseId, Error, Result, SqlState, TableId};
-use quiver_cluster::{Catalog, Database, External, Table};
+use quiver_catalog::{Catalog, Database, External, Table};
 use quiver_models::Definition;
 use quiver_wire::outgoing::Outgoing;
 use std::collections::HashMap;
@@ -110,7 +110,7 @@ fn jobs(catalog: &Catalog) -> HashMap<Job, Arc<External>> {
         jobs.extend(
             database.subscriptions().map(|(it, _)| (Job::Subscription(database.id, it.oid), it.clone())),
         );
-        for (table, column, embedding) in quiver_catalog::embedded_columns(database) {
+        for (table, column, embedding) in quiver_pg_catalog::embedded_columns(database) {
             let model = database
                 .model(&embedding.model)
                 .filter(|_| embedding.is_async && table.partition_of.is_none());

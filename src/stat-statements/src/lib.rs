@@ -154,7 +154,7 @@ impl StatStatements {
 
     /// The entry for a statement; `None` if there is no memory for it.
     fn entry(&self, role: u32, database: DatabaseId, sql: &str) -> Option<Arc<Entry>> {
-        let Shape { id, text } = Shape::of(&quiver_cluster::redact_store_urls(sql));
+        let Shape { id, text } = Shape::of(&quiver_base::redact_store_urls(sql));
         let key = Key { role, database, shape: id };
         let mut table = self.0.lock();
         if let Some(entry) = table.entries.get(&key) {

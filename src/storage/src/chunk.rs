@@ -2,22 +2,24 @@
 //! decided by [`crate::visibility`].
 
 pub(crate) mod code_cache;
+pub(crate) mod key_cache;
 mod lookups;
 mod texts;
 
+use crate::caches::filter_cache::FilterCache;
 use crate::chunk::code_cache::{CodeCache, ColumnCodes};
 use crate::chunk::lookups::ChunkLookups;
 use crate::chunk::texts::ChunkTexts;
+use crate::columns::few_rows;
+use crate::columns::few_rows::FEW_ROWS;
 use crate::columns::{ColumnIds, column_ids, conform, definition};
 use crate::expiry::ExpiryCache;
-use crate::few_rows::{self, FEW_ROWS};
-use crate::filter_cache::FilterCache;
-use crate::key_cache::{HashedKeys, KeyCache};
 use crate::rows::RowBatch;
 use crate::{KeyDef, TableLayout};
 use arrow::array::{Array, ArrayRef, MutableArrayData, make_array};
 use arrow::compute::take;
 use arrow::datatypes::FieldRef;
+use key_cache::{HashedKeys, KeyCache};
 use quiver_base::{ColumnId, MemoryBudget, Reservation, Result, RowId, Timestamp, batch_bytes};
 use std::ops::Range;
 use std::sync::{Arc, OnceLock};

@@ -1,12 +1,12 @@
 //! What all shards of a process share, and the tunables.
 
 use crate::Objects;
-use crate::block_lru::SCAN_SHARE;
-use crate::column_cache::ColumnCache;
-use crate::gc::DeletionGuard;
+use crate::caches::block_lru::SCAN_SHARE;
+use crate::caches::column_cache::ColumnCache;
+use crate::caches::open_files::OpenFiles;
 use crate::io_threads::BackgroundQueue;
-use crate::open_files::OpenFiles;
-use crate::range_cache::RangeCache;
+use crate::objects::range_cache::RangeCache;
+use crate::version::gc::DeletionGuard;
 use parking_lot::Mutex;
 use quiver_base::{MemoryBudget, ShardId};
 use std::collections::BTreeMap;
@@ -29,7 +29,7 @@ pub struct StorageEnv {
     pub(crate) started: Instant,
     pub(crate) open_files: Arc<OpenFiles>,
     pub(crate) deletion_guard: OnceLock<Arc<dyn DeletionGuard>>,
-    pub(crate) pins: Arc<crate::pins::Pins>,
+    pub(crate) pins: Arc<crate::version::pins::Pins>,
     /// Shards whose manifests have changed since this node last looked after their objects.
     changed: Mutex<Changed>,
 }

@@ -3,7 +3,7 @@
 use crate::{Constraint, LexemeQuery, LookupDef, TableLayout};
 use arrow::array::{ArrayRef, BooleanArray, Float64Array};
 use arrow::record_batch::RecordBatch;
-use quiver_base::{ColumnId, IndexId, Result};
+use quiver_base::{ColumnId, ComputedValues, IndexId, Result};
 use quiver_index::Element;
 use quiver_index::bm25::Scorer;
 use std::any::Any;
@@ -129,15 +129,6 @@ pub(crate) fn all_constraints<'a>(filter: &'a dyn RowFilter, layout: &TableLayou
         }
     }
     constraints
-}
-
-/// Values that an index has as its key and no column does.
-pub trait ComputedValues: Any + Send + Sync + Debug {
-    /// The columns that [`ComputedValues::evaluate`] wants, in the order it wants them.
-    fn columns(&self) -> &[ColumnId];
-    /// A value a row. NULL for rows that are not in the index, and for those (dead or not yet visible ones may be among them) that the
-    /// expression fails on. The batch has exactly the columns asked for.
-    fn evaluate(&self, batch: &RecordBatch) -> Result<ArrayRef>;
 }
 
 /// Bytes of vectors, and their number, that are computed at once.

@@ -4,8 +4,8 @@
 pub(crate) mod index;
 
 use crate::chunk::{Chunk, KEPT_BYTES};
+use crate::columns::few_rows::FEW_ROWS;
 use crate::copy_on_write::CopyOnWrite;
-use crate::few_rows::FEW_ROWS;
 use crate::memtable::index::MemtableIndexes;
 use crate::visibility::Deletes;
 use quiver_base::{MemoryBudget, Result, RowId, Timestamp};

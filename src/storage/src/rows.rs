@@ -1,11 +1,14 @@
 //! Rows on their way into a shard, and the bytes they travel as.
 
+pub(crate) mod format;
+pub(crate) mod mapped_rows;
+
 use crate::columns::numerics::{with_companions, without_companions};
 use crate::frame::{Format, Reader, put_block_of, put_u64s};
-use crate::row_format::{fits, put_rows, take_rows};
 use arrow::ipc::reader::StreamReader;
 use arrow::ipc::writer::StreamWriter;
 use arrow::record_batch::RecordBatch;
+use format::{fits, put_rows, take_rows};
 use quiver_base::{Error, Result, RowId, batch_bytes};
 use std::sync::Arc;
 

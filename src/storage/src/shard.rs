@@ -5,6 +5,8 @@ mod clone;
 mod garbage;
 mod import;
 mod integrity;
+pub(crate) mod inventory;
+pub(crate) mod prewarm;
 pub(crate) mod temporary;
 mod value_indexes;
 
@@ -12,19 +14,18 @@ pub use integrity::Findings;
 
 pub use clone::CloneSource;
 
-use crate::arrivals::Arrivals;
-use crate::gc::Retired;
-use crate::job::{Job, JobControl, JobInput, JobKind};
-use crate::lineage::Lineage;
+use crate::jobs::arrivals::Arrivals;
+use crate::jobs::job::{Job, JobControl, JobInput, JobKind};
+use crate::jobs::lineage::Lineage;
+use crate::jobs::policy::{OVERFULL, Pace, Policy, STREAM_FACTOR};
+use crate::jobs::publish::Change;
+use crate::jobs::run::{Run, wanted_graphs};
 use crate::objects::ObjectRef;
 use crate::objects::until_cancelled;
-use crate::policy::{OVERFULL, Pace, Policy, STREAM_FACTOR};
-use crate::publish::Change;
-use crate::run::{Run, wanted_graphs};
 use crate::version::Version;
-use crate::{
-    JobInputs, Publish, PublishOutcome, ShardWrite, Snapshot, StorageEnv, TableLayout, manifest, memtable,
-};
+use crate::version::gc::Retired;
+use crate::version::manifest;
+use crate::{JobInputs, Publish, PublishOutcome, ShardWrite, Snapshot, StorageEnv, TableLayout, memtable};
 use parking_lot::{Mutex, RwLock};
 use quiver_base::{
     Error, IndexId, Reservation, Result, RowId, SegmentId, ShardId, Timestamp, TxnId, batch_bytes,

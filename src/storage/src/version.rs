@@ -1,14 +1,20 @@
 //! What a shard holds at one position of the log: an immutable value that snapshots share and apply replaces.
 
+pub(crate) mod gc;
+pub(crate) mod manifest;
+pub(crate) mod pins;
+pub(crate) mod sealed;
+pub(crate) mod tombstones;
+
 use crate::chunk::{Born, Chunk};
 use crate::memtable::Memtable;
 use crate::rows::RowBatch;
-use crate::sealed::Sealed;
-use crate::tombstones::Tombstones;
 use crate::{ShardWrite, StorageEnv};
 use quiver_base::{RowId, SegmentId, Timestamp, TxnId};
+use sealed::Sealed;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use tombstones::Tombstones;
 
 /// Everything that apply changes. A clone shares what did not change.
 #[derive(Clone, Debug, Default)]

@@ -2,7 +2,7 @@
 //! PostgreSQL's pg_hba.conf; what Quiver cannot do is refused when the rules are read, not when somebody connects.
 
 use quiver_base::{Error, Result, SqlState};
-use quiver_cluster::{Catalog, Role};
+use quiver_catalog::{Catalog, Role};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::PathBuf;
 

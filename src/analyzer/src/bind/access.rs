@@ -20,7 +20,7 @@ pub(super) mod writes;
 
 use super::context::Binder;
 use quiver_base::TableId;
-use quiver_cluster::Access;
+use quiver_catalog::Access;
 use std::borrow::Cow;
 
 /// On whose behalf a binder reads.

@@ -12,7 +12,7 @@ use arrow::datatypes::FieldRef;
 use datafusion::common::{DFSchema, TableReference};
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use quiver_base::Result;
-use quiver_cluster::Table;
+use quiver_catalog::Table;
 use quiver_exec::LockedScan;
 use std::sync::Arc;
 

@@ -15,10 +15,11 @@ use parking_lot::Mutex;
 use quiver_backends::functions::{FunctionContext, FunctionSet};
 use quiver_backends::{SessionInfo, StatementInputs};
 use quiver_base::{Error, Result, SqlState, SqlType};
-use quiver_catalog::{CatalogContext, CatalogNames};
-use quiver_cluster::{Access, Cluster, Database, ReadView, Table, TextSearchCopy, View};
+use quiver_catalog::{Access, Database, Table, TextSearchCopy, View};
+use quiver_cluster::{Cluster, ReadView};
 use quiver_exec::{CollectionTable, Engine, GeneratedRows, Methods, QueryContext, RuleSet, SearchSettings};
 use quiver_parser::Extensions;
+use quiver_pg_catalog::{CatalogContext, CatalogNames};
 use quiver_settings::Settings;
 use quiver_types::decode::InputStyle;
 use quiver_types::encode::OutputStyle;
@@ -171,8 +172,8 @@ impl Binder {
         let database = catalog.databases.values().next().cloned();
         let database = database.ok_or_else(|| Error::internal("there is no database"))?;
         let mut database = database.with_text_search(text_search);
-        for extension in &quiver_catalog::EXTENSIONS {
-            database.extensions.entry(extension.name.to_owned()).or_insert(quiver_cluster::PUBLIC_SCHEMA);
+        for extension in &quiver_pg_catalog::EXTENSIONS {
+            database.extensions.entry(extension.name.to_owned()).or_insert(quiver_catalog::PUBLIC_SCHEMA);
         }
         let (database, settings) = (Arc::new(database), Settings::new("postgres"));
         let system = Arc::new(CatalogContext {
@@ -317,7 +318,7 @@ impl Binder {
 
     /// The rows of a function that gives those of a system relation.
     pub(super) fn system_function(&self, name: &str) -> Result<Option<Arc<dyn TableProvider>>> {
-        let rows = quiver_catalog::table_function(name, &self.system).transpose()?;
+        let rows = quiver_pg_catalog::table_function(name, &self.system).transpose()?;
         if rows.is_some() {
             self.reads.note_all();
             self.use_function(name.strip_prefix("pg_catalog.").unwrap_or(name), None);
@@ -332,7 +333,7 @@ impl Binder {
         {
             return Ok(Stored::Intermediate(found.clone()));
         }
-        if let Some(system) = quiver_catalog::table(name.schema.as_deref(), &name.name, &self.system)? {
+        if let Some(system) = quiver_pg_catalog::table(name.schema.as_deref(), &name.name, &self.system)? {
             self.reads.note_all();
             self.use_system_relation(name);
             return Ok(Stored::System(system));
@@ -344,7 +345,7 @@ impl Binder {
             self.reads.note_all();
             self.use_schema_of(name)?;
             self.use_sequence_row(sequence.id)?;
-            return Ok(Stored::System(quiver_catalog::sequence_row(sequence.id, &self.system)));
+            return Ok(Stored::System(quiver_pg_catalog::sequence_row(sequence.id, &self.system)));
         }
         Ok(match self.relation(name)? {
             Relation::Table(table) => {
@@ -361,7 +362,7 @@ impl Binder {
         if let ("pg_trigger_depth", Some(site)) = (name, &self.site) {
             return Some(super::routines::trigger_depth(site.clone()));
         }
-        let of_catalog = quiver_catalog::function(name, &self.system);
+        let of_catalog = quiver_pg_catalog::function(name, &self.system);
         // These look for relations when they are called, in the catalog that they were bound by.
         if of_catalog.is_some() || matches!(name, "nextval" | "currval" | "setval") {
             self.reads.note_all();

@@ -29,9 +29,9 @@ use notes::{Notes, Target, Use};
 use parking_lot::Mutex;
 use printer::Form;
 use quiver_base::{Error, Result, SqlType, TableId};
-use quiver_catalog::live_columns;
-use quiver_cluster::{Database, Table};
+use quiver_catalog::{Database, Table};
 use quiver_parser::{Extensions, Statement, parse_expression, text_of};
+use quiver_pg_catalog::live_columns;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 

@@ -3,8 +3,8 @@
 
 use super::context::{Binder, cast_style, catalog_context};
 use crate::context::StatementContext;
-use quiver_catalog::CatalogContext;
 use quiver_exec::{Engine, QueryContext};
+use quiver_pg_catalog::CatalogContext;
 use quiver_types::CastStyle;
 use std::sync::{Arc, OnceLock};
 

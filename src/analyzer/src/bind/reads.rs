@@ -4,7 +4,7 @@ use super::access::requirements::Requirements;
 use super::names::relations::{RelationName, find_table, find_view};
 use parking_lot::Mutex;
 use quiver_base::TableId;
-use quiver_cluster::{Database, Routine, RoutineCopy, Table, View};
+use quiver_catalog::{Database, Routine, RoutineCopy, Table, View};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 

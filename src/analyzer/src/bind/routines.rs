@@ -26,7 +26,7 @@ use arrow::datatypes::Schema;
 use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast::{self, DataType, FunctionArguments, Ident};
 use quiver_base::{Error, RecordType, Result, SqlState, SqlType};
-use quiver_cluster::RoutineVolatility;
+use quiver_catalog::RoutineVolatility;
 use quiver_parser::folded;
 use std::sync::Arc;
 

@@ -20,7 +20,7 @@ use datafusion::scalar::ScalarValue;
 use datafusion::sql::sqlparser::ast;
 use futures::StreamExt;
 use quiver_base::{Error, Result, SqlState, SqlType};
-use quiver_cluster::Table;
+use quiver_catalog::Table;
 use quiver_functions::Properties;
 use quiver_parser::first_parameter;
 use quiver_types::{CastContext, from_datafusion, literal_type, to_datafusion, without_modifier};

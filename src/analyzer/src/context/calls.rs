@@ -14,7 +14,8 @@ use quiver_base::{
     Error, InterruptFlag, MemoryBudget, RecordType, Result, SqlState, SqlType, check_interrupts,
     interruptible,
 };
-use quiver_cluster::{Cluster, Language, Routine, Txn};
+use quiver_catalog::{Language, Routine};
+use quiver_cluster::{Cluster, Txn};
 use quiver_exec::{Engine, off_the_runtime};
 use quiver_settings::Settings;
 use quiver_wire::notice::Notice;

@@ -4,7 +4,7 @@ use super::FunctionContext;
 use arrow::array::{Array, ArrayRef, Float32Builder, Float64Array, ListBuilder};
 use datafusion::logical_expr::Volatility;
 use quiver_base::{Error, Result, SqlState, SqlType, interruptible};
-use quiver_cluster::Access;
+use quiver_catalog::Access;
 use quiver_functions::{Args, Function};
 use quiver_models::{Definition, Embedding, Models, Purpose};
 use quiver_types::Clock;

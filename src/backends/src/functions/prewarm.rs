@@ -4,7 +4,7 @@ use super::session::FunctionContext;
 use arrow::array::{Array, Int64Array};
 use datafusion::logical_expr::Volatility;
 use quiver_base::{Error, IndexId, Result, SqlState, SqlType, TableId, interruptible};
-use quiver_cluster::{Privileges, Securable};
+use quiver_catalog::{Privileges, Securable};
 use quiver_functions::{Args, Function};
 use std::sync::Arc;
 

@@ -5,7 +5,7 @@ use super::session::{Cancel, FunctionContext};
 use arrow::array::{Array, ArrayRef, Int64Array, Int64Builder};
 use datafusion::logical_expr::Volatility;
 use quiver_base::{Error, Result, SqlState, SqlType, TableId};
-use quiver_cluster::{Access, Privileges, Securable, Sequence};
+use quiver_catalog::{Access, Privileges, Securable, Sequence};
 use quiver_functions::{Args, Function};
 use std::sync::Arc;
 

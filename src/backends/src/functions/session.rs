@@ -7,7 +7,8 @@ use arrow::array::{
 };
 use datafusion::logical_expr::Volatility;
 use quiver_base::{Error, Result, SqlState, SqlType};
-use quiver_cluster::{Access, Cluster, Database};
+use quiver_catalog::{Access, Database};
+use quiver_cluster::Cluster;
 use quiver_functions::{Args, Function};
 use quiver_settings::{SetScope, Settings};
 use quiver_types::CastStyle;
@@ -75,7 +76,7 @@ impl FunctionContext {
     /// Schemas of the search path that exist.
     fn schemas(&self) -> Vec<String> {
         let exists = |name: &String| {
-            name != quiver_cluster::TEMPORARY_SCHEMA_NAME && self.database.schema_named(name).is_some()
+            name != quiver_catalog::TEMPORARY_SCHEMA_NAME && self.database.schema_named(name).is_some()
         };
         self.search_path.iter().filter(|name| exists(name)).cloned().collect()
     }

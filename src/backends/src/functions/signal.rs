@@ -7,7 +7,7 @@ use arrow::array::BooleanArray;
 use datafusion::logical_expr::Volatility;
 use futures::FutureExt;
 use quiver_base::{Error, Result, SqlState, SqlType};
-use quiver_cluster::{PredefinedRole, Privileges, Securable};
+use quiver_catalog::{PredefinedRole, Privileges, Securable};
 use quiver_functions::Function;
 use std::sync::Arc;
 

@@ -2,8 +2,9 @@
 
 use super::TakenBackup;
 use super::place::{BackupStore, time_of_id};
-use crate::{Cluster, Metrics, redact_url};
+use crate::{Cluster, Metrics};
 use parking_lot::Mutex;
+use quiver_base::redact_url;
 use quiver_base::{Result, SqlState};
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -4,16 +4,17 @@
 use super::piece::{LogPiece, read_piece};
 use super::place::{Backup, BackupStore, show_moment};
 use super::unarchived::Unarchived;
+use crate::Cluster;
 use crate::command::{Command, Kind};
 use crate::data::{DataGroup, DataMachine, distinct};
 use crate::layout::Layouts;
 use crate::meta::{MetaGroup, MetaMachine, Version, encode_content};
 use crate::oracle::{Oracle, clock};
 use crate::usage::now_us;
-use crate::{Catalog, CatalogEdit, Cluster, Database, Table};
 use arrow::record_batch::RecordBatch;
 use bytes::Bytes;
 use quiver_base::{Error, GroupId, LogIndex, MemoryBudget, Result, SqlState, Timestamp, TxnId};
+use quiver_catalog::{Catalog, CatalogEdit, Database, Table};
 use quiver_raft::ReplayedGroup;
 use quiver_storage::objects::redact_url;
 use quiver_storage::{ObjectRef, ScanRequest, StorageEnv, StorageOptions};

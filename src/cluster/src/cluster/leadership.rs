@@ -3,7 +3,6 @@
 //! it has in memory (locks, ranges of sequences, row ids, timestamps) counts for the terms that it started serving in.
 
 use super::{Cluster, wait_for_term};
-use crate::catalog::first_edits;
 use crate::command::{Command, Kind};
 use crate::data::DataGroup;
 use crate::meta::{Version, encode_content};
@@ -11,6 +10,7 @@ use crate::nodes::Nodes;
 use crate::proposer::Stamp;
 use bytes::Bytes;
 use quiver_base::{Error, GroupId, ReplicaId, Result, SqlState, Term, TxnId};
+use quiver_catalog::first_edits;
 use quiver_raft::Status;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};

@@ -1,8 +1,8 @@
 //! Loads a table or an index into this node's cache on request.
 
 use super::Cluster;
-use crate::Table;
 use quiver_base::{IndexId, Result};
+use quiver_catalog::Table;
 
 impl Cluster {
     /// Downloads a table with all its indexes, or one index, as far as the cache holds it. Returns the bytes that are now local. Blocks.

@@ -3,15 +3,16 @@
 
 mod own;
 
+use crate::Durability;
 use crate::cluster::Cluster;
 use crate::command::{Command, Kind};
 use crate::meta::{SequenceMove, Version, encode_content};
 use crate::proposer::Stamp;
-use crate::{CatalogEdit, Durability, Sequence};
 use bytes::Bytes;
 use own::OwnSequences;
 use parking_lot::Mutex;
 use quiver_base::{DatabaseId, Error, Result, SqlState, TableId, TxnId};
+use quiver_catalog::{CatalogEdit, Sequence};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use tokio::sync::OwnedMutexGuard;
@@ -48,34 +49,6 @@ impl Sequences {
     /// Another leader may have given out values since: all ranges begin anew at the durable position.
     pub(crate) fn forget_ranges(&self) {
         self.slots.lock().clear();
-    }
-}
-
-impl Sequence {
-    /// The value after `value`; `None` past the end.
-    pub(crate) fn after(&self, value: i64) -> Option<i64> {
-        let next = value.checked_add(self.increment).filter(|next| (self.min..=self.max).contains(next));
-        let start_over = if self.increment > 0 { self.min } else { self.max };
-        next.or(self.cycle.then_some(start_over))
-    }
-
-    /// The next value; `None`: all are used up.
-    pub(crate) fn position(&self) -> Option<i64> {
-        (!self.exhausted).then_some(self.next)
-    }
-
-    /// `None`: all values are used up.
-    pub(crate) fn set_position(&mut self, position: Option<i64>) {
-        self.exhausted = position.is_none();
-        self.next = position.unwrap_or(self.next);
-    }
-
-    fn used_up(&self) -> Error {
-        let (end, limit) = if self.increment > 0 { ("maximum", self.max) } else { ("minimum", self.min) };
-        Error::new(
-            SqlState::SEQUENCE_GENERATOR_LIMIT_EXCEEDED,
-            format!("nextval: reached {end} value of sequence \"{}\" ({limit})", self.name),
-        )
     }
 }
 

@@ -1,7 +1,7 @@
 //! The cuts of one group that a follower remembers, for statements that need not ask the leader.
 
-use super::Cut;
 use crate::pause::BootTime;
+use quiver_base::Cut;
 use std::time::Duration;
 
 /// A cut, and what this node knew when it asked for it.

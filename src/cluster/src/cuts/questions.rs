@@ -1,6 +1,5 @@
 //! How a follower asks the leader for cuts: one question at a time for each group, shared by all statements that waited when it was sent.
 
-use super::Cut;
 use super::known::KnownCut;
 use crate::Cluster;
 use crate::data::DataGroup;
@@ -10,6 +9,7 @@ use crate::pause::BootTime;
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
 use parking_lot::Mutex;
+use quiver_base::Cut;
 use quiver_base::{Error, GroupId, NodeId, Result, SqlState};
 use quiver_rpc::Stream;
 use std::collections::BTreeMap;

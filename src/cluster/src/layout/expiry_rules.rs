@@ -2,10 +2,11 @@
 //! expressions, still work for such a table.
 
 use super::{KeyPart, LAYOUTS_MAX, Layouts, column_def};
-use crate::{Cluster, Column, Index, IndexMethod, IndexText, KeyColumn, Table};
+use crate::Cluster;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 use quiver_base::{ColumnId, Error, IndexId, Result, ShardId, SqlState, SqlType, TableId};
+use quiver_catalog::{Column, Index, IndexMethod, IndexText, KeyColumn, Table};
 use quiver_storage::{Expiry, ExpiryRule};
 use std::sync::Arc;
 

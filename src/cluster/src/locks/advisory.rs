@@ -1,8 +1,9 @@
 //! Advisory locks: numbers that applications give a meaning to. Held by a session as often as it took them, or to the end of its
 //! transaction.
 
+use crate::Cluster;
 use crate::locks::{ListedLock, LockSet, Mode, Resource};
-use crate::{Cluster, TableLock};
+use quiver_base::TableLock;
 use quiver_base::{DatabaseId, Result, TableId};
 use std::collections::HashMap;
 use std::time::Duration;

@@ -1,25 +1,6 @@
 //! The modes of table locks and row locks, and which of them conflict. The tables are those of PostgreSQL's manual.
 
-/// The mode of a lock on a table, from the weakest to the strongest. Plain reads take none.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub enum TableLock {
-    /// Taken by DDL that refers to the table.
-    AccessShare,
-    /// Taken by statements that lock rows without changing them.
-    RowShare,
-    /// Taken by statements that change rows.
-    RowExclusive,
-    /// Taken only by LOCK TABLE.
-    ShareUpdateExclusive,
-    /// Taken only by LOCK TABLE.
-    Share,
-    /// Taken by DDL that leaves the table's name, columns and rows as they are.
-    ShareRowExclusive,
-    /// Taken only by LOCK TABLE.
-    Exclusive,
-    /// Taken by all other DDL.
-    AccessExclusive,
-}
+use quiver_base::{RowLock, TableLock};
 
 /// The names that `pg_locks` shows for the modes of tables.
 const NAMES: [&str; 8] = [
@@ -32,42 +13,6 @@ const NAMES: [&str; 8] = [
     "ExclusiveLock",
     "AccessExclusiveLock",
 ];
-
-/// The mode of a lock on a row.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub enum RowLock {
-    /// FOR KEY SHARE, and the check of a foreign key.
-    KeyShare,
-    /// FOR SHARE.
-    Share,
-    /// FOR NO KEY UPDATE.
-    NoKeyUpdate,
-    /// FOR UPDATE.
-    Update,
-    /// `NoKeyUpdate` for a transaction that updates the row.
-    Replace,
-    /// `Update` for a transaction that deletes the row or changes one of its keys.
-    Remove,
-    /// An INSERT takes this briefly on a row that has its key. It waits for writers of the row, but not for mere locks.
-    Probe,
-}
-
-impl RowLock {
-    /// Whether the holder changes the row.
-    pub fn writes(self) -> bool {
-        matches!(self, RowLock::Replace | RowLock::Remove)
-    }
-
-    /// The SQL clause with the same strength.
-    pub fn clause(self) -> &'static str {
-        match self {
-            RowLock::KeyShare | RowLock::Probe => "FOR KEY SHARE",
-            RowLock::Share => "FOR SHARE",
-            RowLock::NoKeyUpdate | RowLock::Replace => "FOR NO KEY UPDATE",
-            RowLock::Update | RowLock::Remove => "FOR UPDATE",
-        }
-    }
-}
 
 /// A mode of either kind, as its position in [`CONFLICTS`]. Resources other than rows are locked in the modes of tables.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used)] // tests
 use super::*;
-use crate::RowLock;
+use quiver_base::RowLock;
 use quiver_base::{RowId, ShardId};
 
 const A: Resource = Resource::Key(IndexId(1), 1);

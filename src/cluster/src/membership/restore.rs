@@ -63,7 +63,8 @@ async fn fill(
     if let Some(url) = &config.object_store
         && owner_of(url, &config.data_dir.join("cache")).await? != 0
     {
-        let message = format!("object store \"{}\" already belongs to a cluster", crate::redact_url(url));
+        let message =
+            format!("object store \"{}\" already belongs to a cluster", quiver_base::redact_url(url));
         return Err(
             Error::new(SqlState::OBJECT_IN_USE, message).with_hint("Set --object-store to an empty prefix.")
         );

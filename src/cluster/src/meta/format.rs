@@ -9,7 +9,7 @@ mod types;
 mod views;
 
 use super::{CatalogChange, Member, State};
-use crate::catalog::{
+use quiver_catalog::{
     Catalog, CatalogEdit, CatalogObject, Column, ColumnDefault, Constraint, ConstraintKind, Database,
     DefaultSetting, ForeignKey, Identity, Index, IndexMethod, IndexText, KeyColumn, Membership,
     ReferentialAction, Referrer, Role, Schema, Sequence, Table,
@@ -205,7 +205,7 @@ impl Stored for Membership {
 impl Stored for DefaultSetting {
     fn format(&self) -> Version {
         let DefaultSetting { database: _, name, value: _ } = self;
-        Version::Eighth.when(name == crate::RETENTION_SETTING)
+        Version::Eighth.when(name == quiver_catalog::RETENTION_SETTING)
     }
 }
 
@@ -281,10 +281,12 @@ impl Stored for Table {
             partitioning,
             partition_of,
         } = self;
-        let is_new = |name: &str| [crate::PARTITION_KEY_OPTION, crate::EXPIRATION_OPTION].contains(&name);
+        let is_new = |name: &str| {
+            [quiver_catalog::PARTITION_KEY_OPTION, quiver_catalog::EXPIRATION_OPTION].contains(&name)
+        };
         Version::Sixth
             .when(options.iter().any(|(name, _)| is_new(name)))
-            .max(Version::Ninth.when(self.option(crate::SUSPENDED_OPTION).is_some()))
+            .max(Version::Ninth.when(self.option(quiver_catalog::SUSPENDED_OPTION).is_some()))
             .max(newest(columns))
             .max(newest(constraints))
             .max(newest(indexes))
@@ -479,10 +481,16 @@ impl Stored for Sequence {
     }
 }
 
-impl Stored for crate::TextSearchObject {
+impl Stored for quiver_catalog::TextSearchObject {
     fn format(&self) -> Version {
-        let crate::TextSearchObject { oid: _, schema: _, name: _, owner: _, extension: _, definition: _ } =
-            self;
+        let quiver_catalog::TextSearchObject {
+            oid: _,
+            schema: _,
+            name: _,
+            owner: _,
+            extension: _,
+            definition: _,
+        } = self;
         Version::Seventh
     }
 }
@@ -490,8 +498,8 @@ impl Stored for crate::TextSearchObject {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::catalog::UserType;
     use quiver_base::{DatabaseId, EnumType, GroupId, SqlType};
+    use quiver_catalog::UserType;
 
     #[test]
     fn a_value_needs_the_version_of_its_newest_part() {

@@ -7,12 +7,11 @@ use super::history::{CATALOG_MARK, History, Outcome, Read, Seen, Write};
 use super::node::ready;
 use crate::pause::now;
 use crate::tests::{batch, create};
-use crate::{
-    BOOTSTRAP_ROLE, CatalogEdit, Cluster, ConflictMode, Consistency, Cut, Isolation, LockWait, Locked,
-    PUBLIC_SCHEMA, Reads, RowLock, RowRef, Sequence, Table, TableLock, Txn, TxnOptions,
-};
+use crate::{Cluster, ConflictMode, Consistency, Locked, Reads, RowRef, Txn, TxnOptions};
 use parking_lot::Mutex;
+use quiver_base::{Cut, Isolation, LockWait, RowLock, TableLock};
 use quiver_base::{Error, Result, SqlState, SqlType, TableId};
+use quiver_catalog::{BOOTSTRAP_ROLE, CatalogEdit, PUBLIC_SCHEMA, Sequence, Table};
 use quiver_raft::testing::{Dice, SimulatedClock};
 use std::sync::Arc;
 use std::time::Duration;

@@ -14,12 +14,12 @@ mod races;
 mod renewal;
 mod upkeep;
 
-use crate::Cut;
 use crate::planted::{self, Bug};
 use clients::Client;
 use history::History;
 use node::Machine;
 use parking_lot::Mutex;
+use quiver_base::Cut;
 use quiver_base::{GroupId, NodeId, ReplicaId};
 use quiver_raft::Peer;
 use quiver_raft::testing::{Dice, Nemesis, Residue, SimulatedClock, Simulation, run_seeds};

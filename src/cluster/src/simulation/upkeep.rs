@@ -3,11 +3,11 @@
 
 use super::Directory;
 use super::node::{DATA, Machine, ready};
-use crate::Table;
 use crate::command::{Command, Kind};
 use crate::proposer::Stamp;
 use bytes::Bytes;
 use quiver_base::{Result, ShardId, TxnId};
+use quiver_catalog::Table;
 use quiver_raft::testing::SimulatedClock;
 use quiver_storage::{JobControl, Shard};
 use std::collections::BTreeSet;

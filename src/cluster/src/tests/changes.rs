@@ -2,12 +2,12 @@
 
 #![allow(clippy::unwrap_used)] // tests
 use super::*;
-use crate::catalog::CatalogObject;
 use crate::command::{Command, Kind};
 use crate::meta::{CatalogChange, Version, encode_content};
 use crate::proposer::Stamp;
 use crate::requests::Outcome;
 use quiver_base::{SqlState, TxnId};
+use quiver_catalog::CatalogObject;
 use std::time::Duration;
 
 async fn waits<T>(future: &mut (impl Future<Output = T> + Unpin)) -> bool {

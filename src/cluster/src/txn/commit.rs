@@ -2,16 +2,17 @@
 
 use super::Txn;
 use super::buffer::split_write;
+use crate::Cluster;
 use crate::cluster::OwnTables;
 use crate::command::{Command, Kind};
 use crate::meta::{Stored, encode_content};
 use crate::proposer::Stamp;
 use crate::requests::Outcome;
 use crate::row_refs::LinkRun;
-use crate::{CatalogEdit, Cluster};
 use bytes::Bytes;
 use futures::FutureExt;
 use quiver_base::{Error, Result, SqlState, Term, TxnId};
+use quiver_catalog::CatalogEdit;
 use quiver_storage::ShardWrite;
 use std::panic::AssertUnwindSafe;
 use std::pin::Pin;

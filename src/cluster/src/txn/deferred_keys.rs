@@ -3,9 +3,9 @@
 
 use super::Txn;
 use crate::keys::{KeyValues, as_shown, duplicate_key};
-use crate::{CatalogEdit, Deferral, Table};
 use arrow::record_batch::RecordBatch;
 use quiver_base::{Error, IndexId, Result, SqlState, TableId, batch_bytes};
+use quiver_catalog::{CatalogEdit, Deferral, Table};
 
 /// The rows that had a duplicate key when they were written.
 #[derive(Debug, Default)]

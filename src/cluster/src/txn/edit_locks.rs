@@ -1,13 +1,14 @@
 //! What a change of the catalog locks. For itself: the objects that it changes, and names that something is about to get, so that two never get
 //! one. With others: what the changed objects refer to from now on, so that nobody drops it meanwhile.
 
-use crate::catalog::CatalogObject;
 use crate::locks::{Mode, Resource};
-use crate::{
-    Catalog, CatalogEdit, Database, External, RoutineCall, Securable, TableLock, enum_within,
-    may_name_text_search, row_within,
-};
+use quiver_base::TableLock;
 use quiver_base::{DatabaseId, IndexId, TableId};
+use quiver_catalog::CatalogObject;
+use quiver_catalog::{
+    Catalog, CatalogEdit, Database, External, RoutineCall, Securable, enum_within, may_name_text_search,
+    row_within,
+};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64;

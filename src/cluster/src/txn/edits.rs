@@ -4,11 +4,12 @@
 
 use super::Txn;
 use super::edit_locks::{EditLocks, exclusive_mode};
-use crate::catalog::Basis;
 use crate::locks::{Mode, Resource};
 use crate::meta::CatalogChange;
-use crate::{Catalog, CatalogEdit, TableLock};
+use quiver_base::TableLock;
 use quiver_base::{Error, Result, SqlState, TableId};
+use quiver_catalog::Basis;
+use quiver_catalog::{Catalog, CatalogEdit};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

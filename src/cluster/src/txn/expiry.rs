@@ -4,12 +4,15 @@
 //! unique index, whatever the clocks of the nodes say.
 
 use super::insert::blocking;
-use super::{Isolation, RowRef, Txn};
+use super::{RowRef, Txn};
+use crate::Locked;
 use crate::keys::columns;
 use crate::usage::now_us;
-use crate::{LockWait, Locked, RowLock, Table};
 use arrow::record_batch::RecordBatch;
+use quiver_base::Isolation;
+use quiver_base::{LockWait, RowLock};
 use quiver_base::{Result, RowId};
+use quiver_catalog::Table;
 use quiver_storage::TableLayout;
 use std::sync::Arc;
 

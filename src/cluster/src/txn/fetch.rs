@@ -1,12 +1,12 @@
 //! Reads rows back by reference.
 
 use super::{RowRef, Txn};
-use crate::Table;
 use arrow::array::{ArrayRef, UInt32Array};
 use arrow::compute::{concat_batches, take_record_batch};
 use arrow::datatypes::Schema;
 use arrow::record_batch::RecordBatch;
 use quiver_base::{ColumnId, Result, RowId, ShardId};
+use quiver_catalog::Table;
 use quiver_storage::TableLayout;
 use std::collections::BTreeMap;
 use std::sync::Arc;

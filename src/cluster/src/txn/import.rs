@@ -9,14 +9,15 @@
 
 use super::Txn;
 use super::buffer::{has_row_over, rows_after};
+use crate::Cluster;
 use crate::command::{Command, Kind};
 use crate::data::DataGroup;
 use crate::proposer::Stamp;
 use crate::requests::{Outcome, leader_changed};
 use crate::threads::blocking;
-use crate::{Cluster, Table};
 use bytes::Bytes;
 use quiver_base::{Error, Result, RowId, ShardId, SqlType, Term, TxnId, batch_bytes, interrupt_flag};
+use quiver_catalog::Table;
 use quiver_storage::{JobControl, Publish, RowBatch, Shard, ShardWrite, TableLayout};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -2,17 +2,18 @@
 
 use super::refused_row::RefusedRow;
 use super::{ConflictMode, InsertOutcome, Prior, RowRef, Txn};
+use crate::Locked;
 use crate::keys::{KeyValues, as_shown, columns, duplicate_key, is_routed_by, shard_positions};
-use crate::layout::unique_indexes;
 use crate::locks::{Mode, Resource};
 use crate::txn::read::SnapshotSource;
-use crate::{Index, LockWait, Locked, RowLock, Table};
 use arrow::array::{ArrayRef, UInt32Array};
 use arrow::compute::{take, take_record_batch};
 use arrow::datatypes::Schema;
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use hashbrown::{HashMap, HashSet};
 use quiver_base::{ColumnId, Error, IndexId, Result, RowId, ShardId, batch_bytes};
+use quiver_base::{LockWait, RowLock};
+use quiver_catalog::Table;
 use quiver_storage::{LINEAGE_STRIDE, RowBatch, TableLayout, encode_key};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -498,17 +499,6 @@ impl Txn {
             self.end_expired(&expired.map(|(_, row)| *row).collect::<Vec<_>>())?;
         }
         Ok(inserted)
-    }
-}
-
-impl Table {
-    /// The columns of the keys to which a foreign key could refer, without those that an update leaves alone.
-    pub fn key_columns_except(&self, kept: &[ColumnId]) -> Vec<ColumnId> {
-        let is_over_columns = |index: &&Index| {
-            index.predicate.is_none() && index.columns.iter().all(|it| it.expression.is_none())
-        };
-        let keys = unique_indexes(self).filter(is_over_columns).flat_map(|index| &index.columns);
-        keys.map(|it| it.column).filter(|id| !kept.contains(id)).collect()
     }
 }
 

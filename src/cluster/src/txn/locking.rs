@@ -1,12 +1,15 @@
 //! The table locks of a transaction, and what it does if a table has changed while it waited for one. Row locks are in `row_locks.rs`.
 
 use super::row_locks::RowLocker;
-use super::{Isolation, RowRef, Txn, outdated};
+use super::{RowRef, Txn, outdated};
+use crate::Locked;
 use crate::locks::{Mode, Resource};
 use crate::row_refs::Link;
 use crate::txn::read::SnapshotSource;
-use crate::{CatalogEdit, LockWait, Locked, RowLock, Table, TableLock};
+use quiver_base::Isolation;
+use quiver_base::{LockWait, RowLock, TableLock};
 use quiver_base::{Result, TableId};
+use quiver_catalog::{CatalogEdit, Table};
 use std::sync::Arc;
 
 impl Txn {

@@ -1,8 +1,8 @@
 //! Finds the indexes that have to be built when a transaction commits, by comparing its catalog with the committed one.
 
 use super::Txn;
-use crate::{CatalogEdit, Table};
 use quiver_base::{IndexId, TableId};
+use quiver_catalog::{CatalogEdit, Table};
 use std::collections::BTreeSet;
 
 /// An index that a transaction has created, or whose table it has created, truncated or rewritten.

@@ -4,7 +4,6 @@
 
 use super::Txn;
 use super::insert::blocking;
-use crate::Table;
 use crate::keys::{KeyValues, as_shown, cannot_create};
 use crate::layout::unique_indexes;
 use arrow::record_batch::RecordBatch;
@@ -12,6 +11,7 @@ use hashbrown::HashSet;
 use quiver_base::{
     ColumnId, Error, IndexId, MemoryBudget, Result, check_interrupts, interrupt_flag, interruptible,
 };
+use quiver_catalog::Table;
 use quiver_storage::{KeyDef, ScanRequest, Snapshot, TableLayout};
 use std::sync::Arc;
 

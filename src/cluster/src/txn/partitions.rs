@@ -3,10 +3,10 @@
 
 use super::{RowRef, Txn, outdated};
 use crate::locks::Resource;
-use crate::{CatalogEdit, Table};
 use arrow::array::ArrayRef;
 use arrow::compute::take;
 use quiver_base::{ColumnId, Error, IndexId, Result, ShardId, TableId, Timestamp};
+use quiver_catalog::{CatalogEdit, Table};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

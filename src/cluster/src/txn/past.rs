@@ -2,11 +2,11 @@
 
 use super::edits::own_version;
 use super::{Txn, TxnOptions};
-use crate::catalog::RowsVisible;
 use crate::oracle::clock;
 use crate::pause::pause;
-use crate::{Catalog, RETENTION_SETTING};
 use quiver_base::{Error, GroupId, Result, SqlState, TableId, Timestamp};
+use quiver_catalog::RowsVisible;
+use quiver_catalog::{Catalog, RETENTION_SETTING};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -135,7 +135,7 @@ impl Txn {
         let (id, now) = (self.database_id, self.cluster.catalog());
         let Some((old, new)) = then.databases.get(&id).zip(now.databases.get(&id)) else { return Vec::new() };
         let has_changed = |table: &TableId| {
-            let shards = |database: &crate::Database| -> Vec<_> {
+            let shards = |database: &quiver_catalog::Database| -> Vec<_> {
                 let leaves = database.tables.get(table).map(|table| database.leaves(table));
                 leaves.into_iter().flatten().flat_map(|leaf| leaf.shards.clone()).collect()
             };

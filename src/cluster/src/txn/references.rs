@@ -2,11 +2,14 @@
 
 use super::insert::{blocking, take_rows};
 use super::row_locks::RowLocker;
-use super::{Isolation, RowRef, Txn, concurrent_update, outdated};
+use super::{RowRef, Txn, concurrent_update, outdated};
+use crate::Locked;
 use crate::keys::KeyValues;
-use crate::{Catalog, LockWait, Locked, RowLock, Table, TableLock};
 use arrow::array::ArrayRef;
+use quiver_base::Isolation;
 use quiver_base::{Error, IndexId, Result, Timestamp};
+use quiver_base::{LockWait, RowLock, TableLock};
+use quiver_catalog::{Catalog, Table};
 use quiver_storage::KeyDef;
 use std::sync::Arc;
 

@@ -4,30 +4,23 @@
 //! state that both need is therefore shared.
 
 use super::read::SnapshotSource;
-use super::{Isolation, RowRef, TxnOptions, concurrent_update, outdated, read_only};
+use super::{RowRef, TxnOptions, concurrent_update, outdated, read_only};
+use crate::Cluster;
 use crate::data::DataGroup;
 use crate::locks::{Grant, LockSet, Mode, Resource};
 use crate::row_refs::{Link, LinkRun};
-use crate::{Catalog, Cluster, RowLock, Table, TableLock};
 use hashbrown::HashMap;
 use parking_lot::Mutex;
+use quiver_base::Isolation;
+use quiver_base::LockWait;
 use quiver_base::{DatabaseId, Error, Result, RowId, ShardId, SqlState, Term, Timestamp};
+use quiver_base::{RowLock, TableLock};
+use quiver_catalog::{Catalog, Table};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 /// The most rows that are locked together before they are checked.
 const RUN_ROWS_MAX: usize = 1_024;
-
-/// What to do about a row that another transaction has locked.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub enum LockWait {
-    /// Wait for it.
-    Block,
-    /// SKIP LOCKED.
-    Skip,
-    /// NOWAIT: fail with 55P03.
-    Fail,
-}
 
 /// The result of locking a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

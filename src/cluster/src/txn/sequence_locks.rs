@@ -2,8 +2,8 @@
 
 use super::Txn;
 use super::row_locks::TxnLocks;
-use crate::TableLock;
 use crate::locks::Resource;
+use quiver_base::TableLock;
 use quiver_base::{Result, TableId};
 use std::sync::{Arc, Weak};
 

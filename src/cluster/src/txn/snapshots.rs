@@ -1,9 +1,9 @@
 //! Lets a transaction read by the snapshot of another one, or take its own snapshot later.
 
 use super::Txn;
-use crate::Catalog;
 use crate::leases::Lease;
 use quiver_base::Term;
+use quiver_catalog::Catalog;
 use std::sync::{Arc, Weak};
 
 /// A snapshot of committed rows that other transactions of the database can adopt. It stays readable while this value exists.

@@ -3,11 +3,12 @@
 
 use super::Txn;
 use super::edits::own_version;
-use crate::catalog::CatalogObject;
+use crate::Cluster;
 use crate::data::{DataGroup, is_temporary};
-use crate::{Catalog, CatalogEdit, Cluster, ON_COMMIT_OPTION};
 use parking_lot::Mutex;
 use quiver_base::{Error, Result, ShardId, SqlState, Term, batch_bytes};
+use quiver_catalog::CatalogObject;
+use quiver_catalog::{Catalog, CatalogEdit, ON_COMMIT_OPTION};
 use quiver_storage::{MappedRows, Shard, ShardWrite, TemporaryStore};
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,18 +1,20 @@
 //! Commits a serializable transaction only if its reads would give the same rows at the commit. Such transactions are therefore
 //! serialized in the order of their commits, and one that only reads is serialized at its snapshot without any check.
 
-use super::{Isolation, Prior, RowRef, Txn};
+use super::{Prior, RowRef, Txn};
+use crate::Cluster;
 use crate::command::{Command, Kind};
 use crate::data::DataGroup;
 use crate::proposer::Stamp;
 use crate::requests::leader_changed;
 use crate::serializable::{Footprint, ROWS_MAX, Verdict};
-use crate::{Cluster, Table};
 use arrow::array::UInt32Array;
 use arrow::compute::take_record_batch;
 use arrow::record_batch::RecordBatch;
 use parking_lot::Mutex;
+use quiver_base::Isolation;
 use quiver_base::{Error, Result, SqlState, Term, Timestamp, TxnId};
+use quiver_catalog::Table;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;

@@ -2,12 +2,13 @@
 //! unless the leader has accepted it.
 
 use super::protocol::{Accept, JobNews, JobOrder, MESSAGE_BYTES_MAX};
+use crate::Cluster;
 use crate::layout::Layouts;
 use crate::nodes::ask::{lost, read, read_up_to, write};
 use crate::threads::{blocking, yielding};
-use crate::{Cluster, Table};
 use parking_lot::Mutex;
 use quiver_base::{Error, Result, SqlState};
+use quiver_catalog::Table;
 use quiver_rpc::Stream;
 use quiver_storage::{JobControl, JobOutput, StorageEnv};
 use rustix::time::{ClockId, clock_gettime};

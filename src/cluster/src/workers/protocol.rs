@@ -1,7 +1,7 @@
 //! Messages between replicas and the nodes that work for them, framed as in `nodes::ask`. None of them is ever stored.
 
-use crate::{Column, Table};
 use quiver_base::{Error, IndexId, Result, SqlState, bounded_field};
+use quiver_catalog::{Column, Table};
 use quiver_index::VectorIndexKind;
 use quiver_storage::{
     Blob, JobInputs, ObjectRef, Publish, RemoteAnswer, RemoteQuery, RemoteTextQuery, ScanSegment,

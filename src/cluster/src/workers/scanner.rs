@@ -1,7 +1,6 @@
 //! A query node's end of a shared scan: opens the segments, has the engine run a plan fragment over them, and sends the batches as they come.
 
 use super::protocol::{MESSAGE_BYTES_MAX, ScanReply, ScanRequest};
-use crate::Table;
 use crate::layout::Layouts;
 use crate::nodes::ask::{lost, read_up_to, write};
 use crate::threads::blocking;
@@ -9,6 +8,7 @@ use futures::stream::BoxStream;
 use futures::{FutureExt, TryStreamExt};
 use parking_lot::Mutex;
 use quiver_base::{Error, InterruptFlag, Interruptible, MemoryBudget, MemoryQuota, Result};
+use quiver_catalog::Table;
 use quiver_rpc::Stream;
 use quiver_storage::{Blob, SegmentCache, Snapshot, TableLayout};
 use std::collections::HashMap;

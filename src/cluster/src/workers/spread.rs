@@ -8,9 +8,9 @@ pub(super) use latency::Latencies;
 use super::placement::owners;
 use super::protocol::SearchRequest;
 use super::registry::Link;
-use crate::Table;
 use fanout::{Fanout, Query};
 use quiver_base::{ColumnId, MemoryBudget, Result};
+use quiver_catalog::Table;
 use quiver_rpc::Endpoint;
 use quiver_storage::{
     Hit, JobControl, Publish, RemoteQuery, SearchStats, SegmentSize, Snapshot, TableLayout, VectorQuery,

@@ -3,7 +3,7 @@
 use crate::context::{QueryContext, off_the_runtime};
 use parking_lot::Mutex;
 use quiver_base::{ColumnId, Error, IndexId, Result, SqlState, split_name};
-use quiver_cluster::{Access, Privileges, Securable, Table, TextIndex};
+use quiver_catalog::{Access, Privileges, Securable, Table, TextIndex};
 use quiver_index::bm25::{QueryTerms, Scorer, Statistics};
 use quiver_storage::Snapshot;
 use std::collections::HashMap;

@@ -30,7 +30,7 @@ use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
 use datafusion::physical_plan::{ExecutionPlan, InputOrderMode};
-use quiver_cluster::Table;
+use quiver_catalog::Table;
 use quiver_functions::{PortableAggregate, for_one_group};
 use quiver_storage::{Blob, TableLayout};
 use serde::{Deserialize, Serialize};

@@ -24,7 +24,7 @@ use datafusion::physical_plan::{
 };
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt, StreamExt, TryStreamExt};
-use quiver_cluster::LockWait;
+use quiver_base::LockWait;
 use quiver_types::to_datafusion;
 use std::fmt;
 use std::sync::{Arc, OnceLock};

@@ -14,7 +14,7 @@ use datafusion::common::{Column, DFSchemaRef, TableReference, internal_err};
 use datafusion::error::Result;
 use datafusion::logical_expr::expr::Placeholder;
 use datafusion::logical_expr::{Expr, Extension, LogicalPlan, UserDefinedLogicalNodeCore};
-use quiver_cluster::{LockWait, RowLock};
+use quiver_base::{LockWait, RowLock};
 use std::cmp::Ordering;
 use std::fmt;
 use std::hash::{Hash, Hasher};

@@ -12,7 +12,7 @@ use datafusion::logical_expr::utils::{conjunction, split_conjunction};
 use datafusion::logical_expr::{Expr, FetchType, Filter, Limit, LogicalPlan, SkipType, lit};
 use datafusion::optimizer::optimizer::ApplyOrder;
 use datafusion::optimizer::{AnalyzerRule, OptimizerConfig, OptimizerRule};
-use quiver_cluster::LockWait;
+use quiver_base::LockWait;
 use std::sync::Arc;
 
 /// Records the input of each `LockRows` before other rules rearrange it. One that reads an outer row is prepared later, as part of the

@@ -19,7 +19,7 @@ use datafusion::logical_expr::utils::{conjunction, split_conjunction};
 use datafusion::logical_expr::{
     Expr, Filter, Join, LogicalPlan, LogicalPlanBuilder, Projection, SubqueryAlias, TableScan, when,
 };
-use quiver_cluster::Table;
+use quiver_catalog::Table;
 use std::collections::HashSet;
 use std::sync::Arc;
 

@@ -10,7 +10,7 @@ use datafusion::error::Result;
 use datafusion::logical_expr::{Aggregate, Expr, Filter, LogicalPlan, LogicalPlanBuilder, Sort, SortExpr};
 use datafusion::optimizer::optimizer::ApplyOrder;
 use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
-use quiver_cluster::IndexMethod;
+use quiver_catalog::IndexMethod;
 use std::sync::Arc;
 
 /// The rule.

@@ -45,7 +45,7 @@ use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use futures::StreamExt;
 use quiver_base::{Error, Result};
-use quiver_cluster::Table;
+use quiver_catalog::Table;
 use quiver_storage::{Indexed, TableLayout};
 use quiver_types::from_datafusion;
 

@@ -14,7 +14,7 @@ use datafusion::physical_expr::utils::conjunction;
 use quiver_base::bits::BitsRef;
 use quiver_base::sparse::SparseRef;
 use quiver_base::{ColumnId, Error, Result, SqlType};
-use quiver_cluster::{Index, Table};
+use quiver_catalog::{Index, Table};
 use quiver_index::{Element, SparseVector};
 use quiver_storage::{
     ColumnStats, ComputedVectors, Indexed, RowFilter, TableLayout, VectorForm, VectorIndexDef, batch_of,

@@ -13,7 +13,7 @@ use datafusion::logical_expr::Operator;
 use datafusion::physical_expr::expressions::Column;
 use datafusion::physical_expr::utils::conjunction;
 use quiver_base::ColumnId;
-use quiver_cluster::{Index, Table};
+use quiver_catalog::{Index, Table};
 
 impl CollectionScanExec {
     /// A copy of the scan that EXPLAIN shows as receiving values for these expressions over the table.

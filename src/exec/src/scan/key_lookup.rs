@@ -13,7 +13,7 @@ use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
 use datafusion::physical_expr::PhysicalExpr;
 use quiver_base::IndexId;
-use quiver_cluster::Index;
+use quiver_catalog::Index;
 use std::collections::HashSet;
 use std::sync::Arc;
 

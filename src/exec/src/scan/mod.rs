@@ -51,7 +51,7 @@ use datafusion::physical_plan::metrics::{ExecutionPlanMetricsSet, MetricsSet};
 use datafusion::physical_plan::statistics::StatisticsArgs;
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties};
 use quiver_base::ColumnId;
-use quiver_cluster::Table;
+use quiver_catalog::Table;
 use quiver_storage::{FirstRows, LookupKind, Snapshot, TableLayout};
 use std::fmt;
 use std::sync::Arc;

@@ -25,7 +25,7 @@ use datafusion::physical_expr::ScalarFunctionExpr;
 use datafusion::physical_expr::expressions::{BinaryExpr, Column, IsNullExpr, Literal, lit};
 use datafusion::physical_expr::utils::{collect_columns, conjunction, conjunction_opt};
 use quiver_base::{ColumnId, Error, Result, ShardId};
-use quiver_cluster::Table;
+use quiver_catalog::Table;
 use quiver_functions::{Properties, Reads};
 use quiver_storage::{ColumnStats, RowFilter, Snapshot, TableLayout, batch_of};
 use quiver_types::from_datafusion;

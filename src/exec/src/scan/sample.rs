@@ -11,7 +11,7 @@ use arrow::record_batch::RecordBatch;
 use arrow::row::{RowConverter, SortField};
 use parking_lot::Mutex;
 use quiver_base::ColumnId;
-use quiver_cluster::Table;
+use quiver_catalog::Table;
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock, Weak};
 

@@ -5,7 +5,7 @@ use datafusion::error::Result;
 use datafusion::logical_expr::Operator;
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::{BinaryExpr, Column, DynamicFilterPhysicalExpr, IsNullExpr};
-use quiver_cluster::Table;
+use quiver_catalog::Table;
 use std::sync::Arc;
 
 /// A bound that gets tighter while the sort goes on.

@@ -20,7 +20,7 @@ use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableScan, Tab
 use datafusion::physical_plan::ExecutionPlan;
 use futures::future::{BoxFuture, ready};
 use quiver_base::{ColumnId, FIELD_ID_KEY, SqlType};
-use quiver_cluster::Table;
+use quiver_catalog::Table;
 use quiver_types::to_datafusion;
 use std::sync::Arc;
 

@@ -14,7 +14,7 @@ use datafusion::physical_expr::scalar_subquery::ScalarSubqueryExpr;
 use datafusion::physical_expr::utils::collect_columns;
 use datafusion::physical_expr_common::physical_expr::is_volatile;
 use quiver_base::ColumnId;
-use quiver_cluster::{IndexMethod, Table};
+use quiver_catalog::{IndexMethod, Table};
 use quiver_index::{Metric, VectorIndexKind};
 use quiver_storage::{Indexed, TableLayout};
 use std::sync::Arc;

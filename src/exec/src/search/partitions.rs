@@ -12,7 +12,7 @@ use crate::scan::filter::Predicate;
 use crate::scan::partitions::{Binding, column_in, index_in, prune, stores_alike};
 use crate::scan::recorded_reads::note_read;
 use quiver_base::Result;
-use quiver_cluster::{Index, IndexMethod, Table};
+use quiver_catalog::{Index, IndexMethod, Table};
 use quiver_index::VectorIndexKind;
 use quiver_storage::{PartitionLayout, RowFilter};
 use std::borrow::Cow;

@@ -11,7 +11,8 @@ use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use datafusion::physical_expr::expressions::Column;
 use quiver_base::{ColumnId, Result, RowId, ShardId, TableId};
-use quiver_cluster::{NodeShare, QueryNodes, SpreadHits, SpreadSearch, SpreadStats, Table};
+use quiver_catalog::Table;
+use quiver_cluster::{NodeShare, QueryNodes, SpreadHits, SpreadSearch, SpreadStats};
 use quiver_storage::{
     Hit, PartitionLayout, RowFilter, ScanRequest, SearchResult, SearchStats, Snapshot, TableLayout,
 };

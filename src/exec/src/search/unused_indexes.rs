@@ -9,7 +9,7 @@ use crate::scan::CollectionScanExec;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::physical_expr::ScalarFunctionExpr;
 use datafusion::physical_plan::sorts::sort::SortExec;
-use quiver_cluster::{Index, IndexMethod, Table};
+use quiver_catalog::{Index, IndexMethod, Table};
 use quiver_index::Metric;
 
 /// Returns a line for each search in a plan that uses no index, although its table has one.

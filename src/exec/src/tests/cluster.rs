@@ -10,10 +10,9 @@ use datafusion::catalog::{
 };
 use datafusion::prelude::SessionContext;
 use quiver_base::{ColumnId, DatabaseId, IndexId, MemoryBudget, SqlType, TableId};
-use quiver_cluster::{
-    CatalogEdit, Cluster, ClusterConfig, Column, ConflictMode, Constraint, ConstraintKind, Index,
-    IndexMethod, KeyColumn, LockWait, RowLock, RowRef, Table, Txn, TxnOptions,
-};
+use quiver_base::{LockWait, RowLock};
+use quiver_catalog::{CatalogEdit, Column, Constraint, ConstraintKind, Index, IndexMethod, KeyColumn, Table};
+use quiver_cluster::{Cluster, ClusterConfig, ConflictMode, RowRef, Txn, TxnOptions};
 use quiver_index::{HnswParams, Metric, VectorIndexKind};
 use quiver_types::vector;
 use rand::rngs::StdRng;
@@ -154,7 +153,7 @@ async fn create(txn: &mut Txn, shards: usize) -> Arc<Table> {
             index(key, "docs_pkey", IndexMethod::BTree, 1, true),
             index(graph, "docs_embedding_idx", hnsw, 3, false),
         ],
-        shards: txn.new_shards(quiver_cluster::PUBLIC_SCHEMA, shards),
+        shards: txn.new_shards(quiver_catalog::PUBLIC_SCHEMA, shards),
         shard_key: vec![ColumnId(1)],
         options: vec![],
         version: 1,

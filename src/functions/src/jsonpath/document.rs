@@ -3,7 +3,7 @@
 //! A container is split into its parts when a path first enters it, and the parts are remembered. A path therefore reads only what it
 //! needs, and a filter that refers back to `$` does not scan the document for each item.
 
-use crate::json_text::{as_text, elements, members};
+use crate::json::raw::{as_text, elements, members};
 use quiver_base::Result;
 use quiver_base::numeric::Numeric;
 use std::borrow::Cow;

@@ -2,7 +2,7 @@
 
 use super::datetime::Datetime;
 use super::document::Node;
-use crate::json_text::as_text;
+use crate::json::raw::as_text;
 use quiver_base::numeric::Numeric;
 use quiver_base::{Error, Result, SqlState};
 use quiver_types::decode::put_string;

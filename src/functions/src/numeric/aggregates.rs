@@ -3,9 +3,9 @@
 //! The state is a count, a sum and, for the statistics, a sum of squares. With DISTINCT it is a list of the different values.
 
 use super::NUMERIC;
+use super::TOTAL;
 use super::operators::{digits_of, with_digits};
 use super::powers::root;
-use crate::sums::TOTAL;
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, ListArray, UInt64Array};
 use arrow::buffer::OffsetBuffer;
 use arrow::datatypes::{DataType, Field, FieldRef, UInt64Type};

@@ -1,6 +1,6 @@
 //! The parts of a JSON document that full-text search reads. Documents are scanned as they are written, without a tree.
 
-use crate::json_text::{as_text, elements};
+use crate::json::raw::{as_text, elements};
 use quiver_base::{Error, InterruptPace, Result, SqlState};
 use quiver_types::decode::put_string;
 use std::borrow::Cow;

@@ -89,7 +89,7 @@ pub enum TableAction {
     /// SET LOGGED, or SET UNLOGGED.
     SetLogged(bool),
     /// ENABLE or DISABLE TRIGGER, of the named trigger or of all.
-    TriggerFiring(Option<String>, quiver_cluster::TriggerFiring),
+    TriggerFiring(Option<String>, quiver_catalog::TriggerFiring),
 }
 
 /// The word after `DETACH PARTITION name`.
@@ -167,7 +167,7 @@ impl TableAction {
             TableAction::AlreadySo(name) => name,
             TableAction::SetLogged(true) => "SET LOGGED",
             TableAction::SetLogged(false) => "SET UNLOGGED",
-            TableAction::TriggerFiring(_, quiver_cluster::TriggerFiring::Disabled) => "DISABLE TRIGGER",
+            TableAction::TriggerFiring(_, quiver_catalog::TriggerFiring::Disabled) => "DISABLE TRIGGER",
             TableAction::TriggerFiring(..) => "ENABLE TRIGGER",
         }
     }

@@ -4,7 +4,7 @@
 use super::{GrantKind, Routine};
 use crate::admin::{RoleSpec, SettingChange};
 use datafusion::sql::sqlparser::ast::{DataType, Expr, ObjectName};
-use quiver_cluster::{Language, ParameterMode, RoutineVolatility, TriggerEvent};
+use quiver_catalog::{Language, ParameterMode, RoutineVolatility, TriggerEvent};
 
 /// A statement about routines. Its `kind` is the word FUNCTION, PROCEDURE or ROUTINE.
 #[derive(Clone, Debug)]
@@ -84,7 +84,7 @@ pub struct CreateTrigger {
     pub or_replace: bool,
     pub is_before: bool,
     pub is_instead: bool,
-    pub constraint: Option<quiver_cluster::Deferral>,
+    pub constraint: Option<quiver_catalog::Deferral>,
     pub is_per_row: bool,
     pub events: Vec<TriggerEvent>,
     pub columns: Vec<String>,

@@ -3,7 +3,7 @@
 use super::SequenceOption;
 use crate::{ColumnSetting, Parameter};
 use datafusion::sql::sqlparser::ast::{DataType, Expr, Ident, ObjectName, Query};
-use quiver_cluster::{Deferral, ReferentialAction};
+use quiver_catalog::{Deferral, ReferentialAction};
 
 /// CREATE TABLE or CREATE MATERIALIZED VIEW.
 #[derive(Clone, Debug)]

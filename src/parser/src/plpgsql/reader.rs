@@ -7,7 +7,7 @@ use crate::text::{Source, Text};
 use crate::{folded, idents, tokenize};
 use datafusion::sql::sqlparser::tokenizer::{Location, Span, Token, TokenWithSpan};
 use quiver_base::{Error, Result, SqlState};
-use quiver_cluster::{Language, Routine};
+use quiver_catalog::{Language, Routine};
 
 pub(super) struct Reader<'a> {
     pub cursor: Cursor<'a>,

@@ -4,7 +4,7 @@ use super::reader::{Reader, invalid};
 use super::{Action, Query, Raise, Sql, Target};
 use crate::cursor::Kind;
 use quiver_base::{Error, Result, SqlState};
-use quiver_cluster::Routine;
+use quiver_catalog::Routine;
 
 const STACKED_ITEMS: [&str; 10] = [
     "returned_sqlstate",

@@ -6,7 +6,7 @@ use crate::ddl::{
 };
 use datafusion::sql::sqlparser::ast::Ident;
 use quiver_base::{Error, Result, SqlState};
-use quiver_cluster::{Deferral, ReferentialAction};
+use quiver_catalog::{Deferral, ReferentialAction};
 
 /// The clauses that may follow a constraint.
 #[derive(Default)]

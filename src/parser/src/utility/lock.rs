@@ -3,7 +3,7 @@
 use crate::LockTables;
 use crate::cursor::Cursor;
 use quiver_base::Result;
-use quiver_cluster::TableLock;
+use quiver_base::TableLock;
 
 const MODES: [(&str, TableLock); 8] = [
     ("access share", TableLock::AccessShare),

@@ -15,7 +15,7 @@ use crate::text::Source;
 use crate::{Parameter, at_word, folded, query};
 use datafusion::sql::sqlparser::ast::{self, Expr, Ident, ObjectName, Statement};
 use datafusion::sql::sqlparser::tokenizer::Token;
-use quiver_cluster::ReferentialAction;
+use quiver_catalog::ReferentialAction;
 
 /// Returns `None` if sqlparser refuses the statement, or if no released version has run it.
 pub(super) fn parse(source: Source<'_>, first_word: &str) -> Option<Ddl> {

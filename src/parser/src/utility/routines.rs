@@ -7,7 +7,7 @@ use crate::ddl::{
 };
 use datafusion::sql::sqlparser::ast::{self, DataType};
 use quiver_base::{Error, Result, SqlState};
-use quiver_cluster::{Language, ParameterMode, RoutineVolatility};
+use quiver_catalog::{Language, ParameterMode, RoutineVolatility};
 use std::mem::discriminant;
 
 const MODES: [(&str, ParameterMode); 5] = [

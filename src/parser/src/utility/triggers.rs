@@ -4,7 +4,7 @@ use crate::cursor::Cursor;
 use crate::ddl::{CreateTrigger, TableAction, TriggerAction, TriggerStatement};
 use datafusion::sql::sqlparser::ast::ObjectName;
 use quiver_base::Result;
-use quiver_cluster::{TriggerEvent, TriggerFiring};
+use quiver_catalog::{TriggerEvent, TriggerFiring};
 
 const EVENTS: [(&str, TriggerEvent); 4] = [
     ("insert", TriggerEvent::Insert),

@@ -8,7 +8,8 @@ use crate::privileges::{access, tightening_edits};
 use quiver_analyzer::context::StatementContext;
 use quiver_backends::ClosedDatabase;
 use quiver_base::{DatabaseId, Error, Result, SqlState};
-use quiver_cluster::{CatalogEdit, Database, DefaultSetting, Role, TxnOptions};
+use quiver_catalog::{CatalogEdit, Database, DefaultSetting, Role};
+use quiver_cluster::TxnOptions;
 use quiver_parser::admin::DatabaseOptions;
 use std::sync::Arc;
 

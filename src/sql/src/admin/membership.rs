@@ -4,7 +4,7 @@ use super::{denied, name_of, put, role_id, role_named, role_oid};
 use crate::privileges::{access, invalid_grant};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState};
-use quiver_cluster::{BOOTSTRAP_ROLE, Catalog, CatalogEdit, Membership, PredefinedRole, Role};
+use quiver_catalog::{BOOTSTRAP_ROLE, Catalog, CatalogEdit, Membership, PredefinedRole, Role};
 use quiver_parser::admin::{GrantOptions, RoleSpec};
 use quiver_wire::notice::Notice;
 use std::collections::BTreeMap;

@@ -4,11 +4,11 @@ use super::{denied, role_oid, skipping};
 use crate::privileges::access;
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, Secret, SqlState, interruptible};
-use quiver_catalog::embedded_columns;
-use quiver_cluster::{CatalogEdit, External, ExternalKind, Model, PUBLIC_ROLE};
+use quiver_catalog::{CatalogEdit, External, ExternalKind, Model, PUBLIC_ROLE};
 use quiver_functions::quote_ident;
 use quiver_models::{Definition, FIXED_OPTIONS};
 use quiver_parser::admin::{ModelCommand, Options};
+use quiver_pg_catalog::embedded_columns;
 use std::sync::Arc;
 
 pub(super) async fn execute(
@@ -121,7 +121,7 @@ async fn drop_model(ctx: &mut StatementContext<'_>, object: &External, cascade: 
         .filter(|(table, _, it)| it.model == object.name && table.partition_of.is_none());
     let users: Vec<_> = users.map(|(table, column, _)| (table, column)).collect();
     if !cascade && !users.is_empty() {
-        let line = |(table, column): &(&Arc<quiver_cluster::Table>, &quiver_cluster::Column)| {
+        let line = |(table, column): &(&Arc<quiver_catalog::Table>, &quiver_catalog::Column)| {
             format!("column {} of table {} depends on model {}", column.name, table.name, object.name)
         };
         let message = format!("cannot drop model {} because other objects depend on it", object.name);

@@ -6,7 +6,7 @@ use crate::privileges::{access, dependents_of_role};
 use datafusion::scalar::ScalarValue;
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, Secret, SqlState, SqlType};
-use quiver_cluster::{CatalogEdit, PredefinedRole, Role};
+use quiver_catalog::{CatalogEdit, PredefinedRole, Role};
 use quiver_parser::admin::{GrantOptions, RoleOptions, RoleSpec};
 use quiver_types::Clock;
 use quiver_types::decode::value_from_text;
@@ -40,7 +40,7 @@ pub(super) async fn create(
     if !actor.superuser {
         let creator = ctx.txn.catalog().role_name(actor.id).unwrap_or_default().to_owned();
         let admin = GrantOptions { admin: Some(true), inherit: Some(false), set: Some(false) };
-        add(ctx, id, &creator, admin, quiver_cluster::BOOTSTRAP_ROLE).await?;
+        add(ctx, id, &creator, admin, quiver_catalog::BOOTSTRAP_ROLE).await?;
     }
     for (members, admin) in [(&options.members, None), (&options.admins, Some(true))] {
         grant(ctx, &[name.to_owned()], members, GrantOptions { admin, ..plain }, None).await?;

@@ -4,7 +4,7 @@ use super::{actor, denied, name_of, put, role_named};
 use crate::privileges::shared_objects::database_named;
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result};
-use quiver_cluster::{CatalogEdit, Database, DefaultSetting};
+use quiver_catalog::{CatalogEdit, Database, DefaultSetting};
 use quiver_parser::admin::{RoleSpec, SettingChange};
 use quiver_settings::{Holder, SetScope, Settings, check_quota, is_for_superusers};
 use std::sync::Arc;

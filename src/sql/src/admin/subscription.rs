@@ -8,7 +8,7 @@ use crate::publisher::Publisher;
 use quiver_analyzer::context::StatementContext;
 use quiver_backends::{Backends, parse_lsn};
 use quiver_base::{DatabaseId, Error, Result, SqlState};
-use quiver_cluster::{
+use quiver_catalog::{
     BOOTSTRAP_ROLE, CatalogEdit, External, ExternalKind, Schema, SubscribedTable, Subscription,
 };
 use quiver_parser::admin::{Options, SubscriptionCommand as Command};

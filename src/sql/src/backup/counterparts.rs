@@ -6,7 +6,7 @@
 use arrow::array::{Array, ArrayRef, AsArray, ListArray, StructArray, new_null_array};
 use arrow::datatypes::{DataType, Int64Type};
 use quiver_base::{EnumType, Error, Result, SqlState, SqlType};
-use quiver_cluster::{Catalog, Database, Domain, PUBLIC_ROLE, Table};
+use quiver_catalog::{Catalog, Database, Domain, PUBLIC_ROLE, Table};
 use quiver_wire::notice::Notice;
 use std::sync::Arc;
 

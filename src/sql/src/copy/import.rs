@@ -12,11 +12,11 @@ use futures::TryStreamExt;
 use futures::future::BoxFuture;
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState, SqlType, array_bytes};
-use quiver_catalog::live_columns;
 use quiver_files::{
     ArrowDecoder, Format, Input, ReadOptions, Reader, Rows, Scratch, blocking, convert_column, match_names,
     prefetched, read_ahead, within,
 };
+use quiver_pg_catalog::live_columns;
 use quiver_types::CastStyle;
 use quiver_wire::backend::CopyFormat;
 use quiver_wire::notice::Notice;

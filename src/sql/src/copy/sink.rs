@@ -13,7 +13,7 @@ use futures::future::BoxFuture;
 use quiver_analyzer::bind::cast_scalar;
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Reservation, Result, SqlState, SqlType};
-use quiver_catalog::live_columns;
+use quiver_pg_catalog::live_columns;
 use quiver_types::decode::ColumnBuilder;
 use quiver_types::encoding::Encoding;
 use quiver_types::oids::shows_name;

@@ -8,8 +8,9 @@ use datafusion::sql::sqlparser::ast;
 use quiver_analyzer::bind::{Binder, Clause, Insertion, LateBinder, WriteTarget};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::Result;
-use quiver_catalog::live_columns;
-use quiver_cluster::{RefusedRow, Table, TriggerEvent};
+use quiver_catalog::{Table, TriggerEvent};
+use quiver_cluster::RefusedRow;
+use quiver_pg_catalog::live_columns;
 use quiver_types::{CastStyle, from_datafusion};
 use std::sync::Arc;
 

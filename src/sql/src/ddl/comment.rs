@@ -1,16 +1,17 @@
 //! COMMENT ON, and the removal of comments whose objects are dropped from a table.
 
+use super::done;
 use super::names::{index, last_part, no_relation, schema, sequence, split, table, type_names, view};
-use super::{domains, done};
+use super::types::domains;
 use crate::outcome::Outcome;
 use datafusion::sql::sqlparser::ast::{Ident, ObjectName};
 use quiver_analyzer::bind::{find_domain, find_type};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState};
-use quiver_catalog::live_columns;
-use quiver_cluster::{CatalogEdit, Role, Table};
+use quiver_catalog::{CatalogEdit, Role, Table};
 use quiver_parser::ddl::{CommentTarget, ObjectKind};
 use quiver_parser::folded;
+use quiver_pg_catalog::live_columns;
 use quiver_wire::notice::Notice;
 use std::sync::Arc;
 
@@ -56,7 +57,7 @@ pub(super) async fn comment(
         }
         CommentTarget::Policy { name, table } => super::policy::comment_key(ctx, name, table)?,
         CommentTarget::Routine(kind, name) => {
-            (quiver_cluster::Routine::CLASS, super::routine::owned(ctx, *kind, name)?.oid, 0)
+            (quiver_catalog::Routine::CLASS, super::routine::owned(ctx, *kind, name)?.oid, 0)
         }
         CommentTarget::Trigger { name, table } => super::trigger::comment_key(ctx, name, table)?,
         CommentTarget::Role(name) => return on_role(ctx, &folded(name), text).await,

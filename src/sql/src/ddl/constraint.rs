@@ -1,12 +1,15 @@
 //! Adds columns and constraints to a table that is being made or altered.
 
-use super::changes::Changes;
-use super::column_checks::{check_column, is_system_column};
-use super::constant::{is_string_of, text_of_constant};
-use super::index_key::{self};
+pub(in crate::ddl) mod foreign_key;
+pub(in crate::ddl) mod keys;
+
+use super::index::key;
 use super::names::{choose, cut, is_taken, row_site, stored_text, type_names};
-use super::retype::Conversion;
 use super::sequence::{SequenceSpec, next_value};
+use super::tables::changes::Changes;
+use super::tables::column_checks::{check_column, is_system_column};
+use super::tables::constant::{is_string_of, text_of_constant};
+use super::tables::retype::Conversion;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::common::{DFSchema, TableReference};
 use datafusion::logical_expr::Expr;
@@ -14,8 +17,7 @@ use datafusion::sql::sqlparser::ast;
 use quiver_analyzer::bind::{Binder, Clause, RelationName, Site};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, IndexId, Result, SqlState, SqlType, TableId};
-use quiver_catalog::live_columns;
-use quiver_cluster::{
+use quiver_catalog::{
     CatalogEdit, Column, ColumnDefault, Constraint, ConstraintKind, Database, Identity, Table,
 };
 use quiver_parser::ddl::{
@@ -23,6 +25,7 @@ use quiver_parser::ddl::{
     TableConstraint,
 };
 use quiver_parser::{folded, serial};
+use quiver_pg_catalog::live_columns;
 use quiver_types::{CastContext, from_datafusion, is_oid, literal_type, without_modifier};
 use quiver_wire::notice::Notice;
 use std::sync::Arc;
@@ -174,7 +177,7 @@ impl TableMaker {
             self.column_mut(id).default = Some(ColumnDefault { sql, sequence: Some(sequence) });
         }
         for setting in &definition.settings {
-            super::storage::set_column(ctx, &mut self.table, id, setting)?;
+            super::tables::storage::set_column(ctx, &mut self.table, id, setting)?;
         }
         for constraint in &definition.constraints {
             self.column_constraint(ctx, id, constraint)?;
@@ -221,7 +224,7 @@ impl TableMaker {
             ColumnConstraint::Null => {}
             ColumnConstraint::Collate(name) => {
                 let column = self.column_mut(id);
-                column.collation = super::collations::stored_name(name, &column.ty)?;
+                column.collation = super::tables::collations::stored_name(name, &column.ty)?;
             }
             ColumnConstraint::NotNull => {
                 self.column_mut(id).not_null = true;
@@ -349,7 +352,7 @@ impl TableMaker {
                 return Err(Error::new(SqlState::SYNTAX_ERROR, message));
             }
             let parsed = quiver_parser::parse_expression(sql)?;
-            let (expr, schema) = index_key::generation(ctx, &self.table, &column, &parsed)?;
+            let (expr, schema) = key::generation(ctx, &self.table, &column, &parsed)?;
             self.column_mut(id).generated = Some(stored_text(ctx, &row_site(&self.table), &parsed)?);
             let generated = |name: &str| self.column(name).is_some_and(|column| column.generated.is_some());
             let mut other = None;

@@ -26,7 +26,7 @@ use altered::Altered;
 use quiver_analyzer::bind::Change;
 use quiver_analyzer::context::StatementContext;
 use quiver_base::Result;
-use quiver_cluster::{Database, Table};
+use quiver_catalog::{Database, Table};
 use quiver_parser::ddl::{AttributeChange, Ddl, RoutineStatement, TableAction, TypeChange};
 use std::sync::Arc;
 
@@ -97,7 +97,7 @@ pub(super) async fn follow(
         }
     }
     if !dropped.is_empty() {
-        ctx.notices.push(super::foreign_key::cascades(dropped));
+        ctx.notices.push(super::constraint::foreign_key::cascades(dropped));
     }
     super::text_search::renew_indexes(ctx, before).await?;
     indexes::renew(ctx, before).await?;

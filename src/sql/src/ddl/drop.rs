@@ -1,18 +1,18 @@
 //! DROP.
 
-use super::alter::{drop_comments, refuse_pending};
-use super::changes::Changes;
 use super::constraint::{TableMaker, skipping};
+use super::tables::alter::{drop_comments, refuse_pending};
+use super::tables::changes::Changes;
 
+use super::constraint::foreign_key::{Going, cascades, drop_referrers, forget};
 use super::done;
-use super::foreign_key::{Going, cascades, drop_referrers, forget};
 use super::names::{index, is_missing, schema, sequence, split, table, table_of_kind, view};
 use crate::outcome::Outcome;
 use datafusion::sql::sqlparser::ast::{Expr, ObjectName, visit_expressions};
 use quiver_analyzer::bind::{RelationName, relation_name};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, IndexId, Result, SqlState, TableId};
-use quiver_cluster::{CatalogEdit, Column, ConstraintKind, ForeignKey, Sequence, Table};
+use quiver_catalog::{CatalogEdit, Column, ConstraintKind, ForeignKey, Sequence, Table};
 use quiver_parser::ddl::ObjectKind;
 use quiver_parser::{folded, parse_expression};
 use quiver_types::catalog::{Collation, is_function};
@@ -402,8 +402,8 @@ pub(super) fn drop_column_objects(
         }
         table.shard_key.clear();
     }
-    super::storage::forget_column(table, id);
-    super::table_options::drop_column(ctx, table, id, cascade)?;
+    super::tables::storage::forget_column(table, id);
+    super::tables::table_options::drop_column(ctx, table, id, cascade)?;
     let column = &mut table.columns[usize::from(id.0) - 1];
     column.dropped = true;
     column.not_null = false;

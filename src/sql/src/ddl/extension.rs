@@ -1,20 +1,20 @@
 //! CREATE, ALTER and DROP EXTENSION. All extensions are built in. `pg_stat_statements` brings views, and `unaccent` a dictionary.
 
-use super::alter::drop_comments;
-use super::alter_view::alter_view;
 use super::constraint::skipping;
 use super::names::{last_part, schema};
+use super::tables::alter::drop_comments;
+use super::view::alter::alter_view;
 use super::view::create_view;
 use super::{done, text_search};
 use crate::outcome::Outcome;
 use datafusion::sql::sqlparser::ast::{Ident, ObjectName};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState, SqlType};
-use quiver_catalog::{EXTENSIONS, extension, extension_version, extension_views, is_of_extension};
-use quiver_cluster::{CatalogEdit, Database, TextSearchObject};
+use quiver_catalog::{CatalogEdit, Database, TextSearchObject};
 use quiver_functions::quote_ident;
 use quiver_parser::ddl::{CreateExtension, Ddl, ExtensionChange, TableAction};
 use quiver_parser::{Statement, folded};
+use quiver_pg_catalog::{EXTENSIONS, extension, extension_version, extension_views, is_of_extension};
 use quiver_wire::notice::Notice;
 use std::sync::Arc;
 
@@ -42,7 +42,7 @@ pub(super) async fn create_extension(
         return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_detail(detail));
     };
     let mut path =
-        ctx.settings.search_path().into_iter().filter(|it| it != quiver_cluster::TEMPORARY_SCHEMA_NAME);
+        ctx.settings.search_path().into_iter().filter(|it| it != quiver_catalog::TEMPORARY_SCHEMA_NAME);
     let schema = match create.schema.as_ref().map(folded) {
         Some(name) => schema(&database, &name)?,
         // The extensions of released versions go to `public`, whatever the search path.
@@ -173,7 +173,7 @@ pub(super) fn leave_schema(database: &Database, schema: u32) -> Vec<CatalogEdit>
 fn column_of_vectors(database: &Database) -> Option<String> {
     database.tables.values().find_map(|table| {
         let is_vector =
-            |column: &&quiver_cluster::Column| !column.dropped && matches!(column.ty, SqlType::Vector(_));
+            |column: &&quiver_catalog::Column| !column.dropped && matches!(column.ty, SqlType::Vector(_));
         let column = table.columns.iter().find(is_vector)?;
         Some(format!("column {} of table {} depends on type vector", column.name, table.name))
     })

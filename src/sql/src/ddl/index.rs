@@ -1,30 +1,35 @@
 //! CREATE INDEX and ALTER INDEX.
 
+pub(in crate::ddl) mod class;
+pub(in crate::ddl) mod inverted_class;
+pub(in crate::ddl) mod ivfflat_notices;
+pub(in crate::ddl) mod key;
+pub(in crate::ddl) mod text_index;
+
 use super::constraint::{TableMaker, skipping};
-use super::create::put;
 use super::done;
-use super::index_class::{
-    Method, check_params, key_class, key_options, options_of, vector_class, vector_options,
-};
-use super::index_key::{Key, key, predicate};
-use super::inverted_class::inverted_class;
 use super::names::{choose, index, is_taken, no_relation, split, table};
-use super::storage::refuse_values;
-use super::storage_parameters::unrecognized_namespace;
-use super::text_index::{check_text_key, text_options};
+use super::tables::create::put;
+use super::tables::storage::refuse_values;
+use super::tables::storage_parameters::unrecognized_namespace;
 use crate::dml::RowChecks;
 use crate::outcome::Outcome;
+use class::{Method, check_params, key_class, key_options, options_of, vector_class, vector_options};
 use datafusion::sql::sqlparser::ast::Ident;
 use futures::StreamExt;
+use inverted_class::inverted_class;
+use key::{Key, key, predicate};
 use quiver_analyzer::bind::{Binder, RelationName};
 use quiver_analyzer::context::StatementContext;
+use quiver_base::TableLock;
 use quiver_base::{Error, IndexId, Result, SqlState, SqlType};
-use quiver_catalog::live_columns;
-use quiver_cluster::{CatalogEdit, Index, IndexMethod, KeyColumn, Table, TableLock};
+use quiver_catalog::{CatalogEdit, Index, IndexMethod, KeyColumn, Table};
 use quiver_parser::ddl::CreateIndex;
 use quiver_parser::{ParameterChange, folded};
+use quiver_pg_catalog::live_columns;
 use quiver_types::{from_datafusion, without_modifier};
 use std::sync::Arc;
+use text_index::{check_text_key, text_options};
 
 /// CREATE INDEX.
 pub(super) async fn create_index(ctx: &mut StatementContext<'_>, create: &CreateIndex) -> Result<Outcome> {
@@ -52,13 +57,13 @@ pub(super) async fn create_index(ctx: &mut StatementContext<'_>, create: &Create
     }
     ctx.txn.lock_table(found.id, TableLock::ShareRowExclusive).await?;
     let (mut index, names) = declared(ctx, &found, create)?;
-    super::collations::check_index(ctx, &found, create)?;
+    super::tables::collations::check_index(ctx, &found, create)?;
     if index.name.is_empty() {
         let database = ctx.txn.database();
         index.name =
             choose(&found.name, &names.join("_"), "idx", |name| is_taken(&database, found.schema, name));
     }
-    super::ivfflat_notices::notice(ctx, &found, &index)?;
+    ivfflat_notices::notice(ctx, &found, &index)?;
     add(ctx, &found, index).await
 }
 

@@ -7,7 +7,7 @@ use quiver_analyzer::bind::{Binder, Site, TypeNames};
 use quiver_analyzer::bind::{RelationName, find_table, relation_name};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState};
-use quiver_cluster::{Database, Schema, Sequence, TEMPORARY_SCHEMA_NAME, Table, View};
+use quiver_catalog::{Database, Schema, Sequence, TEMPORARY_SCHEMA_NAME, Table, View};
 use quiver_functions::quote_ident;
 use quiver_parser::NAME_BYTES_MAX;
 use quiver_parser::admin::RoleSpec;

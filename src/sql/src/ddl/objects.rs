@@ -7,7 +7,7 @@ use crate::outcome::Outcome;
 use datafusion::sql::sqlparser::ast::{Ident, ObjectName};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState};
-use quiver_cluster::{CatalogEdit, Schema};
+use quiver_catalog::{CatalogEdit, Schema};
 use quiver_functions::quote_ident;
 use quiver_parser::ddl::{CreateSchema, Ddl, SchemaChange};
 use quiver_parser::{folded, idents};

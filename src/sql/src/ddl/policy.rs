@@ -1,16 +1,17 @@
 //! CREATE POLICY, ALTER POLICY, DROP POLICY, and ALTER TABLE … ROW LEVEL SECURITY.
 
-use super::alter::drop_comments;
 use super::constraint::skipping;
-use super::create::put;
 use super::done;
 use super::names::{cut, is_missing, split, table};
+use super::tables::alter::drop_comments;
+use super::tables::create::put;
 use crate::outcome::Outcome;
 use datafusion::sql::sqlparser::ast::{Expr, Ident, ObjectName};
 use quiver_analyzer::bind::{Binder, Object, Site};
 use quiver_analyzer::context::StatementContext;
+use quiver_base::TableLock;
 use quiver_base::{ColumnId, Error, Result, SqlState};
-use quiver_cluster::{PUBLIC_ROLE, Policy, PolicyCommand, PolicyCondition, Table, TableLock};
+use quiver_catalog::{PUBLIC_ROLE, Policy, PolicyCommand, PolicyCondition, Table};
 use quiver_parser::admin::RoleSpec;
 use quiver_parser::ddl::{self, AlterPolicy, CreatePolicy, DropPolicy, Grantee, RowSecurity};
 use quiver_parser::{first_parameter, folded, text_of};

@@ -1,18 +1,19 @@
 //! What ALTER says of a relation of any kind: its name, its schema, its owner, its options.
 
 use super::constraint::skipping;
-use super::create::put;
 use super::names::{
     index, is_missing, is_taken, last_part, new_owner, no_relation, schema, sequence, split, table,
     table_of_kind, view,
 };
-use super::{alter_view, done, index as index_ddl, sequence as sequence_ddl};
+use super::tables::create::put;
+use super::view::alter;
+use super::{done, index as index_ddl, sequence as sequence_ddl};
 use crate::outcome::Outcome;
 use datafusion::sql::sqlparser::ast::{Ident, ObjectName};
 use quiver_analyzer::bind::RelationName;
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState};
-use quiver_cluster::{CatalogEdit, Database, Table};
+use quiver_catalog::{CatalogEdit, Database, Table};
 use quiver_parser::StorageChange;
 use quiver_parser::ddl::{AlterRelation, AlterSequence, RelationKind, SequenceOption, TableAction};
 use std::sync::Arc;
@@ -64,7 +65,7 @@ pub(super) async fn alter_relation(ctx: &mut StatementContext<'_>, alter: &Alter
         return Err(Error::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{}\" is not an index", name.name)));
     }
     if let Some(found) = view(ctx, &name).filter(|_| alter.kind != RelationKind::Index) {
-        alter_view::alter_view(ctx, &found, &alter.actions).await?;
+        alter::alter_view(ctx, &found, &alter.actions).await?;
         return done(tag);
     }
     match alter.kind {
@@ -129,7 +130,7 @@ async fn move_table(ctx: &mut StatementContext<'_>, name: &RelationName, to: &Id
     let id = ctx.session.database_id;
     let mut edits = Vec::new();
     for sequence in owned() {
-        let moved = quiver_cluster::Sequence { schema, ..(**sequence).clone() };
+        let moved = quiver_catalog::Sequence { schema, ..(**sequence).clone() };
         edits.push(CatalogEdit::PutSequence(id, Arc::new(moved)));
     }
     edits.push(put(ctx, Table { schema, ..(*found).clone() }));

@@ -14,12 +14,12 @@ use datafusion::sql::sqlparser::ast;
 use quiver_analyzer::bind::{Analyzer, Binder, Clause, RelationName, Site, catalog_context};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState, SqlType};
-use quiver_catalog::{routine_signature, variadic_item};
-use quiver_cluster::{
+use quiver_catalog::{
     CatalogEdit, Language, ParameterMode, Privileges, Routine, RoutineParameter, Securable,
 };
 use quiver_parser::admin::SettingChange;
 use quiver_parser::ddl::{self, CreateRoutine, GrantKind, RoutineOption, RoutineStatement};
+use quiver_pg_catalog::{routine_signature, variadic_item};
 use quiver_settings::NestedSettings;
 use quiver_types::catalog::is_open;
 use quiver_types::{CastContext, without_modifier};
@@ -223,7 +223,7 @@ fn default_text(
     );
     let Some(ty) = ty.map(without_modifier) else { return Ok(text) };
     let needs_cast = binder.type_of(&value, &row)? == SqlType::Unknown
-        && quiver_types::oids::told_oid(&ty) < quiver_cluster::FIRST_USER_OID
+        && quiver_types::oids::told_oid(&ty) < quiver_catalog::FIRST_USER_OID
         && !matches!(ty, SqlType::Bpchar(_) | SqlType::Bit(_));
     binder.assigned(value, &row, &ty, name, CastContext::Assignment)?;
     Ok(if needs_cast { format!("{text}::{ty}") } else { text })

@@ -7,7 +7,7 @@ use crate::outcome::Outcome;
 use datafusion::sql::sqlparser::ast::{DataType, ObjectName};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, Result, SqlState, SqlType, TableId};
-use quiver_cluster::{CatalogEdit, Sequence};
+use quiver_catalog::{CatalogEdit, Sequence};
 use quiver_functions::quote_ident;
 use quiver_parser::ddl::{AlterSequence, CreateSequence, SequenceOption};
 use quiver_parser::{folded, sql_type};

@@ -6,12 +6,12 @@ use crate::privileges::{access, denied, see_catalog};
 use quiver_analyzer::bind::{relation_name, type_of_routine};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlType, TableId};
-use quiver_catalog::live_columns;
-use quiver_cluster::{
+use quiver_catalog::{
     BOOTSTRAP_ROLE, CatalogEdit, ON_COMMIT_OPTION, Privileges, Schema, Securable, TEMPORARY_ALIAS,
     TEMPORARY_SCHEMA, TEMPORARY_SCHEMA_NAME, enum_within, row_within,
 };
 use quiver_parser::ddl::{Ddl, RoutineStatement};
+use quiver_pg_catalog::live_columns;
 use quiver_types::oids::relation_of_row_type;
 use std::sync::Arc;
 

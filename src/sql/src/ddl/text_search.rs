@@ -7,19 +7,19 @@ mod references;
 pub(super) use indexes::{rebuild_indexes, renew_copies, renew_indexes};
 pub(super) use references::{bm25_configuration, copy_for, qualify_names, stored_name};
 
-use super::alter::drop_comments;
 use super::constraint::skipping;
 use super::done;
 use super::drop::depends;
 use super::names::{creation_schema, new_owner, schema, split};
+use super::tables::alter::drop_comments;
 use crate::outcome::Outcome;
 use datafusion::sql::sqlparser::ast::{Ident, ObjectName};
 use quiver_analyzer::bind::RelationName;
 use quiver_analyzer::context::StatementContext;
+use quiver_base::TextSearchKind;
 use quiver_base::{Error, Result, SqlState};
-use quiver_cluster::{
-    BOOTSTRAP_ROLE, CatalogEdit, Database, Privileges, Securable, TextSearchDefinition, TextSearchKind,
-    TextSearchObject,
+use quiver_catalog::{
+    BOOTSTRAP_ROLE, CatalogEdit, Database, Privileges, Securable, TextSearchDefinition, TextSearchObject,
 };
 use quiver_functions::quote_ident;
 use quiver_parser::ddl::{DefinitionOption, ObjectKind, TextSearchChange};
@@ -224,8 +224,8 @@ pub(super) async fn leave_schemas(
         // The other extensions are dropped or moved with the schema itself.
         let extensions = database.extensions.iter().filter(|(extension, home)| {
             **home == going.id
-                && quiver_catalog::extension(extension).is_some()
-                && quiver_catalog::extension_views(extension).is_empty()
+                && quiver_pg_catalog::extension(extension).is_some()
+                && quiver_pg_catalog::extension_views(extension).is_empty()
         });
         let extensions: Vec<&String> = extensions.map(|(extension, _)| extension).collect();
         let objects: Vec<_> = database.text_search.iter().filter(|it| it.schema == going.id).collect();
@@ -239,7 +239,7 @@ pub(super) async fn leave_schemas(
             return Err(depends(&format!("schema {name}")).with_detail(lines.join("\n")));
         }
         if !contents.is_empty() {
-            ctx.notices.push(super::foreign_key::cascades(contents));
+            ctx.notices.push(super::constraint::foreign_key::cascades(contents));
         }
         for object in objects {
             drop_object(ctx, object).await?;

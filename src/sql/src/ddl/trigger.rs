@@ -1,9 +1,9 @@
 //! CREATE, ALTER and DROP TRIGGER, ENABLE and DISABLE TRIGGER, and the triggers of TRUNCATE.
 
 use super::constraint::skipping;
-use super::create::put;
 use super::done;
 use super::names::{is_missing, split, stored_text, table_of_kind, view};
+use super::tables::create::put;
 use crate::dml::{row_schema, triggers};
 use crate::outcome::Outcome;
 use crate::privileges::{Authorization, access, existing_routine};
@@ -13,12 +13,12 @@ use datafusion::sql::sqlparser::ast::{self, Ident, ObjectName};
 use quiver_analyzer::bind::{Binder, Clause, Site};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState};
-use quiver_catalog::live_columns;
-use quiver_cluster::{
+use quiver_catalog::{
     CatalogEdit, Privileges, Routine, Securable, Table, Trigger, TriggerEvent, TriggerFiring, View,
 };
 use quiver_parser::Statement;
 use quiver_parser::ddl::{self, CreateTrigger, Ddl, GrantKind, TriggerAction, TriggerStatement};
+use quiver_pg_catalog::live_columns;
 use quiver_types::from_datafusion;
 use std::sync::Arc;
 
@@ -49,7 +49,7 @@ pub(super) async fn execute(ctx: &mut StatementContext<'_>, statement: &TriggerS
             let changed = changed?;
             // A statement that names a partition does not lock the parent, whose triggers it fires.
             for partition in ctx.txn.database().descendants(changed.id) {
-                ctx.txn.lock_table(partition.id, quiver_cluster::TableLock::ShareRowExclusive).await?;
+                ctx.txn.lock_table(partition.id, quiver_base::TableLock::ShareRowExclusive).await?;
             }
             let edit = match ctx.txn.database().views.get(&changed.id) {
                 Some(view) => CatalogEdit::PutView(
@@ -177,7 +177,7 @@ fn define(
 }
 
 fn trigger_function(ctx: &StatementContext<'_>, name: &ObjectName) -> Result<u32> {
-    if let Some(oid) = quiver_catalog::built_in_triggers::named(name) {
+    if let Some(oid) = quiver_pg_catalog::built_in_triggers::named(name) {
         return Ok(oid);
     }
     let written = ddl::Routine { name: name.clone(), arguments: Some(Vec::new()) };
@@ -288,10 +288,10 @@ pub(crate) async fn begin_truncate(ctx: &mut StatementContext<'_>, statement: &S
     }
     let tables = 'locked: loop {
         drop(Authorization::begin(ctx, statement)?);
-        let (told, tables) = (ctx.notices.len(), super::truncate::truncated(ctx, truncate)?);
+        let (told, tables) = (ctx.notices.len(), super::tables::truncate::truncated(ctx, truncate)?);
         ctx.notices.truncate(told);
         for id in tables.iter().map(|it| it.id).collect::<std::collections::BTreeSet<_>>() {
-            let locked = ctx.txn.lock_table(id, quiver_cluster::TableLock::AccessExclusive).await;
+            let locked = ctx.txn.lock_table(id, quiver_base::TableLock::AccessExclusive).await;
             if ctx.txn.restart_if_catalog_changed().await? {
                 continue 'locked;
             }

@@ -1,19 +1,22 @@
 //! CREATE, ALTER and DROP TYPE: enums. Columns and views hold a type with its labels, so that a change of one is a change of them.
 
-use super::alter::drop_comments;
+pub(in crate::ddl) mod composites;
+pub(in crate::ddl) mod domains;
+
 use super::constraint::skipping;
-use super::create::put;
-use super::domains::{self, drop_domain};
+use super::done;
 use super::names::{creation_schema, cut, new_owner, schema, split};
-use super::{composites, done};
+use super::tables::alter::drop_comments;
+use super::tables::create::put;
 use crate::ddl::names::is_type;
 use crate::outcome::Outcome;
 use datafusion::sql::sqlparser::ast::ObjectName;
+use domains::drop_domain;
 use quiver_analyzer::bind::find_domain;
 use quiver_analyzer::bind::{RelationName, find_type};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{EnumType, Error, Result, SqlState, SqlType};
-use quiver_cluster::{CatalogEdit, Composite, Database, Table, UserType, View};
+use quiver_catalog::{CatalogEdit, Composite, Database, Table, UserType, View};
 use quiver_functions::quote_ident;
 use quiver_parser::ddl::{DomainChange, LabelPosition, TypeChange};
 use quiver_parser::folded;

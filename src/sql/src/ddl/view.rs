@@ -1,21 +1,25 @@
 //! CREATE VIEW: resolves the query, and stores it with the schemas of its objects and the columns that its stars stand for.
 
+pub(in crate::ddl) mod alter;
+pub(in crate::ddl) mod materialized;
+pub(in crate::ddl) mod options;
+
 use super::constraint::skipping;
 use super::done;
 use super::names::{creation_schema, is_taken, split};
-use super::view_options::changed_options;
 use crate::ddl::names::check_row_type;
 use crate::outcome::Outcome;
 use datafusion::sql::sqlparser::ast::{Ident, Query};
+use options::changed_options;
 use quiver_analyzer::bind::{Binder, Site};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState, SqlType, TableId};
-use quiver_catalog::declared_columns;
-use quiver_cluster::{
+use quiver_catalog::{
     CatalogEdit, Database, Securable, TEMPORARY_ALIAS, TEMPORARY_SCHEMA, TEMPORARY_SCHEMA_NAME, View,
 };
 use quiver_parser::ddl::CreateView;
 use quiver_parser::{folded, text_of};
+use quiver_pg_catalog::declared_columns;
 use quiver_types::without_modifier;
 use quiver_wire::backend::is_told;
 use quiver_wire::notice::Notice;

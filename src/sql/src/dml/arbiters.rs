@@ -7,9 +7,9 @@ use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::sql::sqlparser::ast::{self, ConflictTarget};
 use quiver_analyzer::bind::{Analyzer, Binder, Clause, WriteTarget};
 use quiver_base::{ColumnId, Error, IndexId, Result, SqlState};
-use quiver_catalog::live_columns;
-use quiver_cluster::{ConstraintKind, Index, Table};
+use quiver_catalog::{ConstraintKind, Index, Table};
 use quiver_parser::{IndexTarget, folded, parse_expression};
+use quiver_pg_catalog::live_columns;
 
 /// What a target asks for.
 #[derive(Default)]

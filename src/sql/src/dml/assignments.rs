@@ -12,10 +12,10 @@ use datafusion::sql::sqlparser::ast::{
 };
 use quiver_analyzer::bind::{Analyzer, Binder, Clause, WriteTarget, row_values};
 use quiver_base::{Error, Result, SqlState, TableId};
-use quiver_catalog::live_columns;
-use quiver_cluster::{Table, TriggerEvent};
+use quiver_catalog::{Table, TriggerEvent};
 use quiver_functions::quote_ident;
 use quiver_parser::{bare_select, folded, parse_expression, query_of};
+use quiver_pg_catalog::live_columns;
 use quiver_types::CastContext;
 use std::collections::BTreeMap;
 

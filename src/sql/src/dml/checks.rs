@@ -11,10 +11,11 @@ use datafusion::physical_plan::PhysicalExpr;
 use quiver_analyzer::bind::{Binder, Clause, DomainChecks};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState, SqlType};
-use quiver_catalog::live_columns;
-use quiver_cluster::{ConstraintKind, IndexText, RefusedRow, Table};
+use quiver_catalog::{ConstraintKind, IndexText, Table};
+use quiver_cluster::RefusedRow;
 use quiver_exec::IndexChecks;
 use quiver_parser::parse_expression;
+use quiver_pg_catalog::live_columns;
 use quiver_types::{CastContext, CastStyle, from_datafusion, to_text_array};
 use std::sync::Arc;
 

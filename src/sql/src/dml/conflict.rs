@@ -19,9 +19,10 @@ use datafusion::sql::sqlparser::ast::{OnConflict, OnConflictAction, OnInsert};
 use quiver_analyzer::bind::{Analyzer, Binder, Clause, WriteTarget};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, IndexId, Result, SqlState};
-use quiver_catalog::live_columns;
-use quiver_cluster::{ConflictMode, Prior, RowRef, Table, TriggerEvent};
+use quiver_catalog::{Table, TriggerEvent};
+use quiver_cluster::{ConflictMode, Prior, RowRef};
 use quiver_parser::IndexTarget;
+use quiver_pg_catalog::live_columns;
 
 use quiver_types::from_datafusion;
 use std::collections::HashSet;

@@ -2,7 +2,7 @@
 
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState};
-use quiver_cluster::{ConstraintKind, Database};
+use quiver_catalog::{ConstraintKind, Database};
 
 /// Sets the mode of the named constraints, or of all if none is named. Those that become immediate are checked at once.
 pub(crate) async fn set_constraints(

@@ -6,9 +6,10 @@ use datafusion::common::DFSchema;
 use datafusion::physical_plan::PhysicalExpr;
 use quiver_analyzer::bind::{Binder, Clause};
 use quiver_base::{Result, SqlType, TableId};
-use quiver_catalog::live_columns;
-use quiver_cluster::{Cluster, Column, Database, Table};
+use quiver_catalog::{Column, Database, Table};
+use quiver_cluster::Cluster;
 use quiver_parser::parse_expression;
+use quiver_pg_catalog::live_columns;
 use quiver_types::{CastContext, from_datafusion};
 use std::sync::Arc;
 

@@ -10,9 +10,9 @@ use quiver_analyzer::context::StatementContext;
 use quiver_backends::Backends;
 use quiver_backends::functions::{usable_model, vector_array};
 use quiver_base::{ColumnId, DatabaseId, Error, IndexId, Result, SqlType, TableId, interruptible};
-use quiver_catalog::live_columns;
-use quiver_cluster::{Column, Table};
+use quiver_catalog::{Column, Table};
 use quiver_models::{Embedding, Purpose};
+use quiver_pg_catalog::live_columns;
 use quiver_types::{CastContext, CastStyle, cast_array, from_datafusion};
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -37,7 +37,9 @@ impl EmbeddedColumn {
         place: usize,
         column: &Column,
     ) -> Result<Option<Self>> {
-        let Some(embedding) = quiver_catalog::embedding_of(&binder.database, column) else { return Ok(None) };
+        let Some(embedding) = quiver_pg_catalog::embedding_of(&binder.database, column) else {
+            return Ok(None);
+        };
         let schema = qualified(table, &table.name)?;
         let input = binder.stored_row_expression(&embedding.input, table, &schema, Clause::Generation)?;
         let input = binder.assigned(input, &schema, &SqlType::Text, &column.name, CastContext::Assignment)?;
@@ -139,7 +141,7 @@ pub(super) async fn conflicting_rows(
     rows: &RecordBatch,
 ) -> Result<Option<RecordBatch>> {
     let live = live_columns(table);
-    let is_arbiter = |index: &&quiver_cluster::Index| arbiters.is_empty() || arbiters.contains(&index.id);
+    let is_arbiter = |index: &&quiver_catalog::Index| arbiters.is_empty() || arbiters.contains(&index.id);
     let mut indexes =
         table.indexes.iter().filter(|it| it.unique && it.predicate.is_none()).filter(is_arbiter);
     let keys = indexes.find_map(|index| {

@@ -10,9 +10,10 @@ use datafusion::scalar::ScalarValue;
 use quiver_analyzer::bind::Binder;
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Reservation, Result, RowId, RowStore, ShardId, SqlType, batch_bytes};
-use quiver_catalog::live_columns;
-use quiver_cluster::{Routine, RowRef, ShardReplaced, Table};
+use quiver_catalog::{Routine, Table};
+use quiver_cluster::{RowRef, ShardReplaced};
 use quiver_exec::{ROW_COLUMN, SHARD_COLUMN};
+use quiver_pg_catalog::live_columns;
 use std::sync::Arc;
 
 /// Rows of up to this share of the memory limit are written together.

@@ -27,10 +27,12 @@ use datafusion::sql::sqlparser::ast::{
 };
 use quiver_analyzer::bind::{Analyzer, Binder, Clause, LateBinder, WriteTarget};
 use quiver_analyzer::context::StatementContext;
+use quiver_base::RowLock;
 use quiver_base::{ColumnId, Error, Result, SqlState, SqlType};
-use quiver_catalog::live_columns;
-use quiver_cluster::{RowLock, RowRef, RowRefSet, Table, TriggerEvent};
+use quiver_catalog::{Table, TriggerEvent};
+use quiver_cluster::{RowRef, RowRefSet};
 use quiver_parser::DO_NOTHING;
+use quiver_pg_catalog::live_columns;
 use quiver_types::{CastContext, from_datafusion};
 use std::collections::HashSet;
 use std::sync::Arc;

@@ -11,8 +11,8 @@ use quiver_analyzer::bind::{
     Analyzer, Binder, Insertion, LateBinder, PolicyCheck, PolicyChecks, WriteTarget,
 };
 use quiver_base::{Error, Result, SqlState};
-use quiver_catalog::live_columns;
-use quiver_cluster::Table;
+use quiver_catalog::Table;
+use quiver_pg_catalog::live_columns;
 use std::sync::Arc;
 
 /// The rows that a check is for.

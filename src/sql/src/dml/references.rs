@@ -13,8 +13,9 @@ use keys::{converted, differing, in_order};
 use quiver_analyzer::constraints::{Change, Event};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, Result, SqlState, TableId};
-use quiver_catalog::live_columns;
-use quiver_cluster::{Constraint, Database, ForeignKey, KeyCheck, Referrer, Table};
+use quiver_catalog::{Constraint, Database, ForeignKey, Referrer, Table};
+use quiver_cluster::KeyCheck;
+use quiver_pg_catalog::live_columns;
 use std::sync::Arc;
 
 /// The foreign keys of a table, and those that refer to it. Most tables have none.

@@ -6,7 +6,8 @@ use super::triggers::{AfterRows, BeforeRows};
 use arrow::array::RecordBatch;
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, Result, RowId, ShardId, SqlState};
-use quiver_cluster::{ConflictMode, InsertOutcome, RowRef, Table, TriggerEvent};
+use quiver_catalog::{Table, TriggerEvent};
+use quiver_cluster::{ConflictMode, InsertOutcome, RowRef};
 use std::sync::Arc;
 
 /// The place of a row that an INSTEAD OF trigger has dealt with.

@@ -5,9 +5,9 @@ use datafusion::common::{DFSchema, DFSchemaRef, TableReference};
 use datafusion::sql::sqlparser::ast::{AccessExpr, Expr, Ident, ObjectName, TableFactor};
 use quiver_analyzer::bind::{Binder, WriteTarget, relation_name};
 use quiver_base::{Error, Result, SqlState};
-use quiver_catalog::live_columns;
-use quiver_cluster::{Table, TriggerEvent};
+use quiver_catalog::{Table, TriggerEvent};
 use quiver_parser::folded;
+use quiver_pg_catalog::live_columns;
 use quiver_types::from_datafusion;
 use std::sync::Arc;
 
@@ -85,7 +85,7 @@ pub(super) fn assigned_part(table: &Table, name: &ObjectName) -> Result<(Ident, 
     let is_row = || {
         live_columns(table)
             .iter()
-            .any(|it| it.name == folded(&first) && quiver_cluster::row_within(&it.ty).is_some())
+            .any(|it| it.name == folded(&first) && quiver_catalog::row_within(&it.ty).is_some())
     };
     match path.last() {
         // Released versions accept `table.column`.

@@ -13,8 +13,9 @@ use quiver_analyzer::bind::row_type;
 use quiver_analyzer::constraints::{PendingTriggers, Triggered, WrittenRows};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Result, batch_bytes};
-use quiver_catalog::live_columns;
-use quiver_cluster::{Database, RowRef, Table, Trigger, TriggerEvent, TriggerFiring};
+use quiver_catalog::{Database, Table, Trigger, TriggerEvent, TriggerFiring};
+use quiver_cluster::RowRef;
+use quiver_pg_catalog::live_columns;
 use std::sync::Arc;
 
 /// A function without any of these words, and without a call of another user-defined function, reads and writes no table.
@@ -44,7 +45,7 @@ fn triggered(
         let own = level.triggers.iter().filter(|it| {
             is_of_kind(it) && it.events.contains(&event) && (it.is_per_row || level.id == table.id)
         });
-        let own = own.filter(|it| !quiver_catalog::built_in_triggers::is_idle(it, level, is_set));
+        let own = own.filter(|it| !quiver_pg_catalog::built_in_triggers::is_idle(it, level, is_set));
         triggers.extend(
             own.filter(|it| {
                 is_enabled(ctx, it)

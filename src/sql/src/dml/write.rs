@@ -13,8 +13,9 @@ use arrow::compute::concat;
 use quiver_analyzer::bind::LateBinder;
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, IndexId, Result};
-use quiver_catalog::live_columns;
-use quiver_cluster::{ConflictMode, RowRef, Table, TriggerEvent};
+use quiver_catalog::{Table, TriggerEvent};
+use quiver_cluster::{ConflictMode, RowRef};
+use quiver_pg_catalog::live_columns;
 use std::sync::Arc;
 
 /// The table that a statement names, with what the statement has compiled for it.

@@ -6,7 +6,7 @@ use super::names::{Names, Relation};
 use datafusion::sql::sqlparser::ast::{ArrayElemTypeDef, DataType, Ident, ObjectName};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Result, TextSearchKind};
-use quiver_cluster::{
+use quiver_catalog::{
     Access, BOOTSTRAP_ROLE, ConstraintKind, Database, ObjectKind, Privileges, Protected, Securable,
 };
 use quiver_parser::ddl::{
@@ -220,7 +220,7 @@ impl<'a> Check<'a> {
     fn create_extension(&self, name: &str) -> Result<()> {
         let database = self.access.database();
         let is_trusted =
-            database.open_access || quiver_catalog::extension(name).is_none_or(|it| it.is_trusted);
+            database.open_access || quiver_pg_catalog::extension(name).is_none_or(|it| it.is_trusted);
         if database.extensions.contains_key(name)
             || (is_trusted && self.access.has(Securable::Database, Privileges::CREATE))
         {

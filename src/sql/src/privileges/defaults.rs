@@ -7,7 +7,7 @@ use super::{access, denied, invalid_grant};
 use crate::outcome::Outcome;
 use quiver_analyzer::context::StatementContext;
 use quiver_base::Result;
-use quiver_cluster::{CatalogEdit, ObjectKind, Privileges, Securable};
+use quiver_catalog::{CatalogEdit, ObjectKind, Privileges, Securable};
 use quiver_parser::ddl::DefaultPrivileges;
 use quiver_parser::folded;
 use std::sync::Arc;

@@ -4,7 +4,7 @@
 use super::authorize::Authority;
 use super::names::Names;
 use quiver_base::{Error, Result, SqlState, SqlType, TableId};
-use quiver_cluster::{Access, CatalogEdit, Database, ObjectKind, Privileges, Protected, Securable};
+use quiver_catalog::{Access, CatalogEdit, Database, ObjectKind, Privileges, Protected, Securable};
 use quiver_parser::ddl::Ddl;
 use quiver_types::oids::told_oid;
 use std::collections::BTreeSet;

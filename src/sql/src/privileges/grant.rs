@@ -7,12 +7,12 @@ use crate::outcome::Outcome;
 use datafusion::sql::sqlparser::ast::ObjectName;
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, DatabaseId, Error, Result, SqlState};
-use quiver_catalog::privileges::{functions_in, system_relations_in};
-use quiver_cluster::{
+use quiver_catalog::{
     Access, Acl, AclItem, CatalogEdit, ObjectKind, PUBLIC_ROLE, Privileges, Protected, Securable,
 };
 use quiver_parser::ddl::{Grant, GrantAction, GrantKind, GrantObjects, Grantee};
 use quiver_parser::folded;
+use quiver_pg_catalog::privileges::{functions_in, system_relations_in};
 use quiver_wire::notice::Notice;
 use std::collections::BTreeMap;
 use std::sync::Arc;

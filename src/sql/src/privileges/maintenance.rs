@@ -4,7 +4,7 @@ use super::authorize::Check;
 use super::{access, denied};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Result, SqlState};
-use quiver_cluster::{PredefinedRole, Securable, Table};
+use quiver_catalog::{PredefinedRole, Securable, Table};
 use quiver_parser::MaintenanceCommand;
 use quiver_parser::ddl::ObjectKind;
 use quiver_wire::notice::Notice;

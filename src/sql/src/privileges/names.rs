@@ -5,12 +5,12 @@ use datafusion::sql::sqlparser::ast::{ArrayElemTypeDef, DataType, ObjectName};
 use quiver_analyzer::bind::{RelationName, TypeNames, find_domain, find_type, relation_name};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, INFORMATION_SCHEMA, IndexId, Result, SqlState, TableId, TextSearchKind};
-use quiver_catalog::privileges::{functions_named, protected, system_relation, type_named};
-use quiver_cluster::{
+use quiver_catalog::{
     Access, PG_CATALOG_SCHEMA, PUBLIC_SCHEMA, Privileges, Protected, Securable, TEMPORARY_SCHEMA,
     TEMPORARY_SCHEMA_NAME,
 };
 use quiver_parser::ddl::Routine;
+use quiver_pg_catalog::privileges::{functions_named, protected, system_relation, type_named};
 use quiver_types::oids::told_oid;
 
 /// Resolves names for the current role.

@@ -1,11 +1,11 @@
 //! Ends the open access of a database, and with it every grant to PUBLIC that a database of PostgreSQL does not begin with.
 
-use quiver_catalog::is_of_extension;
-use quiver_catalog::privileges::protected;
-use quiver_cluster::{
+use quiver_catalog::{
     Acl, AclItem, CatalogEdit, Database, ObjectKind, PUBLIC_ROLE, PUBLIC_SCHEMA, Privileges, Schema,
     Securable, Sequence,
 };
+use quiver_pg_catalog::is_of_extension;
+use quiver_pg_catalog::privileges::protected;
 use std::sync::Arc;
 
 /// The edits that go with turning off the open access of `database`. The objects without a stored ACL need none.

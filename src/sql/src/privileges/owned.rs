@@ -6,14 +6,14 @@ use crate::outcome::Outcome;
 use datafusion::sql::sqlparser::ast::{Ident, ObjectName};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState, TextSearchKind};
-use quiver_catalog::privileges::protected;
-use quiver_cluster::{
+use quiver_catalog::{
     Access, Acl, BOOTSTRAP_ROLE, CatalogEdit, Composite, Database, Domain, External, ExternalKind,
     ObjectKind, PUBLIC_ROLE, PredefinedRole, Protected, Role, Routine, Schema, Securable, Sequence, Table,
     TextSearchObject, UserType, View,
 };
 use quiver_parser::admin::RoleSpec;
 use quiver_parser::ddl::{self, Ddl, DropObjects};
+use quiver_pg_catalog::privileges::protected;
 use std::sync::Arc;
 
 /// The most objects that the DETAIL of DROP ROLE names.

@@ -4,7 +4,7 @@ use super::names::Names;
 use quiver_analyzer::bind::Binder;
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState};
-use quiver_cluster::Routine;
+use quiver_catalog::Routine;
 use quiver_parser::ddl::{self, GrantKind, TypeReference};
 use std::sync::Arc;
 

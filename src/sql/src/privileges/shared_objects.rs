@@ -3,7 +3,7 @@
 use super::{access, denied};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState};
-use quiver_cluster::Database;
+use quiver_catalog::Database;
 use quiver_parser::admin::RoleSpec;
 use std::sync::Arc;
 

@@ -7,7 +7,7 @@ use super::value::fields_of;
 use quiver_analyzer::bind::{declared_callee, result_columns};
 use quiver_analyzer::context::{CallKind, Callee, StatementContext};
 use quiver_base::{Result, SqlState, SqlType};
-use quiver_cluster::{Language, Routine};
+use quiver_catalog::{Language, Routine};
 use quiver_parser::plpgsql::{Action, Block, Sql, Step};
 use std::sync::Arc;
 

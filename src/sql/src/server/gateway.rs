@@ -3,7 +3,7 @@
 
 use super::listener::Server;
 use quiver_base::{Error, Result, Secret, SqlState};
-use quiver_cluster::{Catalog, Database};
+use quiver_catalog::{Catalog, Database};
 use quiver_wire::client::{Client, Login};
 use quiver_wire::connection::Encryption;
 use quiver_wire::tls::Tls;

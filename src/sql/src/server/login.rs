@@ -3,7 +3,8 @@
 use super::listener::Server;
 use super::startup::Startup;
 use quiver_base::{Error, Result, SqlState};
-use quiver_cluster::{Access, Catalog, Cluster, Database, Privileges, Role, Securable};
+use quiver_catalog::{Access, Catalog, Database, Privileges, Role, Securable};
+use quiver_cluster::Cluster;
 use quiver_wire::connection::Connection;
 use quiver_wire::frontend::{Body, Message, violation};
 use quiver_wire::hba::{Candidate, Method};

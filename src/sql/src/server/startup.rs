@@ -8,7 +8,7 @@ use crate::session::{Follower, Session};
 use bytes::Bytes;
 use quiver_backends::{Identity, NO_ROLE, set_role};
 use quiver_base::{Error, Result, Secret, SqlState};
-use quiver_cluster::{BOOTSTRAP_ROLE, Catalog, Database, Role};
+use quiver_catalog::{BOOTSTRAP_ROLE, Catalog, Database, Role};
 use quiver_settings::{Holder, SetScope, Settings};
 use quiver_wire::backend;
 use quiver_wire::client::Login;

@@ -6,8 +6,9 @@
 use super::Session;
 use super::transaction::Block;
 use crate::session::prepared::Announced;
+use quiver_base::Cut;
 use quiver_base::{Error, Result, Timestamp};
-use quiver_cluster::{Cut, Txn};
+use quiver_cluster::Txn;
 use quiver_parser::session_command::{TransactionModes, isolation_named};
 use quiver_settings::CarriedSettings;
 use quiver_wire::connection::Connection;

@@ -7,7 +7,8 @@
 use super::Session;
 use super::guard::{Watch, guarded};
 use quiver_base::{DatabaseId, Error, IndexId, Result, SqlState};
-use quiver_cluster::{CatalogEdit, Cluster, ConstraintKind, Database, NewIndex, Table, Txn, TxnOptions};
+use quiver_catalog::{CatalogEdit, ConstraintKind, Database, Table};
+use quiver_cluster::{Cluster, NewIndex, Txn, TxnOptions};
 use quiver_wire::connection::Connection;
 use quiver_wire::notice::Notice;
 use std::collections::BTreeSet;

@@ -2,7 +2,7 @@
 //! answers everything, and a node that follows cannot write. So a look at the words will do.
 
 use quiver_base::DatabaseId;
-use quiver_cluster::{Catalog, Routine};
+use quiver_catalog::{Catalog, Routine};
 use quiver_functions::Properties;
 
 /// With these a statement begins that may be answered here.

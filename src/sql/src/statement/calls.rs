@@ -17,7 +17,7 @@ use datafusion::sql::sqlparser::ast;
 use quiver_analyzer::bind::{Binder, BoundCall, BoundQuery, callee_of, has_call, has_subquery};
 use quiver_analyzer::context::{CallKind, Callee, ParamValue, StatementContext};
 use quiver_base::{Error, Result, SqlType};
-use quiver_cluster::{Routine, Table};
+use quiver_catalog::{Routine, Table};
 use quiver_functions::Properties;
 use quiver_parser::{folded, idents, plpgsql};
 use quiver_types::{from_datafusion, only_value};

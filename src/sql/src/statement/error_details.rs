@@ -2,8 +2,8 @@
 
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, SqlState};
-use quiver_catalog::live_columns;
-use quiver_cluster::{Database, Privileges, Table};
+use quiver_catalog::{Database, Privileges, Table};
+use quiver_pg_catalog::live_columns;
 
 /// The error as the current role may see it.
 pub(crate) fn without_hidden_values(ctx: &StatementContext<'_>, error: Error) -> Error {

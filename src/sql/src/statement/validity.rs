@@ -4,7 +4,7 @@
 use super::Plan;
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{MemoryBudget, Result};
-use quiver_cluster::Definitions;
+use quiver_catalog::Definitions;
 use std::sync::Arc;
 
 /// The state of the session in which a plan was last found to be current.

@@ -9,7 +9,7 @@ use crate::ddl::qualified_name;
 use quiver_backends::functions::usable_model;
 use quiver_backends::{Backends, EmbeddingStatus, SessionInfo};
 use quiver_base::{ColumnId, Error, Result, TableId, interruptible};
-use quiver_cluster::Access;
+use quiver_catalog::Access;
 use quiver_functions::quote_ident;
 use quiver_models::{Definition, Embedding, Purpose};
 use quiver_wire::outgoing::{Outgoing, Parameter, Row};
@@ -130,7 +130,7 @@ impl Worker {
         let (catalog, database) = (self.host.shared.cluster.catalog(), self.host.database()?);
         let found = database.tables.get(&self.table).and_then(|table| {
             let column = table.columns.iter().find(|it| it.id == self.column)?;
-            Some((table, column, quiver_catalog::embedding_of(&database, column)?))
+            Some((table, column, quiver_pg_catalog::embedding_of(&database, column)?))
         });
         let Some((table, column, embedding)) = found else { return Ok(RETRY_MIN) };
         let model = Arc::new(usable_model(

@@ -1,7 +1,7 @@
 //! Describes the local columns of a table, and writes the statements with which workers change rows by their keys.
 
 use quiver_base::{Result, TableId};
-use quiver_cluster::{Trigger, TriggerFiring};
+use quiver_catalog::{Trigger, TriggerFiring};
 use quiver_functions::quote_ident;
 use quiver_wire::outgoing::{Outgoing, Parameter};
 

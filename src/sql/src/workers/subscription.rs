@@ -24,7 +24,7 @@ use crate::publisher::Publisher;
 use progress::Progress;
 use quiver_backends::{SubscriptionStatus, show_lsn};
 use quiver_base::{Error, Result, SqlState};
-use quiver_cluster::{BOOTSTRAP_ROLE, External, Subscription};
+use quiver_catalog::{BOOTSTRAP_ROLE, External, Subscription};
 use quiver_functions::quote_ident;
 use quiver_wire::outgoing::Outgoing;
 use std::sync::Arc;

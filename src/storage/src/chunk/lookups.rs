@@ -1,8 +1,8 @@
 //! Indexes over rows in memory: the codes that a segment would have in a file, made once that is worth it.
 
 use super::Chunk;
-use crate::lookup::{Coded, LookupBuilder, LookupIndex, Lookups};
-use crate::ordered::{OrderBuilder, OrderIndex, Orders};
+use crate::indexes::lookup::{Coded, LookupBuilder, LookupIndex, Lookups};
+use crate::indexes::ordered::{OrderBuilder, OrderIndex, Orders};
 use crate::{LookupCode, LookupDef, LookupKind, OrderDef, TableLayout};
 use quiver_base::Result;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -75,7 +75,7 @@ impl Chunk {
 mod tests {
     use super::LOOKS_PER_INDEX;
     use crate::chunk::{Born, Chunk};
-    use crate::lookup::{Allowed, Constraint, candidates};
+    use crate::indexes::lookup::{Allowed, Constraint, candidates};
     use crate::testing::{KEY, Row, layout, rows};
     use arrow::array::{ArrayRef, Int64Array};
     use quiver_base::{MemoryBudget, Timestamp};

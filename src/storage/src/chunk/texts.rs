@@ -2,7 +2,7 @@
 //! each text is tokenized once.
 
 use super::Chunk;
-use crate::text_index::{Reused, TextBuild, TextFile};
+use crate::indexes::text_index::{Reused, TextBuild, TextFile};
 use crate::{TableLayout, TextIndexDef};
 use parking_lot::Mutex;
 use quiver_base::{IndexId, Result};

@@ -1,5 +1,6 @@
 //! Stored columns by column id, and their conversion to what today's layout says they are.
 
+pub(crate) mod few_rows;
 pub(crate) mod numerics;
 
 use self::numerics::converted;

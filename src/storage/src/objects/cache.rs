@@ -4,9 +4,9 @@
 
 use super::remote::RemoteStore;
 use super::{ObjectRef, Objects, Store};
-use crate::block_lru::Access;
-use crate::disk_blocks::DiskBlocks;
-use crate::open_files::{IdleMin, OpenFiles};
+use crate::caches::block_lru::Access;
+use crate::caches::disk_blocks::DiskBlocks;
+use crate::caches::open_files::{IdleMin, OpenFiles};
 use parking_lot::Mutex;
 use quiver_base::Result;
 use quiver_index::Mapped;

@@ -1,7 +1,7 @@
 //! The rows of a part that a search may return: those that its snapshot sees and that pass its filter.
 
 use super::SearchStats;
-use crate::filter_cache::FilterCache;
+use crate::caches::filter_cache::FilterCache;
 use crate::snapshot::part::Part;
 use crate::snapshot::{Snapshot, passing};
 use crate::visibility::Alive;

@@ -2,7 +2,7 @@
 //! rows that pass, and the work that earlier searches have spent without a bitmap.
 
 use super::filter_key;
-use crate::filter_cache::FilterCache;
+use crate::caches::filter_cache::FilterCache;
 use crate::snapshot::Snapshot;
 use crate::snapshot::part::Part;
 use crate::{Allowed, Constraint, RowFilter, TableLayout};

@@ -3,8 +3,8 @@
 
 use super::{Hit, Search};
 use crate::VectorForm;
-use crate::lookup::listed_keys;
-use crate::sealed::Sealed;
+use crate::indexes::lookup::listed_keys;
+use crate::version::sealed::Sealed;
 use crate::visibility::Alive;
 use quiver_base::Result;
 use quiver_index::{RowSet, VectorIndex, VectorIndexKind};

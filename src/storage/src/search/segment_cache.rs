@@ -4,8 +4,8 @@ use super::parallel::side_by_side_if_long;
 use super::remote::{Blob, RemoteAnswer, RemoteQuery, ScanSegment, SegmentRequest};
 use super::{Hit, RemoteTextQuery, SearchResult, SearchStats, TextQuery, VectorQuery, compare_hits};
 use crate::objects::ObjectRef;
-use crate::sealed::Sealed;
 use crate::segment::is_ranged;
+use crate::version::sealed::Sealed;
 use crate::visibility::Alive;
 use crate::{
     ColumnDef, ComputedVectors, Indexed, Locator, RowBatch, SegmentMeta, ShardWrite, Snapshot, StorageEnv,

@@ -1,7 +1,7 @@
 //! Rows of one column of a data file, by way of the cache of decoded blocks.
 
 use super::data_file::DataFile;
-use crate::column_cache::{BlockKey, ColumnCache};
+use crate::caches::column_cache::{BlockKey, ColumnCache};
 use arrow::array::{Array, ArrayRef, UInt32Array, new_empty_array};
 use arrow::compute::{concat, interleave, take};
 use hashbrown::HashMap;

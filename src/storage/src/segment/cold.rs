@@ -5,7 +5,7 @@ use super::cold_vectors::ColdVectors;
 use super::parts::named;
 use super::remote_object::{Reading, RemoteObject};
 use super::{Segment, SegmentMeta, unique_path};
-use crate::block_lru::Access;
+use crate::caches::block_lru::Access;
 use crate::io_threads::overlapped;
 use crate::objects::ObjectRef;
 use crate::{Indexed, JobControl, TableLayout, VectorForm, VectorIndexDef};

@@ -4,11 +4,11 @@
 use super::remote_object::Reading;
 use super::{KeyMatch, Segment};
 use crate::KeyDef;
-use crate::block_lru::Access;
-use crate::key::key_hash;
-use crate::lookup::key_index::{HASH_BYTES, POSITION_BYTES, entry_ranges};
+use crate::caches::block_lru::Access;
+use crate::indexes::lookup::key_index::{HASH_BYTES, POSITION_BYTES, entry_ranges};
 use crate::objects::ObjectRef;
 use parquet::file::metadata::KeyValue;
+use quiver_base::key::key_hash;
 use quiver_base::{Error, Result};
 use std::ops::Range;
 

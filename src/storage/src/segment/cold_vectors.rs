@@ -6,7 +6,7 @@ use super::cold_rows::POINT_ROWS_MAX;
 use super::parts::named;
 use super::remote_object::{Reading, RemoteObject};
 use crate::StorageEnv;
-use crate::block_lru::Access;
+use crate::caches::block_lru::Access;
 use crate::lazy::Lazy;
 use crate::objects::ObjectRef;
 use arrow::buffer::NullBuffer;

@@ -1,7 +1,7 @@
 //! The fields of documents that filters have extracted from a segment. They lie in the cache of decoded columns beside the stored ones.
 
 use super::Segment;
-use crate::column_cache::BlockKey;
+use crate::caches::column_cache::BlockKey;
 use crate::{DocumentField, TableLayout};
 use arrow::array::{Array, ArrayRef};
 use parking_lot::Mutex;

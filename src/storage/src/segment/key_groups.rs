@@ -3,9 +3,9 @@
 
 use super::Segment;
 use crate::TableLayout;
-use crate::key::KeyEncoder;
 use arrow::array::ArrayRef;
 use hashbrown::HashMap;
+use quiver_base::key::KeyEncoder;
 use quiver_base::{ColumnId, Error, Reservation, Result, SqlState};
 use std::ops::Range;
 use std::sync::Arc;

@@ -1,8 +1,8 @@
 //! What a manifest says of one segment. Names objects; opens none.
 
 use crate::LookupCode;
+use crate::indexes::ordered::ORDERED;
 use crate::objects::ObjectRef;
-use crate::ordered::ORDERED;
 use crate::segment::{RowIds, index_of_graph, places};
 use quiver_base::{ColumnId, IndexId, SegmentId, Timestamp};
 use serde::{Deserialize, Serialize};

@@ -11,17 +11,17 @@ use super::source::Source;
 use super::vector_spill::VectorSpill;
 use super::{DeletesRef, LookupFile, Segment, deletes, is_text_file, stored, unique_path};
 use crate::chunk::code_cache::ColumnCodes;
-use crate::key::{KeyEncoder, key_hash};
-use crate::lookup::key_index::{KeyIndex, KeyIndexBuilder};
-use crate::lookup::{LookupBuilder, LookupIndex};
+use crate::indexes::lookup::key_index::{KeyIndex, KeyIndexBuilder};
+use crate::indexes::lookup::{LookupBuilder, LookupIndex};
+use crate::indexes::ordered::{ORDERED, OrderBuilder, OrderIndex};
 use crate::objects::{ObjectRef, ObjectWriter};
-use crate::ordered::{ORDERED, OrderBuilder, OrderIndex};
 use crate::vectors::sparse_vector;
 use crate::{
     Building, ColumnDef, ComputedVectors, Indexed, JobControl, KeyDef, LookupCode, LookupDef, OrderDef,
     TableLayout, VectorForm, VectorIndexDef,
 };
 use arrow::array::{Array, ArrayRef, AsArray};
+use quiver_base::key::{KeyEncoder, key_hash};
 use quiver_base::{ColumnId, Error, IndexId, Result, ShardId, SqlState, Timestamp};
 use quiver_index::{
     BuildControl, Earlier, HnswGraph, SparseBuilder, VectorColumn, VectorIndex, VectorIndexKind,

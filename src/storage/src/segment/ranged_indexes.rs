@@ -3,9 +3,11 @@
 use super::parts::named;
 use super::remote_object::{Reading, RemoteObject};
 use super::{LookupFile, Segment, SegmentMeta};
-use crate::block_lru::Access;
+use crate::caches::block_lru::Access;
+use crate::indexes::ranged::{
+    Block, BlockSource, OUTLINE_COLUMN, OUTLINE_SUFFIX, RangedFile, if_memory_allows,
+};
 use crate::objects::ObjectRef;
-use crate::ranged::{Block, BlockSource, OUTLINE_COLUMN, OUTLINE_SUFFIX, RangedFile, if_memory_allows};
 use quiver_base::{Error, Result};
 use quiver_index::Mapped;
 use std::ops::Range;

@@ -3,9 +3,9 @@
 use super::Segment;
 use super::parts::named;
 use crate::StorageEnv;
-use crate::block_lru::{Access, BlockId};
+use crate::caches::block_lru::{Access, BlockId};
+use crate::objects::range_cache::{Claim, Lookup};
 use crate::objects::{ObjectRef, RemoteReads};
-use crate::range_cache::{Claim, Lookup};
 use parking_lot::Mutex;
 use quiver_base::Result;
 use quiver_index::Mapped;

@@ -2,8 +2,8 @@
 
 use super::parts::named;
 use super::{LookupFile, Segment, unique_path};
+use crate::indexes::text_index::{Reused, TextBuild, TextFile};
 use crate::objects::ObjectRef;
-use crate::text_index::{Reused, TextBuild, TextFile};
 use crate::{JobControl, LookupCode, SegmentMeta, TableLayout, TextIndexDef};
 use quiver_base::{ColumnId, Error, IndexId, Result, ShardId};
 use quiver_index::bm25::{Excerpt, QueryTerms};

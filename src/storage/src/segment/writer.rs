@@ -13,11 +13,10 @@ use super::{
 };
 use crate::columns::numerics::released_type;
 use crate::columns::{column_ids, conform};
-use crate::key::{KeyEncoder, key_hash};
-use crate::lookup::LookupBuilder;
-use crate::lookup::key_index::KeyIndexBuilder;
+use crate::indexes::lookup::LookupBuilder;
+use crate::indexes::lookup::key_index::KeyIndexBuilder;
+use crate::indexes::ordered::{ORDERED, OrderBuilder};
 use crate::objects::ObjectRef;
-use crate::ordered::{ORDERED, OrderBuilder};
 use crate::{ColumnDef, KeyDef, LookupCode, LookupDef, OrderDef, SegmentMeta, StorageEnv, TableLayout};
 use arrow::array::{ArrayRef, AsArray, Int64Array};
 use arrow::datatypes::{DataType, Field, Float32Type, Float64Type, Schema, SchemaRef};
@@ -26,6 +25,7 @@ use parquet::basic::{Compression, ZstdLevel};
 use parquet::file::metadata::KeyValue;
 use parquet::file::properties::{EnabledStatistics, WriterProperties};
 use parquet::schema::types::ColumnPath;
+use quiver_base::key::{KeyEncoder, key_hash};
 use quiver_base::{
     ColumnId, Error, FIELD_ID_KEY, Reservation, Result, RowId, SegmentId, ShardId, SqlState, Timestamp,
 };

@@ -2,7 +2,7 @@
 
 use super::Shard;
 use crate::StorageEnv;
-use crate::policy::Pace;
+use crate::jobs::policy::Pace;
 use quiver_base::Timestamp;
 use std::time::{Duration, Instant};
 

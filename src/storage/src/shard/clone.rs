@@ -3,9 +3,9 @@
 use super::Shard;
 use crate::chunk::{Born, Chunk};
 use crate::frame::Format;
-use crate::ranged::OUTLINE_COLUMN;
-use crate::sealed::Sealed;
+use crate::indexes::ranged::OUTLINE_COLUMN;
 use crate::segment::{cold_lists_id, index_of_graph};
+use crate::version::sealed::Sealed;
 use crate::version::{Staged, Version};
 use crate::{ObjectRef, RowBatch, SegmentMeta, ShardWrite, StorageEnv};
 use quiver_base::{ColumnId, Error, IndexId, Result, RowId, SegmentId, ShardId, Timestamp, TxnId};

@@ -2,8 +2,9 @@
 
 use super::{Local, Shard};
 use crate::Publish;
-use crate::gc::{self, Retired};
 use crate::version::Version;
+use crate::version::gc;
+use crate::version::gc::Retired;
 use quiver_base::{Result, Timestamp};
 use std::collections::HashSet;
 

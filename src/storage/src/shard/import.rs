@@ -2,9 +2,9 @@
 
 use super::Shard;
 use crate::chunk::{Born, Chunk};
-use crate::job::{Job, JobControl, JobInput, JobKind};
-use crate::publish::Change;
-use crate::run::Run;
+use crate::jobs::job::{Job, JobControl, JobInput, JobKind};
+use crate::jobs::publish::Change;
+use crate::jobs::run::Run;
 use crate::version::{Staged, Version};
 use crate::{Publish, ShardWrite, TableLayout};
 use quiver_base::{Error, Result, SqlState, Timestamp, TxnId};

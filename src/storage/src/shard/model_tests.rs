@@ -3,11 +3,11 @@
 #![allow(clippy::unwrap_used)] // tests
 
 use super::*;
-use crate::gc;
 use crate::objects::{LocalFs, RealFs};
 use crate::testing::{
     DIM, EXTRA, EXTRA_MISSING, Halved, KEY, KeyBetween, Row, VECTOR, layout, rows, wide_layout,
 };
+use crate::version::gc;
 use crate::{Indexed, Objects, RowFilter, ScanRequest, StorageOptions, VectorIndexDef, VectorQuery};
 use arrow::array::{Array, ArrayRef, AsArray, Int64Array};
 use arrow::datatypes::{Float32Type, Int64Type};

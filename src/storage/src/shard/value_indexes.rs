@@ -2,9 +2,9 @@
 
 use super::Shard;
 use crate::TableLayout;
-use crate::job::{Job, JobInput, JobKind};
-use crate::run::{wanted_lookups, wanted_orders, wanted_texts};
-use crate::sealed::Sealed;
+use crate::jobs::job::{Job, JobInput, JobKind};
+use crate::jobs::run::{wanted_lookups, wanted_orders, wanted_texts};
+use crate::version::sealed::Sealed;
 use quiver_base::IndexId;
 
 impl Shard {

@@ -2,11 +2,11 @@
 
 use super::part::Part;
 use crate::filter::all_constraints;
-use crate::lookup::{
+use crate::indexes::lookup::{
     Candidates, Coded, ROWS_PER_CANDIDATE, candidates, count_candidates, listed_keys, term_index,
 };
+use crate::indexes::ordered::{KeyRanges, OrderIndex};
 use crate::objects::ObjectRef;
-use crate::ordered::{KeyRanges, OrderIndex};
 use crate::{
     Allowed, Constraint, LexemeFilter, LookupDef, OrderDef, RowFilter, ScoreFilter, Segment, TableLayout,
 };

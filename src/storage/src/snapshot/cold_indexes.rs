@@ -3,8 +3,8 @@
 use super::candidates::IndexedFilter;
 use super::part::Part;
 use super::{ScanRequest, Snapshot};
+use crate::indexes::ranged::if_memory_allows;
 use crate::io_threads::overlapped;
-use crate::ranged::if_memory_allows;
 use crate::{IndexScan, OrderDef, RowFilter, Segment, TableLayout};
 use quiver_base::{ColumnId, Result};
 use std::ops::Range;

@@ -1,7 +1,7 @@
 //! The first rows in an index's order: entries are read from where the order begins until enough of their rows are visible and pass the filter.
 
 use super::{Locator, Snapshot};
-use crate::ordered::cursor::{Cursor, Rank, Rest, Run};
+use crate::indexes::ordered::cursor::{Cursor, Rank, Rest, Run};
 use crate::{IndexScan, RowFilter};
 use arrow::array::Array;
 use quiver_base::{Error, Result, RowId, check_interrupts};

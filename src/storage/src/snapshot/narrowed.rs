@@ -4,7 +4,7 @@ use super::Snapshot;
 use super::part::Part;
 use crate::RowBatch;
 use crate::chunk::{Born, Chunk};
-use crate::sealed::Sealed;
+use crate::version::sealed::Sealed;
 use crate::visibility::Alive;
 use quiver_base::{MemoryBudget, Timestamp};
 use std::sync::{Arc, OnceLock};

@@ -2,14 +2,14 @@
 
 use crate::chunk::Chunk;
 use crate::columns::{batch_of, schema_of};
-use crate::key::{KeyEncoder, key_hash};
+use crate::indexes::ordered::OrderIndex;
 use crate::memtable::{ChunkRows, MemChunk};
-use crate::ordered::OrderIndex;
-use crate::sealed::Sealed;
+use crate::version::sealed::Sealed;
 use crate::visibility::Alive;
 use crate::{ColumnDef, KeyDef, OrderDef, TableLayout};
 use arrow::array::ArrayRef;
 use arrow::record_batch::RecordBatch;
+use quiver_base::key::{KeyEncoder, key_hash};
 use quiver_base::{ColumnId, Error, Result, RowId, Timestamp};
 use std::borrow::Cow;
 use std::ops::Range;

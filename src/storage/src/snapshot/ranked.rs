@@ -4,7 +4,7 @@ use super::candidates::{IndexedFilter, coded};
 use super::cold_indexes::prefetch_candidates;
 use super::scan::{evaluate, passing};
 use super::{Locator, Snapshot};
-use crate::lookup::{map_excerpts, of_float, term_index};
+use crate::indexes::lookup::{map_excerpts, of_float, term_index};
 use crate::{LookupDef, RowFilter, TableLayout};
 use arrow::array::BinaryArray;
 use quiver_base::{Result, RowId, check_interrupts};

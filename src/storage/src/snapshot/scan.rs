@@ -5,7 +5,7 @@ use super::cold_indexes::prefetch_candidates;
 use super::part::Part;
 use super::{Locator, ScanBatch, ScanPart, ScanRequest, Snapshot};
 use crate::filter::Matched;
-use crate::lookup::{near_candidates, partition_key_candidates};
+use crate::indexes::lookup::{near_candidates, partition_key_candidates};
 use crate::visibility::Alive;
 use crate::{FieldFilter, RowFilter, Segment, TableLayout, batch_of};
 use arrow::array::{Array, UInt32Array};

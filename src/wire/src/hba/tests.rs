@@ -18,7 +18,7 @@ fn catalog() -> Catalog {
     for (id, name) in [(1, "staff"), (2, "boss"), (3, "guest")] {
         let mut role = Role::new(id, name);
         if name == "boss" {
-            role.member_of.push(quiver_cluster::Membership {
+            role.member_of.push(quiver_catalog::Membership {
                 id: 9,
                 role: 1,
                 grantor: 10,
@@ -27,7 +27,7 @@ fn catalog() -> Catalog {
                 set: true,
             });
         }
-        catalog = catalog.with_edits(&[quiver_cluster::CatalogEdit::PutRole(Arc::new(role))]);
+        catalog = catalog.with_edits(&[quiver_catalog::CatalogEdit::PutRole(Arc::new(role))]);
     }
     catalog
 }

@@ -12,7 +12,7 @@ use datafusion::common::DFSchema;
 use datafusion::logical_expr::utils::{conjunction, disjunction};
 use datafusion::logical_expr::{Expr, LogicalPlan, lit};
 use quiver_base::{Error, Result, SqlState};
-use quiver_cluster::{Access, Policy, PolicyCommand, PolicyCondition, Table};
+use quiver_catalog::{Access, Policy, PolicyCommand, PolicyCondition, Table};
 use quiver_parser::parse_expression;
 use std::sync::Arc;
 

@@ -7,9 +7,9 @@ use crate::bind::names::relations::RelationName;
 use crate::bind::reads::Relation;
 use parking_lot::Mutex;
 use quiver_base::{ColumnId, Error, INFORMATION_SCHEMA, Result, TableId};
-use quiver_catalog::live_columns;
-use quiver_catalog::privileges::{require_function, require_sequence_value, require_system_relation};
-use quiver_cluster::{Access, Column, PG_CATALOG_SCHEMA, Privileges, Securable, Table};
+use quiver_catalog::{Access, Column, PG_CATALOG_SCHEMA, Privileges, Securable, Table};
+use quiver_pg_catalog::live_columns;
+use quiver_pg_catalog::privileges::{require_function, require_sequence_value, require_system_relation};
 use std::sync::Arc;
 
 /// What a statement needs in order to run. All binders of the statement share it.

@@ -12,7 +12,7 @@ use crate::bind::types::params::Params;
 use datafusion::common::TableReference;
 use datafusion::logical_expr::LogicalPlan;
 use quiver_base::{Error, Result, SqlState, TableId};
-use quiver_cluster::{PolicyCommand, Table, View};
+use quiver_catalog::{PolicyCommand, Table, View};
 use quiver_types::from_datafusion;
 use std::sync::Arc;
 

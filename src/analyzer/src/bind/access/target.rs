@@ -14,9 +14,9 @@ use datafusion::common::{DFSchema, TableReference};
 use datafusion::logical_expr::{Expr, LogicalPlan, lit};
 use quiver_base::{Error, Result, SqlState};
 
-use quiver_catalog::simple_views::SimpleView;
-use quiver_cluster::{CheckOption, Table, TriggerEvent, View};
+use quiver_catalog::{CheckOption, Table, TriggerEvent, View};
 use quiver_exec::{CollectionTable, ROW_COLUMN, SHARD_COLUMN};
+use quiver_pg_catalog::simple_views::SimpleView;
 use quiver_types::from_datafusion;
 use std::sync::Arc;
 

@@ -11,8 +11,8 @@ use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::logical_expr::utils::disjunction;
 use datafusion::logical_expr::{Expr, LogicalPlan, lit};
 use quiver_base::{Error, IndexId, Result};
-use quiver_catalog::live_columns;
-use quiver_cluster::PolicyCommand;
+use quiver_catalog::PolicyCommand;
+use quiver_pg_catalog::live_columns;
 use quiver_types::{from_datafusion, to_datafusion};
 use std::sync::Arc;
 

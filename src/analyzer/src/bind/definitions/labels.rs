@@ -10,7 +10,7 @@ use arrow::array::{ArrayRef, StringArray};
 use datafusion::sql::sqlparser::ast::{Expr, Value, ValueWithSpan, VisitMut, VisitorMut};
 use datafusion::sql::sqlparser::tokenizer::Span;
 use quiver_base::SqlType;
-use quiver_cluster::Database;
+use quiver_catalog::Database;
 use quiver_types::{CastStyle, from_text, to_text_array};
 use std::collections::HashMap;
 use std::ops::ControlFlow;

@@ -8,7 +8,7 @@ use datafusion::sql::sqlparser::ast::{
     self, ArrayElemTypeDef, DataType, Expr, TableFactor, VisitMut, VisitorMut,
 };
 use quiver_base::{TableId, split_name};
-use quiver_cluster::Database;
+use quiver_catalog::Database;
 use quiver_functions::quote_ident;
 use quiver_parser::{visit_relation_constants, visit_text_search_names};
 use std::ops::ControlFlow;

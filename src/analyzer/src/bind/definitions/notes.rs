@@ -10,7 +10,7 @@ use crate::bind::names::scope::{Item, Reference, Relation, Source};
 use datafusion::sql::sqlparser::ast::{Ident, ObjectName, TableAlias, TableFactor};
 use datafusion::sql::sqlparser::tokenizer::Span;
 use quiver_base::{ColumnId, RecordType, Result, SqlType, TableId};
-use quiver_catalog::live_columns;
+use quiver_pg_catalog::live_columns;
 use quiver_types::oids::{relation_of_row_type, told_oid};
 use std::collections::HashMap;
 

@@ -1,8 +1,8 @@
 //! The objects that a definition can need, by id, and what a change of the catalog makes of them.
 
 use quiver_base::{ColumnId, IndexId, SqlType, TableId};
-use quiver_catalog::live_columns;
-use quiver_cluster::{Composite, Database};
+use quiver_catalog::{Composite, Database};
+use quiver_pg_catalog::live_columns;
 use quiver_types::oids::{enum_of, relation_of_row_type, row_type};
 
 /// An object of a database.

@@ -12,9 +12,9 @@ use datafusion::sql::sqlparser::ast::{
 };
 use datafusion::sql::sqlparser::tokenizer::Span;
 use quiver_base::{ColumnId, SqlType};
-use quiver_catalog::vector_function;
 use quiver_functions::quote_ident;
 use quiver_parser::{column_name, folded, idents, parse_expression, row_call};
+use quiver_pg_catalog::vector_function;
 use quiver_types::oids::told_oid;
 use quiver_types::without_modifier;
 use std::ops::ControlFlow;

@@ -8,7 +8,7 @@ use datafusion::common::DFSchema;
 use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast::{self, AccessExpr, Subscript};
 use quiver_base::{Error, Result, SqlState, SqlType};
-use quiver_cluster::Column;
+use quiver_catalog::Column;
 use quiver_functions::{Step, assign_part};
 use quiver_parser::folded;
 use quiver_types::{CastContext, is_integer};

@@ -186,7 +186,7 @@ impl Analyzer<'_> {
             return Ok(value);
         }
         let mut call = Call::of(node)?;
-        if let Some(name) = quiver_catalog::vector_function(&self.binder.database, &node.name) {
+        if let Some(name) = quiver_pg_catalog::vector_function(&self.binder.database, &node.name) {
             call.name = folded(name);
         }
         let analyzed = match &node.args {

@@ -23,7 +23,7 @@ impl Analyzer<'_> {
         let types = self.binder.type_names();
         let to = types.sql_type(written)?;
         // The row type of a table changes with the table.
-        if quiver_cluster::row_within(&to)
+        if quiver_catalog::row_within(&to)
             .is_some_and(|oid| !self.binder.database.composites.contains_key(&oid))
         {
             self.binder.reads.note_all();

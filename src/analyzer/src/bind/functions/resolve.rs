@@ -7,7 +7,7 @@ use datafusion::common::ScalarValue;
 use datafusion::logical_expr::expr::Placeholder;
 use datafusion::logical_expr::{Expr, ScalarUDF};
 use quiver_base::{Error, Result, SqlState, SqlType};
-use quiver_cluster::row_within;
+use quiver_catalog::row_within;
 use quiver_functions::{exact, extension_function};
 use quiver_types::catalog::{ANY, Choice, Signature, chosen_function, chosen_operator, is_open};
 use quiver_types::oids::{type_among, type_of_oid, type_oid};

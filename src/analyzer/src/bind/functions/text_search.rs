@@ -12,7 +12,7 @@ use arrow::array::Int64Array;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{Expr, ScalarUDF, Volatility};
 use quiver_base::{Error, Result, SqlType};
-use quiver_cluster::TextSearchObjects;
+use quiver_catalog::TextSearchObjects;
 use quiver_functions::text_search::{Objects, over_query, with_objects};
 use quiver_functions::{Function, exact};
 use quiver_text::{Configuration, Dictionary, TokenType};

@@ -10,7 +10,7 @@ use datafusion::common::ExprSchema;
 use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast::Ident;
 use quiver_base::{Error, Result, SqlState};
-use quiver_catalog::live_columns;
+use quiver_pg_catalog::live_columns;
 
 use quiver_parser::folded;
 use std::sync::Arc;

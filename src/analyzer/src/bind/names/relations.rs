@@ -2,7 +2,7 @@
 
 use datafusion::sql::sqlparser::ast::ObjectName;
 use quiver_base::{Error, Result, SqlState};
-use quiver_cluster::{Database, Sequence, Table, View};
+use quiver_catalog::{Database, Sequence, Table, View};
 use quiver_parser::folded;
 use std::sync::Arc;
 

@@ -10,7 +10,7 @@ use datafusion::common::{Column, ExprSchema, TableReference, internal_datafusion
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast::{Query, WindowSpec};
-use quiver_cluster::{Table, View};
+use quiver_catalog::{Table, View};
 use quiver_exec::{LockedScan, ROW_COLUMN, SHARD_COLUMN, TABLE_COLUMN};
 use quiver_parser::cut;
 use std::sync::Arc;

@@ -4,9 +4,9 @@ use super::relations::{RelationName, relation_name};
 use crate::bind::definitions::Object;
 use datafusion::sql::sqlparser::ast::{ArrayElemTypeDef, DataType};
 use quiver_base::{Error, RecordType, Result, SqlType};
-use quiver_catalog::live_columns;
-use quiver_cluster::{Composite, Database, Domain, UserType, row_within};
+use quiver_catalog::{Composite, Database, Domain, UserType, row_within};
 use quiver_parser::{sql_type, sql_type_or};
+use quiver_pg_catalog::live_columns;
 use quiver_types::oids;
 use std::sync::Arc;
 

@@ -7,7 +7,7 @@ use crate::bind::queries::locking::Locked;
 use crate::bind::statement::{BoundQuery, shown_type};
 use datafusion::sql::sqlparser::ast;
 use quiver_base::{Error, Result};
-use quiver_cluster::View;
+use quiver_catalog::View;
 use quiver_parser::Statement;
 
 impl Analyzer<'_> {

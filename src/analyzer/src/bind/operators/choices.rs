@@ -74,7 +74,7 @@ pub(in crate::bind) fn meeting(types: &[SqlType], construct: &str) -> Result<Sql
         }
     }
     // An anonymous row takes the composite type of the others.
-    let composite = types.iter().position(|ty| quiver_cluster::row_within(ty).is_some());
+    let composite = types.iter().position(|ty| quiver_catalog::row_within(ty).is_some());
     Ok(match composite.or(oids.iter().position(|oid| *oid == target)) {
         Some(at) => types[at].clone(),
         None => type_of_oid(target).unwrap_or(SqlType::Text),

@@ -290,7 +290,7 @@ impl Analyzer<'_> {
         if returns_records(name) {
             return self.records(call, args);
         }
-        if name == READ_PARQUET || quiver_catalog::is_table_function(&call.label) {
+        if name == READ_PARQUET || quiver_pg_catalog::is_table_function(&call.label) {
             return Err(Error::unsupported(format!("{name} in ROWS FROM or WITH ORDINALITY")));
         }
         let outputs = match returns_set(name) {

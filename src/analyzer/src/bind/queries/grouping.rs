@@ -20,7 +20,7 @@ use datafusion::functions_aggregate::expr_fn::{count, first_value};
 use datafusion::logical_expr::{Aggregate, Case, Expr, GroupingSet, LogicalPlan, lit};
 use datafusion::sql::sqlparser::ast::{self, GroupByExpr};
 use quiver_base::{Error, Result, SqlState};
-use quiver_cluster::ConstraintKind;
+use quiver_catalog::ConstraintKind;
 use quiver_functions::{group_value, grouping_key, typed_as};
 use quiver_types::from_datafusion;
 use std::sync::Arc;

@@ -18,7 +18,7 @@ use datafusion::physical_expr::PhysicalExpr;
 use datafusion::sql::sqlparser::ast;
 use quiver_base::numeric::convert;
 use quiver_base::{Error, Result, SqlType};
-use quiver_cluster::{FIRST_USER_OID, RoutineCopy};
+use quiver_catalog::{FIRST_USER_OID, RoutineCopy};
 use quiver_functions::Function;
 use quiver_parser::ddl::TypeReference;
 use quiver_parser::plpgsql::{self, Action, Program, Slot, Sql, Step, Target};

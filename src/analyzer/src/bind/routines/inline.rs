@@ -12,7 +12,7 @@ use arrow::datatypes::Schema;
 use datafusion::common::{Column, DFSchema};
 use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast::{self, Query, SelectItem};
-use quiver_cluster::{Language, Routine};
+use quiver_catalog::{Language, Routine};
 use quiver_parser::{Statement, parse, plpgsql, writes};
 use quiver_types::CastContext;
 use std::cell::Cell;

@@ -13,7 +13,7 @@ use datafusion::logical_expr::{
     Signature, TypeSignature, Volatility,
 };
 use quiver_base::{Result, SqlType};
-use quiver_cluster::Routine;
+use quiver_catalog::Routine;
 use quiver_functions::Function;
 use quiver_types::{only_value, to_datafusion};
 use std::hash::{Hash, Hasher};

@@ -12,9 +12,9 @@ use datafusion::common::DFSchema;
 use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast::{self, FunctionArg, FunctionArgExpr, ObjectName};
 use quiver_base::{Error, Result, SqlState, SqlType};
-use quiver_catalog::{built_in_routines, variadic_item};
-use quiver_cluster::{ParameterMode, Routine};
+use quiver_catalog::{ParameterMode, Routine};
 use quiver_parser::{folded, parse_expression};
+use quiver_pg_catalog::{built_in_routines, variadic_item};
 use quiver_types::catalog::{Choice, Signature, best_candidates, chosen_function, instantiated, is_function};
 use quiver_types::oids::{relation_of_row_type, told_oid, type_oid};
 use quiver_types::without_modifier;
@@ -98,7 +98,7 @@ impl Analyzer<'_> {
         let schemas: Vec<u32> = path
             .iter()
             .filter_map(|it| Some(database.schema_named(it)?.id))
-            .filter(|id| name.schema.is_some() || *id != quiver_cluster::TEMPORARY_SCHEMA)
+            .filter(|id| name.schema.is_some() || *id != quiver_catalog::TEMPORARY_SCHEMA)
             .collect();
         let mut found = database.routines.along(&schemas, &name.name);
         found.extend(built_in.filter(|_| found.is_empty()));

@@ -6,11 +6,11 @@ use crate::bind::{Binder, RelationName, can_assign, relation_name};
 use crate::context::{CallKind, Callee};
 use datafusion::sql::sqlparser::ast::{ArrayElemTypeDef, DataType, ObjectName};
 use quiver_base::{Error, RecordType, Result, SqlState, SqlType, TableId};
-use quiver_catalog::live_columns;
-use quiver_catalog::privileges::type_named;
-use quiver_cluster::{Database, Routine, Securable, Table};
+use quiver_catalog::{Database, Routine, Securable, Table};
 use quiver_parser::ddl::TypeReference;
 use quiver_parser::{folded, idents};
+use quiver_pg_catalog::live_columns;
+use quiver_pg_catalog::privileges::type_named;
 use quiver_types::oids::{self, enum_of, relation_of_row_type, told_oid, type_of_oid};
 use std::sync::Arc;
 
@@ -134,7 +134,7 @@ impl Binder {
 
     /// The columns of a system catalog, if the name is that of one.
     fn system_columns(&self, name: &RelationName) -> Result<Option<Vec<(String, SqlType)>>> {
-        let rows = quiver_catalog::table(name.schema.as_deref(), &name.name, &self.system)?;
+        let rows = quiver_pg_catalog::table(name.schema.as_deref(), &name.name, &self.system)?;
         Ok(rows.map(|rows| {
             rows.schema().fields().iter().map(|it| (it.name().clone(), shown_type(it))).collect()
         }))

@@ -9,7 +9,7 @@ use datafusion::common::DFSchema;
 use datafusion::logical_expr::Volatility;
 use datafusion::physical_plan::PhysicalExpr;
 use quiver_base::{Error, Result, SqlState};
-use quiver_cluster::Domain;
+use quiver_catalog::Domain;
 use quiver_functions::Function;
 use quiver_parser::parse_expression;
 use quiver_types::from_datafusion;

@@ -11,7 +11,8 @@ use crate::folder::{Folder, Joined};
 use crate::meta::{MetaGroup, MetaMachine};
 use crate::oracle::Oracle;
 use crate::threads::blocking;
-use crate::{Cluster, ClusterConfig, redact_url};
+use crate::{Cluster, ClusterConfig};
+use quiver_base::redact_url;
 use quiver_base::{Error, GroupId, Result, SqlState, Term};
 use quiver_raft::{
     DiskFs, FileCheckpoints, Peer, RaftConfig, RaftFs, ReplayedGroup, StateMachine, write_node,

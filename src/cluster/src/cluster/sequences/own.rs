@@ -2,9 +2,9 @@
 //! edits, and are gone if it rolls back. Others wait until it has ended. Temporary sequences stay here after their commit.
 
 use crate::cluster::sequences::Key;
-use crate::{Catalog, CatalogEdit, Sequence};
 use parking_lot::Mutex;
 use quiver_base::Result;
+use quiver_catalog::{Catalog, CatalogEdit, Sequence};
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 

@@ -4,7 +4,6 @@ mod index_builds;
 
 use super::elsewhere::run_elsewhere;
 use super::{RunningJob, Upkeep};
-use crate::Table;
 use crate::cluster::Cluster;
 use crate::command::{Command, Kind};
 use crate::data::DataGroup;
@@ -13,6 +12,7 @@ use crate::requests::Outcome;
 use crate::threads::{blocking, yielding};
 use bytes::Bytes;
 use quiver_base::{DatabaseId, Error, Result, ShardId, SqlState, TableId, TxnId};
+use quiver_catalog::Table;
 use quiver_storage::{Job, JobControl, JobKind, Publish, Shard, TableLayout};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

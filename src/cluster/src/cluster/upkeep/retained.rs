@@ -1,7 +1,6 @@
 //! Decides how long data is kept for clones and for reads of the past, and lets go of it afterwards.
 
 use super::Upkeep;
-use crate::CatalogEdit;
 use crate::cluster::Cluster;
 use crate::command::{Command, Kind};
 use crate::data::DataGroup;
@@ -10,6 +9,7 @@ use crate::oracle::clock;
 use crate::proposer::Stamp;
 use bytes::Bytes;
 use quiver_base::{DatabaseId, Timestamp, TxnId};
+use quiver_catalog::CatalogEdit;
 use quiver_storage::Shard;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -50,7 +50,7 @@ impl Upkeep {
 impl Cluster {
     /// The oldest timestamp at which a database is being read or may be read. Jobs keep every row version that is visible from then on.
     pub(super) fn oldest_needed(&self, group: &DataGroup, database: DatabaseId) -> Timestamp {
-        group.leases.oldest(|| group.last_commit()).min(self.catalog().retained_from(database))
+        group.leases.oldest(|| group.last_commit()).min(self.catalog().retained_from(database, clock()))
     }
 
     /// Ends the retention of dropped tables through the log, so that no later leader, whatever its clock says, takes them for readable.

@@ -3,10 +3,10 @@
 use super::Upkeep;
 use super::agenda::Again;
 use super::jobs::TableShard;
-use crate::Catalog;
 use crate::cluster::Cluster;
 use crate::data::DataGroup;
 use quiver_base::ShardId;
+use quiver_catalog::Catalog;
 use quiver_storage::{Job, JobKind, Shard};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -152,8 +152,9 @@ impl Cluster {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)] // tests
 mod tests {
+    use crate::ConflictMode;
     use crate::tests::{Node, batch, create};
-    use crate::{CatalogEdit, ConflictMode, Table};
+    use quiver_catalog::{CatalogEdit, Table};
     use quiver_raft::testing::eventually;
     use std::sync::Arc;
 
@@ -227,7 +228,9 @@ mod tests {
         let reader = node.begin().await;
         let mut txn = node.begin().await;
         let row = txn.row(&table, 1);
-        txn.lock_rows(&table, &[row], crate::RowLock::Replace, crate::LockWait::Block).await.unwrap();
+        txn.lock_rows(&table, &[row], quiver_base::RowLock::Replace, quiver_base::LockWait::Block)
+            .await
+            .unwrap();
         txn.delete(&table, &[row]).await.unwrap();
         txn.commit().await.unwrap();
         let (_, shard) = node.cluster.locate(table.shards[0]).unwrap();

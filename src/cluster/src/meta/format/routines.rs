@@ -1,7 +1,7 @@
 //! The format versions of routines and triggers. As in the parent module, every pattern names all fields.
 
 use super::{Stored, Version, newest};
-use crate::{Routine, RoutineParameter, Trigger};
+use quiver_catalog::{Routine, RoutineParameter, Trigger};
 
 impl Stored for Routine {
     fn format(&self) -> Version {

@@ -1,8 +1,8 @@
 //! The format versions of types and domains. As in the parent module, every pattern names all fields.
 
 use super::{Stored, Version, newest};
-use crate::catalog::{Domain, DomainCheck, UserType};
 use quiver_base::{EnumLabel, EnumType, SqlType};
+use quiver_catalog::{Domain, DomainCheck, UserType};
 
 impl Stored for UserType {
     fn format(&self) -> Version {
@@ -11,9 +11,9 @@ impl Stored for UserType {
     }
 }
 
-impl Stored for crate::Composite {
+impl Stored for quiver_catalog::Composite {
     fn format(&self) -> Version {
-        let crate::Composite { oid: _, relation: _, schema: _, name: _, owner: _, row: _ } = self;
+        let quiver_catalog::Composite { oid: _, relation: _, schema: _, name: _, owner: _, row: _ } = self;
         Version::Eighth
     }
 }

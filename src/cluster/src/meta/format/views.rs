@@ -1,7 +1,7 @@
 //! The format versions of views and policies. As in the parent module, every pattern names all fields.
 
 use super::{Stored, Version, newest};
-use crate::View;
+use quiver_catalog::View;
 
 impl Stored for View {
     fn format(&self) -> Version {
@@ -26,23 +26,31 @@ impl Stored for View {
     }
 }
 
-impl Stored for crate::RowSecurity {
+impl Stored for quiver_catalog::RowSecurity {
     fn format(&self) -> Version {
-        let crate::RowSecurity { enabled, forced, policies } = self;
+        let quiver_catalog::RowSecurity { enabled, forced, policies } = self;
         Version::Sixth.when(*enabled || *forced).max(newest(policies))
     }
 }
 
-impl Stored for crate::Policy {
+impl Stored for quiver_catalog::Policy {
     fn format(&self) -> Version {
-        let crate::Policy { id: _, name: _, command: _, permissive: _, roles: _, using: _, check: _ } = self;
+        let quiver_catalog::Policy {
+            id: _,
+            name: _,
+            command: _,
+            permissive: _,
+            roles: _,
+            using: _,
+            check: _,
+        } = self;
         Version::Sixth
     }
 }
 
-impl Stored for crate::ViewOptions {
+impl Stored for quiver_catalog::ViewOptions {
     fn format(&self) -> Version {
-        let crate::ViewOptions { security_barrier, security_invoker, check_option } = self;
+        let quiver_catalog::ViewOptions { security_barrier, security_invoker, check_option } = self;
         Version::Sixth
             .when(security_barrier.is_some() || security_invoker.is_some())
             .max(Version::Eighth.when(check_option.is_some()))

@@ -33,7 +33,7 @@ use datafusion::physical_optimizer::pruning::{PruningPredicate, PruningPredicate
 pub(crate) use gin::gin_index;
 use indexed_values::IndexedValues;
 use quiver_base::{ColumnId, Result};
-use quiver_cluster::{Index, IndexMethod, Table};
+use quiver_catalog::{Index, IndexMethod, Table};
 use quiver_index::VectorIndexKind;
 use quiver_storage::{
     Allowed, ColumnStats, ComputedColumn, ComputedValues, Constraint, FieldFilter, LexemeFilter, LookupKind,

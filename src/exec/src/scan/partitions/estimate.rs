@@ -5,7 +5,7 @@ use crate::context::Statement;
 use crate::expressions::columns::ScanColumn;
 use crate::scan::filter::Predicate;
 use quiver_base::Result;
-use quiver_cluster::Table;
+use quiver_catalog::Table;
 use std::sync::Arc;
 
 /// The most partitions that planning looks at.

@@ -16,7 +16,7 @@ use crate::context::Statement;
 use crate::expressions::columns::ScanColumn;
 use arrow::compute::take;
 use quiver_base::{ColumnId, Error, IndexId, Result, SqlState, TableId};
-use quiver_cluster::{Column, Table};
+use quiver_catalog::{Column, Table};
 use quiver_storage::{OrderKey, Snapshot};
 use quiver_types::from_datafusion;
 use std::sync::Arc;

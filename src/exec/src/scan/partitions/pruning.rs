@@ -4,7 +4,8 @@ use super::column_in;
 use crate::context::Statement;
 use crate::scan::filter::Predicate;
 use quiver_base::Result;
-use quiver_cluster::{Database, KeyColumn, PartitionDirectory, ReadView, Table};
+use quiver_catalog::{Database, KeyColumn, KeyValues, PartitionDirectory, Table};
+use quiver_cluster::ReadView;
 use quiver_storage::{Allowed, Constraint, RowFilter};
 use std::fmt;
 use std::sync::Arc;
@@ -53,6 +54,17 @@ struct Pruner<'a> {
     selected: Vec<Selected>,
 }
 
+/// The constraint in the terms of partition bounds, or `None` if they say nothing about it.
+fn key_values(allowed: &Allowed) -> Option<KeyValues<'_>> {
+    Some(match allowed {
+        Allowed::Values(values) => KeyValues::Listed(values),
+        Allowed::Between(low, high) => KeyValues::Between(low, high),
+        Allowed::Null => KeyValues::Null,
+        Allowed::NullOr(other) => KeyValues::NullOr(Box::new(key_values(other)?)),
+        _ => return None,
+    })
+}
+
 impl Pruner<'_> {
     /// `unproven`: if the filter says no more than its constraints, those that the bounds above `level` do not imply.
     fn visit(&mut self, level: &Table, all: &[&Constraint], unproven: Option<&Vec<&Constraint>>) {
@@ -61,7 +73,8 @@ impl Pruner<'_> {
         let first_key = level.partition_keys().first().and_then(|key| root.counterpart(level, key.column));
         for number in self.numbers(level, directory, all) {
             let is_implied = |it: &Constraint| {
-                first_key.is_some_and(|key| key.id == it.column) && directory.implies(number, &it.allowed)
+                first_key.is_some_and(|key| key.id == it.column)
+                    && key_values(&it.allowed).is_some_and(|values| directory.implies(number, &values))
             };
             let left: Option<Vec<&Constraint>> =
                 unproven.map(|unproven| unproven.iter().copied().filter(|it| !is_implied(it)).collect());
@@ -81,11 +94,11 @@ impl Pruner<'_> {
         let computed: Vec<_> =
             keys.iter().enumerate().map(|(at, key)| self.on_expression(level, directory, at, key)).collect();
         let with_alternative = |alternative: &[Constraint]| {
-            let mut by_key: Vec<Vec<&Allowed>> = Vec::with_capacity(keys.len());
+            let mut by_key: Vec<Vec<KeyValues<'_>>> = Vec::with_capacity(keys.len());
             for (key, computed) in keys.iter().zip(&computed) {
                 let column = self.root.counterpart(level, key.column).map(|column| column.id);
                 let stored = all.iter().copied().chain(alternative).filter(|it| Some(it.column) == column);
-                by_key.push(stored.chain(computed).map(|it| &it.allowed).collect());
+                by_key.push(stored.chain(computed).filter_map(|it| key_values(&it.allowed)).collect());
             }
             directory.prune(&by_key)
         };

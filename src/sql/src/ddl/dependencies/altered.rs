@@ -2,7 +2,7 @@
 
 use quiver_analyzer::bind::{Change, Object};
 use quiver_base::{SqlType, TableId};
-use quiver_cluster::{CatalogEdit, ConstraintKind, Database, Table, row_within};
+use quiver_catalog::{CatalogEdit, ConstraintKind, Database, Table, row_within};
 use quiver_types::oids::row_type;
 use std::collections::{BTreeSet, HashSet};
 
@@ -131,7 +131,7 @@ impl Altered {
         }
         let Some(new) = now.tables.get(&id) else { return true };
         let is_primary =
-            |it: &&quiver_cluster::Constraint| matches!(it.kind, ConstraintKind::PrimaryKey { .. });
+            |it: &&quiver_catalog::Constraint| matches!(it.kind, ConstraintKind::PrimaryKey { .. });
         let key = old
             .constraints
             .iter()

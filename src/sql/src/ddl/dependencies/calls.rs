@@ -5,7 +5,7 @@ use super::altered::words;
 use super::dependent::{Dependent, Holder};
 use quiver_analyzer::bind::{Binder, Object};
 use quiver_analyzer::context::StatementContext;
-use quiver_cluster::{CatalogEdit, Domain, RoutineCall, Table, View};
+use quiver_catalog::{CatalogEdit, Domain, RoutineCall, Table, View};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

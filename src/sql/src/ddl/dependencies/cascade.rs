@@ -2,15 +2,16 @@
 
 use super::altered::Altered;
 use super::dependent::{Dependent, Descriptions, Lost};
-use crate::ddl::alter::drop_comments;
-use crate::ddl::create::put;
+use crate::ddl::comment;
 use crate::ddl::drop::depends;
-use crate::ddl::{comment, table_options};
+use crate::ddl::tables::alter::drop_comments;
+use crate::ddl::tables::create::put;
+use crate::ddl::tables::table_options;
 use datafusion::sql::sqlparser::ast::{Ident, ObjectName};
 use quiver_analyzer::bind::Object;
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, TableId};
-use quiver_cluster::{CatalogEdit, Database, Domain, Table, View};
+use quiver_catalog::{CatalogEdit, Database, Domain, Table, View};
 use quiver_parser::ddl::{
     AlterRelation, AttributeChange, Ddl, DropObjects, ObjectKind, RelationKind, TableAction, TypeChange,
 };

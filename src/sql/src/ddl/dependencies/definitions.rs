@@ -5,11 +5,11 @@ use super::altered::Altered;
 use super::dependent::{
     Dependent, Descriptions, Holder, Lost, domain_texts, routine_texts, table_texts, view_texts,
 };
-use crate::ddl::create::put;
+use crate::ddl::tables::create::put;
 use quiver_analyzer::bind::{Binder, Change, Object, Resolved, Site};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState, SqlType, check_interrupts};
-use quiver_cluster::{CatalogEdit, Database, Domain, Routine, Table, View};
+use quiver_catalog::{CatalogEdit, Database, Domain, Routine, Table, View};
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -94,7 +94,7 @@ fn edit(
             store(view_texts(&mut view));
             // A column of a relation's row type has that relation's columns.
             for ((_, ty), new) in view.columns.iter_mut().zip(types.into_iter().flatten()) {
-                if quiver_cluster::row_within(ty).is_some() {
+                if quiver_catalog::row_within(ty).is_some() {
                     *ty = new;
                 }
             }

@@ -3,8 +3,8 @@
 use quiver_analyzer::bind::{Object, Site, catalog_context, type_of_routine};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, IndexId, TableId};
-use quiver_catalog::routine_signature;
-use quiver_cluster::{ConstraintKind, Database, Domain, EXPIRATION_OPTION, Routine, Table, View};
+use quiver_catalog::{ConstraintKind, Database, Domain, EXPIRATION_OPTION, Routine, Table, View};
+use quiver_pg_catalog::routine_signature;
 use std::sync::Arc;
 
 /// Something that is dropped with an object that it needs. Dependents are dropped in the order of the variants, so that a table has no

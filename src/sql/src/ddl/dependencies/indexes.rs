@@ -2,7 +2,7 @@
 
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, IndexId, Result, SqlState};
-use quiver_cluster::{Database, Table};
+use quiver_catalog::{Database, Table};
 use std::collections::BTreeMap;
 
 pub(super) async fn renew(ctx: &mut StatementContext<'_>, before: &Database) -> Result<()> {
@@ -26,7 +26,7 @@ pub(super) async fn renew(ctx: &mut StatementContext<'_>, before: &Database) -> 
                 .chain(&mut index.predicate)
                 .filter(|it| it.routines.as_ref().is_some_and(|it| it.may_differ(before, &now)))
             {
-                crate::ddl::index_key::copy_routines(ctx, table, text).map_err(|error| {
+                crate::ddl::index::key::copy_routines(ctx, table, text).map_err(|error| {
                     let state = match error.state() {
                         SqlState::UNDEFINED_OBJECT | SqlState::UNDEFINED_FUNCTION => {
                             SqlState::DEPENDENT_OBJECTS_STILL_EXIST

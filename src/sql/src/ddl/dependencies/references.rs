@@ -5,12 +5,12 @@ use super::dependent::{Dependent, Descriptions, Lost};
 use crate::ddl::text_search::bm25_configuration;
 use quiver_analyzer::bind::{Change, Object, type_of_routine};
 use quiver_analyzer::context::StatementContext;
+use quiver_base::TextSearchKind;
 use quiver_base::{Error, Result, SqlType, TableId};
-use quiver_catalog::live_columns;
-use quiver_cluster::{
-    Column, Database, Index, IndexMethod, KeyColumn, Routine, Table, TextSearchDefinition, TextSearchKind,
-    Trigger,
+use quiver_catalog::{
+    Column, Database, Index, IndexMethod, KeyColumn, Routine, Table, TextSearchDefinition, Trigger,
 };
+use quiver_pg_catalog::live_columns;
 use quiver_text::Template;
 use quiver_types::oids::{told_oid, type_oid};
 use std::sync::Arc;

@@ -2,17 +2,17 @@
 
 use super::attach::{attach, detach};
 use super::key::{key_columns, no_storage_parameters};
-use crate::ddl::alter::{alter_found, verify_referrers};
+use crate::ddl::tables::alter::{alter_found, verify_referrers};
 use datafusion::sql::sqlparser::ast::{DataType, Ident};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState, SqlType};
-use quiver_catalog::live_columns;
-use quiver_cluster::{Column, Constraint, ConstraintKind, Database, Table};
+use quiver_catalog::{Column, Constraint, ConstraintKind, Database, Table};
 use quiver_parser::ddl::{
     AlterRelation, ColumnAction, ColumnConstraint, ColumnDefinition, ConstraintDefinition, TableAction,
     TableConstraint,
 };
 use quiver_parser::{StorageChange, cut, folded, parse_expression, serial};
+use quiver_pg_catalog::live_columns;
 use std::sync::Arc;
 
 /// ALTER TABLE of any table.

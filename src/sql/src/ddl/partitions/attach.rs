@@ -3,19 +3,20 @@
 use super::bound::bind_bound;
 use super::inherit::{constraint_of, is_equivalent, is_same_expression, link_index};
 use super::touch;
-use crate::ddl::alter::{column_id, refuse_pending};
 use crate::ddl::constraint::TableMaker;
-use crate::ddl::create::put;
 use crate::ddl::names::{index, no_relation, split, table};
 use crate::ddl::relation::refused;
+use crate::ddl::tables::alter::{column_id, refuse_pending};
+use crate::ddl::tables::create::put;
 use crate::dml::verify;
 use datafusion::sql::sqlparser::ast::ObjectName;
 use quiver_analyzer::bind::RelationName;
 use quiver_analyzer::context::StatementContext;
+use quiver_base::TableLock;
 use quiver_base::{ColumnId, Error, IndexId, Result, SqlState, TableId};
-use quiver_catalog::live_columns;
-use quiver_cluster::{Column, ConstraintKind, PartitionOf, Referrer, Table, TableLock};
+use quiver_catalog::{Column, ConstraintKind, PartitionOf, Referrer, Table};
 use quiver_parser::ddl::{ColumnConstraint, CreateTable, DetachMode, PartitionBound, TableAction};
+use quiver_pg_catalog::live_columns;
 use std::sync::Arc;
 
 /// Partition trees are walked recursively, so their depth has a limit.

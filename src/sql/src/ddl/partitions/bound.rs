@@ -8,9 +8,9 @@ use quiver_analyzer::bind::{Binder, Clause, DomainChecks};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::numeric::convert;
 use quiver_base::{Error, Result, SqlState, SqlType};
-use quiver_catalog::{bound_values_text, partition_key_names};
-use quiver_cluster::{BoundValue, KeyColumn, PartitionBound, PartitionStrategy, RangeEdge, Table};
+use quiver_catalog::{BoundValue, KeyColumn, PartitionBound, PartitionStrategy, RangeEdge, Table};
 use quiver_parser::ddl::{self, RangeBound};
+use quiver_pg_catalog::{bound_values_text, partition_key_names};
 use quiver_types::{CastContext, CastStyle, from_datafusion, to_text_array, without_modifier};
 use std::sync::Arc;
 

@@ -2,15 +2,15 @@
 //! any other is copied. The copy of a foreign key is not listed among the referrers of the table that it refers to, because the parent's is.
 
 use crate::ddl::constraint::TableMaker;
+use crate::ddl::constraint::foreign_key::forget;
 use crate::ddl::drop::drop_referrers_of_index;
-use crate::ddl::foreign_key::forget;
-use crate::ddl::index_key;
+use crate::ddl::index::key;
 use crate::ddl::names::choose;
 use crate::dml::verify;
 use quiver_analyzer::bind::{Binder, Clause};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, IndexId, Result, SqlState};
-use quiver_cluster::{
+use quiver_catalog::{
     Constraint, ConstraintKind, ForeignKey, Index, IndexMethod, IndexText, KeyColumn, PartitionOf, Table,
 };
 use quiver_parser::{column_name, parse_expression};
@@ -53,7 +53,7 @@ fn own_index(partition: &Table, parent: &Table, index: &Index) -> Index {
 /// Whether two texts are the same expression over a table's rows, however they are parenthesised.
 pub(super) fn is_same_expression(ctx: &StatementContext<'_>, table: &Table, one: &str, other: &str) -> bool {
     let bound = |sql| {
-        let schema = index_key::row(table).ok()?;
+        let schema = key::row(table).ok()?;
         Binder::new(ctx, &[]).expression(&parse_expression(sql).ok()?, &schema, Clause::IndexExpression).ok()
     };
     one == other || bound(one).is_some_and(|one| Some(one) == bound(other))
@@ -292,7 +292,7 @@ impl TableMaker {
         else {
             return Ok(());
         };
-        crate::ddl::alter::check_rows(ctx, &table, &not_null, &checks, false).await?;
+        crate::ddl::tables::alter::check_rows(ctx, &table, &not_null, &checks, false).await?;
         let may_fail = |index: &Index| index.columns.iter().any(|key| key.expression.is_some());
         if table.indexes.iter().any(|index| before.index(index.id).is_none() && may_fail(index)) {
             crate::ddl::index::check_rows(ctx, &table).await?;

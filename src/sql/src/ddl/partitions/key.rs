@@ -1,14 +1,14 @@
 //! PARTITION BY: binds the partition key of a new table, and checks that unique indexes include it.
 
-use crate::ddl::column_checks::is_system_column;
 use crate::ddl::constraint::TableMaker;
-use crate::ddl::index_class::{class_name, default_key_class};
-use crate::ddl::index_key;
+use crate::ddl::index::class::{class_name, default_key_class};
+use crate::ddl::index::key;
+use crate::ddl::tables::column_checks::is_system_column;
 use datafusion::sql::sqlparser::ast::Expr;
 use quiver_analyzer::bind::{Binder, Clause};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, Result, SqlState, SqlType};
-use quiver_cluster::{
+use quiver_catalog::{
     Column, ConstraintKind, KeyColumn, PartitionStrategy, Partitioning, Table, is_partition_key_type,
 };
 use quiver_parser::ddl::{self, CreateTable, PartitionKey};
@@ -47,7 +47,8 @@ pub(in crate::ddl) fn partition_by(
     maker.table.partitioning = Some(Box::new(Partitioning { strategy, keys, invalid_indexes: Vec::new() }));
     maker.table.shards.clear();
     maker.table.partition_key_types().iter().try_for_each(|ty| check_type(ty, strategy))?;
-    let check_collation = |key| crate::ddl::collations::check_partition_key(ctx, &maker.table, key, strategy);
+    let check_collation =
+        |key| crate::ddl::tables::collations::check_partition_key(ctx, &maker.table, key, strategy);
     by.keys.iter().try_for_each(check_collation)
 }
 
@@ -77,10 +78,9 @@ fn bind_key(ctx: &StatementContext<'_>, maker: &TableMaker, key: &PartitionKey) 
     if let Expr::Identifier(name) = expr {
         return key_column(maker, &folded(name)).map(|column| KeyColumn::ascending(column.id));
     }
-    let (bound, schema) =
-        index_key::bound(ctx, &maker.table, expr, Clause::IndexExpression).map_err(|error| {
-            Error::new(error.state(), error.message().replace("index expression", "partition key expression"))
-        })?;
+    let (bound, schema) = key::bound(ctx, &maker.table, expr, Clause::IndexExpression).map_err(|error| {
+        Error::new(error.state(), error.message().replace("index expression", "partition key expression"))
+    })?;
     let read = bound.column_refs().into_iter().map(|column| Ok(key_column(maker, &column.name)?.id));
     let mut columns = read.collect::<Result<Vec<ColumnId>>>()?;
     if columns.is_empty() {
@@ -89,7 +89,7 @@ fn bind_key(ctx: &StatementContext<'_>, maker: &TableMaker, key: &PartitionKey) 
     columns.sort_unstable();
     let ty = Binder::new(ctx, &[]).type_of(&bound, &schema)?;
     let ty = if matches!(expr, Expr::Cast { .. }) { ty } else { without_modifier(&ty) };
-    let text = index_key::stored(ctx, &maker.table, expr, ty, columns)?;
+    let text = key::stored(ctx, &maker.table, expr, ty, columns)?;
     // Rows would be in the wrong partitions after the object has been altered.
     if text.routines.is_some() {
         return Err(Error::unsupported("a user-defined function in a partition key"));

@@ -5,7 +5,7 @@ use datafusion::sql::sqlparser::ast::{self, Ident, ObjectName, Query, TableFacto
 use quiver_analyzer::bind::{catalog_context, find_table, find_view, relation_name};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState, TableId};
-use quiver_cluster::{Database, Routine};
+use quiver_catalog::{Database, Routine};
 use quiver_functions::quote_ident;
 use quiver_parser::{Statement, folded, parse, text_of};
 use quiver_types::catalog::is_function;
@@ -36,7 +36,7 @@ pub(super) fn define(ctx: &StatementContext<'_>, routine: &mut Routine, statemen
                 routine.calls.push(only.oid);
             }
         });
-        quiver_catalog::qualify_statement(&catalog_context(ctx), &mut tree, &routine.reads);
+        quiver_pg_catalog::qualify_statement(&catalog_context(ctx), &mut tree, &routine.reads);
         texts.push(text_of(&tree));
     }
     routine.reads.sort_unstable();
@@ -134,7 +134,7 @@ fn qualify_calls(ctx: &StatementContext<'_>, tree: &mut impl VisitMut) {
         let mut schemas = path
             .iter()
             .filter_map(|it| database.schema_named(it))
-            .filter(|it| name.schema.is_some() || it.id != quiver_cluster::TEMPORARY_SCHEMA);
+            .filter(|it| name.schema.is_some() || it.id != quiver_catalog::TEMPORARY_SCHEMA);
         if let Some(schema) =
             schemas.find(|schema| database.routines.named(&name.name).any(|it| it.schema == schema.id))
         {

@@ -5,8 +5,9 @@ use crate::ddl::constraint::skipping;
 use crate::ddl::names::split;
 use datafusion::sql::sqlparser::ast::ObjectName;
 use quiver_analyzer::context::StatementContext;
+use quiver_base::TextSearchKind;
 use quiver_base::{Error, Result, SqlState};
-use quiver_cluster::{TextSearchDefinition, TextSearchKind, TextSearchObject, TokenMappings};
+use quiver_catalog::{TextSearchDefinition, TextSearchObject, TokenMappings};
 use quiver_parser::ddl::{DefinitionOption, MappingChange, OptionValue};
 use quiver_parser::{folded, idents};
 use quiver_text::{Dictionary, Template, TokenType};
@@ -98,7 +99,7 @@ fn template(ctx: &StatementContext<'_>, name: &ObjectName) -> Result<Template> {
         Some(named) => named == schema,
         None => schema == "pg_catalog" || path.contains(schema),
     };
-    let exists = quiver_catalog::templates(&database).any(|(known, _, schema)| {
+    let exists = quiver_pg_catalog::templates(&database).any(|(known, _, schema)| {
         known == name.name && database.schemas.get(&schema).is_some_and(|schema| is_searched(&schema.name))
     });
     if !exists {

@@ -3,10 +3,11 @@
 
 use super::references::{BM25_OPTION, bm25_configuration, copy_for, stored_name};
 use crate::ddl::comment::PG_CLASS;
-use crate::ddl::create::put;
+use crate::ddl::tables::create::put;
 use quiver_analyzer::context::StatementContext;
+use quiver_base::TextSearchKind;
 use quiver_base::{Error, IndexId, Result, SqlState};
-use quiver_cluster::{CatalogEdit, Database, IndexMethod, Table, TextSearchKind};
+use quiver_catalog::{CatalogEdit, Database, IndexMethod, Table};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

@@ -3,8 +3,9 @@
 
 use datafusion::sql::sqlparser::ast::VisitMut;
 use quiver_analyzer::context::StatementContext;
+use quiver_base::TextSearchKind;
 use quiver_base::{ColumnId, Result, SqlType};
-use quiver_cluster::{Column, Database, Index, TextSearchCopy, TextSearchKind};
+use quiver_catalog::{Column, Database, Index, TextSearchCopy};
 use quiver_functions::quote_ident;
 use quiver_parser::{parse_expression, visit_text_search_names};
 

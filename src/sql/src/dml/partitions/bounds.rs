@@ -7,7 +7,7 @@ use datafusion::physical_plan::PhysicalExpr;
 use quiver_analyzer::bind::Binder;
 use quiver_base::numeric::convert;
 use quiver_base::{Error, Result, SqlState, SqlType, TableId};
-use quiver_cluster::{Database, KeyColumn, PartitionDirectory, Table};
+use quiver_catalog::{Database, KeyColumn, PartitionDirectory, Table};
 use quiver_types::{CastStyle, from_datafusion};
 use std::sync::Arc;
 
@@ -55,7 +55,7 @@ pub(super) fn no_partition(
     row: usize,
     style: &CastStyle,
 ) -> Error {
-    let names = quiver_catalog::partition_key_names(table).join(", ");
+    let names = quiver_pg_catalog::partition_key_names(table).join(", ");
     let values = keys
         .iter()
         .zip(table.partition_key_types())

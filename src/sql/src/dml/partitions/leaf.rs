@@ -9,8 +9,9 @@ use arrow::datatypes::SchemaRef;
 use quiver_analyzer::bind::Binder;
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, IndexId, Result};
-use quiver_catalog::live_columns;
-use quiver_cluster::{ConflictMode, InsertOutcome, RowRef, Table};
+use quiver_catalog::Table;
+use quiver_cluster::{ConflictMode, InsertOutcome, RowRef};
+use quiver_pg_catalog::live_columns;
 use std::sync::Arc;
 
 /// A leaf partition with its own checks.
@@ -34,7 +35,8 @@ impl Leaf {
         // The named table has embedded the rows already.
         let model = |of: &Table, name: &str| {
             let column = of.columns.iter().find(|it| it.name == name && !it.dropped)?;
-            quiver_catalog::embedding_of(&binder.database, column).map(|it| (it.model, it.input.to_string()))
+            quiver_pg_catalog::embedding_of(&binder.database, column)
+                .map(|it| (it.model, it.input.to_string()))
         };
         if live_columns(table).iter().any(|it| model(table, &it.name) != model(named, &it.name)) {
             return Err(Error::unsupported(

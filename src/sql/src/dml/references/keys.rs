@@ -5,10 +5,10 @@ use arrow::compute::kernels::cmp::distinct;
 use arrow::compute::{concat, nullif, or};
 use hashbrown::HashMap;
 use quiver_base::{ColumnId, Error, Result, SqlType};
-use quiver_catalog::live_columns;
-use quiver_cluster::{ForeignKey, Table};
+use quiver_catalog::{ForeignKey, Table};
 use quiver_exec::{KeyEncoder, one_key};
 use quiver_functions::in_one_form;
+use quiver_pg_catalog::live_columns;
 use quiver_types::{CastContext, CastStyle, cast_array, is_text, to_text_array};
 
 fn column_type(table: &Table, column: ColumnId) -> Result<SqlType> {

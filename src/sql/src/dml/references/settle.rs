@@ -15,12 +15,11 @@ use quiver_analyzer::bind::{Binder, equals_one_of};
 use quiver_analyzer::constraints::{Change, Event};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, Result, RowId, ShardId, SqlState};
-use quiver_catalog::live_columns;
-use quiver_cluster::{
-    Constraint, ForeignKey, KeyCheck, LockWait, Locked, ReferentialAction, Referrer, RowLock, RowRef,
-    ShardReplaced, Table, TableLock, TriggerEvent,
-};
+use quiver_base::{LockWait, RowLock, TableLock};
+use quiver_catalog::{Constraint, ForeignKey, ReferentialAction, Referrer, Table, TriggerEvent};
+use quiver_cluster::{KeyCheck, Locked, RowRef, ShardReplaced};
 use quiver_exec::{ROW_COLUMN, SHARD_COLUMN};
+use quiver_pg_catalog::live_columns;
 use quiver_settings::NestedSettings;
 use quiver_types::from_datafusion;
 use std::collections::VecDeque;

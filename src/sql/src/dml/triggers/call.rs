@@ -12,7 +12,7 @@ use quiver_analyzer::bind::row_type;
 use quiver_analyzer::constraints::{Triggered, WrittenRows};
 use quiver_analyzer::context::{CallKind, Callee, StatementContext, transition_variable};
 use quiver_base::{Error, Result, SqlState, SqlType};
-use quiver_cluster::{Routine, Table, Trigger};
+use quiver_catalog::{Routine, Table, Trigger};
 use std::sync::Arc;
 
 /// OLD and NEW as arrays of records. The one that a write lacks is NULL.
@@ -54,7 +54,7 @@ impl Call {
         written: &[WrittenRows],
     ) -> Result<Call> {
         let (database, row) = (ctx.txn.database(), row_type(&due.table));
-        let built_in = quiver_catalog::built_in_triggers::routine(trigger, &due.table, due.event)?;
+        let built_in = quiver_pg_catalog::built_in_triggers::routine(trigger, &due.table, due.event)?;
         let routine = database.routines.get(trigger.function).cloned().or(built_in).ok_or_else(|| {
             Error::new(
                 SqlState::OBJECT_IN_USE,

@@ -3,7 +3,7 @@
 use super::Apply;
 use crate::publisher::{Publisher, quoted};
 use quiver_base::{Error, Result, SqlState};
-use quiver_cluster::SubscribedTable;
+use quiver_catalog::SubscribedTable;
 
 impl Apply<'_> {
     /// Returns the publisher's position of the snapshot. The local transaction stays open, because the other tables of the subscription

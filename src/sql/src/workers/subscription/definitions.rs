@@ -4,7 +4,7 @@
 use crate::publisher::{Published, RemoteColumn, quoted};
 use datafusion::sql::sqlparser::ast::Expr;
 use quiver_analyzer::bind::TypeNames;
-use quiver_cluster::Database;
+use quiver_catalog::Database;
 use quiver_functions::quote_literal;
 use std::sync::Arc;
 

@@ -12,7 +12,7 @@ use futures::FutureExt;
 use pg_walstream::{ColumnData, ColumnInfo, LogicalReplicationMessage as Message, LogicalReplicationParser};
 use quiver_backends::{now_us, show_lsn};
 use quiver_base::{Error, Result, SqlState};
-use quiver_cluster::SubscribedTable;
+use quiver_catalog::SubscribedTable;
 use quiver_functions::quote_literal;
 use std::collections::{BTreeSet, HashMap};
 use std::time::{Duration, Instant};

@@ -9,7 +9,7 @@ use crate::publisher::{RemoteColumn, quoted};
 use crate::workers::keys::{LocalColumn, local_columns};
 use crate::workers::runs_untrusted_code;
 use quiver_base::{Error, Result, SqlState};
-use quiver_cluster::SubscribedTable;
+use quiver_catalog::SubscribedTable;
 use quiver_functions::quote_literal;
 
 const VARCHAR_OID: u32 = 1043;

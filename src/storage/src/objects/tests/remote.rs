@@ -312,9 +312,9 @@ fn what_is_fetched_ahead_drops_nothing() {
 fn idle_open_files_are_closed_to_make_room_and_hot_ones_stay() {
     let remote = Remote::new();
     let (put, objects) = remote.with_objects(6, 450);
-    let all = crate::open_files::OpenFiles::new(100);
+    let all = crate::caches::open_files::OpenFiles::new(100);
     objects.set_open_files(&all);
-    let files = crate::open_files::Files::new(&all, false);
+    let files = crate::caches::open_files::Files::new(&all, false);
     let read = |at: usize| files.get_while(at, |_| true, || objects.map(&put[at])).unwrap();
     let cached = || (0..6).filter(|at| remote.cached(&put[*at]).exists()).collect::<Vec<_>>();
     let held = read(0);

@@ -1,7 +1,7 @@
 //! Candidates of a filter are the rows that a scan finds, whether a file has them or not.
 
 use super::*;
-use crate::lookup::candidates;
+use crate::indexes::lookup::candidates;
 use crate::{Allowed, Constraint, LookupDef, LookupKind, Share};
 use arrow::array::{Array, Int32Array, Int32Builder, ListBuilder, StringArray};
 use std::ops::Bound;

@@ -95,7 +95,13 @@ impl Cluster {
             shard,
             layout: self.layouts.of(&catalog.with_retained_columns(database, table)),
         };
-        Some(IndexPart { group, place, index, is_vector, retained_from: catalog.retained_from(database) })
+        Some(IndexPart {
+            group,
+            place,
+            index,
+            is_vector,
+            retained_from: catalog.retained_from(database, crate::oracle::clock()),
+        })
     }
 }
 

@@ -1,0 +1,79 @@
+//! Foreign keys: what a table's rows refer to, and what becomes of them when that goes.
+
+use super::{Constraint, ConstraintKind, Table};
+use quiver_base::{ColumnId, IndexId, TableId};
+use serde::{Deserialize, Serialize};
+
+/// Columns whose values are a key of some row of a table.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ForeignKey {
+    /// The columns that refer.
+    pub columns: Vec<ColumnId>,
+    /// The table that they refer to.
+    pub table: TableId,
+    /// The referenced table's unique index on the key.
+    pub index: IndexId,
+    /// The columns referred to, one for each of `columns`.
+    pub referenced: Vec<ColumnId>,
+    /// MATCH FULL: all of the columns are NULL, or none.
+    pub match_full: bool,
+    /// When a key goes.
+    pub on_delete: ReferentialAction,
+    /// When a key changes.
+    pub on_update: ReferentialAction,
+    /// What ON DELETE SET NULL and SET DEFAULT change; empty: all columns.
+    pub set_columns: Vec<ColumnId>,
+    /// DEFERRABLE.
+    pub deferrable: bool,
+    /// INITIALLY DEFERRED.
+    pub deferred: bool,
+    /// Whether rows that were there before it are known to obey.
+    pub validated: bool,
+}
+
+/// What becomes of rows whose key goes or changes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[allow(missing_docs)] // SQL's words
+pub enum ReferentialAction {
+    #[default]
+    NoAction,
+    Restrict,
+    Cascade,
+    SetNull,
+    SetDefault,
+}
+
+/// A foreign key by where it is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Referrer {
+    /// The table whose rows refer.
+    pub table: TableId,
+    /// The constraint's oid.
+    pub constraint: u32,
+}
+
+impl Table {
+    /// The table's foreign keys, each with its constraint.
+    pub fn foreign_keys(&self) -> impl Iterator<Item = (&Constraint, &ForeignKey)> {
+        self.constraints.iter().filter_map(|constraint| match &constraint.kind {
+            ConstraintKind::ForeignKey(key) => Some((constraint, key)),
+            _ => None,
+        })
+    }
+}
+
+impl Table {
+    /// The columns of the keys to which a foreign key could refer, without those that an update leaves alone.
+    pub fn key_columns_except(&self, kept: &[ColumnId]) -> Vec<ColumnId> {
+        let is_over_columns = |index: &&crate::Index| {
+            index.predicate.is_none() && index.columns.iter().all(|it| it.expression.is_none())
+        };
+        let keys = self
+            .indexes
+            .iter()
+            .filter(|index| index.unique && index.method == crate::IndexMethod::BTree)
+            .filter(is_over_columns)
+            .flat_map(|index| &index.columns);
+        keys.map(|it| it.column).filter(|id| !kept.contains(id)).collect()
+    }
+}

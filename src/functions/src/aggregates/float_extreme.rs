@@ -1,0 +1,185 @@
+//! `min` and `max`, for which NaN is greater than every other float. DataFusion's own begin each group at the last finite number,
+//! let a NaN replace any value and any value a NaN, and take a NaN whose sign is set for the least.
+
+use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Float64Array};
+use arrow::compute::cast;
+use arrow::datatypes::{DataType, Float64Type};
+use datafusion::common::ScalarValue;
+use datafusion::error::Result as DfResult;
+use datafusion::logical_expr::function::AccumulatorArgs;
+use datafusion::logical_expr::utils::AggregateOrderSensitivity;
+use datafusion::logical_expr::{
+    Accumulator, AggregateUDF, AggregateUDFImpl, EmitTo, GroupsAccumulator, ReversedUDAF, SetMonotonicity,
+    Signature, StatisticsArgs,
+};
+use quiver_types::nan::{canonical_float8, with_canonical_nans};
+use std::cmp::Ordering;
+use std::sync::Arc;
+
+/// DataFusion's `min` or `max` with PostgreSQL's order of floats.
+pub(crate) fn ordering_floats(engine: Arc<AggregateUDF>) -> Arc<AggregateUDF> {
+    Arc::new(AggregateUDF::new_from_impl(Extreme(engine)))
+}
+
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct Extreme(Arc<AggregateUDF>);
+
+fn is_float(ty: &DataType) -> bool {
+    matches!(ty, DataType::Float32 | DataType::Float64)
+}
+
+impl AggregateUDFImpl for Extreme {
+    fn name(&self) -> &str {
+        self.0.name()
+    }
+
+    fn signature(&self) -> &Signature {
+        self.0.signature()
+    }
+
+    fn coerce_types(&self, types: &[DataType]) -> DfResult<Vec<DataType>> {
+        self.0.coerce_types(types)
+    }
+
+    fn return_type(&self, types: &[DataType]) -> DfResult<DataType> {
+        self.0.return_type(types)
+    }
+
+    fn accumulator(&self, args: AccumulatorArgs<'_>) -> DfResult<Box<dyn Accumulator>> {
+        let of_floats = is_float(args.return_type());
+        let engine = self.0.accumulator(args)?;
+        Ok(if of_floats { Box::new(OneNan(engine)) } else { engine })
+    }
+
+    fn create_sliding_accumulator(&self, args: AccumulatorArgs<'_>) -> DfResult<Box<dyn Accumulator>> {
+        let of_floats = is_float(args.return_type());
+        let engine = self.0.create_sliding_accumulator(args)?;
+        Ok(if of_floats { Box::new(OneNan(engine)) } else { engine })
+    }
+
+    fn groups_accumulator_supported(&self, args: AccumulatorArgs<'_>) -> bool {
+        self.0.groups_accumulator_supported(args)
+    }
+
+    fn create_groups_accumulator(&self, args: AccumulatorArgs<'_>) -> DfResult<Box<dyn GroupsAccumulator>> {
+        if !is_float(args.return_type()) {
+            return self.0.create_groups_accumulator(args);
+        }
+        let better = if self.is_descending() == Some(true) { Ordering::Greater } else { Ordering::Less };
+        Ok(Box::new(Groups { better, ty: args.return_type().clone(), best: Vec::new() }))
+    }
+
+    fn is_descending(&self) -> Option<bool> {
+        self.0.is_descending()
+    }
+
+    fn order_sensitivity(&self) -> AggregateOrderSensitivity {
+        self.0.order_sensitivity()
+    }
+
+    fn reverse_expr(&self) -> ReversedUDAF {
+        ReversedUDAF::Identical
+    }
+
+    fn value_from_stats(&self, statistics: &StatisticsArgs<'_>) -> Option<ScalarValue> {
+        self.0.value_from_stats(statistics)
+    }
+
+    fn set_monotonicity(&self, ty: &DataType) -> SetMonotonicity {
+        self.0.inner().set_monotonicity(ty)
+    }
+}
+
+/// DataFusion's accumulator of one group, which compares floats by their bits.
+#[derive(Debug)]
+struct OneNan(Box<dyn Accumulator>);
+
+impl Accumulator for OneNan {
+    fn update_batch(&mut self, values: &[ArrayRef]) -> DfResult<()> {
+        self.0.update_batch(&[with_canonical_nans(values[0].clone())])
+    }
+
+    fn retract_batch(&mut self, values: &[ArrayRef]) -> DfResult<()> {
+        self.0.retract_batch(&[with_canonical_nans(values[0].clone())])
+    }
+
+    fn supports_retract_batch(&self) -> bool {
+        self.0.supports_retract_batch()
+    }
+
+    fn merge_batch(&mut self, states: &[ArrayRef]) -> DfResult<()> {
+        self.0.merge_batch(states)
+    }
+
+    fn state(&mut self) -> DfResult<Vec<ScalarValue>> {
+        self.0.state()
+    }
+
+    fn evaluate(&mut self) -> DfResult<ScalarValue> {
+        self.0.evaluate()
+    }
+
+    fn size(&self) -> usize {
+        self.0.size()
+    }
+}
+
+/// The best value of each group so far. A double holds every real.
+struct Groups {
+    better: Ordering,
+    ty: DataType,
+    best: Vec<Option<f64>>,
+}
+
+fn counts(filter: Option<&BooleanArray>, row: usize) -> bool {
+    filter.is_none_or(|filter| filter.is_valid(row) && filter.value(row))
+}
+
+impl GroupsAccumulator for Groups {
+    fn update_batch(
+        &mut self,
+        values: &[ArrayRef],
+        groups: &[usize],
+        filter: Option<&BooleanArray>,
+        total: usize,
+    ) -> DfResult<()> {
+        self.best.resize(total, None);
+        let values = cast(&values[0], &DataType::Float64)?;
+        for (row, (value, group)) in values.as_primitive::<Float64Type>().iter().zip(groups).enumerate() {
+            let Some(value) = value.filter(|_| counts(filter, row)).map(canonical_float8) else { continue };
+            let best = &mut self.best[*group];
+            if best.is_none_or(|best| value.total_cmp(&best) == self.better) {
+                *best = Some(value);
+            }
+        }
+        Ok(())
+    }
+
+    fn merge_batch(&mut self, states: &[ArrayRef], groups: &[usize], total: usize) -> DfResult<()> {
+        self.update_batch(states, groups, None, total)
+    }
+
+    fn evaluate(&mut self, emit_to: EmitTo) -> DfResult<ArrayRef> {
+        Ok(cast(&Float64Array::from(emit_to.take_needed(&mut self.best)), &self.ty)?)
+    }
+
+    fn state(&mut self, emit_to: EmitTo) -> DfResult<Vec<ArrayRef>> {
+        Ok(vec![self.evaluate(emit_to)?])
+    }
+
+    fn convert_to_state(
+        &self,
+        values: &[ArrayRef],
+        filter: Option<&BooleanArray>,
+    ) -> DfResult<Vec<ArrayRef>> {
+        if filter.is_none() {
+            return Ok(vec![values[0].clone()]);
+        }
+        let left_out: BooleanArray = (0..values[0].len()).map(|row| Some(!counts(filter, row))).collect();
+        Ok(vec![arrow::compute::nullif(&values[0], &left_out)?])
+    }
+
+    fn size(&self) -> usize {
+        self.best.capacity() * size_of::<Option<f64>>()
+    }
+}

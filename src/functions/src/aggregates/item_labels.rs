@@ -1,0 +1,51 @@
+//! Aggregates and window functions over arrays whose items carry their SQL type as a label, as those of `varchar[]` do. DataFusion
+//! drops the label from a value that it holds on to, and then finds the result to be of another type than it has promised.
+
+use crate::typed_as;
+use datafusion::logical_expr::Expr;
+use datafusion::logical_expr::expr::ScalarFunction;
+use quiver_base::SqlType;
+
+/// A call whose first argument is of type `first`. One that gives back such an array is given it without labels, and its result
+/// gets them again. Any other call is returned as it is.
+pub fn keeping_item_labels(mut call: Expr, first: Option<&SqlType>) -> Expr {
+    let (name, args, is_window) = match &mut call {
+        Expr::AggregateFunction(it) => (it.func.name(), &mut it.params.args, false),
+        Expr::WindowFunction(it) => (it.fun.name(), &mut it.params.args, true),
+        _ => return call,
+    };
+    let Some(ty) = first else { return call };
+    let item = match ty {
+        SqlType::Array(item) => &**item,
+        SqlType::OidVector if name != "array_agg" => &SqlType::Oid,
+        _ => {
+            return match is_window && name == "array_agg" && plain(ty).is_some() {
+                true => typed(call, &SqlType::Array(Box::new(quiver_types::without_modifier(ty)))),
+                false => call,
+            };
+        }
+    };
+    let Some(plain) = plain(item).map(|item| SqlType::Array(Box::new(item))) else { return call };
+    let values: &[usize] = match name {
+        "any_value" | "first_value" | "last_value" | "nth_value" => &[0],
+        "lag" | "lead" => &[0, 2],
+        // These compare the values themselves, which without their labels sort as texts: no other type's order.
+        "min" | "max" if matches!(item, SqlType::Varchar(_)) => &[0],
+        _ => return call,
+    };
+    for at in values {
+        if let Some(value) = args.get_mut(*at) {
+            *value = typed(std::mem::take(value), &plain);
+        }
+    }
+    typed(call, ty)
+}
+
+/// The type that is left of one without its label; `None` if it needs none.
+fn plain(ty: &SqlType) -> Option<SqlType> {
+    SqlType::from_arrow(&ty.arrow_type()).filter(|plain| plain != ty && *ty != SqlType::Unknown)
+}
+
+fn typed(value: Expr, ty: &SqlType) -> Expr {
+    Expr::ScalarFunction(ScalarFunction::new_udf(typed_as(ty).udf(), vec![value]))
+}

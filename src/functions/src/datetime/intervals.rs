@@ -1,0 +1,76 @@
+//! Functions from an interval to an interval: `justify_days`, `justify_hours`, `justify_interval`, and the cut to a type's fields.
+
+use crate::Function;
+use arrow::array::{AsArray, IntervalMonthDayNanoArray};
+use arrow::datatypes::{IntervalMonthDayNano, IntervalMonthDayNanoType};
+use datafusion::logical_expr::Volatility;
+use quiver_base::{Error, IntervalField, SqlState, SqlType};
+use quiver_types::calendar::DAY_US;
+use quiver_types::decode::truncated_interval;
+use std::sync::Arc;
+
+const DAY_NS: i64 = DAY_US * 1000;
+
+/// Months, days and nanoseconds, with room for carries.
+type Wide = [i64; 3];
+
+/// `interval_to_year` and its kin drop what is finer than the last field of a type such as `interval day to hour`.
+pub(crate) fn functions() -> Vec<Function> {
+    vec![
+        each("justify_days", justify_days),
+        each("justify_hours", justify_hours),
+        each("justify_interval", |it| same_sign_time(justify_days(justify_hours(it)))),
+        truncating(IntervalField::Year),
+        truncating(IntervalField::Month),
+        truncating(IntervalField::Day),
+        truncating(IntervalField::Hour),
+        truncating(IntervalField::Minute),
+    ]
+}
+
+fn truncating(last: IntervalField) -> Function {
+    let name = format!("interval_to_{}", last.name());
+    Function::new(&name, Volatility::Immutable, SqlType::Interval(None), move |args| {
+        let values = args.cast(0, &SqlType::Interval(None))?;
+        let values = values.as_primitive::<IntervalMonthDayNanoType>();
+        Ok(Arc::new(values.unary::<_, IntervalMonthDayNanoType>(|it| truncated_interval(it, last))))
+    })
+}
+
+fn each(name: &str, change: fn(Wide) -> Wide) -> Function {
+    Function::new(name, Volatility::Immutable, SqlType::Interval(None), move |args| {
+        let values = args.cast(0, &SqlType::Interval(None))?;
+        let changed: IntervalMonthDayNanoArray =
+            values.as_primitive::<IntervalMonthDayNanoType>().try_unary(|it| {
+                let [months, days, ns] = change([it.months.into(), it.days.into(), it.nanoseconds]);
+                match (i32::try_from(months), i32::try_from(days)) {
+                    (Ok(months), Ok(days)) => Ok(IntervalMonthDayNano::new(months, days, ns)),
+                    _ => Err(Error::new(SqlState::DATETIME_FIELD_OVERFLOW, "interval out of range")),
+                }
+            })?;
+        Ok(Arc::new(changed))
+    })
+}
+
+fn justify_hours([months, days, ns]: Wide) -> Wide {
+    same_sign_time([months, days + ns / DAY_NS, ns % DAY_NS])
+}
+
+/// Makes months of whole 30 days, and gives months and days one sign.
+fn justify_days([months, days, ns]: Wide) -> Wide {
+    let (months, days) = (months + days / 30, days % 30);
+    match (months.signum(), if days == 0 { ns.signum() } else { days.signum() }) {
+        (1, -1) => [months - 1, days + 30, ns],
+        (-1, 1) => [months + 1, days - 30, ns],
+        _ => [months, days, ns],
+    }
+}
+
+/// Gives days and time one sign.
+fn same_sign_time([months, days, ns]: Wide) -> Wide {
+    match (days.signum(), ns.signum()) {
+        (1, -1) => [months, days - 1, ns + DAY_NS],
+        (-1, 1) => [months, days + 1, ns - DAY_NS],
+        _ => [months, days, ns],
+    }
+}

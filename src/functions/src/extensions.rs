@@ -1,0 +1,6 @@
+//! The functions of PostgreSQL's contrib extensions.
+
+pub mod fuzzystrmatch;
+pub mod pgcrypto;
+pub(crate) mod trigram;
+pub mod uuid_ossp;

@@ -1,0 +1,5 @@
+//! Window functions, and aggregates over the frames of windows.
+
+pub(crate) mod framed;
+pub(crate) mod row_arguments;
+pub(crate) mod sliding;

@@ -1,0 +1,96 @@
+//! What system relations and their functions are made from.
+
+pub(crate) mod call;
+pub(crate) mod fixed_rows;
+pub(crate) mod names;
+pub(crate) mod oids;
+pub(crate) mod rows;
+pub(crate) mod selection;
+pub(crate) mod templates;
+pub(crate) mod type_names;
+pub(crate) mod vector_schema;
+
+use quiver_backends::SessionInfo;
+use quiver_catalog::{Access, Catalog, Database, Schema, Table};
+use quiver_cluster::Cluster;
+use quiver_functions::quote_ident;
+use quiver_settings::Settings;
+use std::sync::Arc;
+
+/// One statement's view of what exists, and its session.
+#[derive(Clone, Debug)]
+pub struct CatalogContext {
+    /// The node, for numbers about tables.
+    pub cluster: Arc<Cluster>,
+    /// The catalog with the transaction's own DDL.
+    pub catalog: Arc<Catalog>,
+    /// The session's database in it.
+    pub database: Arc<Database>,
+    /// The session's settings.
+    pub settings: Settings,
+    /// Who is asking.
+    pub session: Arc<SessionInfo>,
+}
+
+impl CatalogContext {
+    /// The privileges of the role that the session acts as now, which may be another than when the statement was bound.
+    pub(super) fn access(&self) -> Access {
+        self.access_of(self.settings.current_role(&self.catalog))
+    }
+
+    /// The privileges of a role.
+    pub(super) fn access_of(&self, role: u32) -> Access {
+        Access::new(self.catalog.clone(), self.database.clone(), role)
+    }
+
+    /// The schema with this oid.
+    pub(super) fn schema(&self, oid: u32) -> Option<&Arc<Schema>> {
+        self.database.schemas.get(&oid)
+    }
+
+    /// A schema's name, as information_schema shows it.
+    pub(super) fn schema_name(&self, oid: u32) -> String {
+        self.schema(oid).map_or_else(String::new, |schema| schema.name.clone())
+    }
+
+    /// A role's name; the oid in text if it is gone, as pg_get_userbyid says.
+    pub(super) fn role_name(&self, oid: u32) -> String {
+        self.catalog.role_name(oid).map_or_else(|| format!("unknown (OID={oid})"), str::to_owned)
+    }
+
+    /// Oids of the schemas that unqualified names are looked up in, pg_catalog first as it implicitly is.
+    pub(super) fn search_path(&self) -> Vec<u32> {
+        let mut path = vec![quiver_types::catalog::PG_CATALOG];
+        for name in self.settings.search_path() {
+            let found = self.database.schema_named(&name);
+            path.extend(found.map(|schema| schema.id).filter(|oid| !path.contains(oid)));
+        }
+        path
+    }
+
+    /// Whether an unqualified name would find a relation of this schema first.
+    pub(super) fn is_visible(&self, schema: u32, name: &str) -> bool {
+        for candidate in self.search_path() {
+            if candidate == schema {
+                return true;
+            }
+            if names::relation_in(self, candidate, name).is_some() {
+                return false;
+            }
+        }
+        false
+    }
+
+    /// A relation's name, with its schema unless it is found without.
+    pub(super) fn shown_relation(&self, schema: u32, name: &str) -> String {
+        match self.is_visible(schema, name) {
+            true => quote_ident(name),
+            false => format!("{}.{}", quote_ident(&self.schema_name(schema)), quote_ident(name)),
+        }
+    }
+
+    /// Every table of the database.
+    pub(super) fn tables(&self) -> impl Iterator<Item = &Arc<Table>> {
+        self.database.tables.values()
+    }
+}

@@ -1,0 +1,48 @@
+//! The schema in which a database has installed the extension `vector`, and the names that this schema qualifies.
+
+use arrow::array::{ArrayRef, AsArray};
+use arrow::compute::cast;
+use arrow::datatypes::{DataType, UInt32Type};
+use datafusion::sql::sqlparser::ast::{Ident, ObjectName};
+use quiver_base::{Result, SqlType};
+use quiver_catalog::{Database, PG_CATALOG_SCHEMA, PUBLIC_SCHEMA, Schema};
+use quiver_functions::extension_function;
+use quiver_parser::folded;
+use quiver_types::oids::type_of_oid;
+
+/// The schema of the extension.
+pub(crate) fn schema(database: &Database) -> Option<&Schema> {
+    database.schemas.get(database.extensions.get("vector")?).map(|schema| &**schema)
+}
+
+/// The oid of the schema that the system catalogs show for the extension. Its objects are built in and outlive their schema.
+pub(crate) fn shown(database: &Database) -> u32 {
+    let public = || database.schema_named("public").map(|it| it.id);
+    schema(database).map(|it| it.id).or_else(public).unwrap_or(PG_CATALOG_SCHEMA)
+}
+
+/// A column of schema oids from the fixed rows, for a database that has dropped its first schema `public`.
+pub(crate) fn moved(database: &Database, schemas: &ArrayRef) -> Result<ArrayRef> {
+    let (oids, home) = (cast(schemas, &DataType::UInt32)?, shown(database));
+    let oids = oids.as_primitive::<UInt32Type>();
+    let moved = oids.unary::<_, UInt32Type>(|oid| if oid == PUBLIC_SCHEMA { home } else { oid });
+    Ok(cast(&moved, schemas.data_type())?)
+}
+
+/// The schema of a type that belongs to the extension, or of an array of such a type.
+pub(crate) fn of_type(database: &Database, oid: u32) -> Option<&Schema> {
+    let ty = match type_of_oid(oid)? {
+        SqlType::Array(item) => *item,
+        ty => ty,
+    };
+    schema(database)
+        .filter(|_| matches!(ty, SqlType::Vector(_) | SqlType::Halfvec(_) | SqlType::Sparsevec(_)))
+}
+
+/// The last part of a name that is a function of the extension, qualified by the extension's schema.
+pub fn vector_function<'n>(database: &Database, name: &'n ObjectName) -> Option<&'n Ident> {
+    let [qualifier, function] = name.0.as_slice() else { return None };
+    let (qualifier, function) = (qualifier.as_ident()?, function.as_ident()?);
+    let is_own = |name: String| extension_function(&name).is_some() || matches!(name.as_str(), "avg" | "sum");
+    (schema(database)?.name == folded(qualifier) && is_own(folded(function))).then_some(function)
+}

@@ -1,0 +1,92 @@
+//! Domains as pg_type and pg_constraint show them.
+
+use crate::context::CatalogContext;
+use crate::context::fixed_rows::rows_with;
+use crate::context::rows::Rows;
+use crate::deparse::checks::condition_of_value;
+use crate::deparse::index_text::default_text;
+use crate::deparse::qualified;
+use crate::privileges::acl_cell;
+use quiver_base::SqlType;
+use quiver_catalog::{Domain, DomainCheck, Securable};
+use quiver_types::catalog::fixed;
+use quiver_types::oids::type_oid;
+
+/// Their part of pg_type. What is not about the domain itself is as with the type beneath.
+pub(crate) fn pg_type(context: &CatalogContext, rows: &mut Rows<'_>) {
+    // Functions by their oids.
+    const INPUT: u32 = 2597;
+    const RECEIVE: u32 = 2598;
+    let Some(types) = fixed().tables.get("pg_type") else { return };
+    for it in rows.selection().domains(context) {
+        // `citext` has no fixed row.
+        let base = type_oid(if it.base == SqlType::Citext { &SqlType::Text } else { &it.base }).to_string();
+        let row = rows_with("pg_type", "oid", &base).next();
+        let of_base = |column| row.and_then(|row| types.value(row, column)).unwrap_or_default();
+        let number = |column| of_base(column).parse::<i64>().unwrap_or(-1);
+        let default = it.default.as_deref().map(|sql| qualified::text_or(context, None, sql, default_text));
+        let collation =
+            it.collation.as_deref().map(|name| quiver_types::catalog::Collation::oid_of(Some(name)));
+        rows.push([
+            ("oid", it.oid.into()),
+            ("typname", it.name.as_str().into()),
+            ("typnamespace", it.schema.into()),
+            ("typowner", it.owner.into()),
+            acl_cell(context, rows, "typacl", Securable::Type(it.oid)),
+            ("typlen", number("typlen").into()),
+            ("typbyval", (of_base("typbyval") == "t").into()),
+            ("typtype", "d".into()),
+            ("typcategory", of_base("typcategory").into()),
+            ("typisdefined", true.into()),
+            ("typdelim", ",".into()),
+            ("typinput", INPUT.into()),
+            ("typoutput", number("typoutput").into()),
+            ("typreceive", RECEIVE.into()),
+            ("typsend", number("typsend").into()),
+            ("typalign", of_base("typalign").into()),
+            ("typstorage", of_base("typstorage").into()),
+            ("typcollation", collation.map_or_else(|| number("typcollation"), i64::from).into()),
+            ("typnotnull", it.not_null.into()),
+            ("typbasetype", type_oid(&it.base).into()),
+            ("typtypmod", i64::from(quiver_types::oids::type_modifier(&it.base)).into()),
+            ("typdefaultbin", default.clone().into()),
+            ("typdefault", default.into()),
+        ]);
+    }
+}
+
+/// Their part of pg_constraint.
+pub(crate) fn pg_constraint(context: &CatalogContext, rows: &mut Rows<'_>) {
+    for it in rows.selection().domains(context) {
+        for check in &it.checks {
+            rows.push([
+                ("oid", check.id.into()),
+                ("conname", check.name.as_str().into()),
+                ("connamespace", it.schema.into()),
+                ("contype", "c".into()),
+                ("convalidated", true.into()),
+                ("contypid", it.oid.into()),
+                ("confupdtype", " ".into()),
+                ("confdeltype", " ".into()),
+                ("confmatchtype", " ".into()),
+                ("conislocal", true.into()),
+                ("conbin", definition(context, it, check, false).into()),
+            ]);
+        }
+    }
+}
+
+/// `pg_get_constraintdef(oid, pretty)` of a domain's condition.
+pub(crate) fn constraint_definition(context: &CatalogContext, oid: u32, pretty: bool) -> Option<String> {
+    let mut domains = context.database.domains.values();
+    domains.find_map(|it| {
+        it.checks.iter().find(|check| check.id == oid).map(|check| definition(context, it, check, pretty))
+    })
+}
+
+fn definition(context: &CatalogContext, domain: &Domain, check: &DomainCheck, pretty: bool) -> String {
+    let usual = || condition_of_value(&check.sql, &domain.base, pretty);
+    let qualified = qualified::is_wanted(context)
+        .then(|| qualified::expression_over(context, None, Some(&domain.base), &check.sql));
+    format!("CHECK ({})", qualified.flatten().map_or_else(usual, |it| it.text))
+}

@@ -1,0 +1,455 @@
+//! pg_class and what hangs on it: columns, defaults, indexes and sequences.
+
+use super::partitions::{Member, bound_text};
+use super::sizes::{index_pages, table_pages};
+use crate::context::CatalogContext;
+use crate::context::fixed_rows::rows_with;
+use crate::context::oids::{BM25, GIN, GIST, HNSW, IVFFLAT};
+use crate::context::rows::{Cell, Rows};
+use crate::deparse::index_text::default_text;
+use crate::deparse::index_text::expression_text;
+use crate::deparse::{index_key_text, index_predicate_text};
+use crate::privileges::{acl_cell, acl_of};
+use crate::table_options;
+use crate::table_options::ColumnSettings;
+use quiver_base::{ColumnId, SqlType, TableId};
+use quiver_catalog::{
+    Column, ConstraintKind, Index, IndexMethod, KeyColumn, Securable, Sequence, TEMPORARY_SCHEMA, Table,
+    UNLOGGED_OPTION, View,
+};
+use quiver_index::VectorIndexKind;
+use quiver_parser::{column_name, parse_expression};
+use quiver_types::catalog::Collation;
+use quiver_types::catalog::fixed;
+use quiver_types::oids;
+
+/// Access methods' oids.
+const HEAP: u32 = 2;
+const BTREE: u32 = 403;
+const HASH: u32 = 405;
+const BRIN: u32 = 3580;
+const ANYARRAY: u32 = 2277;
+const ANYRANGE: u32 = 3831;
+/// Of any enum.
+const ANYENUM: u32 = 3500;
+
+/// pg_class.
+pub(crate) fn pg_class(context: &CatalogContext, rows: &mut Rows<'_>) {
+    for table in rows.selection().tables(context) {
+        push_table(context, rows, table);
+        for index in &table.indexes {
+            push_index(context, rows, table, index);
+        }
+    }
+    for sequence in rows.selection().sequences(context) {
+        push_sequence(context, rows, sequence);
+    }
+    for view in rows.selection().views(context) {
+        push_view(context, rows, view);
+    }
+    for composite in rows.selection().composites(context) {
+        rows.push([
+            ("oid", composite.relation.into()),
+            ("relname", composite.name.as_str().into()),
+            ("relnamespace", composite.schema.into()),
+            ("reltype", composite.oid.into()),
+            ("relowner", composite.owner.into()),
+            ("reltuples", Cell::Float(-1.0)),
+            ("relpersistence", "p".into()),
+            ("relkind", "c".into()),
+            ("relnatts", composite.row.fields.len().into()),
+            ("relispopulated", true.into()),
+            ("relreplident", "n".into()),
+        ]);
+    }
+}
+
+fn push_view(context: &CatalogContext, rows: &mut Rows<'_>, view: &View) {
+    rows.push([
+        ("oid", view.id.0.into()),
+        ("relname", view.name.as_str().into()),
+        ("relnamespace", view.schema.into()),
+        ("reltype", oids::row_type(view.id.0).into()),
+        ("relowner", view.owner.into()),
+        acl_cell(context, rows, "relacl", Securable::Relation(view.id)),
+        ("reltuples", Cell::Float(-1.0)),
+        ("relpersistence", persistence(view.schema, None)),
+        ("relkind", "v".into()),
+        ("relhastriggers", (!view.triggers.is_empty()).into()),
+        ("relnatts", view.columns.len().into()),
+        ("relhasrules", true.into()),
+        ("reloptions", Some(view.options.texts()).filter(|texts| !texts.is_empty()).into()),
+        ("relispopulated", true.into()),
+        ("relreplident", "n".into()),
+    ]);
+}
+
+/// `relpersistence` of a relation that is, or belongs to, `table`.
+fn persistence(schema: u32, table: Option<&Table>) -> Cell {
+    let is_unlogged = table.is_some_and(|it| it.option(UNLOGGED_OPTION).is_some());
+    if schema == TEMPORARY_SCHEMA {
+        "t"
+    } else if is_unlogged {
+        "u"
+    } else {
+        "p"
+    }
+    .into()
+}
+
+fn live_rows(context: &CatalogContext, table: &Table) -> u64 {
+    context.cluster.table_stats(table).live_rows()
+}
+
+fn push_table(context: &CatalogContext, rows: &mut Rows<'_>, table: &Table) {
+    let checks =
+        table.constraints.iter().filter(|it| matches!(it.kind, ConstraintKind::Check { .. })).count();
+    // psql looks for foreign keys where there are triggers, by which PostgreSQL enforces them.
+    let is_referenced =
+        !table.referrers.is_empty() || context.database.ancestors(table).any(|it| !it.referrers.is_empty());
+    let (has_references, stores_rows) =
+        (is_referenced || table.foreign_keys().next().is_some(), !table.is_partitioned());
+    rows.push([
+        ("oid", table.id.0.into()),
+        ("relname", table.name.as_str().into()),
+        ("relnamespace", table.schema.into()),
+        ("reltype", oids::row_type(table.id.0).into()),
+        ("relowner", table.owner.into()),
+        acl_cell(context, rows, "relacl", Securable::Relation(table.id)),
+        ("relam", if stores_rows { HEAP } else { 0 }.into()),
+        ("relfilenode", if stores_rows { table.id.0 } else { 0 }.into()),
+        rows.if_wanted("relpages", || table_pages(&context.cluster, table)),
+        rows.if_wanted("reltuples", || {
+            Cell::Float(if stores_rows { live_rows(context, table) as f64 } else { -1.0 })
+        }),
+        ("relhasindex", (!table.indexes.is_empty()).into()),
+        ("relhastriggers", (has_references || !table.triggers.is_empty()).into()),
+        ("relrowsecurity", table.row_security.enabled.into()),
+        ("relforcerowsecurity", table.row_security.forced.into()),
+        ("relpersistence", persistence(table.schema, Some(table))),
+        ("relhasrules", table.is_materialized().into()),
+        (
+            "relkind",
+            if table.is_materialized() {
+                "m"
+            } else if stores_rows {
+                "r"
+            } else {
+                "p"
+            }
+            .into(),
+        ),
+        ("relispartition", table.partition_of.is_some().into()),
+        ("relhassubclass", context.database.partitions(table.id).next().is_some().into()),
+        rows.if_wanted("relpartbound", || bound_text(context, table)),
+        ("relnatts", table.columns.len().into()),
+        ("relchecks", checks.into()),
+        ("relispopulated", table.is_populated().into()),
+        ("relreplident", table_options::replica_identity(table).into()),
+        ("reloptions", table_options::storage_parameters(context, table)),
+    ]);
+}
+
+fn push_index(context: &CatalogContext, rows: &mut Rows<'_>, table: &Table, index: &Index) {
+    // Of how many rows an index over some has is not counted.
+    let entries = || if index.predicate.is_none() { live_rows(context, table) as f64 } else { -1.0 };
+    rows.push([
+        ("oid", index.id.0.into()),
+        ("relname", index.name.as_str().into()),
+        ("relnamespace", table.schema.into()),
+        ("relowner", table.owner.into()),
+        ("relam", access_method_oid(index).into()),
+        ("relfilenode", if table.is_partitioned() { 0 } else { index.id.0 }.into()),
+        rows.if_wanted("relpages", || index_pages(&context.cluster, table, index)),
+        rows.if_wanted("reltuples", || Cell::Float(entries())),
+        ("relpersistence", persistence(table.schema, Some(table))),
+        ("relkind", if table.is_partitioned() { "I" } else { "i" }.into()),
+        ("relispartition", table.parent_index(index.id).is_some().into()),
+        (
+            "relhassubclass",
+            Member { table, index: Some(index.id) }.children(&context.database).next().is_some().into(),
+        ),
+        ("relnatts", index.columns.len().into()),
+        ("relispopulated", true.into()),
+        ("relreplident", "n".into()),
+        ("reloptions", table_options::shown(&index.options)),
+    ]);
+}
+
+fn push_sequence(context: &CatalogContext, rows: &mut Rows<'_>, sequence: &Sequence) {
+    rows.push([
+        ("oid", sequence.id.0.into()),
+        ("relname", sequence.name.as_str().into()),
+        ("relnamespace", sequence.schema.into()),
+        ("relowner", sequence.owner.into()),
+        acl_cell(context, rows, "relacl", Securable::Relation(sequence.id)),
+        ("relfilenode", sequence.id.0.into()),
+        ("relpages", 1.into()),
+        ("reltuples", Cell::Float(1.0)),
+        (
+            "relpersistence",
+            persistence(
+                sequence.schema,
+                sequence.owned_by.and_then(|(id, _)| context.database.tables.get(&id)).map(AsRef::as_ref),
+            ),
+        ),
+        ("relkind", "S".into()),
+        ("relnatts", 3.into()),
+        ("relispopulated", true.into()),
+        ("relreplident", "n".into()),
+    ]);
+}
+
+/// pg_attribute.
+pub(crate) fn pg_attribute(context: &CatalogContext, rows: &mut Rows<'_>) {
+    for table in rows.selection().tables(context) {
+        for column in &table.columns {
+            push_column(
+                context,
+                rows,
+                table.id.0,
+                column.id.0.into(),
+                column,
+                &ColumnSettings::of(context, table, column.id),
+            );
+        }
+        for index in &table.indexes {
+            for (position, key) in index.columns.iter().enumerate() {
+                if let Some(column) = index_column(table, key) {
+                    push_column(
+                        context,
+                        rows,
+                        index.id.0,
+                        position as i64 + 1,
+                        &column,
+                        &ColumnSettings::default(),
+                    );
+                }
+            }
+        }
+    }
+    let views = rows.selection().views(context).into_iter().map(|it| (it.id.0, crate::declared_columns(it)));
+    let composites =
+        rows.selection().composites(context).into_iter().map(|it| (it.relation, it.row.fields.clone()));
+    for (relation, fields) in views.chain(composites).collect::<Vec<_>>() {
+        for column in Column::of_fields(&fields) {
+            push_column(context, rows, relation, column.id.0.into(), &column, &ColumnSettings::default());
+        }
+    }
+}
+
+/// A key of an index as a column of it.
+fn index_column(table: &Table, key: &KeyColumn) -> Option<Column> {
+    let Some(expression) = &key.expression else {
+        let column = table.columns.iter().find(|it| it.id == key.column)?.clone();
+        return Some(Column {
+            not_null: false,
+            default: None,
+            identity: None,
+            missing: None,
+            generated: None,
+            domain: None,
+            ..column
+        });
+    };
+    let named = parse_expression(&expression.sql).map(|expr| column_name(&expr)).ok();
+    let name = named.filter(|name| name != "?column?").unwrap_or_else(|| "expr".to_owned());
+    Some(Column {
+        id: key.column,
+        name,
+        ty: expression.ty.clone(),
+        not_null: false,
+        default: None,
+        identity: None,
+        missing: None,
+        dropped: false,
+        generated: None,
+        domain: None,
+        collation: None,
+    })
+}
+
+fn access_method_oid(index: &Index) -> u32 {
+    match index.method {
+        IndexMethod::BTree => BTREE,
+        IndexMethod::Hash => HASH,
+        IndexMethod::Brin => BRIN,
+        IndexMethod::Bm25(_) => BM25,
+        IndexMethod::Gin => GIN,
+        IndexMethod::Gist => GIST,
+        IndexMethod::Vector { kind: VectorIndexKind::Hnsw(_), .. } => HNSW,
+        IndexMethod::Vector { kind: VectorIndexKind::IvfFlat(_), .. } => IVFFLAT,
+    }
+}
+
+fn push_column(
+    context: &CatalogContext,
+    rows: &mut Rows<'_>,
+    relation: u32,
+    number: i64,
+    column: &Column,
+    settings: &ColumnSettings,
+) {
+    let length = oids::type_len(&column.ty);
+    let is_text = matches!(column.ty, SqlType::Text | SqlType::Varchar(_) | SqlType::Bpchar(_))
+        || *column.ty.leaf() == SqlType::Citext
+        || column.collation.is_some();
+    let dropped_name = format!("........pg.dropped.{number}........");
+    let identity = column.identity.map_or("", |it| if it.always { "a" } else { "d" });
+    let key = Securable::Column(TableId(relation), column.id);
+    rows.push([
+        ("attrelid", relation.into()),
+        ("attacl", acl_of(context, context.database.acls.get(&key).map(AsRef::as_ref))),
+        ("attname", if column.dropped { dropped_name.as_str() } else { column.name.as_str() }.into()),
+        (
+            "atttypid",
+            if column.dropped { 0 } else { column.domain.unwrap_or_else(|| oids::told_oid(&column.ty)) }
+                .into(),
+        ),
+        ("attlen", i64::from(length).into()),
+        ("attnum", number.into()),
+        ("attcacheoff", (-1).into()),
+        ("atttypmod", oids::type_modifier(&column.ty).into()),
+        ("attndims", i32::from(matches!(column.ty, SqlType::Array(_))).into()),
+        ("attbyval", (length > 0 && length <= 8).into()),
+        ("attalign", if length == 8 { "d" } else { "i" }.into()),
+        ("attstorage", settings.storage(&column.ty)),
+        ("attcompression", settings.compression()),
+        ("attnotnull", column.not_null.into()),
+        ("atthasdef", (column.default.is_some() || column.generated.is_some()).into()),
+        ("atthasmissing", column.missing.is_some().into()),
+        ("attidentity", identity.into()),
+        ("attgenerated", if column.generated.is_some() { "s" } else { "" }.into()),
+        ("attisdropped", column.dropped.into()),
+        ("attislocal", (!settings.is_inherited).into()),
+        ("attinhcount", i32::from(settings.is_inherited).into()),
+        ("attstattarget", settings.statistics()),
+        ("attoptions", settings.parameters()),
+        ("attcollation", if is_text { Collation::oid_of(column.collation.as_deref()) } else { 0 }.into()),
+    ]);
+}
+
+/// The oid of a column's row in pg_attrdef: made from the table's and the column's, so that it is stable.
+pub(crate) fn default_oid(table: u32, column: u16) -> i64 {
+    0x4000_0000 + (i64::from(table) << 8 ^ i64::from(column)) % 0x3fff_ffff
+}
+
+/// pg_attrdef: adbin holds the expression's text, which pg_get_expr gives back.
+pub(crate) fn pg_attrdef(context: &CatalogContext, rows: &mut Rows<'_>) {
+    for table in rows.selection().tables(context) {
+        for column in table.columns.iter().filter(|it| !it.dropped) {
+            if let Some(sql) = column.generated.as_ref().or(column.default.as_ref().map(|it| &it.sql)) {
+                let text = crate::deparse::qualified::text_or(context, Some(table), sql, |sql| match column
+                    .generated
+                {
+                    Some(_) => expression_text(table, sql, false),
+                    None => default_text(sql),
+                });
+                rows.push([
+                    ("oid", default_oid(table.id.0, column.id.0).into()),
+                    ("adrelid", table.id.0.into()),
+                    ("adnum", i64::from(column.id.0).into()),
+                    ("adbin", text.into()),
+                ]);
+            }
+        }
+    }
+}
+
+/// The constraint that an index enforces.
+pub(crate) fn constraint_of(table: &Table, index: &Index) -> Option<(&'static str, u32)> {
+    table.constraints.iter().find_map(|constraint| match constraint.kind {
+        ConstraintKind::PrimaryKey { index: own } if own == index.id => Some(("p", constraint.id)),
+        ConstraintKind::Unique { index: own } if own == index.id => Some(("u", constraint.id)),
+        _ => None,
+    })
+}
+
+/// The oid of a key's operator class, or of the default one for its type.
+fn operator_class_oid(index: &Index, key: &KeyColumn, ty: &SqlType) -> i64 {
+    let Some(classes) = fixed().tables.get("pg_opclass") else { return 0 };
+    let (method, name) = (access_method_oid(index), key.declared_class());
+    let ty = match ty {
+        // varchar has no class of its own in PostgreSQL: text's is taken.
+        SqlType::Varchar(_) | SqlType::Citext => oids::type_oid(&SqlType::Text),
+        SqlType::Array(_) => ANYARRAY,
+        SqlType::Enum(_) => ANYENUM,
+        SqlType::Range(_) => ANYRANGE,
+        SqlType::Cidr => oids::type_oid(&SqlType::Inet),
+        other => oids::type_oid(other),
+    };
+    let fits = |row: &&Vec<Option<String>>| {
+        let value = |column| classes.value(row, column);
+        let same_method = value("opcmethod") == Some(method.to_string().as_str());
+        same_method
+            && match name {
+                Some(name) => value("opcname") == Some(name),
+                None => {
+                    value("opcdefault") == Some("t") && value("opcintype") == Some(ty.to_string().as_str())
+                }
+            }
+    };
+    let mut candidates = match name {
+        Some(name) => rows_with("pg_opclass", "opcname", name),
+        None => rows_with("pg_opclass", "opcintype", &ty.to_string()),
+    };
+    let found = candidates.find(fits).and_then(|row| classes.value(row, "oid")?.parse().ok());
+    found.or_else(|| crate::extensions::operator_classes::oid_of(name?, method).map(i64::from)).unwrap_or(0)
+}
+
+/// pg_index.
+pub(crate) fn pg_index(context: &CatalogContext, rows: &mut Rows<'_>) {
+    for table in rows.selection().tables(context) {
+        for index in &table.indexes {
+            let keys: Vec<i64> = index.columns.iter().map(|key| i64::from(key.column.0)).collect();
+            let types = index.columns.iter().map(|key| {
+                index_column(table, key).map_or(0, |column| operator_class_oid(index, key, &column.ty))
+            });
+            let texts: Vec<String> =
+                index.columns.iter().filter_map(|key| index_key_text(table, key)).collect();
+            let expressions = (!texts.is_empty()).then(|| texts.join(", "));
+            let flags =
+                index.columns.iter().map(|key| i64::from(key.descending) | i64::from(key.nulls_first) << 1);
+            rows.push([
+                ("indexrelid", index.id.0.into()),
+                ("indrelid", table.id.0.into()),
+                ("indnatts", (keys.len() + index.include.len()).into()),
+                ("indnkeyatts", keys.len().into()),
+                ("indisunique", index.unique.into()),
+                ("indnullsnotdistinct", index.nulls_equal.into()),
+                ("indisprimary", (constraint_of(table, index).is_some_and(|(kind, _)| kind == "p")).into()),
+                ("indimmediate", index.deferral.is_never().into()),
+                ("indisvalid", table.is_valid_index(index.id).into()),
+                ("indisready", true.into()),
+                ("indislive", true.into()),
+                ("indcollation", vec![0; keys.len()].into()),
+                rows.if_wanted("indclass", || types.collect::<Vec<_>>()),
+                ("indoption", flags.collect::<Vec<_>>().into()),
+                ("indkey", keys.into_iter().chain(numbers(&index.include)).collect::<Vec<_>>().into()),
+                ("indexprs", expressions.into()),
+                ("indpred", index_predicate_text(table, index).into()),
+            ]);
+        }
+    }
+}
+
+/// The numbers by which the catalogs list columns.
+pub(crate) fn numbers(columns: &[ColumnId]) -> Vec<i64> {
+    columns.iter().map(|column| i64::from(column.0)).collect()
+}
+
+/// pg_sequence.
+pub(crate) fn pg_sequence(context: &CatalogContext, rows: &mut Rows<'_>) {
+    for sequence in rows.selection().sequences(context) {
+        rows.push([
+            ("seqrelid", sequence.id.0.into()),
+            ("seqtypid", oids::type_oid(&sequence.ty).into()),
+            ("seqstart", sequence.start.into()),
+            ("seqincrement", sequence.increment.into()),
+            ("seqmax", sequence.max.into()),
+            ("seqmin", sequence.min.into()),
+            ("seqcache", 1.into()),
+            ("seqcycle", sequence.cycle.into()),
+        ]);
+    }
+}

@@ -1,0 +1,176 @@
+//! How large relations and databases are on disk and in memory, and sizes in words.
+
+use crate::context::CatalogContext;
+use crate::context::call::{
+    Arguments, Body, Returns, Value, find_index, int, missing, oid, text, user_table,
+};
+use crate::context::names;
+use quiver_base::{Error, Result, SqlState};
+use quiver_catalog::{Database, Index, Table};
+use quiver_cluster::Cluster;
+
+/// The functions.
+pub(crate) const FUNCTIONS: &[(&str, Returns, Body)] = &[
+    ("pg_relation_size", Returns::Int8, relation_size),
+    ("pg_table_size", Returns::Int8, |context, args| sized(context, args, |size| size.own)),
+    ("pg_indexes_size", Returns::Int8, |context, args| sized(context, args, |size| size.indexes)),
+    ("pg_total_relation_size", Returns::Int8, |context, args| {
+        sized(context, args, |size| size.own + size.indexes)
+    }),
+    ("pg_database_size", Returns::Int8, database_size),
+    ("pg_tablespace_size", Returns::Int8, tablespace_size),
+    ("pg_size_pretty", Returns::Text, size_pretty),
+    ("pg_size_bytes", Returns::Int8, size_bytes),
+];
+
+/// PostgreSQL's pages, which clients reckon in.
+const PAGE_BYTES: u64 = 8_192;
+
+/// Bytes of a relation.
+#[derive(Clone, Copy, Default)]
+struct Size {
+    /// Of a table's rows, those in memory included; of an index by itself.
+    own: u64,
+    /// Of a table's indexes.
+    indexes: u64,
+}
+
+fn table_size(cluster: &Cluster, table: &Table) -> Size {
+    let all = cluster.table_stats(table).bytes();
+    let indexes = cluster.index_bytes(table).into_values().sum();
+    Size { own: all.saturating_sub(indexes), indexes }
+}
+
+fn index_size(cluster: &Cluster, table: &Table, index: &Index) -> Size {
+    Size { own: cluster.index_bytes(table).get(&index.id).copied().unwrap_or(0), indexes: 0 }
+}
+
+/// Of a relation by oid or name; `None` if there is none with this oid.
+fn size(context: &CatalogContext, args: Arguments<'_>) -> Result<Option<Size>> {
+    let oid = match (oid(args, 0), text(args, 0)) {
+        (Some(oid), _) => oid,
+        (None, Some(name)) => names::regclass(context, name)?
+            .ok_or_else(|| missing(SqlState::UNDEFINED_TABLE, "relation", name))?,
+        (None, None) => return Ok(None),
+    };
+    if let Some(table) = user_table(context, oid) {
+        return Ok(Some(table_size(&context.cluster, table)));
+    }
+    if let Some((table, index)) = find_index(context, oid) {
+        return Ok(Some(index_size(&context.cluster, table, index)));
+    }
+    // Views, sequences and system relations have no files.
+    Ok(names::relation(context, oid).map(|_| Size::default()))
+}
+
+fn sized(context: &CatalogContext, args: Arguments<'_>, part: impl Fn(Size) -> u64) -> Result<Value> {
+    Ok(size(context, args)?.map_or(Value::Null, |size| bytes(part(size))))
+}
+
+fn bytes(bytes: u64) -> Value {
+    Value::Int(i64::try_from(bytes).unwrap_or(i64::MAX))
+}
+
+fn relation_size(context: &CatalogContext, args: Arguments<'_>) -> Result<Value> {
+    match text(args, 1) {
+        None | Some("main") => sized(context, args, |size| size.own),
+        Some("fsm" | "vm" | "init") => sized(context, args, |_| 0),
+        Some(_) => Err(Error::new(SqlState::INVALID_PARAMETER_VALUE, "invalid fork name")
+            .with_hint("Valid fork names are \"main\", \"fsm\", \"vm\", and \"init\".")),
+    }
+}
+
+/// Pages that a table's rows would take.
+pub(crate) fn table_pages(cluster: &Cluster, table: &Table) -> i64 {
+    pages(table_size(cluster, table))
+}
+
+/// Pages that an index would take.
+pub(crate) fn index_pages(cluster: &Cluster, table: &Table, index: &Index) -> i64 {
+    pages(index_size(cluster, table, index))
+}
+
+fn pages(size: Size) -> i64 {
+    i64::try_from(size.own.div_ceil(PAGE_BYTES)).unwrap_or(i64::MAX)
+}
+
+fn database_bytes(cluster: &Cluster, database: &Database) -> u64 {
+    let size = |table: &std::sync::Arc<Table>| table_size(cluster, table);
+    database.tables.values().map(size).map(|size| size.own + size.indexes).sum()
+}
+
+fn database_size(context: &CatalogContext, args: Arguments<'_>) -> Result<Value> {
+    let (number, name) = (oid(args, 0), text(args, 0));
+    let is_it = |database: &Database| match number {
+        Some(oid) => oid == database.id.0,
+        None => name == Some(database.name.as_str()),
+    };
+    if is_it(&context.database) {
+        return Ok(bytes(database_bytes(&context.cluster, &context.database)));
+    }
+    match (context.catalog.databases.values().find(|database| is_it(database)), number, name) {
+        (Some(database), ..) => Ok(bytes(database_bytes(&context.cluster, database))),
+        (None, None, Some(name)) if !crate::context::templates::is_template(name) => {
+            Err(missing(SqlState::INVALID_CATALOG_NAME, "database", name))
+        }
+        (None, None, Some(_)) => Ok(Value::Int(0)),
+        (None, ..) => Ok(Value::Null),
+    }
+}
+
+fn tablespace_size(context: &CatalogContext, args: Arguments<'_>) -> Result<Value> {
+    let is_default = match (oid(args, 0), text(args, 0)) {
+        (Some(oid), _) => i64::from(oid) == crate::context::templates::PG_DEFAULT,
+        (None, name) => name == Some("pg_default"),
+    };
+    let databases = context.catalog.databases.values().filter(|_| is_default);
+    Ok(bytes(databases.map(|database| database_bytes(&context.cluster, database)).sum()))
+}
+
+/// As PostgreSQL rounds: a unit is used until ten thousand and some of it.
+fn size_pretty(_: &CatalogContext, args: Arguments<'_>) -> Result<Value> {
+    let Some(bytes) = int(args, 0) else { return Ok(Value::Null) };
+    const LIMIT: i64 = 10 * 1024;
+    if bytes.saturating_abs() < LIMIT {
+        return Ok(Value::Text(format!("{bytes} bytes")));
+    }
+    // One bit more than the unit is kept, to round half up at the end.
+    let mut doubled = bytes / 512;
+    for unit in ["kB", "MB", "GB", "TB"] {
+        if doubled.abs() < 2 * LIMIT - 1 {
+            return Ok(Value::Text(format!("{} {unit}", (doubled + doubled.signum()) / 2)));
+        }
+        doubled /= 1024;
+    }
+    Ok(Value::Text(format!("{} PB", (doubled + doubled.signum()) / 2)))
+}
+
+/// `pg_size_bytes('1 MB')`.
+fn size_bytes(_: &CatalogContext, args: Arguments<'_>) -> Result<Value> {
+    let Some(size) = text(args, 0) else { return Ok(Value::Null) };
+    let invalid = || Error::new(SqlState::INVALID_PARAMETER_VALUE, format!("invalid size: \"{size}\""));
+    let trimmed = size.trim();
+    let end = trimmed.find(|c: char| !(c.is_ascii_digit() || ".-+eE".contains(c))).unwrap_or(trimmed.len());
+    let (number, unit) = trimmed.split_at(end);
+    let number: f64 = number.parse().map_err(|_| invalid())?;
+    let power = match unit.trim().to_ascii_lowercase().as_str() {
+        "" | "b" | "bytes" => 0,
+        "kb" => 1,
+        "mb" => 2,
+        "gb" => 3,
+        "tb" => 4,
+        "pb" => 5,
+        _ => {
+            return Err(invalid()
+                .with_detail(format!("Invalid size unit: \"{}\".", unit.trim()))
+                .with_hint("Valid units are \"bytes\", \"B\", \"kB\", \"MB\", \"GB\", \"TB\", and \"PB\"."));
+        }
+    };
+    let bytes = (number * 1024_f64.powi(power)).round();
+    if bytes.abs() > 2_f64.powi(63) {
+        return Err(Error::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "bigint out of range"));
+    }
+    #[allow(clippy::cast_possible_truncation)] // checked
+    let bytes = bytes as i64;
+    Ok(Value::Int(bytes))
+}

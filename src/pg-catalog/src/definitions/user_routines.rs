@@ -1,0 +1,219 @@
+//! User-defined functions and procedures in the system catalogs: pg_proc, `regproc` names, and the functions that print their definitions.
+
+use crate::context::CatalogContext;
+use crate::context::call::{Arguments, Value, int, oid};
+use crate::context::names::{quote_ident, regtype, split_name, type_text};
+use crate::context::rows::{Cell, Rows};
+use crate::privileges::acl_of;
+use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_catalog::{Language, ParameterMode, Routine, RoutineParameter, RoutineVolatility, Securable};
+use quiver_functions::quote_literal;
+use quiver_types::oids::{type_of_oid, type_oid};
+
+/// The letter of a mode in pg_proc, and its keyword.
+pub(crate) fn mode_names(mode: ParameterMode) -> (&'static str, &'static str) {
+    match mode {
+        ParameterMode::In => ("i", "IN"),
+        ParameterMode::Out => ("o", "OUT"),
+        ParameterMode::InOut => ("b", "INOUT"),
+        ParameterMode::Variadic => ("v", "VARIADIC"),
+        ParameterMode::Table => ("t", "OUT"),
+    }
+}
+
+pub(crate) fn language_name(routine: &Routine) -> &'static str {
+    match routine.language {
+        Language::Sql => "sql",
+        Language::Plpgsql => "plpgsql",
+    }
+}
+
+/// The oid of the type of each argument that a VARIADIC parameter of this type takes. `None` unless the type is an array.
+pub fn variadic_item(array: u32) -> Option<u32> {
+    let named = crate::context::names::fixed_type;
+    match type_of_oid(array) {
+        Some(SqlType::Array(item)) => Some(type_oid(&item)),
+        _ if named("anyarray") == Some(array) => named("anyelement"),
+        _ => quiver_types::oids::enum_of(array).filter(|(_, is_array)| *is_array).map(|_| array - 1),
+    }
+}
+
+pub(crate) fn pg_proc(context: &CatalogContext, rows: &mut Rows<'_>) {
+    for it in context.database.routines.iter() {
+        let all = || it.parameters.iter();
+        let language = crate::context::fixed_rows::rows_with("pg_language", "lanname", language_name(it))
+            .find_map(|row| row.first()?.as_deref()?.parse::<u32>().ok());
+        let has_modes = all().any(|it| it.mode != ParameterMode::In);
+        let variadic =
+            all().find(|it| it.mode == ParameterMode::Variadic).and_then(|it| variadic_item(it.ty));
+        let defaults: Vec<&str> = all().filter_map(|it| it.default.as_deref()).collect();
+        let settings: Vec<String> =
+            it.settings.iter().map(|(name, value)| format!("{name}={value}")).collect();
+        let volatility = match it.volatility {
+            RoutineVolatility::Immutable => "i",
+            RoutineVolatility::Stable => "s",
+            RoutineVolatility::Volatile => "v",
+        };
+        let names: Vec<String> = all().map(|it| it.name.clone()).collect();
+        let modes: Vec<String> = all().map(|it| mode_names(it.mode).0.to_owned()).collect();
+        let acl = context.database.acls.get(&Securable::Function(it.oid));
+        rows.push([
+            ("oid", it.oid.into()),
+            ("proname", it.name.as_str().into()),
+            ("pronamespace", it.schema.into()),
+            ("proowner", it.owner.into()),
+            ("prolang", language.into()),
+            ("procost", Cell::Float(it.cost.unwrap_or(100.0))),
+            ("prorows", Cell::Float(if it.returns_set { it.rows.unwrap_or(1000.0) } else { 0.0 })),
+            ("provariadic", variadic.unwrap_or(0).into()),
+            ("prosupport", 0.into()),
+            ("prokind", it.noun()[..1].into()),
+            ("prosecdef", it.is_definer.into()),
+            ("proleakproof", it.is_leakproof.into()),
+            ("proisstrict", it.is_strict.into()),
+            ("proretset", it.returns_set.into()),
+            ("provolatile", volatility.into()),
+            ("proparallel", it.parallel.as_deref().unwrap_or("unsafe")[..1].into()),
+            ("pronargs", it.inputs().count().into()),
+            ("pronargdefaults", defaults.len().into()),
+            ("prorettype", it.result.into()),
+            ("proargtypes", Cell::Ints(it.inputs().map(|it| it.ty.into()).collect())),
+            ("proallargtypes", has_modes.then(|| Cell::Ints(all().map(|it| it.ty.into()).collect())).into()),
+            ("proargmodes", has_modes.then_some(modes).into()),
+            ("proargnames", all().any(|it| !it.name.is_empty()).then_some(names).into()),
+            ("proargdefaults", (!defaults.is_empty()).then(|| defaults.join(", ")).into()),
+            ("prosrc", it.body.as_str().into()),
+            ("probin", Cell::Null),
+            ("prosqlbody", Cell::Null),
+            ("proconfig", (!settings.is_empty()).then_some(settings).into()),
+            ("proacl", acl_of(context, acl.map(AsRef::as_ref))),
+        ]);
+    }
+}
+
+/// The answer of the catalog function `name`, if it is about functions and its first argument is a user-defined one.
+pub(crate) fn answer(context: &CatalogContext, name: &str, args: Arguments<'_>) -> Option<Value> {
+    let routine = context.database.routines.get(oid(args, 0)?)?;
+    let text = match name {
+        "pg_function_is_visible" => return Some(Value::Bool(is_visible(context, routine))),
+        "pg_get_function_arguments" => arguments(context, routine, true),
+        "pg_get_function_identity_arguments" => arguments(context, routine, false),
+        "pg_get_function_result" if !routine.is_procedure => result(context, routine),
+        "pg_get_functiondef" => definition(context, routine),
+        "pg_get_function_arg_default" => {
+            routine.parameters.get(usize::try_from(int(args, 1)? - 1).ok()?)?.default.clone()?
+        }
+        _ => return None,
+    };
+    Some(Value::Text(text))
+}
+
+fn is_visible(context: &CatalogContext, routine: &Routine) -> bool {
+    let found = context.database.routines.along(&context.search_path(), &routine.name);
+    found.iter().find(|it| it.input_types() == routine.input_types()).is_some_and(|it| it.oid == routine.oid)
+}
+
+fn qualified_name(context: &CatalogContext, routine: &Routine) -> String {
+    format!("{}.{}", quote_ident(&context.schema_name(routine.schema)), quote_ident(&routine.name))
+}
+
+/// A routine's name, with its schema unless the search path finds it.
+pub(crate) fn shown_name(context: &CatalogContext, routine: &Routine) -> String {
+    if is_visible(context, routine) { quote_ident(&routine.name) } else { qualified_name(context, routine) }
+}
+
+/// A routine as `regprocedure` and messages show it.
+pub fn routine_signature(context: &CatalogContext, routine: &Routine) -> String {
+    let types: Vec<String> = routine.inputs().map(|it| type_text(context, it.ty, None)).collect();
+    format!("{}({})", shown_name(context, routine), types.join(","))
+}
+
+/// The routine that the text of a `regproc` or a `regprocedure` names.
+pub(crate) fn find(context: &CatalogContext, ty: &SqlType, text: &str) -> Result<Option<u32>> {
+    let (name, types) = match (ty, text.trim().strip_suffix(')').and_then(|it| it.split_once('('))) {
+        _ if context.database.routines.is_empty() => return Ok(None),
+        (SqlType::Regproc, _) => (text, None),
+        (SqlType::Regprocedure, Some((name, types))) => (name, Some(types)),
+        _ => return Ok(None),
+    };
+    let mut path = split_name(name)?;
+    let name = path.pop().unwrap_or_default();
+    let schemas = path.pop().map_or_else(
+        || context.search_path(),
+        |it| Vec::from_iter(context.database.schema_named(&it).map(|it| it.id)),
+    );
+    let found = context.database.routines.along(&schemas, &name);
+    if let Some(types) = types.filter(|_| !found.is_empty()) {
+        let types = types.split(',').filter(|it| !it.trim().is_empty()).map(|it| regtype(context, it));
+        let types = types.collect::<Result<Option<Vec<u32>>>>()?;
+        return Ok(found.iter().find(|it| Some(it.input_types()) == types).map(|it| it.oid));
+    }
+    if found.iter().any(|it| it.input_types() != found[0].input_types()) {
+        return Err(Error::new(
+            SqlState::AMBIGUOUS_FUNCTION,
+            format!("more than one function named \"{text}\""),
+        ));
+    }
+    Ok(found.first().map(|it| it.oid))
+}
+
+fn name_and_type(context: &CatalogContext, parameter: &RoutineParameter) -> String {
+    let ty = type_text(context, parameter.ty, None);
+    if parameter.name.is_empty() { ty } else { format!("{} {ty}", quote_ident(&parameter.name)) }
+}
+
+fn arguments(context: &CatalogContext, routine: &Routine, with_defaults: bool) -> String {
+    let shown = routine.parameters.iter().filter(|it| it.mode != ParameterMode::Table).map(|it| {
+        let mode = (routine.is_procedure || it.mode != ParameterMode::In)
+            .then(|| format!("{} ", mode_names(it.mode).1));
+        let default = it.default.as_ref().filter(|_| with_defaults).map(|sql| {
+            format!(" DEFAULT {}", crate::deparse::qualified::text_or(context, None, sql, str::to_owned))
+        });
+        mode.unwrap_or_default() + &name_and_type(context, it) + &default.unwrap_or_default()
+    });
+    shown.collect::<Vec<_>>().join(", ")
+}
+
+fn result(context: &CatalogContext, routine: &Routine) -> String {
+    let columns: Vec<String> = routine
+        .outputs()
+        .filter(|it| it.mode == ParameterMode::Table)
+        .map(|it| name_and_type(context, it))
+        .collect();
+    match type_text(context, routine.result, None) {
+        _ if !columns.is_empty() => format!("TABLE({})", columns.join(", ")),
+        ty if routine.returns_set => format!("SETOF {ty}"),
+        ty => ty,
+    }
+}
+
+fn definition(context: &CatalogContext, it: &Routine) -> String {
+    let (kind, name) = (it.noun().to_uppercase(), qualified_name(context, it));
+    let mut lines = vec![format!("CREATE OR REPLACE {kind} {name}({})", arguments(context, it, true))];
+    lines.extend((!it.is_procedure).then(|| format!(" RETURNS {}", result(context, it))));
+    lines.push(format!(" LANGUAGE {}", language_name(it)));
+    let flag = |is_set: bool, word: &str| is_set.then(|| format!(" {word}"));
+    let traits = [
+        flag(it.volatility == RoutineVolatility::Immutable, "IMMUTABLE"),
+        flag(it.volatility == RoutineVolatility::Stable, "STABLE"),
+        it.parallel.as_ref().map(|word| format!(" PARALLEL {}", word.to_uppercase())),
+        flag(it.is_strict, "STRICT"),
+        flag(it.is_definer, "SECURITY DEFINER"),
+        flag(it.is_leakproof, "LEAKPROOF"),
+        it.cost.filter(|cost| *cost != 100.0).map(|cost| format!(" COST {cost}")),
+        it.rows.filter(|rows| *rows != 1000.0).map(|rows| format!(" ROWS {rows}")),
+    ];
+    lines.extend(traits.into_iter().flatten().reduce(|all, next| all + &next));
+    for (name, value) in &it.settings {
+        let items: Vec<String> = match name.as_str() {
+            "search_path" => value.split(',').map(|it| quote_literal(it.trim().trim_matches('"'))).collect(),
+            _ => vec![quote_literal(value)],
+        };
+        lines.push(format!(" SET {} TO {}", quote_ident(name), items.join(", ")));
+    }
+    let mut tag = format!("${}", it.noun());
+    while it.body.contains(&tag) {
+        tag.push('x');
+    }
+    format!("{}\nAS {tag}${}{tag}$\n", lines.join("\n"), it.body)
+}

@@ -1,0 +1,197 @@
+//! System views over what other system relations hold: views, sequences, time zones.
+
+use crate::context::CatalogContext;
+use crate::context::rows::{Cell, Rows};
+use crate::deparse::qualified;
+use crate::privileges::Visibility;
+use datafusion::sql::sqlparser::ast::{GroupByExpr, SelectItem, SetExpr};
+use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
+use datafusion::sql::sqlparser::parser::Parser;
+use futures::future::BoxFuture;
+use quiver_base::{Result, SqlType};
+use quiver_catalog::{Privileges, Securable, TriggerEvent, View};
+use quiver_types::Clock;
+use quiver_types::oids;
+
+/// The columns of a view with the types that a client is told. A computed column has no modifier.
+pub fn declared_columns(view: &View) -> Vec<(String, SqlType)> {
+    let mut columns = view.columns.clone();
+    for (_, ty) in
+        columns.iter_mut().enumerate().filter(|(at, _)| view.computed.contains(at)).map(|(_, it)| it)
+    {
+        *ty = quiver_types::without_modifier(ty);
+    }
+    columns
+}
+
+/// A view's query as pg_get_viewdef lays it out: a line for each column and clause.
+pub(crate) fn definition(context: &CatalogContext, view: &View) -> String {
+    if qualified::is_wanted(context)
+        && let Some(query) = qualified::view(context, view)
+    {
+        return format!(" {};", query.text);
+    }
+    let sql = crate::deparse::visible::query(context, &view.sql);
+    let parsed = Parser::new(&PostgreSqlDialect {}).try_with_sql(&sql).and_then(|mut it| it.parse_query());
+    // sqlparser alone takes some operators apart, such as `@@@`.
+    let Some(query) = parsed.ok().filter(|query| query.to_string() == sql) else {
+        return format!("{sql};");
+    };
+    let SetExpr::Select(select) = query.body.as_ref() else { return format!(" {query};") };
+    let simple = query.with.is_none()
+        && query.limit_clause.is_none()
+        && query.fetch.is_none()
+        && select.projection.len() == view.columns.len()
+        && select.named_window.is_empty()
+        && matches!(&select.group_by, GroupByExpr::Expressions(_, modifiers) if modifiers.is_empty());
+    if !simple {
+        return format!(" {query};");
+    }
+    let list = |items: Vec<String>, separator: &str| items.join(separator);
+    let distinct = select.distinct.as_ref().map_or_else(String::new, |distinct| format!("{distinct} "));
+    let column = |(item, (name, _)): (&SelectItem, &(String, SqlType))| match item {
+        SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } => {
+            match quiver_parser::column_name(expr) == *name {
+                true => expr.to_string(),
+                false => format!("{expr} AS {}", crate::context::names::quote_ident(name)),
+            }
+        }
+        other => other.to_string(),
+    };
+    let columns = list(select.projection.iter().zip(&view.columns).map(column).collect(), ",\n    ");
+    let mut out = format!(" SELECT {distinct}{columns}");
+    if !select.from.is_empty() {
+        let from = list(select.from.iter().map(ToString::to_string).collect(), ",\n    ");
+        out.push_str(&format!("\n   FROM {from}"));
+    }
+    if let Some(condition) = &select.selection {
+        out.push_str(&format!("\n  WHERE ({condition})"));
+    }
+    if let GroupByExpr::Expressions(keys, _) = &select.group_by
+        && !keys.is_empty()
+    {
+        let keys = list(keys.iter().map(ToString::to_string).collect(), ", ");
+        out.push_str(&format!("\n  GROUP BY {keys}"));
+    }
+    if let Some(condition) = &select.having {
+        out.push_str(&format!("\n HAVING ({condition})"));
+    }
+    if let Some(order) = &query.order_by {
+        out.push_str(&format!("\n  {order}"));
+    }
+    out.push(';');
+    out
+}
+
+/// pg_views.
+pub(crate) fn views(context: &CatalogContext, rows: &mut Rows<'_>) {
+    for view in rows.selection().views(context) {
+        rows.push([
+            ("schemaname", context.schema_name(view.schema).into()),
+            ("viewname", view.name.as_str().into()),
+            ("viewowner", context.role_name(view.owner).into()),
+            ("definition", definition(context, view).into()),
+        ]);
+    }
+}
+
+/// pg_matviews.
+pub(crate) fn materialized_views(context: &CatalogContext, rows: &mut Rows<'_>) {
+    for view in rows.selection().stored_queries(context) {
+        let Some(table) = context.database.tables.get(&view.id) else { continue };
+        rows.push([
+            ("schemaname", context.schema_name(view.schema).into()),
+            ("matviewname", view.name.as_str().into()),
+            ("matviewowner", context.role_name(view.owner).into()),
+            ("hasindexes", (!table.indexes.is_empty()).into()),
+            ("ispopulated", table.is_populated().into()),
+            ("definition", definition(context, view).into()),
+        ]);
+    }
+}
+
+/// information_schema.views.
+pub(crate) fn standard_views(context: &CatalogContext, rows: &mut Rows<'_>) {
+    let visible = Visibility::of(context);
+    for view in rows.selection().views(context).into_iter().filter(|it| visible.shows_relation(it.id)) {
+        let word = |is: bool| Cell::from(if is { "YES" } else { "NO" });
+        let is_updatable = super::simple_views::updatable_columns(&context.database, view).contains(&true);
+        rows.push([
+            ("table_catalog", context.database.name.as_str().into()),
+            ("table_schema", context.schema_name(view.schema).into()),
+            ("table_name", view.name.as_str().into()),
+            ("view_definition", visible.owns(view.id).then(|| definition(context, view)).into()),
+            ("check_option", view.options.check_option.map_or("none", |it| it.word()).to_uppercase().into()),
+            ("is_updatable", word(is_updatable)),
+            ("is_insertable_into", word(is_updatable)),
+            ("is_trigger_updatable", word(view.has_instead_trigger(TriggerEvent::Update))),
+            ("is_trigger_deletable", word(view.has_instead_trigger(TriggerEvent::Delete))),
+            ("is_trigger_insertable_into", word(view.has_instead_trigger(TriggerEvent::Insert))),
+        ]);
+    }
+}
+
+/// pg_rewrite: the rule that each view is.
+pub(crate) fn rules(context: &CatalogContext, rows: &mut Rows<'_>) {
+    for view in rows.selection().stored_queries(context) {
+        rows.push([
+            // A rule is nobody's to name: it shares the number of its view.
+            ("oid", view.id.0.into()),
+            ("rulename", "_RETURN".into()),
+            ("ev_class", view.id.0.into()),
+            ("ev_type", "1".into()),
+            ("ev_enabled", "O".into()),
+            ("is_instead", true.into()),
+        ]);
+    }
+}
+
+/// pg_sequences.
+pub(crate) fn sequences<'a>(
+    context: &'a CatalogContext,
+    mut rows: Rows<'a>,
+) -> BoxFuture<'a, Result<Rows<'a>>> {
+    Box::pin(async move {
+        for sequence in context.database.sequences.values() {
+            // One that was dropped since has no value.
+            let (session, database) = (context.session.owner(), context.database.id);
+            let state = context.cluster.sequence_state(session, database, sequence.id).await;
+            let wanted = Privileges::SELECT | Privileges::USAGE;
+            let may_read = context.access().require_any(Securable::Relation(sequence.id), wanted).is_ok();
+            let last = state.ok().filter(|(_, is_called)| *is_called && may_read).map(|(last, _)| last);
+            rows.push([
+                ("schemaname", context.schema_name(sequence.schema).into()),
+                ("sequencename", sequence.name.as_str().into()),
+                ("sequenceowner", context.role_name(sequence.owner).into()),
+                ("data_type", oids::type_oid(&sequence.ty).into()),
+                ("start_value", sequence.start.into()),
+                ("min_value", sequence.min.into()),
+                ("max_value", sequence.max.into()),
+                ("increment_by", sequence.increment.into()),
+                ("cycle", sequence.cycle.into()),
+                ("cache_size", 1.into()),
+                ("last_value", last.into()),
+            ]);
+        }
+        Ok(rows)
+    })
+}
+
+/// pg_timezone_names, with what holds now.
+pub(crate) fn time_zones(context: &CatalogContext, rows: &mut Rows<'_>) {
+    use chrono_tz::OffsetComponents;
+    use chrono_tz::OffsetName;
+    let now = context.session.statement_start_us();
+    for zone in chrono_tz::TZ_VARIANTS {
+        let offset = quiver_types::calendar::offset_at_s(quiver_types::calendar::Zone::Named(zone), now);
+        let Some(local) = chrono::DateTime::from_timestamp_micros(now) else { continue };
+        let zoned = local.with_timezone(&zone);
+        let summer = zoned.offset().dst_offset().num_seconds() != 0;
+        rows.push([
+            ("name", zone.name().into()),
+            ("abbrev", zoned.offset().abbreviation().unwrap_or_default().into()),
+            ("utc_offset", Cell::Interval(i64::from(offset) * 1_000_000)),
+            ("is_dst", summer.into()),
+        ]);
+    }
+}

@@ -1,0 +1,238 @@
+//! SQL text of what the catalog holds: pg_get_indexdef, pg_get_constraintdef.
+
+pub(crate) mod checks;
+pub(crate) mod index_text;
+pub(crate) mod qualified;
+pub(crate) mod visible;
+
+use super::context::CatalogContext;
+use crate::context::names::quote_ident;
+use index_text::expression_text;
+
+use quiver_base::ColumnId;
+use quiver_catalog::{
+    Constraint, ConstraintKind, Deferral, ForeignKey, Index, IndexMethod, KeyColumn, ReferentialAction, Table,
+};
+use quiver_index::VectorIndexKind;
+use quiver_parser::{for_quiver_only, parse_expression};
+
+/// A live or dropped column's name.
+pub(super) fn column_name(table: &Table, column: ColumnId) -> &str {
+    table.columns.iter().find(|it| it.id == column).map_or("", |it| it.name.as_str())
+}
+
+/// The access method's name.
+pub(super) fn access_method(index: &Index) -> &'static str {
+    match index.method {
+        IndexMethod::BTree => "btree",
+        IndexMethod::Hash => "hash",
+        IndexMethod::Brin => "brin",
+        IndexMethod::Bm25(_) => "bm25",
+        IndexMethod::Gin => "gin",
+        IndexMethod::Gist => "gist",
+        IndexMethod::Vector { kind: VectorIndexKind::Hnsw(_), .. } => "hnsw",
+        IndexMethod::Vector { kind: VectorIndexKind::IvfFlat(_), .. } => "ivfflat",
+    }
+}
+
+/// `pg_get_indexdef(oid)`: the whole statement. `pretty` leaves the schema out where the search path finds the table.
+pub(super) fn index_definition(
+    context: &CatalogContext,
+    table: &Table,
+    index: &Index,
+    pretty: bool,
+) -> String {
+    let columns: Vec<String> =
+        index.columns.iter().map(|key| key_column(context, table, index, key, pretty)).collect();
+    let unique = if index.unique { "UNIQUE " } else { "" };
+    let table_name = match pretty && context.is_visible(table.schema, &table.name) {
+        true => quote_ident(&table.name),
+        false => format!("{}.{}", quote_ident(&context.schema_name(table.schema)), quote_ident(&table.name)),
+    };
+    // A value that reads as a name stays as it is, as in PostgreSQL.
+    let option = |(name, value): &(String, String)| match quote_ident(value) == *value {
+        true => format!("{name}={value}"),
+        false => format!("{name}='{}'", value.replace('\'', "''")),
+    };
+    let (commented, options): (Vec<_>, Vec<_>) =
+        index.options.iter().partition(|(name, _)| super::table_options::is_commented(context, name));
+    let options: Vec<String> = options.into_iter().map(option).collect();
+    let options = match options.is_empty() {
+        true => for_quiver_only("WITH (", commented.into_iter(), ")"),
+        false => {
+            format!(" WITH ({}{})", options.join(", "), for_quiver_only(", ", commented.into_iter(), ""))
+        }
+    };
+    let predicate = match &index.predicate {
+        Some(predicate) => {
+            let usual = |sql: &str| expression_text(table, sql, pretty);
+            format!(" WHERE {}", qualified::text_or(context, Some(table), &predicate.sql, usual))
+        }
+        None => String::new(),
+    };
+    let included: Vec<String> =
+        index.include.iter().map(|column| quote_ident(column_name(table, *column))).collect();
+    let included =
+        if included.is_empty() { String::new() } else { format!(" INCLUDE ({})", included.join(", ")) };
+    let only = if table.is_partitioned() { "ONLY " } else { "" };
+    let nulls = if index.nulls_equal { " NULLS NOT DISTINCT" } else { "" };
+    format!(
+        "CREATE {unique}INDEX {} ON {only}{table_name} USING {} ({}){included}{nulls}{options}{predicate}",
+        quote_ident(&index.name),
+        access_method(index),
+        columns.join(", ")
+    )
+}
+
+fn key_column(
+    context: &CatalogContext,
+    table: &Table,
+    index: &Index,
+    key: &KeyColumn,
+    pretty: bool,
+) -> String {
+    let expression = key.expression.as_ref().filter(|_| qualified::is_wanted(context));
+    let expression = expression.and_then(|it| qualified::expression(context, Some(table), &it.sql));
+    let mut text = expression.map_or_else(|| key_name(table, key, pretty), |it| format!("({})", it.text));
+    if let Some(class) = key.declared_class() {
+        text.push(' ');
+        let schema = crate::extensions::operator_classes::extension_schema(context, class);
+        if let Some(schema) = schema.filter(|schema| !context.search_path().contains(schema)) {
+            text.push_str(&format!("{}.", quote_ident(&context.schema_name(schema))));
+        }
+        text.push_str(&quote_ident(class));
+    }
+    if index.method == IndexMethod::BTree {
+        if key.descending {
+            text.push_str(" DESC");
+        }
+        if key.nulls_first != key.descending {
+            text.push_str(if key.nulls_first { " NULLS FIRST" } else { " NULLS LAST" });
+        }
+    }
+    text
+}
+
+/// A column's name, or an expression: in parentheses, unless it is a call.
+pub(super) fn key_name(table: &Table, key: &KeyColumn, pretty: bool) -> String {
+    let Some(expression) = &key.expression else { return quote_ident(column_name(table, key.column)) };
+    let text = expression_text(table, &expression.sql, pretty);
+    let is_call = parse_expression(&expression.sql)
+        .is_ok_and(|expr| matches!(expr, datafusion::sql::sqlparser::ast::Expr::Function(_)));
+    if is_call { text } else { format!("({text})") }
+}
+
+/// `pg_get_indexdef(oid, column, pretty)`: one key column, 1-based.
+pub(super) fn index_column_definition(
+    table: &Table,
+    index: &Index,
+    column: usize,
+    pretty: bool,
+) -> Option<String> {
+    let key = index.columns.get(column.checked_sub(1)?)?;
+    Some(key_name(table, key, pretty))
+}
+
+/// The expression of a key that is one, as pg_index has it.
+pub(super) fn index_key_text(table: &Table, key: &KeyColumn) -> Option<String> {
+    key.expression.as_ref().map(|expression| expression_text(table, &expression.sql, false))
+}
+
+/// The condition of a partial index, as pg_index has it.
+pub(super) fn index_predicate_text(table: &Table, index: &Index) -> Option<String> {
+    index.predicate.as_ref().map(|predicate| expression_text(table, &predicate.sql, false))
+}
+
+fn foreign_key_definition(context: &CatalogContext, table: &Table, key: &ForeignKey) -> String {
+    let names = |table: &Table, columns: &[ColumnId]| {
+        let names = columns.iter().map(|column| quote_ident(column_name(table, *column)));
+        names.collect::<Vec<_>>().join(", ")
+    };
+    let Some(parent) = context.database.tables.get(&key.table) else { return String::new() };
+    let action = |action| match action {
+        ReferentialAction::NoAction => "",
+        ReferentialAction::Restrict => "RESTRICT",
+        ReferentialAction::Cascade => "CASCADE",
+        ReferentialAction::SetNull => "SET NULL",
+        ReferentialAction::SetDefault => "SET DEFAULT",
+    };
+    let mut text = format!(
+        "FOREIGN KEY ({}) REFERENCES {}({})",
+        names(table, &key.columns),
+        context.shown_relation(parent.schema, &parent.name),
+        names(parent, &key.referenced)
+    );
+    if key.match_full {
+        text.push_str(" MATCH FULL");
+    }
+    for (event, action) in [("UPDATE", action(key.on_update)), ("DELETE", action(key.on_delete))] {
+        if !action.is_empty() {
+            text.push_str(&format!(" ON {event} {action}"));
+        }
+    }
+    if !key.set_columns.is_empty() {
+        text.push_str(&format!(" ({})", names(table, &key.set_columns)));
+    }
+    for (said, words) in [
+        (key.deferrable, " DEFERRABLE"),
+        (key.deferred, " INITIALLY DEFERRED"),
+        (!key.validated, " NOT VALID"),
+    ] {
+        if said {
+            text.push_str(words);
+        }
+    }
+    text
+}
+
+/// `pg_get_constraintdef(oid, pretty)`.
+pub(super) fn constraint_definition(
+    context: &CatalogContext,
+    table: &Table,
+    constraint: &Constraint,
+    pretty: bool,
+) -> String {
+    let keys = |index| {
+        let index = table.indexes.iter().find(|it| it.id == index);
+        let names = index.map(|it| it.columns.iter().map(|key| quote_ident(column_name(table, key.column))));
+        names.map_or_else(String::new, |names| names.collect::<Vec<_>>().join(", "))
+    };
+    let included = |index| {
+        let columns = table.indexes.iter().filter(|it| it.id == index).flat_map(|it| &it.include);
+        let names: Vec<String> = columns.map(|column| quote_ident(column_name(table, *column))).collect();
+        let included =
+            if names.is_empty() { String::new() } else { format!(" INCLUDE ({})", names.join(", ")) };
+        included
+            + match key_deferral(table, constraint) {
+                Deferral::Never => "",
+                Deferral::OnRequest => " DEFERRABLE",
+                Deferral::Initially => " DEFERRABLE INITIALLY DEFERRED",
+            }
+    };
+    match &constraint.kind {
+        ConstraintKind::PrimaryKey { index } => format!("PRIMARY KEY ({}){}", keys(*index), included(*index)),
+        ConstraintKind::Unique { index } => {
+            let equal = table.indexes.iter().any(|it| it.id == *index && it.nulls_equal);
+            format!(
+                "UNIQUE{} ({}){}",
+                if equal { " NULLS NOT DISTINCT" } else { "" },
+                keys(*index),
+                included(*index)
+            )
+        }
+        ConstraintKind::Check { sql, not_valid, .. } => {
+            let left = if *not_valid { " NOT VALID" } else { "" };
+            let usual = |sql: &str| checks::condition(sql, table, pretty);
+            format!("CHECK ({}){left}", qualified::text_or(context, Some(table), sql, usual))
+        }
+        ConstraintKind::ForeignKey(key) => foreign_key_definition(context, table, key),
+    }
+}
+
+/// When a constraint is checked, if it is a primary or unique key.
+pub(super) fn key_deferral(table: &Table, constraint: &Constraint) -> Deferral {
+    let (ConstraintKind::PrimaryKey { index } | ConstraintKind::Unique { index }) = constraint.kind else {
+        return Deferral::Never;
+    };
+    table.indexes.iter().find(|it| it.id == index).map_or(Deferral::Never, |it| it.deferral)
+}

@@ -1,0 +1,404 @@
+//! Stored SQL with a schema before every name, as pg_dump needs it: a dump is written and loaded with an empty search path.
+//! The same walk finds the objects that the SQL depends on.
+
+use crate::context::CatalogContext;
+use crate::context::names;
+use crate::context::names::{quote_ident, split_name};
+use crate::context::oids::{PG_CLASS, PG_CONSTRAINT};
+use crate::extensions::members;
+use crate::extensions::members::Operand;
+use crate::live_columns;
+use datafusion::sql::sqlparser::ast::{
+    self, ArrayElemTypeDef, BinaryOperator, DataType, Expr, FunctionArg, FunctionArgExpr, FunctionArguments,
+    GroupByExpr, Ident, ObjectName, ObjectNamePart, Query, Select, SelectItem, SetExpr, TableFactor, Value,
+    ValueWithSpan, VisitMut, VisitorMut, With,
+};
+use quiver_base::{SqlType, TableId};
+use quiver_catalog::{ConstraintKind, Routine, Table, View};
+use quiver_parser::{Statement, column_name, folded, idents, parse_expression, text_of};
+use quiver_types::catalog::PG_CATALOG;
+use std::collections::BTreeSet;
+use std::ops::ControlFlow;
+
+/// A stored expression or query.
+pub(crate) struct Qualified {
+    pub(crate) text: String,
+    /// The system catalog and the oid of each object that it needs.
+    pub(crate) needs: BTreeSet<(u32, u32)>,
+}
+
+/// Whether the session finds nothing outside pg_catalog by an unqualified name.
+pub(crate) fn is_wanted(context: &CatalogContext) -> bool {
+    context.search_path() == [PG_CATALOG]
+}
+
+/// The qualified text of an expression if the session needs that, and otherwise the `usual` text of the expression
+/// without the schemas that the session does not need.
+pub(crate) fn text_or(
+    context: &CatalogContext,
+    table: Option<&Table>,
+    sql: &str,
+    usual: impl FnOnce(&str) -> String,
+) -> String {
+    let usual = || usual(&super::visible::expression(context, sql));
+    is_wanted(context).then(|| expression(context, table, sql)).flatten().map_or_else(usual, |it| it.text)
+}
+
+/// An expression that may read the columns of `table`. Its text is in parentheses unless it is a single operand.
+pub(crate) fn expression(context: &CatalogContext, table: Option<&Table>, sql: &str) -> Option<Qualified> {
+    expression_over(context, table, None, sql)
+}
+
+/// An expression that may also read the VALUE of a domain with the base type `value`.
+pub(crate) fn expression_over(
+    context: &CatalogContext,
+    table: Option<&Table>,
+    value: Option<&SqlType>,
+    sql: &str,
+) -> Option<Qualified> {
+    let mut expr = parse_expression(sql).ok()?;
+    while let Expr::Nested(inner) = expr {
+        expr = *inner;
+    }
+    // Stored expressions leave out no other schema.
+    let needs =
+        Names { value, ..Names::new(context, &["public".to_owned()], table.map(|it| it.id).as_slice()) }
+            .qualify(&mut expr);
+    if !matches!(expr, Expr::Value(_) | Expr::Identifier(_) | Expr::Function(_) | Expr::Cast { .. }) {
+        expr = Expr::Nested(Box::new(expr));
+    }
+    Some(Qualified { text: text_of(&expr), needs })
+}
+
+/// The query of a view, with the view's names for its columns.
+pub(crate) fn view(context: &CatalogContext, view: &View) -> Option<Qualified> {
+    let Statement::Plannable(statement) = quiver_parser::parse(&view.sql).ok()?.pop()?.statement else {
+        return None;
+    };
+    let ast::Statement::Query(mut query) = *statement else { return None };
+    let needs = Names::new(context, &view.search_path, &view.reads).qualify(&mut query);
+    let names = || view.columns.iter().map(|(name, _)| name);
+    let mut text = text_of(&query);
+    if !output_names(&query.body).iter().eq(names()) {
+        let list = names().map(|name| quote_ident(name)).collect::<Vec<_>>().join(", ");
+        text = format!("SELECT {list} FROM ({text}) AS renamed ({list})");
+    }
+    Some(Qualified { text, needs })
+}
+
+/// Gives the names in a statement over some relations their schemas, by the session's search path.
+pub fn qualify_statement(context: &CatalogContext, statement: &mut ast::Statement, relations: &[TableId]) {
+    Names::new(context, &context.settings.search_path(), relations).qualify(statement);
+}
+
+fn output_names(body: &SetExpr) -> Vec<String> {
+    let name = |item: &SelectItem| match item {
+        SelectItem::UnnamedExpr(expr) => Some(column_name(expr)),
+        SelectItem::ExprWithAlias { alias, .. } => Some(folded(alias)),
+        _ => None,
+    };
+    match body {
+        SetExpr::Select(select) => select.projection.iter().filter_map(name).collect(),
+        SetExpr::Query(query) => output_names(&query.body),
+        SetExpr::SetOperation { left, .. } => output_names(left),
+        _ => Vec::new(),
+    }
+}
+
+struct Names<'a> {
+    context: &'a CatalogContext,
+    path: Vec<u32>,
+    /// The relations whose columns the SQL reads.
+    relations: &'a [TableId],
+    /// The type of VALUE in the constraint of a domain.
+    value: Option<&'a SqlType>,
+    /// The names of the WITH queries that are in scope.
+    with_names: Vec<String>,
+    /// The WITH clause of each query that is being visited. It is taken out so that it is visited only once.
+    with_clauses: Vec<Option<With>>,
+    needs: BTreeSet<(u32, u32)>,
+}
+
+impl<'a> Names<'a> {
+    fn new(context: &'a CatalogContext, path: &[String], relations: &'a [TableId]) -> Self {
+        let schemas = path.iter().filter_map(|name| Some(context.database.schema_named(name)?.id));
+        let path = std::iter::once(PG_CATALOG).chain(schemas).collect();
+        Names {
+            context,
+            path,
+            relations,
+            value: None,
+            with_names: Vec::new(),
+            with_clauses: Vec::new(),
+            needs: BTreeSet::new(),
+        }
+    }
+
+    fn qualify(mut self, tree: &mut impl VisitMut) -> BTreeSet<(u32, u32)> {
+        let _ = tree.visit(&mut self);
+        quiver_parser::visit_text_search_names(tree, |kind, name| {
+            let database = &self.context.database;
+            let oid = database
+                .text_search_oid(kind, &[], name)
+                .ok()
+                .filter(|oid| database.text_search.get(*oid).is_some());
+            self.needs.extend(oid.map(|oid| (kind.class(), oid)));
+        });
+        self.needs
+    }
+
+    /// The first schema in which `find` has an object of this name, and that object's oid.
+    fn resolve(&self, parts: &[String], find: impl Fn(u32, &str) -> Option<u32>) -> Option<(u32, u32)> {
+        let found = |schema: u32| Some((schema, find(schema, parts.last()?)?));
+        match parts {
+            [.., schema, _] => found(self.context.database.schema_named(schema)?.id),
+            _ => self.path.iter().copied().find_map(found),
+        }
+    }
+
+    fn set_schema(&self, name: &mut ObjectName, schema: Option<u32>) {
+        if let Some(schema) = schema.filter(|schema| *schema != PG_CATALOG) {
+            let schema = Ident::new(quote_ident(&self.context.schema_name(schema)));
+            name.0.splice(..name.0.len() - 1, [ObjectNamePart::Identifier(schema)]);
+        }
+    }
+
+    fn extension_schema(&self, extension: Option<&str>) -> Option<u32> {
+        self.context.database.extensions.get(extension?).copied()
+    }
+
+    /// Notes a relation, and returns its schema.
+    fn relation(&mut self, parts: &[String]) -> Option<u32> {
+        let (schema, oid) =
+            self.resolve(parts, |schema, name| names::relation_in(self.context, schema, name))?;
+        self.needs.extend((schema != PG_CATALOG).then_some((PG_CLASS, oid)));
+        Some(schema)
+    }
+
+    fn relation_constant(&mut self, expr: &mut Expr) {
+        if let Expr::Value(ValueWithSpan { value: Value::SingleQuotedString(text), .. }) = expr
+            && let Ok(parts) = split_name(text)
+            && let (Some(schema), Some(name)) = (self.relation(&parts), parts.last())
+        {
+            *text = format!("{}.{}", quote_ident(&self.context.schema_name(schema)), quote_ident(name));
+        }
+    }
+
+    fn data_type(&self, ty: &mut DataType) {
+        match ty {
+            DataType::Array(ArrayElemTypeDef::SquareBracket(item, _)) => self.data_type(item),
+            DataType::Custom(name, _) => {
+                let parts = parts_of(name);
+                let own = self.resolve(&parts, |schema, name| {
+                    crate::context::type_names::enum_type_named(self.context, schema, name)
+                        .or_else(|| crate::context::type_names::row_type_named(self.context, schema, name))
+                });
+                let of_extension = || self.extension_schema(members::of_type(parts.last()?));
+                self.set_schema(name, own.map(|(schema, _)| schema).or_else(of_extension));
+            }
+            _ => {}
+        }
+    }
+
+    fn function(&mut self, name: &mut ObjectName, first: Operand) {
+        let database = &self.context.database;
+        match &parts_of(name)[..] {
+            [bare] => self.set_schema(name, self.extension_schema(members::of_function(bare, first))),
+            // Calls of user-defined functions are stored with their schemas.
+            [.., schema, bare] => {
+                let schema = database.schema_named(schema).map(|it| it.id);
+                let overloads = database.routines.along(schema.as_slice(), bare);
+                self.needs.extend(overloads.iter().map(|it| (Routine::CLASS, it.oid)));
+            }
+            [] => {}
+        }
+    }
+
+    /// Rewrites LIKE, IN and BETWEEN over `citext` with operators, which can be qualified. Without a search path, PostgreSQL would
+    /// silently choose the case-sensitive operators of `text`.
+    fn with_citext_operators(&self, expr: &Expr) -> Option<Expr> {
+        use BinaryOperator::{And, Eq, GtEq, LtEq, PGLikeMatch};
+        let (Expr::Like { expr: value, negated, .. }
+        | Expr::InList { expr: value, negated, .. }
+        | Expr::Between { expr: value, negated, .. }) = expr
+        else {
+            return None;
+        };
+        let schema =
+            self.extension_schema(Some("citext")).filter(|_| self.operand(value) == Operand::Citext)?;
+        let test = |op, right: &Expr| {
+            Box::new(Expr::BinaryOp { left: value.clone(), op, right: Box::new(right.clone()) })
+        };
+        let explicit = Expr::Nested(match expr {
+            Expr::Like { pattern, any: false, escape_char: None, .. } => test(PGLikeMatch, pattern),
+            Expr::Between { low, high, .. } => {
+                Box::new(Expr::BinaryOp { left: test(GtEq, low), op: And, right: test(LtEq, high) })
+            }
+            Expr::InList { list, .. } => {
+                let (schema, items) = (
+                    quote_ident(&self.context.schema_name(schema)),
+                    list.iter().map(text_of).collect::<Vec<_>>(),
+                );
+                let right = Box::new(
+                    parse_expression(&format!("ARRAY[{}]::{schema}.citext[]", items.join(", "))).ok()?,
+                );
+                let compare_op = BinaryOperator::PGCustomBinaryOperator(vec![schema, Eq.to_string()]);
+                Box::new(Expr::AnyOp { left: value.clone(), compare_op, right, is_some: false })
+            }
+            _ => return None,
+        });
+        Some(match negated {
+            true => Expr::Nested(Box::new(Expr::UnaryOp {
+                op: ast::UnaryOperator::Not,
+                expr: Box::new(explicit),
+            })),
+            false => explicit,
+        })
+    }
+
+    fn operand(&self, expr: &Expr) -> Operand {
+        Operand::of(expr, &|name| {
+            let database = &self.context.database;
+            let tables = self.relations.iter().filter_map(|id| database.tables.get(id));
+            let of_tables = tables.flat_map(|table| live_columns(table)).map(|it| (&it.name, &it.ty));
+            let views = self.relations.iter().filter_map(|id| database.views.get(id));
+            let of_views = views.flat_map(|view| &view.columns).map(|(name, ty)| (name, ty));
+            of_tables.chain(of_views).find(|(own, _)| *own == name).map(|(_, ty)| ty).or(self.value).cloned()
+        })
+    }
+
+    /// A query that groups by a primary key may select the table's other columns, so it cannot be created before the key.
+    fn grouping_keys(&mut self, select: &Select) {
+        let GroupByExpr::Expressions(keys, _) = &select.group_by else { return };
+        let name = |key: &Expr| {
+            let item = key
+                .to_string()
+                .parse::<usize>()
+                .ok()
+                .and_then(|at| select.projection.get(at.checked_sub(1)?));
+            match item {
+                Some(SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. }) => {
+                    column_name(expr)
+                }
+                _ => column_name(key),
+            }
+        };
+        let grouped: Vec<String> = keys.iter().map(name).collect();
+        for table in self.relations.iter().filter_map(|id| self.context.database.tables.get(id)) {
+            for constraint in &table.constraints {
+                let ConstraintKind::PrimaryKey { index } = constraint.kind else { continue };
+                let mut keys = table.indexes.iter().filter(|it| it.id == index).flat_map(|it| &it.columns);
+                if keys.all(|key| {
+                    table.columns.iter().any(|it| it.id == key.column && grouped.contains(&it.name))
+                }) {
+                    self.needs.insert((PG_CONSTRAINT, constraint.id));
+                }
+            }
+        }
+    }
+}
+
+fn parts_of(name: &ObjectName) -> Vec<String> {
+    idents(name).iter().map(folded).collect()
+}
+
+impl VisitorMut for Names<'_> {
+    type Break = ();
+
+    fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<()> {
+        let mut clause = query.with.take();
+        if let Some(with) = &mut clause {
+            if with.recursive {
+                self.with_names.extend(with.cte_tables.iter().map(|it| folded(&it.alias.name)));
+            }
+            for named in &mut with.cte_tables {
+                named.query.visit(self)?;
+                self.with_names.extend((!with.recursive).then(|| folded(&named.alias.name)));
+            }
+        }
+        self.with_clauses.push(clause);
+        ControlFlow::Continue(())
+    }
+
+    fn post_visit_query(&mut self, query: &mut Query) -> ControlFlow<()> {
+        query.with = self.with_clauses.pop().flatten();
+        let own = query.with.as_ref().map_or(0, |with| with.cte_tables.len());
+        self.with_names.truncate(self.with_names.len() - own);
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<()> {
+        self.grouping_keys(select);
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<()> {
+        match factor {
+            TableFactor::Table { name, args: None, .. } => {
+                let parts = parts_of(name);
+                if !matches!(&parts[..], [bare] if self.with_names.contains(bare)) {
+                    let schema = self.relation(&parts);
+                    self.set_schema(name, schema);
+                }
+            }
+            TableFactor::Table { name, .. } | TableFactor::Function { name, .. } => {
+                self.function(name, Operand::Other)
+            }
+            _ => {}
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
+        if let Some(explicit) = self.with_citext_operators(expr) {
+            *expr = explicit;
+        }
+        match expr {
+            Expr::Cast { expr, data_type: DataType::Regclass, .. } => self.relation_constant(expr),
+            Expr::Cast { data_type, .. } | Expr::TypedString(ast::TypedString { data_type, .. }) => {
+                self.data_type(data_type)
+            }
+            Expr::Function(ast::Function { name, args: FunctionArguments::List(list), .. }) => {
+                let mut operand = Operand::Other;
+                if let Some(FunctionArg::Unnamed(FunctionArgExpr::Expr(first))) = list.args.first_mut() {
+                    if matches!(parts_of(name).pop().as_deref(), Some("nextval" | "currval" | "setval")) {
+                        self.relation_constant(first);
+                    }
+                    operand = self.operand(first);
+                }
+                self.function(name, operand);
+            }
+            Expr::BinaryOp { left, op, right } => {
+                let symbol = op.to_string();
+                let extension = members::of_operator(&symbol, || match symbol.ends_with('~') {
+                    true => self.operand(left),
+                    false => self.operand(left).max(self.operand(right)),
+                });
+                if let Some(schema) = self.extension_schema(extension) {
+                    *op = BinaryOperator::PGCustomBinaryOperator(vec![
+                        quote_ident(&self.context.schema_name(schema)),
+                        symbol,
+                    ]);
+                }
+            }
+            _ => {}
+        }
+        ControlFlow::Continue(())
+    }
+
+    /// `OPERATOR(…)` has one precedence for all symbols, so parentheses have to keep the order of evaluation.
+    fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
+        let is_named = |expr: &Expr| {
+            matches!(expr, Expr::BinaryOp { op: BinaryOperator::PGCustomBinaryOperator(_), .. })
+        };
+        let is_outer_named = is_named(expr);
+        if let Expr::BinaryOp { left, right, .. } = expr {
+            for side in [left, right] {
+                if is_named(side) || is_outer_named && matches!(**side, Expr::BinaryOp { .. }) {
+                    **side = Expr::Nested(side.clone());
+                }
+            }
+        }
+        ControlFlow::Continue(())
+    }
+}

@@ -1,0 +1,117 @@
+//! Leaves out the schemas that a session does not need when it is shown a stored definition, as PostgreSQL does.
+
+use crate::context::CatalogContext;
+use crate::context::names;
+use crate::context::names::{quote_ident, split_name};
+use datafusion::sql::sqlparser::ast::{
+    self, ArrayElemTypeDef, DataType, Expr, ObjectName, Query, TableFactor, VisitMut, VisitorMut,
+};
+use quiver_parser::{Statement, folded, idents, parse_expression, text_of, visit_relation_constants};
+use quiver_types::catalog::is_function;
+use std::borrow::Cow;
+use std::ops::ControlFlow;
+
+/// A stored expression.
+pub(crate) fn expression<'s>(context: &CatalogContext, sql: &'s str) -> Cow<'s, str> {
+    let tree = sql.contains('.').then(|| parse_expression(sql).ok()).flatten();
+    tree.map_or(Cow::Borrowed(sql), |tree| Cow::Owned(shortened(context, tree)))
+}
+
+/// The query of a view.
+pub(crate) fn query(context: &CatalogContext, sql: &str) -> String {
+    match quiver_parser::parse(sql).ok().and_then(|mut all| all.pop()).map(|it| it.statement) {
+        Some(Statement::Plannable(tree)) => shortened(context, *tree),
+        _ => sql.to_owned(),
+    }
+}
+
+fn shortened<T: Clone + VisitMut + std::fmt::Display>(context: &CatalogContext, mut tree: T) -> String {
+    let mut shortener = Shortener { context, with_names: Vec::new() };
+    visit_relation_constants(&mut tree, |text| {
+        if let Ok([schema, name]) = split_name(text).as_deref()
+            && shortener.is_relation_visible(schema, name)
+        {
+            *text = quote_ident(name);
+        }
+    });
+    let _ = tree.visit(&mut shortener);
+    text_of(&tree)
+}
+
+/// Removes the schema from a name if `is_visible` accepts the two.
+fn shorten(name: &mut ObjectName, is_visible: impl FnOnce(&str, &str) -> bool) {
+    if matches!(&idents(name)[..], [schema, own] if is_visible(&folded(schema), &folded(own))) {
+        name.0.remove(0);
+    }
+}
+
+struct Shortener<'a> {
+    context: &'a CatalogContext,
+    /// The names of the WITH queries that have been met, which may hide a relation.
+    with_names: Vec<String>,
+}
+
+impl Shortener<'_> {
+    fn is_relation_visible(&self, schema: &str, name: &str) -> bool {
+        self.context.database.schema_named(schema).is_some_and(|it| self.context.is_visible(it.id, name))
+    }
+
+    /// Whether all functions of a name along the search path are in one schema.
+    fn is_function_visible(&self, schema: &str, name: &str) -> bool {
+        let database = &self.context.database;
+        let found = database.routines.along(&self.context.search_path(), name);
+        let schema = database
+            .schema_named(schema)
+            .map(|it| it.id)
+            .filter(|it| *it != quiver_catalog::TEMPORARY_SCHEMA);
+        !is_function(name) && !found.is_empty() && found.iter().all(|it| Some(it.schema) == schema)
+    }
+
+    fn data_type(&self, ty: &mut DataType) {
+        let find = |text: String| names::regtype(self.context, &text).ok().flatten();
+        match ty {
+            DataType::Array(ArrayElemTypeDef::SquareBracket(item, _)) => self.data_type(item),
+            DataType::Custom(name, _) => shorten(name, |schema, name| {
+                let own = find(format!("{}.{}", quote_ident(schema), quote_ident(name)));
+                own.is_some() && own == find(quote_ident(name))
+            }),
+            _ => {}
+        }
+    }
+}
+
+impl VisitorMut for Shortener<'_> {
+    type Break = ();
+
+    fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<()> {
+        self.with_names
+            .extend(query.with.iter().flat_map(|it| &it.cte_tables).map(|it| folded(&it.alias.name)));
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<()> {
+        match factor {
+            TableFactor::Table { name, args: None, .. } => shorten(name, |schema, name| {
+                self.is_relation_visible(schema, name) && !self.with_names.iter().any(|it| it == name)
+            }),
+            TableFactor::Table { name, .. } | TableFactor::Function { name, .. } => {
+                shorten(name, |schema, name| self.is_function_visible(schema, name));
+            }
+            _ => {}
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
+        match expr {
+            Expr::Cast { data_type, .. } | Expr::TypedString(ast::TypedString { data_type, .. }) => {
+                self.data_type(data_type)
+            }
+            Expr::Function(call) => {
+                shorten(&mut call.name, |schema, name| self.is_function_visible(schema, name))
+            }
+            _ => {}
+        }
+        ControlFlow::Continue(())
+    }
+}

@@ -1,0 +1,39 @@
+//! The system catalogs: pg_catalog and information_schema as tables that any query may join, and the functions that read
+//! them. Fixed rows (types, functions, operators) are PostgreSQL 16's and pgvector's own; the rest is made from the
+//! catalog that the statement sees. Knows no plans and no protocol.
+
+use quiver_catalog::{Column, Table};
+
+pub mod built_in_routines;
+mod context;
+mod definitions;
+mod deparse;
+mod extensions;
+mod functions;
+mod information_schema;
+mod monitoring;
+pub mod privileges;
+mod table;
+mod table_options;
+
+pub use context::CatalogContext;
+pub use context::vector_schema::vector_function;
+pub use definitions::built_in_triggers;
+pub use definitions::partitions::{bound_values_text, partition_key_names};
+pub use definitions::simple_views;
+pub use definitions::text_search::templates;
+pub use definitions::user_routines::{routine_signature, variadic_item};
+pub use definitions::views::declared_columns;
+pub use deparse::qualified::qualify_statement;
+pub use extensions::{EXTENSIONS, Extension, extension, extension_version, extension_views, is_of_extension};
+pub use functions::function;
+pub use functions::oid_names::CatalogNames;
+pub(crate) use functions::references::{object_name, object_oid};
+pub use monitoring::models::{embedded_columns, embedding_of};
+pub use table::{is_table_function, sequence_row, table, table_function};
+pub use table_options::{COMPRESSION, REPLICA_IDENTITY, STATISTICS, STORAGE, column_key, type_storage};
+
+/// Columns that exist, in order: what rows of the table consist of.
+pub fn live_columns(table: &Table) -> Vec<&Column> {
+    table.columns.iter().filter(|column| !column.dropped).collect()
+}

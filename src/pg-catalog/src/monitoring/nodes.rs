@@ -1,0 +1,108 @@
+//! quiver.nodes and quiver.groups: the cluster's nodes, and the Raft groups that they have copies of. Not in pg_class: PostgreSQL has no such
+//! views.
+
+use crate::context::CatalogContext;
+use crate::context::rows::{Cell, Rows};
+use quiver_base::SqlType;
+use quiver_types::catalog::FixedColumn;
+use std::sync::LazyLock;
+
+pub(crate) fn columns<const N: usize>(columns: [(&str, SqlType); N]) -> Vec<FixedColumn> {
+    columns.map(|(name, ty)| FixedColumn { name: name.to_owned(), ty }).into()
+}
+
+/// Columns of quiver.nodes.
+pub(crate) static NODES: LazyLock<Vec<FixedColumn>> = LazyLock::new(|| {
+    columns([
+        ("id", SqlType::Int8),
+        ("address", SqlType::Text),
+        // `leader`, `voter`, `learner` or `leaving`; `query` or `data` for a node without state, which has no id.
+        ("role", SqlType::Text),
+        ("is_alive", SqlType::Bool),
+        ("is_draining", SqlType::Bool),
+        // Groups that it leads.
+        ("leads", SqlType::Int8),
+        // Log entries that do not take effect there yet.
+        ("lag", SqlType::Int8),
+        // Objects that it has to fetch from other nodes.
+        ("missing_objects", SqlType::Int8),
+        ("disk_free", SqlType::Int8),
+        ("version", SqlType::Text),
+        // By how many milliseconds its clock is ahead of the leader's.
+        ("clock_ahead_ms", SqlType::Int8),
+        // The cluster goes on without it.
+        ("may_restart", SqlType::Bool),
+        // Statements that it has answered since it started, without leading.
+        ("follower_reads", SqlType::Int8),
+        // Searches that a query node has answered since it started.
+        ("searches", SqlType::Int8),
+        // Merges and index builds that it has done for a leader since it started.
+        ("jobs", SqlType::Int8),
+    ])
+});
+
+/// Columns of quiver.groups.
+pub(crate) static GROUPS: LazyLock<Vec<FixedColumn>> = LazyLock::new(|| {
+    columns([
+        // 0 has the catalog.
+        ("id", SqlType::Int8),
+        ("leader", SqlType::Int8),
+        ("term", SqlType::Int8),
+        ("voters", SqlType::Array(Box::new(SqlType::Int8))),
+        ("learners", SqlType::Array(Box::new(SqlType::Int8))),
+        ("committed", SqlType::Int8),
+        ("applied", SqlType::Int8),
+        // Bytes that a restart applies again.
+        ("log_bytes", SqlType::Int8),
+    ])
+});
+
+pub(crate) fn number(value: u64) -> Cell {
+    Cell::from(i64::try_from(value).unwrap_or(i64::MAX))
+}
+
+pub(crate) fn known(value: Option<u64>) -> Cell {
+    value.map_or(Cell::Null, number)
+}
+
+/// Rows of quiver.nodes.
+pub(crate) fn nodes(context: &CatalogContext, rows: &mut Rows<'_>) {
+    for node in context.cluster.nodes() {
+        rows.push([
+            ("id", known(node.number)),
+            ("address", Some(node.address).filter(|address| !address.is_empty()).into()),
+            ("role", node.role.into()),
+            ("is_alive", node.is_alive.into()),
+            ("is_draining", node.is_draining.into()),
+            ("leads", number(node.leads)),
+            ("lag", known(node.lag)),
+            ("missing_objects", known(node.missing_objects)),
+            ("disk_free", known(node.disk_free)),
+            ("version", node.version.into()),
+            ("clock_ahead_ms", node.clock_ahead.into()),
+            ("may_restart", node.needed_because.is_none().into()),
+            ("follower_reads", known(node.follower_reads)),
+            ("searches", known(node.searches)),
+            ("jobs", known(node.jobs)),
+        ]);
+    }
+}
+
+/// Rows of quiver.groups.
+pub(crate) fn groups(context: &CatalogContext, rows: &mut Rows<'_>) {
+    let ids = |replicas: Vec<u64>| -> Vec<i64> {
+        replicas.into_iter().map(|id| i64::try_from(id).unwrap_or(i64::MAX)).collect()
+    };
+    for group in context.cluster.group_stats() {
+        rows.push([
+            ("id", number(group.group.0)),
+            ("leader", known(group.leader.map(|replica| replica.0))),
+            ("term", number(group.term.0)),
+            ("voters", ids(group.voters).into()),
+            ("learners", ids(group.learners).into()),
+            ("committed", number(group.commit.0)),
+            ("applied", number(group.applied.0)),
+            ("log_bytes", number(group.log_bytes)),
+        ]);
+    }
+}

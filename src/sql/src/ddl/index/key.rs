@@ -1,0 +1,270 @@
+//! What CREATE INDEX is over: columns and expressions, and the condition of a partial index; named, typed and found fit to be kept.
+
+use crate::ddl::names::{row_site, type_names};
+use crate::index_compiler::{as_written, server_binder};
+use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::common::{DFSchema, DFSchemaRef, TableReference};
+use datafusion::logical_expr::{Expr, Volatility};
+use datafusion::sql::sqlparser::ast;
+use quiver_analyzer::bind::{Binder, Clause, Object, callee_of};
+use quiver_analyzer::context::StatementContext;
+use quiver_base::{ColumnId, Error, Result, SqlState, SqlType};
+use quiver_catalog::{Column, IndexText, KeyColumn, Privileges, RoutineVolatility, Securable, Table};
+use quiver_parser::{column_name, folded};
+use quiver_pg_catalog::live_columns;
+use quiver_types::{from_datafusion, without_modifier};
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+/// A key of an index to be.
+#[derive(Clone, Debug)]
+pub(in crate::ddl) struct Key {
+    /// As the catalog keeps it; the operator class is not yet in it.
+    pub(in crate::ddl) column: KeyColumn,
+    /// What it adds to the index's name.
+    pub(in crate::ddl) name: String,
+    /// The key's type.
+    pub(in crate::ddl) ty: SqlType,
+}
+
+/// Binds one key.
+pub(in crate::ddl) fn key(ctx: &StatementContext<'_>, table: &Table, item: &ast::IndexColumn) -> Result<Key> {
+    let options = item.column.options;
+    let descending = options.asc == Some(false);
+    let nulls_first = options.nulls_first.unwrap_or(descending);
+    if let ast::Expr::Identifier(ident) = &item.column.expr {
+        let name = folded(ident);
+        let column = find(table, &name).ok_or_else(|| {
+            Error::new(SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist"))
+        })?;
+        let key = KeyColumn { descending, nulls_first, ..KeyColumn::ascending(column.id) };
+        return Ok(Key { column: key, name, ty: column.ty.clone() });
+    }
+    let expr = without_parentheses(&item.column.expr);
+    let bound = Bound::of(ctx, table, expr, Clause::IndexExpression)?;
+    // Only a cast says how many dimensions its result has.
+    let ty = if matches!(expr, ast::Expr::Cast { .. }) { bound.ty } else { without_modifier(&bound.ty) };
+    let text = stored(ctx, table, expr, ty.clone(), bound.columns)?;
+    let key =
+        KeyColumn { descending, nulls_first, expression: Some(text), ..KeyColumn::ascending(ColumnId(0)) };
+    let name = match column_name(expr).as_str() {
+        "?column?" => "expr".to_owned(),
+        name => name.to_owned(),
+    };
+    Ok(Key { column: key, name, ty })
+}
+
+/// Binds the condition of a partial index.
+pub(in crate::ddl) fn predicate(
+    ctx: &StatementContext<'_>,
+    table: &Table,
+    expr: &ast::Expr,
+) -> Result<IndexText> {
+    let expr = without_parentheses(expr);
+    let bound = Bound::of(ctx, table, expr, Clause::IndexPredicate)?;
+    stored(ctx, table, expr, bound.ty, bound.columns)
+}
+
+/// An expression that has been bound, as the catalog keeps it.
+pub(in crate::ddl) fn stored(
+    ctx: &StatementContext<'_>,
+    table: &Table,
+    expr: &ast::Expr,
+    ty: SqlType,
+    columns: Vec<ColumnId>,
+) -> Result<IndexText> {
+    // Indexes are compiled without their database, so they cannot look up composite types and domains.
+    let (names, is_row) = (type_names(ctx), |ty: &SqlType| quiver_catalog::row_within(ty).is_some());
+    let cast = ast::visit_expressions(expr, |expr| match expr {
+        ast::Expr::Cast { data_type, .. }
+            if names.sql_type(data_type).is_ok_and(|ty| is_row(&ty)) || names.domain(data_type).is_some() =>
+        {
+            ControlFlow::Break(())
+        }
+        _ => ControlFlow::Continue(()),
+    });
+    if cast.is_break() || is_row(&ty) {
+        return Err(Error::unsupported(
+            "an index expression that builds a value of a composite type or a domain",
+        ));
+    }
+    let defined = Binder::new(ctx, &[]).define(&row_site(table), &quiver_parser::text_of(expr))?;
+    let (has_call, sql) = (defined.needs().iter().any(|it| matches!(it, Object::Routine(_))), defined.sql);
+    let text_search = crate::ddl::text_search::copy_for(&ctx.txn.database(), &table.columns, &sql, &columns)?;
+    let mut text = IndexText { sql, ty, columns, text_search, routines: None };
+    if has_call {
+        copy_routines(ctx, table, &mut text)?;
+    }
+    Ok(text)
+}
+
+/// Gives an expression the user-defined functions that it calls, and checks that they mean the same without a session.
+pub(in crate::ddl) fn copy_routines(
+    ctx: &StatementContext<'_>,
+    table: &Table,
+    text: &mut IndexText,
+) -> Result<()> {
+    let (binder, schema, expr) = (Binder::new(ctx, &[]), row(table)?, as_written(table, &text.sql)?);
+    let bind =
+        |binder: &Binder| binder.expression(&expr, &schema, Clause::IndexExpression).map(|it| it.to_string());
+    let own = bind(&binder)?;
+    if binder.reads.calls(|_| true) {
+        return Err(Error::unsupported("a function in an index that is no longer IMMUTABLE"));
+    }
+    let copy = std::mem::take(&mut *binder.reads.compiled.lock());
+    if copy.routines.is_empty() {
+        return Ok(());
+    }
+    text.routines = Some(Box::new(copy));
+    match bind(&server_binder(ctx.cluster, ctx.engine, &[text])?) {
+        Ok(stored) if stored == own => Ok(()),
+        _ => Err(Error::unsupported(
+            "an index on a function that depends on the search path or on a user-defined type",
+        )),
+    }
+}
+
+fn find<'a>(table: &'a Table, name: &str) -> Option<&'a Column> {
+    live_columns(table).into_iter().find(|column| column.name == name)
+}
+
+fn without_parentheses(mut expr: &ast::Expr) -> &ast::Expr {
+    while let ast::Expr::Nested(inner) = expr {
+        expr = inner;
+    }
+    expr
+}
+
+/// An expression's type and the columns it reads.
+struct Bound {
+    ty: SqlType,
+    columns: Vec<ColumnId>,
+    expr: Expr,
+    schema: DFSchemaRef,
+}
+
+impl Bound {
+    fn of(ctx: &StatementContext<'_>, table: &Table, expr: &ast::Expr, place: Clause) -> Result<Bound> {
+        let binder = Binder::new(ctx, &[]);
+        let schema = row(table)?;
+        let bound = binder.row_expression(expr, table, &schema, place)?;
+        // A compiled function does not check the privilege when it is called.
+        let access = crate::privileges::access(ctx);
+        let compiled = binder.reads.compiled.lock().routines.clone();
+        compiled
+            .iter()
+            .try_for_each(|it| access.require(Securable::Function(it.oid), Privileges::EXECUTE))?;
+        let mut columns = Vec::new();
+        let mut problem = None;
+        bound
+            .apply(|expr| {
+                match expr {
+                    Expr::Column(column) => {
+                        columns.extend(find(table, &column.name).map(|column| column.id));
+                    }
+                    other if is_fixed(other, &binder, &schema) => {}
+                    other => problem = problem.take().or_else(|| refused(other, place)),
+                }
+                Ok(TreeNodeRecursion::Continue)
+            })
+            .map_err(from_datafusion)?;
+        if let Some(problem) = problem {
+            return Err(problem);
+        }
+        let bound = match place {
+            Clause::IndexPredicate => binder.boolean(bound, &schema, "WHERE")?,
+            _ => bound,
+        };
+        columns.sort();
+        columns.dedup();
+        Ok(Bound { ty: binder.type_of(&bound, &schema)?, columns, expr: bound, schema })
+    }
+}
+
+/// An expression over a row of the table, typed and fit for its place; and the schema of such rows.
+pub(in crate::ddl) fn bound(
+    ctx: &StatementContext<'_>,
+    table: &Table,
+    expr: &ast::Expr,
+    place: Clause,
+) -> Result<(Expr, DFSchemaRef)> {
+    let bound = Bound::of(ctx, table, expr, place)?;
+    Ok((bound.expr, bound.schema))
+}
+
+/// As [`bound`], for the expression of a generated column. A call of a model may be the whole expression, although it is not immutable.
+pub(in crate::ddl) fn generation(
+    ctx: &StatementContext<'_>,
+    table: &Table,
+    column: &Column,
+    expr: &ast::Expr,
+) -> Result<(Expr, DFSchemaRef)> {
+    let schema = row(table)?;
+    let whole = Binder::new(ctx, &[]).row_expression(expr, table, &schema, Clause::Generation)?;
+    let is_model = matches!(&whole, Expr::ScalarFunction(call) if call.func.name().starts_with("embed"));
+    let Some(embedding) =
+        column.generated.as_deref().and_then(quiver_parser::admin::Embedding::of).filter(|_| is_model)
+    else {
+        return bound(ctx, table, expr, Clause::Generation);
+    };
+    bound(ctx, table, &embedding.input, Clause::Generation)?;
+    quiver_backends::functions::usable_model(&ctx.txn.access(table.owner), &embedding.model)?;
+    if !matches!(column.ty, SqlType::Vector(_) | SqlType::Halfvec(_)) || column.domain.is_some() {
+        let message =
+            format!("column \"{}\" must have type vector or halfvec to hold embeddings", column.name);
+        return Err(Error::new(SqlState::DATATYPE_MISMATCH, message));
+    }
+    if embedding.is_async && (column.not_null || table.is_temporary()) {
+        let message = format!("column \"{}\" cannot be filled in the background", column.name);
+        return Err(Error::new(SqlState::INVALID_OBJECT_DEFINITION, message)
+            .with_hint("Use embed() for a column that is NOT NULL or in a temporary table."));
+    }
+    Ok((whole, schema))
+}
+
+fn refused(expr: &Expr, place: Clause) -> Option<Error> {
+    match expr {
+        _ if place == Clause::Generation
+            && callee_of(expr)
+                .is_some_and(|(it, _)| it.routine.volatility == RoutineVolatility::Immutable) =>
+        {
+            None
+        }
+        Expr::ScalarFunction(call)
+            if place != Clause::Transform && call.func.signature().volatility != Volatility::Immutable =>
+        {
+            let message = match place {
+                Clause::Generation if call.func.name().starts_with("embed") => {
+                    "a call of a model must be the whole generation expression, and name its model with a constant".to_owned()
+                }
+                Clause::Generation => "generation expression is not immutable".to_owned(),
+                _ => format!("functions in {} must be marked IMMUTABLE", place.name().trim_end_matches('s')),
+            };
+            Some(Error::new(SqlState::INVALID_OBJECT_DEFINITION, message))
+        }
+        _ => None,
+    }
+}
+
+/// Whether the session's time zone does not matter to a function of times that it matters to with other arguments.
+fn is_fixed(expr: &Expr, binder: &Binder, schema: &DFSchema) -> bool {
+    let Expr::ScalarFunction(call) = expr else { return false };
+    let has_zone = |arg: &Expr| matches!(binder.type_of(arg, schema), Ok(SqlType::Timestamptz(_)) | Err(_));
+    let name = call.func.name();
+    match (name, call.args.len()) {
+        ("date_bin", _) | ("date_trunc", 3) | ("timezone" | "age", 2) | ("to_timestamp", 1) => true,
+        ("date_trunc" | "date_part", _) => !call.args.iter().any(has_zone),
+        _ => name.starts_with("extract_") && !call.args.iter().any(has_zone),
+    }
+}
+
+/// A row of the table under the table's name.
+pub(crate) fn row(table: &Table) -> Result<DFSchemaRef> {
+    let qualifier = TableReference::bare(table.name.as_str());
+    let fields = live_columns(table)
+        .into_iter()
+        .map(|column| (Some(qualifier.clone()), Arc::new(column.ty.field(&column.name, true))))
+        .collect();
+    let schema = DFSchema::new_with_metadata(fields, std::collections::HashMap::new());
+    Ok(Arc::new(schema.map_err(from_datafusion)?))
+}

@@ -1,0 +1,480 @@
+//! ALTER TABLE.
+
+use super::alter_column::alter_column;
+use super::retype::{Conversion, move_rows, rewrite};
+use crate::ddl::constraint::foreign_key::forget;
+use crate::ddl::constraint::{TableMaker, skipping};
+use crate::ddl::done;
+use crate::ddl::drop::{drop_column_objects, drop_referrers_of_index};
+use crate::ddl::names::{cut, is_taken};
+use crate::dml::{DefaultValues, Defaults, RowChecks, default_of, verify};
+use crate::outcome::Outcome;
+use arrow::array::{Array, StringArray};
+use datafusion::common::DFSchema;
+use datafusion::sql::sqlparser::ast::Ident;
+use futures::StreamExt;
+use quiver_analyzer::bind::{Binder, Clause};
+use quiver_analyzer::context::StatementContext;
+use quiver_base::TableLock;
+use quiver_base::{ColumnId, Error, Result, SqlState, SqlType};
+use quiver_catalog::{CatalogEdit, ConstraintKind, Referrer, Table};
+use quiver_parser::ddl::{ColumnAction, ConstraintDefinition, TableAction, TableConstraint};
+use quiver_parser::folded;
+use quiver_pg_catalog::live_columns;
+use quiver_types::{CastContext, from_datafusion};
+use std::sync::Arc;
+
+/// ALTER TABLE: every action in turn, then one edit, then checks over the rows that are there.
+pub(in crate::ddl) async fn alter_found(
+    ctx: &mut StatementContext<'_>,
+    found: &Table,
+    actions: &[TableAction],
+) -> Result<Outcome> {
+    refuse_pending(ctx, found, "ALTER TABLE")?;
+    ctx.txn.lock_table(found.id, TableLock::AccessExclusive).await?;
+    ctx.txn.delete_expired(found).await?;
+    let mut maker = TableMaker::new(ctx, found.clone());
+    maker.table.version = maker.table.version.max(1);
+    // As in PostgreSQL, what is dropped goes first, wherever it is written.
+    // Storage settings come last, so they see added columns and new types.
+    let mut ordered: Vec<&TableAction> = actions.iter().collect();
+    ordered.sort_by_key(|action| match action {
+        TableAction::DropConstraint { .. }
+        | TableAction::DropColumn { .. }
+        | TableAction::AlterColumn(
+            _,
+            ColumnAction::DropIdentity { .. } | ColumnAction::DropExpression { .. },
+        ) => 0,
+        TableAction::Storage(_) => 2,
+        _ => 1,
+    });
+    for action in ordered {
+        apply(ctx, &mut maker, action).await?;
+    }
+    maker.add_later_foreign_keys(ctx)?;
+    // The time to live follows a renamed column after the statement, as all definitions do.
+    if !matches!(actions, [TableAction::RenameColumn { .. }]) {
+        super::table_options::check(ctx, &mut maker.table)?;
+    }
+    let (keys, checks, not_null) =
+        (maker.new_keys.clone(), maker.new_checks.clone(), maker.new_not_null.clone());
+    let foreign_keys = maker.new_foreign_keys.clone();
+    let new_domains = maker.new_domains;
+    let id = maker.table.id;
+    let conversions = std::mem::take(&mut maker.conversions);
+    let before = move_rows(ctx, &mut maker, &conversions);
+    let edits = maker.finish(ctx);
+    ctx.txn.edit(edits).await?;
+    let database = ctx.txn.database();
+    let table = database.tables.get(&id).cloned().ok_or_else(|| Error::internal("a table is gone"))?;
+    if table.is_partitioned() {
+        return done("ALTER TABLE");
+    }
+    if let Some(before) = before {
+        // The rows get new checksums, so their files are verified before and after they are read.
+        let shards = before.shards.clone();
+        ctx.cluster.check_files(&shards).await?;
+        rewrite(ctx, before, &table, &conversions).await?;
+        if ctx.cluster.check_files(&shards).await?.replaced > 0 {
+            return Err(Error::corrupt(format!(
+                "a file of table \"{}\" was damaged during the rewrite",
+                table.name
+            ))
+            .with_hint("The file has been fetched again. Repeat the statement."));
+        }
+    }
+    check_rows(ctx, &table, &not_null, &checks, new_domains).await?;
+    for key in keys {
+        ctx.txn.check_unique(&table, key).await?;
+    }
+    for key in foreign_keys {
+        verify(ctx, &table, key).await?;
+    }
+    if !conversions.is_empty() {
+        verify_referrers(ctx, &table).await?;
+    }
+    done("ALTER TABLE")
+}
+
+/// 55006 while checks or triggers of a table are left for the end of the transaction.
+pub(in crate::ddl) fn refuse_pending(ctx: &StatementContext<'_>, table: &Table, command: &str) -> Result<()> {
+    let database = ctx.txn.database();
+    let parent = |referrer: &Referrer| {
+        let mut keys = database.tables.get(&referrer.table)?.foreign_keys();
+        keys.find(|(constraint, _)| constraint.id == referrer.constraint).map(|(_, key)| key.table)
+    };
+    if ctx.pending.concerns(table.id, parent) || ctx.txn.tables_with_deferred_keys().any(|id| id == table.id)
+    {
+        let message = format!("cannot {command} \"{}\" because it has pending trigger events", table.name);
+        return Err(Error::new(SqlState::OBJECT_IN_USE, message));
+    }
+    Ok(())
+}
+
+pub(in crate::ddl) fn column_id(maker: &TableMaker, name: &Ident) -> Result<ColumnId> {
+    let name = folded(name);
+    maker.column(&name).map(|column| column.id).ok_or_else(|| {
+        Error::new(
+            SqlState::UNDEFINED_COLUMN,
+            format!("column \"{name}\" of relation \"{}\" does not exist", maker.table.name),
+        )
+    })
+}
+
+async fn apply(ctx: &mut StatementContext<'_>, maker: &mut TableMaker, action: &TableAction) -> Result<()> {
+    use TableAction as Op;
+    match action {
+        Op::AddColumn { definition, if_not_exists } => {
+            let name = folded(&definition.name);
+            if *if_not_exists && maker.column(&name).is_some() {
+                let message = format!(
+                    "column \"{name}\" of relation \"{}\" already exists, skipping",
+                    maker.table.name
+                );
+                skipping(ctx, SqlState::DUPLICATE_COLUMN, message);
+                return Ok(());
+            }
+            maker.add_column(ctx, definition)?;
+            if let Some((id, value)) = maker.bind_generated(ctx)?.pop() {
+                let embedding = quiver_pg_catalog::embedding_of(&ctx.txn.database(), maker.column_mut(id));
+                if embedding.is_none_or(|it| !it.is_async) && has_rows(ctx, &maker.table)? {
+                    maker.conversions.push(Conversion::of_new(&maker.table, id, value));
+                }
+                return Ok(());
+            }
+            let added = maker.table.columns.last();
+            let has_default = added.is_some_and(|added| default_of(&ctx.txn.database(), added).is_some());
+            add_missing(ctx, maker, has_default).await
+        }
+        Op::DropColumn { name, if_exists, cascade } => match column_id(maker, name) {
+            Ok(id) => drop_column_objects(ctx, maker, id, *cascade),
+            Err(error) if *if_exists => {
+                skipping(ctx, error.state(), format!("{}, skipping", error.message()));
+                Ok(())
+            }
+            Err(error) => Err(error),
+        },
+        Op::RenameColumn { old: old_column_name, new: new_column_name } => {
+            let id = maker.column(&folded(old_column_name)).map(|column| column.id).ok_or_else(|| {
+                let message = format!("column \"{}\" does not exist", folded(old_column_name));
+                Error::new(SqlState::UNDEFINED_COLUMN, message)
+            })?;
+            let new = cut(&folded(new_column_name));
+            if maker.column(&new).is_some() {
+                return Err(Error::new(
+                    SqlState::DUPLICATE_COLUMN,
+                    format!("column \"{new}\" of relation \"{}\" already exists", maker.table.name),
+                ));
+            }
+            super::table_options::rename_column(&mut maker.table, &folded(old_column_name), &new);
+            maker.table.columns[usize::from(id.0) - 1].name = new;
+            Ok(())
+        }
+        Op::Rename(name) => {
+            let new = folded(name);
+            if is_taken(&ctx.txn.database(), maker.table.schema, &new) {
+                return Err(Error::new(
+                    SqlState::DUPLICATE_TABLE,
+                    format!("relation \"{new}\" already exists"),
+                ));
+            }
+            maker.table.name = new;
+            Ok(())
+        }
+        Op::RenameConstraint { old, new } => rename_constraint(maker, &folded(old), &folded(new)),
+        Op::AddConstraint(TableConstraint {
+            name,
+            definition: ConstraintDefinition::ForeignKey(key),
+            not_valid,
+        }) => maker.add_foreign_key(ctx, name.as_ref().map(folded), key, !not_valid),
+        Op::AddConstraint(constraint) => {
+            maker.add_constraint(ctx, constraint)?;
+            if constraint.not_valid && matches!(constraint.definition, ConstraintDefinition::Check(_)) {
+                maker.leave_rows_unchecked();
+            }
+            Ok(())
+        }
+        Op::AlterConstraint { name, deferrable, deferred } => {
+            maker.alter_foreign_key(&folded(name), *deferrable, *deferred)
+        }
+        Op::ValidateConstraint(name) => validate(maker, &folded(name)),
+        Op::DropConstraint { name, if_exists, cascade } => {
+            drop_constraint(ctx, maker, &folded(name), *if_exists, *cascade)
+        }
+        Op::AlterColumn(name, action) => {
+            let id = column_id(maker, name)?;
+            alter_column(ctx, maker, id, action)
+        }
+        Op::Owner(owner) => {
+            maker.table.owner = crate::ddl::names::new_owner(ctx, owner)?;
+            Ok(())
+        }
+        Op::ReplicaIdentity(identity) => maker.set_replica_identity(identity),
+        Op::Storage(change) => super::storage::alter(ctx, maker, change),
+        Op::AlreadySo(_) => Ok(()),
+        Op::SetLogged(_) if maker.table.is_temporary() => {
+            let message = format!(
+                "cannot change logged status of table \"{}\" because it is temporary",
+                maker.table.name
+            );
+            Err(Error::new(SqlState::INVALID_TABLE_DEFINITION, message))
+        }
+        Op::SetLogged(is_logged) => {
+            super::storage::put(
+                &mut maker.table,
+                quiver_catalog::UNLOGGED_OPTION.to_owned(),
+                (!is_logged).then_some("true"),
+            );
+            Ok(())
+        }
+        Op::TriggerFiring(name, firing) => {
+            crate::ddl::trigger::set_firing(ctx, &mut maker.table, name.as_deref(), *firing)
+        }
+        Op::RowSecurity(change) => crate::ddl::policy::alter_row_security(ctx, &mut maker.table, *change),
+        Op::SetSchema(_) | Op::AttachPartition { .. } | Op::DetachPartition { .. } | Op::AttachIndex(_) => {
+            Err(Error::unsupported(format!("ALTER TABLE ... {}", action.name())))
+        }
+    }
+}
+
+/// What rows older than a new column have in it: the default's value now. Values that differ row by row would need a rewrite.
+async fn add_missing(
+    ctx: &mut StatementContext<'_>,
+    maker: &mut TableMaker,
+    has_default: bool,
+) -> Result<()> {
+    let position = maker.table.columns.len() - 1;
+    let column = maker.table.columns[position].clone();
+    let has_rows = has_rows(ctx, &maker.table)?;
+    let own_values =
+        column.identity.is_some() || column.default.as_ref().is_some_and(|d| d.sequence.is_some());
+    if own_values && has_rows {
+        let sequence = column.default.as_ref().and_then(|default| default.sequence);
+        if let Some(existing) = sequence.filter(|id| ctx.txn.database().sequences.contains_key(id)) {
+            quiver_pg_catalog::privileges::require_sequence_value(&crate::privileges::access(ctx), existing)?;
+        }
+        maker.conversions.push(Conversion::of_sequence(&maker.table, column.id)?);
+        return Ok(());
+    }
+    // A sequence of its own does not exist yet, and no row asks for a value of it.
+    if !has_default || own_values {
+        if column.not_null && has_rows {
+            return Err(Error::new(
+                SqlState::NOT_NULL_VIOLATION,
+                format!(
+                    "column \"{}\" of relation \"{}\" contains null values",
+                    column.name, maker.table.name
+                ),
+            ));
+        }
+        return Ok(());
+    }
+    let binder = Binder::new(ctx, &[]);
+    if let Some(default) = &column.default {
+        let schema = DFSchema::empty();
+        let expr =
+            binder.expression(&quiver_parser::parse_expression(&default.sql)?, &schema, Clause::Default)?;
+        if expr.is_volatile() {
+            let value = binder.assigned(expr, &schema, &column.ty, &column.name, CastContext::Assignment)?;
+            if has_rows {
+                maker.conversions.push(Conversion::of_new(&maker.table, column.id, value));
+            }
+            maker.new_not_null.clear();
+            return Ok(());
+        }
+    }
+    let defaults = Defaults::new(&binder, &maker.table)?;
+    let live = live_columns(&maker.table).len() - 1;
+    let (cluster, session) = (ctx.cluster.clone(), ctx.session.clone());
+    let values = DefaultValues { cluster: &cluster, session: &session };
+    let value = values.column(&defaults, live, 1).await?;
+    let as_text =
+        |value: &_| quiver_types::to_text_array(value, &as_kept(&column.ty), &quiver_types::CastStyle::utc());
+    let text: StringArray = as_text(&value)?;
+    if text.is_valid(0) {
+        // Storage reads the text itself. A value that it would not read back, such as most intervals, is written into the rows.
+        if quiver_cluster::read_missing(&column, text.value(0))
+            .and_then(|read| as_text(&read))
+            .is_ok_and(|read| read == text)
+        {
+            maker.table.columns[position].missing = Some(text.value(0).to_owned());
+        } else if has_rows {
+            let value =
+                datafusion::logical_expr::lit(quiver_types::only_value(&value).map_err(from_datafusion)?);
+            maker.conversions.push(Conversion::of_new(&maker.table, column.id, value));
+        }
+    }
+    maker.new_not_null.clear();
+    Ok(())
+}
+
+/// Labels may be renamed: of an enum the number is kept.
+fn as_kept(ty: &SqlType) -> SqlType {
+    match ty {
+        SqlType::Enum(_) => SqlType::Int8,
+        SqlType::Array(item) => SqlType::Array(Box::new(as_kept(item))),
+        ty => ty.clone(),
+    }
+}
+
+/// Whether there is any row. The statement's snapshot may be older than the lock.
+pub(in crate::ddl) fn has_rows(ctx: &StatementContext<'_>, table: &Table) -> Result<bool> {
+    let snapshots = ctx.txn.newest_view().snapshots(table)?;
+    Ok(snapshots.iter().any(|snapshot| snapshot.row_count() > 0))
+}
+
+fn no_constraint(table: &Table, name: &str) -> Error {
+    Error::new(
+        SqlState::UNDEFINED_OBJECT,
+        format!("constraint \"{name}\" of relation \"{}\" does not exist", table.name),
+    )
+}
+
+fn rename_constraint(maker: &mut TableMaker, old: &str, new: &str) -> Result<()> {
+    let table = &mut maker.table;
+    if table.constraints.iter().any(|constraint| constraint.name == new) {
+        return Err(Error::new(
+            SqlState::DUPLICATE_OBJECT,
+            format!("constraint \"{new}\" for relation \"{}\" already exists", table.name),
+        ));
+    }
+    let missing = no_constraint(table, old);
+    let constraint = table.constraints.iter_mut().find(|found| found.name == old).ok_or(missing)?;
+    constraint.name = new.to_owned();
+    if let ConstraintKind::PrimaryKey { index } | ConstraintKind::Unique { index } = constraint.kind {
+        for found in table.indexes.iter_mut().filter(|found| found.id == index) {
+            found.name = new.to_owned();
+        }
+    }
+    Ok(())
+}
+
+fn drop_constraint(
+    ctx: &mut StatementContext<'_>,
+    maker: &mut TableMaker,
+    name: &str,
+    if_exists: bool,
+    cascade: bool,
+) -> Result<()> {
+    let table = &mut maker.table;
+    let Some(position) = table.constraints.iter().position(|found| found.name == name) else {
+        if if_exists {
+            let message =
+                format!("constraint \"{name}\" of relation \"{}\" does not exist, skipping", table.name);
+            skipping(ctx, SqlState::UNDEFINED_OBJECT, message);
+            return Ok(());
+        }
+        return Err(no_constraint(table, name));
+    };
+    let constraint = table.constraints.remove(position);
+    if let ConstraintKind::ForeignKey(key) = &constraint.kind {
+        match key.table == table.id {
+            true => table.referrers.retain(|it| it.constraint != constraint.id),
+            false => forget(&mut maker.others, table.id, &constraint),
+        }
+    }
+    if let ConstraintKind::PrimaryKey { index } | ConstraintKind::Unique { index } = constraint.kind {
+        let what = format!("constraint {name} on table {}", table.name);
+        drop_referrers_of_index(ctx, maker, index, what, cascade)?;
+        maker.table.indexes.retain(|found| found.id != index);
+    }
+    Ok(())
+}
+
+/// VALIDATE CONSTRAINT: all rows are checked.
+fn validate(maker: &mut TableMaker, name: &str) -> Result<()> {
+    let missing = no_constraint(&maker.table, name);
+    let constraint = maker.table.constraints.iter_mut().find(|it| it.name == name).ok_or(missing)?;
+    match &mut constraint.kind {
+        ConstraintKind::ForeignKey(key) => {
+            if !std::mem::replace(&mut key.validated, true) {
+                maker.new_foreign_keys.push(constraint.id);
+            }
+            Ok(())
+        }
+        ConstraintKind::Check { not_valid, .. } => {
+            if std::mem::replace(not_valid, false) {
+                maker.new_checks.push(name.to_owned());
+            }
+            Ok(())
+        }
+        _ => {
+            let message = format!(
+                "constraint \"{name}\" of relation \"{}\" is not a foreign key or check constraint",
+                maker.table.name
+            );
+            Err(Error::new(SqlState::WRONG_OBJECT_TYPE, message))
+        }
+    }
+}
+
+/// Foreign keys that refer to a table whose values have changed.
+pub(in crate::ddl) async fn verify_referrers(ctx: &mut StatementContext<'_>, table: &Table) -> Result<()> {
+    for referrer in table.referrers.iter().filter(|referrer| referrer.table != table.id) {
+        let found = ctx.txn.database().tables.get(&referrer.table).cloned();
+        if let Some(found) = found {
+            verify(ctx, &found, referrer.constraint).await?;
+        }
+    }
+    Ok(())
+}
+
+/// NOT NULL and CHECK over the rows that are there.
+pub(in crate::ddl) async fn check_rows(
+    ctx: &mut StatementContext<'_>,
+    table: &Arc<Table>,
+    not_null: &[ColumnId],
+    checks: &[String],
+    domains: bool,
+) -> Result<()> {
+    if (not_null.is_empty() && checks.is_empty() && !domains) || !has_rows(ctx, table)? {
+        return Ok(());
+    }
+    let binder = Binder::of_newest(ctx);
+    // As the rows are, not as they are said to be from now on.
+    let mut lenient = (**table).clone();
+    lenient.columns.iter_mut().for_each(|column| column.not_null = false);
+    let plan = binder.scan(&Arc::new(lenient))?;
+    let mut stream = binder.start(&plan).await?;
+    let row_checks = RowChecks::new(&binder, table)?;
+    while let Some(batch) = stream.next().await {
+        let batch = batch.map_err(from_datafusion)?;
+        for (column, array) in live_columns(table).into_iter().zip(batch.columns()) {
+            if not_null.contains(&column.id) && array.null_count() > 0 {
+                return Err(Error::new(
+                    SqlState::NOT_NULL_VIOLATION,
+                    format!("column \"{}\" of relation \"{}\" contains null values", column.name, table.name),
+                )
+                .with_column(&column.name));
+            }
+        }
+        if domains {
+            row_checks.check_domains(&batch)?;
+        }
+        if !checks.is_empty() {
+            row_checks.check(&batch).map_err(|error| match error.constraint() {
+                Some(name) => Error::new(
+                    SqlState::CHECK_VIOLATION,
+                    format!(
+                        "check constraint \"{name}\" of relation \"{}\" is violated by some row",
+                        table.name
+                    ),
+                )
+                .with_constraint(name),
+                None => error,
+            })?;
+        }
+    }
+    Ok(())
+}
+
+/// A comment's key is dropped with its object.
+pub(in crate::ddl) fn drop_comments(ctx: &StatementContext<'_>, object: u32) -> Vec<CatalogEdit> {
+    let database = ctx.txn.database();
+    database
+        .comments
+        .keys()
+        .filter(|(_, id, _)| *id == object)
+        .map(|key| CatalogEdit::PutComment(ctx.session.database_id, *key, None))
+        .collect()
+}

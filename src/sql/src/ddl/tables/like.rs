@@ -1,0 +1,179 @@
+//! LIKE in CREATE TABLE: copies the columns of a table or a view, and the other parts that INCLUDING names.
+
+use crate::ddl::comment::{PG_CLASS, PG_CONSTRAINT};
+use crate::ddl::constraint::TableMaker;
+use crate::ddl::names::{choose, split, table, view};
+use crate::ddl::sequence::SequenceSpec;
+use quiver_analyzer::context::StatementContext;
+use quiver_base::{ColumnId, IndexId, Result};
+use quiver_catalog::{CatalogEdit, Column, Constraint, ConstraintKind, Identity, Index, Table};
+use quiver_parser::ddl::{Like, LikeOptions};
+use quiver_parser::{column_name, parse_expression};
+use quiver_pg_catalog::{COMPRESSION, STORAGE, column_key, live_columns};
+use std::collections::BTreeMap;
+
+/// The key of a comment in the catalog.
+type CommentKey = (u32, u32, u32);
+
+/// One LIKE clause that is being applied.
+struct Copying<'a> {
+    maker: &'a mut TableMaker,
+    including: LikeOptions,
+    /// The new id of each column of the source.
+    columns: BTreeMap<ColumnId, ColumnId>,
+    /// The objects that were copied, each with its copy.
+    copies: Vec<(CommentKey, CommentKey)>,
+}
+
+/// Applies a LIKE clause to a new table.
+pub(in crate::ddl) fn copy(
+    ctx: &mut StatementContext<'_>,
+    maker: &mut TableMaker,
+    like: &Like,
+) -> Result<()> {
+    let name = split(ctx, &like.source)?;
+    let mut copying =
+        Copying { maker, including: like.including, columns: BTreeMap::new(), copies: Vec::new() };
+    match (table(ctx, &name), view(ctx, &name)) {
+        (Ok(source), _) => copying.table(ctx, &source)?,
+        (Err(_), Some(source)) => {
+            for (position, (name, ty)) in (1..).zip(&quiver_pg_catalog::declared_columns(&source)) {
+                let id = copying.maker.push_column(name.clone(), ty.clone())?;
+                copying.copies.push(((PG_CLASS, source.id.0, position), copying.column_comment(id)));
+            }
+        }
+        (Err(error), None) => return Err(error),
+    }
+    let database = ctx.txn.database();
+    for (source, copy) in copying.copies.into_iter().filter(|_| like.including.comments) {
+        if let Some(text) = database.comments.get(&source) {
+            maker.edits.push(CatalogEdit::PutComment(database.id, copy, Some(text.clone())));
+        }
+    }
+    Ok(())
+}
+
+impl Copying<'_> {
+    fn column_comment(&self, column: ColumnId) -> CommentKey {
+        (PG_CLASS, self.maker.table.id.0, column.0.into())
+    }
+
+    fn table(&mut self, ctx: &mut StatementContext<'_>, source: &Table) -> Result<()> {
+        for column in live_columns(source) {
+            self.column(ctx, source, column)?;
+        }
+        if self.including.constraints {
+            for constraint in &source.constraints {
+                self.check(ctx, constraint)?;
+            }
+        }
+        if self.including.indexes {
+            for index in &source.indexes {
+                self.index(ctx, source, index)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn column(&mut self, ctx: &mut StatementContext<'_>, source: &Table, column: &Column) -> Result<()> {
+        let id = self.maker.push_column(column.name.clone(), column.ty.clone())?;
+        self.columns.insert(column.id, id);
+        self.copies.push(((PG_CLASS, source.id.0, column.id.0.into()), self.column_comment(id)));
+        let copy = self.maker.column_mut(id);
+        (copy.not_null, copy.domain) = (column.not_null, column.domain);
+        copy.collation = column.collation.clone();
+        copy.default = column.default.clone().filter(|_| self.including.defaults);
+        copy.generated = column.generated.clone().filter(|_| self.including.generated);
+        let database = ctx.txn.database();
+        if let Some(identity) = column.identity.filter(|_| self.including.identity)
+            && let Some(sequence) = database.sequences.get(&identity.sequence)
+        {
+            let spec = SequenceSpec::like(sequence);
+            let (sequence, _) = self.maker.own_sequence(ctx, id, &column.name, &column.ty, &spec)?;
+            self.maker.column_mut(id).identity = Some(Identity { sequence, ..identity });
+        }
+        for (setting, is_included) in
+            [(STORAGE, self.including.storage), (COMPRESSION, self.including.compression)]
+        {
+            let key = column_key(column.id, setting);
+            let value = source.options.iter().find(|(name, _)| is_included && *name == key);
+            self.maker.table.options.extend(value.map(|(_, value)| (column_key(id, setting), value.clone())));
+        }
+        Ok(())
+    }
+
+    fn renumber<'c>(&self, columns: impl IntoIterator<Item = &'c mut ColumnId>) {
+        for column in columns {
+            *column = self.columns.get(column).copied().unwrap_or(*column);
+        }
+    }
+
+    fn check(&mut self, ctx: &mut StatementContext<'_>, source: &Constraint) -> Result<()> {
+        let ConstraintKind::Check { sql, columns, .. } = &source.kind else { return Ok(()) };
+        self.maker.check_constraint_name(&source.name)?;
+        let mut columns = columns.clone();
+        self.renumber(&mut columns);
+        let kind = ConstraintKind::Check { sql: sql.clone(), columns, not_valid: false };
+        self.constraint(ctx, source, source.name.clone(), kind);
+        Ok(())
+    }
+
+    fn constraint(
+        &mut self,
+        ctx: &mut StatementContext<'_>,
+        source: &Constraint,
+        name: String,
+        kind: ConstraintKind,
+    ) {
+        let id = ctx.txn.new_oid();
+        self.copies.push(((PG_CONSTRAINT, source.id, 0), (PG_CONSTRAINT, id, 0)));
+        self.maker.table.constraints.push(Constraint { id, name, kind });
+    }
+
+    /// Copies an index and the constraint that it belongs to. Both get the name that they would get if none was given.
+    fn index(&mut self, ctx: &mut StatementContext<'_>, table: &Table, source: &Index) -> Result<()> {
+        let mut index = Index { id: IndexId(ctx.txn.new_oid()), ..source.clone() };
+        let texts =
+            index.columns.iter_mut().filter_map(|key| key.expression.as_mut()).chain(&mut index.predicate);
+        self.renumber(texts.flat_map(|text| &mut text.columns));
+        self.renumber(index.columns.iter_mut().map(|key| &mut key.column).chain(&mut index.include));
+        let constraint = table.constraints.iter().find_map(|constraint| match constraint.kind {
+            ConstraintKind::PrimaryKey { index: of } if of == source.id => {
+                Some((constraint, ConstraintKind::PrimaryKey { index: index.id }))
+            }
+            ConstraintKind::Unique { index: of } if of == source.id => {
+                Some((constraint, ConstraintKind::Unique { index: index.id }))
+            }
+            _ => None,
+        });
+        let (keys, suffix) = match &constraint {
+            Some((_, ConstraintKind::PrimaryKey { .. })) => {
+                self.maker.check_one_primary(true)?;
+                (String::new(), "pkey")
+            }
+            Some(_) => (key_names(table, source)?, "key"),
+            None => (key_names(table, source)?, "idx"),
+        };
+        index.name = choose(&self.maker.table.name, &keys, suffix, |name| self.maker.is_taken(name));
+        if let Some((source, kind)) = constraint {
+            self.constraint(ctx, source, index.name.clone(), kind);
+        }
+        self.copies.push(((PG_CLASS, source.id.0, 0), (PG_CLASS, index.id.0, 0)));
+        self.maker.table.indexes.push(index);
+        Ok(())
+    }
+}
+
+/// The part of an index's default name that its keys give.
+fn key_names(table: &Table, index: &Index) -> Result<String> {
+    let name_of = |column: ColumnId| table.columns[usize::from(column.0) - 1].name.clone();
+    let mut names = Vec::new();
+    for key in &index.columns {
+        names.push(match &key.expression {
+            Some(text) => column_name(&parse_expression(&text.sql)?).replace("?column?", "expr"),
+            None => name_of(key.column),
+        });
+    }
+    names.extend(index.include.iter().copied().map(name_of));
+    Ok(names.join("_"))
+}

@@ -1,0 +1,345 @@
+//! ALTER COLUMN … TYPE: which values a column has from then on, what depends on its type, and the rewrite of the rows that are
+//! there. A rewrite reads the newest rows under the statement's exclusive lock and writes them to new shards.
+
+use crate::conform::conform;
+use crate::ddl::constraint::TableMaker;
+use crate::ddl::constraint::foreign_key::check_all_types;
+use crate::ddl::drop::generated_from;
+use crate::ddl::index::class::{Method, key_class, vector_class};
+use crate::ddl::index::key;
+use crate::ddl::index::{check_dimensions, check_used};
+use crate::ddl::names::type_names;
+use crate::ddl::sequence::retyped;
+use crate::dml::{DefaultValues, Defaults, row_schema};
+use arrow::array::{Array, RecordBatch};
+use datafusion::common::{Column as ColumnName, DFSchema, ScalarValue, TableReference};
+use datafusion::logical_expr::{Expr, LogicalPlanBuilder, lit};
+use datafusion::sql::sqlparser::ast::{self, DataType, Ident, ObjectName};
+use futures::StreamExt;
+use quiver_analyzer::bind::Clause;
+use quiver_analyzer::bind::{Binder, can_assign};
+use quiver_analyzer::context::StatementContext;
+use quiver_base::{ColumnId, Error, Result, SqlState, SqlType};
+use quiver_catalog::{CatalogEdit, ConstraintKind, Index, IndexMethod, Table};
+use quiver_cluster::ConflictMode;
+use quiver_pg_catalog::live_columns;
+use quiver_types::{CastContext, from_datafusion, without_modifier};
+use std::sync::Arc;
+
+/// A column that gets other values.
+#[derive(Clone, Debug)]
+pub(in crate::ddl) struct Conversion {
+    column: ColumnId,
+    /// The column's type before the conversion.
+    old: SqlType,
+    /// The column's new value, as an expression over the old row.
+    value: Expr,
+    /// Whether the column takes its values from its sequence instead.
+    from_sequence: bool,
+}
+
+impl Conversion {
+    /// Of a column that is new: its value for rows that are there.
+    pub(in crate::ddl) fn of_new(table: &Table, column: ColumnId, value: Expr) -> Conversion {
+        Conversion {
+            column,
+            old: table.columns[usize::from(column.0) - 1].ty.clone(),
+            value,
+            from_sequence: false,
+        }
+    }
+
+    /// Of a new column with a sequence, which gives each existing row a value.
+    pub(in crate::ddl) fn of_sequence(table: &Table, column: ColumnId) -> Result<Conversion> {
+        let ty = table.columns[usize::from(column.0) - 1].ty.arrow_type();
+        let null = lit(ScalarValue::try_from(&ty).map_err(from_datafusion)?);
+        Ok(Conversion { from_sequence: true, ..Conversion::of_new(table, column, null) })
+    }
+}
+
+/// SET DATA TYPE: the table's column has the new type, and a conversion is noted unless its values stay as they are.
+pub(in crate::ddl) fn change_type(
+    ctx: &StatementContext<'_>,
+    maker: &mut TableMaker,
+    id: ColumnId,
+    data_type: &DataType,
+    using: Option<&ast::Expr>,
+) -> Result<()> {
+    let new = type_names(ctx).stored_type(data_type)?;
+    let place = usize::from(id.0) - 1;
+    let domain = type_names(ctx).domain(data_type).map(|domain| domain.oid);
+    maker.table.columns[place].domain = domain;
+    maker.new_domains |= domain.is_some();
+    super::storage::reset_for_new_type(&mut maker.table, id);
+    let column = maker.table.columns[place].clone();
+    if let Some(generated) = generated_from(&maker.table, id)?.first() {
+        let message = "cannot alter type of a column used by a generated column";
+        let detail =
+            format!("Column \"{}\" is used by generated column \"{}\".", column.name, generated.name);
+        return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_detail(detail));
+    }
+    if using.is_none() && is_widening(&column.ty, &new) {
+        maker.table.columns[place].ty = new;
+        return Ok(());
+    }
+    if maker.conversions.iter().any(|conversion| conversion.column == id) {
+        let message = format!("cannot alter type of column \"{}\" twice", column.name);
+        return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+    }
+    let before = as_it_was(&maker.table, &maker.conversions);
+    let value = value(ctx, &before, &column.name, &new, using)?;
+    check_default(ctx, &column, &new)?;
+    if let Some(identity) = column.identity {
+        let database = ctx.txn.database();
+        if let Some(sequence) = database.sequences.get(&identity.sequence) {
+            if !quiver_types::is_integer(&new) {
+                return Err(Error::new(
+                    SqlState::INVALID_PARAMETER_VALUE,
+                    "identity column type must be smallint, integer, or bigint",
+                ));
+            }
+            let changed = retyped(sequence, &new)?;
+            maker.edits.push(CatalogEdit::PutSequence(ctx.session.database_id, Arc::new(changed)));
+        }
+    }
+    maker.table.columns[place].ty = new;
+    check_all_types(ctx, &maker.table)?;
+    maker.conversions.push(Conversion { column: id, old: column.ty, value, from_sequence: false });
+    let checks = maker.table.constraints.iter().filter(
+        |constraint| matches!(&constraint.kind, ConstraintKind::Check { columns, not_valid: false, .. } if columns.contains(&id)),
+    );
+    maker.new_checks.extend(checks.map(|constraint| constraint.name.clone()));
+    let foreign_keys = maker.table.foreign_keys().filter(|(_, key)| key.columns.contains(&id));
+    maker.new_foreign_keys.extend(foreign_keys.map(|(constraint, _)| constraint.id));
+    for index in maker.table.indexes.iter().filter(|index| index.reads(id)) {
+        check_index(ctx, &maker.table, index)?;
+    }
+    Ok(())
+}
+
+/// Whether stored values of one type are values of the other as they are.
+fn is_widening(old: &SqlType, new: &SqlType) -> bool {
+    match (old, new) {
+        (SqlType::Varchar(_) | SqlType::Text, SqlType::Text | SqlType::Varchar(None)) => true,
+        (SqlType::Varchar(Some(old)), SqlType::Varchar(Some(new))) => new >= old,
+        (old, new) => old == new,
+    }
+}
+
+/// The table with the types that its stored rows have.
+fn as_it_was(table: &Table, conversions: &[Conversion]) -> Table {
+    let mut before = table.clone();
+    for conversion in conversions {
+        before.columns[usize::from(conversion.column.0) - 1].ty = conversion.old.clone();
+    }
+    // As the rows are, not as they are said to be from now on.
+    before.columns.iter_mut().for_each(|column| column.not_null = false);
+    before
+}
+
+/// USING, or the column itself, cast as an assignment would.
+fn value(
+    ctx: &StatementContext<'_>,
+    table: &Table,
+    name: &str,
+    to: &SqlType,
+    using: Option<&ast::Expr>,
+) -> Result<Expr> {
+    let binder = Binder::new(ctx, &[]);
+    let (expr, schema) = match using {
+        Some(using) => key::bound(ctx, table, using, Clause::Transform)?,
+        None => (column_of(table, name), key::row(table)?),
+    };
+    let from = binder.type_of(&expr, &schema)?;
+    if from != SqlType::Unknown && !can_assign(&from, to) {
+        let base = without_modifier(to);
+        return Err(match using {
+            Some(_) => Error::new(
+                SqlState::DATATYPE_MISMATCH,
+                format!(
+                    "result of USING clause for column \"{name}\" cannot be cast automatically to type {base}"
+                ),
+            )
+            .with_hint("You might need to add an explicit cast."),
+            None => Error::new(
+                SqlState::DATATYPE_MISMATCH,
+                format!("column \"{name}\" cannot be cast automatically to type {base}"),
+            )
+            .with_hint(format!(
+                "You might need to specify \"USING {}::{to}\".",
+                quiver_functions::quote_ident(name)
+            )),
+        });
+    }
+    binder.assigned(expr, &schema, to, name, CastContext::Assignment)
+}
+
+fn column_of(table: &Table, name: &str) -> Expr {
+    Expr::Column(ColumnName::new(Some(TableReference::bare(table.name.as_str())), name))
+}
+
+/// A default is kept, cast to the new type as an assignment would.
+fn check_default(ctx: &StatementContext<'_>, column: &quiver_catalog::Column, to: &SqlType) -> Result<()> {
+    let Some(default) = &column.default else { return Ok(()) };
+    let binder = Binder::new(ctx, &[]);
+    let schema = DFSchema::empty();
+    let expr =
+        binder.expression(&quiver_parser::parse_expression(&default.sql)?, &schema, Clause::Default)?;
+    let from = binder.type_of(&expr, &schema)?;
+    // Its value had the column's type before it is cast.
+    let old = if from == SqlType::Unknown { &column.ty } else { &from };
+    if can_assign(old, to) && can_assign(&column.ty, to) {
+        return Ok(());
+    }
+    Err(Error::new(
+        SqlState::DATATYPE_MISMATCH,
+        format!(
+            "default for column \"{}\" cannot be cast automatically to type {}",
+            column.name,
+            without_modifier(to)
+        ),
+    ))
+}
+
+/// An index goes on over the new type if its operator class takes it.
+fn check_index(ctx: &StatementContext<'_>, table: &Table, index: &Index) -> Result<()> {
+    for text in index.columns.iter().filter_map(|key| key.expression.as_ref()).chain(&index.predicate) {
+        let expr = quiver_parser::parse_expression(&text.sql)?;
+        let place = if Some(text) == index.predicate.as_ref() {
+            Clause::IndexPredicate
+        } else {
+            Clause::IndexExpression
+        };
+        let (bound, schema) = key::bound(ctx, table, &expr, place)?;
+        let ty = Binder::new(ctx, &[]).type_of(&bound, &schema)?;
+        if without_modifier(&ty) != without_modifier(&text.ty) {
+            return Err(Error::unsupported(format!(
+                "changing the type of a column so that an expression of index \"{}\" has another type",
+                index.name
+            )));
+        }
+    }
+    for key in index.columns.iter().filter(|key| key.expression.is_none()) {
+        let ty = &table.columns[usize::from(key.column.0) - 1].ty;
+        let class = key.declared_class().map(|name| ObjectName::from(vec![Ident::new(name)]));
+        let method = match index.method {
+            IndexMethod::BTree => Method::BTree,
+            IndexMethod::Hash => Method::Hash,
+            IndexMethod::Brin => Method::Brin,
+            IndexMethod::Gin => Method::Gin,
+            IndexMethod::Gist => Method::Gist,
+            IndexMethod::Bm25(_) => Method::Bm25,
+            IndexMethod::Vector { kind, .. } => Method::of_kind(kind),
+        };
+        match index.method {
+            IndexMethod::Gin | IndexMethod::Gist => {
+                crate::ddl::index::inverted_class::inverted_class(
+                    &ctx.txn.database(),
+                    method,
+                    class.as_ref(),
+                    ty,
+                )?;
+                check_used(method, ty)?;
+            }
+            IndexMethod::BTree | IndexMethod::Hash | IndexMethod::Brin => {
+                key_class(method, class.as_ref(), ty)?;
+                let is_document = key.has_document_class() && *ty == SqlType::Jsonb;
+                if !index.unique && !is_document && index.columns.first() == Some(key) {
+                    check_used(method, ty)?;
+                }
+            }
+            IndexMethod::Bm25(_) => crate::ddl::index::text_index::check_text_key(class.as_ref(), ty)?,
+            IndexMethod::Vector { .. } => {
+                vector_class(method, class.as_ref(), ty)?;
+                check_dimensions(method, ty)?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Gives the table new shards if rows must change. Call it once all actions are known, and [`rewrite`] after the edit.
+pub(in crate::ddl) fn move_rows(
+    ctx: &mut StatementContext<'_>,
+    maker: &mut TableMaker,
+    conversions: &[Conversion],
+) -> Option<Table> {
+    if conversions.is_empty() {
+        return None;
+    }
+    let before = super::table_options::without_expiration(as_it_was(&maker.table, conversions));
+    maker.table.shards = ctx.txn.new_shards(before.schema, before.shards.len());
+    // No row is older than any column now.
+    maker.table.columns.iter_mut().for_each(|column| column.missing = None);
+    Some(before)
+}
+
+/// Writes every row of the table as it was to the table as it is.
+pub(in crate::ddl) async fn rewrite(
+    ctx: &mut StatementContext<'_>,
+    before: Table,
+    table: &Arc<Table>,
+    conversions: &[Conversion],
+) -> Result<()> {
+    // Conditions must still make sense, whether there are rows or not.
+    crate::dml::RowChecks::new(&Binder::new(ctx, &[]), table)?;
+    let binder = Binder::of_newest(ctx);
+    let values = live_columns(&before).into_iter().map(|column| {
+        let conversion = conversions.iter().find(|conversion| conversion.column == column.id);
+        let value = conversion.map_or_else(|| column_of(&before, &column.name), |found| found.value.clone());
+        value.alias(column.name.as_str())
+    });
+    let values: Vec<Expr> = values.collect();
+    let name = TableReference::bare(before.name.as_str());
+    let plan = LogicalPlanBuilder::from(binder.scan(&Arc::new(before))?)
+        .alias(name)
+        .and_then(|plan| plan.project(values))
+        .and_then(LogicalPlanBuilder::build)
+        .map_err(from_datafusion)?;
+    let is_numbered = |id: ColumnId| conversions.iter().any(|it| it.from_sequence && it.column == id);
+    let positions = live_columns(table).into_iter().enumerate();
+    let numbered: Vec<usize> =
+        positions.filter(|(_, column)| is_numbered(column.id)).map(|(at, _)| at).collect();
+    let defaults = (!numbered.is_empty()).then(|| Defaults::new(&binder, table)).transpose()?;
+    let (cluster, session) = (ctx.cluster.clone(), ctx.session.clone());
+    let mut stream = binder.start(&plan).await?;
+    while let Some(batch) = stream.next().await {
+        let mut batch = conform(&batch.map_err(from_datafusion)?, &row_schema(table))?;
+        if let Some(defaults) = &defaults {
+            let sequences = DefaultValues { cluster: &cluster, session: &session };
+            let mut columns = batch.columns().to_vec();
+            for position in &numbered {
+                columns[*position] = sequences.column(defaults, *position, batch.num_rows()).await?;
+            }
+            batch = RecordBatch::try_new(batch.schema(), columns)?;
+        }
+        refuse_nulls(table, &batch)?;
+        let written = ctx.txn.insert(table, &batch, ConflictMode::Error).await;
+        written.map_err(|error| not_unique(ctx, table, error))?;
+    }
+    Ok(())
+}
+
+fn refuse_nulls(table: &Table, batch: &RecordBatch) -> Result<()> {
+    let mut columns = live_columns(table).into_iter().zip(batch.columns());
+    let Some((column, _)) = columns.find(|(column, array)| column.not_null && array.null_count() > 0) else {
+        return Ok(());
+    };
+    Err(Error::new(
+        SqlState::NOT_NULL_VIOLATION,
+        format!("column \"{}\" of relation \"{}\" contains null values", column.name, table.name),
+    )
+    .with_column(&column.name))
+}
+
+/// What building the index anew would say of a key that is there twice.
+fn not_unique(ctx: &StatementContext<'_>, table: &Table, error: Error) -> Error {
+    let (Some(index), SqlState::UNIQUE_VIOLATION) = (error.constraint(), error.state()) else { return error };
+    let database = ctx.txn.database();
+    let schema = database.schemas.get(&table.schema).map_or("", |schema| schema.name.as_str());
+    let detail = error.detail().unwrap_or_default().replace(" already exists.", " is duplicated.");
+    Error::new(SqlState::UNIQUE_VIOLATION, format!("could not create unique index \"{index}\""))
+        .with_detail(detail)
+        .with_table(schema, &table.name)
+        .with_constraint(index)
+}

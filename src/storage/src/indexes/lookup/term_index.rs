@@ -1,0 +1,420 @@
+//! An inverted file: the rows of a segment that have each term, with the term's positions in them. It is searched as it lies, and
+//! does not know what the terms mean.
+//!
+//! The file is a frame whose body is: rows u32 | count bits u32 | terms u64 | (terms + 1) × record offset u64 | records, in the order
+//! of their terms. A record is: term length | term | postings | skips | postings. Lengths and counts are varints. A skip is the least
+//! row of a block of 64 postings (u32) and the block's offset (u32), and the first block has none. A posting is a varint with the gap
+//! to the previous row above the count bits, which hold the number of positions up to 3. From 3 on, the number follows as a varint.
+//! Then come the positions, two bytes each.
+
+use crate::frame::Format;
+use crate::indexes::ranged::{SortedArrays, SortedPages};
+use crate::objects::ObjectMap;
+use bytes::Bytes;
+use hashbrown::HashMap;
+use quiver_base::{Error, MemoryBudget, Reservation, Result, SqlState};
+use std::ops::Range;
+use std::sync::Arc;
+
+const FORMAT: Format = Format { magic: *b"QVTI", version: 1, name: "term index" };
+/// The bytes of a file before its offsets.
+const HEAD_BYTES: usize = 24;
+const BLOCK_POSTINGS: u32 = 64;
+/// The count bits of a file with positions, and the count that says that the real one follows.
+const COUNT_BITS: u32 = 2;
+const COUNT_FOLLOWS: u64 = 3;
+/// The row of a cursor that has passed its last posting.
+const END: u32 = u32::MAX;
+
+/// The positions of a term in one row.
+pub(super) type Positions<'a> = &'a [[u8; 2]];
+
+/// Collects the postings of ascending rows, already in their stored form.
+#[derive(Debug)]
+pub(crate) struct TermIndexBuilder {
+    lists: HashMap<Box<[u8]>, GrowingList>,
+    count_bits: u32,
+    /// Bytes that have been allocated since the last call of `reserve`.
+    unreserved: usize,
+    memory: Reservation,
+}
+
+#[derive(Debug, Default)]
+struct GrowingList {
+    postings: Vec<u8>,
+    skips: Vec<[u32; 2]>,
+    len: u32,
+    /// The least row that can come next.
+    next: u32,
+}
+
+impl TermIndexBuilder {
+    pub(super) fn new(memory: &Arc<MemoryBudget>, has_positions: bool) -> TermIndexBuilder {
+        let count_bits = if has_positions { COUNT_BITS } else { 0 };
+        TermIndexBuilder { lists: HashMap::new(), count_bits, unreserved: 0, memory: memory.empty() }
+    }
+
+    /// Adds a term of a row. Rows must ascend, and a row has each term once.
+    pub(super) fn add(&mut self, term: &[u8], row: u32, positions: Positions<'_>) -> Result<()> {
+        let list = self.lists.entry_ref(term).or_default();
+        if list.len == 0 {
+            // The hash table is about half full.
+            self.unreserved += term.len() + 2 * size_of::<(Box<[u8]>, GrowingList)>();
+        } else if list.len.is_multiple_of(BLOCK_POSTINGS) {
+            let too_long = |_| Error::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "a posting list exceeds 4 GiB");
+            list.skips.push([list.next, u32::try_from(list.postings.len()).map_err(too_long)?]);
+            self.unreserved += 2 * size_of::<[u32; 2]>();
+        }
+        let gap = row.checked_sub(list.next).ok_or_else(|| Error::internal("postings do not ascend"))?;
+        let (capacity, count) = (list.postings.capacity(), positions.len() as u64);
+        put_varint(&mut list.postings, u64::from(gap) << self.count_bits | count.min(COUNT_FOLLOWS));
+        if count >= COUNT_FOLLOWS {
+            put_varint(&mut list.postings, count);
+        }
+        list.postings.extend_from_slice(positions.as_flattened());
+        (list.len, list.next) = (list.len + 1, row + 1);
+        self.unreserved += list.postings.capacity() - capacity;
+        Ok(())
+    }
+
+    /// Charges the memory of the postings that have been added.
+    pub(super) fn reserve(&mut self) -> Result<()> {
+        self.memory.try_grow("a gin index", std::mem::take(&mut self.unreserved))
+    }
+
+    /// The file of a segment of `rows` rows.
+    pub(super) fn frame(&mut self, rows: u32) -> Vec<u8> {
+        /// The most that a record's offset and its two lengths take.
+        const RECORD_BYTES: usize = 16;
+        let mut lists: Vec<_> = std::mem::take(&mut self.lists).into_iter().collect();
+        lists.sort_unstable_by(|a, b| a.0.cmp(&b.0));
+        let sizes = lists.iter().map(|(term, list)| term.len() + list.skips.len() * 8 + list.postings.len());
+        let mut frame = FORMAT.start();
+        frame.reserve_exact(sizes.sum::<usize>() + (lists.len() + 2) * RECORD_BYTES);
+        frame.extend(rows.to_le_bytes());
+        frame.extend(self.count_bits.to_le_bytes());
+        frame.extend((lists.len() as u64).to_le_bytes());
+        let (offsets, records) = (frame.len(), frame.len() + (lists.len() + 1) * 8);
+        frame.resize(records, 0);
+        for (at, (term, list)) in lists.into_iter().enumerate() {
+            put_varint(&mut frame, term.len() as u64);
+            frame.extend_from_slice(&term);
+            put_varint(&mut frame, list.len.into());
+            frame.extend(list.skips.iter().flatten().flat_map(|number| number.to_le_bytes()));
+            frame.extend(list.postings);
+            let end = (frame.len() - records) as u64;
+            frame[offsets + (at + 1) * 8..][..8].copy_from_slice(&end.to_le_bytes());
+        }
+        FORMAT.finish(frame)
+    }
+
+    /// An index that lives in memory only.
+    pub(super) fn build(mut self, rows: u32) -> Result<TermIndex> {
+        let frame = Bytes::from(self.frame(rows));
+        self.memory.shrink(self.memory.bytes().saturating_sub(frame.len()));
+        TermIndex::decode(&frame, rows, self.memory)
+    }
+}
+
+fn put_varint(out: &mut Vec<u8>, mut value: u64) {
+    while value >= 0x80 {
+        out.push(value as u8 | 0x80);
+        value >>= 7;
+    }
+    out.push(value as u8);
+}
+
+#[inline]
+fn take_varint(bytes: &mut &[u8]) -> Option<u64> {
+    let (mut value, mut shift) = (0, 0);
+    loop {
+        let byte = *bytes.split_off_first()?;
+        value |= u64::from(byte & 0x7f).checked_shl(shift)?;
+        if byte < 0x80 {
+            return Some(value);
+        }
+        shift += 7;
+    }
+}
+
+/// Takes the term off the front of a record.
+#[inline]
+fn take_term<'a>(record: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let bytes = usize::try_from(take_varint(record)?).ok()?;
+    record.split_off(..bytes)
+}
+
+/// The records that may have a term or a prefix, as far as the directory tells.
+fn around(pages: &SortedPages, term: &[u8], is_prefix: bool) -> Range<usize> {
+    let is_not_after = |own: &[u8]| own <= term || is_prefix && own.starts_with(term);
+    let first = pages.around(|mut record| take_term(&mut record) < Some(term));
+    first.start..pages.around(|mut record| take_term(&mut record).is_some_and(is_not_after)).end
+}
+
+/// An opened file.
+#[derive(Debug)]
+pub(crate) struct TermIndex {
+    offsets: Bytes,
+    records: Bytes,
+    rows: u32,
+    count_bits: u32,
+    map: Option<Arc<ObjectMap>>,
+    /// Stands in for the offsets and the records of a file that is read by range.
+    pages: Option<Box<SortedPages>>,
+    _memory: Option<Reservation>,
+}
+
+impl TermIndex {
+    /// Opens the file of a segment of `rows` rows.
+    pub(super) fn open(map: &Arc<ObjectMap>, rows: u32, memory: &Arc<MemoryBudget>) -> Result<TermIndex> {
+        let index = TermIndex::decode(&map.bytes(), rows, memory.empty())?;
+        map.intact().map(|()| TermIndex { map: Some(map.clone()), ..index })
+    }
+
+    /// Opens a file for one reader, who reads it by range.
+    pub(super) fn ranged(pages: SortedPages, rows: u32, has_positions: bool) -> TermIndex {
+        let (offsets, records, map, _memory) = Default::default();
+        let count_bits = if has_positions { COUNT_BITS } else { 0 };
+        TermIndex { offsets, records, rows, count_bits, map, pages: Some(Box::new(pages)), _memory }
+    }
+
+    /// The directory for the outline of a file. Its entries are the records.
+    pub(super) fn directory(file: &[u8]) -> Result<Vec<u8>> {
+        let mut reader = FORMAT.open(file)?;
+        let (_rows, _count_bits, terms) = (reader.u32()?, reader.u32()?, reader.u64()? as usize);
+        let arrays =
+            SortedArrays { width: 0, positions: 0, ends: HEAD_BYTES + 8, keys: HEAD_BYTES + (terms + 1) * 8 };
+        Ok(arrays.directory(file, terms, |record| {
+            let mut rest = record;
+            take_term(&mut rest);
+            &record[..record.len() - rest.len()]
+        }))
+    }
+
+    /// Reads the lists of several terms or prefixes in one round trip. `terms` is called only for a file that is read by range.
+    pub(super) fn prefetch<'t>(&self, terms: impl FnOnce() -> Vec<(&'t [u8], bool)>) {
+        if let Some(pages) = &self.pages {
+            pages.prefetch(terms().into_iter().map(|(term, is_prefix)| around(pages, term, is_prefix)));
+        }
+    }
+
+    fn decode(frame: &Bytes, rows: u32, memory: Reservation) -> Result<TermIndex> {
+        let mut reader = FORMAT.open(frame)?;
+        let (stored_rows, count_bits, terms) = (reader.u32()?, reader.u32()?, reader.u64()?);
+        if stored_rows != rows || count_bits > COUNT_BITS {
+            return Err(Error::corrupt("term index: its header does not match the segment"));
+        }
+        let length = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX);
+        let offsets = reader.bytes(length(terms.saturating_add(1).saturating_mul(8)))?;
+        let end = offsets.last_chunk().map_or(0, |end| u64::from_le_bytes(*end));
+        let (offsets, records) = (frame.slice_ref(offsets), frame.slice_ref(reader.bytes(length(end))?));
+        reader.end()?;
+        Ok(TermIndex { offsets, records, rows, count_bits, map: None, pages: None, _memory: Some(memory) })
+    }
+
+    /// Fails with XX001 if the file is damaged. Call it after a search, before its result is used.
+    pub(super) fn intact(&self) -> Result<()> {
+        self.pages.as_ref().map_or(Ok(()), |pages| pages.intact())?;
+        self.map.as_ref().map_or(Ok(()), |map| map.intact())
+    }
+
+    pub(super) fn is_whole(&self) -> bool {
+        self.map.as_ref().is_none_or(|map| map.is_whole())
+    }
+
+    /// The number of rows in the segment.
+    pub(super) fn rows(&self) -> u32 {
+        self.rows
+    }
+
+    /// The list of a term, or those of all terms that begin with it, in the order of the terms.
+    pub(super) fn lists<'a>(&'a self, term: &[u8], is_prefix: bool) -> impl Iterator<Item = List<'a>> {
+        let records = match &self.pages {
+            Some(pages) => around(pages, term, is_prefix),
+            None => 0..self.offsets.len() / 8 - 1,
+        };
+        let (mut low, mut high) = (records.start, records.end);
+        while low < high {
+            let middle = low.midpoint(high);
+            if self.list(middle).is_some_and(|list| list.term < term) {
+                low = middle + 1;
+            } else {
+                high = middle;
+            }
+        }
+        let is_wanted =
+            move |list: &List<'_>| if is_prefix { list.term.starts_with(term) } else { list.term == term };
+        (low..records.end).map_while(move |at| self.list(at).filter(is_wanted))
+    }
+
+    fn list(&self, at: usize) -> Option<List<'_>> {
+        let offset =
+            |at: usize| usize::try_from(u64::from_le_bytes(*self.offsets.as_chunks().0.get(at)?)).ok();
+        let mut record = match &self.pages {
+            Some(pages) => pages.key(at),
+            None => self.records.get(offset(at)?..offset(at + 1)?)?,
+        };
+        let term = take_term(&mut record)?;
+        let len = u32::try_from(take_varint(&mut record)?).ok()?;
+        let skips = record.split_off(..(len.saturating_sub(1) / BLOCK_POSTINGS) as usize * 8)?.as_chunks().0;
+        Some(List { term, len, skips, postings: record, rows: self.rows, count_bits: self.count_bits })
+    }
+}
+
+/// The postings of one term.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct List<'a> {
+    pub(super) term: &'a [u8],
+    /// The number of rows.
+    pub(super) len: u32,
+    skips: &'a [[u8; 8]],
+    postings: &'a [u8],
+    rows: u32,
+    count_bits: u32,
+}
+
+impl<'a> List<'a> {
+    /// A cursor at the first posting.
+    pub(super) fn cursor(self) -> Cursor<'a> {
+        let mut cursor = Cursor { list: self, rest: self.postings, row: 0, positions: &[] };
+        cursor.read(0);
+        cursor
+    }
+}
+
+/// A place in a list. As an iterator it returns the remaining rows.
+#[derive(Debug)]
+pub(super) struct Cursor<'a> {
+    /// The list, without the skips that have been used.
+    list: List<'a>,
+    /// The postings after the current one.
+    rest: &'a [u8],
+    row: u32,
+    positions: Positions<'a>,
+}
+
+impl<'a> Cursor<'a> {
+    pub(super) fn term(&self) -> &'a [u8] {
+        self.list.term
+    }
+
+    /// Calls `found` for each of some ascending rows that the list has, with its place among them. Each side skips to the other.
+    pub(super) fn intersect(&mut self, rows: &[u32], mut found: impl FnMut(usize, Positions<'a>)) {
+        /// So many rows are tried one by one before a binary search.
+        const NEAR: usize = 8;
+        let mut at = 0;
+        while let Some(&row) = rows.get(at) {
+            self.seek(row);
+            if self.row == row {
+                found(at, self.positions);
+                at += 1;
+            } else {
+                let near = rows[at..].iter().take(NEAR).position(|row| *row >= self.row);
+                at += near.unwrap_or_else(|| rows[at..].partition_point(|row| *row < self.row));
+            }
+        }
+    }
+
+    /// Moves to the first posting whose row is at least `target`.
+    #[inline]
+    fn seek(&mut self, target: u32) {
+        if self.row >= target {
+            return;
+        }
+        let least_row = |skip: &[u8; 8]| u64::from_le_bytes(*skip) as u32;
+        if self.list.skips.first().is_some_and(|skip| least_row(skip) <= target) {
+            let passed = self.list.skips.partition_point(|skip| least_row(skip) <= target).max(1);
+            let skip = self.list.skips[passed - 1];
+            self.list.skips = &self.list.skips[passed..];
+            if least_row(&skip) > self.row {
+                let offset = (u64::from_le_bytes(skip) >> 32) as usize;
+                self.rest = self.list.postings.get(offset..).unwrap_or_default();
+                self.read(least_row(&skip));
+            }
+        }
+        while self.row < target {
+            self.read(self.row + 1);
+        }
+    }
+
+    /// Reads the next posting, whose gap counts from `least_row`.
+    #[inline]
+    fn read(&mut self, least_row: u32) {
+        let mut posting = || {
+            let head = take_varint(&mut self.rest)?;
+            let count = match head & ((1 << self.list.count_bits) - 1) {
+                COUNT_FOLLOWS => take_varint(&mut self.rest)?,
+                count => count,
+            };
+            let positions = self.rest.split_off(..usize::from(count as u16) * 2)?.as_chunks().0;
+            let row = (head >> self.list.count_bits).saturating_add(least_row.into());
+            (row < u64::from(self.list.rows)).then_some((row as u32, positions))
+        };
+        (self.row, self.positions) = posting().unwrap_or((END, &[]));
+    }
+}
+
+impl Iterator for Cursor<'_> {
+    type Item = u32;
+
+    #[inline]
+    fn next(&mut self) -> Option<u32> {
+        let row = Some(self.row).filter(|row| *row != END)?;
+        self.read(row + 1);
+        Some(row)
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)] // tests
+mod tests {
+    use super::*;
+    use proptest::collection::btree_set;
+    use proptest::prelude::*;
+
+    fn positions(row: u32) -> Vec<[u8; 2]> {
+        (0..row % 5).map(|at| [at as u8, row as u8]).collect()
+    }
+
+    proptest! {
+        #[test]
+        fn a_list_returns_its_rows_and_positions(
+            rows in btree_set(0u32..3000, 1..600),
+            wanted in btree_set(0u32..3000, 0..300),
+        ) {
+            let mut builder = TermIndexBuilder::new(&MemoryBudget::unlimited(), true);
+            for row in &rows {
+                builder.add(b"ab", *row, &positions(*row)).unwrap();
+            }
+            for term in [&b"a"[..], b"abc", b"b"] {
+                builder.add(term, 7, &[]).unwrap();
+            }
+            let index = builder.build(3000).unwrap();
+            prop_assert_eq!(index.lists(b"ab", true).count(), 2);
+            prop_assert_eq!(index.lists(b"aa", false).count(), 0);
+            let list = index.lists(b"ab", false).next().unwrap();
+            prop_assert!(list.cursor().eq(rows.iter().copied()));
+            let expected: Vec<_> = rows.intersection(&wanted).map(|row| (*row, positions(*row))).collect();
+            let (wanted, mut found, mut cursor) = (Vec::from_iter(wanted), Vec::new(), list.cursor());
+            for wanted in wanted.chunks(50) {
+                cursor.intersect(wanted, |at, positions| found.push((wanted[at], positions.to_vec())));
+            }
+            prop_assert_eq!(found, expected);
+        }
+    }
+
+    #[test]
+    fn a_damaged_file_is_refused() {
+        let memory = MemoryBudget::unlimited();
+        let mut builder = TermIndexBuilder::new(&memory, false);
+        builder.add(b"abc", 3, &[]).unwrap();
+        let frame = builder.frame(10);
+        let open = |frame: Vec<u8>, rows| TermIndex::decode(&frame.into(), rows, memory.empty());
+        assert!(open(frame.clone(), 10).is_ok() && open(frame.clone(), 11).is_err());
+        for at in 0..frame.len() {
+            let mut damaged = frame.clone();
+            damaged[at] ^= 1;
+            assert!(open(damaged, 10).is_err(), "byte {at}");
+        }
+    }
+}

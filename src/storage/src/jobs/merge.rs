@@ -1,0 +1,183 @@
+//! Rows of chunks and segments become one new segment, without those that are dead for every reader. They are ordered by the table's
+//! partition key, if it has one, and then by row id.
+
+mod grouping;
+
+use super::job::JobControl;
+use super::segment_size::{read_rows_max, segment_rows_max};
+use crate::snapshot::interleave_batches;
+use crate::snapshot::part::Part;
+use crate::visibility::Alive;
+use crate::{SegmentMeta, SegmentWriter, StorageEnv, TableLayout};
+use arrow::record_batch::RecordBatch;
+use quiver_base::{ColumnId, Result, RowId, SegmentId, ShardId, Timestamp};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+/// A row to write: its id, its part, its position there.
+type Source = (RowId, u32, u32);
+
+/// Rows of a segment count as scattered if they span this many times their number.
+const SCATTERED_SPAN: usize = 16;
+/// Scattered rows are read in pieces of this many, because each may need a decoded block of its own in memory.
+const SCATTERED_ROWS: usize = 256;
+/// Runs of rows from one part are written separately if they have this length on average.
+const RUN_ROWS_MIN: usize = 128;
+
+/// Writes the rows of `parts` that were not deleted by `as_of`, as several segments of equal size if they are too many for one.
+pub(crate) fn write_rows(
+    env: &Arc<StorageEnv>,
+    shard: ShardId,
+    layout: &TableLayout,
+    parts: &[Part],
+    as_of: Timestamp,
+    control: &JobControl,
+) -> Result<Vec<SegmentMeta>> {
+    let mut order = surviving_rows(parts, as_of)?;
+    let _memory = env.memory.reserve_unchecked(size_of_val(order.as_slice()));
+    control.total_rows.fetch_add(order.len() as u64, Ordering::Relaxed);
+    if order.is_empty() {
+        return Ok(Vec::new());
+    }
+    if let Some(column) = layout.partition_key {
+        grouping::group_by_key(env, layout, column, parts, &mut order)?;
+    }
+    let layout = with_columns_of(layout, parts)?;
+    let columns: Vec<ColumnId> = layout.columns.iter().map(|column| column.id).collect();
+    let born = parts.iter().map(Part::commit_ts).collect::<Result<Vec<_>>>()?;
+    let frees_memory = parts.iter().all(|part| matches!(part, Part::Memory(_)));
+    let memory = if frees_memory { env.memory.with_overdraft() } else { env.memory.clone() };
+    let write = |order: &[Source]| {
+        let mut writer = SegmentWriter::new(env, &memory, shard, new_segment_id(), &layout)?;
+        for rows in order.chunks(read_rows_max(env, &layout)).flat_map(long_runs) {
+            let batch = read_rows(&layout, &columns, parts, rows)?;
+            let ids: Vec<RowId> = rows.iter().map(|(id, ..)| *id).collect();
+            let ts: Vec<Timestamp> =
+                rows.iter().map(|(_, part, row)| born[*part as usize][*row as usize]).collect();
+            writer.append(&batch, &ids, &ts)?;
+            control.advance(rows.len())?;
+        }
+        writer.finish()
+    };
+    let segments = order.len().div_ceil(segment_rows_max(env, &layout));
+    order.chunks(order.len().div_ceil(segments)).map(write).collect()
+}
+
+/// Cuts rows where their part changes, so that they need not be copied into one batch. They stay together if the runs would be short.
+fn long_runs(rows: &[Source]) -> Vec<&[Source]> {
+    let runs = || rows.chunk_by(|one, next| one.1 == next.1);
+    if runs().count() * RUN_ROWS_MIN <= rows.len() { runs().collect() } else { vec![rows] }
+}
+
+fn surviving_rows(parts: &[Part], as_of: Timestamp) -> Result<Vec<Source>> {
+    let alive = parts.iter().map(|part| part.survivors(as_of)).collect::<Result<Vec<Alive>>>()?;
+    let total: usize = alive.iter().map(|alive| alive.len() as usize).sum();
+    let mut order = Vec::with_capacity(total);
+    for (at, (part, alive)) in parts.iter().zip(&alive).enumerate() {
+        let ids = part.row_id_range(0..part.rows());
+        let rows = ids.iter().copied().zip(0u32..).filter(|(_, row)| alive.contains(*row));
+        order.extend(rows.map(|(id, row)| (id, at as u32, row)));
+    }
+    order.sort_unstable();
+    Ok(order)
+}
+
+fn read_rows(
+    layout: &TableLayout,
+    columns: &[ColumnId],
+    parts: &[Part],
+    rows: &[Source],
+) -> Result<RecordBatch> {
+    let mut wanted: Vec<Vec<u32>> = vec![Vec::new(); parts.len()];
+    for (_, part, row) in rows {
+        wanted[*part as usize].push(*row);
+    }
+    let mut place = vec![0usize; parts.len()];
+    let mut batches = Vec::new();
+    for (part, positions) in wanted.iter().enumerate().filter(|(_, positions)| !positions.is_empty()) {
+        place[part] = batches.len();
+        batches.push(read_positions(layout, columns, &parts[part], positions)?);
+    }
+    if let [only] = batches.as_slice() {
+        return Ok(only.clone());
+    }
+    let mut next = vec![0usize; parts.len()];
+    let order: Vec<(usize, usize)> = rows
+        .iter()
+        .map(|(_, part, _)| {
+            let part = *part as usize;
+            next[part] += 1;
+            (place[part], next[part] - 1)
+        })
+        .collect();
+    interleave_batches(batches[0].schema(), &batches, &order)
+}
+
+/// A run is read as one, which a segment does without looking at single rows.
+fn read_positions(
+    layout: &TableLayout,
+    columns: &[ColumnId],
+    part: &Part,
+    rows: &[u32],
+) -> Result<RecordBatch> {
+    match rows {
+        [first, .., last] if rows.is_sorted() && (last - first) as usize == rows.len() - 1 => {
+            part.read(layout, columns, *first..last + 1)
+        }
+        _ if is_scattered(part, rows) => read_scattered(layout, columns, part, rows),
+        _ => part.take(layout, columns, rows),
+    }
+}
+
+/// Rows are scattered when a segment is written in another order than it has.
+fn is_scattered(part: &Part, rows: &[u32]) -> bool {
+    let span = rows.iter().max().zip(rows.iter().min()).map_or(0, |(last, first)| (last - first) as usize);
+    matches!(part, Part::Segment(_)) && rows.len() > SCATTERED_ROWS && span > SCATTERED_SPAN * rows.len()
+}
+
+fn read_scattered(
+    layout: &TableLayout,
+    columns: &[ColumnId],
+    part: &Part,
+    rows: &[u32],
+) -> Result<RecordBatch> {
+    let mut sorted = rows.to_vec();
+    sorted.sort_unstable();
+    let pieces = sorted.chunks(SCATTERED_ROWS).map(|piece| part.take(layout, columns, piece));
+    let pieces = pieces.collect::<Result<Vec<_>>>()?;
+    let place = |row: &u32| {
+        let at = sorted.partition_point(|other| other < row);
+        (at / SCATTERED_ROWS, at % SCATTERED_ROWS)
+    };
+    interleave_batches(pieces[0].schema(), &pieces, &rows.iter().map(place).collect::<Vec<_>>())
+}
+
+/// The layout with columns that the parts have and it does not know yet: it may be older than they are.
+fn with_columns_of(layout: &TableLayout, parts: &[Part]) -> Result<TableLayout> {
+    let mut wide = layout.clone();
+    for part in parts {
+        for id in unknown_columns(layout, part) {
+            if wide.column(id).is_none() {
+                wide.columns.push(part.stored_column(id)?);
+            }
+        }
+    }
+    wide.columns.sort_by_key(|column| column.id);
+    Ok(wide)
+}
+
+/// Columns that a part has and the layout does not know yet: ids rise, so they are greater than all that it knows. Parts that
+/// differ in them are not merged: rows without the column may have a missing value that only a newer layout knows.
+pub(crate) fn unknown_columns(layout: &TableLayout, part: &Part) -> Vec<ColumnId> {
+    let newest = layout.columns.iter().map(|column| column.id).max().max(layout.last_column);
+    let is_unknown = |id: &ColumnId| newest.is_none_or(|newest| *id > newest);
+    match part {
+        Part::Memory(rows) => rows.chunk.fields().map(|(id, _)| id).filter(is_unknown).collect(),
+        Part::Segment(sealed) => sealed.meta().columns.iter().copied().filter(is_unknown).collect(),
+    }
+}
+
+/// An id that no segment has had: drawn by chance, so that jobs that end in no publish leave no claim.
+fn new_segment_id() -> SegmentId {
+    SegmentId(crate::random::unique() >> 1)
+}

@@ -1,0 +1,402 @@
+//! Which background job is the most useful now.
+
+mod reunions;
+
+use super::job::{Job, JobInput, JobKind};
+use super::merge::unknown_columns;
+use super::run::{
+    outdated_graphs, undeclared, wanted_cold_lists, wanted_graphs, wanted_lookups, wanted_orders,
+    wanted_texts,
+};
+use super::segment_size::{SEGMENT_BYTES_MAX, segment_rows_max};
+use crate::snapshot::part::Part;
+use crate::version::Version;
+use crate::version::sealed::Sealed;
+use crate::{StorageEnv, TableLayout};
+use quiver_base::{ColumnId, SegmentId, ShardId, Timestamp};
+use reunions::Reunion;
+use std::collections::BTreeMap;
+
+/// Segments are of similar size if none is larger than this many times all smaller ones together.
+const SIZE_RATIO: f64 = 4.0;
+/// The ratio up to which segments are of similar size while rows trickle in: a segment is not rewritten again and again for a few
+/// rows, in competition with searches.
+const TRICKLE_SIZE_RATIO: f64 = 2.5;
+/// The ratio of similar size, while rows trickle in, for a segment of more than `LARGE_ROWS`, which takes many seconds to rewrite
+/// (at 384 dimensions, as in the other figures here).
+const LARGE_SIZE_RATIO: f64 = 1.0;
+const LARGE_ROWS: u64 = 65_536;
+/// So many of similar size become one as soon as they are there, unless rows are loaded.
+const FAN_IN_MIN: usize = 2;
+/// So few rows become one segment while they trickle in, whatever the sizes, if they would fit in memory: to write them anew takes about a second.
+const TINY_ROWS: u64 = 16_384;
+/// While rows trickle in, merges of up to so many rows come first, and only such ones begin beside a larger one: that takes seconds, in which
+/// segments of what came would become so many that searches are slow.
+const SMALL_MERGE_ROWS: u64 = 32_768;
+/// How many times `settle_after` a small segment waits to be merged before it gets a graph of its own.
+const MERGE_PATIENCE: u32 = 10;
+/// While rows arrive, a segment gets cold lists only after so many times `settle_after`. Most are merged away before that.
+const COLD_LISTS_PATIENCE: u32 = 300;
+
+/// At so many times the bytes at which memory is flushed rows leave it without waiting for a graph.
+pub(crate) const OVERFULL: usize = 2;
+
+/// A stream brings up to this many times the bytes a second of a trickle, and is flushed at this many times its bytes. A batch build
+/// is about that much faster than insertion.
+pub(crate) const STREAM_FACTOR: usize = 4;
+/// The most segments that are smaller than a full memtable during a stream.
+const STREAM_SEGMENTS_MAX: usize = 12;
+
+/// How fast rows come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Pace {
+    /// Faster than they could be indexed in small pieces.
+    Load,
+    /// Too fast for insertion into a graph, but slowly enough that a batch build can follow each flush.
+    Stream,
+    /// Slowly.
+    Trickle,
+    /// Nothing has been written for a while: what is there may be brought into its final form.
+    Settled,
+    /// So may what is in segments, as a statement waits for it; what came into memory since stays there, or there would be no end of it.
+    Awaited,
+}
+
+impl Pace {
+    /// A stream counts as a bulk load if it needs no graphs, or if small segments pile up because builds or merges fall behind.
+    pub(crate) fn for_shard(self, env: &StorageEnv, version: &Version, layout: &TableLayout) -> Pace {
+        let small = version
+            .segments
+            .iter()
+            .filter(|it| it.meta().object_bytes() < env.options.memtable_bytes_max as u64);
+        match self {
+            Pace::Stream if layout.vector_indexes.is_empty() || small.count() > STREAM_SEGMENTS_MAX => {
+                Pace::Load
+            }
+            pace => pace,
+        }
+    }
+}
+
+/// What is to be merged.
+#[derive(Clone, Copy)]
+struct Wanted {
+    /// Rows of each segment, at least.
+    rows_min: u64,
+    /// Rows of the new segment, at most.
+    rows_max: u64,
+    /// Up to how many times all smaller ones together is similar; `None`: as the pace has it.
+    ratio: Option<f64>,
+    /// At least so many segments.
+    count: usize,
+}
+
+/// What the choice depends on.
+pub(crate) struct Policy<'a> {
+    pub(crate) env: &'a StorageEnv,
+    pub(crate) shard: ShardId,
+    pub(crate) version: &'a Version,
+    pub(crate) layout: &'a TableLayout,
+    pub(crate) running: &'a [Job],
+    /// Kinds that there is no thread for.
+    pub(crate) without_thread: &'a [JobKind],
+    pub(crate) oldest_read_ts: Timestamp,
+    pub(crate) pace: Pace,
+    /// The result of [`Policy::find_reunions`].
+    pub(crate) reunions: Vec<Reunion>,
+}
+
+impl Policy<'_> {
+    /// The most useful job that there is a thread for and that does not get in the way of a running one.
+    pub(crate) fn choose(&self) -> Option<Job> {
+        // A segment is searched row by row until it has a graph, so a merge of it can wait.
+        let graph_first = || match self.pace {
+            Pace::Trickle | Pace::Stream => self.build_index(),
+            Pace::Settled if self.is_mostly_indexed() => self.build_index(),
+            Pace::Load | Pace::Settled | Pace::Awaited => None,
+        };
+        self.flush()
+            .or_else(|| self.spill())
+            .or_else(|| self.link())
+            .or_else(|| self.split())
+            .or_else(|| self.reunite())
+            .or_else(graph_first)
+            .or_else(|| self.merge())
+            .or_else(|| self.rewrite())
+            .or_else(|| self.build_index())
+            .or_else(|| self.write_deletes())
+            .or_else(|| self.build_cold_lists())
+            .or_else(|| self.replace_graph())
+    }
+
+    fn reunite(&self) -> Option<Job> {
+        let ready = self.reunions.iter().find(|reunion| reunion.is_ready)?;
+        self.job(JobKind::Compact, JobInput::Segments(ready.segments.clone()))
+    }
+
+    /// Whether some rows lack a graph, but so few that building it adds little to the merge that follows.
+    fn is_mostly_indexed(&self) -> bool {
+        let (mut lacking, mut indexed) = (0, 0);
+        for sealed in self.version.segments.iter() {
+            let has_graphs = wanted_graphs(self.env, self.layout, sealed).is_empty();
+            *if has_graphs { &mut indexed } else { &mut lacking } += self.written_rows(sealed);
+        }
+        lacking > 0 && indexed > LARGE_ROWS && lacking as f64 * SIZE_RATIO <= indexed as f64
+    }
+
+    fn job(&self, kind: JobKind, input: JobInput) -> Option<Job> {
+        let job = Job { kind, shard: self.shard, input };
+        let has_thread = !self.without_thread.contains(&kind);
+        (has_thread && !self.running.iter().any(|other| other.conflicts(&job))).then_some(job)
+    }
+
+    /// Memory is full, or what is in it should have a graph or one BM25 file, and little or no more is coming.
+    fn flush(&self) -> Option<Job> {
+        let (memtable, options) = (&self.version.memtable, &self.env.options);
+        let (bytes, bytes_max) = (memtable.bytes(), options.memtable_bytes_max);
+        let is_searched = !self.layout.vector_indexes.is_empty() || !self.layout.text_indexes.is_empty();
+        let indexed = is_searched && memtable.rows() >= options.index_rows_min;
+        let bare = if indexed { memtable.bare(self.layout).bytes } else { bytes };
+        // Most rows have a graph: there is time for the segment to get one first, unless far more have come meanwhile.
+        let is_linked = bare < bytes / 2
+            && !matches!(self.pace, Pace::Load | Pace::Stream)
+            && bytes < OVERFULL * bytes_max;
+        let due = indexed
+            && match self.pace {
+                Pace::Load | Pace::Awaited => false,
+                Pace::Trickle => bare >= options.trickle_bytes_max,
+                Pace::Stream => bare >= options.trickle_bytes_max.saturating_mul(STREAM_FACTOR),
+                Pace::Settled => true,
+            };
+        if bytes < bytes_max && !due && !self.is_memory_mostly_expired() {
+            return None;
+        }
+        self.job(if is_linked { JobKind::FlushIndexed } else { JobKind::Flush }, JobInput::Memtable)
+    }
+
+    /// Whether a table with a time to live has come to rest with mostly dead rows in memory. Only a flush frees them.
+    fn is_memory_mostly_expired(&self) -> bool {
+        let memtable = &self.version.memtable;
+        let dead = || {
+            memtable.chunks().iter().map(|entry| entry.deletes.settled_by(self.oldest_read_ts)).sum::<usize>()
+        };
+        self.layout.expires && self.pace == Pace::Settled && dead() > memtable.rows() / 2
+    }
+
+    /// Enough rows for a graph have trickled in, or for it to grow. If no more come, these are rows that wait for the end of a flush.
+    fn link(&self) -> Option<Job> {
+        let memtable = &self.version.memtable;
+        let may_grow = matches!(self.pace, Pace::Trickle | Pace::Settled)
+            && !self.layout.vector_indexes.is_empty()
+            && memtable.rows() >= self.env.options.index_rows_min;
+        let due = may_grow && memtable.bare(self.layout).is_growable;
+        if due { self.job(JobKind::Link, JobInput::Bare) } else { None }
+    }
+
+    fn spill(&self) -> Option<Job> {
+        let bytes_max = self.env.options.memtable_bytes_max;
+        let large = self.version.staged.iter().filter(|(_, staged)| staged.bytes() >= bytes_max);
+        large.filter_map(|(txn, _)| self.job(JobKind::Spill, JobInput::Txn(*txn))).next()
+    }
+
+    /// Segments of similar size become one: enough of them while rows are loaded, any two otherwise, since each is one more that a search walks
+    /// through. A large one is left alone until the smaller ones together are worth making its graph anew.
+    fn merge(&self) -> Option<Job> {
+        let mut alike: BTreeMap<Vec<ColumnId>, Vec<&Sealed>> = BTreeMap::new();
+        let graphs_first =
+            self.pace == Pace::Stream || self.pace == Pace::Settled && self.is_mostly_indexed();
+        let waits =
+            |sealed: &Sealed| graphs_first && !wanted_graphs(self.env, self.layout, sealed).is_empty();
+        for sealed in self.free_segments().filter(|sealed| !waits(sealed)) {
+            let unknown = unknown_columns(self.layout, &Part::Segment(sealed.clone()));
+            alike.entry(unknown).or_default().push(sealed);
+        }
+        alike.values_mut().for_each(|list| list.sort_by_key(|sealed| self.written_rows(sealed)));
+        let rows_max = segment_rows_max(self.env, self.layout) as u64;
+        let small =
+            Wanted { rows_min: 0, rows_max: SMALL_MERGE_ROWS.min(rows_max), ratio: None, count: FAN_IN_MIN };
+        let any = Wanted { rows_max, ..small };
+        let fan_in = self.env.options.compaction_fan_in.max(FAN_IN_MIN);
+        let many = Wanted { ratio: Some(SIZE_RATIO), count: fan_in, ..any };
+        // Of which none is as large as the smaller ones together: there would be ever more of them.
+        let large = Wanted { rows_min: LARGE_ROWS, ..many };
+        let wanted: &[Wanted] = match self.pace {
+            Pace::Trickle if self.merges_many_rows() => &[small],
+            Pace::Trickle => &[small, any, large],
+            // Merges must leave processors to the builds that follow the flushes.
+            Pace::Stream if self.merges_many_rows() => &[],
+            Pace::Load | Pace::Stream => &[many],
+            Pace::Settled | Pace::Awaited => &[any],
+        };
+        let run = wanted.iter().find_map(|wanted| self.longest_run(&alike, wanted))?;
+        self.job(JobKind::Compact, JobInput::Segments(run))
+    }
+
+    /// The most segments that are wanted as one, of lists that ascend by size.
+    fn longest_run(
+        &self,
+        alike: &BTreeMap<Vec<ColumnId>, Vec<&Sealed>>,
+        wanted: &Wanted,
+    ) -> Option<Vec<SegmentId>> {
+        // Of runs that are equally long the last counts: that of the smallest segments.
+        let starts = alike.values().flat_map(|list| (0..list.len()).rev().map(move |first| &list[first..]));
+        let starts = starts.filter(|list| self.written_rows(list[0]) >= wanted.rows_min);
+        let run = starts.map(|list| self.similar(list, wanted)).max_by_key(|run| run.len())?;
+        (run.len() >= wanted.count).then_some(run)
+    }
+
+    /// As many of the first segments as are of similar size and fit one; ascending by size.
+    fn similar(&self, segments: &[&Sealed], wanted: &Wanted) -> Vec<SegmentId> {
+        let (mut rows, mut bytes, mut written_bytes) = (0u64, 0u64, 0u64);
+        let fits = segments.iter().enumerate().take_while(|(at, sealed)| {
+            let own = self.written_rows(sealed);
+            let similar =
+                *at == 0 || own as f64 <= rows as f64 * wanted.ratio.unwrap_or(self.size_ratio(own));
+            (rows, bytes) = (rows + own, bytes + sealed.meta().object_bytes());
+            written_bytes += self.written_bytes(sealed);
+            let is_tiny = self.pace == Pace::Trickle
+                && rows <= TINY_ROWS
+                && bytes <= self.env.options.memtable_bytes_max as u64;
+            // A merge by size frees nothing, so it leaves the reserve to what does, unless a statement waits for it.
+            let has_room = match self.pace {
+                Pace::Awaited => self.env.objects.has_room_for_merge(written_bytes),
+                _ => self.env.objects.has_room_beside_reserve(written_bytes),
+            };
+            (similar || is_tiny) && rows <= wanted.rows_max && written_bytes <= SEGMENT_BYTES_MAX && has_room
+        });
+        fits.map(|(_, sealed)| sealed.meta().id).collect()
+    }
+
+    fn size_ratio(&self, rows: u64) -> f64 {
+        match self.pace {
+            Pace::Trickle if rows > LARGE_ROWS => LARGE_SIZE_RATIO,
+            Pace::Trickle => TRICKLE_SIZE_RATIO,
+            Pace::Load | Pace::Stream | Pace::Settled | Pace::Awaited => SIZE_RATIO,
+        }
+    }
+
+    /// Rows that a merge would write: those that some reader may still see.
+    fn written_rows(&self, sealed: &Sealed) -> u64 {
+        let settled = sealed.deletes.settled_by(self.oldest_read_ts) as u64;
+        u64::from(sealed.meta().live_rows()).saturating_sub(settled)
+    }
+
+    /// About as many bytes as they take.
+    fn written_bytes(&self, sealed: &Sealed) -> u64 {
+        let meta = sealed.meta();
+        let share = self.written_rows(sealed) as f64 / f64::from(meta.rows.max(1));
+        (meta.object_bytes() as f64 * share) as u64
+    }
+
+    /// Whether segments are being merged that take seconds.
+    fn merges_many_rows(&self) -> bool {
+        let mut merges =
+            self.running.iter().filter(|job| job.kind == JobKind::Compact && job.shard == self.shard);
+        merges.any(|job| match &job.input {
+            JobInput::Segments(segments) => {
+                let inputs = segments.iter().filter_map(|id| self.version.segment(*id));
+                inputs.map(|sealed| self.written_rows(sealed)).sum::<u64>() > SMALL_MERGE_ROWS
+            }
+            _ => false,
+        })
+    }
+
+    /// A segment is written anew if many of its rows are dead for every reader, or if it is not grouped by the table's partition key.
+    fn rewrite(&self) -> Option<Job> {
+        let dead = |sealed: &&Sealed| {
+            let meta = sealed.meta();
+            let published = u64::from(meta.rows - meta.live_rows());
+            let settled = sealed.deletes.settled_by(self.oldest_read_ts) as u64;
+            (published + settled) as f64 > f64::from(meta.rows) * self.env.options.dead_share_max
+        };
+        let waits = self.pace == Pace::Trickle && self.merges_many_rows();
+        let rows_max = if waits { SMALL_MERGE_ROWS } else { u64::MAX };
+        let may_run = |sealed: &&Sealed| {
+            self.written_rows(sealed) <= rows_max
+                && self.env.objects.has_room_for_merge(self.written_bytes(sealed))
+        };
+        // Regrouping frees nothing, so it leaves the reserve of the disk to the jobs that do.
+        let ungrouped = |sealed: &&Sealed| {
+            self.layout.partition_key.is_some_and(|key| sealed.meta().grouped_by != Some(key))
+                && self.env.objects.has_room_beside_reserve(self.written_bytes(sealed))
+        };
+        let sealed = self.free_segments().filter(may_run).find(|sealed| dead(sealed) || ungrouped(sealed))?;
+        self.job(JobKind::Compact, JobInput::Segments(vec![sealed.meta().id]))
+    }
+
+    /// A segment that needs a graph is written as several if it is far too large for a build. An earlier release or a node with more
+    /// memory may have made it.
+    fn split(&self) -> Option<Job> {
+        let rows_max = segment_rows_max(self.env, self.layout) / 2 * 3;
+        let sealed = self.free_segments().find(|sealed| {
+            sealed.meta().rows as usize > rows_max
+                && !wanted_graphs(self.env, self.layout, sealed).is_empty()
+                && self.env.objects.has_room_for_merge(self.written_bytes(sealed))
+        })?;
+        self.job(JobKind::Compact, JobInput::Segments(vec![sealed.meta().id]))
+    }
+
+    /// While rows are loaded, a small segment gets a graph only if it has not been merged for a while.
+    fn build_index(&self) -> Option<Job> {
+        let options = &self.env.options;
+        let due = |sealed: &&Sealed| {
+            self.pace != Pace::Load
+                || sealed.meta().object_bytes() >= 2 * options.memtable_bytes_max as u64
+                || sealed.known_since.elapsed() >= options.settle_after * MERGE_PATIENCE
+        };
+        let lacks = |sealed: &&Sealed| {
+            !wanted_graphs(self.env, self.layout, sealed).is_empty()
+                || !wanted_lookups(self.env, self.layout, sealed).is_empty()
+                || !wanted_orders(self.env, self.layout, sealed).is_empty()
+                || !wanted_texts(self.layout, &sealed.segment).is_empty()
+                || !undeclared(self.layout, sealed).is_empty()
+        };
+        let sealed = self.free_segments().filter(due).find(lacks)?;
+        self.job(JobKind::BuildIndex, JobInput::Segments(vec![sealed.meta().id]))
+    }
+
+    fn build_cold_lists(&self) -> Option<Job> {
+        let is_quiet = matches!(self.pace, Pace::Settled | Pace::Awaited)
+            && self.running.iter().all(|job| job.shard != self.shard);
+        let patience = self.env.options.settle_after.saturating_mul(COLD_LISTS_PATIENCE);
+        let mut due =
+            self.free_segments().filter(|sealed| is_quiet || sealed.known_since.elapsed() >= patience);
+        let sealed = due.find(|sealed| !wanted_cold_lists(self.layout, sealed).is_empty())?;
+        self.job(JobKind::BuildIndex, JobInput::Segments(vec![sealed.meta().id]))
+    }
+
+    /// No statement waits for the replacement of a graph that an earlier version has built, and a shard replaces one at a time.
+    fn replace_graph(&self) -> Option<Job> {
+        let is_quiet = matches!(self.pace, Pace::Settled | Pace::Trickle)
+            && self.running.iter().all(|job| job.shard != self.shard);
+        let is_due =
+            |sealed: &&Sealed| is_quiet && !outdated_graphs(self.env, self.layout, sealed).is_empty();
+        let sealed = self.free_segments().find(is_due)?;
+        self.job(JobKind::BuildIndex, JobInput::Segments(vec![sealed.meta().id]))
+    }
+
+    /// Tombstones of segments fill the memory. Those of rows in memory go with the next flush.
+    fn write_deletes(&self) -> Option<Job> {
+        let settled = |sealed: &Sealed| sealed.deletes.settled_by(self.oldest_read_ts);
+        if self.version.segments.iter().map(settled).sum::<usize>() <= self.env.options.tombstones_max {
+            return None;
+        }
+        let most = self.free_segments().max_by_key(|sealed| settled(sealed))?;
+        if settled(most) == 0 {
+            return None;
+        }
+        self.job(JobKind::WriteDeletes, JobInput::Segments(vec![most.meta().id]))
+    }
+
+    /// Segments that no running job works on, and that are not set aside for a reunion.
+    fn free_segments(&self) -> impl Iterator<Item = &Sealed> {
+        self.version.segments.iter().filter(|sealed| {
+            let id = sealed.meta().id;
+            self.reunions.iter().all(|reunion| !reunion.segments.contains(&id))
+                && !self.running.iter().any(|job| match &job.input {
+                    JobInput::Segments(segments) => job.shard == self.shard && segments.contains(&id),
+                    _ => false,
+                })
+        })
+    }
+}

@@ -1,0 +1,79 @@
+//! Merges and index builds that another process does. The job travels as the manifest entries of its segments, so that process needs the object
+//! store and the table's layout, and nothing of the log.
+
+use super::job::{Job, JobControl, JobInput, JobKind};
+use super::run::{Run, gone};
+use crate::objects::{listing_written, until_cancelled};
+use crate::version::Version;
+use crate::version::sealed::Sealed;
+use crate::visibility::Deletes;
+use crate::{Publish, SegmentMeta, StorageEnv, TableLayout};
+use quiver_base::{Error, Result, ShardId, Timestamp};
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+
+/// All that a job over segments reads of its shard.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct JobInputs {
+    shard: ShardId,
+    kind: JobKind,
+    /// Every reader sees the deletes up to here.
+    as_of: Timestamp,
+    /// Each segment with the deletes that its published bitmap lacks, by position.
+    segments: Vec<(SegmentMeta, Vec<(u32, Timestamp)>)>,
+}
+
+/// The result of a job, and the objects that it has written. They are deleted when this is dropped, which blocks, unless they were
+/// [handed over](JobOutput::hand_over).
+#[derive(Debug)]
+pub struct JobOutput {
+    /// What the leader is to propose.
+    pub publish: Result<Publish>,
+    written: Vec<String>,
+    env: Arc<StorageEnv>,
+}
+
+impl JobInputs {
+    pub(crate) fn of(job: &Job, version: &Version, as_of: Timestamp) -> Result<JobInputs> {
+        let JobInput::Segments(ids) = &job.input else {
+            return Err(Error::internal("rows in memory cannot be written by another node"));
+        };
+        let input = |id: &_| {
+            let sealed = version.segment(*id).ok_or_else(gone)?;
+            Ok((sealed.meta().clone(), sealed.deletes.iter().take_while(|(_, ts)| *ts <= as_of).collect()))
+        };
+        let segments = ids.iter().map(input).collect::<Result<_>>()?;
+        Ok(JobInputs { shard: job.shard, kind: job.kind, as_of, segments })
+    }
+
+    /// Does the job and makes its objects durable. Blocks.
+    pub fn run(self, env: &Arc<StorageEnv>, layout: &TableLayout, control: &JobControl) -> JobOutput {
+        let JobInputs { shard, kind, as_of, segments } = self;
+        let job = Job { kind, shard, input: JobInput::Segments(segments.iter().map(|it| it.0.id).collect()) };
+        let open = |(meta, deletes)| Sealed::new(env, meta, Deletes::from_unordered(deletes));
+        let version = Version { segments: segments.into_iter().map(open).collect(), ..Version::default() };
+        let run = Run { env, shard, version: &version, layout, as_of, control };
+        let (publish, written) =
+            listing_written(|| until_cancelled(Some(control.cancel.clone()), || run.run(&job)));
+        JobOutput { publish, written, env: env.clone() }
+    }
+}
+
+impl JobOutput {
+    /// Leaves the objects to the leader, which publishes or deletes them.
+    pub fn hand_over(mut self) {
+        self.written.clear();
+    }
+}
+
+impl Drop for JobOutput {
+    fn drop(&mut self) {
+        if let Err(error) = self.written.iter().try_for_each(|path| self.env.objects.delete(path)) {
+            tracing::warn!(
+                %error,
+                "background job: could not delete the objects of an unfinished job; the leader will clean \
+                 them up"
+            );
+        }
+    }
+}

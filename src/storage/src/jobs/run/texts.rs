@@ -1,0 +1,84 @@
+//! The BM25 indexes that a job builds. A new segment gets them before it is published, so that no search has to tokenize its rows.
+
+use super::Run;
+use crate::indexes::text_index::Reused;
+use crate::segment::LookupFile;
+use crate::snapshot::part::Part;
+use crate::{Segment, SegmentMeta, TableLayout, TextIndexDef};
+use quiver_base::{IndexId, Result, SqlState};
+use quiver_index::bm25::NO_ROW;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+/// What the BM25 indexes of a new segment take from the parts that its rows come from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Reuse {
+    /// The postings of all rows that an index has.
+    Indexes,
+    /// All texts are tokenized again.
+    Nothing,
+}
+
+/// Declared BM25 indexes that a segment has no file for, and is large enough for.
+pub(crate) fn wanted_texts<'a>(layout: &'a TableLayout, segment: &Segment) -> Vec<&'a TextIndexDef> {
+    layout.text_indexes.iter().filter(|def| segment.lacks_text_file(def.id)).collect()
+}
+
+impl Run<'_> {
+    /// Adds the files to a segment that has just been written. If a build fails, the segment goes without that file, because rows have to
+    /// leave memory in any case. A later job tries again.
+    pub(super) fn add_text_indexes(&self, meta: &mut SegmentMeta, origins: &[Part]) -> Result<()> {
+        if self.layout.text_indexes.is_empty() {
+            return Ok(());
+        }
+        let segment = Segment::new(self.env, Arc::new(meta.clone()));
+        for def in wanted_texts(self.layout, &segment) {
+            match self.build_text_index(&segment, def, origins) {
+                Ok(file) => meta.lookups.push(file),
+                Err(error) if error.state() == SqlState::QUERY_CANCELED => return Err(error),
+                Err(error) => tracing::warn!(
+                    %error, index = %def.id,
+                    "BM25 index: could not build the index of a new segment; a later background job will \
+                     retry"
+                ),
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes a segment's file. `origins` are parts that had some of its rows, and whose indexes are reused.
+    pub(super) fn build_text_index(
+        &self,
+        segment: &Segment,
+        def: &TextIndexDef,
+        origins: &[Part],
+    ) -> Result<LookupFile> {
+        let mut reused = Vec::new();
+        for part in origins {
+            let mut files = self.text_files_of(part, def.id)?;
+            for position in
+                files.iter_mut().flat_map(|file| &mut file.positions).filter(|row| **row != NO_ROW)
+            {
+                let id = part.row_id(*position);
+                *position = id.and_then(|id| segment.meta().row_ids.position(id)).unwrap_or(NO_ROW);
+            }
+            reused.extend(files);
+        }
+        let kept = reused.iter().flat_map(|file| &file.positions).filter(|row| **row != NO_ROW).count();
+        let tokenized = u64::from(segment.rows()).saturating_sub(kept as u64);
+        self.control.total_rows.fetch_add(tokenized, Ordering::Relaxed);
+        segment.write_text_index(self.shard, self.layout, def, reused, self.control)
+    }
+
+    /// The existing files of an index over a part's rows, with the positions that the rows have in the part.
+    fn text_files_of(&self, part: &Part, index: IndexId) -> Result<Vec<Reused>> {
+        Ok(match part {
+            Part::Memory(rows) => rows.chunk.text_pieces(index),
+            Part::Segment(sealed) if sealed.meta().text_file(index).is_some() => {
+                let file = sealed.segment.text_index(self.layout, index)?;
+                vec![Reused { file, positions: (0..part.rows()).collect() }]
+            }
+            Part::Segment(_) => Vec::new(),
+        })
+    }
+}
