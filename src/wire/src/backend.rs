@@ -1,7 +1,16 @@
-//! Messages to the client, written at the end of an output buffer.
+//! Appends the server's messages to an output buffer. Most are encoded by pgwire. Those that accompany every statement or row are
+//! written in place, because pgwire's types would allocate memory for each tag, column name and row.
 
 use crate::notice::{Notice, Severity};
 use arrow::datatypes::{Field, Schema};
+use bytes::{Bytes, BytesMut};
+use pgwire::messages::Message;
+use pgwire::messages::copy::{CopyInResponse, CopyOutResponse};
+use pgwire::messages::data::ParameterDescription;
+use pgwire::messages::response::{ErrorResponse, NoticeResponse, NotificationResponse};
+use pgwire::messages::startup::{
+    Authentication, BackendKeyData, NegotiateProtocolVersion, ParameterStatus, SecretKey,
+};
 use quiver_base::{Error, Result, SqlState, SqlType, bounded_field, without_debug_output};
 use quiver_types::oids;
 
@@ -41,6 +50,19 @@ pub fn message(out: &mut Vec<u8>, ty: u8, body: impl FnOnce(&mut Vec<u8>)) {
     out[start..start + 4].copy_from_slice(&length.to_be_bytes());
 }
 
+/// Writes one of pgwire's messages. `Message::encode` is not used, because its size limits are below those of PostgreSQL.
+fn put<M: Message>(out: &mut Vec<u8>, value: &M) {
+    let mut body = BytesMut::with_capacity(value.message_length());
+    value.encode_body(&mut body).expect("only a secret key of a wrong length cannot be encoded");
+    let ty = M::message_type().expect("every message of a server has a type");
+    message(out, ty, |out| out.extend_from_slice(&body));
+}
+
+/// A text without its NUL characters, which would end it early.
+fn sendable(text: &str) -> String {
+    text.replace('\0', "")
+}
+
 /// Text and a NUL; a NUL inside would end it, so it is left out.
 fn put_text(out: &mut Vec<u8>, text: &str) {
     out.extend(text.bytes().filter(|byte| *byte != 0));
@@ -49,58 +71,43 @@ fn put_text(out: &mut Vec<u8>, text: &str) {
 
 /// AuthenticationOk.
 pub fn authentication_ok(out: &mut Vec<u8>) {
-    message(out, b'R', |out| out.extend_from_slice(&0_i32.to_be_bytes()));
+    put(out, &Authentication::Ok);
 }
 
 /// AuthenticationSASL: the mechanisms.
 pub fn authentication_sasl(out: &mut Vec<u8>, mechanisms: &[&str]) {
-    message(out, b'R', |out| {
-        out.extend_from_slice(&10_i32.to_be_bytes());
-        mechanisms.iter().for_each(|mechanism| put_text(out, mechanism));
-        out.push(0);
-    });
+    put(out, &Authentication::SASL(mechanisms.iter().map(|it| sendable(it)).collect()));
 }
 
-/// AuthenticationSASLContinue (11) and AuthenticationSASLFinal (12).
-pub fn authentication_step(out: &mut Vec<u8>, step: i32, data: &str) {
-    message(out, b'R', |out| {
-        out.extend_from_slice(&step.to_be_bytes());
-        out.extend_from_slice(data.as_bytes());
-    });
+/// AuthenticationSASLContinue.
+pub fn authentication_continue(out: &mut Vec<u8>, data: &str) {
+    put(out, &Authentication::SASLContinue(Bytes::copy_from_slice(data.as_bytes())));
+}
+
+/// AuthenticationSASLFinal.
+pub fn authentication_final(out: &mut Vec<u8>, data: &str) {
+    put(out, &Authentication::SASLFinal(Bytes::copy_from_slice(data.as_bytes())));
 }
 
 /// ParameterStatus.
 pub fn parameter_status(out: &mut Vec<u8>, name: &str, value: &str) {
-    message(out, b'S', |out| {
-        put_text(out, name);
-        put_text(out, value);
-    });
+    put(out, &ParameterStatus::new(sendable(name), sendable(value)));
 }
 
 /// NotificationResponse.
 pub fn notification(out: &mut Vec<u8>, sender: i32, channel: &str, payload: &str) {
-    message(out, b'A', |out| {
-        out.extend_from_slice(&sender.to_be_bytes());
-        put_text(out, channel);
-        put_text(out, payload);
-    });
+    put(out, &NotificationResponse::new(sender, sendable(channel), sendable(payload)));
 }
 
 /// BackendKeyData.
 pub fn backend_key(out: &mut Vec<u8>, pid: i32, secret: &[u8]) {
-    message(out, b'K', |out| {
-        out.extend_from_slice(&pid.to_be_bytes());
-        out.extend_from_slice(secret);
-    });
+    put(out, &BackendKeyData::new(pid, SecretKey::Bytes(Bytes::copy_from_slice(secret))));
 }
 
 /// NegotiateProtocolVersion: this minor version of 3 is spoken; these options are not known.
 pub fn negotiate_version(out: &mut Vec<u8>, minor: u16, unknown_options: &[String]) {
-    message(out, b'v', |out| {
-        out.extend_from_slice(&(3_i32 << 16 | i32::from(minor)).to_be_bytes());
-        out.extend_from_slice(&(unknown_options.len() as i32).to_be_bytes());
-        unknown_options.iter().for_each(|option| put_text(out, option));
-    });
+    let options = unknown_options.iter().map(|it| sendable(it)).collect();
+    put(out, &NegotiateProtocolVersion::new(3_i32 << 16 | i32::from(minor), options));
 }
 
 /// ReadyForQuery: I, T or E.
@@ -126,21 +133,17 @@ pub fn copy_data(out: &mut Vec<u8>, data: &[u8]) {
 
 /// CopyInResponse (G), CopyOutResponse (H).
 pub fn copy_response(out: &mut Vec<u8>, ty: u8, format: CopyFormat) {
-    message(out, ty, |out| {
-        out.push(u8::from(format.binary));
-        out.extend_from_slice(&(format.columns as u16).to_be_bytes());
-        for _ in 0..format.columns {
-            out.extend_from_slice(&u16::from(format.binary).to_be_bytes());
-        }
-    });
+    let (code, columns) = (i8::from(format.binary), format.columns as i16);
+    let codes = vec![i16::from(code); format.columns];
+    match ty {
+        b'G' => put(out, &CopyInResponse::new(code, columns, codes)),
+        _ => put(out, &CopyOutResponse::new(code, columns, codes)),
+    }
 }
 
 /// ParameterDescription.
 pub fn parameter_description(out: &mut Vec<u8>, types: &[SqlType]) {
-    message(out, b't', |out| {
-        out.extend_from_slice(&(types.len() as u16).to_be_bytes());
-        types.iter().for_each(|ty| out.extend_from_slice(&oids::told_oid(ty).to_be_bytes()));
-    });
+    put(out, &ParameterDescription::new(types.iter().map(oids::told_oid).collect()));
 }
 
 /// RowDescription. `formats`: one a column.
@@ -186,25 +189,21 @@ fn sent_len(ty: &SqlType) -> i16 {
 
 /// ErrorResponse. A fatal one is the last message of a connection.
 pub fn error(out: &mut Vec<u8>, error: &Error, fatal: bool) {
-    message(out, b'E', |out| {
-        let severity = if fatal { "FATAL" } else { "ERROR" };
-        put_fields(out, severity, error.state(), error.message(), error.detail(), error.hint());
-        let position = error.position().map(|position| position.to_string());
-        let rest = [
-            (b'P', position.as_deref()),
-            (b'W', error.whereabouts()),
-            (b's', error.schema()),
-            (b't', error.table()),
-            (b'c', error.column()),
-            (b'd', error.data_type()),
-            (b'n', error.constraint()),
-            (b'R', error.routine()),
-        ];
-        for (code, value) in rest {
-            put_field(out, code, value);
-        }
-        out.push(0);
-    });
+    let severity = if fatal { "FATAL" } else { "ERROR" };
+    let mut fields = common_fields(severity, error.state(), error.message(), error.detail(), error.hint());
+    let position = error.position().map(|position| position.to_string());
+    let rest = [
+        (b'P', position.as_deref()),
+        (b'W', error.whereabouts()),
+        (b's', error.schema()),
+        (b't', error.table()),
+        (b'c', error.column()),
+        (b'd', error.data_type()),
+        (b'n', error.constraint()),
+        (b'R', error.routine()),
+    ];
+    fields.extend(rest.into_iter().filter_map(field));
+    put(out, &ErrorResponse::new(fields));
 }
 
 /// An error that another node has written, from the message's body.
@@ -229,46 +228,44 @@ pub fn read_error(body: &[u8]) -> Error {
 
 /// NoticeResponse.
 pub fn notice(out: &mut Vec<u8>, notice: &Notice) {
-    message(out, b'N', |out| {
-        let severity = match notice.severity {
-            Severity::Debug => "DEBUG",
-            Severity::Log => "LOG",
-            Severity::Notice => "NOTICE",
-            Severity::Warning => "WARNING",
-            Severity::Info => "INFO",
-        };
-        let (detail, hint) = (notice.detail.as_deref(), notice.hint.as_deref());
-        put_fields(out, severity, notice.state, &notice.message, detail, hint);
-        out.push(0);
-    });
+    let severity = match notice.severity {
+        Severity::Debug => "DEBUG",
+        Severity::Log => "LOG",
+        Severity::Notice => "NOTICE",
+        Severity::Warning => "WARNING",
+        Severity::Info => "INFO",
+    };
+    let (detail, hint) = (notice.detail.as_deref(), notice.hint.as_deref());
+    put(out, &NoticeResponse::new(common_fields(severity, notice.state, &notice.message, detail, hint)));
 }
 
-fn put_fields(
-    out: &mut Vec<u8>,
+/// The fields that errors and notices share.
+fn common_fields(
     severity: &str,
     state: SqlState,
     message: &str,
     detail: Option<&str>,
     hint: Option<&str>,
-) {
-    put_field(out, b'S', Some(severity));
-    put_field(out, b'V', Some(severity));
-    put_field(out, b'C', Some(state.code()));
-    for (code, text) in [(b'M', Some(message)), (b'D', detail)] {
-        // Internal errors repeat the words of panics and libraries, whichever way they took to get here.
-        match state {
-            SqlState::INTERNAL_ERROR => put_field(out, code, text.map(without_debug_output).as_deref()),
-            _ => put_field(out, code, text),
-        }
-    }
-    put_field(out, b'H', hint);
+) -> Vec<(u8, String)> {
+    // Internal errors repeat the words of panics and libraries, whichever way they took to get here.
+    let shown = |text: &str| match state {
+        SqlState::INTERNAL_ERROR => without_debug_output(text).to_string(),
+        _ => text.to_owned(),
+    };
+    let (message, detail) = (shown(message), detail.map(shown));
+    let fields = [
+        (b'S', Some(severity)),
+        (b'V', Some(severity)),
+        (b'C', Some(state.code())),
+        (b'M', Some(message.as_str())),
+        (b'D', detail.as_deref()),
+        (b'H', hint),
+    ];
+    fields.into_iter().filter_map(field).collect()
 }
 
-fn put_field(out: &mut Vec<u8>, code: u8, value: Option<&str>) {
-    if let Some(value) = value {
-        out.push(code);
-        put_text(out, &bounded_field(value));
-    }
+fn field((code, value): (u8, Option<&str>)) -> Option<(u8, String)> {
+    Some((code, sendable(&bounded_field(value?))))
 }
 
 #[cfg(test)]

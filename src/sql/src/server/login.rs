@@ -110,14 +110,14 @@ async fn authenticate(server: &Server, conn: &mut Connection, user: &str, role: 
     initial.u32()?;
     let client_first = quiver_types::decode::utf8(&initial.bytes)?.to_owned();
     let (exchange, server_first) = Exchange::begin(verifier, &client_first, binding)?;
-    backend::authentication_step(&mut conn.output.buffer, 11, &server_first);
+    backend::authentication_continue(&mut conn.output.buffer, &server_first);
     conn.output.flush().await?;
     let client_final = password_message(conn).await?;
     let proven = exchange.finish(quiver_types::decode::utf8(&client_final)?)?;
     // A password that has expired looks like a wrong one, as in PostgreSQL.
     match proven.filter(|_| role.is_some_and(|role| !is_expired(role))) {
         Some(server_final) => {
-            backend::authentication_step(&mut conn.output.buffer, 12, &server_final);
+            backend::authentication_final(&mut conn.output.buffer, &server_final);
             Ok(())
         }
         None => Err(Error::new(
