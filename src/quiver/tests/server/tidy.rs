@@ -217,14 +217,9 @@ fn every_file_is_part_of_its_crate() {
         let beside = parent.with_extension("rs");
         let candidates = [parent.join("lib.rs"), parent.join("main.rs"), parent.join("mod.rs"), beside];
         let named = candidates.iter().filter_map(|it| std::fs::read_to_string(it).ok()).any(|text| {
-            text.lines().any(|line| {
-                let line = line
-                    .trim()
-                    .trim_start_matches("pub ")
-                    .trim_start_matches("pub(crate) ")
-                    .trim_start_matches("pub(super) ");
-                line == format!("mod {module};")
-            })
+            let declaration = format!("mod {module};");
+            let is_visibility = |text: &str| text.is_empty() || text.starts_with("pub");
+            text.lines().any(|line| line.trim().strip_suffix(&declaration).is_some_and(is_visibility))
         });
         assert!(named, "{}: no `mod {module};` names it", path.display());
     }
