@@ -20,6 +20,7 @@
 //! | `simplify` | The expression simplifier |
 //! | `short_circuit` | Short-circuit evaluation of conditions that can fail |
 //! | `workarounds` | Protection against defects of DataFusion |
+//! | `scalar` | The evaluator for single values |
 //! | `expressions` | Parameters, lists and the inspection of expressions |
 //! | `bm25` | The operator `<@>` and the statistics behind it |
 
@@ -43,6 +44,7 @@ mod optimizer;
 mod plan_cache;
 mod plan_nodes;
 mod recursion;
+pub mod scalar;
 mod scan;
 mod search;
 mod settings;

@@ -11,11 +11,11 @@
 //! | `value.rs` | Values, records and their casts |
 //! | `validate.rs` | The checks of CREATE FUNCTION |
 
+mod cell;
 mod control;
 mod cursors;
 mod frame;
 mod messages;
-mod native;
 mod sql;
 mod validate;
 mod value;

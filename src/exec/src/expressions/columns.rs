@@ -1,6 +1,6 @@
 //! Traces the columns of a plan back to a table, and substitutes expressions for columns.
 
-use super::one_row::evaluated;
+use crate::scalar::one_row::evaluated;
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::error::Result;

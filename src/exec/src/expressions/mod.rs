@@ -6,7 +6,6 @@ pub(crate) mod distances;
 pub(crate) mod effects;
 pub(crate) mod implication;
 pub(crate) mod lists;
-pub(crate) mod one_row;
 pub(crate) mod params;
 pub(crate) mod resolve;
 pub(crate) mod subqueries;

@@ -1,9 +1,9 @@
 //! Runs the statements of a body in order: blocks with their handlers, conditions and loops.
 
+use super::cell::Cell;
 use super::cursors::Opening;
 use super::frame::Frame;
 use super::messages::is_caught;
-use super::native::{Cell, Kind, Scalar};
 use super::sql::{ResultRows, Wanted};
 use super::value::Value;
 use arrow::array::AsArray;
@@ -11,6 +11,7 @@ use arrow::datatypes::Int32Type;
 use futures::future::BoxFuture;
 use quiver_analyzer::context::TransactionControl;
 use quiver_base::{Error, Result, SqlState, SqlType, check_interrupts};
+use quiver_exec::scalar::{Kind, Scalar};
 use quiver_parser::plpgsql::{Action, Block, Iteration, Query, Sql, Step, Target};
 use std::ops::ControlFlow;
 

@@ -1,7 +1,7 @@
 //! One running call: its variables, assignments to them, and the result that it returns.
 
+use super::cell::{Cell, Cells};
 use super::control::Flow;
-use super::native::{Cell, Kind, Native, Scalar};
 use super::sql::{Prepared, ResultRows};
 use super::value::{Collected, Value, fields_of, mismatch};
 use crate::conform::list_of;
@@ -11,6 +11,7 @@ use quiver_analyzer::bind::{Binder, DomainChecks, catalog_context, result_column
 use quiver_analyzer::context::{CallKind, Callee, StatementContext};
 use quiver_base::{Error, Reservation, Result, SqlState, SqlType, array_bytes};
 use quiver_catalog::{Language, Routine};
+use quiver_exec::scalar::{Kind, Native, Scalar, TEXT_BYTES_MAX};
 use quiver_parser::plpgsql::{Declaration, Program, Slot, Sql, Target};
 use quiver_pg_catalog::routine_signature;
 use quiver_types::oids::type_oid;
@@ -19,7 +20,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// A smaller value of a variable is not counted against the memory limit.
-pub(super) const UNCOUNTED_BYTES: usize = 4 << 10;
+const UNCOUNTED_BYTES: usize = TEXT_BYTES_MAX;
 
 /// The type of a variable or a result, with its constraints.
 #[derive(Clone)]
@@ -304,14 +305,14 @@ impl<'a> Frame<'a> {
 
     /// The value of an expression as a kind, if it can be computed natively.
     pub(super) fn native(&self, Sql(at): Sql, kind: Kind) -> Option<Scalar> {
-        self.compiled.natives[at].as_ref()?.evaluate(&self.values)?.cast(kind)
+        self.compiled.natives[at].as_ref()?.evaluate(&Cells(&self.values))?.cast(kind)
     }
 
     /// Runs an assignment natively. `None` if that is not possible, and nothing has changed.
     pub(super) fn assign_native(&mut self, slot: Slot, Sql(at): Sql) -> Option<()> {
         let declared = self.compiled.declared[slot].as_ref().filter(|it| it.domain.is_none())?;
         let kind = Kind::of(&declared.null.ty)?;
-        let value = self.compiled.natives[at].as_ref()?.cell(&self.values, kind)?;
+        let value = Cell::computed(self.compiled.natives[at].as_ref()?, &self.values, kind)?;
         match value {
             Cell::Native(_, Scalar::Null) if self.program.not_null.contains(&slot) => return None,
             Cell::Native(..) => {}

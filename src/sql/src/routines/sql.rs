@@ -1,9 +1,9 @@
 //! Runs the SQL statements and expressions of a body. Each is analysed once, with the variables that it names as parameters, and then goes
 //! the way of a prepared statement, including its privileges and policies.
 
+use super::cell::Cell;
 use super::control::null_not_allowed;
 use super::frame::Frame;
-use super::native::{Cell, Kind, NATIVE_FUNCTIONS, Native};
 use super::value::{Value, detached, fields_of, scalar};
 use crate::outcome::Outcome;
 use crate::statement::{self, Analyzed, without_hidden_values, writing_command};
@@ -15,10 +15,12 @@ use datafusion::sql::sqlparser::ast;
 use futures::future::BoxFuture;
 use futures::{StreamExt, stream};
 use quiver_analyzer::bind::literal;
+use quiver_analyzer::bind::param_index;
 use quiver_analyzer::context::{CallKind, TransactionControl, VariableUse, Variables, transition_variable};
 use quiver_base::RowStore;
 use quiver_base::{Error, RecordType, Result, SqlState, SqlType};
 use quiver_catalog::{Database, Language, Routine};
+use quiver_exec::scalar::{Kind, NATIVE_FUNCTIONS, Native, Variable};
 use quiver_exec::{CursorRows, Rows};
 use quiver_parser::ddl::Ddl;
 use quiver_parser::plpgsql::{self, Query, Slot, Sql, Target};
@@ -65,7 +67,13 @@ impl Prepared {
             _ => ControlFlow::Continue(()),
         });
         let value = self.analyzed.only_expression().filter(|_| call.is_continue())?;
-        Native::of(&value, &self.used, cells).filter(|it| Some(it.kind) == Kind::of(&self.first_type))
+        let variable = |name: &str| match *self.used.get(param_index(name)?)? {
+            VariableUse { slot, field: None } => Some(Variable::Whole(slot)),
+            VariableUse { slot, field: Some(at) } => {
+                Some(Variable::Field(slot, cells[slot].ty()?.clone(), at))
+            }
+        };
+        Native::of(&value, &variable).filter(|it| Some(it.kind) == Kind::of(&self.first_type))
     }
 
     /// The query with a LIMIT, if it has none and would otherwise lock rows, or call a volatile function for rows, that are then discarded.
@@ -272,7 +280,7 @@ impl Frame<'_> {
     /// The value of an expression.
     pub(super) async fn value(&mut self, sql: Sql) -> Result<Value> {
         if let Some(native) = &self.compiled.natives[sql.0]
-            && let Some(value) = native.cell(&self.values, native.kind).and_then(|it| it.value())
+            && let Some(value) = Cell::computed(native, &self.values, native.kind).and_then(|it| it.value())
         {
             return Ok(value);
         }

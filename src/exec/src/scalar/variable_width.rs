@@ -1,46 +1,48 @@
 //! Evaluates native expressions of the types `text` and `numeric`. NULL and long values take the general path, which counts their memory.
 
-use super::{Call, Cell, Kind, Native, Node};
-use crate::routines::frame::UNCOUNTED_BYTES;
+use super::{Call, Input, Inputs, Kind, Native, Node};
 use arrow::array::AsArray;
 use datafusion::logical_expr::Operator;
 use quiver_base::numeric::{Numeric, Numerics, RESULT_SCALE_MAX};
 use std::borrow::Cow;
 
+/// The longest text that the evaluator computes. Its memory is not counted.
+pub const TEXT_BYTES_MAX: usize = 4 << 10;
+
 impl Native {
     /// The value, cast to `text`.
-    pub(super) fn text<'a>(&'a self, cells: &'a [Cell]) -> Option<Cow<'a, str>> {
+    pub fn text<'a>(&'a self, inputs: &'a dyn Inputs) -> Option<Cow<'a, str>> {
         let text: Cow<'a, str> = match &self.node {
             _ if matches!(self.kind, Kind::Int2 | Kind::Int4 | Kind::Int8) => {
-                self.integer(cells)?.to_string().into()
+                self.integer(inputs)?.to_string().into()
             }
-            _ if self.kind != Kind::Text => self.number(cells)?.to_string().into(),
+            _ if self.kind != Kind::Text => self.number(inputs)?.to_string().into(),
             Node::Text(text) => text.into(),
-            Node::Variable(slot) if let Cell::Text(text) = &cells[*slot] => text.into(),
-            Node::Call(Call::Text(call), arguments) => call(arguments, cells)?.into(),
-            Node::Cast(value) => value.text(cells)?,
+            Node::Variable(slot) if let Some(Input::Text(text)) = inputs.get(*slot) => text.into(),
+            Node::Call(Call::Text(call), arguments) => call(arguments, inputs)?.into(),
+            Node::Cast(value) => value.text(inputs)?,
             Node::Strict(Operator::StringConcat, both) => {
-                [both[0].text(cells)?, both[1].text(cells)?].concat().into()
+                [both[0].text(inputs)?, both[1].text(inputs)?].concat().into()
             }
-            _ => self.array(cells)?.as_string_opt::<i32>()?.iter().next()??.into(),
+            _ => self.array(inputs)?.as_string_opt::<i32>()?.iter().next()??.into(),
         };
-        (text.len() <= UNCOUNTED_BYTES).then_some(text)
+        (text.len() <= TEXT_BYTES_MAX).then_some(text)
     }
 
     /// The value of an integer or `numeric` expression.
-    pub(super) fn number(&self, cells: &[Cell]) -> Option<Numeric> {
+    pub fn number(&self, inputs: &dyn Inputs) -> Option<Numeric> {
         let Kind::Numeric(modifier) = self.kind else {
-            return Some(self.integer(cells)?.into());
+            return Some(self.integer(inputs)?.into());
         };
         let number = match &self.node {
             Node::Number(number) => number.clone(),
-            Node::Variable(slot) if let Cell::Numeric(_, number) = &cells[*slot] => number.clone(),
+            Node::Variable(slot) if let Some(Input::Number(number)) = inputs.get(*slot) => number.clone(),
             Node::Cast(value) => match modifier {
-                Some((precision, scale)) => value.number(cells)?.constrained(precision, scale).ok()?,
-                None => value.number(cells)?,
+                Some((precision, scale)) => value.number(inputs)?.constrained(precision, scale).ok()?,
+                None => value.number(inputs)?,
             },
             Node::Strict(operator, both) => {
-                let (left, right) = (both[0].number(cells)?, both[1].number(cells)?);
+                let (left, right) = (both[0].number(inputs)?, both[1].number(inputs)?);
                 match operator {
                     Operator::Plus => left.plus(&right),
                     Operator::Minus => left.minus(&right),
@@ -50,7 +52,7 @@ impl Native {
                     _ => return None,
                 }
             }
-            _ => Numerics::new(self.array(cells)?).ok()?.get(0)?,
+            _ => Numerics::new(self.array(inputs)?).ok()?.get(0)?,
         };
         matches!(number, Numeric::Small(_, ..=RESULT_SCALE_MAX)).then_some(number)
     }

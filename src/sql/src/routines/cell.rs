@@ -1,0 +1,102 @@
+//! The contents of PL/pgSQL's variables. Values of simple types are kept in the form that the scalar evaluator reads.
+
+use super::value::Value;
+use arrow::array::{ArrayRef, BooleanArray, Float64Array, Int16Array, Int32Array, Int64Array};
+use quiver_base::SqlType;
+use quiver_base::numeric::{Numeric, NumericBuilder};
+use quiver_exec::scalar::{Input, Inputs, Kind, Native, Scalar};
+use std::sync::{Arc, LazyLock};
+
+/// The content of a variable.
+#[derive(Clone, Debug)]
+pub(super) enum Cell {
+    /// A `record` before its first assignment.
+    Unassigned,
+    Array(Value),
+    /// A value within the range of its kind.
+    Native(Kind, Scalar),
+    /// A number within the range of its type.
+    Numeric(Arc<SqlType>, Numeric),
+    Text(String),
+}
+
+impl Cell {
+    /// The value of an expression as the content of a variable of some kind, unless it takes DataFusion to compute it.
+    #[inline]
+    pub(super) fn computed(expr: &Native, cells: &[Cell], to: Kind) -> Option<Cell> {
+        let inputs = &Cells(cells);
+        Some(match to {
+            Kind::Text => Cell::Text(expr.text(inputs)?.into_owned()),
+            Kind::Numeric(None) => Cell::Numeric(type_of(to).clone(), expr.number(inputs)?),
+            Kind::Numeric(modifier @ Some((precision, scale))) => Cell::Numeric(
+                Arc::new(SqlType::Numeric(modifier)),
+                expr.number(inputs)?.constrained(precision, scale).ok()?,
+            ),
+            _ => Cell::Native(to, expr.evaluate(inputs)?.cast(to)?),
+        })
+    }
+
+    pub(super) fn ty(&self) -> Option<&Arc<SqlType>> {
+        match self {
+            Cell::Unassigned => None,
+            Cell::Array(value) => Some(&value.ty),
+            Cell::Native(kind, _) => Some(type_of(*kind)),
+            Cell::Numeric(ty, _) => Some(ty),
+            Cell::Text(_) => Some(type_of(Kind::Text)),
+        }
+    }
+
+    pub(super) fn value(&self) -> Option<Value> {
+        let (kind, scalar) = match self {
+            Cell::Unassigned => return None,
+            Cell::Array(value) => return Some(value.clone()),
+            Cell::Native(kind, scalar) => (*kind, *scalar),
+            Cell::Text(text) => return Some(Value::text(Some(text))),
+            Cell::Numeric(ty, number) => {
+                let mut array = NumericBuilder::new(ty, 1);
+                array.push(number).ok()?;
+                return Some(Value { ty: ty.clone(), array: array.finish() });
+            }
+        };
+        let array: ArrayRef = match (scalar, kind) {
+            (Scalar::Null, _) => return Some(Value::null(type_of(kind))),
+            (Scalar::Bool(it), _) => Arc::new(BooleanArray::from(vec![it])),
+            (Scalar::Int(it), Kind::Int2) => Arc::new(Int16Array::from_value(it as i16, 1)),
+            (Scalar::Int(it), Kind::Int4) => Arc::new(Int32Array::from_value(it as i32, 1)),
+            (Scalar::Int(it), _) => Arc::new(Int64Array::from_value(it, 1)),
+            (Scalar::Float(it), _) => Arc::new(Float64Array::from_value(it, 1)),
+        };
+        Some(Value { ty: type_of(kind).clone(), array })
+    }
+}
+
+/// The variables of a call, by their slots.
+pub(super) struct Cells<'a>(pub(super) &'a [Cell]);
+
+impl Inputs for Cells<'_> {
+    fn get(&self, slot: usize) -> Option<Input<'_>> {
+        Some(match &self.0[slot] {
+            Cell::Unassigned => return None,
+            Cell::Array(value) => Input::Array(&value.ty, &value.array),
+            Cell::Native(kind, value) => Input::Scalar(*kind, *value),
+            Cell::Numeric(_, number) => Input::Number(number),
+            Cell::Text(text) => Input::Text(text),
+        })
+    }
+}
+
+/// The type of a kind, without its modifier.
+fn type_of(kind: Kind) -> &'static Arc<SqlType> {
+    use SqlType::{Bool, Float8, Int2, Int4, Int8, Numeric, Text};
+    static TYPES: LazyLock<[Arc<SqlType>; 7]> =
+        LazyLock::new(|| [Bool, Int2, Int4, Int8, Float8, Numeric(None), Text].map(Arc::new));
+    &TYPES[match kind {
+        Kind::Bool => 0,
+        Kind::Int2 => 1,
+        Kind::Int4 => 2,
+        Kind::Int8 => 3,
+        Kind::Float8 => 4,
+        Kind::Numeric(_) => 5,
+        Kind::Text => 6,
+    }]
+}
