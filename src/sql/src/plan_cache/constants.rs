@@ -475,9 +475,15 @@ fn finished<'a>(mut lifted: Lifted<'a>, query: &str, kept: usize) -> Option<Lift
 }
 
 fn is_vector(text: &str) -> bool {
-    let is_allowed = |byte: u8| matches!(byte, b'+'..=b'.' | b'0'..=b'9' | b'[' | b']' | b'e' | b'E' | b' ' | b'\t' | b'\n' | b'\r');
-    // Without an early exit, the compiler tests many bytes at once.
-    text.starts_with('[') && text.bytes().fold(true, |all, byte| all & is_allowed(byte))
+    // A table is several times as fast as comparisons, which matters for the 30 kB of a large vector.
+    const IS_ALLOWED: [bool; 256] = {
+        let (mut table, mut allowed) = ([false; 256], b"0123456789+,-.eE[] \t\n\r".as_slice());
+        while let [byte, rest @ ..] = allowed {
+            (table[*byte as usize], allowed) = (true, rest);
+        }
+        table
+    };
+    text.starts_with('[') && text.bytes().fold(true, |all, byte| all & IS_ALLOWED[usize::from(byte)])
 }
 
 #[cfg(test)]

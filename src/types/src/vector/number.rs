@@ -54,6 +54,10 @@ const EXTRA_BITS: u32 = f64::MANTISSA_DIGITS - f32::MANTISSA_DIGITS;
 fn plain_decimal(bytes: &[u8], start: usize) -> Option<(usize, f32)> {
     let mut digits = 0_u64;
     let mut read = |mut at: usize| {
+        while let Some(value) = bytes.get(at..).and_then(<[u8]>::first_chunk).and_then(eight_digits) {
+            digits = digits.checked_mul(100_000_000)?.checked_add(value)?;
+            at += 8;
+        }
         while let Some(digit) = bytes.get(at).filter(|byte| byte.is_ascii_digit()) {
             digits = digits.checked_mul(10)?.checked_add(u64::from(digit - b'0'))?;
             at += 1;
@@ -66,6 +70,19 @@ fn plain_decimal(bytes: &[u8], start: usize) -> Option<(usize, f32)> {
     // The quotient is within two units of its last place. That decides the rounding unless it lies halfway between two f32 values.
     let from_halfway = (wide.to_bits() % (1 << EXTRA_BITS)).abs_diff(1 << (EXTRA_BITS - 1));
     (from_halfway > 4).then_some((end, wide as f32))
+}
+
+/// The value of eight characters, if all are digits. They are processed together in one word.
+fn eight_digits(characters: &[u8; 8]) -> Option<u64> {
+    const EACH_BYTE: u64 = 0x0101_0101_0101_0101;
+    let word = u64::from_le_bytes(*characters) ^ (0x30 * EACH_BYTE);
+    // Adding 6 carries into the upper half of a byte that is greater than 9.
+    if (word | word.wrapping_add(6 * EACH_BYTE)) & (0xf0 * EACH_BYTE) != 0 {
+        return None;
+    }
+    let pairs = (word * 10 + (word >> 8)) & 0x00ff_00ff_00ff_00ff;
+    let fours = (pairs * 100 + (pairs >> 16)) & 0x0000_ffff_0000_ffff;
+    Some((fours & 0xffff) * 10_000 + (fours >> 32))
 }
 
 fn finished(end: usize, value: f32, nonzero: bool) -> Number {
