@@ -1,9 +1,13 @@
-//! Which statements a node that follows can answer by itself: those that read only what every node has. In doubt one is not among them: the leader
-//! answers everything, and a node that follows cannot write. So a look at the words will do.
+//! Decides which statements a follower answers itself: those that read only what every node has. The leader can answer any statement,
+//! so doubtful ones go there. Most statements are placed by their words, which keeps cached reads free of parsing. A query that
+//! contains a word such as `share` is parsed, because the word may be a name.
 
+use datafusion::sql::sqlparser::ast::{self, Visit, Visitor};
 use quiver_base::DatabaseId;
 use quiver_catalog::{Catalog, Routine};
 use quiver_functions::Properties;
+use quiver_parser::{Parsed, Statement, parse};
+use std::ops::ControlFlow;
 
 /// With these a statement begins that may be answered here.
 const BEGINNINGS: &[&str] = &[
@@ -30,29 +34,33 @@ const BEGINNINGS: &[&str] = &[
 const OF_SESSION: &[&str] =
     &["abort", "begin", "commit", "end", "release", "reset", "rollback", "savepoint", "set", "show", "start"];
 
-/// Statements with any of these keywords or names of relations write, lock, or read state that only the leader has.
-const OF_LEADER: &[&str] = &[
+/// As keywords, these words make a statement write, lock, or read state that only the leader has. They can also be names.
+const LEADER_KEYWORDS: &[&str] = &[
     "backups",
     "constraints",
     "delete",
     "insert",
     "into",
-    "is_called",
-    "last_value",
     "merge",
-    "pg_locks",
-    "pg_prepared_statements",
-    "pg_sequences",
-    "pg_subscription_rel",
     "prepared",
-    "quiver",
-    "read_parquet",
     "share",
     "truncate",
     "update",
 ];
 
-/// Whether a keyword, or the name of a view or a function, sends its statement to the leader.
+/// The relations, columns and functions with these names have state that only the leader knows.
+const OF_LEADER: &[&str] = &[
+    "is_called",
+    "last_value",
+    "pg_locks",
+    "pg_prepared_statements",
+    "pg_sequences",
+    "pg_subscription_rel",
+    "quiver",
+    "read_parquet",
+];
+
+/// Whether the name of a view or a function sends its statement to the leader.
 fn needs_leader(word: &str) -> bool {
     OF_LEADER.contains(&word) || word.starts_with("pg_stat") || Properties::named(word).needs_leader
 }
@@ -70,7 +78,7 @@ pub(super) enum Placement {
 
 /// Looks at all statements of a string.
 pub(super) fn placement(text: &str) -> Placement {
-    let (mut found, mut sets_isolation) = (Placement::Session, false);
+    let (mut found, mut sets_isolation, mut is_doubtful) = (Placement::Session, false, false);
     let (mut beginning, mut word) = (None, String::new());
     let mut tokens = Tokens(text).peekable();
     while let Some(token) = tokens.next() {
@@ -106,6 +114,10 @@ pub(super) fn placement(text: &str) -> Placement {
             // Each node verifies its own files.
             "quiver" if matches!(tokens.peek(), Some(Token::Word(it)) if it.eq_ignore_ascii_case("verify_objects")) =>
                 {}
+            word if LEADER_KEYWORDS.contains(&word) => match known {
+                "select" | "table" | "values" | "with" => is_doubtful = true,
+                _ => return Placement::Leader,
+            },
             word if needs_leader(word) => return Placement::Leader,
             _ => {}
         }
@@ -114,7 +126,31 @@ pub(super) fn placement(text: &str) -> Placement {
         Some((_, false)) => Placement::Leader,
         // It may take the one snapshot of a transaction that writes later.
         _ if sets_isolation && found == Placement::Reads => Placement::Leader,
+        _ if is_doubtful && !parse(text).is_ok_and(|all| all.iter().all(only_reads)) => Placement::Leader,
         _ => found,
+    }
+}
+
+/// Whether a statement is a query that neither writes nor locks rows, or concerns only the session.
+fn only_reads(parsed: &Parsed) -> bool {
+    struct Effects;
+    impl Visitor for Effects {
+        type Break = ();
+
+        fn pre_visit_query(&mut self, query: &ast::Query) -> ControlFlow<()> {
+            if query.locks.is_empty() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        }
+
+        fn pre_visit_statement(&mut self, _: &ast::Statement) -> ControlFlow<()> {
+            ControlFlow::Break(())
+        }
+    }
+    match &parsed.statement {
+        Statement::Empty | Statement::Session(_) => true,
+        Statement::Plannable(tree) => {
+            matches!(&**tree, ast::Statement::Query(query) if query.visit(&mut Effects).is_continue())
+        }
+        _ => false,
     }
 }
 
@@ -242,6 +278,7 @@ mod tests {
             "select 'it''s an update'",
             "select $$ update $$, $a$ it's $$ nextval $a$ from t where id = $1 and n = $2",
             "begin; select 1; commit",
+            "select share, t.update, 1 as delete from backups t where constraints > 0",
             "copy (select a from t) to stdout",
             "EXPLAIN ANALYZE SELECT 1",
             "",
