@@ -27,6 +27,7 @@ mod archive;
 mod copier;
 mod destination;
 mod entry_checksum;
+mod imports;
 mod monitor;
 mod piece;
 mod place;

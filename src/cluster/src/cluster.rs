@@ -146,6 +146,7 @@ pub struct Cluster {
     /// The backup that is being made.
     pub(crate) backup: Mutex<Option<Arc<BackupProgress>>>,
     pub(crate) archiver: Archiver,
+    pub(crate) bypass: Arc<crate::bypass::Bypass>,
     pub(crate) cuts: Cuts,
     pub(crate) history: history::History,
     /// Not set if the objects are in the data folder.
@@ -222,6 +223,7 @@ impl Cluster {
             nodes: opened.nodes,
             backup: Mutex::default(),
             archiver: Archiver::default(),
+            bypass: Arc::default(),
             cuts: Cuts::default(),
             history: history::History::default(),
             bucket: Default::default(),

@@ -33,6 +33,10 @@ pub struct NodesConfig {
     pub rpc: RpcConfig,
     /// Nodes of a cluster that a new data folder is to join. The first one is where a cluster begins that nobody has yet.
     pub join: Vec<String>,
+    /// Whether it is a streaming node, which serves clients and never becomes a voter.
+    pub is_streaming: bool,
+    /// The size of a write from which this node withholds its vectors from the leader; `None`: it never does.
+    pub bypass_bytes_min: Option<usize>,
 }
 
 /// A client's connection that another node has passed on.
@@ -68,6 +72,8 @@ pub(crate) enum Purpose {
     Scan = 9,
     /// The metrics of the node that is called. Earlier releases hang up.
     Metrics = 10,
+    /// The leader's requests for the vectors that the called node has withheld.
+    Bypass = 12,
 }
 
 /// How long a node counts as there after its last report.
@@ -196,6 +202,11 @@ impl Nodes {
         let reports = self.reports.lock();
         let report = reports.get(&node).filter(|(at, _)| at.elapsed() < SILENCE_MAX);
         report.map(|(_, report)| report.address.clone())
+    }
+
+    /// Whether a node has reported that it is a streaming node.
+    pub(crate) fn is_streaming(&self, node: NodeId) -> bool {
+        self.reports.lock().get(&node).is_some_and(|(_, report)| report.is_streaming)
     }
 
     /// Whether a node refuses rows for want of room, as far as it has said so. One of version 0.1.0 keeps nothing back, and ends when its disk is full.

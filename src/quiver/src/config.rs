@@ -16,7 +16,7 @@ use std::time::Duration;
 #[derive(Clone, Debug, Default, Args, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub(crate) struct Options {
-    /// What this node does; query and data nodes have no state, and need --rpc, --join and --object-store [default: replica]
+    /// What this node does; streaming, query and data nodes need --rpc, --join and --object-store [default: replica]
     #[arg(long, env = "QUIVER_ROLE", value_name = "ROLE")]
     role: Option<Role>,
     /// Where the log, the catalog and (by default) segments are kept [default: ./quiver-data]
@@ -131,6 +131,10 @@ pub(crate) struct Options {
     /// Unflushed bytes of one shard past which it is written as a segment; less where rows come slowly and have a vector index [default: 64MB]
     #[arg(long, env = "QUIVER_MEMTABLE_SIZE", value_name = "SIZE")]
     memtable_size: Option<String>,
+    /// The size of COPY data or of an INSERT's parameters from which a node that is not the leader uploads the vectors to the object
+    /// store itself; "off" sends all rows through the leader [default: 1MB]
+    #[arg(long, env = "QUIVER_BYPASS_SIZE", value_name = "SIZE")]
+    bypass_size: Option<String>,
     /// The size of a segment's vectors in a remote object store from which an ivfflat search reads parts of them instead of fetching
     /// them into the cache [default: 2GB]
     #[arg(long, env = "QUIVER_COLD_SIZE", value_name = "SIZE")]
@@ -162,6 +166,8 @@ pub(crate) struct Options {
 enum Role {
     /// Has the log and serves clients
     Replica,
+    /// Serves clients and uploads their large writes, but never votes
+    Streaming,
     /// Searches segments for the replicas
     Query,
     /// Merges segments and builds their indexes for the leader
@@ -228,9 +234,15 @@ impl Config {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let rpc_tls =
             [given.rpc_cert.or(file.rpc_cert), given.rpc_key.or(file.rpc_key), given.rpc_ca.or(file.rpc_ca)];
+        let role = given.role.or(file.role);
+        let is_streaming = matches!(role, Some(Role::Streaming));
+        let bypass_bytes_min = match given.bypass_size.or(file.bypass_size).as_deref() {
+            Some("off") => None,
+            text => Some(parse_size("bypass-size", text.unwrap_or("1MB"))?),
+        };
         let config = Config {
-            worker_role: match given.role.or(file.role) {
-                None | Some(Role::Replica) => None,
+            worker_role: match role {
+                None | Some(Role::Replica | Role::Streaming) => None,
                 Some(Role::Query) => Some(WorkerRole::Query),
                 Some(Role::Data) => Some(WorkerRole::Data),
             },
@@ -241,7 +253,8 @@ impl Config {
             http: given.http.or(file.http).unwrap_or(SocketAddr::from(([127, 0, 0, 1], 8433))),
             console: given.console.or(file.console).unwrap_or(true),
             console_hosts: given.console_hosts.or(file.console_hosts).unwrap_or_default(),
-            nodes: nodes(given.rpc.or(file.rpc), given.join.or(file.join), rpc_tls)?,
+            nodes: nodes(given.rpc.or(file.rpc), given.join.or(file.join), rpc_tls)?
+                .map(|(rpc, join)| NodesConfig { rpc, join, is_streaming, bypass_bytes_min }),
             object_store: given.object_store.or(file.object_store),
             durability: match given.durability.or(file.durability) {
                 None | Some(DurabilityOption::Disk) => Durability::Disk,
@@ -283,6 +296,9 @@ impl Config {
             log_format: given.log_format.or(file.log_format).unwrap_or_default(),
         };
         config.validate()?;
+        if is_streaming {
+            config.check_streaming()?;
+        }
         Ok(config)
     }
 
@@ -304,6 +320,11 @@ impl Config {
         at_least("memory-limit", self.memory_limit_bytes, 64 << 20)?;
         at_least("spill-limit", self.spill_limit_bytes, 1 << 10)?;
         at_least("memtable-size", self.memtable_bytes, 64 << 10)?;
+        let bypass_bytes = self.nodes.as_ref().and_then(|nodes| nodes.bypass_bytes_min);
+        bypass_bytes.map_or(Ok(()), |bytes| {
+            at_least("bypass-size", bytes, 64 << 10)?;
+            if bytes > 64 << 20 { Err(config_error("bypass-size must be at most 64MB")) } else { Ok(()) }
+        })?;
         at_least("cache-size", self.cache_bytes as usize, 1 << 20)?;
         at_least("max-connections", self.max_connections, 1)?;
         // As PostgreSQL's longest value.
@@ -314,6 +335,18 @@ impl Config {
         up_to_gigabyte("message-size", self.message_bytes)?;
         up_to_gigabyte("row-size", self.row_bytes)?;
         at_least("background-threads", self.background_threads, 1)
+    }
+
+    fn check_streaming(&self) -> Result<()> {
+        let nodes = self.nodes.as_ref().filter(|nodes| !nodes.join.is_empty() && self.object_store.is_some());
+        let nodes = nodes.ok_or_else(|| {
+            config_error("role \"streaming\" requires rpc, join and object-store to be set")
+        })?;
+        // The first address is where a new cluster begins.
+        if nodes.join[0] == nodes.rpc.address {
+            return Err(config_error("the first address of join must be a replica, not this streaming node"));
+        }
+        Ok(())
     }
 }
 
@@ -349,7 +382,7 @@ fn nodes(
     rpc: Option<String>,
     join: Option<Vec<String>>,
     tls: [Option<PathBuf>; 3],
-) -> Result<Option<NodesConfig>> {
+) -> Result<Option<(RpcConfig, Vec<String>)>> {
     let tls = match tls {
         [Some(cert), Some(key), Some(ca)] => Some(TlsConfig { cert, key, ca }),
         [None, None, None] => None,
@@ -362,7 +395,7 @@ fn nodes(
         return Err(config_error("join must list at least one node address"));
     }
     match rpc {
-        Some(address) => Ok(Some(NodesConfig { rpc: RpcConfig { address, tls }, join })),
+        Some(address) => Ok(Some((RpcConfig { address, tls }, join))),
         None if join.is_empty() && tls.is_none() => Ok(None),
         None => Err(config_error(
             "rpc must be set with join or the rpc certificates, so that other nodes can reach this node",

@@ -1,6 +1,7 @@
 //! COPY between tables and the client or the server's files, in PostgreSQL's text, CSV and binary formats and in those of `quiver_files`.
 
 mod binary;
+mod bypass;
 mod csv;
 mod export;
 mod file_options;
@@ -15,6 +16,7 @@ mod writer;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use bypass::{CopyRewriter, Rewritten};
 pub(crate) use sink::CopyIn;
 
 use crate::dml::target_columns;

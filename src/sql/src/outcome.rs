@@ -5,9 +5,12 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use quiver_analyzer::context::StatementContext;
-use quiver_base::Result;
+use quiver_base::{Error, Result};
+use quiver_cluster::Parcel;
 use quiver_exec::Rows;
 use quiver_wire::backend::CopyFormat;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
 
 /// What executing a statement gave.
 pub(crate) enum Outcome {
@@ -39,12 +42,49 @@ pub(crate) struct CopyChunk {
     pub rows: u64,
 }
 
+/// What a gateway has to know to withhold the vectors of a COPY.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct CopyShape {
+    pub is_binary: bool,
+    pub is_csv: bool,
+    pub has_header: bool,
+    pub delimiter: u8,
+    pub quote: u8,
+    pub escape: u8,
+    pub null: String,
+    /// One for each field of a row.
+    pub columns: Vec<CopyColumn>,
+    /// The size of a parcel whose placeholders the leader's session can afford.
+    pub parcel_bytes: usize,
+}
+
+/// What a gateway does with a field of a COPY: it forwards it, or withholds a value of this type and dimension.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) enum CopyColumn {
+    Forwarded,
+    Vector(u16),
+    Halfvec(u16),
+}
+
 /// Takes the data of COPY … FROM STDIN.
 pub(crate) trait CopySink: Send {
     /// What to tell the client.
     fn format(&self) -> CopyFormat;
     /// Takes more bytes; their borders mean nothing. Writes full batches as it goes, so that what it holds stays bounded.
     fn data<'a>(&'a mut self, ctx: &'a mut StatementContext<'_>, bytes: Bytes) -> BoxFuture<'a, Result<()>>;
+    /// Prepares for data whose vectors a gateway withholds, if the COPY allows that.
+    fn allow_bypass(&mut self, _ctx: &StatementContext<'_>) -> Option<CopyShape> {
+        None
+    }
+    /// Writes whole rows whose vectors are in a parcel. All parcels come before any other data.
+    fn withheld<'a>(
+        &'a mut self,
+        _ctx: &'a mut StatementContext<'_>,
+        _parcel: Arc<Parcel>,
+        _rows: Bytes,
+    ) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async { Err(Error::internal("this COPY takes no withheld vectors")) })
+    }
     /// The end: writes what is left and returns how many rows came in.
     fn finish<'a>(self: Box<Self>, ctx: &'a mut StatementContext<'_>) -> BoxFuture<'a, Result<u64>>;
 }

@@ -3,6 +3,7 @@
 
 mod admission;
 mod busy_poll;
+mod bypass;
 mod carried;
 mod constraints;
 mod control;
@@ -109,6 +110,8 @@ pub(crate) struct Session {
     tracking: Tracking,
     /// On a node that follows, until it leads.
     follower: Option<Follower>,
+    /// On the leader, the node that the client has reached, if that may withhold vectors.
+    gateway: Option<Arc<quiver_cluster::GatewayLink>>,
     /// What it has read or written: nothing older is read from then on.
     seen: Cut,
     /// Whatever its level, the statement has to ask the leader anew.
@@ -157,6 +160,7 @@ impl Session {
             running: None,
             tracking: Tracking::default(),
             follower,
+            gateway: None,
             seen: Cut::default(),
             reads_newest: false,
             executing: None,

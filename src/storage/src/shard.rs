@@ -330,19 +330,23 @@ impl Shard {
     }
 
     /// As [`Shard::run_job`], but `work` has another process do a job over segments. Until it returns, neither the job's inputs nor the objects
-    /// that it writes are deleted.
+    /// that it writes are deleted. Its key files are brought into the cache, and its other objects too if this node `searches` the table.
     pub fn run_job_elsewhere(
         &self,
         job: &Job,
         oldest_read_ts: Timestamp,
         control: &JobControl,
+        searches: bool,
         work: impl FnOnce(JobInputs) -> Result<Publish>,
     ) -> Result<Publish> {
         self.with_job(job, oldest_read_ts, control, |version, as_of| {
             let (publish, objects) = (work(JobInputs::of(job, version, as_of)?)?, &self.env.objects);
             publish.objects().into_iter().try_for_each(|object| objects.fetch_missing(object))?;
             // A job that runs here leaves its objects in the cache. Writers look keys up in them, and must not wait for the store.
-            self.prefetch(publish.objects().into_iter())?;
+            match searches {
+                true => self.prefetch(publish.objects().into_iter())?,
+                false => self.prefetch(publish.key_objects())?,
+            }
             Ok(publish)
         })
     }

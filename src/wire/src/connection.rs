@@ -314,7 +314,9 @@ impl Input {
     /// How long the message is that begins here, its head included.
     fn message_bytes(&self) -> Result<usize> {
         let ty = self.buffer[0];
-        if !(frontend::is_known(ty) || self.is_forwarded && ty == frontend::CARRIED) {
+        if !(frontend::is_known(ty)
+            || self.is_forwarded && matches!(ty, frontend::CARRIED | frontend::BYPASS))
+        {
             return Err(violation(format!("invalid frontend message type {ty}")));
         }
         let limit =

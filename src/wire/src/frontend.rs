@@ -37,6 +37,8 @@ pub enum Message {
     Password(Secret<Bytes>),
     /// Of another node, and of no client: the session goes on here. See `session::carried`.
     TakeOver(Bytes),
+    /// Of another node, and of no client: a note about withheld vectors. See `session::bypass`.
+    Bypass(Bytes),
     /// F: the function call protocol, which is refused.
     FunctionCall,
     /// Any: read whole, so that what follows can be read, but what is inside is wrong.
@@ -68,10 +70,12 @@ pub struct Bind {
 
 /// The type of what nodes tell each other about a session. No client may send it.
 pub const CARRIED: u8 = b'@';
+/// The type of what nodes tell each other about withheld vectors. No client may send it.
+pub const BYPASS: u8 = b'%';
 
 /// Types whose messages are long; the others are refused past [`SHORT_BYTES_MAX`], as in PostgreSQL.
 pub(crate) fn may_be_long(ty: u8) -> bool {
-    matches!(ty, b'Q' | b'P' | b'B' | b'd' | b'F' | b'f' | CARRIED)
+    matches!(ty, b'Q' | b'P' | b'B' | b'd' | b'F' | b'f' | CARRIED | BYPASS)
 }
 
 /// Types that exist.
@@ -109,6 +113,7 @@ pub(crate) fn decode(ty: u8, body: Bytes, encoding: Option<&'static Encoding>) -
         b'p' => return Ok(Message::Password(Secret::new(body.bytes))),
         b'F' => return Ok(Message::FunctionCall),
         CARRIED => return Ok(Message::TakeOver(body.bytes)),
+        BYPASS => return Ok(Message::Bypass(body.bytes)),
         _ => return Err(violation(format!("invalid frontend message type {ty}"))),
     };
     if body.bytes.has_remaining() { Err(violation("invalid message format")) } else { Ok(message) }

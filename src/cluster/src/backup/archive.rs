@@ -4,6 +4,7 @@
 use super::copier::{Batch, ObjectCopier};
 use super::destination::{check_destination, url_of};
 use super::entry_checksum::EntryChecksum;
+use super::imports::copy_unlogged_rows;
 use super::monitor::{ArchiveMonitor, ArchiveStatus};
 use super::now_micros;
 use super::piece::{LogPiece, Positions, Records, read_piece, write_piece};
@@ -16,7 +17,7 @@ use parking_lot::Mutex;
 use quiver_base::{Error, GroupId, LogIndex, Result, SqlState};
 use quiver_raft::{RaftNode, SET_BACK_MIN};
 use quiver_storage::objects::{Hold, redact_url};
-use quiver_storage::{ObjectRef, Publish};
+use quiver_storage::{ObjectRef, Objects, Publish};
 use std::collections::HashSet;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
@@ -48,6 +49,8 @@ pub(crate) struct Archiver {
 #[derive(Debug)]
 struct ArchivedLog {
     place: BackupStore,
+    /// The cluster's own objects.
+    source: Arc<Objects>,
     /// The backup with which it began.
     chain: String,
     copier: ObjectCopier,
@@ -196,7 +199,7 @@ impl ArchivedLog {
     async fn open(cluster: &Arc<Cluster>, place: &str) -> Result<ArchivedLog> {
         let (url, id, scratch) = (url_of(place)?, cluster.id(), cluster.backup_scratch().join("archive"));
         let (disk, data_dir) = (cluster.disk.clone(), cluster.config.data_dir.clone());
-        let hold = cluster.objects().hold();
+        let (source, hold) = (cluster.objects(), cluster.objects().hold());
         let term = cluster.meta.leader_term()?.0;
         let raft = cluster.proposer.raft()?;
         let (opened, found) = on_thread(&BackupProgress::of_session(0), move |_| {
@@ -205,7 +208,9 @@ impl ArchivedLog {
             let end = find_end(&place)?;
             let is_own = |end: &ArchiveEnd| end.last_entries.iter().all(|entry| entry.may_be_in(&raft));
             match end.filter(|end| reaches(&raft, &end.ends) && is_own(end)) {
-                Some(end) if !has_import_after(&raft, &end.ends)? => Ok((place, Some(end))),
+                Some(end) if can_archive_after(&raft, &end.ends, &source, &place.objects)? => {
+                    Ok((place, Some(end)))
+                }
                 _ => Ok((place, None)),
             }
         })
@@ -241,6 +246,7 @@ impl ArchivedLog {
             Cursor { backup: end.backup, last, ends: end.ends, unsent: None, published, hold, log_bytes: 0 };
         Ok(ArchivedLog {
             place: opened,
+            source: cluster.objects(),
             chain: end.chain,
             copier,
             monitor: monitor.clone(),
@@ -299,10 +305,9 @@ impl ArchivedLog {
                 None => {
                     let mut ends = cursor.ends.clone();
                     let records = read(raft, &mut ends, positions)?;
-                    if has_import(&records) {
-                        return Err(gap(
-                            "rows were bulk-loaded under a leader that was not archiving".to_owned()
-                        ));
+                    let sent = |bytes: u64| self.monitor.note_sent(bytes);
+                    if !copy_unlogged_rows(&records, &self.source, &self.place.objects, &sent)? {
+                        return Err(gap("bulk-loaded rows can no longer be archived".to_owned()));
                     }
                     cursor.published.extend(published_by(&records)?);
                     let bytes = write_piece(&records, &self.copier.watermark());
@@ -450,27 +455,25 @@ fn reaches(raft: &RaftNode, ends: &Positions) -> bool {
     })
 }
 
-/// Whether the log of this node has an import after these entries.
-fn has_import_after(raft: &RaftNode, ends: &Positions) -> Result<bool> {
+/// Whether the archive can get all rows that have bypassed this node's log after these entries.
+fn can_archive_after(
+    raft: &RaftNode,
+    ends: &Positions,
+    source: &Objects,
+    archive: &Arc<Objects>,
+) -> Result<bool> {
     let applied: Vec<(GroupId, LogIndex)> =
         ends.keys().map(|group| (*group, raft.applied_index(*group).unwrap_or_default())).collect();
     let mut ends = ends.clone();
     loop {
         let records = read(raft, &mut ends, &applied)?;
-        if has_import(&records) {
-            return Ok(true);
-        }
-        if records.iter().all(|(.., records)| records.is_empty()) {
+        if !copy_unlogged_rows(&records, source, archive, &|_| ())? {
             return Ok(false);
         }
+        if records.iter().all(|(.., records)| records.is_empty()) {
+            return Ok(true);
+        }
     }
-}
-
-/// Whether an entry publishes rows that were never in the log. It must not be archived, because a restore may leave a publish out.
-fn has_import(records: &Records) -> bool {
-    let mut entries =
-        records.iter().flat_map(|(.., records)| records).filter_map(|record| record.data.as_ref());
-    entries.any(|data| matches!(Command::decode(data), Ok(Command { kind: Kind::Publish, staged: true, .. })))
 }
 
 fn hold_log(raft: &RaftNode, ends: &Positions) {

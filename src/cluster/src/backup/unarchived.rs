@@ -1,9 +1,10 @@
 //! Replays a data group's log without the publishes whose objects had not reached the archive.
 //!
 //! A publish only moves rows that the log has already into other files. Without it the rows stay where they were, as if the job had not finished, and
-//! later publishes that build on it are stale and change nothing.
+//! later publishes that build on it are stale and change nothing. The publish of an [upload](super::imports) is never left out.
 
 use super::archive::objects_of_entry;
+use super::imports::unlogged_rows;
 use super::piece::Positions;
 use crate::intercepted::intercept;
 use parking_lot::Mutex;
@@ -51,6 +52,7 @@ impl Unarchived {
             return Ok(false);
         }
         self.check()?;
-        Ok(!self.archive.absent_among(&objects_of_entry(entry.data)?)?.is_empty())
+        Ok(unlogged_rows(entry.data).is_none()
+            && !self.archive.absent_among(&objects_of_entry(entry.data)?)?.is_empty())
     }
 }

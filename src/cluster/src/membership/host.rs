@@ -73,6 +73,9 @@ impl NodeHost {
                 {
                     cluster.usage().scanned(oid, scans);
                 }
+                if report.is_streaming {
+                    report.missing_objects = 0;
+                }
                 let mut reports = self.nodes.reports.lock();
                 if let Some((at, known)) = reports.get(&hello.node)
                     && known.address != report.address
@@ -216,6 +219,10 @@ impl Host for NodeHost {
                     Cluster::hear_worker(Arc::downgrade(&self.cluster()?), &self.nodes, &hello, stream).await
                 }
                 purpose if purpose == Purpose::Job as u8 => self.cluster()?.serve_job(stream).await,
+                purpose if purpose == Purpose::Bypass as u8 => {
+                    let cluster = Arc::downgrade(&self.cluster()?);
+                    Cluster::serve_bypass(cluster, stream).await
+                }
                 purpose if purpose == Purpose::Metrics as u8 => {
                     let metrics = self.cluster()?.metrics();
                     write(&mut stream, &metrics).await

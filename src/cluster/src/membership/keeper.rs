@@ -1,5 +1,5 @@
 //! Who belongs to the cluster: the list of nodes in the meta group's state says it, and the leader makes the replicas of all groups agree with
-//! that list, step by step and again after every crash. A node learns first and votes once it has caught up.
+//! that list, step by step and again after every crash. A node learns first and votes once it has caught up, unless it is a streaming node.
 
 use crate::Cluster;
 use crate::command::{Command, Kind};
@@ -240,6 +240,7 @@ impl Cluster {
         // An even number of votes bears no more losses than the odd one below it, and two less than one: a single new node waits for another.
         let ready = members.present().filter(|(node, member)| {
             statuses.iter().any(|status| status.learners.contains(&member.replica))
+                && !nodes.is_streaming(*node)
                 && statuses.iter().all(|status| nodes.has_caught_up(*node, status.group, status.commit))
         });
         let is_even = |status: &Status| status.voters.len().is_multiple_of(2);
@@ -268,7 +269,7 @@ impl Cluster {
             let votes_on_data = data.iter().all(|status| votes(status, replica));
             let learns = data.iter().chain(Some(meta).filter(|_| votes_on_data));
             for status in learns.filter(|status| status.learners.contains(&replica)) {
-                if !nodes.has_caught_up(node, status.group, status.commit) {
+                if !nodes.has_caught_up(node, status.group, status.commit) || nodes.is_streaming(node) {
                     continue;
                 }
                 match raft.promote(status.group, replica).await {

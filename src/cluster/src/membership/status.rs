@@ -27,7 +27,7 @@ pub struct NodeStatus {
     pub number: Option<u64>,
     /// Where other nodes call it.
     pub address: String,
-    /// `leader`, `voter`, `learner`, or `leaving` until no group has it any more; `query` or `data` for a node without state.
+    /// `leader`, `voter`, `learner`, `streaming`, or `leaving` until no group has it any more; `query` or `data` for a node without state.
     pub role: &'static str,
     /// It has been heard of lately.
     pub is_alive: bool,
@@ -102,7 +102,13 @@ impl Cluster {
             jobs: Some(self.workers.executor.jobs_done()),
             scans: Vec::new(),
             clock: None,
+            is_streaming: self.is_streaming(),
         }
+    }
+
+    /// Whether this node was started as a streaming node.
+    pub(crate) fn is_streaming(&self) -> bool {
+        self.config.nodes.as_ref().is_some_and(|nodes| nodes.is_streaming)
     }
 
     /// Tells the leader of this node, on one connection as long as that node leads. `line` is that connection.
@@ -117,7 +123,9 @@ impl Cluster {
             *line = Some((leader, nodes.call(leader, Purpose::Ask, Vec::new()).await?));
         }
         let Some((_, stream)) = line else { return Ok(()) };
-        let report = Report { scans: self.usage().take_scans(), clock: Some(clock_ms()), ..report };
+        let missing_objects = report.missing_objects.max(report.is_streaming.into());
+        let report =
+            Report { scans: self.usage().take_scans(), clock: Some(clock_ms()), missing_objects, ..report };
         match ask_on(stream, &Question::Report(report)).await? {
             Answer::Never(why) => {
                 nodes.note_refusal(&Error::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, why));
@@ -223,6 +231,8 @@ impl Cluster {
                     "voter"
                 } else if member.removed {
                     "leaving"
+                } else if report.is_some_and(|(_, report)| report.is_streaming) {
+                    "streaming"
                 } else {
                     "learner"
                 },

@@ -97,6 +97,7 @@ impl Cluster {
         self.collect_replication(&mut metrics);
         self.collect_maintenance(&mut metrics);
         self.collect_backups(&mut metrics);
+        self.bypass.collect(&mut metrics);
         self.usage().recall.collect(&mut metrics);
         if self.archive().is_some() {
             let status = self.archive_status();

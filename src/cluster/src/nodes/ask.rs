@@ -96,6 +96,9 @@ pub(crate) struct Report {
     /// The sender's time in milliseconds since 1970.
     #[serde(default)]
     pub(crate) clock: Option<i64>,
+    /// It is to stay a learner. It also claims to miss an object, so that a leader of an earlier release does not promote it either.
+    #[serde(default)]
+    pub(crate) is_streaming: bool,
 }
 
 /// What it hears.

@@ -58,6 +58,9 @@ impl Txn {
     }
 
     async fn commit_all(&mut self) -> Result<()> {
+        if self.has_placeholders {
+            return Err(Error::internal("a transaction has rows without their vectors"));
+        }
         self.check_deferred_keys(|_, _| true)?;
         self.check_mapped_rows()?;
         let temporary = self.take_temporary_changes()?;
@@ -190,7 +193,9 @@ impl Txn {
     /// one row for a key, so rows also stay while a deferrable key has duplicates.
     pub(super) async fn stage_if_large(&mut self) -> Result<()> {
         let can_be_staged = self.savepoints.is_empty() && self.duplicates.is_empty();
-        if can_be_staged && self.is_buffer_large() && !Box::pin(self.write_early()).await? {
+        if self.has_placeholders
+            || can_be_staged && self.is_buffer_large() && !Box::pin(self.write_early()).await?
+        {
             self.stage().await?;
         }
         self.map_if_large(can_be_staged);
@@ -213,6 +218,10 @@ impl Txn {
         let mut entries = Vec::new();
         let mut writes = self.buffer.to_writes()?;
         let imported = self.take_imported(&mut writes);
+        let bypassed = match self.has_placeholders {
+            true => Some(Box::pin(self.take_bypassed(&mut writes)).await?),
+            false => None,
+        };
         for (shard, write) in writes {
             for piece in split_write(write, ENTRY_BYTES) {
                 entries.push(self.stage_entry(txn, term, shard.0, piece));
@@ -223,6 +232,10 @@ impl Txn {
             outcome.into_result()?;
         }
         self.stage_segments(txn, term, imported).await?;
+        if let Some(bypassed) = bypassed {
+            Box::pin(self.stage_bypassed(txn, term, bypassed)).await?;
+        }
+        self.has_placeholders = false;
         self.buffer.set_flushed();
         self.own_keys.set_flushed();
         self.release_buffer_memory();

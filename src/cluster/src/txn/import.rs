@@ -47,11 +47,17 @@ pub(super) struct Imported {
 }
 
 /// A segment that has not been proposed. It becomes garbage if the statement fails or is cancelled before that.
-struct Unproposed {
+pub(super) struct Unproposed {
     group: Arc<DataGroup>,
     shard: Arc<Shard>,
     publish: Publish,
     may_be_in_log: bool,
+}
+
+impl Unproposed {
+    pub(super) fn new(group: Arc<DataGroup>, shard: Arc<Shard>, publish: Publish) -> Unproposed {
+        Unproposed { group, shard, publish, may_be_in_log: false }
+    }
 }
 
 impl Drop for Unproposed {
@@ -96,12 +102,7 @@ impl EarlySegment {
                 group.changes.note(shard.id());
             }
             // A segment that nobody waits for is dropped here, which abandons it.
-            drop(sender.send(publish.map(|publish| Unproposed {
-                group,
-                shard,
-                publish,
-                may_be_in_log: false,
-            })));
+            drop(sender.send(publish.map(|publish| Unproposed::new(group, shard, publish))));
         };
         Some((segment, write))
     }
@@ -115,6 +116,19 @@ impl Drop for EarlySegment {
     fn drop(&mut self) {
         self.cancel.store(true, Ordering::Relaxed);
     }
+}
+
+/// Takes all inserted rows but the last one out of a write. `None` if it inserts nothing.
+pub(super) fn take_all_but_last_row(write: &mut ShardWrite) -> Option<Vec<Arc<RowBatch>>> {
+    let last = write.inserts.pop()?;
+    let part = |start: usize, rows: usize| {
+        let row_ids = last.row_ids[start..start + rows].to_vec();
+        Arc::new(RowBatch { batch: last.batch.slice(start, rows), row_ids })
+    };
+    let before = last.row_ids.len() - 1;
+    let mut inserts = std::mem::replace(&mut write.inserts, vec![part(before, 1)]);
+    inserts.extend((before > 0).then(|| part(0, before)));
+    Some(inserts)
 }
 
 impl Txn {
@@ -189,14 +203,7 @@ impl Txn {
                 return None;
             }
             let layout = self.layout(self.catalog.owner_of(*shard)?.1);
-            let last = write.inserts.pop()?;
-            let part = |start: usize, rows: usize| {
-                let row_ids = last.row_ids[start..start + rows].to_vec();
-                Arc::new(RowBatch { batch: last.batch.slice(start, rows), row_ids })
-            };
-            let before = last.row_ids.len() - 1;
-            let mut inserts = std::mem::replace(&mut write.inserts, vec![part(before, 1)]);
-            inserts.extend((before > 0).then(|| part(0, before)));
+            let inserts = take_all_but_last_row(write)?;
             Some(Arc::new(Imported {
                 shard: *shard,
                 layout,
@@ -282,7 +289,7 @@ impl Txn {
             let (group, rows) = (self.group.clone(), imported.clone());
             let write = move || {
                 let publish = shard.import(txn, &rows.write, &rows.layout, &control)?;
-                Ok(Unproposed { group, shard, publish, may_be_in_log: false })
+                Ok(Unproposed::new(group, shard, publish))
             };
             // A second thread would make the simulation depend on the system's scheduler.
             let segment = if cfg!(test) { write() } else { blocking(write).await }?;
@@ -294,8 +301,13 @@ impl Txn {
     }
 
     /// Returns false if another spill of the transaction was published first.
-    async fn publish_segment(&self, term: Term, mut segment: Unproposed) -> Result<bool> {
+    async fn publish_segment(&self, term: Term, segment: Unproposed) -> Result<bool> {
         self.cluster.record_before_publish(&interrupt_flag().unwrap_or_default()).await?;
+        self.propose_segment(term, segment).await
+    }
+
+    /// As [`Txn::publish_segment`], for a caller that has renewed the history record.
+    pub(super) async fn propose_segment(&self, term: Term, mut segment: Unproposed) -> Result<bool> {
         let blobs = vec![(segment.shard.id().0, Bytes::from(segment.publish.encode()))];
         let command = Command { blobs, staged: true, ..Command::new(Kind::Publish, TxnId(0)) };
         segment.may_be_in_log = true;

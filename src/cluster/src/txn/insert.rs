@@ -3,6 +3,7 @@
 use super::refused_row::RefusedRow;
 use super::{ConflictMode, InsertOutcome, Prior, RowRef, Txn};
 use crate::Locked;
+use crate::bypass::placeholder_bytes;
 use crate::keys::{KeyValues, as_shown, columns, duplicate_key, is_routed_by, shard_positions};
 use crate::locks::{Mode, Resource};
 use crate::txn::read::SnapshotSource;
@@ -153,7 +154,8 @@ impl Txn {
     ) -> Result<InsertOutcome> {
         self.begin_write(table).await?;
         self.cluster.admit_rows(batch_bytes(batch))?;
-        let incoming = Arc::new(Incoming::new(self, table, batch)?);
+        let filled = self.filled_unless_bypassed(batch).await?;
+        let incoming = Arc::new(Incoming::new(self, table, filled.as_ref().unwrap_or(batch))?);
         let verdict = self.check_keys(table, &incoming, &mode).await?;
         let inserted = self.add(&incoming, &verdict.accepted)?;
         self.note_inserted(table, &incoming.batch, &verdict.accepted, &verdict.conflicts)?;
@@ -190,7 +192,8 @@ impl Txn {
         if rows.len() != new_rows.num_rows() {
             return Err(Error::internal("an update must bring one new row for each old one"));
         }
-        let incoming = Arc::new(Incoming::new(self, table, new_rows)?);
+        let filled = self.filled_unless_bypassed(new_rows).await?;
+        let incoming = Arc::new(Incoming::new(self, table, filled.as_ref().unwrap_or(new_rows))?);
         let keeps_keys = self.keeps_keys(table, &incoming, rows, kept)?;
         if keeps_keys.contains(&false) {
             let rekeyed = rows.iter().zip(&keeps_keys).filter(|(_, keeps)| !**keeps).map(|(row, _)| *row);
@@ -491,6 +494,7 @@ impl Txn {
                     }
                 }
             }
+            self.has_placeholders |= self.parcel.is_some() && placeholder_bytes(&batch) > 0;
             self.buffer.insert(*shard, RowBatch { batch, row_ids });
         }
         inserted.sort_unstable_by_key(|(row, _)| *row);

@@ -16,7 +16,7 @@ pub(crate) static NODES: LazyLock<Vec<FixedColumn>> = LazyLock::new(|| {
     columns([
         ("id", SqlType::Int8),
         ("address", SqlType::Text),
-        // `leader`, `voter`, `learner` or `leaving`; `query` or `data` for a node without state, which has no id.
+        // `leader`, `voter`, `learner`, `streaming` or `leaving`; `query` or `data` for a node without state, which has no id.
         ("role", SqlType::Text),
         ("is_alive", SqlType::Bool),
         ("is_draining", SqlType::Bool),

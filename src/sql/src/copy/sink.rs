@@ -4,28 +4,32 @@ use super::binary::{self, Tuple};
 use super::lines::{LineEnds, bad_encoding, check_encoding};
 use super::options::{Format, Header, Options};
 use super::writer::TableWriter;
-use super::{csv, text};
-use crate::outcome::CopySink;
-use arrow::array::ArrayRef;
+use super::{bypass, csv, text};
+use crate::outcome::{CopyColumn, CopyShape, CopySink};
+use arrow::array::{Array, ArrayRef};
 use bytes::{Buf, Bytes, BytesMut};
 use datafusion::common::ScalarValue;
 use futures::future::BoxFuture;
 use quiver_analyzer::bind::cast_scalar;
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Reservation, Result, SqlState, SqlType};
+use quiver_cluster::{Parcel, placeholder};
 use quiver_pg_catalog::live_columns;
 use quiver_types::decode::ColumnBuilder;
 use quiver_types::encoding::Encoding;
 use quiver_types::oids::shows_name;
+use quiver_types::vector::dense_column;
 use quiver_types::{CastContext, CastStyle};
 use quiver_wire::backend::CopyFormat;
 use quiver_wire::recode;
 use std::sync::Arc;
 
 /// A batch is written when its input is this large.
-const BATCH_BYTES: usize = 4 << 20;
+pub(super) const BATCH_BYTES: usize = 4 << 20;
 /// Or when it has this many rows.
-const BATCH_ROWS: usize = 16_384;
+pub(super) const BATCH_ROWS: usize = 16_384;
+/// The most bytes of vectors in a parcel of the vector bypass.
+const PARCEL_BYTES_MAX: usize = 32 << 20;
 /// The longest row.
 const ROW_BYTES_MAX: usize = 1 << 30;
 
@@ -64,6 +68,8 @@ pub(crate) struct CopyIn {
     fields: Vec<Option<Vec<u8>>>,
     /// For long rows that have not come whole.
     memory: Reservation,
+    /// The input columns whose vectors a gateway may withhold, with their dimensions.
+    withheld: Vec<(usize, usize)>,
 }
 
 /// What waits in the buffer without being counted against the memory limit.
@@ -97,6 +103,7 @@ impl CopyIn {
             batch_bytes: 0,
             fields: Vec::new(),
             memory,
+            withheld: Vec::new(),
         }
     }
 
@@ -359,6 +366,27 @@ impl CopyIn {
         self.writer.write(ctx, &self.positions, &given).await
     }
 
+    /// Writes the buffered rows, which have markers for their vectors.
+    async fn write_withheld(&mut self, ctx: &mut StatementContext<'_>) -> Result<()> {
+        let (mut first_row, mut has_more) = (0, true);
+        while has_more {
+            has_more = self.parse(false)?;
+            let rows = self.builder_rows();
+            let mut given: Vec<ArrayRef> = self.builders.iter_mut().map(ColumnBuilder::finish).collect();
+            for (at, (index, dim)) in self.withheld.iter().enumerate() {
+                let (markers, columns) = (&given[*index], self.withheld.len());
+                let placeholders = dense_column(&self.types[*index].arrow_type(), rows, |row| {
+                    let ticket = ((first_row + row) * columns + at) as u32;
+                    Ok(markers.is_valid(row).then(|| placeholder(ticket, *dim)))
+                })?;
+                given[*index] = placeholders;
+            }
+            (self.batch_bytes, first_row) = (0, first_row + rows);
+            self.writer.write(ctx, &self.positions, &given).await?;
+        }
+        if self.buffer.is_empty() { Ok(()) } else { Err(Error::internal("a parcel ends within a row")) }
+    }
+
     /// Writes what is left of the input, and returns the writer, which can take another file.
     pub(super) async fn end_input(
         mut self: Box<Self>,
@@ -394,6 +422,47 @@ impl CopySink for CopyIn {
                 self.write(ctx).await?;
             }
             self.count(self.buffer.len())
+        })
+    }
+
+    fn allow_bypass(&mut self, ctx: &StatementContext<'_>) -> Option<CopyShape> {
+        let bypassed = self.writer.bypassed_columns(ctx);
+        let mut columns = vec![CopyColumn::Forwarded; self.positions.len()];
+        for (index, _) in self.positions.iter().enumerate().filter(|(_, it)| bypassed.contains(it)) {
+            let (column, dim) = match self.types[index] {
+                SqlType::Vector(Some(dim)) => (CopyColumn::Vector(dim), dim),
+                SqlType::Halfvec(Some(dim)) => (CopyColumn::Halfvec(dim), dim),
+                _ => continue,
+            };
+            columns[index] = column;
+            self.withheld.push((index, usize::from(dim)));
+        }
+        let parcel_bytes = PARCEL_BYTES_MAX.min(ctx.memory.least_limit_bytes() / 32);
+        bypass::shape_of(&self.options, columns, parcel_bytes).filter(|_| !self.withheld.is_empty())
+    }
+
+    fn withheld<'a>(
+        &'a mut self,
+        ctx: &'a mut StatementContext<'_>,
+        parcel: Arc<Parcel>,
+        rows: Bytes,
+    ) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            if !self.buffer.is_empty() || self.builder_rows() > 0 {
+                return Err(Error::internal("a parcel follows other COPY data"));
+            }
+            self.count(rows.len())?;
+            self.buffer.extend_from_slice(&rows);
+            for (index, _) in &self.withheld {
+                self.builders[*index] = ColumnBuilder::new(&SqlType::Text, 1024);
+            }
+            ctx.txn.set_parcel(Some(parcel));
+            let written = self.write_withheld(ctx).await;
+            ctx.txn.set_parcel(None);
+            for (index, _) in &self.withheld {
+                self.builders[*index] = ColumnBuilder::new(&self.types[*index], 1024);
+            }
+            written.and_then(|()| self.count(0))
         })
     }
 

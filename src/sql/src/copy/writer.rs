@@ -64,6 +64,11 @@ impl TableWriter {
         written
     }
 
+    /// The live columns in which the rows may have placeholders of the vector bypass.
+    pub(super) fn bypassed_columns(&self, ctx: &StatementContext<'_>) -> Vec<usize> {
+        if self.filter.is_some() { Vec::new() } else { self.checks.bypassed_columns(ctx.txn) }
+    }
+
     /// Ends the statement, and returns how many rows it has inserted.
     pub(super) async fn finish(&mut self, ctx: &mut StatementContext<'_>) -> Result<u64> {
         ctx.txn.end_import().await?;

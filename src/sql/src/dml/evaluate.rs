@@ -55,6 +55,19 @@ impl RowExpr {
         self.has_subquery || self.expr.column_refs().into_iter().any(is_it)
     }
 
+    /// Whether it may read one of some parameters, which are given by position.
+    pub(super) fn may_read_param(&self, is_wanted: &dyn Fn(usize) -> bool) -> bool {
+        let position = |id: &str| id.strip_prefix('$')?.parse::<usize>().ok()?.checked_sub(1);
+        let is_it =
+            |expr: &Expr| Ok(matches!(expr, Expr::Placeholder(it) if position(&it.id).is_none_or(is_wanted)));
+        self.has_subquery || !self.is_fixed && self.expr.exists(is_it).unwrap_or(true)
+    }
+
+    /// Whether it is nothing but a column of its row.
+    pub(super) fn is_column(&self) -> bool {
+        matches!(self.expr, Expr::Column(_))
+    }
+
     /// The expression with the run's parameters, to be evaluated over rows that `schema` describes. Not for one with a subquery.
     pub(super) fn ready(&self, run: Run<'_>, schema: &DFSchemaRef) -> Result<Arc<dyn PhysicalExpr>> {
         if let Some(ready) = self.ready.get() {

@@ -1,5 +1,9 @@
 //! INSERT: rows from VALUES or a query, defaults for what they leave out, checks, keys.
 
+mod placeholders;
+
+pub(crate) use placeholders::vector_value;
+
 use super::assignments::{bind_partial_values, refuse_repeated};
 use super::checks::RowChecks;
 use super::conflict::Upserted;
@@ -331,7 +335,11 @@ pub(crate) async fn run_insert(
     params: &[ScalarValue],
     types: &[SqlType],
 ) -> Result<Outcome> {
-    let binder = LateBinder::new(ctx);
+    let filled = match ctx.txn.parcel() {
+        Some(parcel) => Box::pin(insert.filled_params(ctx.txn, parcel, params, types)).await?,
+        None => None,
+    };
+    let (binder, params) = (LateBinder::new(ctx), filled.as_deref().unwrap_or(params));
     let queued = ctx.pending.triggers.statements.len();
     triggers::begin_statement(ctx, &insert.table, TriggerEvent::Insert, &[]).await?;
     if let Some(kept) = insert.conflict.as_ref().and_then(BoundConflict::kept_columns) {

@@ -5,7 +5,7 @@ use super::checks::RowChecks;
 use super::evaluate::{RowExpr, Run, evaluate_over};
 use super::target::qualified;
 use arrow::array::{ArrayRef, AsArray, RecordBatch, RecordBatchOptions};
-use datafusion::common::DFSchemaRef;
+use datafusion::common::{Column, DFSchemaRef};
 use datafusion::logical_expr::LogicalPlan;
 use quiver_analyzer::bind::{
     Analyzer, Binder, Insertion, LateBinder, PolicyCheck, PolicyChecks, WriteTarget,
@@ -45,6 +45,12 @@ impl RowPolicies {
         let ready = |check: PolicyCheck| (RowExpr::new(check.condition), check.message);
         let conditions = lists.map(|list| list.into_iter().map(ready).collect());
         Ok(Some(Box::new(RowPolicies { row: row_of(table)?, conditions })))
+    }
+
+    /// Whether a condition may read the column at a position.
+    pub(super) fn may_read(&self, position: usize) -> bool {
+        let column = Column::from(self.row.qualified_field(position));
+        self.conditions.iter().flatten().any(|(condition, _)| condition.may_read(&column))
     }
 
     async fn check(&self, binder: &LateBinder, written: Written, rows: &RecordBatch) -> Result<()> {

@@ -3,7 +3,7 @@
 use super::evaluate::{RowExpr, Run, evaluate_over};
 use arrow::array::RecordBatch;
 use arrow::datatypes::{Schema, SchemaRef};
-use datafusion::common::DFSchemaRef;
+use datafusion::common::{Column, DFSchemaRef};
 use datafusion::logical_expr::ExprSchemable;
 
 use datafusion::sql::sqlparser::ast::SelectItem;
@@ -48,6 +48,12 @@ impl Returning {
 
     pub(super) fn has_subquery(&self) -> bool {
         self.exprs.iter().any(RowExpr::has_subquery)
+    }
+
+    /// Whether it may read the column at a position, or one of some parameters.
+    pub(super) fn may_read(&self, position: usize, params: &dyn Fn(usize) -> bool) -> bool {
+        let column = Column::from(self.input.qualified_field(position));
+        self.exprs.iter().any(|expr| expr.may_read(&column) || expr.may_read_param(params))
     }
 
     /// Evaluates over written rows.

@@ -1,13 +1,16 @@
 //! COPY FROM STDIN at the level of messages: what the client may send meanwhile, and what ends it.
 
 use super::Session;
+use super::bypass::Note;
 use super::guard::{Watch, guarded, waiting};
 use crate::outcome::CopySink;
 use crate::statement::without_hidden_values;
 use quiver_base::{Error, Result, SqlState};
+use quiver_cluster::Parcel;
 use quiver_wire::connection::Connection;
 use quiver_wire::frontend::Message;
 use quiver_wire::{backend, frontend};
+use std::sync::Arc;
 
 impl Session {
     /// Takes COPY data until the client says that it is all; gives the tag.
@@ -18,9 +21,16 @@ impl Session {
         watch: &Watch,
     ) -> Result<String> {
         self.tell(conn);
+        if self.gateway.is_some()
+            && let Some(shape) = sink.allow_bypass(&self.context(watch, true)?)
+        {
+            Session::offer_bypass(conn, shape);
+        }
         backend::copy_response(&mut conn.output.buffer, b'G', sink.format());
         conn.output.flush().await?;
         let (info, begun) = (self.info.clone(), self.since);
+        // A parcel, the length of its rows, and those that have arrived.
+        let mut withheld: Option<(Arc<Parcel>, usize, Vec<u8>)> = None;
         loop {
             let message = waiting(&info, watch, conn.input.message()).await?;
             let message = message.ok_or_else(|| {
@@ -31,9 +41,26 @@ impl Session {
             // The statement began with the first of its messages.
             self.since = begun;
             match message {
+                Message::Bypass(note) => {
+                    let Note::Rows { parcel, bytes } = Note::decode(&note)? else {
+                        return Err(frontend::violation("unexpected message type during COPY from stdin"));
+                    };
+                    withheld = Some((self.parcel(parcel)?, bytes, Vec::new()));
+                }
                 Message::CopyData(bytes) => {
                     let mut ctx = self.context(watch, true)?;
-                    let taken = guarded(&mut conn.input, &info, watch, sink.data(&mut ctx, bytes)).await;
+                    let step = match withheld.take() {
+                        None => sink.data(&mut ctx, bytes),
+                        Some((parcel, length, mut rows)) => {
+                            rows.extend_from_slice(&bytes);
+                            if rows.len() < length {
+                                withheld = Some((parcel, length, rows));
+                                continue;
+                            }
+                            sink.withheld(&mut ctx, parcel, rows.into())
+                        }
+                    };
+                    let taken = guarded(&mut conn.input, &info, watch, step).await;
                     taken.map_err(|error| without_hidden_values(&ctx, error))?;
                 }
                 Message::CopyDone => {

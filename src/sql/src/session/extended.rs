@@ -15,6 +15,7 @@ use datafusion::scalar::ScalarValue;
 use quiver_analyzer::bind::cast_scalar;
 use quiver_analyzer::context::ParamValue;
 use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_cluster::Parcel;
 use quiver_parser::session_command::SessionCommand;
 use quiver_parser::{Parsed, Statement};
 use quiver_types::decode::{InputStyle, utf8, value_from_binary, value_from_text};
@@ -168,9 +169,15 @@ impl Session {
             },
         };
         let mut params: Vec<ParamValue> = Vec::with_capacity(types.len());
-        for param in bind.values.iter().zip(formats).zip(types) {
-            params.push(decode(param)?);
+        let mut widened = None;
+        for (at, (value, ty)) in bind.values.iter().zip(formats).zip(types).enumerate() {
+            let widen = |wider| widened.get_or_insert_with(|| types.clone())[at] = wider;
+            params.push(super::prepare_statement::parameter_value(ty, |ty| decode((value, ty)), widen)?);
         }
+        let prepared = match widened.map(|types| prepared.analyzed.with_parameter_types(types)) {
+            Some(analyzed) => Arc::new(Prepared { analyzed, ..Prepared::clone(&prepared) }),
+            None => prepared,
+        };
         let columns = prepared.analyzed.columns.clone();
         if let Some(columns) = &columns {
             self.described.shape(columns, &bind.result_formats)?;
@@ -192,7 +199,7 @@ impl Session {
             run: None,
             memory,
             bind: conn.input.keeps_last.then(|| conn.input.last_message()),
-            state: PortalState::Ready { prepared, params },
+            state: PortalState::Ready { prepared, params, parcel: None },
         };
         self.portals.insert(bind.portal, Box::new(portal));
         backend::bare(&mut conn.output.buffer, b'2');
@@ -263,8 +270,8 @@ impl Session {
 
     async fn run_portal(&mut self, conn: &mut Connection, portal: &mut Portal, limit: u64) -> Result<()> {
         match std::mem::replace(&mut portal.state, PortalState::Done(None)) {
-            PortalState::Ready { prepared, params } => {
-                self.begin_portal(conn, portal, &prepared, &params, limit).await
+            PortalState::Ready { prepared, params, parcel } => {
+                self.begin_portal(conn, portal, &prepared, &params, parcel, limit).await
             }
             PortalState::Rows { source, tag } => {
                 self.running = portal.run.take();
@@ -289,6 +296,7 @@ impl Session {
         portal: &mut Portal,
         prepared: &Prepared,
         params: &[ParamValue],
+        parcel: Option<Arc<Parcel>>,
         limit: u64,
     ) -> Result<()> {
         let analyzed = &prepared.analyzed;
@@ -318,7 +326,9 @@ impl Session {
             _ => {
                 self.ensure_transaction()?;
                 let cursor = (limit < u64::MAX && analyzed.is_locking_query()).then(Arc::default);
+                self.set_parcel(parcel);
                 let executed = self.execute(conn, analyzed, params, &step, cursor.as_ref()).await;
+                self.set_parcel(None);
                 let executed =
                     executed.map_err(|error| in_query(error, &prepared.query, analyzed.parsed.offset))?;
                 match executed {
@@ -333,6 +343,12 @@ impl Session {
                     }
                 }
             }
+        }
+    }
+
+    fn set_parcel(&mut self, parcel: Option<Arc<Parcel>>) {
+        if let Some(txn) = &mut self.transaction.txn {
+            txn.set_parcel(parcel);
         }
     }
 
@@ -428,7 +444,11 @@ fn check_columns(told: &Option<SchemaRef>, found: &SchemaRef) -> Result<()> {
                     .fields()
                     .iter()
                     .zip(found.fields())
-                    .all(|(told, found)| SqlType::of_field(told) == SqlType::of_field(found))
+                    .map(|(told, found)| (SqlType::of_field(told), SqlType::of_field(found)))
+                    .all(|(told, found)| {
+                        told == found
+                            || found.is_some() && told.and_then(|it| it.with_any_dimensions()) == found
+                    })
     });
     if same {
         return Ok(());

@@ -181,15 +181,14 @@ impl Session {
             let body = encode(&carried).unwrap_or_default();
             backend::message(&mut ahead, CARRIED, |out| out.extend_from_slice(&body));
         }
-        binds.iter().chain([message]).for_each(|message| ahead.extend_from_slice(message));
-        let messages = binds.len() as u64 + 1 + conn.input.append_raw_messages(&mut ahead);
+        binds.iter().for_each(|message| ahead.extend_from_slice(message));
         let session = Relayed {
             shared: &self.shared,
             info: &self.info,
             statements: &self.statements,
             client: &follower.client,
         };
-        let back = upstream.relay(session, conn, ahead, messages).await?;
+        let back = upstream.relay(session, conn, ahead, binds.len() as u64, message.clone()).await?;
         follower.upstream = Some(upstream);
         self.follower = Some(follower);
         self.info.interrupt.finish();

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use quiver_analyzer::context::{CursorPlace, ParamValue};
 use quiver_backends::ListedCursor;
 use quiver_base::{Error, Reservation, Result, SqlState};
+use quiver_cluster::Parcel;
 use quiver_exec::{CursorRows, Rows};
 use quiver_parser::session_command::Direction;
 use quiver_stat_statements::Run;
@@ -49,8 +50,8 @@ pub(crate) struct Portal {
 /// How far a portal is.
 #[derive(Debug)]
 pub(crate) enum PortalState {
-    /// Not begun.
-    Ready { prepared: Arc<Prepared>, params: Vec<ParamValue> },
+    /// Not begun. With a parcel, some parameters are placeholders for its vectors.
+    Ready { prepared: Arc<Prepared>, params: Vec<ParamValue>, parcel: Option<Arc<Parcel>> },
     /// Gives rows.
     Rows { source: RowSource, tag: Tag },
     /// A cursor that can go back.

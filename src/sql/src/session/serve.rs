@@ -1,5 +1,6 @@
 //! The life of a connection after it has logged in: wait for a message, handle it, until the client or the server ends it.
 
+use super::bypass::Note;
 use super::guard::{ends_session, shut_down, stopped};
 use super::transaction::Block;
 use super::{Flow, Session};
@@ -41,6 +42,9 @@ impl Session {
 
     async fn serve_messages(&mut self, conn: &mut Connection) -> Flow {
         self.tell(conn);
+        if conn.is_passed && conn.input.is_forwarded {
+            Note::greeting().write(&mut conn.output.buffer);
+        }
         self.ready(conn).await?;
         while let Some(message) = self.next_message(conn).await? {
             take_turns(turns(&message));
@@ -49,6 +53,11 @@ impl Session {
             let told = (conn.output.flushes, conn.output.buffer.len());
             let handled = match message {
                 Message::Terminate => return Ok(()),
+                // It is not skipped after an error, because its parcel has to be released.
+                Message::Bypass(note) => {
+                    let taken = Box::pin(self.take_note(conn, &note)).await;
+                    self.extended(conn, taken).await
+                }
                 message if self.skip_until_sync && !matches!(message, Message::Sync) => Ok(()),
                 message if self.belongs_to_leader(&message) => Box::pin(self.forward_new(conn)).await,
                 Message::Sync => self.sync(conn).await,
@@ -210,6 +219,7 @@ impl Session {
             Message::Password(_) => Err(frontend::violation("unexpected password message")),
             Message::Malformed { error, .. } => Err(error),
             Message::Bind(_)
+            | Message::Bypass(_)
             | Message::Describe(_)
             | Message::Execute { .. }
             | Message::Sync

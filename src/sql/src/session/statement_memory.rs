@@ -20,7 +20,11 @@ impl Session {
 
     /// For the parameters of a portal.
     pub(super) fn reserve_parameters(&self, values: &[Option<Bytes>]) -> Result<Option<Reservation>> {
-        let bytes = values.iter().flatten().map(Bytes::len).sum();
+        self.reserve_parameter_bytes(values.iter().flatten().map(Bytes::len).sum())
+    }
+
+    /// For parameters of this size.
+    pub(super) fn reserve_parameter_bytes(&self, bytes: usize) -> Result<Option<Reservation>> {
         self.reserve("parameters", bytes, PARAMETER_COPIES)
     }
 

@@ -3,18 +3,20 @@
 //! Messages that have arrived together leave in one write, as each write costs a system call here and a wake-up there.
 
 use super::Shared;
+use super::bypass::{Note, Withholder};
 use super::carried::Carried;
 use super::guard::{Watch, shut_down, stopped};
 use super::prepared::Statements;
 use bytes::{Buf, Bytes, BytesMut};
+use parking_lot::Mutex;
 use quiver_backends::{SessionInfo, Stop};
 use quiver_base::{Error, NodeId, Result, SqlState};
-use quiver_cluster::{Cluster, Served};
+use quiver_cluster::{Cluster, ParcelKeeper, Served};
 use quiver_rpc::Stream;
 use quiver_wire::backend;
 use quiver_wire::client::Client;
 use quiver_wire::connection::{Connection, FLUSH_BYTES, Output};
-use quiver_wire::frontend::CARRIED;
+use quiver_wire::frontend::{BYPASS, CARRIED};
 use quiver_wire::keepalive::Limits;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -38,6 +40,8 @@ pub(super) struct Upstream {
     buffer: BytesMut,
     /// Messages of the client that went there.
     sent: u64,
+    /// Set if this node may withhold vectors from that leader.
+    keeper: Option<ParcelKeeper>,
 }
 
 /// What a relay needs of its session.
@@ -55,17 +59,30 @@ impl Upstream {
             return Ok(None);
         };
         let (read, write) = tokio::io::split(stream);
-        let mut upstream = Upstream { node, read, write, buffer: BytesMut::new(), sent: 0 };
+        let mut upstream = Upstream { node, read, write, buffer: BytesMut::new(), sent: 0, keeper: None };
         // It answers that it is ready, or why not.
         loop {
             let Some(ty) = upstream.message_type().await? else { return Err(lost()) };
             let whole = upstream.whole_message().await?;
             match ty {
                 b'Z' => return Ok(Some(upstream)),
+                BYPASS if Note::decode(&whole[HEAD_BYTES..]).is_ok_and(|note| note.is_own_greeting()) => {
+                    upstream.announce(cluster).await?;
+                }
                 b'E' => return Err(backend::read_error(&whole[HEAD_BYTES..])),
                 _ => {}
             }
         }
+    }
+
+    /// Tells the leader that this node withholds vectors, if it does.
+    async fn announce(&mut self, cluster: &Cluster) -> Result<()> {
+        self.keeper = cluster.parcel_keeper();
+        let Some(keeper) = &self.keeper else { return Ok(()) };
+        let mut message = Vec::new();
+        Note::Gateway { node: keeper.node }.write(&mut message);
+        self.sent += 1;
+        send(&mut self.write, &message).await
     }
 
     /// Whether that session still waits for this one.
@@ -87,35 +104,52 @@ impl Upstream {
         }
     }
 
-    /// Carries messages both ways until the session comes back. `batch` goes first, and has so many `messages` of the client.
+    /// Carries messages both ways until the session comes back. `batch` has so many `messages` of the client, and goes before `first`.
     pub(super) async fn relay(
         &mut self,
         session: Relayed<'_>,
         conn: &mut Connection,
         mut batch: Vec<u8>,
         messages: u64,
+        first: Bytes,
     ) -> Result<Carried> {
-        let Upstream { node, read, write, buffer, sent } = self;
+        let Upstream { node, read, write, buffer, sent, keeper } = self;
         let Relayed { shared: Shared { cluster, shutdown, .. }, info, statements, client } = session;
         let (socket, input, output) = (conn.socket, &mut conn.input, &mut conn.output);
         let counted = AtomicU64::new(*sent + messages);
         let is_idle = AtomicBool::new(false);
         // An error without a ReadyForQuery after it: the last one of a session that has ended there.
         let is_told = AtomicBool::new(false);
+        let offered = Mutex::new(None);
         let up = async {
-            send(write, &batch).await?;
-            while let Some(message) = input.raw_message().await? {
-                batch.clear();
-                let is_long = message.len() > FLUSH_BYTES;
-                let mut messages = 1;
-                if !is_long {
-                    batch.extend_from_slice(&message);
-                    messages += input.append_raw_messages(&mut batch);
-                }
+            let mut withholder = keeper.as_ref().map(|keeper| Withholder::new(keeper, &offered));
+            let mut next = Some(first);
+            while let Some(message) = next {
                 // First: the other direction must not take the session for one that waits.
-                counted.fetch_add(messages, Ordering::SeqCst);
+                counted.fetch_add(1, Ordering::SeqCst);
                 is_idle.store(false, Ordering::SeqCst);
-                send(write, if is_long { &message } else { &batch }).await?;
+                if let Some(withholder) = &mut withholder
+                    && withholder.takes(&message)
+                {
+                    send(write, &batch).await?;
+                    Box::pin(send_withheld(write, withholder, &counted)).await?;
+                } else {
+                    let is_long = message.len() > FLUSH_BYTES;
+                    if is_long {
+                        send(write, &batch).await?;
+                    } else {
+                        batch.extend_from_slice(&message);
+                        counted.fetch_add(input.append_raw_messages(&mut batch), Ordering::SeqCst);
+                    }
+                    let messages: &[u8] = if is_long { &message } else { &batch };
+                    if let Some(withholder) = &mut withholder {
+                        withholder.note_forwarded(messages, counted.load(Ordering::SeqCst));
+                    }
+                    send(write, messages).await?;
+                }
+                batch.clear();
+                drop(message);
+                next = input.raw_message().await?;
             }
             Err::<Carried, _>(Error::new(SqlState::CONNECTION_FAILURE, "the client has disconnected"))
         };
@@ -127,6 +161,14 @@ impl Upstream {
                 let (ty, bytes) = (answers.buffer[0], message_bytes(answers.buffer));
                 if ty == b'E' || ty == b'Z' {
                     is_told.store(ty == b'E', Ordering::SeqCst);
+                }
+                if ty == BYPASS {
+                    answers.fill(bytes).await?;
+                    if let Note::Copy(copy) = Note::decode(&answers.buffer[HEAD_BYTES..bytes])? {
+                        *offered.lock() = Some(copy);
+                    }
+                    answers.buffer.advance(bytes);
+                    continue;
                 }
                 if matches!(ty, CARRIED | b'S') {
                     answers.fill(bytes).await?;
@@ -240,6 +282,24 @@ impl Answers<'_> {
             self.unsent.clear();
         }
         Ok(())
+    }
+}
+
+/// Sends what becomes of the message that `withholder` has taken. `counted` includes that message, and ends up with those sent for it.
+async fn send_withheld(
+    write: &mut WriteHalf<Stream>,
+    withholder: &mut Withholder<'_>,
+    counted: &AtomicU64,
+) -> Result<()> {
+    loop {
+        let outgoing = withholder.next().await;
+        let count = counted.load(Ordering::SeqCst) + outgoing.count - u64::from(!outgoing.has_more);
+        counted.store(count, Ordering::SeqCst);
+        withholder.note_forwarded(&outgoing.bytes, count);
+        send(write, &outgoing.bytes).await?;
+        if !outgoing.has_more {
+            return Ok(());
+        }
     }
 }
 

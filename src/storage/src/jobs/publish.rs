@@ -79,6 +79,16 @@ impl Publish {
         matches!(&self.change, Change::Graphs { add, remove, lookups, .. } if add.is_empty() && remove.is_empty() && lookups.is_empty())
     }
 
+    /// Whether it adds segments to a transaction that has not spilled, and replaces none of its staged rows. It depends on no other publish.
+    pub fn is_upload(&self) -> bool {
+        matches!(self.change, Change::Spill { to: 0, .. })
+    }
+
+    /// The new objects in which writers look up keys.
+    pub(crate) fn key_objects(&self) -> impl Iterator<Item = &ObjectRef> {
+        self.added().iter().flat_map(|meta| &meta.keys).map(|(.., object)| object)
+    }
+
     /// Whether all segments that it adds are grouped by this partition key.
     pub fn is_grouped_by(&self, key: Option<ColumnId>) -> bool {
         self.added().iter().all(|meta| meta.grouped_by == key)
@@ -298,10 +308,10 @@ pub(crate) fn bitmap_age(sealed: &Sealed) -> Option<Timestamp> {
 }
 
 fn deleted_rows(sealed: &Sealed) -> impl Iterator<Item = (RowId, Timestamp)> + '_ {
-    sealed.deletes.iter().filter_map(|(row, ts)| Some((sealed.meta().row_ids.row_id(row)?, ts)))
+    sealed.deletes.iter().filter_map(|(row, ts)| Some((sealed.meta().row_ids.id_in(row)?, ts)))
 }
 
 fn positions(sealed: &Sealed, deleted: &[(RowId, Timestamp)]) -> Deletes {
-    let here = deleted.iter().filter_map(|(row, ts)| Some((sealed.position(*row)?, *ts)));
+    let here = deleted.iter().filter_map(|(row, ts)| Some((sealed.slot(*row)?, *ts)));
     Deletes::from_unordered(here.collect())
 }

@@ -2,13 +2,15 @@
 //! store and the table's layout, and nothing of the log.
 
 use super::job::{Job, JobControl, JobInput, JobKind};
+use super::publish::Change;
 use super::run::{Run, gone};
+use crate::chunk::{Born, Chunk};
 use crate::objects::{listing_written, until_cancelled};
-use crate::version::Version;
 use crate::version::sealed::Sealed;
+use crate::version::{Staged, Version};
 use crate::visibility::Deletes;
-use crate::{Publish, SegmentMeta, StorageEnv, TableLayout};
-use quiver_base::{Error, Result, ShardId, Timestamp};
+use crate::{Publish, SegmentMeta, ShardWrite, StorageEnv, TableLayout};
+use quiver_base::{Error, Result, ShardId, Timestamp, TxnId};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
@@ -52,14 +54,41 @@ impl JobInputs {
         let job = Job { kind, shard, input: JobInput::Segments(segments.iter().map(|it| it.0.id).collect()) };
         let open = |(meta, deletes)| Sealed::new(env, meta, Deletes::from_unordered(deletes));
         let version = Version { segments: segments.into_iter().map(open).collect(), ..Version::default() };
-        let run = Run { env, shard, version: &version, layout, as_of, control };
-        let (publish, written) =
-            listing_written(|| until_cancelled(Some(control.cancel.clone()), || run.run(&job)));
-        JobOutput { publish, written, env: env.clone() }
+        JobOutput::of(&Run { env, shard, version: &version, layout, as_of, control }, &job)
     }
 }
 
 impl JobOutput {
+    fn of(run: &Run<'_>, job: &Job) -> JobOutput {
+        let (publish, written) =
+            listing_written(|| until_cancelled(Some(run.control.cancel.clone()), || run.run(job)));
+        JobOutput { publish, written, env: run.env.clone() }
+    }
+
+    /// Writes the inserts of a transaction that runs on the leader as segments. The result [is an upload](Publish::is_upload). Blocks.
+    pub fn of_upload(
+        env: &Arc<StorageEnv>,
+        shard: ShardId,
+        txn: TxnId,
+        rows: &ShardWrite,
+        layout: &TableLayout,
+        control: &JobControl,
+    ) -> JobOutput {
+        let chunks = rows
+            .inserts
+            .iter()
+            .map(|rows| Chunk::uncounted(rows.clone(), Born::All(Timestamp::ZERO), &env.memory));
+        let staged = Staged { chunks: chunks.map(Arc::new).collect(), ..Staged::default() };
+        let version = Version { staged: [(txn, staged)].into(), ..Version::default() };
+        let run = Run { env, shard, version: &version, layout, as_of: Timestamp::ZERO, control };
+        let mut output = JobOutput::of(&run, &Job { kind: JobKind::Spill, shard, input: JobInput::Txn(txn) });
+        if let Ok(Publish { change: Change::Spill { to, .. }, .. }) = &mut output.publish {
+            // No replica has received these batches.
+            *to = 0;
+        }
+        output
+    }
+
     /// Leaves the objects to the leader, which publishes or deletes them.
     pub fn hand_over(mut self) {
         self.written.clear();

@@ -9,6 +9,7 @@ use crate::version::{Staged, Version};
 use crate::{Publish, ShardWrite, TableLayout};
 use quiver_base::{Error, Result, SqlState, Timestamp, TxnId};
 use std::sync::Arc;
+use std::time::Instant;
 
 impl Shard {
     /// Writes the rows that `txn` has staged in memory together with the inserts of `imported`. The result is an ordinary spill, so
@@ -37,6 +38,27 @@ impl Shard {
         control: &JobControl,
     ) -> Result<Publish> {
         self.spill_with(txn, imported, layout, control, |_| Ok(Staged::default()))
+    }
+
+    /// Has another process [upload](crate::JobOutput::of_upload) `bytes` of rows for a transaction that has staged some. The objects
+    /// that `upload` writes are not deleted until it returns, nor later until its result is published or abandoned. Blocks.
+    pub fn import_elsewhere(
+        &self,
+        txn: TxnId,
+        bytes: usize,
+        control: &JobControl,
+        upload: impl FnOnce() -> Result<Publish>,
+    ) -> Result<Publish> {
+        self.arrivals.lock().note(bytes, Instant::now());
+        let job = Job { kind: JobKind::Spill, shard: self.id, input: JobInput::Txn(txn) };
+        self.with_job(&job, Timestamp::ZERO, control, |version, _| {
+            if version.staged.get(&txn).is_none_or(|staged| staged.spilled_batches > 0) {
+                return Err(Error::internal("the transaction has ended or has spilled"));
+            }
+            let publish = upload()?;
+            self.prefetch(publish.key_objects())?;
+            Ok(publish)
+        })
     }
 
     /// Lets the result of [`Shard::import_early`] take the place of the row that its transaction has just staged. Returns false if that is

@@ -49,21 +49,28 @@ pub(super) async fn run_elsewhere(
                 let (cluster, shard, running, table) =
                     (cluster.clone(), place.shard.clone(), running.clone(), table.clone());
                 let work = move || {
-                    shard.run_job_elsewhere(&running.job, oldest_read_ts, &running.control, |inputs| {
-                        let order = JobOrder::new(&table, inputs, running.yields)?;
-                        let publish = slot.run(&order, &running.control, &|| cluster.is_serving())?;
-                        // A node of an earlier release ignores the partition key, so the job would become due again and again.
-                        if !publish.is_grouped_by(table.partition_key()) {
-                            return Err(Error::internal(
-                                "the node has not grouped the rows by their partition key",
-                            ));
-                        }
-                        // Such a node also sees no reason to replace a graph.
-                        if publish.is_empty_index_build() {
-                            return Err(Error::internal("the node has built no index"));
-                        }
-                        Ok(publish)
-                    })
+                    let searches = cluster.searches_here(shard.id());
+                    shard.run_job_elsewhere(
+                        &running.job,
+                        oldest_read_ts,
+                        &running.control,
+                        searches,
+                        |inputs| {
+                            let order = JobOrder::new(&table, inputs, running.yields)?;
+                            let publish = slot.run(&order, &running.control, &|| cluster.is_serving())?;
+                            // A node of an earlier release ignores the partition key, so the job would become due again and again.
+                            if !publish.is_grouped_by(table.partition_key()) {
+                                return Err(Error::internal(
+                                    "the node has not grouped the rows by their partition key",
+                                ));
+                            }
+                            // Such a node also sees no reason to replace a graph.
+                            if publish.is_empty_index_build() {
+                                return Err(Error::internal("the node has built no index"));
+                            }
+                            Ok(publish)
+                        },
+                    )
                 };
                 match on_own_thread(work).await {
                     Ok(publish) => return Ok(Some(publish)),

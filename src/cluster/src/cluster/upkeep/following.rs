@@ -5,6 +5,7 @@ use super::Upkeep;
 use crate::cluster::Cluster;
 use crate::data::DataGroup;
 use crate::nodes::ask::Answer;
+use crate::workers::{QueryNodes, SpreadMode};
 use quiver_base::{Result, ShardId};
 use quiver_storage::Shard;
 use std::collections::HashSet;
@@ -96,7 +97,7 @@ impl Cluster {
                 }
                 false => {
                     shard.leave_garbage();
-                    shard.warm().map(|()| true)
+                    if self.searches_here(id) { shard.warm().map(|()| true) } else { Ok(true) }
                 }
             });
             match done {
@@ -108,6 +109,21 @@ impl Cluster {
                 return;
             }
         }
+    }
+
+    /// Whether this node is expected to search a shard, and therefore prefetches its objects. A streaming node fetches only what its
+    /// statements read, and no replica prefetches a table whose searches go to query nodes by default.
+    pub(super) fn searches_here(&self, shard: ShardId) -> bool {
+        let is_spread = |nodes: Arc<QueryNodes>| {
+            let catalog = self.catalog();
+            let shards = catalog.owner_of(shard).into_iter().flat_map(|(_, table)| &table.shards);
+            let snapshots: Vec<_> = shards
+                .filter_map(|id| self.locate(*id))
+                .map(|(group, shard)| shard.snapshot(group.last_commit(), None))
+                .collect();
+            nodes.spreads(&snapshots, SpreadMode::Auto)
+        };
+        !self.is_streaming() && !self.query_nodes().is_some_and(is_spread)
     }
 
     /// Objects that the manifests name and that are not known to be here. Asks no disk: heartbeats wait for it.
