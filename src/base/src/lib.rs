@@ -10,12 +10,14 @@ mod disk;
 mod enums;
 mod error;
 mod hash_bytes;
+mod hstore;
 mod ids;
 mod interrupts;
 mod intervals;
 pub mod key;
 mod memory;
 mod message_text;
+mod multi_arrays;
 mod network;
 pub mod numeric;
 mod qualified_name;
@@ -30,6 +32,7 @@ mod text_search_kind;
 mod transaction_modes;
 mod types;
 mod url_credentials;
+mod zoned_time;
 
 pub use array_bytes::{array_bytes, batch_bytes};
 pub use computed_values::ComputedValues;
@@ -38,6 +41,7 @@ pub use disk::{DiskSpace, TemporaryUsage};
 pub use enums::{EnumLabel, EnumType};
 pub use error::{Error, Result, SqlState, Subject};
 pub use hash_bytes::hash_bytes;
+pub use hstore::Hstore;
 pub use ids::{
     ColumnId, DatabaseId, GroupId, IndexId, LogIndex, NodeId, ReplicaId, RowId, SegmentId, ShardId, TableId,
     Term, Timestamp, TxnId,
@@ -48,6 +52,7 @@ pub use interrupts::{
 pub use intervals::{IntervalField, IntervalFields, IntervalModifier};
 pub use memory::{MemoryBudget, MemoryCache, MemoryQuota, Reservation, resident_bytes};
 pub use message_text::{bounded_field, without_debug_output};
+pub use multi_arrays::{ArrayPicks, MultiArrays};
 pub use network::Network;
 pub use qualified_name::split_name;
 pub use records::RecordType;
@@ -59,6 +64,7 @@ pub use text_search_kind::TextSearchKind;
 pub use transaction_modes::{Isolation, LockWait, RowLock, TableLock};
 pub use types::{FIELD_ID_KEY, SQL_TYPE_KEY, SqlType, stored as stored_type};
 pub use url_credentials::{has_credentials, redact_store_urls, redact_url, redact_urls};
+pub use zoned_time::ZonedTime;
 
 /// The oid of schema information_schema. PostgreSQL's own differs from build to build; it is below the first user oid.
 pub const INFORMATION_SCHEMA: u32 = 13_000;

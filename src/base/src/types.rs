@@ -3,6 +3,7 @@
 
 use crate::enums::EnumType;
 use crate::intervals::{IntervalFields, IntervalModifier};
+use crate::multi_arrays;
 use crate::numeric::Fixed;
 use crate::ranges::RangeKind;
 use crate::records::RecordType;
@@ -99,6 +100,13 @@ pub enum SqlType {
     Range(RangeKind),
     /// A block number and an offset, carried as `block << 16 | offset`.
     Tid,
+    /// Carried by the integer of [`crate::ZonedTime`]. Its precision is serialized as that of [`SqlType::Time`].
+    Timetz(#[serde(skip)] Option<u8>),
+    /// Carried by the bytes of [`crate::Hstore`].
+    Hstore,
+    /// An array in which each value has its own number of dimensions, carried as [`crate::MultiArrays`]. To clients it is the same type
+    /// as [`SqlType::Array`], whose values have one dimension for each level of nesting.
+    MultiArray(Box<SqlType>),
 }
 
 impl SqlType {
@@ -138,6 +146,7 @@ impl SqlType {
             | SqlType::Inet
             | SqlType::Cidr
             | SqlType::Range(_)
+            | SqlType::Hstore
             | SqlType::Tsvector
             | SqlType::Tsquery => DataType::Binary,
             SqlType::Date => DataType::Date32,
@@ -164,10 +173,12 @@ impl SqlType {
             | SqlType::Regconfig
             | SqlType::Regdictionary
             | SqlType::Tid
+            | SqlType::Timetz(_)
             | SqlType::Enum(_) => DataType::Int64,
             SqlType::Int2Vector => DataType::List(Arc::new(SqlType::Int2.field("item", true))),
             SqlType::OidVector => DataType::List(Arc::new(SqlType::Oid.field("item", true))),
             SqlType::Record(record) => DataType::Struct(record.arrow_fields()),
+            SqlType::MultiArray(item) => DataType::Struct(multi_arrays::arrow_fields(item)),
         }
     }
 
@@ -184,18 +195,38 @@ impl SqlType {
 
     /// The type of an array's innermost items, or the type itself if it is not an array.
     pub fn leaf(&self) -> &SqlType {
-        if let SqlType::Array(item) = self { item.leaf() } else { self }
+        if let SqlType::Array(item) | SqlType::MultiArray(item) = self { item.leaf() } else { self }
+    }
+
+    /// Whether this is an array type of either kind.
+    pub fn is_array(&self) -> bool {
+        matches!(self, SqlType::Array(_) | SqlType::MultiArray(_))
+    }
+
+    /// The [`SqlType::MultiArray`] with the items of this array type. There is none for vectors, bit strings and items that refer to the
+    /// catalog.
+    pub fn with_any_dimensions(&self) -> Option<SqlType> {
+        use SqlType::{
+            Bit, Enum, Halfvec, Int2Vector, OidVector, Record, Sparsevec, Unknown, Varbit, Vector,
+        };
+        let item = self.leaf();
+        let is_name = item.arrow_type() == DataType::Int64
+            && !matches!(item, SqlType::Int8 | SqlType::Oid | SqlType::Tid | SqlType::Timetz(_));
+        let has_none = matches!(item, Vector(_) | Halfvec(_) | Sparsevec(_) | Bit(_) | Varbit(_))
+            || matches!(item, Enum(_) | Record(_) | Int2Vector | OidVector | Unknown);
+        (self.is_array() && !is_name && !has_none).then(|| SqlType::MultiArray(Box::new(item.clone())))
     }
 
     /// Whether indexes hold a canonical form of the values, because equal values can be stored differently.
     pub fn has_canonical_form(&self) -> bool {
         matches!(self.leaf(), SqlType::Citext | SqlType::Range(RangeKind::Numeric) | SqlType::Record(_))
+            || matches!(self, SqlType::MultiArray(_))
     }
 
     /// The digits of its seconds that a type of times keeps, if it says so.
     pub fn precision(&self) -> Option<u8> {
         match self {
-            SqlType::Time(p) | SqlType::Timestamp(p) | SqlType::Timestamptz(p) => *p,
+            SqlType::Time(p) | SqlType::Timetz(p) | SqlType::Timestamp(p) | SqlType::Timestamptz(p) => *p,
             SqlType::Interval(Some(modifier)) => modifier.precision,
             _ => None,
         }
@@ -213,6 +244,7 @@ impl SqlType {
     pub fn with_precision(self, precision: Option<u8>) -> SqlType {
         match self {
             SqlType::Time(_) => SqlType::Time(precision),
+            SqlType::Timetz(_) => SqlType::Timetz(precision),
             SqlType::Timestamp(_) => SqlType::Timestamp(precision),
             SqlType::Timestamptz(_) => SqlType::Timestamptz(precision),
             SqlType::Interval(_) => SqlType::Interval(IntervalModifier::new(None, precision)),
@@ -234,6 +266,7 @@ impl SqlType {
         match self {
             SqlType::Enum(it) => it.metadata(),
             SqlType::Array(item) => format!("{}[]", item.metadata()),
+            SqlType::MultiArray(item) => format!("{}[*]", item.metadata()),
             other => other.to_string(),
         }
     }
@@ -283,7 +316,10 @@ impl SqlType {
             }
             DataType::Dictionary(_, value) => SqlType::from_arrow(value)?,
             DataType::Null => SqlType::Unknown,
-            DataType::Struct(fields) => SqlType::Record(Box::new(RecordType::of_fields(fields)?)),
+            DataType::Struct(fields) => match multi_arrays::item_type(fields) {
+                Some(item) => SqlType::MultiArray(Box::new(item)),
+                None => SqlType::Record(Box::new(RecordType::of_fields(fields)?)),
+            },
             _ => return None,
         })
     }
@@ -292,6 +328,9 @@ impl SqlType {
     pub fn parse(text: &str) -> Option<SqlType> {
         if let Some(item) = text.strip_suffix("[]") {
             return Some(SqlType::Array(Box::new(SqlType::parse(item)?)));
+        }
+        if let Some(item) = text.strip_suffix("[*]") {
+            return Some(SqlType::MultiArray(Box::new(SqlType::parse(item)?)));
         }
         if let Some(it) = EnumType::from_metadata(text) {
             return Some(SqlType::Enum(Box::new(it)));
@@ -325,6 +364,7 @@ impl SqlType {
             ("bytea", None) => SqlType::Bytea,
             ("date", None) => SqlType::Date,
             ("time without time zone", None) => SqlType::Time(None),
+            ("time with time zone", None) => SqlType::Timetz(None),
             ("timestamp without time zone", None) => SqlType::Timestamp(None),
             ("timestamp with time zone", None) => SqlType::Timestamptz(None),
             ("interval", None) => SqlType::Interval(None),
@@ -369,6 +409,7 @@ impl SqlType {
             ("unknown", None) => SqlType::Unknown,
             ("void", None) => SqlType::Void,
             ("citext", None) => SqlType::Citext,
+            ("hstore", None) => SqlType::Hstore,
             ("tid", None) => SqlType::Tid,
             ("inet", None) => SqlType::Inet,
             ("cidr", None) => SqlType::Cidr,
@@ -466,6 +507,8 @@ impl fmt::Display for SqlType {
             SqlType::Date => "date",
             SqlType::Time(None) => "time without time zone",
             SqlType::Time(Some(p)) => return write!(f, "time({p}) without time zone"),
+            SqlType::Timetz(None) => "time with time zone",
+            SqlType::Timetz(Some(p)) => return write!(f, "time({p}) with time zone"),
             SqlType::Timestamp(None) => "timestamp without time zone",
             SqlType::Timestamp(Some(p)) => return write!(f, "timestamp({p}) without time zone"),
             SqlType::Timestamptz(None) => "timestamp with time zone",
@@ -486,6 +529,7 @@ impl fmt::Display for SqlType {
             SqlType::Varbit(None) => "bit varying",
             SqlType::Varbit(Some(n)) => return write!(f, "bit varying({n})"),
             SqlType::Array(item) => return write!(f, "{item}[]"),
+            SqlType::MultiArray(item) => return write!(f, "{item}[][]"),
             SqlType::Oid => "oid",
             SqlType::Name => "name",
             SqlType::Char => "\"char\"",
@@ -508,6 +552,7 @@ impl fmt::Display for SqlType {
             SqlType::Unknown => "unknown",
             SqlType::Void => "void",
             SqlType::Citext => "citext",
+            SqlType::Hstore => "hstore",
             SqlType::Inet => "inet",
             SqlType::Tid => "tid",
             SqlType::Cidr => "cidr",

@@ -9,7 +9,9 @@ use quiver_base::bits::BitsRef;
 use quiver_base::numeric::Numerics;
 use quiver_base::ranges::{Element, Range};
 use quiver_base::sparse::SparseRef;
-use quiver_base::{ColumnId, Error, IndexId, Network, Result, SqlState, SqlType};
+use quiver_base::{
+    ColumnId, Error, Hstore, IndexId, MultiArrays, Network, Result, SqlState, SqlType, ZonedTime,
+};
 use quiver_catalog::Table;
 use quiver_storage::{KeyDef, KeyEncoder, TableLayout, key_hash};
 use quiver_text::{Query, Vector};
@@ -221,6 +223,22 @@ fn shown_encoded(array: &ArrayRef, ty: &SqlType, row: usize) -> Option<String> {
         }
         SqlType::Inet | SqlType::Cidr => {
             Some(Network::decode(array.as_binary_opt::<i32>()?.value(row)).ok()?.text(*ty == SqlType::Cidr))
+        }
+        SqlType::Hstore => Some(Hstore::decode(array.as_binary_opt::<i32>()?.value(row)).ok()?.to_string()),
+        SqlType::Timetz(_) => {
+            Some(ZonedTime::decode(array.as_primitive_opt::<Int64Type>()?.value(row)).to_string())
+        }
+        SqlType::MultiArray(item) => {
+            let arrays = MultiArrays::of(array, ty).ok()?;
+            let values = arrays.values();
+            let shown =
+                |at| if values.is_null(at) { "NULL".to_owned() } else { shown_value(values, Some(item), at) };
+            let enclosed = |parts: Vec<String>, length: &i32| {
+                parts.chunks(*length as usize).map(|it| format!("{{{}}}", it.join(","))).collect()
+            };
+            let mut whole =
+                arrays.dimensions(row).iter().rfold(arrays.places(row).map(shown).collect(), enclosed);
+            Some(whole.pop().unwrap_or_else(|| "{}".to_owned()))
         }
         SqlType::Range(kind) => {
             let range = Range::decode(*kind, array.as_binary_opt::<i32>()?.value(row)).ok()?;

@@ -66,7 +66,9 @@ fn convert(array: &ArrayRef, to: &SqlType, style: &CastStyle) -> Result<ArrayRef
             with_items(&list, item.field("item", true), convert(list.values(), item, style)?)
         }
         _ if ty.is_string() => from_strings(array, to, style, |value| match to {
-            SqlType::Array(_) if json::items(value).is_ok() => json::as_input(value.trim_start(), to),
+            SqlType::Array(_) | SqlType::MultiArray(_) if json::items(value).is_ok() => {
+                json::as_input(value.trim_start(), to)
+            }
             _ => Ok(value.into()),
         }),
         // Some writers do not mark their strings as text.

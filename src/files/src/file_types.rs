@@ -52,6 +52,7 @@ pub(crate) fn declared_type(field: &Field) -> Option<SqlType> {
 fn is_portable(ty: &SqlType) -> bool {
     match ty {
         SqlType::Array(item) => !matches!(**item, SqlType::Array(_)) && is_portable(item),
+        SqlType::MultiArray(item) => ty.with_any_dimensions().as_ref() == Some(ty) && is_portable(item),
         SqlType::Vector(Some(size)) | SqlType::Halfvec(Some(size)) => {
             (1..=SqlType::VECTOR_DIM_MAX).contains(size)
         }
@@ -61,7 +62,12 @@ fn is_portable(ty: &SqlType) -> bool {
         // Without a length, these names mean a length of one in SQL.
         SqlType::Bpchar(length) => length.is_some_and(|length| (1..=10_000).contains(&length)),
         SqlType::Bit(length) => length.is_some(),
-        SqlType::Enum(_) | SqlType::Record(_) | SqlType::Citext | SqlType::Unknown | SqlType::Void => false,
+        SqlType::Enum(_)
+        | SqlType::Record(_)
+        | SqlType::Citext
+        | SqlType::Hstore
+        | SqlType::Unknown
+        | SqlType::Void => false,
         _ => !quiver_types::oids::shows_name(ty) && ty.precision().is_none_or(|digits| digits <= 6),
     }
 }

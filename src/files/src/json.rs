@@ -45,6 +45,9 @@ pub(crate) fn as_input<'a>(value: &'a str, ty: &SqlType) -> Result<Cow<'a, str>>
             let parts = items(value)?.into_iter().map(|value| part(value, item, "NULL"));
             Ok(format!("{{{}}}", parts.collect::<Result<Vec<_>>>()?.join(",")).into())
         }
+        SqlType::MultiArray(_) if value.starts_with('[') => {
+            multi_array_input(value, ty.leaf(), 1).map(Cow::Owned)
+        }
         SqlType::Record(record) if value.starts_with('{') => {
             let mut parts = vec![String::new(); record.fields.len()];
             for (key, value) in members(value)? {
@@ -56,6 +59,17 @@ pub(crate) fn as_input<'a>(value: &'a str, ty: &SqlType) -> Result<Cow<'a, str>>
         }
         _ => unquoted(value),
     }
+}
+
+/// Nested JSON arrays as the text of an array with as many dimensions.
+fn multi_array_input(value: &str, item: &SqlType, depth: usize) -> Result<String> {
+    quiver_base::MultiArrays::check_dimensions(depth)?;
+    let parts = items(value)?;
+    if matches!(item, SqlType::Json | SqlType::Jsonb) || !parts.iter().any(|part| part.starts_with('[')) {
+        return Ok(as_input(value, &SqlType::Array(Box::new(item.clone())))?.into_owned());
+    }
+    let parts = parts.into_iter().map(|part| multi_array_input(part, item, depth + 1));
+    Ok(format!("{{{}}}", parts.collect::<Result<Vec<_>>>()?.join(",")))
 }
 
 fn list<'a, T>(

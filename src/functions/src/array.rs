@@ -5,6 +5,7 @@ pub(crate) mod containment;
 pub(crate) mod each_item;
 pub(crate) mod empty_array;
 pub(crate) mod lists;
+pub(crate) mod multi;
 pub(crate) mod nested_arrays;
 
 use super::numeric::numeric_keys;
@@ -19,7 +20,7 @@ use arrow::compute::{SortOptions, and_kleene, not, or_kleene, take};
 use arrow::datatypes::{DataType, Field, Int32Type};
 use datafusion::logical_expr::Volatility;
 use quiver_base::numeric::convert;
-use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_base::{Error, MultiArrays, Result, SqlState, SqlType};
 use quiver_types::without_modifier;
 use std::sync::Arc;
 
@@ -236,6 +237,18 @@ fn dimensions(list: &ListArray, row: usize) -> Vec<i64> {
     found
 }
 
+/// The dimensions of the first argument in each row in which it is not NULL.
+fn shapes(args: &Args<'_>) -> Result<Vec<Option<Vec<i64>>>> {
+    let rows = 0..args.rows();
+    if let SqlType::MultiArray(_) = args.ty(0) {
+        let arrays = MultiArrays::of(args.array(0), args.ty(0))?;
+        let shape = |row| arrays.dimensions(row).iter().copied().map(i64::from).collect();
+        return Ok(rows.map(|row| arrays.is_valid(row).then(|| shape(row))).collect());
+    }
+    let list = list(args, 0)?;
+    Ok(rows.map(|row| list.as_ref().filter(|it| it.is_valid(row)).map(|it| dimensions(it, row))).collect())
+}
+
 fn of_dimension(args: &Args<'_>, value: impl Fn(i64, &SqlType) -> i64) -> Result<ArrayRef> {
     let wanted = args.int8(1)?;
     integers(args, |row, dimensions| {
@@ -246,27 +259,16 @@ fn of_dimension(args: &Args<'_>, value: impl Fn(i64, &SqlType) -> i64) -> Result
 }
 
 fn integers(args: &Args<'_>, value: impl Fn(usize, &[i64]) -> Option<i64>) -> Result<ArrayRef> {
-    let Some(list) = list(args, 0)? else {
-        return Ok(new_null_array(&SqlType::Int4.arrow_type(), args.rows()));
-    };
-    let mut out = PrimitiveBuilder::<Int32Type>::with_capacity(args.rows());
-    for row in 0..list.len() {
-        let found = if list.is_null(row) { None } else { value(row, &dimensions(&list, row)) };
-        out.append_option(found.and_then(|n| i32::try_from(n).ok()));
-    }
-    Ok(Arc::new(out.finish()))
+    let found = |(row, shape): (usize, Option<Vec<i64>>)| i32::try_from(value(row, &shape?)?).ok();
+    Ok(Arc::new(shapes(args)?.into_iter().enumerate().map(found).collect::<Int32Array>()))
 }
 
 /// `[1:2][1:3]`.
 fn array_dims(args: &Args<'_>) -> Result<ArrayRef> {
-    let Some(list) = list(args, 0)? else {
-        return Ok(new_null_array(&SqlType::Text.arrow_type(), args.rows()));
-    };
     let first = first_subscript(args.ty(0));
-    let dims = (0..list.len()).map(|row| {
-        let dimensions = if list.is_valid(row) { dimensions(&list, row) } else { Vec::new() };
+    let dims = shapes(args)?.into_iter().map(|dimensions| {
         let shown: String =
-            dimensions.iter().map(|length| format!("[{first}:{}]", length - 1 + first)).collect();
+            dimensions?.iter().map(|length| format!("[{first}:{}]", length - 1 + first)).collect();
         (!shown.is_empty()).then_some(shown)
     });
     Ok(Arc::new(dims.collect::<StringArray>()))
@@ -414,17 +416,12 @@ fn slice(args: &Args<'_>) -> Result<ArrayRef> {
 
 /// The subscripts of a dimension as a list, backwards if asked: generate_subscripts before it is unnested.
 fn subscripts(args: &Args<'_>) -> Result<ArrayRef> {
-    let Some(list) = list(args, 0)? else {
-        let ty = SqlType::Array(Box::new(SqlType::Int4));
-        return Ok(new_null_array(&ty.arrow_type(), args.rows()));
-    };
     let wanted = args.int8(1)?;
     let backwards = if args.count() > 2 { Some(args.bool(2)?) } else { None };
     let mut out = ListBuilder::new(PrimitiveBuilder::<Int32Type>::new())
         .with_field(Arc::new(SqlType::Int4.field("item", true)));
     let first = i32::try_from(first_subscript(args.ty(0))).unwrap_or(1);
-    for row in 0..args.rows() {
-        let dimensions = if list.is_valid(row) { dimensions(&list, row) } else { Vec::new() };
+    for (row, dimensions) in shapes(args)?.into_iter().map(Option::unwrap_or_default).enumerate() {
         let place = usize::try_from(wanted.value(row)).ok().and_then(|wanted| wanted.checked_sub(1));
         let length = place.and_then(|place| dimensions.get(place)).map_or(0, |length| *length);
         let end = i32::try_from(length).unwrap_or(i32::MAX).saturating_add(first);
@@ -441,7 +438,7 @@ pub(super) fn functions() -> Vec<Function> {
     let of_dimension = |name: &str, value: fn(i64, &SqlType) -> i64| {
         Function::new(name, Volatility::Immutable, SqlType::Int4, move |args| of_dimension(args, value))
     };
-    vec![
+    let mut all = vec![
         of_dimension("array_length", |length, _| length),
         of_dimension("array_upper", |length, ty| length - 1 + first_subscript(ty)),
         of_dimension("array_lower", |_, ty| first_subscript(ty)),
@@ -497,5 +494,7 @@ pub(super) fn functions() -> Vec<Function> {
             SqlType::Array(Box::new(SqlType::Int4)),
             subscripts,
         ),
-    ]
+    ];
+    all.extend(multi::functions());
+    all
 }

@@ -113,8 +113,12 @@ impl PgCast {
     /// Whether it depends only on its argument and on what the statement was analysed by. This holds for a time as another kind of time or as text,
     /// and for oids and their names. A text may contain the word for the current time, and the labels of enums change.
     pub fn is_by_style(&self) -> bool {
-        let is_one_time = |ty: &SqlType| is_time(ty) && !matches!(ty, SqlType::Array(_));
+        let is_one_time = |ty: &SqlType| is_time(ty) && !ty.is_array();
         let has_oids = |ty: &SqlType| is_oid(if let SqlType::Array(item) = ty { item } else { ty });
+        // The offset that a time gets depends on the current date.
+        if matches!((&self.from, &self.to), (SqlType::Time(_), SqlType::Timetz(_))) {
+            return false;
+        }
         has_oids(&self.from)
             || has_oids(&self.to)
             || is_one_time(&self.from) && (is_one_time(&self.to) || self.to.arrow_type().is_string())
@@ -127,7 +131,9 @@ fn volatility(from: &SqlType, to: &SqlType) -> Volatility {
     let is_fixed = |ty: &SqlType| {
         matches!(ty, SqlType::Date | SqlType::Time(_) | SqlType::Timestamp(_) | SqlType::Interval(_))
     };
-    if is_fixed(from) && is_fixed(to) {
+    if is_fixed(from) && is_fixed(to)
+        || matches!((from, to), (SqlType::Timetz(_), SqlType::Time(_) | SqlType::Timetz(_)))
+    {
         return Volatility::Immutable;
     }
     let depends = |ty: &SqlType| is_oid(ty) || is_time(ty) || has_enum(ty);
@@ -146,11 +152,12 @@ pub fn is_time(ty: &SqlType) -> bool {
     match ty {
         SqlType::Date
         | SqlType::Time(_)
+        | SqlType::Timetz(_)
         | SqlType::Timestamp(_)
         | SqlType::Timestamptz(_)
         | SqlType::Interval(_) => true,
         SqlType::Range(kind) => is_time(&kind.element()),
-        SqlType::Array(item) => is_time(item) || is_oid(item),
+        SqlType::Array(item) | SqlType::MultiArray(item) => is_time(item) || is_oid(item),
         _ => false,
     }
 }

@@ -29,6 +29,7 @@ pub mod text_search;
 mod windows;
 
 pub use extensions::fuzzystrmatch;
+pub use extensions::hstore_rows;
 pub use extensions::pgcrypto;
 pub use extensions::uuid_ossp;
 pub use sampling::sampled;
@@ -46,6 +47,7 @@ pub use aggregates::sums::called;
 pub use array::assign::{Step, assign_part};
 pub use array::each_item::{each_item, each_pair};
 pub use array::empty_array::array_of_nothing;
+pub use array::multi::ArrayOperation;
 pub use array::nested_arrays::{array_of_arrays, matching_arrays};
 pub use array::{Quantifier, compare_array};
 pub use cast::{LABEL, PgCast, beyond_timestamps, first_instant, is_time, label};
@@ -63,8 +65,8 @@ pub use ordering::{
     canonical_form, extreme, frame_key, grouping_key, has_key, has_several_forms, in_one_form, is_key, key,
     one_zero,
 };
-pub use overloads::{has_overloads, overload};
-pub use portable::{PortableAggregate, PortableFunction};
+pub use overloads::{has_overloads, hstore_signatures, overload};
+pub use portable::{PortableAggregate, PortableFunction, PortableWindow};
 pub use properties::{Effect, Fails, Properties, Reads};
 pub use records::{make_row, row_field, row_is_null, row_values};
 pub use steady::steady;

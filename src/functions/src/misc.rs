@@ -191,7 +191,7 @@ fn array_fill() -> Function {
                 let count = match dimensions.len() {
                     0 => 0,
                     1 => item_count(dimensions.value(0))?,
-                    _ => return Err(Error::unsupported("an array of more than one dimension")),
+                    _ => return Err(quiver_base::MultiArrays::refusal()),
                 };
                 indices.extend(std::iter::repeat_n(u32::try_from(row).unwrap_or(u32::MAX), count));
                 counts.push(count);

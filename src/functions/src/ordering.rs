@@ -19,7 +19,7 @@ use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{Expr, ScalarUDF, Volatility};
 use quiver_base::numeric::trimmed_documents;
 use quiver_base::ranges::{Range, RangeKind};
-use quiver_base::{Result, SqlType};
+use quiver_base::{MultiArrays, Result, SqlType};
 use quiver_types::nan::{canonical_float4, canonical_float8};
 use quiver_types::{CastContext, CastStyle, cast_array};
 use std::sync::{Arc, LazyLock};
@@ -98,7 +98,7 @@ fn canonical(name: &str, ty: &SqlType, result: SqlType) -> Function {
 pub fn canonical_form(value: Expr, ty: &SqlType) -> Expr {
     match ty {
         _ if !ty.has_canonical_form() => value,
-        SqlType::Array(_) | SqlType::Record(_) => {
+        SqlType::Array(_) | SqlType::MultiArray(_) | SqlType::Record(_) => {
             canonical("canonical_form", ty, ty.clone()).udf().call(vec![value])
         }
         _ => key(ty, value.clone()).unwrap_or(value),
@@ -177,6 +177,12 @@ pub fn in_one_form(values: &ArrayRef, ty: &SqlType) -> Result<ArrayRef> {
             let (field, offsets, items, nulls) = lists.clone().into_parts();
             Arc::new(ListArray::try_new(field, offsets, in_one_form(&items, item)?, nulls)?)
         }
+        SqlType::MultiArray(item) => {
+            let arrays = MultiArrays::of(values, ty)?;
+            let lists: ArrayRef = Arc::new(arrays.items().clone());
+            let items = in_one_form(&lists, &SqlType::Array(item.clone()))?;
+            arrays.with_items(items.as_list().clone()).into_array(item)?
+        }
         SqlType::Record(record) if let Some(rows) = values.as_struct_opt() => {
             let columns =
                 rows.columns().iter().zip(&record.fields).map(|(column, (_, ty))| in_one_form(column, ty));
@@ -253,6 +259,9 @@ fn array_key() -> Function {
 
 /// Of each array its items in turn, NULL after all others, then what says that it ends, and its dimensions.
 fn array_keys(arrays: &ArrayRef, ty: &SqlType) -> Result<ArrayRef> {
+    if let SqlType::MultiArray(item) = ty {
+        return multi_array_keys(&MultiArrays::of(arrays, ty)?, item);
+    }
     let Some(lists) = arrays.as_list_opt::<i32>() else {
         return Ok(arrow::array::new_null_array(&SqlType::Bytea.arrow_type(), arrays.len()));
     };
@@ -297,6 +306,18 @@ fn array_keys(arrays: &ArrayRef, ty: &SqlType) -> Result<ArrayRef> {
         out.append_value(key);
     }
     Ok(Arc::new(out.finish()))
+}
+
+/// The key of the items in one dimension, and then the dimensions.
+fn multi_array_keys(arrays: &MultiArrays, item: &SqlType) -> Result<ArrayRef> {
+    let lists: ArrayRef = Arc::new(arrays.items().clone());
+    let of_items = array_keys(&lists, &SqlType::Array(Box::new(item.clone())))?;
+    let key = |(row, of_items): (usize, Option<&[u8]>)| {
+        let dimensions = arrays.dimensions(row);
+        let lengths = dimensions.iter().flat_map(|length| length.to_be_bytes());
+        Some(of_items?.iter().copied().chain([dimensions.len() as u8]).chain(lengths).collect::<Vec<u8>>())
+    };
+    Ok(Arc::new(of_items.as_binary::<i32>().iter().enumerate().map(key).collect::<BinaryArray>()))
 }
 
 /// Of each row its fields in turn, NULL after all others and equal to itself.
@@ -347,6 +368,7 @@ pub(super) fn comparable(values: ArrayRef, ty: &SqlType) -> Result<ArrayRef> {
             Arc::new(floats)
         }
         SqlType::Record(_) => row_keys(&values, ty)?,
+        SqlType::MultiArray(_) => array_keys(&values, ty)?,
         SqlType::Array(item) if !quiver_types::is_vector_like(item) => array_keys(&values, ty)?,
         _ => values,
     })

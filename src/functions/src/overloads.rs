@@ -1,14 +1,16 @@
 //! Functions and operators that are written for single values and found by their signature, such as `lower(int4range)`.
 
+mod hstore;
 mod networks;
 mod ranges;
 mod values;
+mod zoned_times;
 
 use crate::Function;
 use crate::exact;
 use datafusion::logical_expr::ScalarUDF;
 use quiver_base::SqlType;
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, LazyLock};
 
 /// The implementation of a function or an operator for exactly these types.
@@ -24,6 +26,19 @@ pub fn has_overloads(name: &str) -> bool {
     NAMES.contains(name)
 }
 
+/// The parameter types of each function or operator of the extension `hstore` that has this name.
+pub fn hstore_signatures(name: &str) -> &'static [Vec<SqlType>] {
+    static ALL: LazyLock<HashMap<String, Vec<Vec<SqlType>>>> = LazyLock::new(|| {
+        let mut all: HashMap<String, Vec<Vec<SqlType>>> = HashMap::new();
+        for (name, types) in hstore::functions().iter().filter_map(|it| values::parameters(&it.name)) {
+            all.entry(name.to_owned()).or_default().push(types);
+        }
+        all
+    });
+    ALL.get(name).map_or(&[], Vec::as_slice)
+}
+
 pub(crate) fn functions() -> Vec<Function> {
-    networks::functions().into_iter().chain(ranges::functions()).collect()
+    let lists = [hstore::functions(), networks::functions(), zoned_times::functions()];
+    lists.into_iter().flatten().chain(ranges::functions()).collect()
 }

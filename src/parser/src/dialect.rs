@@ -27,9 +27,8 @@ const ALIASES: [Keyword; 9] = [
 ];
 
 /// Keywords that sqlparser would take for the name of an ordinary function if a parenthesis follows them in an expression.
-const NO_FUNCTIONS: [&str; 10] = [
+const NO_FUNCTIONS: [&str; 9] = [
     "cube",
-    "current_time",
     "json_arrayagg",
     "json_objectagg",
     "normalize",

@@ -310,7 +310,7 @@ fn cast_typed_literals(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     let is_type = |token: &Token| match token {
         Token::Word(word) if word.quote_style.is_none() => {
             let name = word.value.to_ascii_lowercase();
-            matches!(name.as_str(), "vector" | "halfvec" | "sparsevec" | "varbit" | "citext")
+            matches!(name.as_str(), "vector" | "halfvec" | "sparsevec" | "varbit" | "citext" | "hstore")
                 || (word.keyword == Keyword::NoKeyword && is_type_of_postgresql(&name))
         }
         _ => false,

@@ -135,6 +135,7 @@ fn type_name(ty: &DataType) -> String {
         SqlType::Bit(_) => "bit",
         SqlType::Varbit(_) => "varbit",
         SqlType::Time(_) => "time",
+        SqlType::Timetz(_) => "timetz",
         SqlType::Timestamp(_) => "timestamp",
         SqlType::Timestamptz(_) => "timestamptz",
         SqlType::Interval(_) => "interval",

@@ -1,7 +1,9 @@
 //! Operators that sqlparser does not read as PostgreSQL does: those named by `OPERATOR(schema.symbol)`, before ANY and ALL too, and
 //! any operator but a comparison before these.
 
-use datafusion::sql::sqlparser::ast::{BinaryOperator, DataType, Expr, Ident, TypedString, UnaryOperator};
+use datafusion::sql::sqlparser::ast::{
+    BinaryOperator, DataType, Expr, FunctionArg, Ident, TypedString, UnaryOperator,
+};
 use datafusion::sql::sqlparser::dialect::{Dialect, Precedence};
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
@@ -178,6 +180,19 @@ fn ends_operand(token: &Token) -> bool {
     }
 }
 
+/// The function behind a prefix operator of `hstore`. sqlparser has no node for such an operator, so it is read as the call.
+fn behind_hstore_prefix(symbol: &str) -> Option<&'static str> {
+    match symbol {
+        "%%" => Some("hstore_to_array"),
+        "%#" => Some("hstore_to_matrix"),
+        _ => None,
+    }
+}
+
+fn called(name: Vec<Ident>, operand: Expr) -> Expr {
+    Expr::Function(crate::tree::call_of(name.into(), vec![FunctionArg::Unnamed(operand.into())], Vec::new()))
+}
+
 /// `OPERATOR(pg_catalog.-) x`.
 pub(super) fn prefix(parser: &mut Parser<'_>, dialect: &dyn Dialect) -> Option<Parse<Expr>> {
     // A column of that name, unless a text follows, or how exact one is.
@@ -217,9 +232,20 @@ pub(super) fn prefix(parser: &mut Parser<'_>, dialect: &dyn Dialect) -> Option<P
         let op = UnaryOperator::PGPrefixFactorial;
         return Some(operand.map(|operand| Expr::UnaryOp { op, expr: Box::new(operand) }));
     }
+    if let Token::CustomBinaryOperator(symbol) = &parser.peek_token_ref().token
+        && let Some(function) = behind_hstore_prefix(symbol)
+    {
+        parser.advance_token();
+        let operand = parser.parse_subexpr(dialect.prec_value(Precedence::PgOther));
+        return Some(operand.map(|operand| called(vec![Ident::new(function)], operand)));
+    }
     is_named(parser).then(|| {
         let parts = named(parser)?;
         let expr = Box::new(parser.parse_subexpr(dialect.prec_value(Precedence::PgOther))?);
+        if let Some(function) = parts.last().and_then(|symbol| behind_hstore_prefix(symbol)) {
+            let schema = parts[..parts.len() - 1].iter().map(Ident::new);
+            return Ok(called(schema.chain([Ident::new(function)]).collect(), *expr));
+        }
         let op = match parts.last().map(String::as_str) {
             Some("-") => UnaryOperator::Minus,
             Some("+") => UnaryOperator::Plus,

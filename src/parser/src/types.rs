@@ -68,6 +68,9 @@ fn named_type(ty: &DataType, made: Made<'_>) -> Result<SqlType> {
         DataType::Time(p, TimezoneInfo::None | TimezoneInfo::WithoutTimeZone) => {
             SqlType::Time(second_digits(*p))
         }
+        DataType::Time(p, TimezoneInfo::Tz | TimezoneInfo::WithTimeZone) => {
+            SqlType::Timetz(second_digits(*p))
+        }
         DataType::Timestamp(p, TimezoneInfo::None | TimezoneInfo::WithoutTimeZone) => {
             SqlType::Timestamp(second_digits(*p))
         }
@@ -95,7 +98,6 @@ fn named_type(ty: &DataType, made: Made<'_>) -> Result<SqlType> {
             item => SqlType::Array(Box::new(item.with_precision(None))),
         },
         DataType::Custom(name, modifiers) => return custom(name, modifiers, made),
-        DataType::Time(..) => return Err(Error::unsupported("the type time with time zone")),
         other => return Err(unknown(&other.to_string().to_lowercase())),
     })
 }
@@ -139,6 +141,7 @@ fn custom(name: &ObjectName, modifiers: &[String], made: Made<'_>) -> Result<Sql
         "bytea" => SqlType::Bytea,
         "date" => SqlType::Date,
         "time" => SqlType::Time(None),
+        "timetz" => SqlType::Timetz(None),
         "timestamp" => SqlType::Timestamp(None),
         "timestamptz" => SqlType::Timestamptz(None),
         "interval" => SqlType::Interval(None),
@@ -219,6 +222,7 @@ fn with_modifiers(name: &str, modifiers: &[String]) -> Option<Result<SqlType>> {
             DataType::Numeric(ExactNumberInfo::PrecisionAndScale(precision, scale.try_into().ok()?))
         }
         ("time", &[digits]) => DataType::Time(Some(digits), TimezoneInfo::None),
+        ("timetz", &[digits]) => DataType::Time(Some(digits), TimezoneInfo::Tz),
         ("timestamp", &[digits]) => DataType::Timestamp(Some(digits), TimezoneInfo::None),
         ("timestamptz", &[digits]) => DataType::Timestamp(Some(digits), TimezoneInfo::Tz),
         _ => return None,
@@ -335,7 +339,10 @@ pub fn needs_label(ty: &SqlType) -> bool {
         ty => {
             is_oid(ty)
                 || is_vector_like(ty)
-                || matches!(ty, SqlType::Json | SqlType::Jsonb | SqlType::Enum(_))
+                || matches!(
+                    ty,
+                    SqlType::Json | SqlType::Jsonb | SqlType::Enum(_) | SqlType::Hstore | SqlType::Timetz(_)
+                )
                 || matches!(
                     ty,
                     SqlType::Citext | SqlType::Inet | SqlType::Cidr | SqlType::Range(_) | SqlType::Tid

@@ -73,6 +73,12 @@ impl Analyzed {
         Analyzed { is_told: false, plan, ..self }
     }
 
+    /// The statement for one execution in which some arrays have more dimensions than the types of their parameters. Such a parameter
+    /// has become a [`SqlType::MultiArray`] in `params`, and so may the columns that show it.
+    pub(crate) fn with_parameter_types(&self, params: Vec<SqlType>) -> Analyzed {
+        Analyzed { params, is_told: false, plan: Arc::default(), ..self.clone() }
+    }
+
     /// Whether it is a statement that is planned and means the same whenever it is read, as long as catalog and settings stay.
     pub(crate) fn is_cacheable(&self) -> bool {
         let Statement::Plannable(statement) = &self.parsed.statement else { return false };

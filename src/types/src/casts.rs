@@ -8,7 +8,10 @@ use crate::encode::{ColumnEncoder, OutputStyle};
 use crate::errors::out_of_range;
 use crate::oids::type_oid;
 use crate::vector::{cast_vectors, has_cast};
-use crate::{is_integer, is_number, is_oid, is_text, network, numeric_casts, without_modifier};
+use crate::{
+    hstore, is_integer, is_number, is_oid, is_text, is_vector_like, network, numeric_casts, without_modifier,
+    zoned_time,
+};
 use arrow::array::*;
 use arrow::buffer::OffsetBuffer;
 use arrow::compute::{CastOptions, cast_with_options};
@@ -16,7 +19,7 @@ use arrow::datatypes::{
     DataType, Date32Type, Float32Type, Float64Type, Int32Type, Int64Type, IntervalMonthDayNano,
     IntervalMonthDayNanoType, Time64MicrosecondType, TimestampMicrosecondType,
 };
-use quiver_base::{Error, RecordType, Result, SqlState, SqlType};
+use quiver_base::{Error, MultiArrays, RecordType, Result, SqlState, SqlType};
 use std::borrow::Cow;
 use std::fmt;
 use std::sync::Arc;
@@ -104,6 +107,14 @@ pub fn cast_array(
     }
     match (from, to) {
         _ if has_cast(from, to) => cast_vectors(array, from, to, context == CastContext::Explicit),
+        (_, SqlType::Hstore) if from.is_array() => hstore::from_arrays(&MultiArrays::of(array, from)?),
+        (_, SqlType::MultiArray(item)) if !is_string(from) => {
+            to_multi_arrays(array, from, item, context, style)
+        }
+        _ if loses_dimensions(from, to) => {
+            let lists: ArrayRef = Arc::new(MultiArrays::of(array, from)?.one_dimensional()?);
+            cast_array(&lists, &SqlType::Array(Box::new(from.leaf().clone())), to, context, style)
+        }
         (SqlType::Array(a), SqlType::Array(b)) => list_to_list(array, a, b, context, style),
         (SqlType::Record(a), SqlType::Record(_)) => rows_to_rows(array, a, to, context, style),
         (SqlType::Int2Vector | SqlType::OidVector, SqlType::Array(_))
@@ -119,6 +130,10 @@ pub fn cast_array(
         (SqlType::Int4, SqlType::Char) => integer_to_char(array),
         // To its canonical form.
         (SqlType::Json, SqlType::Jsonb) => from_text(array, to, style),
+        (SqlType::Hstore, SqlType::Json | SqlType::Jsonb) => hstore::to_documents(array, to),
+        (SqlType::Time(_), SqlType::Timetz(_)) => zoned_time::from_times(array, &style.input),
+        (SqlType::Timestamptz(_), SqlType::Timetz(_)) => zoned_time::from_instants(array, &style.input),
+        (SqlType::Timetz(_), SqlType::Time(_)) => Ok(zoned_time::to_times(array)),
         (SqlType::Inet, SqlType::Cidr) => network::to_cidr(array),
         (SqlType::Inet, _) if is_string(to) => limit_length(&network::to_text(array)?, to, context),
         _ if is_string(to) => {
@@ -148,6 +163,34 @@ pub fn cast_array(
         (SqlType::Timestamp(_), SqlType::Time(_)) => times_of(array),
         _ => native(array, to),
     }
+}
+
+/// Whether values may have several dimensions, and the type that they are cast to has room for only one.
+fn loses_dimensions(from: &SqlType, to: &SqlType) -> bool {
+    match (from, to) {
+        (SqlType::MultiArray(_), to) => !is_string(to),
+        (SqlType::Array(from), SqlType::Array(to)) => {
+            from.is_array() && !to.is_array() && !is_vector_like(to)
+        }
+        _ => false,
+    }
+}
+
+fn to_multi_arrays(
+    array: &ArrayRef,
+    from: &SqlType,
+    item: &SqlType,
+    context: CastContext,
+    style: &CastStyle,
+) -> Result<ArrayRef> {
+    if !from.is_array() {
+        let list = SqlType::Array(Box::new(item.clone()));
+        return MultiArrays::of(&cast_array(array, from, &list, context, style)?, &list)?.into_array(item);
+    }
+    let arrays = MultiArrays::of(array, from)?;
+    let lists: ArrayRef = Arc::new(arrays.items().clone());
+    let items = list_to_list(&lists, from.leaf(), item, context, style)?;
+    arrays.with_items(items.as_list().clone()).into_array(item)
 }
 
 /// Doubles rounded to reals; 22003 for those that are no real, and for those that would become zero.
@@ -189,7 +232,7 @@ fn is_string(ty: &SqlType) -> bool {
 /// Types whose input function refuses a value that an explicit cast cuts to their length, and arrays of them.
 fn has_length(ty: &SqlType) -> bool {
     match ty {
-        SqlType::Array(item) => has_length(item),
+        SqlType::Array(item) | SqlType::MultiArray(item) => has_length(item),
         ty => matches!(ty, SqlType::Bit(_) | SqlType::Varbit(_) | SqlType::Varchar(_) | SqlType::Bpchar(_)),
     }
 }

@@ -1,7 +1,7 @@
 //! Values from the text and binary forms that clients send, into Arrow builders: parameters, COPY, typed literals.
 
 mod array;
-mod binary;
+pub(crate) mod binary;
 mod builder;
 mod datetime;
 mod interval;
@@ -16,6 +16,7 @@ mod record;
 mod tests;
 mod vector;
 
+pub use array::has_sub_arrays;
 pub(crate) use builder::parse_oid;
 pub use builder::{ColumnBuilder, DateOrder, InputStyle, utf8, value_from_binary, value_from_text};
 pub use datetime::zone_by_name;

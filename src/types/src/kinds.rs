@@ -25,7 +25,7 @@ pub fn is_number(ty: &SqlType) -> bool {
 /// `numeric`, or an array of it with any number of dimensions.
 pub fn holds_numerics(ty: &SqlType) -> bool {
     match ty {
-        SqlType::Array(item) => holds_numerics(item),
+        SqlType::Array(item) | SqlType::MultiArray(item) => holds_numerics(item),
         ty => matches!(ty, SqlType::Numeric(_)),
     }
 }
@@ -65,6 +65,7 @@ pub fn without_modifier(ty: &SqlType) -> SqlType {
         SqlType::Bit(_) => SqlType::Bit(None),
         SqlType::Varbit(_) => SqlType::Varbit(None),
         SqlType::Array(item) => SqlType::Array(Box::new(without_modifier(item))),
+        SqlType::MultiArray(item) => SqlType::MultiArray(Box::new(without_modifier(item))),
         other => other.clone().with_precision(None),
     }
 }

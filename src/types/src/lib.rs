@@ -8,6 +8,7 @@ pub mod decode;
 pub mod encode;
 pub mod encoding;
 mod errors;
+pub mod hstore;
 mod json_casts;
 mod kinds;
 pub mod nan;
@@ -16,6 +17,7 @@ mod numeric_casts;
 pub mod oids;
 pub mod regexp;
 pub mod vector;
+mod zoned_time;
 
 pub use casts::{
     CastContext, CastStyle, Clock, OidLookup, can_cast, cast_array, from_text, to_text as to_text_array,

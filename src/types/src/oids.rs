@@ -11,6 +11,16 @@ pub const VECTOR_ARRAY: u32 = 15_007;
 pub const BM25QUERY: u32 = 15_901;
 /// `citext` of the extension with that name. The type of its arrays has the next oid.
 pub const CITEXT: u32 = 15_910;
+/// `hstore` of the extension with that name. The type of its arrays has the next oid.
+pub const HSTORE: u32 = 15_912;
+
+/// The oids and names of the types that exist once the extension of the same name is installed.
+pub const EXTENSION_TYPES: [(u32, &str); 2] = [(CITEXT, "citext"), (HSTORE, "hstore")];
+
+/// The extension in [`EXTENSION_TYPES`] that brings a type or the type of its arrays.
+pub fn extension_of(ty: u32) -> Option<&'static str> {
+    EXTENSION_TYPES.into_iter().find(|(oid, _)| *oid == ty & !1).map(|(_, name)| name)
+}
 
 /// Where the types of relations' rows begin: above every oid that is given out, below what a signed number of 32 bits holds.
 const ROW_TYPES: u32 = 1 << 30;
@@ -67,6 +77,7 @@ fn base(ty: &SqlType) -> (u32, u32, i16) {
         SqlType::Varchar(_) => (1043, 1015, -1),
         SqlType::Date => (1082, 1182, 4),
         SqlType::Time(_) => (1083, 1183, 8),
+        SqlType::Timetz(_) => (1266, 1270, 12),
         SqlType::Timestamp(_) => (1114, 1115, 8),
         SqlType::Timestamptz(_) => (1184, 1185, 8),
         SqlType::Interval(_) => (1186, 1187, 16),
@@ -94,6 +105,7 @@ fn base(ty: &SqlType) -> (u32, u32, i16) {
         SqlType::Jsonpath => (4072, 4073, -1),
         SqlType::Bm25query => (BM25QUERY, BM25QUERY + 1, -1),
         SqlType::Citext => (CITEXT, CITEXT + 1, -1),
+        SqlType::Hstore => (HSTORE, HSTORE + 1, -1),
         SqlType::Tid => (27, 1010, 6),
         SqlType::Inet => (869, 1041, -1),
         SqlType::Cidr => (650, 651, -1),
@@ -105,14 +117,14 @@ fn base(ty: &SqlType) -> (u32, u32, i16) {
         SqlType::Range(RangeKind::Int8) => (3926, 3927, -1),
         SqlType::Enum(it) => (it.oid, it.oid + 1, 4),
         // An array of arrays is the same type in PostgreSQL.
-        SqlType::Array(item) => base(item),
+        SqlType::Array(item) | SqlType::MultiArray(item) => base(item),
     }
 }
 
 /// The oid of a type, as in pg_type.
 pub fn type_oid(ty: &SqlType) -> u32 {
     match ty {
-        SqlType::Array(item) => base(item).1,
+        SqlType::Array(item) | SqlType::MultiArray(item) => base(item).1,
         _ => base(ty).0,
     }
 }
@@ -141,7 +153,7 @@ pub fn shows_name(ty: &SqlType) -> bool {
 /// typlen: bytes of a fixed-length type, -1 for variable length.
 pub fn type_len(ty: &SqlType) -> i16 {
     match ty {
-        SqlType::Array(_) => -1,
+        SqlType::Array(_) | SqlType::MultiArray(_) => -1,
         _ => base(ty).2,
     }
 }
@@ -157,11 +169,25 @@ pub fn type_modifier(ty: &SqlType) -> i32 {
         SqlType::Numeric(Some((precision, scale))) => {
             ((i32::from(*precision) << 16) | (i32::from(*scale) & 0x7ff)) + 4
         }
-        SqlType::Time(Some(p)) | SqlType::Timestamp(Some(p)) | SqlType::Timestamptz(Some(p)) => i32::from(*p),
+        SqlType::Time(Some(p))
+        | SqlType::Timetz(Some(p))
+        | SqlType::Timestamp(Some(p))
+        | SqlType::Timestamptz(Some(p)) => i32::from(*p),
         SqlType::Interval(Some(modifier)) => modifier.packed(),
-        SqlType::Array(item) => type_modifier(item),
+        SqlType::Array(item) | SqlType::MultiArray(item) => type_modifier(item),
         _ => -1,
     }
+}
+
+/// The modifier that the system catalogs show for a column or a domain. That of a [`SqlType::MultiArray`] is mirrored to below -1, which
+/// PostgreSQL takes for no modifier. `format_type` writes two pairs of brackets for it, so that a dump restores the same type.
+pub fn declared_modifier(ty: &SqlType) -> i32 {
+    if let SqlType::MultiArray(item) = ty { -3 - type_modifier(item) } else { type_modifier(ty) }
+}
+
+/// The modifier of the items, if [`declared_modifier`] gave this one for a [`SqlType::MultiArray`].
+pub fn multi_array_modifier(declared: i32) -> Option<i32> {
+    (declared < -1).then(|| -3 - declared)
 }
 
 /// The type that a client means by an oid; `None` for 0 (say it yourself) and for types that Quiver does not have.
@@ -222,6 +248,8 @@ pub fn type_of_oid(oid: u32) -> Option<SqlType> {
         SqlType::Inet,
         SqlType::Cidr,
         SqlType::Tid,
+        SqlType::Timetz(None),
+        SqlType::Hstore,
     ];
     if oid == 0 {
         return None;

@@ -77,11 +77,12 @@ fn convert(ty: &SqlType, bytes: &[u8], text: &dyn Fn(&[u8]) -> Result<Vec<u8>>) 
             Some((version, json)) => Ok([&[*version], text(json)?.as_slice()].concat()),
             None => Ok(Vec::new()),
         },
-        SqlType::Array(element) => {
+        SqlType::Array(element) | SqlType::MultiArray(element) => {
             let dimensions = bytes.first_chunk().map_or(0, |count| u32::from_be_bytes(*count) as usize);
             items(12 + 8 * dimensions.min(6), Some(element))
         }
         SqlType::Record(_) => items(4, None),
+        SqlType::Hstore => items(4, Some(&SqlType::Text)),
         // Each lexeme is followed by the number of its positions, and these.
         SqlType::Tsvector => lexemes(bytes, text, |entry| {
             let end = entry.iter().position(|byte| *byte == 0)?;

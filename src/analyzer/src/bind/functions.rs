@@ -1,11 +1,14 @@
 //! Functions, aggregates and window functions: which one a call means, given the types of its arguments.
 
 pub(super) mod aggregates;
+pub(super) mod arrays;
 pub(super) mod bm25;
 mod call;
 mod citext;
+pub(super) mod current_time;
 mod export_snapshot;
 mod extensions;
+pub(super) mod hstore;
 pub(super) mod maxsim;
 mod models;
 pub(super) mod nesting;

@@ -2,6 +2,7 @@
 
 pub(super) mod casts;
 pub(super) mod collations;
+pub(super) mod dimensions;
 pub(super) mod domains;
 pub(super) mod intervals;
 pub(super) mod keys;

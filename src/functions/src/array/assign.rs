@@ -2,12 +2,14 @@
 
 use crate::json::edit::position;
 use crate::{Args, Function, relabelled};
-use arrow::array::{Array, ArrayRef, AsArray, ListArray, StringArray, StructArray, new_null_array};
+use arrow::array::{
+    Array, ArrayRef, AsArray, BinaryArray, ListArray, StringArray, StructArray, new_null_array,
+};
 use arrow::buffer::OffsetBuffer;
 use arrow::compute::concat;
 use arrow::datatypes::Int32Type;
 use datafusion::logical_expr::Volatility;
-use quiver_base::{Error, Result, SqlState, SqlType, check_interrupts};
+use quiver_base::{Error, Hstore, Result, SqlState, SqlType, check_interrupts};
 use quiver_types::decode::Json;
 use quiver_types::from_datafusion;
 use std::sync::Arc;
@@ -26,6 +28,8 @@ pub enum Step {
     Slice(Option<usize>, Option<usize>),
     /// A part of a jsonb document, by this argument and all later ones. No step follows it.
     Path(usize),
+    /// The value of a key in an hstore. No step follows it.
+    Key(usize),
 }
 
 /// The function of an old value, a new part and subscripts that returns the changed value.
@@ -34,7 +38,7 @@ pub fn assign_part(ty: SqlType, steps: Vec<Step>) -> Function {
     let path = steps.iter().map(|step| match step {
         Step::Field(at) => format!(".{at}"),
         Step::Slice(lower, upper) => format!("[{}:{}]", lower.map_or("", |_| "i"), upper.map_or("", |_| "j")),
-        Step::Item(_) | Step::Path(_) => "[i]".to_owned(),
+        Step::Item(_) | Step::Path(_) | Step::Key(_) => "[i]".to_owned(),
     });
     Function::new(
         &format!("assign {ty}{}", path.collect::<String>()),
@@ -80,6 +84,7 @@ impl Assignment<'_> {
             }
             [Step::Slice(lower, upper), ..] => self.with_slice(old, *lower, *upper)?,
             [Step::Path(first), ..] => self.with_path(old, *first)?,
+            [Step::Key(key), ..] => self.with_key(old, *key)?,
         };
         relabelled(new, old.data_type()).map_err(from_datafusion)
     }
@@ -131,6 +136,15 @@ impl Assignment<'_> {
             ));
         }
         Ok(())
+    }
+
+    fn with_key(&self, old: &ArrayRef, key: usize) -> Result<ArrayRef> {
+        let key = text_at(self.args.array(key), self.row)?.ok_or_else(|| null_subscript("hstore"))?;
+        let value = text_at(self.args.array(1), self.row)?;
+        let old = old.is_valid(0).then(|| Hstore::decode(old.as_binary::<i32>().value(0))).transpose()?;
+        let pairs =
+            std::iter::once((key.as_str(), value.as_deref())).chain(old.iter().flat_map(Hstore::pairs));
+        Ok(Arc::new(BinaryArray::from_iter_values([pairs.collect::<Hstore>().encode()])))
     }
 
     fn with_path(&mut self, old: &ArrayRef, first: usize) -> Result<ArrayRef> {
@@ -194,6 +208,6 @@ fn offset(subscript: i64, items: &ArrayRef) -> Result<usize> {
     at.ok_or_else(|| Error::unsupported("an array whose first subscript is not 1"))
 }
 
-fn null_subscript(kind: &str) -> Error {
+pub(super) fn null_subscript(kind: &str) -> Error {
     Error::new(SqlState::NULL_VALUE_NOT_ALLOWED, format!("{kind} subscript in assignment must not be null"))
 }

@@ -4,6 +4,7 @@ use crate::Function;
 use arrow::array::{Array, BooleanArray, ListArray};
 use arrow::datatypes::DataType;
 use datafusion::logical_expr::Volatility;
+use quiver_base::{ArrayPicks, MultiArrays, SqlType};
 use std::sync::Arc;
 
 /// `ARRAY(SELECT …)` of no rows is an empty array, not NULL.
@@ -14,6 +15,15 @@ pub fn array_of_nothing() -> Function {
         |types| Ok(types[0].clone()),
         |args| {
             let array = args.array(0);
+            if let SqlType::MultiArray(item) = args.ty(0) {
+                let all = MultiArrays::of(array, args.ty(0))?;
+                let same = |row| ArrayPicks {
+                    dimensions: all.dimensions(row).to_vec(),
+                    places: all.places(row).collect(),
+                };
+                return MultiArrays::gather(all.values(), (0..array.len()).map(|row| Ok(Some(same(row)))))?
+                    .into_array(item);
+            }
             let Some(list) = array.as_any().downcast_ref::<ListArray>() else { return Ok(array.clone()) };
             if list.null_count() == 0 {
                 return Ok(array.clone());

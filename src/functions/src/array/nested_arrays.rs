@@ -12,7 +12,7 @@ use datafusion::logical_expr::utils::AggregateOrderSensitivity;
 use datafusion::logical_expr::{
     Accumulator, AggregateUDF, AggregateUDFImpl, ReversedUDAF, Signature, Volatility,
 };
-use quiver_base::{Error, Result, SQL_TYPE_KEY, SqlState, SqlType};
+use quiver_base::{Error, MultiArrays, Result, SQL_TYPE_KEY, SqlState, SqlType};
 use quiver_types::to_datafusion;
 use std::sync::Arc;
 
@@ -193,13 +193,18 @@ impl Accumulator for Checked {
 /// What accumArrayResultArr refuses, in the order of the rows.
 fn check(lists: &ListArray) -> Result<()> {
     let items = lists.value(0);
-    let Some(inner) = items.as_list_opt::<i32>() else { return Ok(()) };
+    let multi = SqlType::from_arrow(items.data_type()).filter(|ty| matches!(ty, SqlType::MultiArray(_)));
+    let multi = multi.map(|ty| MultiArrays::of(&items, &ty)).transpose()?;
     let mut first: Option<Vec<i32>> = None;
-    for row in 0..inner.len() {
-        if inner.is_null(row) {
+    for row in 0..items.len() {
+        if items.is_null(row) {
             return Err(Error::new(SqlState::NULL_VALUE_NOT_ALLOWED, "cannot accumulate null arrays"));
         }
-        let found = dimensions(inner, row);
+        let found = match (&multi, items.as_list_opt::<i32>()) {
+            (Some(arrays), _) => arrays.dimensions(row).to_vec(),
+            (None, Some(inner)) => dimensions(inner, row),
+            (None, None) => return Ok(()),
+        };
         match &first {
             None if found.is_empty() => return Err(wrong("cannot accumulate empty arrays")),
             None => first = Some(found),

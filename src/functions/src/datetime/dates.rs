@@ -7,7 +7,7 @@ use arrow::array::*;
 use arrow::datatypes::*;
 use datafusion::logical_expr::Volatility;
 use quiver_base::numeric::{Numeric, NumericBuilder, Rounding};
-use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_base::{Error, Result, SqlState, SqlType, ZonedTime};
 use quiver_types::calendar::Zone;
 use quiver_types::calendar::{
     DAY_US, POSTGRES_EPOCH_DAYS, civil_from_days, days_from_civil, days_in_month, is_day, is_instant,
@@ -92,6 +92,18 @@ fn parts(args: &Args<'_>, index: usize, zone: Zone) -> Result<Vec<Option<Parts>>
             let values = array.as_primitive::<Time64MicrosecondType>();
             each(array, &|row| Parts { time_us: values.value(row), is_time: true, ..Parts::default() })
         }
+        SqlType::Timetz(_) => {
+            let array = args.array(index);
+            each(array, &|row| {
+                let time = ZonedTime::decode(array.as_primitive::<Int64Type>().value(row));
+                Parts {
+                    time_us: time.time_us,
+                    offset_s: Some(time.offset_s()),
+                    is_time: true,
+                    ..Parts::default()
+                }
+            })
+        }
         SqlType::Timestamptz(_) => {
             let array = args.array(index);
             let values = array.as_primitive::<TimestampMicrosecondType>();
@@ -125,6 +137,7 @@ fn field(name: &str, parts: &Parts, ty: &SqlType) -> Result<(i128, u8)> {
     let whole = |value: i64| Ok((i128::from(value), 0));
     let second_us = parts.time_us % 60_000_000;
     let unit = unit(name);
+    let offset_s = || parts.offset_s.map(i64::from).ok_or_else(|| unsupported(name, ty));
     match unit {
         "microseconds" => whole(second_us),
         "milliseconds" => Ok((i128::from(second_us), 3)),
@@ -137,11 +150,16 @@ fn field(name: &str, parts: &Parts, ty: &SqlType) -> Result<(i128, u8)> {
                 + (i128::from(parts.month) * 30 + i128::from(parts.day)) * i128::from(DAY_US);
             Ok((days + i128::from(parts.time_us), 6))
         }
-        "epoch" if parts.is_time => Ok((i128::from(parts.time_us), 6)),
+        "epoch" if parts.is_time => {
+            Ok((i128::from(parts.time_us - i64::from(parts.offset_s.unwrap_or(0)) * 1_000_000), 6))
+        }
         "epoch" => match ty {
             SqlType::Date => whole(parts.days.unwrap_or(0) * (DAY_US / 1_000_000)),
             _ => Ok((i128::from(parts.instant_us), 6)),
         },
+        "timezone" => whole(offset_s()?),
+        "timezone_hour" => whole(offset_s()? / 3600),
+        "timezone_minute" => whole(offset_s()? / 60 % 60),
         _ if parts.is_time => Err(unsupported(name, ty)),
         "day" => whole(parts.day),
         "month" => whole(parts.month),
@@ -167,13 +185,6 @@ fn field(name: &str, parts: &Parts, ty: &SqlType) -> Result<(i128, u8)> {
                 "julian" => {
                     let part = i128::from(parts.time_us) * 10_i128.pow(20) / i128::from(DAY_US);
                     Ok((i128::from(days + 2_440_588) * 10_i128.pow(20) + part, 20))
-                }
-                "timezone" => whole(parts.offset_s.ok_or_else(|| unsupported(name, ty))?.into()),
-                "timezone_hour" => {
-                    whole((parts.offset_s.ok_or_else(|| unsupported(name, ty))? / 3600).into())
-                }
-                "timezone_minute" => {
-                    whole((parts.offset_s.ok_or_else(|| unsupported(name, ty))? / 60 % 60).into())
                 }
                 _ => Err(Error::new(
                     SqlState::INVALID_PARAMETER_VALUE,

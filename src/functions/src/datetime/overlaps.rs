@@ -4,7 +4,9 @@ use super::series::later;
 use crate::SessionContext;
 use crate::{Args, Function};
 use arrow::array::{AsArray, BooleanArray};
-use arrow::datatypes::{IntervalMonthDayNanoType, Time64MicrosecondType, TimestampMicrosecondType};
+use arrow::datatypes::{
+    Int64Type, IntervalMonthDayNanoType, Time64MicrosecondType, TimestampMicrosecondType,
+};
 use datafusion::logical_expr::Volatility;
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_types::calendar::DAY_US;
@@ -24,8 +26,11 @@ pub(crate) fn functions(context: &Arc<SessionContext>) -> Vec<Function> {
     })]
 }
 
-/// Microseconds since 1970 or midnight.
+/// Numbers that sort as the values do. Those of times and timestamps are microseconds since midnight or 1970.
 fn moments(args: &Args<'_>, index: usize) -> Result<Vec<Option<i64>>> {
+    if *args.ty(index) == SqlType::Timetz(None) {
+        return Ok(args.array(index).as_primitive::<Int64Type>().iter().collect());
+    }
     if *args.ty(index) == SqlType::Time(None) {
         return Ok(args.array(index).as_primitive::<Time64MicrosecondType>().iter().collect());
     }

@@ -5,12 +5,12 @@ use super::time::out_of_range;
 use crate::SessionContext;
 use crate::recipe::{Recipe, Symbol, Type, ZoneName};
 use crate::{Args, Function};
-use arrow::array::{Array, ArrayRef, AsArray, TimestampMicrosecondArray};
-use arrow::datatypes::{IntervalMonthDayNano, IntervalMonthDayNanoType, TimestampMicrosecondType};
+use arrow::array::{Array, ArrayRef, AsArray, Int64Array, TimestampMicrosecondArray};
+use arrow::datatypes::{Int64Type, IntervalMonthDayNano, IntervalMonthDayNanoType, TimestampMicrosecondType};
 use datafusion::logical_expr::Volatility;
-use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_base::{Error, Result, SqlState, SqlType, ZonedTime};
 use quiver_types::calendar::Zone;
-use quiver_types::calendar::{instant_of_local_us, is_instant, offset_at_s, posix_offset_s};
+use quiver_types::calendar::{DAY_US, instant_of_local_us, is_instant, offset_at_s, posix_offset_s};
 use quiver_types::decode::zone_by_name;
 use quiver_types::{CastContext, cast_array};
 use std::sync::Arc;
@@ -82,11 +82,14 @@ fn at_time_zone(context: &Arc<SessionContext>) -> Function {
     let returns = |types: &[SqlType]| {
         Ok(match types.get(1) {
             Some(SqlType::Timestamp(_)) => SqlType::Timestamptz(None),
-            Some(SqlType::Time(_)) => return Err(Error::unsupported("the type time with time zone")),
+            Some(SqlType::Timetz(_)) => SqlType::Timetz(None),
             _ => SqlType::Timestamp(None),
         })
     };
     Function::typed("timezone", Volatility::Stable, returns, move |args| {
+        if *args.ty(1) == SqlType::Timetz(None) {
+            return times_in_zones(args, style.at_run().input.now_us);
+        }
         let is_local = *args.ty(1) == SqlType::Timestamp(None);
         let (from, to) = match args.ty(1) {
             SqlType::Timestamp(_) => (SqlType::Timestamp(None), SqlType::Timestamp(None)),
@@ -109,6 +112,20 @@ fn at_time_zone(context: &Arc<SessionContext>) -> Function {
         let moved = moved.collect::<Result<TimestampMicrosecondArray>>()?;
         Ok(if is_local { Arc::new(moved.with_timezone("+00:00")) as ArrayRef } else { Arc::new(moved) })
     })
+}
+
+/// The same times of day with the offsets that other zones have at `now_us`.
+fn times_in_zones(args: &Args<'_>, now_us: i64) -> Result<ArrayRef> {
+    let times = args.array(1).as_primitive::<Int64Type>();
+    let moved = |(time, zone): (i64, Zone)| {
+        let offset_s = offset_at_s(zone, now_us);
+        let time_us = ZonedTime::decode(time).utc_us() + i64::from(offset_s) * 1_000_000;
+        ZonedTime::new(time_us.rem_euclid(DAY_US), offset_s).map(ZonedTime::encode)
+    };
+    let rows = times.iter().zip(zones(args, 0, |row| times.is_valid(row))?);
+    Ok(Arc::new(
+        rows.map(|(time, zone)| time.zip(zone).map(moved).transpose()).collect::<Result<Int64Array>>()?,
+    ))
 }
 
 pub(crate) fn timestamp_out_of_range() -> Error {

@@ -5,9 +5,9 @@ use crate::SessionContext;
 use crate::{Args, Function};
 use arrow::array::{Array, ArrayRef, AsArray, StringArray, StringBuilder, StructArray};
 use datafusion::logical_expr::Volatility;
-use quiver_base::{Error, RecordType, Result, SqlState, SqlType};
+use quiver_base::{Error, MultiArrays, RecordType, Result, SqlState, SqlType};
 use quiver_types::decode::{canonical_jsonb, put_string};
-use quiver_types::{CastStyle, to_text_array};
+use quiver_types::{CastContext, CastStyle, cast_array, to_text_array};
 use std::sync::Arc;
 
 /// A column's values as JSON texts; NULL stays NULL.
@@ -40,8 +40,29 @@ fn separated(
     if let (SqlType::Record(record), Some(rows)) = (ty, array.as_struct_opt()) {
         return objects(rows, record, separator, style);
     }
+    if let SqlType::MultiArray(item) = ty {
+        let arrays = MultiArrays::of(array, ty)?;
+        let items = json_texts(arrays.values(), item, style)?;
+        let text = |row| nested(arrays.dimensions(row), &items[arrays.places(row)], separator);
+        return Ok((0..array.len()).map(|row| arrays.is_valid(row).then(|| text(row))).collect());
+    }
+    if *ty == SqlType::Hstore {
+        let objects = cast_array(array, ty, &SqlType::Json, CastContext::Explicit, style)?;
+        return json_texts(&objects, &SqlType::Json, style);
+    }
     let texts = to_text_array(array, ty, style)?;
     Ok(texts.iter().map(|text| text.map(|text| scalar(text, ty))).collect())
+}
+
+/// The items of an array with these dimensions as nested JSON arrays.
+fn nested(dimensions: &[i32], items: &[Option<String>], separator: &str) -> String {
+    let parts: Vec<String> = match dimensions {
+        [] | [_] => items.iter().map(|item| or_null(item).to_owned()).collect(),
+        [outer, inner @ ..] => {
+            items.chunks(items.len() / *outer as usize).map(|it| nested(inner, it, ",")).collect()
+        }
+    };
+    format!("[{}]", parts.join(separator))
 }
 
 /// Rows as objects, their members in the order of the fields.

@@ -6,13 +6,10 @@ use super::{Show, each_text, member};
 use crate::Function;
 use arrow::array::{Array, ArrayRef, AsArray, StringArray};
 use datafusion::logical_expr::Volatility;
-use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_base::{Error, MultiArrays, Result, SqlState, SqlType};
 use quiver_types::{CastStyle, from_text, to_text_array};
 use std::borrow::Cow;
 use std::sync::Arc;
-
-/// The most dimensions that PostgreSQL's arrays have.
-const DIMENSIONS_MAX: usize = 6;
 
 type ShowItem<'a> = &'a dyn Fn(&str) -> Result<Option<Cow<'_, str>>>;
 
@@ -47,12 +44,7 @@ fn array_literal<'a>(value: &'a str, show: ShowItem<'_>) -> Result<Option<Cow<'a
     // The first items decide how many dimensions there are. Arrays that lie deeper are items.
     let opening = value.bytes().take_while(|byte| *byte == b'[' || byte.is_ascii_whitespace());
     let dimensions = opening.filter(|byte| *byte == b'[').count();
-    if dimensions > DIMENSIONS_MAX {
-        let message = format!(
-            "number of array dimensions ({dimensions}) exceeds the maximum allowed ({DIMENSIONS_MAX})"
-        );
-        return Err(Error::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
-    }
+    MultiArrays::check_dimensions(dimensions)?;
     let mut literal = String::with_capacity(value.len());
     write_items(value, dimensions, show, &mut literal)?;
     Ok(Some(Cow::Owned(literal)))
@@ -112,7 +104,7 @@ fn literal(
     Ok(match ty {
         _ if value == "null" => None,
         SqlType::Json | SqlType::Jsonb => Some(value.to_owned()),
-        SqlType::Array(item) => {
+        SqlType::Array(item) | SqlType::MultiArray(item) => {
             array_literal(value, &|it| Ok(literal(Some(it), None, item, style)?.map(Cow::Owned)))?
                 .map(Cow::into_owned)
         }

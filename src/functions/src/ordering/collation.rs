@@ -123,6 +123,13 @@ fn with_keys(
             let lists = ListArray::try_new(field, lists.offsets().clone(), items, lists.nulls().cloned())?;
             Ok((Arc::new(lists), SqlType::Array(Box::new(item))))
         }
+        (SqlType::MultiArray(item), Some(_)) => {
+            let arrays = quiver_base::MultiArrays::of(values, ty)?;
+            let lists: ArrayRef = Arc::new(arrays.items().clone());
+            let (lists, keyed) = with_keys(&lists, &SqlType::Array(item.clone()), collator)?;
+            let keys = arrays.with_items(lists.as_list().clone()).into_array(keyed.leaf())?;
+            Ok((keys, SqlType::MultiArray(Box::new(keyed.leaf().clone()))))
+        }
         (ty, Some(collator)) if is_text(ty) || *ty == SqlType::Unknown => {
             let texts = cast_array(values, ty, &SqlType::Text, CastContext::Explicit, &CastStyle::utc())?;
             Ok((Arc::new(keys_of_texts(texts.as_string(), collator)), SqlType::Text))

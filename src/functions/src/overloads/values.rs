@@ -1,12 +1,15 @@
 //! Makes a function over columns from a closure over values. The result is NULL for a NULL argument, unless the closure takes an `Option`.
 
 use crate::{Args, Function};
-use arrow::array::{ArrayRef, AsArray, BinaryArray, BooleanArray, Int64Array, StringArray};
+use arrow::array::{
+    ArrayRef, AsArray, BinaryArray, BooleanArray, Int64Array, IntervalMonthDayNanoArray, ListBuilder,
+    StringArray, StringBuilder,
+};
 use arrow::compute::cast;
-use arrow::datatypes::{DataType, Int64Type};
+use arrow::datatypes::{DataType, Int64Type, IntervalMonthDayNano, IntervalMonthDayNanoType};
 use datafusion::logical_expr::Volatility;
 use quiver_base::ranges::{Element, Range};
-use quiver_base::{Error, Network, Result, SqlType};
+use quiver_base::{Error, Hstore, MultiArrays, Network, Result, SqlType, ZonedTime};
 use std::sync::Arc;
 
 /// The Rust type of an argument or a result.
@@ -16,7 +19,13 @@ pub(super) trait Value: Sized {
 }
 
 pub(super) fn signature(name: &str, types: &[SqlType]) -> String {
-    format!("{name}({})", types.iter().map(ToString::to_string).collect::<Vec<_>>().join(","))
+    format!("{name}({})", types.iter().map(SqlType::metadata).collect::<Vec<_>>().join(","))
+}
+
+/// The name and the types that [`signature`] has put together.
+pub(super) fn parameters(signature: &str) -> Option<(&str, Vec<SqlType>)> {
+    let (name, types) = signature.strip_suffix(')')?.split_once('(')?;
+    Some((name, types.split(',').map(SqlType::parse).collect::<Option<_>>()?))
 }
 
 /// A function of one argument. Here and below, the last of `types` is that of the result.
@@ -130,6 +139,56 @@ impl Value for Network {
 
     fn write(values: Vec<Option<Self>>, _: &SqlType) -> Result<ArrayRef> {
         Ok(Arc::new(values.into_iter().map(|it| it.map(Network::encode)).collect::<BinaryArray>()))
+    }
+}
+
+impl Value for Hstore {
+    fn read(values: &ArrayRef, _: &SqlType) -> Result<Vec<Option<Self>>> {
+        decoded(values, Hstore::decode)
+    }
+
+    fn write(values: Vec<Option<Self>>, _: &SqlType) -> Result<ArrayRef> {
+        Ok(Arc::new(values.iter().map(|it| it.as_ref().map(Hstore::encode)).collect::<BinaryArray>()))
+    }
+}
+
+/// The items of an array of text.
+pub(super) type Texts = Vec<Option<String>>;
+
+/// A result of type [`SqlType::MultiArray`] has two items in each row.
+impl Value for Texts {
+    fn read(values: &ArrayRef, ty: &SqlType) -> Result<Vec<Option<Self>>> {
+        let texts = |items: ArrayRef| String::read(&items, &SqlType::Text);
+        MultiArrays::of(values, ty)?.items().iter().map(|items| items.map(texts).transpose()).collect()
+    }
+
+    fn write(values: Vec<Option<Self>>, ty: &SqlType) -> Result<ArrayRef> {
+        let mut lists = ListBuilder::new(StringBuilder::new());
+        lists.extend(values);
+        let lists = lists.finish();
+        let SqlType::MultiArray(item) = ty else { return Ok(Arc::new(lists)) };
+        let shape = |length: usize| if length == 0 { Vec::new() } else { vec![length as i32 / 2, 2] };
+        MultiArrays::new(lists.clone(), lists.offsets().lengths().map(shape)).into_array(item)
+    }
+}
+
+impl Value for ZonedTime {
+    fn read(values: &ArrayRef, ty: &SqlType) -> Result<Vec<Option<Self>>> {
+        Ok(i64::read(values, ty)?.into_iter().map(|it| it.map(ZonedTime::decode)).collect())
+    }
+
+    fn write(values: Vec<Option<Self>>, ty: &SqlType) -> Result<ArrayRef> {
+        i64::write(values.into_iter().map(|it| it.map(ZonedTime::encode)).collect(), ty)
+    }
+}
+
+impl Value for IntervalMonthDayNano {
+    fn read(values: &ArrayRef, ty: &SqlType) -> Result<Vec<Option<Self>>> {
+        Ok(cast(values, &ty.arrow_type())?.as_primitive::<IntervalMonthDayNanoType>().iter().collect())
+    }
+
+    fn write(values: Vec<Option<Self>>, _: &SqlType) -> Result<ArrayRef> {
+        Ok(Arc::new(IntervalMonthDayNanoArray::from(values)))
     }
 }
 

@@ -47,9 +47,6 @@ impl Cursor<'_> {
         if self.take_any(&VALUES).is_some() || (!self.is_ahead(1, "(") && self.take("current_schema")) {
             return Ok(true);
         }
-        if self.is("current_time (") {
-            self.lacks(start, "CURRENT_TIME with a precision");
-        }
         if self.take_any(&["current_time", "current_timestamp", "localtime", "localtimestamp"]).is_some() {
             return self.skip_modifiers().map(|()| true);
         }

@@ -174,6 +174,10 @@ pub(crate) fn made_type(context: &CatalogContext, oid: u32) -> Option<(u32, Stri
 
 /// `format_type(oid, typmod)` of any type, relations' own included.
 pub(crate) fn type_text(context: &CatalogContext, oid: u32, modifier: Option<i32>) -> String {
+    if let Some(of_items) = modifier.and_then(oids::multi_array_modifier) {
+        let name = type_text(context, oid, Some(of_items));
+        return if name.ends_with("[]") { name + "[]" } else { name };
+    }
     let Some((schema, name, is_array)) = made_type(context, oid) else {
         let name = format_type(oid, modifier);
         return match super::vector_schema::of_type(&context.database, oid) {
@@ -206,7 +210,7 @@ pub(crate) fn regtype(context: &CatalogContext, text: &str) -> Result<Option<u32
         let Some(item) = regtype(context, item)? else { return Ok(None) };
         return Ok(match oids::relation_of_row_type(item) {
             Some((relation, _)) => Some(oids::row_array_type(relation)),
-            None if oids::enum_of(item).is_some() || item == oids::CITEXT => Some(item | 1),
+            None if oids::enum_of(item).is_some() || oids::extension_of(item).is_some() => Some(item | 1),
             None => types().iter().find(|(_, it)| it.item == Some(item)).map(|(oid, _)| *oid),
         });
     }
@@ -260,7 +264,7 @@ fn spelled_type(text: &str) -> Option<u32> {
         "float" => "double precision",
         other => other,
     };
-    SqlType::parse(alias).filter(|ty| *ty != SqlType::Citext).map(|ty| oids::type_oid(&ty))
+    SqlType::parse(alias).map(|ty| oids::type_oid(&ty)).filter(|oid| oids::extension_of(*oid).is_none())
 }
 
 /// A function's name and schema.

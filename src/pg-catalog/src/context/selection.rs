@@ -7,7 +7,7 @@ use super::CatalogContext;
 use quiver_base::TableId;
 use quiver_catalog::{Composite, Database, Domain, FIRST_USER_OID, Schema, Sequence, Table, UserType, View};
 use quiver_exec::KeySet;
-use quiver_types::oids::{CITEXT, enum_of, relation_of_row_type, row_type};
+use quiver_types::oids::{EXTENSION_TYPES, enum_of, relation_of_row_type, row_type};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -131,7 +131,9 @@ impl Key {
             Key::TypeKind if matches!(name, "b" | "c") => return None,
             Key::TypeKind => found.extend(types.map(|ty| ty.ty.oid).chain(domains.map(|domain| domain.oid))),
             Key::TypeName => {
-                found.extend(name.ends_with("citext").then_some(CITEXT));
+                found.extend(
+                    EXTENSION_TYPES.into_iter().filter(|(_, own)| name.ends_with(own)).map(|(oid, _)| oid),
+                );
                 found.extend(relations_with_type_name(database, name)?);
                 let is_array = name.starts_with('_');
                 let types = types.filter(|ty| {

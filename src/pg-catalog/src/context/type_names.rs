@@ -3,16 +3,18 @@
 use super::CatalogContext;
 use super::selection::{CUT_NAME_BYTES_MIN, Selection, relations_with_type_name};
 use quiver_catalog::UserType;
-use quiver_types::oids::{CITEXT, enum_of, relation_of_row_type, row_array_type, row_type};
+use quiver_types::oids::{
+    EXTENSION_TYPES, enum_of, extension_of, relation_of_row_type, row_array_type, row_type,
+};
 use std::collections::HashSet;
 
-/// The schema and name of an enum type, a domain or `citext`, and whether the oid is that of arrays of it; `None` for other types.
+/// The schema and name of an enum type, a domain or the type of an extension, and whether the oid is that of arrays of it; `None` for other types.
 pub(crate) fn enum_type_of(context: &CatalogContext, oid: u32) -> Option<(u32, String, bool)> {
     if let Some(domain) = context.database.domains.get(&oid) {
         return Some((domain.schema, domain.name.clone(), false));
     }
-    if oid & !1 == CITEXT {
-        return Some((*context.database.extensions.get("citext")?, "citext".to_owned(), oid != CITEXT));
+    if let Some(name) = extension_of(oid) {
+        return Some((*context.database.extensions.get(name)?, name.to_owned(), oid % 2 == 1));
     }
     let (oid, is_array) = enum_of(oid)?;
     let found = context.database.types.get(&oid)?;
@@ -21,8 +23,10 @@ pub(crate) fn enum_type_of(context: &CatalogContext, oid: u32) -> Option<(u32, S
 
 /// The type with a name in a schema.
 pub(crate) fn enum_type_named(context: &CatalogContext, schema: u32, name: &str) -> Option<u32> {
-    if name == "citext" && context.database.extensions.get(name) == Some(&schema) {
-        return Some(CITEXT);
+    if let Some((oid, _)) = EXTENSION_TYPES.into_iter().find(|(_, own)| *own == name)
+        && context.database.extensions.get(name) == Some(&schema)
+    {
+        return Some(oid);
     }
     let mut domains = context.database.domains.values();
     if let Some(domain) = domains.find(|it| it.schema == schema && it.name == name) {

@@ -48,7 +48,7 @@ pub(crate) fn pg_type(context: &CatalogContext, rows: &mut Rows<'_>) {
             ("typcollation", collation.map_or_else(|| number("typcollation"), i64::from).into()),
             ("typnotnull", it.not_null.into()),
             ("typbasetype", type_oid(&it.base).into()),
-            ("typtypmod", i64::from(quiver_types::oids::type_modifier(&it.base)).into()),
+            ("typtypmod", i64::from(quiver_types::oids::declared_modifier(&it.base)).into()),
             ("typdefaultbin", default.clone().into()),
             ("typdefault", default.into()),
         ]);

@@ -18,6 +18,7 @@ pub(crate) enum Operand {
     Text,
     Tsquery,
     Vector,
+    Hstore,
 }
 
 impl Operand {
@@ -25,6 +26,7 @@ impl Operand {
         let of_type = |ty: Option<SqlType>| match ty {
             Some(SqlType::Vector(_) | SqlType::Halfvec(_) | SqlType::Sparsevec(_)) => Operand::Vector,
             Some(SqlType::Citext) => Operand::Citext,
+            Some(SqlType::Hstore) => Operand::Hstore,
             Some(SqlType::Tsquery) => Operand::Tsquery,
             Some(ty) if is_text(&ty) => Operand::Text,
             _ => Operand::Other,
@@ -32,12 +34,11 @@ impl Operand {
         match expr {
             Expr::Nested(inner) => Operand::of(inner, column),
             Expr::Identifier(_) | Expr::CompoundIdentifier(_) => of_type(column(&column_name(expr))),
-            Expr::Cast { data_type, .. }
-                if data_type.to_string().to_lowercase().rsplit('.').next() == Some("citext") =>
-            {
-                Operand::Citext
-            }
-            Expr::Cast { data_type, .. } => of_type(sql_type(data_type).ok()),
+            Expr::Cast { data_type, .. } => match data_type.to_string().to_lowercase().rsplit('.').next() {
+                Some("citext") => Operand::Citext,
+                Some("hstore") => Operand::Hstore,
+                _ => of_type(sql_type(data_type).ok()),
+            },
             Expr::BinaryOp { left, op, right }
                 if matches!(op.to_string().as_str(), "+" | "-" | "*" | "||" | "&&") =>
             {
@@ -47,6 +48,7 @@ impl Operand {
                 }
             }
             Expr::Function(call) => match (column_name(expr).as_str(), &call.args) {
+                ("hstore" | "delete" | "slice", _) => Operand::Hstore,
                 ("l2_normalize" | "subvector", _) => Operand::Vector,
                 ("lower" | "upper" | "unaccent", _) => Operand::Text,
                 (name, _) if name.ends_with("to_tsquery") => Operand::Tsquery,
@@ -65,6 +67,7 @@ pub(crate) fn of_type(name: &str) -> Option<&'static str> {
     match name {
         "vector" | "halfvec" | "sparsevec" => Some("vector"),
         "citext" => Some("citext"),
+        "hstore" => Some("hstore"),
         _ => None,
     }
 }
@@ -87,6 +90,8 @@ pub(crate) fn of_function(name: &str, first: Operand) -> Option<&'static str> {
         "unaccent" => Some("unaccent"),
         "pg_prewarm" => Some("pg_prewarm"),
         "digest" | "hmac" | "gen_random_bytes" => Some("pgcrypto"),
+        "each" | "skeys" | "svals" | "populate_record" => Some("hstore"),
+        _ if !quiver_functions::hstore_signatures(name).is_empty() => Some("hstore"),
         _ if quiver_functions::fuzzystrmatch::has_function(name) => Some("fuzzystrmatch"),
         _ if quiver_functions::uuid_ossp::function(name).is_some() => Some("uuid-ossp"),
         _ => {
@@ -97,14 +102,17 @@ pub(crate) fn of_function(name: &str, first: Operand) -> Option<&'static str> {
     }
 }
 
-pub(crate) fn of_operator(symbol: &str, operands: impl FnOnce() -> Operand) -> Option<&'static str> {
+pub(crate) fn of_operator(symbol: &str, operands: impl Fn() -> Operand) -> Option<&'static str> {
+    let hstore_has = matches!(symbol, "=" | "<>") || !quiver_functions::hstore_signatures(symbol).is_empty();
     match symbol {
+        "#=" => Some("hstore"),
+        _ if hstore_has && operands() == Operand::Hstore => Some("hstore"),
         "<=>" | "<#>" | "<+>" | "<~>" | "<%>" => Some("vector"),
         "<%" | "%>" | "<<%" | "%>>" | "<<->" | "<->>" | "<<<->" | "<->>>" => Some("pg_trgm"),
         "<->" => match operands() {
             Operand::Citext | Operand::Text => Some("pg_trgm"),
             Operand::Tsquery => None,
-            Operand::Vector | Operand::Other => Some("vector"),
+            Operand::Vector | Operand::Hstore | Operand::Other => Some("vector"),
         },
         "%" => (operands() == Operand::Text).then_some("pg_trgm"),
         "=" | "<>" | "<" | "<=" | ">" | ">=" | "~" | "!~" | "~~" | "!~~" => match operands() {

@@ -10,7 +10,7 @@ use arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use quiver_analyzer::bind::{can_assign, cast_style};
 use quiver_analyzer::context::StatementContext;
-use quiver_base::{Error, MemoryBudget, Reservation, Result, SqlState, SqlType, array_bytes};
+use quiver_base::{Error, MemoryBudget, MultiArrays, Reservation, Result, SqlState, SqlType, array_bytes};
 use quiver_types::{CastContext, cast_array, from_datafusion, only_value, to_text_array};
 use std::sync::Arc;
 
@@ -116,6 +116,11 @@ impl Value {
 
     /// The items of an array.
     pub(super) fn items(&self) -> Result<Value> {
+        if let SqlType::MultiArray(item) = &*self.ty {
+            let arrays = MultiArrays::of(&self.array, &self.ty)?;
+            let places = arrays.places(0);
+            return Ok(Value::new(SqlType::clone(item), arrays.values().slice(places.start, places.len())));
+        }
         let SqlType::Array(item) = &*self.ty else {
             return Err(mismatch(format!("an array is required, not type {}", self.ty)));
         };
@@ -130,6 +135,10 @@ impl Value {
         value: &Value,
         ctx: &StatementContext<'_>,
     ) -> Result<Value> {
+        if let SqlType::MultiArray(item) = &*self.ty {
+            let list = SqlType::Array(item.clone());
+            return Value::new(list.clone(), self.cast(&list, ctx)?).with_item(subscript, value, ctx);
+        }
         let Value { ty, array } = self.items()?;
         let Some(at) =
             usize::try_from(i64::from(subscript) - 1).ok().filter(|at| *at == 0 || !array.is_empty())

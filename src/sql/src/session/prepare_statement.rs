@@ -69,7 +69,9 @@ impl Session {
             let detail = format!("Expected {} parameters but got {}.", types.len(), arguments.len());
             return Err(Error::new(SqlState::SYNTAX_ERROR, message).with_detail(detail));
         }
-        let params = self.evaluate(conn, arguments, types, step).await?;
+        let mut given = types.clone();
+        let params = self.evaluate(conn, arguments, &mut given, step).await?;
+        let widened = (given != *types).then(|| prepared.analyzed.with_parameter_types(given));
         if !matches!(
             prepared.analyzed.parsed.statement,
             quiver_parser::Statement::Plannable(_) | quiver_parser::Statement::Historical(_)
@@ -79,15 +81,15 @@ impl Session {
         self.ensure_transaction()?;
         // Not the query that its arguments were.
         self.forget_run();
-        self.execute(conn, &prepared.analyzed, &params, step, None).await
+        self.execute(conn, widened.as_ref().unwrap_or(&prepared.analyzed), &params, step, None).await
     }
 
-    /// Values of expressions, as parameters of these types.
+    /// Values of expressions, as parameters of these types. The type of an array of several dimensions is replaced.
     async fn evaluate(
         &mut self,
         conn: &mut Connection,
         arguments: &[String],
-        types: &[SqlType],
+        types: &mut [SqlType],
         step: &Step,
     ) -> Result<Vec<ParamValue>> {
         if arguments.is_empty() {
@@ -121,11 +123,24 @@ impl Session {
             params.push(if is_name {
                 self.named_value(ty, text, &input)
             } else {
-                value_from_text(ty, text, &input)
+                parameter_value(&ty.clone(), |ty| value_from_text(ty, text, &input), |wider| *ty = wider)
             }?);
         }
         Ok(params)
     }
+}
+
+/// The value of a parameter. An array that has too many dimensions for `ty` is read as a [`SqlType::MultiArray`], which is passed to `widen`.
+pub(super) fn parameter_value(
+    ty: &SqlType,
+    read: impl Fn(&SqlType) -> Result<ParamValue>,
+    widen: impl FnOnce(SqlType),
+) -> Result<ParamValue> {
+    read(ty).or_else(|error| {
+        let is_refused = error.state() == SqlState::FEATURE_NOT_SUPPORTED;
+        let wider = ty.with_any_dimensions().filter(|_| is_refused).ok_or(error)?;
+        read(&wider).inspect(|_| widen(wider))
+    })
 }
 
 /// Arguments of EXECUTE with casts around numbers of another type than the parameter's; `None` if there are none.

@@ -2,7 +2,7 @@
 //! several values meet (select_common_type). Types are oids, since the catalog has more of them than the server computes with.
 
 use super::fixed::fixed;
-use crate::oids::{CITEXT, enum_of, relation_of_row_type, type_oid};
+use crate::oids::{CITEXT, HSTORE, enum_of, relation_of_row_type, type_oid};
 use quiver_base::SqlType;
 use quiver_base::ranges::RangeKind;
 use std::collections::HashMap;
@@ -85,14 +85,18 @@ fn read() -> Types {
             all.casts.insert((number("castsource"), number("casttarget")), reach);
         }
     }
-    add_citext(&mut all);
+    add_extensions(&mut all);
     all
 }
 
-/// The dumped server does not have the extension.
-fn add_citext(all: &mut Types) {
-    all.types.insert(CITEXT, Type { category: 'S', preferred: false, item: 0, array: CITEXT + 1 });
-    all.types.insert(CITEXT + 1, Type { category: 'A', preferred: false, item: CITEXT, array: 0 });
+/// The dumped server does not have the extensions `citext` and `hstore`.
+fn add_extensions(all: &mut Types) {
+    for (oid, category) in [(CITEXT, 'S'), (HSTORE, 'U')] {
+        all.types.insert(oid, Type { category, preferred: false, item: 0, array: oid + 1 });
+        all.types.insert(oid + 1, Type { category: 'A', preferred: false, item: oid, array: 0 });
+    }
+    all.casts.insert((type_oid(&SqlType::Array(Box::new(SqlType::Text))), HSTORE), Reach::Explicit);
+    all.casts.extend([SqlType::Json, SqlType::Jsonb].map(|to| ((HSTORE, type_oid(&to)), Reach::Explicit)));
     all.casts
         .extend([SqlType::Text, SqlType::Varchar(None)].map(|to| ((CITEXT, type_oid(&to)), Reach::Implicit)));
 }

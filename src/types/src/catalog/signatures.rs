@@ -5,7 +5,7 @@ use super::coercions::{
     Reach, UNKNOWN, can_coerce, category, is_polymorphic, is_preferred, is_undetermined, real_types,
 };
 use super::fixed::fixed;
-use crate::oids::{CITEXT, type_oid};
+use crate::oids::{CITEXT, HSTORE, type_oid};
 use quiver_base::SqlType;
 use std::collections::HashMap;
 use std::sync::OnceLock;
@@ -72,16 +72,21 @@ fn all_functions() -> &'static HashMap<String, Vec<Callable>> {
 pub fn operator(symbol: &str, args: &[u32]) -> Option<Choice> {
     static ALL: OnceLock<HashMap<(String, usize), Vec<Signature>>> = OnceLock::new();
     let candidates = ALL.get_or_init(operators).get(&(symbol.to_owned(), args.len()))?;
+    Some(choose_operator(candidates, args))
+}
+
+/// The choice among some operators of one name.
+pub fn choose_operator(candidates: &[Signature], args: &[u32]) -> Choice {
     // An untyped operand is taken for the other's type if there is an operator of that type twice.
     if let [a, b] = args
         && (*a == UNKNOWN) != (*b == UNKNOWN)
     {
         let known = if *a == UNKNOWN { *b } else { *a };
         if let Some(twice) = candidates.iter().find(|it| it.args.as_slice() == [known, known]) {
-            return Some(Choice::One(twice.clone()));
+            return Choice::One(twice.clone());
         }
     }
-    Some(choose(candidates, args))
+    choose(candidates, args)
 }
 
 fn functions() -> HashMap<String, Vec<Callable>> {
@@ -113,8 +118,9 @@ fn operators() -> HashMap<(String, usize), Vec<Signature>> {
         let signature = Signature { args: operands, result: number("oprresult"), strict: false };
         all.entry((name, signature.args.len())).or_default().push(signature);
     }
-    for symbol in ["=", "<>", "<", "<=", ">", ">="] {
-        let signature = Signature { args: vec![CITEXT; 2], result: type_oid(&SqlType::Bool), strict: false };
+    let of_citext = ["=", "<>", "<", "<=", ">", ">="].map(|symbol| (symbol, CITEXT));
+    for (symbol, ty) in of_citext.into_iter().chain([("=", HSTORE), ("<>", HSTORE)]) {
+        let signature = Signature { args: vec![ty; 2], result: type_oid(&SqlType::Bool), strict: false };
         all.entry((symbol.to_owned(), 2)).or_default().push(signature);
     }
     all
@@ -139,8 +145,8 @@ fn args_of(callable: &Callable, count: usize) -> Option<Vec<u32>> {
     (least..=declared.len()).contains(&count).then(|| declared[..count].to_vec())
 }
 
-/// func_get_detail and func_select_candidate.
-fn choose(candidates: &[Signature], args: &[u32]) -> Choice {
+/// The choice among some functions of one name, as in func_get_detail and func_select_candidate.
+pub fn choose(candidates: &[Signature], args: &[u32]) -> Choice {
     if let Some(exact) = candidates.iter().find(|candidate| candidate.args.as_slice() == args) {
         return Choice::One(exact.clone());
     }

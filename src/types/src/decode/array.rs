@@ -1,15 +1,20 @@
-//! Arrays of one dimension from text and binary.
+//! Arrays from text and binary.
 
 use super::binary::Reader;
 use super::builder::{ColumnBuilder, InputStyle};
 use crate::oids;
-use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_base::{Error, MultiArrays, Result, SqlState, SqlType};
 
-/// Reads `{1,NULL,"a b"}`, appending the items. What is wrong with the braces is found before what is wrong with an item.
-pub(super) fn parse_array(text: &str, items: &mut ColumnBuilder, style: &InputStyle) -> Result<()> {
+/// Whether the text of an array has more than one dimension.
+pub fn has_sub_arrays(text: &str) -> bool {
+    text.split_once('{').is_some_and(|(_, items)| items.trim_start_matches(is_space).starts_with('{'))
+}
+
+/// Reads `{1,NULL,"a b"}`, appends the items and returns the dimensions. What is wrong with the braces is found before what is wrong with
+/// an item.
+pub(super) fn parse_array(text: &str, items: &mut ColumnBuilder, style: &InputStyle) -> Result<Vec<i32>> {
     let nested = matches!(items.ty(), SqlType::Array(_));
-    let mut reader =
-        Items { text, rest: text.trim_start_matches(is_space), nested, found: Vec::new(), depth: 0 };
+    let mut reader = Items { text, rest: text.trim_start_matches(is_space), nested, found: Vec::new() };
     let bounds = reader.bounds()?;
     if !reader.eat('{') {
         let detail = match bounds.is_empty() {
@@ -18,11 +23,11 @@ pub(super) fn parse_array(text: &str, items: &mut ColumnBuilder, style: &InputSt
         };
         return Err(reader.malformed(detail));
     }
-    let count = reader.level(1)?;
+    let dimensions = reader.level(1)?;
     reader.end()?;
-    if let [(lower, upper), ..] = bounds.as_slice()
-        && upper - lower + 1 != i64::try_from(count).unwrap_or(i64::MAX)
-    {
+    let declared =
+        bounds.iter().map(|(lower, upper)| upper - lower + 1).take(if nested { 1 } else { usize::MAX });
+    if !bounds.is_empty() && !declared.eq(dimensions.iter().copied().map(i64::from)) {
         return Err(reader.malformed("Specified array dimensions do not match array contents."));
     }
     for item in &reader.found {
@@ -31,13 +36,10 @@ pub(super) fn parse_array(text: &str, items: &mut ColumnBuilder, style: &InputSt
             None => items.append_null(),
         }
     }
-    if reader.depth > 1 && !reader.found.is_empty() {
-        return Err(Error::unsupported("an array of more than one dimension"));
-    }
     if bounds.iter().any(|(lower, _)| *lower != 1) && !reader.found.is_empty() {
         return Err(Error::unsupported("an array literal whose first subscript is not 1"));
     }
-    Ok(())
+    Ok(dimensions)
 }
 
 fn is_space(c: char) -> bool {
@@ -50,7 +52,6 @@ struct Items<'a> {
     /// Whether each item is an array itself, read by its own rules.
     nested: bool,
     found: Vec<Option<String>>,
-    depth: usize,
 }
 
 impl Items<'_> {
@@ -93,26 +94,26 @@ impl Items<'_> {
         Some(number.into())
     }
 
-    /// What is between a pair of braces, the closing one too: how many items or arrays of them.
-    fn level(&mut self, depth: usize) -> Result<usize> {
-        self.depth = self.depth.max(depth);
+    /// Reads what is between a pair of braces and the closing one, and returns its dimensions.
+    fn level(&mut self, depth: usize) -> Result<Vec<i32>> {
+        MultiArrays::check_dimensions(depth)?;
         self.skip_space();
         if depth == 1 && self.eat('}') {
-            return Ok(0);
+            return Ok(Vec::new());
         }
-        let (mut count, mut inner) = (0, None);
+        let (mut count, mut inner) = (0, Vec::new());
         loop {
             self.skip_space();
             let is_array = self.rest.starts_with('{') && !self.nested;
             let found = match is_array {
                 true => {
                     self.eat('{');
-                    Some(self.level(depth + 1)?)
+                    self.level(depth + 1)?
                 }
                 false => {
                     let item = self.item()?;
                     self.found.push(item);
-                    None
+                    Vec::new()
                 }
             };
             if count > 0 && inner != found {
@@ -123,7 +124,8 @@ impl Items<'_> {
             count += 1;
             self.skip_space();
             if self.eat('}') {
-                return Ok(count);
+                inner.insert(0, count);
+                return Ok(inner);
             }
             if !self.eat(',') {
                 return Err(self.unexpected());
@@ -255,8 +257,8 @@ impl Items<'_> {
     }
 }
 
-/// Reads the binary form, appending the items.
-pub(super) fn read_array(bytes: &[u8], items: &mut ColumnBuilder) -> Result<()> {
+/// Reads the binary form, appends the items and returns the dimensions.
+pub(super) fn read_array(bytes: &[u8], items: &mut ColumnBuilder) -> Result<Vec<i32>> {
     let invalid = |message: &str| Error::new(SqlState::INVALID_BINARY_REPRESENTATION, message);
     let mut reader = Reader::new(bytes);
     let dimensions = reader.i32()?;
@@ -272,16 +274,17 @@ pub(super) fn read_array(bytes: &[u8], items: &mut ColumnBuilder) -> Result<()> 
             format!("binary data has array element type {item_oid} instead of expected {wanted}"),
         ));
     }
-    match dimensions {
-        0 => return reader.end(),
-        1 => {}
-        2.. => return Err(Error::unsupported("an array of more than one dimension")),
-        _ => return Err(invalid(&format!("invalid number of dimensions: {dimensions}"))),
-    }
-    let count = reader.i32()?;
-    reader.i32()?;
-    if count < 0 {
-        return Err(invalid("invalid array length"));
+    let rank = usize::try_from(dimensions);
+    let rank = rank.map_err(|_| invalid(&format!("invalid number of dimensions: {dimensions}")))?;
+    MultiArrays::check_dimensions(rank)?;
+    let (mut lengths, mut count) = (Vec::with_capacity(rank), i32::from(rank > 0));
+    for _ in 0..rank {
+        let (length, _lower_bound) = (reader.i32()?, reader.i32()?);
+        count = count
+            .checked_mul(length)
+            .filter(|_| length >= 0)
+            .ok_or_else(|| invalid("invalid array length"))?;
+        lengths.push(length);
     }
     for _ in 0..count {
         match reader.i32()? {
@@ -292,5 +295,5 @@ pub(super) fn read_array(bytes: &[u8], items: &mut ColumnBuilder) -> Result<()> 
             }
         }
     }
-    reader.end()
+    reader.end().map(|()| if count == 0 { Vec::new() } else { lengths })
 }

@@ -12,13 +12,13 @@ use crate::calendar::{
     DAY_US, FIRST_DAY, LAST_DAY, POSTGRES_EPOCH_DAYS, POSTGRES_EPOCH_US, is_day, is_instant,
 };
 use crate::nan::{canonical_float4, canonical_float8};
-use crate::network;
 use crate::vector::{BitLength, parse_sparse, read_sparse};
+use crate::{hstore, network, zoned_time};
 use arrow::array::*;
-use arrow::datatypes::{DataType, Field};
+use arrow::datatypes::DataType;
 use datafusion::scalar::ScalarValue;
 use quiver_base::numeric::NumericBuilder;
-use quiver_base::{EnumType, Error, Result, SqlState, SqlType};
+use quiver_base::{EnumType, Error, MultiArrays, Result, SqlState, SqlType};
 use quiver_text::{Query, Vector};
 use std::sync::Arc;
 
@@ -75,7 +75,8 @@ enum Values {
     Sparse(BinaryBuilder, Option<u32>),
     Bits(BinaryBuilder, BitLength),
     Dense(DenseBuilder),
-    List { items: Box<ColumnBuilder>, ends: Vec<i32>, valid: Vec<bool> },
+    // Only a `MultiArray` has the dimensions of its rows in `shapes`.
+    List { items: Box<ColumnBuilder>, ends: Vec<i32>, valid: Vec<bool>, shapes: Vec<Vec<i32>> },
     Record(RecordBuilder),
 }
 
@@ -112,8 +113,8 @@ impl Values {
                 Values::Timestamp(TimestampMicrosecondBuilder::with_capacity(rows).with_data_type(ty))
             }
             DataType::Interval(_) => Values::Interval(IntervalMonthDayNanoBuilder::with_capacity(rows)),
-            DataType::List(_) => match ty {
-                SqlType::Array(item) => Values::list(item, rows),
+            DataType::List(_) | DataType::Struct(_) => match ty {
+                SqlType::Array(item) | SqlType::MultiArray(item) => Values::list(item, rows),
                 SqlType::Int2Vector => Values::list(&SqlType::Int2, rows),
                 _ => Values::list(&SqlType::Oid, rows),
             },
@@ -126,6 +127,7 @@ impl Values {
             items: Box::new(ColumnBuilder::new(item, rows)),
             ends: Vec::with_capacity(rows),
             valid: Vec::with_capacity(rows),
+            shapes: Vec::new(),
         }
     }
 }
@@ -155,7 +157,8 @@ impl ColumnBuilder {
             Values::Interval(values) => values.append_null(),
             Values::Sparse(values, _) | Values::Bits(values, _) => values.append_null(),
             Values::Dense(values) => values.append_null(),
-            Values::List { items, ends, valid } => {
+            Values::List { items, ends, valid, shapes } => {
+                shapes.extend(matches!(self.ty, SqlType::MultiArray(_)).then(Vec::new));
                 ends.push(items.len() as i32);
                 valid.push(false);
             }
@@ -178,6 +181,7 @@ impl ColumnBuilder {
                 SqlType::Int8 => parse_int(text, "bigint", i64::MIN, i64::MAX)?,
                 SqlType::Enum(it) => parse_label(it, text)?,
                 SqlType::Tid => parse_tid(text)?,
+                SqlType::Timetz(_) => datetime::parse_timetz(text, style)?.encode(),
                 _ => parse_oid(text)?,
             }),
             Values::Float4(values) => values.append_value(canonical_float4(parse_float4(text)?)),
@@ -201,6 +205,7 @@ impl ColumnBuilder {
                     values.append_value(network::parse(&self.ty, text)?.encode())
                 }
                 SqlType::Range(kind) => values.append_value(range::parse(kind, text, style)?.encode()),
+                SqlType::Hstore => values.append_value(hstore::parse(text)?.encode()),
                 _ => values.append_value(parse_bytea(text)?),
             },
             Values::Uuid(values) => values.append_value(parse_uuid(text)?)?,
@@ -222,9 +227,12 @@ impl ColumnBuilder {
             Values::Bits(values, length) => values.append_value(length.parse(text)?),
             Values::Dense(values) => values.append_text(text)?,
             Values::List { .. } => match self.ty {
-                SqlType::Array(_) => self.append_items(|items| parse_array(text, items, style))?,
+                SqlType::Array(_) | SqlType::MultiArray(_) => {
+                    self.append_items(|items| parse_array(text, items, style))?
+                }
                 _ => self.append_items(|items| {
-                    text.split_ascii_whitespace().try_for_each(|item| items.append_text(item, style))
+                    text.split_ascii_whitespace().try_for_each(|item| items.append_text(item, style))?;
+                    Ok(Vec::new())
                 })?,
             },
             Values::Record(values) => values.append_text(text, style)?,
@@ -242,6 +250,7 @@ impl ColumnBuilder {
                 SqlType::Int8 => i64::from_be_bytes(word(bytes)?),
                 SqlType::Enum(it) => parse_label(it, utf8(bytes)?)?,
                 SqlType::Tid => word::<6>(bytes)?.into_iter().fold(0, |tid, byte| tid << 8 | i64::from(byte)),
+                SqlType::Timetz(_) => zoned_time::receive(bytes)?.encode(),
                 _ => i64::from(u32::from_be_bytes(word(bytes)?)),
             }),
             Values::Float4(values) => values.append_value(canonical_float4(f32::from_be_bytes(word(bytes)?))),
@@ -258,6 +267,7 @@ impl ColumnBuilder {
                     values.append_value(network::receive(&self.ty, bytes)?.encode())
                 }
                 SqlType::Range(kind) => values.append_value(range::receive(kind, bytes)?.encode()),
+                SqlType::Hstore => values.append_value(hstore::receive(bytes)?.encode()),
                 _ => values.append_value(bytes),
             },
             Values::Uuid(values) => values.append_value(word::<16>(bytes)?)?,
@@ -311,15 +321,16 @@ impl ColumnBuilder {
         self.append_text(utf8(bytes)?, &InputStyle::default())
     }
 
-    fn append_items(&mut self, read: impl FnOnce(&mut ColumnBuilder) -> Result<()>) -> Result<()> {
-        let Values::List { items, ends, valid } = &mut self.values else {
+    /// Appends an array whose items `read` appends, and whose dimensions it returns.
+    fn append_items(&mut self, read: impl FnOnce(&mut ColumnBuilder) -> Result<Vec<i32>>) -> Result<()> {
+        let Values::List { items, ends, valid, shapes } = &mut self.values else {
             return Err(Error::internal("not an array column"));
         };
-        let before = items.len();
-        if let Err(error) = read(items) {
-            items.truncate(before);
-            return Err(error);
-        }
+        let (before, is_multi) = (items.len(), matches!(self.ty, SqlType::MultiArray(_)));
+        let fitting =
+            |it: Vec<i32>| if is_multi || it.len() <= 1 { Ok(it) } else { Err(MultiArrays::refusal()) };
+        let dimensions = read(items).and_then(fitting).inspect_err(|_| items.truncate(before))?;
+        shapes.extend(is_multi.then_some(dimensions));
         ends.push(list_end(items.len())?);
         valid.push(true);
         Ok(())
@@ -405,8 +416,15 @@ impl ColumnBuilder {
             Values::Interval(values) => Arc::new(values.finish()),
             Values::Sparse(values, _) | Values::Bits(values, _) => Arc::new(values.finish()),
             Values::Dense(values) => values.finish(&self.ty),
-            Values::List { items, ends, valid } => {
-                Arc::new(ListArray::new(item_field(&self.ty), offsets(ends), items.finish(), nulls(valid)))
+            Values::List { items, ends, valid, shapes } => {
+                let field = Arc::new(items.ty.field("item", true));
+                let lists = ListArray::new(field, offsets(ends), items.finish(), nulls(valid));
+                match &self.ty {
+                    SqlType::MultiArray(item) => MultiArrays::new(lists, shapes.drain(..))
+                        .into_array(item)
+                        .expect("the items were built with this type"),
+                    _ => Arc::new(lists),
+                }
             }
             Values::Record(values) => values.finish(&self.ty),
         }
@@ -419,13 +437,6 @@ fn append_carrier(values: &mut BinaryBuilder, write: impl FnOnce(&mut Vec<u8>) -
     write(&mut carrier)?;
     values.append_value(carrier);
     Ok(())
-}
-
-fn item_field(ty: &SqlType) -> Arc<Field> {
-    match ty.arrow_type() {
-        DataType::List(field) | DataType::FixedSizeList(field, _) => field,
-        other => Arc::new(Field::new("item", other, true)),
-    }
 }
 
 fn out_of_range(type_name: &str) -> Error {

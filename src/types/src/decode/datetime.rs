@@ -1,5 +1,9 @@
 //! Dates, times and timestamps from text: the ISO forms, and the others that PostgreSQL reads.
 
+mod clock;
+
+pub(super) use clock::{parse_time, parse_timetz};
+
 use super::builder::{DateOrder, InputStyle};
 use super::number::trim;
 use crate::calendar::Zone;
@@ -8,9 +12,6 @@ use crate::calendar::{
     posix_offset_s,
 };
 use quiver_base::{Error, Result, SqlState};
-
-/// The only type whose text may be bare digits of a clock.
-const TIME: &str = "time";
 
 /// date, as days since 1970.
 pub(super) fn parse_date(text: &str, style: &InputStyle) -> Result<i32> {
@@ -26,22 +27,6 @@ pub(super) fn parse_date(text: &str, style: &InputStyle) -> Result<i32> {
         return Err(Error::new(SqlState::DATETIME_FIELD_OVERFLOW, format!("date out of range: \"{text}\"")));
     }
     i32::try_from(days).map_err(|_| out_of_range(text))
-}
-
-/// time, as microseconds since midnight.
-pub(super) fn parse_time(text: &str, style: &InputStyle) -> Result<i64> {
-    let fields = Fields::read(text, TIME, style)?;
-    // A date beside the time is dropped, but has to be one.
-    if fields.has_date() && fields.time_us.is_some() {
-        fields.day(text, TIME)?;
-    } else if fields.month.is_some() || !fields.numbers.is_empty() {
-        return Err(invalid(TIME, text));
-    }
-    match (fields.special, fields.time_us) {
-        (Some(special), _) => Ok(special.local_us(style).rem_euclid(DAY_US)),
-        (None, Some(time_us)) => Ok(time_us),
-        (None, None) => Err(invalid(TIME, text)),
-    }
 }
 
 /// timestamp, as microseconds since 1970; a zone in the text is ignored.
@@ -152,8 +137,9 @@ impl Fields {
                 c if c.is_ascii_whitespace() || c == ',' || c == '_' => &rest[1..],
                 c if c.is_ascii_alphabetic() => {
                     // Before the date is whole, such a word is taken for the date: `Feb-29-2024`.
-                    let zone = zone_like(rest)
-                        .filter(|_| fields.has_date() || type_name == TIME && fields.numbers.is_empty());
+                    let zone = zone_like(rest).filter(|_| {
+                        fields.has_date() || clock::is_time(type_name) && fields.numbers.is_empty()
+                    });
                     let error = || zone.map_or_else(|| invalid(type_name, text), unknown_zone);
                     let after = fields.word(rest, style).ok_or_else(error)?;
                     // A known word is only the beginning of it: `now-ish`.
@@ -220,7 +206,7 @@ impl Fields {
             "today" => self.named_day = Some(today()),
             "tomorrow" => self.named_day = Some(today() + 1),
             "yesterday" => self.named_day = Some(today() - 1),
-            "allballs" => self.time_us = Some(0),
+            "allballs" => (self.time_us, self.zone) = (Some(0), Some(Zone::UTC)),
             "am" => self.afternoon = Some(false),
             "pm" => self.afternoon = Some(true),
             "bc" => self.before_christ = true,
@@ -259,19 +245,22 @@ impl Fields {
             }
             Some(b'.')
                 if run == 4
-                    && type_name != TIME
+                    && !clock::is_time(type_name)
                     && !self.has_date()
                     && let Some(day) = ordinal_day(rest) =>
             {
                 self.set_day(day);
                 Ok(&rest[8..])
             }
-            _ if (self.has_date() || type_name == TIME) && self.time_us.is_none() && matches!(run, 4 | 6) => {
+            _ if (self.has_date() || clock::is_time(type_name))
+                && self.time_us.is_none()
+                && matches!(run, 4 | 6) =>
+            {
                 self.packed_clock(rest, run, text)
             }
             _ => {
                 self.plain_number(&rest[..run]).ok_or_else(|| match run {
-                    10.. if type_name != TIME => out_of_range(text),
+                    10.. if !clock::is_time(type_name) => out_of_range(text),
                     _ => invalid(type_name, text),
                 })?;
                 Ok(rest[run..].trim_start_matches(['-', '/', '.']))

@@ -5,9 +5,10 @@ use crate::calendar::{POSTGRES_EPOCH_US, is_instant};
 use arrow::array::{ArrayRef, AsArray};
 use arrow::compute::kernels::arity::unary;
 use arrow::datatypes::{
-    IntervalMonthDayNano, IntervalMonthDayNanoType, Time64MicrosecondType, TimestampMicrosecondType,
+    Int64Type, IntervalMonthDayNano, IntervalMonthDayNanoType, Time64MicrosecondType,
+    TimestampMicrosecondType,
 };
-use quiver_base::{IntervalField, SqlType};
+use quiver_base::{IntervalField, SqlType, ZonedTime};
 use std::sync::Arc;
 
 /// The values of a type of times as the type keeps them; those of a type that keeps all as they are.
@@ -22,6 +23,10 @@ pub fn rounded(array: ArrayRef, ty: &SqlType) -> ArrayRef {
     let Some(step) = ty.precision().and_then(step) else { return array };
     if let Some(times) = array.as_primitive_opt::<Time64MicrosecondType>() {
         return Arc::new(unary::<_, _, Time64MicrosecondType>(times, |us| round(us, step)));
+    }
+    if let Some(times) = array.as_primitive_opt::<Int64Type>() {
+        let shorter = |time: ZonedTime| time.with_time(round(time.time_us, step)).encode();
+        return Arc::new(unary::<_, _, Int64Type>(times, |stored| shorter(ZonedTime::decode(stored))));
     }
     if let Some(times) = array.as_primitive_opt::<TimestampMicrosecondType>() {
         // PostgreSQL counts from the year 2000, which tells which way a half goes.

@@ -4,11 +4,11 @@ use super::scalar::*;
 use super::vector::Floats;
 use super::{binary, list, range, record, vector};
 use crate::calendar::Zone;
-use crate::network;
+use crate::{hstore, network, zoned_time};
 use arrow::array::*;
 use arrow::datatypes::{DataType, TimeUnit};
 use quiver_base::numeric::{Numerics, convert};
-use quiver_base::{Error, Network, Result, SqlType};
+use quiver_base::{Error, Hstore, MultiArrays, Network, Result, SqlType, ZonedTime};
 use quiver_text::{Query, Vector};
 use std::fmt;
 use std::io::Write;
@@ -70,6 +70,7 @@ pub(super) enum Source {
     Dense(Floats, usize),
     DenseList(ListArray, Floats),
     List(ListArray, Box<ColumnEncoder>),
+    MultiArray(Box<MultiArrays>, Box<ColumnEncoder>),
     /// The fields.
     Record(Vec<ColumnEncoder>),
 }
@@ -117,6 +118,7 @@ impl ColumnEncoder {
                     out.extend(Network::decode(array.value(row))?.text(self.ty == SqlType::Cidr).bytes())
                 }
                 SqlType::Range(kind) => range::text(kind, array.value(row), &self.style, out)?,
+                SqlType::Hstore => write!(out, "{}", Hstore::decode(array.value(row))?).expect(VEC_WRITES),
                 _ => self.put_bytes(array.value(row), out),
             },
             Source::Fixed(array) if self.ty == SqlType::Uuid => put_uuid(array.value(row), out),
@@ -135,6 +137,9 @@ impl ColumnEncoder {
             Source::Dense(floats, dim) => floats.text(row * dim..(row + 1) * dim, out),
             Source::DenseList(array, floats) => floats.text(list::range(array, row), out),
             Source::List(array, items) => list::text(&self.ty, array, items, row, out)?,
+            Source::MultiArray(arrays, items) => {
+                list::nested_text(arrays.dimensions(row), arrays.places(row), items, out)?
+            }
             Source::Record(fields) => record::text(fields, row, out)?,
         }
         Ok(())
@@ -155,6 +160,9 @@ impl ColumnEncoder {
             }
             Source::Int8(array) if self.ty == SqlType::Tid => {
                 out.extend(&array.value(row).to_be_bytes()[2..])
+            }
+            Source::Int8(array) if matches!(self.ty, SqlType::Timetz(_)) => {
+                zoned_time::send(ZonedTime::decode(array.value(row)), out)
             }
             // oids: four bytes.
             Source::Int8(array) => out.extend_from_slice(&(array.value(row) as u32).to_be_bytes()),
@@ -178,6 +186,7 @@ impl ColumnEncoder {
                     network::send(&self.ty, Network::decode(array.value(row))?, out)
                 }
                 SqlType::Range(kind) => range::binary(kind, array.value(row), out)?,
+                SqlType::Hstore => hstore::send(&Hstore::decode(array.value(row))?, out),
                 _ => out.extend_from_slice(array.value(row)),
             },
             Source::Fixed(array) => out.extend_from_slice(array.value(row)),
@@ -188,6 +197,9 @@ impl ColumnEncoder {
             Source::Dense(floats, dim) => floats.binary(row * dim..(row + 1) * dim, out),
             Source::DenseList(array, floats) => floats.binary(list::range(array, row), out),
             Source::List(array, items) => list::binary(&self.ty, array, items, row, out)?,
+            Source::MultiArray(arrays, items) => {
+                list::nested_binary(arrays.dimensions(row), arrays.places(row), items, out)?
+            }
             Source::Record(fields) => record::binary(fields, row, out)?,
         }
         Ok(())
@@ -202,6 +214,7 @@ impl ColumnEncoder {
             SqlType::Int8 | SqlType::Oid => None,
             SqlType::Enum(it) => it.label(value).map(str::to_owned),
             SqlType::Tid => Some(format!("({},{})", value >> 16, value & 0xffff)),
+            SqlType::Timetz(_) => Some(ZonedTime::decode(value).to_string()),
             // Oid 0 stands for no object.
             _ if value == 0 => Some("-".to_owned()),
             _ => self.style.names.as_ref().and_then(|names| names.name(&self.ty, value)),
@@ -254,6 +267,11 @@ fn source_of(ty: &SqlType, array: &ArrayRef, style: &OutputStyle) -> Result<Opti
                 }
             }
         }
+        DataType::Struct(_) if let SqlType::MultiArray(item) = ty => {
+            let arrays = MultiArrays::of(array, ty)?;
+            let items = ColumnEncoder::new(item, arrays.values(), style)?;
+            Source::MultiArray(Box::new(arrays), Box::new(items))
+        }
         DataType::Struct(_) => {
             let SqlType::Record(record) = ty else { return Ok(None) };
             let columns = array.as_struct().columns().iter().zip(&record.fields);
@@ -263,7 +281,7 @@ fn source_of(ty: &SqlType, array: &ArrayRef, style: &OutputStyle) -> Result<Opti
         _ => return Ok(None),
     };
     let usual = match (&source, ty) {
-        (Source::Null | Source::Fixed(_) | Source::Record(_), _) => true,
+        (Source::Null | Source::Fixed(_) | Source::Record(_) | Source::MultiArray(..), _) => true,
         (Source::Numeric(_), SqlType::Numeric(_)) => true,
         (Source::List(..), SqlType::Array(_) | SqlType::Int2Vector | SqlType::OidVector) => true,
         (Source::Dense(floats, _) | Source::DenseList(_, floats), ty) => floats.carry(ty),

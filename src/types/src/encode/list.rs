@@ -56,6 +56,46 @@ pub(super) fn text(
     Ok(())
 }
 
+/// The text form of the array that has these dimensions and the items at `places`.
+pub(super) fn nested_text(
+    dimensions: &[i32],
+    places: Range<usize>,
+    items: &ColumnEncoder,
+    out: &mut Vec<u8>,
+) -> Result<()> {
+    let inner = dimensions.get(1..).unwrap_or_default();
+    let stride = inner.iter().product::<i32>().max(1) as usize;
+    out.push(b'{');
+    for first in places.clone().step_by(stride) {
+        if first > places.start {
+            out.push(b',');
+        }
+        let start = out.len();
+        if !inner.is_empty() {
+            nested_text(inner, first..first + stride, items, out)?;
+        } else if items.is_null(first) {
+            out.extend_from_slice(b"NULL");
+        } else {
+            items.text(first, out)?;
+            quote_array_item(out, start);
+        }
+    }
+    out.push(b'}');
+    Ok(())
+}
+
+/// The binary form of the array that has these dimensions and the items at `places`.
+pub(super) fn nested_binary(
+    dimensions: &[i32],
+    places: Range<usize>,
+    items: &ColumnEncoder,
+    out: &mut Vec<u8>,
+) -> Result<()> {
+    let lengths = dimensions.iter().map(|length| *length as usize).collect();
+    Shape { lengths, has_nulls: places.clone().any(|item| items.is_null(item)) }.put(&items.ty, 1, out);
+    put_items(places, items, out)
+}
+
 /// The binary form: dimensions, whether there are NULLs, the item type's oid, then items with their lengths.
 pub(super) fn binary(
     ty: &SqlType,
@@ -69,15 +109,8 @@ pub(super) fn binary(
     if shape.lengths.contains(&0) {
         shape.lengths.clear();
     }
-    out.extend_from_slice(&(shape.lengths.len() as i32).to_be_bytes());
-    out.extend_from_slice(&i32::from(shape.has_nulls).to_be_bytes());
-    out.extend_from_slice(&oids::told_oid(leaf(items)).to_be_bytes());
     // The two vector types of the catalogs count from 0, arrays from 1.
-    let first = i32::from(matches!(ty, SqlType::Array(_)));
-    for length in &shape.lengths {
-        out.extend_from_slice(&(*length as i32).to_be_bytes());
-        out.extend_from_slice(&first.to_be_bytes());
-    }
+    shape.put(leaf(items), i32::from(matches!(ty, SqlType::Array(_))), out);
     if shape.lengths.is_empty() { Ok(()) } else { put_items(range(array, row), items, out) }
 }
 
@@ -94,6 +127,17 @@ struct Shape {
 }
 
 impl Shape {
+    /// Appends what precedes the items in the binary form.
+    fn put(&self, item: &SqlType, first_subscript: i32, out: &mut Vec<u8>) {
+        out.extend_from_slice(&(self.lengths.len() as i32).to_be_bytes());
+        out.extend_from_slice(&i32::from(self.has_nulls).to_be_bytes());
+        out.extend_from_slice(&oids::told_oid(item).to_be_bytes());
+        for length in &self.lengths {
+            out.extend_from_slice(&(*length as i32).to_be_bytes());
+            out.extend_from_slice(&first_subscript.to_be_bytes());
+        }
+    }
+
     fn measure(&mut self, items_of: Range<usize>, items: &ColumnEncoder, depth: usize) -> Result<()> {
         match self.lengths.get(depth) {
             None => self.lengths.push(items_of.len()),

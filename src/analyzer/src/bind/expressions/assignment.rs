@@ -2,14 +2,15 @@
 
 use crate::bind::analyzer::Analyzer;
 use crate::bind::build::{call, null};
-use crate::bind::operators::subscripts::{jsonb_subscript, position};
+use crate::bind::operators::subscripts::{hstore_subscript, jsonb_subscript, position};
+use crate::bind::types::casts::cast_expr;
 use crate::bind::{Clause, WriteTarget};
 use datafusion::common::DFSchema;
 use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast::{self, AccessExpr, Subscript};
-use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_base::{Error, MultiArrays, Result, SqlState, SqlType};
 use quiver_catalog::Column;
-use quiver_functions::{Step, assign_part};
+use quiver_functions::{ArrayOperation, Step, assign_part};
 use quiver_parser::folded;
 use quiver_types::{CastContext, is_integer};
 
@@ -39,7 +40,38 @@ impl Analyzer<'_> {
             return Err(Error::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
         }
         let old = old.map_or_else(|| self.typing().adapt(null(), &column.ty), Ok)?;
-        let (mut args, mut steps, mut ty) = (vec![old, null()], Vec::new(), column.ty.clone());
+        let SqlType::MultiArray(item) = &column.ty else {
+            return self.with_steps((&column.name, &column.ty), old, path, value, clause, schema);
+        };
+        if path.len() == 1 {
+            let (list, style) = (SqlType::Array(item.clone()), self.binder.style.clone());
+            let old = cast_expr(old, &column.ty, &list, CastContext::Assignment, &style)?;
+            let new = self.with_steps((&column.name, &list), old, path, value, clause, schema)?;
+            return cast_expr(new, &list, &column.ty, CastContext::Assignment, &style);
+        }
+        let value = self.expression(value, clause)?;
+        let mut args =
+            vec![old, self.binder.assigned(value, schema, item, &column.name, CastContext::Assignment)?];
+        for access in path {
+            let AccessExpr::Subscript(Subscript::Index { index }) = access else {
+                return Err(Error::unsupported("an assignment to a slice of a multidimensional array"));
+            };
+            args.push(position(self.expression(index, clause)?, &self.binder.typing(schema))?);
+        }
+        Ok(ArrayOperation::SetItem.call(args))
+    }
+
+    /// As [`Self::with_part`], for a column of this name and type in which each step leads to a part of the one before.
+    fn with_steps(
+        &mut self,
+        (name, whole): (&str, &SqlType),
+        old: Expr,
+        path: &[AccessExpr],
+        value: &ast::Expr,
+        clause: Clause,
+        schema: &DFSchema,
+    ) -> Result<Expr> {
+        let (mut args, mut steps, mut ty) = (vec![old, null()], Vec::new(), whole.clone());
         for access in path {
             let step;
             (step, ty) =
@@ -49,8 +81,8 @@ impl Analyzer<'_> {
             }
         }
         let value = self.expression(value, clause)?;
-        args[1] = self.binder.assigned(value, schema, &ty, &column.name, CastContext::Assignment)?;
-        Ok(call(assign_part(column.ty.clone(), steps), args))
+        args[1] = self.binder.assigned(value, schema, &ty, name, CastContext::Assignment)?;
+        Ok(call(assign_part(whole.clone(), steps), args))
     }
 
     /// Returns a step into a value and the type of that part, and adds the step's subscripts to `args`.
@@ -64,10 +96,10 @@ impl Analyzer<'_> {
         let mismatch = |message: String| Err(Error::new(SqlState::DATATYPE_MISMATCH, message));
         let mut argument = |written: &ast::Expr| -> Result<usize> {
             let (value, typing) = (self.expr(written)?, self.typing());
-            let value = if *ty == SqlType::Jsonb {
-                jsonb_subscript(value, &typing)?
-            } else {
-                position(value, &typing)?
+            let value = match ty {
+                SqlType::Jsonb => jsonb_subscript(value, &typing)?,
+                SqlType::Hstore => hstore_subscript(value, &typing)?,
+                _ => position(value, &typing)?,
             };
             let to = if is_integer(&typing.of(&value)?) { SqlType::Int4 } else { SqlType::Text };
             args.push(typing.cast(value, &to)?);
@@ -90,11 +122,13 @@ Error::new(SqlState::UNDEFINED_COLUMN, message) })?;
                 }
             };
         match (subscript, ty) {
-            _ if matches!(previous, Some(Step::Item(_) | Step::Slice(..))) => {
-                Err(Error::unsupported("an array of more than one dimension"))
-            }
+            _ if matches!(previous, Some(Step::Item(_) | Step::Slice(..))) => Err(MultiArrays::refusal()),
             (Subscript::Index { index }, SqlType::Jsonb) => {
                 Ok((Step::Path(argument(index)?), SqlType::Jsonb))
+            }
+            (Subscript::Index { index }, SqlType::Hstore) => Ok((Step::Key(argument(index)?), SqlType::Text)),
+            (_, SqlType::Hstore) => {
+                Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, "hstore allows only one subscript"))
             }
             (_, SqlType::Jsonb) => mismatch("jsonb subscript does not support slices".to_owned()),
             (Subscript::Index { index }, SqlType::Array(item)) => {

@@ -3,6 +3,7 @@
 use super::{literals, set_returning};
 use crate::bind::analyzer::Analyzer;
 use crate::bind::build::untyped;
+use crate::bind::functions::current_time;
 use crate::bind::functions::resolve::no_function;
 use crate::bind::operators::binary::binary;
 use crate::bind::operators::{choices, records};
@@ -18,7 +19,7 @@ use quiver_types::catalog::operator_function;
 use quiver_types::oids::type_of_oid;
 
 /// Types whose names are called to cast: `date(at)`.
-const CALLED_TYPES: [&str; 29] = [
+const CALLED_TYPES: [&str; 30] = [
     "bool",
     "bpchar",
     "cidr",
@@ -44,6 +45,7 @@ const CALLED_TYPES: [&str; 29] = [
     "time",
     "timestamp",
     "timestamptz",
+    "timetz",
     "tsquery",
     "tsvector",
     "uuid",
@@ -265,7 +267,7 @@ impl Analyzer<'_> {
         // DataFusion's functions of these names know neither the session's transaction nor its time zone.
         let name = match name {
             "today" => "current_date",
-            "current_time" => "localtime",
+            "current_time" if args.is_empty() => return current_time::value(&typing),
             name => name,
         };
         if INTERNAL.contains(&name) {
@@ -299,12 +301,14 @@ impl Analyzer<'_> {
             "current_timestamp" => SqlType::Timestamptz(None),
             "localtimestamp" => SqlType::Timestamp(None),
             "localtime" => SqlType::Time(None),
+            "current_time" => SqlType::Timetz(None),
             _ => return Ok(None),
         };
         let Some(digits) = literals::number_text(argument).and_then(|text| text.parse::<u8>().ok()) else {
             return Ok(None);
         };
         let typing = self.typing();
+        let name = if name == "current_time" { "now" } else { name };
         typing.cast(typing.call(name, Vec::new())?, &clock.with_precision(Some(digits.min(6)))).map(Some)
     }
 

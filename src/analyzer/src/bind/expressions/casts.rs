@@ -3,6 +3,7 @@
 use super::{bare, literals, rows};
 use crate::bind::analyzer::Analyzer;
 use crate::bind::build::{boxed, call, untyped};
+use crate::bind::functions::current_time;
 use crate::bind::legacy::{as_released_decimal, of_released_decimal};
 use crate::bind::types::casts::labelled;
 use crate::bind::types::collations::Derivation;
@@ -12,7 +13,7 @@ use datafusion::logical_expr::{Expr, TryCast};
 use datafusion::sql::sqlparser::ast::{self, ArrayElemTypeDef, DataType};
 use quiver_base::numeric::Fixed;
 use quiver_base::{Result, SqlType};
-use quiver_types::{is_float, is_text};
+use quiver_types::{is_float, is_text, is_vector_like};
 
 impl Analyzer<'_> {
     pub(super) fn cast(&mut self, operand: &ast::Expr, written: &DataType) -> Result<Expr> {
@@ -73,14 +74,17 @@ impl Analyzer<'_> {
             ast::Expr::Array(array) if matches!(to, SqlType::Array(_)) => {
                 return self.array(&array.elem, Some(to));
             }
+            ast::Expr::Array(array) if let SqlType::MultiArray(item) = to => {
+                self.array(&array.elem, Some(&SqlType::Array(item.clone())))?
+            }
             row if let SqlType::Record(record) = to
                 && let Some(items) = rows::row_values(row)
                 && items.len() == record.fields.len() =>
             {
-                let values = items
-                    .into_iter()
-                    .zip(&record.fields)
-                    .map(|(item, (_, ty))| Ok(self.with_collation(|this| this.cast_to(item, ty))?.0));
+                let values = items.into_iter().zip(&record.fields).map(|(item, (_, ty))| {
+                    let value = self.with_collation(|this| this.cast_to(item, ty))?.0;
+                    if let SqlType::Array(_) = ty { self.typing().one_dimensional(value) } else { Ok(value) }
+                });
                 return Ok(quiver_functions::make_row((**record).clone(), false)
                     .call(values.collect::<Result<_>>()?));
             }
@@ -93,7 +97,24 @@ impl Analyzer<'_> {
             }
             _ => self.expr(operand)?,
         };
-        self.typing().cast(value, to)
+        let typing = self.typing();
+        typing.cast_keeping_dimensions(current_time::cast_operand(value, to, &typing)?, to)
+    }
+
+    /// An item of `ARRAY[…]`, which is cast to the array type `to`. An item that is an array itself becomes a sub-array.
+    fn array_item(&mut self, item: &ast::Expr, to: &SqlType) -> Result<Expr> {
+        match bare(item) {
+            _ if matches!(item, ast::Expr::Array(_)) => self.cast_to(item, to),
+            _ if literals::number_text(bare(item)).is_some() || is_vector_like(to.leaf()) => {
+                self.cast_to(item, to.leaf())
+            }
+            row if rows::row_values(row).is_some() => self.cast_to(item, to.leaf()),
+            _ => {
+                let (value, typing) = (self.expr(item)?, self.typing());
+                let to = if typing.of(&value)?.is_array() { to } else { to.leaf() };
+                typing.cast_keeping_dimensions(value, to)
+            }
+        }
     }
 
     /// `ARRAY[…]`, with the array type that it is cast to.
@@ -109,16 +130,11 @@ impl Analyzer<'_> {
         if items.is_empty() {
             return self.typing().cast(untyped("{}"), to);
         }
-        let mut item_type = to;
-        while let SqlType::Array(inner) = item_type {
-            item_type = inner;
-        }
         let is_row = |item: &ast::Expr| matches!(item, ast::Expr::Array(_));
-        let cast = |item| self.cast_to(item, if is_row(item) { to } else { item_type });
-        let values = items.iter().map(cast).collect::<Result<_>>()?;
+        let values = items.iter().map(|item| self.array_item(item, to)).collect::<Result<_>>()?;
         let typing = self.typing();
         let array = typing.call("make_array", values)?;
         // An array of arrays has the type of one, with one more level in Arrow.
-        if items.iter().all(is_row) { Ok(array) } else { typing.cast(array, to) }
+        if items.iter().all(is_row) { Ok(array) } else { typing.cast_keeping_dimensions(array, to) }
     }
 }

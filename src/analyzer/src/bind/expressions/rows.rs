@@ -192,7 +192,14 @@ impl Analyzer<'_> {
             }
             other => self.expr(other)?,
         };
-        for step in steps {
+        while let [step, rest @ ..] = steps {
+            let count = steps.iter().take_while(|step| matches!(step, AccessExpr::Subscript(_))).count();
+            if count > 0 && subscripts::are_dimensions(&self.typing().of(&value)?, count) {
+                let bounds = steps[..count].iter().map(|step| self.bounds(step)).collect::<Result<_>>()?;
+                (value, steps) = (subscripts::in_dimensions(value, bounds, &self.typing())?, &steps[count..]);
+                continue;
+            }
+            steps = rest;
             value = match step {
                 AccessExpr::Dot(ast::Expr::Identifier(written)) => {
                     let name = folded(written);
@@ -214,14 +221,24 @@ impl Analyzer<'_> {
                     }
                     subscripts::item(value, index, &self.typing())?
                 }
-                AccessExpr::Subscript(Subscript::Slice { lower_bound, upper_bound, stride: None }) => {
-                    let lower = lower_bound.as_ref().map_or(Ok(lit(1)), |bound| self.expr(bound))?;
-                    let upper = upper_bound.as_ref().map_or(Ok(lit(i32::MAX)), |bound| self.expr(bound))?;
-                    subscripts::slice(value, lower, upper, &self.typing())?
+                slice => {
+                    let (lower, upper) = self.bounds(slice)?;
+                    subscripts::slice(value, lower.unwrap_or_else(|| lit(1)), upper, &self.typing())?
                 }
-                other => return Err(Error::unsupported(format!("the access {other}"))),
             };
         }
         Ok(value)
+    }
+
+    /// The lower bound of a subscript if it is a slice, and its upper bound or its only value.
+    fn bounds(&mut self, step: &AccessExpr) -> Result<(Option<Expr>, Expr)> {
+        match step {
+            AccessExpr::Subscript(Subscript::Index { index }) => Ok((None, self.expr(index)?)),
+            AccessExpr::Subscript(Subscript::Slice { lower_bound, upper_bound, stride: None }) => {
+                let lower = lower_bound.as_ref().map_or(Ok(lit(1)), |bound| self.expr(bound))?;
+                Ok((Some(lower), upper_bound.as_ref().map_or(Ok(lit(i32::MAX)), |bound| self.expr(bound))?))
+            }
+            other => Err(Error::unsupported(format!("the access {other}"))),
+        }
     }
 }

@@ -17,6 +17,13 @@ use std::sync::Arc;
 /// The functions that give a set-returning function's columns as lists, and the names of these columns. A single column without a
 /// name is called as the function, or as its alias.
 fn definition(function: &str) -> Option<(&'static [&'static str], &'static [&'static str])> {
+    // The extension hstore may be in any schema.
+    match function.rsplit('.').next() {
+        Some("each") => return Some((&["akeys", "avals"], &["key", "value"])),
+        Some("skeys") => return Some((&["akeys"], &[])),
+        Some("svals") => return Some((&["avals"], &[])),
+        _ => {}
+    }
     Some(match function {
         "generate_series" => (&["generate_series_list"], &[]),
         "chunk_text" => (&["chunk_text_list"], &[]),
@@ -86,6 +93,7 @@ fn all_items(mut array: Expr, typing: &Typing<'_>) -> Result<Expr> {
     if typing.of(&array)? == SqlType::Tsvector {
         return typing.call("tsvector_entries_list", vec![array]);
     }
+    array = typing.flattened(array)?;
     while let SqlType::Array(item) = typing.of(&array)?
         && matches!(*item, SqlType::Array(_))
     {

@@ -8,6 +8,7 @@ use crate::bind::names::columns::seen_from_within;
 use crate::bind::operators::comparison::is_moment;
 use crate::bind::operators::numeric_comparison;
 use crate::bind::types::casts::{cast_expr, is_untold, labelled};
+use crate::bind::types::dimensions::differ_in_dimensions;
 use crate::bind::types::typing::{Typing, comparable, no_operator, operand_type, wider};
 use arrow::datatypes::DataType;
 use datafusion::common::ExprSchema;
@@ -103,6 +104,13 @@ pub(super) fn within(operand: Expr, plan: LogicalPlan, negated: bool, typing: &T
     let with_key = [&own, &ty].into_iter().find(has_key).map(without_modifier);
     // Beside another string type, citext compares as text.
     let with_key = with_key.map(|it| if it == SqlType::Citext && own != ty { SqlType::Text } else { it });
+    let with_key = [&own, &ty]
+        .into_iter()
+        .find(|it| matches!(it, SqlType::Timetz(_)) && own != ty)
+        .map(without_modifier)
+        .or(with_key);
+    let multi = own.with_any_dimensions().filter(|_| differ_in_dimensions(&[own.clone(), ty.clone()]));
+    let with_key = multi.map(|it| without_modifier(&it)).or(with_key);
     let keyed = |expr: Expr, from: &SqlType| {
         let to = with_key.as_ref().unwrap_or(from);
         let value = cast(expr, from, to)?;

@@ -48,14 +48,14 @@ pub(in crate::bind) fn typed(
     // The type of the result, where the engine's function does not say it.
     let untold = match (func.name(), first.clone().filter(is_untold)) {
         (_, None | Some(SqlType::Unknown)) => None,
-        ("array_agg", Some(ty)) if !matches!(ty, SqlType::Array(_)) => Some(SqlType::Array(Box::new(ty))),
+        ("array_agg", Some(ty)) if !ty.is_array() => Some(SqlType::Array(Box::new(ty))),
         // There is no minimum of names, only of text.
         ("min" | "max", Some(SqlType::Name | SqlType::Varchar(_))) => Some(SqlType::Text),
         ("min" | "max", Some(SqlType::Cidr)) => Some(SqlType::Inet),
         ("min" | "max" | "any_value" | "first_value" | "last_value", ty) => ty,
         _ => None,
     };
-    let item = first.as_ref().filter(|ty| is_array_agg && !matches!(ty, SqlType::Array(_)));
+    let item = first.as_ref().filter(|ty| is_array_agg && !ty.is_array());
     if let Some(ty) = item.filter(|ty| needs_label(ty) || params.distinct) {
         func = labelled_aggregate(func, SqlType::Array(Box::new(without_modifier(ty))), params.distinct);
     }
@@ -63,6 +63,9 @@ pub(in crate::bind) fn typed(
     let aggregate = keys::in_aggregate(AggregateFunction { func, params }, typing)?;
     let aggregate = keeping_item_labels(aggregate, first.as_ref());
     super::resolve::check_taken(&name, &aggregate, &types, typing)?;
+    if let Some(ty @ SqlType::MultiArray(_)) = first.as_ref().filter(|_| is_array_agg) {
+        return typing.stacked(aggregate, ty);
+    }
     Ok(match untold {
         // DataFusion counts in unsigned integers, which would be numerics.
         _ if matches!(name.as_str(), "regr_count" | "approx_distinct") => {
@@ -101,7 +104,7 @@ pub(super) fn overloaded(
     }
     let special = match (func.name(), args.first().map(|arg| typing.of(arg)).transpose()?) {
         (name, Some(ty)) if is_vector_like(&ty) => bit_aggregate(name),
-        ("array_agg", Some(ty @ SqlType::Array(_))) => Some(array_of_arrays(func.clone(), &ty)),
+        ("array_agg", Some(ty)) if ty.is_array() => Some(array_of_arrays(func.clone(), &ty)),
         ("string_agg", Some(SqlType::Bytea)) => Some(bytes_collected()),
         // The sum of smaller integers is a bigint.
         (name, Some(SqlType::Int2 | SqlType::Int4)) if called(name) == "sum" => None,
@@ -123,7 +126,9 @@ fn takes_doubles(name: &str) -> bool {
 fn collects_structures(args: &[Expr], typing: &Typing<'_>) -> Result<bool> {
     Ok(match args {
         [Expr::ScalarFunction(json)] if json.func.name() == "to_json" => match json.args.first() {
-            Some(value) => matches!(typing.of(value)?, SqlType::Array(_) | SqlType::Record(_)),
+            Some(value) => {
+                matches!(typing.of(value)?, SqlType::Array(_) | SqlType::MultiArray(_) | SqlType::Record(_))
+            }
             None => false,
         },
         _ => false,
@@ -134,7 +139,7 @@ fn collects_structures(args: &[Expr], typing: &Typing<'_>) -> Result<bool> {
 fn sorted_items(args: &[Expr], typing: &Typing<'_>) -> Result<Vec<Sort>> {
     let [item] = args else { return Ok(Vec::new()) };
     let ty = typing.of(item)?;
-    let has_order = matches!(ty, SqlType::Enum(_) | SqlType::Citext | SqlType::Tid)
+    let has_order = matches!(ty, SqlType::Enum(_) | SqlType::Citext | SqlType::Tid | SqlType::Hstore)
         || super::overloads::is_own(&ty)
         || !(needs_label(&ty) || matches!(ty, SqlType::Array(_)));
     let by = Sort { expr: item.clone(), asc: true, nulls_first: false };

@@ -25,6 +25,10 @@ type Resolver = fn(&str, &[Expr], &Typing<'_>) -> Result<Option<Expr>>;
 /// The modules that resolve their own functions, before the general rules apply.
 #[rustfmt::skip]
 const RESOLVERS: &[Resolver] = &[
+    super::hstore::function,
+    super::send::function,
+    super::arrays::function,
+    super::current_time::function,
     text_search::function,
     super::bm25::function,
     super::export_snapshot::function,
@@ -33,7 +37,6 @@ const RESOLVERS: &[Resolver] = &[
     super::citext::function,
     super::overloads::function,
     super::populate::function,
-    super::send::function,
     super::models::function,
     crate::bind::types::collations::function,
 ];
@@ -116,9 +119,6 @@ impl Typing<'_> {
                 resolved("array_replace", func, args, self)
             }
             "pg_typeof" if args.first().is_some_and(is_untyped) => Ok(called(func, vec![null()])),
-            "timezone" if matches!(self.all_of(&args)?[..], [_, SqlType::Time(_)]) => {
-                Err(Error::unsupported("the type time with time zone"))
-            }
             // The engine has one function for both, PostgreSQL has patterns for this name only.
             _ if name == "substring" => resolved(name, func, args, self),
             own => resolved(own, func.clone(), args, self),
@@ -221,6 +221,7 @@ fn make_array(func: Arc<ScalarUDF>, args: Vec<Expr>, typing: &Typing<'_>) -> Res
     let args = vectors::alike(typing.unify(args, "ARRAY")?, typing)?;
     let array_of = |item: &SqlType| SqlType::Array(Box::new(without_modifier(item)));
     Ok(match args.first().map(|arg| typing.of(arg)).transpose()? {
+        Some(ty @ SqlType::MultiArray(_)) => typing.stacked(called(func, args), &ty)?,
         Some(ty @ SqlType::Array(_)) => {
             labelled(call(matching_arrays(), vec![called(func, args)]), &array_of(&ty))
         }

@@ -1,4 +1,4 @@
-//! Resolves the functions and operators of networks and ranges: PostgreSQL's catalog gives the signature, which names the implementation.
+//! Resolves the functions and operators of networks, ranges and `timetz`: PostgreSQL's catalog gives the signature, which names the implementation.
 
 use super::resolve;
 use crate::bind::types::typing::Typing;
@@ -10,7 +10,7 @@ use quiver_types::oids::{type_of_oid, type_oid};
 
 /// Whether the operators of a type are resolved here.
 pub(in crate::bind) fn is_own(ty: &SqlType) -> bool {
-    matches!(ty, SqlType::Inet | SqlType::Cidr | SqlType::Range(_))
+    matches!(ty, SqlType::Inet | SqlType::Cidr | SqlType::Range(_) | SqlType::Timetz(_))
 }
 
 pub(super) fn function(name: &str, args: &[Expr], typing: &Typing<'_>) -> Result<Option<Expr>> {

@@ -2,6 +2,7 @@
 //! would choose, and refuses what PostgreSQL has none for. What computes the result is for others to know.
 
 use crate::bind::types::casts::{cast_expr, literal, without_text_label};
+use crate::bind::types::dimensions::is_multi;
 use crate::bind::types::typing::{Typing, is_untyped, no_operator};
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::expr::Placeholder;
@@ -132,6 +133,8 @@ pub(in crate::bind) fn arguments(name: &str, args: Vec<Expr>, typing: &Typing<'_
             return Err(Error::new(SqlState::INDETERMINATE_DATATYPE, message));
         }
         typed.push(match type_among(*to, &types).filter(|_| !is_open(*to)) {
+            // Only a function that takes any dimensions is given such an array.
+            Some(to) if is_multi(from) && type_oid(from) == type_oid(&to) => arg,
             Some(to) => argument(arg, from, &to, typing)?,
             None => arg,
         });
@@ -151,6 +154,7 @@ pub(in crate::bind) fn argument(
         SqlType::Unknown => typing.adapt(arg, to),
         SqlType::Text if *to == SqlType::Text => Ok(without_text_label(arg)),
         from if row_within(to).is_some() && row_within(from).is_none() => typing.cast(arg, to),
+        from if is_multi(from) != is_multi(to) && to.is_array() => typing.cast(arg, to),
         // An array of arrays is of the type of one.
         from if from == to || type_oid(from) == type_oid(to) => Ok(arg),
         // The same strings.

@@ -30,7 +30,7 @@ impl TypeNames {
         {
             return Err(Error::unsupported(format!("an array of the domain {item}")));
         }
-        sql_type_or(ty, &|name| {
+        let found = sql_type_or(ty, &|name| {
             let name = relation_name(name, &self.database.name).ok()?;
             let (database, path) = (&*self.database, &self.search_path);
             find_type(database, path, &name)
@@ -38,7 +38,9 @@ impl TypeNames {
                 .or_else(|| Some(find_domain(database, path, &name)?.base.clone()))
                 .or_else(|| added_type(database, &name))
                 .or_else(|| Some(SqlType::Record(Box::new(row_type(database, path, &name)?))))
-        })
+        })?;
+        let has_two_brackets = matches!(ty, DataType::Array(ArrayElemTypeDef::SquareBracket(item, _)) if matches!(**item, DataType::Array(_)));
+        Ok(found.with_any_dimensions().filter(|_| has_two_brackets).unwrap_or(found))
     }
 
     /// The type of a column or an attribute. Its values are stored, so it cannot follow the changes of a table's columns.
@@ -87,7 +89,7 @@ fn added_type(database: &Database, name: &RelationName) -> Option<SqlType> {
     let ty = SqlType::parse(&name.name)?;
     let exists = match ty {
         // The extension may have moved since a definition was stored, so the schema is not checked.
-        SqlType::Citext => database.extensions.contains_key("citext"),
+        SqlType::Citext | SqlType::Hstore => database.extensions.contains_key(&name.name),
         SqlType::Inet | SqlType::Cidr | SqlType::Range(_) | SqlType::Tid => {
             name.schema.as_ref().is_none_or(|it| it == "pg_catalog")
         }

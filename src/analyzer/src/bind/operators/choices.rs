@@ -4,6 +4,7 @@
 use crate::bind::build::{boxed, contains};
 use crate::bind::functions::vectors::alike;
 use crate::bind::types::casts::{labelled, literal, relabelled};
+use crate::bind::types::dimensions::{differ_in_dimensions, is_multi};
 use crate::bind::types::typing::Typing;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::expr::Case;
@@ -20,6 +21,10 @@ impl Typing<'_> {
         let exprs = exprs.into_iter().map(|expr| self.settle(expr)).collect::<Vec<_>>();
         let types = self.all_of(&exprs)?;
         let mut target = meeting(&types, construct)?;
+        if is_multi(&target) {
+            let to = if types.iter().all(|ty| *ty == target) { target } else { without_modifier(&target) };
+            return exprs.into_iter().map(|expr| self.cast(expr, &to)).collect();
+        }
         // Strings of different lengths meet in one of any length.
         let strings = |ty: &SqlType| matches!(ty, SqlType::Varchar(_) | SqlType::Bpchar(_));
         let null = |expr: &Expr| matches!(expr, Expr::Literal(ScalarValue::Null, _));
@@ -72,6 +77,11 @@ pub(in crate::bind) fn meeting(types: &[SqlType], construct: &str) -> Result<Sql
                 format!("{construct} could not convert type {from} to {to}"),
             ));
         }
+    }
+    if differ_in_dimensions(types)
+        && let Some(multi) = named(target).with_any_dimensions()
+    {
+        return Ok(multi);
     }
     // An anonymous row takes the composite type of the others.
     let composite = types.iter().position(|ty| quiver_catalog::row_within(ty).is_some());

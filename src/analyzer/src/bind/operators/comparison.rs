@@ -3,6 +3,7 @@
 use super::{date_bounds, numeric_comparison, records};
 use crate::bind::functions::vectors::alike;
 use crate::bind::types::casts::without_text_label;
+use crate::bind::types::dimensions::common_dimensions;
 use crate::bind::types::keys;
 use crate::bind::types::typing::{Typing, comparable, no_operator, operand_type, wider};
 use datafusion::logical_expr::Expr;
@@ -20,6 +21,11 @@ impl Typing<'_> {
         let (left, right) = (keys::bare(self.settle(left)), keys::bare(self.settle(right)));
         let (a, b) = (self.of(&left)?, self.of(&right)?);
         let (left, right) = match (&a, &b) {
+            _ if (a.is_array() || b.is_array())
+                && let Some(multi) = common_dimensions([&left, &right], &[a.clone(), b.clone()]) =>
+            {
+                (self.with_any_dimensions(left, &multi)?, self.with_any_dimensions(right, &multi)?)
+            }
             (SqlType::Unknown, SqlType::Unknown) => {
                 (self.adapt(left, &SqlType::Text)?, self.adapt(right, &SqlType::Text)?)
             }
@@ -65,6 +71,10 @@ impl Typing<'_> {
         if let (SqlType::Time(_), SqlType::Interval(_)) | (SqlType::Interval(_), SqlType::Time(_)) = (&a, &b)
         {
             let both = SqlType::Interval(None);
+            return self.pair(self.cast(left, &both)?, self.cast(right, &both)?, operator);
+        }
+        if let (SqlType::Time(_), SqlType::Timetz(_)) | (SqlType::Timetz(_), SqlType::Time(_)) = (&a, &b) {
+            let both = SqlType::Timetz(None);
             return self.pair(self.cast(left, &both)?, self.cast(right, &both)?, operator);
         }
         if a != b && is_moment(&a) && is_moment(&b) {

@@ -12,6 +12,9 @@ type Resolver = fn(&str, &[Expr; 2], &[SqlType; 2], &Typing<'_>) -> Result<Optio
 
 #[rustfmt::skip]
 const RESOLVERS: &[Resolver] = &[
+    functions::hstore::operator,
+    functions::arrays::operator,
+    functions::current_time::operator,
     functions::trigram::operator,
     functions::text_search::operator,
     functions::bm25::operator,

@@ -31,6 +31,7 @@ pub(in crate::bind) fn quantified(
     right: Expr,
     typing: &Typing<'_>,
 ) -> Result<Expr> {
+    let right = typing.flattened(right)?;
     let is_positional = matches!(operator, "<<" | "<<=" | ">>" | ">>=" | "&&" | "@>" | "<@")
         && (is_own(&typing.of(&left)?) || is_own(typing.of(&right)?.leaf()));
     if is_positional || super::pairwise::applies(operator) {
@@ -61,7 +62,7 @@ pub(in crate::bind) fn quantified(
         true => (typing.adapt(left, &operand_type(&item))?, right),
         false => comparable(left, right, &item, name, typing)?,
     };
-    if matches!(typing.of(&left)?, SqlType::Array(_)) {
+    if typing.of(&left)?.is_array() {
         return Err(crate::bind::types::typing::no_operator(operator, &typing.of(&left)?, &item));
     }
     Ok(match in_list {

@@ -1,11 +1,12 @@
-//! Subscripts and slices of arrays, and subscripts of jsonb.
+//! Subscripts and slices of arrays, and subscripts of jsonb and hstore.
 
 use crate::bind::build::call;
+use crate::bind::types::dimensions::{is_multi, is_nested};
 use crate::bind::types::typing::Typing;
 use datafusion::common::ScalarValue;
-use datafusion::logical_expr::Expr;
-use quiver_base::{Error, Result, SqlState, SqlType};
-use quiver_functions::json_operator;
+use datafusion::logical_expr::{Expr, lit};
+use quiver_base::{Error, MultiArrays, Result, SqlState, SqlType};
+use quiver_functions::{ArrayOperation, json_operator, overload};
 use quiver_types::{is_integer, is_number, is_text, without_modifier};
 
 fn mismatch(message: impl Into<String>) -> Error {
@@ -22,6 +23,11 @@ pub(in crate::bind) fn item(value: Expr, index: Expr, typing: &Typing<'_>) -> Re
             }
             _ => Err(Error::unsupported("a subscript of a name other than 0")),
         };
+    }
+    if typing.of(&value)? == SqlType::Hstore
+        && let Some(value_of) = overload("->", &[SqlType::Hstore, SqlType::Text])
+    {
+        return Ok(value_of.call(vec![value, hstore_subscript(index, typing)?]));
     }
     if typing.of(&value)? != SqlType::Jsonb {
         return typing.call("array_subscript", vec![array(value, typing)?, position(index, typing)?]);
@@ -41,10 +47,42 @@ pub(in crate::bind) fn slice(value: Expr, lower: Expr, upper: Expr, typing: &Typ
     if typing.of(&value)? == SqlType::Jsonb {
         return Err(mismatch("jsonb subscript does not support slices"));
     }
+    if typing.of(&value)? == SqlType::Hstore {
+        return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, "hstore allows only one subscript"));
+    }
     typing.call(
         "array_slice_pg",
         vec![array(value, typing)?, position(lower, typing)?, position(upper, typing)?],
     )
+}
+
+/// Whether so many subscripts in a row belong to the dimensions of an array, instead of each applying to the result of the one before.
+pub(in crate::bind) fn are_dimensions(ty: &SqlType, count: usize) -> bool {
+    let has_own_subscripts = matches!(ty.leaf(), SqlType::Jsonb | SqlType::Name);
+    is_multi(ty) || ty.with_any_dimensions().is_some() && (is_nested(ty) || count > 1 && !has_own_subscripts)
+}
+
+/// `value[i][j]`, or `value[i:j][k:l]` if any subscript has a lower bound. The others then begin at 1.
+pub(in crate::bind) fn in_dimensions(
+    value: Expr,
+    subscripts: Vec<(Option<Expr>, Expr)>,
+    typing: &Typing<'_>,
+) -> Result<Expr> {
+    MultiArrays::check_dimensions(subscripts.len())?;
+    let is_slice = subscripts.iter().any(|(lower, _)| lower.is_some());
+    let ty = typing.of(&value)?;
+    let mut args = vec![typing.cast(value, &ty.with_any_dimensions().unwrap_or(ty))?];
+    for (lower, upper) in subscripts {
+        if is_slice {
+            args.push(position(lower.unwrap_or_else(|| lit(1)), typing)?);
+        }
+        args.push(position(upper, typing)?);
+    }
+    Ok(if is_slice { ArrayOperation::Slice } else { ArrayOperation::Item }.call(args))
+}
+
+pub(in crate::bind) fn hstore_subscript(key: Expr, typing: &Typing<'_>) -> Result<Expr> {
+    typing.cast(typing.adapt(key, &SqlType::Text)?, &SqlType::Text)
 }
 
 fn array(value: Expr, typing: &Typing<'_>) -> Result<Expr> {

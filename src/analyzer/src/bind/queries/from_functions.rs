@@ -360,8 +360,8 @@ impl Analyzer<'_> {
             }
             let function = match &ty {
                 SqlType::Json | SqlType::Jsonb => "record_json",
-                SqlType::Array(of) if matches!(**of, SqlType::Json | SqlType::Jsonb) => "record_json_array",
-                SqlType::Array(_) => "record_text_array",
+                _ if matches!(ty.leaf(), SqlType::Json | SqlType::Jsonb) => "record_json_array",
+                SqlType::Array(_) | SqlType::MultiArray(_) => "record_text_array",
                 _ => "record_text",
             };
             let member = typing.call(function, vec![item.clone(), untyped(name.clone())])?;

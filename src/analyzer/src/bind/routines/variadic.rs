@@ -64,6 +64,7 @@ impl Analyzer<'_> {
         let Some(written) = args.last().and_then(variadic_array) else { return Ok(None) };
         let (mut values, array) = (self.arguments(name, &args[..args.len() - 1])?, self.expr(written)?);
         let typing = self.typing();
+        let array = typing.flattened(array)?;
         if !matches!(typing.of(&array)?, SqlType::Array(_)) && !name.contains("extract_path") {
             return Err(Error::new(SqlState::DATATYPE_MISMATCH, "VARIADIC argument must be an array"));
         }

@@ -34,7 +34,6 @@ pub fn cast_scalar(
     context: CastContext,
     style: &CastStyle,
 ) -> Result<ScalarValue> {
-    refuse_flattening(from, to)?;
     let array = value.to_array().map_err(from_datafusion)?;
     let result = cast_array(&array, from, to, context, style)?;
     quiver_types::only_value(&result).map_err(from_datafusion)
@@ -65,7 +64,6 @@ pub(crate) fn cast_expr(
             style,
         );
     }
-    refuse_flattening(from, to)?;
     if !can_cast(from, to) {
         return Err(cannot_cast(from, to));
     }
@@ -108,15 +106,6 @@ fn with_dimensions_of(from: &SqlType, to: &SqlType) -> SqlType {
             SqlType::Array(Box::new(with_dimensions_of(inner, to)))
         }
         _ => to.clone(),
-    }
-}
-
-/// A column or a variable holds arrays of one dimension.
-fn refuse_flattening(from: &SqlType, to: &SqlType) -> Result<()> {
-    if is_flattening(from, to) {
-        Err(Error::unsupported("storing an array of more than one dimension"))
-    } else {
-        Ok(())
     }
 }
 

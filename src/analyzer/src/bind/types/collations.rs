@@ -169,7 +169,7 @@ fn own_call(name: &str, args: Vec<Expr>) -> Result<Expr> {
 /// Whether values of a type have a collation. An untyped literal has one, since it may become text.
 pub(in crate::bind) fn is_collatable(ty: &SqlType) -> bool {
     match ty {
-        SqlType::Array(item) => is_collatable(item),
+        SqlType::Array(item) | SqlType::MultiArray(item) => is_collatable(item),
         ty => *ty == SqlType::Unknown || is_text(ty) && *ty != SqlType::Char,
     }
 }

@@ -146,6 +146,13 @@ pub(in crate::bind) fn in_window(
     }
     if let WindowFunctionDefinition::AggregateUDF(aggregate) = function.fun {
         let name = aggregate.name();
+        if let ("array_agg" | "min" | "max", Some(argument)) = (name, function.params.args.first())
+            && let SqlType::MultiArray(_) = typing.of(argument)?
+        {
+            return Err(Error::unsupported(format!(
+                "{name} of multidimensional arrays as a window function"
+            )));
+        }
         let aggregate = match of_interval && matches!(name, "min" | "max") {
             true => interval_extreme_aggregate(name == "max"),
             false => aggregate,
@@ -208,7 +215,7 @@ pub(in crate::bind) fn check_equality(ty: &SqlType) -> Result<()> {
 pub(in crate::bind) fn can_group(ty: &SqlType) -> bool {
     match ty {
         SqlType::Json | SqlType::Interval(_) => false,
-        SqlType::Array(item) => can_group(item),
+        SqlType::Array(item) | SqlType::MultiArray(item) => can_group(item),
         _ => true,
     }
 }

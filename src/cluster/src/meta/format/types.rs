@@ -66,6 +66,7 @@ impl Stored for SqlType {
         match self {
             SqlType::Array(item) => item.format(),
             SqlType::Enum(ty) => ty.format(),
+            SqlType::Timetz(_) | SqlType::Hstore | SqlType::MultiArray(_) => Version::Ninth,
             SqlType::Record(row) => newest(row.fields.iter().map(|(_, ty)| ty)).max(
                 Version::Eighth.when(row.fields.iter().any(|(_, ty)| *ty != ty.clone().with_precision(None))),
             ),

@@ -9,7 +9,7 @@ use quiver_functions::quote_literal;
 use std::sync::Arc;
 
 /// The types of extensions, which the publisher may have installed in any schema.
-const OF_EXTENSIONS: [&str; 4] = ["vector", "halfvec", "sparsevec", "citext"];
+const OF_EXTENSIONS: [&str; 5] = ["vector", "halfvec", "sparsevec", "citext", "hstore"];
 
 impl RemoteColumn {
     /// The local type as SQL, or `None` if Quiver lacks it. The statements that must run before it is used are added to `needed`.
@@ -38,9 +38,9 @@ impl RemoteColumn {
             }
             return Some(format!("{ty}{brackets}"));
         }
-        if name == "citext" && !database.extensions.contains_key(name) {
-            need("CREATE EXTENSION citext".to_owned());
-            return Some(format!("citext{brackets}"));
+        if matches!(name.as_str(), "citext" | "hstore") && !database.extensions.contains_key(name) {
+            need(format!("CREATE EXTENSION {name}"));
+            return Some(format!("{name}{brackets}"));
         }
         match self.ty.rsplit_once('.') {
             Some((_, ty)) if OF_EXTENSIONS.contains(&name.as_str()) => stored(ty),

@@ -1,0 +1,90 @@
+//! Resolves the functions and operators of arrays that may have several dimensions. A function that is not named here gets such an
+//! argument as an ordinary array, and thereby refuses a value of several dimensions.
+
+use crate::bind::operators::binary::binary;
+use crate::bind::types::dimensions::{common_dimensions, is_multi};
+use crate::bind::types::typing::Typing;
+use arrow::array::Array;
+use datafusion::common::ScalarValue;
+use datafusion::logical_expr::Expr;
+use datafusion::sql::sqlparser::ast::BinaryOperator;
+use quiver_base::{Result, SqlType};
+use quiver_functions::ArrayOperation;
+use quiver_types::without_modifier;
+
+/// Functions that take a [`SqlType::MultiArray`] as it is.
+#[rustfmt::skip]
+const WITH_ANY_DIMENSIONS: &[&str] = &[
+    "array_dims", "array_length", "array_lower", "array_ndims", "array_to_json", "array_upper", "cardinality", "coalesce",
+    "concat", "concat_ws", "format", "generate_subscripts_list", "greatest", "least", "make_array", "nullif", "num_nonnulls",
+    "num_nulls", "pg_typeof", "quote_literal", "quote_nullable", "to_json", "to_jsonb",
+];
+
+pub(super) fn function(name: &str, args: &[Expr], typing: &Typing<'_>) -> Result<Option<Expr>> {
+    match (name, args) {
+        ("array_fill", [item, shape]) if has_several_items(shape) => return fill(item, shape, typing),
+        ("array_cat", [left, right]) => {
+            let types = [typing.of(left)?, typing.of(right)?];
+            if common_dimensions([left, right], &types).is_some() {
+                return binary(&BinaryOperator::StringConcat, left.clone(), right.clone(), typing).map(Some);
+            }
+        }
+        _ => {}
+    }
+    let is_affected = |arg: &Expr| typing.of(arg).is_ok_and(|ty| is_multi(&ty));
+    if WITH_ANY_DIMENSIONS.contains(&name) || name.contains("_build_") || !args.iter().any(is_affected) {
+        return Ok(None);
+    }
+    let plain = |arg: &Expr| match name {
+        "array_to_string" | "arraycontained" | "arraycontains" | "arrayoverlap" => {
+            typing.flattened(arg.clone())
+        }
+        _ => typing.one_dimensional(arg.clone()),
+    };
+    typing.call(name, args.iter().map(plain).collect::<Result<_>>()?).map(Some)
+}
+
+/// Whether an array is written with more than one item.
+fn has_several_items(array: &Expr) -> bool {
+    match array {
+        Expr::ScalarFunction(call) => call.func.name() == "make_array" && call.args.len() > 1,
+        Expr::Literal(ScalarValue::List(list), _) => list.is_valid(0) && list.value_length(0) > 1,
+        Expr::Literal(ScalarValue::Utf8(Some(text)), None) => text.contains(','),
+        _ => false,
+    }
+}
+
+fn fill(item: &Expr, shape: &Expr, typing: &Typing<'_>) -> Result<Option<Expr>> {
+    let ty = without_modifier(&typing.of(item)?);
+    if ty.is_array() || SqlType::Array(Box::new(ty.clone())).with_any_dimensions().is_none() {
+        return Ok(None);
+    }
+    let shape = typing.cast(shape.clone(), &SqlType::Array(Box::new(SqlType::Int4)))?;
+    Ok(Some(ArrayOperation::Fill.call(vec![typing.cast(item.clone(), &ty)?, shape])))
+}
+
+pub(in crate::bind) fn operator(
+    symbol: &str,
+    operands: &[Expr; 2],
+    types: &[SqlType; 2],
+    typing: &Typing<'_>,
+) -> Result<Option<Expr>> {
+    let Some(multi) = common_dimensions(operands.each_ref(), types) else { return Ok(None) };
+    let are_arrays = types.iter().all(|ty| ty.is_array() || *ty == SqlType::Unknown);
+    if symbol == "||" && are_arrays {
+        let arrays = operands.iter().map(|it| typing.with_any_dimensions(it.clone(), &multi));
+        return Ok(Some(
+            ArrayOperation::Concat.call(typing.unify(arrays.collect::<Result<_>>()?, "array_cat")?),
+        ));
+    }
+    let converted = |operand: &Expr| match symbol {
+        _ if !are_arrays => typing.one_dimensional(operand.clone()),
+        "@>" | "<@" | "&&" => typing.flattened(typing.with_any_dimensions(operand.clone(), &multi)?),
+        _ => typing.with_any_dimensions(operand.clone(), &multi),
+    };
+    let (left, right) = (converted(&operands[0])?, converted(&operands[1])?);
+    if [&left, &right] == operands.each_ref() {
+        return Ok(None);
+    }
+    binary(&BinaryOperator::PGCustomBinaryOperator(vec![symbol.to_owned()]), left, right, typing).map(Some)
+}
