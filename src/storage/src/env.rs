@@ -3,6 +3,7 @@
 use crate::Objects;
 use crate::caches::block_lru::SCAN_SHARE;
 use crate::caches::column_cache::ColumnCache;
+use crate::caches::filter_cache::FilterCaches;
 use crate::caches::open_files::OpenFiles;
 use crate::io_threads::BackgroundQueue;
 use crate::objects::range_cache::RangeCache;
@@ -10,6 +11,7 @@ use crate::version::gc::DeletionGuard;
 use parking_lot::Mutex;
 use quiver_base::{MemoryBudget, ShardId};
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -24,6 +26,7 @@ pub struct StorageEnv {
     pub options: StorageOptions,
     pub(crate) columns: Arc<ColumnCache>,
     pub(crate) ranges: Arc<RangeCache>,
+    pub(crate) filters: Arc<FilterCaches>,
     /// Downloads of hot objects.
     pub(crate) promotions: BackgroundQueue,
     pub(crate) started: Instant,
@@ -32,6 +35,7 @@ pub struct StorageEnv {
     pub(crate) pins: Arc<crate::version::pins::Pins>,
     /// Shards whose manifests have changed since this node last looked after their objects.
     changed: Mutex<Changed>,
+    has_mixed_releases: AtomicBool,
 }
 
 #[derive(Debug, Default)]
@@ -47,6 +51,7 @@ impl StorageEnv {
     pub fn new(objects: Arc<Objects>, memory: Arc<MemoryBudget>, options: StorageOptions) -> Arc<StorageEnv> {
         let columns = ColumnCache::new(options.column_cache_bytes, memory.clone());
         let ranges = RangeCache::new(options.range_cache_bytes, memory.clone(), objects.clone());
+        let filters = FilterCaches::new(memory.clone());
         let open_files = OpenFiles::new(options.open_files_max);
         objects.set_open_files(&open_files);
         Arc::new(StorageEnv {
@@ -55,12 +60,14 @@ impl StorageEnv {
             options,
             columns,
             ranges,
+            filters,
             promotions: BackgroundQueue::default(),
             started: Instant::now(),
             open_files,
             deletion_guard: OnceLock::new(),
             pins: Arc::default(),
             changed: Mutex::default(),
+            has_mixed_releases: AtomicBool::new(false),
         })
     }
 
@@ -72,6 +79,16 @@ impl StorageEnv {
     /// Makes garbage collection ask `guard` before it deletes objects. The first guard stays.
     pub fn guard_deletions(&self, guard: Arc<dyn DeletionGuard>) {
         self.deletion_guard.get_or_init(|| guard);
+    }
+
+    /// Says whether a replica may run another release. While one may, new segments get manifest entries that earlier releases can read.
+    pub fn set_mixed_releases(&self, are_mixed: bool) {
+        self.has_mixed_releases.store(are_mixed, Ordering::Relaxed);
+    }
+
+    /// Whether a replica may run another release.
+    pub fn has_mixed_releases(&self) -> bool {
+        self.has_mixed_releases.load(Ordering::Relaxed)
     }
 
     /// A shard may name objects that this node lacks, or have let go of some.

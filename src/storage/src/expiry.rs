@@ -1,5 +1,5 @@
-//! Finds the rows that have outlived their table's time to live. Each chunk and segment keeps its rows sorted by expiration time, so
-//! that a reader only pays for the rows that have expired since the previous reader.
+//! Finds the rows that have outlived their table's time to live. Each chunk and segment remembers, for each block of rows, until when its
+//! set of expired rows is right. A reader only looks at the blocks in which a row has expired since the previous reader.
 
 use crate::columns::{batch_of, schema_of};
 use crate::{ColumnDef, ComputedValues, TableLayout};
@@ -13,14 +13,16 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Expiration times are computed for this many rows at once.
-const BATCH_ROWS: u32 = 16 * 1024;
+/// The rows of a block.
+const BLOCK_ROWS: u32 = 4096;
 
 /// Computes when the rows of a table expire.
 #[derive(Debug)]
 pub struct ExpiryRule {
     /// No other rule of this process has this number.
     number: u64,
+    /// The name of its results in the column cache.
+    name: String,
     layout: TableLayout,
     times: Arc<dyn ComputedValues>,
 }
@@ -30,7 +32,9 @@ impl ExpiryRule {
     pub fn new(columns: Vec<ColumnDef>, times: Arc<dyn ComputedValues>) -> Arc<ExpiryRule> {
         static RULES: AtomicU64 = AtomicU64::new(0);
         let layout = TableLayout { columns, ..TableLayout::default() };
-        Arc::new(ExpiryRule { number: RULES.fetch_add(1, Ordering::Relaxed), layout, times })
+        let number = RULES.fetch_add(1, Ordering::Relaxed);
+        // No field of a document has a zero byte in its name.
+        Arc::new(ExpiryRule { number, name: format!("\0expiry {number}"), layout, times })
     }
 
     /// The columns that the rule reads.
@@ -45,10 +49,17 @@ impl ExpiryRule {
     }
 
     fn times(&self, inputs: &RecordBatch) -> Result<TimestampMicrosecondArray> {
-        let times = self.times.evaluate(inputs)?;
-        let times = times.as_primitive_opt::<TimestampMicrosecondType>().cloned();
-        times.ok_or_else(|| Error::internal("an expiration time is not a timestamp"))
+        timestamps(&self.times.evaluate(inputs)?)
     }
+
+    fn times_of(&self, part: &impl Expiring, rows: Range<u32>) -> Result<ArrayRef> {
+        self.times.evaluate(&part.inputs(&self.layout, self.columns(), rows)?)
+    }
+}
+
+fn timestamps(times: &ArrayRef) -> Result<TimestampMicrosecondArray> {
+    let times = times.as_primitive_opt::<TimestampMicrosecondType>().cloned();
+    times.ok_or_else(|| Error::internal("an expiration time is not a timestamp"))
 }
 
 /// A rule, and the time at which a reader applies it.
@@ -66,6 +77,13 @@ pub(crate) trait Expiring {
     fn row_count(&self) -> u32;
     /// Some columns of a range of rows.
     fn inputs(&self, layout: &TableLayout, columns: &[ColumnId], rows: Range<u32>) -> Result<RecordBatch>;
+    /// Returns the result of `compute` through the column cache, or `None` if the part has no place there.
+    fn derived(
+        &self,
+        name: &str,
+        rows: Range<u32>,
+        compute: impl FnOnce() -> Result<ArrayRef>,
+    ) -> Option<Result<ArrayRef>>;
     /// Where the schedule is kept, and the budget that counts its memory.
     fn cache(&self) -> (&ExpiryCache, &Arc<MemoryBudget>);
 }
@@ -76,9 +94,9 @@ impl Expiry {
         let mut cached = part.cache().0.schedule.lock();
         let schedule = match cached.take().filter(|schedule| schedule.rule == self.rule.number) {
             Some(schedule) => schedule,
-            None => Box::new(Schedule::new(part, &self.rule)?),
+            None => Box::new(Schedule::new(part, &self.rule)),
         };
-        Ok(cached.insert(schedule).expired_at(self.now_us))
+        cached.insert(schedule).expired_at(part, self)
     }
 }
 
@@ -88,57 +106,107 @@ pub(crate) struct ExpiryCache {
     schedule: Mutex<Option<Box<Schedule>>>,
 }
 
-/// The order in which the rows of one chunk or segment expire.
+/// The expired rows of one chunk or segment, at the time of its last reader.
 #[derive(Debug)]
 struct Schedule {
     rule: u64,
-    /// The expiration times in ascending order, and the row of each.
-    times: Vec<i64>,
-    rows: Vec<u32>,
-    /// A prefix of `rows`, as a set.
-    expired: Arc<RowSet>,
-    _memory: Reservation,
+    blocks: Vec<Block>,
+    /// The times at which all blocks are right.
+    valid_us: Range<i64>,
+    /// It is allocated when the first row expires.
+    expired: Option<Arc<RowSet>>,
+    /// Expired rows could not be deleted without the schedule, so its memory is counted but never refused.
+    memory: Reservation,
+}
+
+#[derive(Clone, Debug, Default)]
+struct Block {
+    /// From the expiration of its last expired row to that of its next one. `None` before the block is first read.
+    valid_us: Option<Range<i64>>,
+    /// The expiration times, if its rows are in memory and some have expired while readers were watching.
+    times: Option<ArrayRef>,
 }
 
 impl Schedule {
-    fn new(part: &impl Expiring, rule: &ExpiryRule) -> Result<Schedule> {
-        let mut entries: Vec<(i64, u32)> = Vec::new();
-        for start in (0..part.row_count()).step_by(BATCH_ROWS as usize) {
-            let range = start..part.row_count().min(start.saturating_add(BATCH_ROWS));
-            let times = rule.times(&part.inputs(&rule.layout, rule.columns(), range.clone())?)?;
-            entries.extend(times.iter().zip(range).filter_map(|(time, row)| Some((time?, row))));
-        }
-        entries.sort_unstable();
-        let (_, budget) = part.cache();
-        // Expired rows could not be deleted without the schedule, so its memory is counted but never refused.
-        let bytes = entries.len() * (size_of::<i64>() + size_of::<u32>()) + part.row_count() as usize / 8;
-        let memory = budget.reserve_unchecked(bytes);
-        let (times, rows) = entries.into_iter().unzip();
-        Ok(Schedule {
-            rule: rule.number,
-            times,
-            rows,
-            expired: Arc::new(RowSet::new(part.row_count())),
-            _memory: memory,
-        })
+    fn new(part: &impl Expiring, rule: &ExpiryRule) -> Schedule {
+        let blocks = vec![Block::default(); part.row_count().div_ceil(BLOCK_ROWS) as usize];
+        let memory = part.cache().1.reserve_unchecked(size_of_val(blocks.as_slice()));
+        Schedule { rule: rule.number, blocks, valid_us: 0..0, expired: None, memory }
     }
 
-    /// Moves the cached set to a time, which is earlier than the previous one for a reader with an old snapshot.
-    fn expired_at(&mut self, now_us: i64) -> Option<Arc<RowSet>> {
-        let (wanted, cached) =
-            (self.times.partition_point(|time| *time <= now_us), self.expired.len() as usize);
-        if wanted == 0 {
-            return None;
+    /// Moves the set to a time, which is earlier than the previous one for a reader with an old snapshot.
+    fn expired_at(&mut self, part: &impl Expiring, expiry: &Expiry) -> Result<Option<Arc<RowSet>>> {
+        if !self.valid_us.contains(&expiry.now_us) {
+            // After an error, some blocks have moved and others have not.
+            self.valid_us = 0..0;
+            let mut all = i64::MIN..i64::MAX;
+            for at in 0..self.blocks.len() {
+                let own = match self.blocks[at].valid_us.clone().filter(|own| own.contains(&expiry.now_us)) {
+                    Some(own) => own,
+                    None => self.move_block(at, part, expiry)?,
+                };
+                all = all.start.max(own.start)..all.end.min(own.end);
+            }
+            self.valid_us = all;
         }
-        if wanted > cached {
-            Arc::make_mut(&mut self.expired).extend(self.rows[cached..wanted].iter().copied());
-        } else if wanted < cached {
-            let expired = Arc::make_mut(&mut self.expired);
-            for row in &self.rows[wanted..cached] {
-                expired.remove(*row);
+        Ok(self.expired.clone().filter(|expired| !expired.is_empty()))
+    }
+
+    /// Moves the rows of one block to the reader's time, and returns the times at which they are right.
+    fn move_block(&mut self, at: usize, part: &impl Expiring, expiry: &Expiry) -> Result<Range<i64>> {
+        let first = at as u32 * BLOCK_ROWS;
+        let rows = first..part.row_count().min(first.saturating_add(BLOCK_ROWS));
+        let times = timestamps(&self.block_times(at, rows.clone(), part, &expiry.rule)?)?;
+        let (mut valid_us, mut changed) = (i64::MIN..i64::MAX, Vec::new());
+        let before = self.blocks[at].valid_us.as_ref().map(|before| before.start);
+        for (time, row) in times.iter().zip(rows).filter_map(|(time, row)| Some((time?, row))) {
+            let is_expired = time <= expiry.now_us;
+            match is_expired {
+                true => valid_us.start = valid_us.start.max(time),
+                false => valid_us.end = valid_us.end.min(time),
+            }
+            if is_expired != before.is_some_and(|last| time <= last) {
+                changed.push((row, is_expired));
             }
         }
-        Some(self.expired.clone())
+        if !changed.is_empty() {
+            let expired = Arc::make_mut(self.expired.get_or_insert_with(|| {
+                self.memory.grow_unchecked(part.row_count() as usize / 8);
+                Arc::new(RowSet::new(part.row_count()))
+            }));
+            for (row, is_expired) in changed {
+                match is_expired {
+                    true => expired.insert(row),
+                    false => expired.remove(row),
+                };
+            }
+        }
+        self.blocks[at].valid_us = Some(valid_us.clone());
+        Ok(valid_us)
+    }
+
+    /// Keeps the times of a block from its second reading on, because most blocks are read only once for a long time.
+    fn block_times(
+        &mut self,
+        at: usize,
+        rows: Range<u32>,
+        part: &impl Expiring,
+        rule: &ExpiryRule,
+    ) -> Result<ArrayRef> {
+        let compute = || rule.times_of(part, rows.clone());
+        let block = &mut self.blocks[at];
+        if let Some(times) = &block.times {
+            return Ok(times.clone());
+        }
+        if block.valid_us.is_none() {
+            return compute();
+        }
+        if let Some(times) = part.derived(&rule.name, rows.clone(), compute) {
+            return times;
+        }
+        let times = block.times.insert(compute()?);
+        self.memory.grow_unchecked(rows.len() * size_of::<i64>());
+        Ok(times.clone())
     }
 }
 

@@ -399,7 +399,7 @@ impl<'a> Search<'a> {
             let container = &self.snapshot.parts()[*part];
             let rows = self.null_rows(container, allowed)?;
             let located = rows.iter().map(|row| Locator { part: *part as u32, row: *row });
-            nulls.extend(container.row_ids(&rows).into_iter().zip(located));
+            nulls.extend(container.row_ids(&rows)?.into_iter().zip(located));
         }
         nulls.sort_unstable_by_key(|(row, _)| *row);
         nulls.truncate(missing);

@@ -194,13 +194,7 @@ impl Shard {
     /// whose delete bitmap cannot be read counts as gone: its reader fails on the bitmap too.
     pub fn are_live(&self, rows: &[RowId]) -> Vec<bool> {
         let version = self.version();
-        let is_live = |row: &RowId| {
-            let dead = version.sealed_position(*row).is_some_and(|(segment, position)| {
-                version.segments[segment].is_published_dead(position).unwrap_or(true)
-            });
-            version.is_stored(*row) && !dead
-        };
-        rows.iter().map(is_live).collect()
+        rows.iter().map(|row| version.is_live(*row).unwrap_or(false)).collect()
     }
 
     /// Numbers for views and scheduling.

@@ -243,7 +243,7 @@ impl Snapshot {
             let end = first + container.rows() as usize;
             while let Some(place) = places.next_if(|place| *place < end) {
                 let at = Locator { part, row: (place - first) as u32 };
-                if let Some(id) = container.row_id(at.row)
+                if let Some(id) = container.row_id(at.row)?
                     && self.is_visible(id, at)?
                 {
                     rows.push(at);
@@ -290,9 +290,31 @@ impl Snapshot {
     }
 
     /// Whether the reading transaction has ended a row.
-    fn is_hidden(&self, at: Locator) -> bool {
-        let id = || self.parts.get(at.part as usize)?.row_id(at.row);
-        self.hidden.iter().any(|set| !set.is_empty() && id().is_some_and(|id| set.contains(&id)))
+    fn is_hidden(&self, at: Locator) -> Result<bool> {
+        if self.hidden.iter().all(|set| set.is_empty()) {
+            return Ok(false);
+        }
+        Ok(self.part(at.part)?.row_id(at.row)?.is_some_and(|id| self.has_ended(id)))
+    }
+
+    fn has_ended(&self, row: RowId) -> bool {
+        self.hidden.iter().any(|set| set.contains(&row))
+    }
+
+    /// Keeps the items whose rows the reading transaction has not ended.
+    fn without_hidden<T>(
+        &self,
+        items: impl IntoIterator<Item = T>,
+        row: impl Fn(&T) -> Locator,
+    ) -> Result<Vec<T>> {
+        let items = items.into_iter();
+        let mut shown = Vec::with_capacity(items.size_hint().0);
+        for item in items {
+            if !self.is_hidden(row(&item))? {
+                shown.push(item);
+            }
+        }
+        Ok(shown)
     }
 
     /// The visible rows of a part.
@@ -302,18 +324,17 @@ impl Snapshot {
         if hidden == 0 {
             return Ok(committed);
         }
+        if let Some(alive) = self.alive[part][1].get() {
+            return Ok(alive);
+        }
+        let rows: Vec<u32> = match hidden > container.rows() as usize {
+            true => {
+                let ids = container.row_id_range(0..container.rows())?;
+                (0..).zip(ids.iter()).filter(|(_, id)| self.has_ended(**id)).map(|(row, _)| row).collect()
+            }
+            false => container.positions(self.hidden.iter().flat_map(|set| set.iter().copied()))?,
+        };
         Ok(self.alive[part][1].get_or_init(|| {
-            let rows: Vec<u32> = match hidden > container.rows() as usize {
-                true => (0..container.rows())
-                    .filter(|row| self.is_hidden(Locator { part: part as u32, row: *row }))
-                    .collect(),
-                false => self
-                    .hidden
-                    .iter()
-                    .flat_map(|set| set.iter())
-                    .filter_map(|row| container.position(*row))
-                    .collect(),
-            };
             if rows.is_empty() {
                 return committed.clone();
             }
@@ -330,7 +351,7 @@ impl Snapshot {
         if self.is_narrowed {
             return Ok(self.alive(at.part as usize)?.contains(at.row));
         }
-        if self.hidden.iter().any(|set| set.contains(&row)) {
+        if self.has_ended(row) {
             return Ok(false);
         }
         if self.tombstones.get(row).is_some_and(|ts| ts <= self.read_ts) {

@@ -10,7 +10,7 @@ use crate::chunk::{Born, Chunk};
 use crate::memtable::Memtable;
 use crate::rows::RowBatch;
 use crate::{ShardWrite, StorageEnv};
-use quiver_base::{RowId, SegmentId, Timestamp, TxnId};
+use quiver_base::{Result, RowId, SegmentId, Timestamp, TxnId};
 use sealed::Sealed;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -101,15 +101,21 @@ impl Version {
         }
     }
 
-    /// Whether a committed row is stored and not known to be deleted. Published bitmaps are not looked at.
-    pub(crate) fn is_stored(&self, row: RowId) -> bool {
-        !self.tombstones.contains(row)
-            && (self.memtable.position(row).is_some() || self.sealed_position(row).is_some())
+    /// Whether a committed row is stored and not deleted. Blocks if its segment has a published bitmap.
+    pub(crate) fn is_live(&self, row: RowId) -> Result<bool> {
+        if self.tombstones.contains(row) {
+            return Ok(false);
+        }
+        let Some((at, _)) = self.sealed_slot(row) else { return Ok(self.memtable.position(row).is_some()) };
+        let Some(dead) = self.segments[at].segment.deletes()? else { return Ok(true) };
+        // A bitmap has only rows that no current snapshot sees, and the caller has seen this one. So a failed read must not hide it.
+        let position = self.segments[at].segment.position(row).ok().flatten();
+        Ok(position.is_none_or(|position| !dead.contains(position)))
     }
 
-    /// The segment that holds a row, and where.
-    pub(crate) fn sealed_position(&self, row: RowId) -> Option<(usize, u32)> {
-        self.segments.iter().enumerate().find_map(|(at, sealed)| Some((at, sealed.position(row)?)))
+    /// The segment that holds a row, and the row's slot.
+    fn sealed_slot(&self, row: RowId) -> Option<(usize, u32)> {
+        self.segments.iter().enumerate().find_map(|(at, sealed)| Some((at, sealed.slot(row)?)))
     }
 
     /// The memory of the deletes, which no chunk or segment has reserved.
@@ -134,8 +140,8 @@ impl Version {
             return;
         }
         if !self.memtable.delete(row, ts) {
-            let Some((segment, position)) = self.sealed_position(row) else { return };
-            self.segments[segment].deletes.push(position, ts);
+            let Some((segment, slot)) = self.sealed_slot(row) else { return };
+            self.segments[segment].deletes.push(slot, ts);
         }
         self.tombstones.insert(row, ts);
     }

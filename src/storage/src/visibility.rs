@@ -7,15 +7,34 @@ use quiver_base::{Result, Timestamp};
 use quiver_index::RowSet;
 use roaring::RoaringBitmap;
 use std::cmp::Ordering;
+use std::ops::Range;
 use std::sync::Arc;
 
-/// Deletes of one container's rows that no published bitmap holds, by position, in commit order. Clones share the
+/// Deletes of one container's rows that no published bitmap holds, by slot, in commit order. Clones share the
 /// cached set of living rows, which follows the newest deletes without being made anew.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Deletes {
     runs: Vector<Run>,
     cache: Arc<Mutex<Option<Cached>>>,
 }
+
+/// What a container has to read in order to apply its deletes. The defaults are those of rows in memory.
+pub(crate) trait Stored {
+    /// The positions of the rows whose deletes have been published.
+    fn published_deletes(&self) -> Result<Option<Arc<RoaringBitmap>>> {
+        Ok(None)
+    }
+
+    /// The positions of the rows in some slots.
+    fn positions_of(&self, slots: Vec<u32>) -> Result<Vec<u32>> {
+        Ok(slots)
+    }
+}
+
+/// Rows in memory, whose slots are their positions.
+pub(crate) struct InMemory;
+
+impl Stored for InMemory {}
 
 /// Neighbouring rows that one commit has deleted.
 #[derive(Clone, Copy, Debug)]
@@ -59,7 +78,7 @@ impl Alive {
     }
 
     /// Whether every row of a range is seen.
-    pub(crate) fn all(&self, mut rows: std::ops::Range<u32>) -> bool {
+    pub(crate) fn all(&self, mut rows: Range<u32>) -> bool {
         match self {
             Alive::All(all) => rows.end <= *all,
             Alive::Some(set) => rows.all(|row| set.contains(row)),
@@ -67,7 +86,7 @@ impl Alive {
     }
 
     /// Whether any row of a range is seen.
-    pub(crate) fn any(&self, mut rows: std::ops::Range<u32>) -> bool {
+    pub(crate) fn any(&self, mut rows: Range<u32>) -> bool {
         match self {
             Alive::All(all) => !rows.is_empty() && rows.start < *all,
             Alive::Some(set) => rows.any(|row| set.contains(row)),
@@ -132,19 +151,23 @@ impl Deletes {
         deletes
     }
 
-    /// The rows visible at `read_ts`. `published` is read only if the cached set does not suffice.
+    /// The rows visible at `read_ts`. `stored` is read only if the cached set does not suffice.
     pub(crate) fn alive(
         &self,
         rows: u32,
         read_ts: Timestamp,
         born: impl Fn(u32) -> bool,
         all_born: bool,
-        published: impl FnOnce() -> Result<Option<Arc<RoaringBitmap>>>,
+        stored: &impl Stored,
     ) -> Result<Alive> {
         let applied = self.applied_by(read_ts);
         if !all_born {
             let mut set = RowSet::from_fn(rows, born);
-            self.remove_dead(&mut set, published()?.as_deref(), 0, applied);
+            remove_dead(
+                &mut set,
+                stored.published_deletes()?.as_deref(),
+                &self.positions(0..applied, stored)?,
+            );
             return Ok(Alive::Some(Arc::new(set)));
         }
         let mut cache = self.cache.lock();
@@ -152,29 +175,24 @@ impl Deletes {
             && cached.applied <= applied
         {
             if cached.applied < applied {
-                self.remove_dead(Arc::make_mut(&mut cached.alive), None, cached.applied, applied);
+                let dead = self.positions(cached.applied..applied, stored)?;
+                remove_dead(Arc::make_mut(&mut cached.alive), None, &dead);
                 cached.applied = applied;
             }
             return Ok(narrow(rows, &cached.alive));
         }
         let behind = cache.is_some();
         drop(cache);
-        self.compute(rows, applied, behind, published)
+        self.compute(rows, applied, behind, stored)
     }
 
-    fn compute(
-        &self,
-        rows: u32,
-        applied: usize,
-        behind: bool,
-        published: impl FnOnce() -> Result<Option<Arc<RoaringBitmap>>>,
-    ) -> Result<Alive> {
-        let published = published()?;
+    fn compute(&self, rows: u32, applied: usize, behind: bool, stored: &impl Stored) -> Result<Alive> {
+        let published = stored.published_deletes()?;
         if applied == 0 && published.as_ref().is_none_or(|dead| dead.is_empty()) {
             return Ok(Alive::All(rows));
         }
         let mut set = RowSet::full(rows);
-        self.remove_dead(&mut set, published.as_deref(), 0, applied);
+        remove_dead(&mut set, published.as_deref(), &self.positions(0..applied, stored)?);
         let alive = Arc::new(set);
         if !behind {
             *self.cache.lock() = Some(Cached { applied, alive: alive.clone() });
@@ -197,20 +215,25 @@ impl Deletes {
         self.runs.binary_search_by(side).unwrap_or_else(|at| at)
     }
 
-    fn remove_dead(&self, set: &mut RowSet, published: Option<&RoaringBitmap>, from: usize, to: usize) {
-        published.into_iter().flatten().for_each(|row| {
-            set.remove(row);
-        });
-        if from >= to {
-            return;
+    /// The positions of the rows of some deletes, which are numbered in commit order.
+    fn positions(&self, deletes: Range<usize>, stored: &impl Stored) -> Result<Vec<u32>> {
+        if deletes.is_empty() {
+            return Ok(Vec::new());
         }
+        let (from, to, mut slots) = (deletes.start, deletes.end, Vec::with_capacity(deletes.len()));
         let runs =
             self.runs_while(|run| run.end() <= from)..self.runs_while(|run| (run.before as usize) < to);
         for run in self.runs.focus().narrow(runs) {
-            for number in from.max(run.before as usize)..to.min(run.end()) {
-                set.remove(run.first + (number as u32 - run.before));
-            }
+            let numbers = from.max(run.before as usize)..to.min(run.end());
+            slots.extend(numbers.map(|number| run.first + (number as u32 - run.before)));
         }
+        stored.positions_of(slots)
+    }
+}
+
+fn remove_dead(set: &mut RowSet, published: Option<&RoaringBitmap>, recent: &[u32]) {
+    for row in published.into_iter().flatten().chain(recent.iter().copied()) {
+        set.remove(row);
     }
 }
 
@@ -223,9 +246,16 @@ fn narrow(rows: u32, alive: &Arc<RowSet>) -> Alive {
 mod tests {
     use super::*;
 
+    struct LastIsDead;
+
+    impl Stored for LastIsDead {
+        fn published_deletes(&self) -> Result<Option<Arc<RoaringBitmap>>> {
+            Ok(Some(Arc::new(RoaringBitmap::from_iter([9]))))
+        }
+    }
+
     fn alive(deletes: &Deletes, read_ts: u64) -> Vec<u32> {
-        let published = || Ok(Some(Arc::new(RoaringBitmap::from_iter([9]))));
-        let alive = deletes.alive(10, Timestamp(read_ts), |_| true, true, published).unwrap();
+        let alive = deletes.alive(10, Timestamp(read_ts), |_| true, true, &LastIsDead).unwrap();
         (0..10).filter(|row| alive.contains(*row)).collect()
     }
 

@@ -126,6 +126,18 @@ struct State {
     look_over_at: Option<Instant>,
 }
 
+impl Cluster {
+    /// Tells storage whether another replica runs another release, which may not read the newest form of a manifest entry.
+    fn note_releases(&self) {
+        let are_mixed = self.nodes.as_ref().is_some_and(|nodes| {
+            let view = self.meta.view();
+            let mut others = view.members.present().filter(|(node, _)| *node != nodes.node);
+            others.any(|(_, member)| member.release != env!("CARGO_PKG_VERSION"))
+        });
+        self.data.values().for_each(|group| group.env.set_mixed_releases(are_mixed));
+    }
+}
+
 impl Upkeep {
     pub(crate) fn new(threads: usize) -> Upkeep {
         let thread_count = threads.max(1);
@@ -154,10 +166,12 @@ impl Upkeep {
     pub(crate) fn start(cluster: &Arc<Cluster>) {
         let upkeep = cluster.upkeep.clone();
         let weak = Arc::downgrade(cluster);
+        cluster.note_releases();
         let rounds = async move {
             while !upkeep.is_stopping() {
                 let _ = tokio::time::timeout(ROUND, upkeep.wake.notified()).await;
                 let Some(cluster) = weak.upgrade() else { return };
+                cluster.note_releases();
                 let own = upkeep.clone();
                 // A bug in one round must not be the end of all flushes.
                 if let Err(panic) = tokio::spawn(async move { own.round(&cluster).await }).await {

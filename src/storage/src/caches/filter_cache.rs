@@ -1,10 +1,11 @@
 //! Which rows of a segment pass a predicate, kept for the predicates asked for last.
 
 use parking_lot::Mutex;
-use quiver_base::{MemoryBudget, Reservation};
+use quiver_base::{MemoryBudget, MemoryCache, Reservation};
 use quiver_index::RowSet;
 use std::collections::VecDeque;
-use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
 use xxhash_rust::xxh3::xxh3_64;
 
 const ENTRIES_MAX: usize = 32;
@@ -13,10 +14,55 @@ const CHARGES_MAX: usize = 128;
 /// Searches that are remembered to have tested their filter on candidates.
 const TESTED_MAX: usize = 1_024;
 
-/// The last few predicates of one segment.
+/// The caches of all segments. They grow with the stored rows, so they give their memory back when other work needs it.
+#[derive(Debug)]
+pub(crate) struct FilterCaches {
+    memory: Arc<MemoryBudget>,
+    /// The caches that have entries, in the order in which they got their first one.
+    filled: Mutex<VecDeque<Weak<FilterCache>>>,
+    bytes: AtomicUsize,
+}
+
+impl FilterCaches {
+    pub(crate) fn new(memory: Arc<MemoryBudget>) -> Arc<FilterCaches> {
+        let caches = Arc::new(FilterCaches { memory, filled: Mutex::default(), bytes: AtomicUsize::new(0) });
+        caches.memory.add_cache(&caches);
+        caches
+    }
+
+    fn list(&self, cache: Weak<FilterCache>) {
+        let mut filled = self.filled.lock();
+        if filled.len() == filled.capacity() {
+            filled.retain(|cache| cache.strong_count() > 0);
+        }
+        filled.push_back(cache);
+    }
+}
+
+impl MemoryCache for FilterCaches {
+    fn reserved_bytes(&self) -> usize {
+        self.bytes.load(Ordering::Relaxed)
+    }
+
+    fn evict(&self, bytes: usize) {
+        let rest = self.reserved_bytes().saturating_sub(bytes);
+        while self.reserved_bytes() > rest {
+            let Some(oldest) = self.filled.lock().pop_front() else { return };
+            if let Some(cache) = oldest.upgrade() {
+                cache.is_listed.store(false, Ordering::SeqCst);
+                cache.entries.lock().clear();
+            }
+        }
+    }
+}
+
+/// The last few predicates of one segment or chunk.
 #[derive(Debug)]
 pub(crate) struct FilterCache {
     memory: Arc<MemoryBudget>,
+    /// For a segment, the caches that this one is evicted with, and this one itself.
+    group: Option<(Arc<FilterCaches>, Weak<FilterCache>)>,
+    is_listed: AtomicBool,
     /// Least recently used first.
     entries: Mutex<Vec<Entry>>,
     /// The hash of each predicate that searches have tested row by row, and what that has cost. Least recently used first.
@@ -29,14 +75,32 @@ pub(crate) struct FilterCache {
 struct Entry {
     key: String,
     rows: Arc<RowSet>,
-    _memory: Reservation,
+    memory: Reservation,
+    group: Option<Arc<FilterCaches>>,
+}
+
+impl Drop for Entry {
+    fn drop(&mut self) {
+        if let Some(group) = &self.group {
+            group.bytes.fetch_sub(self.memory.bytes(), Ordering::Relaxed);
+        }
+    }
 }
 
 impl FilterCache {
-    /// Keeps what fits `memory`.
+    /// A cache for rows in memory, whose entries stay until the rows are flushed.
     pub(crate) fn new(memory: &Arc<MemoryBudget>) -> Arc<FilterCache> {
-        let (entries, charges, tested) = Default::default();
-        Arc::new(FilterCache { memory: memory.clone(), entries, charges, tested })
+        Arc::new(FilterCache::of(memory, None))
+    }
+
+    /// A cache for a segment.
+    pub(crate) fn evictable(group: &Arc<FilterCaches>) -> Arc<FilterCache> {
+        Arc::new_cyclic(|own| FilterCache::of(&group.memory, Some((group.clone(), own.clone()))))
+    }
+
+    fn of(memory: &Arc<MemoryBudget>, group: Option<(Arc<FilterCaches>, Weak<FilterCache>)>) -> FilterCache {
+        let (is_listed, entries, charges, tested) = Default::default();
+        FilterCache { memory: memory.clone(), group, is_listed, entries, charges, tested }
     }
 
     /// The rows that pass, if known.
@@ -58,7 +122,14 @@ impl FilterCache {
         if entries.len() == ENTRIES_MAX {
             entries.remove(0);
         }
-        entries.push(Entry { key: key.to_owned(), rows, _memory: memory });
+        let group = self.group.as_ref().map(|(group, _)| group.clone());
+        entries.push(Entry { key: key.to_owned(), rows, memory, group });
+        if let Some((group, own)) = &self.group {
+            group.bytes.fetch_add(bytes, Ordering::Relaxed);
+            if !self.is_listed.swap(true, Ordering::SeqCst) {
+                group.list(own.clone());
+            }
+        }
     }
 
     pub(crate) fn has_tested(&self, search: u64) -> bool {
@@ -105,6 +176,18 @@ mod tests {
         cache.put("new", Arc::new(RowSet::full(1)));
         assert!(cache.get("0").is_some() && cache.get("1").is_none());
         assert_eq!(cache.get("new").unwrap().len(), 1);
+    }
+
+    #[test]
+    fn the_bitmaps_of_segments_give_way_to_other_work() {
+        let memory = MemoryBudget::new(1_000);
+        let group = FilterCaches::new(memory.clone());
+        let caches = [FilterCache::evictable(&group), FilterCache::evictable(&group)];
+        caches.iter().for_each(|cache| cache.put("a", Arc::new(RowSet::new(3_200))));
+        let _work = memory.try_reserve("test", 500).unwrap();
+        assert!(caches[0].get("a").is_none() && caches[1].get("a").is_some());
+        drop(caches);
+        assert_eq!((group.reserved_bytes(), memory.used_bytes()), (0, 500));
     }
 
     #[test]

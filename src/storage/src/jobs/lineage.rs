@@ -47,8 +47,8 @@ impl Lineage {
         let ids = &child.meta().row_ids;
         let samples = self.origins.range(ids.first()?..=ids.last()?);
         let mut votes = vec![0u64; parents.len()];
-        for (_, old) in samples.filter(|(new, _)| ids.position(**new).is_some()) {
-            if let Some(at) = parents.iter().position(|parent| parent.position(*old).is_some()) {
+        for (_, old) in samples.filter(|(new, _)| ids.slot(**new).is_some()) {
+            if let Some(at) = parents.iter().position(|parent| parent.slot(*old).is_some()) {
                 votes[at] += 1;
             }
         }

@@ -48,7 +48,8 @@ pub(crate) fn write_rows(
     let frees_memory = parts.iter().all(|part| matches!(part, Part::Memory(_)));
     let memory = if frees_memory { env.memory.with_overdraft() } else { env.memory.clone() };
     let write = |order: &[Source]| {
-        let mut writer = SegmentWriter::new(env, &memory, shard, new_segment_id(), &layout)?;
+        let ids = order.iter().map(|(id, ..)| *id);
+        let mut writer = SegmentWriter::in_order(env, &memory, shard, new_segment_id(), &layout, ids)?;
         for rows in order.chunks(read_rows_max(env, &layout)).flat_map(long_runs) {
             let batch = read_rows(&layout, &columns, parts, rows)?;
             let ids: Vec<RowId> = rows.iter().map(|(id, ..)| *id).collect();
@@ -74,7 +75,7 @@ fn surviving_rows(parts: &[Part], as_of: Timestamp) -> Result<Vec<Source>> {
     let total: usize = alive.iter().map(|alive| alive.len() as usize).sum();
     let mut order = Vec::with_capacity(total);
     for (at, (part, alive)) in parts.iter().zip(&alive).enumerate() {
-        let ids = part.row_id_range(0..part.rows());
+        let ids = part.row_id_range(0..part.rows())?;
         let rows = ids.iter().copied().zip(0u32..).filter(|(_, row)| alive.contains(*row));
         order.extend(rows.map(|(id, row)| (id, at as u32, row)));
     }

@@ -38,6 +38,11 @@ const MERGE_PATIENCE: u32 = 10;
 /// While rows arrive, a segment gets cold lists only after so many times `settle_after`. Most are merged away before that.
 const COLD_LISTS_PATIENCE: u32 = 300;
 
+/// The key indexes that a shard keeps in memory, for segments that are older than a key, may take this share of the memory limit.
+const UNFILED_KEYS_SHARE: usize = 64;
+/// The bytes of a row in a key index.
+const KEY_ENTRY_BYTES: usize = 12;
+
 /// At so many times the bytes at which memory is flushed rows leave it without waiting for a graph.
 pub(crate) const OVERFULL: usize = 2;
 
@@ -301,7 +306,7 @@ impl Policy<'_> {
         })
     }
 
-    /// A segment is written anew if many of its rows are dead for every reader, or if it is not grouped by the table's partition key.
+    /// A segment is written anew if many of its rows are dead for every reader, or if it [is outdated](Self::is_outdated).
     fn rewrite(&self) -> Option<Job> {
         let dead = |sealed: &&Sealed| {
             let meta = sealed.meta();
@@ -315,13 +320,29 @@ impl Policy<'_> {
             self.written_rows(sealed) <= rows_max
                 && self.env.objects.has_room_for_merge(self.written_bytes(sealed))
         };
-        // Regrouping frees nothing, so it leaves the reserve of the disk to the jobs that do.
-        let ungrouped = |sealed: &&Sealed| {
-            self.layout.partition_key.is_some_and(|key| sealed.meta().grouped_by != Some(key))
+        let unfiled = self.version.segments.iter().map(|it| self.unfiled_keys(it) * it.meta().rows as usize);
+        let needs_key_files =
+            unfiled.sum::<usize>() * KEY_ENTRY_BYTES > self.env.memory.limit_bytes() / UNFILED_KEYS_SHARE;
+        // Such a rewrite frees no disk space, so it leaves the reserve to the jobs that do.
+        let outdated = |sealed: &&Sealed| {
+            self.is_outdated(sealed, needs_key_files)
                 && self.env.objects.has_room_beside_reserve(self.written_bytes(sealed))
         };
-        let sealed = self.free_segments().filter(may_run).find(|sealed| dead(sealed) || ungrouped(sealed))?;
+        let sealed = self.free_segments().filter(may_run).find(|sealed| dead(sealed) || outdated(sealed))?;
         self.job(JobKind::Compact, JobInput::Segments(vec![sealed.meta().id]))
+    }
+
+    /// Whether a segment is not grouped by the table's partition key, or needs memory for each row that a new one would not need.
+    fn is_outdated(&self, sealed: &Sealed, needs_key_files: bool) -> bool {
+        let meta = sealed.meta();
+        self.layout.partition_key.is_some_and(|key| meta.grouped_by != Some(key))
+            || meta.row_ids.lists_positions() && !self.env.has_mixed_releases()
+            || needs_key_files && self.unfiled_keys(sealed) > 0
+    }
+
+    /// The number of keys for which a segment has no file.
+    fn unfiled_keys(&self, sealed: &Sealed) -> usize {
+        self.layout.keys.iter().filter(|key| sealed.meta().key_file(key).is_none()).count()
     }
 
     /// A segment that needs a graph is written as several if it is far too large for a build. An earlier release or a node with more

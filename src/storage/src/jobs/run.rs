@@ -9,6 +9,7 @@ pub(crate) use texts::wanted_texts;
 use super::job::{Job, JobControl, JobInput, JobKind};
 use super::merge::{unknown_columns, write_rows};
 use super::publish::{Change, Publish, bitmap_age};
+use super::segment_size::sorted_rows_max;
 use crate::indexes::ordered::ORDERED;
 use crate::memtable::index::LeftLinks;
 use crate::segment::{cold_lists_id, index_of_graph};
@@ -118,8 +119,19 @@ impl Run<'_> {
             let mut read = meta.vectors.iter().map(|(_, object)| object).chain([&meta.data]);
             read.try_for_each(|object| self.env.objects.prefetch(object))?;
         }
-        let parts = inputs.iter().map(|sealed| Part::Segment((*sealed).clone())).collect();
-        let mut add = self.write(parts, if anew { Reuse::Nothing } else { Reuse::Indexes })?;
+        // Only the rewrite of a whole shard can have more rows than a job can put in order at once.
+        let rows_max = if anew { sorted_rows_max(self.env) } else { usize::MAX };
+        let (mut add, mut parts, mut rows) = (Vec::new(), Vec::new(), 0);
+        let reuse = if anew { Reuse::Nothing } else { Reuse::Indexes };
+        for sealed in inputs {
+            if rows + sealed.meta().rows as usize > rows_max {
+                add.extend(self.write(std::mem::take(&mut parts), reuse)?);
+                rows = 0;
+            }
+            rows += sealed.meta().rows as usize;
+            parts.push(Part::Segment((*sealed).clone()));
+        }
+        add.extend(self.write(parts, reuse)?);
         if inputs.iter().any(|sealed| !sealed.meta().graphs.is_empty()) {
             let origin = Origin::Segments(if anew { &[] } else { inputs });
             add.iter_mut().try_for_each(|meta| self.add_graphs(meta, origin))?;
@@ -140,7 +152,8 @@ impl Run<'_> {
                     self.build_index(&sealed, index, &indexed, &[])?
                 }
                 Origin::Memory => {
-                    let memtable_index = self.version.memtable.memtable_index(index, meta, self.env)?;
+                    let memtable_index =
+                        self.version.memtable.memtable_index(index, &sealed.segment, self.env)?;
                     let earlier: Vec<Earlier<'_>> = memtable_index.iter().map(LeftLinks::earlier).collect();
                     self.build_index(&sealed, index, &[], &earlier)?
                 }
@@ -287,17 +300,24 @@ pub(crate) fn wanted_lookups(
     if (meta.rows as usize) < env.options.index_rows_min {
         return Vec::new();
     }
-    let codes = |def: &LookupDef| {
+    declared_lookups(layout).filter(|(def, code)| lacks_files(layout, meta, def.id, *code)).collect()
+}
+
+fn declared_lookups(layout: &TableLayout) -> impl Iterator<Item = (LookupDef, LookupCode)> + '_ {
+    layout.lookups.iter().flat_map(|def| {
         let column = layout.column(def.column);
-        column.map_or(&[][..], |column| LookupCode::of(def.kind, column.field.data_type()))
-    };
-    let all = layout.lookups.iter().flat_map(|def| codes(def).iter().map(move |code| (*def, *code)));
-    // A publish replaces all files of an index that have one code, and a gin index has one for each column.
-    let lacks = |id: IndexId, code: LookupCode| {
-        all.clone()
+        let codes = column.map_or(&[][..], |column| LookupCode::of(def.kind, column.field.data_type()));
+        codes.iter().map(move |code| (*def, *code))
+    })
+}
+
+/// Whether a segment lacks any file of an index that has a code. A publish replaces all such files, so they are built together. A gin index
+/// has one for each column, and the ordered index of a btree has the same code as the order of its first column.
+fn lacks_files(layout: &TableLayout, meta: &SegmentMeta, id: IndexId, code: LookupCode) -> bool {
+    let has_order = code == ORDERED.1 && layout.orders.iter().any(|def| def.file_id == id);
+    has_order && meta.order(id).is_none()
+        || declared_lookups(layout)
             .any(|(def, own)| (def.id, own) == (id, code) && meta.lookup(id, def.column, code).is_none())
-    };
-    all.clone().filter(|(def, code)| lacks(def.id, *code)).collect()
 }
 
 /// Declared indexes whose order a segment has no file for, and is large enough for.
@@ -308,7 +328,7 @@ pub(crate) fn wanted_orders<'a>(
 ) -> Vec<&'a OrderDef> {
     let meta = sealed.meta();
     let is_large = meta.rows as usize >= env.options.index_rows_min;
-    let lacks = |def: &&OrderDef| is_large && meta.order(def.file_id).is_none();
+    let lacks = |def: &&OrderDef| is_large && lacks_files(layout, meta, def.file_id, ORDERED.1);
     layout.orders.iter().filter(lacks).collect()
 }
 

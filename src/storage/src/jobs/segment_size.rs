@@ -31,6 +31,11 @@ pub(crate) fn segment_rows_max(env: &StorageEnv, layout: &TableLayout) -> usize 
     (env.memory.limit_bytes() / BUILD_SHARE / row_bytes).max(ROWS_MIN).min(env.options.segment_rows_max)
 }
 
+/// The most rows that a job puts in order at once.
+pub(crate) fn sorted_rows_max(env: &StorageEnv) -> usize {
+    (env.memory.limit_bytes() / BUILD_SHARE / KEY_BUILD_BYTES).max(ROWS_MIN)
+}
+
 /// The most rows that a job reads at once.
 pub(crate) fn read_rows_max(env: &StorageEnv, layout: &TableLayout) -> usize {
     let row_bytes = vector_dimensions(layout).sum::<usize>() * size_of::<f32>();

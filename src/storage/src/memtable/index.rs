@@ -3,7 +3,7 @@
 
 use crate::memtable::Memtable;
 use crate::vectors::Vectors;
-use crate::{JobControl, SegmentMeta, StorageEnv, TableLayout, VectorIndexDef};
+use crate::{JobControl, Segment, StorageEnv, TableLayout, VectorIndexDef};
 use arrow::datatypes::DataType;
 use parking_lot::Mutex;
 use quiver_base::{ColumnId, IndexId, Reservation, Result, SqlState};
@@ -250,7 +250,7 @@ impl Memtable {
     pub(crate) fn memtable_index(
         &self,
         index: &VectorIndexDef,
-        meta: &SegmentMeta,
+        segment: &Segment,
         env: &StorageEnv,
     ) -> Result<Vec<LeftLinks>> {
         let graphs = self.memtable_indexes.now();
@@ -260,8 +260,9 @@ impl Memtable {
                 && !memtable_index.graph.is_vague()
         };
         let own = graphs.iter().filter(is_alike);
-        let mut left =
-            own.map(|memtable_index| self.left_by(memtable_index, meta, env)).collect::<Result<Vec<_>>>()?;
+        let mut left = own
+            .map(|memtable_index| self.left_by(memtable_index, segment, env))
+            .collect::<Result<Vec<_>>>()?;
         left.sort_by_key(|left| std::cmp::Reverse(left.rows.len()));
         Ok(left)
     }
@@ -269,7 +270,7 @@ impl Memtable {
     fn left_by(
         &self,
         memtable_index: &MemtableIndex,
-        meta: &SegmentMeta,
+        segment: &Segment,
         env: &StorageEnv,
     ) -> Result<LeftLinks> {
         let graph = &memtable_index.graph;
@@ -278,9 +279,10 @@ impl Memtable {
         let links = graph.links();
         let mut rows = vec![Earlier::NO_ROW; links.rows() as usize];
         for entry in self.chunks() {
-            for (number, id) in entry.numbers().zip(entry.chunk.row_ids()) {
+            let positions = segment.positions(entry.chunk.row_ids().iter().copied(), Earlier::NO_ROW)?;
+            for (number, position) in entry.numbers().zip(positions) {
                 let row = number.checked_sub(memtable_index.first).and_then(|row| rows.get_mut(row as usize));
-                if let (Some(row), Some(position)) = (row, meta.row_ids.position(*id)) {
+                if let Some(row) = row {
                     *row = position;
                 }
             }

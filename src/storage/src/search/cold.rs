@@ -3,14 +3,15 @@
 
 use super::allowed::allowed_rows;
 use super::parallel::side_by_side;
+use super::segment::identified;
 use super::source::Source;
 use super::{Hit, Search, SearchStats, VectorQuery};
 use crate::caches::block_lru::Access;
 use crate::io_threads::overlapped;
 use crate::objects::{ObjectRef, RemoteReads};
 use crate::segment::{ColdSource, ColdVectors, Prefetch, Reading};
+use crate::snapshot::Snapshot;
 use crate::snapshot::part::Part;
-use crate::snapshot::{Locator, Snapshot};
 use crate::version::sealed::Sealed;
 use crate::visibility::Alive;
 use crate::{Segment, TableLayout};
@@ -197,11 +198,8 @@ impl Search<'_> {
         let Some(outcome) = found else { return Ok(None) };
         self.count_outcome(&outcome);
         let distances = distances.into_inner();
-        let hit = |row: u32| {
-            let row_id = sealed.meta().row_ids.row_id(row)?;
-            Some(Hit { distance: distances.get(&row).copied(), row_id, locator: Locator { part, row } })
-        };
-        Ok(Some(outcome.neighbors.iter().filter_map(|neighbor| hit(neighbor.row)).collect()))
+        identified(part, segment, &outcome.neighbors, |neighbor| distances.get(&neighbor.row).copied())
+            .map(Some)
     }
 
     /// Returns `None` if lists cannot answer, or if the allowed vectors take fewer bytes than the lists to probe.

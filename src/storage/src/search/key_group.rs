@@ -99,6 +99,6 @@ impl Search<'_> {
         outcome.neighbors.iter_mut().for_each(|neighbor| neighbor.row += group.start);
         self.count_outcome(&outcome);
         let hits = self.hits_of(part, sealed, &vectors, &outcome);
-        vectors.intact().map(|()| Some(hits))
+        vectors.intact().and(hits).map(Some)
     }
 }

@@ -29,7 +29,7 @@ impl Search<'_> {
         }
         for range in self.source.pieces(0..chunk.rows()) {
             let column = self.source.vectors(chunk, self.layout, range.clone())?;
-            let ids = chunk.row_id_range(range.clone());
+            let ids = chunk.row_id_range(range.clone())?;
             let rows =
                 Rows { part, first: range.start, skipped: from.saturating_sub(range.start), ids: &ids };
             let (hits, compared) = match self.codes(chunk) {

@@ -24,6 +24,22 @@ const FEW_OF_ALL: u64 = 16;
 const LOOKED_FROM_IN_FEW: f64 = 0.25;
 const LOOKED_FROM: f64 = 0.5;
 
+/// The hits for some neighbours in a segment.
+pub(super) fn identified(
+    part: u32,
+    segment: &Segment,
+    neighbors: &[Neighbor],
+    mut distance: impl FnMut(&Neighbor) -> Option<f64>,
+) -> Result<Vec<Hit>> {
+    let rows: Vec<u32> = neighbors.iter().map(|neighbor| neighbor.row).collect();
+    let hit = |(neighbor, row_id): (&Neighbor, _)| Hit {
+        distance: distance(neighbor),
+        row_id,
+        locator: Locator { part, row: neighbor.row },
+    };
+    Ok(neighbors.iter().zip(segment.row_ids_at(&rows)?).map(hit).collect())
+}
+
 impl Search<'_> {
     /// The k nearest rows of a segment.
     pub(super) fn in_segment(&mut self, part: u32, sealed: &Sealed, allowed: &Alive) -> Result<Vec<Hit>> {
@@ -53,7 +69,7 @@ impl Search<'_> {
         self.count_outcome(&outcome);
         let hits = self.hits_of(part, sealed, &vectors, &outcome);
         graph.map_or(Ok(()), |graph| graph.intact())?;
-        vectors.intact().map(|()| hits)
+        vectors.intact().and(hits)
     }
 
     pub(super) fn count_outcome(&mut self, outcome: &SearchOutcome) {
@@ -188,17 +204,13 @@ impl Search<'_> {
         sealed: &Sealed,
         vectors: &VectorColumn,
         outcome: &SearchOutcome,
-    ) -> Vec<Hit> {
+    ) -> Result<Vec<Hit>> {
         let mut buffer = Vec::new();
         let mut distance = |row| {
             let vector = vectors.get(row, &mut buffer)?;
             Some(self.query.metric.distance_between(&self.query.query, vector))
         };
-        let mut hit = |row: u32| {
-            let row_id = sealed.meta().row_ids.row_id(row)?;
-            Some(Hit { distance: distance(row), row_id, locator: Locator { part, row } })
-        };
-        outcome.neighbors.iter().filter_map(|neighbor| hit(neighbor.row)).collect()
+        identified(part, &sealed.segment, &outcome.neighbors, |neighbor| distance(neighbor.row))
     }
 
     /// Searches an index whose file holds the vectors too, so that it also serves exact searches.
@@ -210,12 +222,8 @@ impl Search<'_> {
         let Some(outcome) = outcome else { return self.in_rows(part, sealed, allowed) };
         self.stats.rows_visited += outcome.visited;
         self.stats.strategies.note(outcome.strategy);
-        let hit = |neighbor: &Neighbor| {
-            let row_id = sealed.meta().row_ids.row_id(neighbor.row)?;
-            let distance = Some(self.query.metric.distance(neighbor.score));
-            Some(Hit { distance, row_id, locator: Locator { part, row: neighbor.row } })
-        };
-        Ok(outcome.neighbors.iter().filter_map(hit).collect())
+        let distance = |neighbor: &Neighbor| Some(self.query.metric.distance(neighbor.score));
+        identified(part, &sealed.segment, &outcome.neighbors, distance)
     }
 
     /// Searches a sparse index by range. Returns `None` if there is none, or if it has to be opened whole.
@@ -273,7 +281,7 @@ impl Search<'_> {
         let pieces = groups.flat_map(|range| self.source.pieces(range));
         for range in pieces.filter(|range| allowed.any(range.clone())) {
             let vectors = self.source.vectors(&container, self.layout, range.clone())?;
-            let ids = sealed.segment.row_ids(range.clone());
+            let ids = sealed.segment.row_ids(range.clone())?;
             let rows = Rows { part, first: range.start, skipped: 0, ids: &ids };
             let (hits, compared) = self.exact(&vectors, &rows, allowed)?;
             self.stats.rows_visited += compared;

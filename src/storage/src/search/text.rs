@@ -132,7 +132,7 @@ impl Snapshot {
                 Part::Segment(_) => stats.segments += 1,
             }
             stats.rows_visited += found.scored;
-            hits.extend(found.best.iter().filter_map(|it| self.text_hit(part, it.row, Some(-it.score))));
+            hits.extend(self.text_hits(part, found.best.iter().map(|it| (it.row, Some(-it.score))))?);
             if hits.len() >= query.k && !found.best.is_empty() {
                 floor = -hits.select_nth_unstable_by(query.k - 1, compare_hits).1.distance.unwrap_or(0.0);
                 hits.truncate(query.k);
@@ -161,18 +161,18 @@ impl Snapshot {
                 (0..file.rows()).filter(is_left).filter(move |row| file.has_text(*row) == has_text)
             };
             let rows = left(true).map(|row| (row, Some(0.0))).chain(left(false).map(|row| (row, None)));
-            hits.extend(rows.take(wanted).filter_map(|(row, distance)| self.text_hit(*part, row, distance)));
+            hits.extend(self.text_hits(*part, rows.take(wanted))?);
             file.intact()?;
         }
         Ok(hits)
     }
 
-    fn text_hit(&self, part: usize, row: u32, distance: Option<f64>) -> Option<Hit> {
-        Some(Hit {
-            distance,
-            row_id: self.parts()[part].row_id(row)?,
-            locator: Locator { part: part as u32, row },
-        })
+    fn text_hits(&self, part: usize, found: impl Iterator<Item = (u32, Option<f64>)>) -> Result<Vec<Hit>> {
+        let (rows, distances): (Vec<u32>, Vec<Option<f64>>) = found.unzip();
+        let ids = self.parts()[part].row_ids(&rows)?;
+        let hit =
+            |((row, distance), row_id)| Hit { distance, row_id, locator: Locator { part: part as u32, row } };
+        Ok(rows.into_iter().zip(distances).zip(ids).map(hit).collect())
     }
 }
 

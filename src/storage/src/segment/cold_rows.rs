@@ -143,9 +143,22 @@ impl Segment {
             return Ok(());
         }
         let file = self.data()?;
+        // Most readers go on to ask for the ids of their rows.
+        let ids = file.row_ids().filter(|_| !self.meta.row_ids.slots_are_positions());
+        let places: Vec<usize> = columns.filter_map(|id| file.column(*id)).chain(ids).collect();
+        self.prefetch_places(&file, &places, rows, bytes_max)
+    }
+
+    /// As [`Self::prefetch_pages`], for columns that are given by their places in the file.
+    pub(super) fn prefetch_places(
+        &self,
+        file: &DataFile,
+        places: &[usize],
+        rows: &[Range<u32>],
+        bytes_max: u64,
+    ) -> Result<()> {
         let Some(cold) = file.cold() else { return Ok(()) };
-        let places: Vec<usize> = columns.filter_map(|id| file.column(*id)).collect();
-        let mut blocks = self.undecoded_blocks(&file, cold, &places, rows, bytes_max);
+        let mut blocks = self.undecoded_blocks(file, cold, places, rows, bytes_max);
         if let [scanned] = rows
             && scanned.len() >= SCAN_ROWS_MIN
             && !blocks.iter().all(|block| cold.remote.is_in_memory(&cold.blocks.range(*block)))
@@ -156,7 +169,7 @@ impl Segment {
             let room = bytes_max
                 .min(AHEAD_BYTES_MAX)
                 .saturating_sub(blocks.iter().map(|block| cold.blocks.bytes(*block)).sum());
-            blocks.extend(self.undecoded_blocks(&file, cold, &places, std::slice::from_ref(&ahead), room));
+            blocks.extend(self.undecoded_blocks(file, cold, places, std::slice::from_ref(&ahead), room));
         }
         let is_point = rows.iter().map(Range::len).sum::<usize>() <= POINT_ROWS_MAX;
         cold.fetch(blocks, if is_point { Access::Point } else { Access::Scan }).map(drop)

@@ -2,7 +2,10 @@
 
 use super::cold_rows::ColdRows;
 use super::source::Source;
-use super::{COMMIT_TS_FIELD_ID, COMPANION_FIELD_IDS, NAN_COLUMNS_KEY, SegmentMeta, object_error};
+use super::{
+    COMMIT_TS_FIELD_ID, COMPANION_FIELD_IDS, NAN_COLUMNS_KEY, POSITION_FIELD_ID, ROW_ID_FIELD_ID,
+    SegmentMeta, object_error,
+};
 use crate::columns::numerics::upgraded;
 use crate::damage::surviving;
 use arrow::array::ArrayRef;
@@ -30,6 +33,8 @@ pub(super) struct DataFile {
     /// Place in the file by column id.
     columns: HashMap<ColumnId, usize>,
     commit_ts: usize,
+    row_ids: Option<usize>,
+    positions: Option<usize>,
     nan_columns: HashSet<ColumnId>,
     /// First row of each row group, and the number of rows.
     starts: Vec<u32>,
@@ -46,11 +51,13 @@ impl DataFile {
             .map_err(|e| source.failure().unwrap_or_else(|| object_error(path, e)))?;
         let starts = group_starts(metadata.metadata(), meta.rows)
             .ok_or_else(|| damaged("the row count does not match the manifest"))?;
-        let (mut columns, mut commit_ts) = (HashMap::new(), None);
+        let (mut columns, mut commit_ts, mut row_ids, mut positions) = (HashMap::new(), None, None, None);
         for (at, field) in metadata.schema().fields().iter().enumerate() {
             let id = field.metadata().get(FIELD_ID_KEY).and_then(|id| id.parse::<i32>().ok());
             match id {
                 Some(COMMIT_TS_FIELD_ID) => commit_ts = Some(at),
+                Some(ROW_ID_FIELD_ID) => row_ids = Some(at),
+                Some(POSITION_FIELD_ID) => positions = Some(at),
                 // A companion comes after its column, and is read instead of it.
                 Some(id) => {
                     let id = if id >= COMPANION_FIELD_IDS { id - COMPANION_FIELD_IDS } else { id };
@@ -66,6 +73,8 @@ impl DataFile {
             path: path.clone(),
             columns,
             commit_ts: commit_ts.ok_or_else(|| damaged("no commit timestamps"))?,
+            row_ids,
+            positions,
             nan_columns: nan_columns(metadata.metadata()),
             starts,
             block_rows: block_rows(metadata.metadata(), metadata.schema().fields().len()),
@@ -80,6 +89,15 @@ impl DataFile {
 
     pub(super) fn commit_ts(&self) -> usize {
         self.commit_ts
+    }
+
+    pub(super) fn row_ids(&self) -> Option<usize> {
+        self.row_ids
+    }
+
+    /// The column that lists the position of each row in the order of the row ids. Only a grouped segment has it.
+    pub(super) fn positions(&self) -> Option<usize> {
+        self.positions
     }
 
     /// Whether a float column holds a NaN, which the statistics do not show.

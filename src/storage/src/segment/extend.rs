@@ -66,7 +66,10 @@ impl Segment {
         }
         let budget = &self.parts.env.memory;
         let memory = budget.try_reserve("Building an hnsw index", earlier.meta().rows as usize * 4)?;
-        let mut rows = successors(&earlier.meta().row_ids, &self.meta.row_ids);
+        let mut rows = match earlier.meta.row_ids.is_ascending() && self.meta.row_ids.is_ascending() {
+            true => successors(&earlier.meta.row_ids, &self.meta.row_ids),
+            false => self.positions(earlier.row_ids(0..earlier.rows())?, Earlier::NO_ROW)?,
+        };
         let old_vectors = match &def.of {
             Indexed::Column { column, .. } => earlier.vectors(*column)?,
             Indexed::Computed(_) | Indexed::Unknown => earlier.index_vectors(def.id)?,
@@ -107,11 +110,8 @@ impl Heritage {
     }
 }
 
-/// The position in `new` of each row of `old`.
+/// The position in `new` of each row of `old`. The ids of both ascend.
 fn successors(old: &RowIds, new: &RowIds) -> Vec<u32> {
-    if !old.is_ascending() || !new.is_ascending() {
-        return old.iter().map(|id| new.position(id).unwrap_or(Earlier::NO_ROW)).collect();
-    }
     let mut new = new.iter().zip(0u32..).peekable();
     let position = |id| {
         while new.next_if(|(other, _)| *other < id).is_some() {}

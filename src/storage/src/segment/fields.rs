@@ -1,4 +1,5 @@
-//! The fields of documents that filters have extracted from a segment. They lie in the cache of decoded columns beside the stored ones.
+//! Values that are computed from the rows of a segment, such as the fields of documents that filters extract. They lie in the cache of
+//! decoded columns beside the stored ones.
 
 use super::Segment;
 use crate::caches::column_cache::BlockKey;
@@ -52,9 +53,19 @@ impl Segment {
             values.shrink_to_fit();
             Ok(values)
         };
-        let Some(column) = self.parts.fields.of(&field.name) else { return extract() };
+        self.derived(&field.name, rows.clone(), extract)
+    }
+
+    /// The values that `compute` returns for a range of rows, from the cache if it has them under this name.
+    pub(crate) fn derived(
+        &self,
+        name: &str,
+        rows: Range<u32>,
+        compute: impl FnOnce() -> Result<ArrayRef>,
+    ) -> Result<ArrayRef> {
+        let Some(column) = self.parts.fields.of(name) else { return compute() };
         let key = BlockKey { segment: self.parts.number, column, row_group: rows.start, block: rows.end };
-        self.parts.env.columns.get_or_decode(&key, extract)
+        self.parts.env.columns.get_or_decode(&key, compute)
     }
 }
 

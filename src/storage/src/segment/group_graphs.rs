@@ -9,7 +9,7 @@
 
 use super::extend::Heritage;
 use super::parts::named;
-use super::{Opened, RowIds, Segment};
+use super::{Opened, Segment};
 use crate::objects::ObjectWriter;
 use crate::{TableLayout, VectorIndexDef};
 use quiver_base::{Error, IndexId, Result, SqlState};
@@ -172,26 +172,27 @@ impl Segment {
         write_all_rows(out)?;
         note(&(0..self.meta.rows), start..out.bytes());
         // A graph that cannot be read is built again, which also repairs it.
-        let open = |segment: &&Segment| {
-            let graphs = segment.group_graphs(build.index.id).ok()??;
-            Some((graphs, segment.meta.clone()))
-        };
-        let earlier: Vec<_> = build.earlier.iter().filter_map(open).collect();
-        let mut inherited: Vec<Vec<(&Entry, &RowIds)>> = vec![Vec::new(); groups.len()];
-        for (graphs, meta) in earlier.iter().filter(|(_, meta)| meta.grouped_by == self.meta.grouped_by) {
+        let alike = build.earlier.iter().filter(|segment| segment.meta.grouped_by == self.meta.grouped_by);
+        let earlier: Vec<_> = alike
+            .filter_map(|segment| Some((segment.group_graphs(build.index.id).ok()??, segment)))
+            .collect();
+        let mut inherited: Vec<Vec<(&Entry, Vec<u32>)>> = vec![Vec::new(); groups.len()];
+        for (graphs, segment) in &earlier {
             for entry in graphs.entries.iter().skip(1) {
-                let position = |row| self.meta.row_ids.position(meta.row_ids.row_id(row)?);
-                let Some(row) = entry.rows.clone().find_map(position) else { continue };
+                let successors = self.positions(segment.row_ids(entry.rows.clone())?, Earlier::NO_ROW)?;
+                let Some(row) = successors.iter().copied().find(|row| *row != Earlier::NO_ROW) else {
+                    continue;
+                };
                 let at = groups.partition_point(|group| group.end <= row);
                 if groups.get(at).is_some_and(|group| group.contains(&row)) {
-                    inherited[at].push((entry, &meta.row_ids));
+                    inherited[at].push((entry, successors));
                 }
             }
         }
         for (group, inherited) in groups.iter().zip(inherited) {
             let mut inherited: Vec<Inherited<'_>> = inherited
                 .into_iter()
-                .filter_map(|(entry, ids)| self.inherit(group, entry, ids, build))
+                .filter_map(|(entry, successors)| inherit(group, entry, &successors, build))
                 .collect();
             inherited.sort_by_key(|(graph, _)| std::cmp::Reverse(graph.rows()));
             let start = align(out)?;
@@ -203,22 +204,18 @@ impl Segment {
         out.append(&directory)?;
         out.append(&crc32c::crc32c(&directory).to_le_bytes())
     }
+}
 
-    /// An earlier graph of a group, if it was built as the index is declared now. `ids` are those of the earlier segment.
-    fn inherit<'a>(
-        &self,
-        group: &Range<u32>,
-        entry: &'a Entry,
-        ids: &RowIds,
-        build: &GroupBuild<'_>,
-    ) -> Option<Inherited<'a>> {
-        let graph = Heritage::continuable(entry.graph().ok()?, build.index, build.vectors.dim())?;
-        let successor = |id| {
-            let row = self.meta.row_ids.position(id).filter(|row| group.contains(row));
-            row.map_or(Earlier::NO_ROW, |row| row - group.start)
-        };
-        Some((graph, ids.slice(entry.rows.clone()).into_iter().map(successor).collect()))
-    }
+/// An earlier graph of a group, if it was built as the index is declared now. `successors` are the new positions of its rows.
+fn inherit<'a>(
+    group: &Range<u32>,
+    entry: &'a Entry,
+    successors: &[u32],
+    build: &GroupBuild<'_>,
+) -> Option<Inherited<'a>> {
+    let graph = Heritage::continuable(entry.graph().ok()?, build.index, build.vectors.dim())?;
+    let in_group = |row: &u32| if group.contains(row) { row - group.start } else { Earlier::NO_ROW };
+    Some((graph, successors.iter().map(in_group).collect()))
 }
 
 fn build_group(

@@ -1,9 +1,9 @@
 //! What a manifest says of one segment. Names objects; opens none.
 
-use crate::LookupCode;
 use crate::indexes::ordered::ORDERED;
 use crate::objects::ObjectRef;
 use crate::segment::{RowIds, index_of_graph, places};
+use crate::{KeyDef, LookupCode};
 use quiver_base::{ColumnId, IndexId, SegmentId, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -140,6 +140,14 @@ impl SegmentMeta {
     /// The flat file of an index over computed vectors, if it has been built.
     pub fn index_vector_file(&self, index: IndexId) -> Option<&ObjectRef> {
         self.index_vectors.iter().find(|(id, _)| *id == index).map(|(_, object)| object)
+    }
+
+    /// The file of a key. A segment that was written before the key existed has none.
+    pub(crate) fn key_file(&self, key: &KeyDef) -> Option<&ObjectRef> {
+        self.keys
+            .iter()
+            .find(|(id, columns, _)| *id == key.id && *columns == key.columns)
+            .map(|(.., object)| object)
     }
 
     /// The codes of an index over one column, if they have been written.

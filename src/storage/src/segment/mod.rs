@@ -51,6 +51,7 @@ use quiver_base::{Error, SegmentId, ShardId};
 /// Parquet field ids of the columns that no user made: beyond any attnum; the first as Iceberg has it.
 const ROW_ID_FIELD_ID: i32 = 2_147_483_540;
 const COMMIT_TS_FIELD_ID: i32 = 2_147_483_530;
+const POSITION_FIELD_ID: i32 = 2_147_483_520;
 /// The field id of a [numeric column's companion](crate::columns::numerics) is that of the column plus this.
 const COMPANION_FIELD_IDS: i32 = 1 << 20;
 

@@ -213,9 +213,7 @@ impl Segment {
             (key.id, key.columns.clone()),
             |index| index.is_whole(),
             || {
-                let stored =
-                    self.meta.keys.iter().find(|(id, columns, _)| *id == key.id && *columns == key.columns);
-                let Some((_, _, object)) = stored else {
+                let Some(object) = self.meta.key_file(key) else {
                     return Ok(Arc::new(self.build_key_index(layout, key)?));
                 };
                 let index = self.open_key_index(object);
@@ -284,7 +282,8 @@ impl Segment {
             |index| index.is_whole(),
             || {
                 let Some(object) = self.meta.order(def.file_id) else {
-                    return Ok(Arc::new(self.order_codes(layout, def)?.build()?));
+                    let builder = OrderBuilder::new(&self.parts.env.memory);
+                    return Ok(Arc::new(self.order_codes(layout, def, builder)?.build()?));
                 };
                 let index = OrderIndex::open(&self.parts.env.objects.map(object)?, self.meta.rows);
                 Ok(Arc::new(index.map_err(|e| named(object, e))?))
@@ -299,16 +298,21 @@ impl Segment {
         layout: &TableLayout,
         def: &OrderDef,
     ) -> Result<ObjectRef> {
-        let codes = self.order_codes(layout, def)?;
+        let env = &self.parts.env;
+        let codes = self.order_codes(layout, def, OrderBuilder::for_file(&env.memory, &env.objects))?;
         let path = unique_path(shard, self.meta.id, &def.id.to_string(), "order");
         let mut object = self.parts.env.objects.create(&path)?;
         codes.write(&mut object)?;
         object.finish()
     }
 
-    fn order_codes(&self, layout: &TableLayout, def: &OrderDef) -> Result<OrderBuilder> {
+    fn order_codes(
+        &self,
+        layout: &TableLayout,
+        def: &OrderDef,
+        mut builder: OrderBuilder,
+    ) -> Result<OrderBuilder> {
         let columns: Vec<ColumnId> = def.columns().collect();
-        let mut builder = OrderBuilder::new(&self.parts.env.memory);
         for start in (0..self.meta.rows).step_by(KEY_BATCH_ROWS as usize) {
             let end = self.meta.rows.min(start.saturating_add(KEY_BATCH_ROWS));
             builder.add(def, self.read(layout, &columns, start..end)?.columns())?;

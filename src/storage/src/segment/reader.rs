@@ -26,7 +26,7 @@ use arrow::array::{ArrayRef, AsArray, FixedSizeListArray, Float32Array};
 use arrow::buffer::NullBuffer;
 use arrow::datatypes::{DataType, FieldRef, Int64Type};
 use arrow::record_batch::RecordBatch;
-use quiver_base::{ColumnId, Error, IndexId, Result, RowId, Timestamp};
+use quiver_base::{ColumnId, Error, IndexId, Result, Timestamp};
 use quiver_index::{VectorColumn, VectorIndex};
 use roaring::RoaringBitmap;
 use std::cell::Cell;
@@ -114,7 +114,7 @@ impl<T> Deref for Opened<T> {
 
 /// Which rows to read.
 #[derive(Clone)]
-enum Rows<'a> {
+pub(super) enum Rows<'a> {
     Range(Range<u32>),
     Positions(&'a [u32]),
 }
@@ -127,7 +127,7 @@ impl Rows<'_> {
         }
     }
 
-    fn ranges(&self) -> Vec<Range<u32>> {
+    pub(super) fn ranges(&self) -> Vec<Range<u32>> {
         match self {
             Rows::Range(range) => vec![range.clone()],
             Rows::Positions(positions) => positions.iter().map(|row| *row..row + 1).collect(),
@@ -298,7 +298,7 @@ impl Segment {
         self.read_place(&file, place, rows)
     }
 
-    fn read_place(&self, file: &DataFile, column: usize, rows: &Rows<'_>) -> Result<ArrayRef> {
+    pub(super) fn read_place(&self, file: &DataFile, column: usize, rows: &Rows<'_>) -> Result<ArrayRef> {
         let (cache, segment, decoded) = (&self.parts.env.columns, self.parts.number, Cell::new(0));
         let blocks = Blocks { file, cache, segment, column, decoded };
         match rows {
@@ -336,11 +336,6 @@ impl Segment {
         rows.iter().for_each(|row| values.extend_from_slice(opened.widened(row, &mut buffer)));
         let nulls = NullBuffer::from_iter(rows.iter().map(|row| opened.is_present(row)));
         opened.intact().map(|()| (values, nulls))
-    }
-
-    /// Row ids at a range of positions.
-    pub fn row_ids(&self, rows: Range<u32>) -> Vec<RowId> {
-        self.meta.row_ids.slice(rows)
     }
 
     /// Commit timestamps at a range of positions, override applied.

@@ -1,9 +1,11 @@
-//! The row ids of a segment, by position. Position and id are found from each other; a run without gaps costs two numbers.
+//! The row ids of a segment as its manifest entry has them. A run without gaps costs two numbers.
 
+mod columns;
 mod permuted;
 
+pub(super) use permuted::Permuted;
+
 use crate::Blob;
-use permuted::Permuted;
 use quiver_base::RowId;
 use roaring::RoaringTreemap;
 use serde::de::Error as _;
@@ -11,14 +13,21 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::ops::Range;
 use std::sync::Arc;
 
-/// Distinct row ids. They ascend, unless the segment is grouped by a partition key.
+/// Distinct row ids, each in a *slot* that is found without I/O. The slot is the row's position, except in a segment that is grouped by
+/// a partition key. There it is the rank of the id, and only the [`Segment`](crate::Segment) can tell the position.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RowIds(Form);
 
 #[derive(Clone, Debug, PartialEq)]
 enum Form {
-    Run { first: u64, rows: u32 },
+    Run {
+        first: u64,
+        rows: u32,
+    },
     Set(RoaringTreemap),
+    /// The ids of a grouped segment in ascending order.
+    Ranked(Box<RowIds>),
+    /// The form of a grouped segment that earlier releases can read. Its slots are positions.
     Permuted(Arc<Permuted>),
 }
 
@@ -31,21 +40,32 @@ impl RowIds {
         ids.into_iter().all(|id| builder.push(id)).then(|| builder.finish()).flatten()
     }
 
-    /// From the id at each position, in any order.
-    pub(super) fn from_positions(ids: Vec<RowId>) -> quiver_base::Result<RowIds> {
-        match RowIds::from_ascending(ids.iter().copied()) {
-            Some(ascending) => Ok(ascending),
-            None => Ok(RowIds(Form::Permuted(Arc::new(Permuted::new(ids)?)))),
+    /// The manifest's form of ids that do not ascend.
+    pub(super) fn of_grouped(order: Permuted, for_earlier_releases: bool) -> RowIds {
+        match for_earlier_releases {
+            true => RowIds(Form::Permuted(Arc::new(order))),
+            false => RowIds(Form::Ranked(Box::new(order.sorted))),
         }
     }
 
     /// Whether the position of a row is the rank of its id.
     pub(super) fn is_ascending(&self) -> bool {
-        !matches!(self.0, Form::Permuted(_))
+        matches!(self.0, Form::Run { .. } | Form::Set(_))
+    }
+
+    /// Whether the slot of each row is its position.
+    pub(super) fn slots_are_positions(&self) -> bool {
+        !matches!(self.0, Form::Ranked(_))
+    }
+
+    /// Whether this holds the position of each row in memory.
+    pub(crate) fn lists_positions(&self) -> bool {
+        matches!(self.0, Form::Permuted(_))
     }
 
     fn sorted(&self) -> &RowIds {
         match &self.0 {
+            Form::Ranked(sorted) => sorted,
             Form::Permuted(permuted) => &permuted.sorted,
             Form::Run { .. } | Form::Set(_) => self,
         }
@@ -68,6 +88,7 @@ impl RowIds {
         match &self.0 {
             Form::Run { rows, .. } => *rows,
             Form::Set(set) => set.len() as u32,
+            Form::Ranked(sorted) => sorted.len(),
             Form::Permuted(permuted) => permuted.ids.len() as u32,
         }
     }
@@ -79,60 +100,64 @@ impl RowIds {
 
     /// The smallest.
     pub fn first(&self) -> Option<RowId> {
-        self.sorted().row_id(0)
+        self.sorted().id_in(0)
     }
 
     /// The largest.
     pub fn last(&self) -> Option<RowId> {
-        self.sorted().row_id(self.len().checked_sub(1)?)
+        self.sorted().id_in(self.len().checked_sub(1)?)
     }
 
-    /// Where a row is.
-    pub fn position(&self, id: RowId) -> Option<u32> {
+    /// The slot of a row.
+    pub(crate) fn slot(&self, id: RowId) -> Option<u32> {
         match &self.0 {
             Form::Run { first, rows } => {
                 id.0.checked_sub(*first).filter(|at| *at < u64::from(*rows)).map(|at| at as u32)
             }
             Form::Set(set) => set.contains(id.0).then(|| set.rank(id.0) as u32 - 1),
+            Form::Ranked(sorted) => sorted.slot(id),
             Form::Permuted(permuted) => {
-                permuted.sorted.position(id).map(|rank| permuted.positions[rank as usize])
+                permuted.sorted.slot(id).map(|rank| permuted.positions[rank as usize])
             }
         }
     }
 
-    /// The row at a position.
-    pub fn row_id(&self, position: u32) -> Option<RowId> {
+    /// The row in a slot.
+    pub(crate) fn id_in(&self, slot: u32) -> Option<RowId> {
         match &self.0 {
-            Form::Run { first, rows } => (position < *rows).then(|| RowId(first + u64::from(position))),
-            Form::Set(set) => set.select(u64::from(position)).map(RowId),
-            Form::Permuted(permuted) => permuted.ids.get(position as usize).copied(),
+            Form::Run { first, rows } => (slot < *rows).then(|| RowId(first + u64::from(slot))),
+            Form::Set(set) => set.select(u64::from(slot)).map(RowId),
+            Form::Ranked(sorted) => sorted.id_in(slot),
+            Form::Permuted(permuted) => permuted.ids.get(slot as usize).copied(),
         }
     }
 
-    /// The ids at a range of positions, cut to those that there are.
-    pub fn slice(&self, positions: Range<u32>) -> Vec<RowId> {
+    /// The ids in a range of slots, cut to those that there are.
+    fn slice(&self, slots: Range<u32>) -> Vec<RowId> {
         match &self.0 {
             Form::Run { first, rows } => {
-                positions.take_while(|at| at < rows).map(|at| RowId(first + u64::from(at))).collect()
+                slots.take_while(|at| at < rows).map(|at| RowId(first + u64::from(at))).collect()
             }
             Form::Set(set) => {
-                let Some(start) = set.select(u64::from(positions.start)) else { return Vec::new() };
+                let Some(start) = set.select(u64::from(slots.start)) else { return Vec::new() };
                 let mut ids = set.iter();
                 ids.advance_to(start);
-                ids.take(positions.len()).map(RowId).collect()
+                ids.take(slots.len()).map(RowId).collect()
             }
+            Form::Ranked(sorted) => sorted.slice(slots),
             Form::Permuted(permuted) => {
-                let end = permuted.ids.len().min(positions.end as usize);
-                permuted.ids.get(positions.start as usize..end).unwrap_or_default().to_vec()
+                let end = permuted.ids.len().min(slots.end as usize);
+                permuted.ids.get(slots.start as usize..end).unwrap_or_default().to_vec()
             }
         }
     }
 
-    /// All of them, by position.
-    pub fn iter(&self) -> Box<dyn Iterator<Item = RowId> + Send + '_> {
+    /// All of them, by slot.
+    pub(super) fn iter(&self) -> Box<dyn Iterator<Item = RowId> + Send + '_> {
         match &self.0 {
             Form::Run { first, rows } => Box::new((*first..*first + u64::from(*rows)).map(RowId)),
             Form::Set(set) => Box::new(set.iter().map(RowId)),
+            Form::Ranked(sorted) => sorted.iter(),
             Form::Permuted(permuted) => Box::new(permuted.ids.iter().copied()),
         }
     }
@@ -167,6 +192,8 @@ enum Stored {
     Set(Vec<u8>),
     /// The ids in ascending order, and the run of each. Releases that assume ascending ids refuse this variant.
     Permuted(Box<RowIds>, Blob),
+    /// The ids in ascending order. The Parquet object has their positions. Versions before 0.3.0 refuse this variant.
+    Ranked(Box<RowIds>),
 }
 
 impl Serialize for RowIds {
@@ -178,6 +205,7 @@ impl Serialize for RowIds {
                 set.serialize_into(&mut bytes).map_err(serde::ser::Error::custom)?;
                 Stored::Set(bytes)
             }
+            Form::Ranked(sorted) => Stored::Ranked(sorted.clone()),
             Form::Permuted(permuted) => {
                 Stored::Permuted(Box::new(permuted.sorted.clone()), Blob(permuted.runs.clone()))
             }
@@ -197,6 +225,8 @@ impl<'de> Deserialize<'de> for RowIds {
                 let set = RoaringTreemap::deserialize_from(&bytes[..]).map_err(D::Error::custom)?;
                 RowIds::from_set(set).ok_or_else(|| D::Error::custom("too many row ids"))
             }
+            Stored::Ranked(sorted) if sorted.is_ascending() => Ok(RowIds(Form::Ranked(sorted))),
+            Stored::Ranked(_) => Err(D::Error::custom("ranked row ids do not ascend")),
             Stored::Permuted(sorted, runs) => {
                 let permuted = sorted.is_ascending().then(|| Permuted::decode(*sorted, runs.0)).flatten();
                 let permuted =
@@ -227,15 +257,15 @@ mod tests {
             prop_assert_eq!(row_ids.first(), list.first().copied());
             prop_assert_eq!(row_ids.last(), list.last().copied());
             for (at, id) in list.iter().enumerate() {
-                prop_assert_eq!(row_ids.position(*id), Some(at as u32));
-                prop_assert_eq!(row_ids.row_id(at as u32), Some(*id));
+                prop_assert_eq!(row_ids.slot(*id), Some(at as u32));
+                prop_assert_eq!(row_ids.id_in(at as u32), Some(*id));
                 prop_assert_eq!(row_ids.slice(at as u32..u32::MAX), list[at..].to_vec());
                 prop_assert_eq!(row_ids.slice(0..at as u32), list[..at].to_vec());
                 if !ids.contains(&(id.0 + 1)) {
-                    prop_assert_eq!(row_ids.position(RowId(id.0 + 1)), None);
+                    prop_assert_eq!(row_ids.slot(RowId(id.0 + 1)), None);
                 }
             }
-            prop_assert_eq!(row_ids.row_id(list.len() as u32), None);
+            prop_assert_eq!(row_ids.id_in(list.len() as u32), None);
             let bytes = rmp_serde::to_vec(&row_ids).unwrap();
             prop_assert_eq!(rmp_serde::from_slice::<RowIds>(&bytes).unwrap(), row_ids);
         }
@@ -246,15 +276,18 @@ mod tests {
                 .prop_map(|ids| ids.into_iter().map(RowId).collect::<Vec<_>>())
                 .prop_shuffle(),
         ) {
-            let written = RowIds::from_positions(list.clone()).unwrap();
+            let written = RowIds::of_grouped(Permuted::new(list.clone()).unwrap(), true);
             let read: RowIds = rmp_serde::from_slice(&rmp_serde::to_vec(&written).unwrap()).unwrap();
             prop_assert_eq!(&read, &written);
             prop_assert_eq!(read.slice(0..u32::MAX), list.clone());
             prop_assert_eq!(read.first(), list.iter().min().copied());
             for (at, id) in (0..).zip(&list) {
-                prop_assert_eq!((read.position(*id), read.row_id(at)), (Some(at), Some(*id)));
+                prop_assert_eq!((read.slot(*id), read.id_in(at)), (Some(at), Some(*id)));
             }
-            prop_assert_eq!(read.position(RowId(1 << 41)), None);
+            prop_assert_eq!(read.slot(RowId(1 << 41)), None);
+            let ranked = RowIds::of_grouped(Permuted::new(list.clone()).unwrap(), false);
+            prop_assert_eq!(&rmp_serde::from_slice::<RowIds>(&rmp_serde::to_vec(&ranked).unwrap()).unwrap(), &ranked);
+            prop_assert!(ranked.iter().is_sorted() && ranked.len() as usize == list.len());
         }
     }
 

@@ -6,10 +6,11 @@ use super::cold_keys::{KeyRange, key_directory};
 use super::data_writer::{DataWriter, WrittenData};
 use super::meta::places_id;
 use super::places::{self, Places};
-use super::row_ids::{RowIds, RowIdsBuilder};
+use super::row_ids::{Permuted, RowIds, RowIdsBuilder};
 use super::stored::{convert, stored_field};
 use super::{
-    COMMIT_TS_FIELD_ID, COMPANION_FIELD_IDS, NAN_COLUMNS_KEY, ROW_ID_FIELD_ID, object_error, unique_path,
+    COMMIT_TS_FIELD_ID, COMPANION_FIELD_IDS, NAN_COLUMNS_KEY, POSITION_FIELD_ID, ROW_ID_FIELD_ID,
+    object_error, unique_path,
 };
 use crate::columns::numerics::released_type;
 use crate::columns::{column_ids, conform};
@@ -18,7 +19,7 @@ use crate::indexes::lookup::key_index::KeyIndexBuilder;
 use crate::indexes::ordered::{ORDERED, OrderBuilder};
 use crate::objects::ObjectRef;
 use crate::{ColumnDef, KeyDef, LookupCode, LookupDef, OrderDef, SegmentMeta, StorageEnv, TableLayout};
-use arrow::array::{ArrayRef, AsArray, Int64Array};
+use arrow::array::{ArrayRef, AsArray, Int32Array, Int64Array};
 use arrow::datatypes::{DataType, Field, Float32Type, Float64Type, Schema, SchemaRef};
 use arrow::record_batch::RecordBatch;
 use parquet::basic::{Compression, ZstdLevel};
@@ -54,8 +55,8 @@ pub struct SegmentWriter {
     orders: Vec<(OrderDef, Vec<usize>, OrderBuilder)>,
     nan_columns: BTreeSet<ColumnId>,
     row_ids: RowIdsBuilder,
-    /// Takes the place of `row_ids` if the layout has a partition key.
-    grouped_row_ids: Vec<RowId>,
+    /// Takes the place of `row_ids` if the ids do not ascend.
+    order: Option<(Permuted, Reservation)>,
     rows: u32,
     timestamps: Option<(Timestamp, Timestamp)>,
     /// For the row group that is being filled. A flush frees more than it takes, so it is not refused.
@@ -77,8 +78,25 @@ impl SegmentWriter {
         segment: SegmentId,
         layout: &TableLayout,
     ) -> Result<SegmentWriter> {
+        SegmentWriter::in_order(env, memory, shard, segment, layout, std::iter::empty())
+    }
+
+    /// As [`SegmentWriter::new`], for rows that will come with these ids, which need not ascend.
+    pub(crate) fn in_order(
+        env: &Arc<StorageEnv>,
+        memory: &Arc<quiver_base::MemoryBudget>,
+        shard: ShardId,
+        segment: SegmentId,
+        layout: &TableLayout,
+        ids: impl Iterator<Item = RowId> + Clone,
+    ) -> Result<SegmentWriter> {
+        let order = (!ids.clone().is_sorted()).then(|| Permuted::new(ids.collect())).transpose()?;
+        let order = order.map(|order| {
+            let bytes = size_of_val(order.ids.as_slice()) + size_of_val(order.positions.as_slice());
+            (order, memory.reserve_unchecked(bytes))
+        });
         let columns = layout.columns.clone();
-        let schema = stored_schema(&columns);
+        let schema = stored_schema(&columns, order.is_some());
         let object = env.objects.create(&unique_path(shard, segment, "data", "parquet"))?;
         let path = object.path().to_owned();
         let parquet = DataWriter::new(object, &schema, properties(&columns), env.options.row_group_rows)
@@ -104,7 +122,7 @@ impl SegmentWriter {
         let mut orders = Vec::new();
         for def in &layout.orders {
             let places = def.columns().map(place).collect::<Result<_>>()?;
-            orders.push((def.clone(), places, OrderBuilder::new(memory)));
+            orders.push((def.clone(), places, OrderBuilder::for_file(memory, &env.objects)));
         }
         Ok(SegmentWriter {
             env: env.clone(),
@@ -119,7 +137,7 @@ impl SegmentWriter {
             orders,
             nan_columns: BTreeSet::new(),
             row_ids: RowIdsBuilder::default(),
-            grouped_row_ids: Vec::new(),
+            order,
             rows: 0,
             timestamps: None,
             memory: env.memory.empty(),
@@ -127,8 +145,8 @@ impl SegmentWriter {
     }
 
     /// Adds rows. Columns are found by [`quiver_base::FIELD_ID_KEY`]: those that the layout lacks are left out, those that the
-    /// batch lacks get the layout's missing value. Row ids must ascend over all calls. If the layout has a partition key, the
-    /// encodings of that key must ascend instead.
+    /// batch lacks get the layout's missing value. Row ids must ascend over all calls, unless their order was announced. If the
+    /// layout has a partition key, the encodings of that key must ascend.
     pub fn append(&mut self, batch: &RecordBatch, row_ids: &[RowId], commit_ts: &[Timestamp]) -> Result<()> {
         let rows = batch.num_rows();
         if row_ids.len() != rows || commit_ts.len() != rows {
@@ -137,8 +155,10 @@ impl SegmentWriter {
         if rows > (u32::MAX - self.rows) as usize {
             return Err(Error::internal("too many rows for one segment"));
         }
-        if self.layout.partition_key.is_some() {
-            self.grouped_row_ids.extend(row_ids);
+        if let Some((order, _)) = &self.order {
+            if !order.ids[self.rows as usize..].starts_with(row_ids) {
+                return Err(Error::internal("row ids of a segment are not in the announced order"));
+            }
         } else if !row_ids.iter().all(|id| self.row_ids.push(*id)) {
             return Err(Error::internal("row ids of a segment do not ascend"));
         }
@@ -228,6 +248,10 @@ impl SegmentWriter {
             .zip(fields)
             .map(|(array, field)| convert(array, field.data_type()))
             .collect::<Result<_>>()?;
+        if let Some((order, _)) = &self.order {
+            let positions = &order.positions[self.rows as usize..][..row_ids.len()];
+            stored.push(Arc::new(Int32Array::from_iter_values(positions.iter().map(|at| *at as i32))));
+        }
         // Both stay far below 2^63.
         stored.push(Arc::new(Int64Array::from_iter_values(row_ids.iter().map(|id| id.0 as i64))));
         stored.push(Arc::new(Int64Array::from_iter_values(commit_ts.iter().map(|ts| ts.0 as i64))));
@@ -293,8 +317,11 @@ impl SegmentWriter {
             index.write(&mut object)?;
             lookups.push((def.file_id, ORDERED.0, ORDERED.1, keep(object.finish()?)));
         }
-        let row_ids = match self.layout.partition_key {
-            Some(_) => RowIds::from_positions(self.grouped_row_ids)?,
+        let row_ids = match self.order {
+            Some((order, _)) if order.ids.len() != self.rows as usize => {
+                return Err(Error::internal("a segment has fewer rows than were announced"));
+            }
+            Some((order, _)) => RowIds::of_grouped(order, self.env.has_mixed_releases()),
             None => self.row_ids.finish().ok_or_else(|| Error::internal("too many rows for one segment"))?,
         };
         let (min_ts, max_ts) = self.timestamps.unwrap_or_default();
@@ -319,7 +346,7 @@ impl SegmentWriter {
     }
 }
 
-fn stored_schema(columns: &[ColumnDef]) -> SchemaRef {
+fn stored_schema(columns: &[ColumnDef], has_positions: bool) -> SchemaRef {
     let mut fields: Vec<Field> = columns
         .iter()
         .map(|column| {
@@ -337,7 +364,9 @@ fn stored_schema(columns: &[ColumnDef]) -> SchemaRef {
         });
     let system = [("__row_id", ROW_ID_FIELD_ID), ("__commit_ts", COMMIT_TS_FIELD_ID)];
     let system = system.map(|(name, id)| (Field::new(name, DataType::Int64, false), id));
-    for (field, id) in companions.chain(system) {
+    let positions =
+        has_positions.then(|| (Field::new("__position", DataType::Int32, false), POSITION_FIELD_ID));
+    for (field, id) in companions.chain(positions).chain(system) {
         let mut name = field.name().clone();
         // A user may have chosen the name; ids tell columns apart, but statistics are found by name.
         while fields.iter().any(|field| *field.name() == name) {

@@ -152,7 +152,7 @@ impl Shard {
             version.segment(segment).ok_or_else(|| Error::internal("an unfinished clone was merged"))?;
         let committed = sealed.segment.commit_ts(0..sealed.meta().rows)?;
         let later = (0..).zip(committed).filter(|(_, at)| *at > ts);
-        Ok(later.filter_map(|(row, _)| sealed.meta().row_ids.row_id(row)).collect())
+        sealed.segment.row_ids_at(&later.map(|(row, _)| row).collect::<Vec<u32>>())
     }
 
     /// The largest id of a column that a segment stores.

@@ -5,6 +5,7 @@ use super::{Locator, Snapshot};
 use crate::expiry::{Expiring, ExpiryCache};
 use crate::visibility::Alive;
 use crate::{Expiry, TableLayout};
+use arrow::array::ArrayRef;
 use arrow::record_batch::RecordBatch;
 use quiver_base::{ColumnId, MemoryBudget, Result, RowId};
 use quiver_index::RowSet;
@@ -38,6 +39,18 @@ impl Expiring for Part {
         self.read(layout, columns, rows)
     }
 
+    fn derived(
+        &self,
+        name: &str,
+        rows: Range<u32>,
+        compute: impl FnOnce() -> Result<ArrayRef>,
+    ) -> Option<Result<ArrayRef>> {
+        match self {
+            Part::Memory(_) => None,
+            Part::Segment(sealed) => Some(sealed.segment.derived(name, rows, compute)),
+        }
+    }
+
     fn cache(&self) -> (&ExpiryCache, &Arc<MemoryBudget>) {
         match self {
             Part::Memory(rows) => (rows.chunk.expiry(), rows.chunk.budget()),
@@ -67,7 +80,7 @@ impl Snapshot {
             let Some(expired) = expiry.rows_of(part)? else { continue };
             let alive = self.alive(at)?;
             let rows = expired.iter().filter(|row| alive.contains(*row)).take(limit - found.len());
-            found.extend(rows.filter_map(|row| part.row_id(row)));
+            found.extend(part.row_ids(&rows.collect::<Vec<_>>())?);
         }
         Ok(found)
     }

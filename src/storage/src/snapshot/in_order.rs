@@ -61,10 +61,12 @@ impl Snapshot {
             None => Cursor::new(scan, &runs),
             Some(rests) => Cursor::resume(scan, &runs, rests),
         };
-        let entries = std::iter::from_fn(|| cursor.next_if(|_| true)).map(|(_, row)| row);
         let mut rows = Vec::new();
-        for row in entries.filter(|row| !self.is_hidden(*row)).take(count) {
-            rows.extend(self.part(row.part)?.row_id(row.row).map(|id| (id, row)));
+        while rows.len() < count
+            && let Some((_, row)) = cursor.next_if(|_| true)
+        {
+            let id = self.part(row.part)?.row_id(row.row)?;
+            rows.extend(id.filter(|id| !self.has_ended(*id)).map(|id| (id, row)));
         }
         runs.iter().try_for_each(|run| run.index.intact())?;
         if cursor.is_lost {
@@ -142,7 +144,7 @@ impl<'a> Read<'a> {
                 if left == 0 && (is_sorted || Some(rank) != last) {
                     break;
                 }
-                self.found.extend(self.snapshot.part(row.part)?.row_id(row.row).map(|id| (id, row)));
+                self.found.extend(self.snapshot.part(row.part)?.row_id(row.row)?.map(|id| (id, row)));
                 (left, last) = (left.saturating_sub(1), Some(rank));
             }
             batch_entries = (batch_entries * 4).min(BATCH_ENTRIES_MAX);
@@ -152,7 +154,7 @@ impl<'a> Read<'a> {
 
     /// Keeps the entries whose rows are visible and pass the filter.
     fn keep_passing(&mut self, entries: &mut Vec<(Rank<'a>, Locator)>) -> Result<()> {
-        entries.retain(|(_, row)| !self.snapshot.is_hidden(*row));
+        *entries = self.snapshot.without_hidden(std::mem::take(entries), |(_, row)| *row)?;
         let Some(filter) = self.filter.filter(|_| !entries.is_empty()) else { return Ok(()) };
         self.work += ENTRIES_PER_SEEK;
         let rows: Vec<Locator> = entries.iter().map(|(_, row)| *row).collect();

@@ -5,7 +5,7 @@ use crate::columns::{batch_of, schema_of};
 use crate::indexes::ordered::OrderIndex;
 use crate::memtable::{ChunkRows, MemChunk};
 use crate::version::sealed::Sealed;
-use crate::visibility::Alive;
+use crate::visibility::{Alive, InMemory};
 use crate::{ColumnDef, KeyDef, OrderDef, TableLayout};
 use arrow::array::ArrayRef;
 use arrow::record_batch::RecordBatch;
@@ -44,36 +44,49 @@ impl Part {
     }
 
     /// Where a row is in it.
-    pub(crate) fn position(&self, row: RowId) -> Option<u32> {
+    pub(crate) fn position(&self, row: RowId) -> Result<Option<u32>> {
         match self {
-            Part::Memory(rows) => rows.chunk.position(row),
-            Part::Segment(sealed) => sealed.position(row),
+            Part::Memory(rows) => Ok(rows.chunk.position(row)),
+            Part::Segment(sealed) => sealed.segment.position(row),
+        }
+    }
+
+    /// The positions of those of some rows that it has.
+    pub(crate) fn positions(&self, ids: impl Iterator<Item = RowId>) -> Result<Vec<u32>> {
+        match self {
+            Part::Memory(rows) => Ok(ids.filter_map(|id| rows.chunk.position(id)).collect()),
+            Part::Segment(sealed) => {
+                sealed.segment.positions_of_slots(ids.filter_map(|id| sealed.slot(id)).collect())
+            }
         }
     }
 
     /// The id of a row.
-    pub(crate) fn row_id(&self, row: u32) -> Option<RowId> {
+    pub(crate) fn row_id(&self, row: u32) -> Result<Option<RowId>> {
         match self {
-            Part::Memory(rows) => rows.chunk.row_ids().get(row as usize).copied(),
-            Part::Segment(sealed) => sealed.meta().row_ids.row_id(row),
+            Part::Memory(rows) => Ok(rows.chunk.row_ids().get(row as usize).copied()),
+            Part::Segment(sealed) => sealed.segment.row_id(row),
         }
     }
 
     /// The ids of chosen rows.
-    pub(crate) fn row_ids(&self, rows: &[u32]) -> Vec<RowId> {
-        match rows {
-            [first, .., last] if (last - first) as usize == rows.len() - 1 && rows.is_sorted() => {
-                self.row_id_range(*first..last + 1).into_owned()
+    pub(crate) fn row_ids(&self, rows: &[u32]) -> Result<Vec<RowId>> {
+        match (rows, self) {
+            ([first, .., last], _) if rows.is_sorted() && (last - first) as usize == rows.len() - 1 => {
+                self.row_id_range(*first..last + 1).map(Cow::into_owned)
             }
-            _ => rows.iter().filter_map(|row| self.row_id(*row)).collect(),
+            (_, Part::Memory(own)) => {
+                Ok(rows.iter().filter_map(|row| own.chunk.row_ids().get(*row as usize).copied()).collect())
+            }
+            (_, Part::Segment(sealed)) => sealed.segment.row_ids_at(rows),
         }
     }
 
     /// The ids of a range of rows.
-    pub(crate) fn row_id_range(&self, rows: Range<u32>) -> Cow<'_, [RowId]> {
+    pub(crate) fn row_id_range(&self, rows: Range<u32>) -> Result<Cow<'_, [RowId]>> {
         match self {
-            Part::Memory(own) => own.chunk.row_ids()[rows.start as usize..rows.end as usize].into(),
-            Part::Segment(sealed) => sealed.segment.row_ids(rows).into(),
+            Part::Memory(own) => Ok(own.chunk.row_ids()[rows.start as usize..rows.end as usize].into()),
+            Part::Segment(sealed) => sealed.segment.row_ids(rows).map(Cow::Owned),
         }
     }
 
@@ -102,7 +115,7 @@ impl Part {
                 if born == all && rows.deletes.len() == 0 {
                     return Ok(Alive::All(all));
                 }
-                rows.deletes.alive(all, read_ts, |row| row < born, born == all, || Ok(None))
+                rows.deletes.alive(all, read_ts, |row| row < born, born == all, &InMemory)
             }
             Part::Segment(sealed) => sealed.alive(read_ts),
         }
@@ -111,7 +124,7 @@ impl Part {
     /// The rows that were not deleted by `as_of`, whenever they were committed.
     pub(crate) fn survivors(&self, as_of: Timestamp) -> Result<Alive> {
         match self {
-            Part::Memory(rows) => rows.deletes.alive(self.rows(), as_of, |_| true, true, || Ok(None)),
+            Part::Memory(rows) => rows.deletes.alive(self.rows(), as_of, |_| true, true, &InMemory),
             Part::Segment(sealed) => sealed.survivors(as_of),
         }
     }

@@ -27,12 +27,12 @@ impl Snapshot {
         // Late rows first: below a live one there are only versions that have ended, and may be many.
         for (part, container) in self.parts().iter().enumerate().rev() {
             let locator = |row| Locator { part: part as u32, row };
-            let is_visible = |row| match container.row_id(row) {
+            let is_visible = |row| match container.row_id(row)? {
                 Some(id) => self.is_visible(id, locator(row)),
                 None => Ok(false),
             };
             for (asked, row) in container.with_keys(layout, key, &keys, is_visible)? {
-                answers[asked] = container.row_id(row).map(|id| (id, locator(row)));
+                answers[asked] = container.row_id(row)?.map(|id| (id, locator(row)));
                 keys.forget(asked);
             }
         }
@@ -56,7 +56,7 @@ impl Snapshot {
 
     fn find_one(&self, row: RowId) -> Result<Option<Locator>> {
         for (part, container) in self.parts().iter().enumerate().rev() {
-            if let Some(position) = container.position(row) {
+            if let Some(position) = container.position(row)? {
                 let at = Locator { part: part as u32, row: position };
                 return Ok(self.is_visible(row, at)?.then_some(at));
             }

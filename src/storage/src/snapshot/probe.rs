@@ -176,7 +176,7 @@ impl IndexProbe {
             let end = span.left.start + span.left.len().min(count - taken);
             for at in span.left.start..end {
                 let locator = Locator { part: span.part, row: span.position(at) };
-                if let Some(id) = part.row_id(locator.row)
+                if let Some(id) = part.row_id(locator.row)?
                     && self.snapshot.is_visible(id, locator)?
                 {
                     rows.push((id, locator));

@@ -73,9 +73,11 @@ impl Snapshot {
         let best = best(&mut ranked, wanted, |rows| self.pass(layout, lexemes.rest.as_deref(), rows))?;
         found.extend(best.iter().map(|it| (it.part, it.row)));
         found.sort_unstable();
-        let located =
-            |(part, row): (u32, u32)| Some((self.part(part).ok()?.row_id(row)?, Locator { part, row }));
-        Ok(Some(found.into_iter().filter_map(located).collect()))
+        let mut located = Vec::with_capacity(found.len());
+        for (part, row) in found {
+            located.extend(self.part(part)?.row_id(row)?.map(|id| (id, Locator { part, row })));
+        }
+        Ok(Some(located))
     }
 
     /// Those of some rows that pass a filter.

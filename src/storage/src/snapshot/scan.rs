@@ -89,8 +89,9 @@ impl Snapshot {
         let container = self.part(part.part)?;
         let (alive, candidates) = match &part.candidates {
             Some(rows) => {
-                let is_shown = |row: &u32| !self.is_hidden(Locator { part: part.part, row: *row });
-                (self.committed(part.part as usize)?, Some(rows.iter().copied().filter(is_shown).collect()))
+                let shown =
+                    self.without_hidden(rows.iter().copied(), |row| Locator { part: part.part, row: *row })?;
+                (self.committed(part.part as usize)?, Some(shown.into()))
             }
             None => (self.alive(part.part as usize)?, None),
         };
@@ -159,11 +160,11 @@ impl PartRows<'_> {
             Some(chosen) => {
                 let rows = &chosen[rows.start as usize..rows.end as usize];
                 let batch = self.container.take(self.layout, self.columns, rows)?;
-                Ok(ScanBatch { batch, row_ids: self.container.row_ids(rows) })
+                Ok(ScanBatch { batch, row_ids: self.container.row_ids(rows)? })
             }
             None => {
                 let batch = self.container.read(self.layout, self.columns, rows.clone())?;
-                Ok(ScanBatch { batch, row_ids: self.container.row_id_range(rows).into_owned() })
+                Ok(ScanBatch { batch, row_ids: self.container.row_id_range(rows)?.into_owned() })
             }
         }
     }

@@ -4,9 +4,10 @@ use super::pins::Pin;
 use crate::caches::filter_cache::FilterCache;
 use crate::copy_on_write::CopyOnWrite;
 use crate::expiry::ExpiryCache;
-use crate::visibility::{Alive, Deletes};
+use crate::visibility::{Alive, Deletes, Stored};
 use crate::{Segment, SegmentMeta, StorageEnv};
 use quiver_base::{Result, RowId, Timestamp};
+use roaring::RoaringBitmap;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -18,7 +19,7 @@ pub(crate) type Sealed = CopyOnWrite<SealedRows>;
 pub(crate) struct SealedRows {
     /// The rows.
     pub(crate) segment: Arc<Segment>,
-    /// Deletes newer than the published bitmap.
+    /// Deletes newer than the published bitmap, by [slot](crate::RowIds::slot).
     pub(crate) deletes: Deletes,
     /// What filters let through. Shared by every version of the segment, so it lives as long as any reader of it.
     pub(crate) filters: Arc<FilterCache>,
@@ -29,12 +30,22 @@ pub(crate) struct SealedRows {
     pin: Arc<Pin>,
 }
 
+impl Stored for Segment {
+    fn published_deletes(&self) -> Result<Option<Arc<RoaringBitmap>>> {
+        self.deletes()
+    }
+
+    fn positions_of(&self, slots: Vec<u32>) -> Result<Vec<u32>> {
+        self.positions_of_slots(slots)
+    }
+}
+
 impl CopyOnWrite<SealedRows> {
     /// A segment as its manifest entry describes it. Opens nothing.
     pub(crate) fn new(env: &Arc<StorageEnv>, meta: SegmentMeta, deletes: Deletes) -> Sealed {
         let meta = Arc::new(meta);
         let segment = Arc::new(Segment::new(env, meta.clone()));
-        let filters = FilterCache::new(&env.memory);
+        let filters = FilterCache::evictable(&env.filters);
         CopyOnWrite::from(SealedRows {
             segment,
             deletes,
@@ -63,9 +74,9 @@ impl CopyOnWrite<SealedRows> {
         self.segment.meta()
     }
 
-    /// Where a row is.
-    pub(crate) fn position(&self, row: RowId) -> Option<u32> {
-        self.meta().row_ids.position(row)
+    /// The slot of a row. Does no I/O.
+    pub(crate) fn slot(&self, row: RowId) -> Option<u32> {
+        self.meta().row_ids.slot(row)
     }
 
     /// Rows not known to be dead: exact unless a row was deleted twice, which locks prevent.
@@ -80,12 +91,12 @@ impl CopyOnWrite<SealedRows> {
         }
         let born = self.segment.commit_ts(0..self.meta().rows)?;
         let is_born = |row: u32| born.get(row as usize).is_some_and(|ts| *ts <= read_ts);
-        self.deletes.alive(self.meta().rows, read_ts, is_born, false, || self.segment.deletes())
+        self.deletes.alive(self.meta().rows, read_ts, is_born, false, &*self.segment)
     }
 
     /// The rows that were not deleted by `as_of`, whenever they were committed.
     pub(crate) fn survivors(&self, as_of: Timestamp) -> Result<Alive> {
-        self.deletes.alive(self.meta().rows, as_of, |_| true, true, || self.segment.deletes())
+        self.deletes.alive(self.meta().rows, as_of, |_| true, true, &*self.segment)
     }
 
     /// Whether a row was committed by `read_ts` and is not in the published bitmap.
@@ -100,7 +111,7 @@ impl CopyOnWrite<SealedRows> {
     }
 
     /// Whether the published bitmap holds a row.
-    pub(crate) fn is_published_dead(&self, row: u32) -> Result<bool> {
+    fn is_published_dead(&self, row: u32) -> Result<bool> {
         if self.meta().deletes.is_none() {
             return Ok(false);
         }

@@ -275,7 +275,13 @@ async fn run(
     }
     let term = group.leader_term()?;
     let work = move || shard.run_job(&job, &layout, oldest, &control);
-    let publish = match run_elsewhere(cluster, place, running, oldest, permit).await? {
+    cluster.note_releases();
+    // Another node does not know that a replica needs the earlier form of a grouped segment.
+    let elsewhere = match place.layout.partition_key.is_some() && group.env.has_mixed_releases() {
+        true => None,
+        false => run_elsewhere(cluster, place, running, oldest, permit).await?,
+    };
+    let publish = match elsewhere {
         Some(publish) => publish,
         None if running.is_gentle => yielding(work).await?,
         None => blocking(work).await?,

@@ -5,11 +5,12 @@
 
 use super::OrderDef;
 use super::key::{KEY_BYTES_MAX, encode};
+use super::runs::SortedRuns;
 use crate::LookupCode;
 use crate::frame::Format;
 use crate::indexes::ranged::{RangedFile, SortedArrays, SortedPages};
 use crate::lazy::Lazy;
-use crate::objects::{ObjectMap, ObjectWriter};
+use crate::objects::{ObjectMap, ObjectWriter, Objects};
 use arrow::array::ArrayRef;
 use bytes::Bytes;
 use quiver_base::{ColumnId, Error, IndexId, MemoryBudget, Reservation, Result};
@@ -23,6 +24,10 @@ const END_BYTES: usize = 8;
 const POSITION_BYTES: usize = 4;
 /// So much of a key is sorted as one integer with the entry's number.
 const HEAD_BYTES: usize = 12;
+/// The entries of an index's file are sorted in runs that take up to this share of the memory limit.
+const RUN_SHARE: usize = 16;
+/// The file of merged runs is written in pieces of this size.
+const PIECE_BYTES: usize = 256 << 10;
 
 /// The names of the files in manifests. Releases that know no such files keep them, as an index whose kind has no others of this code.
 pub(crate) const ORDERED: (ColumnId, LookupCode) = (ColumnId(0), LookupCode::Order);
@@ -40,9 +45,18 @@ pub(crate) struct OrderBuilder {
     /// Rows so far, those without an entry included.
     rows: u32,
     memory: Reservation,
+    /// Provides the scratch file, if the builder is for the file of a segment.
+    objects: Option<Arc<Objects>>,
+    /// The entries that have left memory.
+    runs: Option<SortedRuns>,
 }
 
 impl OrderBuilder {
+    /// A builder for [`OrderBuilder::write`], whose memory is bounded.
+    pub(crate) fn for_file(memory: &Arc<MemoryBudget>, objects: &Arc<Objects>) -> OrderBuilder {
+        OrderBuilder { objects: Some(objects.clone()), ..OrderBuilder::new(memory) }
+    }
+
     pub(crate) fn new(memory: &Arc<MemoryBudget>) -> OrderBuilder {
         OrderBuilder {
             keys: Vec::new(),
@@ -50,6 +64,8 @@ impl OrderBuilder {
             positions: Vec::new(),
             rows: 0,
             memory: memory.empty(),
+            objects: None,
+            runs: None,
         }
     }
 
@@ -70,7 +86,29 @@ impl OrderBuilder {
         // What is collected, the integers that are sorted, and the frame.
         let entry_bytes = END_BYTES + 2 * POSITION_BYTES + size_of::<u128>();
         let bytes = 2 * self.keys.len() + self.positions.len() * entry_bytes;
-        self.memory.try_grow("an ordered index", bytes - self.memory.bytes())
+        let is_full = self.objects.is_some()
+            && bytes > self.memory.budget().spill_limit_bytes().max(RUN_SHARE << 16) / RUN_SHARE;
+        if is_full {
+            return self.spill();
+        }
+        match self.memory.try_grow("an ordered index", bytes - self.memory.bytes()) {
+            Err(_) if self.objects.is_some() => self.spill(),
+            reserved => reserved,
+        }
+    }
+
+    /// Moves the entries from memory to a run in the scratch file.
+    fn spill(&mut self) -> Result<()> {
+        let Some(objects) = self.objects.as_ref().filter(|_| !self.positions.is_empty()) else {
+            return Ok(());
+        };
+        let mut runs = self.runs.take().map_or_else(|| SortedRuns::new(objects), Ok)?;
+        runs.append(
+            self.sorted().into_iter().map(|entry| (self.key(entry), self.positions[entry as usize])),
+        )?;
+        (self.keys, self.offsets, self.positions, self.runs) = (Vec::new(), vec![0], Vec::new(), Some(runs));
+        self.memory.resize_unchecked(0);
+        Ok(())
     }
 
     fn key(&self, entry: u32) -> &[u8] {
@@ -128,8 +166,14 @@ impl OrderBuilder {
     }
 
     /// Writes the file of a segment.
-    pub(crate) fn write(self, out: &mut ObjectWriter) -> Result<()> {
-        out.append(&self.frame())
+    pub(crate) fn write(mut self, out: &mut ObjectWriter) -> Result<()> {
+        if self.runs.is_some() {
+            self.spill()?;
+        }
+        match &self.runs {
+            Some(runs) => write_merged(runs, out),
+            None => out.append(&self.frame()),
+        }
     }
 
     /// An index that lives in memory only.
@@ -138,6 +182,34 @@ impl OrderBuilder {
         self.memory.shrink(self.memory.bytes().saturating_sub(frame.len()));
         OrderIndex::decode(frame, self.rows, Source::Memory(self.memory))
     }
+}
+
+/// Writes the frame of [`OrderBuilder::frame`] in pieces, with one merge of the runs for each of its arrays.
+fn write_merged(runs: &SortedRuns, out: &mut ObjectWriter) -> Result<()> {
+    let (mut piece, mut checksum) = (FORMAT.start(), 0);
+    let mut put = |bytes: &[u8]| -> Result<()> {
+        piece.extend_from_slice(bytes);
+        if piece.len() >= PIECE_BYTES {
+            checksum = crc32c::crc32c_append(checksum, &piece);
+            out.append(&piece)?;
+            piece.clear();
+        }
+        Ok(())
+    };
+    put(&(runs.entries as u64).to_le_bytes())?;
+    put(&(runs.width().unwrap_or(0) as u64).to_le_bytes())?;
+    runs.merge(|(_, position)| put(&position.to_le_bytes()))?;
+    if runs.width().is_none() {
+        let mut end = 0;
+        runs.merge(|(key, _)| {
+            end += key.len() as u64;
+            put(&end.to_le_bytes())
+        })?;
+    }
+    runs.merge(|(key, _)| put(key))?;
+    checksum = crc32c::crc32c_append(checksum, &piece);
+    piece.extend(checksum.to_le_bytes());
+    out.append(&piece)
 }
 
 /// Keeps what an index reads.

@@ -56,11 +56,12 @@ impl Run<'_> {
         let mut reused = Vec::new();
         for part in origins {
             let mut files = self.text_files_of(part, def.id)?;
-            for position in
-                files.iter_mut().flat_map(|file| &mut file.positions).filter(|row| **row != NO_ROW)
-            {
-                let id = part.row_id(*position);
-                *position = id.and_then(|id| segment.meta().row_ids.position(id)).unwrap_or(NO_ROW);
+            if !files.is_empty() {
+                let successors =
+                    segment.positions(part.row_id_range(0..part.rows())?.iter().copied(), NO_ROW)?;
+                for position in files.iter_mut().flat_map(|file| &mut file.positions) {
+                    *position = successors.get(*position as usize).copied().unwrap_or(NO_ROW);
+                }
             }
             reused.extend(files);
         }

@@ -1,5 +1,7 @@
 //! The row ids of a segment whose rows are grouped by a partition key, and are therefore not in the order of their ids.
 //!
+//! This is in memory while a segment is written. It stays there only if the manifest has it in the form that earlier releases need.
+//!
 //! The positions divide into runs of ascending ids, at most one for each key. The stored form lists the run of each id, in ascending
 //! order of the ids. That takes about one byte a row for a few hundred keys, and next to nothing if each key was loaded in one piece.
 
@@ -11,20 +13,20 @@ const PLANES: usize = size_of::<u32>();
 
 /// Distinct row ids in any order.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Permuted {
+pub(in crate::segment) struct Permuted {
     /// The ids in ascending order.
     pub(super) sorted: RowIds,
     /// The position of each id in `sorted`.
-    pub(super) positions: Vec<u32>,
+    pub(in crate::segment) positions: Vec<u32>,
     /// The id at each position.
-    pub(super) ids: Vec<RowId>,
+    pub(in crate::segment) ids: Vec<RowId>,
     /// The stored form. It is kept because every checkpoint writes it again.
     pub(super) runs: Vec<u8>,
 }
 
 impl Permuted {
     /// From the id at each position.
-    pub(super) fn new(ids: Vec<RowId>) -> Result<Permuted> {
+    pub(in crate::segment) fn new(ids: Vec<RowId>) -> Result<Permuted> {
         let mut positions: Vec<u32> = (0..).take(ids.len()).collect();
         positions.sort_by_key(|position| ids[*position as usize]);
         let sorted = RowIds::from_ascending(positions.iter().map(|position| ids[*position as usize]));

@@ -174,7 +174,7 @@ fn row_ids_and_timestamps_come_back() {
     let meta = write(&fixture.env, &layout, &batch, 33);
     assert_eq!((meta.min_ts, meta.max_ts), (Timestamp(100), Timestamp(349)));
     let segment = open(&fixture.env, &meta);
-    assert_eq!(segment.row_ids(248..250), [RowId(258), RowId(259)]);
+    assert_eq!(segment.row_ids(248..250).unwrap(), [RowId(258), RowId(259)]);
     assert_eq!(segment.commit_ts(99..101).unwrap(), [Timestamp(199), Timestamp(200)]);
     let staged =
         segment.with_meta(Arc::new(SegmentMeta { commit_override: Some(Timestamp(9)), ..meta.clone() }));
