@@ -30,6 +30,7 @@ mod vectors;
 mod version;
 mod visibility;
 
+pub use caches::column_cache::values_decoded_without_room;
 pub use columns::batch_of;
 pub use counters::{CacheStats, damaged_copies, request_counts};
 pub use env::{StorageEnv, StorageOptions};

@@ -15,6 +15,16 @@ const BLOCK_BYTES_GUESS: usize = 32 * 1024;
 /// An eviction visits every block, so it frees at least one part in this many.
 const EVICTED_SHARE: usize = 8;
 
+thread_local! {
+    static CROWDED_VALUES: Cell<usize> = const { Cell::new(0) };
+}
+
+/// The values that this thread has decoded so far, in whole blocks, to read a few rows while the cache was full. Such a block is likely to
+/// be evicted before it is used again, so a reader of many scattered rows is better off with a scan.
+pub fn values_decoded_without_room() -> usize {
+    CROWDED_VALUES.get()
+}
+
 /// A run of rows of one column. For a field of documents, `row_group` is the first row and `block` is the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct BlockKey {
@@ -109,6 +119,16 @@ impl ColumnCache {
     /// Whether so much more fits without taking the place of other blocks.
     pub(crate) fn has_room(&self, bytes: u64) -> bool {
         self.blocks.weight().saturating_add(bytes) <= self.blocks.capacity()
+    }
+
+    /// Counts a block that was decoded for a few rows, if the cache or the memory is nearly full.
+    pub(crate) fn note_single_decode(&self, values: usize) {
+        let is_nearly_full = |used: u64, limit: u64| used >= limit - limit / EVICTED_SHARE as u64;
+        if is_nearly_full(self.blocks.weight(), self.blocks.capacity())
+            || is_nearly_full(self.memory.used_bytes() as u64, self.memory.limit_bytes() as u64)
+        {
+            CROWDED_VALUES.set(CROWDED_VALUES.get().wrapping_add(values));
+        }
     }
 
     /// Drops what is kept of a segment that nobody reads any more.

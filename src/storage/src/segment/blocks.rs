@@ -112,6 +112,7 @@ impl Blocks<'_> {
         self.cache.get_or_decode(&self.key(group, block), || {
             self.decoded.set(self.decoded.get() + 1);
             let decoded = self.decode(group, block..block + 1)?;
+            self.cache.note_single_decode(decoded.iter().map(|array| array.len()).sum());
             decoded.into_iter().next().ok_or_else(|| Error::internal("a block was not decoded"))
         })
     }

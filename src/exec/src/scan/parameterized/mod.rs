@@ -19,7 +19,9 @@ use arrow::record_batch::RecordBatch;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::metrics::{Count, MetricBuilder};
 use quiver_base::{Result, RowId, ShardId, batch_bytes};
-use quiver_storage::{Constraint, IndexProbe, Locator, Matches, RowFilter, TableLayout, batch_of};
+use quiver_storage::{
+    Constraint, IndexProbe, Locator, Matches, RowFilter, TableLayout, batch_of, values_decoded_without_room,
+};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -217,10 +219,11 @@ impl ParameterizedScan {
         self.spent += taken * ENTRY_COST;
         let (snapshot, layout) = (probe.snapshot(), &table.layout);
         let (mut ids, mut locators): (Vec<RowId>, Vec<Locator>) = found.into_iter().unzip();
-        let mut bytes = 0;
+        let (mut bytes, mut columns_read, decoded_before) = (0, 0, values_decoded_without_room());
         if let Some(filter) = table.filter.as_ref().filter(|_| !ids.is_empty()) {
             let inputs = snapshot.fetch(layout, &locators, filter.columns())?;
             bytes += batch_bytes(&inputs) / ids.len();
+            columns_read += inputs.num_columns();
             let passes = filter.evaluate(&inputs)?;
             let kept: Vec<usize> =
                 (0..ids.len()).filter(|at| passes.is_valid(*at) && passes.value(*at)).collect();
@@ -228,6 +231,9 @@ impl ParameterizedScan {
                 (picked(&outer_rows, &kept), picked(&ids, &kept), picked(&locators, &kept));
         }
         let stored = snapshot.fetch(layout, &locators, &table.scan.stored_columns())?;
+        // A scan decodes one value of each of these columns for a row.
+        columns_read += stored.num_columns();
+        self.spent += values_decoded_without_room().wrapping_sub(decoded_before) / columns_read.max(1);
         bytes += batch_bytes(&stored) / ids.len().max(1) + self.outer_row_bytes;
         self.fetch_rows = (FETCH_BYTES / bytes.max(1)).clamp(1, BATCH_ROWS.min(self.fetch_rows * 8));
         if let Some([entries, rows]) = &self.counts {
