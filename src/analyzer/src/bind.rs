@@ -52,7 +52,7 @@ pub use context::{Binder, cast_style, catalog_context};
 pub use definitions::{Change, Object, Resolved, Site, is_same_type};
 pub use expressions::rows::row_values;
 pub use late::LateBinder;
-pub use names::relations::{RelationName, find_table, find_view, relation_name};
+pub use names::relations::{RelationName, find_composite, find_table, find_view, relation_name};
 pub use names::scope::XMAX_COLUMN;
 pub use names::types::{TypeNames, find_domain, find_type};
 pub use operators::quantified::equals_one_of;

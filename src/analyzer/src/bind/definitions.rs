@@ -1,15 +1,18 @@
 //! Resolves the definitions that the catalog stores as SQL text: the queries of views, and the expressions of tables, policies, triggers,
-//! domains and parameters. A definition is analysed once to learn which objects its names stand for, and is then printed from these
-//! objects. Each printed text is analysed again, and is accepted only if it resolves to the same objects.
+//! domains and parameters, and the bodies of routines in the form of the SQL standard. A definition is analysed once to learn which
+//! objects its names stand for, and is then printed from these objects. Each printed text is analysed again, and is accepted only if it
+//! resolves to the same objects.
 //!
 //! | file | job |
 //! |---|---|
 //! | `objects.rs` | The objects that a definition can need, by id, and what a change of the catalog makes of them |
 //! | `notes.rs` | Records relations, columns and calls during the analysis |
 //! | `mentions.rs` | Finds the names that need no scope: types, and objects in string constants |
+//! | `bodies.rs` | Resolves the statements of a routine's body |
 //! | `labels.rs` | Finds the string constants that hold renamed enum labels |
 //! | `printer.rs` | Writes a resolved definition with the current names of its objects |
 
+mod bodies;
 mod labels;
 mod mentions;
 pub(super) mod notes;
@@ -29,7 +32,7 @@ use notes::{Notes, Target, Use};
 use parking_lot::Mutex;
 use printer::Form;
 use quiver_base::{Error, Result, SqlType, TableId};
-use quiver_catalog::{Database, Table};
+use quiver_catalog::{Database, Routine, Table};
 use quiver_parser::{Extensions, Statement, parse_expression, text_of};
 use quiver_pg_catalog::live_columns;
 use std::collections::{BTreeSet, HashMap};
@@ -50,6 +53,8 @@ pub enum Site {
     Domain(SqlType),
     /// A default, and the type to which its value is assigned, if that is known.
     Default(Option<SqlType>),
+    /// The body of a routine after RETURN or BEGIN ATOMIC.
+    Body(Arc<Routine>),
 }
 
 /// A definition whose names have been resolved.
@@ -150,6 +155,7 @@ impl Binder {
             printer::respell(&mut tree, old, change, form);
             let sql = match (site, &tree) {
                 (Site::View(..), ast::Expr::Subquery(query)) => text_of(&**query),
+                (Site::Body(_), _) => bodies::text(&tree),
                 _ => text_of(&tree),
             };
             self.resolve(site, &sql).ok().filter(|new| old.is_equivalent(new, change))
@@ -199,8 +205,10 @@ impl Binder {
 }
 
 fn parse(site: &Site, sql: &str) -> Result<(ast::Expr, Arc<Extensions>)> {
-    if !matches!(site, Site::View(..)) {
-        return Ok((parse_expression(sql)?, Arc::default()));
+    match site {
+        Site::View(..) => {}
+        Site::Body(_) => return Ok((bodies::parse(sql)?, Arc::default())),
+        _ => return Ok((parse_expression(sql)?, Arc::default())),
     }
     let parsed = quiver_parser::parse(sql)?.swap_remove(0);
     match &parsed.statement {
@@ -220,6 +228,11 @@ impl Analyzer<'_> {
                 return Ok(rows.plan.schema().fields().iter().map(|field| shown_type(field)).collect());
             }
             (Site::View(..), _) => return Err(Error::internal("the definition of a view is not a query")),
+            (Site::Body(routine), _) => {
+                let mut binder = self.binder.clone();
+                binder.variables = Some(bodies::parameters(&binder.database, routine)?);
+                return bodies::analyze(&binder, tree).map(|()| Vec::new());
+            }
             (Site::Row(table, assigned), _) => {
                 self.add_row(table, None);
                 (Clause::Check, assigned.as_ref())

@@ -53,7 +53,8 @@ impl FixedRows {
         numbers.chain(lookup.keys.texts.iter().map(move |key| self.with_value(lookup.column, key)))
     }
 
-    fn with_value(&self, column: usize, value: &str) -> &[u32] {
+    /// The ascending positions of the rows that have a value.
+    pub(crate) fn with_value(&self, column: usize, value: &str) -> &[u32] {
         let index = self.indexes[column].get_or_init(|| {
             let mut index = Index::new();
             for (position, row) in (0..).zip(&self.table.rows) {

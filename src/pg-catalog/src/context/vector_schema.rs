@@ -1,5 +1,6 @@
 //! The schema in which a database has installed the extension `vector`, and the names that this schema qualifies.
 
+use super::oids::STAT_STATEMENTS;
 use arrow::array::{ArrayRef, AsArray};
 use arrow::compute::cast;
 use arrow::datatypes::{DataType, UInt32Type};
@@ -15,13 +16,22 @@ pub(crate) fn schema(database: &Database) -> Option<&Schema> {
     database.schemas.get(database.extensions.get("vector")?).map(|schema| &**schema)
 }
 
-/// The oid of the schema that the system catalogs show for the extension. Its objects are built in and outlive their schema.
+/// The oid of the extension in the fixed rows.
+pub(crate) const EXTENSION_OID: u32 = STAT_STATEMENTS + 1;
+
+/// Whether a database has dropped the extension.
+pub(crate) fn is_dropped(database: &Database) -> bool {
+    !database.extensions.contains_key("vector")
+}
+
+/// The oid of the schema that the system catalogs show for the extension's objects. They are built in and outlive their schema. Without
+/// the extension they are in pg_catalog, so that dumps leave them out.
 pub(crate) fn shown(database: &Database) -> u32 {
-    let public = || database.schema_named("public").map(|it| it.id);
+    let public = || database.schema_named("public").map(|it| it.id).filter(|_| !is_dropped(database));
     schema(database).map(|it| it.id).or_else(public).unwrap_or(PG_CATALOG_SCHEMA)
 }
 
-/// A column of schema oids from the fixed rows, for a database that has dropped its first schema `public`.
+/// A column of schema oids from the fixed rows, for a database that has dropped its first schema `public` or the extension.
 pub(crate) fn moved(database: &Database, schemas: &ArrayRef) -> Result<ArrayRef> {
     let (oids, home) = (cast(schemas, &DataType::UInt32)?, shown(database));
     let oids = oids.as_primitive::<UInt32Type>();

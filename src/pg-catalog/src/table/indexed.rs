@@ -110,11 +110,28 @@ impl IndexedRelation {
         self.key(lookup.column)?.objects(&self.context.database, lookup.keys)
     }
 
-    /// Whether a column of the fixed rows names the schema of the extension `vector`, and that schema has been dropped.
+    /// Whether a column of the fixed rows names the schema of the extension `vector`, and that schema or the extension has been dropped.
     fn names_dropped_schema(&self, column: usize) -> bool {
         self.fixed.is_some()
             && self.columns[column].name.ends_with("namespace")
-            && !self.context.database.schemas.contains_key(&PUBLIC_SCHEMA)
+            && (!self.context.database.schemas.contains_key(&PUBLIC_SCHEMA)
+                || vector_schema::is_dropped(&self.context.database))
+    }
+
+    /// The positions of the fixed rows that a scan reads. `None` stands for all.
+    fn fixed_positions(&self, fixed: &FixedRows, lookup: Option<Lookup<'_>>) -> Option<UInt32Array> {
+        let mut positions: Option<Vec<u32>> =
+            lookup.map(|lookup| fixed.positions(lookup).flatten().copied().collect());
+        let refers = self.columns.iter().position(|column| matches!(&*column.name, "refobjid" | "objoid"));
+        if let Some(column) = refers.filter(|_| vector_schema::is_dropped(&self.context.database)) {
+            let of_extension = fixed.with_value(column, &vector_schema::EXTENSION_OID.to_string());
+            let all = positions.get_or_insert_with(|| (0..).take(fixed.count()).collect());
+            all.retain(|position| of_extension.binary_search(position).is_err());
+        }
+        positions.map(|mut positions| {
+            positions.sort_unstable();
+            UInt32Array::from(positions)
+        })
     }
 
     fn fixed_count(&self) -> usize {
@@ -187,11 +204,7 @@ impl SystemRelation for IndexedRelation {
         }
         let (mut arrays, mut count) = rows.into_arrays()?;
         if let Some(fixed) = self.fixed {
-            let positions = lookup.map(|lookup| {
-                let mut positions: Vec<u32> = fixed.positions(lookup).flatten().copied().collect();
-                positions.sort_unstable();
-                UInt32Array::from(positions)
-            });
+            let positions = self.fixed_positions(fixed, lookup);
             let fixed_count = positions.as_ref().map_or(fixed.count(), Array::len);
             if fixed_count > 0 {
                 let all = fixed.batch(self.columns)?;

@@ -15,6 +15,7 @@ use quiver_functions::quote_ident;
 use quiver_parser::ddl::{CreateExtension, Ddl, ExtensionChange, TableAction};
 use quiver_parser::{Statement, folded};
 use quiver_pg_catalog::{EXTENSIONS, extension, extension_version, extension_views, is_of_extension};
+use quiver_types::without_modifier;
 use quiver_wire::notice::Notice;
 use std::sync::Arc;
 
@@ -172,9 +173,19 @@ pub(super) fn leave_schema(database: &Database, schema: u32) -> Vec<CatalogEdit>
 
 fn column_of_vectors(database: &Database) -> Option<String> {
     database.tables.values().find_map(|table| {
-        let is_vector =
-            |column: &&quiver_catalog::Column| !column.dropped && matches!(column.ty, SqlType::Vector(_));
+        let is_vector = |column: &&quiver_catalog::Column| {
+            !column.dropped
+                && matches!(
+                    column.ty.leaf(),
+                    SqlType::Vector(_) | SqlType::Halfvec(_) | SqlType::Sparsevec(_)
+                )
+        };
         let column = table.columns.iter().find(is_vector)?;
-        Some(format!("column {} of table {} depends on type vector", column.name, table.name))
+        Some(format!(
+            "column {} of table {} depends on type {}",
+            column.name,
+            table.name,
+            without_modifier(&column.ty)
+        ))
     })
 }

@@ -13,7 +13,7 @@ use crate::outcome::Outcome;
 use datafusion::sql::sqlparser::ast::ObjectName;
 use domains::drop_domain;
 use quiver_analyzer::bind::find_domain;
-use quiver_analyzer::bind::{RelationName, find_type};
+use quiver_analyzer::bind::{RelationName, find_composite, find_type};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{EnumType, Error, Result, SqlState, SqlType};
 use quiver_catalog::{CatalogEdit, Composite, Database, Table, UserType, View};
@@ -89,7 +89,13 @@ pub(super) async fn alter_type(
     name: &ObjectName,
     change: &TypeChange,
 ) -> Result<Outcome> {
-    if let Some(found) = composites::find(ctx, name) {
+    let composite = match change {
+        TypeChange::Attributes(_) => {
+            find_composite(&ctx.txn.database(), &ctx.settings.search_path(), &split(ctx, name)?).cloned()
+        }
+        _ => composites::find(ctx, name),
+    };
+    if let Some(found) = composite {
         return Box::pin(composites::alter(ctx, &found, change)).await;
     }
     if let Ok(domain) = domains::find(ctx, name) {

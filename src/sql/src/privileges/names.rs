@@ -2,7 +2,7 @@
 
 use super::invalid_grant;
 use datafusion::sql::sqlparser::ast::{ArrayElemTypeDef, DataType, ObjectName};
-use quiver_analyzer::bind::{RelationName, TypeNames, find_domain, find_type, relation_name};
+use quiver_analyzer::bind::{RelationName, TypeNames, find_composite, find_domain, find_type, relation_name};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, INFORMATION_SCHEMA, IndexId, Result, SqlState, TableId, TextSearchKind};
 use quiver_catalog::{
@@ -108,6 +108,13 @@ impl<'a> Names<'a> {
             .chain(composite.map(|it| it.oid))
             .filter_map(|it| database.protected(Securable::Type(it)))
             .collect())
+    }
+
+    /// The composite type whose attributes a statement changes. As in PostgreSQL, its name is looked up among the relations.
+    pub(super) fn composite(&self, name: &ObjectName) -> Result<Option<Protected>> {
+        let (name, database) = (self.usable(name)?, self.access.database());
+        let found = find_composite(database, &self.search_path, &name);
+        Ok(found.and_then(|it| database.protected(Securable::Type(it.oid))))
     }
 
     /// The oid of the text search configuration or dictionary that has this name.

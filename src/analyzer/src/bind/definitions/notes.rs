@@ -10,6 +10,8 @@ use crate::bind::names::scope::{Item, Reference, Relation, Source};
 use datafusion::sql::sqlparser::ast::{Ident, ObjectName, TableAlias, TableFactor};
 use datafusion::sql::sqlparser::tokenizer::Span;
 use quiver_base::{ColumnId, RecordType, Result, SqlType, TableId};
+use quiver_functions::quote_ident;
+use quiver_parser::folded;
 use quiver_pg_catalog::live_columns;
 use quiver_types::oids::{relation_of_row_type, told_oid};
 use std::collections::HashMap;
@@ -25,8 +27,10 @@ pub(in crate::bind) struct Notes {
     pub(super) columns: HashMap<Span, NotedColumn>,
     /// The columns of each `*`. A star with a qualifier is at the position of that qualifier.
     pub(super) stars: HashMap<Span, Vec<NotedColumn>>,
-    /// The fields of composite values.
+    /// The fields of composite values, and the columns that a statement assigns.
     pub(super) attributes: HashMap<Span, Object>,
+    /// The names that refer to parameters of a routine, each with a text that does so by position.
+    pub(super) parameters: HashMap<Span, String>,
     pub(super) calls: HashMap<Span, NotedCall>,
     /// The string constants that were read as values which may hold enum labels.
     pub(super) constants: Vec<(String, SqlType)>,
@@ -215,6 +219,33 @@ impl Analyzer<'_> {
             let target =
                 stored.map_or_else(|| Target::Named(relation.column_name(at).to_owned()), Target::Object);
             notes.uses.push(Use { relation: relation.noted, target });
+        });
+    }
+
+    /// Notes that a statement names the column at a position of its target, as in SET.
+    pub(super) fn note_assigned(&self, name: &Ident, target: &Relation, at: usize) {
+        self.note_read(target, at);
+        self.binder.note(|notes| {
+            let column = notes.uses.last().and_then(|it| it.target.object());
+            notes.attributes.extend(column.map(|column| (name.span, column)));
+        });
+    }
+
+    /// Notes that a path names a parameter of the routine, or a field of one.
+    pub(in crate::bind) fn note_parameter(&self, path: &[Ident]) {
+        self.binder.note(|notes| {
+            let text = || {
+                let (variables, names) = (self.variables()?, path.iter().map(folded).collect::<Vec<_>>());
+                let (found, fields) = variables.program.resolve(variables.scope, &names)?;
+                let mut same = variables.program.names.iter().filter(|it| it.slot == found.slot);
+                let number = &same.find(|it| it.name.starts_with('$'))?.name;
+                Some(
+                    fields
+                        .iter()
+                        .fold(number.clone(), |row, field| format!("({row}).{}", quote_ident(field))),
+                )
+            };
+            notes.parameters.extend(path.last().map(|last| last.span).zip(text()));
         });
     }
 

@@ -2,13 +2,15 @@
 //! of every query keep their names, so nothing that reads a query has to change with it.
 
 use super::Resolved;
+use super::bodies::insert_target;
 use super::notes::{NotedCall, NotedColumn, NotedRelation, Notes, alias_and_place, place_of};
 use super::objects::{Change, Object, columns};
 use crate::bind::routines::type_of_routine;
 use datafusion::sql::sqlparser::ast::{
-    self, AccessExpr, CastKind, DataType, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident,
-    ObjectName, Select, SelectItem, SelectItemQualifiedWildcardKind, TableAlias, TableAliasColumnDef,
-    TableFactor, VisitMut, VisitorMut,
+    self, AccessExpr, Assignment, AssignmentTarget, CastKind, ConflictTarget, DataType, Expr, FunctionArg,
+    FunctionArgExpr, FunctionArguments, Ident, ObjectName, ObjectNamePart, OnConflict, OnConflictAction,
+    OnInsert, Query, Select, SelectItem, SelectItemQualifiedWildcardKind, SetExpr, Statement, TableAlias,
+    TableAliasColumnDef, TableFactor, TableObject, VisitMut, VisitorMut,
 };
 use datafusion::sql::sqlparser::tokenizer::Span;
 use quiver_base::{ColumnId, SqlType};
@@ -79,7 +81,7 @@ struct Printer<'a> {
     taken: String,
     /// The new name of each noted relation.
     relation_names: Vec<Option<String>>,
-    /// For each SELECT that is being visited, the former names of its items that have no alias.
+    /// For each SELECT or RETURNING that is being visited, the former names of its items that have no alias.
     output_names: Vec<Vec<Option<String>>>,
 }
 
@@ -164,6 +166,108 @@ impl Printer<'_> {
     /// The values that an item of a row constructor stands for, if it is `relation.*`.
     fn row_item(&self, relation: &ObjectName) -> Option<Vec<Expr>> {
         Some(self.star(place_of(relation))?.map(|(_, value)| value).collect())
+    }
+
+    /// Spells out each `relation.*` among the items of a row.
+    fn row(&self, items: &mut Vec<Expr>) {
+        let values = |item: Expr| match &item {
+            Expr::QualifiedWildcard(relation, _) => self.row_item(relation).unwrap_or_else(|| vec![item]),
+            _ => vec![item],
+        };
+        *items = std::mem::take(items).into_iter().flat_map(values).collect();
+    }
+
+    /// Does so for the VALUES lists of a query.
+    fn values(&self, body: &mut SetExpr) {
+        match body {
+            SetExpr::Values(values) => values.rows.iter_mut().for_each(|row| self.row(&mut row.content)),
+            SetExpr::SetOperation { left, right, .. } => {
+                self.values(left);
+                self.values(right);
+            }
+            _ => {}
+        }
+    }
+
+    fn remember_outputs(&mut self, items: &[SelectItem]) {
+        let name = |item: &SelectItem| match item {
+            SelectItem::UnnamedExpr(expr) => Some(column_name(expr)),
+            _ => None,
+        };
+        self.output_names.push(items.iter().map(name).collect());
+    }
+
+    /// Spells out the stars of a list whose items have been visited, and gives the items their former names.
+    fn outputs(&mut self, items: &mut Vec<SelectItem>) {
+        let names = self.output_names.pop().unwrap_or_default();
+        for (mut item, name) in std::mem::take(items).into_iter().zip(names) {
+            let place = match &mut item {
+                SelectItem::Wildcard(options) => Some(options.wildcard_token.0.span),
+                SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::ObjectName(relation), _) => {
+                    let place = place_of(relation);
+                    self.rename_reference(relation);
+                    place
+                }
+                _ => None,
+            };
+            match (self.star(place), item, name) {
+                (Some(columns), ..) => items.extend(columns.map(|(name, value)| named(value, name))),
+                (None, SelectItem::UnnamedExpr(expr), Some(name)) => items.push(named(expr, &name)),
+                (None, item, _) => items.push(item),
+            }
+        }
+    }
+
+    /// Writes the name of a field, or of a column that is assigned.
+    fn attribute(&self, name: &mut Ident) {
+        if let Some(new) = self.notes.attributes.get(&name.span).and_then(|it| self.current_name(*it)) {
+            *name = ident(new);
+        }
+    }
+
+    fn assigned_columns(&self, names: &mut [ObjectName]) {
+        for name in names {
+            if let Some(ObjectNamePart::Identifier(column)) = name.0.first_mut() {
+                self.attribute(column);
+            }
+        }
+    }
+
+    fn assignments(&self, assignments: &mut [Assignment]) {
+        for assignment in assignments {
+            self.assigned_columns(match &mut assignment.target {
+                AssignmentTarget::ColumnName(name) => std::slice::from_mut(name),
+                AssignmentTarget::Tuple(names) => names,
+            });
+        }
+    }
+
+    /// Writes the target of an INSERT, and the columns that its clauses name outside of expressions.
+    fn insert(&self, insert: &mut ast::Insert) {
+        let place = insert_target(insert).and_then(|factor| alias_and_place(&factor).1);
+        let target = self.notes.relations.iter().find(|it| place.is_some() && it.place == place);
+        if let Some(name) = target.and_then(|it| Object::Relation(it.stored?).name(self.change.now)) {
+            insert.table = TableObject::TableName(qualified(name));
+        }
+        self.assigned_columns(&mut insert.columns);
+        if let Some(OnInsert::OnConflict(OnConflict { conflict_target, action })) = &mut insert.on {
+            if let Some(ConflictTarget::Columns(keys)) = conflict_target {
+                keys.iter_mut().for_each(|key| self.attribute(key));
+            }
+            if let OnConflictAction::DoUpdate(update) = action {
+                self.assignments(&mut update.assignments);
+            }
+        }
+    }
+
+    /// `$1` in place of the name of a parameter, which a new column could capture, or which has the routine's old name as its qualifier.
+    fn parameter(&self, expr: &Expr) -> Option<Expr> {
+        let last = match expr {
+            Expr::Identifier(name) => name,
+            Expr::CompoundIdentifier(path) => path.last()?,
+            _ => return None,
+        };
+        parse_expression(self.notes.parameters.get(&last.span).filter(|_| self.form != Form::Qualified)?).ok()
     }
 
     /// Writes the name and the arguments of a call.
@@ -291,11 +395,8 @@ impl Printer<'_> {
     /// Writes `name[…]`, `relation.name[…]` and `(value).field`.
     fn access(&self, root: &mut Expr, steps: &mut Vec<AccessExpr>) {
         for step in steps.iter_mut() {
-            if let AccessExpr::Dot(Expr::Identifier(field)) = step
-                && let Some(name) =
-                    self.notes.attributes.get(&field.span).and_then(|it| self.current_name(*it))
-            {
-                *field = ident(name);
+            if let AccessExpr::Dot(Expr::Identifier(field)) = step {
+                self.attribute(field);
             }
         }
         let Expr::Identifier(first) = root else { return };
@@ -315,40 +416,49 @@ impl Printer<'_> {
     }
 }
 
+fn returning(statement: &mut Statement) -> Option<&mut Vec<SelectItem>> {
+    match statement {
+        Statement::Insert(insert) => insert.returning.as_mut(),
+        Statement::Update(update) => update.returning.as_mut(),
+        Statement::Delete(delete) => delete.returning.as_mut(),
+        _ => None,
+    }
+}
+
 impl VisitorMut for Printer<'_> {
     type Break = ();
 
+    fn pre_visit_statement(&mut self, statement: &mut Statement) -> ControlFlow<()> {
+        match statement {
+            Statement::Insert(insert) => self.insert(insert),
+            Statement::Update(update) => self.assignments(&mut update.assignments),
+            _ => {}
+        }
+        if let Some(items) = returning(statement) {
+            self.remember_outputs(items);
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn post_visit_statement(&mut self, statement: &mut Statement) -> ControlFlow<()> {
+        if let Some(items) = returning(statement) {
+            self.outputs(items);
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<()> {
+        self.values(&mut query.body);
+        ControlFlow::Continue(())
+    }
+
     fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<()> {
-        let name = |item: &SelectItem| match item {
-            SelectItem::UnnamedExpr(expr) => Some(column_name(expr)),
-            _ => None,
-        };
-        self.output_names.push(select.projection.iter().map(name).collect());
+        self.remember_outputs(&select.projection);
         ControlFlow::Continue(())
     }
 
     fn post_visit_select(&mut self, select: &mut Select) -> ControlFlow<()> {
-        let names = self.output_names.pop().unwrap_or_default();
-        for (mut item, name) in std::mem::take(&mut select.projection).into_iter().zip(names) {
-            let place = match &mut item {
-                SelectItem::Wildcard(options) => Some(options.wildcard_token.0.span),
-                SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::ObjectName(relation), _) => {
-                    let place = place_of(relation);
-                    self.rename_reference(relation);
-                    place
-                }
-                _ => None,
-            };
-            match (self.star(place), item, name) {
-                (Some(columns), ..) => {
-                    select.projection.extend(columns.map(|(name, value)| named(value, name)))
-                }
-                (None, SelectItem::UnnamedExpr(expr), Some(name)) => {
-                    select.projection.push(named(expr, &name))
-                }
-                (None, item, _) => select.projection.push(item),
-            }
-        }
+        self.outputs(&mut select.projection);
         ControlFlow::Continue(())
     }
 
@@ -381,6 +491,10 @@ impl VisitorMut for Printer<'_> {
     }
 
     fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
+        if let Some(parameter) = self.parameter(expr) {
+            *expr = parameter;
+            return ControlFlow::Continue(());
+        }
         // `relation.function` is written as the call that it is.
         if let Expr::CompoundIdentifier(path) = expr
             && path.last().is_some_and(|last| self.notes.calls.contains_key(&last.span))
@@ -400,15 +514,7 @@ impl VisitorMut for Printer<'_> {
             }
             Expr::CompoundFieldAccess { root, access_chain } => self.access(root, access_chain),
             Expr::QualifiedWildcard(relation, _) => self.rename_reference(relation),
-            Expr::Tuple(items) => {
-                let values = |item: Expr| match &item {
-                    Expr::QualifiedWildcard(relation, _) => {
-                        self.row_item(relation).unwrap_or_else(|| vec![item])
-                    }
-                    _ => vec![item],
-                };
-                *items = std::mem::take(items).into_iter().flat_map(values).collect();
-            }
+            Expr::Tuple(items) => self.row(items),
             Expr::Function(ast::Function { name, args: FunctionArguments::List(list), .. }) => {
                 self.call(name, &mut list.args);
             }

@@ -2,7 +2,7 @@
 
 use datafusion::sql::sqlparser::ast::ObjectName;
 use quiver_base::{Error, Result, SqlState};
-use quiver_catalog::{Database, Sequence, Table, View};
+use quiver_catalog::{Composite, Database, Sequence, Table, View};
 use quiver_parser::folded;
 use std::sync::Arc;
 
@@ -66,6 +66,17 @@ pub fn find_table<'a>(
 /// A view of the database by name, unless a table of that name precedes it in the search path.
 pub fn find_view<'a>(database: &'a Database, path: &[String], name: &RelationName) -> Option<&'a Arc<View>> {
     database.view_named(schema_of(database, path, name)?, &name.name)
+}
+
+/// A composite type by the name of its relation, which an enum or a domain earlier in the search path does not hide.
+pub fn find_composite<'a>(
+    database: &'a Database,
+    path: &[String],
+    name: &RelationName,
+) -> Option<&'a Arc<Composite>> {
+    let schemas = if name.schema.is_some() { name.schema.as_slice() } else { path };
+    let mut ids = schemas.iter().filter_map(|schema| database.schema_named(schema)).map(|schema| schema.id);
+    database.composite_named(ids.find(|id| database.relation_named(*id, &name.name).is_some())?, &name.name)
 }
 
 /// A sequence of the database by name, unless the name also finds a table or a view.

@@ -14,19 +14,21 @@ use std::sync::Arc;
 
 impl Analyzer<'_> {
     pub(super) fn values(&mut self, values: &ast::Values, wanted: Untyped) -> Result<AnalyzedQuery> {
-        let width = values.rows.first().map_or(0, |row| row.content.len());
-        let mut columns = vec![Vec::with_capacity(values.rows.len()); width];
-        let mut collations = vec![Derivation::Default; width];
-        for row in &values.rows {
-            if row.content.len() != width {
+        let (mut columns, mut collations) = (Vec::new(), Vec::new());
+        for (at, row) in values.rows.iter().enumerate() {
+            let row = self.values_row(&row.content)?;
+            if at == 0 {
+                columns.resize_with(row.len(), || Vec::with_capacity(values.rows.len()));
+                collations.resize(row.len(), Derivation::Default);
+            } else if row.len() != columns.len() {
                 return Err(Error::new(SqlState::SYNTAX_ERROR, "VALUES lists must all be the same length"));
             }
-            for ((column, all), value) in columns.iter_mut().zip(&mut collations).zip(&row.content) {
-                let (value, collation) = self.collated_expression(value, Clause::Values)?;
+            for ((column, all), (value, collation)) in columns.iter_mut().zip(&mut collations).zip(row) {
                 column.push(value);
                 *all = std::mem::take(all).merge(collation, self.is_stored)?;
             }
         }
+        let width = columns.len();
         // DataFusion evaluates its own node while it plans, before a subquery has run or an outer row is there.
         let is_constant =
             !columns.iter().flatten().any(|value| has_subquery(value) || value.contains_outer());
@@ -56,7 +58,7 @@ impl Analyzer<'_> {
             }
             fields.push(field);
         }
-        let plan = if is_constant {
+        let plan = if is_constant && width > 0 {
             let schema = DFSchema::from_unqualified_fields(fields.into(), Default::default())
                 .map_err(from_datafusion)?;
             LogicalPlan::Values(Values { schema: Arc::new(schema), values: rows })
@@ -67,5 +69,23 @@ impl Analyzer<'_> {
         };
         let collations = collations.iter().map(Derivation::seen_from_outside).collect();
         Ok(AnalyzedQuery { plan, names, untyped, collations })
+    }
+
+    /// The values of one row, in which `relation.*` stands for the relation's columns. A definition is stored with these columns spelled
+    /// out. One that still has the star is from an earlier release, for which it meant the whole row.
+    fn values_row(&mut self, items: &[ast::Expr]) -> Result<Vec<(Expr, Derivation)>> {
+        let mut values = Vec::with_capacity(items.len());
+        for item in items {
+            match item {
+                ast::Expr::QualifiedWildcard(relation, _) if !self.is_stored => {
+                    for (_, value) in self.fields_named(relation)? {
+                        let collation = self.collation_of(&value);
+                        values.push((value, collation));
+                    }
+                }
+                value => values.push(self.collated_expression(value, Clause::Values)?),
+            }
+        }
+        Ok(values)
     }
 }

@@ -37,7 +37,9 @@ impl Analyzer<'_> {
                 Err(Error::new(SqlState::AMBIGUOUS_COLUMN, message)
                     .with_detail("It could refer to either a PL/pgSQL variable or a table column."))
             }
-            Err(error) if error.state() != SqlState::AMBIGUOUS_COLUMN => self.variable(&path)?.ok_or(error),
+            Err(error) if error.state() != SqlState::AMBIGUOUS_COLUMN => {
+                self.variable(&path)?.ok_or(error).inspect(|_| self.note_parameter(written))
+            }
             column => column,
         }
     }

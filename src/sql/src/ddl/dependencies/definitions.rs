@@ -146,6 +146,9 @@ impl Follower<'_, '_> {
             (Some(column), Dependent::Trigger(..)) => {
                 return Err(self.retyped(column, dependent, "in a trigger definition"));
             }
+            (Some(column), Dependent::Routine(_)) if matches!(site, Site::Body(_)) => {
+                return Err(self.retyped(column, dependent, "by a function or procedure"));
+            }
             // ALTER TABLE has checked the table's own expressions with the new type.
             (
                 Some(Object::Column(of, _)),

@@ -1,0 +1,37 @@
+-- A body after RETURN or BEGIN ATOMIC keeps its meaning when the objects that it names change.
+CREATE SCHEMA other;
+CREATE TYPE mood AS ENUM ('sad', 'glad');
+CREATE TABLE t (id int PRIMARY KEY, n int, m mood);
+CREATE TABLE log (id int, n int);
+CREATE FUNCTION twice(x numeric) RETURNS numeric RETURN x * 2;
+CREATE FUNCTION total(least_id int) RETURNS numeric RETURN (SELECT twice(sum(n)) FROM t WHERE id >= total.least_id);
+CREATE FUNCTION put(key int, amount int) RETURNS TABLE (id int, n int) BEGIN ATOMIC
+    INSERT INTO t (id, n, m) VALUES (key, amount, 'sad') ON CONFLICT (id) DO UPDATE SET n = t.n + excluded.n;
+    UPDATE t AS x SET (n, m) = (x.n + 1, 'glad') WHERE id = key AND n > 10;
+    DELETE FROM log USING t WHERE log.id = t.id AND t.id = $1;
+    INSERT INTO log SELECT id, n FROM t WHERE id = key RETURNING *;
+END;
+SELECT * FROM put(1, 5);
+ALTER TABLE t RENAME TO u;
+ALTER TABLE u RENAME n TO quantity;
+ALTER TABLE u RENAME id TO code;
+ALTER TABLE u SET SCHEMA other;
+ALTER TABLE log RENAME n TO logged;
+ALTER TABLE log ADD extra int DEFAULT 9;
+ALTER TYPE mood RENAME VALUE 'glad' TO 'happy';
+ALTER FUNCTION twice RENAME TO doubled;
+ALTER FUNCTION total RENAME TO overall;
+CREATE FUNCTION doubled(x bigint) RETURNS numeric RETURN 0;
+ALTER TABLE other.u ADD key int;
+ALTER SCHEMA other RENAME TO another;
+CREATE TABLE t (id int, n int);
+SELECT * FROM put(1, 7);
+SELECT * FROM put(2, 1);
+SELECT code, quantity, m FROM another.u ORDER BY 1;
+SELECT * FROM log ORDER BY 1;
+SELECT overall(1), overall(2);
+ALTER TABLE log DROP extra;
+ALTER TABLE another.u ALTER quantity TYPE bigint;
+ALTER TABLE another.u DROP m;
+ALTER TABLE another.u DROP m CASCADE;
+SELECT proname FROM pg_proc WHERE proname IN ('put', 'overall');
