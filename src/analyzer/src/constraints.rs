@@ -1,7 +1,7 @@
-//! Checks of foreign keys and AFTER triggers that wait for the end of their statement or transaction, and what SET CONSTRAINTS says of
-//! them. Does not know how they are done.
+//! Checks of foreign keys and exclusion constraints, and AFTER triggers, that wait for the end of their statement or transaction, and what
+//! SET CONSTRAINTS says of them. Does not know how they are done.
 
-use arrow::array::ArrayRef;
+use arrow::array::{Array, ArrayRef, RecordBatch};
 use hashbrown::HashMap;
 use imbl::Vector;
 use quiver_base::{Reservation, TableId};
@@ -60,7 +60,7 @@ pub struct Suspended(Vec<Event>, PendingTriggers);
 /// What happened, with the memory that it takes until it has been dealt with.
 #[derive(Clone, Debug)]
 pub struct Event {
-    /// The foreign key.
+    /// The foreign key or the exclusion constraint.
     pub referrer: Referrer,
     /// What happened.
     pub change: Change,
@@ -68,7 +68,7 @@ pub struct Event {
     pub _memory: Arc<Reservation>,
 }
 
-/// What may have left rows without what they refer to. Keys are one array a column of the foreign key, in its order, without NULLs.
+/// What may have violated a constraint. Keys are one array a column of the foreign key, in its order, without NULLs.
 #[derive(Clone, Debug)]
 pub enum Change {
     /// Rows refer to keys that were not there when they were written.
@@ -84,6 +84,20 @@ pub enum Change {
         /// What they are; may be NULL.
         to: Vec<ArrayRef>,
     },
+    /// Rows have been written under a deferrable exclusion constraint. The batch has the columns that the constraint reads.
+    Written(RecordBatch),
+}
+
+impl Change {
+    /// The memory of its values.
+    pub fn bytes(&self) -> usize {
+        let of_keys = |keys: &[ArrayRef]| keys.iter().map(|it| it.get_array_memory_size()).sum::<usize>();
+        match self {
+            Change::Missing(keys) | Change::Gone(keys) | Change::Left(keys) => of_keys(keys),
+            Change::Moved { from, to } => of_keys(from) + of_keys(to),
+            Change::Written(rows) => quiver_base::batch_bytes(rows),
+        }
+    }
 }
 
 /// Which constraints wait for the end of the transaction, as far as SET CONSTRAINTS has said so.
@@ -176,6 +190,8 @@ impl PendingChecks {
         self.deferred_rows.iter().any(|it| it.triggered.table.id == table)
             || self.transaction.iter().any(|event| match event.change {
                 Change::Missing(_) => event.referrer.table == table,
+                // This check goes by values, and stays right if the table is altered.
+                Change::Written(_) => false,
                 Change::Gone(_) | Change::Left(_) | Change::Moved { .. } => {
                     parent(&event.referrer) == Some(table)
                 }

@@ -171,6 +171,28 @@ impl Cut {
         if let Cut::At(element, _) = self { Some(element) } else { None }
     }
 
+    /// Bytes that sort as the cuts do. A stored range begins with those of its lower cut.
+    pub fn key(&self) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        self.put(&mut bytes);
+        bytes
+    }
+
+    fn put(&self, bytes: &mut Vec<u8>) {
+        match self {
+            Cut::BelowAll => bytes.push(BELOW_ALL),
+            Cut::AboveAll => bytes.push(ABOVE_ALL),
+            Cut::At(element, is_after) => {
+                bytes.push(FINITE);
+                match element {
+                    Element::Integer(value) => bytes.extend((value ^ i64::MIN).to_be_bytes()),
+                    Element::Numeric(key, _) => bytes.extend(key),
+                }
+                bytes.push(u8::from(*is_after));
+            }
+        }
+    }
+
     fn take(kind: RangeKind, bytes: &mut &[u8]) -> Option<Cut> {
         let element = match *bytes.split_off_first()? {
             BELOW_ALL => return Some(Cut::BelowAll),
@@ -256,20 +278,7 @@ impl Range {
     pub fn key(&self) -> Vec<u8> {
         let Some(cuts) = &self.0 else { return vec![EMPTY] };
         let mut bytes = Vec::new();
-        for cut in cuts {
-            match cut {
-                Cut::BelowAll => bytes.push(BELOW_ALL),
-                Cut::AboveAll => bytes.push(ABOVE_ALL),
-                Cut::At(element, is_after) => {
-                    bytes.push(FINITE);
-                    match element {
-                        Element::Integer(value) => bytes.extend((value ^ i64::MIN).to_be_bytes()),
-                        Element::Numeric(key, _) => bytes.extend(key),
-                    }
-                    bytes.push(u8::from(*is_after));
-                }
-            }
-        }
+        cuts.iter().for_each(|cut| cut.put(&mut bytes));
         bytes
     }
 

@@ -9,6 +9,7 @@ mod domain;
 mod edit;
 mod external;
 mod foreign_key;
+mod index_keys;
 mod lookup;
 mod object;
 mod partitions;
@@ -41,6 +42,7 @@ pub use edit::CatalogEdit;
 pub use external::{External, ExternalKind, Model, SubscribedTable, Subscription};
 pub use foreign_key::{ForeignKey, ReferentialAction, Referrer};
 use imbl::OrdMap;
+pub use index_keys::ExclusionOperator;
 pub use lookup::{Keys, ShardOwners};
 pub use object::{Basis, CatalogObject};
 pub use partitions::{
@@ -332,6 +334,11 @@ pub enum ConstraintKind {
     },
     /// FOREIGN KEY.
     ForeignKey(ForeignKey),
+    /// EXCLUDE, enforced by an index of the same name.
+    Exclusion {
+        /// That index, whose keys have the operators.
+        index: IndexId,
+    },
 }
 
 /// An index.
@@ -394,6 +401,9 @@ pub struct KeyColumn {
     pub expression: Option<IndexText>,
     /// The operator class, where it is not the default one.
     pub class: Option<String>,
+    /// The operator after WITH, in the index of an exclusion constraint.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub exclusion: Option<ExclusionOperator>,
 }
 
 /// An expression over a row that the catalog keeps for an index.
@@ -429,7 +439,14 @@ impl KeyColumn {
 
     /// A column in ascending order, NULLs last, in the default operator class.
     pub fn ascending(column: ColumnId) -> KeyColumn {
-        KeyColumn { column, descending: false, nulls_first: false, expression: None, class: None }
+        KeyColumn {
+            column,
+            descending: false,
+            nulls_first: false,
+            expression: None,
+            class: None,
+            exclusion: None,
+        }
     }
 }
 
@@ -482,10 +499,12 @@ pub enum IndexMethod {
     Gin,
     /// The terms of texts, for ranking by BM25.
     Bm25(#[serde(with = "arc")] Arc<TextIndex>),
-    /// An index of lexemes or trigrams. Kept as a gin index is.
+    /// An index of lexemes or trigrams, kept as a gin index is, or of ranges and scalars, kept as a B-tree is.
     Gist,
     /// An index for ranges of values. Kept as a B-tree is, without an order.
     Brin,
+    /// An index of ranges, networks or texts. Kept as a gist index is.
+    SpGist,
 }
 
 /// A sequence. Its position advances through the log in steps of a cached range.

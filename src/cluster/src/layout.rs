@@ -159,8 +159,13 @@ impl Layouts {
                 };
                 lookups.push(LookupDef { id: index.id, column, kind });
             }
-            let is_inverted = matches!(index.method, IndexMethod::Gin | IndexMethod::Gist);
-            for (at, key) in index.columns.iter().enumerate().filter(|_| is_inverted) {
+            let has_file_for_each_key =
+                matches!(index.method, IndexMethod::Gin | IndexMethod::Gist | IndexMethod::SpGist);
+            for (at, key) in index.columns.iter().enumerate().filter(|_| has_file_for_each_key) {
+                // No search looks up the items of such an array.
+                if let SqlType::MultiArray(_) = key_type(table, key) {
+                    continue;
+                }
                 let column = if key.expression.is_some() { column(KeyPart::One(at)) } else { key.column };
                 let def = LookupDef { id: index.id, column, kind: inverted_kind(table, key) };
                 if !lookups.contains(&def) {
@@ -185,7 +190,7 @@ impl Layouts {
             expires: table.expiration().is_some(),
         };
         // After all others: manifests name computed columns by ids that depend on those before them.
-        for index in table.indexes.iter().filter(|index| index.method == IndexMethod::BTree) {
+        for index in table.indexes.iter().filter(|index| !table.sort_keys(index).is_empty()) {
             is_whole &= self.compiler.get().is_some()
                 || index.is_plain() && !index.columns.iter().any(|key| is_computed(table, key));
             let order = self.order(table, index, &mut layout);
@@ -219,19 +224,21 @@ impl Layouts {
         is_whole
     }
 
-    /// The order that a btree index has its rows in; `None` if there is none, or an expression cannot be compiled. Adds the columns that it computes.
+    /// The order that an index has its rows in; `None` if there is none, or an expression cannot be compiled. Adds the columns that it computes.
     fn order(&self, table: &Table, index: &Index, layout: &mut TableLayout) -> Option<OrderDef> {
         let mut computed = |part| {
             let (column, is_read) = self.computed(table, index, part, &layout.computed);
             let id = column.def.id;
             is_read.then(|| layout.computed.push(column)).map(|()| id)
         };
-        let has_order = |key: &&KeyColumn| OrderDef::takes(&key_type(table, key).arrow_type());
+        let has_order = |at: &usize| OrderDef::takes(&key_type(table, &index.columns[*at]).arrow_type());
+        let is_gist = matches!(index.method, IndexMethod::Gist | IndexMethod::SpGist);
         let mut keys = Vec::new();
-        for (at, key) in index.columns.iter().take_while(has_order).enumerate() {
+        for at in table.sort_keys(index).into_iter().take_while(has_order) {
+            let key = &index.columns[at];
             let column = match (is_computed(table, key), at) {
                 (false, _) => key.column,
-                (true, 0) => layout.lookups.iter().find(|lookup| lookup.id == index.id)?.column,
+                (true, 0) if !is_gist => layout.lookups.iter().find(|lookup| lookup.id == index.id)?.column,
                 (true, _) => computed(KeyPart::One(at))?,
             };
             keys.push(OrderKey { column, descending: key.descending, nulls_first: key.nulls_first });
@@ -334,22 +341,12 @@ fn lookup_kind(table: &Table, index: &Index, first: &KeyColumn) -> Option<Lookup
 
 /// Whether the index holds the bytes by which documents are compared. The class stays if the column gets another type.
 fn is_document(table: &Table, key: &KeyColumn) -> bool {
-    key.has_document_class() && value_type(table, key) == SqlType::Jsonb
+    key.has_document_class() && table.type_of_key(key) == SqlType::Jsonb
 }
 
 /// The type of a key as the index holds it.
 fn key_type(table: &Table, key: &KeyColumn) -> SqlType {
-    if is_document(table, key) { SqlType::Bytea } else { value_type(table, key) }
-}
-
-fn value_type(table: &Table, key: &KeyColumn) -> SqlType {
-    match &key.expression {
-        Some(text) => text.ty.clone(),
-        None => {
-            let column = table.columns.iter().find(|column| column.id == key.column);
-            column.map_or(SqlType::Text, |column| column.ty.clone())
-        }
-    }
+    if is_document(table, key) { SqlType::Bytea } else { table.type_of_key(key) }
 }
 
 /// What a key of a gin or gist index has an entry for.
@@ -358,7 +355,7 @@ fn inverted_kind(table: &Table, key: &KeyColumn) -> LookupKind {
         (Some("gin_trgm_ops" | "gist_trgm_ops"), _) => LookupKind::Trigrams,
         (_, SqlType::Tsvector) => LookupKind::Lexemes,
         (_, SqlType::Array(_) | SqlType::Jsonb) => LookupKind::Items,
-        // The operator classes of btree_gin.
+        // Ranges, and the operator classes of btree_gin and btree_gist.
         _ => LookupKind::Values,
     }
 }

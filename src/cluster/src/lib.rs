@@ -14,6 +14,7 @@
 //! 5. `upkeep` flushes, merges and indexes in the background, through `Publish` entries. `recovery` ends what a crash left open.
 
 mod backup;
+mod bypass;
 mod changes;
 mod cluster;
 mod command;
@@ -60,6 +61,7 @@ mod workers;
 pub use backup::{
     ArchiveStatus, BackupInfo, BackupProgress, OpenedBackup, TakenBackup, Wanted, list_backups, show_moment,
 };
+pub use bypass::{GatewayLink, PLACEHOLDER_DIM_MIN, Parcel, ParcelKeeper, WithheldVectors, placeholder, ticket_of};
 pub use cluster::bucket::Durability;
 pub use cluster::upkeep::RunningJob;
 pub use cluster::{Cluster, ClusterConfig, ROW_BYTES_MAX};
@@ -75,6 +77,7 @@ pub use quiver_storage::SegmentSummary;
 pub use row_refs::RowRefSet;
 pub use stateless::StatelessNode;
 pub use stats::{GroupStats, TableStats};
+pub use txn::exclusions::{ExclusionConflict, can_exclude_by};
 pub use txn::new_indexes::NewIndex;
 pub use txn::read::ReadView;
 pub use txn::references::KeyCheck;
@@ -85,7 +88,4 @@ pub use txn::snapshots::ExportedSnapshot;
 pub use txn::temporary::TemporarySpace;
 pub use txn::{ConflictMode, InsertOutcome, Prior, RowRef, Savepoint, Txn, TxnOptions, Undoable};
 pub use usage::{RelationUsage, Usage};
-pub use workers::{
-    FragmentInput, FragmentRunner, NodeShare, QueryNodes, ScanAnswer, SpreadHits, SpreadMode, SpreadScan,
-    SpreadSearch, SpreadStats, WorkerRole,
-};
+pub use workers::*;

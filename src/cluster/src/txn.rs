@@ -1,11 +1,13 @@
 //! A transaction of one session: buffered writes, own DDL, locks, savepoints, commit.
 
 pub(crate) mod buffer;
+mod bypass;
 mod clones;
 mod commit;
 mod deferred_keys;
 mod edit_locks;
 mod edits;
+pub(crate) mod exclusions;
 mod expiry;
 mod fetch;
 mod import;
@@ -130,6 +132,10 @@ pub struct Txn {
     own_keys: OwnKeys,
     import: import::Import,
     early_segments: Vec<import::EarlySegment>,
+    /// The vectors that the gateway of the current statement has withheld.
+    parcel: Option<Arc<crate::bypass::Parcel>>,
+    /// Whether the buffer has placeholders for some of them.
+    has_placeholders: bool,
     /// The transaction's id in the log, once it has staged rows there.
     staged: Option<TxnId>,
     edits: Vec<CatalogEdit>,
@@ -222,6 +228,8 @@ impl Txn {
             own_keys: OwnKeys::default(),
             import: import::Import::Off,
             early_segments: Vec::new(),
+            parcel: None,
+            has_placeholders: false,
             staged: None,
             edits: Vec::new(),
             edits_before: 0,

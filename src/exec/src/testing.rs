@@ -268,6 +268,7 @@ fn layout_of(table: &Table) -> TableLayout {
             | IndexMethod::Hash
             | IndexMethod::Brin
             | IndexMethod::Gin
+            | IndexMethod::SpGist
             | IndexMethod::Gist => {
                 layout.keys.push(KeyDef { id: index.id, columns });
             }

@@ -22,9 +22,9 @@ pub use routines::{
     TriggerStatement, TypeReference,
 };
 pub use table::{
-    CloneTable, ColumnConstraint, ColumnDefinition, ConstraintDefinition, CreateTable, ForeignKeyDefinition,
-    KeyDefinition, Like, LikeOptions, PartitionBound, PartitionBy, PartitionKey, PartitionOf,
-    PartitionStrategy, RangeBound, TableConstraint, TableElement, TableKind, TableQuery,
+    CloneTable, ColumnConstraint, ColumnDefinition, ConstraintDefinition, CreateTable, ExclusionDefinition,
+    ForeignKeyDefinition, KeyDefinition, Like, LikeOptions, PartitionBound, PartitionBy, PartitionKey,
+    PartitionOf, PartitionStrategy, RangeBound, TableConstraint, TableElement, TableKind, TableQuery,
 };
 pub use text_search::{DefinitionOption, MappingChange, OptionValue, TextSearchChange};
 

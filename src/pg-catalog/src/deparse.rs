@@ -30,6 +30,7 @@ pub(super) fn access_method(index: &Index) -> &'static str {
         IndexMethod::Bm25(_) => "bm25",
         IndexMethod::Gin => "gin",
         IndexMethod::Gist => "gist",
+        IndexMethod::SpGist => "spgist",
         IndexMethod::Vector { kind: VectorIndexKind::Hnsw(_), .. } => "hnsw",
         IndexMethod::Vector { kind: VectorIndexKind::IvfFlat(_), .. } => "ivfflat",
     }
@@ -49,6 +50,36 @@ pub(super) fn index_definition(
         true => quote_ident(&table.name),
         false => format!("{}.{}", quote_ident(&context.schema_name(table.schema)), quote_ident(&table.name)),
     };
+    let predicate = predicate_text(context, table, index, pretty).map(|text| format!(" WHERE {text}"));
+    let only = if table.is_partitioned() { "ONLY " } else { "" };
+    let nulls = if index.nulls_equal { " NULLS NOT DISTINCT" } else { "" };
+    format!(
+        "CREATE {unique}INDEX {} ON {only}{table_name} USING {} ({}){}{nulls}{}{}",
+        quote_ident(&index.name),
+        access_method(index),
+        columns.join(", "),
+        include_clause(table, index),
+        with_clause(context, index),
+        predicate.unwrap_or_default()
+    )
+}
+
+fn exclusion_definition(context: &CatalogContext, table: &Table, index: &Index, pretty: bool) -> String {
+    let element = |key: &KeyColumn| {
+        Some(format!("{} WITH {}", key_column(context, table, index, key, pretty), key.exclusion?.symbol()))
+    };
+    let predicate = predicate_text(context, table, index, pretty).map(|text| format!(" WHERE ({text})"));
+    format!(
+        "EXCLUDE USING {} ({}){}{}{}",
+        access_method(index),
+        index.columns.iter().filter_map(element).collect::<Vec<_>>().join(", "),
+        include_clause(table, index),
+        with_clause(context, index),
+        predicate.unwrap_or_default()
+    )
+}
+
+fn with_clause(context: &CatalogContext, index: &Index) -> String {
     // A value that reads as a name stays as it is, as in PostgreSQL.
     let option = |(name, value): &(String, String)| match quote_ident(value) == *value {
         true => format!("{name}={value}"),
@@ -57,31 +88,23 @@ pub(super) fn index_definition(
     let (commented, options): (Vec<_>, Vec<_>) =
         index.options.iter().partition(|(name, _)| super::table_options::is_commented(context, name));
     let options: Vec<String> = options.into_iter().map(option).collect();
-    let options = match options.is_empty() {
+    match options.is_empty() {
         true => for_quiver_only("WITH (", commented.into_iter(), ")"),
         false => {
             format!(" WITH ({}{})", options.join(", "), for_quiver_only(", ", commented.into_iter(), ""))
         }
-    };
-    let predicate = match &index.predicate {
-        Some(predicate) => {
-            let usual = |sql: &str| expression_text(table, sql, pretty);
-            format!(" WHERE {}", qualified::text_or(context, Some(table), &predicate.sql, usual))
-        }
-        None => String::new(),
-    };
-    let included: Vec<String> =
+    }
+}
+
+fn predicate_text(context: &CatalogContext, table: &Table, index: &Index, pretty: bool) -> Option<String> {
+    let usual = |sql: &str| expression_text(table, sql, pretty);
+    Some(qualified::text_or(context, Some(table), &index.predicate.as_ref()?.sql, usual))
+}
+
+fn include_clause(table: &Table, index: &Index) -> String {
+    let names: Vec<String> =
         index.include.iter().map(|column| quote_ident(column_name(table, *column))).collect();
-    let included =
-        if included.is_empty() { String::new() } else { format!(" INCLUDE ({})", included.join(", ")) };
-    let only = if table.is_partitioned() { "ONLY " } else { "" };
-    let nulls = if index.nulls_equal { " NULLS NOT DISTINCT" } else { "" };
-    format!(
-        "CREATE {unique}INDEX {} ON {only}{table_name} USING {} ({}){included}{nulls}{options}{predicate}",
-        quote_ident(&index.name),
-        access_method(index),
-        columns.join(", ")
-    )
+    if names.is_empty() { String::new() } else { format!(" INCLUDE ({})", names.join(", ")) }
 }
 
 fn key_column(
@@ -114,7 +137,7 @@ fn key_column(
 }
 
 /// A column's name, or an expression: in parentheses, unless it is a call.
-pub(super) fn key_name(table: &Table, key: &KeyColumn, pretty: bool) -> String {
+pub fn key_name(table: &Table, key: &KeyColumn, pretty: bool) -> String {
     let Some(expression) = &key.expression else { return quote_ident(column_name(table, key.column)) };
     let text = expression_text(table, &expression.sql, pretty);
     let is_call = parse_expression(&expression.sql)
@@ -197,18 +220,13 @@ pub(super) fn constraint_definition(
         let names = index.map(|it| it.columns.iter().map(|key| quote_ident(column_name(table, key.column))));
         names.map_or_else(String::new, |names| names.collect::<Vec<_>>().join(", "))
     };
-    let included = |index| {
-        let columns = table.indexes.iter().filter(|it| it.id == index).flat_map(|it| &it.include);
-        let names: Vec<String> = columns.map(|column| quote_ident(column_name(table, *column))).collect();
-        let included =
-            if names.is_empty() { String::new() } else { format!(" INCLUDE ({})", names.join(", ")) };
-        included
-            + match key_deferral(table, constraint) {
-                Deferral::Never => "",
-                Deferral::OnRequest => " DEFERRABLE",
-                Deferral::Initially => " DEFERRABLE INITIALLY DEFERRED",
-            }
+    let deferral = match key_deferral(table, constraint) {
+        Deferral::Never => "",
+        Deferral::OnRequest => " DEFERRABLE",
+        Deferral::Initially => " DEFERRABLE INITIALLY DEFERRED",
     };
+    let own = |index| table.indexes.iter().find(|it| it.id == index);
+    let included = |index| own(index).map(|it| include_clause(table, it)).unwrap_or_default() + deferral;
     match &constraint.kind {
         ConstraintKind::PrimaryKey { index } => format!("PRIMARY KEY ({}){}", keys(*index), included(*index)),
         ConstraintKind::Unique { index } => {
@@ -225,14 +243,16 @@ pub(super) fn constraint_definition(
             let usual = |sql: &str| checks::condition(sql, table, pretty);
             format!("CHECK ({}){left}", qualified::text_or(context, Some(table), sql, usual))
         }
+        ConstraintKind::Exclusion { index } => {
+            own(*index).map(|it| exclusion_definition(context, table, it, pretty)).unwrap_or_default()
+                + deferral
+        }
         ConstraintKind::ForeignKey(key) => foreign_key_definition(context, table, key),
     }
 }
 
-/// When a constraint is checked, if it is a primary or unique key.
+/// When a constraint is checked, if it has an index.
 pub(super) fn key_deferral(table: &Table, constraint: &Constraint) -> Deferral {
-    let (ConstraintKind::PrimaryKey { index } | ConstraintKind::Unique { index }) = constraint.kind else {
-        return Deferral::Never;
-    };
-    table.indexes.iter().find(|it| it.id == index).map_or(Deferral::Never, |it| it.deferral)
+    let index = constraint.kind.own_index();
+    table.indexes.iter().find(|it| Some(it.id) == index).map_or(Deferral::Never, |it| it.deferral)
 }

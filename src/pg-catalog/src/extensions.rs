@@ -1,5 +1,6 @@
 //! The extensions that are built in, and the system relations that list them. `vector` and `plpgsql` come from the fixed rows.
 
+pub(crate) mod btree_gist;
 pub(crate) mod citext;
 pub(crate) mod members;
 pub(crate) mod operator_classes;
@@ -33,7 +34,7 @@ pub struct Extension {
 const STAT_STATEMENTS_VIEWS: [&str; 2] = ["pg_stat_statements", "pg_stat_statements_info"];
 
 /// The extensions that a new database does not have yet.
-pub static EXTENSIONS: [Extension; 10] = [
+pub static EXTENSIONS: [Extension; 12] = [
     Extension {
         name: "pg_stat_statements",
         version: "1.10",
@@ -103,6 +104,20 @@ pub static EXTENSIONS: [Extension; 10] = [
         is_trusted: true,
         oid: FIRST_DUMPED + 8,
         comment: "determine similarities and distance between strings",
+    },
+    Extension {
+        name: btree_gist::NAME,
+        version: "1.7",
+        is_trusted: true,
+        oid: FIRST_DUMPED + 9,
+        comment: "support for indexing common datatypes in GiST",
+    },
+    Extension {
+        name: "hstore",
+        version: "1.8",
+        is_trusted: true,
+        oid: FIRST_DUMPED + 10,
+        comment: "data type for storing sets of (key, value) pairs",
     },
 ];
 

@@ -106,7 +106,11 @@ fn push_column(
     };
     let is_time = matches!(
         column.ty,
-        SqlType::Time(_) | SqlType::Timestamp(_) | SqlType::Timestamptz(_) | SqlType::Interval(_)
+        SqlType::Time(_)
+            | SqlType::Timetz(_)
+            | SqlType::Timestamp(_)
+            | SqlType::Timestamptz(_)
+            | SqlType::Interval(_)
     );
     let datetime = match column.ty {
         SqlType::Date => Cell::Int(0),
@@ -194,7 +198,7 @@ fn type_names(context: &CatalogContext, ty: &SqlType) -> (String, String, String
         .get(&oids::type_oid(ty))
         .map_or_else(String::new, |it| it.name.clone());
     match ty {
-        SqlType::Array(item) => {
+        SqlType::Array(item) | SqlType::MultiArray(item) => {
             let (_, schema, _) = type_names(context, item);
             ("ARRAY".to_owned(), schema, udt)
         }
@@ -233,6 +237,7 @@ pub(super) fn table_constraints(context: &CatalogContext, rows: &mut Rows<'_>) {
                 ConstraintKind::Unique { .. } => "UNIQUE",
                 ConstraintKind::Check { .. } => "CHECK",
                 ConstraintKind::ForeignKey(_) => "FOREIGN KEY",
+                ConstraintKind::Exclusion { .. } => continue,
             };
             let (deferrable, deferred) = match &constraint.kind {
                 ConstraintKind::ForeignKey(key) => (key.deferrable, key.deferred),

@@ -102,10 +102,9 @@ impl IndexCompiler for Compiler {
         let (values, types): (Vec<Expr>, Vec<SqlType>) =
             values.collect::<Result<Vec<_>>>()?.into_iter().unzip();
         let is_by_value = matches!(index.method, IndexMethod::BTree | IndexMethod::Hash | IndexMethod::Brin);
-        let values = values
-            .into_iter()
-            .zip(&types)
-            .map(|(value, ty)| if is_by_value { canonical_form(value, ty) } else { value });
+        let values = values.into_iter().zip(&types).map(|(value, ty)| {
+            if is_by_value || matches!(ty, SqlType::Range(_)) { canonical_form(value, ty) } else { value }
+        });
         let named = values.enumerate().map(|(at, value)| value.alias(format!("key{at}")));
         let plan = plan.project(named).and_then(LogicalPlanBuilder::build).map_err(from_datafusion)?;
         let ty = match (part, types.as_slice()) {

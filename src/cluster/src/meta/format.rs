@@ -36,7 +36,7 @@ pub(crate) enum Version {
     /// Functions, procedures and triggers. The retained past.
     Eighth,
     /// BM25 indexes of technical text. A suspended time to live. BRIN indexes, btree indexes over `jsonb`, and `fuzzystrmatch`. Models and
-    /// subscriptions.
+    /// subscriptions. Exclusion constraints, `btree_gist`, and gist and spgist indexes over ranges and scalars.
     Ninth,
 }
 
@@ -73,7 +73,7 @@ fn of_extension(name: &str) -> Version {
     Version::Seventh
         .when(!matches!(name, "vector" | "plpgsql" | "pg_stat_statements"))
         .max(Version::Eighth.when(name == "citext"))
-        .max(Version::Ninth.when(name == "fuzzystrmatch"))
+        .max(Version::Ninth.when(matches!(name, "fuzzystrmatch" | "btree_gist" | "hstore")))
 }
 
 impl Stored for State {
@@ -284,12 +284,15 @@ impl Stored for Table {
         let is_new = |name: &str| {
             [quiver_catalog::PARTITION_KEY_OPTION, quiver_catalog::EXPIRATION_OPTION].contains(&name)
         };
+        let is_sorted_gist =
+            |index: &Index| index.method == IndexMethod::Gist && !self.sort_keys(index).is_empty();
         Version::Sixth
             .when(options.iter().any(|(name, _)| is_new(name)))
             .max(Version::Ninth.when(self.option(quiver_catalog::SUSPENDED_OPTION).is_some()))
             .max(newest(columns))
             .max(newest(constraints))
             .max(newest(indexes))
+            .max(Version::Ninth.when(indexes.iter().any(is_sorted_gist)))
             .max(newest(referrers))
             .max(row_security.format())
             .max(Version::Eighth.when(self.is_materialized()))
@@ -341,6 +344,7 @@ impl Stored for Constraint {
             ConstraintKind::PrimaryKey { index: _ } | ConstraintKind::Unique { index: _ } => Version::First,
             ConstraintKind::Check { sql: _, columns: _, not_valid } => Version::Second.when(*not_valid),
             ConstraintKind::ForeignKey(key) => key.format(),
+            ConstraintKind::Exclusion { index: _ } => Version::Ninth,
         }
     }
 }
@@ -416,7 +420,7 @@ impl Stored for IndexMethod {
     fn format(&self) -> Version {
         match self {
             IndexMethod::BTree | IndexMethod::Hash | IndexMethod::Gin => Version::First,
-            IndexMethod::Brin => Version::Ninth,
+            IndexMethod::Brin | IndexMethod::SpGist => Version::Ninth,
             IndexMethod::Bm25(index) if index.configuration.parser() != quiver_text::PARSER_OID => {
                 Version::Ninth
             }
@@ -445,9 +449,9 @@ impl Stored for VectorIndexKind {
 
 impl Stored for KeyColumn {
     fn format(&self) -> Version {
-        let KeyColumn { column: _, descending: _, nulls_first: _, expression, class } = self;
+        let KeyColumn { column: _, descending: _, nulls_first: _, expression, class, exclusion } = self;
         let is_maxsim = class.as_ref().is_some_and(|class| class.ends_with("_maxsim_ops"));
-        newest(expression).max(Version::Seventh.when(is_maxsim))
+        newest(expression).max(Version::Seventh.when(is_maxsim)).max(Version::Ninth.when(exclusion.is_some()))
     }
 }
 

@@ -155,10 +155,14 @@ pub(crate) fn bounds<T>(op: Operator, value: T) -> Option<(Bound<T>, Bound<T>)> 
     }
 }
 
-/// `c < 1`, `1 <= c`, `c IS NOT NULL`, `c LIKE 'a%'`; and `c = 'a'` of a `char(n)`, which is stored with blanks that the comparison leaves out.
+/// `c < 1`, `1 <= c`, `c IS NOT NULL`, `c LIKE 'a%'`, `c && '[1,5)'`; and `c = 'a'` of a `char(n)`, which is stored with blanks that the
+/// comparison leaves out.
 fn range(expr: &Arc<dyn PhysicalExpr>, schema: &Schema) -> Option<(usize, Range)> {
     if let Some(like) = expr.downcast_ref::<LikeExpr>() {
         return prefix(like);
+    }
+    if let Some((column, [low, high])) = super::range_conditions::bounds(expr) {
+        return Some((column, Range { low, high, is_exact: false }));
     }
     if let Some(known) = expr.downcast_ref::<IsNotNullExpr>() {
         let column = known.arg().downcast_ref::<Column>()?.index();

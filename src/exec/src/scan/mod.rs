@@ -12,6 +12,7 @@ pub(crate) mod key_lookup;
 mod ordered;
 pub(crate) mod parameterized;
 pub(crate) mod partitions;
+mod range_conditions;
 mod ranked;
 mod read;
 pub(crate) mod recorded_reads;

@@ -2,7 +2,7 @@
 
 use super::SequenceOption;
 use crate::{ColumnSetting, Parameter};
-use datafusion::sql::sqlparser::ast::{DataType, Expr, Ident, ObjectName, Query};
+use datafusion::sql::sqlparser::ast::{DataType, Expr, Ident, IndexColumn, ObjectName, Query};
 use quiver_catalog::{Deferral, ReferentialAction};
 
 /// CREATE TABLE or CREATE MATERIALIZED VIEW.
@@ -123,6 +123,25 @@ pub enum ConstraintDefinition {
     },
     /// FOREIGN KEY.
     ForeignKey(ForeignKeyDefinition),
+    /// EXCLUDE.
+    Exclusion(Box<ExclusionDefinition>),
+}
+
+/// EXCLUDE.
+#[derive(Clone, Debug)]
+pub struct ExclusionDefinition {
+    /// The access method after USING, or `btree`.
+    pub method: String,
+    /// The keys, each with the operator after WITH.
+    pub elements: Vec<(IndexColumn, String)>,
+    /// INCLUDE.
+    pub include: Vec<Ident>,
+    /// `WITH (…)` of the constraint's index.
+    pub parameters: Vec<Parameter>,
+    /// WHERE.
+    pub predicate: Option<Expr>,
+    /// DEFERRABLE and INITIALLY DEFERRED.
+    pub deferral: Deferral,
 }
 
 /// PRIMARY KEY or UNIQUE.

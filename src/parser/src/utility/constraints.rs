@@ -1,8 +1,9 @@
 //! Parses the constraints of columns and tables.
 
-use crate::cursor::Cursor;
+use crate::cursor::{Cursor, Kind, is_operator};
 use crate::ddl::{
-    ColumnConstraint, ConstraintDefinition, ForeignKeyDefinition, KeyDefinition, TableConstraint,
+    ColumnConstraint, ConstraintDefinition, ExclusionDefinition, ForeignKeyDefinition, KeyDefinition,
+    TableConstraint,
 };
 use datafusion::sql::sqlparser::ast::Ident;
 use quiver_base::{Error, Result, SqlState};
@@ -51,7 +52,7 @@ impl Cursor<'_> {
                     self.expect("references")?;
                     self.references(columns)?
                 }
-                "exclude" => return Err(Error::unsupported("an EXCLUDE constraint")),
+                "exclude" => ConstraintDefinition::Exclusion(Box::new(self.exclusion_definition()?)),
                 "not null" => return Err(Error::unsupported("NOT NULL as a table constraint")),
                 kind => self.key_definition(kind == "primary", None)?,
             };
@@ -150,6 +151,48 @@ impl Cursor<'_> {
         Ok(ConstraintDefinition::Key(key))
     }
 
+    /// The clause after EXCLUDE.
+    fn exclusion_definition(&mut self) -> Result<ExclusionDefinition> {
+        let method = self.clause("using", Self::name)?.unwrap_or_else(|| "btree".to_owned());
+        let elements = self.parenthesized(|cursor| {
+            let key = cursor.index_column()?;
+            cursor.expect("with")?;
+            Ok((key, cursor.exclusion_operator()?))
+        })?;
+        let include = self.clause("include", |cursor| cursor.parenthesized(Self::ident))?.unwrap_or_default();
+        let parameters = self.with_parameters()?;
+        self.clause("using index tablespace", Self::tablespace)?;
+        let predicate = self.clause("where", Self::condition)?;
+        Ok(ExclusionDefinition {
+            method,
+            elements,
+            include,
+            parameters,
+            predicate,
+            deferral: Deferral::Never,
+        })
+    }
+
+    /// `&&`, `pg_catalog.&&` or `OPERATOR(pg_catalog.&&)`. The types of the key select the operator, whatever its schema is.
+    fn exclusion_operator(&mut self) -> Result<String> {
+        let is_wrapped = self.take("operator (");
+        if self.is_name(0) && self.is_ahead(1, ".") {
+            self.at += 2;
+        }
+        let mut symbol = String::new();
+        while let Some(part) = self.peek(0).filter(|it| it.kind == Kind::Symbol && is_operator(&it.value)) {
+            symbol.push_str(&part.value);
+            self.at += 1;
+        }
+        if symbol.is_empty() {
+            return Err(self.syntax_error());
+        }
+        if is_wrapped {
+            self.expect(")")?;
+        }
+        Ok(symbol)
+    }
+
     /// `NULLS [NOT] DISTINCT`, if it comes next. Returns true for NOT DISTINCT.
     pub(super) fn nulls_not_distinct(&mut self) -> Result<bool> {
         let clause = self.take_any(&["nulls not", "nulls"]);
@@ -231,6 +274,10 @@ impl Cursor<'_> {
             ConstraintDefinition::ForeignKey(key) => {
                 (key.deferrable, key.deferred) = (deferrable, deferred);
                 None
+            }
+            ConstraintDefinition::Exclusion(exclusion) => {
+                exclusion.deferral = attributes.deferral();
+                not_valid.then_some(("EXCLUDE", "NOT VALID"))
             }
             ConstraintDefinition::Check(_) => deferrable.then_some(("CHECK", "DEFERRABLE")),
             ConstraintDefinition::Key(KeyDefinition { primary, deferral, .. })

@@ -48,7 +48,7 @@ impl Cursor<'_> {
         }))
     }
 
-    fn index_column(&mut self) -> Result<IndexColumn> {
+    pub(super) fn index_column(&mut self) -> Result<IndexColumn> {
         let (mut expr, collation) = self.key()?;
         if let Some(collation) = collation {
             expr = Expr::Collate { expr: Box::new(expr), collation };

@@ -139,6 +139,7 @@ fn domain_check(constraint: TableConstraint) -> Result<(Option<Ident>, Expr)> {
     let kind = match constraint.definition {
         ConstraintDefinition::Check(condition) => return Ok((constraint.name, *condition)),
         ConstraintDefinition::ForeignKey(_) => "foreign key",
+        ConstraintDefinition::Exclusion(_) => "exclusion",
         ConstraintDefinition::Key(key) if key.primary => "primary key",
         ConstraintDefinition::Key(_) | ConstraintDefinition::KeyOfIndex { .. } => "unique",
     };

@@ -1,6 +1,6 @@
-//! pg_constraint: the keys, foreign keys and checks of tables.
+//! pg_constraint: the keys, exclusion constraints, foreign keys and checks of tables.
 
-use super::relations::numbers;
+use super::relations::{class_type_oid, numbers};
 use crate::context::CatalogContext;
 use crate::context::fixed_rows::rows_with;
 use crate::context::rows::Rows;
@@ -24,6 +24,7 @@ fn push_constraint(context: &CatalogContext, rows: &mut Rows<'_>, table: &Table,
     let (kind, index, keys) = match &constraint.kind {
         ConstraintKind::PrimaryKey { index } => ("p", index.0, index_keys(table, index.0)),
         ConstraintKind::Unique { index } => ("u", index.0, index_keys(table, index.0)),
+        ConstraintKind::Exclusion { index } => ("x", index.0, index_keys(table, index.0)),
         ConstraintKind::Check { columns, .. } => ("c", 0, numbers(columns)),
         ConstraintKind::ForeignKey(key) => ("f", key.index.0, numbers(&key.columns)),
     };
@@ -53,8 +54,19 @@ fn push_constraint(context: &CatalogContext, rows: &mut Rows<'_>, table: &Table,
         ("coninhcount", i32::from(parent.is_some()).into()),
         ("connoinherit", (kind != "c" && parent.is_none()).into()),
         ("conkey", keys.into()),
+        rows.if_wanted("conexclop", || exclusion_operators(table, index)),
         rows.if_wanted("conbin", expression),
     ]);
+}
+
+/// The oids of the operators of an index, if it is that of an exclusion constraint.
+fn exclusion_operators(table: &Table, index: u32) -> Option<Vec<i64>> {
+    let keys = table.exclusions().find(|it| it.id.0 == index)?.columns.iter();
+    keys.map(|key| {
+        let ty = class_type_oid(&table.type_of_key(key));
+        Some(operator_oid(key.exclusion?.symbol(), ty, ty).into())
+    })
+    .collect()
 }
 
 fn push_foreign_key(
@@ -71,7 +83,7 @@ fn push_foreign_key(
     };
     let operators = |sides: [(Option<&Table>, &[ColumnId]); 2]| -> Vec<i64> {
         let [(one, columns), (other, others)] = sides;
-        let operator = |(a, b)| i64::from(equality(type_of(one, a), type_of(other, b)));
+        let operator = |(a, b)| i64::from(operator_oid("=", type_of(one, a), type_of(other, b)));
         columns.iter().zip(others).map(operator).collect()
     };
     let (own, other) = ((Some(table), &*key.columns), (parent.map(AsRef::as_ref), &*key.referenced));
@@ -115,14 +127,14 @@ fn action_letter(action: ReferentialAction) -> &'static str {
     }
 }
 
-/// The oid of `=` for two types.
-fn equality(one: u32, other: u32) -> u32 {
+/// The oid of an operator for two types.
+fn operator_oid(symbol: &str, one: u32, other: u32) -> u32 {
     let Some(table) = fixed().tables.get("pg_operator") else { return 0 };
     let number = |row: &Vec<Option<String>>, column| {
         table.value(row, column).and_then(|text| text.parse::<u32>().ok())
     };
     let is_it = |row: &&Vec<Option<String>>| {
-        table.value(row, "oprname") == Some("=") && number(row, "oprright") == Some(other)
+        table.value(row, "oprname") == Some(symbol) && number(row, "oprright") == Some(other)
     };
     rows_with("pg_operator", "oprleft", &one.to_string())
         .find(is_it)

@@ -1,6 +1,6 @@
 //! pg_depend. pg_dump sorts the objects of a dump by it, and a parallel pg_restore runs at once whatever it does not connect.
 
-use super::relations::{constraint_of, default_oid};
+use super::relations::default_oid;
 use crate::context::CatalogContext;
 use crate::context::oids::{PG_ATTRDEF, PG_CLASS, PG_CONSTRAINT};
 use crate::context::rows::Rows;
@@ -179,7 +179,7 @@ fn of_keys_and_checks(context: &CatalogContext, rows: &mut Rows<'_>, table: &Tab
         let mut dependent = Dependent::new(rows, PG_CLASS, index.id.0);
         let called = index.texts().filter_map(|it| it.routines.as_ref()).flat_map(|it| &it.routines);
         called.for_each(|it| dependent.on(Routine::CLASS, it.oid, NORMAL));
-        if let Some((_, constraint)) = constraint_of(table, index) {
+        if let Some(constraint) = table.constraint_of(index.id).map(|it| it.id) {
             dependent.on(PG_CONSTRAINT, constraint, INTERNAL);
             dependent = Dependent::new(rows, PG_CONSTRAINT, constraint);
         }
@@ -197,7 +197,9 @@ fn of_keys_and_checks(context: &CatalogContext, rows: &mut Rows<'_>, table: &Tab
                 dependent.on_columns(key.table, &key.referenced, NORMAL);
                 dependent.on(PG_CLASS, key.index.0, NORMAL);
             }
-            ConstraintKind::PrimaryKey { .. } | ConstraintKind::Unique { .. } => {}
+            ConstraintKind::PrimaryKey { .. }
+            | ConstraintKind::Unique { .. }
+            | ConstraintKind::Exclusion { .. } => {}
         }
     }
 }

@@ -9,6 +9,7 @@ use crate::context::rows::{Cell, Rows};
 use crate::deparse::index_text::default_text;
 use crate::deparse::index_text::expression_text;
 use crate::deparse::{index_key_text, index_predicate_text};
+use crate::extensions::btree_gist::ScalarClass;
 use crate::privileges::{acl_cell, acl_of};
 use crate::table_options;
 use crate::table_options::ColumnSettings;
@@ -28,6 +29,7 @@ const HEAP: u32 = 2;
 const BTREE: u32 = 403;
 const HASH: u32 = 405;
 const BRIN: u32 = 3580;
+const SPGIST: u32 = 4000;
 const ANYARRAY: u32 = 2277;
 const ANYRANGE: u32 = 3831;
 /// Of any enum.
@@ -277,6 +279,7 @@ fn access_method_oid(index: &Index) -> u32 {
         IndexMethod::Bm25(_) => BM25,
         IndexMethod::Gin => GIN,
         IndexMethod::Gist => GIST,
+        IndexMethod::SpGist => SPGIST,
         IndexMethod::Vector { kind: VectorIndexKind::Hnsw(_), .. } => HNSW,
         IndexMethod::Vector { kind: VectorIndexKind::IvfFlat(_), .. } => IVFFLAT,
     }
@@ -309,8 +312,11 @@ fn push_column(
         ("attlen", i64::from(length).into()),
         ("attnum", number.into()),
         ("attcacheoff", (-1).into()),
-        ("atttypmod", oids::type_modifier(&column.ty).into()),
-        ("attndims", i32::from(matches!(column.ty, SqlType::Array(_))).into()),
+        ("atttypmod", oids::declared_modifier(&column.ty).into()),
+        (
+            "attndims",
+            (i32::from(column.ty.is_array()) + i32::from(matches!(column.ty, SqlType::MultiArray(_)))).into(),
+        ),
         ("attbyval", (length > 0 && length <= 8).into()),
         ("attalign", if length == 8 { "d" } else { "i" }.into()),
         ("attstorage", settings.storage(&column.ty)),
@@ -356,28 +362,27 @@ pub(crate) fn pg_attrdef(context: &CatalogContext, rows: &mut Rows<'_>) {
     }
 }
 
-/// The constraint that an index enforces.
-pub(crate) fn constraint_of(table: &Table, index: &Index) -> Option<(&'static str, u32)> {
-    table.constraints.iter().find_map(|constraint| match constraint.kind {
-        ConstraintKind::PrimaryKey { index: own } if own == index.id => Some(("p", constraint.id)),
-        ConstraintKind::Unique { index: own } if own == index.id => Some(("u", constraint.id)),
-        _ => None,
-    })
+/// The oid of the type for which the operator class of a key is declared.
+pub(super) fn class_type_oid(ty: &SqlType) -> u32 {
+    match ty {
+        // varchar has no class of its own in PostgreSQL: text's is taken.
+        SqlType::Varchar(_) | SqlType::Citext => oids::type_oid(&SqlType::Text),
+        SqlType::Array(_) | SqlType::MultiArray(_) => ANYARRAY,
+        SqlType::Enum(_) => ANYENUM,
+        SqlType::Range(_) => ANYRANGE,
+        SqlType::Cidr => oids::type_oid(&SqlType::Inet),
+        other => oids::type_oid(other),
+    }
 }
 
 /// The oid of a key's operator class, or of the default one for its type.
 fn operator_class_oid(index: &Index, key: &KeyColumn, ty: &SqlType) -> i64 {
     let Some(classes) = fixed().tables.get("pg_opclass") else { return 0 };
     let (method, name) = (access_method_oid(index), key.declared_class());
-    let ty = match ty {
-        // varchar has no class of its own in PostgreSQL: text's is taken.
-        SqlType::Varchar(_) | SqlType::Citext => oids::type_oid(&SqlType::Text),
-        SqlType::Array(_) => ANYARRAY,
-        SqlType::Enum(_) => ANYENUM,
-        SqlType::Range(_) => ANYRANGE,
-        SqlType::Cidr => oids::type_oid(&SqlType::Inet),
-        other => oids::type_oid(other),
-    };
+    if let Some(class) = ScalarClass::of(ty).filter(|_| method == GIST && name.is_none()) {
+        return class.oid.into();
+    }
+    let ty = class_type_oid(ty);
     let fits = |row: &&Vec<Option<String>>| {
         let value = |column| classes.value(row, column);
         let same_method = value("opcmethod") == Some(method.to_string().as_str());
@@ -407,6 +412,7 @@ pub(crate) fn pg_index(context: &CatalogContext, rows: &mut Rows<'_>) {
             });
             let texts: Vec<String> =
                 index.columns.iter().filter_map(|key| index_key_text(table, key)).collect();
+            let constraint = table.constraint_of(index.id).map(|it| &it.kind);
             let expressions = (!texts.is_empty()).then(|| texts.join(", "));
             let flags =
                 index.columns.iter().map(|key| i64::from(key.descending) | i64::from(key.nulls_first) << 1);
@@ -417,7 +423,8 @@ pub(crate) fn pg_index(context: &CatalogContext, rows: &mut Rows<'_>) {
                 ("indnkeyatts", keys.len().into()),
                 ("indisunique", index.unique.into()),
                 ("indnullsnotdistinct", index.nulls_equal.into()),
-                ("indisprimary", (constraint_of(table, index).is_some_and(|(kind, _)| kind == "p")).into()),
+                ("indisprimary", matches!(constraint, Some(ConstraintKind::PrimaryKey { .. })).into()),
+                ("indisexclusion", index.is_exclusion().into()),
                 ("indimmediate", index.deferral.is_never().into()),
                 ("indisvalid", table.is_valid_index(index.id).into()),
                 ("indisready", true.into()),

@@ -1,5 +1,6 @@
 //! The operator classes that PostgreSQL with pgvector lacks, and that are therefore missing from the fixed rows of `pg_opclass`.
 
+use super::btree_gist::{self, ScalarClass};
 use super::{PG_EXTENSION, extension};
 use crate::context::CatalogContext;
 use crate::context::fixed_rows::rows_with;
@@ -39,7 +40,8 @@ pub(crate) fn extension_schema(context: &CatalogContext, name: &str) -> Option<u
 /// Dumps leave out the classes that are members of extensions.
 pub(crate) fn pg_depend(context: &CatalogContext, rows: &mut Rows<'_>) {
     const PG_OPCLASS: u32 = 2616;
-    for (oid, (_, _, name)) in (FIRST_OID..).zip(CLASSES) {
+    let listed = (FIRST_OID..).zip(CLASSES).map(|(oid, (_, _, extension))| (oid, extension));
+    for (oid, name) in listed.chain(ScalarClass::all().map(|class| (class.oid, Some(btree_gist::NAME)))) {
         if let Some(owner) =
             name.and_then(extension).filter(|it| context.database.extensions.contains_key(it.name))
         {
@@ -56,6 +58,7 @@ pub(crate) fn pg_depend(context: &CatalogContext, rows: &mut Rows<'_>) {
 
 pub(crate) fn is_listed(oid: u32) -> bool {
     (FIRST_OID..).take(CLASSES.len()).any(|own| own == oid)
+        || ScalarClass::all().any(|class| class.oid == oid)
 }
 
 /// Like the access method `bm25`, a class of Quiver's own appears once an index uses it.
@@ -79,6 +82,18 @@ pub(crate) fn pg_opclass(context: &CatalogContext, rows: &mut Rows<'_>) {
             ("opcnamespace", (*schema).into()),
             ("opcowner", BOOTSTRAP_ROLE.into()),
             ("opcintype", type_oid(&ty).into()),
+        ]);
+    }
+    let Some(schema) = context.database.extensions.get(btree_gist::NAME) else { return };
+    for class in ScalarClass::all() {
+        rows.push([
+            ("oid", class.oid.into()),
+            ("opcmethod", GIST.into()),
+            ("opcname", class.name.into()),
+            ("opcnamespace", (*schema).into()),
+            ("opcowner", BOOTSTRAP_ROLE.into()),
+            ("opcintype", class.ty.into()),
+            ("opcdefault", true.into()),
         ]);
     }
 }

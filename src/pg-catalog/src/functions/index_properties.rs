@@ -23,7 +23,7 @@ pub(crate) const FUNCTIONS: &[(&str, Returns, Body)] = &[
                 is_btree
                     || is_hash
                     || is_gin
-                    || matches!(index.method, IndexMethod::Gist | IndexMethod::Brin),
+                    || matches!(index.method, IndexMethod::Gist | IndexMethod::SpGist | IndexMethod::Brin),
             ),
             "backward_scan" => Value::Bool(is_btree || is_hash),
             _ => Value::Null,

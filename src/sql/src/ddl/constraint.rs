@@ -1,5 +1,6 @@
 //! Adds columns and constraints to a table that is being made or altered.
 
+pub(in crate::ddl) mod exclusion;
 pub(in crate::ddl) mod foreign_key;
 pub(in crate::ddl) mod keys;
 
@@ -391,6 +392,7 @@ impl TableMaker {
             ConstraintDefinition::KeyOfIndex { primary, index, deferral } => {
                 self.add_key_of_index(ctx, name, index, *primary, *deferral)
             }
+            ConstraintDefinition::Exclusion(exclusion) => self.add_exclusion(ctx, name, exclusion),
             ConstraintDefinition::Check(condition) => self.add_check(ctx, name, condition),
             ConstraintDefinition::ForeignKey(key) => {
                 self.later_foreign_keys.push((name, key.clone()));

@@ -194,10 +194,7 @@ async fn drop_index(
         return missing(ctx, if_exists, "index", &name.name, SqlState::UNDEFINED_OBJECT);
     };
     let id = found.indexes[position].id;
-    let constraint = found.constraints.iter().find(|constraint| {
-        matches!(constraint.kind, ConstraintKind::PrimaryKey { index } | ConstraintKind::Unique { index } if index == id)
-    });
-    if let Some(constraint) = constraint {
+    if let Some(constraint) = found.constraint_of(id) {
         return Err(Error::new(
             SqlState::DEPENDENT_OBJECTS_STILL_EXIST,
             format!(
@@ -392,9 +389,8 @@ pub(super) fn drop_column_objects(
     let gone: Vec<_> = table.indexes.iter().filter(|index| index.reads(id)).map(|index| index.id).collect();
     table.indexes.retain(|index| !gone.contains(&index.id));
     table.constraints.retain(|constraint| match &constraint.kind {
-        ConstraintKind::PrimaryKey { index } | ConstraintKind::Unique { index } => !gone.contains(index),
         ConstraintKind::Check { columns, .. } => !columns.contains(&id),
-        ConstraintKind::ForeignKey(_) => true,
+        other => other.own_index().is_none_or(|index| !gone.contains(&index)),
     });
     if table.shard_key.contains(&id) {
         if table.shards.len() > 1 {

@@ -12,7 +12,7 @@ use super::names::{choose, index, is_taken, no_relation, split, table};
 use super::tables::create::put;
 use super::tables::storage::refuse_values;
 use super::tables::storage_parameters::unrecognized_namespace;
-use crate::dml::RowChecks;
+use crate::dml::{RowChecks, verify_exclusion};
 use crate::outcome::Outcome;
 use class::{Method, check_params, key_class, key_options, options_of, vector_class, vector_options};
 use datafusion::sql::sqlparser::ast::Ident;
@@ -68,7 +68,7 @@ pub(super) async fn create_index(ctx: &mut StatementContext<'_>, create: &Create
 }
 
 /// The index that a statement declares, and the names of its keys. It has no name of its own yet if the statement gives none.
-fn declared(
+pub(super) fn declared(
     ctx: &mut StatementContext<'_>,
     found: &Table,
     create: &CreateIndex,
@@ -80,7 +80,7 @@ fn declared(
         vector_index(create, method, keys)?
     } else if method == Method::Bm25 {
         text_index(ctx, create, keys)?
-    } else if matches!(method, Method::Gin | Method::Gist) {
+    } else if matches!(method, Method::Gin | Method::Gist | Method::SpGist) {
         inverted_index(ctx, create, method, keys)?
     } else {
         key_index(create, method, keys)?
@@ -243,6 +243,9 @@ fn inverted_index(
     if method == Method::Gin && !create.include.is_empty() {
         return Err(method.refuses("included columns"));
     }
+    if method == Method::SpGist && keys.len() > 1 {
+        return Err(method.refuses("multicolumn indexes"));
+    }
     for (key, item) in keys.iter_mut().zip(&create.columns) {
         key.column.class =
             inverted_class(&ctx.txn.database(), method, item.operator_class.as_ref(), &key.ty)?;
@@ -254,7 +257,11 @@ fn inverted_index(
         }
         check_used(method, &key.ty)?;
     }
-    let kept = if method == Method::Gin { IndexMethod::Gin } else { IndexMethod::Gist };
+    let kept = match method {
+        Method::Gin => IndexMethod::Gin,
+        Method::SpGist => IndexMethod::SpGist,
+        _ => IndexMethod::Gist,
+    };
     Ok((kept, key_options(method, options_of(&create.parameters)?)?, keys))
 }
 
@@ -278,6 +285,17 @@ async fn add(ctx: &mut StatementContext<'_>, found: &Arc<Table>, index: Index) -
         ctx.txn.check_unique(&table, id).await?;
     }
     done("CREATE INDEX")
+}
+
+/// Checks the rows of a table against a new unique index, or against the index of a new exclusion constraint.
+pub(super) async fn check_key(ctx: &mut StatementContext<'_>, table: &Arc<Table>, id: IndexId) -> Result<()> {
+    let Some(index) = table.exclusions().find(|index| index.id == id) else {
+        return ctx.txn.check_unique(table, id).await;
+    };
+    if index.texts().next().is_some() {
+        check_rows(ctx, table).await?;
+    }
+    Box::pin(verify_exclusion(ctx, table, index)).await
 }
 
 /// Rows that are there must fit an expression as new ones must.
@@ -316,6 +334,7 @@ pub(super) async fn alter_parameters(
         IndexMethod::Brin => key_options(Method::Brin, options)?,
         IndexMethod::Gin => key_options(Method::Gin, options)?,
         IndexMethod::Gist => key_options(Method::Gist, options)?,
+        IndexMethod::SpGist => key_options(Method::SpGist, options)?,
         IndexMethod::Bm25(_) => {
             let (wanted, options) = text_options(ctx, options)?;
             let before = std::mem::replace(&mut index.method, wanted);

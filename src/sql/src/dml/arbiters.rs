@@ -7,7 +7,7 @@ use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::sql::sqlparser::ast::{self, ConflictTarget};
 use quiver_analyzer::bind::{Analyzer, Binder, Clause, WriteTarget};
 use quiver_base::{ColumnId, Error, IndexId, Result, SqlState};
-use quiver_catalog::{ConstraintKind, Index, Table};
+use quiver_catalog::{Index, Table};
 use quiver_parser::{IndexTarget, folded, parse_expression};
 use quiver_pg_catalog::live_columns;
 
@@ -55,9 +55,9 @@ pub(super) fn arbiters(
 
 fn of_constraint(table: &Table, name: &str) -> Result<Vec<IndexId>> {
     let constraint = table.constraints.iter().find(|constraint| constraint.name == name);
-    match constraint.map(|constraint| &constraint.kind) {
-        Some(ConstraintKind::PrimaryKey { index } | ConstraintKind::Unique { index }) => Ok(vec![*index]),
-        Some(_) => Err(Error::new(
+    match constraint.map(|constraint| constraint.kind.own_index()) {
+        Some(Some(index)) => Ok(vec![index]),
+        Some(None) => Err(Error::new(
             SqlState::WRONG_OBJECT_TYPE,
             "constraint in ON CONFLICT clause has no associated index",
         )),

@@ -7,12 +7,13 @@ use super::target::{qualified, row_schema};
 use arrow::array::{Array, ArrayRef, AsArray, RecordBatch, RecordBatchOptions};
 use arrow::compute::{cast, filter_record_batch};
 use arrow::datatypes::SchemaRef;
+use datafusion::physical_expr::utils::collect_columns;
 use datafusion::physical_plan::PhysicalExpr;
 use quiver_analyzer::bind::{Binder, Clause, DomainChecks};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_catalog::{ConstraintKind, IndexText, Table};
-use quiver_cluster::RefusedRow;
+use quiver_cluster::{Parcel, RefusedRow, Txn};
 use quiver_exec::IndexChecks;
 use quiver_parser::parse_expression;
 use quiver_pg_catalog::live_columns;
@@ -166,6 +167,35 @@ impl RowChecks {
         Ok(batch)
     }
 
+    /// The live columns in which new rows may have placeholders of the vector bypass, because nothing reads them before they are stored.
+    pub(crate) fn bypassed_columns(&self, txn: &Txn) -> Vec<usize> {
+        if self.has_embedded() || !self.table.triggers.is_empty() || self.table.partition_of.is_some() {
+            return Vec::new();
+        }
+        let exprs = self.checks.iter().map(|(_, expr)| expr).chain(self.generated.iter().map(|(_, expr)| expr));
+        let read: Vec<usize> = exprs.flat_map(collect_columns).map(|column| column.index()).collect();
+        let mut columns = txn.bypassed_columns(&self.table);
+        columns.retain(|at| {
+            !read.contains(at)
+                && self.domains.iter().all(|(place, _)| place != at)
+                && self.policies.as_ref().is_none_or(|policies| !policies.may_read(*at))
+        });
+        columns
+    }
+
+    /// As [`Self::completed_in_part`]. An error shows the whole row, so rows that fail are checked again with their vectors.
+    pub(super) async fn completed_with_placeholders(
+        &self,
+        parcel: &Parcel,
+        batch: RecordBatch,
+        is_set: impl Fn(usize) -> bool,
+    ) -> Result<RecordBatch> {
+        if let Ok(completed) = self.completed_in_part(batch.clone(), &is_set) {
+            return Ok(completed);
+        }
+        self.completed_in_part(parcel.filled(&batch).await?, is_set)
+    }
+
     /// 23514, without the name of a constraint, for a row that lies outside the bounds of a partition.
     fn check_partition(&self, batch: &RecordBatch) -> Result<()> {
         let Some(row) = self.partition.violating_row(batch)? else { return Ok(()) };
@@ -256,14 +286,19 @@ impl RowChecks {
     }
 }
 
-/// The only value of an array as an error shows it.
+/// The only value of an array as an error shows it in a row.
 pub(super) fn shown_value(array: &ArrayRef, ty: &SqlType, style: &CastStyle) -> String {
+    shortened(&value_text(array, ty, style))
+}
+
+/// The only value of an array as an error shows it in a key.
+pub(super) fn value_text(array: &ArrayRef, ty: &SqlType, style: &CastStyle) -> String {
     let Ok(text) = to_text_array(array, ty, style) else { return "?".to_owned() };
     match (ty, text.is_valid(0).then(|| text.value(0))) {
         (_, None) => "null".to_owned(),
         (SqlType::Bool, Some("true")) => "t".to_owned(),
         (SqlType::Bool, Some("false")) => "f".to_owned(),
-        (_, Some(text)) => shortened(text),
+        (_, Some(text)) => text.to_owned(),
     }
 }
 

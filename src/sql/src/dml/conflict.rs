@@ -82,6 +82,10 @@ pub(super) fn bind_conflict(
             )
             .with_hint("For example, ON CONFLICT (column_name)."));
         }
+        OnConflictAction::DoUpdate(_) if table.exclusions().any(|index| keys.contains(&index.id)) => {
+            let message = "ON CONFLICT DO UPDATE not supported with exclusion constraints";
+            return Err(Error::new(SqlState::WRONG_OBJECT_TYPE, message));
+        }
         OnConflictAction::DoUpdate(_) if alias == "excluded" => {
             return Err(Error::unsupported("ON CONFLICT DO UPDATE of a table named \"excluded\"")
                 .with_hint("Give the table an alias."));
@@ -152,6 +156,14 @@ impl BoundConflict {
             .iter()
             .flat_map(|update| update.assignments.iter().map(|(_, expr)| expr).chain(&update.condition));
         !exprs.into_iter().any(RowExpr::has_subquery)
+    }
+
+    /// Whether it reads none of some parameters, and the proposed value at a position only to assign it to its own column.
+    pub(super) fn only_stores(&self, position: usize, params: &dyn Fn(usize) -> bool) -> bool {
+        let Some(BoundUpdate { assignments, condition, schema, .. }) = &self.update else { return true };
+        let proposed = Column::from(schema.qualified_field(schema.fields().len() / 2 + position));
+        let others = assignments.iter().filter(|(at, expr)| *at != position || !expr.is_column());
+        !others.map(|(_, expr)| expr).chain(condition).any(|expr| expr.may_read(&proposed) || expr.may_read_param(params))
     }
 
     /// The indexes in which conflicts are looked for; none stands for all.
@@ -324,7 +336,11 @@ impl BoundUpdate {
             new_rows = Box::pin(checks.with_embedded(ctx, new_rows, &[&existing, proposed])).await?;
         }
         checks.check_policies(run.binder, Updated, &new_rows).await?;
-        let mut new_rows = checks.completed_in_part(new_rows, is_set).map_err(moved)?;
+        let new_rows = match ctx.txn.parcel() {
+            Some(parcel) => Box::pin(checks.completed_with_placeholders(parcel, new_rows, is_set)).await,
+            None => checks.completed_in_part(new_rows, is_set),
+        };
+        let mut new_rows = new_rows.map_err(moved)?;
         if let Some(leaf) = leaf {
             new_rows = leaf.completed(&new_rows).map_err(moved)?;
         }

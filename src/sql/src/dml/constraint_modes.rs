@@ -25,6 +25,9 @@ pub(crate) async fn set_constraints(
     }
     let modes = ctx.pending.modes().clone();
     ctx.pending.call_in(|referrer| {
+        if let Some((_, index)) = super::exclusions::find(&database, referrer) {
+            return !modes.defers([index.id.0], index.deferral);
+        }
         let table = database.tables.get(&referrer.table);
         let key = table.and_then(|table| table.foreign_keys().find(|(it, _)| it.id == referrer.constraint));
         key.is_none_or(|(constraint, key)| !modes.is_deferred(constraint.id, key))
@@ -34,7 +37,7 @@ pub(crate) async fn set_constraints(
     super::settle(ctx).await
 }
 
-/// The oids of the foreign keys, constraint triggers and indexes of unique keys with a name, in the first schema that has one.
+/// The oids of the foreign keys, constraint triggers and indexes of constraints with a name, in the first schema that has one.
 fn named(database: &Database, schema: Option<&str>, name: &str, path: &[String]) -> Result<Vec<u32>> {
     let schemas: Vec<&str> = match schema {
         Some(schema) => vec![schema],
@@ -47,7 +50,9 @@ fn named(database: &Database, schema: Option<&str>, name: &str, path: &[String])
             found.extend(table.constraints.iter().filter(|it| it.name == name).map(|constraint| {
                 match &constraint.kind {
                     ConstraintKind::ForeignKey(key) => key.deferrable.then_some(constraint.id),
-                    ConstraintKind::PrimaryKey { index } | ConstraintKind::Unique { index } => table
+                    ConstraintKind::PrimaryKey { index }
+                    | ConstraintKind::Unique { index }
+                    | ConstraintKind::Exclusion { index } => table
                         .indexes
                         .iter()
                         .any(|it| it.id == *index && !it.deferral.is_never())

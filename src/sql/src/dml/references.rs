@@ -182,12 +182,7 @@ pub(super) fn is_replica(ctx: &StatementContext<'_>) -> bool {
 }
 
 fn push(ctx: &mut StatementContext<'_>, referrer: Referrer, change: Change, deferred: bool) -> Result<()> {
-    let keys = match &change {
-        Change::Missing(keys) | Change::Gone(keys) | Change::Left(keys) => vec![keys],
-        Change::Moved { from, to } => vec![from, to],
-    };
-    let bytes = keys.into_iter().flatten().map(|array| array.get_array_memory_size()).sum();
-    let memory = ctx.memory.try_reserve("the pending foreign key checks", bytes)?;
+    let memory = ctx.memory.try_reserve("the pending foreign key checks", change.bytes())?;
     ctx.pending.push(Event { referrer, change, _memory: Arc::new(memory) }, deferred);
     Ok(())
 }

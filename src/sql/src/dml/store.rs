@@ -1,6 +1,7 @@
-//! The only place where INSERT, UPDATE, DELETE, COPY and the actions of foreign keys hand rows to the transaction. It queues the AFTER
-//! triggers of the table that stores the rows, so that no path can skip them.
+//! The only place where INSERT, UPDATE, DELETE, COPY and the actions of foreign keys hand rows to the transaction. It checks the
+//! exclusion constraints and queues the AFTER triggers of the table that stores the rows, so that no path can skip them.
 
+use super::exclusions;
 use super::partitions::rows_at;
 use super::triggers::{AfterRows, BeforeRows};
 use arrow::array::RecordBatch;
@@ -27,10 +28,33 @@ pub(super) async fn insert(
         });
     }
     check_undisturbed(ctx, table, &[])?;
-    let outcome = ctx.txn.insert(table, rows, mode).await?;
+    let outcome = match table.exclusions().next() {
+        Some(_) => Box::pin(insert_with_exclusions(ctx, table, rows, mode)).await?,
+        None => ctx.txn.insert(table, rows, mode).await?,
+    };
     if let Some(after) = AfterRows::of(ctx, table, TriggerEvent::Insert, &[]) {
         let positions: Vec<usize> = outcome.inserted.iter().map(|(at, _)| *at).collect();
         after.queue(ctx, [None, Some(&rows_at(rows, &positions)?)])?;
+    }
+    Ok(outcome)
+}
+
+async fn insert_with_exclusions(
+    ctx: &mut StatementContext<'_>,
+    table: &Arc<Table>,
+    rows: &RecordBatch,
+    mode: ConflictMode,
+) -> Result<InsertOutcome> {
+    let (outcome, unchecked): (_, Vec<_>) = match mode {
+        ConflictMode::Skip(arbiters) => (
+            ctx.txn.insert_unless_excluded(table, rows, &arbiters).await?,
+            table.exclusions().filter(|it| !arbiters.is_empty() && !arbiters.contains(&it.id)).collect(),
+        ),
+        mode => (ctx.txn.insert(table, rows, mode).await?, table.exclusions().collect()),
+    };
+    let positions: Vec<usize> = outcome.inserted.iter().map(|(at, _)| *at).collect();
+    for index in unchecked {
+        exclusions::written(ctx, table, index, &rows_at(rows, &positions)?).await?;
     }
     Ok(outcome)
 }
@@ -49,7 +73,13 @@ pub(super) async fn update(
         after.queue(ctx, [Some(&old), Some(new)])?;
     }
     let unchanged = if BeforeRows::may_change(&ctx.txn.database(), table) { &[] } else { kept };
-    ctx.txn.update_in_part(table, rows, new, unchanged).await
+    let made = ctx.txn.update_in_part(table, rows, new, unchanged).await?;
+    for index in table.exclusions() {
+        if table.columns.iter().any(|column| index.reads(column.id) && !unchanged.contains(&column.id)) {
+            Box::pin(exclusions::written(ctx, table, index, new)).await?;
+        }
+    }
+    Ok(made)
 }
 
 /// Deletes locked rows.

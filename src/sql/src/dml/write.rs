@@ -44,9 +44,10 @@ pub(super) fn kept_columns(table: &Table, is_set: impl Fn(usize) -> bool) -> Vec
         .collect()
 }
 
-/// Whether an UPDATE that keeps some columns may change a unique key.
+/// Whether an UPDATE that keeps some columns may change the key of a unique index or of an exclusion constraint.
 pub(super) fn sets_keys(table: &Table, kept: &[ColumnId]) -> bool {
-    let mut keys = table.indexes.iter().filter(|index| index.unique).flat_map(|index| &index.columns);
+    let mut keys =
+        table.indexes.iter().filter(|index| index.refuses_conflicts()).flat_map(|index| &index.columns);
     keys.any(|key| key.expression.is_some() || !kept.contains(&key.column))
 }
 
@@ -96,7 +97,10 @@ impl Destination<'_> {
             rows = Box::pin(checks.with_embedded(ctx, rows, stored.as_ref().as_slice())).await?;
         }
         checks.check_policies(binder, Written::Inserted, &rows).await?;
-        checks.completed(rows)
+        match ctx.txn.parcel() {
+            Some(parcel) => Box::pin(checks.completed_with_placeholders(parcel, rows, |_| true)).await,
+            None => checks.completed(rows),
+        }
     }
 
     /// Inserts [admitted](Self::admitted) rows, none of which may conflict with another row. Returns where they are.

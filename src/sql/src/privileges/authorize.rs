@@ -85,6 +85,9 @@ impl<'a> Check<'a> {
             Ddl::AlterRelation(alter) => self.alter_relation(alter),
             Ddl::AlterSequence(alter) => self.own_relation(Kind::Sequence, &alter.name).map(drop),
             Ddl::AlterSchema(name, _) => self.own_schema(&folded(name)),
+            Ddl::AlterType(name, ddl::TypeChange::Attributes(_)) => {
+                self.names.composite(name)?.iter().try_for_each(|ty| self.own(ty))
+            }
             Ddl::AlterType(name, _) | Ddl::AlterDomain(name, _) => self.own_named(Kind::Type, name),
             Ddl::AlterExtension(name, _) => self.own_extension(&folded(name)),
             Ddl::AlterTextSearch { kind, name, change: _ } => self.own_text_search(*kind, name),
@@ -291,6 +294,7 @@ impl<'a> Check<'a> {
                 tables.iter().try_for_each(|table| self.reference(&table.object, &key.referenced))
             }
             ConstraintDefinition::Check(_)
+            | ConstraintDefinition::Exclusion(_)
             | ConstraintDefinition::Key(_)
             | ConstraintDefinition::KeyOfIndex { .. } => Ok(()),
         }

@@ -91,9 +91,8 @@ fn without_indexes(database: &Database, indexes: &[NewIndex]) -> Result<Vec<Cata
     // Other sessions have been able to see the indexes since the commit.
     let mut constraints = database.tables.values().flat_map(|table| &table.constraints);
     let dependent = constraints.find(|constraint| match &constraint.kind {
-        ConstraintKind::PrimaryKey { index } | ConstraintKind::Unique { index } => is_new(*index),
         ConstraintKind::ForeignKey(key) => is_new(key.index),
-        ConstraintKind::Check { .. } => false,
+        other => other.own_index().is_some_and(is_new),
     });
     if let Some(constraint) = dependent {
         let message = format!("constraint \"{}\" depends on the index", constraint.name);

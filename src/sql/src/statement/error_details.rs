@@ -12,6 +12,7 @@ pub(crate) fn without_hidden_values(ctx: &StatementContext<'_>, error: Error) ->
         SqlState::NOT_NULL_VIOLATION
             | SqlState::CHECK_VIOLATION
             | SqlState::UNIQUE_VIOLATION
+            | SqlState::EXCLUSION_VIOLATION
             | SqlState::FOREIGN_KEY_VIOLATION
     );
     let (true, Some(_), Some(schema), Some(name)) =
@@ -43,6 +44,14 @@ pub(crate) fn without_hidden_values(ctx: &StatementContext<'_>, error: Error) ->
             None => format!("Key is still referenced from table \"{name}\"."),
         });
     }
+    if error.state() == SqlState::EXCLUSION_VIOLATION {
+        let is_new = error.message().starts_with("could not create");
+        plain = plain.with_detail(if is_new {
+            "Key conflicts exist."
+        } else {
+            "Key conflicts with existing key."
+        });
+    }
     if let Some(column) = error.column() {
         plain = plain.with_column(column);
     }
@@ -60,7 +69,7 @@ fn shown_columns<'a>(
 ) -> Option<(&'a Table, Vec<ColumnId>)> {
     let live = live_columns(table).into_iter().map(|column| column.id);
     match error.state() {
-        SqlState::UNIQUE_VIOLATION => {
+        SqlState::UNIQUE_VIOLATION | SqlState::EXCLUSION_VIOLATION => {
             let index = table.indexes.iter().find(|index| Some(index.name.as_str()) == error.constraint())?;
             Some((table, live.filter(|id| index.reads(*id) && !index.include.contains(id)).collect()))
         }

@@ -142,7 +142,7 @@ impl TableMaker {
         })?;
         let (index, id) = (&self.table.indexes[at], self.table.indexes[at].id);
         let kinds = [ConstraintKind::Unique { index: id }, ConstraintKind::PrimaryKey { index: id }];
-        if self.table.constraints.iter().any(|constraint| kinds.contains(&constraint.kind)) {
+        if self.table.constraint_of(id).is_some() {
             let message = format!("index \"{old}\" is already associated with a constraint");
             return Err(Error::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
         }

@@ -90,8 +90,10 @@ fn statement(database: &Database, dependent: Dependent) -> Option<Ddl> {
     let (if_exists, cascade) = (false, true);
     match dependent {
         Dependent::Table(id) => drop(ObjectKind::Table, id.0),
-        Dependent::Index(_, index) => drop(ObjectKind::Index, index.0),
-        Dependent::Check(id, _) => alter(
+        Dependent::Index(_, index) if dependent.part_name(database).is_none() => {
+            drop(ObjectKind::Index, index.0)
+        }
+        Dependent::Check(id, _) | Dependent::Index(id, _) => alter(
             id,
             TableAction::DropConstraint { name: quoted(dependent.part_name(database)?), if_exists, cascade },
         ),

@@ -75,7 +75,8 @@ impl<'a> Holder<'a> {
             }
             Holder::Routine(routine) => {
                 let defaults = routine.parameters.iter().flat_map(|it| &it.default);
-                return defaults.map(|sql| (Dependent::Routine(routine.oid), sql)).collect();
+                let body = has_standard_body(routine).then_some(&routine.body);
+                return defaults.chain(body).map(|sql| (Dependent::Routine(routine.oid), sql)).collect();
             }
             Holder::View(view) => {
                 texts.push((Dependent::View(view.id), &view.sql));
@@ -108,8 +109,10 @@ impl<'a> Holder<'a> {
             (Holder::Domain(domain), Dependent::DomainCheck(..)) => Site::Domain(domain.base.clone()),
             (Holder::Domain(_), _) => Site::Default(None),
             (Holder::Routine(routine), _) => {
-                let parameter = routine.parameters.iter().filter(|it| it.default.is_some()).nth(at);
-                Site::Default(parameter.and_then(|it| type_of_routine(database, it.ty)))
+                match routine.parameters.iter().filter(|it| it.default.is_some()).nth(at) {
+                    Some(parameter) => Site::Default(type_of_routine(database, parameter.ty)),
+                    None => Site::Body(routine.clone()),
+                }
             }
         }
     }
@@ -172,7 +175,13 @@ pub(super) fn domain_texts(domain: &mut Domain) -> Vec<&mut String> {
 }
 
 pub(super) fn routine_texts(routine: &mut Routine) -> Vec<&mut String> {
-    routine.parameters.iter_mut().flat_map(|it| &mut it.default).collect()
+    let body = has_standard_body(routine).then_some(&mut routine.body);
+    routine.parameters.iter_mut().flat_map(|it| &mut it.default).chain(body).collect()
+}
+
+/// Whether the body has the form of the SQL standard, and names a relation or a function.
+fn has_standard_body(routine: &Routine) -> bool {
+    !routine.reads.is_empty() || !routine.calls.is_empty()
 }
 
 /// Gives objects the names that messages have for them.
@@ -225,6 +234,7 @@ impl Descriptions<'_, '_> {
             Dependent::Policy(id, _) => part("policy", id),
             Dependent::Trigger(id, _) => part("trigger", id),
             Dependent::Check(id, _) => part("constraint", id),
+            Dependent::Index(id, _) if dependent.part_name(database).is_some() => part("constraint", id),
             Dependent::Default(id, column) => {
                 format!("default value for {}", self.object(Object::Column(id, column)))
             }
@@ -259,6 +269,7 @@ impl Dependent {
                 &triggers.iter().find(|it| it.oid == oid)?.name
             }
             Dependent::Check(id, oid) => &table(id)?.constraints.iter().find(|it| it.id == oid)?.name,
+            Dependent::Index(id, index) => &table(id)?.constraint_of(index)?.name,
             Dependent::DomainCheck(domain, oid) => {
                 &database.domains.get(&domain)?.checks.iter().find(|it| it.id == oid)?.name
             }

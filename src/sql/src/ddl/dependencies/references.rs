@@ -3,7 +3,7 @@
 use super::altered::Altered;
 use super::dependent::{Dependent, Descriptions, Lost};
 use crate::ddl::text_search::bm25_configuration;
-use quiver_analyzer::bind::{Change, Object, type_of_routine};
+use quiver_analyzer::bind::{Binder, Change, Object, Site, type_of_routine};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::TextSearchKind;
 use quiver_base::{Error, Result, SqlType, TableId};
@@ -103,6 +103,7 @@ impl Finder<'_, '_> {
     fn of_type(&self, ty: &SqlType) -> Option<String> {
         match ty.leaf() {
             SqlType::Citext => self.extension("citext"),
+            SqlType::Hstore => self.extension("hstore"),
             leaf @ (SqlType::Enum(_) | SqlType::Record(_)) => {
                 let name = self.gone(Object::of_type(self.change.before, told_oid(leaf))?)?;
                 Some(if leaf != ty && name.starts_with("type ") { name + "[]" } else { name })
@@ -141,15 +142,16 @@ impl Finder<'_, '_> {
     /// An index also needs the functions that its functions call, and the extension of its access method or operator class.
     fn of_index(&self, table: &Table, index: &Index) -> Option<String> {
         let is_scalar = |key: &KeyColumn| {
-            let of_column =
-                table.columns.iter().find(|column| column.id == key.column).map(|column| &column.ty);
-            let ty = key.expression.as_ref().map(|text| &text.ty).or(of_column);
-            key.class.is_none() && !matches!(ty, Some(SqlType::Tsvector | SqlType::Array(_) | SqlType::Jsonb))
+            let ty = table.type_of_key(key);
+            key.class.is_none()
+                && !matches!(ty, SqlType::Tsvector | SqlType::Jsonb | SqlType::Hstore | SqlType::Range(_))
+                && !ty.is_array()
         };
         let mut classes = index.columns.iter().filter_map(|key| key.class.as_deref());
         let extension = match index.method {
             IndexMethod::Bm25(_) => self.extension("pg_textsearch"),
             IndexMethod::Gin if index.columns.iter().any(is_scalar) => self.extension("btree_gin"),
+            IndexMethod::Gist if index.columns.iter().any(is_scalar) => self.extension("btree_gist"),
             _ => None,
         };
         let of_class = || self.extension("pg_trgm").filter(|_| classes.any(|it| it.ends_with("_trgm_ops")));
@@ -172,21 +174,35 @@ impl Finder<'_, '_> {
         let before = self.change.before;
         let of_type = |oid| match Object::of_type(before, oid) {
             Some(object) => self.gone(object),
-            None => self.extension("citext").and_then(|_| self.of_type(&type_of_routine(before, oid)?)),
+            None => self
+                .extension(quiver_types::oids::extension_of(oid)?)
+                .and_then(|_| self.of_type(&type_of_routine(before, oid)?)),
         };
         let body = routine.calls.iter().map(|oid| Object::Routine(*oid));
         let body: Vec<Object> = body.chain(routine.reads.iter().map(|id| Object::Relation(*id))).collect();
         let gone = (self.gone(Object::Routine(routine.oid)))
             .or_else(|| routine.types().find_map(of_type))
             .or_else(|| body.iter().find_map(|it| self.gone(*it)));
-        if gone.is_none() {
-            body.iter().try_for_each(|object| self.check_body(routine, *object))?;
+        if gone.is_none()
+            && let Err(outdated) = body.iter().try_for_each(|object| self.check_body(routine, *object))
+            && !self.is_resolved(routine)
+        {
+            return Err(outdated);
         }
         self.add(Dependent::Routine(routine.oid), gone);
         Ok(())
     }
 
-    /// 0A000 if a name in a body of the SQL standard's form is out of date. Such a body is not rewritten.
+    /// Whether the body that a routine had before the statement can be resolved, and is therefore rewritten like any definition.
+    fn is_resolved(&self, routine: &Routine) -> bool {
+        let Descriptions { ctx, database } = self.descriptions;
+        database.routines.get(routine.oid).is_some_and(|old| {
+            let binder = Binder::new(ctx, &[]).with_database(database.clone());
+            binder.resolve(&Site::Body(old.clone()), &old.body).is_ok()
+        })
+    }
+
+    /// 0A000 if a name in a body of the SQL standard's form is out of date.
     fn check_body(&self, routine: &Routine, object: Object) -> Result<()> {
         let Change { before, now, .. } = self.change;
         let outdated = |what: String| {

@@ -18,8 +18,10 @@ pub(in crate::ddl) enum Method {
     Brin,
     /// Items of arrays, leaves and keys of jsonb, lexemes and trigrams.
     Gin,
-    /// Lexemes and trigrams, in the files of gin.
+    /// Lexemes and trigrams in the files of gin, and ranges and scalars in those of a btree.
     Gist,
+    /// Ranges, networks and texts, in the files of gist.
+    SpGist,
     /// Terms of texts, for ranking by BM25.
     Bm25,
     /// A graph of vectors.
@@ -29,7 +31,7 @@ pub(in crate::ddl) enum Method {
 }
 
 impl Method {
-    /// By name; 42704 for names that PostgreSQL does not know, 0A000 for those that mean nothing here.
+    /// By name; 42704 for an unknown one.
     pub(in crate::ddl) fn named(name: &str) -> Result<Method> {
         match name {
             "btree" => Ok(Method::BTree),
@@ -40,8 +42,7 @@ impl Method {
             "bm25" => Ok(Method::Bm25),
             "hnsw" => Ok(Method::Hnsw),
             "ivfflat" => Ok(Method::IvfFlat),
-            "spgist" => Err(Error::unsupported(format!("access method \"{name}\""))
-                .with_hint("Indexes are btree (the default), hash, brin, gin, gist, bm25, hnsw or ivfflat.")),
+            "spgist" => Ok(Method::SpGist),
             other => Err(Error::new(
                 SqlState::UNDEFINED_OBJECT,
                 format!("access method \"{other}\" does not exist"),
@@ -65,6 +66,7 @@ impl Method {
             Method::Brin => "brin",
             Method::Gin => "gin",
             Method::Gist => "gist",
+            Method::SpGist => "spgist",
             Method::Bm25 => "bm25",
             Method::Hnsw => "hnsw",
             Method::IvfFlat => "ivfflat",
@@ -231,6 +233,7 @@ pub(in crate::ddl) fn key_class(
             SqlType::Bpchar(_) => Ok(name.ends_with("_pattern_ops").then_some(name)),
             _ => Err(wrong_type(&name, ty)),
         },
+        _ if *ty == SqlType::Hstore && name == format!("{}_hstore_ops", method.name()) => Ok(None),
         _ if default_key_class(ty).is_some_and(|default| default == name) => Ok(None),
         _ if is_key_class(&name) => Err(wrong_type(&name, ty)),
         _ => Err(no_class(&name, method)),
@@ -296,13 +299,14 @@ pub(in crate::ddl) fn default_key_class(ty: &SqlType) -> Option<&'static str> {
         SqlType::Bytea => "bytea_ops",
         SqlType::Date => "date_ops",
         SqlType::Time(_) => "time_ops",
+        SqlType::Timetz(_) => "timetz_ops",
         SqlType::Timestamp(_) => "timestamp_ops",
         SqlType::Timestamptz(_) => "timestamptz_ops",
         SqlType::Interval(_) => "interval_ops",
         SqlType::Uuid => "uuid_ops",
         SqlType::Jsonb => "jsonb_ops",
         SqlType::Vector(_) => "vector_ops",
-        SqlType::Array(_) => "array_ops",
+        SqlType::Array(_) | SqlType::MultiArray(_) => "array_ops",
         SqlType::Enum(_) => "enum_ops",
         SqlType::Citext => "citext_ops",
         SqlType::Inet | SqlType::Cidr => "inet_ops",
@@ -348,7 +352,7 @@ pub(in crate::ddl) fn check_params(kind: VectorIndexKind, metric: Metric, ty: &S
     params.check(metric)
 }
 
-/// Reads `WITH (…)` of a btree, hash, brin, gin or gist index, whose options change nothing here.
+/// Reads `WITH (…)` of a btree, hash, brin, gin, gist or spgist index, whose options change nothing here.
 pub(in crate::ddl) fn key_options(method: Method, options: Options) -> Result<Options> {
     for (name, value) in &options {
         match name.as_str() {

@@ -32,7 +32,11 @@ pub(in crate::ddl) fn key(ctx: &StatementContext<'_>, table: &Table, item: &ast:
     let options = item.column.options;
     let descending = options.asc == Some(false);
     let nulls_first = options.nulls_first.unwrap_or(descending);
-    if let ast::Expr::Identifier(ident) = &item.column.expr {
+    let expr = without_parentheses(&item.column.expr);
+    // In parentheses, the name may also be that of the table, whose whole row is meant then.
+    if let ast::Expr::Identifier(ident) = expr
+        && (*expr == item.column.expr || find(table, &folded(ident)).is_some())
+    {
         let name = folded(ident);
         let column = find(table, &name).ok_or_else(|| {
             Error::new(SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist"))
@@ -40,7 +44,6 @@ pub(in crate::ddl) fn key(ctx: &StatementContext<'_>, table: &Table, item: &ast:
         let key = KeyColumn { descending, nulls_first, ..KeyColumn::ascending(column.id) };
         return Ok(Key { column: key, name, ty: column.ty.clone() });
     }
-    let expr = without_parentheses(&item.column.expr);
     let bound = Bound::of(ctx, table, expr, Clause::IndexExpression)?;
     // Only a cast says how many dimensions its result has.
     let ty = if matches!(expr, ast::Expr::Cast { .. }) { bound.ty } else { without_modifier(&bound.ty) };

@@ -1,7 +1,7 @@
 //! The statements that put a table or an index into a partition tree, or take a table out: PARTITION OF, ATTACH and DETACH.
 
 use super::bound::bind_bound;
-use super::inherit::{constraint_of, is_equivalent, is_same_expression, link_index};
+use super::inherit::{is_equivalent, is_same_expression, link_index};
 use super::touch;
 use crate::ddl::constraint::TableMaker;
 use crate::ddl::names::{index, no_relation, split, table};
@@ -304,7 +304,7 @@ pub(in crate::ddl) async fn attach_index(
         _ if !is_equivalent(ctx, &partition, own, &parent, theirs) => {
             Some((invalid, "The index definitions do not match.".to_owned()))
         }
-        _ if constraint_of(&parent, theirs.id).is_some() && constraint_of(&partition, own.id).is_none() => {
+        _ if parent.constraint_of(theirs.id).is_some() && partition.constraint_of(own.id).is_none() => {
             Some((
                 invalid,
                 format!(

@@ -16,12 +16,6 @@ use quiver_catalog::{
 use quiver_parser::{column_name, parse_expression};
 use std::mem::discriminant;
 
-/// The constraint that an index enforces.
-pub(super) fn constraint_of(table: &Table, index: IndexId) -> Option<&Constraint> {
-    let kinds = [ConstraintKind::PrimaryKey { index }, ConstraintKind::Unique { index }];
-    table.constraints.iter().find(|constraint| kinds.contains(&constraint.kind))
-}
-
 pub(super) fn place_of(partition: &mut Table) -> Result<&mut PartitionOf> {
     partition.partition_of.as_deref_mut().ok_or_else(|| Error::internal("a partition without a parent"))
 }
@@ -74,6 +68,7 @@ pub(super) fn is_equivalent(
     };
     let same_key = |(a, b): (&KeyColumn, &KeyColumn)| {
         (a.column, a.descending, a.nulls_first, &a.class) == (b.column, b.descending, b.nulls_first, &b.class)
+            && a.exclusion == b.exclusion
             && same_text(&a.expression, &b.expression)
     };
     let same_method = match (&own.method, &wanted.method) {
@@ -91,8 +86,9 @@ pub(super) fn is_equivalent(
 
 /// Attaches an index of a partition, with its constraint, to an index of the parent.
 pub(super) fn link_index(partition: &mut Table, own: IndexId, parent: &Table, index: IndexId) -> Result<()> {
-    let constraints = constraint_of(parent, index)
-        .zip(constraint_of(partition, own))
+    let constraints = parent
+        .constraint_of(index)
+        .zip(partition.constraint_of(own))
         .map(|(theirs, ours)| (theirs.id, ours.id));
     let place = place_of(partition)?;
     place.indexes.push((index, own));
@@ -125,7 +121,9 @@ impl TableMaker {
         for constraint in parent.constraints.iter().filter(|constraint| is_wanted(constraint.id)) {
             let own = match &constraint.kind {
                 _ if linked.constraints.iter().any(|(theirs, _)| *theirs == constraint.id) => continue,
-                ConstraintKind::PrimaryKey { .. } | ConstraintKind::Unique { .. } => continue,
+                ConstraintKind::PrimaryKey { .. }
+                | ConstraintKind::Unique { .. }
+                | ConstraintKind::Exclusion { .. } => continue,
                 ConstraintKind::Check { sql, columns, not_valid } => {
                     let columns = own_columns(&self.table, parent, columns);
                     self.inherit_check(ctx, &constraint.name, sql, columns, *not_valid)?
@@ -140,11 +138,11 @@ impl TableMaker {
     }
 
     fn inherit_index(&mut self, ctx: &mut StatementContext<'_>, parent: &Table, index: &Index) -> Result<()> {
-        let (table, constraint) = (&self.table, constraint_of(parent, index.id));
+        let (table, constraint) = (&self.table, parent.constraint_of(index.id));
         let existing = table.indexes.iter().find(|own| {
             table.parent_index(own.id).is_none()
                 && table.is_valid_index(own.id)
-                && (constraint.is_none() || constraint_of(table, own.id).is_some())
+                && (constraint.is_none() || table.constraint_of(own.id).is_some())
                 && is_equivalent(ctx, table, own, parent, index)
         });
         if let Some(own) = existing.map(|own| own.id) {
@@ -216,7 +214,12 @@ impl TableMaker {
             return own.id;
         }
         let name = match self.has_constraint(name) {
-            true => choose(&table.name, "", "fkey", |name| self.has_constraint(name)),
+            true => {
+                let names = key.columns.iter().map(|id| parent.columns[usize::from(id.0) - 1].name.as_str());
+                choose(&table.name, &names.collect::<Vec<_>>().join("_"), "fkey", |name| {
+                    self.has_constraint(name)
+                })
+            }
             false => name.to_owned(),
         };
         let id = ctx.txn.new_oid();
@@ -237,7 +240,7 @@ impl TableMaker {
         for (_, own) in linked.indexes.iter().filter(|(theirs, _)| !has_index(*theirs)) {
             let Some(index) = self.table.indexes.iter().find(|index| index.id == *own) else { continue };
             drop_referrers_of_index(ctx, self, *own, format!("index {}", index.name), cascade)?;
-            let constraint = constraint_of(&self.table, *own).map(|constraint| constraint.id);
+            let constraint = self.table.constraint_of(*own).map(|constraint| constraint.id);
             self.table.constraints.retain(|it| Some(it.id) != constraint);
             self.table.indexes.retain(|index| index.id != *own);
         }

@@ -137,7 +137,12 @@ pub(in crate::ddl) fn key_columns(table: &Table) -> impl Iterator<Item = ColumnI
 }
 
 /// 0A000 for a unique index that lacks a column of the partition key. Each partition checks only its own rows, so equal keys must meet in one.
+/// Exclusion constraints are refused, as in PostgreSQL 16.
 pub(super) fn check_unique_indexes(table: &Table) -> Result<()> {
+    if table.exclusions().next().is_some() {
+        let message = "exclusion constraints are not supported on partitioned tables";
+        return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+    }
     for index in table.indexes.iter().filter(|index| index.unique) {
         let is_primary =
             table.constraints.iter().any(|it| it.kind == ConstraintKind::PrimaryKey { index: index.id });

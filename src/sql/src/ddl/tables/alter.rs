@@ -85,7 +85,7 @@ pub(in crate::ddl) async fn alter_found(
     }
     check_rows(ctx, &table, &not_null, &checks, new_domains).await?;
     for key in keys {
-        ctx.txn.check_unique(&table, key).await?;
+        crate::ddl::index::check_key(ctx, &table, key).await?;
     }
     for key in foreign_keys {
         verify(ctx, &table, key).await?;
@@ -341,7 +341,7 @@ fn rename_constraint(maker: &mut TableMaker, old: &str, new: &str) -> Result<()>
     let missing = no_constraint(table, old);
     let constraint = table.constraints.iter_mut().find(|found| found.name == old).ok_or(missing)?;
     constraint.name = new.to_owned();
-    if let ConstraintKind::PrimaryKey { index } | ConstraintKind::Unique { index } = constraint.kind {
+    if let Some(index) = constraint.kind.own_index() {
         for found in table.indexes.iter_mut().filter(|found| found.id == index) {
             found.name = new.to_owned();
         }
@@ -373,7 +373,7 @@ fn drop_constraint(
             false => forget(&mut maker.others, table.id, &constraint),
         }
     }
-    if let ConstraintKind::PrimaryKey { index } | ConstraintKind::Unique { index } = constraint.kind {
+    if let Some(index) = constraint.kind.own_index() {
         let what = format!("constraint {name} on table {}", table.name);
         drop_referrers_of_index(ctx, maker, index, what, cascade)?;
         maker.table.indexes.retain(|found| found.id != index);

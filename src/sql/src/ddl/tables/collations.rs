@@ -37,7 +37,7 @@ pub(in crate::ddl) fn set_with_type(
         .table
         .indexes
         .iter()
-        .filter(|index| index.unique && index.reads(id))
+        .filter(|index| index.refuses_conflicts() && index.reads(id))
         .flat_map(|index| index.texts())
     {
         check_unique_part(ctx, &maker.table, &parse_expression(&text.sql)?)?;
@@ -64,7 +64,12 @@ pub(in crate::ddl) fn check_index(
         .try_for_each(|part| check_unique_part(ctx, table, part))
 }
 
-fn check_unique_part(ctx: &StatementContext<'_>, table: &Table, part: &ast::Expr) -> Result<()> {
+/// As [`check_index`], for one key or condition.
+pub(in crate::ddl) fn check_unique_part(
+    ctx: &StatementContext<'_>,
+    table: &Table,
+    part: &ast::Expr,
+) -> Result<()> {
     if orders_by_language(&key::bound(ctx, table, part, Clause::IndexExpression)?.0) {
         return Err(Error::unsupported("a comparison with a linguistic collation in a unique index"));
     }

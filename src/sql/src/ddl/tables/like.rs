@@ -137,20 +137,17 @@ impl Copying<'_> {
             index.columns.iter_mut().filter_map(|key| key.expression.as_mut()).chain(&mut index.predicate);
         self.renumber(texts.flat_map(|text| &mut text.columns));
         self.renumber(index.columns.iter_mut().map(|key| &mut key.column).chain(&mut index.include));
-        let constraint = table.constraints.iter().find_map(|constraint| match constraint.kind {
-            ConstraintKind::PrimaryKey { index: of } if of == source.id => {
-                Some((constraint, ConstraintKind::PrimaryKey { index: index.id }))
-            }
-            ConstraintKind::Unique { index: of } if of == source.id => {
-                Some((constraint, ConstraintKind::Unique { index: index.id }))
-            }
-            _ => None,
+        let constraint = table.constraint_of(source.id).map(|constraint| {
+            let mut kind = constraint.kind.clone();
+            kind.own_index_mut().into_iter().for_each(|own| *own = index.id);
+            (constraint, kind)
         });
         let (keys, suffix) = match &constraint {
             Some((_, ConstraintKind::PrimaryKey { .. })) => {
                 self.maker.check_one_primary(true)?;
                 (String::new(), "pkey")
             }
+            Some((_, ConstraintKind::Exclusion { .. })) => (key_names(table, source)?, "excl"),
             Some(_) => (key_names(table, source)?, "key"),
             None => (key_names(table, source)?, "idx"),
         };

@@ -95,8 +95,7 @@ pub(in crate::ddl) fn own_parts(
     table.constraints.retain(|constraint| !matches!(constraint.kind, ConstraintKind::ForeignKey(_)));
     for constraint in &mut table.constraints {
         constraint.id = ctx.txn.new_oid();
-        if let ConstraintKind::PrimaryKey { index } | ConstraintKind::Unique { index } = &mut constraint.kind
-        {
+        if let Some(index) = constraint.kind.own_index_mut() {
             *index = ids.get(index).copied().unwrap_or(*index);
             constraint.name = names.get(index).cloned().unwrap_or_default();
         }

@@ -2,8 +2,8 @@
 //! there. A rewrite reads the newest rows under the statement's exclusive lock and writes them to new shards.
 
 use crate::conform::conform;
-use crate::ddl::constraint::TableMaker;
 use crate::ddl::constraint::foreign_key::check_all_types;
+use crate::ddl::constraint::{TableMaker, exclusion};
 use crate::ddl::drop::generated_from;
 use crate::ddl::index::class::{Method, key_class, vector_class};
 use crate::ddl::index::key;
@@ -113,6 +113,10 @@ pub(in crate::ddl) fn change_type(
     maker.new_foreign_keys.extend(foreign_keys.map(|(constraint, _)| constraint.id));
     for index in maker.table.indexes.iter().filter(|index| index.reads(id)) {
         check_index(ctx, &maker.table, index)?;
+        for (key, operator) in index.columns.iter().filter_map(|key| Some((key, key.exclusion?))) {
+            exclusion::operator(ctx, &maker.table, index, key, operator.symbol())?;
+        }
+        maker.new_keys.extend(index.is_exclusion().then_some(index.id));
     }
     Ok(())
 }
@@ -228,11 +232,12 @@ fn check_index(ctx: &StatementContext<'_>, table: &Table, index: &Index) -> Resu
             IndexMethod::Brin => Method::Brin,
             IndexMethod::Gin => Method::Gin,
             IndexMethod::Gist => Method::Gist,
+            IndexMethod::SpGist => Method::SpGist,
             IndexMethod::Bm25(_) => Method::Bm25,
             IndexMethod::Vector { kind, .. } => Method::of_kind(kind),
         };
         match index.method {
-            IndexMethod::Gin | IndexMethod::Gist => {
+            IndexMethod::Gin | IndexMethod::Gist | IndexMethod::SpGist => {
                 crate::ddl::index::inverted_class::inverted_class(
                     &ctx.txn.database(),
                     method,

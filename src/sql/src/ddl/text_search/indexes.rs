@@ -104,7 +104,8 @@ fn renumber(table: &mut Table, new_ids: &BTreeMap<IndexId, IndexId>) {
     let links =
         table.partition_of.iter_mut().flat_map(|it| &mut it.indexes).flat_map(|(theirs, own)| [theirs, own]);
     let invalid = table.partitioning.iter_mut().flat_map(|it| &mut it.invalid_indexes);
-    for id in own.chain(links).chain(invalid) {
+    let enforcing = table.constraints.iter_mut().filter_map(|constraint| constraint.kind.own_index_mut());
+    for id in own.chain(enforcing).chain(links).chain(invalid) {
         *id = new_ids.get(id).copied().unwrap_or(*id);
     }
 }
@@ -117,8 +118,8 @@ async fn check_rebuilt(ctx: &mut StatementContext<'_>, id: IndexId, cause: &str)
     };
     let index = &table.indexes[position];
     let mut checked = crate::ddl::index::check_rows(ctx, table).await;
-    if checked.is_ok() && index.unique {
-        checked = ctx.txn.check_unique(table, id).await;
+    if checked.is_ok() && index.refuses_conflicts() {
+        checked = crate::ddl::index::check_key(ctx, table, id).await;
     }
     let is_owner = crate::privileges::access(ctx).has_privileges_of(table.owner);
     checked.map_err(|error| {

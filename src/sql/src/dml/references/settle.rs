@@ -5,7 +5,7 @@ use super::keys::{KeySet, as_keys, assigned, converted, in_order, shown};
 use super::{OwnKey, References, find, none_null, places, push, some_of};
 use crate::dml::insert::{batch_of, take_rows};
 use crate::dml::write::{Destination, Update, kept_columns};
-use crate::dml::{DefaultValues, Defaults, Held, Router, RowChecks, triggers};
+use crate::dml::{DefaultValues, Defaults, Held, Router, RowChecks, exclusions, triggers};
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, RecordBatch, UInt32Array, new_null_array};
 use arrow::compute::take;
 use arrow::datatypes::Int64Type;
@@ -101,12 +101,16 @@ impl Subject {
 async fn act(ctx: &mut StatementContext<'_>, event: Event) -> Result<()> {
     // A transaction that held these keys until now may have put rows into a new partition, or into a table that it has truncated.
     ctx.txn.refresh_catalog().await?;
-    let Some(subject) = Subject::find(ctx, event.referrer) else { return Ok(()) };
-    let (keys, to, action) = match event.change {
-        Change::Missing(keys) => return subject.check_missing(ctx, &keys).await,
-        Change::Left(keys) => return subject.refuse_dangling(ctx, &keys).await,
-        Change::Gone(keys) => (keys, None, subject.key.on_delete),
-        Change::Moved { from, to } => (from, Some(to), subject.key.on_update),
+    let subject = Subject::find(ctx, event.referrer);
+    let (keys, to, action, subject) = match (event.change, subject) {
+        (Change::Written(rows), _) => {
+            return Box::pin(exclusions::check_due(ctx, event.referrer, &rows)).await;
+        }
+        (_, None) => return Ok(()),
+        (Change::Missing(keys), Some(subject)) => return subject.check_missing(ctx, &keys).await,
+        (Change::Left(keys), Some(subject)) => return subject.refuse_dangling(ctx, &keys).await,
+        (Change::Gone(keys), Some(subject)) => (keys, None, subject.key.on_delete, subject),
+        (Change::Moved { from, to }, Some(subject)) => (from, Some(to), subject.key.on_update, subject),
     };
     match action {
         ReferentialAction::NoAction if ctx.pending.is_deferred(subject.constraint.id, &subject.key) => {
