@@ -14,6 +14,7 @@ use parquet::arrow::ProjectionMask;
 use parquet::arrow::arrow_reader::{
     ArrowReaderMetadata, ArrowReaderOptions, ParquetRecordBatchReaderBuilder, RowSelection,
 };
+use parquet::basic::Type;
 use parquet::errors::ParquetError;
 use parquet::file::metadata::{PageIndexPolicy, ParquetMetaData};
 use parquet::schema::types::SchemaDescriptor;
@@ -24,6 +25,11 @@ use std::ops::Range;
 /// Bytes of a block, decoded, that the number of rows in it aims at; about a page.
 const BLOCK_BYTES: u64 = 64 * 1024;
 const BLOCK_ROWS: Range<u64> = 64..4096;
+/// The same for texts and byte strings of at least [`LONG_VALUE_BYTES`]. A search returns a few scattered rows, and pays for a whole
+/// block of each that is not cached.
+const LONG_VALUE_BLOCK_BYTES: u64 = 16 * 1024;
+const LONG_VALUE_BLOCK_ROWS_MIN: u64 = 4;
+const LONG_VALUE_BYTES: u64 = 256;
 
 #[derive(Debug)]
 pub(super) struct DataFile {
@@ -38,8 +44,8 @@ pub(super) struct DataFile {
     nan_columns: HashSet<ColumnId>,
     /// First row of each row group, and the number of rows.
     starts: Vec<u32>,
-    /// Rows of a block, by place.
-    block_rows: Vec<u32>,
+    /// The shape of each column's blocks, by place.
+    blocks: Vec<BlockShape>,
 }
 
 impl DataFile {
@@ -77,7 +83,7 @@ impl DataFile {
             positions,
             nan_columns: nan_columns(metadata.metadata()),
             starts,
-            block_rows: block_rows(metadata.metadata(), metadata.schema().fields().len()),
+            blocks: block_shapes(metadata.metadata(), metadata.schema().fields().len()),
             source,
             metadata,
         })
@@ -134,11 +140,11 @@ impl DataFile {
     /// About how much a column takes, decoded.
     pub(super) fn column_bytes(&self, column: usize) -> u64 {
         let rows = u64::from(self.starts[self.starts.len() - 1]);
-        rows * BLOCK_BYTES / u64::from(self.block_rows[column])
+        rows * self.blocks[column].bytes / u64::from(self.blocks[column].rows)
     }
 
     pub(super) fn block_rows(&self, column: usize) -> u32 {
-        self.block_rows[column]
+        self.blocks[column].rows
     }
 
     /// Decodes rows of a row group, counted within it, as arrays of a block each; the last may be shorter.
@@ -223,7 +229,7 @@ impl DataFile {
                 .with_projection(ProjectionMask::roots(self.parquet_schema(), [column]))
                 .with_row_groups(vec![group])
                 .with_row_selection(selection)
-                .with_batch_size(self.block_rows[column] as usize)
+                .with_batch_size(self.block_rows(column) as usize)
                 .build()?;
         let arrays: Vec<ArrayRef> =
             reader.map(|batch| Ok(batch?.column(0).clone())).collect::<Result<_, ParquetError>>()?;
@@ -252,21 +258,36 @@ fn nan_columns(metadata: &ParquetMetaData) -> HashSet<ColumnId> {
     list.flat_map(|ids| ids.split(',')).filter_map(|id| Some(ColumnId(id.parse().ok()?))).collect()
 }
 
+/// The rows of a block, and the bytes that they aim at.
+#[derive(Clone, Copy, Debug)]
+struct BlockShape {
+    rows: u32,
+    bytes: u64,
+}
+
 /// Wide columns get short blocks.
-fn block_rows(metadata: &ParquetMetaData, columns: usize) -> Vec<u32> {
+fn block_shapes(metadata: &ParquetMetaData, columns: usize) -> Vec<BlockShape> {
     let schema = metadata.file_metadata().schema_descr();
-    let mut bytes = vec![0u64; columns];
+    let mut sizes = vec![(0u64, false); columns];
     for group in metadata.row_groups() {
         for (leaf, chunk) in group.columns().iter().enumerate() {
-            if let Some(bytes) = bytes.get_mut(schema.get_column_root_idx(leaf)) {
+            if let Some((bytes, is_string)) = sizes.get_mut(schema.get_column_root_idx(leaf)) {
+                *is_string = chunk.column_type() == Type::BYTE_ARRAY;
                 *bytes += u64::try_from(chunk.uncompressed_size()).unwrap_or(0);
             }
         }
     }
     let rows = u64::try_from(metadata.file_metadata().num_rows()).unwrap_or(0);
-    let block = |bytes: u64| {
+    let block = |(bytes, is_string): (u64, bool)| {
         let row_bytes = (bytes / rows.max(1)).max(1);
-        (BLOCK_BYTES / row_bytes).clamp(BLOCK_ROWS.start, BLOCK_ROWS.end).next_power_of_two() as u32
+        let (bytes, rows_min) = match is_string && row_bytes >= LONG_VALUE_BYTES {
+            true => (LONG_VALUE_BLOCK_BYTES, LONG_VALUE_BLOCK_ROWS_MIN),
+            false => (BLOCK_BYTES, BLOCK_ROWS.start),
+        };
+        BlockShape {
+            rows: (bytes / row_bytes).clamp(rows_min, BLOCK_ROWS.end).next_power_of_two() as u32,
+            bytes,
+        }
     };
-    bytes.into_iter().map(block).collect()
+    sizes.into_iter().map(block).collect()
 }

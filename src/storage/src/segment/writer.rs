@@ -36,6 +36,8 @@ use std::sync::Arc;
 /// Pages end at whichever comes first, so that a few rows can be fetched without much around them.
 const PAGE_ROWS_MAX: usize = 4096;
 const PAGE_BYTES: usize = 64 * 1024;
+/// Texts take much longer to decompress than numbers, and searches fetch them one by one.
+const TEXT_PAGE_BYTES: usize = 16 * 1024;
 /// Lists of floats other than `vector(n)` are mostly read whole, and need no index of small pages.
 const VECTOR_PAGE_BYTES: usize = 4 << 20;
 /// A dictionary is read before any page that uses it.
@@ -387,6 +389,10 @@ fn properties(columns: &[ColumnDef]) -> WriterProperties {
         .set_data_page_size_limit(PAGE_BYTES)
         .set_dictionary_page_size_limit(DICTIONARY_BYTES_MAX);
     for column in columns {
+        if matches!(column.field.data_type(), DataType::Utf8 | DataType::Binary) {
+            let path = ColumnPath::new(vec![column.field.name().clone()]);
+            properties = properties.set_column_data_page_size_limit(path, TEXT_PAGE_BYTES);
+        }
         let (DataType::FixedSizeList(item, _) | DataType::List(item)) = column.field.data_type() else {
             continue;
         };
