@@ -4,6 +4,7 @@ import concurrent.futures
 import hashlib
 import os
 import pathlib
+import re
 
 import psycopg
 import pytest
@@ -153,6 +154,68 @@ def test_a_new_unique_key_is_checked_in_several_passes(small):
         for column, value in [("once", 1), ("same", 7)]:
             with pytest.raises(psycopg.errors.UniqueViolation, match=rf"=\({value}\) is dup"), connection.transaction():
                 connection.execute(f"CREATE UNIQUE INDEX ON keys ({column})")
+
+
+def test_an_index_over_long_keys_is_sorted_in_runs(small):
+    with connect(small) as connection:
+        connection.execute(
+            "CREATE TABLE texts AS SELECT id, substr(body, id::int % 7) body FROM event WHERE id % 2 = 0"
+        )
+        connection.execute("VACUUM texts")
+        page = "SELECT id FROM texts WHERE body >= '{}' ORDER BY body, id LIMIT 50"
+        expected = [connection.execute(page.format(start)).fetchall() for start in ("", "7", "fff")]
+        connection.execute("CREATE INDEX ON texts (body, id)")
+        assert "texts_body_id_idx" in str(connection.execute("EXPLAIN " + page.format("7")).fetchall())
+        assert [connection.execute(page.format(start)).fetchall() for start in ("", "7", "fff")] == expected
+        connection.execute("DROP TABLE texts")
+
+
+def test_segments_get_the_file_of_a_new_key_if_it_would_fill_memory(small):
+    with connect(small) as connection:
+        connection.execute(f"CREATE TABLE keyed AS SELECT generate_series(1, {LIMIT_MB * 2_000}) n")
+        connection.execute("VACUUM keyed")
+        listing = "SELECT segment FROM quiver.segments WHERE table_name = 'keyed'"
+        before = set(connection.execute(listing))
+        connection.execute("CREATE UNIQUE INDEX ON keyed (n)")
+        waiting.until("the segments are rewritten", lambda: before.isdisjoint(connection.execute(listing)))
+        with pytest.raises(psycopg.errors.UniqueViolation):
+            connection.execute("INSERT INTO keyed VALUES (77)")
+        connection.execute("DROP TABLE keyed")
+
+
+def test_a_join_stops_fetching_scattered_rows_that_exceed_the_cache(small):
+    join = f"SELECT max(body) FROM generate_series(1, {EVENTS // 100}) n JOIN event ON id = n::bigint * 7919 % {EVENTS}"
+    with connect(small) as connection:
+        plan = str(connection.execute(f"EXPLAIN ANALYZE {join}").fetchall())
+        assert "IndexJoin" in plan and re.search(r"rows_without_index=[1-9]", plan), plan
+
+
+def test_partition_keys_and_expiry_keep_nothing_for_each_row(tmp_path: pathlib.Path):
+    if "QUIVER_BIN" not in os.environ:
+        pytest.skip("it needs a server of its own")
+    with servers.quiver(os.environ["QUIVER_BIN"], str(tmp_path)) as own, connect(own) as connection:
+        connection.execute("""CREATE TABLE t (id int PRIMARY KEY, tenant int, ends timestamptz)
+            WITH (shards = 1, partition_key = tenant, ttl_expiration_expression = 'ends')""")
+        # One row in a hundred expires in the next two seconds, in no order.
+        connection.execute("""INSERT INTO t SELECT n, hashtext(n::text) % 200, CASE n % 100 WHEN 0
+            THEN now() + n * 7919 % 2001 * interval '1ms' ELSE 'infinity' END FROM generate_series(0, 39999) n""")
+        connection.execute("VACUUM t")
+        connection.execute("DELETE FROM t WHERE id % 100 = 1 AND id < 10000")
+        count = "SELECT count(*), count(*) FILTER (WHERE ends <= now()) FROM t"
+        with connect(own) as old, old.transaction():
+            old.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")
+            first = old.execute(count).fetchone()
+
+            def all_have_expired():
+                rows, expired = connection.execute(count).fetchone()
+                assert expired == 0 and old.execute(count).fetchone() == first
+                return rows == 39_500
+
+            waiting.until("the rows have expired", all_have_expired)
+        assert connection.execute("SELECT count(*) FROM t WHERE id % 100 = 1").fetchone() == (300,)
+        connection.execute("CHECKPOINT")
+    # The order of the rows would take 40 kB.
+    assert max(file.stat().st_size for file in tmp_path.glob("data/checkpoints/*.checkpoint")) < 20_000
 
 
 def test_concurrent_sorts_share_the_memory(small):
