@@ -52,7 +52,6 @@ pub(crate) fn declared_type(field: &Field) -> Option<SqlType> {
 fn is_portable(ty: &SqlType) -> bool {
     match ty {
         SqlType::Array(item) => !matches!(**item, SqlType::Array(_)) && is_portable(item),
-        SqlType::MultiArray(item) => ty.with_any_dimensions().as_ref() == Some(ty) && is_portable(item),
         SqlType::Vector(Some(size)) | SqlType::Halfvec(Some(size)) => {
             (1..=SqlType::VECTOR_DIM_MAX).contains(size)
         }
@@ -64,6 +63,7 @@ fn is_portable(ty: &SqlType) -> bool {
         SqlType::Bit(length) => length.is_some(),
         SqlType::Enum(_)
         | SqlType::Record(_)
+        | SqlType::MultiArray(_)
         | SqlType::Citext
         | SqlType::Hstore
         | SqlType::Unknown

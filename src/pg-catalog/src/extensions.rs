@@ -1,9 +1,9 @@
 //! The extensions that are built in, and the system relations that list them. `vector` and `plpgsql` come from the fixed rows.
 
 pub(crate) mod btree_gist;
-pub(crate) mod citext;
 pub(crate) mod members;
 pub(crate) mod operator_classes;
+pub(crate) mod types;
 
 use super::context::CatalogContext;
 use crate::context::oids::PG_CLASS;

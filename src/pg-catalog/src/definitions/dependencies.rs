@@ -73,7 +73,7 @@ pub(crate) fn pg_depend(context: &CatalogContext, rows: &mut Rows<'_>) {
     crate::extensions::pg_depend(context, rows);
     crate::extensions::operator_classes::pg_depend(context, rows);
     super::text_search::pg_depend(context, rows);
-    crate::extensions::citext::pg_depend(context, rows);
+    crate::extensions::types::pg_depend(context, rows);
     for composite in context.database.composites.values() {
         let mut dependent = Dependent::new(rows, PG_CLASS, composite.relation);
         let types = composite.row.fields.iter().map(|(_, ty)| quiver_types::oids::told_oid(ty.leaf()));

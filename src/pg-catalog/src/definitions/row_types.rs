@@ -18,7 +18,7 @@ pub(crate) fn pg_type(context: &CatalogContext, rows: &mut Rows<'_>) {
     const ANALYZE: u32 = 3816;
     enum_types::pg_type(context, rows);
     super::domains::pg_type(context, rows);
-    crate::extensions::citext::pg_type(context, rows);
+    crate::extensions::types::pg_type(context, rows);
     for (relation, array) in named_arrays(context, rows.selection()) {
         let mut push = |name: &str, is_array: bool| {
             let (of_rows, of_arrays) = (row_type(relation.oid), row_array_type(relation.oid));

@@ -155,8 +155,13 @@ impl<'a> Frame<'a> {
             Action::Assign { target, subscript, value } => {
                 let mut value = self.value(*value).await?;
                 if let Some(subscript) = subscript {
-                    let at = self.integer(*subscript, "array subscript in assignment").await?;
-                    value = self.read(target)?.with_item(at, &value, &self.ctx)?;
+                    value = if *self.read(target)?.ty == SqlType::Hstore {
+                        let key = self.value(*subscript).await?;
+                        self.read(target)?.with_key(&key, &value, &self.ctx)?
+                    } else {
+                        let at = self.integer(*subscript, "array subscript in assignment").await?;
+                        self.read(target)?.with_item(at, &value, &self.ctx)?
+                    };
                 }
                 self.assign(target, &value)?;
             }

@@ -2,7 +2,7 @@
 
 use crate::conform::{joined, list_of};
 use arrow::array::{
-    Array, ArrayRef, AsArray, RecordBatch, StringArray, StructArray, UInt32Array, new_null_array,
+    Array, ArrayRef, AsArray, BinaryArray, RecordBatch, StringArray, StructArray, UInt32Array, new_null_array,
 };
 use arrow::buffer::NullBuffer;
 use arrow::compute::{is_null, nullif, take};
@@ -10,7 +10,9 @@ use arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use quiver_analyzer::bind::{can_assign, cast_style};
 use quiver_analyzer::context::StatementContext;
-use quiver_base::{Error, MemoryBudget, MultiArrays, Reservation, Result, SqlState, SqlType, array_bytes};
+use quiver_base::{
+    Error, Hstore, MemoryBudget, MultiArrays, Reservation, Result, SqlState, SqlType, array_bytes,
+};
 use quiver_types::{CastContext, cast_array, from_datafusion, only_value, to_text_array};
 use std::sync::Arc;
 
@@ -126,6 +128,18 @@ impl Value {
         };
         let items = self.array.as_list::<i32>().value(0);
         Ok(Value::new(SqlType::clone(item), if self.is_null() { items.slice(0, 0) } else { items }))
+    }
+
+    /// The hstore with another value for a key.
+    pub(super) fn with_key(&self, key: &Value, value: &Value, ctx: &StatementContext<'_>) -> Result<Value> {
+        let (key, value) = (key.cast(&SqlType::Text, ctx)?, value.cast(&SqlType::Text, ctx)?);
+        let [key, value] = [&key, &value].map(|it| it.as_string::<i32>().iter().flatten().next());
+        let key = key.ok_or_else(|| {
+            Error::new(SqlState::NULL_VALUE_NOT_ALLOWED, "hstore subscript in assignment must not be null")
+        })?;
+        let old = self.array.as_binary::<i32>().iter().flatten().next().map(Hstore::decode).transpose()?;
+        let new: Hstore = std::iter::once((key, value)).chain(old.iter().flat_map(Hstore::pairs)).collect();
+        Ok(Value::new(SqlType::Hstore, Arc::new(BinaryArray::from_iter_values([new.encode()]))))
     }
 
     /// The array with another value at a subscript. NULLs fill the gap behind its end.

@@ -47,8 +47,10 @@ pub(in crate::bind) fn operator(
     types: &[SqlType; 2],
     typing: &Typing<'_>,
 ) -> Result<Option<Expr>> {
+    // PostgreSQL would subtract a time as an interval.
+    let is_difference = symbol == "-" && matches!(types[1], SqlType::Time(_));
     if !operands.iter().any(|operand| is_value(operand, typing))
-        || chosen_operator(symbol, &types.each_ref().map(type_oid)) != Some(Choice::None)
+        || !is_difference && chosen_operator(symbol, &types.each_ref().map(type_oid)) != Some(Choice::None)
     {
         return Ok(None);
     }

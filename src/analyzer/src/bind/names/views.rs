@@ -6,7 +6,7 @@ use crate::bind::context::Binder;
 use crate::bind::queries::locking::Locked;
 use crate::bind::statement::{BoundQuery, shown_type};
 use datafusion::sql::sqlparser::ast;
-use quiver_base::{Error, Result};
+use quiver_base::{Error, Result, SqlType};
 use quiver_catalog::View;
 use quiver_parser::Statement;
 
@@ -42,6 +42,19 @@ impl Analyzer<'_> {
             };
             Ok((inside.query(query, Untyped::AsText)?, inside.qualifiers, inside.passed_scans))
         })?;
+        // In a view of a released version, `current_time` is a `time`.
+        let is_time = |(at, (_, ty)): (usize, &(String, SqlType))| {
+            let is_zoned = at < rows.names.len() && matches!(rows.type_at(at), SqlType::Timetz(_));
+            (is_zoned && matches!(ty, SqlType::Time(_))).then(|| ty.clone())
+        };
+        let times: Vec<_> = view.columns.iter().enumerate().map(is_time).collect();
+        let rows = match times.iter().any(Option::is_some) {
+            true => {
+                let (names, collations) = (rows.names.clone(), rows.collations.clone());
+                AnalyzedQuery { collations, ..AnalyzedQuery::new(rows.typed_as(&times, self.binder)?, names) }
+            }
+            false => rows,
+        };
         match rows.plan.schema().fields().len().cmp(&view.columns.len()) {
             std::cmp::Ordering::Less => {
                 Err(Error::internal(format!("view \"{}\" has lost columns", view.name)))

@@ -30,7 +30,7 @@ impl AnalyzedQuery {
     }
 
     /// The type of a column; `Unknown` if it was left without one.
-    pub(super) fn type_at(&self, at: usize) -> SqlType {
+    pub(in crate::bind) fn type_at(&self, at: usize) -> SqlType {
         let own = SqlType::of_field(self.plan.schema().field(at)).filter(|_| self.untyped_at(at).is_none());
         own.unwrap_or(SqlType::Unknown)
     }

@@ -1,0 +1,83 @@
+-- Arrays of several dimensions in columns, literals and parameters.
+SELECT '{{1,2},{3,4}}'::int[], '[1:1][1:2]={{"a b",NULL}}'::text[], '{{{1}},{{2}}}'::int[][], '{1,2}'::int[][], '{}'::int[][], '{{1.50}}'::numeric[]::text[];
+SELECT '{{1,2},{3}}'::int[];
+SELECT '{{{1},{2}},{{1,2},{3,4}}}'::int[];
+SELECT '{{{{{{{1}}}}}}}'::int[];
+SELECT '[1:2][1:1]={{1,2},{3,4}}'::int[];
+CREATE TABLE t (id int PRIMARY KEY, a int[][], s varchar(3)[][] DEFAULT '{{x}}', n numeric[][]);
+INSERT INTO t VALUES (1, '{{1,2,3},{4,NULL,6}}', ARRAY[['a', 'b c'], ['', NULL]], '{{1.0,2}}'), (2, ARRAY[1, 2], '{a}', '{{1.00,2.0}}'), (3, '{}', '{}', ARRAY[[1.5]]),
+    (4, NULL, NULL, NULL), (5, ARRAY[[[1], [2]], [[3], [4]]], DEFAULT, '{}'), (6, '{{1,2}}'::int2[], DEFAULT, NULL), (7, '{{1},{2}}', DEFAULT, NULL);
+INSERT INTO t (id, s) VALUES (8, '{{long}}');
+INSERT INTO t (id, a) SELECT 8, array_agg(ARRAY[i, i * i] ORDER BY i) FROM generate_series(1, 2) i;
+SELECT * FROM t ORDER BY a;
+SELECT id, a[1], a[2][1], a[1][9], a[2][2][1], a[1][NULL], s[1][2], a[1:1], a[1:2][2:3], a[2][2:], a[:][:1], a[3:4][1:1], a[1:1][NULL:1] FROM t ORDER BY id;
+SELECT id, array_dims(a), array_ndims(a), array_length(a, 2), array_lower(a, 2), array_upper(a, 1), cardinality(a), array_to_string(a, ',', '*'), pg_typeof(a) FROM t ORDER BY id;
+SELECT ('{{1,2},{3,4}}'::int[])[1], (ARRAY[[1, 2], [3, 4]])[2][1], (ARRAY[[1, 2], [3, 4]])[1:2][2:2], (ARRAY[1, 2])[1][1], (ARRAY[1, 2])[1:2][1:1];
+SELECT id, unnest(a), generate_subscripts(a, 2) FROM t WHERE id IN (1, 3, 4) ORDER BY 1, 2;
+SELECT u.* FROM t, unnest(s) WITH ORDINALITY u WHERE id = 1;
+SELECT id, a = '{{1,2}}', a = ARRAY[1, 2], a < ARRAY[[1], [2]], a @> '{1,2}', a <@ ARRAY[[1, 2], [3, 4]], a && ARRAY[4], 4 = ANY (a), 0 < ALL (a),
+    a IS DISTINCT FROM '{}', a IN ('{{1},{2}}', '{}') FROM t ORDER BY id;
+SELECT ARRAY[1, 2] = '{{1,2}}', ARRAY[[1, 2]] = '{{1,2}}', ARRAY[1, 2] < ARRAY[[1, 2]], ARRAY[1] <@ '{{1,2}}';
+SELECT n, count(*) FROM t WHERE id <> 2 GROUP BY n ORDER BY n;
+SELECT count(DISTINCT n), count(DISTINCT a), min(a), max(a) FROM t;
+SELECT x.id, y.id FROM t x JOIN t y USING (n) WHERE x.id < y.id;
+SELECT id FROM t WHERE a IN (SELECT ARRAY[1, 2]) OR ARRAY[[1, 2]] IN (SELECT a FROM t x WHERE x.id = t.id) ORDER BY id;
+SELECT a FROM t WHERE id IN (2, 6) UNION SELECT ARRAY[1, 2] UNION SELECT ARRAY[[9]] ORDER BY 1;
+SELECT id, coalesce(a, ARRAY[0]), CASE WHEN id < 3 THEN s ELSE '{z}' END, nullif(a, '{}'), greatest(a, ARRAY[[1, 3]]), lag(a) OVER (ORDER BY id), rank() OVER (ORDER BY a) FROM t ORDER BY id;
+SELECT a || ARRAY[7, 8, 9], ARRAY[7, 8, 9] || a, a || a, array_cat(a, '{{0,0,0}}'), a || NULL, ARRAY[a, a], ARRAY[a]::text[] FROM t WHERE id = 1;
+SELECT a || ARRAY[1] FROM t WHERE id = 1;
+SELECT ARRAY[[1, 2]] || ARRAY[3, 4], ARRAY[[1, 2]] || ARRAY[[3, 4]], ARRAY[ARRAY['a'] || 'b'::text]::text[];
+SELECT a || 3, array_append(a, 3), array_position(a, 2), array_remove(a, 1), a::vector FROM t WHERE id = 2;
+SELECT array_remove(a, 1) FROM t WHERE id = 1;
+SELECT array_agg(a ORDER BY id), ARRAY(SELECT a FROM t WHERE id = 6), ARRAY(SELECT a FROM t WHERE false) FROM t WHERE id = 7;
+SELECT array_agg(a) FROM t WHERE id IN (6, 7);
+SELECT array_agg(a) FROM t WHERE id = 4;
+SELECT array_fill(7, ARRAY[2, 3]), array_fill('x'::text, '{1,1,2}'), array_fill(1, ARRAY[2, 0]);
+SELECT id, to_json(a), to_jsonb(s), json_build_object('a', a), a::text, a::float8[], concat(a), format('%s', s), row_to_json(t) FROM t WHERE id < 5 ORDER BY id;
+SELECT * FROM json_to_record('{"a": [[1, 2], [3, 4]]}') AS r (a int[][]);
+SELECT a FROM jsonb_populate_record(NULL::t, '{"a": [[1], [2]]}');
+UPDATE t SET a[2][2] = 5, s[1][1] = 'new' WHERE id = 1 RETURNING a, s;
+UPDATE t SET a[3] = 3 WHERE id = 2 RETURNING a;
+UPDATE t SET a[1][1] = 3 WHERE id = 4 RETURNING a;
+UPDATE t SET a[3][1] = 0 WHERE id = 1;
+UPDATE t SET a[1][1] = 0 WHERE id = 2;
+CREATE UNIQUE INDEX ON t (a);
+CREATE INDEX ON t USING gin (a);
+CREATE INDEX ON t (s);
+CREATE UNIQUE INDEX ON t (n);
+ALTER TABLE t ADD COLUMN added text[][] DEFAULT '{{a},{b}}';
+VACUUM t;
+INSERT INTO t (id, a) VALUES (9, '{{1},{2}}');
+INSERT INTO t (id, a) VALUES (9, '{{1},{2}}') ON CONFLICT (a) DO UPDATE SET n = '{{{0}}}' RETURNING id, n;
+COPY t (id, a) FROM stdin;
+9	{{5,6},{7,8}}
+\.
+COPY (SELECT * FROM t ORDER BY id) TO stdout;
+SELECT id FROM t WHERE a @> ARRAY[6] ORDER BY id;
+SELECT id FROM t WHERE a = ARRAY[[1, 2]];
+CREATE TABLE flat (a int[]);
+INSERT INTO flat SELECT a FROM t WHERE id = 2;
+ALTER TABLE flat ALTER a TYPE int[][];
+INSERT INTO flat VALUES ('{{1}}');
+CREATE VIEW corners AS SELECT a, a[1][1] AS corner FROM flat;
+CREATE TABLE copied AS SELECT * FROM corners;
+SELECT * FROM copied ORDER BY a;
+PREPARE q (int[]) AS SELECT $1, array_dims($1), (SELECT id FROM t WHERE a = $1);
+EXECUTE q ('{1,2,3}');
+EXECUTE q ('{{1,2}}');
+CREATE FUNCTION total(id int) RETURNS text LANGUAGE plpgsql AS $$
+DECLARE grid int[][] := (SELECT a FROM t WHERE t.id = total.id); list int[][] := '{1}'; item int; total int := 0;
+BEGIN
+    FOREACH item IN ARRAY grid LOOP total := total + item; END LOOP;
+    list[2] := grid[2][1];
+    RETURN total || ' ' || list::text || array_length(grid, 2);
+END $$;
+SELECT total(1);
+CREATE FUNCTION length_of(list int[]) RETURNS int LANGUAGE sql AS 'SELECT array_length(list, 1)';
+SELECT length_of(a) FROM t WHERE id = 2;
+CREATE DOMAIN grid AS int[][] CHECK (array_ndims(VALUE) = 2);
+CREATE TYPE board AS (cells int[][]);
+SELECT '{{1}}'::grid, ROW('{{1}}')::board, ('("{{1},{2}}")'::board).cells[2][1];
+SELECT '{1}'::grid;
+SELECT column_name, data_type, udt_name FROM information_schema.columns WHERE table_name = 't' ORDER BY ordinal_position;
+SELECT attndims FROM pg_attribute WHERE attrelid = 't'::regclass AND attname = 'a';
