@@ -1,6 +1,6 @@
 """What more nodes give. One machine gets no faster by more processes, so this measures the processor time on each node.
 
-    target/bench/bin/python bench/scale.py PROGRAM [--only replicas|segments|reports|faults]
+    target/bench/bin/python bench/scale.py PROGRAM [--only replicas|segments|reports|faults] [--scale FACTOR]
 
 replicas  sessions spread evenly over 1, 2, 4 and 8 replicas, which work at once or in turn; beside them as many unrelated servers,
           which show what it costs that the nodes share this machine
@@ -218,8 +218,8 @@ def replace_query_nodes(cluster: nodes.Cluster, count: int) -> None:
     cluster.add_stateless("query", *range(first, first + count))
 
 
-def reports(program: str, _: WordNet, folder: pathlib.Path) -> None:
-    tpch.generate(folder)
+def reports(program: str, _: WordNet, folder: pathlib.Path, scale: float) -> None:
+    tpch.generate(folder, scale)
     with nodes.cluster(
         program, str(folder / "nodes"), 2, options=["--object-store", f"file://{folder}/store"]
     ) as cluster:
@@ -235,9 +235,8 @@ def reports(program: str, _: WordNet, folder: pathlib.Path) -> None:
 
         check(wire.connect(cluster.conninfo(3 - cluster.leader())))
         leader.execute("SET quiver.spread_scans = on")
-        head(
-            "query nodes", "queries spread", "all 22: busiest, ms", "gateway, ms", "query 1: busiest, ms", "gateway, ms"
-        )
+        costs_of = ["{}: busiest, ms", "all query nodes, ms", "gateway, ms"]
+        head("query nodes", "queries spread", *(it.format(work) for work in ["all 22", "query 1"] for it in costs_of))
         for count in [0, *COUNTS]:
             replace_query_nodes(cluster, count)
             check(leader)
@@ -246,7 +245,7 @@ def reports(program: str, _: WordNet, folder: pathlib.Path) -> None:
             works: list[Callable[[], object]] = [partial(check, leader), partial(leader.execute, tpch.QUERIES[0])]
             for work in works:
                 gateway, *others = (micros / 1e3 for micros, _ in costs(measured, 1, work))
-                cells += [f"{max(others):.0f}" if others else "", f"{gateway:.0f}"]
+                cells += [f"{total(others):.0f}" if others else "" for total in (max, sum)] + [f"{gateway:.0f}"]
             row(count, spread, *cells)
 
 
@@ -297,13 +296,19 @@ def faults(program: str, data: WordNet, folder: pathlib.Path) -> None:
 
 
 def main() -> None:
-    parts = {"replicas": replicas, "segments": segments, "reports": reports, "faults": faults}
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("program", help="a quiver binary")
-    parser.add_argument("--only", choices=parts)
+    parser.add_argument("--only", choices=["replicas", "segments", "reports", "faults"])
+    parser.add_argument("--scale", type=float, default=tpch.SCALE, help="the scale factor of TPC-H")
     parser.add_argument("--data", type=pathlib.Path, default=HERE.parent.parent / "shared/data/wordnet")
     arguments = parser.parse_args()
     data = WordNet(arguments.data)
+    parts: dict[str, Callable[[str, WordNet, pathlib.Path], None]] = {
+        "replicas": replicas,
+        "segments": segments,
+        "reports": partial(reports, scale=arguments.scale),
+        "faults": faults,
+    }
     for name, part in parts.items():
         if arguments.only in (None, name):
             with tempfile.TemporaryDirectory() as folder:

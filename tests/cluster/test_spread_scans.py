@@ -1,4 +1,4 @@
-"""Joins, aggregates and sorts on query nodes give what they give on one node."""
+"""Joins, aggregates, windows and sorts on query nodes give what they give on one node."""
 
 import collections
 import os
@@ -6,6 +6,7 @@ import pathlib
 import re
 import signal
 import threading
+import urllib.request
 from collections.abc import Iterator
 
 import prerequisites
@@ -65,6 +66,29 @@ SPREAD = [
     "SELECT id, rank() OVER (PARTITION BY shop ORDER BY price, id) FROM sales WHERE weight = 1 ORDER BY 1",
     "SELECT count(*) FROM sales WHERE v <-> '[1,1]' < 1.5",
 ]
+SELF_JOIN = "FROM sales a {} JOIN sales b ON a.shop * 700 + a.id % 700 = b.id + 900"
+SHUFFLED = [
+    *(f"SELECT count(*), count(a.id), sum(b.price) {SELF_JOIN.format(kind)}" for kind in ["", "LEFT", "FULL"]),
+    "SELECT h.id, count(note) FROM shops h LEFT JOIN sales ON shop = h.id AND weight > 15 GROUP BY 1 ORDER BY 1",
+    "SELECT count(*) FROM shops h WHERE NOT EXISTS (SELECT FROM sales WHERE shop = h.id AND weight > region)",
+    "SELECT count(*), max(n) FROM (SELECT id % 5000, count(*) AS n FROM sales GROUP BY 1 HAVING sum(weight) > 60) g",
+    "SELECT shop, count(*) FROM sales WHERE weight = 99 GROUP BY ROLLUP (1)",
+    # These keys are equal although their bytes are not.
+    "SELECT count(*) FROM (SELECT DISTINCT weight * (id % 3 - 1) FROM sales) d",
+    "SELECT count(*) FROM (SELECT DISTINCT round(price::numeric, 2 + id % 2) FROM sales) d",
+    """SELECT sum(r), sum(running), max(before) FROM (
+        SELECT rank() OVER w AS r, sum(price) OVER w AS running, lag(note, 2, 'none') OVER w AS before
+        FROM sales WHERE weight < 3 WINDOW w AS (PARTITION BY shop ORDER BY id)) w""",
+    "SELECT shop, id, count(*) OVER (PARTITION BY shop ORDER BY id) FROM sales WHERE weight = 1 ORDER BY 1, 2",
+]
+# datafusion-proto would drop a part of these windows, and the last query collects values in the order of its window.
+WINDOWS_ON_THE_GATEWAY = [
+    "SELECT sum(n) FROM (SELECT count(*) FILTER (WHERE id > 9000) OVER (PARTITION BY shop) AS n FROM sales) w",
+    """SELECT sum(a), sum(b * id) FROM (SELECT id, lag(shop) OVER (PARTITION BY day ORDER BY id) AS a,
+        lag(shop) OVER (PARTITION BY day ORDER BY id DESC) AS b FROM sales WHERE weight = 1) w""",
+    """SELECT array_agg(r) FROM (SELECT rank() OVER (PARTITION BY shop ORDER BY id) AS r FROM sales
+        WHERE weight = 1 ORDER BY shop, id) w""",
+]
 ON_THE_GATEWAY = [
     "SELECT count(*) FROM sales",
     "SELECT sum(price) FROM sales WHERE id = 7",
@@ -101,13 +125,29 @@ def on_one_node(session: psycopg.Connection, query: str, values: list | None = N
         session.execute("SET quiver.spread_scans = on")
 
 
-@pytest.mark.parametrize("query", SPREAD)
-def test_a_spread_query_gives_the_same_rows(session: psycopg.Connection, query: str) -> None:
-    # On a busy machine a request may be hedged. A fragment that fails on its node is sent again every time.
+def plan_of_one_attempt(session: psycopg.Connection, query: str) -> str:
+    # On a busy machine an attempt may be hedged. A plan that fails on its nodes is run again every time.
     for _ in range(20):
         if "asked_again" not in (explained := plan(session, query)):
             break
     assert "query node" in explained and "asked_again" not in explained, explained
+    return explained
+
+
+@pytest.mark.parametrize("query", SPREAD)
+def test_a_spread_query_gives_the_same_rows(session: psycopg.Connection, query: str) -> None:
+    plan_of_one_attempt(session, query)
+    assert session.execute(query).fetchall() == on_one_node(session, query)
+
+
+@pytest.mark.parametrize("query", SHUFFLED)
+def test_a_shuffled_query_gives_the_same_rows(session: psycopg.Connection, query: str) -> None:
+    assert "NetworkShuffle" in plan_of_one_attempt(session, query)
+    assert session.execute(query).fetchall() == on_one_node(session, query)
+
+
+@pytest.mark.parametrize("query", WINDOWS_ON_THE_GATEWAY)
+def test_a_window_keeps_its_meaning(session: psycopg.Connection, query: str) -> None:
     assert session.execute(query).fetchall() == on_one_node(session, query)
 
 
@@ -139,7 +179,7 @@ def test_a_transaction_sees_its_own_changes(session: psycopg.Connection) -> None
         session.execute("DELETE FROM sales WHERE id % 3 = 0")
         session.execute("UPDATE sales SET price = 1, shop = 2 WHERE id % 100 = 1")
         session.execute("ALTER TABLE sales ADD COLUMN added int DEFAULT 7")
-        for query in [GROUPED, JOINED, SORTED, BY_KEY, "SELECT sum(added) FROM sales"]:
+        for query in [GROUPED, JOINED, SORTED, BY_KEY, SHUFFLED[2], "SELECT sum(added) FROM sales"]:
             assert asked(session, query)
             assert session.execute(query).fetchall() == on_one_node(session, query)
 
@@ -156,7 +196,41 @@ def test_a_memory_quota_holds_on_query_nodes(cluster: nodes.Cluster, session: ps
         tenant.execute("SET quiver.spread_scans = on")
         assert asked(tenant, GROUPED)
         with pytest.raises(psycopg.errors.OutOfMemory, match="frugal"):
-            tenant.execute("SELECT id FROM sales ORDER BY repeat(note, 1000) LIMIT 1")
+            tenant.execute("SELECT max(length(repeat(note, 3000000))) FROM sales WHERE id % 6000 = 0")
+
+
+def test_a_build_side_that_is_too_large_to_broadcast_is_shuffled(
+    cluster: nodes.Cluster, session: psycopg.Connection
+) -> None:
+    query = "SELECT count(*) FROM sales JOIN shops h ON note = repeat(name, h.id * 1200) || '3'"
+    session.execute("CREATE ROLE modest LOGIN; ALTER ROLE modest SET quiver.role_memory_limit = '48MB'")
+    session.execute("GRANT pg_read_all_data TO modest")
+    with psycopg.connect(cluster.conninfo(), user="modest", autocommit=True) as tenant:
+        tenant.execute("SET quiver.spread_scans = on")
+        explained = plan(tenant, query)
+        assert "NetworkBroadcast" in explained and "asked_again" in explained and "query node" in explained, explained
+        assert tenant.execute(query).fetchall() == on_one_node(session, query)
+
+
+def test_a_policy_holds_on_both_sides_of_a_shuffle(session: psycopg.Connection) -> None:
+    with session.transaction(force_rollback=True):
+        session.execute("CREATE ROLE clerk; GRANT SELECT ON sales TO clerk")
+        session.execute("ALTER TABLE sales ENABLE ROW LEVEL SECURITY; CREATE POLICY own ON sales USING (shop < 9)")
+        everything = session.execute(SHUFFLED[2]).fetchall()
+        session.execute("SET LOCAL ROLE clerk")
+        assert "NetworkShuffle" in plan(session, SHUFFLED[2])
+        assert session.execute(SHUFFLED[2]).fetchall() == on_one_node(session, SHUFFLED[2]) != everything
+
+
+def test_a_cancelled_statement_gives_up_its_nodes(session: psycopg.Connection) -> None:
+    """More statements are cancelled than a node runs at once."""
+    endless = "SELECT count(*) FROM sales a JOIN sales b ON a.mood = b.mood AND a.note || b.note <> ''"
+    session.execute("SET statement_timeout = '250ms'")
+    for _ in range(9):
+        with pytest.raises(psycopg.errors.QueryCanceled):
+            session.execute(endless)
+    session.execute("RESET statement_timeout")
+    plan_of_one_attempt(session, GROUPED)
 
 
 def test_an_empty_build_side_spares_the_scan(session: psycopg.Connection) -> None:
@@ -214,6 +288,21 @@ def test_random_queries_give_the_same_rows(session: psycopg.Connection) -> None:
         assert collections.Counter(map(repr, found)) == collections.Counter(map(repr, expected)), query.text
         spread += any("Spread" in line for (line,) in session.execute(f"EXPLAIN {query.text}"))
     assert spread > count * 2 / 15
+
+
+def test_a_join_that_exceeds_the_memory_of_its_nodes_spills(tmp_path: pathlib.Path) -> None:
+    query = "SELECT count(*), count(a.id), min(a.pad || b.pad) FROM wide a FULL JOIN wide b ON a.id = b.id + 100"
+    with shared(tmp_path, 1) as cluster, cluster.connect() as connection:
+        connection.execute("CREATE TABLE wide (id int, pad text) WITH (shards = 4)")
+        connection.execute("INSERT INTO wide SELECT g, repeat(g::text, 50) FROM generate_series(1, 3000) g")
+        connection.execute("VACUUM")
+        cluster.add_stateless("query", 11, 12, options=["--spill-limit", "256kB"])
+        expected = on_one_node(connection, query)
+        assert "NetworkShuffle" in plan_of_one_attempt(connection, query)
+        assert connection.execute(query).fetchall() == expected
+        for node in cluster.stateless.values():
+            with urllib.request.urlopen(f"http://{node.host}:{node.http}/metrics") as metrics:
+                assert re.search(r"^quiver_temp_files_total [1-9]", metrics.read().decode(), re.MULTILINE)
 
 
 def test_each_row_counts_once_while_nodes_are_frozen_killed_and_added(

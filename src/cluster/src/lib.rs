@@ -88,4 +88,7 @@ pub use txn::snapshots::ExportedSnapshot;
 pub use txn::temporary::TemporarySpace;
 pub use txn::{ConflictMode, InsertOutcome, Prior, RowRef, Savepoint, Txn, TxnOptions, Undoable};
 pub use usage::{RelationUsage, Usage};
-pub use workers::*;
+pub use workers::{
+    Coordinator, NodeShare, QueryNodes, Run, ScanShare, Site, SpreadHits, SpreadMode, SpreadSearch,
+    SpreadStats, Task, TaskBatches, TaskDecoder, TaskRows, WorkerRole,
+};

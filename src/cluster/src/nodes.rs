@@ -62,13 +62,13 @@ pub(crate) enum Purpose {
     PutObject = 4,
     /// An object for the caller.
     GetObject = 5,
-    /// The heartbeats of a node without state.
+    /// The heartbeats of a node without state, or its request for the rows of a gateway's task.
     Heartbeats = 6,
     /// Searches for a query node.
     Search = 7,
     /// A merge or an index build for the one who is called.
     Job = 8,
-    /// A part of a large scan for a query node.
+    /// A run of a distributed plan on a query node, or a request for the rows of one of its tasks.
     Scan = 9,
     /// The metrics of the node that is called. Earlier releases hang up.
     Metrics = 10,

@@ -10,8 +10,8 @@ use crate::nodes::clock_offset::clock_ms;
 use crate::nodes::{Purpose, SILENCE_MAX};
 use crate::threads::blocking;
 use crate::workers::{
-    Executor, FragmentRunner, Heartbeat, MESSAGE_BYTES_MAX, Replicas, Scanner, SearchReply, SearchRequest,
-    WorkerRole,
+    Executor, Heartbeat, MESSAGE_BYTES_MAX, PLANS_VERSION, Participant, Replicas, SearchReply, SearchRequest,
+    TaskDecoder, WorkerRole,
 };
 use async_trait::async_trait;
 use parking_lot::Mutex;
@@ -43,7 +43,7 @@ pub struct StatelessNode {
     env: Arc<StorageEnv>,
     disk: Arc<DiskSpace>,
     segments: Arc<SegmentCache>,
-    scanner: Scanner,
+    participant: Arc<Participant>,
     searching: Arc<Semaphore>,
     searches: AtomicU64,
     layouts: Arc<Layouts>,
@@ -64,7 +64,7 @@ impl StatelessNode {
     pub async fn open(
         config: ClusterConfig,
         role: WorkerRole,
-        runner: Arc<dyn FragmentRunner>,
+        decoder: Arc<dyn TaskDecoder>,
     ) -> Result<Arc<StatelessNode>> {
         let needs = |what: &str| {
             Error::new(SqlState::CONFIG_FILE_ERROR, format!("a {} node needs {what}", role.name()))
@@ -99,10 +99,12 @@ impl StatelessNode {
         }
         let env = StorageEnv::new(objects, config.memory, config.storage);
         let segments = Arc::new(SegmentCache::new(env.clone(), config.cache_bytes_max));
+        let participant =
+            Participant::new(decoder, endpoint.clone(), segments.clone(), env.memory.clone(), disk.clone())?;
         let node = Arc::new(StatelessNode {
             role,
             endpoint: endpoint.clone(),
-            scanner: Scanner::new(runner, segments.clone(), env.memory.clone()),
+            participant,
             segments,
             env,
             disk,
@@ -146,7 +148,7 @@ impl StatelessNode {
     pub fn metrics(&self) -> Metrics {
         let mut metrics = of_process(self.is_ready(), &self.env, &self.disk);
         metrics.counter("quiver_searches_total", "Searches answered", self.searches());
-        metrics.counter("quiver_scans_total", "Parts of scans answered", self.scanner.scans_done());
+        metrics.counter("quiver_scans_total", "Parts of scans received", self.participant.scans());
         metrics.counter("quiver_jobs_total", "Merges and index builds done", self.jobs());
         metrics
     }
@@ -212,6 +214,7 @@ impl StatelessNode {
                     jobs,
                     disk_free,
                     clock: Some(clock_ms()),
+                    plans: PLANS_VERSION,
                 },
             )
             .await?;
@@ -299,6 +302,8 @@ impl Host for StatelessNode {
             format!("is a {} node, not a replica", self.role.name())
         } else if hello.cluster != self.endpoint.cluster() {
             format!("belongs to another cluster than node {}", hello.address)
+        } else if hello.purpose == Purpose::Scan as u8 && hello.head != [PLANS_VERSION] {
+            format!("cannot run the plans of node {}, which has another version", hello.address)
         } else {
             return Ok(());
         };
@@ -308,7 +313,7 @@ impl Host for StatelessNode {
     async fn serve(self: Arc<Self>, hello: Hello, mut stream: Stream) {
         let served = match self.role {
             _ if hello.purpose == Purpose::Metrics as u8 => write(&mut stream, &self.metrics()).await,
-            WorkerRole::Query if hello.purpose == Purpose::Scan as u8 => self.scanner.serve(stream).await,
+            WorkerRole::Query if hello.purpose == Purpose::Scan as u8 => self.participant.serve(stream).await,
             WorkerRole::Query => self.serve_searches(stream).await,
             WorkerRole::Data => self.executor.serve(&self.env, &self.layouts, self.threads, stream).await,
         };

@@ -1,4 +1,4 @@
-//! Work that a node does for another one: searches and scans on query nodes, merges and index builds on data nodes and followers.
+//! Work that a node does for another one: searches and distributed plans on query nodes, merges and index builds on data nodes and followers.
 //!
 //! Nodes without state are on no replicated list. Each sends heartbeats to every replica, and counts there for as long as that connection lasts.
 //!
@@ -8,26 +8,35 @@
 //! | `registry.rs` | the nodes without state that a replica hears |
 //! | `placement.rs` | which query node has which segment |
 //! | `spread.rs` | searches over several query nodes, with second questions |
-//! | `scan.rs` | the gateway's end of a scan over several query nodes |
-//! | `scanner.rs` | a query node's end |
+//! | `scan.rs` | the division of a scan among query nodes |
+//! | `run.rs` | one node's tasks in a run of a distributed plan |
+//! | `coordinator.rs` | the gateway's end of such a run |
+//! | `participant.rs` | a query node's end |
+//! | `exchange.rs` | rows on their way between tasks |
 //! | `dispatch.rs` | the leader's end of a job |
 //! | `executor.rs` | the other end |
 
+mod coordinator;
 mod dispatch;
+mod exchange;
 mod executor;
+mod participant;
 mod placement;
 mod protocol;
 mod registry;
+mod run;
 mod scan;
-mod scanner;
 mod spread;
 
+pub use coordinator::Coordinator;
 pub(crate) use dispatch::{Vacancy, needs_compiler};
 pub(crate) use executor::Executor;
+pub(crate) use participant::Participant;
 pub use protocol::WorkerRole;
-pub(crate) use protocol::{Heartbeat, JobOrder, MESSAGE_BYTES_MAX, Replicas, SearchReply, SearchRequest};
+pub(crate) use protocol::{
+    Heartbeat, JobOrder, MESSAGE_BYTES_MAX, PLANS_VERSION, Replicas, SearchReply, SearchRequest,
+};
 pub(crate) use registry::{Link, Workers};
-pub use scan::{ScanAnswer, SpreadScan};
-pub(crate) use scanner::Scanner;
-pub use scanner::{FragmentInput, FragmentRunner};
+pub use run::{Run, Task, TaskBatches, TaskDecoder, TaskRows};
+pub use scan::{ScanShare, Site};
 pub use spread::{NodeShare, QueryNodes, SpreadHits, SpreadMode, SpreadSearch, SpreadStats};

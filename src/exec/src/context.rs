@@ -10,7 +10,7 @@ use datafusion::execution::TaskContext;
 use datafusion::prelude::SessionConfig;
 use quiver_base::{DiskSpace, Error, IndexId, Result, RowStore, SqlState, TemporaryFiles};
 use quiver_catalog::{Catalog, Table};
-use quiver_cluster::{FragmentInput, QueryNodes, ReadView, SpreadMode, Usage};
+use quiver_cluster::{QueryNodes, ReadView, Run, SpreadMode, TaskRows, Usage};
 use quiver_storage::{Snapshot, TableLayout};
 use quiver_types::to_datafusion;
 use std::fmt;
@@ -100,7 +100,7 @@ pub(crate) trait Statement: Send + Sync + fmt::Debug {
     }
     /// The table as storage wants it described.
     fn layout(&self, table: &Arc<Table>) -> Arc<TableLayout>;
-    /// The catalog in which partitions are found. A plan fragment has none.
+    /// The catalog in which partitions are found. A task of a distributed plan has none.
     fn view(&self) -> Option<&ReadView> {
         None
     }
@@ -119,7 +119,7 @@ pub(crate) trait Statement: Send + Sync + fmt::Debug {
     fn query_nodes(&self) -> Option<(&QueryNodes, SpreadMode)> {
         None
     }
-    /// A plan fragment has none.
+    /// The files to which its operators may spill.
     fn temporary_files(&self) -> Option<TemporaryFiles> {
         None
     }
@@ -194,43 +194,51 @@ impl Statement for QueryContext {
     }
 }
 
-/// The statement that the scan of a plan fragment reads through.
+/// The statement as a task of a distributed plan sees it.
 #[derive(Debug)]
-pub(crate) struct FragmentStatement {
-    input: FragmentInput,
-    /// No other run in this process has this number.
-    run: u64,
+pub(crate) struct TaskStatement {
+    run: Arc<Run>,
+    /// The rows of the task's only scan, if it has one.
+    rows: Option<(Arc<TableLayout>, Vec<Arc<Snapshot>>)>,
+    /// No other task in this process has this number.
+    number: u64,
 }
 
-impl FragmentStatement {
-    pub(crate) fn new(input: FragmentInput) -> FragmentStatement {
-        static RUNS: AtomicU64 = AtomicU64::new(0);
-        FragmentStatement { input, run: RUNS.fetch_add(1, Ordering::Relaxed) }
+impl TaskStatement {
+    pub(crate) fn new(run: Arc<Run>, rows: Option<TaskRows>) -> TaskStatement {
+        static TASKS: AtomicU64 = AtomicU64::new(0);
+        let rows = rows.map(|rows| (rows.layout, rows.snapshots));
+        TaskStatement { run, rows, number: TASKS.fetch_add(1, Ordering::Relaxed) }
     }
 }
 
-impl Statement for FragmentStatement {
+impl Statement for TaskStatement {
     fn snapshots(&self, _table: &Table) -> Result<Vec<Arc<Snapshot>>> {
-        Ok(self.input.snapshots.clone())
+        let snapshots = self.rows.as_ref().map(|(_, snapshots)| snapshots.clone());
+        snapshots.ok_or_else(|| Error::internal("a task without rows has read a table"))
     }
 
     fn layout(&self, _table: &Arc<Table>) -> Arc<TableLayout> {
-        self.input.layout.clone()
+        self.rows.as_ref().expect("the codec decodes a scan only for a task with rows").0.clone()
     }
 
     fn search(&self) -> SearchSettings {
         SearchSettings::default()
     }
 
-    fn is_cancelled(&self) -> bool {
-        // A scan asks before each part of a segment that it reads.
-        self.input.progress.fetch_add(1, Ordering::Relaxed);
-        self.input.cancel.load(Ordering::Relaxed)
+    fn temporary_files(&self) -> Option<TemporaryFiles> {
+        self.run.temporary_files()
     }
 
-    /// Each function carries what it sees of the session, so nothing that depends on that may be shared with another run.
+    fn is_cancelled(&self) -> bool {
+        // A scan asks before each part of a segment that it reads.
+        self.run.note_progress();
+        self.run.has_ended()
+    }
+
+    /// Each function carries what it sees of the session, so nothing that depends on that may be shared with another task.
     fn session_inputs(&self, _with_time: bool) -> String {
-        format!("fragment {}", self.run)
+        format!("task {}", self.number)
     }
 }
 
@@ -242,7 +250,7 @@ pub(crate) fn statement(config: &SessionConfig) -> Option<Arc<dyn Statement>> {
     }
     match config.get_extension::<QueryContext>() {
         Some(context) => Some(context),
-        None => Some(config.get_extension::<FragmentStatement>()?),
+        None => Some(config.get_extension::<TaskStatement>()?),
     }
 }
 
@@ -263,7 +271,11 @@ pub(crate) fn query_context(task: &TaskContext) -> datafusion::error::Result<Arc
 
 /// A task like another one, but with this context.
 pub(crate) fn with_context(task: &TaskContext, context: QueryContext) -> Arc<TaskContext> {
-    let config = task.session_config().clone().with_extension(Arc::new(context));
+    with_config(task, task.session_config().clone().with_extension(Arc::new(context)))
+}
+
+/// A task like another one, but with this configuration.
+pub(crate) fn with_config(task: &TaskContext, config: SessionConfig) -> Arc<TaskContext> {
     Arc::new(TaskContext::new(
         None,
         task.session_id(),

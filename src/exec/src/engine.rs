@@ -173,11 +173,21 @@ impl Engine {
         };
         // The runtime can outlive the statement within its shared results, so it must not keep the context.
         let (disk, inputs) = (context.view.disk().clone(), context.session_inputs.clone());
-        let disk_manager =
-            Arc::new(spill::files::disk_manager(Box::new(move || inputs.temporary_files(&disk)))?);
-        let runtime =
-            RuntimeEnv { memory_pool: self.pool.clone(), disk_manager, ..RuntimeEnv::clone(self.runtime()) };
-        execute_stream(plan, Arc::new(task.with_runtime(Arc::new(runtime))))
+        let runtime = self.spilling_runtime(Box::new(move || inputs.temporary_files(&disk)))?;
+        execute_stream(plan, Arc::new(task.with_runtime(runtime)))
+    }
+
+    /// A runtime whose operators spill to these files.
+    pub(crate) fn spilling_runtime(
+        &self,
+        files: spill::files::Files,
+    ) -> datafusion::error::Result<Arc<RuntimeEnv>> {
+        let disk_manager = Arc::new(spill::files::disk_manager(files)?);
+        Ok(Arc::new(RuntimeEnv {
+            memory_pool: self.pool.clone(),
+            disk_manager,
+            ..RuntimeEnv::clone(self.runtime())
+        }))
     }
 
     /// A state that knows all functions by name.

@@ -6,7 +6,7 @@
 //! |---|---|
 //! | `optimizer` | The ordered tables of all rules, and the physical planner |
 //! | `plan_cache` | Generic plans, which run repeatedly with new parameters |
-//! | `distributed` | Plan fragments that run on query nodes |
+//! | `distributed` | The parts of plans that run on query nodes |
 //! | `inline` | The executor for plans that are too short to be worth a task |
 //! | `index_plans` | Rules that let sorts, limits and aggregates use indexes |
 //! | `joins` | The order, the sides and the methods of joins |

@@ -1,11 +1,11 @@
-//! Describes functions and aggregates to a node that has no session and no catalog, so that it can make the same ones.
+//! Describes functions, aggregates and window functions to a node that has no session and no catalog, so that it can make the same ones.
 
 use super::{Function, PgCast, Quantifier, SessionContext, extension_function, fixed};
 use crate::cast::Label;
 use crate::recipe::{Recipe, Style, Type};
 use datafusion::execution::session_state::SessionState;
 use datafusion::functions::all_default_functions;
-use datafusion::logical_expr::{AggregateUDF, ScalarUDF, Volatility};
+use datafusion::logical_expr::{AggregateUDF, ScalarUDF, Volatility, WindowUDF};
 use quiver_base::SqlType;
 use quiver_types::{CastContext, is_oid};
 use serde::{Deserialize, Serialize};
@@ -19,9 +19,8 @@ pub struct PortableFunction {
 }
 
 impl PortableFunction {
-    /// Describes a function that is called with, or returns, values of `types`. Returns `None` if it is volatile, or needs the catalog or the
-    /// cluster.
-    pub fn of(function: &ScalarUDF, types: &[SqlType], engine: &SessionState) -> Option<PortableFunction> {
+    /// Describes a function. Returns `None` if it is volatile, or has no recipe.
+    pub fn of(function: &ScalarUDF, engine: &SessionState) -> Option<PortableFunction> {
         if function.signature().volatility == Volatility::Volatile {
             return None;
         }
@@ -42,13 +41,17 @@ impl PortableFunction {
         } else {
             all_default_functions().iter().find(|known| ***known == *function).map(|_| Recipe::DataFusion)?
         };
-        let needs_catalog = match &recipe {
+        Some(PortableFunction { name: name.to_owned(), recipe })
+    }
+
+    /// Whether a call with arguments or a result of these types needs the catalog, which other nodes lack.
+    pub fn needs_catalog(&self, types: &[SqlType]) -> bool {
+        match &self.recipe {
             Recipe::Cast(from, to, ..) => has_names(&from.get()) || has_names(&to.get()),
             Recipe::Session(..) => types.iter().any(has_names),
             Recipe::TextSearch(_) => true,
             _ => false,
-        };
-        (!needs_catalog).then(|| PortableFunction { name: name.to_owned(), recipe })
+        }
     }
 
     /// Makes the function. Returns `None` if this release has none of that description.
@@ -118,6 +121,7 @@ enum AggregateRecipe {
     RealSum,
     Bytes,
     Labelled(Box<PortableAggregate>, Type, bool),
+    Windowed(Box<PortableAggregate>, Option<Type>),
 }
 
 impl PortableAggregate {
@@ -126,6 +130,10 @@ impl PortableAggregate {
         if let Some((inner, ty, is_distinct)) = crate::aggregates::labelled::label_of(function) {
             let inner = Box::new(PortableAggregate::of(inner, engine)?);
             return Some(PortableAggregate(AggregateRecipe::Labelled(inner, Type::of(ty), is_distinct)));
+        }
+        if let Some((inner, ty)) = crate::windows::sliding::parts_of(function) {
+            let inner = Box::new(PortableAggregate::of(inner, engine)?);
+            return Some(PortableAggregate(AggregateRecipe::Windowed(inner, ty.map(Type::of))));
         }
         let name = || crate::called(function.name()).to_owned();
         let recipes = [
@@ -166,6 +174,34 @@ impl PortableAggregate {
             AggregateRecipe::Labelled(inner, ty, is_distinct) => {
                 Some(crate::labelled_aggregate(inner.make(engine)?, ty.get(), *is_distinct))
             }
+            AggregateRecipe::Windowed(inner, ty) => {
+                Some(crate::windowed(inner.make(engine)?, ty.as_ref().map(Type::get)))
+            }
+        }
+    }
+}
+
+/// A window function that another node can make, too.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct PortableWindow {
+    name: String,
+    has_row_arguments: bool,
+}
+
+impl PortableWindow {
+    /// Describes a window function; `None` if no equal one can be made by its name.
+    pub fn of(function: &WindowUDF, engine: &SessionState) -> Option<PortableWindow> {
+        [false, true]
+            .map(|has_row_arguments| PortableWindow { name: function.name().to_owned(), has_row_arguments })
+            .into_iter()
+            .find(|it| it.make(engine).is_some_and(|made| *made == *function))
+    }
+
+    /// Makes the function. Returns `None` if this release has none of that description.
+    pub fn make(&self, engine: &SessionState) -> Option<Arc<WindowUDF>> {
+        match self.has_row_arguments {
+            true => crate::with_row_arguments(&self.name),
+            false => engine.window_functions().get(&self.name).cloned(),
         }
     }
 }

@@ -15,7 +15,7 @@ use tokio::net::TcpListener;
 
 /// Serves until the future is dropped, or the cluster refuses the node.
 pub(crate) async fn serve(config: &Config, role: WorkerRole) -> Result<()> {
-    let memory = MemoryBudget::new(config.memory_limit_bytes);
+    let memory = MemoryBudget::spilling_early(config.memory_limit_bytes, config.spill_limit_bytes);
     let engine = Engine::new(memory.clone())?;
     let node = StatelessNode::open(cluster_config(config, memory), role, engine).await?;
     let cannot_listen = |cause| Error::io(format!("cannot listen on {}", config.http), cause);

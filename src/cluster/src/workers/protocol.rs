@@ -8,9 +8,12 @@ use quiver_storage::{
     SegmentRequest,
 };
 use serde::{Deserialize, Serialize};
+use std::ops::Range;
 
 /// The longest request or answer.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 256 << 20;
+/// The version of distributed plans and their messages. It is the head of their connections.
+pub(crate) const PLANS_VERSION: u8 = 1;
 
 /// What a node without state does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,6 +46,9 @@ pub(crate) struct Heartbeat {
     /// The sender's time in milliseconds since 1970.
     #[serde(default)]
     pub(crate) clock: Option<i64>,
+    /// Its [`PLANS_VERSION`]. A gateway sends plans only to nodes with its own.
+    #[serde(default)]
+    pub(crate) plans: u8,
 }
 
 /// The answer to a heartbeat: the addresses of all replicas.
@@ -70,29 +76,78 @@ pub(crate) enum SearchReply {
     Failed(Failure),
 }
 
-/// The only request on the connection of a scan, which ends with it. The fragment follows, as `fragment_bytes` raw bytes.
+/// The first message on a connection of a distributed plan.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum TaskCall {
+    /// A gateway begins a run, which ends with the connection. [`TaskOrder`]s follow, and [`RunNews`] come back.
+    Begin(RunStart),
+    /// A node reads some partitions of the called node's task. [`Demand`]s follow, and each [`Supply`] comes back with the position of its
+    /// partition.
+    Read { run: u128, stage: usize, partitions: Range<usize> },
+}
+
+/// What all tasks of a run share.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct RunStart {
+    pub(super) id: u128,
+    /// The address of the gateway.
+    pub(super) gateway: String,
+    /// The address of each task of each stage.
+    pub(super) addresses: Vec<Vec<String>>,
+    /// The statement's memory quotas: the holder and the bytes of each.
+    pub(super) quotas: Vec<(String, usize)>,
+    /// The session's `temp_file_limit`.
+    pub(super) temporary_bytes_max: Option<u64>,
+}
+
+/// A task for a query node.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct TaskOrder {
+    pub(super) stage: usize,
+    /// The number of the task within its stage.
+    pub(super) index: usize,
+    pub(super) plan: Blob,
+    pub(super) scan: Option<ScanRequest>,
+}
+
+/// The rows that a task reads.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct ScanRequest {
     /// The table as the catalog stores it, in JSON.
     pub(super) table: String,
     /// The segments by shard: rows of different shards can have the same id, so they never share a snapshot.
     pub(super) shards: Vec<Vec<ScanSegment>>,
-    pub(super) fragment_bytes: usize,
-    /// The statement's memory quotas: the holder and the bytes of each.
-    pub(super) quotas: Vec<(String, usize)>,
 }
 
-/// What a query node sends back for a scan.
+/// What a query node tells the gateway of a run.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) enum ScanReply {
-    /// The scan has read rows since the last message.
-    Working,
-    /// The node is alive, but the scan has read nothing since the last message. It usually waits for the object store.
-    Waiting,
-    /// The next batch of the fragment's result.
+pub(super) enum RunNews {
+    Alive {
+        /// Whether a task has read or returned rows since the last message.
+        has_worked: bool,
+        /// Whether a reader waits for the rows of a scan.
+        awaits_scan: bool,
+        /// How many segments of its tasks the node had in its cache.
+        cached: usize,
+    },
+    Failed(Failure),
+}
+
+/// What the reader of a task wants of the partition at a position.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum Demand {
+    /// So many more batches.
+    More(usize, usize),
+    /// Nothing more.
+    Close(usize),
+}
+
+/// The next part of a partition.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum Supply {
+    /// A batch as Arrow IPC.
     Batch(Blob),
-    /// The result is complete. So many of the segments were in the node's cache.
-    End(usize),
+    End,
     Failed(Failure),
 }
 

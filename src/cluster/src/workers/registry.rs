@@ -1,7 +1,10 @@
 //! The query and data nodes that this replica hears. A node counts from its first heartbeat until its connection ends or falls silent.
 
 use super::executor::Executor;
-use super::protocol::{Heartbeat, MESSAGE_BYTES_MAX, Replicas, SearchReply, SearchRequest, WorkerRole};
+use super::protocol::{
+    Heartbeat, MESSAGE_BYTES_MAX, PLANS_VERSION, Replicas, SearchReply, SearchRequest, WorkerRole,
+};
+use super::run::Runs;
 use super::spread::{Latencies, QueryNodes};
 use crate::Cluster;
 use crate::monitoring::EVENTS;
@@ -32,6 +35,8 @@ pub(crate) struct Workers {
     has_query_nodes: AtomicBool,
     query_nodes: RwLock<Option<Arc<QueryNodes>>>,
     latencies: Arc<Latencies>,
+    /// The runs of distributed plans whose gateway this replica is.
+    runs: Arc<Runs>,
     /// The address of the node that each job of this leader runs on.
     pub(super) busy: Arc<Mutex<Vec<String>>>,
     pub(crate) executor: Executor,
@@ -118,13 +123,17 @@ impl Cluster {
         workers.has_query_nodes.load(Ordering::Relaxed).then(|| workers.query_nodes.read().clone()).flatten()
     }
 
-    /// Serves the heartbeats of a node without state.
+    /// Serves a node without state: its heartbeats, or its request for the rows of a task of this gateway.
     pub(crate) async fn hear_worker(
         cluster: Weak<Cluster>,
         nodes: &Nodes,
         hello: &Hello,
         mut stream: Stream,
     ) -> Result<()> {
+        if hello.head == [PLANS_VERSION] {
+            let runs = cluster.upgrade().map(|cluster| cluster.workers.runs.clone());
+            return runs.ok_or_else(|| lost("the node is stopping"))?.serve_reader(stream).await;
+        }
         let (mut link, address) = (None::<Arc<Link>>, hello.address.as_str());
         let heard = async {
             while let Ok(heartbeat) = tokio::time::timeout(SILENCE_MAX, read::<Heartbeat>(&mut stream)).await
@@ -182,6 +191,7 @@ impl Cluster {
                 threads: nodes.threads().clone(),
                 memory: self.memory().clone(),
                 latencies: self.workers.latencies.clone(),
+                runs: self.workers.runs.clone(),
             })
         });
     }

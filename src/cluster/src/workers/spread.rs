@@ -8,6 +8,7 @@ pub(super) use latency::Latencies;
 use super::placement::owners;
 use super::protocol::SearchRequest;
 use super::registry::Link;
+use super::run::Runs;
 use fanout::{Fanout, Query};
 use quiver_base::{ColumnId, MemoryBudget, Result};
 use quiver_catalog::Table;
@@ -45,13 +46,14 @@ pub enum SpreadMode {
 }
 
 /// The query nodes that a replica has heard at some moment.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct QueryNodes {
     pub(super) links: Vec<Arc<Link>>,
     pub(super) endpoint: Arc<Endpoint>,
     pub(super) threads: Handle,
     pub(super) memory: Arc<MemoryBudget>,
     pub(super) latencies: Arc<Latencies>,
+    pub(super) runs: Arc<Runs>,
 }
 
 /// A search of a table, by a vector or by BM25.

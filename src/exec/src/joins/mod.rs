@@ -27,7 +27,7 @@ use datafusion::physical_plan::joins::{
     CrossJoinExec, HashJoinExec, JoinOn, NestedLoopJoinExec, PartitionMode,
 };
 use estimate::Estimator;
-use index_join::Access;
+use index_join::{Access, IndexJoinExec};
 use std::sync::Arc;
 
 /// From this many rows on, several tasks build a hash table, which is worth repartitioning both sides.
@@ -91,6 +91,16 @@ pub(crate) fn is_cheap_for_few_rows(plan: &Plan, side: usize) -> bool {
     let is_large = |scan: &CollectionScanExec| scan.cost(scan.table_rows().unwrap_or(0)) > SMALL_SCAN_COST;
     Access::of(&join).is_some_and(|access| access.has_index)
         || !join.right.exists(|node| Ok(node.downcast_ref().is_some_and(is_large))).unwrap_or(true)
+}
+
+/// The rows that a finished plan is expected to return.
+pub(crate) fn expected_rows(plan: &Plan) -> Result<usize> {
+    let plain = |node: Plan| match node.downcast_ref::<IndexJoinExec>() {
+        Some(indexed) => Ok(Transformed::yes(indexed.join.clone())),
+        None => Ok(Transformed::no(node)),
+    };
+    let plan = plan.clone().transform_down(plain).data()?;
+    Ok(Estimator::new(&plan, RuleSet::All)?.of(&plan).rows as usize)
 }
 
 /// The parts of one of DataFusion's hash, nested-loop and cross joins.

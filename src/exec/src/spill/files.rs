@@ -17,7 +17,7 @@ const BLOCK_BYTES: usize = 128 << 10;
 const MERGED_FILES_MAX: usize = 16;
 
 /// Returns the temporary files of a session. Most statements never ask.
-type Files = Box<dyn Fn() -> Option<TemporaryFiles> + Send + Sync>;
+pub(crate) type Files = Box<dyn Fn() -> Option<TemporaryFiles> + Send + Sync>;
 
 /// The disk manager of one statement.
 pub(crate) fn disk_manager(files: Files) -> Result<DiskManager> {

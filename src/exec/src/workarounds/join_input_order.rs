@@ -67,7 +67,7 @@ fn with_hidden_orders(plan: Plan) -> Result<Transformed<Plan>> {
             || is_padded && has_constants()
             || has_sets && (has_equalities() || may_be_sorted(&input));
         Ok(match misleads {
-            true => Transformed::yes(UnorderedExec::over(input, false)),
+            true => Transformed::yes(UnorderedExec::lasting(input)),
             false => Transformed::no(input),
         })
     })
@@ -92,6 +92,11 @@ impl UnorderedExec {
     /// An operator that the calling rule removes again.
     pub(crate) fn while_planning(input: Plan) -> Plan {
         UnorderedExec::over(input, true)
+    }
+
+    /// An operator that stays in its plan.
+    pub(crate) fn lasting(input: Plan) -> Plan {
+        UnorderedExec::over(input, false)
     }
 
     /// The plan without the operators that were made by [`Self::while_planning`].

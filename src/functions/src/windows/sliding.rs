@@ -19,6 +19,11 @@ pub fn windowed(other: Arc<AggregateUDF>, ty: Option<SqlType>) -> Arc<AggregateU
     Arc::new(AggregateUDF::new_from_impl(Windowed { other, ty }))
 }
 
+/// Undoes [`windowed`].
+pub(crate) fn parts_of(function: &AggregateUDF) -> Option<(&AggregateUDF, Option<&SqlType>)> {
+    function.inner().downcast_ref::<Windowed>().map(|it| (it.other.as_ref(), it.ty.as_ref()))
+}
+
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct Windowed {
     other: Arc<AggregateUDF>,

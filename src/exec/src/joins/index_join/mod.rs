@@ -54,7 +54,7 @@ use std::sync::Arc;
 /// The keys of up to this many outer rows are always passed to the inner scans.
 pub(crate) const FEW_KEYS: usize = 1_000;
 /// More keys are passed if the inner table has this many rows for each.
-const ROWS_PER_KEY: usize = 16;
+pub(crate) const ROWS_PER_KEY: usize = 16;
 /// An outer side of up to this many rows is kept in memory, however small the inner side is.
 const KEPT_ROWS_MIN: usize = 65_536;
 /// The cost and the bytes of a loop that may run inline.

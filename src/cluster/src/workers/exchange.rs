@@ -1,0 +1,210 @@
+//! Carries the rows of a task to a task on another node. One connection has all partitions that the reader needs. The reader grants credit for
+//! each partition, so a partition that nobody reads takes no memory at the reader and does not hold up the others.
+
+use super::protocol::{Demand, MESSAGE_BYTES_MAX, PLANS_VERSION, Supply, TaskCall};
+use super::run::{Run, Runs, TaskBatches};
+use crate::nodes::Purpose;
+use crate::nodes::ask::{lost, read, read_up_to, write};
+use arrow::ipc::reader::StreamReader;
+use arrow::ipc::writer::StreamWriter;
+use arrow::record_batch::RecordBatch;
+use futures::{StreamExt, TryStreamExt, stream};
+use quiver_base::{Error, Interruptible, Result};
+use quiver_rpc::Stream;
+use quiver_storage::Blob;
+use std::ops::Range;
+use std::sync::Arc;
+use tokio::io::BufReader;
+use tokio::sync::{Semaphore, mpsc};
+use tokio::task::JoinSet;
+
+/// The batches of one partition that may be on their way or wait for their reader.
+const CREDIT: usize = 2;
+
+/// A batch, or `None` for the end of the partition.
+type Delivery = Result<Option<Blob>>;
+
+impl Run {
+    /// Reads some partitions of a task, wherever it runs.
+    pub fn read(
+        self: &Arc<Self>,
+        stage: usize,
+        task: usize,
+        partitions: Range<usize>,
+    ) -> Result<Vec<TaskBatches>> {
+        let address = self.addresses.get(stage).and_then(|tasks| tasks.get(task)).cloned();
+        let address = address.ok_or_else(|| Error::internal(format!("stage {stage} has no task {task}")))?;
+        let endpoint = self.resources.endpoint.clone();
+        if address == endpoint.address() {
+            return Ok(partitions.map(|partition| self.partition(stage, partition)).collect());
+        }
+        // The credit bounds both kinds of channel.
+        let (demands, demanded) = mpsc::unbounded_channel();
+        let (inboxes, readers): (Vec<_>, Vec<_>) = (0..partitions.len())
+            .map(|position| {
+                let (inbox, deliveries) = mpsc::unbounded_channel();
+                (inbox, Reader { position, demands: demands.clone(), deliveries, owed: CREDIT })
+            })
+            .unzip();
+        // A replica takes calls of nodes without state for only one purpose.
+        let purpose = if address == self.gateway { Purpose::Heartbeats } else { Purpose::Scan };
+        let call = TaskCall::Read { run: self.id, stage, partitions };
+        self.resources.network.spawn(async move {
+            let exchange = async {
+                let stream = endpoint.call(&address, purpose as u8, vec![PLANS_VERSION]).await?;
+                receive(stream, call, demanded, &inboxes).await
+            };
+            if let Err(error) = Box::pin(exchange).await {
+                tracing::debug!(address, stage, %error, "the rows of a task could not be read");
+                inboxes.iter().for_each(|inbox| drop(inbox.send(Err(lost(error.message())))));
+            }
+        });
+        Ok(readers.into_iter().map(|reader| stream::try_unfold(reader, Reader::next).boxed()).collect())
+    }
+}
+
+/// The reader of one partition of a task on another node.
+struct Reader {
+    /// The position of the partition among those of the connection.
+    position: usize,
+    demands: mpsc::UnboundedSender<Demand>,
+    deliveries: mpsc::UnboundedReceiver<Delivery>,
+    /// The credit to grant before the next batch is awaited.
+    owed: usize,
+}
+
+impl Reader {
+    async fn next(mut self) -> Result<Option<(RecordBatch, Reader)>> {
+        // If the connection has failed, the deliveries say why.
+        let _ = self.demands.send(Demand::More(self.position, std::mem::replace(&mut self.owed, 1)));
+        let delivery = self.deliveries.recv().await.ok_or_else(|| lost("the peer closed it"))?;
+        let Some(bytes) = delivery? else { return Ok(None) };
+        let batch = StreamReader::try_new(bytes.0.as_slice(), None)?.next();
+        Ok(Some((batch.ok_or_else(|| Error::internal("a message of a task has no rows"))??, self)))
+    }
+}
+
+impl Drop for Reader {
+    fn drop(&mut self) {
+        let _ = self.demands.send(Demand::Close(self.position));
+    }
+}
+
+/// Runs the reader's end of a connection until all its readers are gone.
+async fn receive(
+    stream: Stream,
+    call: TaskCall,
+    mut demanded: mpsc::UnboundedReceiver<Demand>,
+    inboxes: &[mpsc::UnboundedSender<Delivery>],
+) -> Result<()> {
+    let (mut from, mut to) = tokio::io::split(BufReader::new(stream));
+    let demand = async {
+        write(&mut to, &call).await?;
+        while let Some(demand) = demanded.recv().await {
+            write(&mut to, &demand).await?;
+        }
+        Ok(())
+    };
+    let deliver = async {
+        while let Some((position, supply)) =
+            read_up_to::<(usize, Supply)>(&mut from, MESSAGE_BYTES_MAX).await?
+        {
+            let delivery = match supply {
+                Supply::Batch(batch) => Ok(Some(batch)),
+                Supply::End => Ok(None),
+                Supply::Failed(failure) => Err(failure.into()),
+            };
+            // A reader that has gone needs no more rows.
+            drop(inboxes.get(position).ok_or_else(unknown_partition)?.send(delivery));
+        }
+        Err(lost("the peer closed it"))
+    };
+    tokio::select! {
+        ended = demand => ended,
+        ended = deliver => ended,
+    }
+}
+
+impl Runs {
+    /// Serves a connection to a gateway, on which a query node can only read.
+    pub(super) async fn serve_reader(&self, mut stream: Stream) -> Result<()> {
+        match read(&mut stream).await? {
+            Some(TaskCall::Read { run, stage, partitions }) => {
+                self.get(run)?.send(stage, partitions, stream).await
+            }
+            _ => Err(lost("it did not begin with a request for rows")),
+        }
+    }
+}
+
+impl Run {
+    /// Sends partitions of a task as the reader demands them, until the reader closes the connection or the run ends.
+    pub(super) async fn send(
+        self: Arc<Self>,
+        stage: usize,
+        partitions: Range<usize>,
+        stream: Stream,
+    ) -> Result<()> {
+        let (mut from, mut to) = tokio::io::split(BufReader::new(stream));
+        let ((supplies, mut supplied), mut running) = (mpsc::channel(1), JoinSet::new());
+        let start = |(position, partition)| {
+            let credit = Arc::new(Semaphore::new(0));
+            let supply = supply(position, self.partition(stage, partition), credit.clone(), supplies.clone());
+            let supply = Interruptible::new(Some(self.cancel.clone()), Box::pin(supply));
+            (credit, running.spawn_on(supply, &self.resources.executor))
+        };
+        let suppliers: Vec<_> = partitions.enumerate().map(start).collect();
+        let listen = async {
+            let supplier = |position: usize| suppliers.get(position).ok_or_else(unknown_partition);
+            while let Some(demand) = read(&mut from).await? {
+                match demand {
+                    Demand::More(position, batches) => supplier(position)?.0.add_permits(batches.min(CREDIT)),
+                    Demand::Close(position) => supplier(position)?.1.abort(),
+                }
+            }
+            Ok(())
+        };
+        let send = async {
+            while let Some(supply) = supplied.recv().await {
+                write(&mut to, &supply).await?;
+            }
+            Ok(())
+        };
+        tokio::select! {
+            ended = listen => ended,
+            ended = send => ended,
+            () = self.end() => Ok(()),
+        }
+    }
+}
+
+/// Computes and encodes one batch of a partition for each credit.
+async fn supply(
+    position: usize,
+    mut batches: TaskBatches,
+    credit: Arc<Semaphore>,
+    supplies: mpsc::Sender<(usize, Supply)>,
+) {
+    while let Ok(permit) = credit.acquire().await {
+        permit.forget();
+        let supply = match batches.try_next().await.and_then(|batch| batch.as_ref().map(encode).transpose()) {
+            Ok(Some(batch)) => Supply::Batch(batch),
+            Ok(None) => Supply::End,
+            Err(error) => Supply::Failed(error.into()),
+        };
+        let is_last = !matches!(supply, Supply::Batch(_));
+        if supplies.send((position, supply)).await.is_err() || is_last {
+            return;
+        }
+    }
+}
+
+fn encode(batch: &RecordBatch) -> Result<Blob> {
+    let mut writer = StreamWriter::try_new(Vec::new(), batch.schema_ref())?;
+    writer.write(batch)?;
+    Ok(Blob(writer.into_inner()?))
+}
+
+fn unknown_partition() -> Error {
+    Error::internal("a message names a partition that its connection does not have")
+}
