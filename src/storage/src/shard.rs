@@ -324,7 +324,8 @@ impl Shard {
     }
 
     /// As [`Shard::run_job`], but `work` has another process do a job over segments. Until it returns, neither the job's inputs nor the objects
-    /// that it writes are deleted. Its key files are brought into the cache, and its other objects too if this node `searches` the table.
+    /// that it writes are deleted. Its key files are brought into the cache, and its other objects too if this node `searches` the table
+    /// and has cached most of the input.
     pub fn run_job_elsewhere(
         &self,
         job: &Job,
@@ -337,12 +338,21 @@ impl Shard {
             let (publish, objects) = (work(JobInputs::of(job, version, as_of)?)?, &self.env.objects);
             publish.objects().into_iter().try_for_each(|object| objects.fetch_missing(object))?;
             // A job that runs here leaves its objects in the cache. Writers look keys up in them, and must not wait for the store.
-            match searches {
+            match searches && self.has_cached_most_of(job, version) {
                 true => self.prefetch(publish.objects().into_iter())?,
                 false => self.prefetch(publish.key_objects())?,
             }
             Ok(publish)
         })
+    }
+
+    /// Whether most of the rows that a job reads are in this node's cache. Segments that another node has uploaded are not, until they are
+    /// read here.
+    fn has_cached_most_of(&self, job: &Job, version: &Version) -> bool {
+        let JobInput::Segments(ids) = &job.input else { return true };
+        let inputs = ids.iter().filter_map(|id| version.segment(*id)).map(|sealed| &sealed.meta().data);
+        let cached = inputs.clone().filter(|data| self.env.objects.is_at_hand(&data.path));
+        2 * cached.map(|data| data.bytes).sum::<u64>() >= inputs.map(|data| data.bytes).sum::<u64>()
     }
 
     /// Bytes of the segments that a merge or an index build reads; 0 for other jobs.

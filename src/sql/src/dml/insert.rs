@@ -2,7 +2,7 @@
 
 mod placeholders;
 
-pub(crate) use placeholders::vector_value;
+pub(crate) use placeholders::placeholder_param;
 
 use super::assignments::{bind_partial_values, refuse_repeated};
 use super::checks::RowChecks;

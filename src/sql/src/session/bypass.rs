@@ -7,10 +7,11 @@ pub(super) use withholder::{Offered, Withholder};
 
 use super::portal::PortalState;
 use super::{Flow, Session};
+use crate::dml::placeholder_param;
 use crate::outcome::CopyShape;
 use datafusion::sql::sqlparser::ast;
 use quiver_base::{Error, Result, SqlType};
-use quiver_cluster::{Parcel, placeholder};
+use quiver_cluster::Parcel;
 use quiver_parser::Statement;
 use quiver_wire::backend;
 use quiver_wire::connection::Connection;
@@ -139,8 +140,7 @@ impl Session {
         let memory = self.reserve_parameter_bytes(sent + withheld)?;
         let mut placeholders = Vec::with_capacity(values.len());
         for (ticket, WithheldValue(position, dim, _)) in (0..).zip(values) {
-            placeholders
-                .push((*position, crate::dml::vector_value(&types[*position], &placeholder(ticket, *dim))?));
+            placeholders.push((*position, placeholder_param(&types[*position], ticket, *dim as u16)?));
         }
         self.bind(conn, bind)?;
         let portal =

@@ -20,6 +20,8 @@ const TEMP_DIR: &str = ".tmp";
 
 /// Temporary files older than this belong to no living process, unless it has them open: a clock can be wrong.
 const TEMP_AGE_MAX: Duration = Duration::from_secs(24 * 3600);
+/// How often a file is given its name while other processes remove the folders above it.
+const NAMING_ATTEMPTS: usize = 3;
 
 /// What changes files. Reads go to the files themselves.
 pub trait LocalFs: Send + Sync + fmt::Debug {
@@ -210,15 +212,21 @@ impl LocalStore {
         self.fs.sync_file(temp, file)?;
         {
             let mut durable = self.durable_dirs.lock();
-            make_dirs(&*self.fs, &self.root, dir, &mut durable)?;
-            match give(&target) {
-                // Another process has removed the folder when it was empty.
-                Err(e) if e.kind() == io::ErrorKind::NotFound && !dir.exists() => {
-                    durable.clear();
-                    make_dirs(&*self.fs, &self.root, dir, &mut durable)?;
-                    give(&target)?;
+            for attempt in 1.. {
+                match make_dirs(&*self.fs, &self.root, dir, &mut durable).and_then(|()| give(&target)) {
+                    // Another process has removed the folder, or one above it, when it was empty.
+                    Err(e)
+                        if e.kind() == io::ErrorKind::NotFound
+                            && !dir.exists()
+                            && attempt < NAMING_ATTEMPTS =>
+                    {
+                        durable.clear();
+                    }
+                    given => {
+                        given?;
+                        break;
+                    }
                 }
-                given => given?,
             }
         }
         self.fs.sync_dir(dir)

@@ -4,18 +4,26 @@ use super::{BoundInsert, Source};
 use crate::dml::values::Cell;
 use datafusion::scalar::ScalarValue;
 use quiver_base::{Result, SqlType};
-use quiver_cluster::{Parcel, Txn, ticket_of};
+use quiver_cluster::{Parcel, Txn, placeholder, ticket_of};
 use quiver_types::vector::dense_column;
 use quiver_types::{from_datafusion, only_value};
 
-/// A `vector` or a `halfvec` with these elements.
-pub(crate) fn vector_value(ty: &SqlType, elements: &[f32]) -> Result<ScalarValue> {
+/// The placeholder for a parameter of type `vector` or `halfvec`. It has a fixed size, because the cast of any other list refuses NaN.
+pub(crate) fn placeholder_param(ty: &SqlType, ticket: u32, dim: u16) -> Result<ScalarValue> {
+    let ty = match ty {
+        SqlType::Halfvec(_) => SqlType::Halfvec(Some(dim)),
+        _ => SqlType::Vector(Some(dim)),
+    };
+    vector_value(&ty, &placeholder(ticket, dim.into()))
+}
+
+fn vector_value(ty: &SqlType, elements: &[f32]) -> Result<ScalarValue> {
     only_value(&dense_column(&ty.arrow_type(), 1, |_| Ok(Some(elements.to_vec())))?).map_err(from_datafusion)
 }
 
 fn ticket(value: &ScalarValue, ty: &SqlType) -> Option<u32> {
     match (value, ty) {
-        (ScalarValue::List(list), SqlType::Vector(_) | SqlType::Halfvec(_)) if !value.is_null() => {
+        (ScalarValue::FixedSizeList(list), SqlType::Vector(_) | SqlType::Halfvec(_)) if !value.is_null() => {
             ticket_of(list.value(0).as_ref())
         }
         _ => None,
