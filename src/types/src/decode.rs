@@ -1,9 +1,10 @@
 //! Values from the text and binary forms that clients send, into Arrow builders: parameters, COPY, typed literals.
 
 mod array;
-pub(crate) mod binary;
+mod binary;
 mod builder;
 mod datetime;
+pub(crate) mod hstore;
 mod interval;
 mod json;
 mod json_tree;
@@ -20,6 +21,7 @@ pub use array::has_sub_arrays;
 pub(crate) use builder::parse_oid;
 pub use builder::{ColumnBuilder, DateOrder, InputStyle, utf8, value_from_binary, value_from_text};
 pub use datetime::zone_by_name;
+pub(crate) use datetime::{at_instant, on_day};
 pub use interval::with_units;
 pub use json::{canonical_jsonb, put_string};
 pub use json_tree::Json;

@@ -4,7 +4,7 @@ use quiver_base::numeric::{Numeric, Rounding};
 use quiver_base::{Error, Result, SqlState};
 
 /// 08P01: the value ends too early.
-pub(crate) fn too_short() -> Error {
+pub(super) fn too_short() -> Error {
     Error::new(SqlState::PROTOCOL_VIOLATION, "insufficient data left in message")
 }
 
@@ -24,16 +24,16 @@ pub(super) fn word<const N: usize>(bytes: &[u8]) -> Result<[u8; N]> {
 
 /// Reads words off the front.
 #[derive(Debug)]
-pub(crate) struct Reader<'a> {
+pub(super) struct Reader<'a> {
     bytes: &'a [u8],
 }
 
 impl<'a> Reader<'a> {
-    pub(crate) fn new(bytes: &'a [u8]) -> Self {
+    pub(super) fn new(bytes: &'a [u8]) -> Self {
         Reader { bytes }
     }
 
-    pub(crate) fn take(&mut self, count: usize) -> Result<&'a [u8]> {
+    pub(super) fn take(&mut self, count: usize) -> Result<&'a [u8]> {
         let (taken, rest) = self.bytes.split_at_checked(count).ok_or_else(too_short)?;
         self.bytes = rest;
         Ok(taken)
@@ -47,16 +47,16 @@ impl<'a> Reader<'a> {
         Ok(u16::from_be_bytes(word(self.take(2)?)?))
     }
 
-    pub(crate) fn i32(&mut self) -> Result<i32> {
+    pub(super) fn i32(&mut self) -> Result<i32> {
         Ok(i32::from_be_bytes(word(self.take(4)?)?))
     }
 
-    pub(crate) fn i64(&mut self) -> Result<i64> {
+    pub(super) fn i64(&mut self) -> Result<i64> {
         Ok(i64::from_be_bytes(word(self.take(8)?)?))
     }
 
     /// Fails if something is left.
-    pub(crate) fn end(&self) -> Result<()> {
+    pub(super) fn end(&self) -> Result<()> {
         if self.bytes.is_empty() { Ok(()) } else { Err(wrong_format()) }
     }
 }

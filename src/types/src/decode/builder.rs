@@ -6,14 +6,14 @@ use super::number::*;
 use super::precision::rounded;
 use super::record::RecordBuilder;
 use super::vector::{DenseBuilder, list_end, nulls, offsets};
-use super::{datetime, interval, json, range};
+use super::{datetime, hstore, interval, json, range};
 use crate::calendar::Zone;
 use crate::calendar::{
     DAY_US, FIRST_DAY, LAST_DAY, POSTGRES_EPOCH_DAYS, POSTGRES_EPOCH_US, is_day, is_instant,
 };
 use crate::nan::{canonical_float4, canonical_float8};
+use crate::network;
 use crate::vector::{BitLength, parse_sparse, read_sparse};
-use crate::{hstore, network, zoned_time};
 use arrow::array::*;
 use arrow::datatypes::DataType;
 use datafusion::scalar::ScalarValue;
@@ -250,7 +250,7 @@ impl ColumnBuilder {
                 SqlType::Int8 => i64::from_be_bytes(word(bytes)?),
                 SqlType::Enum(it) => parse_label(it, utf8(bytes)?)?,
                 SqlType::Tid => word::<6>(bytes)?.into_iter().fold(0, |tid, byte| tid << 8 | i64::from(byte)),
-                SqlType::Timetz(_) => zoned_time::receive(bytes)?.encode(),
+                SqlType::Timetz(_) => datetime::read_timetz(bytes)?.encode(),
                 _ => i64::from(u32::from_be_bytes(word(bytes)?)),
             }),
             Values::Float4(values) => values.append_value(canonical_float4(f32::from_be_bytes(word(bytes)?))),

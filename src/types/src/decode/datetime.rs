@@ -2,7 +2,8 @@
 
 mod clock;
 
-pub(super) use clock::{parse_time, parse_timetz};
+pub(crate) use clock::{at_instant, on_day};
+pub(super) use clock::{parse_time, parse_timetz, read_timetz};
 
 use super::builder::{DateOrder, InputStyle};
 use super::number::trim;

@@ -3,6 +3,7 @@
 use crate::calendar::{POSTGRES_EPOCH_DAYS, POSTGRES_EPOCH_US, is_day, is_instant};
 use arrow::datatypes::IntervalMonthDayNano;
 use quiver_base::numeric::Numeric;
+use quiver_base::{Hstore, ZonedTime};
 
 /// date: days since 2000.
 pub(super) fn put_date(days: i32, out: &mut Vec<u8>) {
@@ -22,6 +23,21 @@ pub(super) fn put_interval(value: IntervalMonthDayNano, out: &mut Vec<u8>) {
     out.extend_from_slice(&(value.nanoseconds / 1_000).to_be_bytes());
     out.extend_from_slice(&value.days.to_be_bytes());
     out.extend_from_slice(&value.months.to_be_bytes());
+}
+
+/// timetz: microseconds, and seconds west of UTC.
+pub(super) fn put_timetz(value: ZonedTime, out: &mut Vec<u8>) {
+    out.extend(value.time_us.to_be_bytes());
+    out.extend((-value.offset_s()).to_be_bytes());
+}
+
+/// hstore: the number of pairs, and each key and value after its length.
+pub(super) fn put_hstore(value: &Hstore, out: &mut Vec<u8>) {
+    out.extend((value.pairs().len() as i32).to_be_bytes());
+    for string in value.pairs().flat_map(|(key, value)| [Some(key), value]) {
+        out.extend(string.map_or(-1, |it| it.len() as i32).to_be_bytes());
+        out.extend_from_slice(string.unwrap_or_default().as_bytes());
+    }
 }
 
 /// numeric: groups of four decimal digits around the point.

@@ -4,7 +4,7 @@ use super::scalar::*;
 use super::vector::Floats;
 use super::{binary, list, range, record, vector};
 use crate::calendar::Zone;
-use crate::{hstore, network, zoned_time};
+use crate::network;
 use arrow::array::*;
 use arrow::datatypes::{DataType, TimeUnit};
 use quiver_base::numeric::{Numerics, convert};
@@ -162,7 +162,7 @@ impl ColumnEncoder {
                 out.extend(&array.value(row).to_be_bytes()[2..])
             }
             Source::Int8(array) if matches!(self.ty, SqlType::Timetz(_)) => {
-                zoned_time::send(ZonedTime::decode(array.value(row)), out)
+                binary::put_timetz(ZonedTime::decode(array.value(row)), out)
             }
             // oids: four bytes.
             Source::Int8(array) => out.extend_from_slice(&(array.value(row) as u32).to_be_bytes()),
@@ -186,7 +186,7 @@ impl ColumnEncoder {
                     network::send(&self.ty, Network::decode(array.value(row))?, out)
                 }
                 SqlType::Range(kind) => range::binary(kind, array.value(row), out)?,
-                SqlType::Hstore => hstore::send(&Hstore::decode(array.value(row))?, out),
+                SqlType::Hstore => binary::put_hstore(&Hstore::decode(array.value(row))?, out),
                 _ => out.extend_from_slice(array.value(row)),
             },
             Source::Fixed(array) => out.extend_from_slice(array.value(row)),

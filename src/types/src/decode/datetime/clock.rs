@@ -1,11 +1,12 @@
-//! Times of day from text, with and without a zone.
+//! Times of day from text and binary, with and without a zone.
 
 use super::{Fields, Special, invalid};
-use crate::calendar::{DAY_US, Zone, days_from_civil, offset_at_s};
+use crate::calendar::{DAY_US, Zone, days_from_civil, instant_of_local_us, offset_at_s};
 use crate::decode::InputStyle;
-use crate::zoned_time::{at_instant, on_day};
-use quiver_base::{Result, ZonedTime};
+use crate::decode::binary::Reader;
+use quiver_base::{Error, Result, SqlState, ZonedTime};
 
+const SECOND_US: i64 = 1_000_000;
 const TIME: &str = "time";
 const TIMETZ: &str = "time with time zone";
 
@@ -34,6 +35,34 @@ pub(in crate::decode) fn parse_timetz(text: &str, style: &InputStyle) -> Result<
         }
         _ => Err(invalid(TIMETZ, text)),
     }
+}
+
+/// Reads the binary form of a time with time zone: the microseconds, and the seconds west of UTC.
+pub(in crate::decode) fn read_timetz(bytes: &[u8]) -> Result<ZonedTime> {
+    let mut reader = Reader::new(bytes);
+    let (time_us, west_s) = (reader.i64()?, reader.i32()?);
+    reader.end()?;
+    if !(0..=DAY_US).contains(&time_us) {
+        return Err(Error::new(SqlState::DATETIME_FIELD_OVERFLOW, "time out of range"));
+    }
+    if west_s.unsigned_abs() >= 16 * 3_600 {
+        return Err(ZonedTime::offset_out_of_range());
+    }
+    ZonedTime::new(time_us, -west_s)
+}
+
+/// A time of day with the offset that the zone of `style` has at that time of a day since 1970, or else of today.
+pub(crate) fn on_day(time_us: i64, day: Option<i64>, style: &InputStyle) -> Result<ZonedTime> {
+    let zone = style.time_zone;
+    let today = (style.now_us + i64::from(offset_at_s(zone, style.now_us)) * SECOND_US).div_euclid(DAY_US);
+    let local_us = day.unwrap_or(today).saturating_mul(DAY_US).saturating_add(time_us);
+    ZonedTime::new(time_us, ((local_us - instant_of_local_us(zone, local_us)) / SECOND_US) as i32)
+}
+
+/// The time of day and the offset of an instant in the zone of `style`.
+pub(crate) fn at_instant(instant_us: i64, style: &InputStyle) -> Result<ZonedTime> {
+    let offset_s = offset_at_s(style.time_zone, instant_us);
+    ZonedTime::new((instant_us % DAY_US + i64::from(offset_s) * SECOND_US).rem_euclid(DAY_US), offset_s)
 }
 
 /// The fields of a text, and the day since 1970 if a date stands beside the time.
