@@ -14,7 +14,7 @@ from programs import PACKAGING, eventually, run
 
 CHART = PACKAGING / "helm" / "quiver"
 IMAGE = "--set=image.repository=example.org/quiver"
-ALL_ROLES = "queryNodes.count=1,dataNodes.count=1"
+ALL_ROLES = "streamingNodes.count=1,queryNodes.count=1,dataNodes.count=1"
 OWN_SECRETS = "passwordSecret=a,tls.clientsSecret=b,tls.nodesSecret=c,bucket.credentialsSecret=d"
 
 
@@ -112,7 +112,7 @@ def test_the_pods_form_a_cluster_that_requires_tls(tmp_path):
                 return [value for (value,) in connection.execute(query)]
 
         roles = "SELECT role FROM quiver.nodes JOIN quiver.metrics USING (address) WHERE name = 'quiver_ready'"
-        eventually(lambda: sorted(column(roles)) == ["data", "leader", "query", "voter", "voter"])
+        eventually(lambda: sorted(column(roles)) == ["data", "leader", "query", "streaming", "voter", "voter"])
         assert column("SHOW max_connections") == ["77"]
         with pytest.raises(psycopg.OperationalError, match="no encryption"):
             psycopg.connect(place, sslmode="disable")

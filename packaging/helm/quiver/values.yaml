@@ -18,7 +18,8 @@ bucket:
 tls:
   # Whether clients have to use TLS. Nodes always use it between each other.
   enabled: true
-  # A secret with tls.crt and tls.key for clients. By default, the chart generates one for RELEASE.NAMESPACE.svc.
+  # A secret with tls.crt and tls.key for clients. By default, the chart generates one for RELEASE.NAMESPACE.svc and
+  # RELEASE-streaming.NAMESPACE.svc.
   clientsSecret: ""
   # A secret with tls.crt, tls.key and ca.crt for the nodes. The certificate must be valid for servers and clients, and for
   # *.RELEASE-nodes.NAMESPACE.svc. By default, the chart generates one.
@@ -32,6 +33,19 @@ options:
 # Before you lower the count, remove the last replicas with quiver.remove_node.
 replicas:
   count: 3
+  storage: 100Gi
+  storageClass: ""
+  resources:
+    requests: {cpu: "2", memory: 8Gi}
+    limits: {memory: 8Gi}
+  options: {}
+  nodeSelector: {}
+  tolerations: []
+
+# Streaming nodes need a bucket. They serve the clients of the service RELEASE-streaming, and never vote.
+# Before you lower the count, remove the last ones with quiver.remove_node.
+streamingNodes:
+  count: 0
   storage: 100Gi
   storageClass: ""
   resources:

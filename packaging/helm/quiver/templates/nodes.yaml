@@ -2,10 +2,11 @@
 {{- if lt (int .Values.replicas.count) 1 }}
 {{- fail "replicas.count must be at least 1" }}
 {{- end }}
-{{- range $role, $nodes := dict "replica" .Values.replicas "query" .Values.queryNodes "data" .Values.dataNodes }}
+{{- range $role, $nodes := dict "replica" .Values.replicas "streaming" .Values.streamingNodes "query" .Values.queryNodes "data" .Values.dataNodes }}
 {{- if int $nodes.count }}
 {{- $isReplica := eq $role "replica" }}
-{{- $hasTls := and $isReplica $.Values.tls.enabled }}
+{{- $hasClients := or $isReplica (eq $role "streaming") }}
+{{- $hasTls := and $hasClients $.Values.tls.enabled }}
 {{- $labels := printf "%s\napp.kubernetes.io/component: %s" (include "quiver.labels" $) $role }}
 {{- if not (or $isReplica $.Values.bucket.url) }}
 {{- fail (printf "%s nodes need bucket.url" $role) }}
@@ -85,7 +86,7 @@ spec:
           env:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
-            {{- if $isReplica }}
+            {{- if $hasClients }}
             - name: QUIVER_PASSWORD
               valueFrom:
                 secretKeyRef:
@@ -99,8 +100,10 @@ spec:
           ports:
             - {name: http, containerPort: 8433}
             - {name: nodes, containerPort: 7433}
-          {{- if $isReplica }}
+          {{- if $hasClients }}
             - {name: postgresql, containerPort: 5433}
+          {{- end }}
+          {{- if $isReplica }}
           lifecycle:
             # A pod is ready before it has caught up, so the next pod of a rollout waits here until the cluster can do without it.
             preStop:

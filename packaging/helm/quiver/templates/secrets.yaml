@@ -7,8 +7,11 @@
 {{- $_ := set $generated "nodes-tls" (include "quiver.certificate" (list (printf "*.%s" (include "quiver.domain" .)))) }}
 {{- end }}
 {{- if and .Values.tls.enabled (not .Values.tls.clientsSecret) }}
-{{- $service := printf "%s.%s" .Release.Name .Release.Namespace }}
-{{- $names := list .Release.Name $service (print $service ".svc") (print $service ".svc.cluster.local") "localhost" }}
+{{- $names := list "localhost" }}
+{{- range $name := list .Release.Name (print .Release.Name "-streaming") }}
+{{- $service := printf "%s.%s" $name $.Release.Namespace }}
+{{- $names = concat $names (list $name $service (print $service ".svc") (print $service ".svc.cluster.local")) }}
+{{- end }}
 {{- $_ := set $generated "clients-tls" (include "quiver.certificate" $names) }}
 {{- end }}
 {{- range $suffix, $data := $generated }}
