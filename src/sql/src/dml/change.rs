@@ -13,6 +13,7 @@ use super::references::References;
 use super::returning::Returning;
 use super::target::target_in;
 use super::triggers;
+use super::write::unread_columns::{deletes_by_keys, with_only_keys};
 use super::write::{Destination, Update, kept_columns, sets_keys};
 use crate::outcome::Outcome;
 use crate::plan_cache::is_cacheable;
@@ -153,6 +154,9 @@ fn finish(
     };
     let table = target.table.clone();
     let plan = restricted_change(analyzer, target, plan, (new.as_deref(), &found.old), checks.as_mut())?;
+    let needs_only_keys =
+        new.is_none() && returning.is_none() && deletes_by_keys(&analyzer.binder.database, &table);
+    let plan = if needs_only_keys { with_only_keys(plan, &table, &found.old)? } else { plan };
     let references = References::of(&analyzer.binder.database, &table)?;
     let references = match &new {
         None => references,
@@ -289,7 +293,10 @@ impl BoundChange {
             places
                 .iter()
                 .zip(&live)
-                .map(|(place, column)| as_type(batch.column(*place), &column.ty))
+                .map(|(place, column)| match batch.column(*place) {
+                    unread if self.new.is_none() && unread.data_type().is_null() => Ok(unread.clone()),
+                    values => as_type(values, &column.ty),
+                })
                 .collect::<Result<Vec<_>>>()
         };
         let update = match self.checks.as_ref().zip(self.new.as_ref()) {

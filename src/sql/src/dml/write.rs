@@ -1,6 +1,8 @@
 //! The steps between a statement's rows and their storage, in PostgreSQL's order: BEFORE triggers, policies, generated columns and checks,
 //! routing to partitions, and foreign keys. INSERT, UPDATE, DELETE, MERGE, COPY and the actions of foreign keys all write through here.
 
+pub(super) mod unread_columns;
+
 use super::embedded::conflicting_rows;
 use super::find::place_columns;
 use super::insert::batch_of;
@@ -17,6 +19,7 @@ use quiver_catalog::{Table, TriggerEvent};
 use quiver_cluster::{ConflictMode, RowRef};
 use quiver_pg_catalog::live_columns;
 use std::sync::Arc;
+use unread_columns::batch_with_unread;
 
 /// The table that a statement names, with what the statement has compiled for it.
 #[derive(Clone, Copy)]
@@ -183,7 +186,7 @@ impl Destination<'_> {
         }
         ctx.modifying_cte.iter_mut().for_each(|modifying_cte| modifying_cte.ended.extend(rows));
         let needs_old = !references.is_empty() || router.is_some();
-        let old_rows = needs_old.then(|| batch_of(table, old.clone(), rows.len())).transpose()?;
+        let old_rows = needs_old.then(|| batch_with_unread(table, old.clone(), rows.len())).transpose()?;
         let Some(Update { checks, rows: mut new, kept }) = update else {
             if let Some(old_rows) = &old_rows {
                 references.ending(ctx, old_rows, None)?;

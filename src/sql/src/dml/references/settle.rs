@@ -4,6 +4,7 @@
 use super::keys::{KeySet, as_keys, assigned, converted, in_order, shown};
 use super::{OwnKey, References, find, none_null, places, push, some_of};
 use crate::dml::insert::{batch_of, take_rows};
+use crate::dml::write::unread_columns::{batch_with_unread, deletes_by_keys, with_only_keys};
 use crate::dml::write::{Destination, Update, kept_columns};
 use crate::dml::{DefaultValues, Defaults, Held, Router, RowChecks, exclusions, triggers};
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, RecordBatch, UInt32Array, new_null_array};
@@ -147,7 +148,7 @@ impl Subject {
         if missing.first().is_none_or(|keys| keys.is_empty()) {
             return Ok(());
         }
-        let found = self.referring(ctx, &missing).await?;
+        let found = self.referring(ctx, &missing, true).await?;
         match found.keys.first() {
             Some(key) => Err(own.not_present(ctx, &missing, *key)),
             None => Ok(()),
@@ -166,7 +167,7 @@ impl Subject {
     async fn refuse_referring(&self, ctx: &mut StatementContext<'_>, keys: &[ArrayRef]) -> Result<()> {
         let (own, places) = self.in_own_types(ctx, keys)?;
         let key = loop {
-            let found = self.referring(ctx, &own).await?;
+            let found = self.referring(ctx, &own, true).await?;
             let Some(key) = found.keys.first() else { return Ok(()) };
             // Another transaction may be deleting the row, so the check waits for it.
             match ctx.txn.lock_rows(&self.table, &found.rows[..1], RowLock::KeyShare, LockWait::Block).await {
@@ -204,8 +205,13 @@ impl Subject {
         Ok((some_of(&own, &whole)?, places))
     }
 
-    /// Rows that refer to one of the keys, committed by now or own.
-    async fn referring(&self, ctx: &StatementContext<'_>, keys: &[ArrayRef]) -> Result<Found> {
+    /// Rows that refer to one of the keys, committed by now or own. With `only_keys`, their wide columns are left unread.
+    async fn referring(
+        &self,
+        ctx: &StatementContext<'_>,
+        keys: &[ArrayRef],
+        only_keys: bool,
+    ) -> Result<Found> {
         let live = live_columns(&self.table).len();
         if keys.first().is_none_or(|keys| keys.is_empty()) {
             let batch = batch_of(&self.table, empty(&self.table), 0)?;
@@ -224,7 +230,11 @@ impl Subject {
         let test = tests.collect::<Result<Vec<_>>>()?.into_iter().reduce(Expr::and);
         let test = test.ok_or_else(|| Error::internal("a foreign key without columns"))?;
         let plan = LogicalPlanBuilder::from(plan).filter(test).and_then(LogicalPlanBuilder::build);
-        let stream = binder.start(&plan.map_err(from_datafusion)?).await?;
+        let mut plan = plan.map_err(from_datafusion)?;
+        if only_keys {
+            plan = with_only_keys(plan, &self.table, &Vec::from_iter(0..live))?;
+        }
+        let stream = binder.start(&plan).await?;
         let schema = stream.schema();
         let mut held = quiver_base::RowStore::new(ctx.memory, "rows that refer to others", None);
         held.extend(quiver_exec::Rows::Stream(stream)).await?;
@@ -242,7 +252,7 @@ impl Subject {
         let places = number(SHARD_COLUMN)?.into_iter().zip(number(ROW_COLUMN)?);
         Ok(Found {
             rows: places.map(|(shard, row)| RowRef { shard: ShardId(shard), row: RowId(row) }).collect(),
-            batch: batch_of(&self.table, batch.columns()[..live].to_vec(), positions.len())?,
+            batch: batch_with_unread(&self.table, batch.columns()[..live].to_vec(), positions.len())?,
             keys: found.into_iter().flatten().collect(),
         })
     }
@@ -339,7 +349,8 @@ impl Subject {
         lock: RowLock,
     ) -> Result<Found> {
         loop {
-            let found = self.referring(ctx, keys).await?;
+            let only_keys = lock == RowLock::Remove && deletes_by_keys(&ctx.txn.database(), &self.table);
+            let found = self.referring(ctx, keys, only_keys).await?;
             ctx.txn.refuse_unseen_rows(&found.rows)?;
             match ctx.txn.lock_rows(&self.table, &found.rows, lock, LockWait::Block).await {
                 Ok(locked) if locked.iter().any(|it| *it != Locked::Same) => {}
