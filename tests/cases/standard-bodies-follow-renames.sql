@@ -35,3 +35,8 @@ ALTER TABLE another.u ALTER quantity TYPE bigint;
 ALTER TABLE another.u DROP m;
 ALTER TABLE another.u DROP m CASCADE;
 SELECT proname FROM pg_proc WHERE proname IN ('put', 'overall');
+CREATE TYPE pair AS (x int, y int);
+CREATE FUNCTION fields(p pair, r t) RETURNS bigint RETURN (SELECT count(*) + p.x + r.n FROM log);
+ALTER TYPE pair RENAME ATTRIBUTE x TO first;
+ALTER TABLE t RENAME n TO number;
+SELECT fields(ROW(10, 0), ROW(0, 100));

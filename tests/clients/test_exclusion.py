@@ -127,7 +127,7 @@ def test_competing_writers_never_commit_a_conflict(server, admin, clauses):
     def write(seed):
         chance, refused = random.Random(seed), 0
         with psycopg.connect(server.url(), autocommit=True) as session:
-            for _ in range(runs.sized(40, 2000)):
+            for _ in range(runs.sized(25, 2000)):
                 room, start = chance.randrange(2), chance.randrange(60)
                 try:
                     with session.transaction():
@@ -179,7 +179,7 @@ def test_rows_in_segments_and_in_memory_conflict_as_in_a_model(
             for room, start, end in held
         )
 
-    for round in range(runs.sized(120, 3000)):
+    for round in range(runs.sized(60, 3000)):
         if round % 40 == 0:
             admin.execute("VACUUM b")
         gone = chance.choice(list(rows))

@@ -15,7 +15,7 @@ use super::partitions::{Leaf, Router, StoredRows, returned_columns, rows_at};
 use super::policies::CheckOptions;
 use super::references::References;
 use super::returning::Returning;
-use super::target::{assigned_part, row_schema, target_columns};
+use super::target::{assigned_part, row_schema, target_columns, with_stars_expanded};
 use super::values::{Cell, Evaluation, bind_cell};
 use super::{Destination, all_rows, triggers};
 use crate::dml::Held;
@@ -31,8 +31,7 @@ use quiver_analyzer::bind::{Analyzer, Binder, BoundQuery, Insertion, LateBinder,
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, RowStore, SqlState, SqlType};
 use quiver_catalog::{Column, Routine, Table, TriggerEvent};
-use quiver_parser::Overriding;
-use quiver_parser::{folded, idents};
+use quiver_parser::{Overriding, folded};
 use quiver_pg_catalog::live_columns;
 use quiver_types::{CastContext, cast_array, from_datafusion, without_modifier};
 use std::borrow::Cow;
@@ -253,17 +252,7 @@ fn with_fields_spelled_out<'v>(binder: &Binder, values: &'v ast::Values) -> Resu
     }
     let mut values = values.clone();
     for row in &mut values.rows {
-        for item in std::mem::take(&mut row.content) {
-            let ast::Expr::QualifiedWildcard(name, _) = &item else {
-                row.content.push(item);
-                continue;
-            };
-            for (field, _) in Analyzer::new(binder).fields_named(name)? {
-                row.content.push(ast::Expr::CompoundIdentifier(
-                    [idents(name), vec![ast::Ident::with_quote('"', field)]].concat(),
-                ));
-            }
-        }
+        row.content = with_stars_expanded(&Analyzer::new(binder), &row.content)?;
     }
     Ok(Cow::Owned(values))
 }

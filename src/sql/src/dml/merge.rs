@@ -10,7 +10,7 @@ use super::insert::{fit_columns, takes_value};
 use super::partitions::{Router, rows_at};
 use super::policies::{RowPolicies, Written, row_of};
 use super::references::References;
-use super::target::{assigned_column, last_ident, target_columns, target_in};
+use super::target::{assigned_column, last_ident, target_columns, target_in, with_stars_expanded};
 use super::triggers;
 use super::values::is_default;
 use super::write::{Destination, Update, kept_columns, sets_keys};
@@ -196,7 +196,9 @@ fn inserted_values(
     schema: &DFSchema,
 ) -> Result<Vec<(usize, Expr)>> {
     let row = match &insert.kind {
-        MergeInsertKind::Values(values) if let [row] = values.rows.as_slice() => &row.content,
+        MergeInsertKind::Values(values) if let [row] = values.rows.as_slice() => {
+            with_stars_expanded(analyzer, &row.content)?
+        }
         _ => return Err(Error::new(SqlState::SYNTAX_ERROR, "the INSERT of a MERGE takes one row of VALUES")),
     };
     let (binder, names) = (

@@ -3,10 +3,10 @@
 use arrow::datatypes::{Schema, SchemaRef};
 use datafusion::common::{DFSchema, DFSchemaRef, TableReference};
 use datafusion::sql::sqlparser::ast::{AccessExpr, Expr, Ident, ObjectName, TableFactor};
-use quiver_analyzer::bind::{Binder, WriteTarget, relation_name};
+use quiver_analyzer::bind::{Analyzer, Binder, WriteTarget, relation_name};
 use quiver_base::{Error, Result, SqlState};
 use quiver_catalog::{Table, TriggerEvent};
-use quiver_parser::folded;
+use quiver_parser::{folded, idents};
 use quiver_pg_catalog::live_columns;
 use quiver_types::from_datafusion;
 use std::sync::Arc;
@@ -24,6 +24,22 @@ pub(crate) fn qualified(table: &Table, qualifier: &str) -> Result<DFSchemaRef> {
         DFSchema::try_from_qualified_schema(TableReference::bare(qualifier), row_schema(table).as_ref())
             .map_err(from_datafusion)?;
     Ok(Arc::new(schema))
+}
+
+/// A row of VALUES with the columns or fields of each `relation.*` spelled out.
+pub(super) fn with_stars_expanded(analyzer: &Analyzer<'_>, row: &[Expr]) -> Result<Vec<Expr>> {
+    let mut values = Vec::with_capacity(row.len());
+    for item in row {
+        let Expr::QualifiedWildcard(name, _) = item else {
+            values.push(item.clone());
+            continue;
+        };
+        for (field, _) in analyzer.fields_named(name)? {
+            values
+                .push(Expr::CompoundIdentifier([idents(name), vec![Ident::with_quote('"', field)]].concat()));
+        }
+    }
+    Ok(values)
 }
 
 /// The target of a write; system relations cannot be written.

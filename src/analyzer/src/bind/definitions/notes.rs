@@ -10,7 +10,6 @@ use crate::bind::names::scope::{Item, Reference, Relation, Source};
 use datafusion::sql::sqlparser::ast::{Ident, ObjectName, TableAlias, TableFactor};
 use datafusion::sql::sqlparser::tokenizer::Span;
 use quiver_base::{ColumnId, RecordType, Result, SqlType, TableId};
-use quiver_functions::quote_ident;
 use quiver_parser::folded;
 use quiver_pg_catalog::live_columns;
 use quiver_types::oids::{relation_of_row_type, told_oid};
@@ -29,8 +28,8 @@ pub(in crate::bind) struct Notes {
     pub(super) stars: HashMap<Span, Vec<NotedColumn>>,
     /// The fields of composite values, and the columns that a statement assigns.
     pub(super) attributes: HashMap<Span, Object>,
-    /// The names that refer to parameters of a routine, each with a text that does so by position.
-    pub(super) parameters: HashMap<Span, String>,
+    /// The names that refer to parameters of a routine, each with its number, such as `$1`, and whether the name is that of a field.
+    pub(super) parameters: HashMap<Span, (String, bool)>,
     pub(super) calls: HashMap<Span, NotedCall>,
     /// The string constants that were read as values which may hold enum labels.
     pub(super) constants: Vec<(String, SqlType)>,
@@ -233,20 +232,23 @@ impl Analyzer<'_> {
 
     /// Notes that a path names a parameter of the routine, or a field of one.
     pub(in crate::bind) fn note_parameter(&self, path: &[Ident]) {
-        self.binder.note(|notes| {
-            let text = || {
-                let (variables, names) = (self.variables()?, path.iter().map(folded).collect::<Vec<_>>());
-                let (found, fields) = variables.program.resolve(variables.scope, &names)?;
-                let mut same = variables.program.names.iter().filter(|it| it.slot == found.slot);
-                let number = &same.find(|it| it.name.starts_with('$'))?.name;
-                Some(
-                    fields
-                        .iter()
-                        .fold(number.clone(), |row, field| format!("({row}).{}", quote_ident(field))),
-                )
-            };
-            notes.parameters.extend(path.last().map(|last| last.span).zip(text()));
-        });
+        let (Some(variables), Some(last)) =
+            (self.variables().filter(|_| self.binder.is_resolving()), path.last())
+        else {
+            return;
+        };
+        let names: Vec<String> = path.iter().map(folded).collect();
+        let Some((found, fields)) = variables.program.resolve(variables.scope, &names) else { return };
+        if let (Some(SqlType::Record(row)), [field]) =
+            (variables.types.get(found.slot).and_then(Option::as_deref), fields)
+            && let Some(at) = row.fields.iter().position(|(name, _)| name == field)
+        {
+            self.binder.note_attribute(last, row, at);
+        }
+        let number =
+            variables.program.names.iter().find(|it| it.slot == found.slot && it.name.starts_with('$'));
+        let noted = number.map(|it| (last.span, (it.name.clone(), !fields.is_empty())));
+        self.binder.note(|notes| notes.parameters.extend(noted));
     }
 
     /// Runs `read`, which takes all the columns that a relation has at the time and therefore depends on none of them.

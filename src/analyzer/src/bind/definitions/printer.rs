@@ -260,14 +260,21 @@ impl Printer<'_> {
         }
     }
 
-    /// `$1` in place of the name of a parameter, which a new column could capture, or which has the routine's old name as its qualifier.
-    fn parameter(&self, expr: &Expr) -> Option<Expr> {
+    /// Writes a parameter of a routine, or a field of one. All forms but the first have `$1` in place of its name, which a new column
+    /// could capture, or which has the routine's old name as its qualifier.
+    fn parameter(&self, expr: &mut Expr) -> Option<()> {
         let last = match expr {
             Expr::Identifier(name) => name,
-            Expr::CompoundIdentifier(path) => path.last()?,
+            Expr::CompoundIdentifier(path) => path.last_mut()?,
             _ => return None,
         };
-        parse_expression(self.notes.parameters.get(&last.span).filter(|_| self.form != Form::Qualified)?).ok()
+        let (number, is_field) = self.notes.parameters.get(&last.span)?;
+        self.attribute(last);
+        if self.form != Form::Qualified {
+            let text = if *is_field { format!("({number}).{last}") } else { number.clone() };
+            *expr = parse_expression(&text).ok()?;
+        }
+        Some(())
     }
 
     /// Writes the name and the arguments of a call.
@@ -491,8 +498,7 @@ impl VisitorMut for Printer<'_> {
     }
 
     fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
-        if let Some(parameter) = self.parameter(expr) {
-            *expr = parameter;
+        if self.parameter(expr).is_some() {
             return ControlFlow::Continue(());
         }
         // `relation.function` is written as the call that it is.

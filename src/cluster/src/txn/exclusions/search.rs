@@ -19,7 +19,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 /// To look up the neighbours of a key takes as long as to scan so many rows.
-const ROWS_PER_LOOKUP: u64 = 8;
+const ROWS_PER_LOOKUP: u64 = 24;
 const SCAN_BATCH_ROWS: usize = 8_192;
 /// Above so many keys a search leaves the async thread.
 const INLINE_KEYS_MAX: usize = 256;

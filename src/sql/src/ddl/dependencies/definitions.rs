@@ -8,8 +8,9 @@ use super::dependent::{
 use crate::ddl::tables::create::put;
 use quiver_analyzer::bind::{Binder, Change, Object, Resolved, Site};
 use quiver_analyzer::context::StatementContext;
-use quiver_base::{Error, Result, SqlState, SqlType, check_interrupts};
+use quiver_base::{Error, Result, SqlState, SqlType, TableId, check_interrupts};
 use quiver_catalog::{CatalogEdit, Database, Domain, Routine, Table, View};
+use quiver_types::oids::relation_of_row_type;
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -35,7 +36,10 @@ pub(super) fn follow(
         let (mut texts, mut types) = (Vec::new(), None);
         let old_texts = LazyCell::new(|| old_holder.texts());
         for (at, (dependent, sql)) in holder.texts().into_iter().enumerate() {
-            if !(altered.concerns(sql) || reads_altered_row(dependent, altered)) || gone.contains(&dependent)
+            if !(altered.concerns(sql)
+                || reads_altered_row(dependent, altered)
+                || takes_altered_row(holder, altered))
+                || gone.contains(&dependent)
             {
                 continue;
             }
@@ -69,6 +73,13 @@ fn reads_altered_row(dependent: Dependent, altered: &Altered) -> bool {
         Table(id) | Expiry(id) | Policy(id, _) | Trigger(id, _) | Check(id, _) | Index(id, _) | Column(id, _)
             if altered.tables.contains(&id)
     )
+}
+
+/// Whether a routine has a parameter of the row type of a table that has changed.
+fn takes_altered_row(holder: Holder<'_>, altered: &Altered) -> bool {
+    let is_altered =
+        |ty: u32| relation_of_row_type(ty).is_some_and(|(id, _)| altered.tables.contains(&TableId(id)));
+    matches!(holder, Holder::Routine(routine) if routine.inputs().any(|it| is_altered(it.ty)))
 }
 
 /// The edit that stores new texts, and the types that the columns of a view now have.
