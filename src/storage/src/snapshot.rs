@@ -210,12 +210,28 @@ impl Snapshot {
 
     /// Visible rows. Exact, from counts; no row data is read. If a delete bitmap cannot be read, what the manifest says.
     pub fn row_count(&self) -> u64 {
-        let rows = |part: usize| match (self.alive(part), &self.parts[part]) {
-            (Ok(alive), _) => u64::from(alive.len()),
+        let rows = |part: usize| match (self.visible_rows(part), &self.parts[part]) {
+            (Ok(rows), _) => u64::from(rows),
             (Err(_), Part::Segment(sealed)) => u64::from(sealed.live_rows()),
             (Err(_), Part::Memory(rows)) => rows.chunk.len() as u64,
         };
         (0..self.parts.len()).map(rows).sum()
+    }
+
+    /// The number of a part's visible rows. It needs no positions of deleted rows, which a grouped segment would have to read.
+    pub(crate) fn visible_rows(&self, part: usize) -> Result<u32> {
+        let is_plain =
+            !self.is_narrowed && self.expired.is_none() && self.hidden.iter().all(|set| set.is_empty());
+        match &self.parts[part] {
+            Part::Segment(sealed)
+                if is_plain
+                    && sealed.meta().deletes.is_none()
+                    && sealed.meta().newest_ts() <= self.read_ts =>
+            {
+                Ok(sealed.meta().rows - sealed.deletes.settled_by(self.read_ts) as u32)
+            }
+            _ => self.alive(part).map(Alive::len),
+        }
     }
 
     /// About how many rows are visible, in a time that does not grow with the deletes.

@@ -18,14 +18,16 @@ pub(super) fn allowed_rows(
     part: usize,
     stats: &mut SearchStats,
 ) -> Result<Alive> {
-    let (alive, container) = (snapshot.alive(part)?, &snapshot.parts()[part]);
-    let Some(filter) = filter.filter(|_| alive.len() > 0) else { return Ok(alive.clone()) };
+    // The visible rows are asked for last, because another thread may be fetching them from a remote store meanwhile.
+    let (alive, container) = (|| snapshot.alive(part), &snapshot.parts()[part]);
+    let has_rows = filter.is_some() && snapshot.visible_rows(part)? > 0;
+    let Some(filter) = filter.filter(|_| has_rows) else { return alive().cloned() };
     let mut filtering = Filtering { container, layout, filter, stats: &mut *stats };
     let mut passes = match container.filters() {
-        None => filtering.passing(Some(alive))?.0,
+        None => filtering.passing(Some(alive()?))?.0,
         Some(cache) => filtering.passing_cached(cache, alive)?,
     };
-    if let Some(alive) = alive.as_filter() {
+    if let Some(alive) = alive()?.as_filter() {
         Arc::make_mut(&mut passes).and(alive);
     }
     stats.rows_passed += u64::from(passes.len());
@@ -43,7 +45,11 @@ struct Filtering<'a> {
 impl Filtering<'_> {
     /// Looks at all rows, so that the answer serves later readers too, unless the filter fails on one: then only at those that
     /// this reader sees.
-    fn passing_cached(&mut self, cache: &FilterCache, alive: &Alive) -> Result<Arc<RowSet>> {
+    fn passing_cached<'s>(
+        &mut self,
+        cache: &FilterCache,
+        alive: impl FnOnce() -> Result<&'s Alive>,
+    ) -> Result<Arc<RowSet>> {
         let key = filter_key(self.filter);
         if let Some(rows) = key.as_ref().and_then(|key| cache.get(key)) {
             self.stats.cache_hits += 1;
@@ -51,7 +57,7 @@ impl Filtering<'_> {
         }
         let all = self.passing(None);
         let cached = all.is_ok();
-        let (rows, pieces) = all.or_else(|_| self.passing(Some(alive)))?;
+        let (rows, pieces) = all.or_else(|_| self.passing(Some(alive()?)))?;
         self.stats.segments_pruned += u64::from(pieces == 0);
         if let Some(key) = key.filter(|_| cached) {
             self.stats.cache_misses += 1;

@@ -114,7 +114,7 @@ impl Search<'_> {
             }
             Ok(())
         })];
-        if segment.meta().deletes.is_some() {
+        if segment.meta().deletes.is_some() || segment.reads_row_ids() {
             reads.push(Box::new(|| snapshot.alive(part).map(drop)));
         }
         if let Some(cold) = &cold {
@@ -247,7 +247,7 @@ impl Search<'_> {
         // The filter's columns have cost a round trip. Fetching the rows together with their vectors wins it back.
         let fetched = &self.query.fetched;
         let prefetch = |rows: &[Range<u32>]| segment.prefetch_pages(fetched, rows, CANDIDATE_BYTES_MAX);
-        let prefetch = (!fetched.is_empty()).then_some::<Prefetch<'_>>(&prefetch);
+        let prefetch = (!fetched.is_empty() || segment.reads_row_ids()).then_some::<Prefetch<'_>>(&prefetch);
         let source = ColdSource { lists: &lists, vectors: &vectors, reading, seen, prefetch };
         match breadth {
             _ if lists.head.metric() != *metric => Ok(None),

@@ -139,12 +139,12 @@ impl Segment {
         let is_in_parquet =
             |id: &&ColumnId| self.meta.columns.contains(id) && self.meta.vector_file(**id).is_none();
         let mut columns = columns.iter().filter(is_in_parquet).peekable();
-        if columns.peek().is_none() {
+        if columns.peek().is_none() && !self.reads_row_ids() {
             return Ok(());
         }
         let file = self.data()?;
         // Most readers go on to ask for the ids of their rows.
-        let ids = file.row_ids().filter(|_| !self.meta.row_ids.slots_are_positions());
+        let ids = file.row_ids().filter(|_| self.reads_row_ids());
         let places: Vec<usize> = columns.filter_map(|id| file.column(*id)).chain(ids).collect();
         self.prefetch_places(&file, &places, rows, bytes_max)
     }

@@ -13,6 +13,11 @@ use std::ops::Range;
 const BATCH_ROWS: usize = 64 * 1024;
 
 impl Segment {
+    /// Whether the ids and the positions of its rows are read from the Parquet object.
+    pub(crate) fn reads_row_ids(&self) -> bool {
+        !self.meta.row_ids.slots_are_positions()
+    }
+
     /// The id of the row at a position. Returns `None` past the end.
     #[inline]
     pub(crate) fn row_id(&self, position: u32) -> Result<Option<RowId>> {
