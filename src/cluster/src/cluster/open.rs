@@ -145,6 +145,9 @@ const TICK: Duration = Duration::from_millis(50);
 /// A file of the log is no larger than such a part of the disk.
 const SMALL_DISK_FILES: u64 = 64;
 
+/// The recent log entries of a group, which the memory budget does not count, take at most this share of its limit.
+const LOG_CACHE_SHARE: usize = 32;
+
 /// What an entry has beside a row: room for the command around it.
 const ENTRY_HEAD_BYTES: usize = 64 << 10;
 
@@ -179,6 +182,7 @@ impl Opened {
             ..RaftConfig::new(node, folder.raft())
         };
         raft_config.log_file_bytes = raft_config.log_file_bytes.min(disk.total() / SMALL_DISK_FILES);
+        raft_config.cache_bytes = raft_config.cache_bytes.min(config.memory.limit_bytes() / LOG_CACHE_SHARE);
         if seat.nodes.is_some() {
             // A leader that has died is missed after 0.8 to 1.2 seconds.
             (raft_config.tick, raft_config.election_ticks) = (TICK, 16);

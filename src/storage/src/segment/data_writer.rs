@@ -14,6 +14,8 @@ use std::collections::BTreeMap;
 
 /// The rows of a row group wait in memory until it is full.
 const ROW_GROUP_BYTES_MAX: usize = 128 << 20;
+/// Their vectors take at most this share of the memory limit, and so do their other columns. Several jobs write at once, and none is refused.
+const ROW_GROUP_SHARE: usize = 16;
 
 pub(super) struct DataWriter {
     file: SerializedFileWriter<ObjectWriter>,
@@ -25,6 +27,8 @@ pub(super) struct DataWriter {
     vector_row_bytes: usize,
     group_rows: usize,
     group_rows_max: usize,
+    /// The bound on the vectors of a row group, and on its other columns.
+    group_bytes: usize,
     chunks: Vec<WrittenChunk>,
 }
 
@@ -47,6 +51,7 @@ impl DataWriter {
         schema: &SchemaRef,
         properties: WriterProperties,
         group_rows: usize,
+        memory_limit_bytes: usize,
     ) -> Result<DataWriter> {
         let (file, factory) =
             ArrowWriter::try_new(object, schema.clone(), Some(properties))?.into_serialized_writer()?;
@@ -54,8 +59,9 @@ impl DataWriter {
         let vectors: BTreeMap<_, _> =
             dims.filter_map(|(at, dim)| Some((at, VectorPages::new(dim?)))).collect();
         let vector_row_bytes: usize = vectors.values().map(VectorPages::row_bytes).sum();
-        let group_rows_max =
-            group_rows.min(ROW_GROUP_BYTES_MAX / vector_row_bytes.max(1) / ALIGN * ALIGN).max(1);
+        let group_bytes =
+            (memory_limit_bytes / ROW_GROUP_SHARE).clamp(ROW_GROUP_BYTES_MAX / 32, ROW_GROUP_BYTES_MAX);
+        let group_rows_max = group_rows.min(group_bytes / vector_row_bytes.max(1) / ALIGN * ALIGN).max(1);
         Ok(DataWriter {
             file,
             factory,
@@ -64,6 +70,7 @@ impl DataWriter {
             vector_row_bytes,
             group_rows: 0,
             group_rows_max,
+            group_bytes,
             chunks: Vec::new(),
         })
     }
@@ -89,6 +96,7 @@ impl DataWriter {
             self.add_to_group(&batch.slice(start, rows))?;
             let encoded: usize = self.leaves.iter().map(ArrowColumnWriter::get_estimated_total_bytes).sum();
             if self.group_rows == self.group_rows_max
+                || encoded >= self.group_bytes
                 || encoded + self.group_rows * self.vector_row_bytes >= ROW_GROUP_BYTES_MAX
             {
                 self.end_group()?;

@@ -101,8 +101,14 @@ impl SegmentWriter {
         let schema = stored_schema(&columns, order.is_some());
         let object = env.objects.create(&unique_path(shard, segment, "data", "parquet"))?;
         let path = object.path().to_owned();
-        let parquet = DataWriter::new(object, &schema, properties(&columns), env.options.row_group_rows)
-            .map_err(|e| object_error(&path, e))?;
+        let parquet = DataWriter::new(
+            object,
+            &schema,
+            properties(&columns),
+            env.options.row_group_rows,
+            env.memory.limit_bytes(),
+        )
+        .map_err(|e| object_error(&path, e))?;
         // Computed columns come behind the stored ones.
         let place = |id: ColumnId| match layout.computed.iter().position(|it| it.def.id == id) {
             Some(at) => Ok(columns.len() + at),
