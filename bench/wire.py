@@ -281,6 +281,11 @@ def settle(pid: int) -> float:
     return busy - started
 
 
+def megabytes(size: str) -> int:
+    """Converts a size such as 256MB or 2GB."""
+    return int(size.removesuffix("GB")) * 1024 if size.endswith("GB") else int(size.removesuffix("MB"))
+
+
 def resident(pid: int) -> dict:
     """Bytes that a server has in memory: its own, of mapped graphs, of mapped vectors."""
     kinds = {".hnsw": "graph_bytes", ".vec": "vector_bytes", ".parquet": "vector_bytes"}
