@@ -305,6 +305,23 @@ def test_a_join_that_exceeds_the_memory_of_its_nodes_spills(tmp_path: pathlib.Pa
                 assert re.search(r"^quiver_temp_files_total [1-9]", metrics.read().decode(), re.MULTILINE)
 
 
+def test_a_node_that_dies_after_rows_were_returned_fails_the_statement(
+    cluster: nodes.Cluster, session: psycopg.Connection
+) -> None:
+    session.execute("CREATE ROLE reader LOGIN; ALTER ROLE reader SET quiver.role_memory_limit = '8MB'")
+    session.execute("GRANT pg_read_all_data TO reader")
+    with psycopg.connect(cluster.conninfo(), user="reader") as tenant:
+        tenant.execute("SET quiver.spread_scans = on")
+        tenant.execute("DECLARE rows CURSOR FOR SELECT id, repeat(note, 20) AS long FROM sales ORDER BY long, id")
+        assert len(tenant.execute("FETCH 10 FROM rows").fetchall()) == 10
+        cluster.kill(11)
+        try:
+            with pytest.raises(psycopg.errors.SerializationFailure, match="a query node failed"):
+                tenant.execute("FETCH ALL FROM rows")
+        finally:
+            cluster.add_stateless("query", 11)
+
+
 def test_each_row_counts_once_while_nodes_are_frozen_killed_and_added(
     cluster: nodes.Cluster, session: psycopg.Connection
 ) -> None:
