@@ -377,7 +377,7 @@ impl Shard {
         if job.shard != self.id {
             return Err(Error::internal("a job of another shard"));
         }
-        let _writing = self.writing_objects.read();
+        let _writing = self.writing_objects.read_recursive();
         if self.local.lock().destroyed {
             return Err(Error::internal("the shard was dropped"));
         }

@@ -17,7 +17,7 @@ use quiver_catalog::{Column, Index, Table};
 use quiver_storage::{JobControl, RowBatch, ShardWrite};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// A shard whose share of a batch has fewer bytes of withheld vectors gets its rows through the log.
 const SEGMENT_BYTES_MIN: usize = 64 << 10;
@@ -147,18 +147,19 @@ impl Txn {
         let bytes: usize = rows.iter().map(|it| batch_bytes(&it.batch)).sum();
         let control = JobControl::default();
         let cancel = CancelOnDrop(control.cancel.clone());
-        let segments = blocking(move || {
+        let uploaded = blocking(move || {
             let upload = || parcel.upload(&table, shard.id(), txn, &rows, &control.cancel);
             // The objects of a gateway that has died are left to garbage collection.
             let publish = shard
                 .import_elsewhere(txn, bytes, &control, upload)
                 .inspect_err(|_| group.changes.note(shard.id()))?;
             Ok(Unproposed::new(group, shard, publish))
-        })
-        .await?;
-        tokio::time::timeout(STORE_WAIT_MAX, self.record_upload(&cancel.0))
-            .await
-            .map_err(|_| Error::new(SqlState::IO_ERROR, "could not update the history record in time"))??;
+        });
+        let late = |_| Error::new(SqlState::IO_ERROR, "the object store has not responded in time");
+        // The upload has its own deadline, but the key files are fetched after it.
+        let patience = 2 * STORE_WAIT_MAX + Duration::from_secs((bytes >> 20) as u64);
+        let segments = tokio::time::timeout(patience, uploaded).await.map_err(late)??;
+        tokio::time::timeout(STORE_WAIT_MAX, self.record_upload(&cancel.0)).await.map_err(late)??;
         self.cluster.archiver.monitor.note_written(bytes);
         Ok(segments)
     }
