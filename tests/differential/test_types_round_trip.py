@@ -55,9 +55,7 @@ def database():
 
 def run(program, server, *arguments, script=None):
     command = [PROGRAMS / program, "--dbname", server.url(), *arguments]
-    done = subprocess.run(
-        command, input=script, capture_output=True, text=True, timeout=300, check=False
-    )
+    done = subprocess.run(command, input=script, capture_output=True, text=True, timeout=300, check=False)
     assert (done.returncode, done.stderr) == (0, "")
     return done.stdout
 
@@ -140,16 +138,12 @@ def test_a_dump_keeps_the_dimensions_of_arrays(server, postgres, database):
 def test_parameters_with_several_dimensions(server, postgres, database):
     grid, at = (
         [[1, None], [3, 4]],
-        datetime.time(
-            1, 2, 3, 450_000, datetime.timezone(datetime.timedelta(hours=-3))
-        ),
+        datetime.time(1, 2, 3, 450_000, datetime.timezone(datetime.timedelta(hours=-3))),
     )
 
     async def with_inferred_types(url):
         connection = await asyncpg.connect(url)
-        await connection.execute(
-            "INSERT INTO t VALUES (3, $1, $2, $3)", grid, [["a"], ["b"]], at
-        )
+        await connection.execute("INSERT INTO t VALUES (3, $1, $2, $3)", grid, [["a"], ["b"]], at)
         await connection.copy_records_to_table("t", records=[(4, [[[5]]], [], at)])
         echo = await connection.prepare("SELECT $1::int[], cardinality($1)")
         answers = [await echo.fetch(value) for value in [[1], grid, [2]]]
@@ -168,29 +162,21 @@ def test_parameters_with_several_dimensions(server, postgres, database):
                 )
                 for value in [[1], grid, [1]]:
                     query = f"SELECT *, {mark} FROM t WHERE a = {mark}::integer[][] ORDER BY id"
-                    answers.append(
-                        cursor.execute(query, [value, value], prepare=True).fetchall()
-                    )
+                    answers.append(cursor.execute(query, [value, value], prepare=True).fetchall())
         return answers
 
     ours, theirs = database(server, GRIDS).url(), database(postgres, GRIDS).url()
-    assert asyncio.run(with_inferred_types(ours)) == asyncio.run(
-        with_inferred_types(theirs)
-    )
+    assert asyncio.run(with_inferred_types(ours)) == asyncio.run(with_inferred_types(theirs))
     assert with_declared_types(ours) == with_declared_types(theirs)
 
 
 def test_drivers_find_hstore(server, database):
-    url = database(
-        server, "CREATE EXTENSION hstore; CREATE TABLE t (h hstore, many hstore[])"
-    ).url()
+    url = database(server, "CREATE EXTENSION hstore; CREATE TABLE t (h hstore, many hstore[])").url()
     value = {"a": "1", 'b "c"': None, "ä": ""}
     with psycopg.connect(url) as connection:
         register_hstore(TypeInfo.fetch(connection, "hstore"), connection)
         connection.execute("INSERT INTO t VALUES (%s, %s)", [value, [value]])
-        assert connection.execute(
-            "SELECT * FROM t WHERE h @> %s", [{"a": "1"}]
-        ).fetchall() == [(value, [value])]
+        assert connection.execute("SELECT * FROM t WHERE h @> %s", [{"a": "1"}]).fetchall() == [(value, [value])]
     connection = psycopg2.connect(url)
     psycopg2.extras.register_hstore(connection)
     with connection.cursor() as cursor:
@@ -200,9 +186,7 @@ def test_drivers_find_hstore(server, database):
 
     async def in_binary():
         connection = await asyncpg.connect(url)
-        await connection.set_builtin_type_codec(
-            "hstore", codec_name="pg_contrib.hstore"
-        )
+        await connection.set_builtin_type_codec("hstore", codec_name="pg_contrib.hstore")
         found = await connection.fetchval("SELECT h FROM t WHERE h = $1", value)
         await connection.close()
         return found

@@ -61,7 +61,9 @@ mod workers;
 pub use backup::{
     ArchiveStatus, BackupInfo, BackupProgress, OpenedBackup, TakenBackup, Wanted, list_backups, show_moment,
 };
-pub use bypass::{GatewayLink, PLACEHOLDER_DIM_MIN, Parcel, ParcelKeeper, WithheldVectors, placeholder, ticket_of};
+pub use bypass::{
+    GatewayLink, PLACEHOLDER_DIM_MIN, Parcel, ParcelKeeper, WithheldVectors, placeholder, ticket_of,
+};
 pub use cluster::bucket::Durability;
 pub use cluster::upkeep::RunningJob;
 pub use cluster::{Cluster, ClusterConfig, ROW_BYTES_MAX};

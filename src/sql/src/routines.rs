@@ -5,7 +5,7 @@
 //! | `frame.rs` | The variables of a running call, and its result |
 //! | `control.rs` | Blocks, handlers, conditions and loops |
 //! | `sql.rs` | The SQL statements and expressions of a body, and their cached plans |
-//! | `native.rs` | Simple expressions over native scalars |
+//! | `cell.rs` | The contents of variables, in the form that the scalar evaluator reads |
 //! | `cursors.rs` | OPEN, FETCH, MOVE and CLOSE |
 //! | `messages.rs` | RAISE, ASSERT and GET DIAGNOSTICS |
 //! | `value.rs` | Values, records and their casts |

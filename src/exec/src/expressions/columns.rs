@@ -1,7 +1,5 @@
 //! Traces the columns of a plan back to a table, and substitutes expressions for columns.
 
-use crate::scalar::one_row::evaluated;
-use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::error::Result;
 use datafusion::physical_expr::expressions::{BinaryExpr, CastExpr, Column, Literal};
@@ -66,14 +64,6 @@ pub(crate) fn without_numeric_keys(predicate: &Arc<dyn PhysicalExpr>) -> Result<
         Ok(column.map_or(Transformed::no(expr), Transformed::yes))
     })?;
     Ok(stripped.data)
-}
-
-/// What a projection makes of some rows.
-pub(crate) fn projected(projection: &ProjectionExec, rows: &RecordBatch) -> Result<RecordBatch> {
-    let values = projection.expr().iter().map(|output| evaluated(&output.expr, rows));
-    let options = RecordBatchOptions::new().with_row_count(Some(rows.num_rows()));
-    let values = values.collect::<Result<Vec<_>>>()?;
-    Ok(RecordBatch::try_new_with_options(projection.schema(), values, &options)?)
 }
 
 /// Whether two expressions over the table are the same. Names of columns do not matter, places do.

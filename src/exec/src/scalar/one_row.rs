@@ -6,17 +6,26 @@ use crate::expressions::params::Param;
 use crate::plan_nodes::Expression;
 use arrow::array::{ArrayRef, Int32Array, Int64Array};
 use arrow::datatypes::DataType;
-use arrow::record_batch::RecordBatch;
+use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use datafusion::common::ScalarValue;
 use datafusion::error::Result;
 use datafusion::logical_expr::Operator::{Eq, Gt, GtEq, Lt, LtEq, NotEq};
 use datafusion::physical_expr::ScalarFunctionExpr;
 use datafusion::physical_expr::expressions::{BinaryExpr, CastExpr, Column, Literal};
+use datafusion::physical_plan::projection::ProjectionExec;
 use quiver_functions::{is_typed_as, operator_of};
 use std::sync::Arc;
 
+/// What a projection makes of some rows.
+pub(crate) fn projected(projection: &ProjectionExec, rows: &RecordBatch) -> Result<RecordBatch> {
+    let values = projection.expr().iter().map(|output| evaluated(&output.expr, rows));
+    let options = RecordBatchOptions::new().with_row_count(Some(rows.num_rows()));
+    let values = values.collect::<Result<Vec<_>>>()?;
+    Ok(RecordBatch::try_new_with_options(projection.schema(), values, &options)?)
+}
+
 /// The values of any expression for any rows.
-pub(crate) fn evaluated(expr: &Expression, rows: &RecordBatch) -> Result<ArrayRef> {
+fn evaluated(expr: &Expression, rows: &RecordBatch) -> Result<ArrayRef> {
     let is_call = rows.num_rows() == 1 && expr.is::<ScalarFunctionExpr>();
     let native = is_call.then(|| integer(expr, rows)).flatten();
     match native.and_then(|it| Some((it.kind, it.integer(&NoVariables)?))) {

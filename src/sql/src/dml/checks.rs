@@ -172,7 +172,8 @@ impl RowChecks {
         if self.has_embedded() || !self.table.triggers.is_empty() || self.table.partition_of.is_some() {
             return Vec::new();
         }
-        let exprs = self.checks.iter().map(|(_, expr)| expr).chain(self.generated.iter().map(|(_, expr)| expr));
+        let exprs =
+            self.checks.iter().map(|(_, expr)| expr).chain(self.generated.iter().map(|(_, expr)| expr));
         let read: Vec<usize> = exprs.flat_map(collect_columns).map(|column| column.index()).collect();
         let mut columns = txn.bypassed_columns(&self.table);
         columns.retain(|at| {

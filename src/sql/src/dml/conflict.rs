@@ -163,7 +163,10 @@ impl BoundConflict {
         let Some(BoundUpdate { assignments, condition, schema, .. }) = &self.update else { return true };
         let proposed = Column::from(schema.qualified_field(schema.fields().len() / 2 + position));
         let others = assignments.iter().filter(|(at, expr)| *at != position || !expr.is_column());
-        !others.map(|(_, expr)| expr).chain(condition).any(|expr| expr.may_read(&proposed) || expr.may_read_param(params))
+        !others
+            .map(|(_, expr)| expr)
+            .chain(condition)
+            .any(|expr| expr.may_read(&proposed) || expr.may_read_param(params))
     }
 
     /// The indexes in which conflicts are looked for; none stands for all.

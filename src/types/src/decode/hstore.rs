@@ -97,4 +97,3 @@ pub(super) fn receive(bytes: &[u8]) -> Result<Hstore> {
         (0..count).map(|_| Ok((string()?.ok_or_else(null_key)?, string()?))).collect::<Result<_>>()?;
     reader.end().map(|()| pairs)
 }
-

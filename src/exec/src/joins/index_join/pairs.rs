@@ -4,8 +4,8 @@
 use super::IndexJoinExec;
 use super::access::{Access, table_below};
 use crate::context::Statement;
-use crate::expressions::columns::projected;
 use crate::joins::Join;
+use crate::scalar::one_row::projected;
 use crate::scan::filter::passes;
 use crate::scan::parameterized::{Candidates, ENTRY_COST, ParameterizedScan, SEARCH_COST};
 use arrow::array::{Array, ArrayRef, BooleanArray, UInt32Array, new_null_array};

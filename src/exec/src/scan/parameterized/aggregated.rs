@@ -2,7 +2,7 @@
 //! are evaluated for all outer rows together.
 
 use super::first_rows::reads_outer;
-use crate::expressions::columns::projected;
+use crate::scalar::one_row::projected;
 use crate::workarounds::one_group_aggregates::over_raw_rows;
 use arrow::array::ArrayRef;
 use arrow::datatypes::SchemaRef;
