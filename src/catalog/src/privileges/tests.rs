@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::first_edits;
-use crate::meta::Version;
 use crate::{Catalog, CatalogEdit, Schema};
 use quiver_base::{DatabaseId, SqlState};
 use std::sync::Arc;
@@ -36,19 +35,6 @@ fn revoking_a_grant_option_cascades_along_the_chain_of_grantors() {
     assert_eq!(state(refused), Some(SqlState::DEPENDENT_OBJECTS_STILL_EXIST));
     assert!(acl.revoke(with_option(2, 1), 1, true, &same).is_ok());
     assert_eq!(acl, Acl::default_for(ObjectKind::Table, 1));
-}
-
-#[test]
-fn ddl_in_a_database_with_open_access_stays_readable_for_older_nodes() {
-    let mut catalog = Catalog::default().with_edits(&first_edits(1, true));
-    assert_eq!(Version::of_edits(&first_edits(1, true)), Version::First);
-    assert_eq!(Version::of_edits(&first_edits(1, false)), Version::Sixth);
-    for edit in [put_schema(21), put_schema(22)] {
-        let mut edits = vec![edit];
-        catalog = catalog.with_edits_and_consequences(&mut edits);
-        assert_eq!(Version::of_edits(&edits), Version::First);
-        assert!(may_use(&catalog, 23));
-    }
 }
 
 #[test]

@@ -7,7 +7,6 @@ use crate::meta::{CatalogChange, Version, encode_content};
 use crate::proposer::Stamp;
 use crate::requests::Outcome;
 use quiver_base::{SqlState, TxnId};
-use quiver_catalog::CatalogObject;
 use std::time::Duration;
 
 async fn waits<T>(future: &mut (impl Future<Output = T> + Unpin)) -> bool {
@@ -157,5 +156,21 @@ async fn a_transaction_that_its_session_gave_up_is_finished() {
         let other = create(&mut next, "u", 1).await;
         assert_ne!(other.id, table.id);
         next.commit().await.unwrap();
+    }
+}
+
+#[test]
+fn ddl_in_a_database_with_open_access_stays_readable_for_older_nodes() {
+    use crate::meta::Version;
+    let mut catalog = Catalog::default().with_edits(&first_edits(1, true));
+    assert_eq!(Version::of_edits(&first_edits(1, true)), Version::First);
+    assert_eq!(Version::of_edits(&first_edits(1, false)), Version::Sixth);
+    for owner in [21, 22] {
+        let (database, schema) = (DatabaseId(5), Schema { id: 20_000, name: "s".to_owned(), owner });
+        let mut edits = vec![CatalogEdit::PutSchema(database, Arc::new(schema))];
+        catalog = catalog.with_edits_and_consequences(&mut edits);
+        assert_eq!(Version::of_edits(&edits), Version::First);
+        let access = Access::new(Arc::new(catalog.clone()), catalog.databases[&database].clone(), 23);
+        assert!(access.has(Securable::Schema(20_000), Privileges::USAGE));
     }
 }

@@ -14,7 +14,11 @@ mod visibility;
 use crate::*;
 use arrow::array::{Array, ArrayRef, Int64Array, StringArray};
 use arrow::record_batch::RecordBatch;
-use quiver_base::{ColumnId, DatabaseId, IndexId, MemoryBudget, Result, SqlType, TableId};
+use quiver_base::{
+    ColumnId, DatabaseId, IndexId, Isolation, LockWait, MemoryBudget, Result, RowLock, SqlType, TableId,
+    TableLock,
+};
+use quiver_catalog::*;
 use quiver_raft::testing::eventually;
 use quiver_storage::ScanRequest;
 use std::collections::BTreeMap;
