@@ -154,8 +154,11 @@ fn finish(
     };
     let table = target.table.clone();
     let plan = restricted_change(analyzer, target, plan, (new.as_deref(), &found.old), checks.as_mut())?;
-    let needs_only_keys =
-        new.is_none() && returning.is_none() && deletes_by_keys(&analyzer.binder.database, &table);
+    // The cached plan of a partition outlives the creation of a trigger on its parent.
+    let needs_only_keys = new.is_none()
+        && returning.is_none()
+        && table.partition_of.is_none()
+        && deletes_by_keys(&analyzer.binder.database, &table);
     let plan = if needs_only_keys { with_only_keys(plan, &table, &found.old)? } else { plan };
     let references = References::of(&analyzer.binder.database, &table)?;
     let references = match &new {
