@@ -322,7 +322,7 @@ def test_the_bucket_and_the_archive_have_uploaded_rows(store, tmp_path) -> None:
 
 
 @prerequisites.S3
-@pytest.mark.skipif(not runs.IS_LONG, reason="waits for the timeout of an upload")
+@pytest.mark.long
 @pytest.mark.parametrize("after_cancel", [False, True])
 def test_rows_go_through_the_log_while_the_store_hangs(store, tmp_path, after_cancel: bool) -> None:
     options = ["--object-store", "s3://bucket/data", *SMALL]

@@ -184,9 +184,16 @@ def test_segments_get_the_file_of_a_new_key_if_it_would_fill_memory(small):
 
 
 def test_a_join_stops_fetching_scattered_rows_that_exceed_the_cache(small):
-    join = f"SELECT max(body) FROM generate_series(1, {EVENTS // 100}) n JOIN event ON id = n::bigint * 7919 % {EVENTS}"
+    join = f"SELECT max(body) FROM generate_series(1, {EVENTS // 100}) n JOIN note ON id = n::bigint * 7919 % {EVENTS}"
     with connect(small) as connection:
+        # Shorter texts have more rows in a block, so that fetching one row costs more.
+        connection.execute("CREATE TABLE note (id bigint PRIMARY KEY, body text)")
+        connection.execute("INSERT INTO note SELECT id, left(body, 200) FROM event")
+        connection.execute("VACUUM ANALYZE note")
+        # The first execution fills the cache.
+        connection.execute(join)
         plan = str(connection.execute(f"EXPLAIN ANALYZE {join}").fetchall())
+        connection.execute("DROP TABLE note")
         assert "IndexJoin" in plan and re.search(r"rows_without_index=[1-9]", plan), plan
 
 

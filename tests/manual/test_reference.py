@@ -116,7 +116,7 @@ def test_metrics(binary: str, tmp_path: Path) -> None:
 
 def test_views_and_their_columns(connection: psycopg.Connection) -> None:
     # The views are not in pg_class, so their names come from the code that resolves them.
-    resolver = (SOURCE / "catalog/src/table.rs").read_text().partition('Some("quiver") =>')[2]
+    resolver = (SOURCE / "pg-catalog/src/table.rs").read_text().partition('Some("quiver") =>')[2]
     views = set(re.findall(r'"(\w+)" =>', resolver.partition("_ =>")[0]))
     page = reference("views-and-functions")
     assert set(re.findall(r"^## quiver\.(\w+)$", page, re.MULTILINE)) == views
