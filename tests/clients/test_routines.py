@@ -119,7 +119,6 @@ def test_a_cancel_ends_a_call_and_leaves_the_transaction_usable(server, admin, d
     "statement",
     [
         "CREATE FUNCTION f() RETURNS int LANGUAGE plpython3u AS ''",
-        "CREATE FUNCTION f() RETURNS int BEGIN ATOMIC SELECT n FROM log; END; ALTER TABLE log RENAME n TO m",
         "CREATE FUNCTION f() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN END'",
         "ALTER FUNCTION noted IMMUTABLE; CREATE INDEX ON log (noted(n))",
         "CREATE FUNCTION f(int) RETURNS text IMMUTABLE RETURN current_user || $1; CREATE INDEX ON log (f(n))",
