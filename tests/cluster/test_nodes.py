@@ -119,6 +119,31 @@ def test_a_lost_disk_fills_itself_again(three):
     assert leader != lost
 
 
+def test_a_backup_is_listed_although_the_leader_has_not_heard_from_a_node(three, tmp_path):
+    def lead_with(node):
+        three.execute(f"SELECT quiver.transfer_leadership({three.number_of(node)})")
+        three.wait_for("another leader", lambda: three.leader() == node)
+
+    silent, other = followers(three)
+    three.kill(silent)
+    lead_with(other)
+    three.execute(f"BACKUP TO '{tmp_path}/backups'")
+    assert len(three.execute("SHOW BACKUPS")) == 1
+    # The leader records the destination once it knows the release of every node. Later leaders then list it too.
+    three.start(silent)
+    three.wait_whole(3)
+
+    def is_listed_by_the_next_leader():
+        lead_with(silent)
+        if three.execute("SHOW BACKUPS"):
+            return True
+        lead_with(other)
+        time.sleep(1)
+        return False
+
+    three.wait_for("the recorded destination", is_listed_by_the_next_leader)
+
+
 def test_a_cluster_grows_and_shrinks_under_load(tmp_path):
     with (
         nodes.cluster(nodes.binary(), str(tmp_path), count=1) as cluster,

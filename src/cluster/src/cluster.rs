@@ -145,6 +145,8 @@ pub struct Cluster {
     pub(crate) nodes: Option<Arc<Nodes>>,
     /// The backup that is being made.
     pub(crate) backup: Mutex<Option<Arc<BackupProgress>>>,
+    /// The destinations of this node's backups that the log does not name yet.
+    pub(crate) unrecorded_backup_places: Mutex<std::collections::BTreeSet<String>>,
     pub(crate) archiver: Archiver,
     pub(crate) bypass: Arc<crate::bypass::Bypass>,
     pub(crate) cuts: Cuts,
@@ -222,6 +224,7 @@ impl Cluster {
             serving_terms: watch::Sender::new(ServingTerms::new()),
             nodes: opened.nodes,
             backup: Mutex::default(),
+            unrecorded_backup_places: Mutex::default(),
             archiver: Archiver::default(),
             bypass: Arc::default(),
             cuts: Cuts::default(),

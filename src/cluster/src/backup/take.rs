@@ -89,7 +89,14 @@ impl Cluster {
 
     /// Places that backups of this cluster were made in.
     pub fn backup_places(&self) -> Vec<String> {
-        self.meta.view().backup_places.iter().cloned().collect()
+        let unrecorded = self.unrecorded_backup_places.lock().clone();
+        let mut places = self.meta.view().backup_places.to_vec();
+        for place in unrecorded {
+            if !places.contains(&place) {
+                places.push(place);
+            }
+        }
+        places
     }
 
     /// A folder for what is on its way to a place with backups, or comes from one.
@@ -204,22 +211,29 @@ impl Cluster {
         self.meta.view().members.present().all(|(node, _)| knows(node))
     }
 
-    /// All nodes know the place from now on.
+    /// Remembers a destination for `SHOW BACKUPS`, and records it in the log if that is possible now.
     async fn note_backup_place(&self, url: String) -> Result<()> {
         if has_credentials(&url) || self.meta.view().backup_places.contains(&url) {
             return Ok(());
         }
-        if !self.all_know_backups() {
-            tracing::warn!(
-                place = url,
-                "backup: the destination was not recorded, because some nodes run an older release; name \
-                 it in SHOW BACKUPS until you have upgraded all nodes and taken another backup"
-            );
+        self.unrecorded_backup_places.lock().insert(url);
+        self.record_backup_places().await
+    }
+
+    /// Records the remembered destinations once every node can apply the entry. The leader calls this regularly, because a node may
+    /// not have reported yet when a backup ends, or may be upgraded later.
+    pub(crate) async fn record_backup_places(&self) -> Result<()> {
+        let places = self.unrecorded_backup_places.lock().clone();
+        if places.is_empty() || !self.all_know_backups() {
             return Ok(());
         }
-        let blobs = vec![(0, Bytes::from(encode_content(&url, Version::Fourth)?))];
-        let command = Command { blobs, ..Command::new(Kind::NoteBackupPlace, TxnId(0)) };
-        self.propose_meta(&command, Stamp::any_term()).await?.into_result()
+        for place in places {
+            let blobs = vec![(0, Bytes::from(encode_content(&place, Version::Fourth)?))];
+            let command = Command { blobs, ..Command::new(Kind::NoteBackupPlace, TxnId(0)) };
+            self.propose_meta(&command, Stamp::any_term()).await?.into_result()?;
+            self.unrecorded_backup_places.lock().remove(&place);
+        }
+        Ok(())
     }
 }
 

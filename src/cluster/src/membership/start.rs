@@ -143,6 +143,9 @@ impl Cluster {
                          retrying"
                     );
                 }
+                if let Err(error) = cluster.record_backup_places().await {
+                    tracing::warn!(%error, "backup: could not record the destination of a backup; retrying");
+                }
             }
         }
     }
