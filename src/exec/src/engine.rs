@@ -9,6 +9,7 @@ use crate::optimizer::interruptible::Interruptible;
 use crate::optimizer::physical_passes::PhysicalRules;
 use crate::optimizer::query_planner::EngineQueryPlanner;
 use crate::optimizer::rules;
+use crate::plan_cache::shared::SharedPlans;
 use crate::plan_nodes::Plan;
 use crate::search::with_bound_scores;
 use crate::settings::RuleSet;
@@ -46,6 +47,7 @@ pub struct Engine {
     functions: Arc<SessionState>,
     /// The pool of the statements that have temporary files. The templates have another one on the same budget.
     pool: Arc<BudgetPool>,
+    shared_plans: Arc<SharedPlans>,
 }
 
 quiver_base::opaque_debug!(Engine);
@@ -87,7 +89,12 @@ impl Engine {
             functions.register_udaf(function).map_err(from_datafusion)?;
         }
         let [template, basic_template, functions] = [template, basic_template, functions].map(Arc::new);
-        Ok(Arc::new(Engine { template, basic_template, functions, pool }))
+        Ok(Arc::new(Engine { template, basic_template, functions, pool, shared_plans: Arc::default() }))
+    }
+
+    /// The plans that all sessions share.
+    pub fn shared_plans(&self) -> &SharedPlans {
+        &self.shared_plans
     }
 
     /// A session state for one statement: rules installed, `context` attached.

@@ -73,6 +73,7 @@ pub use operators::apply::plan_for_each_row;
 pub use operators::work_table::WorkTable;
 pub use optimizer::top_k_pushdown::bounds_rank;
 pub use plan_cache::read_ahead::may_read_ahead;
+pub use plan_cache::shared::{SharedPlan, SharedPlans};
 pub use plan_cache::{GenericPlan, Rows, Slot};
 pub use plan_nodes::{is_lock_rows, locks_rows};
 pub use quiver_storage::{ComputedValues, Indexed, KeyEncoder};

@@ -2,17 +2,20 @@
 //! only if its operators keep no state between executions, or drop it when they are reset. The cache of statement texts is in the
 //! crate `sql`.
 
+mod generic;
 pub(crate) mod inner_query;
 pub(crate) mod late_plans;
 pub(crate) mod read_ahead;
 mod reusable;
+pub(crate) mod shared;
 mod slots;
 
 use crate::plan_nodes::{Node, Role, role};
+use generic::Scanned;
+pub use generic::{GenericPlan, Rows};
 use reusable::ReusablePlan;
 pub use slots::Slot;
 
-use crate::bm25::Scorers;
 use crate::context::Statement;
 use crate::correlated::optimized;
 use crate::expressions::distances::is_distance_function;
@@ -26,20 +29,15 @@ use crate::scan::PARALLEL_SCAN_ROWS_MIN;
 use crate::scan::indexed_expressions::{computed, partial};
 use crate::scan::partitions::rough_rows;
 use crate::search::SearchExec;
-use crate::{Engine, MergeJoins, QueryContext};
-use arrow::datatypes::Schema;
-use arrow::record_batch::{RecordBatch, RecordBatchOptions};
+use crate::{Engine, QueryContext};
 use datafusion::common::ScalarValue;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
-use datafusion::error::Result as DfResult;
-use datafusion::execution::SendableRecordBatchStream;
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::physical_expr::utils::collect_columns;
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use datafusion::physical_plan::ExecutionPlan;
-use datafusion::physical_plan::placeholder_row::PlaceholderRowExec;
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
@@ -50,94 +48,6 @@ use quiver_storage::{Indexed, TableLayout};
 use quiver_types::from_datafusion;
 
 use std::sync::{Arc, OnceLock};
-
-/// The largest row of constants that a plan keeps, in bytes: sessions keep many plans.
-const CONSTANT_BYTES_MAX: usize = 16 << 10;
-
-/// The reusable plan of a statement, with the conditions under which it stays a good plan.
-#[derive(Debug)]
-pub struct GenericPlan {
-    reusable: ReusablePlan,
-    /// The projection that was at the top of the plan. Its operator would make metrics for each expression in each run, which takes
-    /// longer than evaluating it.
-    projection: Option<Arc<ProjectionExec>>,
-    /// The only row of a query that reads nothing and has no slots, once it was asked for, if it is small.
-    constant: OnceLock<RecordBatch>,
-    /// What its BM25 scores read their statistics through, if it has any.
-    scorers: Option<Arc<Scorers>>,
-    scanned: Vec<Scanned>,
-    /// Which side of a join is kept in memory was chosen by the tables' sizes.
-    joins: bool,
-    /// When the session that planned it wanted merge joins.
-    merge_joins: MergeJoins,
-    /// Of which a scan may have as many.
-    tasks: usize,
-}
-
-/// A table that is scanned, and what of its size the plan depends on.
-#[derive(Debug)]
-struct Scanned {
-    table: Arc<Table>,
-    /// By several tasks: small ones are not.
-    in_parallel: bool,
-    rows: u64,
-}
-
-impl GenericPlan {
-    /// Whether the plan is still the one that would be made now, for all that is in the tables.
-    pub fn fits(&self, context: &QueryContext) -> Result<bool> {
-        if self.joins && context.merge_joins() != self.merge_joins {
-            return Ok(false);
-        }
-        for scanned in &self.scanned {
-            let rows = rough_rows(context, &scanned.table)?;
-            let is_other_size = self.joins && !is_like(rows, scanned.rows);
-            let in_parallel = self.tasks > 1 && rows >= PARALLEL_SCAN_ROWS_MIN;
-            if is_other_size || scanned.in_parallel != in_parallel {
-                return Ok(false);
-            }
-        }
-        Ok(true)
-    }
-
-    /// Whether it is a row of expressions over nothing, as of `SELECT 1`: see [`Self::row`].
-    pub fn reads_nothing(&self) -> bool {
-        self.projection.is_some() && self.scorers.is_none() && self.reusable.plan.is::<PlaceholderRowExec>()
-    }
-
-    /// Gives up the values of the last run, which may be long lists, and its snapshots.
-    pub fn forget_values(&self) {
-        self.reusable.fill(Vec::new());
-        if let Some(scorers) = &self.scorers {
-            scorers.set_statement(None);
-        }
-    }
-
-    /// All rows of a run, projected.
-    fn project(&self, rows: Vec<RecordBatch>) -> Result<Rows> {
-        let Some(projection) = &self.projection else { return Ok(Rows::Batches(rows)) };
-        let rows = rows.iter().map(|batch| projected(projection, batch)).collect::<DfResult<_>>();
-        rows.map(Rows::Batches).map_err(from_datafusion)
-    }
-
-    /// The only row of a plan that reads nothing; one value a slot.
-    pub fn row(&self, values: Vec<ScalarValue>) -> Result<RecordBatch> {
-        if let Some(row) = self.constant.get() {
-            return Ok(row.clone());
-        }
-        let has_slots = !values.is_empty();
-        self.reusable.fill(values);
-        let one = RecordBatchOptions::new().with_row_count(Some(1));
-        let nothing = RecordBatch::try_new_with_options(Arc::new(Schema::empty()), vec![], &one)?;
-        let projection = self.projection.as_ref().ok_or_else(|| Error::internal("a plan of nothing"))?;
-        let row = projected(projection, &nothing).map_err(from_datafusion)?;
-        if !has_slots && row.get_array_memory_size() <= CONSTANT_BYTES_MAX {
-            // One run at a time: nobody else has set it.
-            let _ = self.constant.set(row.clone());
-        }
-        Ok(row)
-    }
-}
 
 impl Engine {
     /// Plans a query whose types are settled and whose placeholders say theirs. With the plan come the slots to fill, in order. `expected`: the value of
@@ -211,22 +121,6 @@ impl Engine {
         let (schema, rows) = (projection.schema(), rows.map(move |batch| projected(&projection, &batch?)));
         Ok(Rows::Stream(Box::pin(RecordBatchStreamAdapter::new(schema, rows))))
     }
-}
-
-/// Rows of a result.
-pub enum Rows {
-    /// All of them.
-    Batches(Vec<RecordBatch>),
-    /// As a plan that runs gives them.
-    Stream(SendableRecordBatchStream),
-}
-
-/// Whether a join of tables of one size is planned as one of those of the other.
-fn is_like(rows: u64, planned: u64) -> bool {
-    /// Below it any plan is quick.
-    const SMALL_ROWS: u64 = 1_000;
-    rows.max(planned) <= SMALL_ROWS
-        || (rows <= planned.saturating_mul(2) && planned <= rows.saturating_mul(2))
 }
 
 /// Whether a filter on parameters alone discards the result of an aggregate, as in the branch of a UNION that has another tag. A generic

@@ -5,6 +5,7 @@ use crate::testing::{Docs, Fixture};
 use arrow::array::AsArray;
 use arrow::datatypes::{DataType, Field, Int64Type};
 use datafusion::common::tree_node::Transformed;
+use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::expr::Placeholder;
 use datafusion::physical_plan::{collect, displayable};

@@ -3,6 +3,7 @@
 //! rows at the end of the statement, and applies the foreign key's action to them.
 
 mod keys;
+mod lookup;
 mod settle;
 
 pub(crate) use settle::{settle, settle_transaction, verify};

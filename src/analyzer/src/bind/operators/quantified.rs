@@ -78,18 +78,20 @@ fn is_one_of(left: Expr, right: Expr, negated: bool) -> Expr {
     Expr::ScalarFunction(ScalarFunction { func, args: vec![left, right] })
 }
 
-/// Whether a column has one of so many values of its type. The values must be in the form that unique keys hold.
-pub fn equals_one_of(column: Expr, values: &ArrayRef, ty: &SqlType) -> Result<Expr> {
+/// Whether a column of type `ty` has one of the values of a [list of keys](list_of_keys).
+pub fn equals_one_of(column: Expr, list: Expr, ty: &SqlType) -> Expr {
     let column = grouping_key(&column, ty).filter(|_| *ty == SqlType::Jsonb).unwrap_or(column);
-    let column = quiver_functions::canonical_form(column, ty);
+    is_one_of(quiver_functions::canonical_form(column, ty), list, false)
+}
+
+/// Values of a column as one array, with the array's type. The values must be in the form that unique keys hold.
+pub fn list_of_keys(values: &ArrayRef, ty: &SqlType) -> Result<(ScalarValue, SqlType)> {
     // Numbers with a scale of their own are carried by another type than those without.
     let any_length = without_modifier(ty);
     let ty = if any_length.arrow_type() == *values.data_type() { any_length } else { ty.clone() };
     let field = Arc::new(ty.field("item", true));
     let array = ListArray::try_new(field, OffsetBuffer::from_lengths([values.len()]), values.clone(), None)?;
-    let list = SqlType::Array(Box::new(ty));
-    let list = literal(ScalarValue::List(Arc::new(array)), &list);
-    Ok(is_one_of(column, list, false))
+    Ok((ScalarValue::List(Arc::new(array)), SqlType::Array(Box::new(ty))))
 }
 
 /// IN of many constants, as one array. `None` if they are few, of several types, or not all constants.

@@ -2,17 +2,17 @@
 //! refused, deleted or changed, as their foreign key says.
 
 use super::keys::{KeySet, as_keys, assigned, converted, in_order, shown};
+use super::lookup::Lookup;
 use super::{OwnKey, References, find, none_null, places, push, some_of};
 use crate::dml::insert::{batch_of, take_rows};
-use crate::dml::write::unread_columns::{batch_with_unread, deletes_by_keys, with_only_keys};
+use crate::dml::write::unread_columns::{batch_with_unread, deletes_by_keys};
 use crate::dml::write::{Destination, Update, kept_columns};
 use crate::dml::{DefaultValues, Defaults, Held, Router, RowChecks, exclusions, triggers};
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, RecordBatch, UInt32Array, new_null_array};
 use arrow::compute::take;
 use arrow::datatypes::Int64Type;
-use datafusion::logical_expr::{Expr, LogicalPlanBuilder};
 use futures::TryStreamExt;
-use quiver_analyzer::bind::{Binder, equals_one_of};
+use quiver_analyzer::bind::Binder;
 use quiver_analyzer::constraints::{Change, Event};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, Result, RowId, ShardId, SqlState};
@@ -213,32 +213,20 @@ impl Subject {
         only_keys: bool,
     ) -> Result<Found> {
         let live = live_columns(&self.table).len();
-        if keys.first().is_none_or(|keys| keys.is_empty()) {
+        let nothing = || {
             let batch = batch_of(&self.table, empty(&self.table), 0)?;
-            return Ok(Found { rows: Vec::new(), batch, keys: Vec::new() });
+            Ok(Found { rows: Vec::new(), batch, keys: Vec::new() })
+        };
+        if keys.first().is_none_or(|keys| keys.is_empty()) {
+            return nothing();
         }
-        let binder = Binder::of_newest(ctx);
         let columns = places(&self.table, &self.key.columns)?;
-        let plan = binder.scan_with_places(&self.table)?;
-        let names = plan.schema().columns();
         let as_keys = |values| as_keys(&self.table, self.key.columns.iter().copied(), values);
         let keys = as_keys(keys)?;
-        let tests = columns.iter().zip(&keys).map(|(place, keys)| {
-            let column = live_columns(&self.table)[*place];
-            equals_one_of(Expr::Column(names[*place].clone()), keys, &column.ty)
-        });
-        let test = tests.collect::<Result<Vec<_>>>()?.into_iter().reduce(Expr::and);
-        let test = test.ok_or_else(|| Error::internal("a foreign key without columns"))?;
-        let plan = LogicalPlanBuilder::from(plan).filter(test).and_then(LogicalPlanBuilder::build);
-        let mut plan = plan.map_err(from_datafusion)?;
-        if only_keys {
-            plan = with_only_keys(plan, &self.table, &Vec::from_iter(0..live))?;
-        }
-        let stream = binder.start(&plan).await?;
-        let schema = stream.schema();
-        let mut held = quiver_base::RowStore::new(ctx.memory, "rows that refer to others", None);
-        held.extend(quiver_exec::Rows::Stream(stream)).await?;
-        let batch = held.concatenated(&schema)?;
+        let lookup = Lookup { table: &self.table, constraint: self.constraint.id, key: &self.key, only_keys };
+        let held = lookup.rows(ctx, &keys).await?;
+        let Some(first) = held.batches().next() else { return nothing() };
+        let batch = held.concatenated(&first?.schema())?;
         let values: Vec<ArrayRef> = columns.iter().map(|place| batch.column(*place).clone()).collect();
         let found = KeySet::new(&keys)?.find(&as_keys(&values)?)?;
         let positions: Vec<usize> = (0..found.len()).filter(|row| found[*row].is_some()).collect();

@@ -1,0 +1,124 @@
+//! A statement's generic plan, and the conditions under which it may run again.
+
+use super::reusable::ReusablePlan;
+use crate::bm25::Scorers;
+use crate::context::Statement;
+use crate::scalar::one_row::projected;
+use crate::scan::PARALLEL_SCAN_ROWS_MIN;
+use crate::scan::partitions::rough_rows;
+use crate::{MergeJoins, QueryContext};
+use arrow::datatypes::Schema;
+use arrow::record_batch::{RecordBatch, RecordBatchOptions};
+use datafusion::common::ScalarValue;
+use datafusion::error::Result as DfResult;
+use datafusion::execution::SendableRecordBatchStream;
+use datafusion::physical_plan::placeholder_row::PlaceholderRowExec;
+use datafusion::physical_plan::projection::ProjectionExec;
+use quiver_base::{Error, Result};
+use quiver_catalog::Table;
+use quiver_types::from_datafusion;
+use std::sync::{Arc, OnceLock};
+
+/// The largest row of constants that a plan keeps, in bytes: sessions keep many plans.
+const CONSTANT_BYTES_MAX: usize = 16 << 10;
+
+/// The reusable plan of a statement, with the conditions under which it stays a good plan.
+#[derive(Debug)]
+pub struct GenericPlan {
+    pub(super) reusable: ReusablePlan,
+    /// The projection that was at the top of the plan. Its operator would make metrics for each expression in each run, which takes
+    /// longer than evaluating it.
+    pub(super) projection: Option<Arc<ProjectionExec>>,
+    /// The only row of a query that reads nothing and has no slots, once it was asked for, if it is small.
+    pub(super) constant: OnceLock<RecordBatch>,
+    /// What its BM25 scores read their statistics through, if it has any.
+    pub(super) scorers: Option<Arc<Scorers>>,
+    pub(super) scanned: Vec<Scanned>,
+    /// Which side of a join is kept in memory was chosen by the tables' sizes.
+    pub(super) joins: bool,
+    /// When the session that planned it wanted merge joins.
+    pub(super) merge_joins: MergeJoins,
+    /// Of which a scan may have as many.
+    pub(super) tasks: usize,
+}
+
+/// A table that is scanned, and what of its size the plan depends on.
+#[derive(Debug)]
+pub(super) struct Scanned {
+    pub(super) table: Arc<Table>,
+    /// By several tasks: small ones are not.
+    pub(super) in_parallel: bool,
+    pub(super) rows: u64,
+}
+
+impl GenericPlan {
+    /// Whether the plan is still the one that would be made now, for all that is in the tables.
+    pub fn fits(&self, context: &QueryContext) -> Result<bool> {
+        if self.joins && context.merge_joins() != self.merge_joins {
+            return Ok(false);
+        }
+        for scanned in &self.scanned {
+            let rows = rough_rows(context, &scanned.table)?;
+            let is_other_size = self.joins && !is_like(rows, scanned.rows);
+            let in_parallel = self.tasks > 1 && rows >= PARALLEL_SCAN_ROWS_MIN;
+            if is_other_size || scanned.in_parallel != in_parallel {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Whether it is a row of expressions over nothing, as of `SELECT 1`: see [`Self::row`].
+    pub fn reads_nothing(&self) -> bool {
+        self.projection.is_some() && self.scorers.is_none() && self.reusable.plan.is::<PlaceholderRowExec>()
+    }
+
+    /// Gives up the values of the last run, which may be long lists, and its snapshots.
+    pub fn forget_values(&self) {
+        self.reusable.fill(Vec::new());
+        if let Some(scorers) = &self.scorers {
+            scorers.set_statement(None);
+        }
+    }
+
+    /// All rows of a run, projected.
+    pub(super) fn project(&self, rows: Vec<RecordBatch>) -> Result<Rows> {
+        let Some(projection) = &self.projection else { return Ok(Rows::Batches(rows)) };
+        let rows = rows.iter().map(|batch| projected(projection, batch)).collect::<DfResult<_>>();
+        rows.map(Rows::Batches).map_err(from_datafusion)
+    }
+
+    /// The only row of a plan that reads nothing; one value a slot.
+    pub fn row(&self, values: Vec<ScalarValue>) -> Result<RecordBatch> {
+        if let Some(row) = self.constant.get() {
+            return Ok(row.clone());
+        }
+        let has_slots = !values.is_empty();
+        self.reusable.fill(values);
+        let one = RecordBatchOptions::new().with_row_count(Some(1));
+        let nothing = RecordBatch::try_new_with_options(Arc::new(Schema::empty()), vec![], &one)?;
+        let projection = self.projection.as_ref().ok_or_else(|| Error::internal("a plan of nothing"))?;
+        let row = projected(projection, &nothing).map_err(from_datafusion)?;
+        if !has_slots && row.get_array_memory_size() <= CONSTANT_BYTES_MAX {
+            // One run at a time: nobody else has set it.
+            let _ = self.constant.set(row.clone());
+        }
+        Ok(row)
+    }
+}
+
+/// Rows of a result.
+pub enum Rows {
+    /// All of them.
+    Batches(Vec<RecordBatch>),
+    /// As a plan that runs gives them.
+    Stream(SendableRecordBatchStream),
+}
+
+/// Whether a join of tables of one size is planned as one of those of the other.
+fn is_like(rows: u64, planned: u64) -> bool {
+    /// Below it any plan is quick.
+    const SMALL_ROWS: u64 = 1_000;
+    rows.max(planned) <= SMALL_ROWS
+        || (rows <= planned.saturating_mul(2) && planned <= rows.saturating_mul(2))
+}
