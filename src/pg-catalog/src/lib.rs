@@ -33,7 +33,10 @@ pub use functions::oid_names::CatalogNames;
 pub(crate) use functions::references::{object_name, object_oid};
 pub use monitoring::models::{embedded_columns, embedding_of};
 pub use table::{is_table_function, sequence_row, table, table_function};
-pub use table_options::{COMPRESSION, REPLICA_IDENTITY, STATISTICS, STORAGE, column_key, type_storage};
+pub use table_options::{
+    COMPRESSION, REPLICA_IDENTITY, REPLICA_IDENTITY_KEY, STATISTICS, STORAGE, column_key,
+    replica_identity_key, type_storage,
+};
 
 /// Columns that exist, in order: what rows of the table consist of.
 pub fn live_columns(table: &Table) -> Vec<&Column> {

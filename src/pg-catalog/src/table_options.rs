@@ -6,12 +6,14 @@
 use super::context::CatalogContext;
 use crate::context::rows::Cell;
 use quiver_base::{ColumnId, SqlType};
-use quiver_catalog::{EXPIRATION_OPTION, PARTITION_KEY_OPTION, Table};
+use quiver_catalog::{EXPIRATION_OPTION, Index, PARTITION_KEY_OPTION, Table};
 use quiver_types::catalog::fixed;
 use quiver_types::oids;
 
 /// The option of a table under which its letter for `relreplident` is kept, unless that is the default.
 pub const REPLICA_IDENTITY: &str = "replica identity";
+/// The option that identifies the index of `REPLICA IDENTITY USING INDEX` by its columns, which clones and restores keep.
+pub const REPLICA_IDENTITY_KEY: &str = "replica identity key";
 /// The column setting that holds the letter for `attstorage`.
 pub const STORAGE: &str = "storage";
 /// The column setting that holds the letter for `attcompression`.
@@ -60,6 +62,19 @@ pub(super) fn storage_parameters(context: &CatalogContext, table: &Table) -> Cel
 /// `relreplident` of a table.
 pub(super) fn replica_identity(table: &Table) -> &str {
     value_of(&table.options, REPLICA_IDENTITY).unwrap_or("d")
+}
+
+/// The value of [`REPLICA_IDENTITY_KEY`] for an index.
+pub fn replica_identity_key(index: &Index) -> String {
+    index.columns.iter().map(|key| key.column.0.to_string()).collect::<Vec<_>>().join(" ")
+}
+
+/// The index of a table for which `indisreplident` is true.
+pub(super) fn replica_identity_index(table: &Table) -> Option<&Index> {
+    let key = value_of(&table.options, REPLICA_IDENTITY_KEY).filter(|_| replica_identity(table) == "i")?;
+    let is_plain =
+        |index: &Index| index.predicate.is_none() && index.columns.iter().all(|key| key.expression.is_none());
+    table.indexes.iter().find(|index| index.unique && is_plain(index) && replica_identity_key(index) == key)
 }
 
 fn value_of<'a>(options: &'a [(String, String)], key: &str) -> Option<&'a str> {

@@ -1,6 +1,6 @@
 //! What transactions and savepoints do to the settings.
 
-use crate::Settings;
+use crate::{SetScope, Settings, Values};
 use std::sync::Arc;
 
 impl Settings {
@@ -29,9 +29,16 @@ impl Settings {
         }
     }
 
-    /// Forgets a savepoint and those inside it; values stay.
+    /// Forgets a savepoint and those inside it. The values stay, but a read-only mode that was set after the savepoint ends.
     pub fn release(&self, depth: usize) {
-        self.state.write().levels.truncate(depth);
+        const READ_ONLY: &str = "transaction_read_only";
+        let mut state = self.state.write();
+        let is_read_only = |values: &Values| values.get(READ_ONLY).is_some_and(|value| value == "on");
+        let was_writable = state.levels.get(depth).is_some_and(|(saved, _)| !is_read_only(saved));
+        if was_writable && is_read_only(&state.current) {
+            state.put(READ_ONLY, "off".to_owned(), SetScope::Local);
+        }
+        state.levels.truncate(depth);
     }
 
     /// The transaction ends: SET LOCAL ends with it, and with ROLLBACK everything it set.

@@ -248,7 +248,9 @@ impl Moment {
             "MON" => (name(&MONTHS, self.month - 1).chars().take(3).collect(), 0),
             "DAY" => (name(&DAYS, (self.days + 4).rem_euclid(7)).to_owned(), 9),
             "DY" => (name(&DAYS, (self.days + 4).rem_euclid(7)).chars().take(3).collect(), 0),
-            // The months of a negative interval count back from December.
+            // An interval of whole years ends in December, and the months of a negative one count back from there.
+            "RM" if self.month == 0 && self.year == 0 => (String::new(), 0),
+            "RM" if self.month == 0 => (name(&ROMAN, if self.year > 0 { 11 } else { 0 }).to_owned(), 4),
             "RM" if self.month < 0 => (name(&ROMAN, 12 + self.month).to_owned(), 4),
             "RM" => (name(&ROMAN, self.month - 1).to_owned(), 4),
             "AM" | "PM" => (if afternoon { "PM" } else { "AM" }.to_owned(), 0),

@@ -2,9 +2,11 @@
 
 use super::identifiers::quote_ident;
 use crate::SessionContext;
+use crate::numeric::numerics;
 use crate::{Args, Function};
 use arrow::array::{Array, ArrayRef, Int32Array, ListBuilder, StringArray, StringBuilder};
 use datafusion::logical_expr::Volatility;
+use quiver_base::numeric::{Numeric, Rounding};
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_types::to_text_array;
 use std::sync::Arc;
@@ -103,8 +105,8 @@ pub(crate) fn functions(context: &Arc<SessionContext>) -> Vec<Function> {
         Function::new("overlay", Volatility::Immutable, SqlType::Text, overlay),
         Function::new("array_to_string", Volatility::Stable, SqlType::Text, array_to_string),
         Function::new("pg_size_pretty", Volatility::Immutable, SqlType::Text, |args| {
-            let sizes = args.int8(0)?;
-            let texts = sizes.iter().map(|size| size.map(size_pretty));
+            let sizes = numerics(args, 0)?;
+            let texts = (0..args.array(0).len()).map(|row| sizes.get(row).map(size_pretty));
             Ok(Arc::new(texts.collect::<StringArray>()))
         }),
         length("length", |text| text.chars().count()),
@@ -325,16 +327,19 @@ fn overlay(args: &Args<'_>) -> Result<ArrayRef> {
     Ok(Arc::new(replaced.collect::<Result<StringArray>>()?))
 }
 
-fn size_pretty(bytes: i64) -> String {
-    let mut value = bytes;
-    for unit in ["bytes", "kB", "MB", "GB", "TB", "PB"] {
-        let limit = if unit == "bytes" { 10 * 1024 } else { 20 * 1024 - 1 };
-        if value.saturating_abs() < limit || unit == "PB" {
-            let shown = if unit == "bytes" { value } else { (value + value.signum()) / 2 };
-            return format!("{shown} {unit}");
-        }
-        // One bit more than shown is kept, to round by it.
-        value /= if unit == "bytes" { 512 } else { 1024 };
+/// Writes a size in the smallest unit in which it is below 10,240.
+fn size_pretty(bytes: Numeric) -> String {
+    const LIMIT: i64 = 10 * 1024;
+    if !bytes.is_finite() || bytes.abs() < Numeric::from(LIMIT) {
+        return format!("{bytes} bytes");
     }
-    format!("{value} bytes")
+    let divided = |size: &Numeric, by: i64| size.quotient(&Numeric::from(by), 0, Rounding::Truncate);
+    // The size is counted in halves of the unit, so that it can be rounded at the end.
+    let (mut halves, mut unit) = (divided(&bytes, 512), "kB");
+    for larger in ["MB", "GB", "TB", "PB"] {
+        if halves.abs() >= Numeric::from(2 * LIMIT - 1) {
+            (halves, unit) = (divided(&halves, 1024), larger);
+        }
+    }
+    format!("{} {unit}", halves.quotient(&Numeric::from(2), 0, Rounding::Nearest))
 }

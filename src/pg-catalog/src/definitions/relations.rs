@@ -405,6 +405,7 @@ fn operator_class_oid(index: &Index, key: &KeyColumn, ty: &SqlType) -> i64 {
 /// pg_index.
 pub(crate) fn pg_index(context: &CatalogContext, rows: &mut Rows<'_>) {
     for table in rows.selection().tables(context) {
+        let replica_identity = table_options::replica_identity_index(table).map(|index| index.id);
         for index in &table.indexes {
             let keys: Vec<i64> = index.columns.iter().map(|key| i64::from(key.column.0)).collect();
             let types = index.columns.iter().map(|key| {
@@ -429,6 +430,7 @@ pub(crate) fn pg_index(context: &CatalogContext, rows: &mut Rows<'_>) {
                 ("indisvalid", table.is_valid_index(index.id).into()),
                 ("indisready", true.into()),
                 ("indislive", true.into()),
+                ("indisreplident", (replica_identity == Some(index.id)).into()),
                 ("indcollation", vec![0; keys.len()].into()),
                 rows.if_wanted("indclass", || types.collect::<Vec<_>>()),
                 ("indoption", flags.collect::<Vec<_>>().into()),

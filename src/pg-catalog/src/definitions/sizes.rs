@@ -1,9 +1,7 @@
-//! How large relations and databases are on disk and in memory, and sizes in words.
+//! How large relations and databases are on disk and in memory, and the reading of sizes with units.
 
 use crate::context::CatalogContext;
-use crate::context::call::{
-    Arguments, Body, Returns, Value, find_index, int, missing, oid, text, user_table,
-};
+use crate::context::call::{Arguments, Body, Returns, Value, find_index, missing, oid, text, user_table};
 use crate::context::names;
 use quiver_base::{Error, Result, SqlState};
 use quiver_catalog::{Database, Index, Table};
@@ -19,7 +17,6 @@ pub(crate) const FUNCTIONS: &[(&str, Returns, Body)] = &[
     }),
     ("pg_database_size", Returns::Int8, database_size),
     ("pg_tablespace_size", Returns::Int8, tablespace_size),
-    ("pg_size_pretty", Returns::Text, size_pretty),
     ("pg_size_bytes", Returns::Int8, size_bytes),
 ];
 
@@ -125,24 +122,6 @@ fn tablespace_size(context: &CatalogContext, args: Arguments<'_>) -> Result<Valu
     };
     let databases = context.catalog.databases.values().filter(|_| is_default);
     Ok(bytes(databases.map(|database| database_bytes(&context.cluster, database)).sum()))
-}
-
-/// As PostgreSQL rounds: a unit is used until ten thousand and some of it.
-fn size_pretty(_: &CatalogContext, args: Arguments<'_>) -> Result<Value> {
-    let Some(bytes) = int(args, 0) else { return Ok(Value::Null) };
-    const LIMIT: i64 = 10 * 1024;
-    if bytes.saturating_abs() < LIMIT {
-        return Ok(Value::Text(format!("{bytes} bytes")));
-    }
-    // One bit more than the unit is kept, to round half up at the end.
-    let mut doubled = bytes / 512;
-    for unit in ["kB", "MB", "GB", "TB"] {
-        if doubled.abs() < 2 * LIMIT - 1 {
-            return Ok(Value::Text(format!("{} {unit}", (doubled + doubled.signum()) / 2)));
-        }
-        doubled /= 1024;
-    }
-    Ok(Value::Text(format!("{} PB", (doubled + doubled.signum()) / 2)))
 }
 
 /// `pg_size_bytes('1 MB')`.

@@ -91,6 +91,7 @@ impl Analyzer<'_> {
         let having =
             select.having.as_ref().map(|having| self.filter_condition(having, Clause::Having)).transpose()?;
         let mut order = self.order_by(order, &mut targets)?;
+        let is_ordered = !order.is_empty();
         let groups = self.group_by(&select.group_by, &mut targets)?;
         let is_distinct = select.distinct == Some(Distinct::Distinct);
         let distinct_keys = match &select.distinct {
@@ -134,7 +135,7 @@ impl Analyzer<'_> {
         }
         let plan = match distinct_keys {
             0 => self.outputs_in_order(plan, &mut targets, is_distinct, &order)?,
-            count => self.distinct_outputs(plan, &mut targets, &order, count)?,
+            count => self.distinct_outputs(plan, &mut targets, &order, count, is_ordered)?,
         };
         Ok(AnalyzedQuery { plan, names: targets.names, untyped, collations: targets.collations })
     }
@@ -195,10 +196,11 @@ impl Analyzer<'_> {
         targets: &mut Targets,
         order: &[SortKey],
         count: usize,
+        is_ordered: bool,
     ) -> Result<LogicalPlan> {
-        // Sets that are no keys are made of the rows that are kept.
+        // As in PostgreSQL, only an ORDER BY postpones the sets that are no keys until the rows have been chosen.
         let has_late_sets =
-            self.scope.has.sets && !order.iter().any(|key| has_set(&targets.exprs[key.target]));
+            self.scope.has.sets && is_ordered && !order.iter().any(|key| has_set(&targets.exprs[key.target]));
         if self.scope.has.sets && !has_late_sets {
             plan = lift_sets(plan, &mut targets.exprs)?;
         }

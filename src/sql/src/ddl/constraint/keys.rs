@@ -9,7 +9,7 @@ use quiver_base::{Error, IndexId, Result, SqlState, SqlType};
 use quiver_catalog::{Column, Constraint, ConstraintKind, Index, IndexMethod, KeyColumn};
 use quiver_parser::ddl::KeyDefinition;
 use quiver_parser::folded;
-use quiver_pg_catalog::REPLICA_IDENTITY;
+use quiver_pg_catalog::{REPLICA_IDENTITY, REPLICA_IDENTITY_KEY, replica_identity_key};
 
 impl TableMaker {
     pub(in crate::ddl) fn add_key(
@@ -178,6 +178,7 @@ impl TableMaker {
 
     /// REPLICA IDENTITY, which the catalog shows and nothing else reads.
     pub(in crate::ddl) fn set_replica_identity(&mut self, identity: &ReplicaIdentity) -> Result<()> {
+        let mut key = None;
         let letter = match identity {
             ReplicaIdentity::Default => None,
             ReplicaIdentity::Nothing => Some("n"),
@@ -192,10 +193,12 @@ impl TableMaker {
                     let message = format!("cannot use non-unique index \"{name}\" as replica identity");
                     return Err(Error::new(SqlState::WRONG_OBJECT_TYPE, message));
                 }
+                key = Some(replica_identity_key(index));
                 Some("i")
             }
         };
-        self.table.options.retain(|(name, _)| name != REPLICA_IDENTITY);
+        self.table.options.retain(|(name, _)| name != REPLICA_IDENTITY && name != REPLICA_IDENTITY_KEY);
+        self.table.options.extend(key.map(|key| (REPLICA_IDENTITY_KEY.to_owned(), key)));
         self.table.options.extend(letter.map(|letter| (REPLICA_IDENTITY.to_owned(), letter.to_owned())));
         Ok(())
     }
