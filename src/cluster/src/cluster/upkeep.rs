@@ -3,6 +3,7 @@
 
 mod agenda;
 mod backlog;
+mod build_memory;
 mod disks;
 mod elsewhere;
 mod expiry;
@@ -15,10 +16,11 @@ mod verification;
 
 use crate::cluster::Cluster;
 use agenda::Agenda;
+use build_memory::BuildMemory;
 use expiry::ExpiryPasses;
 use parking_lot::Mutex;
-use quiver_base::{DatabaseId, Error, Result, ShardId, SqlState, TableId};
-use quiver_storage::{Job, JobControl, JobKind};
+use quiver_base::{DatabaseId, Error, Result, ShardId, SqlState, TableId, TxnId};
+use quiver_storage::{Job, JobControl, JobKind, Shard};
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -33,6 +35,8 @@ const ROUND: Duration = Duration::from_millis(200);
 const AFTER_FAILURE: Duration = Duration::from_secs(1);
 /// Between looks at the memory of a writer that waits for some.
 const ADMISSION_POLL: Duration = Duration::from_millis(10);
+/// The longest that a writer waits for a spill before it stages its next rows.
+const SPILL_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// A job that is running now, for pg_stat_progress_create_index.
 #[derive(Clone, Debug)]
@@ -82,6 +86,7 @@ pub(crate) struct Upkeep {
     /// Index builds have half as many of their own: a merge of large segments takes long, and what has no index is searched row by row
     /// meanwhile.
     build_threads: Arc<Semaphore>,
+    build_memory: BuildMemory,
     /// Flushes have one of their own, so that back-pressure can always end.
     flush_thread: Arc<Semaphore>,
     /// One sweep at a time.
@@ -148,6 +153,7 @@ impl Upkeep {
             verification: VerificationPasses::new(),
             threads: Arc::new(Semaphore::new(thread_count)),
             build_threads: Arc::new(Semaphore::new(thread_count.div_ceil(2))),
+            build_memory: BuildMemory::default(),
             flush_thread: Arc::new(Semaphore::new(1)),
             sweeping: Arc::new(Semaphore::new(1)),
             mirroring: Arc::new(Semaphore::new(1)),
@@ -262,6 +268,19 @@ impl Upkeep {
         self.schedule(cluster).await;
         cluster.renew_record_if_due();
         self.sweep_again(cluster);
+    }
+
+    /// Waits while a transaction has many staged rows in a shard's memory and a spill of that shard is running. A checkpoint copies
+    /// such rows outside the memory budget, so a load must not run far ahead of its spills.
+    pub(crate) async fn keep_pace_with_spills(&self, shard: &Shard, txn: TxnId) {
+        let is_spill = |it: &RunningJob| it.job.kind == JobKind::Spill && it.job.shard == shard.id();
+        let deadline = Instant::now() + SPILL_WAIT_MAX;
+        while shard.has_many_staged_rows(txn)
+            && self.state.lock().running.iter().any(is_spill)
+            && Instant::now() < deadline
+        {
+            tokio::time::sleep(ADMISSION_POLL).await;
+        }
     }
 
     /// Waits while memory is short and flushing can help; 53400 past the limit.

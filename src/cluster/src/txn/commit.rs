@@ -217,6 +217,10 @@ impl Txn {
         Box::pin(self.stage_mapped_rows(txn, term)).await?;
         let mut entries = Vec::new();
         let mut writes = self.buffer.to_writes()?;
+        let shards: Vec<_> = writes.iter().filter_map(|(shard, _)| self.group.shard(*shard)).collect();
+        for shard in shards {
+            self.cluster.upkeep.keep_pace_with_spills(&shard, txn).await;
+        }
         let imported = self.take_imported(&mut writes);
         let bypassed = match self.has_placeholders {
             true => Some(Box::pin(self.take_bypassed(&mut writes)).await?),

@@ -157,7 +157,7 @@ fn reserve_batch(
     }
     // A faster build is not worth the memory that statements and writers need.
     let (memory, bytes) = (&control.memory, batch::extra_bytes(header, control.threads));
-    if memory.used_bytes() + bytes > memory.limit_bytes() / 4 * 3 {
+    if memory.is_tight_with(bytes) {
         return None;
     }
     memory.try_reserve("Building an hnsw index", bytes).ok()

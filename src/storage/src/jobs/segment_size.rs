@@ -24,11 +24,17 @@ fn vector_dimensions(layout: &TableLayout) -> impl Iterator<Item = usize> + '_ {
     })
 }
 
+/// The bytes for each row that the largest build of an index over such rows needs.
+pub(crate) fn build_row_bytes(layout: &TableLayout) -> usize {
+    let graphs = vector_dimensions(layout).map(|dim| 2 * dim.next_multiple_of(64) + GRAPH_BUILD_BYTES);
+    graphs.max().unwrap_or(KEY_BUILD_BYTES)
+}
+
 /// The most rows of a new segment.
 pub(crate) fn segment_rows_max(env: &StorageEnv, layout: &TableLayout) -> usize {
-    let graphs = vector_dimensions(layout).map(|dim| 2 * dim.next_multiple_of(64) + GRAPH_BUILD_BYTES);
-    let row_bytes = graphs.max().unwrap_or(KEY_BUILD_BYTES);
-    (env.memory.limit_bytes() / BUILD_SHARE / row_bytes).max(ROWS_MIN).min(env.options.segment_rows_max)
+    (env.memory.limit_bytes() / BUILD_SHARE / build_row_bytes(layout))
+        .max(ROWS_MIN)
+        .min(env.options.segment_rows_max)
 }
 
 /// The most rows that a job puts in order at once.

@@ -1,13 +1,17 @@
-//! Whether a shard can still need background work, so that a scheduler may leave it alone until it changes.
+//! What a scheduler asks a shard: whether it can still need background work, and how much memory that work takes.
 
 use super::Shard;
-use crate::StorageEnv;
-use crate::jobs::policy::Pace;
-use quiver_base::Timestamp;
+use crate::jobs::job::{Job, JobInput, JobKind};
+use crate::jobs::policy::{OVERFULL, Pace};
+use crate::jobs::segment_size::build_row_bytes;
+use crate::{StorageEnv, TableLayout};
+use quiver_base::{Timestamp, TxnId};
 use std::time::{Duration, Instant};
 
 /// After a start, a remote store is left to statements for this long before each shard's objects are listed.
 const FIRST_SWEEP_DELAY: Duration = Duration::from_secs(10);
+/// A transaction's staged rows may take this share of the memory limit before it has to wait for their spill.
+const STAGED_SHARE: usize = 8;
 
 impl StorageEnv {
     /// The time until which a process that has just started lists no remote store for garbage; `None` if it may do so now.
@@ -34,6 +38,25 @@ impl Shard {
         let mut deletes = version.segments.iter().map(|sealed| &sealed.deletes).chain(in_memory);
         self.pace() == Pace::Settled
             && deletes.all(|deletes| deletes.settled_by(oldest_read_ts) == deletes.len())
+    }
+
+    /// Whether a transaction has staged far more rows than its spills have written.
+    pub fn has_many_staged_rows(&self, txn: TxnId) -> bool {
+        let bytes_max = (OVERFULL * self.env.options.memtable_bytes_max)
+            .max(self.env.memory.limit_bytes() / STAGED_SHARE);
+        self.version().staged.get(&txn).is_some_and(|staged| staged.bytes() >= bytes_max)
+    }
+
+    /// An estimate of the memory that a job needs to build graphs for segments.
+    pub fn graph_build_bytes(&self, job: &Job, layout: &TableLayout) -> usize {
+        let JobInput::Segments(segments) = &job.input else { return 0 };
+        if job.kind == JobKind::WriteDeletes || layout.vector_indexes.is_empty() {
+            return 0;
+        }
+        let version = self.version();
+        let inputs = segments.iter().filter_map(|id| version.segment(*id));
+        let rows = inputs.map(|it| (it.meta().live_rows() as usize).saturating_sub(it.deletes.len()));
+        rows.sum::<usize>() * build_row_bytes(layout)
     }
 
     /// Whether garbage collection should wait, because the process has just started and would only list a remote store.

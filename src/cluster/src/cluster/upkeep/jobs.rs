@@ -283,8 +283,12 @@ async fn run(
     };
     let publish = match elsewhere {
         Some(publish) => publish,
-        None if running.is_gentle => yielding(work).await?,
-        None => blocking(work).await?,
+        None => {
+            let bytes = place.shard.graph_build_bytes(&running.job, &place.layout);
+            let limit_bytes = cluster.memory().limit_bytes();
+            let _admitted = cluster.upkeep.build_memory.admit(bytes, limit_bytes, &running.control).await?;
+            if running.is_gentle { yielding(work).await? } else { blocking(work).await? }
+        }
     };
     // A flush frees memory, and waits for no other node.
     if matches!(running.job.kind, JobKind::Compact | JobKind::Rewrite | JobKind::BuildIndex)
