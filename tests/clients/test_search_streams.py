@@ -67,6 +67,23 @@ PAGED = {
 }
 
 
+@pytest.mark.parametrize(
+    "rows",
+    [
+        "copies c LEFT JOIN docs d ON d.id = doc",
+        "copies c JOIN docs d ON d.id = doc AND name NOT LIKE '%1'",
+        "(SELECT * FROM copies WHERE doc < 2 UNION ALL SELECT * FROM copies WHERE doc >= 2) c",
+    ],
+)
+def test_pages_over_duplicates_do_not_overlap(db, rows):
+    with db.transaction(force_rollback=True):
+        db.execute("CREATE TABLE copies (id int, doc int, v vector(2))")
+        db.execute("CREATE INDEX ON copies USING hnsw (v vector_l2_ops)")
+        db.execute("INSERT INTO copies SELECT 1000 - g, g % 4, ARRAY[g / 25, 0]::vector FROM generate_series(1, 500) g")
+        sql = f"SELECT c.id, c.doc + 0 FROM {rows} ORDER BY v <-> '[0,0]' LIMIT 10 OFFSET "
+        assert len({id for page in range(6) for id in ids(db, f"{sql}{10 * page}")}) == 60
+
+
 @pytest.mark.parametrize("kind", PAGED)
 def test_pages_do_not_overlap(db, kind):
     for number in range(QUERIES):

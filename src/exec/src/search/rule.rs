@@ -101,6 +101,20 @@ fn first_rows(input: &Plan, key: &PhysicalSortExpr, wanted: Wanted) -> Result<Op
     }
 }
 
+/// As [`first_rows`], for a sort that stays above the plan unless that is a single search. Such a sort decides among equal distances
+/// by other columns than a search does, so all pages must give it the same rows of a group of duplicates.
+fn first_rows_of_sort(input: &Plan, key: &PhysicalSortExpr, wanted: Wanted) -> Result<Option<Plan>> {
+    // Nearly all rows of a table may tie at a score of zero.
+    let is_by_score =
+        |node: &Plan| Ok(node.downcast_ref().is_some_and(|it: &SearchExec| !it.is_by_distance()));
+    match first_rows(input, key, wanted)? {
+        Some(plan) if !wanted.ties && !plan.is::<SearchExec>() && !plan.exists(is_by_score)? => {
+            first_rows(input, key, Wanted { ties: true, ..wanted })
+        }
+        plan => Ok(plan),
+    }
+}
+
 fn below_sort(sort: &SortExec, demand: Demand) -> Result<Option<Plan>> {
     // A count that was evaluated after the logical optimizer has not reached its sort.
     let limit = demand.fetch.filter(|_| demand.is_limited).and_then(|fetch| fetch.checked_add(demand.skip));
@@ -116,7 +130,8 @@ fn below_sort(sort: &SortExec, demand: Demand) -> Result<Option<Plan>> {
         true => None,
         false => below_volatile_filter(sort.input(), first.expr.clone(), first.options, wanted)?,
     };
-    let input = pulled.map_or_else(|| first_rows(sort.input(), first, wanted), |input| Ok(Some(input)))?;
+    let input =
+        pulled.map_or_else(|| first_rows_of_sort(sort.input(), first, wanted), |input| Ok(Some(input)))?;
     let Some(input) = input else { return Ok(None) };
     Ok(Some(match input.downcast_ref::<SearchExec>().filter(|_| !ties) {
         Some(search) => Arc::new(search.in_order(sort.expr().clone())),

@@ -181,9 +181,11 @@ impl Execution<'_> {
             return hits.fetch(source, 0..hits.len(), fetched);
         }
         let mut sequence = Sequence::default();
-        sequence.reach(wanted, &search)?;
         let is_approximate =
             self.statement.search().use_index && self.groups.iter().any(|it| it.index.is_some());
+        // An exact search misses no row, so a later page needs no stages.
+        let first_stage = wanted.limit().filter(|_| !is_approximate).unwrap_or(wanted.first_stage);
+        sequence.reach(Wanted { first_stage, ..wanted }, &search)?;
         if is_approximate && self.search.within.is_some() {
             let rows = sequence.hits.fetch(source, 0..sequence.count(wanted), fetched)?;
             let within = self.outputs.rows_within(&rows).map_err(from_datafusion)?;
@@ -201,7 +203,7 @@ impl Execution<'_> {
     /// Makes sure that the memory for this many hits is reserved.
     pub(super) fn reserve(&self, hits: usize) -> Result<()> {
         let missing = hits.saturating_mul(HIT_BYTES).saturating_sub(self.memory.size());
-        self.memory.try_grow(missing).map_err(from_datafusion)
+        if missing == 0 { Ok(()) } else { self.memory.try_grow(missing).map_err(from_datafusion) }
     }
 
     /// Counts the search of one group, which has gone through `index`, and adds its hits.

@@ -132,7 +132,13 @@ impl TopKRoundsExec {
         &self,
         run: impl Fn(&Plan) -> Result<Option<Vec<RecordBatch>>>,
     ) -> Result<Option<Vec<RecordBatch>>> {
-        if self.skips.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok() {
+        // A later page must come from the rounds if its first page could have.
+        if self.k == self.page
+            && self
+                .skips
+                .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1))
+                .is_ok()
+        {
             // The complete plan may fail on a row that no round looks at.
             if let Ok(Some(rows)) = run(&self.complete) {
                 return Ok(Some(rows));
