@@ -125,7 +125,8 @@ impl CollectionScanExec {
         let Some(index) = lookup.index else { return };
         // The keys that come from a join are not part of the predicate.
         self.note_with(statement, || {
-            let index = self.table.indexes.iter().find(|it| it.id == index).filter(|_| !lookup.is_all())?;
+            let narrows = !lookup.is_all() && !lookup.is_too_long();
+            let index = self.table.indexes.iter().find(|it| it.id == index).filter(|_| narrows)?;
             let (key, _) = self.table_column(index.columns.first()?.column)?;
             Listed::of_values(&key, lookup.arrays().ok()??.first()?, &self.table_schema).ok()?
         });
