@@ -20,6 +20,9 @@ use std::time::{Duration, Instant};
 const REPLY_WAIT_MAX: Duration = Duration::from_secs(30);
 /// How soon a running upload notices that it is no longer wanted.
 const CANCEL_POLL: Duration = Duration::from_millis(50);
+/// A release is retried, because a parcel occupies one of its session's few slots until it is released.
+const RELEASE_ATTEMPTS: usize = 5;
+const RELEASE_PAUSE: Duration = Duration::from_secs(2);
 
 /// The connections from a session on the leader to the node that its client has reached.
 pub struct GatewayLink {
@@ -171,8 +174,10 @@ impl Drop for Parcel {
         let (gateway, parcel) = (self.gateway.clone(), self.id);
         self.gateway.nodes.threads().spawn(async move {
             // The gateway also drops the parcel when its session ends.
-            if let Err(error) = gateway.ask(&Request::Release { parcel }).await {
+            for _ in 0..RELEASE_ATTEMPTS {
+                let Err(error) = gateway.ask(&Request::Release { parcel }).await else { return };
                 tracing::debug!(%error, "a parcel could not be released");
+                tokio::time::sleep(RELEASE_PAUSE).await;
             }
         });
     }
