@@ -74,7 +74,9 @@ pub(super) fn replica_identity_index(table: &Table) -> Option<&Index> {
     let key = value_of(&table.options, REPLICA_IDENTITY_KEY).filter(|_| replica_identity(table) == "i")?;
     let is_plain =
         |index: &Index| index.predicate.is_none() && index.columns.iter().all(|key| key.expression.is_none());
-    table.indexes.iter().find(|index| index.unique && is_plain(index) && replica_identity_key(index) == key)
+    table.indexes.iter().find(|index| {
+        index.unique && index.deferral.is_never() && is_plain(index) && replica_identity_key(index) == key
+    })
 }
 
 fn value_of<'a>(options: &'a [(String, String)], key: &str) -> Option<&'a str> {
