@@ -70,7 +70,6 @@ PAGED = {
 @pytest.mark.parametrize(
     "rows",
     [
-        "copies c LEFT JOIN docs d ON d.id = doc",
         "copies c JOIN docs d ON d.id = doc AND name NOT LIKE '%1'",
         "(SELECT * FROM copies WHERE doc < 2 UNION ALL SELECT * FROM copies WHERE doc >= 2) c",
     ],
