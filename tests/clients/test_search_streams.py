@@ -70,6 +70,10 @@ PAGED = {
 @pytest.mark.parametrize(
     "rows",
     [
+        pytest.param(
+            "copies c LEFT JOIN docs d ON d.id = doc",
+            marks=pytest.mark.xfail(strict=True, reason="the search below a left join does not return its ties"),
+        ),
         "copies c JOIN docs d ON d.id = doc AND name NOT LIKE '%1'",
         "(SELECT * FROM copies WHERE doc < 2 UNION ALL SELECT * FROM copies WHERE doc >= 2) c",
     ],
