@@ -163,6 +163,9 @@ const ROW_CODED: u64 = 2;
 const PIECE_NS: f64 = if cfg!(test) { 100.0 } else { 60_000.0 };
 /// Vectors that the walk of a graph compares for each candidate that it keeps, or fewer.
 const COMPARED_PER_CANDIDATE: u64 = 20;
+/// The parts in the first wave of a concurrent search, and the factor by which each further wave is larger.
+const FIRST_WAVE_PARTS: usize = 4;
+const WAVE_GROWTH: usize = 4;
 
 impl SearchStats {
     /// What two searches did together.
@@ -210,6 +213,8 @@ pub(crate) struct Search<'a> {
     searched_to: u64,
     /// Rows that may be an answer, by part, as far as that is known before a part's turn comes.
     known: Vec<Option<Alive>>,
+    /// The bound of the parts that were searched before this search of one part began.
+    earlier_bound: Option<f64>,
 }
 
 /// The k nearest rows of each of several shards, side by side as far as processors are idle. Blocking.
@@ -271,6 +276,7 @@ impl<'a> Search<'a> {
             asked_codes: OnceCell::new(),
             searched_to: 0,
             known: Vec::new(),
+            earlier_bound: None,
         }
     }
 
@@ -292,11 +298,27 @@ impl<'a> Search<'a> {
             return memory.iter().try_for_each(|part| self.part(*part));
         }
         self.in_memtable_indexes()?;
+        // The parts of a wave get the bound of the waves before it. A bound that threads shared would make the answer depend on
+        // their timing. Remote segments form one wave, because each wave would wait for its round trips.
+        let order = largest_first(parts);
+        let uses_bounds = !self.query.exact && self.query.index.is_some() && cold < 2;
+        let (mut rest, mut size) =
+            (order.as_slice(), if uses_bounds { FIRST_WAVE_PARTS } else { order.len() });
+        while !rest.is_empty() {
+            let (wave, later) = rest.split_at(size.min(rest.len()));
+            self.wave(wave, cold)?;
+            (rest, size) = (later, size * WAVE_GROWTH);
+        }
+        Ok(())
+    }
+
+    /// Searches some parts concurrently.
+    fn wave(&mut self, parts: &[usize], cold: usize) -> Result<()> {
         let (snapshot, layout, query, source) = (self.snapshot, self.layout, self.query, self.source);
-        let (whole, searched_to, known) = (self.whole, self.searched_to, &self.known);
-        let searched = concurrently(cold, parts.len(), |part| {
-            let mut search = Search::new(snapshot, layout, query, source, whole);
-            search.searched_to = searched_to;
+        let (whole, searched_to, known, bound) = (self.whole, self.searched_to, &self.known, self.bound());
+        let searched = concurrently(cold, parts.len(), |at| {
+            let (part, mut search) = (parts[at], Search::new(snapshot, layout, query, source, whole));
+            (search.searched_to, search.earlier_bound) = (searched_to, bound);
             search.known =
                 known.iter().enumerate().map(|(at, known)| known.clone().filter(|_| at == part)).collect();
             search.part(part)?;
@@ -376,7 +398,7 @@ impl<'a> Search<'a> {
     fn bound(&self) -> Option<f64> {
         let distances = self.hits.iter().map(|hit| hit.distance.unwrap_or(f64::NAN));
         let farthest = |a: f64, b: f64| if a > b || a.is_nan() { a } else { b };
-        (self.hits.len() >= self.query.k).then(|| distances.reduce(farthest)).flatten()
+        (self.hits.len() >= self.query.k).then(|| distances.reduce(farthest)).flatten().or(self.earlier_bound)
     }
 
     /// Keeps the best k.

@@ -111,14 +111,15 @@ impl Plan {
             };
         // Rows that cannot be linked are allowed, too.
         let share = (f64::from(survivors) / f64::from(header.linked_rows.max(1))).min(1.0);
-        let looked_from = rival.map_or(ef, |rival| k.max((ef as f64 * rival.looked_from) as usize).min(ef));
         let wider = (2 * k).max((ef as f64 * TWO_HOP_WIDTH) as usize);
         let two_hop =
             share < TWO_HOP_SHARE_MAX && holds_together(header.degree(), share) && wider <= SORTED_BEAM_MAX;
-        let (ef, walked) = if two_hop {
-            (wider, wider as f64 * TWO_HOP_NODES * f64::from(header.params.m))
-        } else {
-            (ef, walked(header.params.m, ef.min(EXPECTED_LOOKED_FROM * looked_from), share))
+        let ef = if two_hop { wider } else { ef };
+        let looked_from = rival.map_or(ef, |rival| k.max((ef as f64 * rival.looked_from) as usize).min(ef));
+        let expanded = ef.min(EXPECTED_LOOKED_FROM * looked_from);
+        let walked = match two_hop {
+            true => expanded as f64 * TWO_HOP_NODES * f64::from(header.params.m),
+            false => walked(header.params.m, expanded, share),
         };
         let walked = walked.min(f64::from(header.nodes));
         let plain_ns = f64::from(survivors) * row_ns;

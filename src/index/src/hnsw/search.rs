@@ -19,7 +19,7 @@ use super::{HnswGraph, NodesCoder};
 use crate::bound_pruning::{BLOCK, Sketch, pruned_outcome};
 use crate::scorer::RowScorer;
 use crate::segment::exact_outcome;
-use crate::{Effort, Metric, Rival, RowSet, SearchOutcome, Strategy, VectorColumn, compare_scores, distance};
+use crate::{Effort, Metric, RowSet, SearchOutcome, Strategy, VectorColumn, compare_scores, distance};
 use std::cell::RefCell;
 use std::collections::HashMap;
 
@@ -51,15 +51,10 @@ impl Question<'_> {
         self.allowed.is_none_or(|allowed| allowed.len() == self.vectors.rows())
     }
 
-    /// What ends a walk sooner: one that keeps only some of the nodes goes on, whatever others have.
-    fn rival(&self) -> Option<Rival> {
-        self.effort.rival.filter(|_| self.is_everything())
-    }
-
     /// The way to answer it.
     pub(super) fn plan(&self, graph: &HnswGraph) -> Plan {
         let (header, element) = (&graph.file.header, self.vectors.element());
-        Plan::new(header, element, self.k, self.effort.ef, self.survivors(), self.rival())
+        Plan::new(header, element, self.k, self.effort.ef, self.survivors(), self.effort.rival)
     }
 }
 
@@ -81,7 +76,7 @@ pub(super) fn search(graph: &HnswGraph, question: &Question<'_>) -> SearchOutcom
     }
     let question = Question {
         allowed: allowed.filter(|_| !question.is_everything()),
-        effort: Effort { ef: plan.ef, rival: question.rival(), ..question.effort },
+        effort: Effort { ef: plan.ef, ..question.effort },
         ..*question
     };
     let mut scratch = Scratch::take();
@@ -268,38 +263,42 @@ fn walk(
     let ef = question.effort.ef;
     let left_out = left_out(header, question.query) - scorer.limit(0.0);
     let stopping_rule = StoppingRule::new(header.growth, question.k, ef, left_out, scorer.blurred());
+    let rival = question.effort.rival.map_or(f32::INFINITY, |rival| scorer.limit(rival.score));
+    let ending = Ending { rival, looked_from: plan.looked_from, stopping_rule: Some(stopping_rule) };
     let crowds = RefCell::default();
     let found_by_heap;
     let (found, strategy): (&[Candidate], Strategy) = match question.allowed {
         None if ef <= SORTED_BEAM_MAX => {
-            let rival = question.effort.rival.map_or(f32::INFINITY, |rival| scorer.limit(rival.score));
-            let ending = Ending { rival, looked_from: plan.looked_from, stopping_rule: Some(stopping_rule) };
             (beam(&links, scorer, &[start], ef, ending, scratch), Strategy::Graph)
         }
         None => {
-            found_by_heap = filtered_beam(&links, scorer, start, ef, Patience::ENDLESS, |_| true, scratch)?;
+            let limits = (ending, Patience::ENDLESS);
+            found_by_heap = filtered_beam(&links, scorer, start, ef, limits, |_| true, scratch)?;
             (&found_by_heap, Strategy::Graph)
         }
         Some(allowed) => {
             let keep = |node| is_allowed(allowed, node, &rows, &crowds);
             let wanted = question.k.min(question.survivors() as usize);
             let found = if plan.two_hop {
-                let ending = Ending { stopping_rule: Some(stopping_rule), ..Ending::LAST };
                 two_hop_beam(&links, scorer, start, ef, ending, keep, scratch)?
             } else {
                 let mut kept = 0;
                 if stopping_rule.ends_early() && plan.share >= MOST_ROWS && ef <= SORTED_BEAM_MAX {
-                    let ending =
-                        Ending { stopping_rule: Some(stopping_rule.among(plan.share)), ..Ending::LAST };
+                    let ending = ending.among(plan.share);
                     kept = beam_of_some(&links, scorer, start, ef, ending, keep, scratch).len();
                 }
                 if kept >= wanted {
                     &scratch.beam[..kept]
                 } else {
-                    found_by_heap = filtered_beam(&links, scorer, start, ef, plan.patience, keep, scratch)?;
+                    let limits = (ending, plan.patience);
+                    found_by_heap = filtered_beam(&links, scorer, start, ef, limits, keep, scratch)?;
                     &found_by_heap
                 }
             };
+            // With a rival, the caller cannot tell from a short result that the traversal has met too few allowed nodes.
+            if question.effort.rival.is_some() && found.len() < wanted {
+                return None;
+            }
             (found, Strategy::FilteredGraph)
         }
     };

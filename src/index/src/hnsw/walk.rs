@@ -8,6 +8,7 @@ use super::scratch::Scratch;
 use super::stopping_rule::StoppingRule;
 use std::cell::Cell;
 use std::cmp::Reverse;
+use std::collections::BinaryHeap;
 
 /// Links of one level.
 pub(super) trait Links {
@@ -154,6 +155,22 @@ pub(super) struct Ending {
 impl Ending {
     /// Not before the last.
     pub(super) const LAST: Ending = Ending { rival: f32::INFINITY, looked_from: 0, stopping_rule: None };
+
+    /// This ending widened for a traversal of all points, of which only `share` count.
+    pub(super) fn among(self, share: f64) -> Ending {
+        Ending {
+            looked_from: (self.looked_from as f64 / share.min(1.0)) as usize,
+            stopping_rule: self.stopping_rule.map(|rule| rule.among(share)),
+            ..self
+        }
+    }
+
+    /// Whether the rival ends a traversal before it expands a candidate, given the points that it has kept.
+    fn is_beaten(&self, candidate: Candidate, kept: &BinaryHeap<Candidate>) -> bool {
+        candidate.score() > self.rival
+            && kept.len() >= self.looked_from
+            && kept.iter().filter(|other| **other < candidate).count() >= self.looked_from
+    }
 }
 
 /// Finds about the `ef` nearest points, the nearest first, from one or some that are near already.
@@ -309,13 +326,13 @@ fn insert(
 }
 
 /// Finds about the `ef` nearest of the points that `keep` lets through, the nearest first, walking through all.
-/// Gives up with `None` when its patience is at an end.
+/// Gives up with `None` when its patience is at an end. Of the ending, only the rival applies.
 pub(super) fn filtered_beam(
     links: &impl Links,
     scorer: &impl Scorer,
     start: u32,
     ef: usize,
-    patience: Patience,
+    (ending, patience): (Ending, Patience),
     keep: impl Fn(u32) -> bool,
     scratch: &mut Scratch,
 ) -> Option<Vec<Candidate>> {
@@ -329,7 +346,8 @@ pub(super) fn filtered_beam(
     }
     let mut asked_at = patience.asked_at;
     while let Some(Reverse(candidate)) = scratch.frontier.pop() {
-        if scratch.nearest.len() >= ef && scratch.nearest.peek().is_some_and(|worst| candidate > *worst) {
+        let is_behind_all = scratch.nearest.peek().is_some_and(|worst| candidate > *worst);
+        if scratch.nearest.len() >= ef && is_behind_all || ending.is_beaten(candidate, &scratch.nearest) {
             break;
         }
         let compared = scratch.compared() as u64;

@@ -146,14 +146,12 @@ impl Search<'_> {
         }
     }
 
-    /// How hard a segment of so many rows is searched: as the query says, if it has all rows there are, else so much less that it finds as many of its
-    /// nearest rows as one graph over all would, and no longer than for what is nearer than k rows of others. With a filter as hard as the query says.
+    /// The effort for a part with this many rows. It is lower than the query's, so that all parts together reach the recall of one graph,
+    /// and the traversal ends early where other parts have k nearer rows.
     pub(super) fn effort_among(&self, rows: u32) -> Effort {
         let effort = self.query.effort;
-        if self.whole.is_filtered {
-            return effort;
-        }
-        let ef = ef_among(effort.ef, rows, self.whole.rows);
+        // A filter may leave all results in one part. Its traversal then goes on, because they are nearer than the rival.
+        let ef = if self.whole.is_filtered { effort.ef } else { ef_among(effort.ef, rows, self.whole.rows) };
         let is_few = u64::from(rows) * FEW_OF_ALL <= self.whole.rows;
         let looked_from = if is_few { LOOKED_FROM_IN_FEW } else { LOOKED_FROM };
         let rival = |score| Rival { score, looked_from };
