@@ -5,6 +5,7 @@ mod cold_indexes;
 mod expired;
 mod in_order;
 mod narrowed;
+mod own_deletes;
 pub(crate) mod part;
 mod point;
 mod probe;
@@ -28,6 +29,7 @@ use crate::{RowBatch, RowFilter};
 use arrow::record_batch::RecordBatch;
 use expired::ExpiredRows;
 use hashbrown::HashSet;
+use own_deletes::OwnDeletes;
 use part::Part;
 use quiver_base::{ColumnId, Error, MemoryBudget, Result, RowId, Timestamp, TxnId};
 use std::sync::{Arc, OnceLock};
@@ -117,7 +119,7 @@ pub struct Snapshot {
     parts: Vec<Part>,
     tombstones: Tombstones,
     /// Rows that the reading transaction has ended itself.
-    hidden: [Arc<HashSet<RowId>>; 2],
+    hidden: OwnDeletes,
     /// Rows that have outlived the table's time to live.
     expired: Option<Box<ExpiredRows>>,
     /// What is visible of each part, once asked for: with the hidden rows, and without.
@@ -132,13 +134,12 @@ impl Snapshot {
         let recent = version.memtable.chunks().iter().filter(|entry| entry.chunk.born().at(0) <= read_ts);
         let mut parts: Vec<Part> =
             old.cloned().map(Part::Segment).chain(recent.cloned().map(Part::Memory)).collect();
-        let mut ended = HashSet::new();
+        let mut hidden = OwnDeletes::default();
         if let Some(staged) = own.and_then(|txn| version.staged.get(&txn)) {
             parts.extend(staged.segments.iter().cloned().map(Part::Segment));
             parts.extend(staged.chunks.iter().cloned().map(Part::own));
-            ended.extend(staged.deletes.iter().copied());
+            hidden.staged = staged.deletes.clone();
         }
-        let hidden = [Arc::new(ended), Arc::default()];
         let memtable_indexes = version.memtable.memtable_indexes.now();
         Arc::new(Snapshot {
             memtable_indexes,
@@ -147,12 +148,7 @@ impl Snapshot {
         })
     }
 
-    fn of(
-        read_ts: Timestamp,
-        parts: Vec<Part>,
-        tombstones: Tombstones,
-        hidden: [Arc<HashSet<RowId>>; 2],
-    ) -> Snapshot {
+    fn of(read_ts: Timestamp, parts: Vec<Part>, tombstones: Tombstones, hidden: OwnDeletes) -> Snapshot {
         let alive = parts.iter().map(|_| Default::default()).collect();
         let (is_outdated, is_narrowed, expired, memtable_indexes) = Default::default();
         Snapshot {
@@ -188,7 +184,7 @@ impl Snapshot {
     ) -> Arc<Snapshot> {
         let own = inserts.iter().filter(|rows| !rows.row_ids.is_empty()).map(|rows| rows.part(memory));
         let parts: Vec<Part> = self.parts.iter().cloned().chain(own).collect();
-        let hidden = [self.hidden[0].clone(), deletes];
+        let hidden = OwnDeletes { staged: self.hidden.staged.clone(), buffered: deletes };
         let memtable_indexes = self.memtable_indexes.clone();
         Arc::new(Snapshot {
             memtable_indexes,
@@ -220,8 +216,7 @@ impl Snapshot {
 
     /// The number of a part's visible rows. It needs no positions of deleted rows, which a grouped segment would have to read.
     pub(crate) fn visible_rows(&self, part: usize) -> Result<u32> {
-        let is_plain =
-            !self.is_narrowed && self.expired.is_none() && self.hidden.iter().all(|set| set.is_empty());
+        let is_plain = !self.is_narrowed && self.expired.is_none() && self.hidden.is_empty();
         match &self.parts[part] {
             Part::Segment(sealed)
                 if is_plain
@@ -240,7 +235,7 @@ impl Snapshot {
             Part::Segment(sealed) => u64::from(sealed.live_rows()),
             Part::Memory(rows) => rows.chunk.len().saturating_sub(rows.deletes.len()) as u64,
         };
-        let hidden = self.hidden.iter().map(|set| set.len() as u64).max().unwrap_or(0);
+        let hidden = self.hidden.staged.len().max(self.hidden.buffered.len() as u64);
         self.parts.iter().map(rows).sum::<u64>().saturating_sub(hidden)
     }
 
@@ -307,14 +302,10 @@ impl Snapshot {
 
     /// Whether the reading transaction has ended a row.
     fn is_hidden(&self, at: Locator) -> Result<bool> {
-        if self.hidden.iter().all(|set| set.is_empty()) {
+        if self.hidden.is_empty() {
             return Ok(false);
         }
-        Ok(self.part(at.part)?.row_id(at.row)?.is_some_and(|id| self.has_ended(id)))
-    }
-
-    fn has_ended(&self, row: RowId) -> bool {
-        self.hidden.iter().any(|set| set.contains(&row))
+        Ok(self.part(at.part)?.row_id(at.row)?.is_some_and(|id| self.hidden.contains(id)))
     }
 
     /// Keeps the items whose rows the reading transaction has not ended.
@@ -336,19 +327,22 @@ impl Snapshot {
     /// The visible rows of a part.
     pub(crate) fn alive(&self, part: usize) -> Result<&Alive> {
         let (committed, container) = (self.committed(part)?, &self.parts[part]);
-        let hidden: usize = self.hidden.iter().map(|set| set.len()).sum();
-        if hidden == 0 {
+        if self.hidden.is_empty() {
             return Ok(committed);
         }
         if let Some(alive) = self.alive[part][1].get() {
             return Ok(alive);
         }
-        let rows: Vec<u32> = match hidden > container.rows() as usize {
+        let rows: Vec<u32> = match self.hidden.len() > u64::from(container.rows()) {
             true => {
                 let ids = container.row_id_range(0..container.rows())?;
-                (0..).zip(ids.iter()).filter(|(_, id)| self.has_ended(**id)).map(|(row, _)| row).collect()
+                (0..)
+                    .zip(ids.iter())
+                    .filter(|(_, id)| self.hidden.contains(**id))
+                    .map(|(row, _)| row)
+                    .collect()
             }
-            false => container.positions(self.hidden.iter().flat_map(|set| set.iter().copied()))?,
+            false => container.positions(self.hidden.iter())?,
         };
         Ok(self.alive[part][1].get_or_init(|| {
             if rows.is_empty() {
@@ -367,7 +361,7 @@ impl Snapshot {
         if self.is_narrowed {
             return Ok(self.alive(at.part as usize)?.contains(at.row));
         }
-        if self.has_ended(row) {
+        if self.hidden.contains(row) {
             return Ok(false);
         }
         if self.tombstones.get(row).is_some_and(|ts| ts <= self.read_ts) {

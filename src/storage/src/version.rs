@@ -11,6 +11,7 @@ use crate::memtable::Memtable;
 use crate::rows::RowBatch;
 use crate::{ShardWrite, StorageEnv};
 use quiver_base::{Result, RowId, SegmentId, Timestamp, TxnId};
+use roaring::RoaringTreemap;
 use sealed::Sealed;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -46,8 +47,8 @@ pub(crate) struct Staged {
     pub(crate) spilled_batches: u64,
     /// Rows after those, visible to the transaction only; one chunk a batch.
     pub(crate) chunks: Vec<Arc<Chunk>>,
-    /// Rows it ends.
-    pub(crate) deletes: Arc<Vec<RowId>>,
+    /// The ids of the rows that it deletes. Its snapshots share this set.
+    pub(crate) deletes: Arc<RoaringTreemap>,
 }
 
 impl Staged {
@@ -79,8 +80,8 @@ impl Version {
         for rows in &write.inserts {
             self.append(rows.clone(), ts, env);
         }
-        for row in staged.deletes.iter().chain(&write.deletes) {
-            self.delete(*row, ts);
+        for row in staged.deletes.iter().map(RowId).chain(write.deletes.iter().copied()) {
+            self.delete(row, ts);
         }
     }
 
@@ -97,7 +98,7 @@ impl Version {
             staged.chunks.push(Arc::new(Chunk::new(rows.clone(), Born::All(Timestamp::ZERO), &env.memory)));
         }
         if !write.deletes.is_empty() {
-            Arc::make_mut(&mut staged.deletes).extend(&write.deletes);
+            Arc::make_mut(&mut staged.deletes).extend(write.deletes.iter().map(|row| row.0));
         }
     }
 
@@ -120,8 +121,8 @@ impl Version {
 
     /// The memory of the deletes, which no chunk or segment has reserved.
     pub(crate) fn delete_bytes(&self) -> usize {
-        let staged: usize = self.staged.values().map(|staged| staged.deletes.len()).sum();
-        self.tombstones.memory_bytes() + staged * size_of::<RowId>()
+        let staged: usize = self.staged.values().map(|staged| staged.deletes.serialized_size()).sum();
+        self.tombstones.memory_bytes() + staged
     }
 
     /// The segment with this id.

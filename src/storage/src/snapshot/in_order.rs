@@ -66,7 +66,7 @@ impl Snapshot {
             && let Some((_, row)) = cursor.next_if(|_| true)
         {
             let id = self.part(row.part)?.row_id(row.row)?;
-            rows.extend(id.filter(|id| !self.has_ended(*id)).map(|id| (id, row)));
+            rows.extend(id.filter(|id| !self.hidden.contains(*id)).map(|id| (id, row)));
         }
         runs.iter().try_for_each(|run| run.index.intact())?;
         if cursor.is_lost {

@@ -56,7 +56,7 @@ pub(crate) fn encode(shard: ShardId, version: &Version) -> Result<Vec<u8>> {
         segments: metas(&staged.segments),
         spilled_batches: staged.spilled_batches,
         batches: staged.chunks.len() as u64,
-        deletes: staged.deletes.to_vec(),
+        deletes: staged.deletes.iter().map(RowId).collect(),
     };
     let facts = Facts {
         shard,
@@ -132,7 +132,7 @@ pub(crate) fn decode(env: &Arc<StorageEnv>, bytes: &[u8]) -> Result<(ShardId, Ve
             chunks: chunks.collect::<Result<_>>()?,
             segments: sealed(staged.segments),
             spilled_batches: staged.spilled_batches,
-            deletes: Arc::new(staged.deletes),
+            deletes: Arc::new(staged.deletes.iter().map(|row| row.0).collect()),
         };
         version.staged.insert(staged.txn, restored);
     }
