@@ -3,8 +3,22 @@
 use super::lines::LineEnds;
 use quiver_base::Result;
 
+/// A value is searched for special bytes in pieces of this size.
+const PIECE_BYTES: usize = 64;
+
 /// Appends a value as the format wants it.
 pub(super) fn write(value: &[u8], delimiter: u8, out: &mut Vec<u8>) {
+    // A test without an early exit is compiled to vector instructions.
+    let may_need_escape = |byte: u8| (byte < b' ') | (byte == b'\\') | (byte == delimiter);
+    for piece in value.chunks(PIECE_BYTES) {
+        match piece.iter().fold(false, |any, byte| any | may_need_escape(*byte)) {
+            true => write_escaped(piece, delimiter, out),
+            false => out.extend_from_slice(piece),
+        }
+    }
+}
+
+fn write_escaped(value: &[u8], delimiter: u8, out: &mut Vec<u8>) {
     for &byte in value {
         let letter = match byte {
             b'\\' => b'\\',

@@ -1,13 +1,13 @@
 //! The text of a float: the fewest digits that read back as the same value, in PostgreSQL's notation.
 //!
-//! PostgreSQL finds the digits with the same algorithm, Ryū. A decimal that lies exactly half way to the next float (`3e10` as a float4)
+//! PostgreSQL finds the same digits with another algorithm, Ryū. A decimal that lies exactly half way to the next float (`3e10` as a float4)
 //! is printed as released versions print it, although PostgreSQL takes a longer one.
 
 /// Appends a float4.
 pub fn put_float4(value: f32, out: &mut Vec<u8>) {
     match special(f64::from(value)) {
         Some(text) => out.extend_from_slice(text.as_bytes()),
-        None => put_digits(ryu::Buffer::new().format_finite(value), (1e-4..1e6).contains(&value.abs()), out),
+        None => put_digits(zmij::Buffer::new().format_finite(value), (1e-4..1e6).contains(&value.abs()), out),
     }
 }
 
@@ -15,7 +15,9 @@ pub fn put_float4(value: f32, out: &mut Vec<u8>) {
 pub fn put_float8(value: f64, out: &mut Vec<u8>) {
     match special(value) {
         Some(text) => out.extend_from_slice(text.as_bytes()),
-        None => put_digits(ryu::Buffer::new().format_finite(value), (1e-4..1e15).contains(&value.abs()), out),
+        None => {
+            put_digits(zmij::Buffer::new().format_finite(value), (1e-4..1e15).contains(&value.abs()), out)
+        }
     }
 }
 
