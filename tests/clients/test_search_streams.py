@@ -67,24 +67,36 @@ PAGED = {
 }
 
 
-@pytest.mark.parametrize(
-    "rows",
-    [
-        pytest.param(
-            "copies c LEFT JOIN docs d ON d.id = doc",
-            marks=pytest.mark.xfail(strict=True, reason="the search below a left join does not return its ties"),
-        ),
-        "copies c JOIN docs d ON d.id = doc AND name NOT LIKE '%1'",
-        "(SELECT * FROM copies WHERE doc < 2 UNION ALL SELECT * FROM copies WHERE doc >= 2) c",
-    ],
-)
+NEXT_NAME = "(SELECT name FROM docs d WHERE d.id > doc ORDER BY id LIMIT 1)"
+OVER_DUPLICATES = {
+    "table": "c.id, c.doc + 0 FROM copies c",
+    "inner join": "c.id, c.doc + 0 FROM copies c JOIN docs d ON d.id = doc AND name NOT LIKE '%1'",
+    "left join": "c.id, c.doc + 0 FROM copies c LEFT JOIN docs d ON d.id = doc",
+    "two left joins": "c.id, d.name, e.name FROM copies c LEFT JOIN docs d ON d.id = doc "
+    "LEFT JOIN docs e ON e.id = c.id",
+    "subquery": "c.id, (SELECT name FROM docs d WHERE d.id = doc) FROM copies c",
+    "subquery for each row": f"c.id, {NEXT_NAME} FROM copies c",
+    "lateral join": f"c.id, name FROM copies c LEFT JOIN LATERAL {NEXT_NAME} l ON true",
+    "window": "c.id, row_number() OVER (ORDER BY {order}) FROM copies c",
+    "union": "c.id, c.doc + 0 FROM (SELECT * FROM copies WHERE doc < 2 "
+    "UNION ALL SELECT * FROM copies WHERE doc >= 2) c",
+}
+
+
+@pytest.mark.parametrize("rows", OVER_DUPLICATES)
 def test_pages_over_duplicates_do_not_overlap(db, rows):
     with db.transaction(force_rollback=True):
-        db.execute("CREATE TABLE copies (id int, doc int, v vector(2))")
+        db.execute("CREATE TABLE copies (id int, doc int, a text, b text, v vector(2))")
         db.execute("CREATE INDEX ON copies USING hnsw (v vector_l2_ops)")
-        db.execute("INSERT INTO copies SELECT 1000 - g, g % 4, ARRAY[g / 25, 0]::vector FROM generate_series(1, 500) g")
-        sql = f"SELECT c.id, c.doc + 0 FROM {rows} ORDER BY v <-> '[0,0]' LIMIT 10 OFFSET "
-        assert len({id for page in range(6) for id in ids(db, f"{sql}{10 * page}")}) == 60
+        for column in "ab":
+            db.execute(f"CREATE INDEX ON copies USING bm25 ({column}) WITH (text_config = 'simple')")
+        db.execute(
+            "INSERT INTO copies SELECT 1000 - g * 7 % 500, g % 4, 'a' || repeat(' x', g / 25), "
+            "'b' || repeat(' x', g / 50), ARRAY[g / 25, 0]::vector FROM generate_series(1, 500) g"
+        )
+        for order in ["v <-> '[0,0]'", "v <-> '[0,0]', doc", "a <@> 'a'", "2 * (a <@> 'a') + (b <@> 'b')"]:
+            sql = f"SELECT {OVER_DUPLICATES[rows].format(order=order)} ORDER BY {order} LIMIT 10 OFFSET "
+            assert len({id for page in range(6) for id in ids(db, f"{sql}{10 * page}")}) == 60, order
 
 
 @pytest.mark.parametrize("kind", PAGED)

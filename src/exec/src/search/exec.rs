@@ -95,11 +95,6 @@ impl SearchExec {
         self.search.ranking.has_index()
     }
 
-    /// Whether it orders its rows by a distance between vectors, and not by a score.
-    pub(super) fn is_by_distance(&self) -> bool {
-        matches!(self.search.ranking, Ranking::Vectors(_))
-    }
-
     /// Whether the table has a bm25 index over only some of its rows.
     pub(crate) fn has_partial_text_index(&self) -> bool {
         self.search.has_partial_text_index()

@@ -75,7 +75,7 @@ impl<'a> Grouped<'a> {
             return Ok(None);
         }
         // Further keys may prefer any row that is as near as the last one found.
-        self.goal.wanted.ties = true;
+        self.goal.wanted = self.goal.wanted.with_all_ties();
         if first.options.nulls_first != self.goal.options.nulls_first {
             // No prefix of the rows decides a result that has NULLs at one end of its groups and at the other end of its sort.
             (self.goal.options.nulls_first, self.goal.wanted.stops_at_nulls) = (true, true);

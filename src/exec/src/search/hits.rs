@@ -1,6 +1,6 @@
 //! The rows that a search has found in any number of partitions, until their columns are fetched.
 
-use super::shards::{ShardHit, Source, TableView, compare_distances};
+use super::shards::{ShardHit, Source, TableView, Wanted, compare_distances};
 use arrow::array::UInt32Array;
 use arrow::compute::{concat_batches, take_record_batch};
 use arrow::record_batch::RecordBatch;
@@ -21,25 +21,36 @@ pub(super) struct Hits {
 }
 
 impl Hits {
-    /// The first k rows and all that tie with the last of them. `search` finds a given number of first rows, and `guess` is how many
-    /// are asked for beyond k at first. `is_last` recognises a distance that all remaining rows may share.
-    pub(super) fn with_ties(
-        k: usize,
+    /// The rows with the best k scores and their wanted ties. `search` finds a given number of first rows, and `guess` is how many
+    /// are asked for beyond k at first.
+    pub(super) fn with_tied_scores(
+        wanted: Wanted,
         guess: usize,
-        is_last: impl Fn(f64) -> bool,
         search: impl Fn(usize) -> Result<Hits>,
     ) -> Result<Hits> {
-        let mut asked = k.saturating_add(guess);
+        let mut asked = wanted.k.saturating_add(guess);
         loop {
             let mut hits = search(asked)?;
             let found = hits.len();
-            hits.keep_first(k, true);
+            hits.keep_best_scores(wanted);
             if found < asked || hits.len() < found {
                 return Ok(hits);
             }
-            asked =
-                if hits.distance(k - 1).is_none_or(&is_last) { usize::MAX } else { asked.saturating_mul(4) };
+            asked = if hits.ends_unranked() { usize::MAX } else { asked.saturating_mul(4) };
         }
+    }
+
+    /// Sorts the rows by their scores and keeps the wanted ones.
+    pub(super) fn keep_best_scores(&mut self, wanted: Wanted) {
+        self.keep_first(wanted.k, wanted.ties);
+        if self.ends_unranked() {
+            self.truncate(wanted.rows_if_unranked());
+        }
+    }
+
+    /// Whether the last row has a score of zero or NULL, which all remaining rows may share.
+    fn ends_unranked(&self) -> bool {
+        self.len().checked_sub(1).is_some_and(|last| self.distance(last).is_none_or(|score| score == 0.0))
     }
 
     pub(super) fn len(&self) -> usize {

@@ -45,6 +45,7 @@ mod rule;
 mod run;
 mod sequence;
 mod shards;
+mod tie_breakers;
 mod unused_indexes;
 mod vectors;
 mod words;

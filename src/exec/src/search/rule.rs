@@ -2,17 +2,16 @@
 
 use super::pattern::{NearestOrder, Pipeline};
 use super::shards::Wanted;
+use super::tie_breakers::{RepeatedSorts, with_total_order};
 use super::{Goal, SearchExec, branches, fusion, words};
 use crate::expressions::columns::{outputs_of, substitute};
 use crate::index_plans::first_rows::{rank_bound, windows_of};
 use crate::plan_nodes::{Expression, Plan};
 use arrow::compute::SortOptions;
-use arrow::datatypes::DataType;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
 use datafusion::error::Result;
 use datafusion::physical_expr::PhysicalSortExpr;
-use datafusion::physical_expr::expressions::Column;
 use datafusion::physical_expr_common::physical_expr::is_volatile;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::ExecutionPlan;
@@ -32,7 +31,7 @@ pub(crate) struct VectorTopK;
 
 impl PhysicalOptimizerRule for VectorTopK {
     fn optimize(&self, plan: Plan, _config: &ConfigOptions) -> Result<Plan> {
-        let plan = searched(plan, Demand { is_result: true, ..Demand::default() })?.data;
+        let plan = searched(plan, Demand { is_result: true, ..Demand::default() }, None)?.data;
         // A scan that a sort has not claimed may still have a bound on a score.
         plan.transform_up(|plan| Ok(replaced(words::matching_rows(&plan)?, plan))).data()
     }
@@ -80,11 +79,14 @@ fn replaced(better: Option<Plan>, plan: Plan) -> Transformed<Plan> {
     better.map_or(Transformed::no(plan), Transformed::yes)
 }
 
-fn searched(plan: Plan, demand: Demand) -> Result<Transformed<Plan>> {
-    let below = demand.below(&plan);
-    plan.map_children(|input| searched(input, below))?.transform_data(|plan| {
+fn searched(plan: Plan, demand: Demand, above: Option<&RepeatedSorts>) -> Result<Transformed<Plan>> {
+    let is_known = above.is_some_and(|sorts| sorts.shared_columns(&plan).is_some());
+    let own = if is_known { None } else { RepeatedSorts::starting_at(&plan)? };
+    let (sorts, below) = (own.as_ref().or(above), demand.below(&plan));
+    let shared = sorts.and_then(|sorts| sorts.shared_columns(&plan)).unwrap_or_default();
+    plan.map_children(|input| searched(input, below, sorts))?.transform_data(|plan| {
         let better = match (plan.downcast_ref::<SortExec>(), plan.downcast_ref::<FilterExec>()) {
-            (Some(sort), _) if !sort.preserve_partitioning() => below_sort(sort, demand)?,
+            (Some(sort), _) if !sort.preserve_partitioning() => below_sort(sort, demand, shared)?,
             (_, Some(filter)) => below_rank(&plan, filter, demand)?,
             _ => None,
         };
@@ -101,21 +103,24 @@ fn first_rows(input: &Plan, key: &PhysicalSortExpr, wanted: Wanted) -> Result<Op
     }
 }
 
-/// As [`first_rows`], for a sort that stays above the plan unless that is a single search. Such a sort decides among equal distances
-/// by other columns than a search does, so all pages must give it the same rows of a group of duplicates.
-fn first_rows_of_sort(input: &Plan, key: &PhysicalSortExpr, wanted: Wanted) -> Result<Option<Plan>> {
-    // Nearly all rows of a table may tie at a score of zero.
-    let is_by_score =
-        |node: &Plan| Ok(node.downcast_ref().is_some_and(|it: &SearchExec| !it.is_by_distance()));
+/// As [`first_rows`], for a sort that stays above the plan, unless that is a single search and the sort is not repeated. Such a sort
+/// decides among equal distances by other columns than a search does, so all pages must give it the same rows of a group of duplicates.
+fn first_rows_of_sort(
+    input: &Plan,
+    key: &PhysicalSortExpr,
+    wanted: Wanted,
+    is_repeated: bool,
+) -> Result<Option<Plan>> {
     match first_rows(input, key, wanted)? {
-        Some(plan) if !wanted.ties && !plan.is::<SearchExec>() && !plan.exists(is_by_score)? => {
-            first_rows(input, key, Wanted { ties: true, ..wanted })
+        Some(plan) if !wanted.ties && (is_repeated || !plan.is::<SearchExec>()) => {
+            first_rows(input, key, Wanted { ties: true, unranked_rows_tie: false, ..wanted })
         }
         plan => Ok(plan),
     }
 }
 
-fn below_sort(sort: &SortExec, demand: Demand) -> Result<Option<Plan>> {
+/// `shared` has the first tie-breakers of a [repeated sort](RepeatedSorts).
+fn below_sort(sort: &SortExec, demand: Demand, shared: &[Expression]) -> Result<Option<Plan>> {
     // A count that was evaluated after the logical optimizer has not reached its sort.
     let limit = demand.fetch.filter(|_| demand.is_limited).and_then(|fetch| fetch.checked_add(demand.skip));
     let (first, ties) = (sort.expr().first(), sort.expr().len() > 1);
@@ -130,29 +135,23 @@ fn below_sort(sort: &SortExec, demand: Demand) -> Result<Option<Plan>> {
         true => None,
         false => below_volatile_filter(sort.input(), first.expr.clone(), first.options, wanted)?,
     };
-    let input =
-        pulled.map_or_else(|| first_rows_of_sort(sort.input(), first, wanted), |input| Ok(Some(input)))?;
-    let Some(input) = input else { return Ok(None) };
-    Ok(Some(match input.downcast_ref::<SearchExec>().filter(|_| !ties) {
+    let is_repeated = !shared.is_empty();
+    let input = match pulled {
+        None => first_rows_of_sort(sort.input(), first, wanted, is_repeated)?,
+        pulled => pulled,
+    };
+    let input = match input {
+        Some(input) => input,
+        // The search is below the lowest of the repeated sorts.
+        None if is_repeated && sort.input().exists(|node| Ok(node.is::<SearchExec>()))? => {
+            sort.input().clone()
+        }
+        None => return Ok(None),
+    };
+    Ok(Some(match input.downcast_ref::<SearchExec>().filter(|_| !ties && !is_repeated) {
         Some(search) => Arc::new(search.in_order(sort.expr().clone())),
-        None => Arc::new(with_total_order(sort, input, k)),
+        None => with_total_order(sort, input, k, shared),
     }))
-}
-
-/// The sort over another input, with its columns as further keys. A top-k sort orders equal rows differently for each k, so that
-/// pages would overlap, and `rrf` and joins produce many equal keys.
-fn with_total_order(sort: &SortExec, input: Plan, k: usize) -> SortExec {
-    let (schema, mut order) = (input.schema(), sort.expr().clone());
-    let is_plain =
-        |ty: &DataType| ty.is_primitive() || matches!(ty, DataType::Utf8 | DataType::FixedSizeBinary(_));
-    let plain = schema.fields().iter().enumerate().filter(|(_, field)| is_plain(field.data_type()));
-    // A sort with several keys has the tie-breakers that its author wanted.
-    if order.len() == 1 {
-        order.extend(
-            plain.map(|(at, field)| PhysicalSortExpr::new_default(Arc::new(Column::new(field.name(), at)))),
-        );
-    }
-    SortExec::new(order, input).with_fetch(Some(k))
 }
 
 /// `rank() OVER (ORDER BY distance) <= k`, which is also the plan of WITH TIES, needs the first k rows and their ties.

@@ -261,8 +261,7 @@ impl Execution<'_> {
         &self,
         predicate: for<'a> fn(&'a ShardGroup<'_>) -> Option<&'a Arc<Predicate>>,
     ) -> Result<RecordBatch> {
-        let wanted = self.search.wanted;
-        let (mut left, mut batches) = (if wanted.ties { usize::MAX } else { wanted.k }, Vec::new());
+        let (mut left, mut batches) = (self.search.wanted.rows_if_unranked(), Vec::new());
         for group in self.groups {
             let filter = predicate(group).map(|it| it.prepare(self.statement)).transpose()?;
             let rows = group.source.any_rows(&group.view, self.outputs.fetched(), left, filter)?;

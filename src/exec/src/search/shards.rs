@@ -136,6 +136,8 @@ pub(crate) struct Wanted {
     pub(crate) k: usize,
     /// Also all rows as far as the k-th.
     pub(crate) ties: bool,
+    /// Whether that includes the rows with a score of zero or without a distance, which may be the whole table.
+    pub(crate) unranked_rows_tie: bool,
     /// The statement's LIMIT without its OFFSET.
     pub(crate) page: usize,
     /// The rows that the first stage of a vector search finds. They are more than a page if operators above may reject them.
@@ -159,6 +161,7 @@ impl Wanted {
         Wanted {
             k,
             ties,
+            unranked_rows_tie: true,
             page,
             first_stage: page,
             is_on_demand: false,
@@ -170,6 +173,16 @@ impl Wanted {
     /// All rows, of which about `page` are expected to be read.
     pub(super) fn on_demand(page: usize) -> Wanted {
         Wanted { is_on_demand: true, ..Wanted::paged(usize::MAX, page, false) }
+    }
+
+    /// The same rows with all their ties.
+    pub(super) fn with_all_ties(self) -> Wanted {
+        Wanted { ties: true, unranked_rows_tie: true, ..self }
+    }
+
+    /// The number of rows that are wanted if the k-th has no rank.
+    pub(super) fn rows_if_unranked(self) -> usize {
+        if self.ties && self.unranked_rows_tie { usize::MAX } else { self.k }
     }
 
     /// The number of rows, unless all are wanted.

@@ -56,7 +56,7 @@ fn fused_below(plan: &Plan, key: &Expression, goal: Goal) -> Result<Option<Plan>
         return Ok(None);
     };
     // The sort above decides among equal scores, and must do so alike for every page.
-    let goal = Goal { wanted: Wanted { ties: true, ..goal.wanted }, ..goal };
+    let goal = Goal { wanted: goal.wanted.with_all_ties(), ..goal };
     fused(step.input(), &step.keys[0], goal)?.map(|input| step.over(input)).transpose()
 }
 

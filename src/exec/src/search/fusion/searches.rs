@@ -131,7 +131,7 @@ impl Sums {
 pub(in crate::search) fn fill(mut scored: Hits, run: &Execution<'_>, wanted: Wanted) -> Result<Hits> {
     if scored.len() < wanted.k {
         let known: HashSet<_> = (0..scored.len()).map(|at| scored.identity(at)).collect();
-        let (mut any, count) = (Hits::default(), if wanted.ties { usize::MAX } else { wanted.k });
+        let (mut any, count) = (Hits::default(), wanted.rows_if_unranked());
         let zeros = |rows: &RecordBatch| Ok(vec![Some(0.0); rows.num_rows()]);
         run.scan(&mut any, &[], &zeros, |any| any.len() < count)?;
         // These rows stay in the order of the scan, which is the same for every page.
@@ -140,6 +140,6 @@ pub(in crate::search) fn fill(mut scored: Hits, run: &Execution<'_>, wanted: Wan
         scored.truncate(count);
         return Ok(scored);
     }
-    scored.keep_first(wanted.k, wanted.ties);
+    scored.keep_best_scores(wanted);
     Ok(scored)
 }

@@ -134,7 +134,7 @@ impl WordRanking {
             Ok(hits)
         };
         match wanted.ties {
-            true => Hits::with_ties(wanted.k, TIES_GUESS, |score| score == 0.0, search).map(Some),
+            true => Hits::with_tied_scores(wanted, TIES_GUESS, search).map(Some),
             false => search(wanted.k).map(Some),
         }
     }
@@ -161,13 +161,13 @@ impl WordRanking {
         run.scan(&mut hits, &columns, &scores, |hits| {
             if hits.len() > room {
                 hits.retain(is_wanted);
-                hits.keep_first(wanted.k, wanted.ties);
+                hits.keep_best_scores(wanted);
                 room = 2 * hits.len() + BATCH_ROWS;
             }
             true
         })?;
         hits.retain(is_wanted);
-        hits.keep_first(wanted.k, wanted.ties);
+        hits.keep_best_scores(wanted);
         Ok(hits)
     }
 
