@@ -22,6 +22,10 @@ def db(server) -> Iterator[psycopg.Connection]:
         "WITH w AS (SELECT n FROM literals WHERE id = {}) SELECT n FROM w",
         "(SELECT n FROM literals WHERE id = {}) UNION (SELECT n FROM literals WHERE id = 99)",
         "SELECT n FROM literals WHERE (n, id) >= ('{}'::int, 0) ORDER BY n, id LIMIT 1",
+        "SELECT n FROM literals WHERE id::float8 < {}.5 ORDER BY n DESC LIMIT 1",
+        "SELECT n FROM literals WHERE id = ANY(ARRAY[{}" + ", 99" * 20 + "])",
+        "SELECT n FROM literals WHERE jsonb_build_array(id::text) ?| ARRAY['{}', 'x y']",
+        "SELECT n FROM literals WHERE id = {} AND n > 0.5",
         "UPDATE literals SET days = NULL WHERE id = {} RETURNING literals.n",
         'INSERT INTO literals VALUES (10{0}, {0}) RETURNING "n"',
     ],
@@ -45,3 +49,13 @@ def test_an_excluded_branch_never_runs(db: psycopg.Connection, condition: str, r
     branches = "SELECT 'a' AS tag, 1 AS n UNION ALL SELECT 'b', sum(1 / (n - id)) FROM literals"
     for _ in range(4):
         assert db.execute(f"WITH w AS ({branches}) SELECT * FROM w WHERE {condition}").fetchall() == rows
+
+
+@pytest.mark.parametrize(
+    ("condition", "count"),
+    [("n < 2.5", 2), ("n < '3'", 2), ("(n / 10.0)::real = 0.1", 0), ("(n / 10.0)::real = '0.1'", 1)],
+)
+def test_a_fraction_keeps_its_type(db: psycopg.Connection, condition: str, count: int) -> None:
+    for n in range(4):
+        db.execute(f"SELECT count(*) FROM literals WHERE (n / 10.0)::real = '0.2' AND id < {20 + n}")
+        assert db.execute(f"SELECT count(*) FROM literals WHERE {condition} AND id < {20 + n}").fetchone() == (count,)

@@ -9,6 +9,6 @@ mod page;
 mod statements;
 
 pub(crate) use cacheable::is_cacheable;
-pub(crate) use constants::{Lifted, lift};
+pub(crate) use constants::{Lifted, lift, lift_tentatively};
 pub(crate) use kept_plan::KeptPlan;
 pub(crate) use statements::{KnownStatements, TEXT_BYTES_MAX};

@@ -2,9 +2,13 @@
 //! statements which differ in nothing else are one with parameters, which keeps its plan. Whatever is out of the ordinary is left to the
 //! usual way.
 
+mod tentative;
+
 use quiver_base::SqlType;
 use quiver_types::is_integer;
 use quiver_types::oids::{shows_name, type_oid};
+use std::borrow::Cow;
+use tentative::{array_at, array_text, fraction_at};
 
 /// Longer statements are not looked at, in bytes.
 const TEXT_BYTES_MAX: usize = 512 << 10;
@@ -27,16 +31,27 @@ pub(crate) enum Constant<'a> {
     Value(&'a str),
     /// A number that is one.
     ValueNumber(&'a str),
+    /// A number with a fraction or an exponent, in the places of [`Constant::Number`].
+    Fraction(&'a str),
+    /// The items of an `ARRAY[…]` that is compared, which are of type `int`, `bigint` or `text`.
+    Integers(&'a str),
+    Bigints(&'a str),
+    Strings(&'a str),
 }
 
 impl<'a> Constant<'a> {
-    pub(crate) fn text(self) -> &'a str {
+    /// The text of the parameter's value.
+    pub(crate) fn text(self) -> Cow<'a, str> {
         match self {
             Constant::Vector(text)
             | Constant::Text(text)
             | Constant::Number(text)
             | Constant::Value(text)
-            | Constant::ValueNumber(text) => text,
+            | Constant::ValueNumber(text)
+            | Constant::Fraction(text) => Cow::Borrowed(text),
+            Constant::Integers(items) | Constant::Bigints(items) | Constant::Strings(items) => {
+                Cow::Owned(array_text(items))
+            }
         }
     }
 
@@ -44,6 +59,10 @@ impl<'a> Constant<'a> {
     pub(crate) fn declared(self) -> Option<SqlType> {
         match self {
             Constant::Vector(_) | Constant::Text(_) | Constant::Value(_) | Constant::ValueNumber(_) => None,
+            Constant::Fraction(_) => None,
+            Constant::Integers(_) => Some(SqlType::Array(Box::new(SqlType::Int4))),
+            Constant::Bigints(_) => Some(SqlType::Array(Box::new(SqlType::Int8))),
+            Constant::Strings(_) => Some(SqlType::Array(Box::new(SqlType::Text))),
             // The sign is applied to a number that has its type.
             Constant::Number(text) if text.trim_start_matches('-').parse::<i32>().is_ok() => {
                 Some(SqlType::Int4)
@@ -56,8 +75,10 @@ impl<'a> Constant<'a> {
     /// no client can declare.
     pub(crate) fn kind(self) -> u64 {
         const VALUE_NUMBER: u64 = 1 << 32;
+        const FRACTION: u64 = 2 << 32;
         match self {
             Constant::ValueNumber(_) => VALUE_NUMBER,
+            Constant::Fraction(_) => FRACTION,
             constant => constant.declared().map_or(0, |ty| type_oid(&ty).into()),
         }
     }
@@ -70,6 +91,9 @@ impl<'a> Constant<'a> {
             // A numeric of some digits is found by an index as a constant only.
             Constant::Text(_) => !shows_name(ty) && !matches!(ty, SqlType::Numeric(_)),
             Constant::Number(_) => matches!(ty, SqlType::Int4 | SqlType::Int8),
+            // Beside a `real` or an integer, the other operand is converted instead.
+            Constant::Fraction(_) => *ty == SqlType::Float8,
+            Constant::Integers(_) | Constant::Bigints(_) | Constant::Strings(_) => true,
             Constant::Value(_) => !shows_name(ty),
             Constant::ValueNumber(_) => {
                 is_integer(ty) || matches!(ty, SqlType::Float4 | SqlType::Float8 | SqlType::Numeric(_))
@@ -89,6 +113,8 @@ pub(crate) struct Lifted<'a> {
     pub(crate) apart: String,
     /// The constant of each place.
     pub(crate) places: Vec<usize>,
+    /// Whether a fraction or an array is among the constants.
+    pub(crate) is_tentative: bool,
 }
 
 impl<'a> Lifted<'a> {
@@ -240,8 +266,17 @@ impl After {
 }
 
 /// Takes out what [`Constant`] lists, of a single statement. `None` if there is nothing, or where the text needs more than a look to be read:
-/// comments, dollars, backslashes.
+/// comments, dollars, backslashes. Fractions and arrays stay.
 pub(crate) fn lift(query: &str) -> Option<Lifted<'_>> {
+    take_out(query, false)
+}
+
+/// As [`lift`], but fractions and arrays are taken out too.
+pub(crate) fn lift_tentatively(query: &str) -> Option<Lifted<'_>> {
+    take_out(query, true)
+}
+
+fn take_out(query: &str, is_tentative: bool) -> Option<Lifted<'_>> {
     let start = query.trim_ascii_start();
     if query.len() > TEXT_BYTES_MAX {
         return None;
@@ -271,7 +306,15 @@ pub(crate) fn lift(query: &str) -> Option<Lifted<'_>> {
         let sign = usize::from(
             *byte == b'-' && part.has_number(after) && bytes.get(at + 1).is_some_and(u8::is_ascii_digit),
         );
+        let tentative = match byte {
+            _ if !is_tentative || !part.has_number(after) => None,
+            b'a' | b'A' if after == After::Comparison => array_at(query, at),
+            byte if sign == 1 || byte.is_ascii_digit() => fraction_at(query, at),
+            _ => None,
+        };
+        lifted.is_tentative |= tentative.is_some();
         let (end, constant) = match byte {
+            _ if let Some((constant, end)) = tentative => (end, Some(constant)),
             b'\'' => {
                 let end = at + 2 + query.get(at + 1..)?.find('\'')?;
                 let inner = query.get(at + 1..end - 1)?;
@@ -361,7 +404,7 @@ pub(crate) fn lift(query: &str) -> Option<Lifted<'_>> {
             lifted.push(query.get(kept..at)?);
             lifted.push_constant(constant);
             if lifted.constants.len() > CONSTANTS_MAX {
-                return None;
+                return lifted.is_tentative.then(|| lift(query))?;
             }
             kept = end;
         }

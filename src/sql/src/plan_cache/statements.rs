@@ -22,8 +22,8 @@ pub(crate) struct KnownStatements<T> {
     parsed: VecDeque<(String, Vec<Arc<Parsed>>)>,
     entries: HashMap<(String, Vec<u64>), Entry<T>>,
     uses: u64,
-    /// Texts that are not worth being looked at as parameters and the rest.
-    refused: HashSet<String>,
+    /// The statements whose constants cannot be parameters, with the kinds of those constants.
+    refused: HashSet<(String, Vec<u64>)>,
 }
 
 #[derive(Debug)]
@@ -46,17 +46,17 @@ impl<T: Clone> KnownStatements<T> {
     }
 
     /// Whether a text was refused.
-    pub(crate) fn is_refused(&self, text: &str) -> bool {
-        self.refused.contains(text)
+    pub(crate) fn is_refused(&self, key: &(String, Vec<u64>)) -> bool {
+        self.refused.contains(key)
     }
 
     /// Remembers that a text is to go the usual way. All are forgotten once they are many: a refusal may have been due to what has changed since.
-    pub(crate) fn refuse(&mut self, text: String) {
+    pub(crate) fn refuse(&mut self, key: (String, Vec<u64>)) {
         if self.refused.len() >= STATEMENTS_MAX {
             self.refused.clear();
         }
-        if text.len() <= TEXT_BYTES_MAX {
-            self.refused.insert(text);
+        if key.0.len() <= TEXT_BYTES_MAX {
+            self.refused.insert(key);
         }
     }
 

@@ -3,7 +3,7 @@
 use super::Session;
 use super::guard::{ends_session, guarded};
 use super::run::Step;
-use crate::plan_cache::{Lifted, TEXT_BYTES_MAX, lift};
+use crate::plan_cache::{Lifted, TEXT_BYTES_MAX, lift, lift_tentatively};
 use crate::statement::Analyzed;
 use quiver_analyzer::context::ParamValue;
 use quiver_base::{Result, SqlState, SqlType};
@@ -68,32 +68,19 @@ impl Session {
 impl Session {
     /// Runs a statement with its constants as parameters. `false`, and nothing has been sent, if it has to go the usual way.
     pub(super) async fn run_lifted(&mut self, conn: &mut Connection, query: &str) -> Result<bool> {
-        let Some(lifted) = self.settings.caches_plans().then(|| lift(query)).flatten() else {
-            return Ok(false);
-        };
-        let declared: Vec<_> = lifted.constants.iter().map(|constant| constant.declared()).collect();
-        let types: Vec<u64> = lifted.constants.iter().map(|constant| constant.kind()).collect();
-        if self.statements.known.lock().is_refused(&lifted.text) {
-            return Ok(false);
-        }
-        let analyzed = match self.recall(conn, &lifted.text, &types).await? {
-            Some(analyzed) => analyzed,
-            None => match self.analyze_lifted(conn, &lifted, &declared).await? {
-                Some(analyzed) => {
-                    self.remember(&lifted.text, &types, &analyzed);
-                    analyzed
-                }
-                None => {
-                    self.statements.known.lock().refuse(lifted.text);
-                    return Ok(false);
-                }
-            },
+        let mut next = self.settings.caches_plans().then(|| lift_tentatively(query)).flatten();
+        let (lifted, analyzed) = loop {
+            let Some(lifted) = next else { return Ok(false) };
+            if let Some(analyzed) = self.shared_statement(conn, &lifted).await? {
+                break (lifted, analyzed);
+            }
+            next = lifted.is_tentative.then(|| lift(query)).flatten();
         };
         let style = self.settings.input_style(self.info.transaction_start_us());
         let values = analyzed.params.iter().zip(&lifted.constants);
         let values = values.map(|(ty, constant)| match shows_name(ty) {
-            true => self.named_value(ty, constant.text(), &style),
-            false => value_from_text(ty, constant.text(), &style),
+            true => self.named_value(ty, &constant.text(), &style),
+            false => value_from_text(ty, &constant.text(), &style),
         });
         // The usual way says what is wrong with one, and where.
         let Ok(values) = values.collect::<Result<Vec<ParamValue>>>() else { return Ok(false) };
@@ -106,6 +93,29 @@ impl Session {
         };
         Box::pin(self.deliver(conn, outcome, &[], true, true)).await?;
         Ok(true)
+    }
+
+    /// The statement with its constants as parameters, from the cache if it is there. `None` if they cannot be parameters.
+    async fn shared_statement(
+        &mut self,
+        conn: &mut Connection,
+        lifted: &Lifted<'_>,
+    ) -> Result<Option<Analyzed>> {
+        let key: (String, Vec<u64>) =
+            (lifted.text.clone(), lifted.constants.iter().map(|it| it.kind()).collect());
+        if self.statements.known.lock().is_refused(&key) {
+            return Ok(None);
+        }
+        if let Some(analyzed) = self.recall(conn, &key.0, &key.1).await? {
+            return Ok(Some(analyzed));
+        }
+        let declared: Vec<_> = lifted.constants.iter().map(|constant| constant.declared()).collect();
+        let analyzed = self.analyze_lifted(conn, lifted, &declared).await?;
+        match &analyzed {
+            Some(analyzed) => self.remember(&key.0, &key.1, analyzed),
+            None => self.statements.known.lock().refuse(key),
+        }
+        Ok(analyzed)
     }
 
     /// Resolves a statement that has its constants as parameters. `None` if it is not what it was with them, or means something else

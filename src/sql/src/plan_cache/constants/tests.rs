@@ -149,3 +149,31 @@ fn what_is_out_of_the_ordinary_is_left_alone() {
         assert_eq!(lift(query), None, "{query}");
     }
 }
+
+#[test]
+fn fractions_and_arrays_are_taken_out_tentatively() {
+    let query =
+        "select 1 from t where a < -1.5e-3 and b && ARRAY[1, -2] and c ?| array ['x', 'y z'] and d = 4";
+    let lifted = lift_tentatively(query).unwrap();
+    assert_eq!(lifted.text, "select 1 from t where a < $1 and b && $2 and c ?| $3 and d = $4");
+    let texts: Vec<_> = lifted.constants.iter().map(|constant| constant.text()).collect();
+    assert_eq!(texts, ["-1.5e-3", "{1, -2}", r#"{"x", "y z"}"#, "4"]);
+    assert!(lifted.is_tentative);
+    assert_eq!(lift(query).unwrap().constants, [Number("4")]);
+    for condition in [
+        "a < 0.1 ^ 2",
+        "a < 0.5::real",
+        "a < -0.0",
+        "a < 1.5x",
+        "a = ANY (ARRAY[1, 2])",
+        "a = ARRAY[]::int[]",
+        "a = ARRAY[1] || b",
+        "a = ARRAY[1, NULL]",
+        "a = ARRAY['x']::uuid[]",
+        "a = ARRAY['x,y', 'z']",
+        "a = ARRAY['it''s']",
+        "a = ARRAY['\"']",
+    ] {
+        assert_eq!(lift_tentatively(&format!("select b from t where {condition}")), None, "{condition}");
+    }
+}
