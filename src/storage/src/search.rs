@@ -28,13 +28,13 @@ use crate::objects::RemoteReads;
 use crate::snapshot::part::Part;
 use crate::snapshot::{Locator, Snapshot};
 use crate::visibility::Alive;
-use crate::{RowFilter, TableLayout};
+use crate::{RowFilter, TableLayout, VectorForm};
 use allowed::{allowed_rows, filter_key};
 use cold::concurrently;
 use parallel::{Searching, is_helper};
 pub use parallel::{search_without_helpers, side_by_side};
 use quiver_base::{ColumnId, Error, IndexId, Result, RowId, SqlState};
-use quiver_index::{AskedCodes, Effort, Metric, SparseVector, Strategy};
+use quiver_index::{AskedCodes, Effort, Metric, SparseVector, Strategy, VectorIndexKind};
 use serde::{Deserialize, Serialize};
 use source::Source;
 
@@ -301,7 +301,10 @@ impl<'a> Search<'a> {
         // The parts of a wave get the bound of the waves before it. A bound that threads shared would make the answer depend on
         // their timing. Remote segments form one wave, because each wave would wait for its round trips.
         let order = largest_first(parts);
-        let uses_bounds = !self.query.exact && self.query.index.is_some() && cold < 2;
+        let index = self.query.index.and_then(|index| self.layout.vector_index(index));
+        let is_graph = index.is_some_and(|index| matches!(index.kind, VectorIndexKind::Hnsw(_)));
+        let uses_bounds =
+            is_graph && self.source.form() == VectorForm::Dense && !self.query.exact && cold < 2;
         let (mut rest, mut size) =
             (order.as_slice(), if uses_bounds { FIRST_WAVE_PARTS } else { order.len() });
         while !rest.is_empty() {

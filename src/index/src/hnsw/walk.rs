@@ -166,9 +166,10 @@ impl Ending {
     }
 
     /// Whether the rival ends a traversal before it expands a candidate, given the points that it has kept.
-    fn is_beaten(&self, candidate: Candidate, kept: &BinaryHeap<Candidate>) -> bool {
+    /// `expanded` counts the kept points that it has expanded, and spares most calls the pass over the heap.
+    fn is_beaten(&self, candidate: Candidate, kept: &BinaryHeap<Candidate>, expanded: usize) -> bool {
         candidate.score() > self.rival
-            && kept.len() >= self.looked_from
+            && expanded >= self.looked_from
             && kept.iter().filter(|other| **other < candidate).count() >= self.looked_from
     }
 }
@@ -344,12 +345,15 @@ pub(super) fn filtered_beam(
     if keep(start) {
         scratch.nearest.push(first);
     }
-    let mut asked_at = patience.asked_at;
+    let (mut asked_at, mut expanded) = (patience.asked_at, 0);
     while let Some(Reverse(candidate)) = scratch.frontier.pop() {
         let is_behind_all = scratch.nearest.peek().is_some_and(|worst| candidate > *worst);
-        if scratch.nearest.len() >= ef && is_behind_all || ending.is_beaten(candidate, &scratch.nearest) {
+        if scratch.nearest.len() >= ef && is_behind_all
+            || ending.is_beaten(candidate, &scratch.nearest, expanded)
+        {
             break;
         }
+        expanded += usize::from(keep(candidate.point()));
         let compared = scratch.compared() as u64;
         if compared > patience.compared_max {
             return None;

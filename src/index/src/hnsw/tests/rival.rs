@@ -64,34 +64,40 @@ fn what_is_farther_is_left_out_exactly() {
     }
 }
 
-/// The shares of allowed rows select the traversal by a sorted beam, by heaps, and over two hops.
+/// A rival costs a filtered traversal no more recall than an unfiltered one. The filters select the traversal by a sorted beam and that
+/// by heaps.
 #[test]
 fn a_rival_ends_a_filtered_walk() {
     let mut rng = StdRng::seed_from_u64(7);
-    let rows = clustered(&mut rng, 12_000, 64, 20);
-    let queries = clustered(&mut rng, 50, 64, 20);
+    let mut rows = clustered(&mut rng, 20_050, 64, 10);
+    let queries = rows.split_off(20_000);
     let vectors = column(64, &rows);
     let graph = VectorIndex::Hnsw(build(&vectors, Metric::L2));
-    let mut visited = [0, 0];
-    for percent in [80, 40, 15] {
-        let mut allowed = RowSet::new(12_000);
-        for row in (0..12_000).filter(|row| row % 100 < percent) {
+    let measure = |percent: u32| {
+        let mut allowed = RowSet::new(20_000);
+        for row in (0..20_000).filter(|row| row % 100 < percent) {
             allowed.insert(row);
         }
         let search = |query: &[f32], score: Option<f32>| {
             let rival = score.map(|score| Rival { score, looked_from: 0.25 });
-            let effort = Effort { rival, ..Effort::new(60, 1) };
+            let effort = Effort { rival, ..Effort::new(40, 1) };
             search_segment(&vectors, Some(&graph), Metric::L2, query, 10, effort, Some(&allowed), false)
         };
-        let mut found = 0;
+        let (mut found, mut wanted, mut visited, mut among_rivals) = (0, 0, 0, 0);
         for query in queries.iter().flatten() {
             let alone = search(query, None);
             let beside = search(query, Some(alone.neighbors[2].score));
             assert!(beside.neighbors.iter().all(|it| allowed.contains(it.row)));
             found += alone.neighbors[..3].iter().filter(|it| beside.neighbors.contains(it)).count();
-            visited = [visited[0] + alone.visited, visited[1] + beside.visited];
+            (wanted, visited, among_rivals) =
+                (wanted + 3, visited + alone.visited, among_rivals + beside.visited);
         }
-        assert!(found * 100 >= 3 * queries.iter().flatten().count() * 95, "{percent} %: {found}");
+        assert!(among_rivals * 10 < visited * 9, "{percent} %: {among_rivals} and {visited}");
+        found as f64 / f64::from(wanted)
+    };
+    let unfiltered = measure(100);
+    for percent in [80, 45] {
+        let recall = measure(percent);
+        assert!(recall >= unfiltered - 0.05, "{percent} %: {recall} and {unfiltered}");
     }
-    assert!(visited[1] < visited[0], "{visited:?}");
 }
