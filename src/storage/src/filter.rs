@@ -35,7 +35,7 @@ pub trait RowFilter: Any + Send + Sync + Debug {
     fn alternatives(&self) -> &[Vec<Constraint>] {
         &[]
     }
-    /// The [alternatives](RowFilter::alternatives) if the expressions of gin indexes count as columns. Empty if the predicate has none
+    /// The [alternatives](RowFilter::alternatives) if the expressions of indexes count as columns. Empty if the predicate has none
     /// of these expressions.
     fn computed_alternatives(&self, _layout: &TableLayout) -> Vec<Vec<Constraint>> {
         Vec::new()

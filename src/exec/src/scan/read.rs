@@ -313,7 +313,7 @@ impl Reader<'_> {
         snapshot: &Snapshot,
         part: &ScanPart,
     ) -> Result<Flow> {
-        for rows in snapshot.read_part(layout, request, part)? {
+        for rows in snapshot.read_part(layout, request, part)?.with_row_ids(!self.row_columns_unused()) {
             let rows = rows?;
             let mut columns = self.scan.output_columns(&rows.batch, shard, &rows.row_ids);
             if self.batch_rows < BATCH_ROWS {

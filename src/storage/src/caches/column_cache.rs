@@ -121,12 +121,16 @@ impl ColumnCache {
         self.blocks.weight().saturating_add(bytes) <= self.blocks.capacity()
     }
 
-    /// Counts a block that was decoded for a few rows, if the cache or the memory is nearly full.
+    /// Whether the cache or the memory is so full that new blocks will soon replace others.
+    pub(crate) fn is_nearly_full(&self) -> bool {
+        let is_near = |used: u64, limit: u64| used >= limit - limit / EVICTED_SHARE as u64;
+        is_near(self.blocks.weight(), self.blocks.capacity())
+            || is_near(self.memory.used_bytes() as u64, self.memory.limit_bytes() as u64)
+    }
+
+    /// Counts the values that were decoded to read a few rows, if the cache is nearly full.
     pub(crate) fn note_single_decode(&self, values: usize) {
-        let is_nearly_full = |used: u64, limit: u64| used >= limit - limit / EVICTED_SHARE as u64;
-        if is_nearly_full(self.blocks.weight(), self.blocks.capacity())
-            || is_nearly_full(self.memory.used_bytes() as u64, self.memory.limit_bytes() as u64)
-        {
+        if self.is_nearly_full() {
             CROWDED_VALUES.set(CROWDED_VALUES.get().wrapping_add(values));
         }
     }

@@ -2,12 +2,29 @@
 
 use super::data_file::DataFile;
 use crate::caches::column_cache::{BlockKey, ColumnCache};
-use arrow::array::{Array, ArrayRef, UInt32Array, new_empty_array};
-use arrow::compute::{concat, interleave, take};
+use arrow::array::{Array, ArrayRef, BooleanArray, BooleanBufferBuilder, UInt32Array, new_empty_array};
+use arrow::compute::{concat, filter, interleave, take};
 use hashbrown::HashMap;
+use hashbrown::hash_map::Entry;
 use quiver_base::{Error, Result};
 use std::cell::Cell;
 use std::ops::Range;
+
+/// One read of scattered rows adds at most this many blocks to a full cache. Rows that are read again and again still end up there.
+const ADMITTED_BLOCKS_MAX: u32 = 8;
+/// Skipping a value is taken to be this many times as fast as decoding it.
+const SKIP_SPEEDUP: usize = 2;
+/// Fewer positions are looked up one by one, however close they are.
+const DENSE_ROWS_MIN: usize = 256;
+
+/// The place of a block in a column.
+struct Block {
+    group: usize,
+    /// Counted within the row group.
+    number: u32,
+    /// Positions in the segment.
+    rows: Range<u32>,
+}
 
 /// One column and the cache that its blocks are in.
 pub(super) struct Blocks<'a> {
@@ -76,36 +93,80 @@ impl Blocks<'_> {
 
     /// Rows at any positions, in their order.
     pub(super) fn take(&self, positions: &[u32]) -> Result<ArrayRef> {
-        let block_rows = self.file.block_rows(self.column);
-        let place_of = |position: u32| {
-            let group = self.file.group_of(position);
-            let row = position - self.file.group(group).start;
-            (group, row / block_rows, (row % block_rows) as usize)
-        };
-        if let [position] = positions {
-            let (group, block, row) = place_of(*position);
-            let row = UInt32Array::from_value(row as u32, 1);
-            return Ok(take(&self.block(group, block)?, &row, None)?);
+        match positions {
+            [] => Ok(self.empty()),
+            [position] => {
+                let block = self.block_of(*position);
+                let row = UInt32Array::from_value(position - block.rows.start, 1);
+                Ok(take(&self.block(block.group, block.number)?, &row, None)?)
+            }
+            [first, .., last] if self.file.has_short_values(self.column) && are_dense(positions) => {
+                let mut wanted = BooleanBufferBuilder::new(0);
+                wanted.append_n((last - first + 1) as usize, false);
+                positions.iter().for_each(|position| wanted.set_bit((position - first) as usize, true));
+                Ok(filter(&self.read(*first..last + 1)?, &BooleanArray::new(wanted.finish(), None))?)
+            }
+            _ => self.take_scattered(positions),
         }
-        let mut places = HashMap::new();
-        let mut arrays = Vec::new();
-        let mut indices = Vec::with_capacity(positions.len());
-        for position in positions {
-            let (group, block, row) = place_of(*position);
-            let place = match places.get(&(group, block)) {
-                Some(place) => *place,
-                None => {
-                    arrays.push(self.block(group, block)?);
-                    places.insert((group, block), arrays.len() - 1);
-                    arrays.len() - 1
+    }
+
+    fn take_scattered(&self, positions: &[u32]) -> Result<ArrayRef> {
+        let (mut arrays, mut places) = (Vec::new(), HashMap::new());
+        // For each position, an array and a row of it. `uncached` lists the entries that are still to be filled in.
+        let (mut sources, mut uncached) = (Vec::with_capacity(positions.len()), Vec::new());
+        while let rest @ [first, ..] = &positions[sources.len()..] {
+            let block = self.block_of(*first);
+            let run = &rest[..rest.iter().take_while(|position| block.rows.contains(*position)).count()];
+            let place = match places.entry(block.rows.start) {
+                Entry::Occupied(known) => *known.get(),
+                Entry::Vacant(new) if self.bypasses_cache(&block) => *new.insert(None),
+                Entry::Vacant(new) => {
+                    arrays.push(self.block(block.group, block.number)?);
+                    *new.insert(Some(arrays.len() - 1))
                 }
             };
-            indices.push((place, row));
+            if place.is_none() {
+                uncached.extend(sources.len()..sources.len() + run.len());
+            }
+            sources.extend(run.iter().map(|row| (place.unwrap_or(0), (row - block.rows.start) as usize)));
         }
-        if arrays.is_empty() {
-            return Ok(self.empty());
+        if !uncached.is_empty() {
+            let skipped = places.values().filter(|place| place.is_none()).count();
+            self.cache
+                .note_single_decode(skipped * self.file.block_rows(self.column) as usize / SKIP_SPEEDUP);
+            uncached.sort_unstable_by_key(|at| positions[*at]);
         }
-        Ok(interleave(&arrays.iter().map(AsRef::as_ref).collect::<Vec<&dyn Array>>(), &indices)?)
+        let mut uncached = uncached.as_slice();
+        while let [first, ..] = uncached {
+            let group = self.file.group_of(positions[*first]);
+            let (bounds, mut rows) = (self.file.group(group), Vec::new());
+            let (own, later) = uncached.split_at(uncached.partition_point(|at| positions[*at] < bounds.end));
+            for same in own.chunk_by(|one, next| positions[*one] == positions[*next]) {
+                same.iter().for_each(|at| sources[*at] = (arrays.len(), rows.len()));
+                rows.push(positions[same[0]] - bounds.start);
+            }
+            arrays.push(self.file.decode_rows(self.column, group, &rows)?);
+            uncached = later;
+        }
+        Ok(interleave(&arrays.iter().map(AsRef::as_ref).collect::<Vec<&dyn Array>>(), &sources)?)
+    }
+
+    fn block_of(&self, position: u32) -> Block {
+        let (group, block_rows) = (self.file.group_of(position), self.file.block_rows(self.column));
+        let bounds = self.file.group(group);
+        let number = (position - bounds.start) / block_rows;
+        let start = bounds.start + number * block_rows;
+        Block { group, number, rows: start..bounds.end.min(start.saturating_add(block_rows)) }
+    }
+
+    /// Whether only the wanted rows of a block are decoded. A read of many blocks would otherwise replace the content of a full cache with
+    /// rows that nobody wants. Long values gain nothing, because their time goes to decompression, and cold ones would be fetched again.
+    fn bypasses_cache(&self, block: &Block) -> bool {
+        self.decoded.get() >= ADMITTED_BLOCKS_MAX
+            && self.file.has_short_values(self.column)
+            && self.file.cold().is_none()
+            && !self.cache.contains(&self.key(block.group, block.number))
+            && self.cache.is_nearly_full()
     }
 
     fn block(&self, group: usize, block: u32) -> Result<ArrayRef> {
@@ -130,4 +191,12 @@ impl Blocks<'_> {
     fn empty(&self) -> ArrayRef {
         new_empty_array(self.file.schema().field(self.column).data_type())
     }
+}
+
+/// Whether many positions ascend and are at least half of their range, which is then faster to read whole and to filter.
+fn are_dense(positions: &[u32]) -> bool {
+    let [first, .., last] = positions else { return false };
+    positions.len() >= DENSE_ROWS_MIN
+        && last.wrapping_sub(*first) as usize <= 2 * positions.len()
+        && positions.is_sorted_by(|one, next| one < next)
 }

@@ -1,5 +1,5 @@
 //! Key lookups in a key file that stays in a remote store. The file has only one checksum, so the footer of the segment's Parquet
-//! object holds the range of its keys and a directory of its pages.
+//! object holds the range of its keys and a directory of its pages. The range also spares large writes their lookups in local files.
 
 use super::remote_object::Reading;
 use super::{KeyMatch, Segment};
@@ -54,7 +54,7 @@ impl KeyRange {
         (self.least, self.greatest) = (self.least.min(prefix), self.greatest.max(prefix));
     }
 
-    fn contains(self, key: &[u8]) -> bool {
+    pub(super) fn contains(self, key: &[u8]) -> bool {
         (self.least..=self.greatest).contains(&KeyRange::prefix(key))
     }
 
@@ -105,6 +105,14 @@ impl Segment {
         (!self.parts.env.objects.is_at_hand(&file.path)).then_some(file)
     }
 
+    /// The range of the keys in a file. Small files have none, and neither do the local ones of versions before 0.3.0.
+    pub(super) fn key_range(&self, file: &ObjectRef) -> Result<Option<KeyRange>> {
+        if file.bytes < BOUNDED_BYTES_MIN {
+            return Ok(None);
+        }
+        Ok(self.data()?.property(&property_name("key_range", file)).and_then(KeyRange::parse))
+    }
+
     /// The rows that have the hash of a wanted key. Returns `None` if the whole file has to be opened instead.
     pub(super) fn cold_key_candidates(
         &self,
@@ -118,7 +126,7 @@ impl Segment {
             return Ok(Some(Vec::new()));
         }
         let data = self.data()?;
-        let range = data.property(&property_name("key_range", file)).and_then(KeyRange::parse);
+        let range = self.key_range(file)?;
         let possible = wanted.iter().enumerate().filter(|(_, key)| range.is_none_or(|it| it.contains(key)));
         let possible: Vec<(usize, u64)> = possible.map(|(at, key)| (at, key_hash(key))).collect();
         if possible.is_empty() {

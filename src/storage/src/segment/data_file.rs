@@ -8,7 +8,8 @@ use super::{
 };
 use crate::columns::numerics::upgraded;
 use crate::damage::surviving;
-use arrow::array::ArrayRef;
+use arrow::array::{Array, ArrayRef};
+use arrow::compute::concat;
 use arrow::datatypes::SchemaRef;
 use parquet::arrow::ProjectionMask;
 use parquet::arrow::arrow_reader::{
@@ -147,16 +148,40 @@ impl DataFile {
         self.blocks[column].rows
     }
 
+    /// Whether the values of a column have at most about [`LONG_VALUE_BYTES`].
+    pub(super) fn has_short_values(&self, column: usize) -> bool {
+        u64::from(self.blocks[column].rows) >= BLOCK_BYTES / LONG_VALUE_BYTES
+    }
+
     /// Decodes rows of a row group, counted within it, as arrays of a block each; the last may be shorter.
     pub(super) fn decode(&self, column: usize, group: usize, rows: Range<u32>) -> Result<Vec<ArrayRef>> {
         if let Some(cold) = self.cold() {
             cold.prefetch(self.pages(column, group, rows.clone()))?;
         }
+        let wanted = std::iter::once(rows.start as usize..rows.end as usize);
+        self.decode_ranges(column, group, wanted, self.block_rows(column) as usize)
+    }
+
+    /// Decodes some ascending rows of a row group, counted within it, and skips the others.
+    pub(super) fn decode_rows(&self, column: usize, group: usize, rows: &[u32]) -> Result<ArrayRef> {
+        let wanted = rows.iter().map(|row| *row as usize..*row as usize + 1);
+        let arrays = self.decode_ranges(column, group, wanted, rows.len())?;
+        Ok(concat(&arrays.iter().map(AsRef::as_ref).collect::<Vec<&dyn Array>>())?)
+    }
+
+    fn decode_ranges(
+        &self,
+        column: usize,
+        group: usize,
+        ranges: impl Iterator<Item = Range<usize>>,
+        array_rows: usize,
+    ) -> Result<Vec<ArrayRef>> {
+        let selection = RowSelection::from_consecutive_ranges(ranges, self.group(group).len());
         let source = self.source.for_reader();
         // The Parquet reader turns the errors of its source into text.
         let failed = |e| source.failure().unwrap_or_else(|| object_error(&self.path, e));
-        let decoded = surviving(|| self.try_decode(&source, column, group, rows), || self.damage())?;
-        let decoded = decoded.map_err(failed)?;
+        let decode = || self.try_decode(&source, column, group, selection, array_rows);
+        let decoded = surviving(decode, || self.damage())?.map_err(failed)?;
         if let Source::Mapped(map) = &source {
             map.intact()?;
         }
@@ -219,23 +244,22 @@ impl DataFile {
         source: &Source,
         column: usize,
         group: usize,
-        rows: Range<u32>,
+        selection: RowSelection,
+        array_rows: usize,
     ) -> Result<Vec<ArrayRef>, ParquetError> {
-        let group_rows = self.group(group).len();
-        let wanted = rows.start as usize..rows.end as usize;
-        let selection = RowSelection::from_consecutive_ranges(std::iter::once(wanted), group_rows);
+        let rows = selection.row_count();
         let reader =
             ParquetRecordBatchReaderBuilder::new_with_metadata(source.clone(), self.metadata.clone())
                 .with_projection(ProjectionMask::roots(self.parquet_schema(), [column]))
                 .with_row_groups(vec![group])
                 .with_row_selection(selection)
-                .with_batch_size(self.block_rows(column) as usize)
+                .with_batch_size(array_rows)
                 .build()?;
         let arrays: Vec<ArrayRef> =
             reader.map(|batch| Ok(batch?.column(0).clone())).collect::<Result<_, ParquetError>>()?;
         let decoded: usize = arrays.iter().map(|array| array.len()).sum();
-        if decoded != rows.len() {
-            return Err(ParquetError::General(format!("decoded {decoded} rows of {}", rows.len())));
+        if decoded != rows {
+            return Err(ParquetError::General(format!("decoded {decoded} rows of {rows}")));
         }
         Ok(arrays)
     }

@@ -1,5 +1,6 @@
 //! Writes the Parquet object of a segment, one row group at a time. `vector(n)` columns bypass the Parquet library's encoders.
 
+use super::encodings::writer_properties;
 use super::vector_pages::{ALIGN, VectorPages};
 use crate::objects::ObjectWriter;
 use arrow::datatypes::{DataType, SchemaRef};
@@ -8,7 +9,6 @@ use parquet::arrow::ArrowWriter;
 use parquet::arrow::arrow_writer::{ArrowColumnWriter, ArrowRowGroupWriterFactory, compute_leaves};
 use parquet::errors::Result;
 use parquet::file::metadata::KeyValue;
-use parquet::file::properties::WriterProperties;
 use parquet::file::writer::SerializedFileWriter;
 use std::collections::BTreeMap;
 
@@ -49,10 +49,10 @@ impl DataWriter {
     pub(super) fn new(
         object: ObjectWriter,
         schema: &SchemaRef,
-        properties: WriterProperties,
         group_rows: usize,
         memory_limit_bytes: usize,
     ) -> Result<DataWriter> {
+        let properties = writer_properties(schema)?;
         let (file, factory) =
             ArrowWriter::try_new(object, schema.clone(), Some(properties))?.into_serialized_writer()?;
         let dims = schema.fields().iter().map(|field| vector_dim(field.data_type())).enumerate();

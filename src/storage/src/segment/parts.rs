@@ -1,4 +1,4 @@
-//! The parts of a segment beside its rows: vectors, graphs, key indexes, delete bitmaps; how they are opened and made.
+//! The parts of a segment beside its rows: vectors, graphs, value indexes, delete bitmaps; how they are opened and made.
 
 use super::data_file::DataFile;
 use super::extend::{Heritage, IndexedRows};
@@ -11,17 +11,15 @@ use super::source::Source;
 use super::vector_spill::VectorSpill;
 use super::{DeletesRef, LookupFile, Segment, deletes, is_text_file, stored, unique_path};
 use crate::chunk::code_cache::ColumnCodes;
-use crate::indexes::lookup::key_index::{KeyIndex, KeyIndexBuilder};
 use crate::indexes::lookup::{LookupBuilder, LookupIndex};
 use crate::indexes::ordered::{ORDERED, OrderBuilder, OrderIndex};
 use crate::objects::{ObjectRef, ObjectWriter};
 use crate::vectors::sparse_vector;
 use crate::{
-    Building, ColumnDef, ComputedVectors, Indexed, JobControl, KeyDef, LookupCode, LookupDef, OrderDef,
-    TableLayout, VectorForm, VectorIndexDef,
+    Building, ColumnDef, ComputedVectors, Indexed, JobControl, LookupCode, LookupDef, OrderDef, TableLayout,
+    VectorForm, VectorIndexDef,
 };
 use arrow::array::{Array, ArrayRef, AsArray};
-use quiver_base::key::{KeyEncoder, key_hash};
 use quiver_base::{ColumnId, Error, IndexId, Result, ShardId, SqlState, Timestamp};
 use quiver_index::{
     BuildControl, Earlier, HnswGraph, SparseBuilder, VectorColumn, VectorIndex, VectorIndexKind,
@@ -30,8 +28,8 @@ use roaring::RoaringBitmap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Rows whose keys are hashed at once.
-const KEY_BATCH_ROWS: u32 = 16 * 1024;
+/// The rows that are read at once to build an index of keys or values.
+pub(super) const KEY_BATCH_ROWS: u32 = 16 * 1024;
 
 /// The objects of a vector index that was just built.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,15 +38,6 @@ pub struct BuiltIndex {
     pub graph: ObjectRef,
     /// The index's own vectors, if they are computed.
     pub vectors: Option<ObjectRef>,
-}
-
-/// A row that has a wanted key.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct KeyMatch {
-    /// Which of the wanted keys.
-    pub wanted: usize,
-    /// The row's position.
-    pub position: u32,
 }
 
 impl Segment {
@@ -158,70 +147,6 @@ impl Segment {
         Ok(Some(dead))
     }
 
-    /// Rows, dead ones included, that have one of the wanted keys, compared by value. `wanted` are encodings by
-    /// [`crate::encode_key`]. A segment that has no file for the key makes an index in memory, once.
-    pub fn find_keys(&self, layout: &TableLayout, key: &KeyDef, wanted: &[&[u8]]) -> Result<Vec<KeyMatch>> {
-        let mut found = self.key_candidates(layout, key, wanted)?;
-        if found.is_empty() {
-            return Ok(found);
-        }
-        if self.has_cold_rows() {
-            let rows: Vec<_> = found.iter().map(|it| it.position..it.position + 1).collect();
-            self.prefetch_keyed_rows(&key.columns, &rows)?;
-        }
-        let values = match found.as_slice() {
-            // As it lies: it is looked at only.
-            [only] => self.read_arrays(layout, &key.columns, only.position..only.position + 1)?,
-            _ => {
-                let positions: Vec<u32> = found.iter().map(|candidate| candidate.position).collect();
-                self.take_arrays(layout, &key.columns, &positions)?
-            }
-        };
-        let encoder = KeyEncoder::new(&values)?;
-        let mut bytes = Vec::new();
-        let mut row = 0;
-        found.retain(|candidate| {
-            bytes.clear();
-            let same = encoder.encode(row, &mut bytes) && bytes == wanted[candidate.wanted];
-            row += 1;
-            same
-        });
-        Ok(found)
-    }
-
-    /// The rows that have the hash of a wanted key.
-    fn key_candidates(&self, layout: &TableLayout, key: &KeyDef, wanted: &[&[u8]]) -> Result<Vec<KeyMatch>> {
-        if let Some(found) = self.cold_key_candidates(key, wanted)? {
-            return Ok(found);
-        }
-        let index = self.key_index(layout, key)?;
-        let mut found = Vec::new();
-        for (wanted, bytes) in wanted.iter().enumerate() {
-            found.extend(index.candidates(key_hash(bytes)).map(|position| KeyMatch { wanted, position }));
-        }
-        index.intact()?;
-        Ok(found)
-    }
-
-    fn open_key_index(&self, object: &ObjectRef) -> Result<KeyIndex> {
-        let env = &self.parts.env;
-        KeyIndex::open(&env.objects.map(object)?, self.meta.rows, &env.memory)
-    }
-
-    fn key_index(&self, layout: &TableLayout, key: &KeyDef) -> Result<Arc<KeyIndex>> {
-        self.parts.keys.get_while(
-            (key.id, key.columns.clone()),
-            |index| index.is_whole(),
-            || {
-                let Some(object) = self.meta.key_file(key) else {
-                    return Ok(Arc::new(self.build_key_index(layout, key)?));
-                };
-                let index = self.open_key_index(object);
-                Ok(Arc::new(index.map_err(|e| named(object, e))?))
-            },
-        )
-    }
-
     /// The codes of an index's column. A segment that has no file for it makes an index in memory, once.
     pub(crate) fn lookup_index(
         &self,
@@ -318,24 +243,6 @@ impl Segment {
             builder.add(def, self.read(layout, &columns, start..end)?.columns())?;
         }
         Ok(builder)
-    }
-
-    fn build_key_index(&self, layout: &TableLayout, key: &KeyDef) -> Result<KeyIndex> {
-        let mut builder = KeyIndexBuilder::new(&self.parts.env.memory);
-        let mut bytes = Vec::new();
-        for start in (0..self.meta.rows).step_by(KEY_BATCH_ROWS as usize) {
-            let end = self.meta.rows.min(start.saturating_add(KEY_BATCH_ROWS));
-            let values = self.read(layout, &key.columns, start..end)?;
-            let encoder = KeyEncoder::new(values.columns())?;
-            builder.reserve(values.num_rows())?;
-            for row in 0..values.num_rows() {
-                bytes.clear();
-                if encoder.encode(row, &mut bytes) {
-                    builder.add(key_hash(&bytes), start + row as u32);
-                }
-            }
-        }
-        builder.build(self.meta.rows)
     }
 
     /// Builds an index over some rows and makes it durable; not in the meta until a publish

@@ -12,9 +12,6 @@ use std::collections::{HashMap, VecDeque};
 /// Blocks that are decoded one by one first.
 const BLOCKS_MIN: u32 = 4;
 
-/// Blocks of fewer rows have values of more than 256 bytes.
-const BLOCK_ROWS_MIN: u32 = 256;
-
 /// The blocks of a smaller segment are soon decoded by those who want them.
 const NEW_ROWS_MIN: u32 = 65_536;
 
@@ -112,8 +109,7 @@ impl Ahead {
         let cache = &segment.parts.env.columns;
         let left_free = if is_unread { segment.parts.env.options.column_cache_bytes as u64 / 2 } else { 0 };
         // A row group of long values is too much to decode at once.
-        if file.block_rows(column) < BLOCK_ROWS_MIN || !cache.has_room(file.column_bytes(column) + left_free)
-        {
+        if !file.has_short_values(column) || !cache.has_room(file.column_bytes(column) + left_free) {
             return;
         }
         let blocks =

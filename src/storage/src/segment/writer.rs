@@ -22,26 +22,13 @@ use crate::{ColumnDef, KeyDef, LookupCode, LookupDef, OrderDef, SegmentMeta, Sto
 use arrow::array::{ArrayRef, AsArray, Int32Array, Int64Array};
 use arrow::datatypes::{DataType, Field, Float32Type, Float64Type, Schema, SchemaRef};
 use arrow::record_batch::RecordBatch;
-use parquet::basic::{Compression, ZstdLevel};
 use parquet::file::metadata::KeyValue;
-use parquet::file::properties::{EnabledStatistics, WriterProperties};
-use parquet::schema::types::ColumnPath;
 use quiver_base::key::{KeyEncoder, key_hash};
 use quiver_base::{
     ColumnId, Error, FIELD_ID_KEY, Reservation, Result, RowId, SegmentId, ShardId, SqlState, Timestamp,
 };
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
-
-/// Pages end at whichever comes first, so that a few rows can be fetched without much around them.
-const PAGE_ROWS_MAX: usize = 4096;
-const PAGE_BYTES: usize = 64 * 1024;
-/// Texts take much longer to decompress than numbers, and searches fetch them one by one.
-const TEXT_PAGE_BYTES: usize = 16 * 1024;
-/// Lists of floats other than `vector(n)` are mostly read whole, and need no index of small pages.
-const VECTOR_PAGE_BYTES: usize = 4 << 20;
-/// A dictionary is read before any page that uses it.
-const DICTIONARY_BYTES_MAX: usize = 16 * 1024;
 
 /// Writes one segment. Dropped before [`SegmentWriter::finish`], it leaves no object.
 pub struct SegmentWriter {
@@ -101,14 +88,8 @@ impl SegmentWriter {
         let schema = stored_schema(&columns, order.is_some());
         let object = env.objects.create(&unique_path(shard, segment, "data", "parquet"))?;
         let path = object.path().to_owned();
-        let parquet = DataWriter::new(
-            object,
-            &schema,
-            properties(&columns),
-            env.options.row_group_rows,
-            env.memory.limit_bytes(),
-        )
-        .map_err(|e| object_error(&path, e))?;
+        let parquet = DataWriter::new(object, &schema, env.options.row_group_rows, env.memory.limit_bytes())
+            .map_err(|e| object_error(&path, e))?;
         // Computed columns come behind the stored ones.
         let place = |id: ColumnId| match layout.computed.iter().position(|it| it.def.id == id) {
             Some(at) => Ok(columns.len() + at),
@@ -289,10 +270,9 @@ impl SegmentWriter {
         for (key, _, mut index, range) in self.keys {
             let content = index.frame(self.rows);
             let file = keep(objects.put(&unique_path(shard, segment, &key.id.to_string(), "key"), &content)?);
-            if !objects.is_local() {
-                for property in range.property(&file).into_iter().chain(key_directory(&file, &content)) {
-                    self.parquet.append_key_value_metadata(property);
-                }
+            let directory = if objects.is_local() { None } else { key_directory(&file, &content) };
+            for property in range.property(&file).into_iter().chain(directory) {
+                self.parquet.append_key_value_metadata(property);
             }
             keys.push((key.id, key.columns, file));
         }
@@ -384,36 +364,6 @@ fn stored_schema(columns: &[ColumnDef], has_positions: bool) -> SchemaRef {
         fields.push(field.with_name(name).with_metadata(metadata));
     }
     Arc::new(Schema::new(fields))
-}
-
-fn properties(columns: &[ColumnDef]) -> WriterProperties {
-    let mut properties = WriterProperties::builder()
-        .set_created_by(format!("quiver {}", env!("CARGO_PKG_VERSION")))
-        .set_compression(Compression::ZSTD(ZstdLevel::default()))
-        .set_statistics_enabled(EnabledStatistics::Chunk)
-        .set_data_page_row_count_limit(PAGE_ROWS_MAX)
-        .set_data_page_size_limit(PAGE_BYTES)
-        .set_dictionary_page_size_limit(DICTIONARY_BYTES_MAX);
-    for column in columns {
-        if matches!(column.field.data_type(), DataType::Utf8 | DataType::Binary) {
-            let path = ColumnPath::new(vec![column.field.name().clone()]);
-            properties = properties.set_column_data_page_size_limit(path, TEXT_PAGE_BYTES);
-        }
-        let (DataType::FixedSizeList(item, _) | DataType::List(item)) = column.field.data_type() else {
-            continue;
-        };
-        if !matches!(item.data_type(), DataType::Float32 | DataType::Float16) {
-            continue;
-        }
-        let path = ColumnPath::new(vec![column.field.name().clone(), "list".to_owned(), item.name().clone()]);
-        // The bytes of embeddings do not repeat.
-        properties = properties
-            .set_column_compression(path.clone(), Compression::UNCOMPRESSED)
-            .set_column_dictionary_enabled(path.clone(), false)
-            .set_column_statistics_enabled(path.clone(), EnabledStatistics::None)
-            .set_column_data_page_size_limit(path, VECTOR_PAGE_BYTES);
-    }
-    properties.build()
 }
 
 fn place(columns: &[ColumnDef], id: ColumnId) -> Result<usize> {

@@ -15,6 +15,9 @@ use std::borrow::Cow;
 use std::ops::Range;
 use std::sync::Arc;
 
+/// If chosen rows are this close on average, listing the ids of their whole range is faster than looking each one up.
+const DENSE_GAP_MAX: usize = 8;
+
 /// Rows with their deletes.
 #[derive(Clone, Debug)]
 pub(crate) enum Part {
@@ -72,8 +75,13 @@ impl Part {
     /// The ids of chosen rows.
     pub(crate) fn row_ids(&self, rows: &[u32]) -> Result<Vec<RowId>> {
         match (rows, self) {
-            ([first, .., last], _) if rows.is_sorted() && (last - first) as usize == rows.len() - 1 => {
-                self.row_id_range(*first..last + 1).map(Cow::into_owned)
+            ([first, .., last], Part::Segment(sealed))
+                if rows.is_sorted()
+                    && (last - first) as usize / DENSE_GAP_MAX < rows.len()
+                    && *last < self.rows() =>
+            {
+                let all = sealed.segment.row_ids(*first..last + 1)?;
+                Ok(rows.iter().map(|row| all[(row - first) as usize]).collect())
             }
             (_, Part::Memory(own)) => {
                 Ok(rows.iter().filter_map(|row| own.chunk.row_ids().get(*row as usize).copied()).collect())

@@ -111,6 +111,7 @@ impl Snapshot {
             range,
             rows_max,
             rows: rows_max.min(FIRST_ROWS),
+            has_row_ids: true,
         })
     }
 }
@@ -133,6 +134,7 @@ pub struct PartRows<'a> {
     rows_max: usize,
     /// Of the next batch.
     rows: usize,
+    has_row_ids: bool,
 }
 
 impl Iterator for PartRows<'_> {
@@ -155,16 +157,23 @@ impl Iterator for PartRows<'_> {
 }
 
 impl PartRows<'_> {
+    /// Leaves the row ids of the batches empty unless they are wanted. Finding them can take as long as reading a column.
+    pub fn with_row_ids(self, are_wanted: bool) -> Self {
+        PartRows { has_row_ids: are_wanted, ..self }
+    }
+
     fn read(&self, rows: Range<u32>) -> Result<ScanBatch> {
         match &self.chosen {
             Some(chosen) => {
                 let rows = &chosen[rows.start as usize..rows.end as usize];
                 let batch = self.container.take(self.layout, self.columns, rows)?;
-                Ok(ScanBatch { batch, row_ids: self.container.row_ids(rows)? })
+                let row_ids = self.has_row_ids.then(|| self.container.row_ids(rows)).transpose()?;
+                Ok(ScanBatch { batch, row_ids: row_ids.unwrap_or_default() })
             }
             None => {
                 let batch = self.container.read(self.layout, self.columns, rows.clone())?;
-                Ok(ScanBatch { batch, row_ids: self.container.row_id_range(rows)?.into_owned() })
+                let row_ids = self.has_row_ids.then(|| self.container.row_id_range(rows)).transpose()?;
+                Ok(ScanBatch { batch, row_ids: row_ids.unwrap_or_default().into_owned() })
             }
         }
     }
@@ -386,7 +395,8 @@ pub(super) fn evaluate(
     if mask.len() != batch.num_rows() {
         return Err(Error::internal("a row filter returned another number of rows"));
     }
-    let passes = (0..mask.len()).filter(|at| mask.is_valid(*at) && mask.value(*at));
+    let mask = mask.nulls().map_or_else(|| mask.values().clone(), |nulls| mask.values() & nulls.inner());
+    let passes = mask.set_indices();
     Ok(match seen {
         Some(rows) => passes.map(|at| rows[at]).collect(),
         None => passes.map(|at| range.start + at as u32).collect(),

@@ -52,6 +52,25 @@ proptest! {
 }
 
 #[test]
+fn many_keys_are_found_up_to_both_ends_of_the_range() {
+    let fixture = fixture();
+    let (layout, batch) = table(&(-1_000..4_000).map(|row| (Some(row), None)).collect::<Vec<_>>());
+    let segment = open(&fixture.env, &write(&fixture.env, &layout, &batch, 500));
+    let key = &layout.keys[0];
+    assert!(segment.key_range(segment.meta().key_file(key).unwrap()).unwrap().is_some());
+    let positions = |values: std::ops::Range<i32>| {
+        let values: [ArrayRef; 1] = [Arc::new(Int32Array::from_iter_values(values))];
+        let wanted: Vec<_> =
+            (0..values[0].len()).filter_map(|row| encode_key(&values, row).unwrap()).collect();
+        let found = segment.find_keys(&layout, key, &wanted.iter().map(Vec::as_slice).collect::<Vec<_>>());
+        found.unwrap().iter().map(|it| it.position).collect::<Vec<_>>()
+    };
+    assert_eq!(positions(-1_100..-998), [0, 1]);
+    assert_eq!(positions(3_998..4_100), [4_998, 4_999]);
+    assert!(positions(4_000..4_100).is_empty());
+}
+
+#[test]
 fn a_key_over_other_columns_is_not_taken_for_the_stored_one() {
     let fixture = fixture();
     let (layout, batch) = table(&[(Some(1), Some("x".into())), (Some(2), Some("x".into()))]);

@@ -168,6 +168,76 @@ fn every_type_comes_back() {
 }
 
 #[test]
+fn chosen_rows_come_back_whether_or_not_the_cache_has_room() {
+    let (rows, dir) = (12_000u32, tempfile::tempdir().unwrap());
+    let (layout, batch) = every_type(rows as usize);
+    let env = |column_cache_bytes| {
+        let options =
+            StorageOptions { row_group_rows: 1_000, column_cache_bytes, ..StorageOptions::default() };
+        StorageEnv::new(
+            Objects::local(dir.path(), Arc::new(RealFs)).unwrap(),
+            MemoryBudget::unlimited(),
+            options,
+        )
+    };
+    let meta = write(&env(0), &layout, &batch, 5_000);
+    let choices: [Vec<u32>; 4] = [
+        (0..rows).step_by(211).collect(),
+        (5..rows).step_by(3).collect(),
+        (700..3_300).filter(|row| row % 10 != 3).collect(),
+        (0..900).map(|at| (at / 2 * 7_919) % rows).collect(),
+    ];
+    for column_cache_bytes in [0, 64 << 20] {
+        let segment = open(&env(column_cache_bytes), &meta);
+        for positions in &choices {
+            let expected = arrow::compute::take_record_batch(&batch, &UInt32Array::from(positions.clone()));
+            assert_eq!(segment.take(&layout, &ids(&layout), positions).unwrap(), expected.unwrap());
+        }
+    }
+}
+
+#[test]
+fn integers_of_many_values_are_packed_and_skipped_correctly() {
+    let dir = tempfile::tempdir().unwrap();
+    let options = StorageOptions { column_cache_bytes: 0, ..StorageOptions::default() };
+    let objects = Objects::local(dir.path(), Arc::new(RealFs)).unwrap();
+    let env = StorageEnv::new(objects, MemoryBudget::unlimited(), options);
+    let decimal = SqlType::Numeric(Some((12, 2)));
+    let types = [SqlType::Int8, SqlType::Int4, decimal, SqlType::Int8, SqlType::Int4, SqlType::Int8];
+    let layout = layout((1..).zip(&types).map(|(id, ty)| column(id, &format!("c{id}"), ty)).collect());
+    let rows = 100_000;
+    let mut arrays: Vec<_> =
+        layout.columns[..3].iter().map(|it| values(it.field.data_type(), rows, 7)).collect();
+    arrays.push(Arc::new(Int64Array::from_iter_values((0..rows as i64).map(|row| 5 * row))));
+    // Equal differences whose sums wrap around.
+    arrays.push(Arc::new(Int32Array::from_iter_values(
+        (0..rows as i32).map(|row| row.wrapping_mul(0x61c8_8647)),
+    )));
+    arrays.push(Arc::new(Int64Array::from_iter_values(
+        (0..rows as i64).map(|row| row.wrapping_mul(i64::MAX / 3)),
+    )));
+    let batch = batch(&layout, arrays);
+    let meta = write(&env, &layout, &batch, 8_192);
+    let segment = open(&env, &meta);
+    let serial = segment
+        .data()
+        .unwrap()
+        .metadata()
+        .row_groups()
+        .iter()
+        .map(|it| it.column(3).compressed_size())
+        .sum::<i64>();
+    assert!(serial < 2 * rows as i64, "{serial} bytes");
+    for step in [3, 97, 1_001] {
+        let positions: Vec<u32> = (1..rows as u32).step_by(step).collect();
+        let expected = arrow::compute::take_record_batch(&batch, &UInt32Array::from(positions.clone()));
+        assert_eq!(segment.take(&layout, &ids(&layout), &positions).unwrap(), expected.unwrap());
+    }
+    // Each column has more blocks than one read may decode whole.
+    assert!(env.columns.counts().1 <= 3 * 6 * 8, "{:?}", env.columns.counts());
+}
+
+#[test]
 fn row_ids_and_timestamps_come_back() {
     let fixture = fixture();
     let (layout, batch) = every_type(250);

@@ -1,0 +1,108 @@
+//! Finds the rows of a segment by the values of a unique key. `cold_keys.rs` does so for key files that stay in a remote store.
+
+use super::Segment;
+use super::parts::{KEY_BATCH_ROWS, named};
+use crate::indexes::lookup::key_index::{KeyIndex, KeyIndexBuilder};
+use crate::objects::ObjectRef;
+use crate::{KeyDef, TableLayout};
+use quiver_base::Result;
+use quiver_base::key::{KeyEncoder, key_hash};
+use std::sync::Arc;
+
+/// Fewer keys are looked up in a local file sooner than its range is read.
+const BOUNDED_KEYS_MIN: usize = 32;
+
+/// A row that has a wanted key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct KeyMatch {
+    /// Which of the wanted keys.
+    pub wanted: usize,
+    /// The row's position.
+    pub position: u32,
+}
+
+impl Segment {
+    /// Rows, dead ones included, that have one of the wanted keys, compared by value. `wanted` are encodings by
+    /// [`crate::encode_key`]. A segment that has no file for the key makes an index in memory, once.
+    pub fn find_keys(&self, layout: &TableLayout, key: &KeyDef, wanted: &[&[u8]]) -> Result<Vec<KeyMatch>> {
+        let mut found = self.key_candidates(layout, key, wanted)?;
+        if found.is_empty() {
+            return Ok(found);
+        }
+        if self.has_cold_rows() {
+            let rows: Vec<_> = found.iter().map(|it| it.position..it.position + 1).collect();
+            self.prefetch_keyed_rows(&key.columns, &rows)?;
+        }
+        let values = match found.as_slice() {
+            // As it lies: it is looked at only.
+            [only] => self.read_arrays(layout, &key.columns, only.position..only.position + 1)?,
+            _ => {
+                let positions: Vec<u32> = found.iter().map(|candidate| candidate.position).collect();
+                self.take_arrays(layout, &key.columns, &positions)?
+            }
+        };
+        let encoder = KeyEncoder::new(&values)?;
+        let mut bytes = Vec::new();
+        let mut row = 0;
+        found.retain(|candidate| {
+            bytes.clear();
+            let same = encoder.encode(row, &mut bytes) && bytes == wanted[candidate.wanted];
+            row += 1;
+            same
+        });
+        Ok(found)
+    }
+
+    /// The rows that have the hash of a wanted key.
+    fn key_candidates(&self, layout: &TableLayout, key: &KeyDef, wanted: &[&[u8]]) -> Result<Vec<KeyMatch>> {
+        if let Some(found) = self.cold_key_candidates(key, wanted)? {
+            return Ok(found);
+        }
+        let file = self.meta.key_file(key).filter(|_| self.is_local() && wanted.len() >= BOUNDED_KEYS_MIN);
+        let range = file.map(|file| self.key_range(file)).transpose()?.flatten();
+        let possible = wanted.iter().enumerate().filter(|(_, key)| range.is_none_or(|it| it.contains(key)));
+        let (index, mut found) = (self.key_index(layout, key)?, Vec::new());
+        for (wanted, bytes) in possible {
+            found.extend(index.candidates(key_hash(bytes)).map(|position| KeyMatch { wanted, position }));
+        }
+        index.intact()?;
+        Ok(found)
+    }
+
+    pub(super) fn open_key_index(&self, object: &ObjectRef) -> Result<KeyIndex> {
+        let env = &self.parts.env;
+        KeyIndex::open(&env.objects.map(object)?, self.meta.rows, &env.memory)
+    }
+
+    fn key_index(&self, layout: &TableLayout, key: &KeyDef) -> Result<Arc<KeyIndex>> {
+        self.parts.keys.get_while(
+            (key.id, key.columns.clone()),
+            |index| index.is_whole(),
+            || {
+                let Some(object) = self.meta.key_file(key) else {
+                    return Ok(Arc::new(self.build_key_index(layout, key)?));
+                };
+                let index = self.open_key_index(object);
+                Ok(Arc::new(index.map_err(|e| named(object, e))?))
+            },
+        )
+    }
+
+    fn build_key_index(&self, layout: &TableLayout, key: &KeyDef) -> Result<KeyIndex> {
+        let mut builder = KeyIndexBuilder::new(&self.parts.env.memory);
+        let mut bytes = Vec::new();
+        for start in (0..self.meta.rows).step_by(KEY_BATCH_ROWS as usize) {
+            let end = self.meta.rows.min(start.saturating_add(KEY_BATCH_ROWS));
+            let values = self.read(layout, &key.columns, start..end)?;
+            let encoder = KeyEncoder::new(values.columns())?;
+            builder.reserve(values.num_rows())?;
+            for row in 0..values.num_rows() {
+                bytes.clear();
+                if encoder.encode(row, &mut bytes) {
+                    builder.add(key_hash(&bytes), start + row as u32);
+                }
+            }
+        }
+        builder.build(self.meta.rows)
+    }
+}
