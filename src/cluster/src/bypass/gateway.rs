@@ -6,7 +6,7 @@ use crate::Cluster;
 use crate::nodes::ask::{lost, read, read_up_to, write};
 use crate::threads::blocking;
 use bytes::Bytes;
-use quiver_base::{Error, MemoryBudget, Reservation, Result, batch_bytes};
+use quiver_base::{Error, MemoryBudget, NodeId, Reservation, Result, batch_bytes};
 use quiver_catalog::Table;
 use quiver_rpc::Stream;
 use quiver_storage::{Blob, JobControl, JobOutput, RowBatch, ShardWrite};
@@ -160,7 +160,7 @@ impl Cluster {
     }
 
     /// Answers the leader's requests until it closes the connection.
-    pub(crate) async fn serve_bypass(cluster: Weak<Cluster>, stream: Stream) -> Result<()> {
+    pub(crate) async fn serve_bypass(cluster: Weak<Cluster>, caller: NodeId, stream: Stream) -> Result<()> {
         let (mut from, mut to) = tokio::io::split(stream);
         while let Some(request) = read_up_to::<Request>(&mut from, MESSAGE_BYTES_MAX).await? {
             let Some(cluster) = cluster.upgrade() else { break };
@@ -173,7 +173,7 @@ impl Cluster {
                 Request::Originals { parcel } => bypass.parcel(parcel).map(|parcel| {
                     bypass.values(parcel.originals.iter().map(|it| Blob(it.to_vec())).collect())
                 }),
-                Request::Upload(upload) => cluster.serve_upload(upload, &mut from, &mut to).await,
+                Request::Upload(upload) => cluster.serve_upload(upload, caller, &mut from, &mut to).await,
                 Request::Accept => Err(lost("there is no upload to accept")),
                 Request::Release { parcel } => {
                     bypass.parcels.lock().remove(&parcel);
@@ -185,10 +185,12 @@ impl Cluster {
         Ok(())
     }
 
-    /// A leader that has given up or been replaced may already have looked for leftover objects, so the objects stay only if it accepts them.
+    /// If the caller has given up or been replaced, the sweep for leftover objects may already be over. The objects therefore stay only
+    /// if it accepts them while it still leads.
     async fn serve_upload(
         self: &Arc<Self>,
         upload: Upload,
+        caller: NodeId,
         from: &mut (impl AsyncRead + Unpin),
         to: &mut (impl AsyncWrite + Unpin),
     ) -> Result<Reply> {
@@ -211,7 +213,7 @@ impl Cluster {
             Ok(publish) if is_wanted => {
                 let told = write(to, &Reply::Uploaded(publish)).await;
                 match tokio::time::timeout(ACCEPT_WAIT_MAX, next_request).await {
-                    Ok(Ok(Some(Request::Accept))) => told,
+                    Ok(Ok(Some(Request::Accept))) if self.is_led_by(caller) => told,
                     _ => Err(lost("the leader has not accepted an upload")),
                 }
             }

@@ -221,7 +221,7 @@ impl Host for NodeHost {
                 purpose if purpose == Purpose::Job as u8 => self.cluster()?.serve_job(stream).await,
                 purpose if purpose == Purpose::Bypass as u8 => {
                     let cluster = Arc::downgrade(&self.cluster()?);
-                    Cluster::serve_bypass(cluster, stream).await
+                    Cluster::serve_bypass(cluster, hello.node, stream).await
                 }
                 purpose if purpose == Purpose::Metrics as u8 => {
                     let metrics = self.cluster()?.metrics();
