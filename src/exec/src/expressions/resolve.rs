@@ -60,6 +60,11 @@ impl Unknowns {
     }
 }
 
+/// Simplifies a predicate whose values have become literals, as [`Unknowns::resolve`] does.
+pub(crate) fn simplified(predicate: Arc<dyn PhysicalExpr>, schema: &Schema) -> Result<Arc<dyn PhysicalExpr>> {
+    with_sets(folded(predicate, schema)?, schema)
+}
+
 fn is_unknown(expr: &Arc<dyn PhysicalExpr>) -> bool {
     expr.is::<ScalarSubqueryExpr>() || Param::of(expr).is_some()
 }

@@ -1,7 +1,7 @@
 //! Wraps an expression whose parts are evaluated for some rows only as a function of the columns that it reads. DataFusion can
 //! then move and renumber the columns without seeing the expression.
 
-use super::in_order::in_order;
+use super::in_order::{InOrder, in_order};
 use super::order_mark::{is_mark, unmarked};
 use crate::expressions::columns::substitute;
 use crate::expressions::params::Param;
@@ -15,10 +15,10 @@ use datafusion::execution::context::ExecutionProps;
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::physical_planning_context::PhysicalPlanningContext;
 use datafusion::logical_expr::{
-    ColumnarValue, Expr, ExprSchemable, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl,
-    Signature, TypeSignature, Volatility,
+    ColumnarValue, Expr, ExprSchemable, Operator, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF,
+    ScalarUDFImpl, Signature, TypeSignature, Volatility,
 };
-use datafusion::physical_expr::expressions::{self, Literal};
+use datafusion::physical_expr::expressions::{self, BinaryExpr, Literal};
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr, create_physical_expr};
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
@@ -101,6 +101,27 @@ pub(crate) fn inlined(expr: &Arc<dyn PhysicalExpr>) -> Result<Option<Arc<dyn Phy
     let Some(lazy) = call.fun().inner().downcast_ref::<Lazy>() else { return Ok(None) };
     let args: Vec<_> = call.args().iter().map(|arg| (arg.clone(), String::new())).collect();
     substitute(lazy.program.clone(), &args).map(Some)
+}
+
+/// A condition whose outermost ANDs and ORs are plain ones, even if lazy functions had them. It shows what indexes can answer. It must
+/// not be evaluated, because it may fail on rows that the condition decides earlier.
+pub(crate) fn with_plain_logic(
+    condition: Arc<dyn PhysicalExpr>,
+) -> Result<Transformed<Arc<dyn PhysicalExpr>>> {
+    condition.transform_down(|part| {
+        let inner = inlined(&part)?;
+        if let Some(InOrder { left, right, either, .. }) = inner.as_ref().unwrap_or(&part).downcast_ref() {
+            let op = if *either { Operator::Or } else { Operator::And };
+            return Ok(Transformed::yes(Arc::new(BinaryExpr::new(left.clone(), op, right.clone())) as _));
+        }
+        // Any other expression stays as an index on it has it.
+        let is_logic = part.downcast_ref().is_some_and(|it: &BinaryExpr| it.op().is_logic_operator());
+        Ok(Transformed::new(
+            part,
+            false,
+            if is_logic { TreeNodeRecursion::Continue } else { TreeNodeRecursion::Jump },
+        ))
+    })
 }
 
 impl Lazy {

@@ -28,7 +28,7 @@ pub(crate) use barrier::{BelowFences, has_fence, with_fences};
 pub use barrier::{behind_barrier, with_policy};
 pub(crate) use failure::{Columns, Failure, failure, failure_on_row, may_fail_on_ordinary_values};
 pub(crate) use in_order::InOrder;
-pub(crate) use lazy::inlined;
+pub(crate) use lazy::{inlined, with_plain_logic};
 pub(crate) use lower::{lowered, lowered_expr};
 pub(crate) use projection::ProjectionsAboveFilters;
 pub(crate) use pushdown::PushDownFiltersInOrder;

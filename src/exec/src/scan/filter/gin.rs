@@ -1,17 +1,15 @@
-//! The parts of a filter that depend on a table's gin indexes: the conditions that they answer exactly, and the expressions that they have.
+//! Finds the gin index of an expression, and the conditions of a filter that such indexes answer exactly.
 
 use super::indexed_values::IndexedValues;
 use super::{ExprFilter, Narrow};
 use crate::expressions::columns::same;
 use crate::plan_nodes::Expression;
-use crate::scan::index_conditions::{self, literal};
+use crate::scan::index_conditions::literal;
 use crate::scan::term_conditions::TermCondition;
-use arrow::datatypes::Schema;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::physical_expr::expressions::Column;
 use datafusion::physical_expr::utils::{conjunction_opt, split_conjunction};
 use quiver_base::ColumnId;
-use quiver_storage::{Allowed, Constraint, LexemeFilter, LookupDef, LookupKind, RowFilter, TableLayout};
+use quiver_storage::{Allowed, LexemeFilter, LookupDef, LookupKind, RowFilter, TableLayout};
 use std::any::Any;
 use std::sync::Arc;
 
@@ -66,30 +64,5 @@ impl ExprFilter {
             conjunction_opt(rest).map(|rest| Narrow::new(&rest, &self.of.schema, &ids)).transpose().ok()?;
         let rest = rest.map(|rest| Arc::new(ExprFilter::of(rest, self.seen.clone())) as Arc<dyn RowFilter>);
         Some(LexemeFilter { matches, rest })
-    }
-
-    /// Implements [`RowFilter::computed_alternatives`].
-    pub(super) fn alternatives_over_keys(&self, layout: &TableLayout) -> Option<Vec<Vec<Constraint>>> {
-        let inverted = layout.lookups.iter().filter(|def| def.kind != LookupKind::Values && !self.volatile);
-        let keys: Vec<_> = inverted
-            .filter_map(|def| Some((layout.computed(def.column)?, key_of(def, layout, &self.ids())?)))
-            .collect();
-        if keys.is_empty() {
-            return None;
-        }
-        let replaced = self.of.predicate.clone().transform_down(|expr| {
-            let Some(at) = keys.iter().position(|(_, key)| same(key, &expr)) else {
-                return Ok(Transformed::no(expr));
-            };
-            let column: Expression = Arc::new(Column::new("indexed value", self.of.columns.len() + at));
-            Ok(Transformed::new(column, true, TreeNodeRecursion::Jump))
-        });
-        let predicate = replaced.ok().filter(|replaced| replaced.transformed)?.data;
-        let computed = || keys.iter().map(|(column, _)| &column.def);
-        let fields = self.of.schema.fields().iter().chain(computed().map(|def| &def.field));
-        let columns: Vec<ColumnId> =
-            self.of.columns.iter().copied().chain(computed().map(|def| def.id)).collect();
-        let schema = Schema::new(fields.cloned().collect::<Vec<_>>());
-        Some(index_conditions::of(&predicate, &schema, &columns).ok()?.alternatives)
     }
 }

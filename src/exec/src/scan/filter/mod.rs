@@ -2,6 +2,7 @@
 
 mod cache_key;
 pub(crate) mod fields;
+mod for_indexes;
 mod gin;
 pub(crate) mod indexed_values;
 mod partitions;
@@ -18,12 +19,12 @@ use crate::short_circuit::has_fence;
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, BooleanBufferBuilder};
 use arrow::buffer::BooleanBuffer;
 use arrow::compute::filter_record_batch;
-use arrow::datatypes::{Field, Schema, SchemaRef};
+use arrow::datatypes::{Schema, SchemaRef};
 use arrow::record_batch::RecordBatch;
 use cache_key::Dependence;
 pub(super) use cache_key::is_lasting;
 use datafusion::common::pruning::PruningStatistics;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{Column as ColumnName, ScalarValue, internal_err};
 use datafusion::error::Result as DfResult;
 use datafusion::physical_expr::PhysicalExpr;
@@ -202,6 +203,7 @@ pub(crate) struct ExprFilter {
     volatile: bool,
     pruning: OnceLock<Option<Arc<PruningPredicate>>>,
     cache_key: OnceLock<Option<String>>,
+    for_indexes: OnceLock<Arc<dyn PhysicalExpr>>,
     constraints: OnceLock<Constraints>,
     over_fields: OnceLock<Option<FieldFilter>>,
     /// A condition has failed on a row that one before it might have left out.
@@ -220,16 +222,16 @@ impl ExprFilter {
 
     fn of(of: Narrow, seen: Option<String>) -> ExprFilter {
         let volatile = datafusion::physical_expr_common::physical_expr::is_volatile(&of.predicate);
-        let (pruning, cache_key, constraints, over_fields) = Default::default();
+        let (pruning, cache_key, for_indexes, constraints, over_fields) = Default::default();
         let in_turn = AtomicBool::new(of.is_fenced);
-        ExprFilter { of, seen, volatile, pruning, cache_key, constraints, over_fields, in_turn }
+        ExprFilter { of, seen, volatile, pruning, cache_key, for_indexes, constraints, over_fields, in_turn }
     }
 
     fn understood(&self) -> &Constraints {
         // Without constraints all rows are looked at.
         self.constraints.get_or_init(|| match self.volatile {
             true => Constraints::default(),
-            false => index_conditions::of(&self.of.predicate, &self.of.schema, &self.of.columns)
+            false => index_conditions::of(self.for_indexes(), &self.of.schema, &self.of.columns)
                 .unwrap_or_default(),
         })
     }
@@ -240,32 +242,6 @@ impl ExprFilter {
             builder.build(without_numeric_keys(&self.of.predicate).ok()?)
         };
         self.pruning.get_or_init(build).as_deref()
-    }
-}
-
-impl ExprFilter {
-    /// What is said of a value that an index has, read as if it was one more column. `None` if nothing is.
-    fn on_value(&self, value: &IndexedValues, id: ColumnId) -> Option<Vec<Constraint>> {
-        let wanted = value.over(|id| self.of.columns.iter().position(|other| *other == id))?;
-        let ty = wanted.data_type(&self.of.schema).ok()?;
-        let mut fields = self.of.schema.fields().to_vec();
-        let name = "indexed value";
-        fields.push(Arc::new(Field::new(name, ty, true)));
-        let (schema, at) = (Schema::new(fields), self.of.columns.len());
-        let mut found = false;
-        let replaced = self.of.predicate.clone().transform_down(|expr| {
-            if !same(&expr, &wanted) {
-                return Ok(Transformed::no(expr));
-            }
-            found = true;
-            let column: Arc<dyn PhysicalExpr> = Arc::new(Column::new(name, at));
-            Ok(Transformed::new(column, true, TreeNodeRecursion::Jump))
-        });
-        let predicate = replaced.ok().filter(|_| found)?.data;
-        let columns: Vec<ColumnId> = self.of.columns.iter().copied().chain([id]).collect();
-        let mut constraints = index_conditions::of(&predicate, &schema, &columns).ok()?.all;
-        constraints.retain(|constraint| constraint.column == id);
-        Some(constraints)
     }
 }
 
