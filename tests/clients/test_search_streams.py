@@ -173,6 +173,17 @@ def test_explain_says_why_no_index_is_used(db, order, reason):
     assert plan(db, f"SELECT id FROM chunks ORDER BY {order}").endswith(f"No index searches chunks: {reason}")
 
 
+def test_a_strict_function_is_inlined_only_if_its_body_is_strict(db):
+    db.execute("CREATE FUNCTION closeness(a vector, b vector) RETURNS float8 IMMUTABLE STRICT RETURN 1 - (a <-> b)")
+    db.execute("CREATE FUNCTION titled(a text, b int) RETURNS text IMMUTABLE STRICT RETURN coalesce(a, 'none')")
+    db.execute("CREATE FUNCTION next(a int, b text) RETURNS int IMMUTABLE STRICT RETURN a + 1")
+    search = f"SELECT id FROM chunks ORDER BY closeness(v, '{VECTORS[1].tolist()}') DESC NULLS LAST LIMIT 5"
+    assert "index=near" in plan(db, search)
+    assert ids(db, search) == ids(db, f"SELECT id FROM chunks ORDER BY {near(1)} LIMIT 5")
+    with_null = "SELECT titled(title, id), next(id, title), closeness(v, NULL) FROM chunks WHERE id = 3"
+    assert db.execute(with_null).fetchall() == [(None, None, None)]
+
+
 def test_an_array_of_numbers_is_searched_like_its_vector(db):
     for number in range(3):
         array = f"ARRAY{VECTORS[number].tolist()}"

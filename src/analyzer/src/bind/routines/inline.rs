@@ -10,9 +10,10 @@ use crate::bind::clause::Clause;
 use crate::context::Variables;
 use arrow::datatypes::Schema;
 use datafusion::common::{Column, DFSchema};
-use datafusion::logical_expr::Expr;
+use datafusion::logical_expr::{Cast, Expr, Operator};
 use datafusion::sql::sqlparser::ast::{self, Query, SelectItem};
 use quiver_catalog::{Language, Routine};
+use quiver_functions::Properties;
 use quiver_parser::{Statement, parse, plpgsql, writes};
 use quiver_types::CastContext;
 use std::cell::Cell;
@@ -34,6 +35,29 @@ fn can_be_repeated(arg: &Expr) -> bool {
         })
 }
 
+/// The arguments for which a call must return NULL without running its body, if they turn out to be NULL.
+fn nullable_if_strict<'a>(call: &RoutineCall, args: &'a [Expr]) -> impl Iterator<Item = &'a Expr> {
+    let is_strict = call.callee.routine.is_strict;
+    args.iter().filter(move |arg| is_strict && arg.as_literal().is_none_or(|it| it.is_null()))
+}
+
+/// Whether an expression is known to be NULL whenever `arg` is.
+fn is_null_with(expr: &Expr, arg: &Expr) -> bool {
+    match expr {
+        _ if expr == arg => true,
+        Expr::Cast(Cast { expr, .. }) | Expr::Negative(expr) | Expr::Not(expr) => is_null_with(expr, arg),
+        Expr::BinaryExpr(it) if it.op.returns_null_on_null() && it.op != Operator::StringConcat => {
+            is_null_with(&it.left, arg) || is_null_with(&it.right, arg)
+        }
+        Expr::ScalarFunction(call) => {
+            let is_arithmetic = ["_+", "_-", "_*", "_/"].iter().any(|end| call.name().ends_with(end));
+            (call.func.is_strict() || is_arithmetic && !Properties::is_user_defined(&call.func))
+                && call.args.iter().any(|it| is_null_with(it, arg))
+        }
+        _ => false,
+    }
+}
+
 /// The expression of a query of the form `SELECT expression`.
 pub(super) fn only_expression(query: &Query) -> Option<&ast::Expr> {
     let [item @ (SelectItem::UnnamedExpr(body) | SelectItem::ExprWithAlias { expr: body, .. })] =
@@ -52,8 +76,6 @@ impl Analyzer<'_> {
             || routine.is_definer
             || !routine.settings.is_empty()
             || routine.result == Routine::VOID
-            || (routine.is_strict
-                && !args.iter().all(|arg| arg.as_literal().is_some_and(|it| !it.is_null())))
             || routine.types().any(|ty| self.binder.database.domains.contains_key(&ty));
         if needs_call
             || self.binder.nesting >= NESTING_MAX
@@ -95,8 +117,8 @@ impl Analyzer<'_> {
             Expr::Literal(..) | Expr::Placeholder(_) => arg.clone(),
             _ => Expr::Column(Column::new_unqualified(name)),
         };
-        let (binder, query) =
-            self.inlined_body(call, call.args.iter().zip(&names).map(stand_in).collect())?;
+        let args: Vec<Expr> = call.args.iter().zip(&names).map(stand_in).collect();
+        let (binder, query) = self.inlined_body(call, args.clone())?;
         let body = only_expression(&query)?;
         let types = self.typing().all_of(&call.args).ok()?;
         let row = DFSchema::try_from(Schema::new(
@@ -106,7 +128,10 @@ impl Analyzer<'_> {
         let value = Analyzer::over(&binder, &row)
             .expression(body, Clause::Values)
             .ok()
-            .filter(|it| !has_subquery(it))?;
+            .filter(|it| !has_subquery(it))
+            .filter(|it| {
+                nullable_if_strict(call, &args).all(|arg| !it.is_volatile() && is_null_with(it, arg))
+            })?;
         let mut value =
             binder.assigned(value, &row, &call.callee.result, "", CastContext::Assignment).ok()?;
         replace(&mut value, |part| {
@@ -120,7 +145,11 @@ impl Analyzer<'_> {
     /// The rows of a function that returns a set and does not write.
     pub(super) fn inlined_rows(&mut self, call: &RoutineCall) -> Option<AnalyzedQuery> {
         let routine = &call.callee.routine;
-        if !routine.returns_set || routine.is_volatile() || call.args.iter().any(Expr::contains_outer) {
+        if !routine.returns_set
+            || routine.is_volatile()
+            || call.args.iter().any(Expr::contains_outer)
+            || nullable_if_strict(call, &call.args).next().is_some()
+        {
             return None;
         }
         let (binder, query) = self.inlined_body(call, call.args.clone())?;
