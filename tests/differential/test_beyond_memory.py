@@ -42,6 +42,28 @@ STATEMENTS = {
     "window": [
         "SELECT max(body) FROM (SELECT body, row_number() OVER (PARTITION BY owner ORDER BY id) n FROM event) s WHERE n = 2"
     ],
+    "window over all rows": [
+        """SELECT max(body), min(n), max(total) FROM (SELECT body, count(*) OVER () n,
+        count(*) FILTER (WHERE owner % 2 = 0) OVER () total FROM event) s"""
+    ],
+    "ranks by a long key": [
+        """SELECT tile, count(*), min(body), max(share) FROM (SELECT body, ntile(4) OVER w tile, cume_dist() OVER w share
+        FROM (SELECT repeat(md5((id / 3)::text), 8) body FROM event) e WINDOW w AS (ORDER BY body DESC)) s
+        GROUP BY 1 ORDER BY 1"""
+    ],
+    "windows of large and small partitions": [
+        """SELECT sum(large), sum(small * id), max(body) FROM (SELECT id, body, max(id) OVER (PARTITION BY id % 3) large,
+        count(*) OVER (PARTITION BY left(body, 4)) small FROM event) s"""
+    ],
+    "several distinct counts": [
+        """SELECT count(DISTINCT body), count(DISTINCT owner) FILTER (WHERE id > 9), count(*), avg(id), min(body)
+        FROM event"""
+    ],
+    "distinct counts of groups": [
+        """SELECT owner, count(DISTINCT left(body, 40)), count(owner), sum(id) FILTER (WHERE id > 9) FROM event
+        GROUP BY owner ORDER BY owner"""
+    ],
+    "distinct counts without rows": ["SELECT count(DISTINCT body), count(*), max(id) FROM event WHERE owner = -5"],
     "full join": [
         """SELECT count(*), count(a.id), count(b.id) FROM event a
         FULL JOIN event b ON b.owner = a.id AND a.body < b.body"""
@@ -144,6 +166,25 @@ def test_rows_under_a_savepoint_and_for_triggers_outgrow_the_memory(small, refer
     assert found[0] == found[1]
 
 
+def test_a_held_cursor_outgrows_the_memory(small, reference_server):
+    moves = ["LAST", "BACKWARD 3", f"ABSOLUTE {EVENTS // 2}", "FORWARD 9000", "RELATIVE -20000", "NEXT", "FIRST"]
+    found = []
+    for server in (small, reference_server):
+        with connect(server) as connection:
+            connection.execute("DECLARE c SCROLL CURSOR WITH HOLD FOR SELECT id, body, body FROM event ORDER BY id")
+            assert server is reference_server or metric(connection, "quiver_temp_bytes") > LIMIT_MB << 19
+            found.append([connection.execute(f"FETCH {move} FROM c").fetchall() for move in moves])
+    assert found[0] == found[1]
+
+
+def test_a_cursor_that_goes_forward_needs_no_file(small):
+    with connect(small) as connection, connection.transaction():
+        before = metric(connection, "quiver_temp_written_bytes_total")
+        connection.execute("DECLARE c CURSOR FOR SELECT body FROM event")
+        assert sum(iter(lambda: connection.execute("MOVE 1000 IN c").rowcount, 0)) == EVENTS
+        assert metric(connection, "quiver_temp_written_bytes_total") == before
+
+
 def test_a_new_unique_key_is_checked_in_several_passes(small):
     with connect(small) as connection, connection.transaction(force_rollback=True):
         rows = LIMIT_MB * 10_000
@@ -236,6 +277,8 @@ def test_temporary_files_are_limited_counted_and_removed(small):
         before = metric(connection, "quiver_temp_written_bytes_total")
         assert "spilled_bytes" in str(connection.execute(f"EXPLAIN ANALYZE {SORT}").fetchall())
         assert metric(connection, "quiver_temp_written_bytes_total") > before + (LIMIT_MB << 19)
+        window = "EXPLAIN ANALYZE SELECT body, count(*) OVER () FROM event"
+        assert "spilled_bytes" in str(connection.execute(window).fetchall())
         connection.execute("SET temp_file_limit = '1MB'")
         for statement in [SORT, *STATEMENTS["full join"]]:
             with pytest.raises(psycopg.errors.ConfigurationLimitExceeded, match=r"temp_file_limit \(1024kB\)"):

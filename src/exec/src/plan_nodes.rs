@@ -35,8 +35,9 @@ pub(crate) type Expression = Arc<dyn PhysicalExpr>;
 /// The names of two nodes of `effects`, in logical and in physical plans, by which the modules below it know them.
 pub(crate) const LOCK_ROWS: &str = "LockRows";
 pub(crate) const SHARED_QUERY: &str = "SharedQuery";
-/// The name of the hash join of `spill`.
+/// The names of the operators of `spill`.
 pub(crate) const SPILLING_JOIN: &str = "SpillingJoinExec";
+pub(crate) const SPILLING_WINDOW: &str = "SpillingWindowExec";
 
 /// The properties of one operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -86,6 +87,7 @@ impl Node {
             "AppendExec" => plain(Role::Moves),
             "IndexJoinExec" => plain(Role::Joins),
             SPILLING_JOIN => Node { is_reusable: false, ..plain(Role::Joins) },
+            SPILLING_WINDOW => Node { is_reusable: false, ..plain(Role::Other) },
             LOCK_ROWS | SHARED_QUERY | "RowByRowExec" => plain(Role::Other),
             "Bm25TopKExec"
             | "CollectionScanExec"

@@ -8,6 +8,7 @@ mod carried;
 mod constraints;
 mod control;
 mod copy;
+mod cursor_batches;
 mod described;
 mod extended;
 mod finished;

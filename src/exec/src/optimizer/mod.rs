@@ -2,6 +2,7 @@
 //! directory.
 
 pub(crate) mod constant_row;
+pub(crate) mod distinct_counts;
 pub(crate) mod interruptible;
 mod one_row_joins;
 pub(crate) mod physical_passes;

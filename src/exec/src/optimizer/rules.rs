@@ -16,6 +16,7 @@ use crate::joins::sorts::SortsAboveJoins;
 use crate::operators::append::UnionsInOrder;
 use crate::operators::cancel::Stops;
 use crate::optimizer::constant_row::ConstantsBesideRows;
+use crate::optimizer::distinct_counts::DistinctCounts;
 use crate::optimizer::top_k_pushdown::PushDownTopK;
 use crate::optimizer::volatile_after_sort::SortsBeforeVolatile;
 use crate::recursion::Recursions;
@@ -114,6 +115,7 @@ pub(crate) fn logical(set: RuleSet) -> Vec<Logical> {
         (All, Arc::new(DistinctAsGroups::default())),
         (All, Arc::new(EliminateGroupByConstant::new())),
         (Basic, Arc::new(FiltersBeforeArguments)),
+        (All, Arc::new(DistinctCounts)),
         (All, Arc::new(CommonSubexprEliminate::new())),
         (All, Arc::new(PlainWindowKeys)),
         (Basic, without_dependencies(Arc::new(OptimizeProjections::new()))),

@@ -1,15 +1,19 @@
 //! Fits a plan to the memory limit just before it runs. DataFusion's sorts and aggregates spill by themselves, if their batches are small
-//! enough. Hash joins and sorts with a limit do not, so large ones are replaced.
+//! enough. Hash joins, windows and sorts with a limit do not, so large ones are replaced.
 //!
 //! | file | job |
 //! |---|---|
 //! | `files.rs` | gives DataFusion's operators the session's temporary files |
 //! | `join.rs` | is the hash join that looks at the size of its build side first |
 //! | `partitioned_join.rs` | joins two large inputs in parts |
+//! | `window.rs` | computes window functions one partition at a time |
+//! | `window_inputs.rs` | reduces rows to what those functions read |
 
 pub(crate) mod files;
 pub(crate) mod join;
 mod partitioned_join;
+mod window;
+mod window_inputs;
 
 use crate::context::BATCH_ROWS;
 use crate::plan_nodes::{LOCK_ROWS, Node, Plan, Role, SHARED_QUERY, role};
@@ -23,8 +27,10 @@ use datafusion::physical_plan::limit::LocalLimitExec;
 use datafusion::physical_plan::memory::LazyMemoryExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::statistics::{StatisticsArgs, StatisticsContext};
+use datafusion::physical_plan::windows::WindowAggExec;
 use join::{SpillingJoinExec, build_bytes_max};
 use std::sync::Arc;
+use window::SpillingWindowExec;
 
 /// The bytes that a value of varying length is assumed to have.
 const VARYING_BYTES: usize = 256;
@@ -35,6 +41,8 @@ const STREAMED_FACTOR: usize = 8;
 const BATCH_ROWS_MIN: usize = 32;
 /// A sort keeps the rows of its limit in memory if they take at most this share of the memory limit.
 const TOP_ROWS_SHARE: usize = 32;
+/// DataFusion may hold the input of a window if that is expected to take at most this share of the memory limit.
+const WINDOW_SHARE: usize = 128;
 /// A join may have to spill if its tables are this many times smaller than its memory, because their rows may be longer than assumed.
 const JOIN_MARGIN: usize = 16;
 
@@ -60,6 +68,11 @@ pub(crate) fn within_memory(plan: Plan, limit_bytes: usize) -> Result<Transforme
             && bytes(rows_read(join.left()), join.left()) > build_bytes_max(limit_bytes) / JOIN_MARGIN
         {
             return Ok(Transformed::yes(SpillingJoinExec::over(plan)));
+        }
+        if let Some(window) = plan.downcast_ref::<WindowAggExec>()
+            && bytes(rows_read(window.input()), window.input()) > limit_bytes / WINDOW_SHARE
+        {
+            return Ok(Transformed::yes(SpillingWindowExec::over(plan)));
         }
         if let Some(sort) = plan.downcast_ref::<SortExec>()
             && let Some(rows) = sort.fetch().filter(|rows| *rows > BATCH_ROWS_MIN)

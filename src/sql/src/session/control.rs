@@ -398,8 +398,8 @@ impl Session {
             None => Keep::Window,
             Some(false) => Keep::Nothing,
         };
-        let memory = self.memory().empty();
-        let state = PortalState::Scroll(ScrollRows::new(source, keep, locked, memory));
+        let read = self.cursor_batches(Vec::new(), self.memory().empty());
+        let state = PortalState::Scroll(ScrollRows::new(source, keep, locked, read));
         let portal = Portal {
             state,
             columns: Some(schema),

@@ -1,6 +1,7 @@
 //! Portals of the extended protocol and cursors of SQL: one namespace, as in PostgreSQL.
 
 use super::Session;
+use super::cursor_batches::CursorBatches;
 use super::guard::{Watch, guarded};
 use super::rows::RowSource;
 use crate::outcome::Tag;
@@ -17,7 +18,6 @@ use quiver_exec::{CursorRows, Rows};
 use quiver_parser::session_command::Direction;
 use quiver_stat_statements::Run;
 use quiver_wire::connection::Connection;
-use std::collections::VecDeque;
 use std::sync::Arc;
 
 /// A statement that is about to run or has begun to.
@@ -84,22 +84,17 @@ pub(crate) enum Keep {
 /// What a cursor that is neither SCROLL nor NO SCROLL remembers, in bytes.
 const WINDOW_BYTES: usize = 4 << 20;
 
-/// A cursor's rows, which stay in memory as they are read, so that it can go back to them.
+/// A cursor's rows, which are kept as they are read, so that it can go back to them.
 #[derive(Debug)]
 pub(crate) struct ScrollRows {
     source: RowSource,
     keep: Keep,
-    batches: VecDeque<RecordBatch>,
-    bytes: usize,
-    /// Rows that were read so far, and how many of them have been forgotten.
-    rows: usize,
-    gone: usize,
+    read: Box<CursorBatches>,
     /// The current row, from 1; 0 is before the first, `rows + 1` after the last.
     position: usize,
     ended: bool,
     /// The stored rows behind its rows, if it locks them.
     locked: Option<Arc<CursorRows>>,
-    memory: Reservation,
 }
 
 impl ScrollRows {
@@ -108,38 +103,21 @@ impl ScrollRows {
         self.source.schema.clone()
     }
 
-    /// Rows of `source`, kept in what `memory` allows.
+    /// The rows of `read`, followed by those of `source`.
     pub(super) fn new(
         source: RowSource,
         keep: Keep,
         locked: Option<Arc<CursorRows>>,
-        memory: Reservation,
+        read: CursorBatches,
     ) -> ScrollRows {
-        ScrollRows {
-            source,
-            keep,
-            batches: VecDeque::new(),
-            bytes: 0,
-            rows: 0,
-            gone: 0,
-            position: 0,
-            ended: false,
-            locked,
-            memory,
-        }
+        ScrollRows { source, keep, read: Box::new(read), position: 0, ended: false, locked }
     }
 
     /// Reads until so many rows are there or the end has come.
     async fn load(&mut self, rows: usize) -> Result<()> {
-        while !self.ended && self.rows < rows {
+        while !self.ended && self.read.rows < rows {
             match self.source.next(usize::MAX).await? {
-                Some(batch) => {
-                    let bytes = batch.get_array_memory_size();
-                    self.memory.try_grow("a scrollable cursor", bytes)?;
-                    self.bytes += bytes;
-                    self.rows += batch.num_rows();
-                    self.batches.push_back(batch);
-                }
+                Some(batch) => self.read.push(batch)?,
                 None => self.ended = true,
             }
         }
@@ -148,20 +126,10 @@ impl ScrollRows {
 
     /// Gives up rows before the current one, as far as they need not be kept.
     fn forget(&mut self) {
-        let kept = match self.keep {
-            Keep::All => return,
-            Keep::Window => WINDOW_BYTES,
-            Keep::Nothing => 0,
-        };
-        while let Some(first) = self.batches.front() {
-            if self.bytes <= kept || self.gone + first.num_rows() >= self.position {
-                return;
-            }
-            let bytes = first.get_array_memory_size();
-            self.gone += first.num_rows();
-            self.bytes = self.bytes.saturating_sub(bytes);
-            self.memory.shrink(bytes);
-            self.batches.pop_front();
+        match self.keep {
+            Keep::All => {}
+            Keep::Window => self.read.forget_before(self.position, WINDOW_BYTES),
+            Keep::Nothing => self.read.forget_before(self.position, 0),
         }
     }
 
@@ -176,9 +144,9 @@ impl ScrollRows {
             Direction::Forward(count) => {
                 let last = here.saturating_add(usize::try_from(count).unwrap_or(usize::MAX));
                 self.load(last).await?;
-                let first = (here + 1).min(self.rows + 1);
-                self.position = last.min(self.rows + 1);
-                self.slice(first, last.min(self.rows))
+                let first = (here + 1).min(self.read.rows + 1);
+                self.position = last.min(self.read.rows + 1);
+                self.slice(first, last.min(self.read.rows))
             }
             Direction::Backward(_) if self.keep == Keep::Nothing => Err(forward_only()),
             Direction::Backward(count) => {
@@ -190,7 +158,7 @@ impl ScrollRows {
             Direction::Absolute(row) if row >= 0 => self.one(i128::from(row)).await,
             Direction::Absolute(row) => {
                 self.load(usize::MAX).await?;
-                self.one(self.rows as i128 + 1 + i128::from(row)).await
+                self.one(self.read.rows as i128 + 1 + i128::from(row)).await
             }
             Direction::Relative(count) => self.one(here as i128 + i128::from(count)).await,
         }
@@ -203,26 +171,16 @@ impl ScrollRows {
             return Err(forward_only());
         }
         self.load(row).await?;
-        self.position = row.min(self.rows + 1);
-        self.slice(self.position.max(1), if row == 0 { 0 } else { self.position.min(self.rows) })
+        self.position = row.min(self.read.rows + 1);
+        self.slice(self.position.max(1), if row == 0 { 0 } else { self.position.min(self.read.rows) })
     }
 
     /// Rows from `first` to `last`, counted from 1, both included.
-    fn slice(&self, first: usize, last: usize) -> Result<Vec<RecordBatch>> {
-        if first <= self.gone && first <= last {
+    fn slice(&mut self, first: usize, last: usize) -> Result<Vec<RecordBatch>> {
+        if first <= self.read.forgotten && first <= last {
             return Err(forward_only());
         }
-        let mut slices = Vec::new();
-        let mut before = self.gone;
-        for batch in &self.batches {
-            let from = first.max(before + 1);
-            let to = last.min(before + batch.num_rows());
-            if from <= to {
-                slices.push(batch.slice(from - before - 1, to - from + 1));
-            }
-            before += batch.num_rows();
-        }
-        Ok(slices)
+        self.read.slice(first, last)
     }
 }
 
@@ -242,7 +200,7 @@ impl Session {
     pub(super) fn list_cursors(&self) {
         let places = self.portals.iter().filter_map(|(name, portal)| {
             let PortalState::Scroll(rows) = &portal.state else { return None };
-            let position = rows.position.checked_sub(1).filter(|at| *at < rows.rows);
+            let position = rows.position.checked_sub(1).filter(|at| *at < rows.read.rows);
             Some((
                 name.clone(),
                 CursorPlace { locked: rows.locked.clone().filter(|_| !portal.is_held()), position },
@@ -268,18 +226,14 @@ impl Session {
     pub(super) fn adopt_cursors(&mut self, has_succeeded: bool) {
         let open = std::mem::take(&mut self.calls.cursors.lock().open);
         for (name, cursor) in open.into_iter().filter(|_| has_succeeded) {
-            let (columns, count, sql) = (cursor.columns.clone(), cursor.count(), cursor.sql);
+            let (columns, sql) = (cursor.columns.clone(), cursor.sql);
             let keep = if cursor.scrolls { Keep::All } else { Keep::Nothing };
             let rest = cursor.rest.map_or(Rows::Batches(Vec::new()), Rows::Stream);
-            let rest = ScrollRows::new(
-                RowSource::new(columns.clone(), rest, Watch::default()),
-                keep,
-                cursor.locked,
-                cursor.memory,
-            );
-            // With no bytes counted, the rows that the routine has read are forgotten only together with later ones.
+            let rest = RowSource::new(columns.clone(), rest, Watch::default());
             let batches = cursor.rows.into_iter().map(|(batch, _)| batch).collect();
-            let rows = ScrollRows { rows: count, batches, position: cursor.position, ..rest };
+            let rows =
+                ScrollRows::new(rest, keep, cursor.locked, self.cursor_batches(batches, cursor.memory));
+            let rows = ScrollRows { position: cursor.position, ..rows };
             let portal = Portal {
                 state: PortalState::Scroll(rows),
                 columns: Some(columns),
@@ -295,6 +249,15 @@ impl Session {
             };
             self.portals.insert(name, Box::new(portal));
         }
+    }
+
+    /// A store for the rows of a cursor that has already read `first`, for which `memory` is reserved.
+    pub(super) fn cursor_batches(&self, first: Vec<RecordBatch>, memory: Reservation) -> CursorBatches {
+        CursorBatches::new(
+            first,
+            memory,
+            self.info.temporary_files(self.shared.cluster.disk(), &self.settings),
+        )
     }
 
     /// A portal by name, taken out of the list.
@@ -373,7 +336,7 @@ impl Session {
         guarded(&mut conn.input, &self.info, &watch, rows.fetch(direction)).await
     }
 
-    /// At COMMIT: what WITH HOLD cursors have not given yet is read into memory.
+    /// At COMMIT: what WITH HOLD cursors have not given yet is read and kept.
     pub(super) async fn hold_cursors(&mut self) -> Result<()> {
         let names: Vec<String> = self
             .portals
@@ -383,16 +346,8 @@ impl Session {
             .collect();
         for name in names {
             let Some(mut portal) = self.portals.remove(&name) else { continue };
-            match &mut portal.state {
-                PortalState::Scroll(rows) => rows.load(usize::MAX).await?,
-                PortalState::Rows { source, .. } => {
-                    let memory = self.memory().empty();
-                    let source = RowSource::of_batches(source.schema.clone(), source.collect().await?);
-                    let mut rows = ScrollRows::new(source, Keep::All, None, memory);
-                    rows.load(usize::MAX).await?;
-                    portal.state = PortalState::Scroll(rows);
-                }
-                _ => {}
+            if let PortalState::Scroll(rows) = &mut portal.state {
+                rows.load(usize::MAX).await?;
             }
             portal.depth = HELD;
             self.portals.insert(name, portal);

@@ -89,15 +89,6 @@ impl RowSource {
         let watch = self.watch.clone();
         guarded(input, info, &watch, self.next(limit)).await
     }
-
-    /// Reads all of it into memory: for a cursor that outlives its transaction.
-    pub(super) async fn collect(&mut self) -> Result<Vec<RecordBatch>> {
-        let mut batches = Vec::new();
-        while let Some(batch) = self.next(usize::MAX).await? {
-            batches.push(batch);
-        }
-        Ok(batches)
-    }
 }
 
 impl std::fmt::Debug for RowSource {

@@ -1,0 +1,138 @@
+//! Computes `count(DISTINCT text)` beside other aggregates by grouping twice. DataFusion would keep a hash set for each group, which
+//! takes kilobytes even for one value, and cannot spill. Its own rule serves only one distinct argument beside `sum`, `min` and `max`.
+//!
+//! `SELECT g, count(DISTINCT a), count(DISTINCT b), avg(x) … GROUP BY g` first groups by the sets `(g, a)`, `(g, b)` and `(g)`. A second
+//! aggregate counts the values of `a` and of `b`, which are NULL outside of their own sets, and takes the average from the last set.
+
+use crate::expressions::subqueries::has_subquery;
+use arrow::datatypes::DataType;
+use datafusion::common::metadata::FieldMetadata;
+use datafusion::common::tree_node::Transformed;
+use datafusion::common::{Column, DFSchema};
+use datafusion::error::Result;
+use datafusion::functions_aggregate::count::count_udaf;
+use datafusion::functions_aggregate::first_last::first_value_udaf;
+use datafusion::logical_expr::expr::{AggregateFunction, GroupingSet};
+use datafusion::logical_expr::{Aggregate, Expr, ExprSchemable, LogicalPlan, Projection, cast, lit, when};
+use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
+use std::sync::Arc;
+
+/// Aggregates whose state is small, so that computing them for every set costs little. Only `count` is not NULL without rows.
+const SMALL_AGGREGATES: [&str; 8] = ["avg", "bool_and", "bool_or", "count", "max", "min", "sum", "total"];
+/// The number of a grouping set has a bit for each key.
+const KEYS_MAX: usize = 32;
+/// The names of the columns between the steps begin with this.
+const PREFIX: &str = "__distinct_";
+
+/// The rule.
+#[derive(Debug)]
+pub(crate) struct DistinctCounts;
+
+impl OptimizerRule for DistinctCounts {
+    fn name(&self) -> &str {
+        "distinct_counts"
+    }
+
+    fn apply_order(&self) -> Option<ApplyOrder> {
+        Some(ApplyOrder::BottomUp)
+    }
+
+    fn rewrite(&self, plan: LogicalPlan, _config: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
+        let LogicalPlan::Aggregate(aggregate) = &plan else { return Ok(Transformed::no(plan)) };
+        match calls_to_rewrite(aggregate) {
+            Some(calls) => in_two_steps(aggregate, &calls).map(Transformed::yes),
+            None => Ok(Transformed::no(plan)),
+        }
+    }
+}
+
+/// The calls of an aggregate, if the rule applies to it.
+fn calls_to_rewrite(aggregate: &Aggregate) -> Option<Vec<&AggregateFunction>> {
+    let (keys, schema) = (&aggregate.group_expr, aggregate.input.schema());
+    let calls = aggregate.aggr_expr.iter().map(as_call).collect::<Option<Vec<_>>>()?;
+    let is_supported = |call: &&AggregateFunction| {
+        let name = call.func.name();
+        let is_known = if call.params.distinct { name == "count" } else { SMALL_AGGREGATES.contains(&name) };
+        is_known && call.params.args.len() == 1 && call.params.order_by.is_empty()
+    };
+    let counts_long_values = |call: &&AggregateFunction| {
+        call.params.distinct && call.params.args[0].get_type(schema).is_ok_and(|ty| is_long(&ty))
+    };
+    let is_plain =
+        |expr: &Expr| !expr.is_volatile() && !has_subquery(expr) && !matches!(expr, Expr::GroupingSet(_));
+    let applies = calls.iter().all(is_supported)
+        && calls.iter().any(counts_long_values)
+        && keys.len() + calls.len() <= KEYS_MAX
+        && keys.iter().chain(&aggregate.aggr_expr).all(is_plain)
+        && !schema.fields().iter().any(|field| field.name().starts_with(PREFIX));
+    applies.then_some(calls)
+}
+
+fn as_call(expr: &Expr) -> Option<&AggregateFunction> {
+    match expr {
+        Expr::Alias(alias) => as_call(&alias.expr),
+        Expr::AggregateFunction(call) => Some(call),
+        _ => None,
+    }
+}
+
+/// Whether DataFusion lacks a compact set for values of a type.
+fn is_long(ty: &DataType) -> bool {
+    use DataType::{Binary, FixedSizeBinary, LargeBinary, Utf8, Utf8View};
+    matches!(ty, Utf8 | Utf8View | Binary | LargeBinary | FixedSizeBinary(_))
+}
+
+fn column(name: &str) -> Expr {
+    Expr::Column(Column::new_unqualified(name))
+}
+
+fn in_two_steps(aggregate: &Aggregate, calls: &[&AggregateFunction]) -> Result<LogicalPlan> {
+    let name = |kind: &str, at: usize| format!("{PREFIX}{kind}_{at}");
+    let mut inputs: Vec<Expr> = aggregate.input.schema().columns().into_iter().map(Expr::Column).collect();
+    let mut keys = Vec::new();
+    for (at, key) in aggregate.group_expr.iter().enumerate() {
+        inputs.push(key.clone().unalias().alias(name("key", at)));
+        keys.push(column(&name("key", at)));
+    }
+    let distinct_count = calls.iter().filter(|call| call.params.distinct).count();
+    // The keys of the query come first, so the set that has only those lacks the keys of the lowest bits.
+    let set_number = cast(column(Aggregate::INTERNAL_GROUPING_ID), DataType::UInt64);
+    let is_whole_group = set_number.eq(lit((1u64 << distinct_count) - 1));
+    let (mut sets, mut first, mut second, mut results) = (Vec::new(), Vec::new(), Vec::new(), keys.clone());
+    for (at, call) in calls.iter().enumerate() {
+        let (value, result) = (name("value", at), name("result", at));
+        let (function, filter) = if call.params.distinct {
+            let (argument, filter) = (call.params.args[0].clone(), call.params.filter.as_deref().cloned());
+            let argument = filter.map_or(Ok(argument.clone()), |filter| when(filter, argument).end())?;
+            inputs.push(argument.alias(&value));
+            sets.push([keys.as_slice(), &[column(&value)]].concat());
+            (count_udaf(), None)
+        } else {
+            first.push(Expr::AggregateFunction((*call).clone()).alias(&value));
+            (first_value_udaf(), Some(Box::new(is_whole_group.clone())))
+        };
+        let outer =
+            AggregateFunction::new_udf(function, vec![column(&value)], false, filter, Vec::new(), None);
+        second.push(Expr::AggregateFunction(outer).alias(&result));
+        results.push(match call.func.name() == "count" && !call.params.distinct {
+            true => when(column(&result).is_null(), lit(0_i64)).otherwise(column(&result))?,
+            false => column(&result),
+        });
+    }
+    sets.extend((!first.is_empty()).then(|| keys.clone()));
+    let inputs = LogicalPlan::Projection(Projection::try_new(inputs, aggregate.input.clone())?);
+    let sets = vec![Expr::GroupingSet(GroupingSet::GroupingSets(sets))];
+    let first = LogicalPlan::Aggregate(Aggregate::try_new(Arc::new(inputs), sets, first)?);
+    let second = LogicalPlan::Aggregate(Aggregate::try_new(Arc::new(first), keys, second)?);
+    Ok(LogicalPlan::Projection(Projection::try_new(named_as(results, &aggregate.schema), Arc::new(second))?))
+}
+
+/// Gives expressions the names and the type labels of a schema's columns.
+fn named_as(exprs: Vec<Expr>, schema: &DFSchema) -> Vec<Expr> {
+    let columns = exprs.into_iter().zip(schema.iter());
+    let named = columns.map(|(expr, (table, field))| {
+        let labels = (!field.metadata().is_empty()).then(|| FieldMetadata::from(field.as_ref()));
+        expr.alias_qualified_with_metadata(table.cloned(), field.name(), labels)
+    });
+    named.collect()
+}
