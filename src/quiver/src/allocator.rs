@@ -3,11 +3,39 @@
 use mimalloc::MiMalloc;
 use quiver_base::{Error, Result, resident_bytes};
 use std::alloc::{GlobalAlloc, Layout};
+use std::cell::Cell;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
 #[global_allocator]
 static ALLOCATOR: Allocator = Allocator;
+
+/// Is zero while the process is within its limit, and otherwise changes each time that the size is checked.
+static COLLECTION: AtomicU64 = AtomicU64::new(0);
+
+thread_local! {
+    /// The value of [`COLLECTION`] at which this thread last collected its heap.
+    static COLLECTED: Cell<u64> = const { Cell::new(0) };
+}
+
+/// Releases the empty pages of this thread's heap if that has been requested. No other thread can do so, and each heap keeps
+/// megabytes for every size of block that it has used.
+#[inline]
+fn collect_if_requested() {
+    let requested = COLLECTION.load(Ordering::Relaxed);
+    if requested != 0 {
+        collect_once(requested);
+    }
+}
+
+#[cold]
+fn collect_once(requested: u64) {
+    if COLLECTED.replace(requested) != requested {
+        // SAFETY: this may be called at any time from any thread, and does not allocate.
+        unsafe { libmimalloc_sys::mi_collect(true) }
+    }
+}
 
 /// mimalloc, entered by its shortest path where the alignment is that of a word. Its crate always asks for an alignment.
 struct Allocator;
@@ -16,6 +44,7 @@ struct Allocator;
 unsafe impl GlobalAlloc for Allocator {
     #[inline]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+        collect_if_requested();
         // SAFETY: the caller's promises are passed on, here and below.
         unsafe {
             match layout.align() <= size_of::<usize>() {
@@ -75,7 +104,7 @@ pub(crate) fn trim_in_background(memory_limit_bytes: usize) -> Result<()> {
     let mut pressure = Pressure::new(memory_limit_bytes as u64, resident_bytes().unwrap_or(0));
     let trim = move || {
         let mut trimmed = Instant::now();
-        loop {
+        for check in 1.. {
             thread::sleep(WATCH_EVERY);
             let is_high = resident_bytes().is_some_and(|bytes| pressure.is_high_at(bytes));
             // SAFETY: both functions may be called at any time from any thread.
@@ -88,6 +117,7 @@ pub(crate) fn trim_in_background(memory_limit_bytes: usize) -> Result<()> {
                 }
                 libmimalloc_sys::mi_option_set(PURGE_DELAY, if is_high { 0 } else { usual_delay });
             }
+            COLLECTION.store(if is_high { check } else { 0 }, Ordering::Relaxed);
         }
     };
     let thread = thread::Builder::new().name("quiver-trim".to_owned()).spawn(trim);
