@@ -3,7 +3,8 @@
 use super::IvfParams;
 use super::codes::{ListCoder, bits_for, origin};
 use super::format::{Header, new_list, seal, write_head};
-use super::kmeans::{Centres, Space, assign, centres, chained, check, spread};
+use super::kmeans::{Centres, assign, chained, check, spread};
+use super::training::{Clusters, Prepared, Training};
 use crate::rowset::positions;
 use crate::{BuildControl, BuildStats, Metric, RowSet, VectorColumn, distance};
 use quiver_base::{Error, Result};
@@ -55,14 +56,6 @@ impl Plan {
     }
 }
 
-/// In which space the lists of a metric lie.
-pub(super) fn space(metric: Metric) -> Space {
-    match metric {
-        Metric::L2 | Metric::L1 | Metric::Jaccard => Space::Flat,
-        Metric::InnerProduct | Metric::Cosine => Space::Sphere,
-    }
-}
-
 pub(super) fn build(
     vectors: &VectorColumn,
     metric: Metric,
@@ -76,16 +69,13 @@ pub(super) fn build(
         .filter(|row| only.is_none_or(|only| only.contains(*row)))
         .filter(|row| can_link(metric, vectors.widened(*row, &mut buffer)))
         .collect();
-    let (dim, space) = (usize::from(vectors.dim()), space(metric));
-    let (lists, sampled) = (plan.lists.min(rows.len()), plan.sample.min(rows.len()));
+    let (dim, lists) = (usize::from(vectors.dim()), plan.lists.min(rows.len()));
+    let sampled = spread(&rows, plan.sample.min(rows.len()));
     let bytes = plan.memory_bytes(rows.len(), dim);
     let _memory = control.memory.try_reserve("Building an ivfflat index", bytes)?;
-    let centres = if lists == 0 {
-        Vec::new()
-    } else {
-        let sample = Prepared::of(space, vectors, &spread(&rows, sampled));
-        centres(space, &sample.rows(), lists, plan.seeds, plan.rounds, control.threads, &control.cancel)?
-    };
+    let training =
+        Training { vectors, sample: &sampled, lists, seeds: plan.seeds, rounds: plan.rounds, control };
+    let Clusters { space, centres, length } = training.clusters(metric)?;
     let centres = if plan.is_cold { chained(space, &centres, dim) } else { centres };
     let (mut owners, targets) = (vec![0u32; rows.len()], Centres::new(space, &centres, dim));
     for (rows, owners) in rows.chunks(plan.batch_rows).zip(owners.chunks_mut(plan.batch_rows)) {
@@ -102,7 +92,7 @@ pub(super) fn build(
         linked: rows.len() as u32,
         bits: bits_for(metric, vectors.dim()).min(plan.bits_max),
         has_owners: plan.is_cold,
-        length: centre_length(metric, vectors, &spread(&rows, sampled)),
+        length,
     };
     let lists = Lists { header, vectors, centres: &centres, starts: &starts, rows: &listed };
     let mut file_bytes = lists.write(control, out)?;
@@ -112,17 +102,6 @@ pub(super) fn build(
         file_bytes += owners.len() as u64;
     }
     Ok(BuildStats { rows: lists.header.rows, nodes: lists.header.linked, file_bytes })
-}
-
-/// For inner products centres say only where vectors point: those of codes are as long as vectors are on average.
-fn centre_length(metric: Metric, vectors: &VectorColumn, rows: &[u32]) -> f32 {
-    if metric != Metric::InnerProduct || rows.is_empty() {
-        return 1.0;
-    }
-    let mut buffer = Vec::new();
-    let mut norm = |row: &u32| f64::from(distance::norm(vectors.widened(*row, &mut buffer)));
-    let total: f64 = rows.iter().map(&mut norm).sum();
-    (total / rows.len() as f64) as f32
 }
 
 /// What is to be written.
@@ -203,31 +182,6 @@ impl Lists<'_> {
 fn can_link(metric: Metric, vector: &[f32]) -> bool {
     let square = distance::dot(vector, vector);
     square.is_finite() && (metric != Metric::Cosine || square > 0.0)
-}
-
-/// Vectors as the centres see them.
-struct Prepared {
-    dim: usize,
-    values: Vec<f32>,
-}
-
-impl Prepared {
-    fn of(space: Space, vectors: &VectorColumn, rows: &[u32]) -> Prepared {
-        let dim = usize::from(vectors.dim());
-        let mut values = Vec::with_capacity(rows.len() * dim);
-        let mut buffer = Vec::new();
-        for row in rows {
-            let vector = vectors.widened(*row, &mut buffer);
-            let norm = if space == Space::Sphere { distance::norm(vector) } else { 1.0 };
-            let scale = if norm > 0.0 { 1.0 / norm } else { 1.0 };
-            values.extend(vector.iter().map(|value| value * scale));
-        }
-        Prepared { dim, values }
-    }
-
-    fn rows(&self) -> Vec<&[f32]> {
-        self.values.chunks_exact(self.dim).collect()
-    }
 }
 
 /// Where each list begins, and the rows list after list.

@@ -10,6 +10,7 @@ mod owners;
 mod search;
 mod shortlist;
 mod source;
+mod training;
 
 use crate::segment::exact_outcome;
 use crate::{BuildControl, BuildStats, Mapped, Metric, RowSet, SearchOutcome, VectorColumn};

@@ -1,12 +1,12 @@
 //! One search: the lists whose centres are nearest, their codes, then the full vectors of the rows that may be among the best. Goes
 //! on through other lists until there is enough.
 
-use super::build::space;
 use super::codes::{Between, Question};
 use super::cold::Breadth;
 use super::format::Head;
 use super::owners::ListOwners;
 use super::source::{ListSource, WantedList, WantedVector};
+use super::training::space;
 use crate::rowset::positions;
 use crate::{Metric, RowSet, SearchOutcome, Strategy, TopK, distance};
 use quiver_base::Result;
@@ -135,15 +135,23 @@ pub(super) fn candidates_max(k: usize) -> usize {
 /// How many of the nearest lists, `probes` at least, are likely to hold enough rows that a filter lets through.
 fn enough(head: &Head, order: &[u32], probes: usize, k: usize, survivors: usize) -> usize {
     let share = survivors as f64 / f64::from(head.header.linked);
-    let wanted = SPARE * k as f64 / share;
+    let mut wanted = if share < 1.0 { SPARE * k as f64 / share } else { 0.0 };
+    // The lists of the longest vectors come first and are short, so a probe stands for the rows of an average list.
+    if head.header.metric == Metric::InnerProduct && !has_unit_centres(head) {
+        wanted = wanted.max(f64::from(head.header.linked) * probes as f64 / f64::from(head.header.lists));
+    }
     let mut rows = 0.0;
     let holds_few = |list: &&u32| {
         let few = rows < wanted;
         rows += f64::from(head.list_len(**list));
         few
     };
-    let expected = if share < 1.0 { order.iter().take_while(holds_few).count() } else { 0 };
-    expected.max(probes)
+    order.iter().take_while(holds_few).count().max(probes)
+}
+
+fn has_unit_centres(head: &Head) -> bool {
+    let first = head.centres().chunks_exact(head.header.dim.into()).take(2);
+    first.map(distance::norm).all(|length| (length - 1.0).abs() < 1e-3)
 }
 
 struct Search<'a> {

@@ -108,6 +108,24 @@ fn more_probes_find_more_and_all_lists_find_all() {
 }
 
 #[test]
+fn inner_products_find_the_long_vectors() {
+    let mut rng = StdRng::seed_from_u64(9);
+    let mut scaled = |vector: Vec<f32>| {
+        let length = rng.random_range(0.0..3.0f32).exp();
+        vector.into_iter().map(|value| value * length).collect::<Vec<f32>>()
+    };
+    let signed: Vec<Vec<f32>> = clustered(6000, 32, 2).into_iter().flatten().collect();
+    let positive = signed.iter().map(|vector| vector.iter().map(|value| value.abs()).collect()).collect();
+    for rows in [signed, positive] {
+        let queries: Vec<Vec<f32>> = rows.iter().step_by(100).cloned().collect();
+        let vectors = column(&rows.into_iter().map(|row| Some(scaled(row))).collect::<Vec<_>>());
+        let index = build(&vectors, Metric::InnerProduct, 60, None);
+        let (hits, wanted) = (found(&index, &vectors, &queries, 10), queries.len() * 10);
+        assert!(hits * 10 >= wanted * 9, "{hits} of {wanted}");
+    }
+}
+
+#[test]
 fn a_filtered_search_is_never_short() {
     for (dim, metric) in [(8, Metric::L2), (32, Metric::L2), (32, Metric::Cosine)] {
         let mut rows = clustered(3000, dim, 3);
