@@ -37,6 +37,9 @@ pub fn quote_literal(text: &str) -> String {
 
 /// Each character becomes one character, as the C library maps them: what would become several stays as it is.
 fn upper(text: &str) -> String {
+    if text.is_ascii() {
+        return text.to_ascii_uppercase();
+    }
     let one = |c: char| {
         let mut mapped = c.to_uppercase();
         match (mapped.next(), mapped.next()) {
@@ -56,6 +59,9 @@ fn upper(text: &str) -> String {
 
 /// Lower case, one character for each character, as the C library maps them; the capital dotted I becomes a plain `i`.
 fn lower(text: &str) -> String {
+    if text.is_ascii() {
+        return text.to_ascii_lowercase();
+    }
     text.chars().map(|c| c.to_lowercase().next().unwrap_or(c)).collect()
 }
 
