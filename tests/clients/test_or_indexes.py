@@ -23,12 +23,13 @@ INDEXED = [
     "n = %(number)s OR lower(email) = %(email)s",
     "n = 5 OR (meta ->> 'a')::int = %(number)s",
     "n = 5 OR n + 1 = %(number)s",
+    "n = 5 OR upper(title) = 'W7X'",
     "n = 0 OR (n = %(number)s AND 100 / n > 1)",
     "lower(email) LIKE '%%r17@%%' OR lower(email) LIKE '%%r2999@%%'",
     "CASE WHEN n <> 0 AND 100 / n > 40 THEN 1 ELSE 0 END = 1",
     f"{WORDS.format('title')} OR {WORDS.format('body')}",
 ]
-SCANNED = ["n = 5 OR upper(title) = 'W7X'", "n = 5 OR length(body) = %(number)s"]
+SCANNED = ["n = 5 OR upper(email) = 'USER7@X'", "n = 5 OR length(body) = %(number)s"]
 VALUES = [{"number": number, "email": f"user{number}@x", "word": f"w{number}x"} for number in (7, 0, 9, 11)]
 
 

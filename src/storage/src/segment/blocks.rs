@@ -12,8 +12,6 @@ use std::ops::Range;
 
 /// One read of scattered rows adds at most this many blocks to a full cache. Rows that are read again and again still end up there.
 const ADMITTED_BLOCKS_MAX: u32 = 8;
-/// Skipping a value is taken to be this many times as fast as decoding it.
-const SKIP_SPEEDUP: usize = 2;
 /// Fewer positions are looked up one by one, however close they are.
 const DENSE_ROWS_MIN: usize = 256;
 
@@ -132,8 +130,8 @@ impl Blocks<'_> {
         }
         if !uncached.is_empty() {
             let skipped = places.values().filter(|place| place.is_none()).count();
-            self.cache
-                .note_single_decode(skipped * self.file.block_rows(self.column) as usize / SKIP_SPEEDUP);
+            // Their pages are still decompressed, so they count like decoded blocks.
+            self.cache.note_single_decode(skipped * self.file.block_rows(self.column) as usize);
             uncached.sort_unstable_by_key(|at| positions[*at]);
         }
         let mut uncached = uncached.as_slice();
