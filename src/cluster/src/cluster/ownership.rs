@@ -113,7 +113,20 @@ fn encode(cluster: NodeId) -> Vec<u8> {
     mark
 }
 
+fn shard_of(path: &str) -> Option<ShardId> {
+    path.strip_prefix("shards/")?.split('/').next()?.parse().ok().map(ShardId)
+}
+
 impl Cluster {
+    /// Schedules a sweep if this node leads and has received an object of a shard that it does not have. A replaced leader can send the
+    /// output of a job after its successor has dropped the shard, and nothing else would look for that object.
+    pub(crate) fn sweep_later_if_dropped(&self, path: &str) {
+        let is_unknown = |id| self.data.values().all(|group| group.shard(id).is_none());
+        if self.is_serving() && shard_of(path).is_some_and(is_unknown) {
+            self.upkeep.sweep_later();
+        }
+    }
+
     /// Deletes objects of shards that no group has: a crash came between their drop and their objects'. Blocks.
     pub(crate) fn sweep_dropped_shards(&self) -> Result<()> {
         self.sweep_dropped_shards_if(|group| self.confirm_lead(group))
@@ -131,12 +144,11 @@ impl Cluster {
         // A shard that comes into being has no objects before it is in its group.
         let is_dropped =
             |id: ShardId| id.0 < next_shard && self.data.values().all(|group| group.shard(id).is_none());
-        let id_of = |path: &str| path.strip_prefix("shards/")?.split('/').next()?.parse().ok().map(ShardId);
         let mut listed: Vec<String> =
-            listed.into_iter().filter(|path| id_of(path).is_some_and(is_dropped)).collect();
+            listed.into_iter().filter(|path| shard_of(path).is_some_and(is_dropped)).collect();
         // Clones may still need them.
         env.defer_pinned(&mut listed);
-        let found: BTreeSet<ShardId> = listed.iter().filter_map(|path| id_of(path)).collect();
+        let found: BTreeSet<ShardId> = listed.iter().filter_map(|path| shard_of(path)).collect();
         for id in found {
             tracing::info!(
                 shard = %id,

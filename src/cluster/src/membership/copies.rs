@@ -222,8 +222,8 @@ async fn write_file(stream: &mut (impl AsyncWrite + Unpin), file: &Path) -> io::
 }
 
 /// Takes an object that another node has written.
-pub(crate) async fn receive(objects: Arc<Objects>, head: &[u8], stream: Stream) -> Result<()> {
-    let object = read_head(head)?;
+pub(crate) async fn receive(cluster: &Arc<Cluster>, head: &[u8], stream: Stream) -> Result<()> {
+    let (object, objects, cluster) = (read_head(head)?, cluster.objects(), Arc::downgrade(cluster));
     let threads = Handle::current();
     let taken = tokio::task::spawn_blocking(move || {
         let mut stream = Blocking { stream, threads };
@@ -231,6 +231,9 @@ pub(crate) async fn receive(objects: Arc<Objects>, head: &[u8], stream: Stream) 
         let is_new = objects.file_of(&object.path)?.is_none();
         if is_new {
             objects.take_copy(&object, |into| copy(&mut stream, into, &object))?;
+            if let Some(cluster) = cluster.upgrade() {
+                cluster.sweep_later_if_dropped(&object.path);
+            }
         }
         stream.write_all(&[KEPT]).map_err(|cause| Error::io("sending a response to another node", cause))?;
         if !is_new {

@@ -210,7 +210,7 @@ impl Host for NodeHost {
                     })
                 }
                 purpose if purpose == Purpose::PutObject as u8 => {
-                    copies::receive(self.cluster()?.objects(), &hello.head, stream).await
+                    copies::receive(&self.cluster()?, &hello.head, stream).await
                 }
                 purpose if purpose == Purpose::GetObject as u8 => {
                     copies::give(self.cluster()?.objects(), &hello.head, stream).await
