@@ -63,6 +63,7 @@ STATEMENTS = {
         """SELECT owner, count(DISTINCT left(body, 40)), count(owner), sum(id) FILTER (WHERE id > 9) FROM event
         GROUP BY owner ORDER BY owner"""
     ],
+    "one distinct count": ["SELECT count(DISTINCT body), count(owner), min(body), bool_or(owner = 3) FROM event"],
     "distinct counts without rows": ["SELECT count(DISTINCT body), count(*), max(id) FROM event WHERE owner = -5"],
     "full join": [
         """SELECT count(*), count(a.id), count(b.id) FROM event a
@@ -71,6 +72,11 @@ STATEMENTS = {
     "join with one frequent key": [
         """SELECT count(*), max(a.body || b.body) FROM event a
         JOIN event b ON CASE WHEN a.id % 2 = 0 THEN 0 ELSE a.id END = b.id + 0"""
+    ],
+    "not in": [
+        """SELECT count(*), max(body) FROM event WHERE owner NOT IN (SELECT id * 9 FROM event WHERE id < 9000)
+        UNION ALL SELECT count(*), max(body) FROM event WHERE id NOT IN (SELECT owner FROM event WHERE owner IS NULL)
+        UNION ALL SELECT count(*), max(body) FROM event WHERE owner NOT IN (SELECT id FROM event WHERE id < 0) ORDER BY 1"""
     ],
     "first rows of a join": [
         "CREATE TABLE wide AS SELECT 1 id, body || body pad FROM event WHERE id < 20000",

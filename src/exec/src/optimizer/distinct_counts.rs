@@ -3,6 +3,8 @@
 //!
 //! `SELECT g, count(DISTINCT a), count(DISTINCT b), avg(x) … GROUP BY g` first groups by the sets `(g, a)`, `(g, b)` and `(g)`. A second
 //! aggregate counts the values of `a` and of `b`, which are NULL outside of their own sets, and takes the average from the last set.
+//! Each set costs a look-up for each row, so one distinct argument beside counts and extremes is grouped by `(g, a)` alone, and the second
+//! aggregate combines the results of those groups.
 
 use crate::expressions::subqueries::has_subquery;
 use arrow::datatypes::DataType;
@@ -12,6 +14,7 @@ use datafusion::common::{Column, DFSchema};
 use datafusion::error::Result;
 use datafusion::functions_aggregate::count::count_udaf;
 use datafusion::functions_aggregate::first_last::first_value_udaf;
+use datafusion::functions_aggregate::sum::sum_udaf;
 use datafusion::logical_expr::expr::{AggregateFunction, GroupingSet};
 use datafusion::logical_expr::{Aggregate, Expr, ExprSchemable, LogicalPlan, Projection, cast, lit, when};
 use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
@@ -19,6 +22,8 @@ use std::sync::Arc;
 
 /// Aggregates whose state is small, so that computing them for every set costs little. Only `count` is not NULL without rows.
 const SMALL_AGGREGATES: [&str; 8] = ["avg", "bool_and", "bool_or", "count", "max", "min", "sum", "total"];
+/// Aggregates whose results for the parts of a group give that for the whole.
+const COMBINABLE: [&str; 5] = ["bool_and", "bool_or", "count", "max", "min"];
 /// The number of a grouping set has a bit for each key.
 const KEYS_MAX: usize = 32;
 /// The names of the columns between the steps begin with this.
@@ -95,6 +100,7 @@ fn in_two_steps(aggregate: &Aggregate, calls: &[&AggregateFunction]) -> Result<L
         keys.push(column(&name("key", at)));
     }
     let distinct_count = calls.iter().filter(|call| call.params.distinct).count();
+    let combines = distinct_count == 1 && calls.iter().all(|call| COMBINABLE.contains(&call.func.name()));
     // The keys of the query come first, so the set that has only those lacks the keys of the lowest bits.
     let set_number = cast(column(Aggregate::INTERNAL_GROUPING_ID), DataType::UInt64);
     let is_whole_group = set_number.eq(lit((1u64 << distinct_count) - 1));
@@ -109,7 +115,11 @@ fn in_two_steps(aggregate: &Aggregate, calls: &[&AggregateFunction]) -> Result<L
             (count_udaf(), None)
         } else {
             first.push(Expr::AggregateFunction((*call).clone()).alias(&value));
-            (first_value_udaf(), Some(Box::new(is_whole_group.clone())))
+            match (combines, call.func.name()) {
+                (true, "count") => (sum_udaf(), None),
+                (true, _) => (call.func.clone(), None),
+                (false, _) => (first_value_udaf(), Some(Box::new(is_whole_group.clone()))),
+            }
         };
         let outer =
             AggregateFunction::new_udf(function, vec![column(&value)], false, filter, Vec::new(), None);
@@ -119,9 +129,10 @@ fn in_two_steps(aggregate: &Aggregate, calls: &[&AggregateFunction]) -> Result<L
             false => column(&result),
         });
     }
-    sets.extend((!first.is_empty()).then(|| keys.clone()));
+    sets.extend((!first.is_empty() && !combines).then(|| keys.clone()));
     let inputs = LogicalPlan::Projection(Projection::try_new(inputs, aggregate.input.clone())?);
-    let sets = vec![Expr::GroupingSet(GroupingSet::GroupingSets(sets))];
+    let sets =
+        if combines { sets.concat() } else { vec![Expr::GroupingSet(GroupingSet::GroupingSets(sets))] };
     let first = LogicalPlan::Aggregate(Aggregate::try_new(Arc::new(inputs), sets, first)?);
     let second = LogicalPlan::Aggregate(Aggregate::try_new(Arc::new(first), keys, second)?);
     Ok(LogicalPlan::Projection(Projection::try_new(named_as(results, &aggregate.schema), Arc::new(second))?))

@@ -55,9 +55,13 @@ pub(crate) struct SpillingJoinExec {
 }
 
 impl SpillingJoinExec {
-    /// Other joins stay as they are. So does NOT IN, which has to know of a NULL in any part.
+    /// Other joins stay as they are. So does a correlated NOT IN, for which the NULLs that count differ from row to row.
     pub(crate) fn over(join: Plan) -> Plan {
-        let Some(hash) = join.downcast_ref::<HashJoinExec>().filter(|it| !it.null_aware) else { return join };
+        let Some(hash) =
+            join.downcast_ref::<HashJoinExec>().filter(|it| !it.null_aware || it.filter().is_none())
+        else {
+            return join;
+        };
         let is_partitioned = *hash.partition_mode() == PartitionMode::Partitioned;
         let count = if is_partitioned { join.output_partitioning().partition_count() } else { 1 };
         let chosen = (0..count).map(|_| OnceLock::new()).collect();
@@ -105,8 +109,13 @@ impl SpillingJoinExec {
         let partitioning = probe.output_partitioning().partition_count();
         let probe = CoalescePartitionsExec::new(probe).execute(0, task.clone())?;
         let metrics = SpillMetrics::new(&self.metrics, unit);
-        let join = PartitionedJoin { join: self.join.clone(), bytes_max, task: task.clone(), metrics };
-        let rows = without_promises(join.rows(head.chain(rest).boxed(), probe.boxed()), self.schema());
+        let (build, probe) = (head.chain(rest).boxed(), probe.boxed());
+        let (join, build, probe) = match hash.null_aware {
+            true => super::not_in::as_anti_join(hash, build, probe, task).await?,
+            false => (self.join.clone(), build, probe),
+        };
+        let join = PartitionedJoin { join, bytes_max, task: task.clone(), metrics };
+        let rows = without_promises(join.rows(build, probe), self.schema());
         self.with_promises_kept(rows, partitioning)
     }
 

@@ -5,12 +5,14 @@
 //! |---|---|
 //! | `files.rs` | gives DataFusion's operators the session's temporary files |
 //! | `join.rs` | is the hash join that looks at the size of its build side first |
+//! | `not_in.rs` | makes an ordinary join of a large NOT IN |
 //! | `partitioned_join.rs` | joins two large inputs in parts |
 //! | `window.rs` | computes window functions one partition at a time |
 //! | `window_inputs.rs` | reduces rows to what those functions read |
 
 pub(crate) mod files;
 pub(crate) mod join;
+mod not_in;
 mod partitioned_join;
 mod window;
 mod window_inputs;
