@@ -1,37 +1,42 @@
 //! SET CONSTRAINTS, and what is left to be checked when a transaction ends.
 
 use super::Session;
+use super::guard::{Watch, guarded};
 use crate::statement::without_hidden_values;
 use quiver_base::Result;
+use quiver_wire::connection::Connection;
 
 impl Session {
     /// SET CONSTRAINTS.
     pub(super) async fn set_constraints(
         &mut self,
+        conn: &mut Connection,
         names: &[(Option<String>, String)],
         deferred: bool,
     ) -> Result<()> {
         self.ensure_transaction()?;
-        let watch = self.watch();
+        let (watch, info) = (self.watch(), self.info.clone());
         let mut ctx = self.context(&watch, true)?;
-        let checked = Box::pin(crate::dml::set_constraints(&mut ctx, names, deferred)).await;
+        let checks = Box::pin(crate::dml::set_constraints(&mut ctx, names, deferred));
+        let checked = guarded(&mut conn.input, &info, &watch, checks).await;
         checked.map_err(|error| without_hidden_values(&ctx, error))
     }
 
     /// Runs the checks and triggers that were left for the end of the transaction. It is rolled back if one is violated.
-    pub(super) async fn check_deferred(&mut self) -> Result<()> {
+    pub(super) async fn check_deferred(&mut self, conn: &mut Connection) -> Result<()> {
         if self.transaction.txn.as_ref().is_none_or(|txn| {
             !self.transaction.pending.has_deferred() && txn.tables_with_deferred_keys().next().is_none()
         }) {
             return Ok(());
         }
-        let watch = self.watch();
+        // As in PostgreSQL, a cancel ends the work of a commit, but `statement_timeout` does not.
+        let (watch, info) = (Watch::default(), self.info.clone());
         let mut ctx = self.context(&watch, true)?;
         let checked = async {
             ctx.txn.begin_statement().await?;
             crate::dml::settle_transaction(&mut ctx).await.map_err(|error| without_hidden_values(&ctx, error))
         };
-        let checked = Box::pin(checked).await;
+        let checked = guarded(&mut conn.input, &info, &watch, Box::pin(checked)).await;
         if checked.is_err() {
             self.rollback().await;
         }

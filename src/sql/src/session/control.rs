@@ -183,7 +183,7 @@ impl Session {
             }
             SessionCommand::SetConstraints { names, deferred } => {
                 self.warn_outside("SET CONSTRAINTS");
-                self.set_constraints(&names, deferred).await?;
+                self.set_constraints(conn, &names, deferred).await?;
                 "SET CONSTRAINTS"
             }
             SessionCommand::Reset(name) => {

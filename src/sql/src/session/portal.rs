@@ -337,7 +337,7 @@ impl Session {
     }
 
     /// At COMMIT: what WITH HOLD cursors have not given yet is read and kept.
-    pub(super) async fn hold_cursors(&mut self) -> Result<()> {
+    pub(super) async fn hold_cursors(&mut self, conn: &mut Connection) -> Result<()> {
         let names: Vec<String> = self
             .portals
             .iter()
@@ -347,7 +347,10 @@ impl Session {
         for name in names {
             let Some(mut portal) = self.portals.remove(&name) else { continue };
             if let PortalState::Scroll(rows) = &mut portal.state {
-                rows.load(usize::MAX).await?;
+                // As in PostgreSQL, a cancel ends this, but `statement_timeout` does not.
+                let mut watch = rows.source.watch.clone();
+                watch.deadline = None;
+                guarded(&mut conn.input, &self.info, &watch, Box::pin(rows.load(usize::MAX))).await?;
             }
             portal.depth = HELD;
             self.portals.insert(name, portal);

@@ -299,8 +299,8 @@ impl Session {
             self.rollback().await;
             return Ok("ROLLBACK");
         }
-        self.check_deferred().await?;
-        let mut held = self.hold_cursors().await;
+        self.check_deferred(conn).await?;
+        let mut held = self.hold_cursors(conn).await;
         if held.is_ok() && self.transaction.txn.as_ref().is_some_and(|txn| txn.has_edits()) {
             held = Box::pin(self.drop_on_commit()).await;
         }
