@@ -173,6 +173,30 @@ def test_explain_says_why_no_index_is_used(db, order, reason):
     assert plan(db, f"SELECT id FROM chunks ORDER BY {order}").endswith(f"No index searches chunks: {reason}")
 
 
+@pytest.mark.parametrize(
+    ("query", "reason"),
+    [
+        (f"SELECT max(1 - ({near(0)})) FROM chunks", "an aggregate other than a lone min"),
+        (f"SELECT DISTINCT doc, {near(0)} FROM chunks ORDER BY 2 LIMIT 5", "DISTINCT or GROUP BY"),
+        ("SELECT a.id, b.id FROM chunks a JOIN chunks b ON a.v <-> b.v < 0.1", "the join compares all pairs"),
+        (f"SELECT id FROM chunks ORDER BY far(v, '{VECTORS[0].tolist()}') LIMIT 5", "the sort key calls a function"),
+    ],
+    ids=["aggregate", "distinct", "join", "function"],
+)
+def test_explain_names_the_operator_that_needs_all_rows(db, query, reason):
+    db.execute("CREATE OR REPLACE FUNCTION far(vector, vector) RETURNS float8 LANGUAGE plpgsql AS 'BEGIN RETURN $1 <-> $2; END'")
+    assert f"No index searches chunks: {reason}" in plan(db, query)
+
+
+def test_a_limit_around_a_fusion_ranks_as_one_beside_it(db):
+    scored = f"SELECT id, rrf({near(0)}, body <@> 'w3 w5') AS score FROM chunks"
+    page = "ORDER BY score DESC, id LIMIT 10"
+    beside = db.execute(f"{scored} {page}").fetchall()
+    for query in (f"SELECT * FROM ({scored}) s {page}", f"WITH s AS ({scored}) SELECT id, score FROM s {page}"):
+        assert db.execute(query).fetchall() == beside
+        assert "No index searches" not in plan(db, query)
+
+
 def test_a_strict_function_is_inlined_only_if_its_body_is_strict(db):
     db.execute("CREATE FUNCTION closeness(a vector, b vector) RETURNS float8 IMMUTABLE STRICT RETURN 1 - (a <-> b)")
     db.execute("CREATE FUNCTION titled(a text, b int) RETURNS text IMMUTABLE STRICT RETURN coalesce(a, 'none')")

@@ -8,17 +8,21 @@ use crate::plan_nodes::{Expression, Plan};
 use crate::scan::CollectionScanExec;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::physical_expr::ScalarFunctionExpr;
+use datafusion::physical_plan::aggregates::AggregateExec;
+use datafusion::physical_plan::joins::NestedLoopJoinExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
+use quiver_base::SqlType;
 use quiver_catalog::{Index, IndexMethod, Table};
 use quiver_index::Metric;
+use std::sync::Arc;
 
 /// Returns a line for each search in a plan that uses no index, although its table has one.
 pub fn unused_indexes(plan: &Plan) -> Vec<String> {
     let mut lines = Vec::new();
     // The closure never fails.
     let _ = plan.apply(|node| {
-        let of_sort = || why_sorted(node.downcast_ref()?);
-        let line = node.downcast_ref().map_or_else(of_sort, SearchExec::why_exact);
+        let of_others = || node.downcast_ref().map_or_else(|| why_all_rows(node), why_sorted);
+        let line = node.downcast_ref().map_or_else(of_others, SearchExec::why_exact);
         lines.extend(line.filter(|line| !lines.contains(line)));
         Ok(TreeNodeRecursion::Continue)
     });
@@ -43,11 +47,12 @@ pub(super) fn unsuitable_indexes(table: &Table, wanted: Metric) -> Option<String
     (!reasons.is_empty()).then(|| unused(table, &reasons.join("; ")))
 }
 
-fn why_sorted(sort: &SortExec) -> Option<String> {
+/// A table with a search index that a plan reads in full, unless the plan has a search.
+fn scanned_table(plan: &Plan) -> Option<Arc<Table>> {
     let (mut table, mut searches) = (None, false);
     let is_for_search =
         |it: &Index| matches!(it.method, IndexMethod::Vector { .. }) || it.text_index().is_some();
-    let visited = sort.input().apply(|node| {
+    let visited = plan.apply(|node| {
         searches |= node.is::<SearchExec>() || node.name() == "LateralApplyExec";
         // Rows that are found by their keys are too few for a search.
         let scan = node.downcast_ref::<CollectionScanExec>().filter(|scan| scan.lookup.is_none());
@@ -56,10 +61,49 @@ fn why_sorted(sort: &SortExec) -> Option<String> {
             .or(scan.map(|scan| scan.table.clone()).filter(|it| it.indexes.iter().any(is_for_search)));
         Ok(TreeNodeRecursion::Continue)
     });
-    let table = visited.ok().and(table).filter(|_| !searches)?;
+    visited.ok().and(table).filter(|_| !searches)
+}
+
+fn has_distance(expr: &Expression) -> bool {
+    expr.exists(|part| Ok(as_distance(part).is_some())).unwrap_or(false)
+}
+
+/// Why an aggregate or a join computes the distances of all rows.
+fn why_all_rows(node: &Plan) -> Option<String> {
+    let reason = if let Some(aggregate) = node.downcast_ref::<AggregateExec>() {
+        let reads_distance = |expr: &Expression| has_distance(&computed(expr, aggregate.input()));
+        match aggregate.group_expr().expr().iter().any(|(key, _)| reads_distance(key)) {
+            true => "DISTINCT or GROUP BY over the distance needs all rows",
+            false
+                if aggregate
+                    .aggr_expr()
+                    .iter()
+                    .flat_map(|it| it.expressions())
+                    .any(|it| reads_distance(&it)) =>
+            {
+                "an aggregate other than a lone min of the distance needs all rows"
+            }
+            false => return None,
+        }
+    } else {
+        let filter = node.downcast_ref::<NestedLoopJoinExec>()?.filter()?;
+        has_distance(filter.expression())
+            .then_some("the join compares all pairs of rows; a LATERAL subquery with ORDER BY and LIMIT searches for each row")?
+    };
+    Some(unused(&*scanned_table(node)?, reason))
+}
+
+fn why_sorted(sort: &SortExec) -> Option<String> {
+    let table = scanned_table(sort.input())?;
     let keys: Vec<Expression> = sort.expr().iter().map(|key| computed(&key.expr, sort.input())).collect();
-    let first =
-        keys.iter().position(|key| key.exists(|part| Ok(as_distance(part).is_some())).unwrap_or(false))?;
+    let Some(first) = keys.iter().position(has_distance) else {
+        let reason =
+            "the sort key calls a function that cannot be inlined, as only a simple SQL function can";
+        return keys[0]
+            .exists(|part| Ok(passes_vector_to_function(part, sort.input())))
+            .ok()?
+            .then(|| unused(&table, reason));
+    };
     let (inner, descending) = under_order(&keys[0], sort.expr().first().options.descending);
     let reason = match as_distance(inner) {
         _ if first > 0 => "the distance is not the first sort key",
@@ -72,6 +116,17 @@ fn why_sorted(sort: &SortExec) -> Option<String> {
         Some(_) => "no index is on this expression, or an operator below the sort needs all rows",
     };
     Some(unused(&table, reason))
+}
+
+/// Whether an expression calls a user-defined function with a constant vector.
+fn passes_vector_to_function(expr: &Expression, input: &Plan) -> bool {
+    let is_vector = |arg: &Expression| {
+        let ty = arg.return_field(&input.schema()).ok().and_then(|field| SqlType::of_field(&field));
+        is_constant(arg)
+            && matches!(ty, Some(SqlType::Vector(_) | SqlType::Halfvec(_) | SqlType::Sparsevec(_)))
+    };
+    let call = expr.downcast_ref::<ScalarFunctionExpr>();
+    call.is_some_and(|call| call.name().starts_with("user_function") && call.args().iter().any(is_vector))
 }
 
 /// A sort key with the expressions that projections below have computed for it.

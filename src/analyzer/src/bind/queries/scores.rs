@@ -32,15 +32,34 @@ pub(super) fn lift_scores(plan: LogicalPlan, exprs: &mut [Expr]) -> Result<Logic
     Ok(plan)
 }
 
-/// Tells the calls of `rrf` in a query its LIMIT and OFFSET, so that their default depth covers the rows that it returns.
+/// Tells the calls of `rrf` in a query its LIMIT and OFFSET, so that their default depth covers the rows that it returns. A query that
+/// only sorts and limits a subquery does the same for the calls in that subquery.
 pub(super) fn with_limited_fusions(mut limit: Limit) -> Result<Limit> {
     let (Some(fetch), skip) = (limit.fetch.as_deref(), limit.skip.as_deref()) else { return Ok(limit) };
     let is_plain = |count: &Expr| !has_subquery(count) && !count.is_volatile();
-    if has_fusion(&limit.input) && is_plain(fetch) && skip.is_none_or(is_plain) {
-        let input = limited(Arc::unwrap_or_clone(limit.input), fetch, skip);
+    let mut wrappers =
+        std::iter::successors(Some(&*limit.input), |plan| keeps_rows(plan).then(|| plan.inputs()[0]));
+    if wrappers.any(has_fusion) && is_plain(fetch) && skip.is_none_or(is_plain) {
+        let input = limited_within(Arc::unwrap_or_clone(limit.input), fetch, skip);
         limit.input = Arc::new(input.map_err(from_datafusion)?.data);
     }
     Ok(limit)
+}
+
+/// Whether a node returns each row of its input.
+fn keeps_rows(plan: &LogicalPlan) -> bool {
+    matches!(plan, LogicalPlan::Projection(_) | LogicalPlan::Sort(_) | LogicalPlan::SubqueryAlias(_))
+}
+
+fn limited_within(
+    plan: LogicalPlan,
+    fetch: &Expr,
+    skip: Option<&Expr>,
+) -> datafusion::error::Result<Transformed<LogicalPlan>> {
+    match keeps_rows(&plan) {
+        true => plan.map_children(|input| limited_within(input, fetch, skip)),
+        false => limited(plan, fetch, skip),
+    }
 }
 
 /// The input of a node that can stand above the windows of its own SELECT.
