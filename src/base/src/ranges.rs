@@ -75,6 +75,18 @@ impl RangeKind {
         }
     }
 
+    /// The name of the type of its multiranges.
+    pub fn multirange_name(self) -> &'static str {
+        match self {
+            Self::Int4 => "int4multirange",
+            Self::Int8 => "int8multirange",
+            Self::Numeric => "nummultirange",
+            Self::Date => "datemultirange",
+            Self::Timestamp => "tsmultirange",
+            Self::Timestamptz => "tstzmultirange",
+        }
+    }
+
     /// The type of the bounds.
     pub fn element(self) -> SqlType {
         match self {
@@ -178,7 +190,7 @@ impl Cut {
         bytes
     }
 
-    fn put(&self, bytes: &mut Vec<u8>) {
+    pub(crate) fn put(&self, bytes: &mut Vec<u8>) {
         match self {
             Cut::BelowAll => bytes.push(BELOW_ALL),
             Cut::AboveAll => bytes.push(ABOVE_ALL),
@@ -193,7 +205,28 @@ impl Cut {
         }
     }
 
-    fn take(kind: RangeKind, bytes: &mut &[u8]) -> Option<Cut> {
+    /// Appends the scales of the numerics beside some cuts.
+    pub(crate) fn put_scales(cuts: &[Cut], bytes: &mut Vec<u8>) {
+        for cut in cuts {
+            if let Cut::At(Element::Numeric(_, scale), _) = cut {
+                bytes.extend(scale.0);
+            }
+        }
+    }
+
+    /// Reads what [`Cut::put_scales`] has written. A key has no such bytes.
+    pub(crate) fn set_scales(cuts: &mut [Cut], bytes: &[u8]) {
+        let mut scales = bytes.as_chunks().0.iter();
+        for cut in cuts {
+            if let Cut::At(Element::Numeric(_, scale), _) = cut
+                && let Some(stored) = scales.next()
+            {
+                *scale = Scale(*stored);
+            }
+        }
+    }
+
+    pub(crate) fn take(kind: RangeKind, bytes: &mut &[u8]) -> Option<Cut> {
         let element = match *bytes.split_off_first()? {
             BELOW_ALL => return Some(Cut::BelowAll),
             ABOVE_ALL => return Some(Cut::AboveAll),
@@ -263,14 +296,7 @@ impl Range {
         }
         let mut cut = || Cut::take(kind, &mut bytes).ok_or_else(|| Error::corrupt("malformed range value"));
         let mut cuts = [cut()?, cut()?];
-        let mut scales = bytes.as_chunks().0.iter();
-        for cut in &mut cuts {
-            if let Cut::At(Element::Numeric(_, scale), _) = cut
-                && let Some(stored) = scales.next()
-            {
-                *scale = Scale(*stored);
-            }
-        }
+        Cut::set_scales(&mut cuts, bytes);
         Ok(Range(Some(cuts)))
     }
 
@@ -285,11 +311,7 @@ impl Range {
     /// The stored bytes.
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = self.key();
-        for bound in self.bounds() {
-            if let Some(Element::Numeric(_, scale)) = bound {
-                bytes.extend(scale.0);
-            }
-        }
+        Cut::put_scales(self.0.as_slice().as_flattened(), &mut bytes);
         bytes
     }
 }

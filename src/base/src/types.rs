@@ -7,6 +7,7 @@ use crate::multi_arrays;
 use crate::numeric::Fixed;
 use crate::ranges::RangeKind;
 use crate::records::RecordType;
+use crate::shape::Shape;
 use arrow::datatypes::{DataType, Field, IntervalUnit, TimeUnit};
 use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
@@ -38,7 +39,7 @@ pub enum SqlType {
     Bpchar(Option<u32>),
     Bytea,
     Date,
-    /// With the digits of its seconds that are kept, as those below; serialized without: see [`stored`].
+    /// With the digits of its seconds that are kept, as those below; serialized without: see [`crate::stored_type`].
     Time(#[serde(skip)] Option<u8>),
     Timestamp(#[serde(skip)] Option<u8>),
     Timestamptz(#[serde(skip)] Option<u8>),
@@ -107,6 +108,16 @@ pub enum SqlType {
     /// An array in which each value has its own number of dimensions, carried as [`crate::MultiArrays`]. To clients it is the same type
     /// as [`SqlType::Array`], whose values have one dimension for each level of nesting.
     MultiArray(Box<SqlType>),
+    /// Carried by the bytes of [`crate::Multirange`].
+    Multirange(RangeKind),
+    /// Carried by a count of cents.
+    Money,
+    /// Carried by six bytes.
+    Macaddr,
+    /// Carried by eight bytes.
+    Macaddr8,
+    /// Carried by its binary form.
+    Geometry(Shape),
 }
 
 impl SqlType {
@@ -146,6 +157,10 @@ impl SqlType {
             | SqlType::Inet
             | SqlType::Cidr
             | SqlType::Range(_)
+            | SqlType::Multirange(_)
+            | SqlType::Macaddr
+            | SqlType::Macaddr8
+            | SqlType::Geometry(_)
             | SqlType::Hstore
             | SqlType::Tsvector
             | SqlType::Tsquery => DataType::Binary,
@@ -173,6 +188,7 @@ impl SqlType {
             | SqlType::Regconfig
             | SqlType::Regdictionary
             | SqlType::Tid
+            | SqlType::Money
             | SqlType::Timetz(_)
             | SqlType::Enum(_) => DataType::Int64,
             SqlType::Int2Vector => DataType::List(Arc::new(SqlType::Int2.field("item", true))),
@@ -211,7 +227,10 @@ impl SqlType {
         };
         let item = self.leaf();
         let is_name = item.arrow_type() == DataType::Int64
-            && !matches!(item, SqlType::Int8 | SqlType::Oid | SqlType::Tid | SqlType::Timetz(_));
+            && !matches!(
+                item,
+                SqlType::Int8 | SqlType::Oid | SqlType::Tid | SqlType::Timetz(_) | SqlType::Money
+            );
         let has_none = matches!(item, Vector(_) | Halfvec(_) | Sparsevec(_) | Bit(_) | Varbit(_))
             || matches!(item, Enum(_) | Record(_) | Int2Vector | OidVector | Unknown);
         (self.is_array() && !is_name && !has_none).then(|| SqlType::MultiArray(Box::new(item.clone())))
@@ -219,8 +238,28 @@ impl SqlType {
 
     /// Whether indexes hold a canonical form of the values, because equal values can be stored differently.
     pub fn has_canonical_form(&self) -> bool {
-        matches!(self.leaf(), SqlType::Citext | SqlType::Range(RangeKind::Numeric) | SqlType::Record(_))
+        matches!(self.leaf(), SqlType::Citext | SqlType::Record(_))
+            || self.leaf().range_kind() == Some(RangeKind::Numeric)
             || matches!(self, SqlType::MultiArray(_))
+    }
+
+    /// The kind of the ranges, if this is a range type or a multirange type.
+    pub fn range_kind(&self) -> Option<RangeKind> {
+        if let SqlType::Range(kind) | SqlType::Multirange(kind) = self { Some(*kind) } else { None }
+    }
+
+    /// The built-in types that SQL has no keyword for, and that version 0.1.0 lacked.
+    pub fn specialized() -> impl Iterator<Item = SqlType> {
+        let ranges =
+            RangeKind::ALL.into_iter().flat_map(|kind| [SqlType::Range(kind), SqlType::Multirange(kind)]);
+        let others = [SqlType::Inet, SqlType::Cidr, SqlType::Money, SqlType::Macaddr, SqlType::Macaddr8];
+        ranges.chain(Shape::ALL.map(SqlType::Geometry)).chain(others)
+    }
+
+    /// Whether this is one of [`SqlType::specialized`].
+    pub fn is_specialized(&self) -> bool {
+        use SqlType::{Cidr, Geometry, Inet, Macaddr, Macaddr8, Money, Multirange, Range};
+        matches!(self, Range(_) | Multirange(_) | Geometry(_) | Inet | Cidr | Money | Macaddr | Macaddr8)
     }
 
     /// The digits of its seconds that a type of times keeps, if it says so.
@@ -411,63 +450,8 @@ impl SqlType {
             ("citext", None) => SqlType::Citext,
             ("hstore", None) => SqlType::Hstore,
             ("tid", None) => SqlType::Tid,
-            ("inet", None) => SqlType::Inet,
-            ("cidr", None) => SqlType::Cidr,
-            (name, None) => SqlType::Range(RangeKind::ALL.into_iter().find(|it| it.name() == name)?),
+            (name, None) => SqlType::specialized().find(|it| it.to_string() == name)?,
             _ => return None,
-        })
-    }
-}
-
-/// A type as catalogs keep it: the same as before there were digits of seconds, unless it has some.
-pub mod stored {
-    use super::{IntervalModifier, SqlType};
-    use serde::{Deserialize, Deserializer, Serialize, Serializer};
-
-    #[derive(Serialize, Deserialize)]
-    #[serde(untagged)]
-    enum Stored {
-        /// Nodes that do not know the fields of intervals read this as `Rounded`, and ignore the fields as they always have.
-        WithFields {
-            rounded: SqlType,
-            precision: u8,
-            modifier: IntervalModifier,
-        },
-        Rounded {
-            rounded: SqlType,
-            precision: u8,
-        },
-        Plain(SqlType),
-    }
-
-    /// Writes one.
-    ///
-    /// # Errors
-    /// What the serializer says.
-    pub fn serialize<S: Serializer>(ty: &SqlType, serializer: S) -> Result<S::Ok, S::Error> {
-        let stored = match (ty, ty.precision()) {
-            (SqlType::Interval(Some(modifier)), precision) if modifier.fields.is_some() => {
-                Stored::WithFields {
-                    rounded: ty.clone(),
-                    precision: precision.unwrap_or(6),
-                    modifier: *modifier,
-                }
-            }
-            (_, Some(precision)) => Stored::Rounded { rounded: ty.clone(), precision },
-            (_, None) => Stored::Plain(ty.clone()),
-        };
-        stored.serialize(serializer)
-    }
-
-    /// Reads one.
-    ///
-    /// # Errors
-    /// What the deserializer says.
-    pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<SqlType, D::Error> {
-        Ok(match Stored::deserialize(deserializer)? {
-            Stored::WithFields { modifier, .. } => SqlType::Interval(Some(modifier)),
-            Stored::Rounded { rounded, precision } => rounded.with_precision(Some(precision)),
-            Stored::Plain(ty) => ty,
         })
     }
 }
@@ -557,6 +541,11 @@ impl fmt::Display for SqlType {
             SqlType::Tid => "tid",
             SqlType::Cidr => "cidr",
             SqlType::Range(kind) => kind.name(),
+            SqlType::Multirange(kind) => kind.multirange_name(),
+            SqlType::Money => "money",
+            SqlType::Macaddr => "macaddr",
+            SqlType::Macaddr8 => "macaddr8",
+            SqlType::Geometry(shape) => shape.name(),
             SqlType::Record(_) => "record",
             SqlType::Enum(it) => &it.name,
         };

@@ -89,12 +89,12 @@ impl Table {
     }
 
     /// The positions of the keys by which an index sorts its rows, the most significant first. In a gist index, the keys that are
-    /// compared for equality come before the ranges, and lexemes and trigrams have no order.
+    /// compared for equality come before the ranges, and lexemes, trigrams, figures and multiranges have no order.
     pub fn sort_keys(&self, index: &Index) -> Vec<usize> {
         use ExclusionOperator::{Equal, Overlaps};
         let rank = |key: &KeyColumn| match (key.exclusion, self.type_of_key(key)) {
             _ if key.class.as_deref() == Some("gist_trgm_ops") => None,
-            (_, SqlType::Tsvector) => None,
+            (_, SqlType::Tsvector | SqlType::Geometry(_) | SqlType::Multirange(_)) => None,
             (None | Some(Overlaps), SqlType::Range(_)) => Some(1),
             (None | Some(Equal), _) => Some(0),
             (Some(Overlaps), _) => Some(2),

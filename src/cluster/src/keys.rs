@@ -204,6 +204,12 @@ fn shown_value(array: &ArrayRef, ty: Option<&SqlType>, row: usize) -> String {
         .map_or_else(|_| "?".to_owned(), |formatter| formatter.value(row).to_string())
 }
 
+fn shown_range(kind: quiver_base::ranges::RangeKind, range: &Range) -> Option<String> {
+    let bounds = Element::to_array(range.bounds().into_iter(), &kind.element()).ok()?;
+    let [lower, upper] = [0, 1].map(|side| shown_value(&bounds, Some(&kind.element()), side));
+    Some(range.text([&lower, &upper]))
+}
+
 /// The types whose text forms Arrow does not know; `None` for all others.
 fn shown_encoded(array: &ArrayRef, ty: &SqlType, row: usize) -> Option<String> {
     let list = |items: ArrayRef| {
@@ -241,10 +247,17 @@ fn shown_encoded(array: &ArrayRef, ty: &SqlType, row: usize) -> Option<String> {
             Some(whole.pop().unwrap_or_else(|| "{}".to_owned()))
         }
         SqlType::Range(kind) => {
-            let range = Range::decode(*kind, array.as_binary_opt::<i32>()?.value(row)).ok()?;
-            let bounds = Element::to_array(range.bounds().into_iter(), &kind.element()).ok()?;
-            let [lower, upper] = [0, 1].map(|side| shown_value(&bounds, Some(&kind.element()), side));
-            Some(range.text([&lower, &upper]))
+            shown_range(*kind, &Range::decode(*kind, array.as_binary_opt::<i32>()?.value(row)).ok()?)
+        }
+        SqlType::Multirange(kind) => {
+            let set =
+                quiver_base::Multirange::decode(*kind, array.as_binary_opt::<i32>()?.value(row)).ok()?;
+            let ranges = set.ranges().map(|range| shown_range(*kind, &range)).collect::<Option<Vec<_>>>()?;
+            Some(format!("{{{}}}", ranges.join(",")))
+        }
+        SqlType::Money => Some(quiver_base::money_text(array.as_primitive_opt::<Int64Type>()?.value(row))),
+        SqlType::Macaddr | SqlType::Macaddr8 => {
+            Some(quiver_base::mac_address_text(array.as_binary_opt::<i32>()?.value(row)))
         }
         SqlType::Record(record) => {
             let fields = array.as_struct_opt()?.columns().iter().zip(&record.fields);

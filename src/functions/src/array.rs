@@ -294,6 +294,7 @@ fn places<T>(
         | SqlType::Record(_)
         | SqlType::Citext
         | SqlType::Range(_)
+        | SqlType::Multirange(_)
         | SqlType::Numeric(_) => (comparable(items, &item)?, comparable(wanted, &item)?),
         _ => (unsigned_zeros(&items), unsigned_zeros(&wanted)),
     };

@@ -156,7 +156,7 @@ pub fn is_time(ty: &SqlType) -> bool {
         | SqlType::Timestamp(_)
         | SqlType::Timestamptz(_)
         | SqlType::Interval(_) => true,
-        SqlType::Range(kind) => is_time(&kind.element()),
+        SqlType::Range(kind) | SqlType::Multirange(kind) => is_time(&kind.element()),
         SqlType::Array(item) | SqlType::MultiArray(item) => is_time(item) || is_oid(item),
         _ => false,
     }

@@ -75,7 +75,9 @@ pub(crate) fn key_function(ty: &SqlType) -> Option<Function> {
         SqlType::Interval(_) => interval_key(),
         SqlType::Jsonb => jsonb_key(),
         SqlType::Citext => canonical(CITEXT_KEY, ty, SqlType::Text),
-        SqlType::Range(RangeKind::Numeric) => canonical(RANGE_KEY, ty, SqlType::Bytea),
+        SqlType::Range(RangeKind::Numeric) | SqlType::Multirange(RangeKind::Numeric) => {
+            canonical(RANGE_KEY, ty, SqlType::Bytea)
+        }
         SqlType::Tsquery => {
             Function::new(QUERY_KEY, Volatility::Immutable, SqlType::Bytea, |args| query_keys(args.array(0)))
         }
@@ -169,6 +171,10 @@ pub fn in_one_form(values: &ArrayRef, ty: &SqlType) -> Result<ArrayRef> {
         SqlType::Range(kind @ RangeKind::Numeric) if let Some(ranges) = values.as_binary_opt::<i32>() => {
             let key = |bytes| Range::decode(*kind, bytes).map(|range| range.key());
             Arc::new(ranges.iter().map(|it| it.map(key).transpose()).collect::<Result<BinaryArray>>()?)
+        }
+        SqlType::Multirange(kind @ RangeKind::Numeric) if let Some(sets) = values.as_binary_opt::<i32>() => {
+            let key = |bytes| quiver_base::Multirange::decode(*kind, bytes).map(|set| set.key());
+            Arc::new(sets.iter().map(|it| it.map(key).transpose()).collect::<Result<BinaryArray>>()?)
         }
         SqlType::Jsonb if let Some(documents) = values.as_string_opt() => {
             Arc::new(trimmed_documents(documents))
@@ -360,7 +366,7 @@ pub(super) fn comparable(values: ArrayRef, ty: &SqlType) -> Result<ArrayRef> {
         SqlType::Jsonb => documents(&values)?,
         SqlType::Tsquery => query_keys(&values)?,
         SqlType::Numeric(_) => numeric_keys(&values)?,
-        SqlType::Citext | SqlType::Range(_) => in_one_form(&values, ty)?,
+        SqlType::Citext | SqlType::Range(_) | SqlType::Multirange(_) => in_one_form(&values, ty)?,
         SqlType::Bpchar(_) => wider(SqlType::Text)?,
         SqlType::Float4 | SqlType::Float8 => {
             let floats = wider(SqlType::Float8)?;
@@ -410,7 +416,7 @@ fn keys_of(values: &ArrayRef, ty: &SqlType) -> Result<ArrayRef> {
         SqlType::Tsquery => query_keys(values),
         SqlType::Record(_) => row_keys(values, ty),
         SqlType::Numeric(_) => numeric_keys(values),
-        SqlType::Citext | SqlType::Range(_) => in_one_form(values, ty),
+        SqlType::Citext | SqlType::Range(_) | SqlType::Multirange(_) => in_one_form(values, ty),
         ty => array_keys(values, ty),
     }
 }

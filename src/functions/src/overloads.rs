@@ -1,6 +1,10 @@
 //! Functions and operators that are written for single values and found by their signature, such as `lower(int4range)`.
 
+mod geometry;
 mod hstore;
+mod mac_addresses;
+mod money;
+mod multiranges;
 mod networks;
 mod ranges;
 mod values;
@@ -39,6 +43,13 @@ pub fn hstore_signatures(name: &str) -> &'static [Vec<SqlType>] {
 }
 
 pub(crate) fn functions() -> Vec<Function> {
-    let lists = [hstore::functions(), networks::functions(), zoned_times::functions()];
-    lists.into_iter().flatten().chain(ranges::functions()).collect()
+    let lists = [
+        hstore::functions(),
+        networks::functions(),
+        zoned_times::functions(),
+        money::functions(),
+        mac_addresses::functions(),
+        geometry::functions(),
+    ];
+    lists.into_iter().flatten().chain(ranges::functions()).chain(multiranges::functions()).collect()
 }

@@ -113,6 +113,7 @@ struct StyleValues {
     date_order: usize,
     iso_intervals: bool,
     escape_bytea: bool,
+    fewer_float_digits: Option<u32>,
     transaction_start_us: i64,
     statement_start_us: i64,
 }
@@ -138,6 +139,7 @@ impl Serialize for Style {
             date_order: DATE_ORDERS.iter().position(|order| *order == input.date_order).unwrap_or_default(),
             iso_intervals: output.iso_intervals,
             escape_bytea: output.escape_bytea,
+            fewer_float_digits: output.fewer_float_digits,
             transaction_start_us: input.now_us,
             statement_start_us: session.as_ref().map_or(input.now_us, |clock| clock.statement_start_us()),
         };
@@ -148,12 +150,19 @@ impl Serialize for Style {
 impl<'de> Deserialize<'de> for Style {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Style, D::Error> {
         let values = StyleValues::deserialize(deserializer)?;
-        let StyleValues { zones: [input, output], iso_intervals, escape_bytea, .. } = values;
+        let StyleValues { zones: [input, output], iso_intervals, escape_bytea, fewer_float_digits, .. } =
+            values;
         let date_order =
             *DATE_ORDERS.get(values.date_order).ok_or_else(|| D::Error::custom("unknown date order"))?;
         Ok(Style(Arc::new(CastStyle {
             input: InputStyle { time_zone: input.0, now_us: values.transaction_start_us, date_order },
-            output: OutputStyle { time_zone: output.0, iso_intervals, escape_bytea, names: None },
+            output: OutputStyle {
+                time_zone: output.0,
+                iso_intervals,
+                escape_bytea,
+                fewer_float_digits,
+                names: None,
+            },
             oids: None,
             session: Some(Arc::new(values)),
         })))

@@ -97,6 +97,7 @@ fn named_type(ty: &DataType, made: Made<'_>) -> Result<SqlType> {
             // Items of arrays keep all digits of their seconds.
             item => SqlType::Array(Box::new(item.with_precision(None))),
         },
+        DataType::GeometricType(_) if let Some(ty) = SqlType::parse(&ty.to_string().to_lowercase()) => ty,
         DataType::Custom(name, modifiers) => return custom(name, modifiers, made),
         other => return Err(unknown(&other.to_string().to_lowercase())),
     })
@@ -343,10 +344,8 @@ pub fn needs_label(ty: &SqlType) -> bool {
                     ty,
                     SqlType::Json | SqlType::Jsonb | SqlType::Enum(_) | SqlType::Hstore | SqlType::Timetz(_)
                 )
-                || matches!(
-                    ty,
-                    SqlType::Citext | SqlType::Inet | SqlType::Cidr | SqlType::Range(_) | SqlType::Tid
-                )
+                || matches!(ty, SqlType::Citext | SqlType::Tid)
+                || ty.is_specialized()
                 || matches!(ty, SqlType::Tsvector | SqlType::Tsquery | SqlType::Jsonpath | SqlType::Bm25query)
         }
     }

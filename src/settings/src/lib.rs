@@ -98,6 +98,7 @@ struct Style {
     date_order: DateOrder,
     iso_intervals: bool,
     escape_bytea: bool,
+    fewer_float_digits: Option<u32>,
 }
 
 /// Values that differ from the defaults, by lower-case name. Copied when it changes, so that a savepoint costs nothing.
@@ -449,8 +450,9 @@ impl Settings {
 
     /// How values are printed for this session, except for names behind oids.
     pub fn output_style(&self) -> OutputStyle {
-        let Style { time_zone, iso_intervals, escape_bytea, .. } = self.read(|read| read.style);
-        OutputStyle { time_zone, iso_intervals, escape_bytea, names: None }
+        let Style { time_zone, iso_intervals, escape_bytea, fewer_float_digits, .. } =
+            self.read(|read| read.style);
+        OutputStyle { time_zone, iso_intervals, escape_bytea, fewer_float_digits, names: None }
     }
 
     /// How text is read and written now.
@@ -500,6 +502,11 @@ impl Read {
                 date_order: value::date_order(state.kept("datestyle")),
                 iso_intervals: state.kept("intervalstyle") == "iso_8601",
                 escape_bytea: state.kept("bytea_output") == "escape",
+                fewer_float_digits: state
+                    .kept("extra_float_digits")
+                    .parse()
+                    .ok()
+                    .and_then(|it: i32| (-it).try_into().ok()),
             },
             search_path: state.usable_schemas(names.into_iter().map(schema).collect()),
             timeouts: TIMEOUTS.map(|name| milliseconds(state.kept(name))),

@@ -92,9 +92,9 @@ const WITH_EFFECT: &[Definition] = &[
     works("enable_mergejoin", Kind::Bool, "on", "Enables the planner's use of merge join plans."),
     works(
         "extra_float_digits",
-        int(1, 3),
+        int(-15, 3),
         "1",
-        "Sets the number of digits displayed for floating-point values; always the shortest exact form.",
+        "Sets the number of digits displayed for floating-point values.",
     ),
     works("hnsw.ef_search", int(1, 1_000), "40", "Sets the size of the dynamic candidate list for search."),
     works(

@@ -9,8 +9,8 @@ use crate::errors::out_of_range;
 use crate::oids::type_oid;
 use crate::vector::{cast_vectors, has_cast};
 use crate::{
-    hstore, is_integer, is_number, is_oid, is_text, is_vector_like, network, numeric_casts, without_modifier,
-    zoned_time,
+    geometry, hstore, is_integer, is_number, is_oid, is_text, is_vector_like, mac_address, money, network,
+    numeric_casts, without_modifier, zoned_time,
 };
 use arrow::array::*;
 use arrow::buffer::OffsetBuffer;
@@ -19,7 +19,8 @@ use arrow::datatypes::{
     DataType, Date32Type, Float32Type, Float64Type, Int32Type, Int64Type, IntervalMonthDayNano,
     IntervalMonthDayNanoType, Time64MicrosecondType, TimestampMicrosecondType,
 };
-use quiver_base::{Error, MultiArrays, RecordType, Result, SqlState, SqlType};
+use quiver_base::ranges::Range;
+use quiver_base::{Error, MultiArrays, Multirange, RecordType, Result, SqlState, SqlType};
 use std::borrow::Cow;
 use std::fmt;
 use std::sync::Arc;
@@ -134,6 +135,17 @@ pub fn cast_array(
         (SqlType::Time(_), SqlType::Timetz(_)) => zoned_time::from_times(array, &style.input),
         (SqlType::Timestamptz(_), SqlType::Timetz(_)) => zoned_time::from_instants(array, &style.input),
         (SqlType::Timetz(_), SqlType::Time(_)) => Ok(zoned_time::to_times(array)),
+        (SqlType::Range(kind), SqlType::Multirange(_)) => {
+            map_bytes(array, |bytes| Ok(Multirange::from_iter([Range::decode(*kind, bytes)?]).encode()))
+        }
+        (SqlType::Geometry(from), SqlType::Geometry(to)) => {
+            map_bytes(array, |bytes| geometry::converted(*from, *to, bytes))
+        }
+        (_, SqlType::Macaddr | SqlType::Macaddr8) => {
+            map_bytes(array, |bytes| mac_address::converted(to, bytes))
+        }
+        (_, SqlType::Money) => money::from_numbers(array),
+        (SqlType::Money, SqlType::Numeric(_)) => from_text(&money::decimal_texts(array)?, to, style),
         (SqlType::Inet, SqlType::Cidr) => network::to_cidr(array),
         (SqlType::Inet, _) if is_string(to) => limit_length(&network::to_text(array)?, to, context),
         _ if is_string(to) => {
@@ -163,6 +175,17 @@ pub fn cast_array(
         (SqlType::Timestamp(_), SqlType::Time(_)) => times_of(array),
         _ => native(array, to),
     }
+}
+
+fn map_bytes(values: &ArrayRef, map: impl Fn(&[u8]) -> Result<Vec<u8>>) -> Result<ArrayRef> {
+    let values = arrow::compute::cast(values, &DataType::Binary)?;
+    Ok(Arc::new(
+        values
+            .as_binary::<i32>()
+            .iter()
+            .map(|it| it.map(&map).transpose())
+            .collect::<Result<BinaryArray>>()?,
+    ))
 }
 
 /// Whether values may have several dimensions, and the type that they are cast to has room for only one.

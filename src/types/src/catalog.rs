@@ -7,7 +7,7 @@ mod keywords;
 mod operator_functions;
 mod signatures;
 
-pub use coercions::{ANY, Reach, can_coerce, common};
+pub use coercions::{ANY, Reach, can_coerce, common, is_determined, witness};
 pub use collations::Collation;
 pub use fixed::{FixedColumn, FixedTable, PG_CATALOG, fixed};
 pub use keywords::{WORDS, is_reserved};

@@ -93,3 +93,8 @@ pub fn is_vector_like(ty: &SqlType) -> bool {
     use SqlType::{Bit, Halfvec, Sparsevec, Varbit, Vector};
     matches!(ty, Vector(_) | Halfvec(_) | Sparsevec(_) | Bit(_) | Varbit(_))
 }
+
+/// The character between the items of an array. The text of a box has commas of its own.
+pub(crate) fn delimiter(item: &SqlType) -> char {
+    if *item.leaf() == SqlType::Geometry(quiver_base::Shape::Box) { ';' } else { ',' }
+}

@@ -1,7 +1,7 @@
 //! SQL types as PostgreSQL numbers them: type oids, lengths and modifiers. pg_type shows the same.
 
-use quiver_base::SqlType;
 use quiver_base::ranges::RangeKind;
+use quiver_base::{Shape, SqlType};
 
 /// `vector` of the vector extension. Extensions get oids from 16384 on in PostgreSQL; clients look this one up by name.
 pub const VECTOR: u32 = 15_001;
@@ -115,6 +115,22 @@ fn base(ty: &SqlType) -> (u32, u32, i16) {
         SqlType::Range(RangeKind::Timestamptz) => (3910, 3911, -1),
         SqlType::Range(RangeKind::Date) => (3912, 3913, -1),
         SqlType::Range(RangeKind::Int8) => (3926, 3927, -1),
+        SqlType::Multirange(RangeKind::Int4) => (4451, 6150, -1),
+        SqlType::Multirange(RangeKind::Numeric) => (4532, 6151, -1),
+        SqlType::Multirange(RangeKind::Timestamp) => (4533, 6152, -1),
+        SqlType::Multirange(RangeKind::Timestamptz) => (4534, 6153, -1),
+        SqlType::Multirange(RangeKind::Date) => (4535, 6155, -1),
+        SqlType::Multirange(RangeKind::Int8) => (4536, 6157, -1),
+        SqlType::Money => (790, 791, 8),
+        SqlType::Macaddr => (829, 1040, 6),
+        SqlType::Macaddr8 => (774, 775, 8),
+        SqlType::Geometry(Shape::Point) => (600, 1017, 16),
+        SqlType::Geometry(Shape::Lseg) => (601, 1018, 32),
+        SqlType::Geometry(Shape::Path) => (602, 1019, -1),
+        SqlType::Geometry(Shape::Box) => (603, 1020, 32),
+        SqlType::Geometry(Shape::Polygon) => (604, 1027, -1),
+        SqlType::Geometry(Shape::Line) => (628, 629, 24),
+        SqlType::Geometry(Shape::Circle) => (718, 719, 24),
         SqlType::Enum(it) => (it.oid, it.oid + 1, 4),
         // An array of arrays is the same type in PostgreSQL.
         SqlType::Array(item) | SqlType::MultiArray(item) => base(item),
@@ -245,8 +261,6 @@ pub fn type_of_oid(oid: u32) -> Option<SqlType> {
         SqlType::Jsonpath,
         SqlType::Bm25query,
         SqlType::Citext,
-        SqlType::Inet,
-        SqlType::Cidr,
         SqlType::Tid,
         SqlType::Timetz(None),
         SqlType::Hstore,
@@ -254,7 +268,7 @@ pub fn type_of_oid(oid: u32) -> Option<SqlType> {
     if oid == 0 {
         return None;
     }
-    types.into_iter().chain(RangeKind::ALL.map(SqlType::Range)).find_map(|ty| match base(&ty) {
+    types.into_iter().chain(SqlType::specialized()).find_map(|ty| match base(&ty) {
         (own, _, _) if own == oid => Some(ty),
         (_, array, _) if array == oid => Some(SqlType::Array(Box::new(ty))),
         _ => None,

@@ -157,7 +157,7 @@ impl Analyzer<'_> {
             UnaryOperator::PGAbs => typing.call("abs", vec![operand]),
             UnaryOperator::PGSquareRoot => typing.call("sqrt", vec![typing.cast(operand, &SqlType::Float8)?]),
             UnaryOperator::PGCubeRoot => typing.call("cbrt", vec![operand]),
-            other => Err(Error::unsupported(format!("the operator {other}"))),
+            other => unary::geometric(&other.to_string(), operand, &typing),
         }
     }
 
@@ -217,7 +217,7 @@ impl Analyzer<'_> {
 }
 
 /// An expression without the parentheses around it.
-pub(super) fn bare(expr: &ast::Expr) -> &ast::Expr {
+pub(in crate::bind) fn bare(expr: &ast::Expr) -> &ast::Expr {
     match expr {
         ast::Expr::Nested(inner) => bare(inner),
         other => other,

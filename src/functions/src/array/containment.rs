@@ -87,6 +87,7 @@ fn in_one_form(lists: &ListArray, item: &SqlType) -> Result<ListArray> {
         | SqlType::Numeric(_)
         | SqlType::Citext
         | SqlType::Range(_)
+        | SqlType::Multirange(_)
         | SqlType::Record(_) => comparable(items, item)?,
         _ => unsigned_zeros(&items),
     };

@@ -9,39 +9,41 @@ use quiver_base::{Error, Result, SqlState};
 /// NULL stands for no bound.
 type Bound = Option<Element>;
 
+type Property = fn(&Range) -> bool;
+type Position = fn(&[Cut; 2], &[Cut; 2]) -> bool;
+
+pub(super) const PROPERTIES: [(&str, Property); 5] = [
+    ("isempty", |a| a.0.is_none()),
+    ("lower_inc", |a| a.is_inclusive()[0]),
+    ("upper_inc", |a| a.is_inclusive()[1]),
+    ("lower_inf", |a| matches!(a.0, Some([Cut::BelowAll, _]))),
+    ("upper_inf", |a| matches!(a.0, Some([_, Cut::AboveAll]))),
+];
+
+/// The operators that tell how two ranges lie. They are false if one is empty.
+pub(super) const POSITIONS: [(&str, Position); 5] = [
+    ("<<", |a, b| a[1] <= b[0]),
+    (">>", |a, b| a[0] >= b[1]),
+    ("&<", |a, b| a[1] <= b[1]),
+    ("&>", |a, b| a[0] >= b[0]),
+    ("-|-", |a, b| a[1] == b[0] || b[1] == a[0]),
+];
+
 pub(super) fn functions() -> impl Iterator<Item = Function> {
     RangeKind::ALL.into_iter().flat_map(of_kind)
 }
 
 fn of_kind(kind: RangeKind) -> Vec<Function> {
     let (range, element) = (&SqlType::Range(kind), &kind.element());
-    let property = |name, test: fn(&Range) -> bool| unary(name, [range, &Bool], move |a: &Range| Ok(test(a)));
-    // These are false if a range is empty.
-    let position = |name, test: fn(&[Cut; 2], &[Cut; 2]) -> bool| {
-        binary(name, [range, range, &Bool], move |a: &Range, b: &Range| {
-            Ok(both(a, b).is_some_and(|(a, b)| test(a, b)))
-        })
-    };
     let new =
         move |lower: &Bound, upper: &Bound, flags| Range::new(kind, [lower.clone(), upper.clone()], flags);
-    vec![
+    let mut all = vec![
         binary(kind.name(), [element, element, range], move |a, b| new(a, b, [true, false])),
         ternary(kind.name(), [element, element, &Text, range], move |a, b, text: &Option<String>| {
             new(a, b, flags(text.as_deref())?)
         }),
         unary("lower", [range, element], |a: &Range| Ok(a.bounds()[0].cloned())),
         unary("upper", [range, element], |a: &Range| Ok(a.bounds()[1].cloned())),
-        property("isempty", |a| a.0.is_none()),
-        property("lower_inc", |a| a.is_inclusive()[0]),
-        property("upper_inc", |a| a.is_inclusive()[1]),
-        property("lower_inf", |a| matches!(a.0, Some([Cut::BelowAll, _]))),
-        property("upper_inf", |a| matches!(a.0, Some([_, Cut::AboveAll]))),
-        position("&&", overlap),
-        position("<<", |a, b| a[1] <= b[0]),
-        position(">>", |a, b| a[0] >= b[1]),
-        position("&<", |a, b| a[1] <= b[1]),
-        position("&>", |a, b| a[0] >= b[0]),
-        position("-|-", |a, b| a[1] == b[0] || b[1] == a[0]),
         binary("@>", [range, range, &Bool], |a, b| Ok(contains(a, b))),
         binary("<@", [range, range, &Bool], |a, b| Ok(contains(b, a))),
         binary("@>", [range, element, &Bool], |a, b| Ok(has_element(a, b))),
@@ -50,7 +52,14 @@ fn of_kind(kind: RangeKind) -> Vec<Function> {
         binary("-", [range; 3], difference),
         binary("*", [range; 3], |a, b| Ok(intersection(a, b))),
         binary("range_merge", [range; 3], |a, b| Ok(merged(a, b))),
-    ]
+    ];
+    all.extend(PROPERTIES.map(|(name, test)| unary(name, [range, &Bool], move |a: &Range| Ok(test(a)))));
+    all.extend(POSITIONS.into_iter().chain([("&&", overlap as Position)]).map(|(name, test)| {
+        binary(name, [range, range, &Bool], move |a: &Range, b: &Range| {
+            Ok(both(a, b).is_some_and(|(a, b)| test(a, b)))
+        })
+    }));
+    all
 }
 
 fn flags(text: Option<&str>) -> Result<[bool; 2]> {
@@ -76,7 +85,7 @@ fn contains(a: &Range, b: &Range) -> bool {
     both(a, b).map_or(b.0.is_none(), |(a, b)| a[0] <= b[0] && b[1] <= a[1])
 }
 
-fn has_element(range: &Range, element: &Element) -> bool {
+pub(super) fn has_element(range: &Range, element: &Element) -> bool {
     let before = Cut::At(element.clone(), false);
     range.0.as_ref().is_some_and(|[lower, upper]| (lower..upper).contains(&&before))
 }

@@ -2,14 +2,19 @@
 
 use crate::{Args, Function};
 use arrow::array::{
-    ArrayRef, AsArray, BinaryArray, BooleanArray, Int64Array, IntervalMonthDayNanoArray, ListBuilder,
-    StringArray, StringBuilder,
+    ArrayRef, AsArray, BinaryArray, BooleanArray, Float64Array, Int64Array, IntervalMonthDayNanoArray,
+    ListArray, ListBuilder, StringArray, StringBuilder,
 };
+use arrow::buffer::{NullBuffer, OffsetBuffer};
 use arrow::compute::cast;
-use arrow::datatypes::{DataType, Int64Type, IntervalMonthDayNano, IntervalMonthDayNanoType};
+use arrow::datatypes::{DataType, Float64Type, Int64Type, IntervalMonthDayNano, IntervalMonthDayNanoType};
 use datafusion::logical_expr::Volatility;
 use quiver_base::ranges::{Element, Range};
-use quiver_base::{Error, Hstore, MultiArrays, Network, Result, SqlType, ZonedTime};
+use quiver_base::{
+    Error, Hstore, MultiArrays, Multirange, Network, Result, SqlType, ZonedTime, check_interrupts,
+};
+use quiver_types::geometry::{Circle, Figure, Line, Path, Point, Polygon, Rectangle, Segment};
+use quiver_types::nan::canonical_float8;
 use std::sync::Arc;
 
 /// The Rust type of an argument or a result.
@@ -74,7 +79,10 @@ fn function<R: Value>(
     let result = types.pop().expect("every signature has a result");
     let name = signature(name, &types);
     Function::new(&name, Volatility::Immutable, result.clone(), move |args| {
-        R::write(body(args, &types)?, &result)
+        let values = body(args, &types)?;
+        // A long computation ends early if its statement is cancelled.
+        check_interrupts()?;
+        R::write(values, &result)
     })
     .keeping_constants()
 }
@@ -210,5 +218,76 @@ impl Value for Element {
 
     fn write(values: Vec<Option<Self>>, ty: &SqlType) -> Result<ArrayRef> {
         Element::to_array(values.iter().map(Option::as_ref), ty)
+    }
+}
+
+impl Value for Multirange {
+    fn read(values: &ArrayRef, ty: &SqlType) -> Result<Vec<Option<Self>>> {
+        let kind = ty.range_kind().ok_or_else(|| Error::internal("expected a multirange type"))?;
+        decoded(values, |bytes| Multirange::decode(kind, bytes))
+    }
+
+    fn write(values: Vec<Option<Self>>, _: &SqlType) -> Result<ArrayRef> {
+        Ok(Arc::new(values.iter().map(|it| it.as_ref().map(Multirange::encode)).collect::<BinaryArray>()))
+    }
+}
+
+impl Value for f64 {
+    fn read(values: &ArrayRef, _: &SqlType) -> Result<Vec<Option<Self>>> {
+        Ok(cast(values, &DataType::Float64)?.as_primitive::<Float64Type>().iter().collect())
+    }
+
+    fn write(values: Vec<Option<Self>>, _: &SqlType) -> Result<ArrayRef> {
+        Ok(Arc::new(values.into_iter().map(|it| it.map(canonical_float8)).collect::<Float64Array>()))
+    }
+}
+
+/// The stored bytes of a value.
+impl Value for Vec<u8> {
+    fn read(values: &ArrayRef, _: &SqlType) -> Result<Vec<Option<Self>>> {
+        decoded(values, |bytes| Ok(bytes.to_vec()))
+    }
+
+    fn write(values: Vec<Option<Self>>, _: &SqlType) -> Result<ArrayRef> {
+        Ok(Arc::new(values.into_iter().collect::<BinaryArray>()))
+    }
+}
+
+macro_rules! figures {
+    ($($figure:ty),*) => {$(
+        impl Value for $figure {
+            fn read(values: &ArrayRef, _: &SqlType) -> Result<Vec<Option<Self>>> {
+                decoded(values, Self::decode)
+            }
+
+            fn write(values: Vec<Option<Self>>, _: &SqlType) -> Result<ArrayRef> {
+                Ok(Arc::new(values.iter().map(|it| it.as_ref().map(Self::encode)).collect::<BinaryArray>()))
+            }
+        }
+    )*};
+}
+
+figures!(Point, Segment, Line, Rectangle, Path, Polygon, Circle);
+
+/// The items of an array.
+pub(super) struct Items<T>(pub Vec<Option<T>>);
+
+impl<T: Value> Value for Items<T> {
+    fn read(values: &ArrayRef, ty: &SqlType) -> Result<Vec<Option<Self>>> {
+        let items = |items: ArrayRef| T::read(&items, ty.leaf()).map(Items);
+        MultiArrays::of(values, ty)?.items().iter().map(|it| it.map(items).transpose()).collect()
+    }
+
+    fn write(values: Vec<Option<Self>>, ty: &SqlType) -> Result<ArrayRef> {
+        let nulls: NullBuffer = values.iter().map(Option::is_some).collect();
+        let offsets =
+            OffsetBuffer::from_lengths(values.iter().map(|it| it.as_ref().map_or(0, |it| it.0.len())));
+        let items = T::write(values.into_iter().flatten().flat_map(|it| it.0).collect(), ty.leaf())?;
+        Ok(Arc::new(ListArray::try_new(
+            Arc::new(ty.leaf().field("item", true)),
+            offsets,
+            items,
+            Some(nulls),
+        )?))
     }
 }

@@ -31,6 +31,7 @@ const HASH: u32 = 405;
 const BRIN: u32 = 3580;
 const SPGIST: u32 = 4000;
 const ANYARRAY: u32 = 2277;
+const ANYMULTIRANGE: u32 = 4537;
 const ANYRANGE: u32 = 3831;
 /// Of any enum.
 const ANYENUM: u32 = 3500;
@@ -370,6 +371,7 @@ pub(super) fn class_type_oid(ty: &SqlType) -> u32 {
         SqlType::Array(_) | SqlType::MultiArray(_) => ANYARRAY,
         SqlType::Enum(_) => ANYENUM,
         SqlType::Range(_) => ANYRANGE,
+        SqlType::Multirange(_) => ANYMULTIRANGE,
         SqlType::Cidr => oids::type_oid(&SqlType::Inet),
         other => oids::type_oid(other),
     }

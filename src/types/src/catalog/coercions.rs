@@ -20,10 +20,13 @@ const ANYELEMENT: u32 = 2283;
 const ANYNONARRAY: u32 = 2776;
 const ANYENUM: u32 = 3500;
 const ANYRANGE: u32 = 3831;
+const ANYMULTIRANGE: u32 = 4537;
 const RECORD_ARRAY: u32 = 2287;
 const ANYCOMPATIBLE: u32 = 5077;
 const ANYCOMPATIBLEARRAY: u32 = 5078;
 const ANYCOMPATIBLENONARRAY: u32 = 5079;
+const ANYCOMPATIBLERANGE: u32 = 5080;
+const ANYCOMPATIBLEMULTIRANGE: u32 = 4538;
 
 /// How far a cast may go.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -101,9 +104,24 @@ fn add_extensions(all: &mut Types) {
         .extend([SqlType::Text, SqlType::Varchar(None)].map(|to| ((CITEXT, type_oid(&to)), Reach::Implicit)));
 }
 
-/// Each range type with the type of its elements.
-fn ranges() -> impl Iterator<Item = (u32, u32)> {
-    RangeKind::ALL.into_iter().map(|kind| (type_oid(&SqlType::Range(kind)), type_oid(&kind.element())))
+fn is_any_range(ty: u32) -> bool {
+    matches!(ty, ANYRANGE | ANYMULTIRANGE | ANYCOMPATIBLERANGE | ANYCOMPATIBLEMULTIRANGE)
+}
+
+/// Each type that `anyrange` or one of its relatives can stand for, with the type of its elements.
+fn ranges(declared: u32) -> impl Iterator<Item = (u32, u32)> {
+    let ty =
+        if matches!(declared, ANYRANGE | ANYCOMPATIBLERANGE) { SqlType::Range } else { SqlType::Multirange };
+    RangeKind::ALL.into_iter().map(move |kind| (type_oid(&ty(kind)), type_oid(&kind.element())))
+}
+
+fn element_of(declared: u32, range: u32) -> Option<u32> {
+    ranges(declared).find(|(own, _)| *own == range).map(|(_, element)| element)
+}
+
+/// The type that a polymorphic range type stands for, or that type itself if the elements have none.
+fn range_over(declared: u32, element: u32) -> u32 {
+    ranges(declared).find(|(_, own)| *own == element).map_or(declared, |(range, _)| range)
 }
 
 /// An enum or a composite type, and whether the oid is that of its arrays.
@@ -167,11 +185,10 @@ pub(super) fn is_polymorphic(ty: u32) -> bool {
             | ANYELEMENT
             | ANYNONARRAY
             | ANYENUM
-            | ANYRANGE
             | ANYCOMPATIBLE
             | ANYCOMPATIBLEARRAY
             | ANYCOMPATIBLENONARRAY
-    )
+    ) || is_any_range(ty)
 }
 
 /// The type in which values of these types meet, `text` if none has a type; the two that do not meet otherwise.
@@ -210,7 +227,10 @@ pub(super) fn real_types(declared: &[u32], args: &[u32]) -> Option<Vec<u32>> {
             ANYARRAY if element == UNKNOWN => Some(UNKNOWN),
             ANYARRAY => array_of(element),
             ANYELEMENT => Some(element),
-            ANYRANGE => Some(ranges().find(|(_, of)| *of == element).map_or(ANYRANGE, |(range, _)| range)),
+            ANYRANGE | ANYMULTIRANGE => Some(range_over(*ty, element)),
+            ANYCOMPATIBLERANGE | ANYCOMPATIBLEMULTIRANGE => {
+                Some(range_over(*ty, compatible)).filter(|range| *arg == UNKNOWN || range == arg)
+            }
             ANYENUM => (category(element) == 'E').then_some(element),
             ANYNONARRAY => item_of(element).is_none().then_some(element),
             ANYCOMPATIBLEARRAY => match compatible {
@@ -230,6 +250,26 @@ pub(super) fn is_undetermined(declared: &[u32], args: &[u32]) -> bool {
     declared.iter().any(polymorphic) && element(declared, args) == Some(UNKNOWN)
 }
 
+/// Whether the `inputs` of a routine determine one of its polymorphic types. An element does not determine its range type.
+pub fn is_determined(ty: u32, inputs: &[u32]) -> bool {
+    let is_compatible = |ty: u32| {
+        matches!(
+            ty,
+            ANYCOMPATIBLE
+                | ANYCOMPATIBLEARRAY
+                | ANYCOMPATIBLENONARRAY
+                | ANYCOMPATIBLERANGE
+                | ANYCOMPATIBLEMULTIRANGE
+        )
+    };
+    let determines = |input: &u32| {
+        is_polymorphic(*input)
+            && is_compatible(*input) == is_compatible(ty)
+            && (is_any_range(*input) || !is_any_range(ty))
+    };
+    !is_polymorphic(ty) || inputs.iter().any(determines)
+}
+
 /// What anyelement stands for; unknown if no argument says it.
 fn element(declared: &[u32], args: &[u32]) -> Option<u32> {
     let mut found = UNKNOWN;
@@ -237,7 +277,7 @@ fn element(declared: &[u32], args: &[u32]) -> Option<u32> {
         let says = match *ty {
             ANYELEMENT | ANYNONARRAY | ANYENUM => *arg,
             ANYARRAY => item_of(*arg)?,
-            ANYRANGE => ranges().find(|(range, _)| range == arg)?.1,
+            ANYRANGE | ANYMULTIRANGE => element_of(*ty, *arg)?,
             _ => continue,
         };
         if found != UNKNOWN && found != says {
@@ -255,6 +295,7 @@ fn compatible(declared: &[u32], args: &[u32]) -> Option<u32> {
         match *ty {
             ANYCOMPATIBLE | ANYCOMPATIBLENONARRAY => says.push(*arg),
             ANYCOMPATIBLEARRAY => says.push(item_of(*arg)?),
+            ANYCOMPATIBLERANGE | ANYCOMPATIBLEMULTIRANGE => says.push(element_of(*ty, *arg)?),
             _ => {}
         }
     }
@@ -265,6 +306,34 @@ fn compatible(declared: &[u32], args: &[u32]) -> Option<u32> {
     }
     let common = common(&says).ok()?;
     says.iter().all(|ty| can_coerce(*ty, common, Reach::Implicit)).then_some(common)
+}
+
+/// Real types that stand in for polymorphic ones, so that the functions of a polymorphic aggregate can be chosen before any call.
+pub mod witness {
+    use super::*;
+
+    /// No implicit cast leads away from `timestamptz`, and it has arrays, ranges and multiranges.
+    const ELEMENT: u32 = 1184;
+    const PLAIN: [u32; 4] = [ANYELEMENT, ANYARRAY, ANYRANGE, ANYMULTIRANGE];
+    const COMPATIBLE: [u32; 4] =
+        [ANYCOMPATIBLE, ANYCOMPATIBLEARRAY, ANYCOMPATIBLERANGE, ANYCOMPATIBLEMULTIRANGE];
+
+    /// The witness of a polymorphic type. Any other type stays as it is.
+    pub fn of(ty: u32) -> u32 {
+        match ty {
+            ANYARRAY | ANYCOMPATIBLEARRAY => array_of(ELEMENT).unwrap_or(ty),
+            _ if is_any_range(ty) => range_over(ty, ELEMENT),
+            _ if is_polymorphic(ty) => ELEMENT,
+            _ => ty,
+        }
+    }
+
+    /// The polymorphic type that a result stands for, if the `declared` arguments have witnesses.
+    pub fn generalized(result: u32, declared: &[u32]) -> u32 {
+        let Some(first) = declared.iter().find(|ty| is_polymorphic(**ty)) else { return result };
+        let family = if is_determined(ANYELEMENT, &[*first]) { PLAIN } else { COMPATIBLE };
+        family.into_iter().find(|ty| of(*ty) == result).unwrap_or(result)
+    }
 }
 
 #[cfg(test)]

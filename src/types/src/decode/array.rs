@@ -14,7 +14,13 @@ pub fn has_sub_arrays(text: &str) -> bool {
 /// an item.
 pub(super) fn parse_array(text: &str, items: &mut ColumnBuilder, style: &InputStyle) -> Result<Vec<i32>> {
     let nested = matches!(items.ty(), SqlType::Array(_));
-    let mut reader = Items { text, rest: text.trim_start_matches(is_space), nested, found: Vec::new() };
+    let mut reader = Items {
+        text,
+        rest: text.trim_start_matches(is_space),
+        nested,
+        delimiter: crate::kinds::delimiter(items.ty()),
+        found: Vec::new(),
+    };
     let bounds = reader.bounds()?;
     if !reader.eat('{') {
         let detail = match bounds.is_empty() {
@@ -51,6 +57,7 @@ struct Items<'a> {
     rest: &'a str,
     /// Whether each item is an array itself, read by its own rules.
     nested: bool,
+    delimiter: char,
     found: Vec<Option<String>>,
 }
 
@@ -127,7 +134,7 @@ impl Items<'_> {
                 inner.insert(0, count);
                 return Ok(inner);
             }
-            if !self.eat(',') {
+            if !self.eat(self.delimiter) {
                 return Err(self.unexpected());
             }
         }
@@ -193,7 +200,7 @@ impl Items<'_> {
         let mut characters = self.rest.char_indices();
         while let Some((at, c)) = characters.next() {
             match c {
-                ',' | '}' => {
+                _ if c == self.delimiter || c == '}' => {
                     self.rest = &self.rest[at..];
                     // Blanks at the end do not belong to it, escaped ones do.
                     value.truncate(kept);

@@ -12,8 +12,8 @@ use crate::calendar::{
     DAY_US, FIRST_DAY, LAST_DAY, POSTGRES_EPOCH_DAYS, POSTGRES_EPOCH_US, is_day, is_instant,
 };
 use crate::nan::{canonical_float4, canonical_float8};
-use crate::network;
 use crate::vector::{BitLength, parse_sparse, read_sparse};
+use crate::{geometry, mac_address, money, network};
 use arrow::array::*;
 use arrow::datatypes::DataType;
 use datafusion::scalar::ScalarValue;
@@ -181,6 +181,7 @@ impl ColumnBuilder {
                 SqlType::Int8 => parse_int(text, "bigint", i64::MIN, i64::MAX)?,
                 SqlType::Enum(it) => parse_label(it, text)?,
                 SqlType::Tid => parse_tid(text)?,
+                SqlType::Money => money::parse(text)?,
                 SqlType::Timetz(_) => datetime::parse_timetz(text, style)?.encode(),
                 _ => parse_oid(text)?,
             }),
@@ -205,6 +206,13 @@ impl ColumnBuilder {
                     values.append_value(network::parse(&self.ty, text)?.encode())
                 }
                 SqlType::Range(kind) => values.append_value(range::parse(kind, text, style)?.encode()),
+                SqlType::Multirange(kind) => {
+                    values.append_value(range::parse_several(kind, text, style)?.encode())
+                }
+                SqlType::Macaddr | SqlType::Macaddr8 => {
+                    values.append_value(mac_address::parse(&self.ty, text)?)
+                }
+                SqlType::Geometry(shape) => values.append_value(geometry::parse(shape, text)?),
                 SqlType::Hstore => values.append_value(hstore::parse(text)?.encode()),
                 _ => values.append_value(parse_bytea(text)?),
             },
@@ -247,7 +255,7 @@ impl ColumnBuilder {
             Values::Int2(values) => values.append_value(i16::from_be_bytes(word(bytes)?)),
             Values::Int4(values) => values.append_value(i32::from_be_bytes(word(bytes)?)),
             Values::Int8(values) => values.append_value(match &self.ty {
-                SqlType::Int8 => i64::from_be_bytes(word(bytes)?),
+                SqlType::Int8 | SqlType::Money => i64::from_be_bytes(word(bytes)?),
                 SqlType::Enum(it) => parse_label(it, utf8(bytes)?)?,
                 SqlType::Tid => word::<6>(bytes)?.into_iter().fold(0, |tid, byte| tid << 8 | i64::from(byte)),
                 SqlType::Timetz(_) => datetime::read_timetz(bytes)?.encode(),
@@ -267,6 +275,13 @@ impl ColumnBuilder {
                     values.append_value(network::receive(&self.ty, bytes)?.encode())
                 }
                 SqlType::Range(kind) => values.append_value(range::receive(kind, bytes)?.encode()),
+                SqlType::Multirange(kind) => {
+                    values.append_value(range::receive_several(kind, bytes)?.encode())
+                }
+                SqlType::Macaddr | SqlType::Macaddr8 => {
+                    values.append_value(mac_address::receive(&self.ty, bytes)?)
+                }
+                SqlType::Geometry(shape) => values.append_value(geometry::receive(shape, bytes)?),
                 SqlType::Hstore => values.append_value(hstore::receive(bytes)?.encode()),
                 _ => values.append_value(bytes),
             },

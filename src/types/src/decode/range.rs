@@ -1,10 +1,10 @@
-//! Ranges from their text and binary forms.
+//! Ranges and multiranges from their text and binary forms.
 
 use super::binary::{Reader, too_short};
 use super::builder::{ColumnBuilder, InputStyle};
 use crate::encode::range::{EMPTY, INCLUSIVE, UNBOUNDED};
 use quiver_base::ranges::{Element, Range, RangeKind};
-use quiver_base::{Error, Result, SqlState};
+use quiver_base::{Error, Multirange, Result, SqlState};
 
 /// Reads `[1,5)` or `empty`.
 pub(super) fn parse(kind: RangeKind, text: &str, style: &InputStyle) -> Result<Range> {
@@ -32,6 +32,48 @@ pub(super) fn parse(kind: RangeKind, text: &str, style: &InputStyle) -> Result<R
         }
     }
     finish(kind, bounds, [trimmed.starts_with('['), end == ']'])
+}
+
+/// Reads `{[1,5), [7,9)}`.
+pub(super) fn parse_several(kind: RangeKind, text: &str, style: &InputStyle) -> Result<Multirange> {
+    let malformed = |detail: &str| {
+        Error::new(SqlState::INVALID_TEXT_REPRESENTATION, format!("malformed multirange literal: \"{text}\""))
+            .with_detail(detail)
+    };
+    let inside = text.trim_ascii().strip_prefix('{').ok_or_else(|| malformed("Missing left brace."))?;
+    let (mut rest, mut ranges) = (inside.trim_ascii_start(), Vec::new());
+    while !(ranges.is_empty() && rest.starts_with('}')) {
+        let mut after = rest.chars();
+        match after.next() {
+            Some('[' | '(') => {
+                while bound(&mut after).ok_or_else(|| malformed("Unexpected end of input."))?.1 == ',' {}
+            }
+            _ if rest.get(..5).is_some_and(|word| word.eq_ignore_ascii_case("empty")) => {
+                after = rest[5..].chars()
+            }
+            _ => return Err(malformed("Expected range start.")),
+        }
+        ranges.push(parse(kind, &rest[..rest.len() - after.as_str().len()], style)?);
+        rest = after.as_str().trim_ascii_start();
+        let Some(next) = rest.strip_prefix(',') else { break };
+        rest = next.trim_ascii_start();
+    }
+    match rest {
+        "}" => Ok(ranges.into_iter().collect()),
+        _ if rest.starts_with('}') => Err(malformed("Junk after closing right brace.")),
+        _ => Err(malformed("Expected comma or end of multirange.")),
+    }
+}
+
+/// Reads a count, and each range with its length.
+pub(super) fn receive_several(kind: RangeKind, bytes: &[u8]) -> Result<Multirange> {
+    let mut reader = Reader::new(bytes);
+    let ranges = (0..reader.i32()?.cast_unsigned()).map(|_| {
+        let length = usize::try_from(reader.i32()?).map_err(|_| too_short())?;
+        receive(kind, reader.take(length)?)
+    });
+    let all = ranges.collect::<Result<_>>()?;
+    reader.end().map(|()| all)
 }
 
 /// The text of a bound unless it is left out, and the character that ends it.

@@ -1,14 +1,17 @@
 //! Reads one Arrow column value by value into an output buffer.
 
+use super::float::put_rounded;
 use super::scalar::*;
 use super::vector::Floats;
 use super::{binary, list, range, record, vector};
 use crate::calendar::Zone;
-use crate::network;
+use crate::{geometry, network};
 use arrow::array::*;
 use arrow::datatypes::{DataType, TimeUnit};
 use quiver_base::numeric::{Numerics, convert};
-use quiver_base::{Error, Hstore, MultiArrays, Network, Result, SqlType, ZonedTime};
+use quiver_base::{
+    Error, Hstore, MultiArrays, Network, Result, SqlType, ZonedTime, mac_address_text, money_text,
+};
 use quiver_text::{Query, Vector};
 use std::fmt;
 use std::io::Write;
@@ -29,13 +32,21 @@ pub struct OutputStyle {
     pub iso_intervals: bool,
     /// bytea_output is escape, else hex.
     pub escape_bytea: bool,
+    /// Floats are rounded to this many digits less than their type is sure of. `None` means the shortest exact form.
+    pub fewer_float_digits: Option<u32>,
     /// Names behind oids.
     pub names: Option<Arc<dyn ObjectNames>>,
 }
 
 impl Default for OutputStyle {
     fn default() -> Self {
-        OutputStyle { time_zone: Zone::UTC, iso_intervals: false, escape_bytea: false, names: None }
+        OutputStyle {
+            time_zone: Zone::UTC,
+            iso_intervals: false,
+            escape_bytea: false,
+            fewer_float_digits: None,
+            names: None,
+        }
     }
 }
 
@@ -103,8 +114,11 @@ impl ColumnEncoder {
             Source::Int2(array) => put_int(i64::from(array.value(row)), out),
             Source::Int4(array) => put_int(i64::from(array.value(row)), out),
             Source::Int8(array) => self.put_int8(array.value(row), out),
-            Source::Float4(array) => put_float4(array.value(row), out),
-            Source::Float8(array) => put_float8(array.value(row), out),
+            Source::Float4(array) => match self.style.fewer_float_digits {
+                Some(fewer) => put_rounded(array.value(row).into(), f32::DIGITS.saturating_sub(fewer), out),
+                None => put_float4(array.value(row), out),
+            },
+            Source::Float8(array) => self.put_double(array.value(row), out),
             Source::Numeric(values) => {
                 write!(out, "{}", values.get(row).unwrap_or_default()).expect(VEC_WRITES)
             }
@@ -118,6 +132,15 @@ impl ColumnEncoder {
                     out.extend(Network::decode(array.value(row))?.text(self.ty == SqlType::Cidr).bytes())
                 }
                 SqlType::Range(kind) => range::text(kind, array.value(row), &self.style, out)?,
+                SqlType::Multirange(kind) => {
+                    range::text_of_several(kind, array.value(row), &self.style, out)?
+                }
+                SqlType::Macaddr | SqlType::Macaddr8 => {
+                    out.extend(mac_address_text(array.value(row)).bytes())
+                }
+                SqlType::Geometry(shape) => {
+                    geometry::put_text(shape, array.value(row), |it, out| self.put_double(it, out), out)?
+                }
                 SqlType::Hstore => write!(out, "{}", Hstore::decode(array.value(row))?).expect(VEC_WRITES),
                 _ => self.put_bytes(array.value(row), out),
             },
@@ -152,7 +175,7 @@ impl ColumnEncoder {
             Source::Bool(array) => out.push(u8::from(array.value(row))),
             Source::Int2(array) => out.extend_from_slice(&array.value(row).to_be_bytes()),
             Source::Int4(array) => out.extend_from_slice(&array.value(row).to_be_bytes()),
-            Source::Int8(array) if self.ty == SqlType::Int8 => {
+            Source::Int8(array) if matches!(self.ty, SqlType::Int8 | SqlType::Money) => {
                 out.extend_from_slice(&array.value(row).to_be_bytes());
             }
             Source::Int8(array) if matches!(self.ty, SqlType::Enum(_)) => {
@@ -186,6 +209,7 @@ impl ColumnEncoder {
                     network::send(&self.ty, Network::decode(array.value(row))?, out)
                 }
                 SqlType::Range(kind) => range::binary(kind, array.value(row), out)?,
+                SqlType::Multirange(kind) => range::binary_of_several(kind, array.value(row), out)?,
                 SqlType::Hstore => binary::put_hstore(&Hstore::decode(array.value(row))?, out),
                 _ => out.extend_from_slice(array.value(row)),
             },
@@ -205,6 +229,13 @@ impl ColumnEncoder {
         Ok(())
     }
 
+    fn put_double(&self, value: f64, out: &mut Vec<u8>) {
+        match self.style.fewer_float_digits {
+            Some(fewer) => put_rounded(value, f64::DIGITS.saturating_sub(fewer), out),
+            None => put_float8(value, out),
+        }
+    }
+
     fn put_bytes(&self, bytes: &[u8], out: &mut Vec<u8>) {
         if self.style.escape_bytea { put_bytea_escape(bytes, out) } else { put_bytea(bytes, out) }
     }
@@ -213,6 +244,7 @@ impl ColumnEncoder {
         let name = match &self.ty {
             SqlType::Int8 | SqlType::Oid => None,
             SqlType::Enum(it) => it.label(value).map(str::to_owned),
+            SqlType::Money => Some(money_text(value)),
             SqlType::Tid => Some(format!("({},{})", value >> 16, value & 0xffff)),
             SqlType::Timetz(_) => Some(ZonedTime::decode(value).to_string()),
             // Oid 0 stands for no object.

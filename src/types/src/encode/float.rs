@@ -21,6 +21,23 @@ pub fn put_float8(value: f64, out: &mut Vec<u8>) {
     }
 }
 
+/// Appends a float with at most some significant digits, as C's `%g` does.
+pub(super) fn put_rounded(value: f64, digits: u32, out: &mut Vec<u8>) {
+    if let Some(text) = special(value) {
+        return out.extend_from_slice(text.as_bytes());
+    }
+    let digits = digits.max(1) as usize;
+    let scientific = format!("{value:.*e}", digits - 1);
+    let exponent = scientific.split_once('e').and_then(|(_, it)| it.parse::<isize>().ok()).unwrap_or(0);
+    match (digits - 1).checked_add_signed(-exponent).filter(|_| exponent >= -4) {
+        Some(0) => out.extend(format!("{value:.0}").bytes()),
+        Some(decimals) => {
+            out.extend(format!("{value:.decimals$}").trim_end_matches('0').trim_end_matches('.').bytes())
+        }
+        None => put_digits(&scientific, false, out),
+    }
+}
+
 fn special(value: f64) -> Option<&'static str> {
     match value {
         _ if value.is_nan() => Some("NaN"),

@@ -2,6 +2,7 @@
 
 use super::column::{ColumnEncoder, Source};
 use super::scalar::quote_array_item;
+use crate::kinds::delimiter;
 use crate::oids;
 use arrow::array::ListArray;
 use quiver_base::{Error, Result, SqlType};
@@ -38,7 +39,7 @@ pub(super) fn text(
     }
     for (position, item) in range(array, row).enumerate() {
         if position > 0 {
-            out.push(if braces { b',' } else { b' ' });
+            out.push(if braces { delimiter(&items.ty) as u8 } else { b' ' });
         }
         if items.is_null(item) {
             out.extend_from_slice(b"NULL");
@@ -46,7 +47,7 @@ pub(super) fn text(
         }
         let start = out.len();
         items.text(item, out)?;
-        if braces && !nested {
+        if braces && !nested && delimiter(&items.ty) == ',' {
             quote_array_item(out, start);
         }
     }
@@ -68,7 +69,7 @@ pub(super) fn nested_text(
     out.push(b'{');
     for first in places.clone().step_by(stride) {
         if first > places.start {
-            out.push(b',');
+            out.push(delimiter(&items.ty) as u8);
         }
         let start = out.len();
         if !inner.is_empty() {
@@ -77,7 +78,9 @@ pub(super) fn nested_text(
             out.extend_from_slice(b"NULL");
         } else {
             items.text(first, out)?;
-            quote_array_item(out, start);
+            if delimiter(&items.ty) == ',' {
+                quote_array_item(out, start);
+            }
         }
     }
     out.push(b'}');

@@ -1,9 +1,9 @@
-//! Ranges: `[1,5)` and their binary form.
+//! Ranges and multiranges in their text and binary forms.
 
 use super::column::{ColumnEncoder, OutputStyle};
 use super::list::put_sized;
-use quiver_base::Result;
 use quiver_base::ranges::{Element, Range, RangeKind};
+use quiver_base::{Multirange, Result};
 
 // The flags of the binary form. The pairs are for the lower and the upper bound.
 pub(crate) const EMPTY: u8 = 1;
@@ -41,4 +41,25 @@ pub(super) fn binary(kind: RangeKind, stored: &[u8], out: &mut Vec<u8>) -> Resul
     (0..2)
         .filter(|side| !bounds.is_null(*side))
         .try_for_each(|side| put_sized(out, |out| bounds.binary(side, out)))
+}
+
+pub(super) fn text_of_several(
+    kind: RangeKind,
+    stored: &[u8],
+    style: &OutputStyle,
+    out: &mut Vec<u8>,
+) -> Result<()> {
+    out.push(b'{');
+    for (at, range) in Multirange::decode(kind, stored)?.ranges().enumerate() {
+        out.extend((at > 0).then_some(b','));
+        text(kind, &range.encode(), style, out)?;
+    }
+    out.push(b'}');
+    Ok(())
+}
+
+pub(super) fn binary_of_several(kind: RangeKind, stored: &[u8], out: &mut Vec<u8>) -> Result<()> {
+    let all = Multirange::decode(kind, stored)?;
+    out.extend((all.ranges().len() as u32).to_be_bytes());
+    all.ranges().try_for_each(|range| put_sized(out, |out| binary(kind, &range.encode(), out)))
 }

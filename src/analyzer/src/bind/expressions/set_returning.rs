@@ -88,10 +88,15 @@ pub(in crate::bind) fn lists(
     lists.iter().enumerate().map(column).collect()
 }
 
-/// The items of an array of any dimensions, or the entries of a tsvector, as one list.
+/// The items of an array of any dimensions, the entries of a tsvector, or the ranges of a multirange, as one list.
 fn all_items(mut array: Expr, typing: &Typing<'_>) -> Result<Expr> {
     if typing.of(&array)? == SqlType::Tsvector {
         return typing.call("tsvector_entries_list", vec![array]);
+    }
+    if let Some(ranges) =
+        crate::bind::functions::overloads::of_value("multirange_ranges", array.clone(), typing)?
+    {
+        return Ok(ranges);
     }
     array = typing.flattened(array)?;
     while let SqlType::Array(item) = typing.of(&array)?

@@ -26,6 +26,9 @@ pub(in crate::bind) fn typed(
     mut params: AggregateFunctionParams,
     typing: &Typing<'_>,
 ) -> Result<Expr> {
+    if sums_money(&func, &mut params.args, typing)? {
+        return typing.cast(typed(func, params, typing)?, &SqlType::Money);
+    }
     if matches!(func.name(), "bool_and" | "bool_or") {
         params.args =
             params.args.into_iter().map(|arg| typing.adapt(arg, &SqlType::Bool)).collect::<Result<_>>()?;
@@ -75,6 +78,17 @@ pub(in crate::bind) fn typed(
         _ if !is_function(&name) => of_released_decimal(aggregate, typing)?,
         _ => aggregate,
     })
+}
+
+/// Turns the argument of a sum into a numeric if it is `money`, and returns whether it was.
+pub(super) fn sums_money(func: &AggregateUDF, args: &mut [Expr], typing: &Typing<'_>) -> Result<bool> {
+    match (called(func.name()), args) {
+        ("sum", [amount]) if typing.of(amount)? == SqlType::Money => {
+            *amount = typing.cast(std::mem::take(amount), &SqlType::Numeric(None))?;
+            Ok(true)
+        }
+        _ => Ok(false),
+    }
 }
 
 /// The aggregate for the types of its arguments, which lose their untyped parameters and NULLs.

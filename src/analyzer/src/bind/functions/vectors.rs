@@ -160,7 +160,8 @@ pub(in crate::bind) fn frame_key(expr: Expr, typing: &Typing<'_>) -> Result<Expr
         // Texts of them sort as they do.
         SqlType::Uuid => typing.cast(expr, &SqlType::Text),
         SqlType::Bytea => typing.call("encode", vec![expr, crate::bind::build::untyped("hex")]),
-        SqlType::Tsvector | SqlType::Inet | SqlType::Cidr | SqlType::Range(_) | SqlType::Hstore => {
+        SqlType::Money => Ok(expr),
+        ty if ty.is_specialized() || matches!(ty, SqlType::Tsvector | SqlType::Hstore) => {
             frame_key(labelled(expr, &SqlType::Bytea), typing)
         }
         // Microseconds, since the engine knows no frames of times.

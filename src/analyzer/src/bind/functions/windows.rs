@@ -19,6 +19,11 @@ pub(in crate::bind) fn typed(
     frame: Option<OwnFrame>,
     typing: &Typing<'_>,
 ) -> Result<Expr> {
+    if let WindowFunctionDefinition::AggregateUDF(aggregate) = &function.fun
+        && aggregates::sums_money(aggregate, &mut function.params.args, typing)?
+    {
+        return typing.cast(typed(function, frame, typing)?, &SqlType::Money);
+    }
     let ignores_nulls = function.params.null_treatment == Some(NullTreatment::IgnoreNulls);
     let args = &mut function.params.args;
     function.fun = match function.fun {

@@ -40,6 +40,10 @@ impl Typing<'_> {
         if !comparable(operator, &a, &b) {
             return Err(no_operator(operator, &a, &b));
         }
+        // The operators of figures compare their measures, which the stored bytes do not tell.
+        if matches!(a.leaf(), SqlType::Geometry(_)) {
+            return Err(no_operator(operator, &a, &b));
+        }
         records::check_alike(&a, &b)?;
         if a != b && [&a, &b].contains(&&SqlType::Citext) {
             return self.pair(self.cast(left, &SqlType::Text)?, self.cast(right, &SqlType::Text)?, operator);

@@ -1,4 +1,4 @@
-//! Subscripts and slices of arrays, and subscripts of jsonb and hstore.
+//! Subscripts and slices of arrays, and subscripts of jsonb, hstore, points, segments and boxes.
 
 use crate::bind::build::call;
 use crate::bind::types::dimensions::{is_multi, is_nested};
@@ -28,6 +28,11 @@ pub(in crate::bind) fn item(value: Expr, index: Expr, typing: &Typing<'_>) -> Re
         && let Some(value_of) = overload("->", &[SqlType::Hstore, SqlType::Text])
     {
         return Ok(value_of.call(vec![value, hstore_subscript(index, typing)?]));
+    }
+    if let ty @ SqlType::Geometry(_) = typing.of(&value)?
+        && let Some(part) = overload("subscript", &[ty, SqlType::Int4])
+    {
+        return Ok(part.call(vec![value, typing.cast(position(index, typing)?, &SqlType::Int4)?]));
     }
     if typing.of(&value)? != SqlType::Jsonb {
         return typing.call("array_subscript", vec![array(value, typing)?, position(index, typing)?]);

@@ -1,4 +1,4 @@
-//! Operators of one operand: `-x`, `+x`, `~x` and `!! x`.
+//! Operators of one operand: `-x`, `+x`, `~x`, `!! x` and those of geometric types.
 
 use crate::bind::build::{boxed, call};
 use crate::bind::functions::vectors;
@@ -83,6 +83,22 @@ pub(in crate::bind) fn bit_not(operand: Expr, typing: &Typing<'_>) -> Result<Exp
         }
         SqlType::Bit(_) | SqlType::Varbit(_) => vectors::call("bitnot", vec![operand]),
         SqlType::Inet | SqlType::Cidr => typing.call("inetnot", vec![operand]),
+        ty @ (SqlType::Macaddr | SqlType::Macaddr8) => typing.call(&format!("{ty}_not"), vec![operand]),
         ty => Err(no_operator("~", &ty)),
     }
+}
+
+/// A prefix operator of the geometric types, each of which stands for a function.
+pub(in crate::bind) fn geometric(symbol: &str, operand: Expr, typing: &Typing<'_>) -> Result<Expr> {
+    let name = match symbol {
+        "@-@" => "length",
+        "@@" => "point",
+        "#" => "npoints",
+        "?-" => "ishorizontal",
+        "?|" => "isvertical",
+        _ => return Err(Error::unsupported(format!("the operator {symbol}"))),
+    };
+    let ty = typing.of(&operand)?;
+    crate::bind::functions::overloads::of_value(name, operand, typing)?
+        .ok_or_else(|| no_operator(symbol, &ty))
 }

@@ -189,10 +189,10 @@ pub(in crate::bind) fn is_lost(ty: &SqlType) -> bool {
     matches!(ty, SqlType::Bpchar(_)) || needs_label(ty)
 }
 
-/// 42883 in PostgreSQL's words, for json and jsonpath, which have no order and no equality.
+/// 42883 in PostgreSQL's words, for json, jsonpath and the geometric types, which have no order and no equality.
 pub(in crate::bind) fn check_comparable(ty: &SqlType, operator: &str) -> Result<()> {
     match ty {
-        SqlType::Json | SqlType::Jsonpath => {
+        _ if matches!(ty, SqlType::Json | SqlType::Jsonpath) || matches!(ty.leaf(), SqlType::Geometry(_)) => {
             let message = format!("could not identify {operator} for type {ty}");
             Err(Error::new(SqlState::UNDEFINED_FUNCTION, message))
         }

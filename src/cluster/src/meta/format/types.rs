@@ -66,7 +66,14 @@ impl Stored for SqlType {
         match self {
             SqlType::Array(item) => item.format(),
             SqlType::Enum(ty) => ty.format(),
-            SqlType::Timetz(_) | SqlType::Hstore | SqlType::MultiArray(_) => Version::Ninth,
+            SqlType::Timetz(_)
+            | SqlType::Hstore
+            | SqlType::MultiArray(_)
+            | SqlType::Multirange(_)
+            | SqlType::Money
+            | SqlType::Macaddr
+            | SqlType::Macaddr8
+            | SqlType::Geometry(_) => Version::Ninth,
             SqlType::Record(row) => newest(row.fields.iter().map(|(_, ty)| ty)).max(
                 Version::Eighth.when(row.fields.iter().any(|(_, ty)| *ty != ty.clone().with_precision(None))),
             ),

@@ -94,7 +94,10 @@ pub(in crate::ddl) fn operator(
         (_, Some("gist_trgm_ops")) => {
             return Err(Error::unsupported("an exclusion constraint over trigrams"));
         }
-        _ if !can_exclude_by(&ty) || ty == SqlType::Tsvector => {
+        _ if !can_exclude_by(&ty)
+            || matches!(ty, SqlType::Tsvector | SqlType::Geometry(_))
+            || !is_btree && matches!(ty, SqlType::Multirange(_)) =>
+        {
             return Err(Error::unsupported(format!("an exclusion constraint over type {ty}")));
         }
         (SqlType::Int2 | SqlType::Int4 | SqlType::Int8, _) if is_btree => ("integer_ops", &[Equal]),

@@ -215,7 +215,8 @@ pub(in crate::ddl) fn key_class(
         return brin_class(class, ty);
     }
     let Some(class) = class else {
-        return if matches!(ty, SqlType::Json | SqlType::Jsonpath | SqlType::Bm25query) {
+        return if matches!(ty, SqlType::Json | SqlType::Jsonpath | SqlType::Bm25query | SqlType::Geometry(_))
+        {
             Err(no_default(ty, method))
         } else {
             Ok(None)
@@ -242,7 +243,11 @@ pub(in crate::ddl) fn key_class(
 
 /// The class of a brin index's key. All classes are served by the same file.
 fn brin_class(class: Option<&ObjectName>, ty: &SqlType) -> Result<Option<String>> {
-    let of_btree = if is_text(ty) { Some("text_ops") } else { default_key_class(ty) };
+    let of_btree = match ty {
+        SqlType::Geometry(quiver_base::Shape::Box) => Some("box_ops"),
+        _ if is_text(ty) => Some("text_ops"),
+        _ => default_key_class(ty),
+    };
     let stem = of_btree.and_then(|it| it.strip_suffix("ops"));
     let stem = stem.filter(|it| !["bool_", "jsonb_", "vector_", "array_", "enum_", "citext_"].contains(it));
     let Some(name) = class.map(class_name) else {
@@ -263,7 +268,7 @@ pub(in crate::ddl) fn is_key_class(name: &str) -> bool {
     KEY_CLASSES.contains(&name)
 }
 
-const KEY_CLASSES: [&str; 21] = [
+const KEY_CLASSES: [&str; 25] = [
     "bool_ops",
     "int2_ops",
     "int4_ops",
@@ -285,6 +290,10 @@ const KEY_CLASSES: [&str; 21] = [
     "citext_ops",
     "inet_ops",
     "range_ops",
+    "multirange_ops",
+    "money_ops",
+    "macaddr_ops",
+    "macaddr8_ops",
 ];
 
 pub(in crate::ddl) fn default_key_class(ty: &SqlType) -> Option<&'static str> {
@@ -311,6 +320,10 @@ pub(in crate::ddl) fn default_key_class(ty: &SqlType) -> Option<&'static str> {
         SqlType::Citext => "citext_ops",
         SqlType::Inet | SqlType::Cidr => "inet_ops",
         SqlType::Range(_) => "range_ops",
+        SqlType::Multirange(_) => "multirange_ops",
+        SqlType::Money => "money_ops",
+        SqlType::Macaddr => "macaddr_ops",
+        SqlType::Macaddr8 => "macaddr8_ops",
         _ => return None,
     })
 }

@@ -2,7 +2,7 @@
 
 use super::class::{Method, class_name, default_key_class, is_key_class, no_class, no_default, wrong_type};
 use datafusion::sql::sqlparser::ast::ObjectName;
-use quiver_base::{Error, Result, SqlType};
+use quiver_base::{Error, Result, Shape, SqlType};
 use quiver_catalog::Database;
 use quiver_pg_catalog::ScalarClass;
 
@@ -31,6 +31,7 @@ pub(in crate::ddl) fn inverted_class(
         ("gin_trgm_ops", Method::Gin) | ("gist_trgm_ops", Method::Gist) if has("pg_trgm") => {
             matches!(ty, SqlType::Text | SqlType::Varchar(_) | SqlType::Citext)
         }
+        ("kd_point_ops", Method::SpGist) => *ty == SqlType::Geometry(Shape::Point),
         ("jsonb_path_ops", Method::Gin) => *ty == SqlType::Jsonb,
         ("inet_ops", Method::Gist) => matches!(ty, SqlType::Inet | SqlType::Cidr),
         ("tsvector_ops" | "array_ops" | "jsonb_ops", Method::Gin)
@@ -52,7 +53,7 @@ fn default_of_gin(ty: &SqlType, has_scalars: bool) -> Option<&'static str> {
         SqlType::Text if has_scalars => Some("text_ops"),
         SqlType::Varchar(_) if has_scalars => Some("varchar_ops"),
         SqlType::Bpchar(_) if has_scalars => Some("bpchar_ops"),
-        SqlType::Vector(_) | SqlType::Citext | SqlType::Range(_) => None,
+        SqlType::Vector(_) | SqlType::Citext | SqlType::Range(_) | SqlType::Multirange(_) => None,
         _ => default_key_class(ty).filter(|_| has_scalars),
     }
 }
@@ -61,6 +62,11 @@ fn default_of_gist(ty: &SqlType, has_scalars: bool) -> Option<&'static str> {
     match ty {
         SqlType::Tsvector => Some("tsvector_ops"),
         SqlType::Range(_) => Some("range_ops"),
+        SqlType::Multirange(_) => Some("multirange_ops"),
+        SqlType::Geometry(Shape::Point) => Some("point_ops"),
+        SqlType::Geometry(Shape::Box) => Some("box_ops"),
+        SqlType::Geometry(Shape::Polygon) => Some("poly_ops"),
+        SqlType::Geometry(Shape::Circle) => Some("circle_ops"),
         _ => ScalarClass::of(ty).filter(|_| has_scalars).map(|class| class.name),
     }
 }
@@ -70,6 +76,9 @@ fn default_of_spgist(ty: &SqlType) -> Option<&'static str> {
         SqlType::Range(_) => Some("range_ops"),
         SqlType::Inet | SqlType::Cidr => Some("inet_ops"),
         SqlType::Text | SqlType::Varchar(_) => Some("text_ops"),
+        SqlType::Geometry(Shape::Point) => Some("quad_point_ops"),
+        SqlType::Geometry(Shape::Box) => Some("box_ops"),
+        SqlType::Geometry(Shape::Polygon) => Some("poly_ops"),
         _ => None,
     }
 }
