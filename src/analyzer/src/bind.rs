@@ -49,7 +49,7 @@ pub use build::{has_subquery, with_unique_names};
 pub use clause::Clause;
 pub use context::INTERMEDIATE_SCHEMA;
 pub use context::{Binder, cast_style, catalog_context};
-pub use definitions::{Change, Object, Resolved, Site, is_same_type};
+pub use definitions::{Resolved, resolver};
 pub use expressions::rows::row_values;
 pub use late::LateBinder;
 pub use names::relations::{RelationName, find_composite, find_table, find_view, relation_name};
@@ -57,9 +57,7 @@ pub use names::scope::XMAX_COLUMN;
 pub use names::types::{TypeNames, find_domain, find_type};
 pub use operators::quantified::{equals_one_of, list_of_keys};
 pub use reads::Reads;
-pub use routines::{
-    BoundCall, callee_of, declared_callee, has_call, result_columns, row_type, type_of_routine,
-};
+pub use routines::{BoundCall, callee_of, declared_callee, has_call, result_columns};
 pub use statement::BoundQuery;
 pub use types::casts::literal;
 pub use types::casts::{about_literal, can_assign, cast_scalar, names_time};

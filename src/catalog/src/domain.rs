@@ -18,6 +18,9 @@ pub struct Domain {
     /// The type beneath, with its modifier.
     #[serde(flatten, with = "base_type")]
     pub base: SqlType,
+    /// The domain over which it is defined. Its values satisfy the constraints of that domain too, and have the same `base`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub parent: Option<u32>,
     /// NOT NULL.
     pub not_null: bool,
     /// DEFAULT, for columns that have none of their own: SQL text.
@@ -30,6 +33,14 @@ pub struct Domain {
     /// The routines that its stored expressions call.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub calls: Vec<super::RoutineCall>,
+}
+
+impl crate::Database {
+    /// A domain and the domains over which it is defined, from the outermost one.
+    pub fn domain_chain(&self, oid: Option<u32>) -> impl Iterator<Item = &std::sync::Arc<Domain>> {
+        let get = |oid: Option<u32>| self.domains.get(&oid?);
+        std::iter::successors(get(oid), move |it| get(it.parent))
+    }
 }
 
 /// A condition of a domain.

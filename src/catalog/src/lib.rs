@@ -57,7 +57,8 @@ use quiver_base::{ColumnId, DatabaseId, GroupId, IndexId, ShardId, SqlType, Tabl
 use quiver_index::{Metric, VectorIndexKind};
 pub use roles::{DefaultSetting, Membership, Role};
 pub use routine::{
-    Language, ParameterMode, Routine, RoutineCall, RoutineParameter, RoutineVolatility, Routines,
+    Aggregate, Language, ParameterMode, Routine, RoutineCall, RoutineParameter, RoutineVolatility, Routines,
+    Support,
 };
 pub use routine_copy::RoutineCopy;
 pub use row_security::{Policy, PolicyCommand, PolicyCondition, RowSecurity};
@@ -232,6 +233,9 @@ pub struct Table {
     /// Foreign keys that refer to it, its own among them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub referrers: Vec<Referrer>,
+    /// The foreign keys from and to this table that its writes ignore after DISABLE TRIGGER ALL, by their oids.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub disabled_foreign_keys: Vec<u32>,
     /// Row-level security and its policies.
     #[serde(default, skip_serializing_if = "RowSecurity::is_unused")]
     pub row_security: RowSecurity,

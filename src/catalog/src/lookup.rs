@@ -291,6 +291,7 @@ mod tests {
             options: Vec::new(),
             version: 1,
             referrers: Vec::new(),
+            disabled_foreign_keys: Vec::new(),
             row_security: Default::default(),
             triggers: Vec::new(),
             calls: Vec::new(),

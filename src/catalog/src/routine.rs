@@ -14,7 +14,7 @@ pub struct RoutineCall {
     pub routine: u32,
 }
 
-/// A function or a procedure.
+/// A function, a procedure or an aggregate.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Routine {
     /// Its oid in pg_proc.
@@ -59,6 +59,55 @@ pub struct Routine {
     /// The oids of the routines that such a body calls.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub calls: Vec<u32>,
+    /// Whether the body was written after RETURN or BEGIN ATOMIC. Release 5e06989 did not record that: see [`Self::has_standard_body`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_standard: bool,
+    /// How the result is computed, if this is an aggregate. An aggregate has no body.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub aggregate: Option<Box<Aggregate>>,
+}
+
+/// The definition of an aggregate.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Aggregate {
+    /// SFUNC, which computes the next state from the state and a row.
+    pub transition: Support,
+    /// The oid of STYPE.
+    pub state: u32,
+    /// INITCOND, the text of the first state.
+    pub initial: Option<String>,
+    /// FINALFUNC, which computes the result from the last state.
+    pub finish: Option<Support>,
+    /// FINALFUNC_EXTRA: the final function also gets a NULL for each input.
+    pub finish_takes_inputs: bool,
+}
+
+/// A function that an aggregate calls.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Support {
+    /// A function of `pg_catalog`.
+    BuiltIn {
+        /// Its name.
+        name: String,
+        /// Whether a NULL argument gives NULL.
+        is_strict: bool,
+    },
+    /// The oid of a user-defined function.
+    Defined(u32),
+}
+
+impl Aggregate {
+    /// Its functions.
+    pub fn supports(&self) -> impl Iterator<Item = &Support> {
+        std::iter::once(&self.transition).chain(&self.finish)
+    }
+}
+
+impl Support {
+    /// The oid of the function, if it is user-defined.
+    pub fn oid(&self) -> Option<u32> {
+        if let Support::Defined(oid) = self { Some(*oid) } else { None }
+    }
 }
 
 // COST and ROWS are positive numbers, never NaN.
@@ -158,7 +207,26 @@ impl Routine {
 
     /// The word for it in messages.
     pub fn noun(&self) -> &'static str {
-        if self.is_procedure { "procedure" } else { "function" }
+        match (self.is_procedure, &self.aggregate) {
+            (true, _) => "procedure",
+            (false, Some(_)) => "aggregate",
+            (false, None) => "function",
+        }
+    }
+
+    /// Whether the body has the form of the SQL standard, whose names were resolved when the routine was created.
+    pub fn has_standard_body(&self) -> bool {
+        self.is_standard || !self.reads.is_empty() || !self.calls.is_empty()
+    }
+
+    /// The types that it needs, including the state of an aggregate.
+    pub fn needed_types(&self) -> impl Iterator<Item = u32> {
+        self.types().chain(self.aggregate.as_ref().map(|it| it.state))
+    }
+
+    /// The user-defined functions that it needs as an aggregate.
+    pub fn supports(&self) -> impl Iterator<Item = u32> {
+        self.aggregate.iter().flat_map(|it| it.supports()).filter_map(Support::oid)
     }
 }
 

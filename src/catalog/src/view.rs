@@ -88,6 +88,7 @@ impl View {
             options: Vec::new(),
             version: 0,
             referrers: Vec::new(),
+            disabled_foreign_keys: Vec::new(),
             row_security: Default::default(),
             triggers: self.triggers.clone(),
             calls: self.calls.clone(),

@@ -173,6 +173,7 @@ impl Fixture {
             options: vec![],
             version: 1,
             referrers: Vec::new(),
+            disabled_foreign_keys: Vec::new(),
             row_security: Default::default(),
             triggers: Vec::new(),
             calls: Vec::new(),

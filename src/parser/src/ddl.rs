@@ -11,15 +11,15 @@ pub use access::{
     AlterPolicy, CreatePolicy, DefaultPrivileges, DropPolicy, Grant, GrantAction, GrantKind, GrantObjects,
     Grantee, PolicyCommand, Privilege, Routine, RowSecurity,
 };
-pub use alter::{AlterRelation, ColumnAction, DetachMode, RelationKind, TableAction};
+pub use alter::{AlterRelation, ColumnAction, DetachMode, RelationKind, TableAction, TriggerChoice};
 pub use objects::{
     AlterSequence, AttributeChange, CommentTarget, CreateDomain, CreateExtension, CreateIndex, CreateSchema,
     CreateSequence, CreateView, DomainChange, DropObjects, ExtensionChange, LabelPosition, ObjectKind,
     SchemaChange, SequenceOption, Truncate, TypeChange,
 };
 pub use routines::{
-    CreateRoutine, CreateTrigger, ParameterDefinition, RoutineOption, RoutineStatement, TriggerAction,
-    TriggerStatement, TypeReference,
+    AggregateClauses, CreateRoutine, CreateTrigger, ParameterDefinition, RoutineOption, RoutineStatement,
+    TriggerAction, TriggerStatement, TypeReference,
 };
 pub use table::{
     CloneTable, ColumnConstraint, ColumnDefinition, ConstraintDefinition, CreateTable, ExclusionDefinition,
@@ -75,7 +75,7 @@ pub enum Ddl {
     /// DROP … IF EXISTS of objects of a kind that Quiver does not have.
     DropAbsent {
         kind: &'static str,
-        names: Vec<ObjectName>,
+        objects: Vec<(ObjectName, Vec<DataType>)>,
     },
     Truncate(Truncate),
     /// REFRESH MATERIALIZED VIEW.

@@ -2,6 +2,7 @@
 //! 0A000 and its name.
 
 mod access;
+mod aggregates;
 mod alter;
 mod backup;
 mod constraints;
@@ -152,6 +153,9 @@ impl Cursor<'_> {
             return Ok(command.into());
         }
         if let Some(statement) = self.create_routine()? {
+            return Ok(Ddl::Routine(statement).into());
+        }
+        if let Some(statement) = self.create_aggregate()? {
             return Ok(Ddl::Routine(statement).into());
         }
         if let Some(statement) = self.create_trigger()? {

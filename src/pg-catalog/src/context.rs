@@ -30,6 +30,8 @@ pub struct CatalogContext {
     pub settings: Settings,
     /// Who is asking.
     pub session: Arc<SessionInfo>,
+    /// Finds the objects that definitions need.
+    pub resolver: Arc<dyn crate::dependencies::Resolver>,
 }
 
 impl CatalogContext {

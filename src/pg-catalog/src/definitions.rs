@@ -2,7 +2,6 @@
 
 pub mod built_in_triggers;
 pub(crate) mod constraints;
-pub(crate) mod dependencies;
 pub(crate) mod domains;
 pub(crate) mod enum_types;
 pub(crate) mod objects;

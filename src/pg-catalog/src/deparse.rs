@@ -116,7 +116,7 @@ fn key_column(
 ) -> String {
     let expression = key.expression.as_ref().filter(|_| qualified::is_wanted(context));
     let expression = expression.and_then(|it| qualified::expression(context, Some(table), &it.sql));
-    let mut text = expression.map_or_else(|| key_name(table, key, pretty), |it| format!("({})", it.text));
+    let mut text = expression.map_or_else(|| key_name(table, key, pretty), |it| format!("({it})"));
     if let Some(class) = key.declared_class() {
         text.push(' ');
         let schema = crate::extensions::operator_classes::extension_schema(context, class);

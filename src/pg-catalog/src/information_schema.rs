@@ -2,6 +2,7 @@
 
 pub(crate) mod functions;
 pub(crate) mod routines;
+pub(crate) mod types;
 
 use super::context::CatalogContext;
 use super::deparse::column_name;
@@ -95,9 +96,59 @@ fn push_column(
     (schema, relation, updatable): (u32, &str, bool),
     column: &Column,
 ) {
-    let (data_type, udt_schema, udt_name) = type_names(context, &column.ty);
-    let (precision, radix, scale) = numeric_limits(&column.ty);
-    let length = match &column.ty {
+    let (_, udt_schema, udt_name) = type_names(context, &column.ty);
+    let yes_no = |it: bool| if it { "YES" } else { "NO" };
+    let table = context.database.table_named(schema, relation);
+    let generated = column.generated.as_ref().zip(table);
+    let generated = generated.map(|(sql, table)| expression_text(table, sql, false));
+    let domain = column.domain.and_then(|domain| context.database.domains.get(&domain));
+    let sequence = column.identity.and_then(|it| context.database.sequences.get(&it.sequence));
+    rows.push_all(
+        type_cells(context, &column.ty, column.collation.as_deref()).into_iter().chain([
+            ("table_catalog", context.database.name.as_str().into()),
+            ("table_schema", context.schema_name(schema).into()),
+            ("table_name", relation.into()),
+            ("column_name", column.name.as_str().into()),
+            ("ordinal_position", i64::from(column.id.0).into()),
+            (
+                "column_default",
+                column
+                    .default
+                    .as_ref()
+                    .map(|it| default_text(&crate::deparse::visible::expression(context, &it.sql)))
+                    .into(),
+            ),
+            ("is_nullable", yes_no(!column.not_null && !domain.is_some_and(|it| it.not_null)).into()),
+            ("domain_catalog", domain.map(|_| context.database.name.clone()).into()),
+            ("domain_schema", domain.map(|it| context.schema_name(it.schema)).into()),
+            ("domain_name", domain.map(|it| it.name.clone()).into()),
+            ("udt_catalog", context.database.name.as_str().into()),
+            ("udt_schema", udt_schema.into()),
+            ("udt_name", udt_name.into()),
+            ("dtd_identifier", column.id.0.to_string().into()),
+            ("is_self_referencing", "NO".into()),
+            ("is_identity", yes_no(column.identity.is_some()).into()),
+            (
+                "identity_generation",
+                column.identity.map(|it| if it.always { "ALWAYS" } else { "BY DEFAULT" }).into(),
+            ),
+            ("identity_start", sequence.map(|it| it.start.to_string()).into()),
+            ("identity_increment", sequence.map(|it| it.increment.to_string()).into()),
+            ("identity_maximum", sequence.map(|it| it.max.to_string()).into()),
+            ("identity_minimum", sequence.map(|it| it.min.to_string()).into()),
+            ("identity_cycle", yes_no(sequence.is_some_and(|it| it.cycle)).into()),
+            ("is_generated", if column.generated.is_some() { "ALWAYS" } else { "NEVER" }.into()),
+            ("generation_expression", generated.into()),
+            ("is_updatable", yes_no(updatable).into()),
+        ]),
+    );
+}
+
+/// The columns with which the standard describes a type.
+fn type_cells(context: &CatalogContext, ty: &SqlType, collation: Option<&str>) -> [(&'static str, Cell); 11] {
+    let (data_type, ..) = type_names(context, ty);
+    let (precision, radix, scale) = numeric_limits(ty);
+    let length = match ty {
         SqlType::Varchar(Some(n))
         | SqlType::Bpchar(Some(n))
         | SqlType::Bit(Some(n))
@@ -105,72 +156,31 @@ fn push_column(
         _ => Cell::Null,
     };
     let is_time = matches!(
-        column.ty,
+        ty,
         SqlType::Time(_)
             | SqlType::Timetz(_)
             | SqlType::Timestamp(_)
             | SqlType::Timestamptz(_)
             | SqlType::Interval(_)
     );
-    let datetime = match column.ty {
+    let datetime = match ty {
         SqlType::Date => Cell::Int(0),
-        _ if is_time => Cell::Int(column.ty.precision().map_or(6, i64::from)),
+        _ if is_time => Cell::Int(ty.precision().map_or(6, i64::from)),
         _ => Cell::Null,
     };
-    let yes_no = |it: bool| if it { "YES" } else { "NO" };
-    let table = context.database.table_named(schema, relation);
-    let generated = column.generated.as_ref().zip(table);
-    let generated = generated.map(|(sql, table)| expression_text(table, sql, false));
-    let domain = column.domain.and_then(|domain| context.database.domains.get(&domain));
-    let sequence = column.identity.and_then(|it| context.database.sequences.get(&it.sequence));
-    rows.push([
-        ("table_catalog", context.database.name.as_str().into()),
-        ("table_schema", context.schema_name(schema).into()),
-        ("table_name", relation.into()),
-        ("column_name", column.name.as_str().into()),
-        ("ordinal_position", i64::from(column.id.0).into()),
-        (
-            "column_default",
-            column
-                .default
-                .as_ref()
-                .map(|it| default_text(&crate::deparse::visible::expression(context, &it.sql)))
-                .into(),
-        ),
-        ("is_nullable", yes_no(!column.not_null && !domain.is_some_and(|it| it.not_null)).into()),
+    [
         ("data_type", data_type.into()),
         ("character_maximum_length", length),
-        ("character_octet_length", octet_length(&column.ty)),
+        ("character_octet_length", octet_length(ty)),
         ("numeric_precision", precision),
         ("numeric_precision_radix", radix),
         ("numeric_scale", scale),
         ("datetime_precision", datetime),
-        ("interval_type", interval_type(&column.ty).into()),
-        ("collation_catalog", column.collation.as_ref().map(|_| context.database.name.clone()).into()),
-        ("collation_schema", column.collation.as_ref().map(|_| "pg_catalog").into()),
-        ("collation_name", column.collation.as_deref().into()),
-        ("domain_catalog", domain.map(|_| context.database.name.clone()).into()),
-        ("domain_schema", domain.map(|it| context.schema_name(it.schema)).into()),
-        ("domain_name", domain.map(|it| it.name.clone()).into()),
-        ("udt_catalog", context.database.name.as_str().into()),
-        ("udt_schema", udt_schema.into()),
-        ("udt_name", udt_name.into()),
-        ("dtd_identifier", column.id.0.to_string().into()),
-        ("is_self_referencing", "NO".into()),
-        ("is_identity", yes_no(column.identity.is_some()).into()),
-        (
-            "identity_generation",
-            column.identity.map(|it| if it.always { "ALWAYS" } else { "BY DEFAULT" }).into(),
-        ),
-        ("identity_start", sequence.map(|it| it.start.to_string()).into()),
-        ("identity_increment", sequence.map(|it| it.increment.to_string()).into()),
-        ("identity_maximum", sequence.map(|it| it.max.to_string()).into()),
-        ("identity_minimum", sequence.map(|it| it.min.to_string()).into()),
-        ("identity_cycle", yes_no(sequence.is_some_and(|it| it.cycle)).into()),
-        ("is_generated", if column.generated.is_some() { "ALWAYS" } else { "NEVER" }.into()),
-        ("generation_expression", generated.into()),
-        ("is_updatable", yes_no(updatable).into()),
-    ]);
+        ("interval_type", interval_type(ty).into()),
+        ("collation_catalog", collation.map(|_| context.database.name.clone()).into()),
+        ("collation_schema", collation.map(|_| "pg_catalog").into()),
+        ("collation_name", collation.into()),
+    ]
 }
 
 /// The fields of an interval type with their precision, such as `DAY TO SECOND(2)`.

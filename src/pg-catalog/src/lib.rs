@@ -8,6 +8,7 @@ pub mod built_in_routines;
 mod context;
 mod definitions;
 mod deparse;
+pub mod dependencies;
 mod extensions;
 mod functions;
 mod information_schema;

@@ -9,8 +9,9 @@ use crate::context::fixed_rows::FixedRows;
 use crate::context::rows::Rows;
 use crate::definitions::{enum_types, table_views, text_search};
 use crate::definitions::{objects, relations, row_types, shared, views};
+use crate::dependencies::usage;
 use crate::extensions;
-use crate::information_schema::routines;
+use crate::information_schema::{routines, types};
 use crate::monitoring::{metric_views, models, storage_views, subscriptions};
 use crate::monitoring::{nodes, plans, sessions, settings, stat_statements, statistics};
 use arrow::datatypes::SchemaRef;
@@ -188,7 +189,7 @@ fn source(is_pg_catalog: bool, name: &str) -> Option<Source> {
         "pg_inherits" => Source::Made(crate::definitions::partitions::pg_inherits),
         "pg_partitioned_table" => Source::Made(crate::definitions::partitions::pg_partitioned_table),
         "pg_sequence" => Source::Made(relations::pg_sequence),
-        "pg_depend" => Source::Extended(crate::definitions::dependencies::pg_depend),
+        "pg_depend" => Source::Extended(crate::dependencies::pg_depend::pg_depend),
         "pg_indexes" => Source::Made(table_views::pg_indexes),
         "pg_tables" => Source::Made(table_views::pg_tables),
         "pg_type" => Source::Extended(row_types::pg_type),
@@ -243,13 +244,14 @@ fn source(is_pg_catalog: bool, name: &str) -> Option<Source> {
         "pg_ts_template" => Source::Made(text_search::pg_ts_template),
         "pg_timezone_names" => Source::Made(views::time_zones),
         "pg_proc" => Source::Extended(crate::definitions::user_routines::pg_proc),
+        "pg_aggregate" => Source::Extended(crate::definitions::user_routines::pg_aggregate),
         "pg_subscription" => Source::Made(subscriptions::pg_subscription),
         "pg_subscription_rel" => Source::Made(subscriptions::pg_subscription_rel),
         "pg_stat_subscription" => Source::Made(subscriptions::pg_stat_subscription),
         "pg_stat_subscription_stats" => Source::Made(subscriptions::pg_stat_subscription_stats),
         "pg_trigger" => Source::Made(crate::definitions::triggers::pg_trigger),
         "pg_operator" | "pg_cast" | "pg_opfamily"
-        | "pg_amop" | "pg_amproc" | "pg_collation" | "pg_language" | "pg_aggregate" | "pg_range"
+        | "pg_amop" | "pg_amproc" | "pg_collation" | "pg_language" | "pg_range"
         | "pg_tablespace" | "pg_conversion" => FixedRows::of(name).map(|_| Source::Fixed)?,
         // Things that cannot be made here, or of which there are none.
         "pg_rules"
@@ -326,19 +328,24 @@ fn standard_source(name: &str) -> Option<Source> {
         "role_udt_grants" => Source::Made(privileges::udt_privileges::<false>),
         "routine_privileges" => Source::Made(privileges::routine_privileges::<true>),
         "role_routine_grants" => Source::Made(privileges::routine_privileges::<false>),
-        // Things that cannot be made here.
         "views" => Source::Made(views::standard_views),
-        "view_column_usage"
-        | "view_table_usage"
-        | "domains"
-        | "domain_constraints"
-        | "domain_udt_usage"
-        | "column_domain_usage"
-        | "foreign_tables"
+        "view_table_usage" => Source::Made(usage::view_table_usage),
+        "view_column_usage" => Source::Made(usage::view_column_usage),
+        "view_routine_usage" => Source::Made(usage::view_routine_usage),
+        "routine_table_usage" => Source::Made(usage::routine_table_usage),
+        "routine_column_usage" => Source::Made(usage::routine_column_usage),
+        "column_column_usage" => Source::Made(usage::column_column_usage),
+        "domains" => Source::Made(types::domains),
+        "domain_constraints" => Source::Made(types::domain_constraints),
+        "domain_udt_usage" => Source::Made(types::domain_udt_usage),
+        "column_domain_usage" => Source::Made(types::column_domain_usage),
+        "column_udt_usage" => Source::Made(types::column_udt_usage),
+        "user_defined_types" => Source::Made(types::user_defined_types),
+        "attributes" => Source::Made(types::attributes),
+        // Things that cannot be made here.
+        "foreign_tables"
         | "foreign_servers"
         | "foreign_data_wrappers"
-        | "user_defined_types"
-        | "attributes"
         | "transforms"
         | "column_options"
         | "user_mappings" => Source::Empty,

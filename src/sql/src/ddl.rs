@@ -86,7 +86,7 @@ async fn dispatch(ctx: &mut StatementContext<'_>, statement: &Ddl) -> Result<Out
         Ddl::AlterExtension(name, change) => extension::alter_extension(ctx, name, change).await,
         Ddl::AlterTextSearch { kind, name, change } => text_search::alter(ctx, *kind, name, change).await,
         Ddl::Drop(objects) => drop_statement(ctx, objects).await,
-        Ddl::DropAbsent { kind, names } => drop::drop_absent(ctx, kind, names),
+        Ddl::DropAbsent { kind, objects } => drop::drop_absent(ctx, kind, objects),
         Ddl::Refresh { name, concurrently, with_data } => {
             Box::pin(view::materialized::refresh(ctx, name, *concurrently, *with_data)).await
         }

@@ -39,6 +39,11 @@ pub(super) struct Viewpoint {
 }
 
 impl Binder {
+    /// Whether the text that is being analysed comes from the catalog.
+    pub(super) fn reads_stored_text(&self) -> bool {
+        self.viewpoint.is_stored_text
+    }
+
     /// This binder for a query that is stored instead of being run, as that of CREATE VIEW is.
     pub fn for_definition(mut self) -> Binder {
         self.viewpoint.is_definition = true;

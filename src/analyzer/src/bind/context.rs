@@ -182,14 +182,21 @@ impl Binder {
             settings: settings.clone(),
             session: Arc::new(SessionInfo::of_server(cluster, &database)),
             database,
+            resolver: super::resolver(engine),
         });
+        Ok(Binder::without_rows(system, engine))
+    }
+
+    /// A binder over a catalog, but over no snapshot.
+    pub(super) fn without_rows(system: Arc<CatalogContext>, engine: &Arc<Engine>) -> Binder {
+        let settings = &system.settings;
         let style = Arc::new(CastStyle {
             input: settings.input_style(0),
             output: settings.output_style(),
             oids: Some(Arc::new(CatalogNames { system: system.clone(), is_used: Arc::default() })),
             session: None,
         });
-        Ok(Binder::over(system, engine, engine.bare_state(), style, &[]))
+        Binder::over(system, engine, engine.bare_state(), style, &[])
     }
 
     pub(super) fn over(
@@ -379,6 +386,7 @@ pub fn catalog_context(ctx: &StatementContext<'_>) -> Arc<CatalogContext> {
         database: ctx.txn.database(),
         settings: ctx.settings.clone(),
         session: ctx.session.clone(),
+        resolver: super::resolver(ctx.engine),
     })
 }
 

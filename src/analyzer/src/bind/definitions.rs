@@ -5,21 +5,17 @@
 //!
 //! | file | job |
 //! |---|---|
-//! | `objects.rs` | The objects that a definition can need, by id, and what a change of the catalog makes of them |
 //! | `notes.rs` | Records relations, columns and calls during the analysis |
 //! | `mentions.rs` | Finds the names that need no scope: types, and objects in string constants |
 //! | `bodies.rs` | Resolves the statements of a routine's body |
-//! | `labels.rs` | Finds the string constants that hold renamed enum labels |
+//! | `constants.rs` | Keeps the meaning of string constants |
 //! | `printer.rs` | Writes a resolved definition with the current names of its objects |
 
 mod bodies;
-mod labels;
+mod constants;
 mod mentions;
 pub(super) mod notes;
-mod objects;
 mod printer;
-
-pub use objects::{Change, Object, is_same_type};
 
 use super::analyzer::{Analyzer, Untyped};
 use super::clause::Clause;
@@ -32,30 +28,13 @@ use notes::{Notes, Target, Use};
 use parking_lot::Mutex;
 use printer::Form;
 use quiver_base::{Error, Result, SqlType, TableId};
-use quiver_catalog::{Database, Routine, Table};
+use quiver_catalog::{Database, Table};
+use quiver_exec::Engine;
 use quiver_parser::{Extensions, Statement, parse_expression, text_of};
-use quiver_pg_catalog::live_columns;
-use std::collections::{BTreeSet, HashMap};
+use quiver_pg_catalog::dependencies::{Change, Object, Resolver, Site, is_same_type};
+use quiver_pg_catalog::{CatalogContext, live_columns};
+use std::collections::BTreeSet;
 use std::sync::Arc;
-
-/// The place of a definition, which decides what its names can refer to.
-#[derive(Clone, Debug)]
-pub enum Site {
-    /// The query of a view, with the search path and the relations that the view has stored.
-    View(Vec<String>, Vec<TableId>),
-    /// An expression over a row of a table, and the type to which its value is assigned, if any.
-    Row(Arc<Table>, Option<SqlType>),
-    /// The condition of a policy, which may have subqueries.
-    Policy(Arc<Table>),
-    /// The condition of a trigger, over OLD and NEW.
-    Trigger(Arc<Table>),
-    /// The condition of a domain, over a VALUE of its base type.
-    Domain(SqlType),
-    /// A default, and the type to which its value is assigned, if that is known.
-    Default(Option<SqlType>),
-    /// The body of a routine after RETURN or BEGIN ATOMIC.
-    Body(Arc<Routine>),
-}
 
 /// A definition whose names have been resolved.
 #[derive(Debug)]
@@ -104,12 +83,14 @@ impl Resolved {
 }
 
 impl Binder {
-    /// Resolves a definition as a statement has written it, and returns it as the catalog stores it: with the schemas of its objects, and
-    /// with the columns that `*` stands for.
+    /// Resolves a definition as a statement has written it, and returns it as the catalog stores it: with the schemas of its objects,
+    /// with the columns that `*` stands for, and with constants that mean the same in every session.
     pub fn define(&self, site: &Site, sql: &str) -> Result<Resolved> {
-        let written = self.clone().for_definition().resolve_text(site, sql, false)?;
+        let binder = self.clone().for_definition();
+        let written = binder.resolve_text(site, sql, false)?;
+        let constants = constants::without_session(&binder, site, &written);
         let unchanged = Change { before: &self.database, now: &self.database, renames_attribute: false };
-        let found = self.respelled(site, &written, &self.search_path, &unchanged, &HashMap::new());
+        let found = self.respelled(site, &written, &self.search_path, &unchanged, &constants);
         found.ok_or_else(|| Error::unsupported("storing a definition whose names cannot be made unambiguous"))
     }
 
@@ -123,6 +104,13 @@ impl Binder {
         self.for_site(site).resolve_text(site, sql, true)
     }
 
+    /// A stored expression with casts on the constants that are read as values of a column's type, so that they keep that type when the
+    /// column gets another. `None` if it has no such constant.
+    pub fn with_typed_constants(&self, site: &Site, sql: &str, column: &SqlType) -> Option<String> {
+        let (old, ty) = (self.resolve(site, sql).ok()?, super::types::typing::operand_type(column));
+        constants::with_casts(&self.for_site(site), site, &old, &ty).map(|tree| text_of(&tree))
+    }
+
     /// Returns a text that means after a change what `old` meant before it, or `None` if there is none. The text stays as it is where
     /// possible. `earlier` is the binder and the site with which `old` was resolved.
     pub fn follow(
@@ -134,7 +122,7 @@ impl Binder {
     ) -> Option<Resolved> {
         self.resolve(site, &old.sql).ok().filter(|new| old.is_equivalent(new, change)).or_else(|| {
             let binder = earlier.0.for_site(earlier.1);
-            let labels = labels::renamed(&binder, earlier.1, old, change.now);
+            let labels = constants::with_renamed_labels(&binder, earlier.1, old, change.now);
             self.respelled(site, old, &binder.search_path, change, &labels)
         })
     }
@@ -146,11 +134,11 @@ impl Binder {
         old: &Resolved,
         path: &[String],
         change: &Change<'_>,
-        labels: &labels::Labels,
+        texts: &constants::Texts,
     ) -> Option<Resolved> {
         [Form::Qualified, Form::Aliased, Form::Written].into_iter().find_map(|form| {
             let mut tree = old.tree.clone();
-            labels::replace(&mut tree, labels);
+            constants::replace(&mut tree, texts);
             mentions::visit(&mut tree, change.before, path, |object| object.name(change.now));
             printer::respell(&mut tree, old, change, form);
             let sql = match (site, &tree) {
@@ -201,6 +189,23 @@ impl Binder {
         };
         let types = binder.functions.assuming_fixed_settings(|| binder.or_with_untyped_columns(analyze));
         (std::mem::take(&mut *notes.lock()), types)
+    }
+}
+
+/// What the system catalogs need to show the dependencies of definitions.
+pub fn resolver(engine: &Arc<Engine>) -> Arc<dyn Resolver> {
+    Arc::new(OfCatalogs(engine.clone()))
+}
+
+struct OfCatalogs(Arc<Engine>);
+
+quiver_base::opaque_debug!(OfCatalogs);
+
+impl Resolver for OfCatalogs {
+    fn needs(&self, context: &CatalogContext, site: &Site, sql: &str) -> Option<BTreeSet<Object>> {
+        let mut binder = Binder::without_rows(Arc::new(context.clone()), &self.0);
+        binder.site = Some(Arc::default());
+        Some(binder.resolve(site, sql).ok()?.needs())
     }
 }
 
@@ -257,7 +262,7 @@ impl Analyzer<'_> {
             (Site::Default(assigned), _) => (Clause::Default, assigned.as_ref()),
         };
         let value = self.expression(tree, clause)?;
-        if let Some(ty) = assigned.filter(|ty| labels::may_hold_labels(ty)) {
+        if let Some(ty) = assigned.filter(|ty| constants::may_change(ty)) {
             self.typing().adapt(value, ty)?;
         }
         Ok(Vec::new())

@@ -1,6 +1,8 @@
 //! Calls of user-defined functions and procedures. `resolve` chooses the overload, `inline` replaces calls of simple SQL functions with
 //! their bodies, and the calls that remain become an `invocation` of the interpreter. A function that an index calls is `compiled`.
+//! `aggregates` runs the functions of a user-defined aggregate.
 
+mod aggregates;
 mod compiled;
 mod inline;
 mod invocation;
@@ -11,7 +13,7 @@ mod variadic;
 
 pub(super) use invocation::trigger_depth;
 pub use invocation::{callee_of, has_call};
-pub use types::{declared_callee, result_columns, row_type, type_of_routine};
+pub use types::{declared_callee, result_columns};
 
 use super::analyzer::{AnalyzedQuery, Analyzer};
 use super::build::{UniqueNames, column, one_row, project};
@@ -44,6 +46,10 @@ impl RoutineCall {
         &self.callee.result
     }
 
+    pub(super) fn is_aggregate(&self) -> bool {
+        self.callee.routine.aggregate.is_some()
+    }
+
     pub(super) fn gives_records(&self) -> bool {
         matches!(self.callee.result, SqlType::Record(_))
     }
@@ -64,6 +70,13 @@ fn is_open_record(ty: &SqlType) -> bool {
 }
 
 impl Binder {
+    /// Fails unless a built-in function can be called with arguments of some types.
+    pub fn check_call(&self, name: &str, types: &[SqlType]) -> Result<()> {
+        let analyzer = Analyzer::new(self);
+        let args = types.iter().map(|ty| analyzer.typing().cast(super::build::null(), ty));
+        analyzer.named_call(name, args.collect::<Result<_>>()?).map(drop)
+    }
+
     /// Binds CALL.
     pub fn bind_call(&self, node: &ast::Function) -> Result<BoundCall> {
         let mut analyzer = Analyzer::new(self);
@@ -130,6 +143,12 @@ impl Analyzer<'_> {
         relation: String,
         ordinality: bool,
     ) -> Result<AnalyzedQuery> {
+        if call.is_aggregate() {
+            return Err(Error::new(
+                SqlState::GROUPING_ERROR,
+                "aggregate functions are not allowed in functions in FROM",
+            ));
+        }
         if is_open_record(&call.callee.result) == definitions.is_empty() {
             let rule = if definitions.is_empty() { "required" } else { "only allowed" };
             return Err(Error::new(

@@ -36,7 +36,8 @@ pub(crate) enum Version {
     /// Functions, procedures and triggers. The retained past.
     Eighth,
     /// BM25 indexes of technical text. A suspended time to live. BRIN indexes, btree indexes over `jsonb`, and `fuzzystrmatch`. Models and
-    /// subscriptions. Exclusion constraints, `btree_gist`, and gist and spgist indexes over ranges and scalars.
+    /// subscriptions. Exclusion constraints, `btree_gist`, and gist and spgist indexes over ranges and scalars. Multiranges, `money`, MAC
+    /// addresses and geometric types. Aggregates, domains over user-defined types, and disabled foreign keys.
     Ninth,
 }
 
@@ -275,6 +276,7 @@ impl Stored for Table {
             options,
             version: _,
             referrers,
+            disabled_foreign_keys,
             row_security,
             triggers,
             calls,
@@ -294,6 +296,7 @@ impl Stored for Table {
             .max(newest(indexes))
             .max(Version::Ninth.when(indexes.iter().any(is_sorted_gist)))
             .max(newest(referrers))
+            .max(Version::Ninth.when(!disabled_foreign_keys.is_empty()))
             .max(row_security.format())
             .max(Version::Eighth.when(self.is_materialized()))
             .max(newest(triggers))

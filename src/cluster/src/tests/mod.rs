@@ -142,6 +142,7 @@ pub(crate) async fn create(txn: &mut Txn, name: &str, shards: usize) -> Arc<Tabl
         options: Vec::new(),
         version: 1,
         referrers: Vec::new(),
+        disabled_foreign_keys: Vec::new(),
         row_security: Default::default(),
         triggers: Vec::new(),
         calls: Vec::new(),

@@ -197,6 +197,9 @@ impl Claims {
                 }
                 if let Some(found) = found.domains.get(&id) {
                     claims.needs_routines(database, &found.calls);
+                    let types =
+                        enum_within(&found.base).or(row_within(&found.base)).into_iter().chain(found.parent);
+                    claims.needs.extend(types.map(|ty| CatalogObject::Type(database, ty)));
                     claims.add_named(database, found.schema, found.owner, &found.name);
                 }
             }
@@ -223,8 +226,14 @@ impl Claims {
                         it.owner,
                         &format!("{}{:?}", it.name, it.input_types()),
                     );
-                    claims.needs.extend(it.types().map(|ty| CatalogObject::Type(database, ty)));
-                    claims.needs.extend(it.calls.iter().map(|oid| CatalogObject::Routine(database, *oid)));
+                    claims.needs.extend(it.needed_types().map(|ty| CatalogObject::Type(database, ty)));
+                    claims.needs.extend(
+                        it.calls
+                            .iter()
+                            .copied()
+                            .chain(it.supports())
+                            .map(|oid| CatalogObject::Routine(database, oid)),
+                    );
                 }
             }
             CatalogObject::External(database, id) => {

@@ -79,6 +79,7 @@ fn differs_only_by_new_indexes(before: &Table, after: &Table) -> bool {
         shard_key,
         options,
         referrers,
+        disabled_foreign_keys,
         row_security,
         triggers,
         calls: _,
@@ -88,6 +89,7 @@ fn differs_only_by_new_indexes(before: &Table, after: &Table) -> bool {
     // The indexes of a partition tree are linked, so they are not withdrawn one by one.
     partitioning.is_none()
         && *partition_of == after.partition_of
+        && *disabled_foreign_keys == after.disabled_foreign_keys
         && after.indexes.starts_with(indexes)
         && (row_security, triggers) == (&after.row_security, &after.triggers)
         && (schema, name, owner) == (&after.schema, &after.name, &after.owner)

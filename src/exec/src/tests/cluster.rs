@@ -158,6 +158,7 @@ async fn create(txn: &mut Txn, shards: usize) -> Arc<Table> {
         options: vec![],
         version: 1,
         referrers: Vec::new(),
+        disabled_foreign_keys: Vec::new(),
         row_security: Default::default(),
         triggers: Vec::new(),
         calls: Vec::new(),

@@ -62,6 +62,7 @@ pub enum GrantKind {
     Function,
     Procedure,
     Routine,
+    Aggregate,
 }
 
 /// The objects of a GRANT or REVOKE.

@@ -89,7 +89,18 @@ pub enum TableAction {
     /// SET LOGGED, or SET UNLOGGED.
     SetLogged(bool),
     /// ENABLE or DISABLE TRIGGER, of the named trigger or of all.
-    TriggerFiring(Option<String>, quiver_catalog::TriggerFiring),
+    TriggerFiring(TriggerChoice, quiver_catalog::TriggerFiring),
+}
+
+/// The triggers that ENABLE TRIGGER or DISABLE TRIGGER names.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum TriggerChoice {
+    /// One trigger.
+    Named(String),
+    /// USER.
+    User,
+    /// ALL, which includes the checks and actions of foreign keys.
+    All,
 }
 
 /// The word after `DETACH PARTITION name`.

@@ -62,6 +62,17 @@ pub enum RoutineOption {
     Rename(String),
     Owner(RoleSpec),
     Schema(String),
+    Aggregate(Box<AggregateClauses>),
+}
+
+/// The options of CREATE AGGREGATE.
+#[derive(Clone, Debug, Default)]
+pub struct AggregateClauses {
+    pub transition: Option<ObjectName>,
+    pub state: Option<TypeReference>,
+    pub initial: Option<String>,
+    pub finish: Option<ObjectName>,
+    pub finish_takes_inputs: bool,
 }
 
 /// A statement about a trigger.

@@ -120,7 +120,7 @@ impl Cursor<'_> {
 
     pub(super) fn routine(&mut self) -> Result<Routine> {
         let name = self.object_name()?;
-        let arguments = match self.take("( )") {
+        let arguments = match self.take_any(&["( )", "( * )"]).is_some() {
             true => Some(Vec::new()),
             false if self.is("(") => {
                 Some(self.parenthesized(Self::routine_argument)?.into_iter().flatten().collect())

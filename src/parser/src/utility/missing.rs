@@ -3,12 +3,12 @@
 use crate::Statement;
 use crate::cursor::Cursor;
 use crate::ddl::Ddl;
+use datafusion::sql::sqlparser::ast::{DataType, Ident, ObjectName};
 use quiver_base::{Error, Result};
 
 /// A kind comes before any other kind whose name begins its own.
-const KINDS: [&str; 23] = [
+const KINDS: [&str; 22] = [
     "access method",
-    "aggregate",
     "assertion",
     "cast",
     "collation",
@@ -35,38 +35,65 @@ const KINDS: [&str; 23] = [
 /// Words between the verb and one of the kinds.
 const MODIFIERS: [&str; 5] = ["or replace", "constraint", "default", "trusted", "procedural"];
 
-/// The kinds whose objects can be told from the built-in ones by their names.
-const NAMED_KINDS: [&str; 9] = [
-    "aggregate",
-    "collation",
-    "event trigger",
-    "foreign data wrapper",
-    "foreign table",
-    "publication",
-    "rule",
-    "server",
-    "statistics",
-];
-
 impl Cursor<'_> {
     /// DROP … IF EXISTS of such a kind, which migrations use to clean up after their earlier versions.
     pub(super) fn drop_absent(&mut self) -> Result<Option<Ddl>> {
         let start = self.at;
-        let Some(kind) = self.take_any(&NAMED_KINDS).filter(|_| self.take("if exists")) else {
+        self.take("procedural");
+        let kind = self.take_any(&KINDS).or_else(|| self.take_any(&["user mapping"]));
+        let is_object = |kind: &&str| !["assertion", "large object", "system"].contains(kind);
+        let Some(kind) = kind.filter(is_object).filter(|_| self.take("if exists")) else {
             self.at = start;
             return Ok(None);
         };
-        let names = self.list(|cursor| {
-            let name = cursor.object_name()?;
-            match kind {
-                "aggregate" => cursor.skip_parentheses()?,
-                "rule" => drop(cursor.expect("on").and_then(|()| cursor.object_name())?),
-                _ => {}
-            }
-            Ok(name)
-        })?;
+        let objects = self.list(|cursor| cursor.absent_object(kind))?;
         self.cascade();
-        Ok(Some(Ddl::DropAbsent { kind, names }))
+        Ok(Some(Ddl::DropAbsent { kind, objects }))
+    }
+
+    /// The name of an object, and the types that belong to it.
+    fn absent_object(&mut self, kind: &str) -> Result<(ObjectName, Vec<DataType>)> {
+        let word = |text: &str| ObjectName::from(vec![Ident::new(text)]);
+        match kind {
+            "cast" => {
+                let from = self.expect("(").and_then(|()| self.data_type())?;
+                let to = self.expect("as").and_then(|()| self.data_type())?;
+                self.expect(")").map(|()| (word(&format!("from type {from} to type {to}")), vec![from, to]))
+            }
+            "operator" => {
+                while self.is_ahead(1, ".") {
+                    self.at += 2;
+                }
+                let start = self.at;
+                while !self.at_end() && !self.is("(") {
+                    self.at += 1;
+                }
+                let symbol = word(self.since(start).sql().1.trim());
+                let operands =
+                    self.parenthesized(|it| (!it.take("none")).then(|| it.data_type()).transpose())?;
+                Ok((symbol, operands.into_iter().flatten().collect()))
+            }
+            "transform" => {
+                self.expect("for").and_then(|()| self.data_type())?;
+                Ok((self.expect("language").and_then(|()| self.object_name())?, Vec::new()))
+            }
+            "user mapping" => {
+                self.expect("for")?;
+                self.at += 1;
+                Ok((self.expect("server").and_then(|()| self.object_name())?, Vec::new()))
+            }
+            _ => {
+                let name = self.object_name()?;
+                match kind {
+                    "rule" => drop(self.expect("on").and_then(|()| self.object_name())?),
+                    "operator class" | "operator family" => {
+                        drop(self.expect("using").and_then(|()| self.name())?)
+                    }
+                    _ => {}
+                }
+                Ok((name, Vec::new()))
+            }
+        }
     }
 
     /// Fails with 0A000 if a kind of object that Quiver lacks comes next.

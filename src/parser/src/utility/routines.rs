@@ -49,6 +49,7 @@ impl Cursor<'_> {
             ("function", GrantKind::Function),
             ("procedure", GrantKind::Procedure),
             ("routine", GrantKind::Routine),
+            ("aggregate", GrantKind::Aggregate),
         ])
     }
 
@@ -94,10 +95,11 @@ impl Cursor<'_> {
         })))
     }
 
-    fn parameter_definition(&mut self) -> Result<ParameterDefinition> {
+    pub(super) fn parameter_definition(&mut self) -> Result<ParameterDefinition> {
         let (mut mode, mut name) = (self.choose(&MODES), String::new());
         let start = self.at;
-        let is_unnamed = self.skip_type().is_ok() && self.is_any(&[",", ")", "%", "default", "="]);
+        let is_unnamed =
+            self.skip_type().is_ok() && self.is_any(&[",", ")", "%", "default", "=", "order by"]);
         self.at = start;
         if !is_unnamed {
             name = self.name()?;

@@ -1,7 +1,7 @@
 //! Parses the statements about triggers.
 
 use crate::cursor::Cursor;
-use crate::ddl::{CreateTrigger, TableAction, TriggerAction, TriggerStatement};
+use crate::ddl::{CreateTrigger, TableAction, TriggerAction, TriggerChoice, TriggerStatement};
 use datafusion::sql::sqlparser::ast::ObjectName;
 use quiver_base::Result;
 use quiver_catalog::{TriggerEvent, TriggerFiring};
@@ -113,10 +113,12 @@ impl Cursor<'_> {
 
     /// ENABLE TRIGGER or DISABLE TRIGGER, if that action of ALTER TABLE comes next.
     pub(super) fn trigger_firing(&mut self) -> Result<Option<TableAction>> {
-        // In PostgreSQL this also turns off the checks of foreign keys.
-        self.refuse_clauses("ALTER TABLE", &["disable trigger all"])?;
         let Some(firing) = self.choose(&FIRINGS) else { return Ok(None) };
-        let name = self.take_any(&["all", "user"]).is_none().then(|| self.name()).transpose()?;
+        let name = match self.take_any(&["all", "user"]) {
+            Some("all") => TriggerChoice::All,
+            Some(_) => TriggerChoice::User,
+            None => TriggerChoice::Named(self.name()?),
+        };
         Ok(Some(TableAction::TriggerFiring(name, firing)))
     }
 }

@@ -14,13 +14,23 @@ use quiver_types::oids::type_oid;
 
 /// Their part of pg_type. What is not about the domain itself is as with the type beneath.
 pub(crate) fn pg_type(context: &CatalogContext, rows: &mut Rows<'_>) {
-    // Functions by their oids.
     const INPUT: u32 = 2597;
     const RECEIVE: u32 = 2598;
+    const ANYARRAY: u32 = 2277;
+    const ANYENUM: u32 = 3500;
     let Some(types) = fixed().tables.get("pg_type") else { return };
     for it in rows.selection().domains(context) {
-        // `citext` has no fixed row.
-        let base = type_oid(if it.base == SqlType::Citext { &SqlType::Text } else { &it.base }).to_string();
+        // A type without a fixed row is described by one that is stored alike.
+        let (base, category) = match &it.base {
+            SqlType::Citext => (type_oid(&SqlType::Text), None),
+            SqlType::Enum(_) => (ANYENUM, Some("E")),
+            SqlType::Record(_) => (type_oid(&it.base), Some("C")),
+            SqlType::Array(item) if matches!(**item, SqlType::Enum(_) | SqlType::Record(_)) => {
+                (ANYARRAY, Some("A"))
+            }
+            other => (type_oid(other), None),
+        };
+        let base = base.to_string();
         let row = rows_with("pg_type", "oid", &base).next();
         let of_base = |column| row.and_then(|row| types.value(row, column)).unwrap_or_default();
         let number = |column| of_base(column).parse::<i64>().unwrap_or(-1);
@@ -36,7 +46,7 @@ pub(crate) fn pg_type(context: &CatalogContext, rows: &mut Rows<'_>) {
             ("typlen", number("typlen").into()),
             ("typbyval", (of_base("typbyval") == "t").into()),
             ("typtype", "d".into()),
-            ("typcategory", of_base("typcategory").into()),
+            ("typcategory", category.unwrap_or(of_base("typcategory")).into()),
             ("typisdefined", true.into()),
             ("typdelim", ",".into()),
             ("typinput", INPUT.into()),
@@ -47,8 +57,13 @@ pub(crate) fn pg_type(context: &CatalogContext, rows: &mut Rows<'_>) {
             ("typstorage", of_base("typstorage").into()),
             ("typcollation", collation.map_or_else(|| number("typcollation"), i64::from).into()),
             ("typnotnull", it.not_null.into()),
-            ("typbasetype", type_oid(&it.base).into()),
-            ("typtypmod", i64::from(quiver_types::oids::declared_modifier(&it.base)).into()),
+            ("typbasetype", it.parent.unwrap_or_else(|| quiver_types::oids::told_oid(&it.base)).into()),
+            (
+                "typtypmod",
+                it.parent
+                    .map_or_else(|| quiver_types::oids::declared_modifier(&it.base).into(), |_| -1_i64)
+                    .into(),
+            ),
             ("typdefaultbin", default.clone().into()),
             ("typdefault", default.into()),
         ]);
@@ -88,5 +103,5 @@ fn definition(context: &CatalogContext, domain: &Domain, check: &DomainCheck, pr
     let usual = || condition_of_value(&check.sql, &domain.base, pretty);
     let qualified = qualified::is_wanted(context)
         .then(|| qualified::expression_over(context, None, Some(&domain.base), &check.sql));
-    format!("CHECK ({})", qualified.flatten().map_or_else(usual, |it| it.text))
+    format!("CHECK ({})", qualified.flatten().unwrap_or_else(usual))
 }

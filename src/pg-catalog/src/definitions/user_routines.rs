@@ -6,7 +6,9 @@ use crate::context::names::{quote_ident, regtype, split_name, type_text};
 use crate::context::rows::{Cell, Rows};
 use crate::privileges::acl_of;
 use quiver_base::{Error, Result, SqlState, SqlType};
-use quiver_catalog::{Language, ParameterMode, Routine, RoutineParameter, RoutineVolatility, Securable};
+use quiver_catalog::{
+    Language, ParameterMode, Routine, RoutineParameter, RoutineVolatility, Securable, Support,
+};
 use quiver_functions::quote_literal;
 use quiver_types::oids::{type_of_oid, type_oid};
 
@@ -23,6 +25,7 @@ pub(crate) fn mode_names(mode: ParameterMode) -> (&'static str, &'static str) {
 
 pub(crate) fn language_name(routine: &Routine) -> &'static str {
     match routine.language {
+        _ if routine.aggregate.is_some() => "internal",
         Language::Sql => "sql",
         Language::Plpgsql => "plpgsql",
     }
@@ -34,6 +37,7 @@ pub fn variadic_item(array: u32) -> Option<u32> {
     match type_of_oid(array) {
         Some(SqlType::Array(item)) => Some(type_oid(&item)),
         _ if named("anyarray") == Some(array) => named("anyelement"),
+        _ if named("anycompatiblearray") == Some(array) => named("anycompatible"),
         _ => quiver_types::oids::enum_of(array).filter(|(_, is_array)| *is_array).map(|_| array - 1),
     }
 }
@@ -82,9 +86,9 @@ pub(crate) fn pg_proc(context: &CatalogContext, rows: &mut Rows<'_>) {
             ("proargmodes", has_modes.then_some(modes).into()),
             ("proargnames", all().any(|it| !it.name.is_empty()).then_some(names).into()),
             ("proargdefaults", (!defaults.is_empty()).then(|| defaults.join(", ")).into()),
-            ("prosrc", it.body.as_str().into()),
+            ("prosrc", if it.aggregate.is_some() { "aggregate_dummy" } else { &it.body }.into()),
             ("probin", Cell::Null),
-            ("prosqlbody", Cell::Null),
+            ("prosqlbody", standard_body(it).into()),
             ("proconfig", (!settings.is_empty()).then_some(settings).into()),
             ("proacl", acl_of(context, acl.map(AsRef::as_ref))),
         ]);
@@ -99,13 +103,43 @@ pub(crate) fn answer(context: &CatalogContext, name: &str, args: Arguments<'_>) 
         "pg_get_function_arguments" => arguments(context, routine, true),
         "pg_get_function_identity_arguments" => arguments(context, routine, false),
         "pg_get_function_result" if !routine.is_procedure => result(context, routine),
-        "pg_get_functiondef" => definition(context, routine),
+        "pg_get_functiondef" if routine.aggregate.is_none() => definition(context, routine),
+        "pg_get_function_sqlbody" => standard_body(routine)?,
         "pg_get_function_arg_default" => {
             routine.parameters.get(usize::try_from(int(args, 1)? - 1).ok()?)?.default.clone()?
         }
         _ => return None,
     };
     Some(Value::Text(text))
+}
+
+/// A body in the form of the SQL standard. A dump needs this form, because the names in a string are resolved only when it runs.
+fn standard_body(routine: &Routine) -> Option<String> {
+    let statements = if routine.body.is_empty() { String::new() } else { format!(" {};\n", routine.body) };
+    routine.has_standard_body().then(|| format!("BEGIN ATOMIC\n{statements}END"))
+}
+
+pub(crate) fn pg_aggregate(context: &CatalogContext, rows: &mut Rows<'_>) {
+    let oid_of = |support: &Support| match support {
+        Support::Defined(oid) => Some(*oid),
+        Support::BuiltIn { name, .. } => crate::context::fixed_rows::rows_with("pg_proc", "proname", name)
+            .find_map(|row| row.first()?.as_deref()?.parse::<u32>().ok()),
+    };
+    for (routine, it) in context.database.routines.iter().filter_map(|it| Some((it, it.aggregate.as_ref()?)))
+    {
+        rows.push([
+            ("aggfnoid", routine.oid.into()),
+            ("aggkind", "n".into()),
+            ("aggtransfn", oid_of(&it.transition).unwrap_or(0).into()),
+            ("aggfinalfn", it.finish.as_ref().and_then(oid_of).unwrap_or(0).into()),
+            ("aggfinalextra", it.finish_takes_inputs.into()),
+            ("aggfinalmodify", "r".into()),
+            ("aggmfinalmodify", "r".into()),
+            ("aggtranstype", it.state.into()),
+            ("agginitval", it.initial.as_deref().into()),
+            ("aggminitval", Cell::Null),
+        ]);
+    }
 }
 
 fn is_visible(context: &CatalogContext, routine: &Routine) -> bool {
@@ -210,6 +244,9 @@ fn definition(context: &CatalogContext, it: &Routine) -> String {
             _ => vec![quote_literal(value)],
         };
         lines.push(format!(" SET {} TO {}", quote_ident(name), items.join(", ")));
+    }
+    if let Some(body) = standard_body(it) {
+        return format!("{}\n{body}\n", lines.join("\n"));
     }
     let mut tag = format!("${}", it.noun());
     while it.body.contains(&tag) {

@@ -29,7 +29,7 @@ pub(crate) fn definition(context: &CatalogContext, view: &View) -> String {
     if qualified::is_wanted(context)
         && let Some(query) = qualified::view(context, view)
     {
-        return format!(" {};", query.text);
+        return format!(" {query};");
     }
     let sql = crate::deparse::visible::query(context, &view.sql);
     let parsed = Parser::new(&PostgreSqlDialect {}).try_with_sql(&sql).and_then(|mut it| it.parse_query());

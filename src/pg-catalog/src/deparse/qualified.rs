@@ -1,31 +1,21 @@
 //! Stored SQL with a schema before every name, as pg_dump needs it: a dump is written and loaded with an empty search path.
-//! The same walk finds the objects that the SQL depends on.
 
 use crate::context::CatalogContext;
 use crate::context::names;
 use crate::context::names::{quote_ident, split_name};
-use crate::context::oids::{PG_CLASS, PG_CONSTRAINT};
 use crate::extensions::members;
 use crate::extensions::members::Operand;
 use crate::live_columns;
 use datafusion::sql::sqlparser::ast::{
     self, ArrayElemTypeDef, BinaryOperator, DataType, Expr, FunctionArg, FunctionArgExpr, FunctionArguments,
-    GroupByExpr, Ident, ObjectName, ObjectNamePart, Query, Select, SelectItem, SetExpr, TableFactor, Value,
+    GroupByExpr, Ident, ObjectName, ObjectNamePart, Query, SelectItem, SetExpr, TableFactor, Value,
     ValueWithSpan, VisitMut, VisitorMut, With,
 };
 use quiver_base::{SqlType, TableId};
-use quiver_catalog::{ConstraintKind, Routine, Table, View};
+use quiver_catalog::{Table, View};
 use quiver_parser::{Statement, column_name, folded, idents, parse_expression, text_of};
 use quiver_types::catalog::PG_CATALOG;
-use std::collections::BTreeSet;
 use std::ops::ControlFlow;
-
-/// A stored expression or query.
-pub(crate) struct Qualified {
-    pub(crate) text: String,
-    /// The system catalog and the oid of each object that it needs.
-    pub(crate) needs: BTreeSet<(u32, u32)>,
-}
 
 /// Whether the session finds nothing outside pg_catalog by an unqualified name.
 pub(crate) fn is_wanted(context: &CatalogContext) -> bool {
@@ -41,11 +31,11 @@ pub(crate) fn text_or(
     usual: impl FnOnce(&str) -> String,
 ) -> String {
     let usual = || usual(&super::visible::expression(context, sql));
-    is_wanted(context).then(|| expression(context, table, sql)).flatten().map_or_else(usual, |it| it.text)
+    is_wanted(context).then(|| expression(context, table, sql)).flatten().unwrap_or_else(usual)
 }
 
 /// An expression that may read the columns of `table`. Its text is in parentheses unless it is a single operand.
-pub(crate) fn expression(context: &CatalogContext, table: Option<&Table>, sql: &str) -> Option<Qualified> {
+pub(crate) fn expression(context: &CatalogContext, table: Option<&Table>, sql: &str) -> Option<String> {
     expression_over(context, table, None, sql)
 }
 
@@ -55,35 +45,68 @@ pub(crate) fn expression_over(
     table: Option<&Table>,
     value: Option<&SqlType>,
     sql: &str,
-) -> Option<Qualified> {
+) -> Option<String> {
     let mut expr = parse_expression(sql).ok()?;
     while let Expr::Nested(inner) = expr {
         expr = *inner;
     }
     // Stored expressions leave out no other schema.
-    let needs =
-        Names { value, ..Names::new(context, &["public".to_owned()], table.map(|it| it.id).as_slice()) }
-            .qualify(&mut expr);
+    Names { value, ..Names::new(context, &["public".to_owned()], table.map(|it| it.id).as_slice()) }
+        .qualify(&mut expr);
     if !matches!(expr, Expr::Value(_) | Expr::Identifier(_) | Expr::Function(_) | Expr::Cast { .. }) {
         expr = Expr::Nested(Box::new(expr));
     }
-    Some(Qualified { text: text_of(&expr), needs })
+    Some(text_of(&expr))
 }
 
 /// The query of a view, with the view's names for its columns.
-pub(crate) fn view(context: &CatalogContext, view: &View) -> Option<Qualified> {
+pub(crate) fn view(context: &CatalogContext, view: &View) -> Option<String> {
     let Statement::Plannable(statement) = quiver_parser::parse(&view.sql).ok()?.pop()?.statement else {
         return None;
     };
     let ast::Statement::Query(mut query) = *statement else { return None };
-    let needs = Names::new(context, &view.search_path, &view.reads).qualify(&mut query);
-    let names = || view.columns.iter().map(|(name, _)| name);
-    let mut text = text_of(&query);
-    if !output_names(&query.body).iter().eq(names()) {
-        let list = names().map(|name| quote_ident(name)).collect::<Vec<_>>().join(", ");
-        text = format!("SELECT {list} FROM ({text}) AS renamed ({list})");
+    Names::new(context, &view.search_path, &view.reads).qualify(&mut query);
+    let names: Vec<&String> = view.columns.iter().map(|(name, _)| name).collect();
+    if output_names(&query.body).iter().eq(names.iter().copied())
+        || rename_outputs(&mut query, &names).is_some()
+    {
+        return Some(text_of(&query));
     }
-    Some(Qualified { text, needs })
+    let list = names.iter().map(|name| quote_ident(name)).collect::<Vec<_>>().join(", ");
+    Some(format!("SELECT {list} FROM ({}) AS renamed ({list})", text_of(&query)))
+}
+
+/// Gives the columns of a plain SELECT other names, unless that would change its meaning. A subquery around it would make the view
+/// read-only in PostgreSQL.
+fn rename_outputs(query: &mut Query, names: &[&String]) -> Option<()> {
+    let (old, mut renamed) = (output_names(&query.body), query.clone());
+    let SetExpr::Select(select) = &mut *renamed.body else { return None };
+    let is_ungrouped = matches!(&select.group_by, GroupByExpr::Expressions(keys, _) if keys.is_empty());
+    if !is_ungrouped
+        || select.distinct.is_some()
+        || old.len() != names.len()
+        || select.projection.len() != names.len()
+    {
+        return None;
+    }
+    for (item, name) in select.projection.iter_mut().zip(names) {
+        let (SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. }) = item else {
+            return None;
+        };
+        *item = SelectItem::ExprWithAlias { expr: expr.clone(), alias: Ident::new(quote_ident(name)) };
+    }
+    if let Some(ast::OrderBy { kind: ast::OrderByKind::Expressions(keys), .. }) = &mut renamed.order_by {
+        for key in keys {
+            let Expr::Identifier(name) = &key.expr else { continue };
+            match old.iter().position(|it| *it == folded(name)) {
+                Some(at) => key.expr = Expr::value(Value::Number((at + 1).to_string(), false)),
+                None if names.contains(&&folded(name)) => return None,
+                None => {}
+            }
+        }
+    }
+    *query = renamed;
+    Some(())
 }
 
 /// Gives the names in a statement over some relations their schemas, by the session's search path.
@@ -116,35 +139,17 @@ struct Names<'a> {
     with_names: Vec<String>,
     /// The WITH clause of each query that is being visited. It is taken out so that it is visited only once.
     with_clauses: Vec<Option<With>>,
-    needs: BTreeSet<(u32, u32)>,
 }
 
 impl<'a> Names<'a> {
     fn new(context: &'a CatalogContext, path: &[String], relations: &'a [TableId]) -> Self {
         let schemas = path.iter().filter_map(|name| Some(context.database.schema_named(name)?.id));
         let path = std::iter::once(PG_CATALOG).chain(schemas).collect();
-        Names {
-            context,
-            path,
-            relations,
-            value: None,
-            with_names: Vec::new(),
-            with_clauses: Vec::new(),
-            needs: BTreeSet::new(),
-        }
+        Names { context, path, relations, value: None, with_names: Vec::new(), with_clauses: Vec::new() }
     }
 
-    fn qualify(mut self, tree: &mut impl VisitMut) -> BTreeSet<(u32, u32)> {
+    fn qualify(mut self, tree: &mut impl VisitMut) {
         let _ = tree.visit(&mut self);
-        quiver_parser::visit_text_search_names(tree, |kind, name| {
-            let database = &self.context.database;
-            let oid = database
-                .text_search_oid(kind, &[], name)
-                .ok()
-                .filter(|oid| database.text_search.get(*oid).is_some());
-            self.needs.extend(oid.map(|oid| (kind.class(), oid)));
-        });
-        self.needs
     }
 
     /// The first schema in which `find` has an object of this name, and that object's oid.
@@ -167,12 +172,9 @@ impl<'a> Names<'a> {
         self.context.database.extensions.get(extension?).copied()
     }
 
-    /// Notes a relation, and returns its schema.
-    fn relation(&mut self, parts: &[String]) -> Option<u32> {
-        let (schema, oid) =
-            self.resolve(parts, |schema, name| names::relation_in(self.context, schema, name))?;
-        self.needs.extend((schema != PG_CATALOG).then_some((PG_CLASS, oid)));
-        Some(schema)
+    /// The schema of a relation.
+    fn relation(&self, parts: &[String]) -> Option<u32> {
+        Some(self.resolve(parts, |schema, name| names::relation_in(self.context, schema, name))?.0)
     }
 
     fn relation_constant(&mut self, expr: &mut Expr) {
@@ -200,17 +202,10 @@ impl<'a> Names<'a> {
         }
     }
 
-    fn function(&mut self, name: &mut ObjectName, first: Operand) {
-        let database = &self.context.database;
-        match &parts_of(name)[..] {
-            [bare] => self.set_schema(name, self.extension_schema(members::of_function(bare, first))),
-            // Calls of user-defined functions are stored with their schemas.
-            [.., schema, bare] => {
-                let schema = database.schema_named(schema).map(|it| it.id);
-                let overloads = database.routines.along(schema.as_slice(), bare);
-                self.needs.extend(overloads.iter().map(|it| (Routine::CLASS, it.oid)));
-            }
-            [] => {}
+    /// Calls of user-defined functions are stored with their schemas already.
+    fn function(&self, name: &mut ObjectName, first: Operand) {
+        if let [bare] = &parts_of(name)[..] {
+            self.set_schema(name, self.extension_schema(members::of_function(bare, first)));
         }
     }
 
@@ -266,36 +261,6 @@ impl<'a> Names<'a> {
             of_tables.chain(of_views).find(|(own, _)| *own == name).map(|(_, ty)| ty).or(self.value).cloned()
         })
     }
-
-    /// A query that groups by a primary key may select the table's other columns, so it cannot be created before the key.
-    fn grouping_keys(&mut self, select: &Select) {
-        let GroupByExpr::Expressions(keys, _) = &select.group_by else { return };
-        let name = |key: &Expr| {
-            let item = key
-                .to_string()
-                .parse::<usize>()
-                .ok()
-                .and_then(|at| select.projection.get(at.checked_sub(1)?));
-            match item {
-                Some(SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. }) => {
-                    column_name(expr)
-                }
-                _ => column_name(key),
-            }
-        };
-        let grouped: Vec<String> = keys.iter().map(name).collect();
-        for table in self.relations.iter().filter_map(|id| self.context.database.tables.get(id)) {
-            for constraint in &table.constraints {
-                let ConstraintKind::PrimaryKey { index } = constraint.kind else { continue };
-                let mut keys = table.indexes.iter().filter(|it| it.id == index).flat_map(|it| &it.columns);
-                if keys.all(|key| {
-                    table.columns.iter().any(|it| it.id == key.column && grouped.contains(&it.name))
-                }) {
-                    self.needs.insert((PG_CONSTRAINT, constraint.id));
-                }
-            }
-        }
-    }
 }
 
 fn parts_of(name: &ObjectName) -> Vec<String> {
@@ -324,11 +289,6 @@ impl VisitorMut for Names<'_> {
         query.with = self.with_clauses.pop().flatten();
         let own = query.with.as_ref().map_or(0, |with| with.cte_tables.len());
         self.with_names.truncate(self.with_names.len() - own);
-        ControlFlow::Continue(())
-    }
-
-    fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<()> {
-        self.grouping_keys(select);
         ControlFlow::Continue(())
     }
 

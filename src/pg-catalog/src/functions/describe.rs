@@ -5,6 +5,9 @@ use crate::context::CatalogContext;
 use crate::context::call::{Arguments, Body, Returns, Value, int, oid, text, user_table};
 use crate::context::names;
 use crate::context::oids::{PG_ATTRDEF, PG_CLASS, PG_CONSTRAINT};
+use crate::definitions::relations::default_oid;
+use crate::dependencies::Object;
+use crate::dependencies::pg_depend::{PG_POLICY, PG_REWRITE, PG_TRIGGER};
 use datafusion::common::ScalarValue;
 use quiver_base::{Error, IndexId, Result, SqlState, TableId, TextSearchKind};
 use quiver_catalog::TriggerEvent;
@@ -165,12 +168,9 @@ fn describe_object(context: &CatalogContext, args: Arguments<'_>) -> Result<Valu
     let column = int(args, 2).unwrap_or(0);
     let described = match class {
         PG_CLASS => describe_relation(context, object, column),
-        PG_CONSTRAINT => context.tables().find_map(|table| {
-            let found = table.constraints.iter().find(|it| it.id == object)?;
-            let (constraint, table) = (names::quote_ident(&found.name), names::quote_ident(&table.name));
-            Some(format!("constraint {constraint} on table {table}"))
-        }),
-        PG_ATTRDEF => None,
+        PG_CONSTRAINT | PG_ATTRDEF | PG_POLICY | PG_REWRITE | PG_TRIGGER => {
+            describe_part(context, class, object)
+        }
         quiver_catalog::Routine::CLASS if let Some(it) = context.database.routines.get(object) => {
             Some(format!("function {}", crate::routine_signature(context, it)))
         }
@@ -200,24 +200,54 @@ fn describe_object(context: &CatalogContext, args: Arguments<'_>) -> Result<Valu
     Ok(described.map_or(Value::Null, Value::Text))
 }
 
+/// A constraint, a default, a policy, a trigger or the rule of a view.
+fn describe_part(context: &CatalogContext, class: u32, oid: u32) -> Option<String> {
+    let database = &context.database;
+    let on = |kind: &str, name: &str, relation: TableId| {
+        Some(format!("{kind} {name} on {}", describe_relation(context, relation.0, 0)?))
+    };
+    let trigger = |id, all: &[std::sync::Arc<quiver_catalog::Trigger>]| {
+        on("trigger", &all.iter().find(|it| it.oid == oid)?.name, id)
+    };
+    let of_table = context.tables().find_map(|table| match class {
+        PG_CONSTRAINT => on("constraint", &table.constraints.iter().find(|it| it.id == oid)?.name, table.id),
+        PG_POLICY => {
+            on("policy", &table.row_security.policies.iter().find(|it| it.id == oid)?.name, table.id)
+        }
+        PG_TRIGGER => trigger(table.id, &table.triggers),
+        PG_ATTRDEF => {
+            let column =
+                table.columns.iter().find(|it| default_oid(table.id.0, it.id.0) == i64::from(oid))?;
+            Some(format!("default value for {}", describe_relation(context, table.id.0, column.id.0.into())?))
+        }
+        _ => None,
+    });
+    of_table.or_else(|| match class {
+        PG_REWRITE => on("rule", "_RETURN", database.views.get(&TableId(oid))?.id),
+        PG_TRIGGER => database.views.values().find_map(|view| trigger(view.id, &view.triggers)),
+        PG_CONSTRAINT => {
+            let check = database.domains.values().flat_map(|it| &it.checks).find(|it| it.id == oid)?;
+            Some(format!("constraint {}", check.name))
+        }
+        _ => None,
+    })
+}
+
 fn describe_relation(context: &CatalogContext, object: u32, column: i64) -> Option<String> {
-    let name = names::regclass_name(context, object);
-    let table = context.database.tables.get(&TableId(object));
-    if let Some(table) = table {
-        let column = table.columns.iter().find(|it| i64::from(it.id.0) == column);
-        return Some(match column {
-            Some(column) => format!("column {} of table {name}", names::quote_ident(&column.name)),
-            None => format!("table {name}"),
-        });
-    }
-    let is_index = context.database.index(IndexId(object)).is_some();
-    if is_index {
-        return Some(format!("index {name}"));
-    }
-    if context.database.sequences.values().any(|sequence| sequence.id.0 == object) {
-        return Some(format!("sequence {name}"));
-    }
-    names::relation(context, object).map(|_| format!("table {name}"))
+    let (database, id) = (&context.database, TableId(object));
+    let kind = match (database.tables.contains_key(&id), database.views.contains_key(&id)) {
+        (true, true) => "materialized view",
+        (false, true) => "view",
+        _ if database.index(IndexId(object)).is_some() => "index",
+        _ if database.sequences.contains_key(&id) => "sequence",
+        _ if database.composites.values().any(|it| it.relation == object) => "composite type",
+        _ => names::relation(context, object).map(|_| "table")?,
+    };
+    let relation = format!("{kind} {}", names::regclass_name(context, object));
+    let column = u16::try_from(column)
+        .ok()
+        .and_then(|at| Object::Column(id, quiver_base::ColumnId(at)).name(database));
+    Some(column.map_or_else(|| relation.clone(), |(_, name)| format!("column {name} of {relation}")))
 }
 
 /// `pg_get_functiondef`: the statement that would make a function of C or of the server's own.

@@ -15,7 +15,7 @@ use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::common::{DFSchema, TableReference};
 use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast;
-use quiver_analyzer::bind::{Binder, Clause, RelationName, Site};
+use quiver_analyzer::bind::{Binder, Clause, RelationName};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, IndexId, Result, SqlState, SqlType, TableId};
 use quiver_catalog::{
@@ -26,6 +26,7 @@ use quiver_parser::ddl::{
     TableConstraint,
 };
 use quiver_parser::{folded, serial};
+use quiver_pg_catalog::dependencies::Site;
 use quiver_pg_catalog::live_columns;
 use quiver_types::{CastContext, from_datafusion, is_oid, literal_type, without_modifier};
 use quiver_wire::notice::Notice;
@@ -513,7 +514,9 @@ fn sequence_in(expr: &ast::Expr) -> Option<RelationName> {
     }
     let ast::FunctionArguments::List(list) = &function.args else { return None };
     let text = list.args.first()?.to_string();
-    let text = text.split("::").next()?.trim_matches('\'');
+    // The name in a value of type text is looked up at each call.
+    let (text, cast) = text.split_once("::").unwrap_or((&text, "regclass"));
+    let text = cast.to_lowercase().ends_with("regclass").then(|| text.trim_matches('\''))?;
     let mut parts = text.rsplit('.').map(|part| part.trim_matches('"').to_owned());
     Some(RelationName { name: parts.next()?, schema: parts.next() })
 }

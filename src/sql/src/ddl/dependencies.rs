@@ -5,7 +5,7 @@
 //! | file | job |
 //! |---|---|
 //! | `altered.rs` | What the statement has changed, and which definitions that may concern |
-//! | `dependent.rs` | The objects and parts of objects that can depend on another, and their SQL texts |
+//! | `descriptions.rs` | The names of objects in messages |
 //! | `definitions.rs` | Follows the change with each text |
 //! | `references.rs` | Finds the dependents that refer to a dropped object by its id |
 //! | `cascade.rs` | Refuses the statement, or drops the dependents |
@@ -16,23 +16,23 @@ mod altered;
 mod calls;
 mod cascade;
 mod definitions;
-mod dependent;
+mod descriptions;
 mod indexes;
 mod references;
 
 pub(super) use calls::{calls_of_view, with_calls};
 
 use altered::Altered;
-use quiver_analyzer::bind::Change;
 use quiver_analyzer::context::StatementContext;
 use quiver_base::Result;
 use quiver_catalog::{Database, Table};
 use quiver_parser::ddl::{AttributeChange, Ddl, RoutineStatement, TableAction, TypeChange};
+use quiver_pg_catalog::dependencies::Change;
 use std::sync::Arc;
 
 /// The SQL texts of a table.
 pub(super) fn texts_of(table: &Arc<Table>) -> impl Iterator<Item = &str> {
-    dependent::Holder::Table(table).texts().into_iter().map(|(_, sql)| sql.as_str())
+    quiver_pg_catalog::dependencies::Holder::Table(table).texts().into_iter().map(|(_, sql)| sql.as_str())
 }
 
 /// What a statement means for the objects that depend on those that it changes.

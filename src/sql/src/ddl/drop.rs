@@ -15,7 +15,7 @@ use quiver_base::{ColumnId, Error, IndexId, Result, SqlState, TableId};
 use quiver_catalog::{CatalogEdit, Column, ConstraintKind, ForeignKey, Sequence, Table};
 use quiver_parser::ddl::ObjectKind;
 use quiver_parser::{folded, parse_expression};
-use quiver_types::catalog::{Collation, is_function};
+use quiver_types::catalog::Collation;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
@@ -55,14 +55,31 @@ pub(super) async fn drop_objects(
 pub(super) fn drop_absent(
     ctx: &mut StatementContext<'_>,
     kind: &str,
-    names: &[ObjectName],
+    objects: &[(ObjectName, Vec<datafusion::sql::sqlparser::ast::DataType>)],
 ) -> Result<Outcome> {
     let tag = format!("DROP {}", kind.to_uppercase());
-    for name in names {
+    for (name, types) in objects {
+        let oid = |ty| {
+            super::names::type_names(ctx)
+                .sql_type(ty)
+                .map_or(u32::MAX, |it| quiver_types::oids::told_oid(&it))
+        };
+        let mut types: Vec<String> = types.iter().map(|ty| oid(ty).to_string()).collect();
+        // A prefix operator has no left operand.
+        if types.len() == 1 {
+            types.insert(0, "0".to_owned());
+        }
         let name = relation_name(name, &ctx.session.database)?;
         let may_be_built_in = name.schema.as_ref().is_none_or(|it| it == "pg_catalog");
         let exists = match kind {
-            "aggregate" => may_be_built_in && is_function(&name.name),
+            "cast" => has_fixed_row("pg_cast", &[("castsource", &types[0]), ("casttarget", &types[1])]),
+            "operator" if let [left, right] = &types[..] => has_fixed_row(
+                "pg_operator",
+                &[("oprname", &name.name), ("oprleft", left), ("oprright", right)],
+            ),
+            _ if let Some((_, table, column)) = NAMED_IN.iter().find(|(own, ..)| *own == kind) => {
+                may_be_built_in && has_fixed_row(table, &[(column, &name.name)])
+            }
             "collation" => may_be_built_in && Collation::named(&name.name).is_some(),
             "foreign table" => table(ctx, &name).is_ok() || view(ctx, &name).is_some(),
             "rule" => name.name == "_RETURN",
@@ -74,6 +91,27 @@ pub(super) fn drop_absent(
         missing(ctx, true, kind, &name.to_string(), SqlState::UNDEFINED_OBJECT)?;
     }
     done(&tag)
+}
+
+/// The system catalog and the column that have the names of the built-in objects of a kind.
+const NAMED_IN: [(&str, &str, &str); 8] = [
+    ("access method", "pg_am", "amname"),
+    ("conversion", "pg_conversion", "conname"),
+    ("language", "pg_language", "lanname"),
+    ("operator class", "pg_opclass", "opcname"),
+    ("operator family", "pg_opfamily", "opfname"),
+    ("tablespace", "pg_tablespace", "spcname"),
+    ("text search parser", "pg_ts_parser", "prsname"),
+    ("text search template", "pg_ts_template", "tmplname"),
+];
+
+fn has_fixed_row(table: &str, values: &[(&str, &String)]) -> bool {
+    quiver_types::catalog::fixed().tables.get(table).is_some_and(|table| {
+        table
+            .rows
+            .iter()
+            .any(|row| values.iter().all(|(column, value)| table.value(row, column) == Some(value)))
+    })
 }
 
 fn missing(
@@ -386,6 +424,21 @@ pub(super) fn drop_column_objects(
         maker.table.constraints.retain(|it| it.id != constraint.id);
     }
     let table = &mut maker.table;
+    // A constraint goes with one of its own columns, but not with a column that only an expression of it reads.
+    let is_read_only = |it: &&quiver_catalog::Index| {
+        it.reads(id) && it.columns.iter().all(|key| key.expression.is_some() || key.column != id)
+    };
+    let kept = table.indexes.iter().filter(|it| it.is_exclusion()).filter(is_read_only);
+    let kept: Vec<String> =
+        kept.map(|it| format!("constraint {} on table {}", it.name, table.name)).collect();
+    if !kept.is_empty() {
+        let what = format!("column {} of table {}", table.columns[usize::from(id.0) - 1].name, table.name);
+        if !cascade {
+            let detail: Vec<String> = kept.iter().map(|name| format!("{name} depends on {what}")).collect();
+            return Err(depends(&what).with_detail(detail.join("\n")));
+        }
+        ctx.notices.push(cascades(kept));
+    }
     let gone: Vec<_> = table.indexes.iter().filter(|index| index.reads(id)).map(|index| index.id).collect();
     table.indexes.retain(|index| !gone.contains(&index.id));
     table.constraints.retain(|constraint| match &constraint.kind {

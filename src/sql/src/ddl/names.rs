@@ -3,7 +3,7 @@
 pub(super) use crate::privileges::shared_objects::new_owner;
 
 use datafusion::sql::sqlparser::ast::{Expr, ObjectName};
-use quiver_analyzer::bind::{Binder, Site, TypeNames};
+use quiver_analyzer::bind::{Binder, TypeNames};
 use quiver_analyzer::bind::{RelationName, find_table, relation_name};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState};
@@ -12,6 +12,7 @@ use quiver_functions::quote_ident;
 use quiver_parser::NAME_BYTES_MAX;
 use quiver_parser::admin::RoleSpec;
 use quiver_parser::{folded, text_of};
+use quiver_pg_catalog::dependencies::Site;
 use std::sync::Arc;
 
 /// As much of a name as counts.

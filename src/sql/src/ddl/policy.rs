@@ -7,7 +7,7 @@ use super::tables::alter::drop_comments;
 use super::tables::create::put;
 use crate::outcome::Outcome;
 use datafusion::sql::sqlparser::ast::{Expr, Ident, ObjectName};
-use quiver_analyzer::bind::{Binder, Object, Site};
+use quiver_analyzer::bind::Binder;
 use quiver_analyzer::context::StatementContext;
 use quiver_base::TableLock;
 use quiver_base::{ColumnId, Error, Result, SqlState};
@@ -15,6 +15,7 @@ use quiver_catalog::{PUBLIC_ROLE, Policy, PolicyCommand, PolicyCondition, Table}
 use quiver_parser::admin::RoleSpec;
 use quiver_parser::ddl::{self, AlterPolicy, CreatePolicy, DropPolicy, Grantee, RowSecurity};
 use quiver_parser::{first_parameter, folded, text_of};
+use quiver_pg_catalog::dependencies::{Object, Site};
 use quiver_wire::notice::Notice;
 use std::sync::Arc;
 

@@ -1,6 +1,7 @@
-//! CREATE, ALTER and DROP of functions and procedures. Only its real owner may change a routine, even in a database with open access,
+//! CREATE, ALTER and DROP of functions, procedures and aggregates. Only its real owner may change a routine, even in a database with open access,
 //! because its body runs with the privileges of other roles.
 
+mod aggregate;
 mod standard_body;
 
 use super::constraint::skipping;
@@ -11,7 +12,7 @@ use crate::privileges::{access, denied, existing_routine};
 use datafusion::common::DFSchema;
 use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast;
-use quiver_analyzer::bind::{Analyzer, Binder, Clause, RelationName, Site, catalog_context};
+use quiver_analyzer::bind::{Analyzer, Binder, Clause, RelationName, catalog_context};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_catalog::{
@@ -19,9 +20,10 @@ use quiver_catalog::{
 };
 use quiver_parser::admin::SettingChange;
 use quiver_parser::ddl::{self, CreateRoutine, GrantKind, RoutineOption, RoutineStatement};
+use quiver_pg_catalog::dependencies::Site;
 use quiver_pg_catalog::{routine_signature, variadic_item};
 use quiver_settings::NestedSettings;
-use quiver_types::catalog::is_open;
+use quiver_types::catalog::{is_determined, is_open};
 use quiver_types::{CastContext, without_modifier};
 use std::sync::Arc;
 
@@ -36,6 +38,7 @@ fn keyword(kind: GrantKind) -> &'static str {
     match kind {
         GrantKind::Function => "FUNCTION",
         GrantKind::Procedure => "PROCEDURE",
+        GrantKind::Aggregate => "AGGREGATE",
         _ => "ROUTINE",
     }
 }
@@ -92,6 +95,9 @@ async fn drop_routine(
         }
         found => found?,
     };
+    if kind == GrantKind::Function && found.aggregate.is_some() {
+        return Err(is_aggregate(&found).with_hint("Use DROP AGGREGATE to drop aggregate functions."));
+    }
     let schema = ctx.txn.database().protected(Securable::Schema(found.schema));
     if !schema.is_some_and(|it| access(ctx).has_privileges_of(it.owner)) {
         require_owner(ctx, &found)?;
@@ -109,6 +115,10 @@ fn namesake(ctx: &StatementContext<'_>, routine: &Routine) -> Option<Arc<Routine
             it.oid != routine.oid && it.schema == routine.schema && it.input_types() == routine.input_types()
         })
         .cloned()
+}
+
+fn is_aggregate(routine: &Routine) -> Error {
+    Error::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{}\" is an aggregate function", routine.name))
 }
 
 fn duplicate(routine: &Routine) -> Error {
@@ -139,6 +149,7 @@ async fn create_routine(ctx: &mut StatementContext<'_>, create: &CreateRoutine) 
         has(|it| matches!(it, RoutineOption::Body(_))),
         has(|it| matches!(it, RoutineOption::StandardBody(_))),
     ) {
+        _ if routine.aggregate.is_some() => {}
         (true, true) => return invalid("duplicate function body specified"),
         (false, false) => return invalid("no function body specified"),
         (true, false) if !has(|it| matches!(it, RoutineOption::Language(_))) => {
@@ -152,7 +163,9 @@ async fn create_routine(ctx: &mut StatementContext<'_>, create: &CreateRoutine) 
         }
         _ => {}
     }
-    routine.result = result_type(ctx, create, &routine)?;
+    if routine.aggregate.is_none() {
+        routine.result = result_type(ctx, create, &routine)?;
+    }
     check_types(&routine)?;
     if let Some(old) = namesake(ctx, &routine) {
         if !create.or_replace {
@@ -170,7 +183,7 @@ async fn create_routine(ctx: &mut StatementContext<'_>, create: &CreateRoutine) 
     let routine = Arc::new(routine);
     ctx.txn.edit(vec![CatalogEdit::PutRoutine(ctx.session.database_id, routine.clone())]).await?;
     // The body is checked afterwards, because it may call its own routine.
-    if ctx.settings.is_on("check_function_bodies") {
+    if routine.aggregate.is_none() && ctx.settings.is_on("check_function_bodies") {
         ctx.calls.interpreter.validate(ctx, &routine).await?;
     }
     done(&format!("CREATE {}", routine.noun().to_uppercase()))
@@ -252,7 +265,6 @@ fn check_types(routine: &Routine) -> Result<()> {
             format!("functions cannot have more than {INPUTS_MAX} arguments"),
         ));
     }
-    let is_polymorphic = |ty: u32| ty != Routine::RECORD && is_open(ty);
     let clashes = |output: &RoutineParameter| {
         !output.name.is_empty()
             && !output.mode.is_input()
@@ -266,7 +278,7 @@ fn check_types(routine: &Routine) -> Result<()> {
         (_, Language::Plpgsql) if let Some(it) = routine.outputs().find(|it| clashes(it)) => {
             invalid(format!("parameter name \"{}\" used more than once", it.name))
         }
-        _ if routine.types().any(is_polymorphic) && !routine.inputs().any(|it| is_polymorphic(it.ty)) => {
+        _ if !routine.types().all(|ty| is_determined(ty, &routine.input_types())) => {
             invalid("cannot determine result data type")
         }
         _ => Ok(()),
@@ -275,7 +287,7 @@ fn check_types(routine: &Routine) -> Result<()> {
 
 /// OR REPLACE must keep all that existing calls rely on.
 fn check_replacement(old: &Routine, new: &Routine) -> Result<()> {
-    if old.is_procedure != new.is_procedure {
+    if old.noun() != new.noun() {
         return Err(Error::new(SqlState::WRONG_OBJECT_TYPE, "cannot change routine kind"));
     }
     let has_same_columns = old.result != Routine::RECORD
@@ -302,6 +314,18 @@ fn apply(ctx: &StatementContext<'_>, routine: &mut Routine, option: &RoutineOpti
         {
             return invalid("invalid attribute in procedure definition");
         }
+        O::Volatility(_)
+        | O::Strict(_)
+        | O::Definer(_)
+        | O::Leakproof(_)
+        | O::Parallel(_)
+        | O::Cost(_)
+        | O::Setting(_)
+            if routine.aggregate.is_some() =>
+        {
+            return Err(is_aggregate(routine));
+        }
+        O::Aggregate(clauses) => aggregate::define(ctx, routine, clauses)?,
         O::Language(language) => routine.language = *language,
         O::Body(body) => routine.body.clone_from(body),
         O::StandardBody(statements) => standard_body::define(ctx, routine, statements)?,

@@ -3,7 +3,7 @@
 
 use super::dependencies::{self, Intent};
 use crate::privileges::{access, denied, see_catalog};
-use quiver_analyzer::bind::{relation_name, type_of_routine};
+use quiver_analyzer::bind::relation_name;
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlType, TableId};
 use quiver_catalog::{
@@ -11,6 +11,7 @@ use quiver_catalog::{
     TEMPORARY_SCHEMA, TEMPORARY_SCHEMA_NAME, enum_within, row_within,
 };
 use quiver_parser::ddl::{Ddl, RoutineStatement};
+use quiver_pg_catalog::dependencies::type_of_routine;
 use quiver_pg_catalog::live_columns;
 use quiver_types::oids::relation_of_row_type;
 use std::sync::Arc;

@@ -10,14 +10,17 @@ use crate::privileges::{Authorization, access, existing_routine};
 use datafusion::common::{DFSchema, TableReference};
 use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast::{self, Ident, ObjectName};
-use quiver_analyzer::bind::{Binder, Clause, Site};
+use quiver_analyzer::bind::{Binder, Clause};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState};
 use quiver_catalog::{
     CatalogEdit, Privileges, Routine, Securable, Table, Trigger, TriggerEvent, TriggerFiring, View,
 };
 use quiver_parser::Statement;
-use quiver_parser::ddl::{self, CreateTrigger, Ddl, GrantKind, TriggerAction, TriggerStatement};
+use quiver_parser::ddl::{
+    self, CreateTrigger, Ddl, GrantKind, TriggerAction, TriggerChoice, TriggerStatement,
+};
+use quiver_pg_catalog::dependencies::Site;
 use quiver_pg_catalog::live_columns;
 use quiver_types::from_datafusion;
 use std::sync::Arc;
@@ -249,9 +252,13 @@ fn condition_text(
 pub(super) fn set_firing(
     ctx: &StatementContext<'_>,
     table: &mut Table,
-    name: Option<&str>,
+    choice: &TriggerChoice,
     firing: TriggerFiring,
 ) -> Result<()> {
+    if *choice == TriggerChoice::All {
+        switch_foreign_keys(ctx, table, firing == TriggerFiring::Disabled)?;
+    }
+    let name = if let TriggerChoice::Named(name) = choice { Some(name.as_str()) } else { None };
     let is_meant = |it: &Trigger| name.is_none_or(|name| it.name == name);
     if ctx
         .txn
@@ -266,6 +273,25 @@ pub(super) fn set_firing(
     }
     name.map(|name| position(table, name)).transpose()?;
     table.triggers.iter_mut().filter(|it| is_meant(it)).for_each(|it| Arc::make_mut(it).firing = firing);
+    Ok(())
+}
+
+/// PostgreSQL enforces foreign keys with triggers on both tables, which only a superuser may disable or enable.
+fn switch_foreign_keys(ctx: &StatementContext<'_>, table: &mut Table, disables: bool) -> Result<()> {
+    let database = ctx.txn.database();
+    let referring = table.referrers.iter().chain(database.ancestors(table).flat_map(|it| &it.referrers));
+    let all = table.foreign_keys().map(|(it, _)| it.id).chain(referring.map(|it| it.constraint));
+    let disabled: Vec<u32> = all.filter(|_| disables).collect();
+    if disabled != table.disabled_foreign_keys && !access(ctx).is_superuser() {
+        return Err(crate::privileges::denied(
+            "permission denied: the triggers of foreign keys are system triggers",
+        ));
+    }
+    if table.is_partitioned() && !disabled.is_empty() {
+        return Err(Error::unsupported("disabling the foreign keys of a partitioned table")
+            .with_hint("Disable the triggers of its partitions."));
+    }
+    table.disabled_foreign_keys = disabled;
     Ok(())
 }
 

@@ -227,6 +227,12 @@ pub(super) async fn renew_copies(ctx: &mut StatementContext<'_>, before: &Databa
         keys.flat_map(|key| &mut key.expression).for_each(|text| renew(&mut text.ty));
         edits.push(put(ctx, table));
     }
+    for old in now.domains.values() {
+        let renewed = now
+            .renewed_type(&old.base)
+            .map(|base| quiver_catalog::Domain { base, ..quiver_catalog::Domain::clone(old) });
+        edits.extend(renewed.map(|it| CatalogEdit::PutDomain(now.id, Arc::new(it))));
+    }
     for old in now.views.values().filter(|view| view.columns.iter().any(|(_, ty)| is_outdated(ty))) {
         let mut view = View::clone(old);
         view.columns.iter_mut().for_each(|(_, ty)| renew(ty));

@@ -11,7 +11,7 @@ use crate::ddl::names::check_row_type;
 use crate::outcome::Outcome;
 use datafusion::sql::sqlparser::ast::{Ident, Query};
 use options::changed_options;
-use quiver_analyzer::bind::{Binder, Site};
+use quiver_analyzer::bind::Binder;
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState, SqlType, TableId};
 use quiver_catalog::{
@@ -20,6 +20,7 @@ use quiver_catalog::{
 use quiver_parser::ddl::CreateView;
 use quiver_parser::{folded, text_of};
 use quiver_pg_catalog::declared_columns;
+use quiver_pg_catalog::dependencies::Site;
 use quiver_types::without_modifier;
 use quiver_wire::backend::is_told;
 use quiver_wire::notice::Notice;

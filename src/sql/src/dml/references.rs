@@ -81,7 +81,8 @@ impl References {
         named: Option<TableId>,
     ) -> Result<References> {
         let mut found = References::default();
-        for (constraint, key) in table.foreign_keys() {
+        let is_enabled = |oid: u32| !table.disabled_foreign_keys.contains(&oid);
+        for (constraint, key) in table.foreign_keys().filter(|(it, _)| is_enabled(it.id)) {
             let parent = match key.table == table.id {
                 true => Some(table),
                 false => database.tables.get(&key.table),
@@ -104,7 +105,9 @@ impl References {
                 let Some((_, key)) = find(database, referrer) else { continue };
                 let own = key.referenced.iter().filter_map(|id| Some(table.counterpart(referenced, *id)?.id));
                 let places = places(table, &own.collect::<Vec<_>>())?;
-                found.others.push(Referring { referrer: *referrer, places });
+                found.others.extend(
+                    is_enabled(referrer.constraint).then_some(Referring { referrer: *referrer, places }),
+                );
             }
         }
         Ok(found)

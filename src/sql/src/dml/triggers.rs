@@ -9,12 +9,12 @@ use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, RecordBatch, new_null
 use arrow::compute::kernels::merge::merge;
 use arrow::compute::{filter, is_not_null};
 use call::{Call, as_records};
-use quiver_analyzer::bind::row_type;
 use quiver_analyzer::constraints::{PendingTriggers, Triggered, WrittenRows};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Result, batch_bytes};
 use quiver_catalog::{Database, Table, Trigger, TriggerEvent, TriggerFiring};
 use quiver_cluster::RowRef;
+use quiver_pg_catalog::dependencies::row_type;
 use quiver_pg_catalog::live_columns;
 use std::sync::Arc;
 

@@ -35,7 +35,9 @@ pub(super) fn object_kind(kind: GrantKind) -> ObjectKind {
         GrantKind::Database => ObjectKind::Database,
         GrantKind::Schema => ObjectKind::Schema,
         GrantKind::Type | GrantKind::Domain => ObjectKind::Type,
-        GrantKind::Function | GrantKind::Procedure | GrantKind::Routine => ObjectKind::Function,
+        GrantKind::Function | GrantKind::Procedure | GrantKind::Routine | GrantKind::Aggregate => {
+            ObjectKind::Function
+        }
     }
 }
 
@@ -219,7 +221,7 @@ fn in_schema(names: &Names<'_>, kind: GrantKind, schema: &str) -> Result<Vec<Pro
             own.chain(system_relations_in(database, id)).collect()
         }
         GrantKind::Sequence => own.filter(|it| it.kind == ObjectKind::Sequence).collect(),
-        GrantKind::Function | GrantKind::Procedure | GrantKind::Routine => {
+        GrantKind::Function | GrantKind::Procedure | GrantKind::Routine | GrantKind::Aggregate => {
             let is_meant =
                 |oid| database.routines.get(oid).is_some_and(|it| super::routines::is_of_kind(it, kind));
             let built_in = functions_in(database, id).into_iter().filter(|_| kind != GrantKind::Procedure);

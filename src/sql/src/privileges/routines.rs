@@ -8,9 +8,13 @@ use quiver_catalog::Routine;
 use quiver_parser::ddl::{self, GrantKind, TypeReference};
 use std::sync::Arc;
 
-/// Whether the word FUNCTION, PROCEDURE or ROUTINE covers a routine.
+/// Whether the word FUNCTION, PROCEDURE, AGGREGATE or ROUTINE covers a routine.
 pub(super) fn is_of_kind(routine: &Routine, kind: GrantKind) -> bool {
-    kind == GrantKind::Routine || routine.is_procedure == (kind == GrantKind::Procedure)
+    match kind {
+        GrantKind::Routine => true,
+        GrantKind::Aggregate => routine.aggregate.is_some(),
+        _ => routine.is_procedure == (kind == GrantKind::Procedure),
+    }
 }
 
 /// The routine with this name and these arguments, if there is one. A qualified name needs USAGE on its schema.

@@ -409,7 +409,7 @@ impl Session {
     }
 
     fn user_type(&self, oid: u32) -> Option<SqlType> {
-        quiver_analyzer::bind::type_of_routine(
+        quiver_pg_catalog::dependencies::type_of_routine(
             self.visible_catalog().databases.get(&self.info.database_id)?,
             oid,
         )

@@ -279,7 +279,8 @@ impl Session {
             None => (cluster.catalog(), cluster.database(&self.info.database)?),
         };
         let (settings, session) = (self.settings.clone(), self.info.clone());
-        let system = Arc::new(CatalogContext { cluster, catalog, database, settings, session });
+        let resolver = quiver_analyzer::bind::resolver(&self.quotas.resources.engine);
+        let system = Arc::new(CatalogContext { cluster, catalog, database, settings, session, resolver });
         Ok(Arc::new(CatalogNames { system, is_used: Arc::default() }))
     }
 

@@ -1,11 +1,10 @@
 //! Resolves the body of a routine in the form of the SQL standard. Of a statement that writes, only the names are resolved here.
 
-use super::labels::may_hold_labels;
+use super::constants::may_change;
 use crate::bind::analyzer::{Analyzer, Untyped};
 use crate::bind::clause::Clause;
 use crate::bind::context::Binder;
 use crate::bind::names::scope::{Relation, Source};
-use crate::bind::routines::type_of_routine;
 use crate::context::Variables;
 use datafusion::sql::sqlparser::ast::{
     self, Assignment, AssignmentTarget, ConflictTarget, FromTable, Ident, OnConflict, OnConflictAction,
@@ -17,6 +16,7 @@ use quiver_catalog::{Database, Routine};
 use quiver_parser::{
     Statement, assigned_path, bare_select, folded, plpgsql, query_of, table_factor, text_of,
 };
+use quiver_pg_catalog::dependencies::type_of_routine;
 use std::sync::Arc;
 
 /// The statements of a body as one tree, which is a tuple of subqueries.
@@ -192,6 +192,6 @@ impl Analyzer<'_> {
         let value = self.expression(value, Clause::Update)?;
         let target = self.target_relation()?;
         let ty = column.and_then(|at| SqlType::of_field(&target.fields[at]));
-        ty.filter(may_hold_labels).map_or(Ok(()), |ty| self.typing().adapt(value, &ty).map(drop))
+        ty.filter(may_change).map_or(Ok(()), |ty| self.typing().adapt(value, &ty).map(drop))
     }
 }

@@ -1,7 +1,6 @@
 //! Finds the names in a definition that can be resolved without a scope: those of types, and those of relations and text search objects
 //! in string constants.
 
-use super::objects::Object;
 use super::printer::qualified;
 use crate::bind::names::types::TypeNames;
 use datafusion::sql::sqlparser::ast::{
@@ -11,6 +10,7 @@ use quiver_base::{TableId, split_name};
 use quiver_catalog::Database;
 use quiver_functions::quote_ident;
 use quiver_parser::{visit_relation_constants, visit_text_search_names};
+use quiver_pg_catalog::dependencies::Object;
 use std::ops::ControlFlow;
 
 /// Calls `respell` with the object of each name, and writes the schema and the name that it returns.

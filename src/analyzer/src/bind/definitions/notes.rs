@@ -1,8 +1,7 @@
 //! Records what the names of a definition stand for while the analyser reads it. A name is known by its position in the text. The
 //! methods do nothing during the analysis of an ordinary statement.
 
-use super::labels::may_hold_labels;
-use super::objects::{Object, columns};
+use super::constants::MARK;
 use crate::bind::analyzer::Analyzer;
 use crate::bind::context::Binder;
 use crate::bind::names::relations::find_sequence;
@@ -11,6 +10,7 @@ use datafusion::sql::sqlparser::ast::{Ident, ObjectName, TableAlias, TableFactor
 use datafusion::sql::sqlparser::tokenizer::Span;
 use quiver_base::{ColumnId, RecordType, Result, SqlType, TableId};
 use quiver_parser::folded;
+use quiver_pg_catalog::dependencies::{Object, columns};
 use quiver_pg_catalog::live_columns;
 use quiver_types::oids::{relation_of_row_type, told_oid};
 use std::collections::HashMap;
@@ -31,7 +31,7 @@ pub(in crate::bind) struct Notes {
     /// The names that refer to parameters of a routine, each with its number, such as `$1`, and whether the name is that of a field.
     pub(super) parameters: HashMap<Span, (String, bool)>,
     pub(super) calls: HashMap<Span, NotedCall>,
-    /// The string constants that were read as values which may hold enum labels.
+    /// The string constants with the types as which they were read.
     pub(super) constants: Vec<(String, SqlType)>,
     /// The relation whose row type the last function in FROM returns.
     returned_row: Option<TableId>,
@@ -123,9 +123,22 @@ impl Binder {
         self.notes.is_some()
     }
 
-    /// Notes that a string constant is read as a value of a type.
-    pub(in crate::bind) fn note_constant(&self, text: &str, ty: &SqlType) {
-        self.note(|notes| notes.constants.extend(may_hold_labels(ty).then(|| (text.to_owned(), ty.clone()))));
+    /// Notes that a string constant is read as a value of a type, and returns it without the mark that tells its position.
+    pub(in crate::bind) fn note_constant(&self, mut text: String, ty: &SqlType) -> String {
+        self.note(|notes| {
+            notes.constants.push((text.clone(), ty.clone()));
+            text.truncate(text.find(MARK).unwrap_or(text.len()));
+        });
+        text
+    }
+
+    /// Notes that a query relies on the primary key of a table.
+    pub(in crate::bind) fn note_key(&self, table: TableId, constraint: u32) {
+        self.note(|notes| {
+            notes
+                .uses
+                .push(Use { relation: None, target: Target::Object(Object::Constraint(table, constraint)) })
+        });
     }
 
     /// Notes the call of a user-defined function with arguments of the `given` types, for parameters of the `taken` ones.

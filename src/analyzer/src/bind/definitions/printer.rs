@@ -4,8 +4,6 @@
 use super::Resolved;
 use super::bodies::insert_target;
 use super::notes::{NotedCall, NotedColumn, NotedRelation, Notes, alias_and_place, place_of};
-use super::objects::{Change, Object, columns};
-use crate::bind::routines::type_of_routine;
 use datafusion::sql::sqlparser::ast::{
     self, AccessExpr, Assignment, AssignmentTarget, CastKind, ConflictTarget, DataType, Expr, FunctionArg,
     FunctionArgExpr, FunctionArguments, Ident, ObjectName, ObjectNamePart, OnConflict, OnConflictAction,
@@ -16,6 +14,8 @@ use datafusion::sql::sqlparser::tokenizer::Span;
 use quiver_base::{ColumnId, SqlType};
 use quiver_functions::quote_ident;
 use quiver_parser::{column_name, folded, idents, parse_expression, row_call};
+use quiver_pg_catalog::dependencies::type_of_routine;
+use quiver_pg_catalog::dependencies::{Change, Object, columns};
 use quiver_pg_catalog::vector_function;
 use quiver_types::oids::told_oid;
 use quiver_types::without_modifier;

@@ -5,8 +5,8 @@ use super::calls::Call;
 use crate::bind::analyzer::Analyzer;
 use crate::bind::build::{boxed, collect, subquery_of, untyped};
 use crate::bind::clause::Clause;
-use crate::bind::functions::aggregates;
 use crate::bind::functions::resolve::{no_function, undefined_function};
+use crate::bind::functions::{aggregates, overloads};
 use crate::bind::names::scope::{Reference, Source};
 use crate::bind::operators::binary::binary;
 use crate::bind::types::collations::{Derivation, is_collatable, keyed_like, without_key};
@@ -14,7 +14,7 @@ use crate::bind::types::keys;
 use crate::bind::types::typing::Typing;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::expr::{AggregateFunctionParams, Sort};
-use datafusion::logical_expr::{AggregateUDF, Expr, lit};
+use datafusion::logical_expr::{AggregateUDF, Expr, WindowFunctionDefinition, lit};
 use datafusion::sql::sqlparser::ast::{self, BinaryOperator, FunctionArg, FunctionArgExpr, OrderByExpr};
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_functions::array_agg;
@@ -67,7 +67,20 @@ impl Analyzer<'_> {
             || self.aggregate_named(name).is_some()
     }
 
-    pub(super) fn aggregate_call(&mut self, call: &Call<'_>) -> Result<Expr> {
+    /// `range_agg` and `range_intersect_agg`, which are functions of the array of their values.
+    pub(super) fn range_aggregate(&mut self, call: &Call<'_>) -> Result<Expr> {
+        let collecting = Call { name: "array_agg".to_owned(), distinct: false, given: None, ..*call };
+        let values = match call.node.over {
+            Some(_) => self.window_call(&collecting, WindowFunctionDefinition::AggregateUDF(array_agg()))?,
+            None => self.aggregate_call(&collecting)?,
+        };
+        let typing = self.typing();
+        let item = typing.of(&values)?.leaf().clone();
+        overloads::of_value(&call.name, values, &typing)?
+            .ok_or_else(|| undefined_function(&call.name, &[item]))
+    }
+
+    pub(in crate::bind) fn aggregate_call(&mut self, call: &Call<'_>) -> Result<Expr> {
         let params = self.in_clause(Clause::AggregateArgument, |this| this.aggregate_params(call))?;
         let read = || {
             params
@@ -117,6 +130,7 @@ impl Analyzer<'_> {
     /// The arguments, the order and the filter of an aggregate or a window function.
     pub(super) fn aggregate_params(&mut self, call: &Call<'_>) -> Result<AggregateFunctionParams> {
         let mut args = match (call.name.as_str(), call.args) {
+            _ if let Some((value, _)) = &call.given => vec![value.clone()],
             // PostgreSQL refuses `count()`. Released versions did not, and views that they stored may have it.
             ("count", args) if args.is_empty() || call.has_star() => vec![lit(1_i64)],
             ("count", [FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(relation))])
@@ -127,6 +141,7 @@ impl Analyzer<'_> {
             (name, args) => self.arguments(name, args)?,
         };
         let mut order_by = self.sort_keys(call.order_by)?;
+        order_by.extend(call.given.iter().flat_map(|(_, keys)| keys.clone()));
         for key in &call.node.within_group {
             let (key, collation) = self.sort_key(key)?;
             order_by.push(key);

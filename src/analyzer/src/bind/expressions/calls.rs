@@ -7,6 +7,7 @@ use crate::bind::functions::current_time;
 use crate::bind::functions::resolve::no_function;
 use crate::bind::operators::binary::binary;
 use crate::bind::operators::{choices, records};
+use datafusion::logical_expr::expr::Sort;
 use datafusion::logical_expr::{Expr, lit};
 use datafusion::sql::sqlparser::ast::{
     self, BinaryOperator, CeilFloorKind, DataType, DateTimeField, DuplicateTreatment, FunctionArg,
@@ -19,7 +20,7 @@ use quiver_types::catalog::operator_function;
 use quiver_types::oids::type_of_oid;
 
 /// Types whose names are called to cast: `date(at)`.
-const CALLED_TYPES: [&str; 30] = [
+const CALLED_TYPES: [&str; 33] = [
     "bool",
     "bpchar",
     "cidr",
@@ -33,6 +34,9 @@ const CALLED_TYPES: [&str; 30] = [
     "int8",
     "jsonb",
     "jsonpath",
+    "macaddr",
+    "macaddr8",
+    "money",
     "numeric",
     "regclass",
     "regconfig",
@@ -66,19 +70,27 @@ const INTERNAL: [&str; 6] = [
 ];
 
 /// A call as it is written.
-pub(super) struct Call<'t> {
+pub(in crate::bind) struct Call<'t> {
     /// Folded, and without a schema in which it is found anyway.
     pub name: String,
     pub args: &'t [FunctionArg],
     pub distinct: bool,
     pub order_by: &'t [OrderByExpr],
     pub node: &'t ast::Function,
+    /// An aggregate's argument in place of the written ones, and sort keys that follow the written ones.
+    pub given: Option<(Expr, Vec<Sort>)>,
 }
 
 impl Call<'_> {
     fn of(node: &ast::Function) -> Result<Call<'_>> {
-        let mut call =
-            Call { name: function_name(&node.name), args: &[], distinct: false, order_by: &[], node };
+        let mut call = Call {
+            name: function_name(&node.name),
+            args: &[],
+            distinct: false,
+            order_by: &[],
+            node,
+            given: None,
+        };
         if let FunctionArguments::List(list) = &node.args {
             call.args = &list.args;
             call.distinct = list.duplicate_treatment == Some(DuplicateTreatment::Distinct);
@@ -93,7 +105,7 @@ impl Call<'_> {
     }
 
     /// Whether it is written `f(*)`.
-    pub(super) fn has_star(&self) -> bool {
+    pub(in crate::bind) fn has_star(&self) -> bool {
         matches!(self.args, [FunctionArg::Unnamed(FunctionArgExpr::Wildcard)])
     }
 
@@ -194,11 +206,20 @@ impl Analyzer<'_> {
         let analyzed = match &node.args {
             FunctionArguments::Subquery(query) => return self.array_subquery(query),
             FunctionArguments::List(_)
-                if !call.has_star()
-                    && let Some(found) = self.routine_call(&node.name, call.args, false)? =>
+                if (!call.has_star() || self.has_defined_aggregate(&call.name))
+                    && let Some(found) = self.routine_call(
+                        &node.name,
+                        if call.has_star() { &[] } else { call.args },
+                        false,
+                    )? =>
             {
-                call.check_plain()?;
-                self.routine_value(found)
+                match found.is_aggregate() {
+                    true => self.defined_aggregate(&call),
+                    false => call.check_plain().and_then(|()| self.routine_value(found)),
+                }
+            }
+            _ if matches!(call.name.as_str(), "range_agg" | "range_intersect_agg") => {
+                self.range_aggregate(&call)
             }
             _ if node.over.is_some()
                 && let Some(function) = self.window_function(&call.name) =>

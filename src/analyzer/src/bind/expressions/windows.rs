@@ -97,7 +97,11 @@ impl Analyzer<'_> {
         }
     }
 
-    pub(super) fn window_call(&mut self, call: &Call<'_>, fun: WindowFunctionDefinition) -> Result<Expr> {
+    pub(in crate::bind) fn window_call(
+        &mut self,
+        call: &Call<'_>,
+        fun: WindowFunctionDefinition,
+    ) -> Result<Expr> {
         let refused = |message: String| Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         if !call.node.within_group.is_empty() {
             return refused(format!("OVER is not supported for ordered-set aggregate {}", call.name));

@@ -1,11 +1,11 @@
 //! Names of types: those that everybody has, then those that statements made, along search_path.
 
 use super::relations::{RelationName, relation_name};
-use crate::bind::definitions::Object;
 use datafusion::sql::sqlparser::ast::{ArrayElemTypeDef, DataType};
 use quiver_base::{Error, RecordType, Result, SqlType};
 use quiver_catalog::{Composite, Database, Domain, UserType, row_within};
 use quiver_parser::{sql_type, sql_type_or};
+use quiver_pg_catalog::dependencies::Object;
 use quiver_pg_catalog::live_columns;
 use quiver_types::oids;
 use std::sync::Arc;
@@ -36,7 +36,7 @@ impl TypeNames {
             find_type(database, path, &name)
                 .map(|it| SqlType::Enum(Box::new(it.ty.clone())))
                 .or_else(|| Some(find_domain(database, path, &name)?.base.clone()))
-                .or_else(|| added_type(database, &name))
+                .or_else(|| added_type(database, path, &name))
                 .or_else(|| Some(SqlType::Record(Box::new(row_type(database, path, &name)?))))
         })?;
         let has_two_brackets = matches!(ty, DataType::Array(ArrayElemTypeDef::SquareBracket(item, _)) if matches!(**item, DataType::Array(_)));
@@ -46,7 +46,10 @@ impl TypeNames {
     /// The type of a column or an attribute. Its values are stored, so it cannot follow the changes of a table's columns.
     pub fn stored_type(&self, written: &DataType) -> Result<SqlType> {
         let ty = self.sql_type(written)?;
+        let built_in = || TypeNames::new(self.database.clone(), Vec::new()).sql_type(written).ok();
         match row_within(&ty).map(|oid| self.database.composites.get(&oid)) {
+            // A table named `money` does not keep a column from having the built-in type.
+            Some(None) if let Some(ty) = built_in().filter(|it| it.leaf().is_specialized()) => Ok(ty),
             Some(None) => Err(Error::unsupported(format!("a column of the row type {written}"))
                 .with_hint("Create a composite type with CREATE TYPE.")),
             Some(Some(found)) if found.row.fields.is_empty() => {
@@ -63,7 +66,7 @@ impl TypeNames {
         let oid = (find_type(database, path, &name).map(|it| it.ty.oid))
             .or_else(|| Some(find_domain(database, path, &name)?.oid))
             .or_else(|| {
-                row_type(database, path, &name).filter(|_| added_type(database, &name).is_none())?.oid
+                row_type(database, path, &name).filter(|_| added_type(database, path, &name).is_none())?.oid
             })?;
         Object::of_type(database, oid)
     }
@@ -85,7 +88,7 @@ impl TypeNames {
 }
 
 /// A built-in type that earlier releases lacked. A database may have a domain in its place, which therefore takes precedence.
-fn added_type(database: &Database, name: &RelationName) -> Option<SqlType> {
+fn added_type(database: &Database, path: &[String], name: &RelationName) -> Option<SqlType> {
     let ty = SqlType::parse(&name.name)?;
     let exists = match ty {
         // The extension may have moved since a definition was stored, so the schema is not checked.
@@ -93,6 +96,11 @@ fn added_type(database: &Database, name: &RelationName) -> Option<SqlType> {
         SqlType::Inet | SqlType::Cidr | SqlType::Range(_) | SqlType::Tid => {
             name.schema.as_ref().is_none_or(|it| it == "pg_catalog")
         }
+        // These came after composite types, and `path` or `line` may well name one, or the rows of a table.
+        _ if ty.is_specialized() => match &name.schema {
+            Some(schema) => schema == "pg_catalog",
+            None => schema_of_type(database, path, name).is_none(),
+        },
         _ => false,
     };
     exists.then_some(ty)

@@ -152,9 +152,9 @@ impl Analyzer<'_> {
             let is_in_all_sets = |key: &Expr| sets.iter().all(|set| set.iter().any(|at| keys[*at] == *key));
             let (relation, at) =
                 self.scope.owner(&column).ok_or_else(|| Error::internal("a column is not in scope"))?;
-            if sets.is_empty() || !has_primary_key_among(relation, is_in_all_sets) {
-                return Err(not_grouped(relation, at, is_in_subquery));
-            }
+            let key = primary_key_among(relation, is_in_all_sets).filter(|_| !sets.is_empty());
+            let (table, key) = key.ok_or_else(|| not_grouped(relation, at, is_in_subquery))?;
+            self.binder.note_key(table, key);
             let column = Expr::Column(column);
             if is_in_subquery || keys::can_group(&self.typing().of(&column)?) {
                 sets.iter_mut().for_each(|set| set.push(keys.len()));
@@ -353,20 +353,25 @@ pub(in crate::bind) fn total(input: LogicalPlan, mut value: Expr) -> Result<Logi
     project(plan, vec![value.alias("array")])
 }
 
-/// Whether a relation is a table whose primary key has only columns that pass a test.
-fn has_primary_key_among(relation: &Relation, is_key: impl Fn(&Expr) -> bool) -> bool {
-    let Source::Table(table) = &relation.source else { return false };
-    let index = table.constraints.iter().find_map(|constraint| match constraint.kind {
-        ConstraintKind::PrimaryKey { index } => table.indexes.iter().find(|it| it.id == index),
+/// The table of a relation and its primary key, if that has only columns that pass a test.
+fn primary_key_among(
+    relation: &Relation,
+    is_key: impl Fn(&Expr) -> bool,
+) -> Option<(quiver_base::TableId, u32)> {
+    let Source::Table(table) = &relation.source else { return None };
+    let (key, index) = table.constraints.iter().find_map(|constraint| match constraint.kind {
+        ConstraintKind::PrimaryKey { index } => {
+            Some((constraint.id, table.indexes.iter().find(|it| it.id == index)?))
+        }
         _ => None,
-    });
+    })?;
     let is_grouped = |id| {
         let column = table.columns.iter().find(|column| column.id == id);
         column.is_some_and(|column| {
             is_key(&Expr::Column(Column::new(relation.qualifier.clone(), &column.name)))
         })
     };
-    index.is_some_and(|index| index.columns.iter().all(|key| is_grouped(key.column)))
+    index.columns.iter().all(|key| is_grouped(key.column)).then_some((table.id, key))
 }
 
 /// 42803.

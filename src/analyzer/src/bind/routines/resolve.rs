@@ -1,12 +1,13 @@
 //! Chooses among the user-defined routines of a name, and arranges named, variadic and omitted arguments by the chosen one's parameters.
 
 use super::RoutineCall;
-use super::types::{callee_with, type_of_routine};
+use super::types::callee_with;
 use super::variadic::variadic_array;
 use crate::bind::analyzer::Analyzer;
 use crate::bind::build::null;
 use crate::bind::clause::Clause;
 use crate::bind::functions::resolve::{ambiguous_function, undefined_function, undetermined};
+use crate::bind::types::dimensions::{is_multi, is_nested};
 use crate::bind::{RelationName, relation_name};
 use datafusion::common::DFSchema;
 use datafusion::logical_expr::Expr;
@@ -14,6 +15,7 @@ use datafusion::sql::sqlparser::ast::{self, FunctionArg, FunctionArgExpr, Object
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_catalog::{ParameterMode, Routine};
 use quiver_parser::{folded, parse_expression};
+use quiver_pg_catalog::dependencies::type_of_routine;
 use quiver_pg_catalog::{built_in_routines, variadic_item};
 use quiver_types::catalog::{Choice, Signature, best_candidates, chosen_function, instantiated, is_function};
 use quiver_types::oids::{relation_of_row_type, told_oid, type_oid};
@@ -170,7 +172,7 @@ impl Analyzer<'_> {
                 {
                     told_oid(given)
                 }
-                _ => self.binder.database.domains.get(&it.ty).map_or(it.ty, |domain| type_oid(&domain.base)),
+                _ => self.binder.database.domains.get(&it.ty).map_or(it.ty, |domain| told_oid(&domain.base)),
             });
         Signature { args: taken.collect(), result: Routine::VOID, strict: false }
     }
@@ -218,7 +220,11 @@ impl Analyzer<'_> {
         if !candidates.iter().all(|(it, _)| is_variadic(it)) {
             candidates.retain(|(it, _)| !is_variadic(it));
         }
-        if candidates.len() > 1 { ambiguous() } else { Ok(candidates.pop()) }
+        // A stored call was unambiguous when it was defined, so an overload with a further default has come later.
+        match candidates.len() > 1 && !self.is_stored && !self.binder.reads_stored_text() {
+            true => ambiguous(),
+            false => Ok(candidates.into_iter().min_by_key(|(it, _)| it.oid)),
+        }
     }
 
     /// Whether the expression belongs to a table, or is evaluated without a check of the statement's requirements. The interpreter then
@@ -263,16 +269,25 @@ impl Analyzer<'_> {
         let ((routine, positions), database, typing) = (chosen, &self.binder.database, self.typing());
         let (signature, oids) =
             (self.signature(chosen, types), types.iter().map(told_oid).collect::<Vec<_>>());
-        let actual = routine.types().enumerate().map(|(at, oid)| {
-            type_of_routine(database, oid).or_else(|| {
+        // The catalog does not tell arrays apart by their dimensions, so a call with several has them in all its arrays.
+        let has_dimensions = types.iter().any(|ty| is_multi(ty) || is_nested(ty));
+        let actual = |at: usize, oid: u32| {
+            let ty = type_of_routine(database, oid).or_else(|| {
                 match instantiated(&Signature { result: oid, ..signature.clone() }, &oids)?.result {
                     Routine::RECORD => Some(types[positions.iter().position(|it| *it == at)?].clone()),
                     real => type_of_routine(database, real),
                 }
                 .filter(|ty| *ty != SqlType::Unknown)
-            })
-        });
-        let callee = callee_with(routine, actual.collect()).ok_or_else(undetermined)?;
+            })?;
+            Some(ty.with_any_dimensions().filter(|_| has_dimensions).unwrap_or(ty))
+        };
+        let all = routine.types().enumerate().map(|(at, oid)| actual(at, oid)).collect();
+        let mut callee = callee_with(routine, all).ok_or_else(undetermined)?;
+        if let Some(aggregate) = &routine.aggregate {
+            callee
+                .predefined
+                .push(("state".to_owned(), actual(usize::MAX, aggregate.state).ok_or_else(undetermined)?));
+        }
         let (mut args, mut outputs) = (Vec::new(), Vec::new());
         for (at, (parameter, ty)) in routine.parameters.iter().zip(&callee.parameters).enumerate() {
             let own: Vec<&Argument> =

@@ -5,22 +5,29 @@ use crate::bind::statement::shown_type;
 use crate::bind::{Binder, RelationName, can_assign, relation_name};
 use crate::context::{CallKind, Callee};
 use datafusion::sql::sqlparser::ast::{ArrayElemTypeDef, DataType, ObjectName};
-use quiver_base::{Error, RecordType, Result, SqlState, SqlType, TableId};
-use quiver_catalog::{Database, Routine, Securable, Table};
+use quiver_base::{Error, RecordType, Result, SqlState, SqlType};
+use quiver_catalog::{Database, Routine, Securable};
 use quiver_parser::ddl::TypeReference;
 use quiver_parser::{folded, idents};
+use quiver_pg_catalog::dependencies::type_of_routine;
 use quiver_pg_catalog::live_columns;
 use quiver_pg_catalog::privileges::type_named;
-use quiver_types::oids::{self, enum_of, relation_of_row_type, told_oid, type_of_oid};
+use quiver_types::oids::{self, told_oid};
 use std::sync::Arc;
 
 /// The types that only routines have. A `refcursor` is carried as text.
-const PSEUDO_TYPES: [&str; 9] = [
+const PSEUDO_TYPES: [&str; 15] = [
     "anyarray",
     "anycompatible",
     "anycompatiblearray",
+    "anycompatiblemultirange",
+    "anycompatiblenonarray",
+    "anycompatiblerange",
     "anyelement",
+    "anyenum",
+    "anymultirange",
     "anynonarray",
+    "anyrange",
     "record",
     "refcursor",
     "trigger",
@@ -29,34 +36,6 @@ const PSEUDO_TYPES: [&str; 9] = [
 
 fn record(oid: Option<u32>, fields: Vec<(String, SqlType)>) -> SqlType {
     SqlType::Record(Box::new(RecordType { oid, fields }))
-}
-
-/// The type of a table's rows.
-pub fn row_type(table: &Table) -> SqlType {
-    record(
-        Some(oids::row_type(table.id.0)),
-        live_columns(table).iter().map(|it| (it.name.clone(), it.ty.clone())).collect(),
-    )
-}
-
-/// The type of the values of a parameter or a result. `None` for a pseudo-type that has no values of its own, or a dropped type.
-pub fn type_of_routine(database: &Database, oid: u32) -> Option<SqlType> {
-    let (item, is_array) = if let Some(domain) = database.domains.get(&oid) {
-        (domain.base.clone(), false)
-    } else if oid == Routine::REFCURSOR {
-        (SqlType::Text, false)
-    } else if let Some((oid, is_array)) = enum_of(oid) {
-        (SqlType::Enum(Box::new(database.types.get(&oid)?.ty.clone())), is_array)
-    } else if let Some(composite) = database.composites.get(&(oid & !1)) {
-        (composite.sql_type(), oid != composite.oid)
-    } else if let Some((id, is_array)) = relation_of_row_type(oid) {
-        let of_view =
-            || Some(record(Some(oids::row_type(id)), database.views.get(&TableId(id))?.columns.clone()));
-        (database.tables.get(&TableId(id)).map(|table| row_type(table)).or_else(of_view)?, is_array)
-    } else {
-        return type_of_oid(oid).filter(|_| oid != Routine::RECORD);
-    };
-    Some(if is_array { SqlType::Array(Box::new(item)) } else { item })
 }
 
 /// A routine with its declared types. `None` if they depend on the call.

@@ -19,6 +19,7 @@ use std::sync::Arc;
 #[derive(Debug)]
 pub struct DomainChecks {
     domain: Arc<Domain>,
+    not_null: bool,
     /// Of one column, which conditions call VALUE.
     schema: SchemaRef,
     checks: Vec<(String, Arc<dyn PhysicalExpr>)>,
@@ -27,12 +28,19 @@ pub struct DomainChecks {
 impl DomainChecks {
     /// Compiles the conditions.
     pub fn new(binder: &Binder, domain: &Arc<Domain>) -> Result<DomainChecks> {
-        let checks =
-            domain.checks.iter().map(|it| Ok((it.name.clone(), compiled(binder, domain, &it.sql, true)?)));
-        let mut checks = checks.collect::<Result<Vec<_>>>()?;
-        // PostgreSQL checks them in the order of their names.
-        checks.sort_by(|a, b| a.0.cmp(&b.0));
-        Ok(DomainChecks { domain: domain.clone(), schema: Arc::new(value_schema(domain)), checks })
+        let chain: Vec<_> =
+            std::iter::once(domain).chain(binder.database.domain_chain(domain.parent)).collect();
+        let mut checks = Vec::new();
+        // PostgreSQL checks those of the innermost domain first, and those of one domain in the order of their names.
+        for level in chain.iter().rev() {
+            let first = checks.len();
+            for check in &level.checks {
+                checks.push((check.name.clone(), compiled(binder, domain, &check.sql, true)?));
+            }
+            checks[first..].sort_by(|a, b| a.0.cmp(&b.0));
+        }
+        let not_null = chain.iter().any(|it| it.not_null);
+        Ok(DomainChecks { domain: domain.clone(), not_null, schema: Arc::new(value_schema(domain)), checks })
     }
 
     /// Fails unless a new condition for a domain can be evaluated.
@@ -43,7 +51,7 @@ impl DomainChecks {
     /// 23502 and 23514 for values that are not of the domain.
     pub fn check(&self, values: &ArrayRef) -> Result<()> {
         let name = &self.domain.name;
-        if self.domain.not_null && values.null_count() > 0 {
+        if self.not_null && values.null_count() > 0 {
             let message = format!("domain {name} does not allow null values");
             return Err(Error::new(SqlState::NOT_NULL_VIOLATION, message).with_data_type(name));
         }

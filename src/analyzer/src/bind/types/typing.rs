@@ -165,9 +165,11 @@ impl Typing<'_> {
     /// Gives an untyped operand a type; others stay as they are.
     pub(crate) fn adapt(&self, expr: Expr, to: &SqlType) -> Result<Expr> {
         match expr {
-            Expr::Literal(ScalarValue::Utf8(Some(text)), None) => self
-                .literal(&text, to)
-                .map_err(|error| super::casts::about_literal(error, &text, to, self.style)),
+            Expr::Literal(ScalarValue::Utf8(Some(text)), None) => {
+                let text = self.binder.note_constant(text, to);
+                self.literal(&text, to)
+                    .map_err(|error| super::casts::about_literal(error, &text, to, self.style))
+            }
             Expr::Literal(ScalarValue::Null | ScalarValue::Utf8(None), None) => {
                 Ok(literal(ScalarValue::try_from(&to.arrow_type()).map_err(from_datafusion)?, to))
             }
@@ -185,7 +187,6 @@ impl Typing<'_> {
     }
 
     fn literal(&self, text: &str, to: &SqlType) -> Result<Expr> {
-        self.binder.note_constant(text, to);
         if is_oid(to) || is_text(to) || shows_name(to) {
             let value = ScalarValue::Utf8(Some(text.to_owned()));
             return cast_expr(
@@ -204,7 +205,7 @@ impl Typing<'_> {
     }
 
     /// Casts to a type as an implicit or explicit cast would.
-    pub(crate) fn cast(&self, expr: Expr, to: &SqlType) -> Result<Expr> {
+    pub(crate) fn cast(&self, mut expr: Expr, to: &SqlType) -> Result<Expr> {
         if let Expr::Placeholder(Placeholder { id, field: None }) = &expr {
             let had = self.params.get(id);
             let ty = self.params.infer(id, &without_modifier(to));
@@ -219,8 +220,16 @@ impl Typing<'_> {
         if from == SqlType::Unknown && matches!(&expr, Expr::Literal(ScalarValue::Null, _)) {
             return self.adapt(expr, to);
         }
-        if let Expr::Literal(ScalarValue::Utf8(Some(text)), None) = &expr {
-            self.binder.note_constant(text, to);
+        // The relation that a text names is looked up at each use, so a definition does not depend on it.
+        if *to == SqlType::Regclass
+            && is_text(&from)
+            && matches!(expr, Expr::Literal(..))
+            && self.binder.is_resolving()
+        {
+            return self.adapt(Expr::Literal(ScalarValue::Null, None), to);
+        }
+        if let Expr::Literal(ScalarValue::Utf8(Some(text)), None) = &mut expr {
+            *text = self.binder.note_constant(std::mem::take(text), to);
         }
         let style = if is_untyped(&expr) { self.literal_style() } else { self.style };
         cast_expr(expr, &from, to, CastContext::Explicit, style)

@@ -26,8 +26,10 @@ impl Stored for Routine {
             rows: _,
             reads: _,
             calls: _,
+            is_standard: _,
+            aggregate,
         } = self;
-        Version::Eighth.max(newest(parameters))
+        Version::Eighth.max(newest(parameters)).max(Version::Ninth.when(aggregate.is_some()))
     }
 }
 

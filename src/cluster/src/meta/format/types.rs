@@ -40,6 +40,7 @@ impl Stored for Domain {
             name: _,
             owner: _,
             base,
+            parent,
             not_null: _,
             default: _,
             checks,
@@ -49,6 +50,10 @@ impl Stored for Domain {
         Version::Second
             .max(Version::Seventh.when(collation.is_some()))
             .max(base.format())
+            .max(
+                Version::Ninth
+                    .when(parent.is_some() || matches!(base.leaf(), SqlType::Enum(_) | SqlType::Record(_))),
+            )
             .max(newest(checks))
             .max(Version::Eighth.when(!calls.is_empty()))
     }

@@ -1,8 +1,8 @@
 //! Sums up the edits of a statement, so that only the definitions which they may concern have to be resolved.
 
-use quiver_analyzer::bind::{Change, Object};
 use quiver_base::{SqlType, TableId};
 use quiver_catalog::{CatalogEdit, ConstraintKind, Database, Table, row_within};
+use quiver_pg_catalog::dependencies::{Change, Object};
 use quiver_types::oids::row_type;
 use std::collections::{BTreeSet, HashSet};
 
@@ -139,10 +139,8 @@ impl Altered {
             .filter(|key| new.constraints.iter().all(|it| it.id != key.id));
         let dropped = old.columns.iter().zip(&new.columns).find(|(old, new)| new.dropped && !old.dropped);
         let column = dropped.map(|(it, _)| format!("column {} of table {}", it.name, old.name));
-        let unnamed =
-            column.or_else(|| key.map(|it| format!("constraint {} on table {}", it.name, old.name)));
-        self.has_drops |= unnamed.is_some();
-        self.unnamed = self.unnamed.take().or(unnamed);
+        self.has_drops |= column.is_some() || key.is_some();
+        self.unnamed = self.unnamed.take().or(column);
         key.is_some() || !shape(old).eq(shape(new))
     }
 

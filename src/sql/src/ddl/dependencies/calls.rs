@@ -2,10 +2,11 @@
 //! records, because they cannot analyse a definition.
 
 use super::altered::words;
-use super::dependent::{Dependent, Holder};
-use quiver_analyzer::bind::{Binder, Object};
+use quiver_analyzer::bind::Binder;
 use quiver_analyzer::context::StatementContext;
 use quiver_catalog::{CatalogEdit, Domain, RoutineCall, Table, View};
+use quiver_pg_catalog::dependencies::Object;
+use quiver_pg_catalog::dependencies::{Dependent, Holder};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

@@ -1,20 +1,21 @@
 //! Drops the dependents that have lost an object, or refuses the statement if it does not say CASCADE.
 
 use super::altered::Altered;
-use super::dependent::{Dependent, Descriptions, Lost};
+use super::descriptions::{Descriptions, Lost};
 use crate::ddl::comment;
 use crate::ddl::drop::depends;
 use crate::ddl::tables::alter::drop_comments;
 use crate::ddl::tables::create::put;
 use crate::ddl::tables::table_options;
 use datafusion::sql::sqlparser::ast::{Ident, ObjectName};
-use quiver_analyzer::bind::Object;
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, TableId};
 use quiver_catalog::{CatalogEdit, Database, Domain, Table, View};
 use quiver_parser::ddl::{
     AlterRelation, AttributeChange, Ddl, DropObjects, ObjectKind, RelationKind, TableAction, TypeChange,
 };
+use quiver_pg_catalog::dependencies::Dependent;
+use quiver_pg_catalog::dependencies::Object;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

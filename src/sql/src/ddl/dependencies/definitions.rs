@@ -2,14 +2,16 @@
 //! in the database as it is.
 
 use super::altered::Altered;
-use super::dependent::{
-    Dependent, Descriptions, Holder, Lost, domain_texts, routine_texts, table_texts, view_texts,
-};
+use super::descriptions::{Descriptions, Lost};
 use crate::ddl::tables::create::put;
-use quiver_analyzer::bind::{Binder, Change, Object, Resolved, Site};
+use quiver_analyzer::bind::{Binder, Resolved};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState, SqlType, TableId, check_interrupts};
 use quiver_catalog::{CatalogEdit, Database, Domain, Routine, Table, View};
+use quiver_pg_catalog::dependencies::{Change, Object, Site};
+use quiver_pg_catalog::dependencies::{
+    Dependent, Holder, domain_texts, routine_texts, table_texts, view_texts,
+};
 use quiver_types::oids::relation_of_row_type;
 use std::cell::LazyCell;
 use std::collections::BTreeSet;

@@ -1,15 +1,17 @@
 //! Finds the dependents that refer to a dropped object by its id, and not by a name in an SQL text.
 
 use super::altered::Altered;
-use super::dependent::{Dependent, Descriptions, Lost};
+use super::descriptions::{Descriptions, Lost};
 use crate::ddl::text_search::bm25_configuration;
-use quiver_analyzer::bind::{Binder, Change, Object, Site, type_of_routine};
+use quiver_analyzer::bind::Binder;
 use quiver_analyzer::context::StatementContext;
 use quiver_base::TextSearchKind;
 use quiver_base::{Error, Result, SqlType, TableId};
 use quiver_catalog::{
     Column, Database, Index, IndexMethod, KeyColumn, Routine, Table, TextSearchDefinition, Trigger,
 };
+use quiver_pg_catalog::dependencies::Dependent;
+use quiver_pg_catalog::dependencies::{Change, Object, Site, type_of_routine};
 use quiver_pg_catalog::live_columns;
 use quiver_text::Template;
 use quiver_types::oids::{told_oid, type_oid};
@@ -43,7 +45,8 @@ pub(super) fn lost(
         }
     }
     for domain in now.domains.values() {
-        finder.add(Dependent::Domain(domain.oid), finder.of_type(&domain.base));
+        let parent = domain.parent.and_then(|oid| finder.gone(Object::Type(oid)));
+        finder.add(Dependent::Domain(domain.oid), parent.or_else(|| finder.of_type(&domain.base)));
     }
     for object in now.text_search.iter() {
         let of_template = match object.definition {
@@ -144,7 +147,15 @@ impl Finder<'_, '_> {
         let is_scalar = |key: &KeyColumn| {
             let ty = table.type_of_key(key);
             key.class.is_none()
-                && !matches!(ty, SqlType::Tsvector | SqlType::Jsonb | SqlType::Hstore | SqlType::Range(_))
+                && !matches!(
+                    ty,
+                    SqlType::Tsvector
+                        | SqlType::Jsonb
+                        | SqlType::Hstore
+                        | SqlType::Range(_)
+                        | SqlType::Multirange(_)
+                        | SqlType::Geometry(_)
+                )
                 && !ty.is_array()
         };
         let mut classes = index.columns.iter().filter_map(|key| key.class.as_deref());
@@ -181,7 +192,8 @@ impl Finder<'_, '_> {
         let body = routine.calls.iter().map(|oid| Object::Routine(*oid));
         let body: Vec<Object> = body.chain(routine.reads.iter().map(|id| Object::Relation(*id))).collect();
         let gone = (self.gone(Object::Routine(routine.oid)))
-            .or_else(|| routine.types().find_map(of_type))
+            .or_else(|| routine.needed_types().find_map(of_type))
+            .or_else(|| routine.supports().find_map(|oid| self.gone(Object::Routine(oid))))
             .or_else(|| body.iter().find_map(|it| self.gone(*it)));
         if gone.is_none()
             && let Err(outdated) = body.iter().try_for_each(|object| self.check_body(routine, *object))

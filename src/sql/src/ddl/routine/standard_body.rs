@@ -43,7 +43,7 @@ pub(super) fn define(ctx: &StatementContext<'_>, routine: &mut Routine, statemen
     routine.reads.dedup();
     routine.calls.sort_unstable();
     routine.calls.dedup();
-    routine.body = texts.join(";\n");
+    (routine.body, routine.is_standard) = (texts.join(";\n"), true);
     Ok(())
 }
 

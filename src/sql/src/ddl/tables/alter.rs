@@ -228,7 +228,7 @@ async fn apply(ctx: &mut StatementContext<'_>, maker: &mut TableMaker, action: &
             Ok(())
         }
         Op::TriggerFiring(name, firing) => {
-            crate::ddl::trigger::set_firing(ctx, &mut maker.table, name.as_deref(), *firing)
+            crate::ddl::trigger::set_firing(ctx, &mut maker.table, name, *firing)
         }
         Op::RowSecurity(change) => crate::ddl::policy::alter_row_security(ctx, &mut maker.table, *change),
         Op::SetSchema(_) | Op::AttachPartition { .. } | Op::DetachPartition { .. } | Op::AttachIndex(_) => {

@@ -158,6 +158,7 @@ impl Cloning<'_> {
             shards: ctx.txn.new_shards(self.schema.id, source.shards.len()),
             version: 0,
             referrers: Vec::new(),
+            disabled_foreign_keys: Vec::new(),
             triggers: Vec::new(),
             ..source.clone()
         };

@@ -59,6 +59,7 @@ pub(in crate::ddl) async fn create_table(
         options,
         version: 0,
         referrers: Vec::new(),
+        disabled_foreign_keys: Vec::new(),
         row_security: Default::default(),
         triggers: Vec::new(),
         calls: Vec::new(),
@@ -156,7 +157,10 @@ fn query_columns(
 /// The type of a column that is made from a query's: with the modifier that a client is told, which what is computed has none of.
 fn own_type(field: &Field) -> SqlType {
     let ty = SqlType::of_field(field).unwrap_or(SqlType::Text);
-    if is_told(field) { ty } else { without_modifier(&ty) }
+    let ty = if is_told(field) { ty } else { without_modifier(&ty) };
+    // Only such a column shows its dimensions in a dump.
+    let is_nested = matches!(&ty, SqlType::Array(item) if item.is_array());
+    ty.with_any_dimensions().filter(|_| is_nested).unwrap_or(ty)
 }
 
 /// Inserts the rows of a query into a table that was made for them.

@@ -30,6 +30,7 @@ pub(crate) async fn create_restored(
             shards: ctx.txn.new_shards(schema.id, source.shards.len().max(1)),
             version: 0,
             referrers: Vec::new(),
+            disabled_foreign_keys: Vec::new(),
             triggers: Vec::new(),
             partitioning: None,
             partition_of: None,

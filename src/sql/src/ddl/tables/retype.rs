@@ -102,7 +102,9 @@ pub(in crate::ddl) fn change_type(
             maker.edits.push(CatalogEdit::PutSequence(ctx.session.database_id, Arc::new(changed)));
         }
     }
+    keep_types_of_constants(ctx, &mut maker.table, id);
     maker.table.columns[place].ty = new;
+    retype_index_expressions(ctx, &mut maker.table, id)?;
     check_all_types(ctx, &maker.table)?;
     maker.conversions.push(Conversion { column: id, old: column.ty, value, from_sequence: false });
     let checks = maker.table.constraints.iter().filter(
@@ -117,6 +119,49 @@ pub(in crate::ddl) fn change_type(
             exclusion::operator(ctx, &maker.table, index, key, operator.symbol())?;
         }
         maker.new_keys.extend(index.is_exclusion().then_some(index.id));
+    }
+    Ok(())
+}
+
+/// A constant beside a column has taken the column's type, and keeps it when the column gets another.
+fn keep_types_of_constants(ctx: &StatementContext<'_>, table: &mut Table, id: ColumnId) {
+    let (binder, site, ty) = (
+        Binder::new(ctx, &[]),
+        crate::ddl::names::row_site(table),
+        table.columns[usize::from(id.0) - 1].ty.clone(),
+    );
+    let checks = table.constraints.iter_mut().filter_map(|constraint| match &mut constraint.kind {
+        ConstraintKind::Check { sql, columns, .. } if columns.contains(&id) => Some(sql),
+        _ => None,
+    });
+    let of_indexes = table.indexes.iter_mut().flat_map(|index| {
+        let texts = index.columns.iter_mut().flat_map(|key| &mut key.expression).chain(&mut index.predicate);
+        texts.filter(|it| it.columns.contains(&id)).map(|it| &mut it.sql)
+    });
+    for sql in checks.chain(of_indexes) {
+        if let Some(typed) = binder.with_typed_constants(&site, sql, &ty) {
+            *sql = typed;
+        }
+    }
+}
+
+/// Checks the expressions of indexes over a column that has a new type, and gives them the types that they now have.
+fn retype_index_expressions(ctx: &StatementContext<'_>, table: &mut Table, id: ColumnId) -> Result<()> {
+    let changed = table.clone();
+    for index in table.indexes.iter_mut().filter(|index| index.reads(id)) {
+        let keys = index
+            .columns
+            .iter_mut()
+            .flat_map(|key| &mut key.expression)
+            .map(|it| (it, Clause::IndexExpression));
+        for (text, clause) in keys.chain(index.predicate.iter_mut().map(|it| (it, Clause::IndexPredicate))) {
+            let (bound, schema) =
+                key::bound(ctx, &changed, &quiver_parser::parse_expression(&text.sql)?, clause)?;
+            let ty = Binder::new(ctx, &[]).type_of(&bound, &schema)?;
+            if without_modifier(&ty) != without_modifier(&text.ty) {
+                text.ty = ty;
+            }
+        }
     }
     Ok(())
 }
@@ -207,24 +252,8 @@ fn check_default(ctx: &StatementContext<'_>, column: &quiver_catalog::Column, to
 
 /// An index goes on over the new type if its operator class takes it.
 fn check_index(ctx: &StatementContext<'_>, table: &Table, index: &Index) -> Result<()> {
-    for text in index.columns.iter().filter_map(|key| key.expression.as_ref()).chain(&index.predicate) {
-        let expr = quiver_parser::parse_expression(&text.sql)?;
-        let place = if Some(text) == index.predicate.as_ref() {
-            Clause::IndexPredicate
-        } else {
-            Clause::IndexExpression
-        };
-        let (bound, schema) = key::bound(ctx, table, &expr, place)?;
-        let ty = Binder::new(ctx, &[]).type_of(&bound, &schema)?;
-        if without_modifier(&ty) != without_modifier(&text.ty) {
-            return Err(Error::unsupported(format!(
-                "changing the type of a column so that an expression of index \"{}\" has another type",
-                index.name
-            )));
-        }
-    }
-    for key in index.columns.iter().filter(|key| key.expression.is_none()) {
-        let ty = &table.columns[usize::from(key.column.0) - 1].ty;
+    for key in &index.columns {
+        let ty = &table.type_of_key(key);
         let class = key.declared_class().map(|name| ObjectName::from(vec![Ident::new(name)]));
         let method = match index.method {
             IndexMethod::BTree => Method::BTree,

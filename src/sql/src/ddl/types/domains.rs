@@ -12,13 +12,14 @@ use datafusion::common::DFSchema;
 use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast::{self, Ident, ObjectName};
 use futures::StreamExt;
-use quiver_analyzer::bind::{Analyzer, Binder, Clause, DomainChecks, Site, find_domain};
+use quiver_analyzer::bind::{Analyzer, Binder, Clause, DomainChecks, find_domain};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::TableLock;
 use quiver_base::{Error, Result, SqlState, SqlType};
-use quiver_catalog::{CatalogEdit, Domain, DomainCheck, Table, enum_within};
+use quiver_catalog::{CatalogEdit, Column, Database, Domain, DomainCheck, Table};
 use quiver_parser::ddl::{CreateDomain, DomainChange};
 use quiver_parser::folded;
+use quiver_pg_catalog::dependencies::Site;
 use quiver_pg_catalog::live_columns;
 use quiver_types::{CastContext, from_datafusion, literal_type, oids, without_modifier};
 use std::sync::Arc;
@@ -53,29 +54,19 @@ pub(in crate::ddl) async fn create_domain(
     let schema = creation_schema(ctx, &name)?;
     check_free(&ctx.txn.database(), schema.id, &name.name)?;
     let names = type_names(ctx);
-    if names.domain(&create.base).is_some() {
-        return Err(Error::unsupported("a domain over a domain"));
-    }
-    let base = names.sql_type(&create.base)?;
-    if quiver_catalog::row_within(&base).is_some() {
-        return Err(Error::unsupported("a domain over a composite type"));
-    }
-    if enum_within(&base).is_some() {
-        return Err(Error::unsupported("a domain over an enum type"));
-    }
+    let (parent, base) = (names.domain(&create.base), names.stored_type(&create.base)?);
+    let own_default = create.default.as_ref().map(|it| default_text(ctx, it, &base)).transpose()?;
+    let own_collation =
+        create.collation.as_ref().map(|name| crate::ddl::tables::collations::stored_name(name, &base));
     let mut made = Domain {
         calls: Vec::new(),
         oid: oids::enum_type(ctx.txn.new_oid()),
         schema: schema.id,
         name: name.name,
         owner: ctx.current_role(),
-        default: create.default.as_ref().map(|it| default_text(ctx, it, &base)).transpose()?.flatten(),
-        collation: create
-            .collation
-            .as_ref()
-            .map(|name| crate::ddl::tables::collations::stored_name(name, &base))
-            .transpose()?
-            .flatten(),
+        default: own_default.unwrap_or_else(|| parent.as_ref()?.default.clone()),
+        collation: own_collation.transpose()?.unwrap_or_else(|| parent.as_ref()?.collation.clone()),
+        parent: parent.as_ref().map(|it| it.oid),
         base,
         not_null: create.not_null,
         checks: Vec::new(),
@@ -187,7 +178,7 @@ pub(in crate::ddl) async fn alter_domain(
     let database = ctx.txn.database();
     // The plans of statements that write these tables hold the domain's conditions.
     let mut edits = Vec::new();
-    for table in database.tables.values().filter(|table| has_domain(table, found.oid)) {
+    for table in database.tables.values().filter(|table| has_domain(&database, table, found.oid)) {
         ctx.txn.lock_table(table.id, TableLock::AccessExclusive).await?;
         edits.push(put(ctx, Table::clone(table)));
     }
@@ -199,8 +190,12 @@ pub(in crate::ddl) async fn alter_domain(
     done("ALTER DOMAIN")
 }
 
-fn has_domain(table: &Table, domain: u32) -> bool {
-    table.columns.iter().any(|column| !column.dropped && column.domain == Some(domain))
+fn is_of_domain(database: &Database, column: &Column, domain: u32) -> bool {
+    !column.dropped && database.domain_chain(column.domain).any(|it| it.oid == domain)
+}
+
+fn has_domain(database: &Database, table: &Table, domain: u32) -> bool {
+    table.columns.iter().any(|column| is_of_domain(database, column, domain))
 }
 
 /// Whether the values that are there fulfil a domain's conditions.
@@ -208,12 +203,12 @@ async fn check_values(ctx: &StatementContext<'_>, domain: u32) -> Result<()> {
     let binder = Binder::of_newest(ctx);
     let Some(found) = binder.database.domains.get(&domain).cloned() else { return Ok(()) };
     let checks = DomainChecks::new(&binder, &found)?;
-    for table in binder.database.tables.values().filter(|table| has_domain(table, domain)) {
+    for table in binder.database.tables.values().filter(|table| has_domain(&binder.database, table, domain)) {
         let mut stream = binder.start(&binder.scan(table)?).await?;
         while let Some(batch) = stream.next().await {
             let batch = batch.map_err(from_datafusion)?;
             for (column, values) in live_columns(table).into_iter().zip(batch.columns()) {
-                if column.domain != Some(domain) {
+                if !is_of_domain(&binder.database, column, domain) {
                     continue;
                 }
                 checks.check(values).map_err(|error| {

@@ -8,11 +8,11 @@ use arrow::array::{
 };
 use arrow::compute::filter;
 use arrow::datatypes::DataType;
-use quiver_analyzer::bind::row_type;
 use quiver_analyzer::constraints::{Triggered, WrittenRows};
 use quiver_analyzer::context::{CallKind, Callee, StatementContext, transition_variable};
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_catalog::{Routine, Table, Trigger};
+use quiver_pg_catalog::dependencies::row_type;
 use std::sync::Arc;
 
 /// OLD and NEW as arrays of records. The one that a write lacks is NULL.

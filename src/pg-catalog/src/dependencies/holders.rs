@@ -1,16 +1,34 @@
 //! The objects and the parts of objects that can depend on another object, and the SQL texts that they have.
 
-use quiver_analyzer::bind::{Object, Site, catalog_context, type_of_routine};
-use quiver_analyzer::context::StatementContext;
-use quiver_base::{ColumnId, IndexId, TableId};
+use super::objects::type_of_routine;
+use quiver_base::{ColumnId, IndexId, SqlType, TableId};
 use quiver_catalog::{ConstraintKind, Database, Domain, EXPIRATION_OPTION, Routine, Table, View};
-use quiver_pg_catalog::routine_signature;
 use std::sync::Arc;
+
+/// The place of a definition, which decides what its names can refer to.
+#[derive(Clone, Debug)]
+pub enum Site {
+    /// The query of a view, with the search path and the relations that the view has stored.
+    View(Vec<String>, Vec<TableId>),
+    /// An expression over a row of a table, and the type to which its value is assigned, if any.
+    Row(Arc<Table>, Option<SqlType>),
+    /// The condition of a policy, which may have subqueries.
+    Policy(Arc<Table>),
+    /// The condition of a trigger, over OLD and NEW.
+    Trigger(Arc<Table>),
+    /// The condition of a domain, over a VALUE of its base type.
+    Domain(SqlType),
+    /// A default, and the type to which its value is assigned, if that is known.
+    Default(Option<SqlType>),
+    /// The body of a routine after RETURN or BEGIN ATOMIC.
+    Body(Arc<Routine>),
+}
 
 /// Something that is dropped with an object that it needs. Dependents are dropped in the order of the variants, so that a table has no
 /// broken expression left when one of its columns goes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Dependent {
+#[allow(missing_docs)] // the variants are named after the objects
+pub enum Dependent {
     View(TableId),
     /// A table, through its partition key.
     Table(TableId),
@@ -32,12 +50,10 @@ pub(super) enum Dependent {
     TextSearch(u32),
 }
 
-/// A dependent, and the object that it has lost as messages name it.
-pub(super) type Lost = (Dependent, String);
-
 /// An entry of the catalog that has SQL texts.
-#[derive(Clone, Copy)]
-pub(super) enum Holder<'a> {
+#[derive(Clone, Copy, Debug)]
+#[allow(missing_docs)] // the variants are named after the entries
+pub enum Holder<'a> {
     Table(&'a Arc<Table>),
     View(&'a Arc<View>),
     Domain(&'a Arc<Domain>),
@@ -45,7 +61,8 @@ pub(super) enum Holder<'a> {
 }
 
 impl<'a> Holder<'a> {
-    pub(super) fn all(database: &'a Database) -> impl Iterator<Item = Holder<'a>> {
+    /// All such entries of a database.
+    pub fn all(database: &'a Database) -> impl Iterator<Item = Holder<'a>> {
         (database.tables.values().map(Holder::Table))
             .chain(database.views.values().map(Holder::View))
             .chain(database.domains.values().map(Holder::Domain))
@@ -53,7 +70,7 @@ impl<'a> Holder<'a> {
     }
 
     /// The same entry in another version of the database.
-    pub(super) fn within(self, database: &Database) -> Option<Holder<'_>> {
+    pub fn within(self, database: &Database) -> Option<Holder<'_>> {
         match self {
             Holder::Table(it) => database.tables.get(&it.id).map(Holder::Table),
             Holder::View(it) => database.views.get(&it.id).map(Holder::View),
@@ -63,7 +80,7 @@ impl<'a> Holder<'a> {
     }
 
     /// Its texts, each with the dependent that has it. The `…_texts` functions below list them in the same order.
-    pub(super) fn texts(self) -> Vec<(Dependent, &'a String)> {
+    pub fn texts(self) -> Vec<(Dependent, &'a String)> {
         let mut texts = Vec::new();
         let (id, triggers) = match self {
             Holder::Domain(domain) => {
@@ -75,7 +92,7 @@ impl<'a> Holder<'a> {
             }
             Holder::Routine(routine) => {
                 let defaults = routine.parameters.iter().flat_map(|it| &it.default);
-                let body = has_standard_body(routine).then_some(&routine.body);
+                let body = routine.has_standard_body().then_some(&routine.body);
                 return defaults.chain(body).map(|sql| (Dependent::Routine(routine.oid), sql)).collect();
             }
             Holder::View(view) => {
@@ -94,7 +111,7 @@ impl<'a> Holder<'a> {
     }
 
     /// The site of the text at a position of [`Self::texts`], which belongs to `dependent`.
-    pub(super) fn site(self, database: &Database, dependent: Dependent, at: usize) -> Site {
+    pub fn site(self, database: &Database, dependent: Dependent, at: usize) -> Site {
         let column_type = |table: &Table, id: ColumnId| Some(table.columns[usize::from(id.0) - 1].ty.clone());
         match (self, dependent) {
             (Holder::Table(table), Dependent::Default(_, id)) => Site::Default(column_type(table, id)),
@@ -141,7 +158,8 @@ fn add_texts<'a>(table: &'a Table, texts: &mut Vec<(Dependent, &'a String)>) {
     }
 }
 
-pub(super) fn table_texts(table: &mut Table) -> Vec<&mut String> {
+/// The texts of a table, in the order of [`Holder::texts`].
+pub fn table_texts(table: &mut Table) -> Vec<&mut String> {
     let mut texts = Vec::new();
     for column in &mut table.columns {
         texts.extend(column.default.iter_mut().map(|it| &mut it.sql).chain(&mut column.generated));
@@ -165,99 +183,26 @@ pub(super) fn table_texts(table: &mut Table) -> Vec<&mut String> {
     texts
 }
 
-pub(super) fn view_texts(view: &mut View) -> Vec<&mut String> {
+/// The texts of a view, in the order of [`Holder::texts`].
+pub fn view_texts(view: &mut View) -> Vec<&mut String> {
     let conditions = view.triggers.iter_mut().flat_map(|it| &mut Arc::make_mut(it).condition);
     std::iter::once(&mut view.sql).chain(conditions).collect()
 }
 
-pub(super) fn domain_texts(domain: &mut Domain) -> Vec<&mut String> {
+/// The texts of a domain, in the order of [`Holder::texts`].
+pub fn domain_texts(domain: &mut Domain) -> Vec<&mut String> {
     domain.default.iter_mut().chain(domain.checks.iter_mut().map(|it| &mut it.sql)).collect()
 }
 
-pub(super) fn routine_texts(routine: &mut Routine) -> Vec<&mut String> {
-    let body = has_standard_body(routine).then_some(&mut routine.body);
+/// The texts of a routine, in the order of [`Holder::texts`].
+pub fn routine_texts(routine: &mut Routine) -> Vec<&mut String> {
+    let body = routine.has_standard_body().then_some(&mut routine.body);
     routine.parameters.iter_mut().flat_map(|it| &mut it.default).chain(body).collect()
-}
-
-/// Whether the body has the form of the SQL standard, and names a relation or a function.
-fn has_standard_body(routine: &Routine) -> bool {
-    !routine.reads.is_empty() || !routine.calls.is_empty()
-}
-
-/// Gives objects the names that messages have for them.
-pub(super) struct Descriptions<'a, 'c> {
-    pub ctx: &'a StatementContext<'c>,
-    /// A version of the database in which the objects exist.
-    pub database: &'a Arc<Database>,
-}
-
-impl Descriptions<'_, '_> {
-    pub(super) fn object(&self, object: Object) -> String {
-        let database = self.database;
-        let (schema, name) = object.name(database).unwrap_or_default();
-        match object {
-            Object::Relation(id) => {
-                let kind = match (database.tables.contains_key(&id), database.views.contains_key(&id)) {
-                    (true, true) => "materialized view",
-                    (true, false) => "table",
-                    (false, true) => "view",
-                    _ if database.sequences.contains_key(&id) => "sequence",
-                    _ if database.index(IndexId(id.0)).is_some() => "index",
-                    _ => "composite type",
-                };
-                format!("{kind} {name}")
-            }
-            Object::Column(id, _) => format!("column {name} of {}", self.object(Object::Relation(id))),
-            Object::Type(_) => format!("type {}", crate::ddl::types::spelled(schema, name)),
-            Object::Routine(oid) => {
-                let mut context = catalog_context(self.ctx);
-                Arc::make_mut(&mut context).database = database.clone();
-                let signature = database.routines.get(oid).map(|it| routine_signature(&context, it));
-                format!("function {}", signature.unwrap_or_default())
-            }
-            Object::TextSearch(oid) => {
-                let noun = database.text_search.get(oid).map_or("", |it| it.kind().noun());
-                format!("{noun} {}", crate::ddl::types::spelled(schema, name))
-            }
-        }
-    }
-
-    pub(super) fn dependent(&self, dependent: Dependent) -> String {
-        let database = self.database;
-        let part = |kind: &str, id: TableId| {
-            let name = dependent.part_name(database).unwrap_or_default();
-            format!("{kind} {name} on {}", self.object(Object::Relation(id)))
-        };
-        match dependent {
-            Dependent::View(id) | Dependent::Table(id) => self.object(Object::Relation(id)),
-            Dependent::Expiry(id) => format!("time to live of {}", self.object(Object::Relation(id))),
-            Dependent::Policy(id, _) => part("policy", id),
-            Dependent::Trigger(id, _) => part("trigger", id),
-            Dependent::Check(id, _) => part("constraint", id),
-            Dependent::Index(id, _) if dependent.part_name(database).is_some() => part("constraint", id),
-            Dependent::Default(id, column) => {
-                format!("default value for {}", self.object(Object::Column(id, column)))
-            }
-            Dependent::Index(_, index) => self.object(Object::Relation(TableId(index.0))),
-            Dependent::Column(id, column) => self.object(Object::Column(id, column)),
-            Dependent::DomainCheck(..) => {
-                format!("constraint {}", dependent.part_name(database).unwrap_or_default())
-            }
-            Dependent::Domain(oid) => self.object(Object::Type(oid)),
-            Dependent::Attribute(oid, _) => {
-                let [name, of] =
-                    [dependent.part_name(database), Object::Type(oid).name(database).map(|it| it.1)];
-                format!("column {} of composite type {}", name.unwrap_or_default(), of.unwrap_or_default())
-            }
-            Dependent::Routine(oid) => self.object(Object::Routine(oid)),
-            Dependent::TextSearch(oid) => self.object(Object::TextSearch(oid)),
-        }
-    }
 }
 
 impl Dependent {
     /// The name of a part that is not an [`Object`], if it exists.
-    pub(super) fn part_name(self, database: &Database) -> Option<&str> {
+    pub fn part_name(self, database: &Database) -> Option<&str> {
         let table = |id| database.tables.get(&id);
         Some(match self {
             Dependent::Policy(id, oid) => {
@@ -279,7 +224,7 @@ impl Dependent {
     }
 
     /// Whether a partition has this part from its parent, and therefore loses it with the parent.
-    pub(super) fn is_inherited(self, database: &Database) -> bool {
+    pub fn is_inherited(self, database: &Database) -> bool {
         let partition = |id| database.tables.get(&id).filter(|it| it.partition_of.is_some());
         match self {
             Dependent::Column(id, _) => partition(id).is_some(),

@@ -1,9 +1,9 @@
 //! The objects that a definition can need, by id, and what a change of the catalog makes of them.
 
-use quiver_base::{ColumnId, IndexId, SqlType, TableId};
-use quiver_catalog::{Composite, Database};
-use quiver_pg_catalog::live_columns;
-use quiver_types::oids::{enum_of, relation_of_row_type, row_type};
+use crate::live_columns;
+use quiver_base::{ColumnId, IndexId, RecordType, SqlType, TableId};
+use quiver_catalog::{Composite, Database, Routine, Table};
+use quiver_types::oids::{self, enum_of, relation_of_row_type, type_of_oid};
 
 /// An object of a database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -18,22 +18,24 @@ pub enum Object {
     Routine(u32),
     /// A text search configuration or dictionary.
     TextSearch(u32),
+    /// The primary key by which a query groups, so that it may also select the other columns of the table.
+    Constraint(TableId, u32),
 }
 
 impl Object {
     /// The object behind the oid of a user-defined type, or of an array of one.
     pub fn of_type(database: &Database, oid: u32) -> Option<Object> {
         match relation_of_row_type(oid) {
-            Some((id, _)) if database.composites.contains_key(&row_type(id)) => {
-                Some(Object::Type(row_type(id)))
+            Some((id, _)) if database.composites.contains_key(&oids::row_type(id)) => {
+                Some(Object::Type(oids::row_type(id)))
             }
             Some((id, _)) => Some(Object::Relation(TableId(id))),
             None => enum_of(oid).map(|(oid, _)| Object::Type(oid)),
         }
     }
 
-    /// The names of the object's schema and of the object, or `None` if either does not exist. A column has its relation's name
-    /// in place of a schema.
+    /// The names of the object's schema and of the object, or `None` if either does not exist. A column or a constraint has its
+    /// relation's name in place of a schema.
     pub fn name(self, database: &Database) -> Option<(&str, &str)> {
         let (schema, name) = match self {
             Object::Relation(id) => (database.tables.get(&id).map(|it| (it.schema, &it.name)))
@@ -47,6 +49,10 @@ impl Object {
             Object::Column(id, column) => {
                 return Some((Object::Relation(id).name(database)?.1, column_of(database, id, column)?.0));
             }
+            Object::Constraint(id, oid) => {
+                let table = database.tables.get(&id)?;
+                return Some((&table.name, &table.constraints.iter().find(|it| it.id == oid)?.name));
+            }
             Object::Routine(oid) => database.routines.get(oid).map(|it| (it.schema, &it.name))?,
             Object::TextSearch(oid) => database.text_search.get(oid).map(|it| (it.schema, &it.name))?,
         };
@@ -55,11 +61,11 @@ impl Object {
 }
 
 fn composite(database: &Database, relation: TableId) -> Option<&Composite> {
-    database.composites.get(&row_type(relation.0)).map(|it| &**it)
+    database.composites.get(&oids::row_type(relation.0)).map(|it| &**it)
 }
 
 /// The columns of a table or a view, or the attributes of a composite type, in their order.
-pub(super) fn columns(database: &Database, id: TableId) -> Vec<(ColumnId, &str)> {
+pub fn columns(database: &Database, id: TableId) -> Vec<(ColumnId, &str)> {
     if let Some(table) = database.tables.get(&id) {
         return live_columns(table).into_iter().map(|it| (it.id, it.name.as_str())).collect();
     }
@@ -92,7 +98,7 @@ pub struct Change<'a> {
 
 impl Change<'_> {
     /// Whether both versions are the same, as they are for a definition whose table may not be in the catalog yet.
-    pub(super) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         std::ptr::eq(self.before, self.now)
     }
 
@@ -131,4 +137,36 @@ pub fn is_same_type(one: &SqlType, other: &SqlType) -> bool {
         }
         _ => one == other,
     }
+}
+
+fn record(oid: Option<u32>, fields: Vec<(String, SqlType)>) -> SqlType {
+    SqlType::Record(Box::new(RecordType { oid, fields }))
+}
+
+/// The type of a table's rows.
+pub fn row_type(table: &Table) -> SqlType {
+    record(
+        Some(oids::row_type(table.id.0)),
+        live_columns(table).iter().map(|it| (it.name.clone(), it.ty.clone())).collect(),
+    )
+}
+
+/// The type of the values of a parameter or a result. `None` for a pseudo-type that has no values of its own, or a dropped type.
+pub fn type_of_routine(database: &Database, oid: u32) -> Option<SqlType> {
+    let (item, is_array) = if let Some(domain) = database.domains.get(&oid) {
+        (domain.base.clone(), false)
+    } else if oid == Routine::REFCURSOR {
+        (SqlType::Text, false)
+    } else if let Some((oid, is_array)) = enum_of(oid) {
+        (SqlType::Enum(Box::new(database.types.get(&oid)?.ty.clone())), is_array)
+    } else if let Some(composite) = database.composites.get(&(oid & !1)) {
+        (composite.sql_type(), oid != composite.oid)
+    } else if let Some((id, is_array)) = relation_of_row_type(oid) {
+        let of_view =
+            || Some(record(Some(oids::row_type(id)), database.views.get(&TableId(id))?.columns.clone()));
+        (database.tables.get(&TableId(id)).map(|table| row_type(table)).or_else(of_view)?, is_array)
+    } else {
+        return type_of_oid(oid).filter(|_| oid != Routine::RECORD);
+    };
+    Some(if is_array { SqlType::Array(Box::new(item)) } else { item })
 }

@@ -1,0 +1,44 @@
+-- DISABLE TRIGGER ALL also turns off foreign keys, as fixtures and data-only dumps need. Migrations drop what may be absent.
+CREATE TABLE parent (id int PRIMARY KEY);
+CREATE TABLE child (id int, parent int REFERENCES parent ON DELETE CASCADE);
+INSERT INTO parent VALUES (1), (2);
+PREPARE add (int, int) AS INSERT INTO child VALUES ($1, $2);
+EXECUTE add(1, 1);
+EXECUTE add(2, 2);
+ALTER TABLE child DISABLE TRIGGER USER;
+EXECUTE add(3, 9);
+ALTER TABLE child DISABLE TRIGGER ALL;
+EXECUTE add(3, 9);
+COPY child FROM STDIN;
+4	8
+\.
+DELETE FROM parent WHERE id = 1;
+ALTER TABLE parent DISABLE TRIGGER ALL;
+DELETE FROM parent WHERE id = 2;
+ALTER TABLE child ENABLE TRIGGER ALL;
+ALTER TABLE parent ENABLE TRIGGER ALL;
+EXECUTE add(5, 9);
+SELECT * FROM child ORDER BY id;
+CREATE ROLE disabling_owner;
+ALTER TABLE child OWNER TO disabling_owner;
+SET ROLE disabling_owner;
+ALTER TABLE child DISABLE TRIGGER ALL;
+RESET ROLE;
+DROP OWNED BY disabling_owner;
+DROP ROLE disabling_owner;
+DROP CAST IF EXISTS (int AS text);
+DROP OPERATOR IF EXISTS === (int, int), public.!# (NONE, absent);
+DROP OPERATOR CLASS IF EXISTS absent USING btree;
+DROP OPERATOR FAMILY IF EXISTS absent USING btree CASCADE;
+DROP PROCEDURAL LANGUAGE IF EXISTS plv8;
+DROP CONVERSION IF EXISTS absent;
+DROP TABLESPACE IF EXISTS absent;
+DROP ACCESS METHOD IF EXISTS absent;
+DROP USER MAPPING IF EXISTS FOR CURRENT_USER SERVER absent;
+DROP TEXT SEARCH PARSER IF EXISTS absent;
+DROP TRANSFORM IF EXISTS FOR int LANGUAGE absent;
+CREATE TABLE boards AS SELECT ARRAY[[1, 2], [3, 4]] AS cells;
+INSERT INTO boards VALUES ('{5}');
+CREATE FUNCTION same(cells int[][]) RETURNS int[][] LANGUAGE plpgsql AS 'BEGIN RETURN cells; END';
+CREATE FUNCTION corner(cells int[]) RETURNS int LANGUAGE sql AS 'SELECT cells[2][2]';
+SELECT same(cells), corner(cells) FROM boards ORDER BY 1;

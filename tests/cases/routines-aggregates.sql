@@ -1,0 +1,54 @@
+-- User-defined aggregates in groups and windows, and what they depend on.
+CREATE TABLE t (id int, g int, v int, s text);
+INSERT INTO t VALUES (1, 1, 5, 'a'), (2, 1, NULL, NULL), (3, 1, 5, 'c'), (4, 2, 7, NULL), (5, 2, 1, 'e'), (6, 3, NULL, NULL);
+CREATE FUNCTION keep_first(anyelement, anyelement) RETURNS anyelement LANGUAGE sql IMMUTABLE STRICT AS 'SELECT $1';
+CREATE FUNCTION keep_last(a anyelement, b anyelement) RETURNS anyelement LANGUAGE plpgsql AS 'BEGIN RETURN coalesce(b, a); END';
+CREATE AGGREGATE first (anyelement) (SFUNC = keep_first, STYPE = anyelement, PARALLEL = safe);
+CREATE AGGREGATE last (anyelement) (SFUNC = keep_last, STYPE = anyelement);
+CREATE FUNCTION middle(numeric[]) RETURNS numeric LANGUAGE sql AS 'SELECT avg(v) FROM unnest($1) v';
+CREATE AGGREGATE mean (numeric) (SFUNC = array_append, STYPE = numeric[], FINALFUNC = middle, INITCOND = '{}');
+CREATE AGGREGATE product (BASETYPE = int4, SFUNC = int4mul, STYPE = int4);
+CREATE AGGREGATE concatenated (anycompatiblearray) (SFUNC = array_cat, STYPE = anycompatiblearray, INITCOND = '{}');
+CREATE FUNCTION step(bigint) RETURNS bigint LANGUAGE sql AS 'SELECT $1 + 1';
+CREATE AGGREGATE tally (*) (SFUNC = step, STYPE = bigint, INITCOND = 0);
+CREATE FUNCTION join_step(text, text, int) RETURNS text LANGUAGE sql STRICT AS 'SELECT $1 || repeat($2, $3)';
+CREATE AGGREGATE joined (text, int) (SFUNC = join_step, STYPE = text, INITCOND = '');
+SELECT g, first(v ORDER BY id), first(s ORDER BY id DESC), last(s ORDER BY id), mean(v), product(v), product(DISTINCT v), tally(*),
+    joined(s, v ORDER BY id), tally(*) FILTER (WHERE v > 1), concatenated(ARRAY[id, g] ORDER BY id) FROM t GROUP BY g ORDER BY g;
+SELECT first(v), mean(v), tally(*), joined(s, 1) FROM t WHERE id > 9;
+SELECT id, last(s) OVER (ORDER BY id), product(v) OVER (PARTITION BY g), tally(*) OVER (ORDER BY id ROWS BETWEEN 2 PRECEDING AND 1 PRECEDING),
+    first(v) OVER (ORDER BY id ROWS 1 PRECEDING) FROM t ORDER BY id;
+SELECT g FROM t GROUP BY g HAVING product(v) > 10;
+PREPARE totals (int) AS SELECT product(v + $1) FROM t;
+EXECUTE totals(0);
+EXECUTE totals(1);
+EXECUTE totals(2);
+SELECT id, product(v) FROM t;
+SELECT id FROM t WHERE product(v) > 1;
+SELECT product(sum(v)) FROM t;
+SELECT product(s) FROM t;
+SELECT tally() FROM t;
+SELECT * FROM product(1);
+CREATE AGGREGATE wrong (int) (SFUNC = absent, STYPE = int);
+CREATE AGGREGATE wrong (int) (SFUNC = int4eq, STYPE = int);
+CREATE AGGREGATE wrong (int) (STYPE = int);
+CREATE AGGREGATE wrong (int) (SFUNC = keep_first, STYPE = anyelement);
+CREATE AGGREGATE wrong (int) (SFUNC = int4mul, STYPE = int, INITCOND = 'x');
+CREATE AGGREGATE product (int) (SFUNC = int4pl, STYPE = int);
+CREATE VIEW latest AS SELECT g, last(s ORDER BY id) AS s FROM t GROUP BY g;
+CREATE SCHEMA tools;
+ALTER FUNCTION keep_last RENAME TO newer;
+ALTER AGGREGATE last (anyelement) SET SCHEMA tools;
+ALTER AGGREGATE tools.last (anyelement) RENAME TO final;
+SELECT * FROM latest ORDER BY g;
+COMMENT ON AGGREGATE tally (*) IS 'counts';
+SELECT proname, prokind, prorettype::regtype, aggtransfn, aggfinalfn, aggtranstype::regtype, agginitval, obj_description(p.oid, 'pg_proc')
+FROM pg_proc p JOIN pg_aggregate ON aggfnoid = p.oid WHERE proname IN ('final', 'mean', 'tally', 'product') ORDER BY 1;
+DROP FUNCTION newer;
+DROP FUNCTION product(int);
+DROP AGGREGATE step(bigint);
+DROP AGGREGATE tools.final (anyelement);
+DROP FUNCTION newer CASCADE;
+SELECT to_regclass('latest');
+DROP AGGREGATE IF EXISTS absent (int), tally (*);
+DROP FUNCTION step;
