@@ -184,7 +184,9 @@ def test_explain_says_why_no_index_is_used(db, order, reason):
     ids=["aggregate", "distinct", "join", "function"],
 )
 def test_explain_names_the_operator_that_needs_all_rows(db, query, reason):
-    db.execute("CREATE OR REPLACE FUNCTION far(vector, vector) RETURNS float8 LANGUAGE plpgsql AS 'BEGIN RETURN $1 <-> $2; END'")
+    db.execute(
+        "CREATE OR REPLACE FUNCTION far(vector, vector) RETURNS float8 LANGUAGE plpgsql AS 'BEGIN RETURN $1 <-> $2; END'"
+    )
     assert f"No index searches chunks: {reason}" in plan(db, query)
 
 
@@ -195,6 +197,8 @@ def test_a_limit_around_a_fusion_ranks_as_one_beside_it(db):
     for query in (f"SELECT * FROM ({scored}) s {page}", f"WITH s AS ({scored}) SELECT id, score FROM s {page}"):
         assert db.execute(query).fetchall() == beside
         assert "No index searches" not in plan(db, query)
+    every = sorted(db.execute(scored).fetchall())
+    assert db.execute(f"SELECT * FROM ({scored}) s ORDER BY id LIMIT 10").fetchall() == every[:10]
 
 
 def test_a_strict_function_is_inlined_only_if_its_body_is_strict(db):

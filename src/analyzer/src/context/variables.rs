@@ -3,6 +3,7 @@
 use datafusion::logical_expr::Expr;
 use parking_lot::Mutex;
 use quiver_base::SqlType;
+use quiver_catalog::Routine;
 use quiver_parser::plpgsql::{Program, Slot};
 use std::sync::Arc;
 
@@ -19,6 +20,8 @@ pub struct Variables {
     pub values: Option<Vec<Expr>>,
     /// Whether the statement is a definition from the catalog, which names user-defined functions only with their schemas.
     pub is_stored: bool,
+    /// The aggregate for which the body was generated. Its calls mean that aggregate's functions, whatever overloads they have now.
+    pub aggregate: Option<Arc<Routine>>,
     /// The meaning of `$1`, `$2` and so on in the plan.
     pub used: Mutex<Vec<VariableUse>>,
 }

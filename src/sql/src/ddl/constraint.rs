@@ -514,9 +514,7 @@ fn sequence_in(expr: &ast::Expr) -> Option<RelationName> {
     }
     let ast::FunctionArguments::List(list) = &function.args else { return None };
     let text = list.args.first()?.to_string();
-    // The name in a value of type text is looked up at each call.
-    let (text, cast) = text.split_once("::").unwrap_or((&text, "regclass"));
-    let text = cast.to_lowercase().ends_with("regclass").then(|| text.trim_matches('\''))?;
+    let text = text.split("::").next()?.trim_matches('\'');
     let mut parts = text.rsplit('.').map(|part| part.trim_matches('"').to_owned());
     Some(RelationName { name: parts.next()?, schema: parts.next() })
 }

@@ -231,7 +231,7 @@ fn default_text(
 ) -> Result<String> {
     let (value, text, row): (Expr, _, _) = (
         Analyzer::new(binder).expression(default, Clause::Default)?,
-        stored_text(ctx, &Site::Default(None), default)?,
+        stored_text(ctx, &Site::Default(ty.cloned()), default)?,
         DFSchema::empty(),
     );
     let Some(ty) = ty.map(without_modifier) else { return Ok(text) };
@@ -239,7 +239,11 @@ fn default_text(
         && quiver_types::oids::told_oid(&ty) < quiver_catalog::FIRST_USER_OID
         && !matches!(ty, SqlType::Bpchar(_) | SqlType::Bit(_));
     binder.assigned(value, &row, &ty, name, CastContext::Assignment)?;
-    Ok(if needs_cast { format!("{text}::{ty}") } else { text })
+    Ok(if needs_cast {
+        format!("{text}::{}", quiver_analyzer::bind::TypeNames::stable_name(&ty))
+    } else {
+        text
+    })
 }
 
 fn result_type(ctx: &StatementContext<'_>, create: &CreateRoutine, routine: &Routine) -> Result<u32> {

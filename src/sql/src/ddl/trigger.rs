@@ -280,9 +280,11 @@ pub(super) fn set_firing(
 fn switch_foreign_keys(ctx: &StatementContext<'_>, table: &mut Table, disables: bool) -> Result<()> {
     let database = ctx.txn.database();
     let referring = table.referrers.iter().chain(database.ancestors(table).flat_map(|it| &it.referrers));
-    let all = table.foreign_keys().map(|(it, _)| it.id).chain(referring.map(|it| it.constraint));
-    let disabled: Vec<u32> = all.filter(|_| disables).collect();
-    if disabled != table.disabled_foreign_keys && !access(ctx).is_superuser() {
+    let all: Vec<u32> =
+        table.foreign_keys().map(|(it, _)| it.id).chain(referring.map(|it| it.constraint)).collect();
+    let changes = all.iter().any(|id| table.disabled_foreign_keys.contains(id) != disables);
+    let disabled = if disables { all } else { Vec::new() };
+    if changes && !access(ctx).is_superuser() {
         return Err(crate::privileges::denied(
             "permission denied: the triggers of foreign keys are system triggers",
         ));

@@ -226,6 +226,7 @@ impl Frame<'_> {
             types: self.values.iter().map(|it| it.ty().cloned()).collect(),
             values,
             is_stored: self.callee.kind == CallKind::Condition,
+            aggregate: self.callee.routine.aggregate.as_ref().map(|_| self.callee.routine.clone()),
             used: Default::default(),
         })))
     }

@@ -6,6 +6,7 @@
 use super::Resolved;
 use crate::bind::context::Binder;
 use crate::bind::expressions::literals::string;
+use crate::bind::names::types::TypeNames;
 use arrow::array::{ArrayRef, StringArray};
 use datafusion::sql::sqlparser::ast::{
     CastKind, Expr, Value, ValueWithSpan, VisitMut, VisitorMut, visit_expressions_mut,
@@ -71,7 +72,7 @@ pub(super) fn with_casts(binder: &Binder, site: &Site, old: &Resolved, ty: &SqlT
     let name = match ty {
         SqlType::Bpchar(_) => "bpchar".to_owned(),
         SqlType::Bit(_) => "varbit".to_owned(),
-        ty => ty.to_string(),
+        ty => TypeNames::stable_name(ty),
     };
     let Ok(Expr::Cast { data_type, .. }) = parse_expression(&format!("NULL::{name}")) else { return None };
     let mut places = found(binder, (site, old, true), |_, own| (own == ty).then_some(()));

@@ -2,14 +2,14 @@
 //! in string constants.
 
 use super::printer::qualified;
-use crate::bind::names::types::TypeNames;
+use crate::bind::names::types::{TypeNames, can_be_hidden};
 use datafusion::sql::sqlparser::ast::{
     self, ArrayElemTypeDef, DataType, Expr, TableFactor, VisitMut, VisitorMut,
 };
-use quiver_base::{TableId, split_name};
+use quiver_base::{SqlType, TableId, split_name};
 use quiver_catalog::Database;
 use quiver_functions::quote_ident;
-use quiver_parser::{visit_relation_constants, visit_text_search_names};
+use quiver_parser::{folded, idents, visit_relation_constants, visit_text_search_names};
 use quiver_pg_catalog::dependencies::Object;
 use std::ops::ControlFlow;
 
@@ -66,6 +66,10 @@ impl<'n, F: FnMut(Object) -> Option<(&'n str, &'n str)>> Types<'_, F> {
             DataType::Custom(name, _) => {
                 if let Some(new) = object.and_then(&mut self.respell) {
                     *name = qualified(new);
+                } else if let (None, [own]) = (object, &idents(name)[..])
+                    && let Some(built_in) = SqlType::parse(&folded(own)).filter(can_be_hidden)
+                {
+                    *name = qualified(("pg_catalog", &built_in.to_string()));
                 }
             }
             _ => {}

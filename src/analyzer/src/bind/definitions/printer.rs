@@ -4,6 +4,7 @@
 use super::Resolved;
 use super::bodies::insert_target;
 use super::notes::{NotedCall, NotedColumn, NotedRelation, Notes, alias_and_place, place_of};
+use crate::bind::names::types::TypeNames;
 use datafusion::sql::sqlparser::ast::{
     self, AccessExpr, Assignment, AssignmentTarget, CastKind, ConflictTarget, DataType, Expr, FunctionArg,
     FunctionArgExpr, FunctionArguments, Ident, ObjectName, ObjectNamePart, OnConflict, OnConflictAction,
@@ -331,7 +332,7 @@ impl Printer<'_> {
                 format!("{}{brackets}", qualified(object.name(self.change.now)?))
             }
             None if matches!(ty.leaf(), SqlType::Bpchar(_) | SqlType::Bit(_)) => return None,
-            None => without_modifier(&ty).to_string(),
+            None => TypeNames::stable_name(&without_modifier(&ty)),
         };
         match parse_expression(&format!("NULL::{text}")).ok()? {
             Expr::Cast { data_type, .. } => Some(data_type),

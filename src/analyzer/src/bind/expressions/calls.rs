@@ -5,6 +5,7 @@ use crate::bind::analyzer::Analyzer;
 use crate::bind::build::untyped;
 use crate::bind::functions::current_time;
 use crate::bind::functions::resolve::no_function;
+use crate::bind::names::types::can_be_hidden;
 use crate::bind::operators::binary::binary;
 use crate::bind::operators::{choices, records};
 use datafusion::logical_expr::expr::Sort;
@@ -315,7 +316,9 @@ impl Analyzer<'_> {
     /// `date(at)` and `current_timestamp(2)`, which are casts.
     fn called_cast(&mut self, name: &str, argument: &ast::Expr) -> Result<Option<Expr>> {
         if CALLED_TYPES.contains(&name) && exact(name).is_none() {
-            let ty = DataType::Custom(vec![Ident::with_quote('"', name)].into(), Vec::new());
+            let schema = SqlType::parse(name).filter(can_be_hidden).map(|_| Ident::new("pg_catalog"));
+            let name: Vec<Ident> = schema.into_iter().chain([Ident::with_quote('"', name)]).collect();
+            let ty = DataType::Custom(name.into(), Vec::new());
             return self.cast(argument, &ty).map(Some);
         }
         let clock = match name {

@@ -71,6 +71,11 @@ impl TypeNames {
         Object::of_type(database, oid)
     }
 
+    /// The name of a type for a stored definition. A built-in type that a later table or type could hide gets its schema.
+    pub fn stable_name(ty: &SqlType) -> String {
+        if can_be_hidden(ty.leaf()) { format!("pg_catalog.{ty}") } else { ty.to_string() }
+    }
+
     /// A composite type by name.
     pub fn composite(&self, name: &RelationName) -> Option<Arc<Composite>> {
         self.database.composites.get(&row_type(&self.database, &self.search_path, name)?.oid?).cloned()
@@ -96,14 +101,18 @@ fn added_type(database: &Database, path: &[String], name: &RelationName) -> Opti
         SqlType::Inet | SqlType::Cidr | SqlType::Range(_) | SqlType::Tid => {
             name.schema.as_ref().is_none_or(|it| it == "pg_catalog")
         }
-        // These came after composite types, and `path` or `line` may well name one, or the rows of a table.
-        _ if ty.is_specialized() => match &name.schema {
+        _ if can_be_hidden(&ty) => match &name.schema {
             Some(schema) => schema == "pg_catalog",
             None => schema_of_type(database, path, name).is_none(),
         },
         _ => false,
     };
     exists.then_some(ty)
+}
+
+/// The built-in types that came after composite types. `path` or `line` may well name one of those, or the rows of a table.
+pub(in crate::bind) fn can_be_hidden(ty: &SqlType) -> bool {
+    ty.is_specialized() && !matches!(ty, SqlType::Inet | SqlType::Cidr | SqlType::Range(_))
 }
 
 /// A composite type or the row type of a relation.

@@ -33,13 +33,14 @@ pub(super) fn lift_scores(plan: LogicalPlan, exprs: &mut [Expr]) -> Result<Logic
 }
 
 /// Tells the calls of `rrf` in a query its LIMIT and OFFSET, so that their default depth covers the rows that it returns. A query that
-/// only sorts and limits a subquery does the same for the calls in that subquery.
+/// only takes the best rows of a fusion in a subquery does the same for that call.
 pub(super) fn with_limited_fusions(mut limit: Limit) -> Result<Limit> {
     let (Some(fetch), skip) = (limit.fetch.as_deref(), limit.skip.as_deref()) else { return Ok(limit) };
     let is_plain = |count: &Expr| !has_subquery(count) && !count.is_volatile();
-    let mut wrappers =
-        std::iter::successors(Some(&*limit.input), |plan| keeps_rows(plan).then(|| plan.inputs()[0]));
-    if wrappers.any(has_fusion) && is_plain(fetch) && skip.is_none_or(is_plain) {
+    if (has_fusion(&limit.input) || is_sorted_by_fusion(&limit.input))
+        && is_plain(fetch)
+        && skip.is_none_or(is_plain)
+    {
         let input = limited_within(Arc::unwrap_or_clone(limit.input), fetch, skip);
         limit.input = Arc::new(input.map_err(from_datafusion)?.data);
     }
@@ -49,6 +50,37 @@ pub(super) fn with_limited_fusions(mut limit: Limit) -> Result<Limit> {
 /// Whether a node returns each row of its input.
 fn keeps_rows(plan: &LogicalPlan) -> bool {
     matches!(plan, LogicalPlan::Projection(_) | LogicalPlan::Sort(_) | LogicalPlan::SubqueryAlias(_))
+}
+
+/// Whether the rows of a plan come in the order of a fusion's score, with the best first.
+fn is_sorted_by_fusion(plan: &LogicalPlan) -> bool {
+    match plan {
+        LogicalPlan::Sort(sort) => {
+            sort.expr.first().is_some_and(|key| !key.asc && is_fused_score(&key.expr, &sort.input))
+        }
+        _ => keeps_rows(plan) && is_sorted_by_fusion(plan.inputs()[0]),
+    }
+}
+
+/// Whether an expression over the columns of a plan is the unchanged result of `rrf`.
+fn is_fused_score(expr: &Expr, plan: &LogicalPlan) -> bool {
+    let column = match expr {
+        Expr::Alias(alias) => return is_fused_score(&alias.expr, plan),
+        Expr::Column(column) => column,
+        _ => return false,
+    };
+    let (Some(at), &[input]) = (plan.schema().maybe_index_of_column(column), plan.inputs().as_slice()) else {
+        return false;
+    };
+    let own = at.checked_sub(input.schema().fields().len());
+    match (plan, own) {
+        (LogicalPlan::Projection(projection), _) => is_fused_score(&projection.expr[at], input),
+        (LogicalPlan::Window(window), Some(own)) => contains(&window.window_expr[own], is_rank_fusion),
+        (LogicalPlan::Window(_) | LogicalPlan::Sort(_) | LogicalPlan::SubqueryAlias(_), None) => {
+            is_fused_score(&Expr::Column(input.schema().qualified_field(at).into()), input)
+        }
+        _ => false,
+    }
 }
 
 fn limited_within(

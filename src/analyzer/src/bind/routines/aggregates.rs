@@ -11,7 +11,7 @@ use crate::bind::operators::records;
 use crate::bind::types::casts::labelled;
 use crate::bind::types::keys;
 use crate::context::{CallKind, CallSite, Callee};
-use arrow::array::{Array, ArrayRef, BooleanArray, ListArray, new_null_array};
+use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, ListArray, new_null_array};
 use arrow::buffer::OffsetBuffer;
 use arrow::datatypes::DataType;
 use datafusion::common::{Result as DfResult, ScalarValue, internal_err};
@@ -286,7 +286,8 @@ impl Accumulator for Folding {
         self.state = site
             .call(callee, &own.into_iter().chain(inputs).collect::<Vec<_>>(), 1)
             .map_err(to_datafusion)?;
-        self.is_unset &= self.state.is_null(0);
+        let inputs = values[0].as_struct().columns();
+        self.is_unset &= !(0..values[0].len()).any(|row| inputs.iter().all(|it| it.is_valid(row)));
         Ok(())
     }
 

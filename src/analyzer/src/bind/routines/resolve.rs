@@ -103,11 +103,15 @@ impl Analyzer<'_> {
             .filter(|id| name.schema.is_some() || *id != quiver_catalog::TEMPORARY_SCHEMA)
             .collect();
         let mut found = database.routines.along(&schemas, &name.name);
+        let aggregate = self.variables().and_then(|it| it.aggregate.as_ref()?.aggregate.as_ref());
+        if let Some(aggregate) = aggregate {
+            found.retain(|routine| aggregate.supports().any(|it| it.oid() == Some(routine.oid)));
+        }
         found.extend(built_in.filter(|_| found.is_empty()));
         if found.is_empty() {
             return Ok(None);
         }
-        if !is_stored {
+        if !is_stored && aggregate.is_none() {
             binder.use_schema_of(&name)?;
         }
         let args = self.given_arguments(args)?;

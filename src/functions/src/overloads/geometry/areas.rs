@@ -84,7 +84,7 @@ pub(super) fn contains_polygon(outer: &Polygon, inner: &Polygon) -> bool {
         let mut cuts: Vec<Point> = crossings.chain(touched).chain([edge.0, edge.1]).collect();
         cuts.sort_by(|a, b| a.distance(edge.0).total_cmp(&b.distance(edge.0)));
         contains_point(&outer.0, edge.0)
-            && edges(&cuts, false).all(|piece| contains_point(&outer.0, piece.center()))
+            && outer_edges(&cuts, false).all(|piece| contains_point(&outer.0, piece.center()))
     };
     contains_box(&outer.bounds(), &inner.bounds()) && outer_edges(&inner.0, true).all(is_inside)
 }
@@ -105,7 +105,8 @@ pub(super) fn are_same(Polygon(one): &Polygon, Polygon(other): &Polygon) -> bool
     let count = one.len();
     let matches =
         |start: usize, step: usize| (0..count).all(|at| one[at].is_same(other[(start + at * step) % count]));
-    count == other.len() && (0..count).any(|start| matches(start, 1) || matches(start, count - 1))
+    let mut starts = (0..count).take_while(|_| check_interrupts().is_ok());
+    count == other.len() && starts.any(|start| matches(start, 1) || matches(start, count - 1))
 }
 
 pub(super) fn to_outline(points: &[Point], is_closed: bool, point: Point) -> f64 {

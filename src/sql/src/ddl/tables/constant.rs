@@ -64,7 +64,7 @@ pub(in crate::ddl) fn text_of_constant(value: &ScalarValue, ty: &SqlType) -> Res
 
 /// A type's name that means the same under any search_path.
 pub(in crate::ddl) fn with_schema(ty: &SqlType) -> String {
-    let text = ty.to_string();
+    let text = TypeNames::stable_name(ty);
     let is_bare = enum_within(ty).is_some() && parts(&text) == 1;
     if is_bare { format!("public.{text}") } else { text }
 }
