@@ -76,4 +76,14 @@ CREATE UNIQUE INDEX ON taken (place);
 CREATE MATERIALIZED VIEW all_taken AS SELECT count(*) AS places FROM taken;
 CREATE MATERIALIZED VIEW unfilled AS SELECT place FROM seats WITH NO DATA;
 COMMENT ON MATERIALIZED VIEW taken IS 'a copy';
+
+CREATE VIEW numbered_seats (seat) AS SELECT place FROM seats WHERE place > 0 WITH CHECK OPTION;
+CREATE FUNCTION last_seat() RETURNS int BEGIN ATOMIC SELECT max(place) AS max FROM seats; END;
+CREATE FUNCTION newer(anyelement, anyelement) RETURNS anyelement LANGUAGE sql AS 'SELECT coalesce($2, $1)';
+CREATE AGGREGATE app.latest (anyelement) (SFUNC = newer, STYPE = anyelement);
+CREATE AGGREGATE product (int) (SFUNC = int4mul, STYPE = int, INITCOND = 1);
+CREATE VIEW seat_totals AS SELECT app.latest(place ORDER BY place), product(place) FROM seats;
+CREATE DOMAIN known_mood AS app.mood NOT NULL;
+CREATE DOMAIN first_mood AS known_mood;
+CREATE TABLE feelings (felt first_mood, at timestamptz CHECK (at > '2020-01-01'));
 CREATE TEMPORARY TABLE never_dumped (i int);

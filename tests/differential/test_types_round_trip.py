@@ -1,4 +1,4 @@
-"""Composite types, multidimensional arrays, citext, hstore, timetz, networks and ranges in their binary forms and through pg_dump."""
+"""Composite types, multidimensional arrays and the specialized types in their binary forms and through pg_dump."""
 
 import asyncio
 import dataclasses
@@ -28,7 +28,12 @@ SCHEMA = """
     INSERT INTO t VALUES
         ('10.1.2.3/8', '{10/8,::1}', '[1,5]', '(1.50,2]', '(,2024-01-01)', '[2024-01-01 00:00Z,)', '(1.5,2024-01-01)',
             ARRAY[ROW(ARRAY['(1,)'::spot], 'sad')::entry]),
-        ('::1', NULL, DEFAULT, '(,)', NULL, NULL, '(,)', '{}')"""
+        ('::1', NULL, DEFAULT, '(,)', NULL, NULL, '(,)', '{}');
+    CREATE TABLE others (m nummultirange, z tstzmultirange, price money, card macaddr, long macaddr8[], p point DEFAULT '(0,0)', s lseg,
+        l line, b box[], t path, g polygon, c circle);
+    CREATE INDEX ON others USING gist (p);
+    INSERT INTO others VALUES ('{[1.0,2),(3,)}', '{}', '-1234.5', '08002b010203', '{08002b010203}', '(0.1,NaN)', '0,0,1,1', '{1,2,3}',
+        '{(1,1),(0,0);(2,2),(3,3)}', '[0,0,1,1]', '0,0,1,1,2,0', '1,2,3')"""
 
 
 @pytest.fixture(scope="module")
@@ -94,7 +99,8 @@ def test_binary_forms(server, postgres, database):
 
     def copied(url):
         with psycopg.connect(url) as connection:
-            query = "COPY (SELECT a, c, i, n, d, z, s, '(7,9)'::tid FROM t ORDER BY a) TO STDOUT (FORMAT binary)"
+            columns = "a, c, i, n, d, t.z, t.s, '(7,9)'::tid, others.*"
+            query = f"COPY (SELECT {columns} FROM t, others ORDER BY a) TO STDOUT (FORMAT binary)"
             with connection.cursor().copy(query) as copy:
                 return b"".join(copy)
 
