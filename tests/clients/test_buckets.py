@@ -93,6 +93,7 @@ def restored(folder: pathlib.Path, *options: str, place: str = ARCHIVE) -> tuple
         return node.state()
 
 
+@pytest.mark.long
 def test_the_log_does_not_wait_for_objects(tmp_path, bucket):
     with started(tmp_path / "data", "--archive", ARCHIVE) as node:
         node.insert(0, 1000)
@@ -144,6 +145,7 @@ def test_an_outage_shows_and_stops_no_writer(tmp_path, bucket):
     assert restored(tmp_path / "restored", "--to", "latest") == state
 
 
+@pytest.mark.long
 def test_writers_wait_for_an_archive_that_is_slower_than_they_are(tmp_path, bucket):
     with started(tmp_path / "data", "--archive", ARCHIVE) as node:
         bucket.latency, bucket.bandwidth, ids = 1.5, 2e6, itertools.count()

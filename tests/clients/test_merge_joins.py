@@ -100,6 +100,7 @@ def test_merge_joins_that_wait_for_their_clients_hold_no_threads(server: servers
         assert reader.execute("SELECT sum(id) FROM many").fetchall() == [(60000 * 60001 // 2,)]
 
 
+@pytest.mark.long
 def test_tables_beyond_the_memory_limit_are_merged(tmp_path: pathlib.Path) -> None:
     if "QUIVER_BIN" not in os.environ:
         pytest.skip("it needs a server of its own")

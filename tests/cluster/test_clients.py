@@ -19,6 +19,7 @@ def seconds_to_refusal(cluster: nodes.Cluster, number: int) -> float:
 
 
 @prerequisites.own_network
+@pytest.mark.long
 def test_a_cut_off_node_sends_clients_on(tmp_path):
     with network.network(3) as net, nodes.cluster(nodes.binary(), str(tmp_path), net=net) as cluster:
         leader = cluster.leader()

@@ -95,7 +95,7 @@ def test_copies_of_all_stopped_nodes_are_the_cluster(three):
         pytest.param(copying.changed_files, False, marks=pytest.mark.long),
         (copying.changed_files, True),
         pytest.param(copying.in_place, True, marks=pytest.mark.long),
-        (copying.contents, False),
+        pytest.param(copying.contents, False, marks=pytest.mark.long),
     ],
 )
 def test_an_older_copy_is_recognised_however_it_is_put_back(three, way, was_running):
@@ -126,6 +126,7 @@ def test_an_older_copy_is_recognised_however_it_is_put_back(three, way, was_runn
     assert count(three) == 100
 
 
+@pytest.mark.long
 def test_a_changed_owner_does_not_make_a_folder_a_copy(three):
     """Kubernetes changes the group of all files at each start of a pod."""
     three.execute("CREATE TABLE t AS SELECT 1 AS id")
@@ -155,6 +156,7 @@ def test_a_follower_that_is_rolled_back_unnoticed_learns_anew_from_its_leader(th
     three.wait_for("all rows", lambda: three.connect(copied).execute("SELECT count(*) FROM t").fetchone() == (100,))
 
 
+@pytest.mark.long
 def test_copies_of_all_crashed_nodes_are_the_cluster(three):
     behind = next(number for number in [1, 2, 3] if number != three.leader())
     three.execute("CREATE TABLE t (id int)")

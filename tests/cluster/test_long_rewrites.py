@@ -99,6 +99,7 @@ def lose_leader_after_rewrite(cluster: nodes.Cluster, meanwhile: Callable[[list[
         assert len(connection.execute(nearest).fetchall()) == 10
 
 
+@pytest.mark.long
 def test_what_is_being_written_is_no_stray(cluster):
     def restart_later(others: list[int], written: set[str]) -> None:
         """Two hours later by their clocks they start again, and look for what nobody needs."""

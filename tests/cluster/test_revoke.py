@@ -40,6 +40,7 @@ def test_a_revoke_reaches_cached_plans_on_a_follower(cluster):
     cluster.wait_for("the refusals", lambda: all(state_of_read(it) == "42501" for it in sessions))
 
 
+@pytest.mark.long
 def test_a_follower_that_hears_of_no_changes_stops_answering(cluster):
     leader = cluster.leader()
     follower, other = (number for number in cluster.nodes if number != leader)

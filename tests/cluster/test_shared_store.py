@@ -115,6 +115,7 @@ def test_backups_in_a_bucket(store, tmp_path):
             assert connection.execute("SELECT count(*) FROM t").fetchone() == (rows,)
 
 
+@pytest.mark.long
 def test_the_cache_of_a_replica_returns_to_its_bound(tmp_path):
     bound, dice = 2 << 20, random.Random(runs.SEED)
     options = ["--object-store", "s3://bucket/cached", "--cache-size", "2MB"]

@@ -207,6 +207,7 @@ def left_over(connection: psycopg.Connection, store: pathlib.Path) -> int:
     return sum(nodes.file_sizes(store / "shards").values()) - int(connection.execute(named).fetchall()[0][0])
 
 
+@pytest.mark.long
 def test_data_nodes_build_indexes_and_another_one_goes_on_when_one_fails(tmp_path: pathlib.Path) -> None:
     with shared(tmp_path, 1) as cluster, cluster.connect() as connection:
         create(connection, "docs", shards=1)

@@ -33,6 +33,7 @@ def test_temporary_tables_through_a_follower(tmp_path):
                 one.execute(f"TABLE {MARK}")
 
 
+@pytest.mark.long
 def test_temporary_tables_outgrow_the_memory_and_are_freed():
     fill = "INSERT INTO big SELECT g, repeat(md5(g::text), 1000) FROM generate_series({0} * 100, {0} * 100 + 99) g"
     intact = "SELECT count(*) FROM big WHERE body = repeat(md5(id::text), 1000)"

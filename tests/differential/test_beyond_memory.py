@@ -114,6 +114,13 @@ STATEMENTS = {
         "SELECT current_setting('loop.total')",
     ],
 }
+# Another entry covers the operator of each of these, so only a long run has them.
+VARIANTS = {
+    "sort of vectors",
+    "distinct counts of groups",
+    "windows of large and small partitions",
+    "join with one frequent key",
+}
 SORT = STATEMENTS["sort"][0]
 
 
@@ -145,7 +152,7 @@ def metric(connection, name):
     return connection.execute("SELECT value FROM quiver.metrics WHERE name = %s", [name]).fetchone()[0]
 
 
-@pytest.mark.parametrize("name", STATEMENTS)
+@pytest.mark.parametrize("name", [pytest.param(it, marks=[pytest.mark.long] * (it in VARIANTS)) for it in STATEMENTS])
 def test_statements_give_the_answers_of_postgresql(small, reference_server, name):
     assert digest(small, STATEMENTS[name]) == digest(reference_server, STATEMENTS[name])
 
@@ -230,6 +237,7 @@ def test_segments_get_the_file_of_a_new_key_if_it_would_fill_memory(small):
         connection.execute("DROP TABLE keyed")
 
 
+@pytest.mark.long
 def test_a_join_stops_fetching_scattered_rows_that_exceed_the_cache(small):
     join = f"SELECT max(body) FROM generate_series(1, {EVENTS // 100}) n JOIN note ON id = n::bigint * 7919 % {EVENTS}"
     with connect(small) as connection:
@@ -307,6 +315,7 @@ def test_a_large_update_holds_and_passes_on_the_lock_of_every_row(small):
         assert waiter.result().fetchone() == (-2,)
 
 
+@pytest.mark.long
 def test_an_index_is_built_over_a_segment_that_a_larger_server_has_written(tmp_path: pathlib.Path):
     if "QUIVER_BIN" not in os.environ:
         pytest.skip("it needs a server of its own")

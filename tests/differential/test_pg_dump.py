@@ -84,7 +84,9 @@ def test_a_plain_dump_loads_into_postgresql(run, source, postgres, expected):
     assert contents(run, moved(run, source, postgres)) == expected
 
 
-@pytest.mark.parametrize("options", [["--format=custom"], ["--format=directory", "--jobs=3"]])
+@pytest.mark.parametrize(
+    "options", [pytest.param(["--format=custom"], marks=pytest.mark.long), ["--format=directory", "--jobs=3"]]
+)
 def test_an_archive_is_restored_in_parallel(run, source, postgres, expected, options, tmp_path):
     run("pg_dump", source, *options, "--file", tmp_path / "archive")
     copy = new_database(source)
