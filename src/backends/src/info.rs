@@ -292,7 +292,7 @@ impl SessionInfo {
             role_limit: -1,
             database_limit: -1,
         };
-        SessionInfo::new(identity, 0, Weak::new(), cluster.advisory_locks(0), Arc::default())
+        SessionInfo::new(identity, 0, Weak::new(), cluster.locks().advisory_locks(0), Arc::default())
     }
 
     /// What it has set and prepared, from when it has logged in.

@@ -112,9 +112,9 @@ impl Backends {
         }
         let pid = match own_pid.filter(|pid| !sessions.by_pid.contains_key(pid)) {
             Some(pid) => pid,
-            None => sessions.new_pid(cluster.own_number()),
+            None => sessions.new_pid(cluster.membership().own_number()),
         };
-        let advisory = cluster.advisory_locks(pid.unsigned_abs().into());
+        let advisory = cluster.locks().advisory_locks(pid.unsigned_abs().into());
         let counts = sessions.counts.entry(identity.database_id).or_default().clone();
         counts.connected();
         let info = Arc::new(SessionInfo::new(identity, pid, Arc::downgrade(self), advisory, counts));

@@ -140,7 +140,7 @@ impl SessionService for LocalSessions {
 
 /// Whether a session's client is connected to another node.
 pub fn is_remote(cluster: &Cluster, pid: i32) -> bool {
-    pid / PIDS != super::first_pid(cluster.own_number()) / PIDS
+    pid / PIDS != super::first_pid(cluster.membership().own_number()) / PIDS
 }
 
 /// The sessions of the other nodes that answer, by pid.
@@ -206,5 +206,5 @@ pub(crate) async fn reset_statements_everywhere(
 }
 
 async fn ask(cluster: &Cluster, request: &Request) -> Vec<String> {
-    cluster.ask_about_sessions(&serde_json::to_string(request).unwrap_or_default()).await
+    cluster.router().ask_about_sessions(&serde_json::to_string(request).unwrap_or_default()).await
 }

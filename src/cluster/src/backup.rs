@@ -16,7 +16,6 @@
 //! | `archive` | sends the log after it |
 //! | `piece` | the names and the format of the archived log |
 //! | `copier` | sends the objects that the log publishes |
-//! | `monitor` | the archive's lag and counters; slows writers down while it cannot keep up |
 //! | `retention` | deletes what the retention period does not need |
 //! | `unarchived` | leaves publishes without objects out of a replay |
 //! | `replay` | the state of a backup, or of a moment after it, in memory |
@@ -28,7 +27,6 @@ mod copier;
 mod destination;
 mod entry_checksum;
 mod imports;
-mod monitor;
 mod piece;
 mod place;
 mod record;
@@ -39,12 +37,53 @@ mod unarchived;
 
 pub(crate) use archive::Archiver;
 pub(crate) use destination::check_archive;
-pub use monitor::ArchiveStatus;
 pub(crate) use piece::{PieceContent, Positions, Records, read_piece, write_piece};
 pub use place::{BackupInfo, list_backups, show_moment};
-pub(crate) use record::BackupRecord;
 pub use replay::{OpenedBackup, Wanted};
 pub use take::{BackupProgress, TakenBackup};
+
+use crate::Leadership;
+use crate::archive_monitor::ArchiveMonitor;
+use crate::log::ReplicatedLog;
+use crate::replica::Replica;
+use parking_lot::Mutex;
+use record::BackupRecord;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// Takes backups and archives the log.
+pub struct Backups {
+    replica: Arc<Replica>,
+    log: Arc<ReplicatedLog>,
+    leadership: Arc<Leadership>,
+    archiver: Archiver,
+    running: Mutex<Option<Arc<BackupProgress>>>,
+    /// The destinations of this node's backups that the log does not name yet.
+    unrecorded_destinations: Mutex<BTreeSet<String>>,
+    record: Arc<BackupRecord>,
+}
+
+quiver_base::opaque_debug!(Backups);
+
+impl Backups {
+    pub(crate) fn new(
+        replica: Arc<Replica>,
+        log: Arc<ReplicatedLog>,
+        leadership: Arc<Leadership>,
+        archive_monitor: Arc<ArchiveMonitor>,
+    ) -> Backups {
+        let (running, unrecorded_destinations, record) = Default::default();
+        Backups {
+            replica,
+            log,
+            leadership,
+            archiver: Archiver::new(archive_monitor),
+            running,
+            unrecorded_destinations,
+            record,
+        }
+    }
+}
 
 /// Microseconds since 1970.
 pub(crate) fn now_micros() -> u64 {

@@ -21,7 +21,9 @@ pub use leader::{GatewayLink, Parcel};
 pub(crate) use placeholders::placeholder_bytes;
 pub use placeholders::{PLACEHOLDER_DIM_MIN, placeholder, ticket_of};
 
-use crate::Metrics;
+use crate::layout::Layouts;
+use crate::replica::Replica;
+use crate::{Leadership, Metrics};
 use parking_lot::Mutex;
 use quiver_base::{ShardId, TxnId};
 use quiver_storage::{Blob, Publish};
@@ -36,20 +38,36 @@ const MESSAGE_BYTES_MAX: usize = 1 << 30;
 /// How long a write waits for the object store before its rows go through the log. An upload gets another second for each megabyte.
 pub(crate) const STORE_WAIT_MAX: Duration = Duration::from_secs(10);
 
-/// A node's state of the bypass.
-#[derive(Debug, Default)]
-pub(crate) struct Bypass {
+/// A node's state of the vector bypass.
+pub struct Bypass {
+    replica: Arc<Replica>,
+    leadership: Arc<Leadership>,
+    layouts: Arc<Layouts>,
     parcels: Mutex<HashMap<u64, Arc<WithheldVectors>>>,
     /// After a failed upload, this node forwards whole rows until then.
     paused_until: Mutex<Option<Instant>>,
-    /// On the leader, when the last successful renewal of the history record for uploads began.
-    pub(crate) recorded_at: tokio::sync::Mutex<Option<Instant>>,
     uploaded_rows: AtomicU64,
     fetched_vectors: AtomicU64,
     failed_uploads: AtomicU64,
 }
 
+quiver_base::opaque_debug!(Bypass);
+
 impl Bypass {
+    pub(crate) fn new(replica: Arc<Replica>, leadership: Arc<Leadership>, layouts: Arc<Layouts>) -> Bypass {
+        let (parcels, paused_until, uploaded_rows, fetched_vectors, failed_uploads) = Default::default();
+        Bypass {
+            replica,
+            leadership,
+            layouts,
+            parcels,
+            paused_until,
+            uploaded_rows,
+            fetched_vectors,
+            failed_uploads,
+        }
+    }
+
     pub(crate) fn collect(&self, metrics: &mut Metrics) {
         let withheld = self.parcels.lock().values().map(|parcel| parcel.bytes() as u64).sum();
         metrics.gauge("quiver_bypass_withheld_bytes", "Bytes of vectors that wait for the leader", withheld);

@@ -25,7 +25,7 @@ use std::sync::{Arc, OnceLock};
 /// Layouts by table. An entry is used only if the table's columns, indexes and options are the very same: a rolled-back ALTER may have
 /// used the same version number. Mostly it is the same table, which is quicker to see.
 #[derive(Debug, Default)]
-pub(crate) struct Layouts {
+pub struct Layouts {
     entries: Mutex<HashMap<TableId, Vec<Entry>>>,
     compiler: OnceLock<Arc<dyn IndexCompiler>>,
     expiry_rules: ExpiryRules,
@@ -94,7 +94,7 @@ impl Layouts {
         }
         let (layout, is_whole) = self.build(table);
         let layout = Arc::new(layout);
-        // Upkeep may ask before there is a compiler. What it is told then must not stay.
+        // Background maintenance may ask before there is a compiler. What it is told then must not stay.
         if !is_whole {
             return layout;
         }

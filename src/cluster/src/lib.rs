@@ -1,4 +1,4 @@
-//! Joins Raft with storage: the replicated catalog, shards with leaders, transactions, locks and background upkeep.
+//! Joins Raft with storage: the replicated catalog, shards with leaders, transactions, locks and background maintenance.
 //! The only crate that sees both. Knows no SQL text, no DataFusion and no wire protocol.
 //!
 //! A node holds the meta group (`meta`: catalog, timestamp bound, decisions, sequences) and data groups (`data`: shards, what
@@ -11,21 +11,24 @@
 //! 3. [`Txn::commit`] proposes one entry (`proposer`); the Raft thread stamps it with the next timestamp (`oracle`). With DDL and rows
 //!    together it is a prepare, a decision and a commit (decision record 6).
 //! 4. Apply makes the rows visible; then locks are freed. Each command names the term it was checked in: in another one it does nothing.
-//! 5. `upkeep` flushes, merges and indexes in the background, through `Publish` entries. `recovery` ends what a crash left open.
+//! 5. `maintenance` flushes, merges and indexes in the background, through `Publish` entries. `recovery` ends what a crash left open.
 
+mod archive_monitor;
 mod backup;
 mod bypass;
 mod changes;
 mod cluster;
 mod command;
-mod cuts;
+mod config;
 mod data;
 mod folder;
+mod ids;
 mod intercepted;
 mod keys;
 mod layout;
 mod leases;
 mod locks;
+mod log;
 mod membership;
 mod meta;
 mod monitoring;
@@ -35,8 +38,11 @@ mod pause;
 #[cfg(test)]
 mod planted;
 mod proposer;
+mod read_snapshots;
 mod recovery;
+mod replica;
 mod requests;
+mod routing;
 mod row_refs;
 mod serializable;
 #[cfg(test)]
@@ -58,27 +64,39 @@ mod usage;
 mod watched;
 mod workers;
 
+pub use archive_monitor::ArchiveStatus;
 pub use backup::{
-    ArchiveStatus, BackupInfo, BackupProgress, OpenedBackup, TakenBackup, Wanted, list_backups, show_moment,
+    BackupInfo, BackupProgress, Backups, OpenedBackup, TakenBackup, Wanted, list_backups, show_moment,
 };
 pub use bypass::{
-    GatewayLink, PLACEHOLDER_DIM_MIN, Parcel, ParcelKeeper, WithheldVectors, placeholder, ticket_of,
+    Bypass, GatewayLink, PLACEHOLDER_DIM_MIN, Parcel, ParcelKeeper, WithheldVectors, placeholder, ticket_of,
 };
-pub use cluster::bucket::Durability;
-pub use cluster::upkeep::RunningJob;
-pub use cluster::{Cluster, ClusterConfig, ROW_BYTES_MAX};
-pub use cuts::{Consistency, Reads};
-pub use layout::{IndexCompiler, KeyPart, read_missing};
+pub use cluster::Cluster;
+pub use cluster::bucket::{BucketSync, fill_from_bucket};
+pub use cluster::leadership::Leadership;
+pub use cluster::maintenance::{Maintenance, RunningJob};
+pub use cluster::sequences::Sequences;
+pub use config::{ClusterConfig, Durability, ROW_BYTES_MAX};
+pub use layout::{IndexCompiler, KeyPart, Layouts, read_missing};
+pub use locks::Locks;
 pub use locks::advisory::{AdvisoryKey, AdvisoryLocks, AdvisoryMode, LockInfo, LockTarget};
-pub use membership::{NodeStatus, RestoreReport, Served, SessionService, restore};
-pub use monitoring::{Metric, MetricKind, Metrics, MetricsSource, NodeMetrics, RecallResults, Sample};
+pub use log::ReplicatedLog;
+pub use membership::{
+    Membership, NodeStatus, RestoreReport, recover_as_single_node, refuse_lossy_recovery, restore,
+};
+pub use monitoring::{
+    Metric, MetricKind, Metrics, MetricsSource, Monitoring, NodeMetrics, RecallResults, Sample,
+};
 pub use nodes::leaderless::Leaderless;
 pub use nodes::{NodesConfig, PassedSession};
 pub use quiver_rpc::{RpcConfig, TlsConfig};
 pub use quiver_storage::SegmentSummary;
+pub use read_snapshots::{Consistency, ReadSnapshots, Reads};
+pub use replica::Replica;
+pub use routing::{Served, SessionRouter, SessionService};
 pub use row_refs::RowRefSet;
 pub use stateless::StatelessNode;
-pub use stats::{GroupStats, TableStats};
+pub use stats::{GroupStats, Statistics, TableStats};
 pub use txn::exclusions::{ExclusionConflict, can_exclude_by};
 pub use txn::new_indexes::NewIndex;
 pub use txn::read::ReadView;
@@ -92,5 +110,5 @@ pub use txn::{ConflictMode, InsertOutcome, Prior, RowRef, Savepoint, Txn, TxnOpt
 pub use usage::{RelationUsage, Usage};
 pub use workers::{
     Coordinator, NodeShare, QueryNodes, Run, ScanShare, Site, SpreadHits, SpreadMode, SpreadSearch,
-    SpreadStats, Task, TaskBatches, TaskDecoder, TaskRows, WorkerRole,
+    SpreadStats, Task, TaskBatches, TaskDecoder, TaskRows, WorkerRole, Workers,
 };

@@ -60,7 +60,7 @@ const LOCKS_BEFORE_PACKING: usize = 8_192;
 
 /// All locks of a node.
 #[derive(Debug, Default)]
-pub(crate) struct Locks {
+pub struct Locks {
     table: Mutex<LockTable>,
     next_set: AtomicU64,
 }
@@ -74,7 +74,7 @@ impl Locks {
     }
 
     /// The other sessions that a session waits for.
-    pub(crate) fn blockers(&self, session: u64) -> Vec<u64> {
+    pub fn blockers(&self, session: u64) -> Vec<u64> {
         let mut blockers = self.table.lock().blockers(session);
         blockers.sort_unstable();
         blockers.dedup();
@@ -95,7 +95,7 @@ impl Locks {
     }
 
     /// The numbers of locked resources and of owners that wait.
-    pub(crate) fn counts(&self) -> (usize, usize) {
+    pub fn counts(&self) -> (usize, usize) {
         self.table.lock().counts()
     }
 

@@ -1,5 +1,5 @@
-//! What a node does for its cluster: joins it, takes calls, has the groups' replicas follow the list of nodes, keeps copies of objects, passes
-//! sessions on, and tells how it is. And how a cluster begins anew, from one node or a backup.
+//! What a node does for its cluster: joins it, takes calls, has the groups' replicas follow the list of nodes, keeps copies of objects,
+//! and tells how it is. And how a cluster begins anew, from one node or a backup.
 
 mod consent;
 mod copies;
@@ -10,12 +10,40 @@ mod keeper;
 mod recover;
 mod restarts;
 mod restore;
-mod session_service;
-mod sessions;
 mod start;
 mod status;
+mod transfer;
 
+pub use recover::{recover_as_single_node, refuse_lossy_recovery};
 pub use restore::{RestoreReport, restore};
-pub use session_service::SessionService;
-pub use sessions::Served;
 pub use status::NodeStatus;
+
+use crate::Leadership;
+use crate::log::ReplicatedLog;
+use crate::read_snapshots::ReadSnapshots;
+use crate::replica::Replica;
+use crate::workers::Workers;
+use std::sync::Arc;
+
+/// Adds, removes and lists the nodes of the cluster, and transfers the leadership between them.
+pub struct Membership {
+    replica: Arc<Replica>,
+    log: Arc<ReplicatedLog>,
+    leadership: Arc<Leadership>,
+    read_snapshots: Arc<ReadSnapshots>,
+    workers: Arc<Workers>,
+}
+
+quiver_base::opaque_debug!(Membership);
+
+impl Membership {
+    pub(crate) fn new(
+        replica: Arc<Replica>,
+        log: Arc<ReplicatedLog>,
+        leadership: Arc<Leadership>,
+        read_snapshots: Arc<ReadSnapshots>,
+        workers: Arc<Workers>,
+    ) -> Membership {
+        Membership { replica, log, leadership, read_snapshots, workers }
+    }
+}

@@ -1,23 +1,61 @@
 //! Transactions that nobody finishes: what a crash left prepared gets its decision, what it left staged is dropped.
 
-use crate::cluster::Cluster;
 use crate::command::{Command, Kind};
 use crate::data::DataGroup;
+use crate::log::ReplicatedLog;
 use crate::pause::pause;
 use crate::proposer::Stamp;
+use crate::replica::Replica;
 use crate::requests::Outcome;
-use quiver_base::{Error, Result, SqlState, TxnId};
+use parking_lot::Mutex;
+use quiver_base::{DatabaseId, Error, Result, SqlState, TxnId};
+use quiver_catalog::Table;
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 /// Between tries to reach a group that does not answer.
 const RETRY: Duration = Duration::from_millis(100);
 
-impl Cluster {
+/// Tables as a transaction has made or changed them.
+pub(crate) type OwnTables = Vec<(DatabaseId, Arc<Table>)>;
+
+/// Resolves the transactions that no session will finish.
+pub(crate) struct TxnRecovery {
+    replica: Arc<Replica>,
+    log: Arc<ReplicatedLog>,
+    /// Transactions of this process that have staged rows and not ended, with the tables that they have made or changed:
+    /// background maintenance must be able to read what they staged.
+    live_staged: Mutex<HashMap<TxnId, OwnTables>>,
+}
+
+impl TxnRecovery {
+    pub(crate) fn new(replica: Arc<Replica>, log: Arc<ReplicatedLog>) -> TxnRecovery {
+        TxnRecovery { replica, log, live_staged: Default::default() }
+    }
+
+    /// Keeps recovery away from a transaction until [`TxnRecovery::unregister`].
+    pub(crate) fn register(&self, txn: TxnId, tables: OwnTables) {
+        self.live_staged.lock().insert(txn, tables);
+    }
+
+    pub(crate) fn unregister(&self, txn: TxnId) {
+        self.live_staged.lock().remove(&txn);
+    }
+
+    pub(crate) fn is_live(&self, txn: TxnId) -> bool {
+        self.live_staged.lock().contains_key(&txn)
+    }
+
+    /// The tables that live transactions have made or changed.
+    pub(crate) fn uncommitted_tables(&self) -> OwnTables {
+        self.live_staged.lock().values().flatten().cloned().collect()
+    }
+
     /// Finishes every transaction that an earlier leader began in this group, and forgets decisions that all have heard.
     pub(crate) async fn recover(self: &Arc<Self>, group: &Arc<DataGroup>) -> Result<()> {
         for (txn, unresolved) in group.unresolved() {
-            if self.live_staged.lock().contains_key(&txn) {
+            if self.is_live(txn) {
                 continue;
             }
             if unresolved.prepared {
@@ -26,7 +64,7 @@ impl Cluster {
                 self.abort_staged(group, txn).await;
             }
         }
-        let decisions = self.meta.view().decisions;
+        let decisions = self.replica.meta.view().decisions;
         for (txn, _) in decisions.iter().filter(|(_, at)| **at == group.id) {
             if !group.is_prepared(*txn) {
                 self.forget_decision(group, *txn).await?;
@@ -38,17 +76,17 @@ impl Cluster {
     /// Finishes a prepared transaction in the background if nobody else does: its session gave up before it knew the outcome.
     pub(crate) fn finish_abandoned(self: &Arc<Self>, group: &Arc<DataGroup>, txn: TxnId) {
         /// Who finishes it, so that nobody else begins to.
-        struct Claim(Arc<Cluster>, TxnId);
+        struct Claim(Arc<TxnRecovery>, TxnId);
         impl Drop for Claim {
             fn drop(&mut self) {
-                self.0.live_staged.lock().remove(&self.1);
+                self.0.unregister(self.1);
             }
         }
         // A session is done with it before it lets go of it.
-        if self.live_staged.lock().contains_key(&txn) || !group.is_prepared(txn) {
+        if self.is_live(txn) || !group.is_prepared(txn) {
             return;
         }
-        self.live_staged.lock().insert(txn, Vec::new());
+        self.register(txn, Vec::new());
         let (claim, group) = (Claim(self.clone(), txn), group.clone());
         drop(tokio::spawn(async move {
             if let Err(error) = claim.0.resolve_prepared(&group, txn).await {
@@ -64,12 +102,12 @@ impl Cluster {
     /// Finds out, and makes final, whether a prepared transaction commits; then does it.
     pub(crate) async fn resolve_prepared(&self, group: &Arc<DataGroup>, txn: TxnId) -> Result<Outcome> {
         let outcome = loop {
-            if self.meta.view().decisions.contains_key(&txn) {
+            if self.replica.meta.view().decisions.contains_key(&txn) {
                 break Outcome::Done;
             }
             // The same request id as the deciding edit's: if that was first, its answer comes back.
             let refuse = Command { request: txn.0, ..Command::new(Kind::RefuseDecision, txn) };
-            match self.propose_meta(&refuse, Stamp::any_term()).await {
+            match self.log.propose_meta(&refuse, Stamp::any_term()).await {
                 Ok(outcome) => break outcome,
                 Err(error) if self.is_left_to_others(group) => return Err(self.undecided(error)),
                 Err(error) => tracing::warn!(
@@ -97,7 +135,7 @@ impl Cluster {
         }
         while group.is_prepared(txn) {
             let commit = Command { staged: true, ..Command::new(Kind::Commit, txn) };
-            match self.propose_data(group, &commit, Stamp::any_term().with_fresh_ts()).await {
+            match self.log.propose_data(group, &commit, Stamp::any_term().with_fresh_ts()).await {
                 Ok(_) => break,
                 Err(error) if self.is_left_to_others(group) => return Err(self.undecided(error)),
                 Err(error) => tracing::warn!(
@@ -107,7 +145,7 @@ impl Cluster {
             }
             pause(RETRY).await;
         }
-        self.crash_point("committed")?;
+        self.replica.crash_point("committed")?;
         // It has committed, whatever becomes of this: the next leader forgets what is left.
         if let Err(error) = self.forget_decision(group, txn).await {
             tracing::warn!(
@@ -121,11 +159,11 @@ impl Cluster {
 
     /// Whether the next leader has to finish what is prepared.
     fn is_left_to_others(&self, group: &DataGroup) -> bool {
-        self.is_stopping() || self.meta.leader_term().is_err() || group.leader_term().is_err()
+        self.replica.is_stopping() || self.replica.meta.leader_term().is_err() || group.leader_term().is_err()
     }
 
     fn undecided(&self, cause: Error) -> Error {
-        if self.is_stopping() {
+        if self.replica.is_stopping() {
             return cause;
         }
         let message = "the outcome of the commit is unknown: the leader changed before it was decided";
@@ -135,13 +173,13 @@ impl Cluster {
     async fn forget_decision(&self, group: &DataGroup, txn: TxnId) -> Result<()> {
         let forget = Command::new(Kind::ForgetDecision, txn);
         // Reads of the past need to know by when the transaction's rows were visible.
-        self.propose_meta(&forget, Stamp::any_term().with_ts(group.last_commit())).await.map(drop)
+        self.log.propose_meta(&forget, Stamp::any_term().with_ts(group.last_commit())).await.map(drop)
     }
 
     /// Drops what a transaction staged. If that fails, the next recovery does it.
     pub(crate) async fn abort_staged(&self, group: &Arc<DataGroup>, txn: TxnId) {
         let abort = Command::new(Kind::Abort, txn);
-        if let Err(error) = self.propose_data(group, &abort, Stamp::any_term()).await {
+        if let Err(error) = self.log.propose_data(group, &abort, Stamp::any_term()).await {
             tracing::warn!(
                 %error, %txn,
                 "transaction rollback: could not discard the staged rows; they stay invisible, and the \

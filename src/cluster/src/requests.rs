@@ -116,6 +116,11 @@ impl Outcomes {
     }
 }
 
+/// Whether an error leaves open if the entry took effect.
+pub(crate) fn is_outcome_unknown(error: &Error) -> bool {
+    error.state() == SqlState::TRANSACTION_RESOLUTION_UNKNOWN
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

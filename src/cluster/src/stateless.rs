@@ -1,7 +1,8 @@
 //! A query node or a data node: a process with a cache over the cluster's object store, and no log, vote, catalog or sessions. It tells every
 //! replica that it is there, and does what they ask.
 
-use crate::cluster::{ClusterConfig, ownership};
+use crate::cluster::ownership;
+use crate::config::ClusterConfig;
 use crate::folder::{new_node, open_cache_only};
 use crate::layout::{Layouts, column_def};
 use crate::monitoring::{Metrics, of_process};

@@ -1,7 +1,6 @@
 //! Numbers about a node, for metrics and views, and a check of everything it stores. Changes nothing.
 
-use crate::Usage;
-use crate::cluster::Cluster;
+use crate::replica::Replica;
 use quiver_base::{Error, GroupId, IndexId, LogIndex, ReplicaId, Result, ShardId, Term};
 use quiver_catalog::Table;
 use quiver_storage::{SegmentSummary, ShardStats};
@@ -58,30 +57,30 @@ pub struct GroupStats {
     pub last_fsync_micros: u64,
 }
 
-impl Cluster {
-    /// How often tables and indexes were used.
-    pub fn usage(&self) -> &Usage {
-        &self.layouts.usage
-    }
+/// Reads the statistics of this node's shards and Raft groups.
+#[derive(Clone, Copy, Debug)]
+pub struct Statistics<'a> {
+    pub(crate) replica: &'a Replica,
+}
 
+impl Statistics<'_> {
     /// Numbers about a table.
-    pub fn table_stats(&self, table: &Table) -> TableStats {
-        let shard = |id: &ShardId| self.data.values().find_map(|group| group.shard(*id));
-        let stats = |id: &ShardId| shard(id).map_or_else(ShardStats::default, |shard| shard.stats());
+    pub fn table_stats(self, table: &Table) -> TableStats {
+        let stats =
+            |id: &ShardId| self.replica.shard(*id).map_or_else(ShardStats::default, |shard| shard.stats());
         TableStats { shards: table.shards.iter().map(stats).collect() }
     }
 
     /// The segments of a shard.
-    pub fn segments(&self, shard: ShardId) -> Vec<SegmentSummary> {
-        let shard = self.data.values().find_map(|group| group.shard(shard));
-        shard.map(|shard| shard.segment_summaries()).unwrap_or_default()
+    pub fn segments(self, shard: ShardId) -> Vec<SegmentSummary> {
+        self.replica.shard(shard).map(|shard| shard.segment_summaries()).unwrap_or_default()
     }
 
     /// Bytes of the objects of each of a table's indexes.
-    pub fn index_bytes(&self, table: &Table) -> BTreeMap<IndexId, u64> {
+    pub fn index_bytes(self, table: &Table) -> BTreeMap<IndexId, u64> {
         let mut found = BTreeMap::new();
         for id in &table.shards {
-            let shard = self.data.values().find_map(|group| group.shard(*id));
+            let shard = self.replica.shard(*id);
             for (index, bytes) in shard.iter().flat_map(|shard| shard.index_bytes()) {
                 *found.entry(index).or_default() += bytes;
             }
@@ -90,8 +89,8 @@ impl Cluster {
     }
 
     /// Numbers about this node's groups; none once it has stopped.
-    pub fn group_stats(&self) -> Vec<GroupStats> {
-        let statuses = self.proposer.raft().map(|raft| raft.statuses()).unwrap_or_default();
+    pub fn group_stats(self) -> Vec<GroupStats> {
+        let statuses = self.replica.proposer.raft().map(|raft| raft.statuses()).unwrap_or_default();
         let mut groups: Vec<GroupStats> = statuses
             .into_iter()
             .map(|status| GroupStats {
@@ -112,14 +111,9 @@ impl Cluster {
         groups
     }
 
-    /// Locks that are held, and transactions that wait for one.
-    pub fn lock_counts(&self) -> (usize, usize) {
-        self.locks.counts()
-    }
-
     /// Reads every live object and checks it; an error names the damaged one.
-    pub async fn verify(&self) -> Result<()> {
-        let shards: Vec<_> = self.data.values().flat_map(|group| group.shards()).collect();
+    pub async fn verify(self) -> Result<()> {
+        let shards = self.replica.shards();
         let verified =
             tokio::task::spawn_blocking(move || shards.iter().try_for_each(|shard| shard.verify()));
         verified.await.unwrap_or_else(|panic| Err(Error::internal(format!("a check failed: {panic}"))))

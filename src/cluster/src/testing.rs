@@ -3,8 +3,9 @@
 
 #![allow(clippy::expect_used)] // a broken test set-up is a failed test
 
+use crate::cluster::Cluster;
 use crate::cluster::open::{FirstStart, Seat};
-use crate::cluster::{Cluster, ClusterConfig};
+use crate::config::ClusterConfig;
 use crate::folder::Folder;
 use crate::watched::Watcher;
 use quiver_base::{GroupId, MemoryBudget, NodeId, ReplicaId, Result, SqlState};
@@ -29,12 +30,10 @@ struct Member {
     watcher: Watcher,
 }
 
-impl Cluster {
-    /// Opens a folder with a place among others; nothing leads yet.
-    pub(crate) async fn open_seat(config: ClusterConfig, seat: Seat) -> Result<Arc<Cluster>> {
-        let folder = Folder::open(&config.data_dir)?;
-        Cluster::open_folder(config, folder, seat).await
-    }
+/// Opens a folder with a place among others; nothing leads yet.
+pub(crate) async fn open_seat(config: ClusterConfig, seat: Seat) -> Result<Arc<Cluster>> {
+    let folder = Folder::open(&config.data_dir)?;
+    Cluster::open_folder(config, folder, seat).await
 }
 
 impl Nodes {
@@ -75,9 +74,9 @@ impl Nodes {
             },
             wrap: Box::new(move |machine| watcher.over(machine)),
         };
-        let cluster = Cluster::open_seat(config, seat).await.expect("the node opens");
-        self.network.attach(&cluster.proposer.raft().expect("it runs"));
-        crate::cluster::upkeep::Upkeep::start(&cluster);
+        let cluster = open_seat(config, seat).await.expect("the node opens");
+        self.network.attach(&cluster.replica.proposer.raft().expect("it runs"));
+        crate::cluster::maintenance::Scheduler::start(&cluster);
         member.cluster = Some(cluster);
     }
 
@@ -91,13 +90,13 @@ impl Nodes {
         let deadline = Instant::now() + PATIENCE;
         let cluster = self.node(id);
         let groups: Vec<GroupId> =
-            std::iter::once(GroupId::META).chain(cluster.data.keys().copied()).collect();
+            std::iter::once(GroupId::META).chain(cluster.replica.data.keys().copied()).collect();
         loop {
             let mut missing = 0;
             for group in &groups {
                 missing += usize::from(!self.ask_to_lead(&cluster, *group).await);
             }
-            if missing == 0 && cluster.lead().await.is_ok() {
+            if missing == 0 && cluster.election().lead().await.is_ok() {
                 return cluster;
             }
             assert!(Instant::now() < deadline, "node {id} was not elected");
@@ -107,11 +106,12 @@ impl Nodes {
 
     /// Who leads hands over; if nobody does, the node stands. Returns whether it leads.
     async fn ask_to_lead(&self, cluster: &Cluster, group: GroupId) -> bool {
-        let raft = cluster.proposer.raft().expect("it runs");
+        let raft = cluster.replica.proposer.raft().expect("it runs");
         if raft.is_leader(group) {
             return true;
         }
-        let others = self.members.values().filter_map(|member| member.cluster.as_ref()?.proposer.raft().ok());
+        let others =
+            self.members.values().filter_map(|member| member.cluster.as_ref()?.replica.proposer.raft().ok());
         let to = raft.status(group).map(|status| status.replica);
         // Refusals are expected: a leader that was cut off, a vote that somebody else is about to win.
         match (others.into_iter().find(|other| other.is_leader(group)), to) {
@@ -137,9 +137,9 @@ impl Nodes {
     /// A stopped node's disk is lost: the node that leads replaces its replicas with new ones, which learn, then vote.
     pub async fn replace(&mut self, leader: u64, id: u64, replica: ReplicaId) {
         let leading = self.lead(leader).await;
-        let raft = leading.proposer.raft().expect("it runs");
+        let raft = leading.replica.proposer.raft().expect("it runs");
         let groups: Vec<GroupId> =
-            std::iter::once(GroupId::META).chain(leading.data.keys().copied()).collect();
+            std::iter::once(GroupId::META).chain(leading.replica.data.keys().copied()).collect();
         for group in &groups {
             raft.remove(*group, ReplicaId(id)).await.expect("the lost replica is removed");
         }
@@ -156,7 +156,7 @@ impl Nodes {
                 assert!(
                     Instant::now() < deadline,
                     "it never caught up: {:?}, {:?}",
-                    self.node(id).proposer.raft().map(|raft| (raft.status(group), raft.failure())),
+                    self.node(id).replica.proposer.raft().map(|raft| (raft.status(group), raft.failure())),
                     raft.status(group)
                 );
                 tokio::time::sleep(Duration::from_millis(20)).await;
@@ -187,7 +187,7 @@ impl Nodes {
             let states: Vec<_> = running().map(|member| member.watcher.states()).collect();
             let indexes =
                 |at: usize| states[at].iter().map(|(id, (index, _))| (*id, *index)).collect::<Vec<_>>();
-            let groups = self.node(*self.members.keys().next().expect("a node")).data.len() + 1;
+            let groups = self.node(*self.members.keys().next().expect("a node")).replica.data.len() + 1;
             if states[0].len() == groups && (1..states.len()).all(|at| indexes(at) == indexes(0)) {
                 for (at, state) in states.iter().enumerate() {
                     for (group, (index, bytes)) in state {

@@ -31,30 +31,25 @@ mod validation;
 
 use crate::ReadView;
 use crate::cluster::Cluster;
-use crate::cuts::Reads;
 use crate::data::{DataGroup, FIRST_TEMPORARY_SHARD};
 use crate::leases::Lease;
 use crate::locks::{LockSavepoint, Resource};
+use crate::read_snapshots::Reads;
 use crate::serializable::Footprint;
 use crate::txn::read::SnapshotSource;
 use buffer::Buffer;
 use own_keys::OwnKeys;
 use parking_lot::Mutex;
-use quiver_base::Cut;
-use quiver_base::Isolation;
-use quiver_base::TableLock;
 use quiver_base::{
-    DatabaseId, Error, GroupId, IndexId, MemoryBudget, Reservation, Result, RowId, ShardId, SqlState, Term,
-    TxnId,
+    Cut, DatabaseId, Error, GroupId, IndexId, Isolation, MemoryBudget, Reservation, Result, RowId, ShardId,
+    SqlState, TableLock, Term, TxnId,
 };
-use quiver_catalog::CatalogObject;
-use quiver_catalog::{Catalog, CatalogEdit, Database, Table};
+use quiver_catalog::{Catalog, CatalogEdit, CatalogObject, Database, Table};
 use quiver_storage::TableLayout;
 use row_locks::TxnLocks;
 use std::any::Any;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// How a transaction begins.
@@ -206,12 +201,12 @@ impl Txn {
     }
 
     pub(crate) fn new(cluster: Arc<Cluster>, database_id: DatabaseId, options: TxnOptions) -> Txn {
-        let base = cluster.meta.catalog();
+        let base = cluster.replica.meta.catalog();
         let database = base.databases.get(&database_id).cloned().unwrap_or_else(|| {
             // Dropped since the session connected: the first statement says so.
             Arc::new(Database::new(database_id, "", quiver_catalog::BOOTSTRAP_ROLE, GroupId(1)))
         });
-        let group = cluster.data_group(database.group);
+        let group = cluster.replica.data_group(database.group);
         let installs = group.installs();
         let lease = Arc::new(group.leases.take(|| group.last_commit()));
         let (memory, bookkeeping) = (cluster.memory().empty(), cluster.memory().empty());
@@ -275,11 +270,11 @@ impl Txn {
         if self.follows() {
             return self.begin_statement_here().await;
         }
-        self.cluster.wait_readable(&self.group).await?;
+        self.cluster.leadership.wait_readable(&self.group).await?;
         self.installs = self.group.installs();
         (self.edits_before, self.catalog_changed_meanwhile) = (self.edits.len(), false);
         loop {
-            let view = self.cluster.meta.view();
+            let view = self.cluster.replica.meta.view();
             for (txn, _) in view.decisions.iter().filter(|(_, group)| **group == self.group.id) {
                 self.group.wait_resolved(*txn).await;
             }
@@ -294,7 +289,7 @@ impl Txn {
                 self.lease = Arc::new(self.group.leases.take(|| self.group.last_commit()));
             }
             // A transaction that changed both the catalog and rows in the meantime must be seen whole.
-            if self.cluster.meta.catalog().version == view.catalog.version {
+            if self.cluster.replica.meta.catalog().version == view.catalog.version {
                 if !self.has_snapshot && self.options.isolation != Isolation::ReadCommitted {
                     self.snapshot_catalog = Some(view.catalog.clone());
                 }
@@ -308,8 +303,8 @@ impl Txn {
 
     /// Whether another node leads its group: it can read then, and nothing else. A follower's session stays so until its node serves.
     fn follows(&self) -> bool {
-        let is_being_elected = || self.options.reads.since.is_some() && !self.cluster.is_serving();
-        self.cluster.has_other_nodes() && (self.group.term.borrow().0 == 0 || is_being_elected())
+        let is_being_elected = || self.options.reads.since.is_some() && !self.cluster.leadership.is_serving();
+        self.cluster.replica.has_other_nodes() && (self.group.term.borrow().0 == 0 || is_being_elected())
     }
 
     /// Takes the snapshot that the next statement reads, on a follower node.
@@ -317,8 +312,9 @@ impl Txn {
         if self.has_snapshot && self.options.isolation != Isolation::ReadCommitted {
             return Ok(());
         }
-        let (known, catalog) = self.cluster.cut_here(&self.group, &self.options.reads).await?;
-        self.cluster.cuts.reads.fetch_add(1, Ordering::Relaxed);
+        let (known, catalog) =
+            self.cluster.read_snapshots.for_follower_read(&self.group, &self.options.reads).await?;
+        self.cluster.read_snapshots.note_follower_read();
         self.installs = known.installs;
         self.lease = Arc::new(self.group.leases.take(|| known.cut.ts));
         self.options.reads.seen = known.cut;
@@ -329,7 +325,7 @@ impl Txn {
     /// Returns once this node has applied all that the next statement has to see. That statement then asks no question of its own.
     pub async fn catch_up(&self) -> Result<()> {
         if self.follows() {
-            self.cluster.cut_here(&self.group, &self.options.reads).await?;
+            self.cluster.read_snapshots.for_follower_read(&self.group, &self.options.reads).await?;
         }
         Ok(())
     }
@@ -417,7 +413,7 @@ impl Txn {
     fn pin_meta_term(&mut self) -> Result<Term> {
         let term = match self.meta_term {
             Some(term) => term,
-            None => self.cluster.meta.leader_term()?,
+            None => self.cluster.replica.meta.leader_term()?,
         };
         self.meta_term = Some(term);
         Ok(term)
@@ -470,13 +466,13 @@ impl Txn {
 
     /// Fresh oids.
     pub fn new_oid(&mut self) -> u32 {
-        self.cluster.next_oid.fetch_add(1, Ordering::Relaxed)
+        self.cluster.ids.allocate_oid()
     }
 
     /// Fresh shards for a table in a schema.
     pub fn new_shards(&mut self, schema: u32, count: usize) -> Vec<ShardId> {
         let offset = if schema == quiver_catalog::TEMPORARY_SCHEMA { FIRST_TEMPORARY_SHARD } else { 0 };
-        let first = offset + self.cluster.next_shard.fetch_add(count as u64, Ordering::Relaxed);
+        let first = offset + self.cluster.ids.allocate_shards(count as u64);
         (first..first + count as u64).map(ShardId).collect()
     }
 
@@ -525,7 +521,7 @@ impl Txn {
     /// Forgets everything.
     pub async fn rollback(self) {
         if let Some(txn) = self.staged {
-            self.cluster.abort_staged(&self.group, txn).await;
+            self.cluster.recovery.abort_staged(&self.group, txn).await;
         }
     }
 }
@@ -537,9 +533,9 @@ impl Drop for Txn {
         }
         self.cluster.sequences.own.forget(self.options.session, &self.edits, &[]);
         if let Some(txn) = self.staged {
-            // What it staged is aborted by the upkeep if nobody has done so.
-            self.cluster.live_staged.lock().remove(&txn);
-            self.cluster.upkeep.wake();
+            // What it staged is aborted by background maintenance if nobody has done so.
+            self.cluster.recovery.unregister(txn);
+            self.cluster.scheduler.wake();
         }
         // A cursor's plan may still refer to the locks.
         drop(self.locks.set.close());

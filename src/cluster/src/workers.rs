@@ -36,7 +36,8 @@ pub use protocol::WorkerRole;
 pub(crate) use protocol::{
     Heartbeat, JobOrder, MESSAGE_BYTES_MAX, PLANS_VERSION, Replicas, SearchReply, SearchRequest,
 };
-pub(crate) use registry::{Link, Workers};
+pub(crate) use registry::Link;
+pub use registry::Workers;
 pub use run::{Run, Task, TaskBatches, TaskDecoder, TaskRows};
 pub use scan::{ScanShare, Site};
 pub use spread::{NodeShare, QueryNodes, SpreadHits, SpreadMode, SpreadSearch, SpreadStats};

@@ -34,7 +34,7 @@ impl Scratch {
 
     /// Writes to a file if the disk has room.
     pub fn append(&self, file: &mut dyn Write, bytes: &[u8]) -> Result<()> {
-        if let Some((free, reserve)) = self.0.as_ref().map(|cluster| cluster.disk_bytes())
+        if let Some((free, reserve)) = self.0.as_ref().map(|cluster| cluster.replica().disk_bytes())
             && free < reserve + bytes.len() as u64
         {
             return Err(Error::new(

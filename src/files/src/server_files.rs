@@ -46,7 +46,7 @@ impl ServerFiles {
     fn new(cluster: &Arc<Cluster>, allowed: &[String], flag: &'static str) -> ServerFiles {
         let config = cluster.config();
         let location = |text: &String| Location::parse(text).ok().map(resolved);
-        let backups = cluster.backup_places();
+        let backups = cluster.backups().destinations();
         let stores = config.object_store.iter().chain(&config.archive).chain(&backups).map(|url| {
             match url.split_once("://") {
                 // A store ignores the empty parts of its prefix.

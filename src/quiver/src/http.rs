@@ -39,10 +39,10 @@ async fn ready(State(health): State<Health>) -> impl IntoResponse {
             "not ready: the cluster has no leader, or this node is drained, removed, failed or shutting down",
         ),
     };
-    if !health.cluster.is_one_of_several() {
+    if !health.cluster.membership().is_one_of_several() {
         return (status, format!("{text}\n"));
     }
-    let may_restart = match health.cluster.needed_because().await {
+    let may_restart = match health.cluster.membership().needed_because().await {
         None => "yes".to_owned(),
         Some(reason) => format!("no, {reason}"),
     };
@@ -50,5 +50,5 @@ async fn ready(State(health): State<Health>) -> impl IntoResponse {
 }
 
 async fn metrics(State(health): State<Health>) -> impl IntoResponse {
-    ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], health.cluster.metrics().to_string())
+    ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], health.cluster.monitoring().metrics().to_string())
 }

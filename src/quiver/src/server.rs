@@ -112,11 +112,11 @@ impl Server {
                 let stopped = async {
                     stop.cancelled().await;
                     // The node that stops last has no quorum, so it could not upload the last checkpoint.
-                    if cluster.has_other_nodes() {
-                        cluster.checkpoint_to_store().await;
+                    if cluster.replica().has_other_nodes() {
+                        cluster.bucket_sync().checkpoint_to_store().await;
                     }
                     // Another node serves before this one stops to.
-                    cluster.hand_over().await;
+                    cluster.membership().hand_over().await;
                 };
                 tokio::select! {
                     () = stopped => {}
@@ -182,12 +182,12 @@ pub(crate) async fn recover(config: &Config, accepts_missing: bool, from_bucket:
     let memory = MemoryBudget::new(config.memory_limit_bytes);
     let cluster_config = ClusterConfig { nodes: None, ..cluster_config(config, memory) };
     if from_bucket {
-        let at = Cluster::fill_from_bucket(cluster_config.clone()).await?;
+        let at = quiver_cluster::fill_from_bucket(cluster_config.clone()).await?;
         println!("recovered all commits up to {}", show_moment(at));
     } else if !accepts_missing {
-        Cluster::refuse_lossy_recovery(&cluster_config).await?;
+        quiver_cluster::refuse_lossy_recovery(&cluster_config).await?;
     }
-    let missing = Cluster::go_on_alone(cluster_config).await?;
+    let missing = quiver_cluster::recover_as_single_node(cluster_config).await?;
     for path in &missing {
         println!("missing: {path}");
     }

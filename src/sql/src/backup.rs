@@ -84,7 +84,7 @@ async fn take(
         return Err(Error::new(SqlState::SYNTAX_ERROR, message)
             .with_hint("Use BACKUP TO 's3://bucket/prefix', or start the server with --archive."));
     };
-    let taken = ctx.cluster.back_up(place, BackupProgress::of_session(ctx.session.pid)).await?;
+    let taken = ctx.cluster.backups().back_up(place, BackupProgress::of_session(ctx.session.pid)).await?;
     if taken.is_in_memory {
         let message = "the backup is on a file system in memory and will be lost when the machine restarts";
         ctx.notices.push(Notice::warning(SqlState::WARNING, message));
@@ -108,11 +108,11 @@ async fn show(
 ) -> Result<Outcome> {
     let places = match place {
         Some(place) => vec![place.to_owned()],
-        None => ctx.cluster.backup_places(),
+        None => ctx.cluster.backups().destinations(),
     };
     let mut found: Vec<BackupInfo> = Vec::new();
     for at in places {
-        let (own, scratch) = (at.clone(), ctx.cluster.backup_scratch().join("list"));
+        let (own, scratch) = (at.clone(), ctx.cluster.backups().scratch_dir().join("list"));
         match blocking(move || list_backups(&own, &scratch)).await {
             Ok(backups) => found.extend(backups),
             Err(error) if place.is_some() => return Err(error),
@@ -158,7 +158,7 @@ async fn restore_table(ctx: &mut StatementContext<'_>, restore: &RestoreTable) -
     let (until, suspends_expiry) =
         (moment(ctx, restore.until.as_deref())?, ddl::suspends_expiry(&restore.parameters)?);
     let wanted = Wanted { backup: restore.backup.clone(), until, suspends_expiry };
-    let scratch = ctx.cluster.backup_scratch().join(format!("table-{}", ctx.session.pid));
+    let scratch = ctx.cluster.backups().scratch_dir().join(format!("table-{}", ctx.session.pid));
     let opened = {
         let (place, scratch, memory) = (restore.place.clone(), scratch.clone(), ctx.cluster.memory().clone());
         blocking(move || OpenedBackup::open(&place, &wanted, &scratch, CACHE_BYTES, memory)).await

@@ -1,4 +1,4 @@
-//! VACUUM, ANALYZE, CHECKPOINT and REINDEX: asks the cluster to do now what upkeep does by itself.
+//! VACUUM, ANALYZE, CHECKPOINT and REINDEX: asks the cluster to do now what background maintenance does by itself.
 
 use crate::outcome::Outcome;
 use crate::privileges::{authorize_maintenance, may_maintain};
@@ -21,7 +21,7 @@ pub(crate) async fn execute(ctx: &mut StatementContext<'_>, command: &Maintenanc
                     continue;
                 }
                 if has_committed_shards(ctx, &table) {
-                    ctx.cluster.compact(database, table.id, *full).await?;
+                    ctx.cluster.maintenance().compact(database, table.id, *full).await?;
                 }
                 ctx.cluster.usage().vacuumed(ctx.session.database_id, table.id);
             }
@@ -34,8 +34,8 @@ pub(crate) async fn execute(ctx: &mut StatementContext<'_>, command: &Maintenanc
             Ok(Outcome::Done("ANALYZE".to_owned()))
         }
         MaintenanceCommand::Checkpoint => {
-            ctx.cluster.checkpoint_making_room().await?;
-            ctx.cluster.checkpoint_to_store().await;
+            ctx.cluster.maintenance().checkpoint_making_room().await?;
+            ctx.cluster.bucket_sync().checkpoint_to_store().await;
             Ok(Outcome::Done("CHECKPOINT".to_owned()))
         }
         MaintenanceCommand::Reindex { kind, name, concurrently } => {
@@ -50,9 +50,9 @@ pub(crate) async fn execute(ctx: &mut StatementContext<'_>, command: &Maintenanc
                 if !has_committed_shards(ctx, &table) {
                     continue;
                 }
-                ctx.cluster.compact(database, table.id, true).await?;
+                ctx.cluster.maintenance().compact(database, table.id, true).await?;
                 for index in &table.indexes {
-                    ctx.cluster.wait_indexed(database, table.id, index.id).await?;
+                    ctx.cluster.maintenance().wait_indexed(database, table.id, index.id).await?;
                 }
             }
             Ok(Outcome::Done("REINDEX".to_owned()))

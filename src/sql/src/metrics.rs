@@ -142,7 +142,7 @@ fn collect_workers(workers: &Workers, metrics: &mut Metrics) {
 impl SqlMetrics {
     /// New counters, which the node reports among its metrics.
     pub(crate) fn register(
-        cluster: &Cluster,
+        cluster: &Arc<Cluster>,
         backends: &Arc<Backends>,
         connections_limit: usize,
     ) -> Arc<SqlMetrics> {
@@ -151,7 +151,7 @@ impl SqlMetrics {
             connections_limit: connections_limit as u64,
             ..SqlMetrics::default()
         });
-        cluster.set_sql_metrics(metrics.clone());
+        cluster.monitoring().set_sql_metrics(metrics.clone());
         metrics
     }
 

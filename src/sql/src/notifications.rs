@@ -9,7 +9,7 @@ use quiver_wire::backend;
 use quiver_wire::connection::Output;
 
 pub(crate) fn execute(ctx: &StatementContext<'_>, command: &ChannelCommand) -> Result<Outcome> {
-    ctx.cluster.require_lead()?;
+    ctx.cluster.leadership().require_leader()?;
     let mailbox = &ctx.session.mailbox;
     let (added, tag) = match command {
         ChannelCommand::Listen(channel) => (mailbox.listen(channel), "LISTEN"),

@@ -138,7 +138,7 @@ fn admit(ctx: &StatementContext<'_>, callee: &Callee) -> Result<()> {
             .require(Securable::Function(callee.routine.oid), Privileges::EXECUTE)?;
         // A follower forwards the statement when it meets this error.
         if callee.routine.is_volatile() {
-            ctx.cluster.require_lead()?;
+            ctx.cluster.leadership().require_leader()?;
         }
     }
     Ok(())

@@ -70,7 +70,8 @@ pub(crate) async fn supervise(shared: Arc<Shared>, open_session: OpenSession) {
     loop {
         tokio::time::sleep(ROUND).await;
         let (cluster, workers) = (&shared.cluster, &shared.backends.workers);
-        let now = (cluster.is_serving(), cluster.catalog_version(), workers.paused.lock().clone());
+        let now =
+            (cluster.leadership().is_serving(), cluster.catalog_version(), workers.paused.lock().clone());
         if seen.as_ref() == Some(&now) && !running.values().any(|(_, task)| task.is_finished()) {
             continue;
         }

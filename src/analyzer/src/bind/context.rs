@@ -140,7 +140,7 @@ impl Binder {
                 is_for_cursor: ctx.extensions.is_cursor,
             },
             methods: Binder::methods(ctx.settings),
-            query_nodes: ctx.cluster.query_nodes(),
+            query_nodes: ctx.cluster.workers().query_nodes(),
             session_inputs: Arc::new(StatementInputs {
                 session: ctx.session.clone(),
                 settings: ctx.settings.clone(),

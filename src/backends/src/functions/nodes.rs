@@ -12,16 +12,22 @@ pub(super) fn functions(context: &Arc<FunctionContext>) -> Vec<Function> {
     let (removing, handing, draining) = (context.clone(), context.clone(), context.clone());
     vec![
         Function::typed("quiver.remove_node", Volatility::Volatile, of_node("remove_node", 1), move |args| {
-            each(&removing, args, |number, _| wait(removing.cluster.remove_node(number)))
+            each(&removing, args, |number, _| wait(removing.cluster.membership().remove_node(number)))
         }),
         Function::typed(
             "quiver.transfer_leadership",
             Volatility::Volatile,
             of_node("transfer_leadership", 1),
-            move |args| each(&handing, args, |number, _| wait(handing.cluster.transfer_leadership(number))),
+            move |args| {
+                each(&handing, args, |number, _| {
+                    wait(handing.cluster.membership().transfer_leadership(number))
+                })
+            },
         ),
         Function::typed("quiver.drain_node", Volatility::Volatile, of_node("drain_node", 2), move |args| {
-            each(&draining, args, |number, is_on| wait(draining.cluster.drain_node(number, is_on)))
+            each(&draining, args, |number, is_on| {
+                wait(draining.cluster.membership().drain_node(number, is_on))
+            })
         }),
     ]
 }

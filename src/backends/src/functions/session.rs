@@ -155,7 +155,7 @@ pub(super) fn functions(context: &Arc<FunctionContext>) -> Vec<Function> {
 fn transaction_id(context: &Arc<FunctionContext>, name: &'static str) -> Function {
     let (cluster, session) = (context.cluster.clone(), context.session.clone());
     Function::new(name, Volatility::Stable, SqlType::Int8, move |args| {
-        let id = session.transaction_id(|| Ok(wait(cluster.timestamp())?.0.cast_signed()))?;
+        let id = session.transaction_id(|| Ok(wait(cluster.log().timestamp())?.0.cast_signed()))?;
         Ok(Arc::new(Int64Array::from(vec![id; args.rows()])))
     })
 }
@@ -209,7 +209,7 @@ pub(super) fn current_setting(context: &Arc<FunctionContext>, volatility: Volati
     let context = context.clone();
     let show = move |name: &str| match name.eq_ignore_ascii_case("quiver.session_token") {
         // The statement reads a cut that covers all that its session has seen, and this node has applied that cut.
-        true => Ok(context.cluster.seen_now(context.session.database_id).to_token()),
+        true => Ok(context.cluster.read_snapshots().seen_now(context.session.database_id).to_token()),
         false => context.settings.show(name),
     };
     Function::new("current_setting", volatility, SqlType::Text, move |args| {

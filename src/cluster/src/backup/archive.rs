@@ -5,12 +5,12 @@ use super::copier::{Batch, ObjectCopier};
 use super::destination::{check_destination, url_of};
 use super::entry_checksum::EntryChecksum;
 use super::imports::copy_unlogged_rows;
-use super::monitor::{ArchiveMonitor, ArchiveStatus};
-use super::now_micros;
 use super::piece::{LogPiece, Positions, Records, read_piece, write_piece};
 use super::place::{BackupStore, LogStart};
 use super::take::{BackupProgress, TakenBackup, on_thread};
+use super::{Backups, now_micros};
 use crate::Cluster;
+use crate::archive_monitor::{ArchiveMonitor, ArchiveStatus};
 use crate::command::{Command, Kind};
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -37,10 +37,10 @@ const PIECE_BYTES: usize = 16 << 20;
 const LOG_AHEAD_BYTES_MAX: u64 = 1 << 30;
 
 /// Archives the log while this node leads.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Archiver {
     log: tokio::sync::Mutex<Option<Arc<ArchivedLog>>>,
-    pub(crate) monitor: Arc<ArchiveMonitor>,
+    pub(super) monitor: Arc<ArchiveMonitor>,
     /// The last piece that completed a moment, while the archive has no gap.
     last_complete: Arc<Mutex<Option<LogStart>>>,
 }
@@ -75,7 +75,7 @@ struct Cursor {
     log_bytes: u64,
 }
 
-impl Cluster {
+impl Backups {
     /// The lag and the counters of this node's archiver.
     pub fn archive_status(&self) -> ArchiveStatus {
         self.archiver.monitor.status()
@@ -83,21 +83,27 @@ impl Cluster {
 }
 
 impl Archiver {
+    pub(super) fn new(monitor: Arc<ArchiveMonitor>) -> Archiver {
+        Archiver { log: Default::default(), monitor, last_complete: Arc::default() }
+    }
+
     /// Begins to archive if a place is set; ends with the cluster.
     pub(crate) fn start(cluster: &Arc<Cluster>) {
-        let Some(place) = cluster.config.archive.clone() else { return };
-        if let Some(retention) = cluster.config.archive_retention {
+        let Some(place) = cluster.replica.config.archive.clone() else { return };
+        if let Some(retention) = cluster.replica.config.archive_retention {
             drop(tokio::spawn(super::retention::run(Arc::downgrade(cluster), place.clone(), retention)));
         }
         drop(tokio::spawn(run(Arc::downgrade(cluster), place)));
     }
 
     /// Sends what is left, before the node stops.
-    pub(crate) async fn finish(&self, cluster: &Arc<Cluster>) {
+    pub(crate) async fn finish(cluster: &Arc<Cluster>) {
         let deadline = tokio::time::Instant::now() + LAST_ROUND_MAX;
         let last = async {
-            match self.log.lock().await.as_ref() {
-                Some(log) if cluster.is_serving() => log.go_on(cluster).await.map(|()| Some(log.clone())),
+            match cluster.backups.archiver.log.lock().await.as_ref() {
+                Some(log) if cluster.leadership.is_serving() => {
+                    log.go_on(cluster).await.map(|()| Some(log.clone()))
+                }
                 _ => Ok(None),
             }
         };
@@ -152,12 +158,12 @@ async fn run(cluster: Weak<Cluster>, place: String) {
         tokio::time::sleep(ROUND.saturating_sub(begun.elapsed()).max(back_off)).await;
         begun = Instant::now();
         let Some(cluster) = cluster.upgrade() else { return };
-        if cluster.is_stopping() {
+        if cluster.replica.is_stopping() {
             return;
         }
-        let archiver = &cluster.archiver;
+        let archiver = &cluster.backups.archiver;
         let mut log = archiver.log.lock().await;
-        let is_serving = cluster.is_serving();
+        let is_serving = cluster.leadership.is_serving();
         archiver.monitor.set_active(is_serving);
         if !is_serving {
             archiver.close(&mut log, &cluster);
@@ -197,11 +203,12 @@ async fn run(cluster: Weak<Cluster>, place: String) {
 impl ArchivedLog {
     /// Goes on where the archive ends, if that is part of this node's log and the log still reaches back to there, or with a new backup.
     async fn open(cluster: &Arc<Cluster>, place: &str) -> Result<ArchivedLog> {
-        let (url, id, scratch) = (url_of(place)?, cluster.id(), cluster.backup_scratch().join("archive"));
-        let (disk, data_dir) = (cluster.disk.clone(), cluster.config.data_dir.clone());
-        let (source, hold) = (cluster.objects(), cluster.objects().hold());
-        let term = cluster.meta.leader_term()?.0;
-        let raft = cluster.proposer.raft()?;
+        let (url, id, scratch) =
+            (url_of(place)?, cluster.replica.cluster_id(), cluster.backups.scratch_dir().join("archive"));
+        let (disk, data_dir) = (cluster.replica.disk.clone(), cluster.replica.config.data_dir.clone());
+        let (source, hold) = (cluster.replica.objects(), cluster.replica.objects().hold());
+        let term = cluster.replica.meta.leader_term()?.0;
+        let raft = cluster.replica.proposer.raft()?;
         let (opened, found) = on_thread(&BackupProgress::of_session(0), move |_| {
             check_destination(&url, &data_dir)?;
             let place = BackupStore::open_archive(&url, id, &scratch, &disk)?;
@@ -222,8 +229,8 @@ impl ArchivedLog {
                 ArchiveEnd::of_backup(taken.id, taken.positions.into_iter().collect(), Vec::new())
             }
         };
-        hold_log(&cluster.proposer.raft()?, &end.ends);
-        let groups: Vec<_> = cluster.data.values().cloned().collect();
+        hold_log(&cluster.replica.proposer.raft()?, &end.ends);
+        let groups: Vec<_> = cluster.replica.data.values().cloned().collect();
         // The previous leader may have stopped before it had copied all objects. The copier skips those that the archive has.
         let mut published = Vec::new();
         if end.watermark != end.ends {
@@ -231,9 +238,9 @@ impl ArchivedLog {
                 .extend(groups.iter().flat_map(|group| group.shards()).flat_map(|shard| shard.objects()));
             published.retain(|object| !end.backed_up.contains(object));
         }
-        let Archiver { monitor, last_complete, .. } = &cluster.archiver;
+        let Archiver { monitor, last_complete, .. } = &cluster.backups.archiver;
         let copier = ObjectCopier::start(
-            cluster.objects(),
+            cluster.replica.objects(),
             opened.objects.clone(),
             groups,
             monitor.clone(),
@@ -246,7 +253,7 @@ impl ArchivedLog {
             Cursor { backup: end.backup, last, ends: end.ends, unsent: None, published, hold, log_bytes: 0 };
         Ok(ArchivedLog {
             place: opened,
-            source: cluster.objects(),
+            source: cluster.replica.objects(),
             chain: end.chain,
             copier,
             monitor: monitor.clone(),
@@ -261,8 +268,8 @@ impl ArchivedLog {
             return Ok(());
         }
         // What is published from here on is sent in the next round.
-        let next_hold = cluster.objects().hold();
-        let (raft, begun, log) = (cluster.proposer.raft()?, Instant::now(), self.clone());
+        let next_hold = cluster.replica.objects().hold();
+        let (raft, begun, log) = (cluster.replica.proposer.raft()?, Instant::now(), self.clone());
         let (now, positions) = raft.positions().await?;
         on_thread(&BackupProgress::of_session(0), move |_| {
             let mut cursor = log.cursor.lock();
@@ -345,10 +352,10 @@ impl ArchivedLog {
 
 /// Makes the backup with which the archive begins. The log behind it is kept meanwhile, or the archive would start with a gap.
 async fn first_backup(cluster: &Arc<Cluster>, place: &str) -> Result<TakenBackup> {
-    let (raft, monitor) = (cluster.proposer.raft()?, &cluster.archiver.monitor);
+    let (raft, monitor) = (cluster.replica.proposer.raft()?, &cluster.backups.archiver.monitor);
     hold_log(&raft, &raft.positions().await?.1.into_iter().collect());
     let (progress, written_before, mut noted) = (BackupProgress::of_session(0), monitor.written_bytes(), 0);
-    let mut backup = Box::pin(cluster.back_up(place, progress.clone()));
+    let mut backup = Box::pin(cluster.backups.back_up(place, progress.clone()));
     loop {
         if let Ok(taken) = tokio::time::timeout(POLL, &mut backup).await {
             return taken;
@@ -482,13 +489,13 @@ fn hold_log(raft: &RaftNode, ends: &Positions) {
 
 /// Whether another node leads, and therefore archives. A node keeps its whole log from its start until then, or until it archives itself.
 fn has_other_leader(cluster: &Cluster) -> bool {
-    let status = cluster.proposer.raft().ok().and_then(|raft| raft.status(GroupId::META));
+    let status = cluster.replica.proposer.raft().ok().and_then(|raft| raft.status(GroupId::META));
     status.is_some_and(|status| status.leader.is_some_and(|leader| leader != status.replica))
 }
 
 fn release_log(cluster: &Cluster) {
-    if let Ok(raft) = cluster.proposer.raft() {
-        cluster.data.keys().chain([&GroupId::META]).for_each(|group| raft.hold_log(*group, None));
+    if let Ok(raft) = cluster.replica.proposer.raft() {
+        cluster.replica.data.keys().chain([&GroupId::META]).for_each(|group| raft.hold_log(*group, None));
     }
 }
 

@@ -4,8 +4,8 @@
 //! end of that round. A restore leaves out the publishes behind the watermark whose objects did not arrive.
 
 use super::archive::next_pause;
-use super::monitor::ArchiveMonitor;
 use super::piece::Positions;
+use crate::archive_monitor::ArchiveMonitor;
 use crate::data::DataGroup;
 use parking_lot::{Condvar, Mutex};
 use quiver_base::{Error, Result, SqlState};

@@ -1,11 +1,10 @@
 //! Counts backups and finds the time of the newest one, for metrics.
 
-use super::TakenBackup;
 use super::place::{BackupStore, time_of_id};
-use crate::{Cluster, Metrics};
+use super::{Backups, TakenBackup};
+use crate::Metrics;
 use parking_lot::Mutex;
-use quiver_base::redact_url;
-use quiver_base::{Result, SqlState};
+use quiver_base::{Result, SqlState, redact_url};
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -54,15 +53,15 @@ impl BackupRecord {
     }
 }
 
-impl Cluster {
+impl Backups {
     /// Adds the metrics of backups, without waiting for any destination.
-    pub(crate) fn collect_backups(&self, metrics: &mut Metrics) {
-        let record = &self.monitoring.backups;
+    pub(crate) fn collect(&self, metrics: &mut Metrics) {
+        let record = &self.record;
         let [taken, failed, newest_us] =
             [&record.taken, &record.failed, &record.newest_us].map(|it| it.load(Ordering::Relaxed));
         metrics.counter("quiver_backups_total", "Backups that this node has taken", taken);
         metrics.counter("quiver_backup_failures_total", "Backups that failed on this node", failed);
-        if !self.is_serving() {
+        if !self.leadership.is_serving() {
             return;
         }
         if newest_us > 0 {
@@ -71,8 +70,8 @@ impl Cluster {
         }
         let mut listing = record.listing.lock();
         if listing.as_ref().is_none_or(|(at, task)| at.elapsed() > LIST_EVERY && task.is_finished()) {
-            let (record, places, cluster) = (record.clone(), self.backup_places(), self.id());
-            let scratch = self.backup_scratch().join("newest");
+            let (record, places, cluster) = (record.clone(), self.destinations(), self.replica.cluster_id());
+            let scratch = self.scratch_dir().join("newest");
             let task = tokio::task::spawn_blocking(move || {
                 for place in places {
                     // A destination may have been given up, or be a directory on another node.

@@ -227,7 +227,7 @@ impl OpenedBackup {
 
     /// Whether the backup was taken of this cluster, so that equal oids mean the same objects.
     pub fn is_of(&self, cluster: &Cluster) -> bool {
-        self.place.cluster() == format!("{:016x}", cluster.id())
+        self.place.cluster() == format!("{:016x}", cluster.replica.cluster_id())
     }
 
     /// Returns the number of tables whose rows expire, and suspends their expiry if `suspends` is set.

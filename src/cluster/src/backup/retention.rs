@@ -26,14 +26,16 @@ pub(super) async fn run(cluster: Weak<Cluster>, place: String, retention: Durati
     loop {
         let (before, began) = (now_micros(), Instant::now());
         tokio::time::sleep((retention / 4).clamp(CHECK_EVERY_MIN, CHECK_EVERY_MAX)).await;
-        let Some(cluster) = cluster.upgrade().filter(|cluster| !cluster.is_stopping()) else { return };
+        let Some(cluster) = cluster.upgrade().filter(|cluster| !cluster.replica.is_stopping()) else {
+            return;
+        };
         // A clock that is briefly ahead would make every backup look old, so a new time has to last until the next check.
         if now_micros() > before + began.elapsed().as_micros() as u64 + CLOCK_STEP_MICROS {
             continue;
         }
         match apply(&cluster, &place, retention, &mut pruned_before).await {
-            Err(error) if error.state() != SqlState::OBJECT_IN_USE && !cluster.is_stopping() => {
-                cluster.archiver.monitor.note_failure("retention".to_owned());
+            Err(error) if error.state() != SqlState::OBJECT_IN_USE && !cluster.replica.is_stopping() => {
+                cluster.backups.archiver.monitor.note_failure("retention".to_owned());
                 tracing::warn!(
                     %error,
                     "log archiving: could not delete data older than --archive-retention; retrying at the \
@@ -52,7 +54,7 @@ async fn apply(
     retention: Duration,
     pruned_before: &mut Option<String>,
 ) -> Result<()> {
-    let Some(store) = cluster.archiver.store().await else { return Ok(()) };
+    let Some(store) = cluster.backups.archiver.store().await else { return Ok(()) };
     let ago =
         |time: Duration| now_micros().saturating_sub(u64::try_from(time.as_micros()).unwrap_or(u64::MAX));
     let listed = store.clone();
@@ -61,7 +63,7 @@ async fn apply(
     let is_due =
         backups.last().is_none_or(|(_, at)| *at <= ago(retention.min(BACKUP_EVERY_MAX)) || *at > future);
     if is_due {
-        cluster.back_up(place, BackupProgress::of_session(0)).await?;
+        cluster.backups.back_up(place, BackupProgress::of_session(0)).await?;
     }
     let start = ago(retention);
     let oldest_kept = backups.into_iter().rfind(|(_, at)| *at <= start).map(|(id, _)| id);

@@ -1,9 +1,9 @@
 //! Makes a backup of the running cluster, on the node that leads it.
 
+use super::Backups;
 use super::destination::{check_destination, url_of};
 use super::entry_checksum::EntryChecksum;
 use super::place::{Backup, BackupStore};
-use crate::Cluster;
 use crate::command::{Command, Kind};
 use crate::data::DataGroup;
 use crate::meta::{Version, encode_content};
@@ -81,16 +81,16 @@ impl BackupProgress {
     }
 }
 
-impl Cluster {
+impl Backups {
     /// The backup that is being made.
-    pub fn running_backup(&self) -> Option<Arc<BackupProgress>> {
-        self.backup.lock().clone()
+    pub fn running(&self) -> Option<Arc<BackupProgress>> {
+        self.running.lock().clone()
     }
 
     /// Places that backups of this cluster were made in.
-    pub fn backup_places(&self) -> Vec<String> {
-        let unrecorded = self.unrecorded_backup_places.lock().clone();
-        let mut places = self.meta.view().backup_places.to_vec();
+    pub fn destinations(&self) -> Vec<String> {
+        let unrecorded = self.unrecorded_destinations.lock().clone();
+        let mut places = self.replica.meta.view().backup_places.to_vec();
         for place in unrecorded {
             if !places.contains(&place) {
                 places.push(place);
@@ -100,35 +100,31 @@ impl Cluster {
     }
 
     /// A folder for what is on its way to a place with backups, or comes from one.
-    pub fn backup_scratch(&self) -> std::path::PathBuf {
-        self.config.data_dir.join("backup")
+    pub fn scratch_dir(&self) -> std::path::PathBuf {
+        self.replica.config.data_dir.join("backup")
     }
 
     /// Makes a backup in a folder or a bucket. Writers go on meanwhile. Dropping the future stops it.
-    pub async fn back_up(
-        self: &Arc<Self>,
-        place: &str,
-        progress: Arc<BackupProgress>,
-    ) -> Result<TakenBackup> {
+    pub async fn back_up(&self, place: &str, progress: Arc<BackupProgress>) -> Result<TakenBackup> {
         let result = self.take_backup(place, progress).await;
-        self.monitoring.backups.note(place, &result);
+        self.record.note(place, &result);
         result
     }
 
     async fn take_backup(&self, place: &str, progress: Arc<BackupProgress>) -> Result<TakenBackup> {
         let url = url_of(place)?;
         let running = {
-            let mut running = self.backup.lock();
+            let mut running = self.running.lock();
             if running.is_some() {
                 let error = Error::new(SqlState::OBJECT_IN_USE, "another backup is already in progress");
                 return Err(error.with_hint("pg_stat_progress_basebackup shows its progress."));
             }
             *running = Some(progress.clone());
-            Running(&self.backup)
+            Running(&self.running)
         };
         let (at_place, cluster, scratch, disk) =
-            (url.clone(), self.id(), self.backup_scratch(), self.disk.clone());
-        let data_dir = self.config.data_dir.clone();
+            (url.clone(), self.replica.cluster_id(), self.scratch_dir(), self.replica.disk.clone());
+        let data_dir = self.replica.config.data_dir.clone();
         let opened = gently(&progress, move |_| {
             let is_in_memory = check_destination(&at_place, &data_dir)?;
             let place = BackupStore::open(&at_place, cluster, &scratch, &disk)?;
@@ -138,23 +134,27 @@ impl Cluster {
         });
         // The objects are listed before the groups are frozen. One that the groups do not name then has left the manifests for good.
         let (place, there, is_in_memory) = opened.await?;
-        let is_archive =
-            self.archive().is_some_and(|archive| url_of(archive).is_ok_and(|archive| archive == url));
-        let has_retention = is_archive && self.config.archive_retention.is_some();
+        let is_archive = self
+            .replica
+            .config
+            .archive
+            .as_deref()
+            .is_some_and(|archive| url_of(archive).is_ok_and(|archive| archive == url));
+        let has_retention = is_archive && self.replica.config.archive_retention.is_some();
         let log_start = self.archiver.log_start();
         // What the groups name when they are frozen cannot have been deleted since.
-        let hold = self.objects().hold();
-        let (at, frozen) = self.proposer.raft()?.freeze().await?;
+        let hold = self.replica.objects().hold();
+        let (at, frozen) = self.replica.proposer.raft()?.freeze().await?;
         // Whoever led until then led alone: all that was acknowledged anywhere before is in it.
-        for group in self.data.values() {
-            self.wait_readable(group).await?;
+        for group in self.replica.data.values() {
+            self.leadership.wait_readable(group).await?;
         }
-        self.meta.check()?;
-        let node = self.proposer.raft()?.node();
-        let status = self.proposer.raft()?.status(GroupId::META);
+        self.replica.meta.check()?;
+        let node = self.replica.proposer.raft()?.node();
+        let status = self.replica.proposer.raft()?.status(GroupId::META);
         let replica = status.map(|status| status.replica).unwrap_or_default();
-        let (objects, raft) = (self.objects(), self.proposer.raft()?);
-        let data: Vec<Arc<DataGroup>> = self.data.values().cloned().collect();
+        let (objects, raft) = (self.replica.objects(), self.replica.proposer.raft()?);
+        let data: Vec<Arc<DataGroup>> = self.replica.data.values().cloned().collect();
         let taken = gently(&progress, move |progress| {
             let last_entry =
                 |it: &FrozenGroup| EntryChecksum::read(&raft, it.group(), it.index()).transpose();
@@ -197,41 +197,41 @@ impl Cluster {
         });
         let taken = taken.await?;
         drop(running);
-        self.note_backup_place(url).await?;
+        self.note_destination(url).await?;
         Ok(taken)
     }
 
     /// Whether no node may be of a release that stops at what is said of backups. Those since then report their reserve.
     fn all_know_backups(&self) -> bool {
-        let Some(nodes) = &self.nodes else { return true };
+        let Some(nodes) = &self.replica.nodes else { return true };
         let reports = nodes.reports.lock();
         let knows = |node: NodeId| {
             node == nodes.node || reports.get(&node).is_some_and(|(_, report)| report.disk_reserve.is_some())
         };
-        self.meta.view().members.present().all(|(node, _)| knows(node))
+        self.replica.meta.view().members.present().all(|(node, _)| knows(node))
     }
 
     /// Remembers a destination for `SHOW BACKUPS`, and records it in the log if that is possible now.
-    async fn note_backup_place(&self, url: String) -> Result<()> {
-        if has_credentials(&url) || self.meta.view().backup_places.contains(&url) {
+    async fn note_destination(&self, url: String) -> Result<()> {
+        if has_credentials(&url) || self.replica.meta.view().backup_places.contains(&url) {
             return Ok(());
         }
-        self.unrecorded_backup_places.lock().insert(url);
-        self.record_backup_places().await
+        self.unrecorded_destinations.lock().insert(url);
+        self.record_destinations().await
     }
 
     /// Records the remembered destinations once every node can apply the entry. The leader calls this regularly, because a node may
     /// not have reported yet when a backup ends, or may be upgraded later.
-    pub(crate) async fn record_backup_places(&self) -> Result<()> {
-        let places = self.unrecorded_backup_places.lock().clone();
+    pub(crate) async fn record_destinations(&self) -> Result<()> {
+        let places = self.unrecorded_destinations.lock().clone();
         if places.is_empty() || !self.all_know_backups() {
             return Ok(());
         }
         for place in places {
             let blobs = vec![(0, Bytes::from(encode_content(&place, Version::Fourth)?))];
             let command = Command { blobs, ..Command::new(Kind::NoteBackupPlace, TxnId(0)) };
-            self.propose_meta(&command, Stamp::any_term()).await?.into_result()?;
-            self.unrecorded_backup_places.lock().remove(&place);
+            self.log.propose_meta(&command, Stamp::any_term()).await?.into_result()?;
+            self.unrecorded_destinations.lock().remove(&place);
         }
         Ok(())
     }

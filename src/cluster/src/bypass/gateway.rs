@@ -2,7 +2,6 @@
 
 use super::placeholders::{to_bytes, unpack};
 use super::{Bypass, MESSAGE_BYTES_MAX, Reply, Request, STORE_WAIT_MAX, Upload};
-use crate::Cluster;
 use crate::nodes::ask::{lost, read, read_up_to, write};
 use crate::threads::blocking;
 use bytes::Bytes;
@@ -142,17 +141,15 @@ impl Bypass {
             PAUSE.as_secs()
         );
     }
-}
 
-impl Cluster {
     /// A keeper for a session that this node forwards. `None` without a shared object store, or if the bypass is turned off.
-    pub fn parcel_keeper(&self) -> Option<ParcelKeeper> {
-        let bytes_min = self.config.nodes.as_ref()?.bypass_bytes_min?;
-        let node = self.nodes.as_ref().filter(|_| self.config.object_store.is_some())?.node.0;
+    pub fn parcel_keeper(self: &Arc<Self>) -> Option<ParcelKeeper> {
+        let bytes_min = self.replica.config.nodes.as_ref()?.bypass_bytes_min?;
+        let node = self.replica.nodes.as_ref().filter(|_| self.replica.config.object_store.is_some())?.node.0;
         let slots = Arc::new(Semaphore::new(PARCELS_MAX));
         Some(ParcelKeeper {
-            bypass: self.bypass.clone(),
-            memory: self.memory().clone(),
+            bypass: self.clone(),
+            memory: self.replica.config.memory.clone(),
             slots,
             node,
             bytes_min,
@@ -160,11 +157,10 @@ impl Cluster {
     }
 
     /// Answers the leader's requests until it closes the connection.
-    pub(crate) async fn serve_bypass(cluster: Weak<Cluster>, caller: NodeId, stream: Stream) -> Result<()> {
+    pub(crate) async fn serve(bypass: Weak<Bypass>, caller: NodeId, stream: Stream) -> Result<()> {
         let (mut from, mut to) = tokio::io::split(stream);
         while let Some(request) = read_up_to::<Request>(&mut from, MESSAGE_BYTES_MAX).await? {
-            let Some(cluster) = cluster.upgrade() else { break };
-            let bypass = &cluster.bypass;
+            let Some(bypass) = bypass.upgrade() else { break };
             let reply = match request {
                 Request::Vectors { parcel, tickets } => bypass.parcel(parcel).map(|parcel| {
                     let vectors = tickets.iter().filter_map(|ticket| parcel.vector(*ticket));
@@ -173,7 +169,7 @@ impl Cluster {
                 Request::Originals { parcel } => bypass.parcel(parcel).map(|parcel| {
                     bypass.values(parcel.originals.iter().map(|it| Blob(it.to_vec())).collect())
                 }),
-                Request::Upload(upload) => cluster.serve_upload(upload, caller, &mut from, &mut to).await,
+                Request::Upload(upload) => bypass.serve_upload(upload, caller, &mut from, &mut to).await,
                 Request::Accept => Err(lost("there is no upload to accept")),
                 Request::Release { parcel } => {
                     bypass.parcels.lock().remove(&parcel);
@@ -194,10 +190,10 @@ impl Cluster {
         from: &mut (impl AsyncRead + Unpin),
         to: &mut (impl AsyncWrite + Unpin),
     ) -> Result<Reply> {
-        let (parcel, begun) = (self.bypass.parcel(upload.parcel)?, Instant::now());
+        let (parcel, begun) = (self.parcel(upload.parcel)?, Instant::now());
         let control = JobControl { threads: 1, ..JobControl::default() };
-        let (cluster, own) = (self.clone(), control.clone());
-        let mut writing = std::pin::pin!(blocking(move || cluster.write_upload(&upload, &parcel, &own)));
+        let (bypass, own) = (self.clone(), control.clone());
+        let mut writing = std::pin::pin!(blocking(move || bypass.write_upload(&upload, &parcel, &own)));
         let mut next_request = std::pin::pin!(read::<Request>(from));
         let (output, is_wanted) = tokio::select! {
             output = &mut writing => (output, true),
@@ -206,20 +202,20 @@ impl Cluster {
                 (writing.await, false)
             }
         };
-        let output = output.inspect_err(|error| self.bypass.note_failure(error))?;
+        let output = output.inspect_err(|error| self.note_failure(error))?;
         let accepted = match output.publish.clone() {
             // A leader that gives up sooner does so because its statement was cancelled.
             _ if !is_wanted && begun.elapsed() < STORE_WAIT_MAX / 2 => Err(lost("the peer closed it")),
             Ok(publish) if is_wanted => {
                 let told = write(to, &Reply::Uploaded(publish)).await;
                 match tokio::time::timeout(ACCEPT_WAIT_MAX, next_request).await {
-                    Ok(Ok(Some(Request::Accept))) if self.is_led_by(caller) => told,
+                    Ok(Ok(Some(Request::Accept))) if self.leadership.is_led_by(caller) => told,
                     _ => Err(lost("the leader has not accepted an upload")),
                 }
             }
             late_or_failed => {
                 let error = late_or_failed.err().unwrap_or_else(|| lost("the request timed out"));
-                self.bypass.note_failure(&error);
+                self.note_failure(&error);
                 Err(error)
             }
         };
@@ -229,7 +225,7 @@ impl Cluster {
             return Err(error);
         }
         output.hand_over();
-        self.bypass.uploaded_rows.fetch_add(control.total_rows.load(Ordering::Relaxed), Ordering::Relaxed);
+        self.uploaded_rows.fetch_add(control.total_rows.load(Ordering::Relaxed), Ordering::Relaxed);
         Ok(Reply::Done)
     }
 
@@ -243,7 +239,8 @@ impl Cluster {
         let table: Table = serde_json::from_str(&upload.table)
             .map_err(|cause| Error::internal(format!("the table of an upload cannot be read: {cause}")))?;
         let (id, layout) = (table.id, self.layouts.of(&Arc::new(table)));
-        let group = self.data.values().next().filter(|_| self.layouts.table_of(id, &layout).is_some());
+        let group =
+            self.replica.data.values().next().filter(|_| self.layouts.table_of(id, &layout).is_some());
         let group = group
             .ok_or_else(|| Error::internal("cannot compile the table's index expressions on this node"))?;
         let mut rows = ShardWrite::decode(&upload.rows.0)?;
@@ -251,8 +248,8 @@ impl Cluster {
             let batch = unpack(&part.batch, &layout, |ticket| parcel.vector(ticket))?;
             *part = Arc::new(RowBatch { batch, row_ids: part.row_ids.clone() });
         }
-        let _memory =
-            self.memory().reserve_unchecked(rows.inserts.iter().map(|it| batch_bytes(&it.batch)).sum());
+        let bytes = rows.inserts.iter().map(|it| batch_bytes(&it.batch)).sum();
+        let _memory = self.replica.config.memory.reserve_unchecked(bytes);
         Ok(JobOutput::of_upload(&group.env, upload.shard, upload.txn, &rows, &layout, control))
     }
 }

@@ -1,8 +1,7 @@
 //! The leader's end of the bypass: asks the gateway of a session for the vectors that it has withheld, or for segments with them.
 
 use super::placeholders::{fill, from_bytes, pack, tickets};
-use super::{MESSAGE_BYTES_MAX, Reply, Request, STORE_WAIT_MAX, Upload};
-use crate::Cluster;
+use super::{Bypass, MESSAGE_BYTES_MAX, Reply, Request, STORE_WAIT_MAX, Upload};
 use crate::nodes::ask::{lost, read_up_to, write};
 use crate::nodes::{Nodes, Purpose};
 use arrow::array::RecordBatch;
@@ -41,10 +40,14 @@ pub struct Parcel {
     id: u64,
 }
 
-impl Cluster {
+impl Bypass {
     /// The link to the node with the id in [`ParcelKeeper::node`](super::ParcelKeeper::node). It connects at its first request.
     pub fn gateway_link(&self, node: u64) -> Option<Arc<GatewayLink>> {
-        Some(Arc::new(GatewayLink { nodes: self.nodes.clone()?, node: NodeId(node), idle: Mutex::default() }))
+        Some(Arc::new(GatewayLink {
+            nodes: self.replica.nodes.clone()?,
+            node: NodeId(node),
+            idle: Mutex::default(),
+        }))
     }
 }
 

@@ -16,7 +16,10 @@ mod store;
 mod takeover;
 mod writer;
 
-use super::Cluster;
+use super::history::History;
+use super::leadership::Leadership;
+use crate::config::Durability;
+use crate::replica::Replica;
 use checkpoints::Checkpoints;
 use parking_lot::RwLock;
 use quiver_base::{Error, Result, SqlState};
@@ -25,21 +28,14 @@ use std::time::Duration;
 use store::RecoveryStore;
 use writer::OpenLog;
 
+pub use rebuild::fill_from_bucket;
+pub(super) use rebuild::start_from_bucket;
+
 /// After a request to the bucket has taken this long, statements that depend on it fail.
 const STALL: Duration = Duration::from_secs(10);
 
 /// The file that says which fence this data directory wrote last.
 const RECEIPT_FILE: &str = "FENCE";
-
-/// Where a commit must be stored before it is acknowledged.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Durability {
-    /// On the disks of a quorum.
-    #[default]
-    Disk,
-    /// On the disks of a quorum and in the object store.
-    Bucket,
-}
 
 /// A node's part in the checkpoints and the log in its object store.
 #[derive(Debug)]
@@ -73,28 +69,60 @@ impl Bucket {
     }
 }
 
-impl Cluster {
+/// The bucket of this node, for the statements and deletions that depend on its log or its checkpoint.
+pub(crate) struct BucketHandle {
+    replica: Arc<Replica>,
+    /// Not set if the objects are in the data directory.
+    opened: OnceLock<Arc<Bucket>>,
+}
+
+/// Keeps the checkpoint and the log in the bucket up to date while this node is the leader.
+pub struct BucketSync {
+    replica: Arc<Replica>,
+    bucket: Arc<BucketHandle>,
+    leadership: Arc<Leadership>,
+    history: Arc<History>,
+}
+
+quiver_base::opaque_debug!(BucketSync);
+
+impl BucketSync {
+    pub(crate) fn new(
+        replica: Arc<Replica>,
+        bucket: Arc<BucketHandle>,
+        leadership: Arc<Leadership>,
+        history: Arc<History>,
+    ) -> BucketSync {
+        BucketSync { replica, bucket, leadership, history }
+    }
+}
+
+impl BucketHandle {
+    pub(crate) fn new(replica: Arc<Replica>) -> BucketHandle {
+        BucketHandle { replica, opened: Default::default() }
+    }
+
     /// Prepares the node for the checkpoints and the log in its object store. Blocks.
-    pub(super) fn open_bucket(&self) -> Result<()> {
-        let store = RecoveryStore::open(&self.objects(), &self.config.data_dir)?;
-        store.set_disk(self.disk.clone());
+    pub(super) fn open(&self) -> Result<()> {
+        let store = RecoveryStore::open(&self.replica.objects(), &self.replica.config.data_dir)?;
+        store.set_disk(self.replica.disk.clone());
         let (checkpoints, log, failure) = Default::default();
-        self.bucket.get_or_init(|| Arc::new(Bucket { store, checkpoints, log, failure }));
+        self.opened.get_or_init(|| Arc::new(Bucket { store, checkpoints, log, failure }));
         Ok(())
     }
 
-    fn bucket_log(&self) -> Option<Arc<OpenLog>> {
-        self.bucket.get().filter(|_| self.config.durability == Durability::Bucket)?.log()
+    fn log(&self) -> Option<Arc<OpenLog>> {
+        self.get().filter(|_| self.replica.config.durability == Durability::Bucket)?.log()
     }
 
     /// Waits for work that needs the log, unless the bucket stops accepting the log. The work is then dropped, and `state` says what
     /// has become of it. Work that would begin during such an outage fails at once with 58030.
-    pub(crate) async fn unless_bucket_stalls<T>(
+    pub(crate) async fn unless_stalled<T>(
         &self,
         state: SqlState,
         work: impl Future<Output = Result<T>>,
     ) -> Result<T> {
-        let Some(log) = self.bucket_log() else { return work.await };
+        let Some(log) = self.log() else { return work.await };
         let message = "could not write the log to the object store";
         let detail = format!("The store has not accepted a write for {} seconds.", STALL.as_secs());
         if log.is_stalled() {
@@ -112,5 +140,9 @@ impl Cluster {
                 _ => Error::new(state, message),
             }.with_detail(detail)),
         }
+    }
+
+    pub(super) fn get(&self) -> Option<&Arc<Bucket>> {
+        self.opened.get()
     }
 }

@@ -10,8 +10,9 @@ mod ledger;
 mod receipt;
 mod record;
 
-use super::Cluster;
-use super::leadership::ServingTerms;
+use super::bucket::BucketHandle;
+use super::leadership::Leadership;
+use crate::replica::{Replica, ServingTerms};
 use crate::threads::blocking;
 use ledger::{Ledger, Recorded, Standpoint};
 use parking_lot::Mutex;
@@ -33,9 +34,11 @@ const WAIT_MAX: Duration = Duration::from_secs(1);
 const JOB_PATIENCE: Duration = Duration::from_secs(300);
 const JOB_RETRY: Duration = Duration::from_millis(500);
 
-/// The state of this node's part in the store's history records.
-#[derive(Debug, Default)]
+/// This node's part in the history records of the object store.
 pub(crate) struct History {
+    replica: Arc<Replica>,
+    bucket: Arc<BucketHandle>,
+    leadership: Arc<Leadership>,
     /// Not set if the objects are in the data folder, where they go back in time with it.
     ledger: OnceLock<Mutex<Ledger>>,
     /// The node was opened by `quiver recover`, which decides itself what to do about the records.
@@ -46,6 +49,8 @@ pub(crate) struct History {
     /// Held by the background task that renews the record.
     renewing: Arc<tokio::sync::Mutex<()>>,
     failure: OnceLock<Error>,
+    /// When the last successful renewal for a gateway's upload began.
+    upload_recorded_at: tokio::sync::Mutex<Option<Instant>>,
 }
 
 #[derive(Debug, Default)]
@@ -56,7 +61,87 @@ struct Renewal {
     not_before: Option<Instant>,
 }
 
+/// A cluster's leader at one moment.
+struct Leader<'a> {
+    history: &'a History,
+    inherited: Progress,
+    current: Progress,
+}
+
+impl Standpoint for Leader<'_> {
+    fn inherited(&self) -> &Progress {
+        &self.inherited
+    }
+
+    fn current(&self) -> &Progress {
+        &self.current
+    }
+
+    fn named(&self) -> HashSet<String> {
+        self.history
+            .replica
+            .shards()
+            .iter()
+            .flat_map(|shard| shard.objects())
+            .map(|object| object.path)
+            .collect()
+    }
+
+    fn known(&self) -> HashSet<String> {
+        self.history.replica.shards().iter().flat_map(|shard| shard.needed_objects()).collect()
+    }
+
+    fn is_alone(&self) -> bool {
+        self.history.replica.is_sole_voter()
+    }
+
+    fn is_proven_newest(&self) -> Result<bool> {
+        self.history.bucket.is_proven_newest()
+    }
+}
+
+#[derive(Debug)]
+struct Guard(Weak<History>);
+
+impl DeletionGuard for Guard {
+    fn permit(&self, mut paths: Vec<String>) -> Result<Vec<String>> {
+        let history = self.0.upgrade().ok_or_else(not_leading)?;
+        let Some(ledger) = history.ledger.get() else { return Ok(paths) };
+        let mut ledger = ledger.lock();
+        match history.record_in(&mut ledger)? {
+            // The check is what protects other histories. A store that is full takes no record until something is deleted.
+            Recorded::Written | Recorded::Unwritten(_) => {}
+            Recorded::Overtaken(why) => return Err(history.overtaken(&why)),
+        }
+        ledger.keep_if_incomplete(&history.leader()?)?;
+        paths.retain(|path| !ledger.kept.contains(path));
+        history.bucket.postpone_checkpointed(&mut paths);
+        Ok(paths)
+    }
+}
+
 impl History {
+    pub(crate) fn new(
+        replica: Arc<Replica>,
+        bucket: Arc<BucketHandle>,
+        leadership: Arc<Leadership>,
+    ) -> History {
+        let (ledger, is_recovering, inherited, renewal, renewing, failure, upload_recorded_at) =
+            Default::default();
+        History {
+            replica,
+            bucket,
+            leadership,
+            ledger,
+            is_recovering,
+            inherited,
+            renewal,
+            renewing,
+            failure,
+            upload_recorded_at,
+        }
+    }
+
     /// Why this node has stopped using its store, if it has.
     pub(crate) fn failure(&self) -> Option<Error> {
         self.failure.get().cloned()
@@ -76,109 +161,61 @@ impl History {
     pub(crate) async fn finish(&self) {
         drop(self.renewing.lock().await);
     }
-}
 
-/// A cluster's leader at one moment.
-struct Leader<'a> {
-    cluster: &'a Cluster,
-    inherited: Progress,
-    current: Progress,
-}
-
-impl Standpoint for Leader<'_> {
-    fn inherited(&self) -> &Progress {
-        &self.inherited
-    }
-
-    fn current(&self) -> &Progress {
-        &self.current
-    }
-
-    fn named(&self) -> HashSet<String> {
-        self.cluster.shards().iter().flat_map(|shard| shard.objects()).map(|object| object.path).collect()
-    }
-
-    fn known(&self) -> HashSet<String> {
-        self.cluster.shards().iter().flat_map(|shard| shard.needed_objects()).collect()
-    }
-
-    fn is_alone(&self) -> bool {
-        self.cluster.is_sole_voter()
-    }
-
-    fn is_proven_newest(&self) -> Result<bool> {
-        self.cluster.is_proven_newest()
-    }
-}
-
-#[derive(Debug)]
-struct Guard(Weak<Cluster>);
-
-impl DeletionGuard for Guard {
-    fn permit(&self, mut paths: Vec<String>) -> Result<Vec<String>> {
-        let cluster = self.0.upgrade().ok_or_else(not_leading)?;
-        let Some(ledger) = cluster.history.ledger.get() else { return Ok(paths) };
-        let mut ledger = ledger.lock();
-        match cluster.record_in(&mut ledger)? {
-            // The check is what protects other histories. A store that is full takes no record until something is deleted.
-            Recorded::Written | Recorded::Unwritten(_) => {}
-            Recorded::Overtaken(why) => return Err(cluster.overtaken(&why)),
-        }
-        ledger.keep_if_incomplete(&cluster.leader()?)?;
-        paths.retain(|path| !ledger.kept.contains(path));
-        cluster.postpone_checkpointed(&mut paths);
-        Ok(paths)
-    }
-}
-
-impl Cluster {
     /// Puts deletions and publishes under the control of the store's history records. Blocks.
-    pub(super) fn open_history(self: &Arc<Self>, is_recovering: bool) -> Result<()> {
-        let ledger = Ledger::open(self.objects(), &self.config.data_dir, self.id(), self.folder.node)?;
-        self.history.ledger.get_or_init(|| Mutex::new(ledger));
-        self.history.is_recovering.store(is_recovering, Ordering::Release);
+    pub(super) fn open(self: &Arc<Self>, is_recovering: bool) -> Result<()> {
+        let ledger = Ledger::open(
+            self.replica.objects(),
+            &self.replica.config.data_dir,
+            self.replica.cluster_id(),
+            self.replica.folder.node,
+        )?;
+        self.ledger.get_or_init(|| Mutex::new(ledger));
+        self.is_recovering.store(is_recovering, Ordering::Release);
         let guard = Arc::new(Guard(Arc::downgrade(self)));
-        self.data.values().for_each(|group| group.env.guard_deletions(guard.clone()));
+        self.replica.data.values().for_each(|group| group.env.guard_deletions(guard.clone()));
         Ok(())
     }
 
     /// Checks the store before this node serves in these terms. It must not have proposed anything in them.
-    pub(super) async fn begin_history(self: &Arc<Self>, terms: &ServingTerms) -> Result<()> {
+    pub(super) async fn begin_term(self: &Arc<Self>, terms: &ServingTerms) -> Result<()> {
         let mut inherited = self.progress()?;
         // A term begins with an empty entry, which no earlier leader can have recorded.
         inherited.applied.values_mut().for_each(|index| *index = LogIndex(index.0.saturating_sub(1)));
-        *self.history.inherited.lock() = Some((terms.clone(), inherited));
-        if self.history.ledger.get().is_none() || self.history.is_recovering.load(Ordering::Acquire) {
+        *self.inherited.lock() = Some((terms.clone(), inherited));
+        if self.ledger.get().is_none() || self.is_recovering.load(Ordering::Acquire) {
             return Ok(());
         }
-        if self.is_sole_voter() {
+        if self.replica.is_sole_voter() {
             return self.renew_record().await;
         }
         // A cluster has to survive the loss of its leader while the store is down. The background task checks once it is back.
-        self.history.renewal.lock().recorded = None;
+        self.renewal.lock().recorded = None;
         if let Ok(Err(error)) = tokio::time::timeout(WAIT_MAX, self.renew_record()).await {
             tracing::warn!(
                 %error,
                 "object store: the new leader could not check the history record; retrying in the background"
             );
         }
-        self.history.failure().map_or(Ok(()), Err)
+        self.failure().map_or(Ok(()), Err)
     }
 
     /// Records that this history may name the objects which a job has written, so that no older one takes them for leftovers.
     pub(crate) async fn record_before_publish(self: &Arc<Self>, cancel: &Arc<AtomicBool>) -> Result<()> {
-        if self.history.ledger.get().is_none() {
+        if self.ledger.get().is_none() {
             return Ok(());
         }
         let deadline = Instant::now() + JOB_PATIENCE;
         loop {
-            let (cluster, cancelled) = (self.clone(), cancel.clone());
-            let error = match blocking(move || until_cancelled(Some(cancelled), || cluster.record())).await {
+            let (history, cancelled) = (self.clone(), cancel.clone());
+            let error = match blocking(move || until_cancelled(Some(cancelled), || history.record())).await {
                 Ok(Recorded::Written) => return Ok(()),
                 Ok(Recorded::Overtaken(why)) => return Err(self.overtaken(&why)),
                 Ok(Recorded::Unwritten(error)) | Err(error) => error,
             };
-            let is_wanted = self.is_serving() && !self.is_stopping() && !cancel.load(Ordering::Acquire);
+            let is_wanted = self.leadership.is_serving()
+                && !self.replica.is_stopping()
+                && !cancel.load(Ordering::Acquire);
             if error.state() != SqlState::IO_ERROR || !is_wanted || Instant::now() >= deadline {
                 return Err(error);
             }
@@ -188,21 +225,21 @@ impl Cluster {
 
     /// Renews the record in the background, if it is time to and the log has grown. Called in each round of the leader.
     pub(crate) fn renew_record_if_due(self: &Arc<Self>) {
-        let is_early = self.history.renewal.lock().not_before.is_some_and(|at| at > Instant::now());
+        let is_early = self.renewal.lock().not_before.is_some_and(|at| at > Instant::now());
         if is_early || self.is_recorded() {
             return;
         }
-        let Ok(turn) = self.history.renewing.clone().try_lock_owned() else { return };
-        self.history.renewal.lock().not_before = Some(Instant::now() + RENEW);
-        let cluster = self.clone();
+        let Ok(turn) = self.renewing.clone().try_lock_owned() else { return };
+        self.renewal.lock().not_before = Some(Instant::now() + RENEW);
+        let history = self.clone();
         drop(tokio::spawn(async move {
             let renewed = async {
-                cluster.renew_record().await?;
-                let objects = cluster.objects();
+                history.renew_record().await?;
+                let objects = history.replica.objects();
                 blocking(move || record::prune(&objects)).await
             };
             if let Err(error) = renewed.await
-                && !cluster.is_stopping()
+                && !history.replica.is_stopping()
             {
                 tracing::warn!(
                     %error,
@@ -210,13 +247,13 @@ impl Cluster {
                      leader"
                 );
             }
-            drop((cluster, turn));
+            drop((history, turn));
         }));
     }
 
     /// Records where the history ends before the node stops, unless the store is slow.
     pub(super) async fn record_before_shutdown(self: &Arc<Self>) {
-        if self.is_serving()
+        if self.leadership.is_serving()
             && !self.is_recorded()
             && let Ok(Err(error)) = tokio::time::timeout(WAIT_MAX, self.renew_record()).await
         {
@@ -230,19 +267,19 @@ impl Cluster {
     /// Makes this history the store's newest one, and keeps the objects that another one may need. Returns the objects that the manifests name
     /// and the store lacks. Blocks.
     pub(crate) fn take_store_over(&self) -> Result<Vec<String>> {
-        let Some(ledger) = self.history.ledger.get() else { return Ok(Vec::new()) };
+        let Some(ledger) = self.ledger.get() else { return Ok(Vec::new()) };
         Ok(ledger.lock().take_over(&self.leader()?)?.missing)
     }
 
-    /// Describes what [`Cluster::take_store_over`] would give up, if that includes objects. Blocks.
+    /// Describes what [`History::take_store_over`] would give up, if that includes objects. Blocks.
     pub(crate) fn loss_by_taking_store_over(&self) -> Result<Option<String>> {
-        let Some(ledger) = self.history.ledger.get() else { return Ok(None) };
+        let Some(ledger) = self.ledger.get() else { return Ok(None) };
         ledger.lock().loss(&self.leader()?)
     }
 
     /// Removes the objects that garbage collection has to leave alone from a list. Blocks.
     pub(super) fn without_kept(&self, paths: &mut Vec<String>) {
-        if let Some(ledger) = self.history.ledger.get() {
+        if let Some(ledger) = self.ledger.get() {
             let ledger = ledger.lock();
             paths.retain(|path| !ledger.kept.contains(path));
         }
@@ -250,16 +287,16 @@ impl Cluster {
 
     /// Whether there is nothing new to record.
     fn is_recorded(&self) -> bool {
-        self.history.ledger.get().is_none()
-            || self.history.is_recovering.load(Ordering::Acquire)
-            || self.history.failure.get().is_some()
-            || self.progress().ok() == self.history.renewal.lock().recorded
+        self.ledger.get().is_none()
+            || self.is_recovering.load(Ordering::Acquire)
+            || self.failure.get().is_some()
+            || self.progress().ok() == self.renewal.lock().recorded
     }
 
     /// Checks and renews the record. If a later history owns the store, the node stops.
     pub(super) async fn renew_record(self: &Arc<Self>) -> Result<()> {
-        let (terms, cluster) = (self.terms(), self.clone());
-        let why = match blocking(move || cluster.record()).await? {
+        let (terms, history) = (self.replica.terms(), self.clone());
+        let why = match blocking(move || history.record()).await? {
             Recorded::Written => return Ok(()),
             Recorded::Unwritten(error) => {
                 tracing::warn!(
@@ -272,24 +309,24 @@ impl Cluster {
             Recorded::Overtaken(why) => why,
         };
         // A deposed leader finds the records of its successor, which is no fault.
-        let raft = self.proposer.raft()?;
-        futures::future::try_join_all(self.groups().map(|group| raft.read_index(group))).await?;
-        if self.terms() != terms {
+        let raft = self.replica.proposer.raft()?;
+        futures::future::try_join_all(self.replica.groups().map(|group| raft.read_index(group))).await?;
+        if self.replica.terms() != terms {
             return Err(not_leading());
         }
         let error = self.overtaken(&why);
         tracing::error!(detail = why, hint = error.hint(), "{error}");
         let mut failure = error;
-        if let Some(nodes) = self.nodes.as_ref().filter(|_| !self.is_sole_voter()) {
+        if let Some(nodes) = self.replica.nodes.as_ref().filter(|_| !self.replica.is_sole_voter()) {
             // This state makes the next start wait for a node that has the later history, and learn anew from it.
             failure = Error::new(SqlState::SNAPSHOT_TOO_OLD, failure.message().to_owned());
             nodes.standing.fail(failure.clone());
         }
-        Err(self.history.failure.get_or_init(|| failure).clone())
+        Err(self.failure.get_or_init(|| failure).clone())
     }
 
     /// Fails if a later history has used the store. Blocks.
-    pub(super) fn confirm_history(&self) -> Result<()> {
+    pub(super) fn confirm(&self) -> Result<()> {
         match self.record()? {
             Recorded::Written | Recorded::Unwritten(_) => Ok(()),
             Recorded::Overtaken(why) => Err(self.overtaken(&why)),
@@ -297,17 +334,17 @@ impl Cluster {
     }
 
     fn record(&self) -> Result<Recorded> {
-        match self.history.ledger.get() {
+        match self.ledger.get() {
             Some(ledger) => self.record_in(&mut ledger.lock()),
             None => Ok(Recorded::Written),
         }
     }
 
     fn record_in(&self, ledger: &mut Ledger) -> Result<Recorded> {
-        self.history.failure().map_or(Ok(()), Err)?;
+        self.failure().map_or(Ok(()), Err)?;
         let leader = self.leader()?;
         let recorded = ledger.record(&leader);
-        let mut renewal = self.history.renewal.lock();
+        let mut renewal = self.renewal.lock();
         renewal.recorded = matches!(recorded, Ok(Recorded::Written)).then_some(leader.current);
         if matches!(recorded, Ok(Recorded::Overtaken(_))) {
             // The background task asks a quorum and stops the node.
@@ -318,28 +355,32 @@ impl Cluster {
 
     /// This node as the leader that it became in `begin_history`; 57P03 if those terms have ended.
     fn leader(&self) -> Result<Leader<'_>> {
-        let (terms, inherited) = self.history.inherited.lock().clone().ok_or_else(not_leading)?;
+        let (terms, inherited) = self.inherited.lock().clone().ok_or_else(not_leading)?;
         let current = self.progress()?;
         // Checked afterwards, so that `current` has no entry of a successor.
-        if self.terms() != Some(terms) {
+        if self.replica.terms() != Some(terms) {
             return Err(not_leading());
         }
-        Ok(Leader { cluster: self, inherited, current })
+        Ok(Leader { history: self, inherited, current })
     }
 
     fn progress(&self) -> Result<Progress> {
-        let raft = self.proposer.raft()?;
+        let raft = self.replica.proposer.raft()?;
         Ok(Progress {
-            applied: self.groups().filter_map(|group| Some((group, raft.applied_index(group)?))).collect(),
-            commits: self.data.values().map(|group| (group.id, group.last_commit())).collect(),
-            catalog: self.catalog_version(),
+            applied: self
+                .replica
+                .groups()
+                .filter_map(|group| Some((group, raft.applied_index(group)?)))
+                .collect(),
+            commits: self.replica.data.values().map(|group| (group.id, group.last_commit())).collect(),
+            catalog: self.replica.meta.catalog_version.load(Ordering::Acquire),
         })
     }
 
     fn overtaken(&self, why: &str) -> Error {
         let message = format!(
             "data directory \"{}\" is older than its object store, or another copy of it uses the store",
-            self.config.data_dir.display()
+            self.replica.config.data_dir.display()
         );
         Error::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message).with_detail(why.to_owned()).with_hint(
             "Start the server on the newest data directory, or restore a backup into a new directory and \
@@ -347,6 +388,18 @@ impl Cluster {
              changes, run \"quiver recover\" with the same --data-dir and --object-store; it deletes no \
              objects.",
         )
+    }
+
+    /// Renews the record for an upload. Uploads that wait at the same time share one renewal.
+    pub(crate) async fn record_upload(self: &Arc<Self>, cancel: &Arc<AtomicBool>) -> Result<()> {
+        let finished_at = Instant::now();
+        let mut recorded_at = self.upload_recorded_at.lock().await;
+        if recorded_at.is_none_or(|at| at <= finished_at) {
+            let begun = Instant::now();
+            self.record_before_publish(cancel).await?;
+            *recorded_at = Some(begun);
+        }
+        Ok(())
     }
 }
 

@@ -1,11 +1,13 @@
 //! From a data folder to a cluster: opens the log, puts a state machine behind every group, replays.
 
-use crate::cluster::{Cluster, ClusterConfig, ownership};
+use crate::cluster::{Cluster, ownership};
+use crate::config::ClusterConfig;
 use crate::data::{DataGroup, DataMachine};
 use crate::folder::Folder;
 use crate::meta::{MetaGroup, MetaMachine};
 use crate::nodes::Nodes;
 use crate::oracle::Oracle;
+use crate::replica::Opened;
 use quiver_base::{DiskSpace, Error, GroupId, NodeId, ReplicaId, Result, SqlState};
 use quiver_raft::{
     DiskFs, FileCheckpoints, NoWire, Peer, RaftConfig, RaftNode, ReservedFs, StateMachine, Wire,
@@ -78,18 +80,6 @@ impl Seat {
     }
 }
 
-/// What opening the folder gave: groups that replay their logs.
-pub(crate) struct Opened {
-    pub(crate) config: ClusterConfig,
-    pub(crate) folder: Folder,
-    pub(crate) disk: Arc<DiskSpace>,
-    pub(crate) raft: RaftNode,
-    pub(crate) oracle: Arc<Oracle>,
-    pub(crate) meta: Arc<MetaGroup>,
-    pub(crate) data: BTreeMap<GroupId, Arc<DataGroup>>,
-    pub(crate) nodes: Option<Arc<Nodes>>,
-}
-
 impl Cluster {
     /// Opens object store and log; nothing leads yet.
     pub(crate) async fn open_folder(
@@ -130,9 +120,9 @@ impl Cluster {
             opening.map_err(|panic| Error::internal(format!("could not start the node: {panic}")))??;
         let cluster = Arc::new(Cluster::of(opened));
         if has_history {
-            cluster.open_history(store_use != StoreUse::Claim)?;
+            cluster.history.open(store_use != StoreUse::Claim)?;
             if store_use == StoreUse::Claim {
-                cluster.open_bucket()?;
+                cluster.bucket.open()?;
             }
         }
         Ok(cluster)

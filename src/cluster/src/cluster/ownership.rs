@@ -3,8 +3,11 @@
 //!
 //! The mark is the object `CLUSTER`: magic `QVOW`, version u32, cluster id u64, crc32c of all before it; little endian.
 
-use crate::cluster::Cluster;
+use super::history::History;
+use super::leadership::Leadership;
+use super::maintenance::Scheduler;
 use crate::data::DataGroup;
+use crate::replica::Replica;
 use quiver_base::{Error, NodeId, Result, ShardId, SqlState};
 use quiver_storage::{Objects, Shard};
 use std::collections::BTreeSet;
@@ -117,33 +120,70 @@ fn shard_of(path: &str) -> Option<ShardId> {
     path.strip_prefix("shards/")?.split('/').next()?.parse().ok().map(ShardId)
 }
 
-impl Cluster {
+/// Deletes the objects that dropped shards have left in the store.
+pub(crate) struct Sweeper {
+    replica: Arc<Replica>,
+    leadership: Arc<Leadership>,
+    history: Arc<History>,
+    scheduler: Arc<Scheduler>,
+}
+
+impl Sweeper {
+    pub(crate) fn new(
+        replica: Arc<Replica>,
+        leadership: Arc<Leadership>,
+        history: Arc<History>,
+        scheduler: Arc<Scheduler>,
+    ) -> Sweeper {
+        Sweeper { replica, leadership, history, scheduler }
+    }
+
+    /// Looks for objects that earlier leaders could not delete any more.
+    pub(super) fn sweep_in_background(self: &Arc<Self>) {
+        if let Some(at) =
+            self.replica.data.values().next().and_then(|group| group.env.listings_deferred_until())
+        {
+            return self.scheduler.sweep_at(at);
+        }
+        let sweeper = self.clone();
+        drop(tokio::task::spawn_blocking(move || {
+            if let Err(error) = sweeper.sweep_dropped_shards() {
+                tracing::warn!(
+                    %error,
+                    "garbage collection: could not delete the objects of dropped shards; retrying later"
+                );
+                sweeper.scheduler.sweep_later();
+            }
+        }));
+    }
+
     /// Schedules a sweep if this node leads and has received an object of a shard that it does not have. A replaced leader can send the
     /// output of a job after its successor has dropped the shard, and nothing else would look for that object.
     pub(crate) fn sweep_later_if_dropped(&self, path: &str) {
-        let is_unknown = |id| self.data.values().all(|group| group.shard(id).is_none());
-        if self.is_serving() && shard_of(path).is_some_and(is_unknown) {
-            self.upkeep.sweep_later();
+        let is_unknown = |id| self.replica.data.values().all(|group| group.shard(id).is_none());
+        if self.leadership.is_serving() && shard_of(path).is_some_and(is_unknown) {
+            self.scheduler.sweep_later();
         }
     }
 
     /// Deletes objects of shards that no group has: a crash came between their drop and their objects'. Blocks.
     pub(crate) fn sweep_dropped_shards(&self) -> Result<()> {
-        self.sweep_dropped_shards_if(|group| self.confirm_lead(group))
+        self.sweep_dropped_shards_if(|group| self.leadership.confirm_leader(group))
     }
 
-    /// As [`Cluster::sweep_dropped_shards`], where `confirm` fails if another node may lead.
+    /// As [`Sweeper::sweep_dropped_shards`], where `confirm` fails if another node may lead.
     pub(crate) fn sweep_dropped_shards_if(&self, confirm: impl Fn(&DataGroup) -> Result<()>) -> Result<()> {
-        let Some(group) = self.data.values().next() else { return Ok(()) };
+        let Some(group) = self.replica.data.values().next() else { return Ok(()) };
         let env = &group.env;
         let mut listed = env.objects.list("shards")?.into_iter().map(|object| object.path).collect();
-        self.without_kept(&mut listed);
+        self.history.without_kept(&mut listed);
         // Another node may have taken the lead and made shards since: what was listed before is none of its.
         confirm(group)?;
-        let next_shard = self.catalog().next_shard;
+        let next_shard = self.replica.meta.catalog().next_shard;
         // A shard that comes into being has no objects before it is in its group.
-        let is_dropped =
-            |id: ShardId| id.0 < next_shard && self.data.values().all(|group| group.shard(id).is_none());
+        let is_dropped = |id: ShardId| {
+            id.0 < next_shard && self.replica.data.values().all(|group| group.shard(id).is_none())
+        };
         let mut listed: Vec<String> =
             listed.into_iter().filter(|path| shard_of(path).is_some_and(is_dropped)).collect();
         // Clones may still need them.

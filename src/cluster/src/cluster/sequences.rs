@@ -3,11 +3,13 @@
 
 mod own;
 
+use super::bucket::BucketHandle;
 use crate::Durability;
-use crate::cluster::Cluster;
 use crate::command::{Command, Kind};
+use crate::log::ReplicatedLog;
 use crate::meta::{SequenceMove, Version, encode_content};
 use crate::proposer::Stamp;
+use crate::replica::Replica;
 use bytes::Bytes;
 use own::OwnSequences;
 use parking_lot::Mutex;
@@ -24,13 +26,17 @@ const BUCKET_RANGE: usize = 1_024;
 
 type Key = (DatabaseId, TableId);
 
-/// What this leader knows about sequences.
-#[derive(Debug, Default)]
-pub(crate) struct Sequences {
+/// The leader's cached ranges of sequence values.
+pub struct Sequences {
+    replica: Arc<Replica>,
+    log: Arc<ReplicatedLog>,
+    bucket: Arc<BucketHandle>,
     slots: Mutex<HashMap<Key, Arc<tokio::sync::Mutex<Slot>>>>,
     /// Of transactions that have not committed.
     pub(crate) own: OwnSequences,
 }
+
+quiver_base::opaque_debug!(Sequences);
 
 #[derive(Debug, Default)]
 struct Slot {
@@ -45,14 +51,32 @@ struct Slot {
     is_put: bool,
 }
 
-impl Sequences {
-    /// Another leader may have given out values since: all ranges begin anew at the durable position.
-    pub(crate) fn forget_ranges(&self) {
-        self.slots.lock().clear();
+/// Sequences that go on elsewhere once this is dropped, and whether no value has been taken there.
+pub(crate) struct Restarted(Vec<(OwnedMutexGuard<Slot>, bool)>);
+
+impl Drop for Restarted {
+    fn drop(&mut self) {
+        for (slot, is_put) in &mut self.0 {
+            **slot = Slot { is_put: *is_put, ..Slot::default() };
+        }
     }
 }
 
 impl Sequences {
+    pub(crate) fn new(
+        replica: Arc<Replica>,
+        log: Arc<ReplicatedLog>,
+        bucket: Arc<BucketHandle>,
+    ) -> Sequences {
+        let (slots, own) = Default::default();
+        Sequences { replica, log, bucket, slots, own }
+    }
+
+    /// Another leader may have given out values since: all ranges begin anew at the durable position.
+    pub(crate) fn forget_ranges(&self) {
+        self.slots.lock().clear();
+    }
+
     fn slot(&self, key: Key) -> Arc<tokio::sync::Mutex<Slot>> {
         self.slots.lock().entry(key).or_default().clone()
     }
@@ -71,24 +95,6 @@ impl Sequences {
         }
         Restarted(held)
     }
-}
-
-/// Sequences that go on elsewhere once this is dropped, and whether no value has been taken there.
-pub(crate) struct Restarted(Vec<(OwnedMutexGuard<Slot>, bool)>);
-
-impl Drop for Restarted {
-    fn drop(&mut self) {
-        for (slot, is_put) in &mut self.0 {
-            **slot = Slot { is_put: *is_put, ..Slot::default() };
-        }
-    }
-}
-
-impl Cluster {
-    /// 57P03 on a node that follows: what sessions share in memory is on the leader.
-    pub fn require_lead(&self) -> Result<()> {
-        self.meta.leader_term().map(drop)
-    }
 
     /// The next value of a sequence: durable before it is given out, never given twice, not undone by ROLLBACK. `session` is that of
     /// [`TxnOptions`](crate::TxnOptions).
@@ -106,18 +112,19 @@ impl Cluster {
         count: usize,
     ) -> Result<Vec<i64>> {
         let key = (database, sequence);
-        if let Some(values) = self.sequences.own.take(session, key, count) {
+        if let Some(values) = self.own.take(session, key, count) {
             return values;
         }
-        let slot = self.sequences.slot(key);
+        let slot = self.slot(key);
         let mut slot = slot.lock().await;
         let mut values = Vec::with_capacity(count);
         while values.len() < count {
             let sequence = self.refresh(key, &mut slot)?;
             if slot.left == 0 {
-                let range = if self.config.durability == Durability::Bucket { BUCKET_RANGE } else { RANGE };
+                let range =
+                    if self.replica.config.durability == Durability::Bucket { BUCKET_RANGE } else { RANGE };
                 let extended = self.extend_range(key, &sequence, &mut slot, range.max(count - values.len()));
-                self.unless_bucket_stalls(SqlState::IO_ERROR, Box::pin(extended)).await?;
+                self.bucket.unless_stalled(SqlState::IO_ERROR, Box::pin(extended)).await?;
             }
             let Some(value) = slot.next else { return Err(sequence.used_up()) };
             values.push(value);
@@ -138,9 +145,9 @@ impl Cluster {
         called: bool,
     ) -> Result<()> {
         let key = (database, sequence);
-        let slot = self.sequences.slot(key);
+        let slot = self.slot(key);
         let mut slot = slot.lock().await;
-        let own = self.sequences.own.get(session, key).map(|(sequence, _)| Arc::new(sequence));
+        let own = self.own.get(session, key).map(|(sequence, _)| Arc::new(sequence));
         let sequence = own.map_or_else(|| self.committed_sequence(key), Ok)?;
         if !(sequence.min..=sequence.max).contains(&value) {
             return Err(Error::new(
@@ -153,11 +160,11 @@ impl Cluster {
         }
         let position = if called { sequence.after(value) } else { Some(value) };
         let last = called.then_some(value);
-        if self.sequences.own.set_position(session, key, position, last) {
+        if self.own.set_position(session, key, position, last) {
             return Ok(());
         }
         let moved = Box::pin(self.move_sequence(key, position, value));
-        self.unless_bucket_stalls(SqlState::TRANSACTION_RESOLUTION_UNKNOWN, moved).await?;
+        self.bucket.unless_stalled(SqlState::TRANSACTION_RESOLUTION_UNKNOWN, moved).await?;
         // Whose steps it goes on by is known, so that it is seen if they are altered.
         let sequence = self.committed_sequence(key)?;
         let next = last.map_or(sequence.position(), |last| sequence.after(last));
@@ -166,18 +173,13 @@ impl Cluster {
     }
 
     /// `last_value` and `is_called` of a sequence.
-    pub async fn sequence_state(
-        &self,
-        session: u64,
-        database: DatabaseId,
-        sequence: TableId,
-    ) -> Result<(i64, bool)> {
+    pub async fn state(&self, session: u64, database: DatabaseId, sequence: TableId) -> Result<(i64, bool)> {
         let key = (database, sequence);
-        self.require_lead()?;
-        if let Some((sequence, last)) = self.sequences.own.get(session, key) {
+        self.replica.meta.leader_term()?;
+        if let Some((sequence, last)) = self.own.get(session, key) {
             return Ok(last.map_or((sequence.next, false), |last| (last, true)));
         }
-        let slot = self.sequences.slot(key);
+        let slot = self.slot(key);
         let mut slot = slot.lock().await;
         let sequence = self.refresh(key, &mut slot)?;
         Ok(match (slot.last, sequence.position()) {
@@ -189,7 +191,7 @@ impl Cluster {
     }
 
     fn committed_sequence(&self, (database, sequence): Key) -> Result<Arc<Sequence>> {
-        let catalog = self.catalog();
+        let catalog = self.replica.meta.catalog();
         let found = catalog.databases.get(&database).and_then(|database| database.sequences.get(&sequence));
         found.cloned().ok_or_else(|| {
             Error::new(SqlState::UNDEFINED_TABLE, format!("could not open relation with OID {sequence}"))
@@ -241,8 +243,7 @@ impl Cluster {
 
     /// Gives back what is left of all ranges, so that a stop in good order leaves no gaps.
     pub(crate) async fn return_ranges(&self) -> Result<()> {
-        let slots: Vec<_> =
-            self.sequences.slots.lock().iter().map(|(key, slot)| (*key, slot.clone())).collect();
+        let slots: Vec<_> = self.slots.lock().iter().map(|(key, slot)| (*key, slot.clone())).collect();
         for (key, slot) in slots {
             let mut slot = slot.lock().await;
             let unchanged = self.committed_sequence(key).is_ok_and(|sequence| slot.of == Some(sequence));
@@ -269,7 +270,7 @@ impl Cluster {
             blobs: vec![(0, Bytes::from(encode_content(&moves, Version::First)?))],
             ..Command::new(Kind::MoveSequence, TxnId(0))
         };
-        let term = self.meta.leader_term()?;
-        self.propose_meta(&command, Stamp::checked_in(term)).await?.into_result()
+        let term = self.replica.meta.leader_term()?;
+        self.log.propose_meta(&command, Stamp::checked_in(term)).await?.into_result()
     }
 }

@@ -2,7 +2,6 @@
 //! expressions, still work for such a table.
 
 use super::{KeyPart, LAYOUTS_MAX, Layouts, column_def};
-use crate::Cluster;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 use quiver_base::{ColumnId, Error, IndexId, Result, ShardId, SqlState, SqlType, TableId};
@@ -75,9 +74,9 @@ impl Layouts {
     }
 }
 
-impl Cluster {
+impl Layouts {
     /// Fails if the time to live of a table cannot be compiled, in which case nobody could read the table.
     pub fn check_expiration(&self, table: &Table) -> Result<()> {
-        self.layouts.expiry_even_if_suspended(table, 0).map(drop)
+        self.expiry_even_if_suspended(table, 0).map(drop)
     }
 }

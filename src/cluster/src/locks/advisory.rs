@@ -1,11 +1,11 @@
 //! Advisory locks: numbers that applications give a meaning to. Held by a session as often as it took them, or to the end of its
 //! transaction.
 
-use crate::Cluster;
+use super::Locks;
 use crate::locks::{ListedLock, LockSet, Mode, Resource};
-use quiver_base::TableLock;
-use quiver_base::{DatabaseId, Result, TableId};
+use quiver_base::{DatabaseId, Result, TableId, TableLock};
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// What is locked.
@@ -60,29 +60,20 @@ pub struct AdvisoryLocks {
     by_transaction: Vec<(AdvisoryKey, bool)>,
 }
 
-impl Cluster {
+impl Locks {
     /// None yet, for a session.
-    pub fn advisory_locks(&self, session: u64) -> AdvisoryLocks {
-        AdvisoryLocks {
-            set: self.locks.new_set(session),
-            by_session: HashMap::new(),
-            by_transaction: Vec::new(),
-        }
+    pub fn advisory_locks(self: &Arc<Self>, session: u64) -> AdvisoryLocks {
+        AdvisoryLocks { set: self.new_set(session), by_session: HashMap::new(), by_transaction: Vec::new() }
     }
 
     /// The locks of all sessions, those of rows and keys only if somebody waits for them.
     pub fn list_locks(&self) -> Vec<LockInfo> {
-        self.locks.list().into_iter().map(LockInfo::of).collect()
+        self.list().into_iter().map(LockInfo::of).collect()
     }
 
     /// The lock that a session waits for.
     pub fn awaited_lock(&self, session: u64) -> Option<LockTarget> {
-        self.locks.awaited(session).map(LockTarget::of)
-    }
-
-    /// The sessions that keep a session waiting.
-    pub fn blocking_sessions(&self, session: u64) -> Vec<u64> {
-        self.locks.blockers(session)
+        self.awaited(session).map(LockTarget::of)
     }
 }
 

@@ -1,10 +1,11 @@
 //! Asks the other nodes whether this one may take part, each time it has started, and tells them now and then that it still runs. What they
 //! look for is an older copy of its data folder: see `quiver_raft::Incarnations`.
 
-use super::floors::Floors;
+use super::floors::{Floors, has_reached, set_floors};
 use crate::Cluster;
 use crate::nodes::Nodes;
 use crate::nodes::ask::{Answer, Question, ask};
+use crate::replica::Replica;
 use futures::stream::{FuturesUnordered, StreamExt};
 use quiver_base::{GroupId, NodeId, Result, SqlState};
 use std::collections::BTreeSet;
@@ -25,111 +26,113 @@ const RAISE: Duration = Duration::from_secs(60);
 /// Between stamps of a data folder whose log grows.
 const RESTAMP: Duration = Duration::from_millis(100);
 
-impl Cluster {
-    /// Has the node take part as soon as enough others agree, and then keeps them informed.
-    pub(super) async fn keep_standing(cluster: Weak<Cluster>) {
-        let (mut rounds, mut floors) = (0, None);
-        loop {
-            let Some(cluster) = cluster.upgrade().filter(|cluster| !cluster.is_stopping()) else { return };
-            let Some(nodes) = cluster.nodes.clone() else { return };
-            if nodes.standing.failure().is_some() {
-                return;
+/// Has the node take part as soon as enough others agree, and then keeps them informed.
+pub(super) async fn keep_standing(cluster: Weak<Cluster>) {
+    let (mut rounds, mut floors) = (0, None);
+    loop {
+        let Some(cluster) = cluster.upgrade().filter(|cluster| !cluster.replica.is_stopping()) else {
+            return;
+        };
+        let Some(nodes) = cluster.replica.nodes.clone() else { return };
+        if nodes.standing.failure().is_some() {
+            return;
+        }
+        let pause = if let Some(pending) = &floors {
+            if has_reached(&cluster.replica, pending) && nodes.standing.reach_floor().is_ok() {
+                floors = None;
             }
-            let pause = if let Some(pending) = &floors {
-                if cluster.has_reached(pending) && nodes.standing.reach_floor().is_ok() {
-                    floors = None;
+            RETRY
+        } else if nodes.standing.takes_part() {
+            if let Err(error) = renew_standing(&cluster.replica, &nodes).await {
+                tracing::warn!(
+                    %error,
+                    "cluster membership: could not write this node's incarnation number, by which the \
+                     other nodes detect outdated copies of its data directory; retrying (check the \
+                     disk)"
+                );
+            }
+            RAISE
+        } else {
+            match ask_for_consent(&cluster, &nodes, &mut floors).await {
+                Ok(true) if floors.is_some() => RETRY,
+                Ok(true) => RAISE,
+                Ok(false) => {
+                    rounds += 1;
+                    if rounds == PATIENCE {
+                        tracing::warn!("{}", nodes.standing.lack());
+                    }
+                    RETRY
                 }
-                RETRY
-            } else if nodes.standing.takes_part() {
-                if let Err(error) = cluster.renew_standing(&nodes).await {
+                Err(error) => {
                     tracing::warn!(
                         %error,
-                        "cluster membership: could not write this node's incarnation number, by which the \
-                         other nodes detect outdated copies of its data directory; retrying (check the \
-                         disk)"
+                        "cluster membership: this node cannot rejoin the cluster yet; retrying"
                     );
+                    RETRY
                 }
-                RAISE
-            } else {
-                match cluster.ask_for_consent(&nodes, &mut floors).await {
-                    Ok(true) if floors.is_some() => RETRY,
-                    Ok(true) => RAISE,
-                    Ok(false) => {
-                        rounds += 1;
-                        if rounds == PATIENCE {
-                            tracing::warn!("{}", nodes.standing.lack());
-                        }
-                        RETRY
-                    }
-                    Err(error) => {
-                        tracing::warn!(
-                            %error,
-                            "cluster membership: this node cannot rejoin the cluster yet; retrying"
-                        );
-                        RETRY
-                    }
-                }
-            };
-            drop((cluster, nodes));
-            tokio::time::sleep(pause).await;
+            }
+        };
+        drop((cluster, nodes));
+        tokio::time::sleep(pause).await;
+    }
+}
+
+/// Renews the folder's stamp while the log grows, and marks the folder as outdated if the leader has proved that to Raft.
+pub(super) async fn watch_log(cluster: Weak<Cluster>) {
+    let mut stamped_at_syncs = 0;
+    loop {
+        tokio::time::sleep(RESTAMP).await;
+        let Some(cluster) = cluster.upgrade() else { return };
+        let (Some(nodes), Ok(raft)) = (cluster.replica.nodes.clone(), cluster.replica.proposer.raft()) else {
+            return;
+        };
+        if let Some(error) = raft.failure().filter(|error| error.state() == SqlState::SNAPSHOT_TOO_OLD) {
+            return nodes.standing.fail(error);
+        }
+        let syncs = raft.log_syncs();
+        let has_promised = syncs != stamped_at_syncs && !cluster.replica.meta.view().members.is_empty();
+        drop((cluster, raft));
+        if has_promised && nodes.standing.takes_part() {
+            stamped_at_syncs = syncs;
+            let _stopping = tokio::task::spawn_blocking(move || nodes.standing.renew_stamp(false)).await;
         }
     }
+}
 
-    /// Renews the folder's stamp while the log grows, and marks the folder as outdated if the leader has proved that to Raft.
-    pub(super) async fn watch_log(cluster: Weak<Cluster>) {
-        let mut stamped_at_syncs = 0;
-        loop {
-            tokio::time::sleep(RESTAMP).await;
-            let Some(cluster) = cluster.upgrade() else { return };
-            let (Some(nodes), Ok(raft)) = (cluster.nodes.clone(), cluster.proposer.raft()) else { return };
-            if let Some(error) = raft.failure().filter(|error| error.state() == SqlState::SNAPSHOT_TOO_OLD) {
-                return nodes.standing.fail(error);
-            }
-            let syncs = raft.log_syncs();
-            let has_promised = syncs != stamped_at_syncs && !cluster.meta.view().members.is_empty();
-            drop((cluster, raft));
-            if has_promised && nodes.standing.takes_part() {
-                stamped_at_syncs = syncs;
-                let _stopping = tokio::task::spawn_blocking(move || nodes.standing.renew_stamp(false)).await;
-            }
-        }
+/// One round of questions; whether the node takes part from now on. `floors` gets those that its logs have to reach, if it needs any.
+async fn ask_for_consent(cluster: &Cluster, nodes: &Nodes, floors: &mut Option<Floors>) -> Result<bool> {
+    let status = cluster.replica.proposer.raft()?.status(GroupId::META);
+    // Only who has read its log knows how many vote.
+    let Some(status) = status.filter(|status| status.applied >= status.commit) else { return Ok(false) };
+    let needed = nodes.standing.needed(status.voters.len());
+    // Who does not vote will not be asked when an older copy starts.
+    let members = cluster.replica.meta.view().members;
+    let learns = |node: NodeId| members.get(node).is_some_and(|it| status.learners.contains(&it.replica));
+    let agreed = if needed > 0 { nodes.ask_others(needed, learns).await } else { 0 };
+    if agreed < needed || nodes.standing.failure().is_some() {
+        return Ok(false);
     }
-
-    /// One round of questions; whether the node takes part from now on. `floors` gets those that its logs have to reach, if it needs any.
-    async fn ask_for_consent(&self, nodes: &Nodes, floors: &mut Option<Floors>) -> Result<bool> {
-        let status = self.proposer.raft()?.status(GroupId::META);
-        // Only who has read its log knows how many vote.
-        let Some(status) = status.filter(|status| status.applied >= status.commit) else { return Ok(false) };
-        let needed = nodes.standing.needed(status.voters.len());
-        // Who does not vote will not be asked when an older copy starts.
-        let members = self.meta.view().members;
-        let learns = |node: NodeId| members.get(node).is_some_and(|it| status.learners.contains(&it.replica));
-        let agreed = if needed > 0 { nodes.ask_others(needed, learns).await } else { 0 };
-        if agreed < needed || nodes.standing.failure().is_some() {
+    let mut found = None;
+    if nodes.standing.needs_floor() {
+        found = set_floors(cluster, nodes).await?;
+        if found.is_none() {
             return Ok(false);
         }
-        let mut found = None;
-        if nodes.standing.needs_floor() {
-            found = self.set_floors(nodes).await?;
-            if found.is_none() {
-                return Ok(false);
-            }
-        }
-        nodes.standing.confirm()?;
-        *floors = found;
-        Ok(true)
     }
+    nodes.standing.confirm()?;
+    *floors = found;
+    Ok(true)
+}
 
-    async fn renew_standing(&self, nodes: &Nodes) -> Result<()> {
-        let members = self.meta.view().members;
-        if members.is_empty() {
-            return Ok(());
-        }
-        let belongs = |node| members.get(node).is_some_and(|member| !member.removed);
-        nodes.standing.raise(&nodes.endpoint, belongs)?;
-        nodes.ask_others(usize::MAX, |_| false).await;
-        Ok(())
+async fn renew_standing(replica: &Replica, nodes: &Nodes) -> Result<()> {
+    let members = replica.meta.view().members;
+    if members.is_empty() {
+        return Ok(());
     }
+    let belongs = |node| members.get(node).is_some_and(|member| !member.removed);
+    nodes.standing.raise(&nodes.endpoint, belongs)?;
+    nodes.ask_others(usize::MAX, |_| false).await;
+    Ok(())
 }
 
 impl Nodes {

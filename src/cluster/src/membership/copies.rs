@@ -45,9 +45,9 @@ impl NodeCopies {
     /// The other nodes with whether they vote: who does not yet gets objects, too.
     fn others(&self) -> Vec<(NodeId, bool)> {
         let Some(cluster) = self.cluster.upgrade() else { return Vec::new() };
-        let status = cluster.proposer.raft().ok().and_then(|raft| raft.status(GroupId::META));
+        let status = cluster.replica.proposer.raft().ok().and_then(|raft| raft.status(GroupId::META));
         let voters = status.map(|status| status.voters).unwrap_or_default();
-        let members = cluster.meta.view().members;
+        let members = cluster.replica.meta.view().members;
         let others = members.present().filter(|(node, _)| *node != self.nodes.node);
         others.map(|(node, member)| (node, voters.contains(&member.replica))).collect()
     }
@@ -223,7 +223,7 @@ async fn write_file(stream: &mut (impl AsyncWrite + Unpin), file: &Path) -> io::
 
 /// Takes an object that another node has written.
 pub(crate) async fn receive(cluster: &Arc<Cluster>, head: &[u8], stream: Stream) -> Result<()> {
-    let (object, objects, cluster) = (read_head(head)?, cluster.objects(), Arc::downgrade(cluster));
+    let (object, objects, cluster) = (read_head(head)?, cluster.replica.objects(), Arc::downgrade(cluster));
     let threads = Handle::current();
     let taken = tokio::task::spawn_blocking(move || {
         let mut stream = Blocking { stream, threads };
@@ -232,7 +232,7 @@ pub(crate) async fn receive(cluster: &Arc<Cluster>, head: &[u8], stream: Stream)
         if is_new {
             objects.take_copy(&object, |into| copy(&mut stream, into, &object))?;
             if let Some(cluster) = cluster.upgrade() {
-                cluster.sweep_later_if_dropped(&object.path);
+                cluster.sweeper.sweep_later_if_dropped(&object.path);
             }
         }
         stream.write_all(&[KEPT]).map_err(|cause| Error::io("sending a response to another node", cause))?;

@@ -5,6 +5,7 @@
 use crate::Cluster;
 use crate::nodes::Nodes;
 use crate::nodes::ask::{Answer, Question, ReplicaLog, ask};
+use crate::replica::Replica;
 use futures::stream::{FuturesUnordered, StreamExt};
 use quiver_base::{Error, GroupId, Result, SqlState};
 use quiver_raft::{LogEnd, Status};
@@ -18,62 +19,57 @@ const ANSWERS_MAX: Duration = Duration::from_secs(2);
 /// The floor of each group.
 pub(super) type Floors = BTreeMap<GroupId, LogEnd>;
 
-impl Cluster {
-    /// Answers a node that needs floors.
-    pub(super) fn replica_logs(&self) -> Answer {
-        let statuses = self.proposer.raft().map(|raft| raft.statuses()).unwrap_or_default();
-        Answer::Logs(statuses.iter().map(ReplicaLog::of).collect())
-    }
+/// Answers a node that needs floors.
+pub(super) fn replica_logs(replica: &Replica) -> Answer {
+    let statuses = replica.proposer.raft().map(|raft| raft.statuses()).unwrap_or_default();
+    Answer::Logs(statuses.iter().map(ReplicaLog::of).collect())
+}
 
-    /// Sets the floors of all groups, and returns them; `None` if the node may not take part yet. If it has to learn anew, it stops.
-    pub(super) async fn set_floors(&self, nodes: &Nodes) -> Result<Option<Floors>> {
-        let (raft, addresses) = (self.proposer.raft()?, nodes.other_addresses());
-        let mut logs = Vec::new();
-        ask_all(&nodes.endpoint, &addresses, &Question::Logs, |answer| {
-            if let Answer::Logs(more) = answer {
-                logs.extend(more);
-            }
-            false
-        })
-        .await;
-        if self.is_sole_voter() {
-            return Ok(self.check_against_learners(nodes, &raft.statuses(), &logs).then(Floors::new));
+/// Whether this node's logs have reached their floors.
+pub(super) fn has_reached(replica: &Replica, floors: &Floors) -> bool {
+    let Ok(raft) = replica.proposer.raft() else { return false };
+    floors.iter().all(|(group, floor)| raft.status(*group).is_some_and(|own| LogEnd::of(&own).covers(*floor)))
+}
+
+/// Sets the floors of all groups, and returns them; `None` if the node may not take part yet. If it has to learn anew, it stops.
+pub(super) async fn set_floors(cluster: &Cluster, nodes: &Nodes) -> Result<Option<Floors>> {
+    let (raft, addresses) = (cluster.replica.proposer.raft()?, nodes.other_addresses());
+    let mut logs = Vec::new();
+    ask_all(&nodes.endpoint, &addresses, &Question::Logs, |answer| {
+        if let Answer::Logs(more) = answer {
+            logs.extend(more);
         }
-        let floor = |own: &Status| Some((own.group, floor_of(&ReplicaLog::of(own), &logs)?));
-        let Some(floors) = raft.statuses().iter().map(floor).collect::<Option<Floors>>() else {
-            if has_leader(&nodes.endpoint, &addresses).await {
-                nodes.standing.fail(older_copy(
-                    "the data directory was copied from a running node, and the cluster has advanced \
-                         since",
-                ));
-            }
-            return Ok(None);
-        };
-        floors.iter().try_for_each(|(group, floor)| raft.set_floor(*group, *floor))?;
-        Ok(Some(floors))
+        false
+    })
+    .await;
+    if cluster.replica.is_sole_voter() {
+        return Ok(check_against_learners(cluster, nodes, &raft.statuses(), &logs).then(Floors::new));
     }
-
-    /// Whether this node's logs have reached their floors.
-    pub(super) fn has_reached(&self, floors: &Floors) -> bool {
-        let Ok(raft) = self.proposer.raft() else { return false };
-        floors
-            .iter()
-            .all(|(group, floor)| raft.status(*group).is_some_and(|own| LogEnd::of(&own).covers(*floor)))
-    }
-
-    /// The only voter has elected itself already. Returns whether all its learners have answered and have no commit that it lacked then.
-    fn check_against_learners(&self, nodes: &Nodes, own: &[Status], logs: &[ReplicaLog]) -> bool {
-        let Some(inherited) = self.history.inherited() else { return false };
-        if logs.iter().any(|log| log.commit > inherited.applied(log.group)) {
+    let floor = |own: &Status| Some((own.group, floor_of(&ReplicaLog::of(own), &logs)?));
+    let Some(floors) = raft.statuses().iter().map(floor).collect::<Option<Floors>>() else {
+        if has_leader(&nodes.endpoint, &addresses).await {
             nodes.standing.fail(older_copy(
-                "the data directory is an outdated copy: a learner has log entries that it lacks",
+                "the data directory was copied from a running node, and the cluster has advanced \
+                     since",
             ));
-            return false;
         }
-        let has_answered =
-            |group, replica| logs.iter().any(|log| (log.group, log.replica) == (group, replica));
-        own.iter().all(|own| own.learners.iter().all(|learner| has_answered(own.group, *learner)))
+        return Ok(None);
+    };
+    floors.iter().try_for_each(|(group, floor)| raft.set_floor(*group, *floor))?;
+    Ok(Some(floors))
+}
+
+/// The only voter has elected itself already. Returns whether all its learners have answered and have no commit that it lacked then.
+fn check_against_learners(cluster: &Cluster, nodes: &Nodes, own: &[Status], logs: &[ReplicaLog]) -> bool {
+    let Some(inherited) = cluster.history.inherited() else { return false };
+    if logs.iter().any(|log| log.commit > inherited.applied(log.group)) {
+        nodes.standing.fail(older_copy(
+            "the data directory is an outdated copy: a learner has log entries that it lacks",
+        ));
+        return false;
     }
+    let has_answered = |group, replica| logs.iter().any(|log| (log.group, log.replica) == (group, replica));
+    own.iter().all(|own| own.learners.iter().all(|learner| has_answered(own.group, *learner)))
 }
 
 /// The floor of one group, if every voter that any replica knows of has answered and none of them leads.

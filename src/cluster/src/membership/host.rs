@@ -1,10 +1,13 @@
 //! Takes calls of other nodes: who is let in, and who serves what they want.
 
 use super::copies;
+use super::floors::replica_logs;
 use super::keeper::SILENCE_MAX;
 use crate::Cluster;
+use crate::bypass::Bypass;
 use crate::nodes::ask::{Answer, Question, read, write};
 use crate::nodes::{Nodes, PassedSession, Purpose, wire};
+use crate::workers::Workers;
 use async_trait::async_trait;
 use parking_lot::RwLock;
 use quiver_base::{Error, Result, SqlState};
@@ -61,9 +64,9 @@ impl NodeHost {
         };
         match question {
             Question::Join { node, address, release, store, instead_of } => {
-                cluster.take_in(&self.nodes, node, address, release, store, instead_of).await
+                cluster.membership.admit(&self.nodes, node, address, release, store, instead_of).await
             }
-            Question::Report(_) if cluster.has_left(hello.node) => {
+            Question::Report(_) if cluster.membership.has_left(hello.node) => {
                 Answer::Never(format!("node {} was removed from the cluster", hello.address))
             }
             Question::Report(mut report) => {
@@ -90,24 +93,25 @@ impl NodeHost {
                 Answer::Done
             }
             Question::Who => Answer::I(self.nodes.node),
-            Question::Logs => cluster.replica_logs(),
-            Question::Kept(objects) => copies::kept(cluster.objects(), objects).await,
-            Question::Unneeded(paths) => cluster.unneeded_among(paths).await,
-            Question::AmINeeded if cluster.is_serving() => Answer::Needed(cluster.why_needed(hello.node)),
+            Question::Logs => replica_logs(&cluster.replica),
+            Question::Kept(objects) => copies::kept(cluster.replica.objects(), objects).await,
+            Question::Unneeded(paths) => cluster.maintenance().unneeded_among(paths).await,
+            Question::AmINeeded if cluster.leadership.is_serving() => {
+                Answer::Needed(cluster.membership.why_needed(hello.node))
+            }
             Question::AmINeeded => Answer::AskLeader(None),
-            Question::Sessions(request) => cluster
-                .session_service
-                .get()
-                .map_or(Answer::Done, |service| Answer::Sessions(service.answer(&request))),
-            Question::Cut(group, wants_lease) => cluster.cut_for_others(hello.node, group, wants_lease).await,
+            Question::Sessions(request) => cluster.router.answer_about_sessions(&request),
+            Question::Cut(group, wants_lease) => {
+                cluster.read_snapshots.serve_follower(hello.node, group, wants_lease).await
+            }
             Question::GiveUpReadLeases => {
-                cluster.give_up_read_leases();
+                cluster.read_snapshots.give_up_read_leases();
                 Answer::I(self.nodes.node)
             }
             Question::Drain(is_on) => {
                 self.nodes.is_draining.store(is_on, Ordering::Release);
                 if is_on {
-                    cluster.hand_over().await;
+                    cluster.membership.hand_over().await;
                 }
                 Answer::Done
             }
@@ -134,7 +138,7 @@ impl Host for NodeHost {
         // A node without state has no folder that could be outdated, and is on no list.
         if hello.purpose == Purpose::Heartbeats as u8 {
             let message = "query and data nodes need a cluster that shares an object store";
-            let is_shared = self.cluster()?.config.object_store.is_some();
+            let is_shared = self.cluster()?.replica.config.object_store.is_some();
             return if is_shared { Ok(()) } else { Err(Error::new(SqlState::CONFIG_FILE_ERROR, message)) };
         }
         if hello.node == self.nodes.node && hello.address != endpoint.address() {
@@ -149,15 +153,17 @@ impl Host for NodeHost {
             return Err(Error::new(state, message));
         }
         let cluster = self.cluster();
-        if hello.purpose == Purpose::Session as u8 && !cluster.as_ref().is_ok_and(|it| it.is_serving()) {
+        if hello.purpose == Purpose::Session as u8
+            && !cluster.as_ref().is_ok_and(|it| it.leadership.is_serving())
+        {
             let message = format!("node {} is not the leader of the cluster", endpoint.address());
             return Err(Error::new(SqlState::CANNOT_CONNECT_NOW, message));
         }
         if hello.purpose == Purpose::Session as u8 {
-            self.cluster()?.require_member(hello)?;
+            self.cluster()?.router.require_member(hello)?;
         }
         // As long as a group has it, it has to take part in its own removal.
-        if cluster.is_ok_and(|cluster| cluster.has_left(hello.node)) {
+        if cluster.is_ok_and(|cluster| cluster.membership.has_left(hello.node)) {
             let message = format!("node {} was removed from the cluster", hello.address);
             return Err(Error::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
         }
@@ -194,7 +200,7 @@ impl Host for NodeHost {
                     ended
                 }
                 purpose if purpose == Purpose::Frames as u8 => {
-                    let raft = self.cluster()?.proposer.raft()?;
+                    let raft = self.cluster()?.replica.proposer.raft()?;
                     // The other side opens a new connection when it has something to say again.
                     drop(wire::receive(stream, &raft, || self.nodes.standing.is_last(&hello)).await);
                     Ok(())
@@ -213,18 +219,24 @@ impl Host for NodeHost {
                     copies::receive(&self.cluster()?, &hello.head, stream).await
                 }
                 purpose if purpose == Purpose::GetObject as u8 => {
-                    copies::give(self.cluster()?.objects(), &hello.head, stream).await
+                    copies::give(self.cluster()?.replica.objects(), &hello.head, stream).await
                 }
                 purpose if purpose == Purpose::Heartbeats as u8 => {
-                    Cluster::hear_worker(Arc::downgrade(&self.cluster()?), &self.nodes, &hello, stream).await
+                    Workers::serve_worker(
+                        Arc::downgrade(&self.cluster()?.workers),
+                        &self.nodes,
+                        &hello,
+                        stream,
+                    )
+                    .await
                 }
-                purpose if purpose == Purpose::Job as u8 => self.cluster()?.serve_job(stream).await,
+                purpose if purpose == Purpose::Job as u8 => self.cluster()?.workers.serve_job(stream).await,
                 purpose if purpose == Purpose::Bypass as u8 => {
-                    let cluster = Arc::downgrade(&self.cluster()?);
-                    Cluster::serve_bypass(cluster, hello.node, stream).await
+                    let bypass = Arc::downgrade(&self.cluster()?.bypass);
+                    Bypass::serve(bypass, hello.node, stream).await
                 }
                 purpose if purpose == Purpose::Metrics as u8 => {
-                    let metrics = self.cluster()?.metrics();
+                    let metrics = self.cluster()?.monitoring().metrics();
                     write(&mut stream, &metrics).await
                 }
                 purpose => Err(Error::internal(format!("unknown RPC connection type {purpose}"))),

@@ -1,7 +1,7 @@
 //! Who belongs to the cluster: the list of nodes in the meta group's state says it, and the leader makes the replicas of all groups agree with
 //! that list, step by step and again after every crash. A node learns first and votes once it has caught up, unless it is a streaming node.
 
-use crate::Cluster;
+use super::Membership;
 use crate::command::{Command, Kind};
 use crate::meta::{Member, Version, encode_content};
 use crate::nodes::Nodes;
@@ -18,9 +18,16 @@ use std::time::{Duration, Instant};
 const REMOVAL_MAX: Duration = Duration::from_secs(30);
 const REMOVAL_POLL: Duration = Duration::from_millis(50);
 
-impl Cluster {
+impl Membership {
+    /// This node's number in its cluster; 0 if it has no other nodes.
+    pub fn own_number(&self) -> u64 {
+        let members = self.replica.meta.view().members;
+        let own = self.replica.nodes.as_ref().and_then(|nodes| members.get(nodes.node));
+        own.map_or(0, |member| member.replica.0)
+    }
+
     /// Answers a node that wants to belong to the cluster. The same node may ask again: it gets the same answer.
-    pub(super) async fn take_in(
+    pub(super) async fn admit(
         &self,
         nodes: &Nodes,
         node: NodeId,
@@ -29,11 +36,11 @@ impl Cluster {
         store: Option<u64>,
         instead_of: Option<NodeId>,
     ) -> Answer {
-        if !self.is_serving() {
+        if !self.leadership.is_serving() {
             let leader = nodes.leader.borrow().filter(|leader| *leader != nodes.node);
             return Answer::AskLeader(leader.and_then(|leader| nodes.book.address(leader)));
         }
-        let refusal = match (store, &self.config.object_store) {
+        let refusal = match (store, &self.replica.config.object_store) {
             (None, None) => None,
             (Some(_), None) => Some(
                 "the nodes of this cluster keep objects on their own disks: start without --object-store",
@@ -63,7 +70,7 @@ impl Cluster {
             Ok(Some(replica)) => Answer::Joined {
                 cluster: nodes.endpoint.cluster(),
                 replica,
-                groups: self.data.len() as u64 + 1,
+                groups: self.replica.data.len() as u64 + 1,
             },
             Ok(None) => Answer::Never(
                 "the node was removed from this cluster: start it with an empty data directory".to_owned(),
@@ -95,19 +102,19 @@ impl Cluster {
             removed: false,
         };
         self.put_member(nodes.node, own).await?;
-        if self.meta.view().members.get(node).is_none() {
-            self.make_place(nodes, &address, instead_of).await?;
+        if self.replica.meta.view().members.get(node).is_none() {
+            self.remove_replaced(nodes, &address, instead_of).await?;
         }
         let new = Member { replica: ReplicaId(0), address, release, removed: false };
         if self.put_member(node, new).await? == Outcome::Outdated {
             return Ok(None);
         }
-        Ok(self.meta.view().members.get(node).map(|member| member.replica))
+        Ok(self.replica.meta.view().members.get(node).map(|member| member.replica))
     }
 
     /// A new node at the address of another one stands in for it: that one has lost its disk. So does one that was the other itself.
-    async fn make_place(&self, nodes: &Nodes, address: &str, instead_of: Option<NodeId>) -> Result<()> {
-        let members = self.meta.view().members;
+    async fn remove_replaced(&self, nodes: &Nodes, address: &str, instead_of: Option<NodeId>) -> Result<()> {
+        let members = self.replica.meta.view().members;
         let is_gone = |node: NodeId, member: &Member| member.address == address || Some(node) == instead_of;
         for (gone, member) in members.present().filter(|(node, member)| is_gone(*node, member)) {
             if nodes.has_reported(gone) {
@@ -120,20 +127,20 @@ impl Cluster {
     }
 
     fn own_replica(&self) -> Result<ReplicaId> {
-        let status = self.proposer.raft()?.status(GroupId::META);
+        let status = self.replica.proposer.raft()?.status(GroupId::META);
         status.map(|status| status.replica).ok_or_else(|| Error::internal("the meta group is not open"))
     }
 
     /// Writes down what is known of a node, unless that is there already.
     pub(super) async fn put_member(&self, node: NodeId, member: Member) -> Result<Outcome> {
-        let members = self.meta.view().members;
+        let members = self.replica.meta.view().members;
         let known = members.get(node).filter(|known| !known.removed);
         if known.is_some_and(|known| (&known.address, &known.release) == (&member.address, &member.release)) {
             return Ok(Outcome::Done);
         }
         let content = Bytes::from(encode_content(&member, Version::Third)?);
         let command = Command { blobs: vec![(node.0, content)], ..Command::new(Kind::PutMember, TxnId(0)) };
-        self.propose_meta(&command, Stamp::any_term()).await
+        self.log.propose_meta(&command, Stamp::any_term()).await
     }
 
     /// Takes a node out of the cluster, dead or alive, for ever; on return its process may be stopped. It may come back on an empty data
@@ -155,7 +162,7 @@ impl Cluster {
                     .with_hint("Keep the node running until it disappears from quiver.nodes."));
             }
             // Others may be at it, too.
-            let _ = self.keep_replicas(nodes).await;
+            let _ = self.reconcile_replicas(nodes).await;
             tokio::time::sleep(REMOVAL_POLL).await;
         }
         Ok(())
@@ -163,9 +170,9 @@ impl Cluster {
 
     /// Whether a node was removed, and no group has a replica there.
     pub(super) fn has_left(&self, node: NodeId) -> bool {
-        let members = self.meta.view().members;
+        let members = self.replica.meta.view().members;
         let Some(member) = members.get(node).filter(|member| member.removed) else { return false };
-        let statuses = self.proposer.raft().map(|raft| raft.statuses()).unwrap_or_default();
+        let statuses = self.replica.proposer.raft().map(|raft| raft.statuses()).unwrap_or_default();
         !statuses.iter().any(|status| is_in(status, member.replica))
     }
 
@@ -173,12 +180,16 @@ impl Cluster {
     async fn remove_member(&self, nodes: &Nodes, node: NodeId, number: ReplicaId) -> Result<()> {
         // Each of two removals might leave enough, and both together not.
         let _one_at_a_time = nodes.removing.lock().await;
-        let status =
-            self.proposer.raft()?.status(GroupId::META).ok_or_else(|| Error::internal("no status"))?;
+        let status = self
+            .replica
+            .proposer
+            .raft()?
+            .status(GroupId::META)
+            .ok_or_else(|| Error::internal("no status"))?;
         let refused = |message: String, hint: &str| {
             Err(Error::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message).with_hint(hint))
         };
-        let members = self.meta.view().members;
+        let members = self.replica.meta.view().members;
         let leaves: Vec<ReplicaId> =
             members.all().filter(|(_, member)| member.removed).map(|(_, member)| member.replica).collect();
         let stays = |replica: &ReplicaId| {
@@ -206,17 +217,17 @@ impl Cluster {
         let content = Bytes::from(encode_content(&(), Version::Third)?);
         let command =
             Command { blobs: vec![(node.0, content)], ..Command::new(Kind::RemoveMember, TxnId(0)) };
-        self.propose_meta(&command, Stamp::any_term()).await?.into_result()
+        self.log.propose_meta(&command, Stamp::any_term()).await?.into_result()
     }
 
     pub(super) fn node_by_number(&self, number: u64) -> Result<(&Nodes, NodeId)> {
-        let members = self.meta.view().members;
+        let members = self.replica.meta.view().members;
         if members.is_empty() {
             let message = "this server is the only node of its cluster";
             return Err(Error::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
         }
         let found = members.present().find(|(_, member)| member.replica == ReplicaId(number));
-        match (&self.nodes, found) {
+        match (&self.replica.nodes, found) {
             (Some(nodes), Some((node, _))) => Ok((nodes, node)),
             _ => Err(Error::new(SqlState::UNDEFINED_OBJECT, format!("there is no node {number}"))
                 .with_hint("See SELECT * FROM quiver.nodes.")),
@@ -224,14 +235,18 @@ impl Cluster {
     }
 
     /// One step towards the replicas that the list of nodes asks for.
-    pub(super) async fn keep_replicas(&self, nodes: &Nodes) -> Result<()> {
-        let members = self.meta.view().members;
+    pub(super) async fn reconcile_replicas(&self, nodes: &Nodes) -> Result<()> {
+        let members = self.replica.meta.view().members;
         if members.is_empty() {
             return Ok(());
         }
-        let raft = self.proposer.raft()?;
-        let statuses: Vec<Status> =
-            self.groups().filter_map(|group| raft.status(group)).filter(|it| it.leads_in.is_some()).collect();
+        let raft = self.replica.proposer.raft()?;
+        let statuses: Vec<Status> = self
+            .replica
+            .groups()
+            .filter_map(|group| raft.status(group))
+            .filter(|it| it.leads_in.is_some())
+            .collect();
         let votes = |status: &Status, replica| status.voters.contains(&replica);
         // Who votes on the meta group's leader may become it, and must be able to lead the others, too: it votes there last and leaves it first.
         let (meta, data) = statuses

@@ -1,8 +1,8 @@
 //! When most nodes of a cluster are lost for good: one that is left becomes the only one of a new cluster. What had not reached it is gone.
 
 use crate::Cluster;
-use crate::cluster::ClusterConfig;
 use crate::cluster::open::{FIRST_REPLICA, Seat, StoreUse};
+use crate::config::ClusterConfig;
 use crate::folder::{Folder, Joined};
 use crate::threads::blocking;
 use quiver_base::{Error, NodeId, Result, SqlState};
@@ -10,95 +10,91 @@ use quiver_raft::{DiskFs, Incarnations};
 use quiver_storage::ObjectRef;
 use std::sync::Arc;
 
-impl Cluster {
-    /// Fails if [`Cluster::go_on_alone`] would lose objects of a store outside the data folder: objects that the folder needs are gone, or a
-    /// later history has written others. It works on a copy of the log, so after a refusal the folder can still rejoin its cluster.
-    pub async fn refuse_lossy_recovery(config: &ClusterConfig) -> Result<()> {
-        if config.object_store.is_none() {
-            return Ok(());
-        }
-        let folder = open_filled(config)?;
-        let rehearsal = folder.copy_for_rehearsal()?;
-        let trial = ClusterConfig {
-            data_dir: rehearsal.path().to_owned(),
-            archive: None,
-            disk_reserve: Some(0),
-            ..config.clone()
-        };
-        let cluster =
-            Cluster::lead_without_others(trial, Folder::open(rehearsal.path())?, StoreUse::Inspect).await?;
-        let inspected = cluster.clone();
-        let loss = blocking(move || inspected.loss_by_taking_store_over()).await;
-        cluster.shutdown().await?;
-        let Some(loss) = loss? else { return Ok(()) };
-        let message = format!(
-            "data directory \"{}\" is older than its object store; nothing was changed",
-            config.data_dir.display()
-        );
-        Err(Error::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message).with_detail(loss).with_hint(
-            "Recover the node that ran last instead, or restore a backup into a new directory and an \
-             empty prefix with \"quiver restore\". To continue from this directory, add --accept-missing: \
-             the later objects then stay in the store and are listed under \"kept/\", and a table with \
-             missing objects can only be truncated or dropped.",
-        ))
+/// Fails if [`recover_as_single_node`] would lose objects of a store outside the data folder: objects that the folder needs are gone, or a
+/// later history has written others. It works on a copy of the log, so after a refusal the folder can still rejoin its cluster.
+pub async fn refuse_lossy_recovery(config: &ClusterConfig) -> Result<()> {
+    if config.object_store.is_none() {
+        return Ok(());
     }
+    let folder = open_filled(config)?;
+    let rehearsal = folder.copy_for_rehearsal()?;
+    let trial = ClusterConfig {
+        data_dir: rehearsal.path().to_owned(),
+        archive: None,
+        disk_reserve: Some(0),
+        ..config.clone()
+    };
+    let cluster = lead_without_others(trial, Folder::open(rehearsal.path())?, StoreUse::Inspect).await?;
+    let inspected = cluster.clone();
+    let loss = blocking(move || inspected.history.loss_by_taking_store_over()).await;
+    cluster.shutdown().await?;
+    let Some(loss) = loss? else { return Ok(()) };
+    let message = format!(
+        "data directory \"{}\" is older than its object store; nothing was changed",
+        config.data_dir.display()
+    );
+    Err(Error::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message).with_detail(loss).with_hint(
+        "Recover the node that ran last instead, or restore a backup into a new directory and an \
+         empty prefix with \"quiver restore\". To continue from this directory, add --accept-missing: \
+         the later objects then stay in the store and are listed under \"kept/\", and a table with \
+         missing objects can only be truncated or dropped.",
+    ))
+}
 
-    /// Makes a data folder, whose server must not run, the only node of a new cluster. Returns objects that it lacks: what is in them is lost
-    /// unless they are copied from another node's folder. Objects in the store that the folder does not know are kept.
-    pub async fn go_on_alone(config: ClusterConfig) -> Result<Vec<String>> {
-        let mut folder = open_filled(&config)?;
-        let replica = folder.joined.map_or(FIRST_REPLICA, |joined| joined.replica);
-        // The others must not come back: they know another id.
-        let cluster = uuid::Uuid::new_v4().as_u64_pair().0.max(1);
-        folder.set_joined(Joined { cluster, replica })?;
-        Incarnations::forget(&DiskFs, &folder.raft())?;
-        let own = folder.node;
-        let cluster = Cluster::lead_without_others(config, folder, StoreUse::TakeOver).await?;
-        let members = cluster.meta.view().members;
-        let others: Vec<NodeId> =
-            members.present().map(|(node, _)| node).filter(|node| *node != own).collect();
-        for node in others {
-            cluster.mark_removed(node).await?;
-        }
-        let recovered = cluster.clone();
-        let missing = blocking(move || recovered.gather_objects()).await;
-        cluster.shutdown().await?;
-        missing
+/// Makes a data folder, whose server must not run, the only node of a new cluster. Returns objects that it lacks: what is in them is lost
+/// unless they are copied from another node's folder. Objects in the store that the folder does not know are kept.
+pub async fn recover_as_single_node(config: ClusterConfig) -> Result<Vec<String>> {
+    let mut folder = open_filled(&config)?;
+    let replica = folder.joined.map_or(FIRST_REPLICA, |joined| joined.replica);
+    // The others must not come back: they know another id.
+    let cluster = uuid::Uuid::new_v4().as_u64_pair().0.max(1);
+    folder.set_joined(Joined { cluster, replica })?;
+    Incarnations::forget(&DiskFs, &folder.raft())?;
+    let own = folder.node;
+    let cluster = lead_without_others(config, folder, StoreUse::TakeOver).await?;
+    let members = cluster.replica.meta.view().members;
+    let others: Vec<NodeId> = members.present().map(|(node, _)| node).filter(|node| *node != own).collect();
+    for node in others {
+        cluster.membership.mark_removed(node).await?;
     }
+    let recovered = cluster.clone();
+    let missing = blocking(move || gather_objects(&recovered)).await;
+    cluster.shutdown().await?;
+    missing
+}
 
-    async fn lead_without_others(
-        config: ClusterConfig,
-        folder: Folder,
-        store_use: StoreUse,
-    ) -> Result<Arc<Cluster>> {
-        let seat = Seat { tune: |raft| raft.alone = true, store_use, ..Seat::alone() };
-        let cluster = Cluster::open_folder(config, folder, seat).await?;
-        cluster.lead().await?;
-        Ok(cluster)
-    }
+async fn lead_without_others(
+    config: ClusterConfig,
+    folder: Folder,
+    store_use: StoreUse,
+) -> Result<Arc<Cluster>> {
+    let seat = Seat { tune: |raft| raft.alone = true, store_use, ..Seat::alone() };
+    let cluster = Cluster::open_folder(config, folder, seat).await?;
+    cluster.election().lead().await?;
+    Ok(cluster)
+}
 
-    /// Takes the store over, and returns the objects that the manifests name and that are nowhere. Blocks.
-    fn gather_objects(&self) -> Result<Vec<String>> {
-        let (objects, not_stored) = (self.objects(), self.take_store_over()?);
-        let is_missing = |object: &ObjectRef| -> Result<bool> {
-            if objects.is_local() {
-                return Ok(objects.file_of(&object.path)?.is_none());
-            }
-            if not_stored.binary_search(&object.path).is_err() {
-                return Ok(false);
-            }
-            // A later history has deleted it from the store, but this node's cache may still have it.
-            let Ok(cached) = objects.map(object) else { return Ok(true) };
-            objects.put(&object.path, &cached).map(|_| false)
-        };
-        let mut missing = Vec::new();
-        for object in self.shards().into_iter().flat_map(|shard| shard.objects()) {
-            if is_missing(&object)? {
-                missing.push(object.path);
-            }
+/// Takes the store over, and returns the objects that the manifests name and that are nowhere. Blocks.
+fn gather_objects(cluster: &Cluster) -> Result<Vec<String>> {
+    let (objects, not_stored) = (cluster.replica.objects(), cluster.history.take_store_over()?);
+    let is_missing = |object: &ObjectRef| -> Result<bool> {
+        if objects.is_local() {
+            return Ok(objects.file_of(&object.path)?.is_none());
         }
-        Ok(missing)
+        if not_stored.binary_search(&object.path).is_err() {
+            return Ok(false);
+        }
+        // A later history has deleted it from the store, but this node's cache may still have it.
+        let Ok(cached) = objects.map(object) else { return Ok(true) };
+        objects.put(&object.path, &cached).map(|_| false)
+    };
+    let mut missing = Vec::new();
+    for object in cluster.replica.shards().into_iter().flat_map(|shard| shard.objects()) {
+        if is_missing(&object)? {
+            missing.push(object.path);
+        }
     }
+    Ok(missing)
 }
 
 fn open_filled(config: &ClusterConfig) -> Result<Folder> {

@@ -1,7 +1,7 @@
 //! Whether a node may be restarted: the cluster goes on without it, and nobody waits for what only it has.
 
+use super::Membership;
 use super::status::LAG_MAX;
-use crate::Cluster;
 use crate::nodes::ask::{Answer, Question, ask_on};
 use crate::nodes::{Nodes, Purpose};
 use quiver_base::{Error, GroupId, NodeId, ReplicaId, Result, SqlState};
@@ -16,10 +16,10 @@ const ANSWER_MAX: Duration = Duration::from_millis(500);
 
 const ALONE: &str = "no other node can take over";
 
-impl Cluster {
+impl Membership {
     /// Nodes that cannot be spared now, with the reason: without one of them there would be no majority that answers and has nearly everything.
     pub(super) fn needed_nodes(&self, nodes: &Nodes, statuses: &[Status]) -> BTreeMap<ReplicaId, String> {
-        let members = self.meta.view().members;
+        let members = self.replica.meta.view().members;
         let meta = statuses.iter().find(|status| status.group == GroupId::META);
         let votes = meta.map(|status| status.voters.clone()).unwrap_or_default();
         let voters = members.present().filter(|(_, member)| votes.contains(&member.replica));
@@ -37,13 +37,13 @@ impl Cluster {
 
     /// Whether other nodes have ever joined this one, or it them.
     pub fn is_one_of_several(&self) -> bool {
-        self.nodes.is_some() && !self.meta.view().members.is_empty()
+        self.replica.nodes.is_some() && !self.replica.meta.view().members.is_empty()
     }
 
     /// Why this node may not be restarted now; `None`: it may. Asks the leader.
     pub async fn needed_because(&self) -> Option<String> {
-        let Some(nodes) = &self.nodes else { return Some(ALONE.to_owned()) };
-        if self.is_serving() {
+        let Some(nodes) = &self.replica.nodes else { return Some(ALONE.to_owned()) };
+        if self.leadership.is_serving() {
             return self.why_needed(nodes.node);
         }
         match tokio::time::timeout(ANSWER_MAX, nodes.ask_leader_whether_needed()).await {
@@ -55,7 +55,7 @@ impl Cluster {
 
     /// Why `node` may not be restarted at the moment; `None` if it may. Runs on the leader.
     pub(super) fn why_needed(&self, node: NodeId) -> Option<String> {
-        let member = self.meta.view().members.get(node).map(|member| member.replica.0);
+        let member = self.replica.meta.view().members.get(node).map(|member| member.replica.0);
         let known =
             self.nodes().into_iter().find(|status| member.is_none_or(|number| status.number == Some(number)));
         known.map_or(Some("this node is not a member of the cluster".to_owned()), |status| {

@@ -1,10 +1,10 @@
 //! A data folder of a backup's state. A file marks it until everything is there and checked: no server starts on it before.
 
-use crate::Cluster;
+use super::recover::recover_as_single_node;
 use crate::backup::{OpenedBackup, Wanted};
-use crate::cluster::ClusterConfig;
 use crate::cluster::open::local_url;
 use crate::cluster::ownership::owner_of;
+use crate::config::ClusterConfig;
 use crate::folder::{Folder, Joined, RESTORING};
 use quiver_base::{Error, Result, SqlState};
 use quiver_raft::{DiskFs, FileCheckpoints, RaftConfig, RaftFs, write_node};
@@ -74,7 +74,7 @@ async fn fill(
         tokio::task::spawn_blocking(move || write(&place, &wanted, &config, &note)).await
     };
     let report = written.map_err(|panic| Error::internal(format!("the restore failed: {panic}")))??;
-    let missing = Cluster::go_on_alone(config).await?;
+    let missing = recover_as_single_node(config).await?;
     match missing.first() {
         Some(path) => Err(Error::corrupt(format!("object \"{path}\" is missing"))),
         None => Ok(report),

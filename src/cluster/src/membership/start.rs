@@ -1,14 +1,17 @@
 //! Starts a node that others may join or that joins others, and runs what it does for the cluster.
 
+use super::consent::{keep_standing, watch_log};
 use super::copies;
 use super::floors::has_leader;
 use super::host::NodeHost;
 use super::join::{Found, Newcomer};
+use super::status::{look_for_nodes, report_to_leader};
 use crate::Cluster;
 use crate::backup::Archiver;
-use crate::cluster::ClusterConfig;
+use crate::cluster::leadership::election::Election;
+use crate::cluster::maintenance::Scheduler;
 use crate::cluster::open::{FirstStart, Seat};
-use crate::cluster::upkeep::Upkeep;
+use crate::config::ClusterConfig;
 use crate::folder::{Folder, Joined, new_node};
 use crate::nodes::wire::NodeWire;
 use crate::nodes::{Nodes, NodesConfig, Purpose, Standing, Threads};
@@ -62,90 +65,90 @@ impl Cluster {
             endpoint.set_cluster(folder.cluster());
         }
         nodes.listen(endpoint.listen(listener, host.clone()));
-        Cluster::open_node(config, folder, &nodes, &host, found).await
+        open_node(config, folder, &nodes, &host, found).await
     }
+}
 
-    /// Opens a node that others can call already. `found` is its cluster, if it has just been taken in there.
-    async fn open_node(
-        config: ClusterConfig,
-        folder: Folder,
-        nodes: &Arc<Nodes>,
-        host: &NodeHost,
-        found: Option<Found>,
-    ) -> Result<Arc<Cluster>> {
-        let (mut config, mut folder, endpoint) = (config, folder, &nodes.endpoint);
-        let mut first_start = FirstStart::Alone;
-        if folder.groups == 0 && (found.is_some() || !nodes.join.is_empty()) {
-            let found = match found {
-                Some(found) => found,
-                None => newcomer(&config, endpoint, folder.node, &nodes.join).find_cluster().await?,
+/// Opens a node that others can call already. `found` is its cluster, if it has just been taken in there.
+async fn open_node(
+    config: ClusterConfig,
+    folder: Folder,
+    nodes: &Arc<Nodes>,
+    host: &NodeHost,
+    found: Option<Found>,
+) -> Result<Arc<Cluster>> {
+    let (mut config, mut folder, endpoint) = (config, folder, &nodes.endpoint);
+    let mut first_start = FirstStart::Alone;
+    if folder.groups == 0 && (found.is_some() || !nodes.join.is_empty()) {
+        let found = match found {
+            Some(found) => found,
+            None => newcomer(&config, endpoint, folder.node, &nodes.join).find_cluster().await?,
+        };
+        match found {
+            Found::Nothing => {}
+            Found::Cluster { id, replica, groups } => {
+                folder.set_joined(Joined { cluster: id, replica })?;
+                config.data_groups = u16::try_from(groups - 1).unwrap_or(u16::MAX);
+                first_start = FirstStart::Join(replica);
+            }
+        }
+    } else {
+        refuse_strangers(endpoint, &nodes.join).await.inspect_err(|error| {
+            if error.state() == SqlState::SNAPSHOT_TOO_OLD {
+                nodes.standing.fail(error.clone());
+            }
+        })?;
+    }
+    endpoint.set_cluster(folder.cluster());
+    let wire = NodeWire::new(nodes.clone());
+    let seat = Seat { wire: Arc::new(wire), first_start, nodes: Some(nodes.clone()), ..Seat::alone() };
+    let cluster = Cluster::open_folder(config, folder, seat).await?;
+    if cluster.replica.config.object_store.is_none() {
+        let copies = copies::NodeCopies { cluster: Arc::downgrade(&cluster), nodes: nodes.clone() };
+        cluster.replica.objects().set_copies(Arc::new(copies));
+    }
+    *host.cluster.write() = Arc::downgrade(&cluster);
+    nodes.threads().spawn(keep_standing(Arc::downgrade(&cluster)));
+    nodes.threads().spawn(watch_log(Arc::downgrade(&cluster)));
+    cluster.election().lead_alone().await?;
+    nodes.threads().spawn(Election::watch(Arc::downgrade(&cluster)));
+    nodes.threads().spawn(serve_cluster(Arc::downgrade(&cluster)));
+    Scheduler::start(&cluster);
+    Archiver::start(&cluster);
+    cluster.bucket_sync.start_checkpoint_uploads();
+    Ok(cluster)
+}
+
+/// Tells the leader of this node; on the leader, keeps the groups' replicas what the list of nodes says.
+async fn serve_cluster(cluster: Weak<Cluster>) {
+    let mut line = None;
+    loop {
+        tokio::time::sleep(ROUND).await;
+        let Some(cluster) = cluster.upgrade() else { return };
+        let Some(nodes) = cluster.replica.nodes.clone() else { return };
+        if cluster.replica.is_stopping() {
+            return;
+        }
+        look_for_nodes(&nodes).await;
+        cluster.read_snapshots.refresh(ROUND).await;
+        if let Err(error) = report_to_leader(&cluster, &nodes, &mut line).await {
+            line = None;
+            nodes.note_refusal(&error);
+        }
+        if cluster.leadership.is_serving() {
+            let kept = async {
+                cluster.membership.renew_members(&nodes).await?;
+                cluster.membership.reconcile_replicas(&nodes).await
             };
-            match found {
-                Found::Nothing => {}
-                Found::Cluster { id, replica, groups } => {
-                    folder.set_joined(Joined { cluster: id, replica })?;
-                    config.data_groups = u16::try_from(groups - 1).unwrap_or(u16::MAX);
-                    first_start = FirstStart::Join(replica);
-                }
+            if let Err(error) = kept.await {
+                tracing::warn!(
+                    %error,
+                    "cluster membership: could not update the Raft groups to match the list of nodes; \
+                     retrying"
+                );
             }
-        } else {
-            refuse_strangers(endpoint, &nodes.join).await.inspect_err(|error| {
-                if error.state() == SqlState::SNAPSHOT_TOO_OLD {
-                    nodes.standing.fail(error.clone());
-                }
-            })?;
-        }
-        endpoint.set_cluster(folder.cluster());
-        let wire = NodeWire::new(nodes.clone());
-        let seat = Seat { wire: Arc::new(wire), first_start, nodes: Some(nodes.clone()), ..Seat::alone() };
-        let cluster = Cluster::open_folder(config, folder, seat).await?;
-        if cluster.config.object_store.is_none() {
-            let copies = copies::NodeCopies { cluster: Arc::downgrade(&cluster), nodes: nodes.clone() };
-            cluster.objects().set_copies(Arc::new(copies));
-        }
-        *host.cluster.write() = Arc::downgrade(&cluster);
-        nodes.threads().spawn(Cluster::keep_standing(Arc::downgrade(&cluster)));
-        nodes.threads().spawn(Cluster::watch_log(Arc::downgrade(&cluster)));
-        cluster.lead_alone().await?;
-        nodes.threads().spawn(Cluster::watch_leadership(Arc::downgrade(&cluster)));
-        nodes.threads().spawn(Cluster::serve_cluster(Arc::downgrade(&cluster)));
-        Upkeep::start(&cluster);
-        Archiver::start(&cluster);
-        cluster.start_checkpoint_uploads();
-        Ok(cluster)
-    }
-
-    /// Tells the leader of this node; on the leader, keeps the groups' replicas what the list of nodes says.
-    async fn serve_cluster(cluster: Weak<Cluster>) {
-        let mut line = None;
-        loop {
-            tokio::time::sleep(ROUND).await;
-            let Some(cluster) = cluster.upgrade() else { return };
-            let Some(nodes) = cluster.nodes.clone() else { return };
-            if cluster.is_stopping() {
-                return;
-            }
-            cluster.look_for_nodes(&nodes).await;
-            cluster.renew_cuts(ROUND).await;
-            if let Err(error) = cluster.tell_leader(&nodes, &mut line).await {
-                line = None;
-                nodes.note_refusal(&error);
-            }
-            if cluster.is_serving() {
-                let kept = async {
-                    cluster.renew_members(&nodes).await?;
-                    cluster.keep_replicas(&nodes).await
-                };
-                if let Err(error) = kept.await {
-                    tracing::warn!(
-                        %error,
-                        "cluster membership: could not update the Raft groups to match the list of nodes; \
-                         retrying"
-                    );
-                }
-                if let Err(error) = cluster.record_backup_places().await {
-                    tracing::warn!(%error, "backup: could not record the destination of a backup; retrying");
-                }
+            if let Err(error) = cluster.backups.record_destinations().await {
+                tracing::warn!(%error, "backup: could not record the destination of a backup; retrying");
             }
         }
     }

@@ -1,5 +1,6 @@
 //! What is known of the nodes: they report to the leader, which shows it to whoever asks.
 
+use super::Membership;
 use super::keeper::SILENCE_MAX;
 use crate::Cluster;
 use crate::meta::Member;
@@ -7,18 +8,13 @@ use crate::nodes::ask::{Answer, Question, Report, ask, ask_on};
 use crate::nodes::clock_offset::clock_ms;
 use crate::nodes::{Nodes, Purpose};
 use crate::workers::{Link, WorkerRole};
-use quiver_base::{Error, GroupId, LogIndex, NodeId, ReplicaId, Result, SqlState};
+use quiver_base::{Error, GroupId, LogIndex, NodeId, Result, SqlState};
 use quiver_rpc::Stream;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 /// So many entries may be missing in a report of a node that has caught up.
 pub(super) const LAG_MAX: u64 = 1_024;
-
-/// How long a transfer of the lead may take, and between tries.
-const TRANSFER_TRIES: usize = 50;
-const TRANSFER_WAIT: Duration = Duration::from_millis(100);
 
 /// A node as the leader sees it.
 #[derive(Clone, Debug)]
@@ -85,57 +81,56 @@ impl Nodes {
     }
 }
 
-impl Cluster {
-    fn report(&self, nodes: &Nodes) -> Report {
-        let statuses = self.proposer.raft().map(|raft| raft.statuses()).unwrap_or_default();
-        Report {
-            address: nodes.endpoint.address().to_owned(),
-            release: env!("CARGO_PKG_VERSION").to_owned(),
-            applied: statuses.into_iter().map(|status| (status.group, status.applied)).collect(),
-            missing_objects: self.missing_objects() as u64,
-            disk_free: self.disk.free(),
-            disk_reserve: Some(self.disk.reserve()),
-            follower_reads: Some(self.cuts.reads.load(Ordering::Relaxed)),
-            is_draining: nodes.is_draining(),
-            has_failed: self.has_failed(),
-            takes_jobs: self.takes_jobs() && self.workers.executor.has_time_to_spare(),
-            jobs: Some(self.workers.executor.jobs_done()),
-            scans: Vec::new(),
-            clock: None,
-            is_streaming: self.is_streaming(),
-        }
+fn build_report(cluster: &Cluster, nodes: &Nodes) -> Report {
+    let statuses = cluster.replica.proposer.raft().map(|raft| raft.statuses()).unwrap_or_default();
+    Report {
+        address: nodes.endpoint.address().to_owned(),
+        release: env!("CARGO_PKG_VERSION").to_owned(),
+        applied: statuses.into_iter().map(|status| (status.group, status.applied)).collect(),
+        missing_objects: cluster.mirror.missing_objects() as u64,
+        disk_free: cluster.replica.disk.free(),
+        disk_reserve: Some(cluster.replica.disk.reserve()),
+        follower_reads: Some(cluster.read_snapshots.follower_reads()),
+        is_draining: nodes.is_draining(),
+        has_failed: cluster.replica.has_failed(),
+        takes_jobs: cluster.workers.takes_jobs() && cluster.workers.executor.has_time_to_spare(),
+        jobs: Some(cluster.workers.executor.jobs_done()),
+        scans: Vec::new(),
+        clock: None,
+        is_streaming: cluster.replica.is_streaming(),
     }
+}
 
-    /// Whether this node was started as a streaming node.
-    pub(crate) fn is_streaming(&self) -> bool {
-        self.config.nodes.as_ref().is_some_and(|nodes| nodes.is_streaming)
+/// Tells the leader of this node, on one connection as long as that node leads. `line` is that connection.
+pub(super) async fn report_to_leader(
+    cluster: &Cluster,
+    nodes: &Nodes,
+    line: &mut Option<(NodeId, Stream)>,
+) -> Result<()> {
+    let Some(leader) = *nodes.leader.borrow() else { return Ok(()) };
+    let report = build_report(cluster, nodes);
+    if leader == nodes.node {
+        nodes.reports.lock().insert(leader, (Instant::now(), report));
+        return Ok(());
     }
-
-    /// Tells the leader of this node, on one connection as long as that node leads. `line` is that connection.
-    pub(super) async fn tell_leader(&self, nodes: &Nodes, line: &mut Option<(NodeId, Stream)>) -> Result<()> {
-        let Some(leader) = *nodes.leader.borrow() else { return Ok(()) };
-        let report = self.report(nodes);
-        if leader == nodes.node {
-            nodes.reports.lock().insert(leader, (Instant::now(), report));
-            return Ok(());
-        }
-        if line.as_ref().is_none_or(|(node, _)| *node != leader) {
-            *line = Some((leader, nodes.call(leader, Purpose::Ask, Vec::new()).await?));
-        }
-        let Some((_, stream)) = line else { return Ok(()) };
-        let missing_objects = report.missing_objects.max(report.is_streaming.into());
-        let report =
-            Report { scans: self.usage().take_scans(), clock: Some(clock_ms()), missing_objects, ..report };
-        match ask_on(stream, &Question::Report(report)).await? {
-            Answer::Never(why) => {
-                nodes.note_refusal(&Error::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, why));
-            }
-            // It was refused as long as its old address was thought to be another node's.
-            _ => nodes.forget_refusal(),
-        }
-        Ok(())
+    if line.as_ref().is_none_or(|(node, _)| *node != leader) {
+        *line = Some((leader, nodes.call(leader, Purpose::Ask, Vec::new()).await?));
     }
+    let Some((_, stream)) = line else { return Ok(()) };
+    let missing_objects = report.missing_objects.max(report.is_streaming.into());
+    let report =
+        Report { scans: cluster.usage().take_scans(), clock: Some(clock_ms()), missing_objects, ..report };
+    match ask_on(stream, &Question::Report(report)).await? {
+        Answer::Never(why) => {
+            nodes.note_refusal(&Error::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, why));
+        }
+        // It was refused as long as its old address was thought to be another node's.
+        _ => nodes.forget_refusal(),
+    }
+    Ok(())
+}
 
+impl Membership {
     /// Writes down addresses and releases that have changed since nodes joined.
     pub(super) async fn renew_members(&self, nodes: &Nodes) -> Result<()> {
         let reports: Vec<(NodeId, Report)> = {
@@ -143,7 +138,7 @@ impl Cluster {
             let new = reports.iter().filter(|(_, (at, _))| at.elapsed() < SILENCE_MAX);
             new.map(|(node, (_, report))| (*node, report.clone())).collect()
         };
-        let members = self.meta.view().members;
+        let members = self.replica.meta.view().members;
         for (node, report) in reports {
             if let Some(member) = members.get(node).filter(|member| !member.removed) {
                 let (address, release) = (report.address, report.release);
@@ -180,12 +175,13 @@ impl Cluster {
 
     /// The nodes that have the log; the one that is asked alone if there is no other.
     fn replicas(&self) -> Vec<NodeStatus> {
-        let statuses = self.proposer.raft().map(|raft| raft.statuses()).unwrap_or_default();
-        let view = self.meta.view();
-        let Some(nodes) = self.nodes.as_ref().filter(|_| !view.members.is_empty()) else {
+        let statuses = self.replica.proposer.raft().map(|raft| raft.statuses()).unwrap_or_default();
+        let view = self.replica.meta.view();
+        let Some(nodes) = self.replica.nodes.as_ref().filter(|_| !view.members.is_empty()) else {
             return vec![NodeStatus {
                 number: Some(1),
                 address: self
+                    .replica
                     .nodes
                     .as_ref()
                     .map(|nodes| nodes.endpoint.address().to_owned())
@@ -196,7 +192,7 @@ impl Cluster {
                 leads: statuses.iter().filter(|status| status.leads_in.is_some()).count() as u64,
                 lag: Some(0),
                 version: env!("CARGO_PKG_VERSION").to_owned(),
-                disk_free: Some(self.disk.free()),
+                disk_free: Some(self.replica.disk.free()),
                 missing_objects: Some(0),
                 follower_reads: Some(0),
                 searches: None,
@@ -255,91 +251,21 @@ impl Cluster {
         found.sort_by_key(|node| node.number);
         found
     }
-
-    /// Learns the addresses of nodes that have moved while this one did not run: by those where it was told to look, as long as none leads.
-    pub(super) async fn look_for_nodes(&self, nodes: &Nodes) {
-        if nodes.leader.borrow().is_some() {
-            return;
-        }
-        let others = nodes.join.iter().filter(|address| *address != nodes.endpoint.address());
-        futures::future::join_all(others.map(|address| async move {
-            // Who is called learns where this node is.
-            match ask(&nodes.endpoint, address, &Question::Who).await {
-                Ok(Answer::I(node)) => nodes.book.learn(node, address),
-                Ok(_) => {}
-                Err(error) => nodes.note_refusal(&error),
-            }
-        }))
-        .await;
-    }
-
-    /// Hands the lead over to a node, and returns when this one leads no more.
-    pub async fn transfer_leadership(&self, number: u64) -> Result<()> {
-        let (nodes, node) = self.node_by_number(number)?;
-        let refused = |why: &str| {
-            let message = format!("node {number} cannot become the leader now: {why}");
-            Err(Error::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message))
-        };
-        if node == nodes.node {
-            return Ok(());
-        }
-        if !nodes.has_reported(node) {
-            return refused("it has not reported recently");
-        }
-        if nodes.missing_objects_of(node).is_none() {
-            return refused("it is drained, or has failed");
-        }
-        let raft = self.proposer.raft()?;
-        let _no_leases = self.suspend_read_leases().await;
-        for _ in 0..TRANSFER_TRIES {
-            for group in self.groups().filter(|group| raft.is_leader(*group)) {
-                match raft.transfer_leader(group, ReplicaId(number)).await {
-                    // An earlier try has had its effect meanwhile.
-                    Err(error) if error.state() == SqlState::CANNOT_CONNECT_NOW => {}
-                    asked => asked?,
-                }
-            }
-            tokio::time::sleep(TRANSFER_WAIT).await;
-            if !raft.is_leader(GroupId::META) {
-                return Ok(());
-            }
-        }
-        refused("it has not caught up")
-    }
-
-    /// Has a node lead nothing and take no sessions, or do so again.
-    pub async fn drain_node(&self, number: u64, is_on: bool) -> Result<()> {
-        let (nodes, node) = self.node_by_number(number)?;
-        if node == nodes.node {
-            nodes.is_draining.store(is_on, Ordering::Release);
-            if is_on {
-                self.hand_over().await;
-            }
-            return if is_on && self.proposer.raft()?.is_leader(GroupId::META) {
-                Err(no_heir(number))
-            } else {
-                Ok(())
-            };
-        }
-        let mut stream = nodes.call(node, Purpose::Ask, Vec::new()).await?;
-        match ask_on(&mut stream, &Question::Drain(is_on)).await? {
-            Answer::Done => {
-                // Its next report says so, too, but the next statement may come sooner.
-                if let Some((_, report)) = nodes.reports.lock().get_mut(&node) {
-                    report.is_draining = is_on;
-                }
-                Ok(())
-            }
-            answer => Err(Error::new(
-                SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
-                format!("node {number} did not accept the drain request: {answer:?}"),
-            )),
-        }
-    }
 }
 
-fn no_heir(number: u64) -> Error {
-    let message = format!("node {number} is still the leader: no other node can take over");
-    Error::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
-        .with_hint("It transfers the leadership as soon as another node can take over.")
+/// Learns the addresses of nodes that have moved while this one did not run: by those where it was told to look, as long as none leads.
+pub(super) async fn look_for_nodes(nodes: &Nodes) {
+    if nodes.leader.borrow().is_some() {
+        return;
+    }
+    let others = nodes.join.iter().filter(|address| *address != nodes.endpoint.address());
+    futures::future::join_all(others.map(|address| async move {
+        // Who is called learns where this node is.
+        match ask(&nodes.endpoint, address, &Question::Who).await {
+            Ok(Answer::I(node)) => nodes.book.learn(node, address),
+            Ok(_) => {}
+            Err(error) => nodes.note_refusal(&error),
+        }
+    }))
+    .await;
 }

@@ -2,8 +2,8 @@
 //! `/metrics` asks for no login.
 
 use super::MetricKind::{Counter, Gauge};
-use super::{MetricKind, Metrics, MetricsSource};
-use crate::{ArchiveStatus, Cluster, NodeStatus};
+use super::{MetricKind, Metrics, MetricsSource, Monitoring};
+use crate::{ArchiveStatus, NodeStatus};
 use quiver_base::DiskSpace;
 use quiver_storage::{CacheStats, StorageEnv, damaged_copies, request_counts};
 use std::sync::Arc;
@@ -81,26 +81,26 @@ pub(crate) fn of_process(is_ready: bool, env: &StorageEnv, disk: &DiskSpace) -> 
     metrics
 }
 
-impl Cluster {
+impl Monitoring<'_> {
     /// Makes the counters of the SQL server a part of this node's metrics.
-    pub fn set_sql_metrics(&self, source: Arc<dyn MetricsSource>) {
-        self.monitoring.sql.get_or_init(|| source);
+    pub fn set_sql_metrics(self, source: Arc<dyn MetricsSource>) {
+        self.cluster.metrics.sql.get_or_init(|| source);
     }
 
     /// The metrics of this node.
-    pub fn metrics(&self) -> Metrics {
-        let group = self.data.values().next().expect("a cluster has at least one data group");
-        let mut metrics = of_process(self.is_ready(), &group.env, &self.disk);
-        if let Some(sql) = self.monitoring.sql.get() {
+    pub fn metrics(self) -> Metrics {
+        let group = self.cluster.replica.data.values().next().expect("a cluster has at least one data group");
+        let mut metrics = of_process(self.cluster.is_ready(), &group.env, &self.cluster.replica.disk);
+        if let Some(sql) = self.cluster.metrics.sql.get() {
             sql.collect(&mut metrics);
         }
         self.collect_replication(&mut metrics);
         self.collect_maintenance(&mut metrics);
-        self.collect_backups(&mut metrics);
-        self.bypass.collect(&mut metrics);
-        self.usage().recall.collect(&mut metrics);
-        if self.archive().is_some() {
-            let status = self.archive_status();
+        self.cluster.backups.collect(&mut metrics);
+        self.cluster.bypass.collect(&mut metrics);
+        self.cluster.usage().recall.collect(&mut metrics);
+        if self.cluster.archive().is_some() {
+            let status = self.cluster.backups.archive_status();
             for (kind, name, help, read) in OF_ARCHIVE {
                 metrics.add(kind, name, help).sample(&[], read(&status));
             }
@@ -108,15 +108,17 @@ impl Cluster {
         metrics
     }
 
-    fn collect_replication(&self, metrics: &mut Metrics) {
-        let (is_leader, changes) =
-            (self.is_serving(), self.monitoring.leader_changes.load(Ordering::Relaxed));
+    fn collect_replication(self, metrics: &mut Metrics) {
+        let (is_leader, changes) = (
+            self.cluster.leadership.is_serving(),
+            self.cluster.metrics.leader_changes.load(Ordering::Relaxed),
+        );
         metrics.gauge("quiver_is_leader", "1 if this node is the leader", is_leader.into());
         metrics.counter("quiver_leader_changes_total", "Elections after the first known leader", changes);
-        let log_bytes = self.group_stats().iter().map(|group| group.log_bytes).sum();
+        let log_bytes = self.cluster.statistics().group_stats().iter().map(|group| group.log_bytes).sum();
         metrics.gauge("quiver_log_bytes", "Bytes of the log that a restart would replay", log_bytes);
         // Only the leader hears from all nodes.
-        let nodes = if is_leader { self.nodes() } else { Vec::new() };
+        let nodes = if is_leader { self.cluster.membership.nodes() } else { Vec::new() };
         for (kind, name, help, read) in OF_NODES {
             let metric = metrics.add(kind, name, help);
             for (node, value) in nodes.iter().filter_map(|node| Some((node, read(node)?))) {
@@ -126,9 +128,14 @@ impl Cluster {
         }
     }
 
-    fn collect_maintenance(&self, metrics: &mut Metrics) {
-        let (backlog, failures) = (self.backlog(), self.monitoring.job_failures.load(Ordering::Relaxed));
-        metrics.gauge("quiver_jobs_running", "Background jobs running now", self.running_jobs().len() as u64);
+    fn collect_maintenance(self, metrics: &mut Metrics) {
+        let (backlog, failures) =
+            (self.cluster.maintenance().backlog(), self.cluster.metrics.job_failures.load(Ordering::Relaxed));
+        metrics.gauge(
+            "quiver_jobs_running",
+            "Background jobs running now",
+            self.cluster.maintenance().running_jobs().len() as u64,
+        );
         metrics.counter("quiver_job_failures_total", "Background jobs that failed", failures);
         metrics.gauge("quiver_backlog_shards", "Shards that need a background job", backlog.shards);
         metrics.gauge("quiver_backlog_segments", "Segments of those shards", backlog.segments);
@@ -138,6 +145,10 @@ impl Cluster {
             backlog.longest_wait.as_secs(),
         );
         metrics.gauge("quiver_unflushed_bytes", "Bytes of rows in no segment yet", backlog.unflushed_bytes);
-        metrics.counter("quiver_expired_rows_total", "Expired rows deleted", self.usage().expired_rows());
+        metrics.counter(
+            "quiver_expired_rows_total",
+            "Expired rows deleted",
+            self.cluster.usage().expired_rows(),
+        );
     }
 }

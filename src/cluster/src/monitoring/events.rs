@@ -25,7 +25,8 @@ pub(crate) struct EventLog {
 impl EventLog {
     /// Logs what has changed since the last call.
     pub(crate) fn update(&mut self, cluster: &Cluster, nodes: &Nodes) {
-        let Some(status) = cluster.proposer.raft().ok().and_then(|raft| raft.status(GroupId::META)) else {
+        let Some(status) = cluster.replica.proposer.raft().ok().and_then(|raft| raft.status(GroupId::META))
+        else {
             return;
         };
         let Some(leader) = status.leader else {
@@ -41,7 +42,7 @@ impl EventLog {
         let (node, term) = (leader.0, status.term.0);
         if self.term != Some(status.term) {
             let is_change = self.term.replace(status.term).is_some();
-            cluster.monitoring.leader_changes.fetch_add(is_change.into(), Ordering::Relaxed);
+            cluster.metrics.leader_changes.fetch_add(is_change.into(), Ordering::Relaxed);
             self.led_since = Some(Instant::now());
             tracing::info!(target: EVENTS, node, term, is_this_node = leader == status.replica, "a leader was elected");
         } else if self.led_since.is_none() {
@@ -57,9 +58,9 @@ impl EventLog {
     fn update_members(&mut self, cluster: &Cluster, nodes: &Nodes, status: &Status) {
         // Followers need a moment to report to a new leader.
         let expects_reports =
-            cluster.is_serving() && self.led_since.is_some_and(|at| at.elapsed() > SILENCE_MAX);
+            cluster.leadership.is_serving() && self.led_since.is_some_and(|at| at.elapsed() > SILENCE_MAX);
         let is_first = self.roles.is_empty();
-        for (id, member) in cluster.meta.view().members.all() {
+        for (id, member) in cluster.replica.meta.view().members.all() {
             let (node, address) = (member.replica.0, member.address.as_str());
             let role = match status.voters.contains(&member.replica) {
                 _ if member.removed => "removed",

@@ -27,7 +27,7 @@ pub(super) async fn take(
         let Some(leader) = ready(&directory).pop() else { continue };
         let (folder, began) = (tempfile::tempdir().unwrap(), clock.now());
         let place = folder.path().to_str().unwrap();
-        let backup = Box::pin(leader.back_up(place, BackupProgress::of_session(0)));
+        let backup = Box::pin(leader.backups.back_up(place, BackupProgress::of_session(0)));
         if let Some(Ok(_)) = clock.timeout(PAUSE, backup).await {
             let (seen, ended) = (restore(&leader, place), clock.now());
             history.lock().read(Read {

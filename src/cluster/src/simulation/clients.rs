@@ -9,8 +9,7 @@ use crate::pause::now;
 use crate::tests::{batch, create};
 use crate::{Cluster, ConflictMode, Consistency, Locked, Reads, RowRef, Txn, TxnOptions};
 use parking_lot::Mutex;
-use quiver_base::{Cut, Isolation, LockWait, RowLock, TableLock};
-use quiver_base::{Error, Result, SqlState, SqlType, TableId};
+use quiver_base::{Cut, Error, Isolation, LockWait, Result, RowLock, SqlState, SqlType, TableId, TableLock};
 use quiver_catalog::{BOOTSTRAP_ROLE, CatalogEdit, PUBLIC_SCHEMA, Sequence, Table};
 use quiver_raft::testing::{Dice, SimulatedClock};
 use std::sync::Arc;
@@ -93,7 +92,9 @@ impl Client {
     /// Reads on any node. Returns whether it was answered.
     async fn read(&mut self, consistency: Consistency) -> bool {
         let nodes = self.directory.lock().values().map(|machine| machine.cluster.clone()).collect();
-        let Some(node) = self.choose(nodes).filter(|node| node.reads_here()) else { return false };
+        let Some(node) = self.choose(nodes).filter(|node| node.read_snapshots.serves_follower_reads()) else {
+            return false;
+        };
         let reads = Reads { consistency, seen: self.seen, since: Some(now()) };
         // Some statements are slow to get from their cut to their table.
         let planning = Duration::from_millis(if self.dice.chance(10) { self.dice.below(300) } else { 0 });
@@ -185,7 +186,7 @@ async fn next_value(cluster: &Arc<Cluster>) -> Result<i64> {
     let database = cluster.database("postgres")?;
     let sequence = database.sequences.keys().next();
     let missing = || Error::new(SqlState::UNDEFINED_TABLE, "the sequence is gone");
-    cluster.next_value(0, database.id, *sequence.ok_or_else(missing)?).await
+    cluster.sequences.next_value(0, database.id, *sequence.ok_or_else(missing)?).await
 }
 
 /// `money;name,name`.
@@ -270,7 +271,7 @@ pub(super) async fn change(
     }
     let database = txn.database().id;
     txn.commit().await?;
-    Ok(cluster.seen_now(database))
+    Ok(cluster.read_snapshots.seen_now(database))
 }
 
 async fn replace_by_clone(txn: &mut Txn, table: &Arc<Table>) -> Result<()> {
@@ -324,7 +325,7 @@ pub(super) async fn create_table(directory: Directory, clock: SimulatedClock) ->
             txn.insert(&table, &batch(&accounts), ConflictMode::Error).await.unwrap();
             let database = txn.database().id;
             txn.commit().await.unwrap();
-            return cluster.seen_now(database);
+            return cluster.read_snapshots.seen_now(database);
         }
         clock.sleep(Duration::from_millis(50)).await;
     }

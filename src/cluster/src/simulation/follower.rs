@@ -24,18 +24,18 @@ pub(super) fn start(id: NodeId, machine: &Machine, directory: &Directory, clock:
     let line =
         move || (directory.upgrade().unwrap(), line_clock.clone(), Dice::new(dice.lock().below(u64::MAX)));
     let other_line = line.clone();
-    machine.cluster.simulate_questions(Box::new(move |group, wants_lease| {
+    machine.cluster.read_snapshots.simulate_requests(Box::new(move |group, wants_lease| {
         let (directory, clock, dice) = line();
         Box::pin(ask(id, directory, clock, dice, group, wants_lease))
     }));
-    machine.cluster.simulate_revocations(Box::new(move |holder| {
+    machine.cluster.read_snapshots.simulate_revocations(Box::new(move |holder| {
         let (directory, clock, dice) = other_line();
         Box::pin(revoke(holder, directory, clock, dice))
     }));
     let cluster = machine.cluster.clone();
     tokio::spawn(async move {
-        while cluster.proposer.raft().is_ok_and(|raft| raft.failure().is_none()) {
-            cluster.renew_cuts(ROUND / 2).await;
+        while cluster.replica.proposer.raft().is_ok_and(|raft| raft.failure().is_none()) {
+            cluster.read_snapshots.refresh(ROUND / 2).await;
             clock.sleep(ROUND).await;
         }
     });
@@ -55,7 +55,9 @@ async fn ask(
         return Answer::AskLeader(None);
     }
     let leader = &leaders[dice.below(leaders.len() as u64) as usize];
-    let answer = clock.timeout(PATIENCE, Box::pin(leader.cut_for_others(asker, group, wants_lease))).await;
+    let answer = clock
+        .timeout(PATIENCE, Box::pin(leader.read_snapshots.serve_follower(asker, group, wants_lease)))
+        .await;
     clock.sleep(delay(&mut dice)).await;
     answer.unwrap_or(Answer::AskLeader(None))
 }
@@ -64,7 +66,7 @@ async fn revoke(holder: NodeId, directory: Directory, clock: SimulatedClock, mut
     clock.sleep(delay(&mut dice)).await;
     let holder = directory.lock().get(&holder).map(|machine| machine.cluster.clone());
     let Some(holder) = holder else { return std::future::pending().await };
-    holder.give_up_read_leases();
+    holder.read_snapshots.give_up_read_leases();
     clock.sleep(delay(&mut dice)).await;
 }
 

@@ -13,7 +13,7 @@ const PATIENCE: Duration = Duration::from_secs(3);
 
 /// Goes on until the node ends.
 pub(super) async fn follow(machine: Machine, clock: SimulatedClock) {
-    while let Ok(raft) = machine.cluster.proposer.raft()
+    while let Ok(raft) = machine.cluster.replica.proposer.raft()
         && raft.failure().is_none()
     {
         drop(raft);
@@ -29,20 +29,20 @@ pub(super) async fn follow(machine: Machine, clock: SimulatedClock) {
 
 async fn look(machine: &Machine) -> Result<(), Error> {
     let cluster = &machine.cluster;
-    if cluster.meta.leader_term().is_err() {
+    if cluster.replica.meta.leader_term().is_err() {
         return Ok(());
     }
     if machine.data().leader_term().is_err() {
-        return cluster.proposer.raft()?.claim_leadership(DATA).await;
+        return cluster.replica.proposer.raft()?.claim_leadership(DATA).await;
     }
-    if !cluster.is_serving() {
-        cluster.lead().await?;
+    if !cluster.leadership.is_serving() {
+        cluster.election().lead().await?;
     }
     for (txn, unresolved) in machine.data().unresolved() {
         if unresolved.prepared {
-            cluster.finish_abandoned(machine.data(), txn);
-        } else if !cluster.live_staged.lock().contains_key(&txn) {
-            cluster.abort_staged(machine.data(), txn).await;
+            cluster.recovery.finish_abandoned(machine.data(), txn);
+        } else if !cluster.recovery.is_live(txn) {
+            cluster.recovery.abort_staged(machine.data(), txn).await;
         }
     }
     Ok(())

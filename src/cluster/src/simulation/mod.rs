@@ -9,18 +9,17 @@ mod clients;
 mod follower;
 mod history;
 mod leader;
+mod maintenance;
 mod node;
 mod races;
 mod renewal;
-mod upkeep;
 
 use crate::planted::{self, Bug};
 use clients::Client;
 use history::History;
 use node::Machine;
 use parking_lot::Mutex;
-use quiver_base::Cut;
-use quiver_base::{GroupId, NodeId, ReplicaId};
+use quiver_base::{Cut, GroupId, NodeId, ReplicaId};
 use quiver_raft::Peer;
 use quiver_raft::testing::{Dice, Nemesis, Residue, SimulatedClock, Simulation, run_seeds};
 use std::cell::RefCell;
@@ -116,7 +115,7 @@ impl Simulated {
         let machine = Machine::start(&mut self.simulation, id, self.plan, renewed, self.folder.path());
         let machine = machine.unwrap_or_else(|error| panic!("node {id} does not start: {error}"));
         tokio::spawn(leader::follow(machine.clone(), self.simulation.clock()));
-        tokio::spawn(upkeep::keep(machine.clone(), self.simulation.clock(), self.plan.has_clones));
+        tokio::spawn(maintenance::keep(machine.clone(), self.simulation.clock(), self.plan.has_clones));
         let dice = Dice::new(self.dice.below(u64::MAX));
         follower::start(id, &machine, &self.directory, self.simulation.clock(), dice);
         self.directory.lock().insert(id, machine);
@@ -223,7 +222,7 @@ impl Simulated {
         self.until("all nodes take part", |it| it.simulation.all_take_part()).await;
         self.until("new replicas", |it| it.renewals.iter().all(JoinHandle::is_finished)).await;
         if self.plan.has_clones {
-            let removal = upkeep::remove_leftovers(self.directory.clone(), self.simulation.clock());
+            let removal = maintenance::remove_leftovers(self.directory.clone(), self.simulation.clock());
             self.finish("the removal of all objects that the table does not need", removal).await;
         }
         self.compare_states().await;

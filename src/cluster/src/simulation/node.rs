@@ -1,11 +1,11 @@
 //! From a simulated machine to a node of the cluster: what `Cluster::open` does, without threads.
 
 use super::{Directory, Plan};
-use crate::cluster::open::Opened;
 use crate::data::{DataGroup, DataMachine};
 use crate::folder::Folder;
 use crate::meta::{MetaGroup, MetaMachine};
 use crate::oracle::Oracle;
+use crate::replica::Opened;
 use crate::watched::Watcher;
 use crate::{Cluster, ClusterConfig};
 use quiver_base::{DiskSpace, GroupId, MemoryBudget, NodeId, ReplicaId, Result};
@@ -74,7 +74,7 @@ impl Machine {
     }
 
     pub(super) fn data(&self) -> &Arc<DataGroup> {
-        &self.cluster.data[&DATA]
+        &self.cluster.replica.data[&DATA]
     }
 }
 
@@ -94,11 +94,11 @@ fn open_folder(within: &Path) -> Result<Folder> {
 impl std::fmt::Debug for Machine {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Machine")
-            .field("groups", &self.cluster.proposer.raft().map(|raft| raft.statuses()))
-            .field("serving_terms", &*self.cluster.serving_terms.borrow())
+            .field("groups", &self.cluster.replica.proposer.raft().map(|raft| raft.statuses()))
+            .field("serving_terms", &self.cluster.leadership.serving_terms())
             .field("unresolved", &self.data().unresolved())
-            .field("decisions", &self.cluster.meta.view().decisions)
-            .field("locks", &self.cluster.lock_counts())
+            .field("decisions", &self.cluster.replica.meta.view().decisions)
+            .field("locks", &self.cluster.locks.counts())
             .finish()
     }
 }
@@ -106,5 +106,5 @@ impl std::fmt::Debug for Machine {
 /// The nodes that believe they are serving clients.
 pub(super) fn ready(directory: &Directory) -> Vec<Arc<Cluster>> {
     let nodes = directory.lock().values().map(|machine| machine.cluster.clone()).collect::<Vec<_>>();
-    nodes.into_iter().filter(|cluster| cluster.is_serving()).collect()
+    nodes.into_iter().filter(|cluster| cluster.leadership.is_serving()).collect()
 }

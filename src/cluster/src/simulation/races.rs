@@ -62,7 +62,7 @@ async fn read_beside_a_deposed_leader(bug: Option<Bug>) -> BTreeSet<bool> {
     let mut simulated = Simulated::new(0, bug);
     simulated.create_table().await;
     let nodes = simulated.directory.lock().clone();
-    let serves = |id: &&NodeId| nodes[id].cluster.is_serving();
+    let serves = |id: &&NodeId| nodes[id].cluster.leadership.is_serving();
     let old = *nodes.keys().find(serves).unwrap();
     simulated.simulation.hold_up(old, super::PATIENCE);
     simulated.until("a second leader", |_| nodes.keys().filter(serves).count() == 2).await;
@@ -144,7 +144,7 @@ async fn read_across_an_install(bug: Option<Bug>) -> Result<usize> {
     simulated.isolate(id);
     simulated.commit(Deed::Rewrite, 0).await;
     let leader = ready(&simulated.directory).remove(0);
-    let group = leader.data_group(txn.database().group);
+    let group = leader.replica.data_group(txn.database().group);
     simulated.until("a drop", |_| table.shards.iter().all(|shard| group.has_dropped(*shard))).await;
     // These take up more of the log than is kept for a follower.
     for number in 1..100 {
@@ -179,9 +179,12 @@ impl Simulated {
     async fn follower_with_table(&mut self) -> (NodeId, Machine) {
         self.create_table().await;
         let nodes = self.directory.lock().clone();
-        let (id, follower) = nodes.into_iter().find(|(_, machine)| !machine.cluster.is_serving()).unwrap();
+        let (id, follower) =
+            nodes.into_iter().find(|(_, machine)| !machine.cluster.leadership.is_serving()).unwrap();
         let cluster = follower.cluster.clone();
-        self.finish("a follower with the table", async move { cluster.catch_up().await }).await.unwrap();
+        self.finish("a follower with the table", async move { cluster.read_snapshots.catch_up().await })
+            .await
+            .unwrap();
         (id, follower)
     }
 

@@ -40,8 +40,12 @@ impl Change<'_> {
         ask: impl Fn(RaftNode) -> F,
     ) {
         loop {
-            let rafts: Vec<RaftNode> =
-                self.directory.lock().values().filter_map(|it| it.cluster.proposer.raft().ok()).collect();
+            let rafts: Vec<RaftNode> = self
+                .directory
+                .lock()
+                .values()
+                .filter_map(|it| it.cluster.replica.proposer.raft().ok())
+                .collect();
             if let Some(leader) = rafts.into_iter().find(|raft| raft.is_leader(self.group)) {
                 if leader.status(self.group).is_some_and(|status| is_done(&status)) {
                     return;

@@ -48,7 +48,8 @@ async fn bulk_load_speed() {
     let inserted = begun.elapsed();
     txn.commit().await.unwrap();
     println!("{ROWS} rows: inserted after {inserted:?}, committed after {:?}", begun.elapsed());
-    let count: u64 = node.cluster.table_stats(&table).shards.iter().map(|shard| shard.live_rows).sum();
+    let count: u64 =
+        node.cluster.statistics().table_stats(&table).shards.iter().map(|shard| shard.live_rows).sum();
     assert_eq!(count, ROWS as u64);
 }
 

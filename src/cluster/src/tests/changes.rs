@@ -98,8 +98,8 @@ async fn the_meta_group_refuses_a_change_of_what_has_changed() {
         let edits = vec![CatalogEdit::PutTable(database, old.clone())];
         let content = encode_content(&CatalogChange { edits, made_from }, Version::First).unwrap();
         let command = Command { blobs: vec![(0, content.into())], ..Command::new(Kind::Change, TxnId(0)) };
-        let term = node.cluster.meta.leader_term().unwrap();
-        node.cluster.propose_meta(&command, Stamp::checked_in(term)).await.unwrap()
+        let term = node.cluster.replica.meta.leader_term().unwrap();
+        node.cluster.log.propose_meta(&command, Stamp::checked_in(term)).await.unwrap()
     };
     assert_eq!(propose(vec![(object, known)]).await, Outcome::Outdated);
     assert_eq!(propose(vec![(object, None)]).await, Outcome::Outdated);
@@ -117,17 +117,17 @@ async fn edits_without_versions_are_applied_as_they_were() {
     let mut txn = node.begin().await;
     let sequence = visibility::sequence(&mut txn, 1_000, false).await;
     txn.commit().await.unwrap();
-    assert_eq!(node.cluster.next_value(0, database, sequence.id).await.unwrap(), 1);
+    assert_eq!(node.cluster.sequences.next_value(0, database, sequence.id).await.unwrap(), 1);
     let moved = Sequence { next: 500, name: "other".to_owned(), ..Sequence::clone(&sequence) };
     let edits = vec![CatalogEdit::PutSequence(database, Arc::new(moved))];
     let content = encode_content(&edits, Version::First).unwrap();
     let command = Command { blobs: vec![(0, content.into())], ..Command::new(Kind::Edit, TxnId(0)) };
-    assert_eq!(node.cluster.propose_meta(&command, Stamp::any_term()).await.unwrap(), Outcome::Done);
+    assert_eq!(node.cluster.log.propose_meta(&command, Stamp::any_term()).await.unwrap(), Outcome::Done);
     let now = node.cluster.database("postgres").unwrap().sequences[&sequence.id].clone();
     assert_eq!((now.next, now.name.as_str()), (500, "other"));
-    assert_eq!(node.cluster.next_value(0, database, sequence.id).await.unwrap(), 500);
-    node.cluster.set_value(0, database, sequence.id, 7, false).await.unwrap();
-    assert_eq!(node.cluster.sequence_state(0, database, sequence.id).await.unwrap(), (7, false));
+    assert_eq!(node.cluster.sequences.next_value(0, database, sequence.id).await.unwrap(), 500);
+    node.cluster.sequences.set_value(0, database, sequence.id, 7, false).await.unwrap();
+    assert_eq!(node.cluster.sequences.state(0, database, sequence.id).await.unwrap(), (7, false));
 }
 
 #[tokio::test]
@@ -143,10 +143,11 @@ async fn a_transaction_that_its_session_gave_up_is_finished() {
         let mut txn = node.begin().await;
         let table = create(&mut txn, "t", 1).await;
         txn.insert(&table, &batch(&[(1, "a")]), ConflictMode::Error).await.unwrap();
-        *node.cluster.crash_at.lock() = Some(point);
+        *node.cluster.replica.crash_at.lock() = Some(point);
         assert_eq!(txn.commit().await.is_ok(), told, "{point}");
-        *node.cluster.crash_at.lock() = None;
-        eventually(point, || node.cluster.data.values().all(|group| group.unresolved().is_empty())).await;
+        *node.cluster.replica.crash_at.lock() = None;
+        eventually(point, || node.cluster.replica.data.values().all(|group| group.unresolved().is_empty()))
+            .await;
         let mut next = node.begin().await;
         assert_eq!(next.database().tables.contains_key(&table.id), is_there, "{point}");
         if is_there {

@@ -18,7 +18,10 @@ async fn staged_rows_are_invisible_until_the_commit_and_checked_like_all_others(
     for start in (0..5_000).step_by(1_000) {
         txn.insert(&table, &many(start..start + 1_000), ConflictMode::Error).await.unwrap();
     }
-    assert!(node.cluster.data.values().any(|group| !group.unresolved().is_empty()), "nothing was staged");
+    assert!(
+        node.cluster.replica.data.values().any(|group| !group.unresolved().is_empty()),
+        "nothing was staged"
+    );
     assert_eq!(txn.rows(&table).len(), 5_000);
     let error = txn.insert(&table, &many(4_999..5_001), ConflictMode::Error).await.unwrap_err();
     assert_eq!(error.detail(), Some("Key (id)=(4999) already exists."));
@@ -31,7 +34,7 @@ async fn staged_rows_are_invisible_until_the_commit_and_checked_like_all_others(
     txn.commit().await.unwrap();
     let rows = node.rows(&table).await;
     assert_eq!((rows.len(), rows[&0].as_str(), rows[&4_999].as_str()), (5_000, "again", "row 4999"));
-    assert!(node.cluster.data.values().all(|group| group.unresolved().is_empty()));
+    assert!(node.cluster.replica.data.values().all(|group| group.unresolved().is_empty()));
 }
 
 #[tokio::test]
@@ -57,7 +60,7 @@ async fn what_a_dropped_transaction_staged_is_aborted() {
     let mut txn = node.begin().await;
     txn.insert(&table, &many(0..1_000), ConflictMode::Error).await.unwrap();
     drop(txn);
-    let unresolved = || node.cluster.data.values().any(|group| !group.unresolved().is_empty());
+    let unresolved = || node.cluster.replica.data.values().any(|group| !group.unresolved().is_empty());
     eventually("the transaction is aborted", || !unresolved()).await;
     node.insert(&table, &[(5, "x")]).await.unwrap();
     assert_eq!(node.rows(&table).await.len(), 1);
@@ -71,7 +74,7 @@ async fn ddl_and_rows_commit_together() {
     txn.insert(&table, &many(0..100), ConflictMode::Error).await.unwrap();
     assert_eq!(txn.rows(&table).len(), 100);
     txn.commit().await.unwrap();
-    assert!(node.cluster.meta.view().decisions.is_empty());
+    assert!(node.cluster.replica.meta.view().decisions.is_empty());
     let table = node.named("t");
     assert_eq!(node.rows(&table).await.len(), 100);
     // All shards are used, and an update that changes the key moves the row.

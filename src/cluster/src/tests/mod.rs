@@ -6,9 +6,9 @@ mod bulk;
 mod changes;
 mod commit;
 mod conflicts;
+mod maintenance;
 mod recovery;
 mod seam;
-mod upkeep;
 mod visibility;
 
 use crate::*;
@@ -53,7 +53,7 @@ impl Node {
     /// As if killed: nothing is flushed or checkpointed, and what was not fsynced before is not now.
     pub(crate) async fn kill_and_reopen(self) -> Node {
         let Node { cluster, dir } = self;
-        let config = cluster.config.clone();
+        let config = cluster.replica.config.clone();
         cluster.abandon().await;
         drop(cluster);
         Node { cluster: Cluster::open(config).await.unwrap(), dir }

@@ -8,7 +8,7 @@ async fn everything_acknowledged_is_there_after_a_crash() {
     let node = Node::new().await;
     let table = node.table("t").await;
     node.insert(&table, &[(1, "a"), (2, "b")]).await.unwrap();
-    node.cluster.checkpoint().await.unwrap();
+    node.cluster.replica.checkpoint().await.unwrap();
     let mut txn = node.begin().await;
     let row = txn.row(&table, 1);
     txn.lock_rows(&table, &[row], RowLock::Replace, LockWait::Block).await.unwrap();
@@ -37,7 +37,7 @@ async fn a_crash_between_rows_and_ddl_leaves_both_or_neither() {
         let mut txn = node.begin().await;
         let table = create(&mut txn, "t", 2).await;
         txn.insert(&table, &batch(&[(1, "a"), (2, "b"), (3, "c")]), ConflictMode::Error).await.unwrap();
-        *node.cluster.crash_at.lock() = Some(point);
+        *node.cluster.replica.crash_at.lock() = Some(point);
         assert!(txn.commit().await.is_err(), "{point}");
         let node = node.kill_and_reopen().await;
         let database = node.cluster.database("postgres").unwrap();
@@ -51,8 +51,8 @@ async fn a_crash_between_rows_and_ddl_leaves_both_or_neither() {
                 "a shard id was used again"
             );
         }
-        assert!(node.cluster.meta.view().decisions.is_empty(), "{point}");
-        assert!(node.cluster.data.values().all(|group| group.unresolved().is_empty()), "{point}");
+        assert!(node.cluster.replica.meta.view().decisions.is_empty(), "{point}");
+        assert!(node.cluster.replica.data.values().all(|group| group.unresolved().is_empty()), "{point}");
     }
 }
 
@@ -63,17 +63,17 @@ async fn a_reader_never_sees_ddl_without_its_rows() {
     let table = create(&mut txn, "t", 1).await;
     txn.insert(&table, &batch(&[(1, "a")]), ConflictMode::Error).await.unwrap();
     // As if the process had been killed: nobody finishes it.
-    node.cluster.upkeep.stop().await;
-    *node.cluster.crash_at.lock() = Some("decided");
+    node.cluster.scheduler.stop().await;
+    *node.cluster.replica.crash_at.lock() = Some("decided");
     assert!(txn.commit().await.is_err());
-    *node.cluster.crash_at.lock() = None;
+    *node.cluster.replica.crash_at.lock() = None;
     let mut reader = node.cluster.begin(node.database(), TxnOptions::default());
     {
         let mut statement = Box::pin(reader.begin_statement());
         let soon = tokio::time::timeout(std::time::Duration::from_millis(50), &mut statement).await;
         assert!(soon.is_err(), "it must wait for the rows");
-        for group in node.cluster.data.values() {
-            node.cluster.recover(group).await.unwrap();
+        for group in node.cluster.replica.data.values() {
+            node.cluster.recovery.recover(group).await.unwrap();
         }
         statement.await.unwrap();
     }
@@ -95,7 +95,7 @@ async fn a_checkpoint_shortens_the_log_and_loses_nothing() {
             node.insert(&table, &[(key, "x")]).await.unwrap();
             expected.insert(key, "x".to_owned());
         }
-        node.cluster.checkpoint().await.unwrap();
+        node.cluster.replica.checkpoint().await.unwrap();
     }
     staged.commit().await.unwrap();
     expected.extend(rows.iter().map(|(key, name)| (*key, (*name).to_owned())));
@@ -174,9 +174,9 @@ async fn a_random_history_with_crashes_matches_a_model() {
             }
             match random.random_range(0..20) {
                 0 | 1 => node = node.kill_and_reopen().await,
-                2 => node.cluster.checkpoint().await.unwrap(),
-                3 => node.cluster.compact(node.database(), table.id, false).await.unwrap(),
-                4 => node.cluster.compact(node.database(), table.id, true).await.unwrap(),
+                2 => node.cluster.replica.checkpoint().await.unwrap(),
+                3 => node.cluster.maintenance().compact(node.database(), table.id, false).await.unwrap(),
+                4 => node.cluster.maintenance().compact(node.database(), table.id, true).await.unwrap(),
                 _ => {}
             }
             assert_eq!(node.rows(&table).await, model, "seed {seed}, step {step}");
@@ -232,9 +232,10 @@ async fn a_long_log_is_checkpointed_by_itself() {
     for key in 0..300 {
         node.insert(&table, &[(key, &words)]).await.unwrap();
     }
-    let longest = || node.cluster.group_stats().iter().map(|group| group.log_bytes).max().unwrap();
+    let longest =
+        || node.cluster.statistics().group_stats().iter().map(|group| group.log_bytes).max().unwrap();
     eventually("a restart would replay less than 60,000 bytes", || longest() < 60_000).await;
-    assert!(node.cluster.group_stats().iter().any(|group| group.checkpoint.0 > 100));
+    assert!(node.cluster.statistics().group_stats().iter().any(|group| group.checkpoint.0 > 100));
     let node = node.kill_and_reopen().await;
     assert_eq!(node.rows(&table).await.len(), 300);
 }

@@ -32,7 +32,7 @@ fn named(cluster: &Cluster, name: &str) -> Arc<Table> {
 
 /// Appends to both groups.
 async fn touch(cluster: &Arc<Cluster>, table: &Arc<Table>) {
-    insert(cluster, table, &[(-(cluster.timestamp().await.unwrap().0 as i64), "touch")]).await.unwrap();
+    insert(cluster, table, &[(-(cluster.log.timestamp().await.unwrap().0 as i64), "touch")]).await.unwrap();
     let mut txn = begin(cluster).await.unwrap();
     txn.edit(vec![CatalogEdit::PutComment(txn.database().id, (1, 1, 0), Some("touch".to_owned()))])
         .await

@@ -135,29 +135,29 @@ async fn a_sequence_never_repeats_not_even_after_a_crash_or_before_its_commit() 
     let database = node.database();
     let mut txn = node.begin().await;
     let (endless, short) = (sequence(&mut txn, i64::MAX, false).await, sequence(&mut txn, 3, false).await);
-    assert_eq!(node.cluster.next_value(0, database, endless.id).await.unwrap(), 1);
-    assert_eq!(node.cluster.next_value(0, database, endless.id).await.unwrap(), 2);
+    assert_eq!(node.cluster.sequences.next_value(0, database, endless.id).await.unwrap(), 1);
+    assert_eq!(node.cluster.sequences.next_value(0, database, endless.id).await.unwrap(), 2);
     txn.commit().await.unwrap();
-    assert_eq!(node.cluster.sequence_state(0, database, endless.id).await.unwrap(), (2, true));
+    assert_eq!(node.cluster.sequences.state(0, database, endless.id).await.unwrap(), (2, true));
     assert_eq!(
-        node.cluster.next_values(0, database, endless.id, 40).await.unwrap(),
+        node.cluster.sequences.next_values(0, database, endless.id, 40).await.unwrap(),
         (3..43).collect::<Vec<_>>()
     );
-    assert_eq!(node.cluster.sequence_state(0, database, short.id).await.unwrap(), (1, false));
+    assert_eq!(node.cluster.sequences.state(0, database, short.id).await.unwrap(), (1, false));
     for value in 1..=3 {
-        assert_eq!(node.cluster.next_value(0, database, short.id).await.unwrap(), value);
+        assert_eq!(node.cluster.sequences.next_value(0, database, short.id).await.unwrap(), value);
     }
-    let error = node.cluster.next_value(0, database, short.id).await.unwrap_err();
+    let error = node.cluster.sequences.next_value(0, database, short.id).await.unwrap_err();
     assert_eq!(error.message(), "nextval: reached maximum value of sequence \"s\" (3)");
     let node = node.kill_and_reopen().await;
-    let next = node.cluster.next_value(0, database, endless.id).await.unwrap();
+    let next = node.cluster.sequences.next_value(0, database, endless.id).await.unwrap();
     assert!((43..=75).contains(&next), "{next}");
     // A stop in good order skips nothing.
     node.cluster.shutdown().await.unwrap();
     let node = Node { cluster: Cluster::open(config(node.dir.path())).await.unwrap(), dir: node.dir };
-    assert_eq!(node.cluster.next_value(0, database, endless.id).await.unwrap(), next + 1);
-    node.cluster.set_value(0, database, short.id, 2, false).await.unwrap();
-    assert_eq!(node.cluster.next_value(0, database, short.id).await.unwrap(), 2);
-    let error = node.cluster.set_value(0, database, short.id, 4, true).await.unwrap_err();
+    assert_eq!(node.cluster.sequences.next_value(0, database, endless.id).await.unwrap(), next + 1);
+    node.cluster.sequences.set_value(0, database, short.id, 2, false).await.unwrap();
+    assert_eq!(node.cluster.sequences.next_value(0, database, short.id).await.unwrap(), 2);
+    let error = node.cluster.sequences.set_value(0, database, short.id, 4, true).await.unwrap_err();
     assert_eq!(error.message(), "setval: value 4 is out of bounds for sequence \"s\" (1..3)");
 }

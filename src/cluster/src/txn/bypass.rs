@@ -17,7 +17,7 @@ use quiver_catalog::{Column, Index, Table};
 use quiver_storage::{JobControl, RowBatch, ShardWrite};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// A shard whose share of a batch has fewer bytes of withheld vectors gets its rows through the log.
 const SEGMENT_BYTES_MIN: usize = 64 << 10;
@@ -101,7 +101,7 @@ impl Txn {
         for (shard, write) in writes {
             let bytes: usize = write.inserts.iter().map(|rows| placeholder_bytes(&rows.batch)).sum();
             // The path through the log refuses a row that is too long.
-            let row_bytes_max = self.cluster.config.row_bytes_max;
+            let row_bytes_max = self.cluster.replica.config.row_bytes_max;
             let is_too_long = write.inserts.iter().any(|rows| has_row_over(&rows.batch, row_bytes_max));
             if bytes >= SEGMENT_BYTES_MIN && !is_too_long {
                 let rows = take_all_but_last_row(write).filter(|rows| !rows.is_empty());
@@ -119,7 +119,7 @@ impl Txn {
             staged.push(Box::pin(self.stage_upload(txn, term, bypassed)));
         }
         let staged = futures::stream::iter(staged).buffer_unordered(UPLOADS_MAX).try_collect::<()>();
-        self.cluster.unless_bucket_stalls(SqlState::IO_ERROR, staged).await
+        self.cluster.bucket.unless_stalled(SqlState::IO_ERROR, staged).await
     }
 
     async fn stage_upload(&self, txn: TxnId, term: Term, mut bypassed: Bypassed) -> Result<()> {
@@ -159,21 +159,11 @@ impl Txn {
         // The upload has its own deadline, but the key files are fetched after it.
         let patience = 2 * STORE_WAIT_MAX + Duration::from_secs((bytes >> 20) as u64);
         let segments = tokio::time::timeout(patience, uploaded).await.map_err(late)??;
-        tokio::time::timeout(STORE_WAIT_MAX, self.record_upload(&cancel.0)).await.map_err(late)??;
-        self.cluster.archiver.monitor.note_written(bytes);
+        tokio::time::timeout(STORE_WAIT_MAX, self.cluster.history.record_upload(&cancel.0))
+            .await
+            .map_err(late)??;
+        self.cluster.archive_monitor.note_written(bytes);
         Ok(segments)
-    }
-
-    /// Renews the history record. Uploads that wait at the same time share one renewal.
-    async fn record_upload(&self, cancel: &Arc<AtomicBool>) -> Result<()> {
-        let finished_at = Instant::now();
-        let mut recorded_at = self.cluster.bypass.recorded_at.lock().await;
-        if recorded_at.is_none_or(|at| at <= finished_at) {
-            let begun = Instant::now();
-            self.cluster.record_before_publish(cancel).await?;
-            *recorded_at = Some(begun);
-        }
-        Ok(())
     }
 }
 

@@ -47,7 +47,7 @@ impl Txn {
         let mut copy = sequence.clone();
         // A sequence that has just been dropped has only that bound.
         if let Ok((last, is_called)) =
-            self.cluster.sequence_state(self.options.session, self.database_id, sequence.id).await
+            self.cluster.sequences.state(self.options.session, self.database_id, sequence.id).await
         {
             copy.set_position(if is_called { sequence.after(last) } else { Some(last) });
         }
@@ -80,7 +80,7 @@ impl Txn {
             }
         }
         // Applying the entry cannot refuse the memory.
-        self.cluster.upkeep.admit_write(&self.cluster).await?;
+        self.cluster.scheduler.admit_write(&self.cluster).await?;
         drop(self.cluster.memory().try_reserve("the unflushed rows of a clone", in_memory)?);
         for some in blobs.chunks(SHARDS_PER_ENTRY) {
             self.propose_for_clones(Kind::Clone, some.to_vec(), as_of).await?;
@@ -136,7 +136,7 @@ impl Txn {
         if self.group.has_dropped(source)
             || shard.as_ref().is_some_and(|it| it.snapshot(as_of, None).is_outdated())
         {
-            return Err(crate::cuts::outdated());
+            return Err(crate::read_snapshots::outdated());
         }
         let Some(shard) = shard else { return Ok(()) };
         for segment in shard.later_segments(as_of) {
@@ -164,7 +164,7 @@ impl Txn {
     ) -> Result<()> {
         let stamp = Stamp::checked_in(self.pin_term()?).with_ts(as_of);
         let command = Command { blobs, ..Command::new(kind, self.name_in_log().await?) };
-        self.cluster.propose_data(&self.group, &command, stamp).await?.into_result()
+        self.cluster.log.propose_data(&self.group, &command, stamp).await?.into_result()
     }
 
     /// The source is not locked, so its segments may have been written for later columns than the clone has.

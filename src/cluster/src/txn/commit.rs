@@ -2,12 +2,11 @@
 
 use super::Txn;
 use super::buffer::split_write;
-use crate::Cluster;
-use crate::cluster::OwnTables;
 use crate::command::{Command, Kind};
 use crate::meta::{Stored, encode_content};
 use crate::proposer::Stamp;
-use crate::requests::Outcome;
+use crate::recovery::OwnTables;
+use crate::requests::{Outcome, is_outcome_unknown};
 use crate::row_refs::LinkRun;
 use bytes::Bytes;
 use futures::FutureExt;
@@ -16,7 +15,6 @@ use quiver_catalog::CatalogEdit;
 use quiver_storage::ShardWrite;
 use std::panic::AssertUnwindSafe;
 use std::pin::Pin;
-use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 use tokio::runtime::Handle;
 
@@ -43,13 +41,13 @@ impl Txn {
         let mut work = Some(Box::pin(work));
         // The work begins with the first poll, so a commit that is refused at once leaves no trace.
         let commit = async { ToItsEnd { work: work.take(), runtime: Handle::current() }.await };
-        cluster.unless_bucket_stalls(SqlState::TRANSACTION_RESOLUTION_UNKNOWN, commit).await
+        cluster.bucket.unless_stalled(SqlState::TRANSACTION_RESOLUTION_UNKNOWN, commit).await
     }
 
     /// After a panic: a transaction of rows and DDL is brought to its end, as the meta group knows which it is. Of others nobody does.
     async fn settle(&mut self) -> Result<()> {
         if let Some(txn) = self.staged.filter(|_| !self.edits.is_empty()) {
-            let outcome = self.cluster.resolve_prepared(&self.group, txn).await?;
+            let outcome = self.cluster.recovery.resolve_prepared(&self.group, txn).await?;
             self.end_staged();
             return outcome.into_result();
         }
@@ -88,12 +86,12 @@ impl Txn {
             (false, true) => Ok(()),
         };
         if !self.edits.is_empty() {
-            self.cluster.upkeep.wake();
+            self.cluster.scheduler.wake();
         }
         // A commit whose outcome is unknown may still take effect, so its links stay for the rest of the term.
         let group = &self.group;
         if !links.is_empty()
-            && !result.as_ref().is_err_and(Cluster::is_unknown)
+            && !result.as_ref().is_err_and(is_outcome_unknown)
             && group.successors.settle(links, group.last_commit(), self.cluster.memory())
         {
             group.trim_successors();
@@ -116,7 +114,7 @@ impl Txn {
 
     async fn commit_rows(&mut self) -> Result<()> {
         let term = self.pin_term()?;
-        let request = self.cluster.timestamp().await?.0;
+        let request = self.cluster.log.timestamp().await?.0;
         let command = Command {
             request,
             staged: self.staged.is_some(),
@@ -126,14 +124,14 @@ impl Txn {
         let stamp = Stamp::checked_in(term).with_fresh_ts();
         // Many are freed by who took them: others commit on the thread that applies this.
         let locks = (self.locks.set.gained() <= LOCKS_PASSED_ON).then(|| self.locks.set.close());
-        let outcome = self.cluster.propose_last(&self.group, &command, stamp, locks).await?;
+        let outcome = self.cluster.log.propose_last(&self.group, &command, stamp, locks).await?;
         outcome.into_result()?;
         self.end_staged();
         Ok(())
     }
 
     async fn commit_edits(&mut self) -> Result<()> {
-        let request = self.cluster.timestamp().await?.0;
+        let request = self.cluster.log.timestamp().await?.0;
         self.propose_edits(TxnId(0), request, false).await?.into_result()
     }
 
@@ -142,15 +140,17 @@ impl Txn {
         let txn = self.name_in_log().await?;
         let term = self.pin_term()?;
         let prepare = Command { blobs: self.encode_writes()?, ..Command::new(Kind::Prepare, txn) };
-        self.cluster.propose_data(&self.group, &prepare, Stamp::checked_in(term)).await?.into_result()?;
-        self.cluster.crash_point("prepared")?;
+        self.cluster.log.propose_data(&self.group, &prepare, Stamp::checked_in(term)).await?.into_result()?;
+        self.cluster.replica.crash_point("prepared")?;
         let decision = self.propose_edits(txn, txn.0, true).await;
-        self.cluster.crash_point("decided")?;
+        self.cluster.replica.crash_point("decided")?;
         let cluster = self.cluster.clone();
         let outcome = match decision {
-            Ok(outcome) => cluster.finish_prepared(&self.group, txn, outcome).await.map(|()| outcome),
+            Ok(outcome) => {
+                cluster.recovery.finish_prepared(&self.group, txn, outcome).await.map(|()| outcome)
+            }
             // Whether the edit was refused or its fate is unknown: who asks for the decision gets it, and makes it final.
-            Err(_) => cluster.resolve_prepared(&self.group, txn).await,
+            Err(_) => cluster.recovery.resolve_prepared(&self.group, txn).await,
         };
         self.end_staged();
         match (outcome?, decision) {
@@ -163,10 +163,7 @@ impl Txn {
         let term = self.pin_meta_term()?;
         self.cluster.sequences.own.put_positions(self.options.session, &mut self.edits);
         let mut change = self.catalog_change();
-        change.edits.push(CatalogEdit::RaiseCounters {
-            next_oid: self.cluster.next_oid.load(Ordering::Relaxed),
-            next_shard: self.cluster.next_shard.load(Ordering::Relaxed),
-        });
+        change.edits.push(self.cluster.ids.counters_edit());
         let command = Command {
             request,
             staged: decides,
@@ -177,9 +174,9 @@ impl Txn {
         let retains =
             |edit: &CatalogEdit| matches!(edit, CatalogEdit::PutDatabase(it) if it.retention_us() > 0);
         if self.edits.iter().any(retains) {
-            self.cluster.meta.oracle.raise_commits(crate::oracle::clock());
+            self.cluster.replica.meta.oracle.raise_commits(crate::oracle::clock());
         }
-        self.cluster.propose_meta(&command, Stamp::checked_in(term).with_fresh_ts()).await
+        self.cluster.log.propose_meta(&command, Stamp::checked_in(term).with_fresh_ts()).await
     }
 
     fn encode_writes(&self) -> Result<Vec<(u64, Bytes)>> {
@@ -206,7 +203,7 @@ impl Txn {
     pub(super) async fn begin_staging(&mut self) -> Result<(TxnId, Term)> {
         let term = self.pin_term()?;
         let txn = self.name_in_log().await?;
-        self.cluster.live_staged.lock().insert(txn, self.own_tables());
+        self.cluster.recovery.register(txn, self.own_tables());
         Ok((txn, term))
     }
 
@@ -219,7 +216,7 @@ impl Txn {
         let mut writes = self.buffer.to_writes()?;
         let shards: Vec<_> = writes.iter().filter_map(|(shard, _)| self.group.shard(*shard)).collect();
         for shard in shards {
-            self.cluster.upkeep.keep_pace_with_spills(&shard, txn).await;
+            self.cluster.scheduler.keep_pace_with_spills(&shard, txn).await;
         }
         let imported = self.take_imported(&mut writes);
         let bypassed = match self.has_placeholders {
@@ -232,7 +229,7 @@ impl Txn {
             }
         }
         let entries = futures::future::try_join_all(entries);
-        for outcome in self.cluster.unless_bucket_stalls(SqlState::IO_ERROR, entries).await? {
+        for outcome in self.cluster.bucket.unless_stalled(SqlState::IO_ERROR, entries).await? {
             outcome.into_result()?;
         }
         self.stage_segments(txn, term, imported).await?;
@@ -264,7 +261,7 @@ impl Txn {
         let (cluster, group) = (self.cluster.clone(), self.group.clone());
         async move {
             let bytes = Bytes::from(write.encode()?);
-            let limit = cluster.config.row_bytes_max;
+            let limit = cluster.replica.config.row_bytes_max;
             if bytes.len() > limit {
                 // Only a row that is longer than an entry should be stands alone in one.
                 let message = format!("a row of {} bytes exceeds the maximum of {limit}", bytes.len());
@@ -272,7 +269,7 @@ impl Txn {
             }
             drop(write);
             let command = Command { blobs: vec![(shard, bytes)], ..Command::new(Kind::Stage, txn) };
-            cluster.propose_data(&group, &command, Stamp::checked_in(term)).await
+            cluster.log.propose_data(&group, &command, Stamp::checked_in(term)).await
         }
     }
 
@@ -281,8 +278,8 @@ impl Txn {
         if let Some(txn) = self.staged {
             return Ok(txn);
         }
-        let txn = TxnId(self.cluster.timestamp().await?.0);
-        self.cluster.live_staged.lock().insert(txn, Vec::new());
+        let txn = TxnId(self.cluster.log.timestamp().await?.0);
+        self.cluster.recovery.register(txn, Vec::new());
         self.staged = Some(txn);
         Ok(txn)
     }
@@ -290,7 +287,7 @@ impl Txn {
     /// Nothing is left in the log to abort.
     fn end_staged(&mut self) {
         if let Some(txn) = self.staged.take() {
-            self.cluster.live_staged.lock().remove(&txn);
+            self.cluster.recovery.unregister(txn);
         }
     }
 }
@@ -317,13 +314,6 @@ impl<F: Future<Output: Send> + Send + 'static> Drop for ToItsEnd<F> {
         if let Some(work) = self.work.take() {
             self.runtime.spawn(work);
         }
-    }
-}
-
-impl Cluster {
-    /// Whether an error leaves open if the entry took effect.
-    pub(crate) fn is_unknown(error: &Error) -> bool {
-        error.state() == SqlState::TRANSACTION_RESOLUTION_UNKNOWN
     }
 }
 

@@ -6,10 +6,8 @@ use super::Txn;
 use super::edit_locks::{EditLocks, exclusive_mode};
 use crate::locks::{Mode, Resource};
 use crate::meta::CatalogChange;
-use quiver_base::TableLock;
-use quiver_base::{Error, Result, SqlState, TableId};
-use quiver_catalog::Basis;
-use quiver_catalog::{Catalog, CatalogEdit};
+use quiver_base::{Error, Result, SqlState, TableId, TableLock};
+use quiver_catalog::{Basis, Catalog, CatalogEdit};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -63,7 +61,9 @@ impl Txn {
         self.pin_meta_term()?;
         let gained = self.locks.set.gained();
         self.acquire(resources, mode).await?;
-        if self.locks.set.gained() == gained || self.cluster.meta.catalog().version == self.base.version {
+        if self.locks.set.gained() == gained
+            || self.cluster.replica.meta.catalog().version == self.base.version
+        {
             return Ok(());
         }
         self.catalog_changed_meanwhile = true;
@@ -84,7 +84,7 @@ impl Txn {
     /// Goes on with the newest catalog, and with a new snapshot unless the first one stays, if another transaction has changed the catalog.
     /// The statement must have finished its own reads and edits.
     pub async fn refresh_catalog(&mut self) -> Result<()> {
-        match self.cluster.meta.catalog().version == self.base.version {
+        match self.cluster.replica.meta.catalog().version == self.base.version {
             true => Ok(()),
             false => self.begin_statement().await,
         }

@@ -9,11 +9,10 @@
 
 use super::Txn;
 use super::buffer::{has_row_over, rows_after};
-use crate::Cluster;
 use crate::command::{Command, Kind};
 use crate::data::DataGroup;
 use crate::proposer::Stamp;
-use crate::requests::{Outcome, leader_changed};
+use crate::requests::{Outcome, is_outcome_unknown, leader_changed};
 use crate::threads::blocking;
 use bytes::Bytes;
 use quiver_base::{Error, Result, RowId, ShardId, SqlType, Term, TxnId, batch_bytes, interrupt_flag};
@@ -144,7 +143,7 @@ impl Txn {
     /// Returns whether the statement has to [end](Txn::end_import) one.
     pub fn begin_import_of_versions(&mut self, table: &Table, bytes: usize) -> bool {
         let is_vector = |ty: &SqlType| matches!(ty, SqlType::Vector(_) | SqlType::Halfvec(_));
-        let pays = bytes > self.cluster.config.txn_stage_bytes
+        let pays = bytes > self.cluster.replica.config.txn_stage_bytes
             && table.columns.iter().any(|column| !column.dropped && is_vector(&column.ty));
         if !pays || self.import != Import::Off {
             return false;
@@ -167,7 +166,7 @@ impl Txn {
 
     /// The bytes that an import buffers before it writes segments. As many may belong to early segments.
     fn import_bytes(&self) -> usize {
-        let config = &self.cluster.config;
+        let config = &self.cluster.replica.config;
         let affordable = self.memory.budget().least_limit_bytes() / 16;
         config.storage.memtable_bytes_max.min(affordable).min(16 * config.txn_stage_bytes)
     }
@@ -176,7 +175,7 @@ impl Txn {
     pub(super) fn is_buffer_large(&self) -> bool {
         let bytes = self.buffer.pending_bytes();
         match self.import {
-            Import::Off => bytes > self.cluster.config.txn_stage_bytes,
+            Import::Off => bytes > self.cluster.replica.config.txn_stage_bytes,
             Import::Running => {
                 let early = || self.early_segments.iter().flat_map(EarlySegment::batches);
                 let early_bytes: usize = early().map(|rows| batch_bytes(&rows.batch)).sum();
@@ -185,7 +184,7 @@ impl Txn {
                     || self.buffer.pending_rows() >= early_rows + BUFFERED_ROWS_MAX
             }
             Import::Ending if !self.early_segments.is_empty() => true,
-            Import::Ending => bytes > self.import_bytes().min(self.cluster.config.txn_stage_bytes),
+            Import::Ending => bytes > self.import_bytes().min(self.cluster.replica.config.txn_stage_bytes),
         }
     }
 
@@ -197,7 +196,8 @@ impl Txn {
         let take = |(shard, write): &mut (ShardId, ShardWrite)| {
             let batches = || write.inserts.iter().map(|rows| &rows.batch);
             // The path through the log refuses a row that is too long.
-            let is_too_long = batches().any(|batch| has_row_over(batch, self.cluster.config.row_bytes_max));
+            let is_too_long =
+                batches().any(|batch| has_row_over(batch, self.cluster.replica.config.row_bytes_max));
             if is_too_long || batches().map(batch_bytes).sum::<usize>() < self.import_bytes() / SMALLEST_SHARE
             {
                 return None;
@@ -302,7 +302,7 @@ impl Txn {
 
     /// Returns false if another spill of the transaction was published first.
     async fn publish_segment(&self, term: Term, segment: Unproposed) -> Result<bool> {
-        self.cluster.record_before_publish(&interrupt_flag().unwrap_or_default()).await?;
+        self.cluster.history.record_before_publish(&interrupt_flag().unwrap_or_default()).await?;
         self.propose_segment(term, segment).await
     }
 
@@ -311,8 +311,8 @@ impl Txn {
         let blobs = vec![(segment.shard.id().0, Bytes::from(segment.publish.encode()))];
         let command = Command { blobs, staged: true, ..Command::new(Kind::Publish, TxnId(0)) };
         segment.may_be_in_log = true;
-        let outcome = self.cluster.propose_data(&self.group, &command, Stamp::checked_in(term)).await;
-        segment.may_be_in_log = outcome.as_ref().map_or_else(Cluster::is_unknown, |it| *it == Outcome::Done);
+        let outcome = self.cluster.log.propose_data(&self.group, &command, Stamp::checked_in(term)).await;
+        segment.may_be_in_log = outcome.as_ref().map_or_else(is_outcome_unknown, |it| *it == Outcome::Done);
         match outcome? {
             Outcome::Stale => Ok(false),
             outcome => outcome.into_result().map(|()| true),

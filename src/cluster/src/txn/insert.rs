@@ -12,8 +12,7 @@ use arrow::compute::{take, take_record_batch};
 use arrow::datatypes::Schema;
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use hashbrown::{HashMap, HashSet};
-use quiver_base::{ColumnId, Error, IndexId, Result, RowId, ShardId, batch_bytes};
-use quiver_base::{LockWait, RowLock};
+use quiver_base::{ColumnId, Error, IndexId, LockWait, Result, RowId, RowLock, ShardId, batch_bytes};
 use quiver_catalog::Table;
 use quiver_storage::{LINEAGE_STRIDE, RowBatch, TableLayout, encode_key};
 use std::collections::BTreeMap;
@@ -153,7 +152,7 @@ impl Txn {
         mode: ConflictMode,
     ) -> Result<InsertOutcome> {
         self.begin_write(table).await?;
-        self.cluster.admit_rows(batch_bytes(batch))?;
+        self.cluster.disks.admit_rows(batch_bytes(batch))?;
         let filled = self.filled_unless_bypassed(batch).await?;
         let incoming = Arc::new(Incoming::new(self, table, filled.as_ref().unwrap_or(batch))?);
         let verdict = self.check_keys(table, &incoming, &mode).await?;
@@ -188,7 +187,7 @@ impl Txn {
         kept: &[ColumnId],
     ) -> Result<Vec<RowRef>> {
         self.begin_write(table).await?;
-        self.cluster.admit_rows(batch_bytes(new_rows))?;
+        self.cluster.disks.admit_rows(batch_bytes(new_rows))?;
         if rows.len() != new_rows.num_rows() {
             return Err(Error::internal("an update must bring one new row for each old one"));
         }
@@ -479,7 +478,7 @@ impl Txn {
                 take_record_batch(&incoming.batch, &UInt32Array::from(rows.clone()))?
             };
             self.memory.try_grow("a transaction's rows", batch_bytes(&batch))?;
-            let first = self.cluster.allocate_rows(&self.group, *shard, rows.len() as u64);
+            let first = self.cluster.ids.allocate_rows(&self.group, *shard, rows.len() as u64);
             let row_ids: Vec<RowId> = (first.0..first.0 + rows.len() as u64).map(RowId).collect();
             let refs = rows
                 .iter()

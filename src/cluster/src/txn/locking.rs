@@ -6,9 +6,7 @@ use crate::Locked;
 use crate::locks::{Mode, Resource};
 use crate::row_refs::Link;
 use crate::txn::read::SnapshotSource;
-use quiver_base::Isolation;
-use quiver_base::{LockWait, RowLock, TableLock};
-use quiver_base::{Result, TableId};
+use quiver_base::{Isolation, LockWait, Result, RowLock, TableId, TableLock};
 use quiver_catalog::{CatalogEdit, Table};
 use std::sync::Arc;
 
@@ -57,7 +55,7 @@ impl Txn {
 
     /// What became of a table that somebody else has changed since the statement began, if somebody has.
     fn changed(&self, table: &Table) -> Option<Option<Arc<Table>>> {
-        let newest = self.cluster.meta.catalog();
+        let newest = self.cluster.replica.meta.catalog();
         if Arc::ptr_eq(&newest, &self.base)
             || table.is_temporary()
             || table.is_view()
@@ -81,14 +79,14 @@ impl Txn {
     /// What every write begins with: allowed, admitted, the table locked and still as the caller knows it.
     pub(super) async fn begin_write(&mut self, table: &Table) -> Result<()> {
         self.refuse_read_only()?;
-        self.cluster.refuse_stopping()?;
+        self.cluster.replica.refuse_stopping()?;
         self.pin_term()?;
         self.acquire([Resource::Table(self.database_id, table.id)], TableLock::RowExclusive.into()).await?;
         if self.changed(table).is_some() {
             return Err(outdated(table));
         }
-        self.cluster.archiver.monitor.admit_write().await;
-        self.cluster.upkeep.admit_write(&self.cluster).await
+        self.cluster.archive_monitor.admit_write().await;
+        self.cluster.scheduler.admit_write(&self.cluster).await
     }
 
     pub(super) fn edits_table(&self, table: TableId) -> bool {

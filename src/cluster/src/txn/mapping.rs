@@ -48,7 +48,7 @@ impl Txn {
             let Some(last) = batches.last().and_then(|rows| rows.row_ids.last()).copied() else { continue };
             let write = ShardWrite { inserts: batches, deletes: Vec::new() };
             for piece in split_write(write, super::commit::ENTRY_BYTES) {
-                self.cluster.upkeep.admit_write(&self.cluster).await?;
+                self.cluster.scheduler.admit_write(&self.cluster).await?;
                 self.stage_entry(txn, term, shard.0, piece).await?.into_result()?;
             }
             self.check_mapped_rows()?;

@@ -5,8 +5,7 @@ use super::{Txn, TxnOptions};
 use crate::oracle::clock;
 use crate::pause::pause;
 use quiver_base::{Error, GroupId, Result, SqlState, TableId, Timestamp};
-use quiver_catalog::RowsVisible;
-use quiver_catalog::{Catalog, RETENTION_SETTING};
+use quiver_catalog::{Catalog, RETENTION_SETTING, RowsVisible};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -29,7 +28,7 @@ impl Txn {
     /// leader, whose merges wait for it.
     pub async fn as_of(&self, time_us: i64) -> Result<Txn> {
         let (group, mut time) = (&self.group, Timestamp(time_us.max(0).cast_unsigned()));
-        self.cluster.wait_readable(group).await?;
+        self.cluster.leadership.wait_readable(group).await?;
         if time > clock() {
             return Err(Error::new(
                 SqlState::INVALID_PARAMETER_VALUE,
@@ -86,7 +85,8 @@ impl Txn {
 
     /// Returns once a group has applied every commit with a timestamp up to `time`, and can get no further one.
     async fn close_time(&self, group: GroupId, time: Timestamp) -> Result<()> {
-        let (raft, oracle) = (self.cluster.proposer.raft()?, self.cluster.proposer.oracle.clone());
+        let (raft, oracle) =
+            (self.cluster.replica.proposer.raft()?, self.cluster.replica.proposer.oracle.clone());
         let next_index = Arc::new(AtomicU64::new(0));
         let found = next_index.clone();
         // The closure runs between two appends, where commits get their timestamps. It appends nothing.
@@ -100,7 +100,7 @@ impl Txn {
             .applied_index(group)
             .is_some_and(|applied| applied.0 + 1 < next_index.load(Ordering::Acquire))
         {
-            self.group.leader_term().and(self.cluster.meta.leader_term())?;
+            self.group.leader_term().and(self.cluster.replica.meta.leader_term())?;
             pause(APPLY_POLL).await;
         }
         Ok(())

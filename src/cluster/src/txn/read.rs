@@ -2,23 +2,20 @@
 
 use super::row_locks::{RowLocker, TxnLocks};
 use super::{RowRef, Txn};
-use crate::KeyPart;
-use crate::cuts::outdated;
 use crate::data::DataGroup;
 use crate::layout::Layouts;
 use crate::leases::Lease;
+use crate::read_snapshots::outdated;
 use crate::serializable::Footprint;
 use crate::txn::buffer::Written;
-use crate::{ExportedSnapshot, Usage};
+use crate::{ExportedSnapshot, KeyPart, Usage};
 use arrow::array::ArrayRef;
 use arrow::compute::concat_batches;
 use arrow::record_batch::RecordBatch;
 use hashbrown::{HashMap, HashSet};
 use parking_lot::Mutex;
-use quiver_base::Isolation;
-use quiver_base::{ColumnId, Error, Result, RowId, ShardId, TableId, Term, Timestamp, TxnId};
-use quiver_catalog::{Catalog, Database, Table};
-use quiver_catalog::{Index, IndexMethod, KeyColumn, PartitionDirectory};
+use quiver_base::{ColumnId, Error, Isolation, Result, RowId, ShardId, TableId, Term, Timestamp, TxnId};
+use quiver_catalog::{Catalog, Database, Index, IndexMethod, KeyColumn, PartitionDirectory, Table};
 use quiver_storage::{ComputedValues, KeyDef, RowFilter, Snapshot, TableLayout};
 use std::sync::Arc;
 

@@ -11,10 +11,10 @@ use crate::locks::{Grant, LockSet, Mode, Resource};
 use crate::row_refs::{Link, LinkRun};
 use hashbrown::HashMap;
 use parking_lot::Mutex;
-use quiver_base::Isolation;
-use quiver_base::LockWait;
-use quiver_base::{DatabaseId, Error, Result, RowId, ShardId, SqlState, Term, Timestamp};
-use quiver_base::{RowLock, TableLock};
+use quiver_base::{
+    DatabaseId, Error, Isolation, LockWait, Result, RowId, RowLock, ShardId, SqlState, TableLock, Term,
+    Timestamp,
+};
 use quiver_catalog::{Catalog, Table};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -207,7 +207,7 @@ impl RowLocker<'_> {
         let resources = tables.map(|id| Resource::Table(self.locks.database, id));
         self.locks.set.acquire(resources, mode.into(), self.locks.timeout()).await?;
         // A shard that the transaction has made itself is in neither committed catalog.
-        let (newest, base) = (self.locks.cluster.meta.catalog(), &self.source.base);
+        let (newest, base) = (self.locks.cluster.replica.meta.catalog(), &self.source.base);
         match Arc::ptr_eq(&newest, base) || newest.owner_of(shard).is_some() || base.owner_of(shard).is_none()
         {
             true => Ok(true),

@@ -7,8 +7,7 @@ use crate::Cluster;
 use crate::data::{DataGroup, is_temporary};
 use parking_lot::Mutex;
 use quiver_base::{Error, Result, ShardId, SqlState, Term, batch_bytes};
-use quiver_catalog::CatalogObject;
-use quiver_catalog::{Catalog, CatalogEdit, ON_COMMIT_OPTION};
+use quiver_catalog::{Catalog, CatalogEdit, CatalogObject, ON_COMMIT_OPTION};
 use quiver_storage::{MappedRows, Shard, ShardWrite, TemporaryStore};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -131,7 +130,7 @@ impl Objects {
         self.set_resident(shard, 0);
         self.shards.remove(&shard);
         self.group.temporary_shards.write().remove(&shard);
-        self.cluster.forget_rows(shard);
+        self.cluster.ids.forget_rows(shard);
     }
 }
 
@@ -156,7 +155,7 @@ impl Txn {
     /// Drops the temporary objects if the leader has changed since they were created, and reports that once.
     pub(super) fn check_temporary_space(&mut self) -> Result<()> {
         self.check_mapped_rows()?;
-        let is_outdated = |objects: &mut Objects| objects.term != *self.cluster.meta.term.borrow();
+        let is_outdated = |objects: &mut Objects| objects.term != *self.cluster.replica.meta.term.borrow();
         let Some(lost) = self.temporary.as_ref().and_then(|space| space.objects.lock().take_if(is_outdated))
         else {
             return Ok(());
@@ -211,7 +210,7 @@ impl Txn {
         let of_group = |group: &Arc<DataGroup>| group.temporary_bytes.load(Ordering::Relaxed);
         if added == 0
             || memory.used_bytes() <= limit
-            || added + self.cluster.data.values().map(of_group).sum::<usize>() <= limit
+            || added + self.cluster.replica.data.values().map(of_group).sum::<usize>() <= limit
         {
             return Ok(());
         }

@@ -6,14 +6,13 @@ use crate::Cluster;
 use crate::command::{Command, Kind};
 use crate::data::DataGroup;
 use crate::proposer::Stamp;
-use crate::requests::leader_changed;
+use crate::requests::{is_outcome_unknown, leader_changed};
 use crate::serializable::{Footprint, ROWS_MAX, Verdict};
 use arrow::array::UInt32Array;
 use arrow::compute::take_record_batch;
 use arrow::record_batch::RecordBatch;
 use parking_lot::Mutex;
-use quiver_base::Isolation;
-use quiver_base::{Error, Result, SqlState, Term, Timestamp, TxnId};
+use quiver_base::{Error, Isolation, Result, SqlState, Term, Timestamp, TxnId};
 use quiver_catalog::Table;
 use std::sync::Arc;
 use std::time::Duration;
@@ -112,7 +111,7 @@ impl Txn {
         let committed = if is_replaced { Err(dependency()) } else { self.commit_writes().await };
         match &committed {
             Ok(()) => pending.end(self.group.last_commit()),
-            Err(error) if !Cluster::is_unknown(error) => pending.end(Timestamp::ZERO),
+            Err(error) if !is_outcome_unknown(error) => pending.end(Timestamp::ZERO),
             Err(_) => {}
         }
         committed
@@ -165,9 +164,9 @@ impl Drop for PendingCommit {
         runtime.spawn(async move {
             // An entry without any effect is applied after all that were proposed before it.
             let barrier = Command::new(Kind::Abort, TxnId(0));
-            while !cluster.is_stopping() && group.leader_term().is_ok_and(|it| it == term) {
+            while !cluster.replica.is_stopping() && group.leader_term().is_ok_and(|it| it == term) {
                 let has_passed =
-                    cluster.propose_data(&group, &barrier, Stamp::checked_in(term)).await.is_ok();
+                    cluster.log.propose_data(&group, &barrier, Stamp::checked_in(term)).await.is_ok();
                 if has_passed && !group.unresolved().values().any(|it| it.prepared) {
                     break;
                 }

@@ -1,7 +1,7 @@
 //! The leader's end of a job that another node does: finds a node with a free slot, sends the job, and follows it to its end.
 
+use super::Workers;
 use super::protocol::{Accept, JobNews, JobOrder, MESSAGE_BYTES_MAX, WorkerRole};
-use crate::Cluster;
 use crate::nodes::ask::{lost, read_up_to, write};
 use crate::nodes::{Nodes, Purpose, SILENCE_MAX};
 use parking_lot::Mutex;
@@ -38,20 +38,20 @@ pub(crate) fn needs_compiler(layout: &TableLayout) -> bool {
     !layout.computed.is_empty() || !layout.vector_indexes.iter().all(|index| is_plain(&index.of))
 }
 
-impl Cluster {
+impl Workers {
     /// Takes a slot on the least busy data node, or else on a follower with time to spare, leaving out those that were `tried`. Both must run this
     /// release, so that all nodes can read what they write.
     pub(crate) fn vacancy(&self, on_data_nodes: bool, may_wait: bool, tried: &[String]) -> Vacancy {
-        let Some(nodes) = &self.nodes else { return Vacancy::None };
+        let Some(nodes) = &self.replica.nodes else { return Vacancy::None };
         let fits = |address: &String, release: &str| {
             release == env!("CARGO_PKG_VERSION") && !tried.contains(address)
         };
-        let mut data_nodes = self.workers.links();
+        let mut data_nodes = self.links();
         data_nodes.retain(|it| {
             on_data_nodes && it.heartbeat().role == WorkerRole::Data && fits(&it.address, &it.release)
         });
         let followers = self.followers_with_time(nodes);
-        let mut busy = self.workers.busy.lock();
+        let mut busy = self.busy.lock();
         let jobs = |address: &String| busy.iter().filter(|other| *other == address).count();
         let free = data_nodes.iter().filter(|link| jobs(&link.address) < link.heartbeat().slots);
         let (address, is_data_node) = match free.min_by_key(|link| jobs(&link.address)) {
@@ -66,14 +66,14 @@ impl Cluster {
             },
         };
         busy.push(address.clone());
-        Vacancy::At(Slot { address, is_data_node, nodes: nodes.clone(), busy: self.workers.busy.clone() })
+        Vacancy::At(Slot { address, is_data_node, nodes: nodes.clone(), busy: self.busy.clone() })
     }
 
     /// Addresses and releases. Only voters count: a node that hands its objects to a majority counts itself among that.
     fn followers_with_time(&self, nodes: &Nodes) -> Vec<(String, String)> {
-        let status = self.proposer.raft().ok().and_then(|raft| raft.status(GroupId::META));
+        let status = self.replica.proposer.raft().ok().and_then(|raft| raft.status(GroupId::META));
         let (voters, members) =
-            (status.map(|status| status.voters).unwrap_or_default(), self.meta.view().members);
+            (status.map(|status| status.voters).unwrap_or_default(), self.replica.meta.view().members);
         let followers = members
             .present()
             .filter(|(node, member)| *node != nodes.node && voters.contains(&member.replica));

@@ -1,8 +1,8 @@
 //! Does merges and index builds for the leader, on a data node or a follower. A job ends with its connection, and deletes what it has written
 //! unless the leader has accepted it.
 
+use super::Workers;
 use super::protocol::{Accept, JobNews, JobOrder, MESSAGE_BYTES_MAX};
-use crate::Cluster;
 use crate::layout::Layouts;
 use crate::nodes::ask::{lost, read, read_up_to, write};
 use crate::threads::{blocking, yielding};
@@ -141,17 +141,20 @@ fn progress(control: &JobControl) -> JobNews {
     }
 }
 
-impl Cluster {
+impl Workers {
     /// Whether this replica is in a state to do a job for the leader.
     pub(crate) fn takes_jobs(&self) -> bool {
-        self.reads_here() && !self.is_serving() && !self.is_stopping() && !self.disk.is_short()
+        self.read_snapshots.serves_follower_reads()
+            && !self.leadership.is_serving()
+            && !self.replica.is_stopping()
+            && !self.replica.disk.is_short()
     }
 
     /// Does a job for the leader.
     pub(crate) async fn serve_job(&self, stream: Stream) -> Result<()> {
-        let group = self.data.values().next().filter(|_| self.takes_jobs());
+        let group = self.replica.data.values().next().filter(|_| self.takes_jobs());
         let group = group
             .ok_or_else(|| Error::new(SqlState::CANNOT_CONNECT_NOW, "the node is not accepting jobs now"))?;
-        self.workers.executor.serve(&group.env, &self.layouts, self.config.background_threads, stream).await
+        self.executor.serve(&group.env, &self.layouts, self.replica.config.background_threads, stream).await
     }
 }

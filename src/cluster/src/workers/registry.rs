@@ -6,11 +6,14 @@ use super::protocol::{
 };
 use super::run::Runs;
 use super::spread::{Latencies, QueryNodes};
-use crate::Cluster;
+use crate::Leadership;
+use crate::layout::Layouts;
 use crate::monitoring::EVENTS;
 use crate::nodes::ask::{lost, read, read_up_to, write};
 use crate::nodes::clock_offset::ClockOffset;
 use crate::nodes::{Nodes, Purpose, SILENCE_MAX};
+use crate::read_snapshots::ReadSnapshots;
+use crate::replica::Replica;
 use parking_lot::{Mutex, RwLock};
 use quiver_base::Result;
 use quiver_rpc::{Endpoint, Hello, Stream};
@@ -26,9 +29,12 @@ const IDLE_STREAMS_MAX: usize = 64;
 /// Digests that a query node is remembered to know.
 const DIGESTS_MAX: usize = 16_384;
 
-/// A replica's view of who works for it, and of what it does for the leader.
-#[derive(Debug, Default)]
-pub(crate) struct Workers {
+/// The query and data nodes that work for this replica, and the jobs that it does for the leader.
+pub struct Workers {
+    pub(super) replica: Arc<Replica>,
+    pub(super) leadership: Arc<Leadership>,
+    pub(super) read_snapshots: Arc<ReadSnapshots>,
+    pub(super) layouts: Arc<Layouts>,
     /// By address.
     links: Mutex<BTreeMap<String, Arc<Link>>>,
     /// Lets statements of a cluster without query nodes skip the lock below.
@@ -41,6 +47,8 @@ pub(crate) struct Workers {
     pub(super) busy: Arc<Mutex<Vec<String>>>,
     pub(crate) executor: Executor,
 }
+
+quiver_base::opaque_debug!(Workers);
 
 /// A node without state, for as long as it is heard.
 #[derive(Debug)]
@@ -110,35 +118,54 @@ impl Link {
 }
 
 impl Workers {
+    pub(crate) fn new(
+        replica: Arc<Replica>,
+        leadership: Arc<Leadership>,
+        read_snapshots: Arc<ReadSnapshots>,
+        layouts: Arc<Layouts>,
+    ) -> Workers {
+        let (links, has_query_nodes, query_nodes, latencies, runs, busy, executor) = Default::default();
+        Workers {
+            replica,
+            leadership,
+            read_snapshots,
+            layouts,
+            links,
+            has_query_nodes,
+            query_nodes,
+            latencies,
+            runs,
+            busy,
+            executor,
+        }
+    }
+
     /// All nodes without state, by address.
     pub(crate) fn links(&self) -> Vec<Arc<Link>> {
         self.links.lock().values().cloned().collect()
     }
-}
 
-impl Cluster {
     /// The query nodes that this replica hears now, if there are any.
     pub fn query_nodes(&self) -> Option<Arc<QueryNodes>> {
-        let workers = &self.workers;
-        workers.has_query_nodes.load(Ordering::Relaxed).then(|| workers.query_nodes.read().clone()).flatten()
+        self.has_query_nodes.load(Ordering::Relaxed).then(|| self.query_nodes.read().clone()).flatten()
     }
 
     /// Serves a node without state: its heartbeats, or its request for the rows of a task of this gateway.
-    pub(crate) async fn hear_worker(
-        cluster: Weak<Cluster>,
+    pub(crate) async fn serve_worker(
+        workers: Weak<Workers>,
         nodes: &Nodes,
         hello: &Hello,
         mut stream: Stream,
     ) -> Result<()> {
         if hello.head == [PLANS_VERSION] {
-            let runs = cluster.upgrade().map(|cluster| cluster.workers.runs.clone());
+            let runs = workers.upgrade().map(|workers| workers.runs.clone());
             return runs.ok_or_else(|| lost("the node is stopping"))?.serve_reader(stream).await;
         }
         let (mut link, address) = (None::<Arc<Link>>, hello.address.as_str());
         let heard = async {
             while let Ok(heartbeat) = tokio::time::timeout(SILENCE_MAX, read::<Heartbeat>(&mut stream)).await
             {
-                let (Some(heartbeat), Some(cluster)) = (heartbeat?, cluster.upgrade()) else { break };
+                let (Some(heartbeat), Some(workers)) = (heartbeat?, workers.upgrade()) else { break };
                 let link = link.get_or_insert_with(|| {
                     let link = Arc::new(Link {
                         address: hello.address.clone(),
@@ -150,7 +177,7 @@ impl Cluster {
                         idle: Mutex::default(),
                         digests: Mutex::default(),
                     });
-                    cluster
+                    workers
                         .change_links(nodes, |links| drop(links.insert(link.address.clone(), link.clone())));
                     link.clock.lock().observe(hello.clock);
                     tracing::info!(target: EVENTS, address, role = heartbeat.role.name(), "a node joined");
@@ -158,40 +185,40 @@ impl Cluster {
                 });
                 *link.heartbeat.lock() = heartbeat;
                 link.clock.lock().observe(heartbeat.clock);
-                let members = cluster.meta.view().members;
-                drop(cluster);
+                let members = workers.replica.meta.view().members;
+                drop(workers);
                 let replicas = members.present().map(|(_, member)| member.address.clone());
                 write(&mut stream, &Replicas(replicas.collect())).await?;
             }
             Ok(())
         };
         let ended = heard.await;
-        if let (Some(link), Some(cluster)) = (link, cluster.upgrade()) {
+        if let (Some(link), Some(workers)) = (link, workers.upgrade()) {
             link.is_gone.send_replace(true);
             tracing::info!(target: EVENTS, address, role = link.heartbeat().role.name(), "a node left");
             // The node may have connected again meanwhile.
-            cluster.change_links(nodes, |links| links.retain(|_, other| !Arc::ptr_eq(other, &link)));
+            workers.change_links(nodes, |links| links.retain(|_, other| !Arc::ptr_eq(other, &link)));
         }
         ended
     }
 
     fn change_links(&self, nodes: &Nodes, change: impl FnOnce(&mut BTreeMap<String, Arc<Link>>)) {
-        let mut all = self.workers.links.lock();
+        let mut all = self.links.lock();
         change(&mut all);
         // Another release may not read these requests, or the segments.
         let searches = |link: &&Arc<Link>| {
             link.heartbeat().role == WorkerRole::Query && link.release == env!("CARGO_PKG_VERSION")
         };
         let links: Vec<_> = all.values().filter(searches).cloned().collect();
-        self.workers.has_query_nodes.store(!links.is_empty(), Ordering::Relaxed);
-        *self.workers.query_nodes.write() = (!links.is_empty()).then(|| {
+        self.has_query_nodes.store(!links.is_empty(), Ordering::Relaxed);
+        *self.query_nodes.write() = (!links.is_empty()).then(|| {
             Arc::new(QueryNodes {
                 links,
                 endpoint: nodes.endpoint.clone(),
                 threads: nodes.threads().clone(),
-                memory: self.memory().clone(),
-                latencies: self.workers.latencies.clone(),
-                runs: self.workers.runs.clone(),
+                memory: self.replica.config.memory.clone(),
+                latencies: self.latencies.clone(),
+                runs: self.runs.clone(),
             })
         });
     }

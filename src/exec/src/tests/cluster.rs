@@ -265,7 +265,7 @@ async fn a_random_history_reads_as_brute_force_says() {
                 }
                 _ if !committed.is_empty() => {
                     let full = random.random_bool(0.5);
-                    node.cluster.compact(node.database(), table.id, full).await.unwrap();
+                    node.cluster.maintenance().compact(node.database(), table.id, full).await.unwrap();
                 }
                 _ => {}
             }

@@ -101,7 +101,7 @@ fn persistence(schema: u32, table: Option<&Table>) -> Cell {
 }
 
 fn live_rows(context: &CatalogContext, table: &Table) -> u64 {
-    context.cluster.table_stats(table).live_rows()
+    context.cluster.statistics().table_stats(table).live_rows()
 }
 
 fn push_table(context: &CatalogContext, rows: &mut Rows<'_>, table: &Table) {

@@ -307,7 +307,7 @@ pub(crate) fn activity(context: &CatalogContext, rows: &mut Rows<'_>) {
         let query = if sees { without_passwords(&activity.query) } else { "<insufficient privilege>".into() };
         let client = session.client.filter(|_| sees || context.database.open_access);
         let in_transaction = state != "idle";
-        let wait = match cluster.awaited_lock(session.pid.unsigned_abs().into()) {
+        let wait = match cluster.locks().awaited_lock(session.pid.unsigned_abs().into()) {
             _ if !sees => None,
             Some(lock) => Some(("Lock", lock.kind_name())),
             None => state.starts_with("idle").then_some(("Client", "ClientRead")),

@@ -33,13 +33,13 @@ struct Size {
 }
 
 fn table_size(cluster: &Cluster, table: &Table) -> Size {
-    let all = cluster.table_stats(table).bytes();
-    let indexes = cluster.index_bytes(table).into_values().sum();
+    let all = cluster.statistics().table_stats(table).bytes();
+    let indexes = cluster.statistics().index_bytes(table).into_values().sum();
     Size { own: all.saturating_sub(indexes), indexes }
 }
 
 fn index_size(cluster: &Cluster, table: &Table, index: &Index) -> Size {
-    Size { own: cluster.index_bytes(table).get(&index.id).copied().unwrap_or(0), indexes: 0 }
+    Size { own: cluster.statistics().index_bytes(table).get(&index.id).copied().unwrap_or(0), indexes: 0 }
 }
 
 /// Of a relation by oid or name; `None` if there is none with this oid.

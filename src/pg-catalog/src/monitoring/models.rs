@@ -71,7 +71,7 @@ fn each_backlog(
     context: &CatalogContext,
     mut show: impl FnMut([(&'static str, Cell); 3], Embedding, EmbeddingStatus),
 ) -> Result<()> {
-    context.cluster.require_lead()?;
+    context.cluster.leadership().require_leader()?;
     let (database, access, backends) = (&context.database, context.access(), context.session.server()?);
     for (table, column, embedding) in embedded_columns(database) {
         if embedding.is_async && table.partition_of.is_none() && access.has_privileges_of(table.owner) {

@@ -77,7 +77,7 @@ fn rows_of(
     count: fn(&TableStats) -> u64,
 ) -> quiver_base::Result<Value> {
     let table = oid(args, 0).and_then(|oid| user_table(context, oid));
-    let rows = table.map(|table| count(&context.cluster.table_stats(table)));
+    let rows = table.map(|table| count(&context.cluster.statistics().table_stats(table)));
     Ok(rows.map_or(Value::Null, |rows| Value::Int(number(rows))))
 }
 
@@ -85,7 +85,7 @@ fn rows_of(
 pub(crate) fn tables(context: &CatalogContext, rows: &mut Rows<'_>) {
     rows.leave_null();
     for table in context.tables() {
-        let stats = context.cluster.table_stats(table);
+        let stats = context.cluster.statistics().table_stats(table);
         let own = context.cluster.usage().table(context.database.id, table.id);
         let indexes =
             table.indexes.iter().map(|index| context.cluster.usage().index(context.database.id, index.id));
@@ -191,7 +191,7 @@ pub(crate) fn databases(context: &CatalogContext, rows: &mut Rows<'_>) {
 
 /// pg_stat_archiver. `last_archived_time` is the newest moment that can be restored, so under load its age is the archive's lag.
 pub(crate) fn archiver(context: &CatalogContext, rows: &mut Rows<'_>) {
-    let status = context.cluster.archive_status();
+    let status = context.cluster.backups().archive_status();
     let ((archived, archived_at), (failed, failed_at)) =
         (status.last_archived.unzip(), status.last_failed.unzip());
     rows.push([
@@ -227,7 +227,7 @@ pub(crate) fn one_row(context: &CatalogContext, rows: &mut Rows<'_>) {
 /// session, so pid is 0.
 pub(crate) fn progress_create_index(context: &CatalogContext, rows: &mut Rows<'_>) {
     let count = |rows: u64| i64::try_from(rows).unwrap_or(i64::MAX);
-    for job in context.cluster.running_jobs() {
+    for job in context.cluster.maintenance().running_jobs() {
         let Some(building) = job.control.building.lock().clone() else { continue };
         let done = building.done_rows.load(Ordering::Relaxed);
         let phase = match building.kind {
@@ -259,7 +259,7 @@ pub(crate) fn progress_create_index(context: &CatalogContext, rows: &mut Rows<'_
 
 /// pg_stat_progress_basebackup: the backup that is being made. One that begins the archive of the log has no session, so its pid is 0.
 pub(crate) fn progress_basebackup(context: &CatalogContext, rows: &mut Rows<'_>) {
-    let Some(backup) = context.cluster.running_backup() else { return };
+    let Some(backup) = context.cluster.backups().running() else { return };
     let count = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
     let total = backup.total.load(Ordering::Relaxed);
     let phase = if total == 0 { "estimating backup size" } else { "streaming database files" };

@@ -31,7 +31,7 @@ pub(super) async fn create(
         Box::pin(copy_template(ctx, name, template, options)).await?;
         return Ok("CREATE DATABASE");
     }
-    let group = ctx.txn.catalog().least_used_group(ctx.cluster.data_groups());
+    let group = ctx.txn.catalog().least_used_group(ctx.cluster.replica().data_groups());
     // In an upgraded cluster, programs that create databases expect these to be as open as the one that they are connected to.
     let open_access = options.open_access.unwrap_or(ctx.txn.database().open_access);
     let id = DatabaseId(ctx.txn.new_oid());
@@ -158,7 +158,7 @@ pub(super) async fn drop(
         return Err(Error::new(SqlState::OBJECT_IN_USE, "cannot drop the currently open database"));
     }
     // Its slot would make the publisher keep its log for ever.
-    let home = (ctx.cluster.id(), found.id);
+    let home = (ctx.cluster.replica().cluster_id(), found.id);
     if let Some((object, _)) = found.subscriptions().find(|(_, it)| it.home == home && it.slot.is_some()) {
         let message = format!("database \"{name}\" is being used by logical replication subscription");
         return Err(Error::new(SqlState::OBJECT_IN_USE, message)

@@ -119,7 +119,7 @@ pub(super) async fn execute(
             .map(|()| "DROP SUBSCRIPTION");
     };
     let (mut object, mut subscription) = (External::clone(object), subscription.clone());
-    subscription.is_enabled = subscription.runs_in(ctx.cluster.id(), database.id);
+    subscription.is_enabled = subscription.runs_in(ctx.cluster.replica().cluster_id(), database.id);
     match command {
         Command::Create { .. } => {}
         Command::Drop { .. } => {
@@ -402,7 +402,7 @@ async fn put(ctx: &mut StatementContext<'_>, object: External, subscription: Sub
 }
 
 fn home(ctx: &StatementContext<'_>) -> (u64, DatabaseId) {
-    (ctx.cluster.id(), ctx.session.database_id)
+    (ctx.cluster.replica().cluster_id(), ctx.session.database_id)
 }
 
 fn exists(name: &str) -> Error {

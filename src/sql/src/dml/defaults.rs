@@ -79,7 +79,7 @@ impl DefaultValues<'_> {
                 let mut values = Vec::with_capacity(rows);
                 for _ in 0..rows {
                     let (owner, database) = (self.session.owner(), self.session.database_id);
-                    let value = self.cluster.next_value(owner, database, *sequence).await?;
+                    let value = self.cluster.sequences().next_value(owner, database, *sequence).await?;
                     self.session.set_current_value(*sequence, value);
                     values.push(value);
                 }

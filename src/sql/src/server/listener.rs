@@ -118,7 +118,7 @@ impl SqlServer {
         let downloads = cluster.config().data_dir.join("models");
         let models = Models::new(config.models_from.clone(), downloads, cluster.memory().clone());
         let backends = Backends::new(config.max_connections, hba, cluster.memory().empty(), models);
-        cluster.set_session_service(Arc::new(LocalSessions(Arc::downgrade(&backends))));
+        cluster.router().set_session_service(Arc::new(LocalSessions(Arc::downgrade(&backends))));
         let shared = Shared {
             metrics: SqlMetrics::register(&cluster, &backends, config.max_connections),
             backends,
@@ -179,7 +179,7 @@ impl SqlServer {
                 () = shutdown.cancelled() => break,
                 // Ended tasks are taken off the list.
                 Some(_) = tasks.join_next() => continue,
-                passed = cluster.next_passed_session() => {
+                passed = cluster.router().next_passed_session() => {
                     self.accept(&mut tasks, Arrival::passed(passed));
                     continue;
                 }
@@ -309,11 +309,11 @@ fn not_moved(cause: std::io::Error) -> Error {
 /// Ends all sessions whenever this node ceases to lead its cluster: their locks and snapshots count there no more.
 async fn end_sessions_with_the_lead(shared: Arc<Shared>) {
     loop {
-        shared.cluster.serving_is(false).await;
+        shared.cluster.leadership().wait_until_serving_is(false).await;
         for info in shared.backends.list() {
             info.interrupt.request(Stop::Terminate);
         }
-        shared.cluster.serving_is(true).await;
+        shared.cluster.leadership().wait_until_serving_is(true).await;
     }
 }
 

@@ -34,7 +34,7 @@ pub(crate) struct Passed {
 
 /// Finds the node that serves sessions; `None` if it is this one. `first` is the client's first packet, without its length.
 pub(crate) async fn pass_on(server: &Server, conn: &Connection, first: &Bytes) -> Result<Option<Passed>> {
-    match server.shared.cluster.place_session(&conn.client().encode()).await? {
+    match server.shared.cluster.router().route_session(&conn.client().encode()).await? {
         Served::Here => Ok(None),
         Served::There(node, stream) => Ok(Some(Passed { node, stream, first: first.clone() })),
     }
@@ -57,7 +57,7 @@ impl Passed {
             tokio::io::copy_bidirectional_with_sizes(&mut client, &mut self.stream, PIECE_BYTES, PIECE_BYTES);
         let over = async {
             let patience = tokio::select! {
-                () = server.shared.cluster.leader_is_not(self.node) => FAREWELL,
+                () = server.shared.cluster.leadership().leader_is_not(self.node) => FAREWELL,
                 () = server.shared.shutdown.cancelled() => server.config.shutdown_grace,
             };
             let idle = async {

@@ -66,7 +66,7 @@ pub(crate) async fn start(server: &Server, conn: &mut Connection) -> Result<Star
         if !follows && let Some(passed) = pass_on(server, conn, &packet).await? {
             return Ok(Started::Elsewhere(Box::new(passed)));
         }
-    } else if !server.shared.cluster.is_serving() {
+    } else if !server.shared.cluster.leadership().is_serving() {
         return Err(Error::new(SqlState::CANNOT_CONNECT_NOW, "the leader of the cluster has just changed"));
     }
     let startup = match first {
@@ -134,7 +134,7 @@ async fn log_in(
     let registered = server.shared.backends.add(identity, None, &server.shared.cluster)?;
     let asks_nobody = settings.with("quiver.consistency", asks_nobody);
     // Whoever ends the sessions of a node that leads no more looks for them first: one of the two sees the other.
-    if !follows && !server.shared.cluster.is_serving() {
+    if !follows && !server.shared.cluster.leadership().is_serving() {
         return Err(Error::new(
             SqlState::CANNOT_CONNECT_NOW,
             "this node is no longer the leader of the cluster",
@@ -169,7 +169,7 @@ fn asks_nobody(level: &str) -> bool {
 /// Whether a client that has reached a node which follows is served here, as far as it reads.
 async fn serves_here(server: &Server, first: &First) -> bool {
     let cluster = &server.shared.cluster;
-    if cluster.is_serving() {
+    if cluster.leadership().is_serving() {
         return false;
     }
     match first {
@@ -178,8 +178,8 @@ async fn serves_here(server: &Server, first: &First) -> bool {
             let is_asked = |(name, value): &(String, String)| {
                 name.eq_ignore_ascii_case("quiver.consistency") && asks_nobody(&value.to_ascii_lowercase())
             };
-            let has_caught_up = tokio::time::timeout(CATCH_UP_MAX, cluster.catch_up());
-            cluster.reads_here()
+            let has_caught_up = tokio::time::timeout(CATCH_UP_MAX, cluster.read_snapshots().catch_up());
+            cluster.read_snapshots().serves_follower_reads()
                 && (has_caught_up.await.is_ok_and(|caught_up| caught_up.is_ok())
                     || startup.settings.iter().any(is_asked))
         }
@@ -189,7 +189,7 @@ async fn serves_here(server: &Server, first: &First) -> bool {
 /// The place on the leader of a session that another node serves, or the session of a worker, whose pid is 0.
 fn forwarded(server: &Server, conn: &Connection, login: Login) -> Result<Session> {
     let cluster = &server.shared.cluster;
-    if !cluster.is_serving() {
+    if !cluster.leadership().is_serving() {
         return Err(Error::new(SqlState::CANNOT_CONNECT_NOW, "the leader of the cluster has just changed"));
     }
     let catalog = cluster.catalog();

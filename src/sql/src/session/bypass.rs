@@ -85,7 +85,7 @@ impl Session {
     pub(super) async fn take_note(&mut self, conn: &mut Connection, body: &[u8]) -> Flow {
         match Note::decode(body)? {
             Note::Gateway { node } => {
-                self.gateway = self.shared.cluster.gateway_link(node);
+                self.gateway = self.shared.cluster.bypass().gateway_link(node);
                 Ok(())
             }
             // It is left over from a COPY that has failed.

@@ -97,7 +97,7 @@ impl Session {
         if holds {
             return Ok(None);
         }
-        let seen = self.shared.cluster.seen_now(self.info.database_id);
+        let seen = self.shared.cluster.read_snapshots().seen_now(self.info.database_id);
         let carried = Carried {
             settings: self.settings.carried(),
             prepared: self.statements.changes(),
@@ -113,7 +113,7 @@ impl Session {
         let in_transaction = self.transaction.txn.as_deref().map(Txn::last_cut).unwrap_or_default();
         let seen = match self.follower {
             Some(_) => self.reads().seen.max(in_transaction),
-            None => self.shared.cluster.seen_now(self.info.database_id),
+            None => self.shared.cluster.read_snapshots().seen_now(self.info.database_id),
         };
         seen.to_token()
     }

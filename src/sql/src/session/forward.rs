@@ -99,7 +99,7 @@ impl Session {
             }
         };
         // This node may lead by now.
-        is_leaders && !self.shared.cluster.is_serving()
+        is_leaders && !self.shared.cluster.leadership().is_serving()
     }
 
     /// Whether the leader can answer what this node could not, of which its client has heard nothing.
@@ -108,7 +108,7 @@ impl Session {
             && matches!(error.state(), SqlState::CANNOT_CONNECT_NOW | SqlState::SNAPSHOT_TOO_OLD)
             && !Leaderless::has_caused(error)
             && conn.output.flushes == told.0
-            && !self.shared.cluster.is_serving();
+            && !self.shared.cluster.leadership().is_serving();
         if may {
             conn.output.buffer.truncate(told.1);
         }

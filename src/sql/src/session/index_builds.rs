@@ -39,7 +39,7 @@ impl Session {
         txn.commit().await?;
         let (cluster, database) = (self.shared.cluster.clone(), self.info.database_id);
         for index in &indexes {
-            let built = cluster.wait_indexed(database, index.table, index.id);
+            let built = cluster.maintenance().wait_indexed(database, index.table, index.id);
             let Err(error) = guarded(&mut conn.input, &self.info, &watch, built).await else { continue };
             if can_withdraw {
                 match withdraw(&cluster, database, &indexes).await {

@@ -337,7 +337,7 @@ impl Session {
             commit.succeed();
         }
         if writes_here {
-            self.seen = self.seen.max(self.shared.cluster.seen_now(self.info.database_id));
+            self.seen = self.seen.max(self.shared.cluster.read_snapshots().seen_now(self.info.database_id));
         }
         self.end(committed.is_ok()).await;
         committed.map(|()| "COMMIT")
@@ -523,7 +523,7 @@ impl Session {
 
     /// On a follower, makes [`Self::visible_catalog`] as new as a query would read it.
     pub(super) async fn read_catalog(&mut self, conn: &mut Connection) -> Result<()> {
-        if self.follower.is_none() || self.shared.cluster.is_serving() {
+        if self.follower.is_none() || self.shared.cluster.leadership().is_serving() {
             return Ok(());
         }
         let (reads, watch, info) = (self.reads(), self.watch(), self.info.clone());

@@ -55,7 +55,7 @@ pub(super) struct Relayed<'a> {
 impl Upstream {
     /// `None` if this node leads.
     pub(super) async fn connect(cluster: &Cluster, client: &Client) -> Result<Option<Upstream>> {
-        let Served::There(node, stream) = cluster.place_session(&client.encode()).await? else {
+        let Served::There(node, stream) = cluster.router().route_session(&client.encode()).await? else {
             return Ok(None);
         };
         let (read, write) = tokio::io::split(stream);
@@ -77,7 +77,7 @@ impl Upstream {
 
     /// Tells the leader that this node withholds vectors, if it does.
     async fn announce(&mut self, cluster: &Cluster) -> Result<()> {
-        self.keeper = cluster.parcel_keeper();
+        self.keeper = cluster.bypass().parcel_keeper();
         let Some(keeper) = &self.keeper else { return Ok(()) };
         let mut message = Vec::new();
         Note::Gateway { node: keeper.node }.write(&mut message);
@@ -89,7 +89,7 @@ impl Upstream {
     pub(super) async fn is_open(&mut self, cluster: &Cluster) -> bool {
         let arrived = futures::poll!(std::pin::pin!(self.read.read_buf(&mut self.buffer)));
         // Nothing is said there without a question but a farewell.
-        arrived.is_pending() && cluster.is_led_by(self.node)
+        arrived.is_pending() && cluster.leadership().is_led_by(self.node)
     }
 
     async fn message_type(&mut self) -> Result<Option<u8>> {
@@ -217,7 +217,7 @@ impl Upstream {
         };
         let over = async {
             tokio::select! {
-                () = cluster.leader_is_not(*node) => {
+                () = cluster.leadership().leader_is_not(*node) => {
                     tokio::time::sleep(FAREWELL).await;
                 }
                 () = shutdown.cancelled() => {
@@ -312,7 +312,9 @@ async fn send(write: &mut WriteHalf<Stream>, bytes: &[u8]) -> Result<()> {
 async fn cancel(cluster: &Cluster, client: &Client) {
     let Some(login) = &client.login else { return };
     let asker = Client { login: None, ..client.clone() };
-    let Ok(Served::There(_, mut stream)) = cluster.place_session(&asker.encode()).await else { return };
+    let Ok(Served::There(_, mut stream)) = cluster.router().route_session(&asker.encode()).await else {
+        return;
+    };
     let mut request = Vec::with_capacity(16 + login.secret.expose().len());
     request.extend_from_slice(&(12 + login.secret.expose().len() as u32).to_be_bytes());
     request.extend_from_slice(&CANCEL_REQUEST.to_be_bytes());

@@ -162,7 +162,8 @@ async fn explain(
         planning_ms: 0.0,
         execution_ms: 0.0,
         rows: 0,
-        answered_by: Some((ctx.cluster.own_number(), ctx.cluster.is_serving())).filter(|(node, _)| *node > 0),
+        answered_by: Some((ctx.cluster.membership().own_number(), ctx.cluster.leadership().is_serving()))
+            .filter(|(node, _)| *node > 0),
     };
     let Some(logical) = logical else { return Ok(explained) };
     run(binder, logical, params, types, &mut explained).await?;

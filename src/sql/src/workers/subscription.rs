@@ -70,7 +70,7 @@ pub(super) async fn run(host: Host, object: Arc<External>) {
     let Some(subscription) = object.subscription() else { return };
     let worker = Worker { host: &host, object: &object, subscription };
     let (mut pause, mut caution) = (RETRY_MIN, Caution::default());
-    let is_enabled = subscription.runs_in(host.shared.cluster.id(), host.database);
+    let is_enabled = subscription.runs_in(host.shared.cluster.replica().cluster_id(), host.database);
     worker.status(|status| drop(status.error.take_if(|_| is_enabled)));
     loop {
         let before = worker.status(|status| {

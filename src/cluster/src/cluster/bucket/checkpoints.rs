@@ -4,8 +4,8 @@
 //! the objects that it names are deleted only after the next one is stored.
 
 use super::store::{CheckpointName, Ends, Header, Listing};
-use super::{Bucket, Durability};
-use crate::Cluster;
+use super::{Bucket, BucketHandle, BucketSync};
+use crate::config::Durability;
 use crate::data::objects_of_state;
 use crate::threads::{blocking, yielding};
 use parking_lot::Mutex;
@@ -77,16 +77,18 @@ impl Checkpoints {
     }
 }
 
-impl Cluster {
+impl BucketHandle {
     /// Removes the objects that the checkpoint in the store may name from a list of objects to delete. They are deleted later.
     pub(in crate::cluster) fn postpone_checkpointed(&self, paths: &mut Vec<String>) {
-        let Some(bucket) = self.bucket.get().filter(|_| self.config.durability == Durability::Disk) else {
+        let Some(bucket) = self.get().filter(|_| self.replica.config.durability == Durability::Disk) else {
             return;
         };
         let State { named, postponed, .. } = &mut *bucket.checkpoints.state.lock();
         postponed.extend(paths.extract_if(.., |path| named.as_ref().is_none_or(|it| it.contains(path))));
     }
+}
 
+impl BucketSync {
     /// Uploads checkpoints in the background while this node serves.
     pub(crate) fn start_checkpoint_uploads(self: &Arc<Self>) {
         if let Some(bucket) = self.bucket.get() {
@@ -96,7 +98,9 @@ impl Cluster {
 
     /// Uploads a checkpoint now, if this node serves and the store lacks one of its present state. A failure is only logged.
     pub async fn checkpoint_to_store(self: &Arc<Self>) {
-        let Some(bucket) = self.bucket.get().filter(|it| self.is_serving() && it.failure().is_none()) else {
+        let Some(bucket) =
+            self.bucket.get().filter(|it| self.leadership.is_serving() && it.failure().is_none())
+        else {
             return;
         };
         if !self.has_new_entries(bucket) {
@@ -104,12 +108,12 @@ impl Cluster {
         }
         let upload = async {
             let silent = |_| Error::new(SqlState::IO_ERROR, "the store did not respond in time");
-            let cluster = self.clone();
-            let responds = blocking(move || cluster.confirm_history());
+            let sync = self.clone();
+            let responds = blocking(move || sync.history.confirm());
             tokio::time::timeout(RESPONSE_WAIT, responds).await.map_err(silent)??;
             // The task keeps its turn until the upload has ended, even if the caller stops waiting.
-            let (cluster, bucket) = (self.clone(), bucket.clone());
-            let task = tokio::spawn(async move { cluster.checkpoint_and_delete(&bucket).await });
+            let (sync, bucket) = (self.clone(), bucket.clone());
+            let task = tokio::spawn(async move { sync.checkpoint_and_delete(&bucket).await });
             let ended = tokio::time::timeout(UPLOAD_WAIT, task).await.map_err(silent)?;
             ended.unwrap_or_else(|panic| Err(Error::internal(format!("the upload failed: {panic}"))))
         };
@@ -119,15 +123,17 @@ impl Cluster {
     }
 
     fn has_new_entries(&self, bucket: &Bucket) -> bool {
-        let Ok(raft) = self.proposer.raft() else { return false };
+        let Ok(raft) = self.replica.proposer.raft() else { return false };
         let state = bucket.checkpoints.state.lock();
-        self.groups().any(|group| raft.applied_index(group) != state.stored.get(&group).map(|end| end.0))
+        self.replica
+            .groups()
+            .any(|group| raft.applied_index(group) != state.stored.get(&group).map(|end| end.0))
     }
 
     fn is_checkpoint_due(&self, bucket: &Bucket) -> bool {
         let state = bucket.checkpoints.state.lock();
         let Some((ended, took)) = state.last else { return false };
-        let is_urgent = match self.bucket_log() {
+        let is_urgent = match self.bucket.log() {
             Some(log) => {
                 log.unpruned.0.load(Ordering::Relaxed) >= PIECES_MAX
                     || log.unpruned.1.load(Ordering::Relaxed) >= PIECE_BYTES_MAX.max(state.bytes)
@@ -140,19 +146,20 @@ impl Cluster {
             failures => PERIOD.min(RETRY * failures),
         };
         drop(state);
-        let is_periodic = || self.config.durability == Durability::Disk && self.has_new_entries(bucket);
+        let is_periodic =
+            || self.replica.config.durability == Durability::Disk && self.has_new_entries(bucket);
         ended.elapsed() >= pause && (is_urgent || is_periodic())
     }
 
     /// Uploads a checkpoint, and deletes the objects that have waited for it.
     async fn checkpoint_and_delete(self: &Arc<Self>, bucket: &Arc<Bucket>) -> Result<()> {
         let _turn = bucket.checkpoints.uploading.lock().await;
-        let (begun, log) = (Instant::now(), self.bucket_log());
+        let (begun, log) = (Instant::now(), self.bucket.log());
         let waiting = bucket.checkpoints.state.lock().postponed.clone();
         let mut number = None;
         if let Some(log) = &log {
             let (last, ends) = log.end.lock().clone();
-            self.wait_released(&self.proposer.raft()?, &ends).await?;
+            self.wait_released(&self.replica.proposer.raft()?, &ends).await?;
             number = Some(last);
         }
         let uploaded = self.upload_checkpoint(bucket, number).await;
@@ -168,8 +175,8 @@ impl Cluster {
             log.unpruned.1.store(0, Ordering::Relaxed);
         }
         if !waiting.is_empty() && (uploaded.is_ok() || gives_up) {
-            let (cluster, bucket) = (self.clone(), bucket.clone());
-            blocking(move || cluster.delete_postponed(&bucket, waiting, gives_up)).await?;
+            let (sync, bucket) = (self.clone(), bucket.clone());
+            blocking(move || sync.delete_postponed(&bucket, waiting, gives_up)).await?;
         }
         uploaded.map(|_| bucket.checkpoints.state.lock().failures = 0)
     }
@@ -178,7 +185,7 @@ impl Cluster {
     fn delete_postponed(&self, bucket: &Bucket, paths: HashSet<String>, gives_up: bool) -> Result<()> {
         if gives_up {
             let listing = bucket.store.list()?;
-            self.confirm_history()?;
+            self.history.confirm()?;
             bucket.store.prune(&listing, 0)?;
             tracing::warn!(
                 "object store: deleted the last checkpoint, because it kept unused objects alive and the store \
@@ -187,7 +194,7 @@ impl Cluster {
             bucket.checkpoints.state.lock().named = Some(HashSet::new());
         }
         bucket.checkpoints.state.lock().postponed.retain(|path| !paths.contains(path));
-        let Some(group) = self.data.values().next() else { return Ok(()) };
+        let Some(group) = self.replica.data.values().next() else { return Ok(()) };
         let deleted = group.env.delete_unused(paths.iter().cloned().collect());
         deleted.map(drop).inspect_err(|_| bucket.checkpoints.state.lock().postponed.extend(paths))
     }
@@ -195,7 +202,7 @@ impl Cluster {
     /// Waits until Raft has applied the entries that the writer has released.
     async fn wait_released(&self, raft: &RaftNode, ends: &Ends) -> Result<()> {
         while ends.iter().any(|(group, end)| raft.applied_index(*group) < Some(end.0)) {
-            self.meta.leader_term()?;
+            self.replica.meta.leader_term()?;
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
         Ok(())
@@ -208,10 +215,10 @@ impl Cluster {
         bucket: &Arc<Bucket>,
         log: Option<u64>,
     ) -> Result<Ends> {
-        let (raft, cluster, store) = (self.proposer.raft()?, self.clone(), bucket.store.clone());
+        let (raft, sync, store) = (self.replica.proposer.raft()?, self.clone(), bucket.store.clone());
         // The listing comes first, so that it has nothing of a leader that this node does not know of yet.
         let listing =
-            blocking(move || store.list().and_then(|it| cluster.confirm_history().map(|()| it))).await?;
+            blocking(move || store.list().and_then(|it| sync.history.confirm().map(|()| it))).await?;
         let mut header = self.header(&raft)?;
         let name = bucket.checkpoints.begin_upload(&listing, &header, log.unwrap_or(0));
         if log.is_none() && listing.base().is_some_and(|base| base.cluster == header.cluster) {
@@ -222,8 +229,8 @@ impl Cluster {
         }
         let frozen;
         (header.at, frozen) = raft.freeze().await?;
-        self.meta.check()?;
-        self.data.values().try_for_each(|group| group.check())?;
+        self.replica.meta.check()?;
+        self.replica.data.values().try_for_each(|group| group.check())?;
         let ends: Ends = frozen.iter().map(|it| (it.group(), (it.index(), Term(0)))).collect();
         let (bucket, stored) = (bucket.clone(), ends.clone());
         yielding(move || {
@@ -249,14 +256,14 @@ impl Cluster {
     }
 }
 
-async fn run(cluster: Weak<Cluster>, bucket: Arc<Bucket>) {
+async fn run(sync: Weak<BucketSync>, bucket: Arc<Bucket>) {
     loop {
         tokio::time::sleep(ROUND).await;
-        let Some(cluster) = cluster.upgrade().filter(|it| !it.is_stopping()) else { return };
-        if cluster.is_serving()
-            && cluster.is_checkpoint_due(&bucket)
-            && let Err(error) = cluster.checkpoint_and_delete(&bucket).await
-            && !cluster.is_stopping()
+        let Some(sync) = sync.upgrade().filter(|it| !it.replica.is_stopping()) else { return };
+        if sync.leadership.is_serving()
+            && sync.is_checkpoint_due(&bucket)
+            && let Err(error) = sync.checkpoint_and_delete(&bucket).await
+            && !sync.replica.is_stopping()
         {
             warn(&error);
         }

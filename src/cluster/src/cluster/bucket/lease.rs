@@ -4,8 +4,7 @@
 //! acknowledges anything, so reads need no request until then. Only reads renew the lease, and they write nothing.
 
 use super::writer::OpenLog;
-use super::{Bucket, STALL};
-use crate::Cluster;
+use super::{Bucket, BucketHandle, STALL};
 use crate::threads::blocking;
 use quiver_base::{Error, Result, SqlState};
 use quiver_raft::boot_time;
@@ -47,10 +46,10 @@ impl Bucket {
     }
 }
 
-impl Cluster {
+impl BucketHandle {
     /// Returns once it is certain that no successor of this single server has acknowledged a commit before the call.
     pub(crate) async fn wait_unfenced(&self) -> Result<()> {
-        let Some((bucket, log)) = self.bucket.get().zip(self.bucket_log()) else { return Ok(()) };
+        let Some((bucket, log)) = self.get().zip(self.log()) else { return Ok(()) };
         let now = boot_time();
         if log.lease.holds_at(now + Lease::TIME / 4) {
             return Ok(());
@@ -86,7 +85,7 @@ impl Cluster {
 
     /// Whether the log in the bucket shows that this server has the newest history, whatever the history records say. Blocks.
     pub(in crate::cluster) fn is_proven_newest(&self) -> Result<bool> {
-        let log = self.bucket_log().filter(|log| log.proves_history);
-        self.bucket.get().zip(log).map_or(Ok(false), |(bucket, log)| bucket.confirm(&log).map(|()| true))
+        let log = self.log().filter(|log| log.proves_history);
+        self.get().zip(log).map_or(Ok(false), |(bucket, log)| bucket.confirm(&log).map(|()| true))
     }
 }

@@ -1,19 +1,19 @@
 //! Fills a data directory from the newest checkpoint in the bucket and the log after it. No segment is downloaded.
 
+use super::RECEIPT_FILE;
 use super::lease::Lease;
 use super::store::{CheckpointName, Ends, Header, Listing, LogObject, RecoveryStore, encode_piece};
 use super::takeover::Head;
-use super::{Durability, RECEIPT_FILE};
+use crate::ClusterConfig;
 use crate::backup::Records;
 use crate::cluster::history::Receipt;
+use crate::config::Durability;
 use crate::data::{DataGroup, DataMachine};
 use crate::folder::{Folder, Joined};
 use crate::meta::{MetaGroup, MetaMachine};
 use crate::oracle::Oracle;
 use crate::threads::blocking;
-use crate::{Cluster, ClusterConfig};
-use quiver_base::redact_url;
-use quiver_base::{Error, GroupId, Result, SqlState, Term};
+use quiver_base::{Error, GroupId, Result, SqlState, Term, redact_url};
 use quiver_raft::{
     DiskFs, FileCheckpoints, Peer, RaftConfig, RaftFs, ReplayedGroup, StateMachine, write_node,
 };
@@ -38,49 +38,47 @@ impl ClusterConfig {
     }
 }
 
-impl Cluster {
-    /// Rebuilds the data directory of a single server with bucket durability, if it is empty or another server has written the log since.
-    pub(in crate::cluster) async fn start_from_bucket(config: &ClusterConfig) -> Result<()> {
-        if !config.can_start_from_bucket() {
-            return Ok(());
-        }
-        let config = config.clone();
-        blocking(move || {
-            let mut source = Source::open(config)?;
-            let listing = source.store.list()?;
-            let head = Head::read(&source.store, &listing)?.map(|head| head.last);
-            let folder = &source.folder;
-            match head.filter(|head| head.is_alone) {
-                Some(head) if folder.groups == 0 => source.rebuild(listing, Some(head)).map(drop),
-                Some(head) if (folder.cluster(), folder.node) == (head.cluster, head.node) => {
-                    match Receipt::open(&source.config.data_dir, RECEIPT_FILE)?.has(head.token) {
-                        true => Ok(()),
-                        false => source.rebuild(listing, Some(head)).map(drop),
-                    }
+/// Rebuilds the data directory of a single server with bucket durability, if it is empty or another server has written the log since.
+pub(in crate::cluster) async fn start_from_bucket(config: &ClusterConfig) -> Result<()> {
+    if !config.can_start_from_bucket() {
+        return Ok(());
+    }
+    let config = config.clone();
+    blocking(move || {
+        let mut source = Source::open(config)?;
+        let listing = source.store.list()?;
+        let head = Head::read(&source.store, &listing)?.map(|head| head.last);
+        let folder = &source.folder;
+        match head.filter(|head| head.is_alone) {
+            Some(head) if folder.groups == 0 => source.rebuild(listing, Some(head)).map(drop),
+            Some(head) if (folder.cluster(), folder.node) == (head.cluster, head.node) => {
+                match Receipt::open(&source.config.data_dir, RECEIPT_FILE)?.has(head.token) {
+                    true => Ok(()),
+                    false => source.rebuild(listing, Some(head)).map(drop),
                 }
-                None if folder.groups == 0 && !listing.checkpoints.is_empty() => Err(needs_recovery(head)),
-                _ => Ok(()),
             }
-        })
-        .await
-    }
+            None if folder.groups == 0 && !listing.checkpoints.is_empty() => Err(needs_recovery(head)),
+            _ => Ok(()),
+        }
+    })
+    .await
+}
 
-    /// Fills an empty data directory with what its object store has. Returns the moment of that state, in microseconds since 1970.
-    /// [`Cluster::go_on_alone`] must follow.
-    pub async fn fill_from_bucket(config: ClusterConfig) -> Result<u64> {
-        blocking(move || {
-            let mut source = Source::open(config)?;
-            if source.folder.groups > 0 {
-                let message = format!("data directory \"{}\" is not empty", source.config.data_dir.display());
-                let hint = "--from-bucket fills a new data directory. Set --data-dir to an empty directory.";
-                return Err(Error::new(SqlState::OBJECT_IN_USE, message).with_hint(hint));
-            }
-            let listing = source.store.list()?;
-            let head = Head::read(&source.store, &listing)?.map(|head| head.last);
-            source.rebuild(listing, head)
-        })
-        .await
-    }
+/// Fills an empty data directory with what its object store has. Returns the moment of that state, in microseconds since 1970.
+/// [`recover_as_single_node`](crate::recover_as_single_node) must follow.
+pub async fn fill_from_bucket(config: ClusterConfig) -> Result<u64> {
+    blocking(move || {
+        let mut source = Source::open(config)?;
+        if source.folder.groups > 0 {
+            let message = format!("data directory \"{}\" is not empty", source.config.data_dir.display());
+            let hint = "--from-bucket fills a new data directory. Set --data-dir to an empty directory.";
+            return Err(Error::new(SqlState::OBJECT_IN_USE, message).with_hint(hint));
+        }
+        let listing = source.store.list()?;
+        let head = Head::read(&source.store, &listing)?.map(|head| head.last);
+        source.rebuild(listing, head)
+    })
+    .await
 }
 
 /// A locked data directory and its bucket.

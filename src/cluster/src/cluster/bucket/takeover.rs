@@ -3,11 +3,11 @@
 use super::lease::Lease;
 use super::store::{Ends, Header, Listing, Piece, RecoveryStore};
 use super::writer::{OpenLog, Writer, is_alone};
-use super::{Bucket, Durability, RECEIPT_FILE};
-use crate::Cluster;
+use super::{Bucket, BucketSync, RECEIPT_FILE};
 use crate::backup::now_micros;
 use crate::cluster::history::Receipt;
-use crate::cluster::leadership::ServingTerms;
+use crate::config::Durability;
+use crate::replica::ServingTerms;
 use crate::threads::blocking;
 use quiver_base::{Error, GroupId, LogIndex, Result, SqlState, Term};
 use quiver_raft::RaftNode;
@@ -39,17 +39,17 @@ impl Head {
     }
 }
 
-impl Cluster {
+impl BucketSync {
     /// Checks the object store before this node serves in these terms. With bucket durability, it also becomes the writer of the log.
     pub(in crate::cluster) async fn take_store(self: &Arc<Self>, terms: &ServingTerms) -> Result<()> {
-        let Some(bucket) = self.bucket.get() else { return self.begin_history(terms).await };
+        let Some(bucket) = self.bucket.get() else { return self.history.begin_term(terms).await };
         bucket.checkpoints.begin_term();
-        if self.config.durability == Durability::Bucket {
+        if self.replica.config.durability == Durability::Bucket {
             return Box::pin(self.take_log(bucket, terms)).await;
         }
-        self.begin_history(terms).await?;
+        self.history.begin_term(terms).await?;
         // The log in the bucket ends here. A checkpoint without a log keeps a later start from taking it for complete.
-        let receipt = self.config.data_dir.join(RECEIPT_FILE);
+        let receipt = self.replica.config.data_dir.join(RECEIPT_FILE);
         if receipt.exists() {
             self.upload_checkpoint(bucket, None).await?;
             std::fs::remove_file(&receipt).map_err(|cause| Error::io(receipt.display(), cause))?;
@@ -61,20 +61,20 @@ impl Cluster {
         if let Some(earlier) = bucket.log() {
             earlier.stop().await;
         }
-        let (raft, store) = (self.proposer.raft()?, bucket.store.clone());
+        let (raft, store) = (self.replica.proposer.raft()?, bucket.store.clone());
         let (listing, head) = blocking(move || {
             let listing = store.list()?;
             Head::read(&store, &listing).map(|head| (listing, head))
         })
         .await?;
-        let head = head.filter(|head| head.last.cluster == self.id());
-        let mut receipt = Receipt::open(&self.config.data_dir, RECEIPT_FILE)?;
+        let head = head.filter(|head| head.last.cluster == self.replica.cluster_id());
+        let mut receipt = Receipt::open(&self.replica.config.data_dir, RECEIPT_FILE)?;
         match &head {
             Some(head) => self.check_head(&raft, head, &receipt)?,
             // Nothing may be written before the history records have shown that this directory is the newest.
             None => {
-                self.begin_history(terms).await?;
-                self.renew_record().await?;
+                self.history.begin_term(terms).await?;
+                self.history.renew_record().await?;
             }
         }
         let number = listing.log.last().map_or(0, |last| last.number) + 1;
@@ -96,7 +96,7 @@ impl Cluster {
         let log = Arc::new(OpenLog::new(fence, head.as_ref().is_some_and(|head| head.last.is_alone)));
         *bucket.log.write() = Some(log.clone());
         if head.is_some() {
-            self.begin_history(terms).await?;
+            self.history.begin_term(terms).await?;
         }
         let has_lease = head.as_ref().is_some_and(|head| head.last.is_alone && !head.last.is_closed);
         let ends = match head.map(|head| head.ends).filter(|ends| reaches(&raft, ends)) {
@@ -109,7 +109,7 @@ impl Cluster {
             None => self.upload_checkpoint(bucket, Some(fence)).await?,
         };
         log.end.lock().1 = ends;
-        let terms = self.groups().zip(terms.iter().copied()).collect();
+        let terms = self.replica.groups().zip(terms.iter().copied()).collect();
         Writer { bucket: bucket.clone(), log, raft, header, terms }.start().await?;
         if has_lease {
             tokio::time::sleep_until(fenced_at + Lease::WAIT).await;
@@ -119,7 +119,7 @@ impl Cluster {
 
     /// Fails unless the log in the bucket is a part of this node's log.
     fn check_head(&self, raft: &RaftNode, head: &Head, receipt: &Receipt) -> Result<()> {
-        if !head.last.is_alone && head.last.term > self.meta.leader_term()? {
+        if !head.last.is_alone && head.last.term > self.replica.meta.leader_term()? {
             let message = "a leader of a later term has written the log in the object store";
             return Err(Error::new(SqlState::CANNOT_CONNECT_NOW, message));
         }
@@ -127,10 +127,10 @@ impl Cluster {
         if is_own && head.ends.iter().all(|(group, end)| has_entry(raft, *group, *end)) {
             return Ok(());
         }
-        let dir = &self.config.data_dir;
+        let dir = &self.replica.config.data_dir;
         let message =
             format!("data directory \"{}\" lacks commits that are in its object store", dir.display());
-        if is_own && head.last.is_alone && self.config.can_start_from_bucket() {
+        if is_own && head.last.is_alone && self.replica.config.can_start_from_bucket() {
             // This is an older copy of the writer's directory. Without the receipt, the next start rebuilds it.
             let receipt = dir.join(RECEIPT_FILE);
             std::fs::remove_file(&receipt).map_err(|cause| Error::io(receipt.display(), cause))?;
@@ -145,10 +145,10 @@ impl Cluster {
     /// This node as the writer of an object.
     pub(super) fn header(&self, raft: &RaftNode) -> Result<Header> {
         Ok(Header {
-            cluster: self.id(),
+            cluster: self.replica.cluster_id(),
             node: raft.node(),
             replica: raft.status(GroupId::META).map(|status| status.replica).unwrap_or_default(),
-            term: self.meta.leader_term()?,
+            term: self.replica.meta.leader_term()?,
             token: 0,
             at: now_micros(),
             is_alone: is_alone(raft),
@@ -158,8 +158,8 @@ impl Cluster {
 
     /// Runs the last steps of a shutdown that need the log, and closes the log in the bucket. If the bucket does not respond, Raft is
     /// stopped, so that nothing waits for it. Returns whether Raft still runs.
-    pub(in crate::cluster) async fn close_bucket_after(&self, steps: impl Future<Output = ()>) -> bool {
-        let Some((bucket, log)) = self.bucket.get().zip(self.bucket_log()) else {
+    pub(in crate::cluster) async fn close_after(&self, steps: impl Future<Output = ()>) -> bool {
+        let Some((bucket, log)) = self.bucket.get().zip(self.bucket.log()) else {
             steps.await;
             return true;
         };
@@ -173,7 +173,7 @@ impl Cluster {
         }
         bucket.store.close();
         log.stop().await;
-        if let Ok(raft) = self.proposer.raft() {
+        if let Ok(raft) = self.replica.proposer.raft() {
             let _stopped = tokio::task::spawn_blocking(move || raft.stop()).await;
         }
         if !is_done {

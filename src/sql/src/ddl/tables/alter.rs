@@ -73,9 +73,9 @@ pub(in crate::ddl) async fn alter_found(
     if let Some(before) = before {
         // The rows get new checksums, so their files are verified before and after they are read.
         let shards = before.shards.clone();
-        ctx.cluster.check_files(&shards).await?;
+        ctx.cluster.maintenance().check_files(&shards).await?;
         rewrite(ctx, before, &table, &conversions).await?;
-        if ctx.cluster.check_files(&shards).await?.replaced > 0 {
+        if ctx.cluster.maintenance().check_files(&shards).await?.replaced > 0 {
             return Err(Error::corrupt(format!(
                 "a file of table \"{}\" was damaged during the rewrite",
                 table.name

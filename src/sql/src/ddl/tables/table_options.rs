@@ -38,7 +38,7 @@ pub(in crate::ddl) fn check(ctx: &mut StatementContext<'_>, table: &mut Table) -
             ctx.notices.push(zone_warning());
         }
         set(table, EXPIRATION_OPTION, text);
-        ctx.cluster.check_expiration(table)?;
+        ctx.cluster.layouts().check_expiration(table)?;
     }
     if let Some(is_suspended) = table.option(SUSPENDED_OPTION).and_then(bool_word) {
         set(table, SUSPENDED_OPTION, is_suspended.to_string());

@@ -22,13 +22,13 @@ const SEGMENTS_MAX: usize = 2;
 
 /// Goes on until the node ends.
 pub(super) async fn keep(machine: Machine, clock: SimulatedClock, deletes_objects: bool) {
-    while machine.cluster.proposer.raft().is_ok_and(|raft| raft.failure().is_none()) {
-        if machine.cluster.is_serving()
+    while machine.cluster.replica.proposer.raft().is_ok_and(|raft| raft.failure().is_none()) {
+        if machine.cluster.leadership.is_serving()
             && let Some(Err(error)) = clock.timeout(PATIENCE, Box::pin(round(&machine))).await
         {
             tracing::debug!(%error, "background work is left to the next round");
         }
-        if deletes_objects && machine.cluster.is_serving() {
+        if deletes_objects && machine.cluster.leadership.is_serving() {
             collect_garbage(&machine).unwrap();
         }
         clock.sleep(ROUND).await;
@@ -52,8 +52,8 @@ pub(super) async fn remove_leftovers(directory: Directory, clock: SimulatedClock
     loop {
         clock.sleep(ROUND + ROUND / 7).await;
         let [cluster] = &ready(&directory)[..] else { continue };
-        let group = &cluster.data[&DATA];
-        cluster.sweep_dropped_shards_if(|_| Ok(())).unwrap();
+        let group = &cluster.replica.data[&DATA];
+        cluster.sweeper.sweep_dropped_shards_if(|_| Ok(())).unwrap();
         for shard in group.shards() {
             shard.collect_garbage(&|| Ok(())).unwrap();
         }
@@ -92,6 +92,7 @@ async fn merge(machine: &Machine, table: &Arc<Table>, shard: &Shard) -> Result<(
     let publish = shard.run_job(&job, &cluster.layouts.of(table), oldest, &control)?;
     let blobs = vec![(shard.id().0, Bytes::from(publish.encode()))];
     cluster
+        .log
         .propose_data(group, &Command { blobs, ..Command::new(Kind::Publish, TxnId(0)) }, stamp)
         .await
         .map(drop)
@@ -111,5 +112,5 @@ async fn drop_orphans(machine: &Machine) -> Result<()> {
     }
     let blobs = orphans.iter().map(|shard| (shard.0, Bytes::new())).collect();
     let command = Command { blobs, ..Command::new(Kind::DropShards, TxnId(0)) };
-    cluster.propose_data(group, &command, stamp).await.map(drop)
+    cluster.log.propose_data(group, &command, stamp).await.map(drop)
 }

@@ -7,20 +7,22 @@ mod build_memory;
 mod disks;
 mod elsewhere;
 mod expiry;
-mod following;
 mod jobs;
+mod mirror;
 mod orphans;
 mod retained;
 mod schedule;
 mod verification;
 
 use crate::cluster::Cluster;
+use crate::replica::Replica;
 use agenda::Agenda;
 use build_memory::BuildMemory;
 use expiry::ExpiryPasses;
 use parking_lot::Mutex;
 use quiver_base::{DatabaseId, Error, Result, ShardId, SqlState, TableId, TxnId};
 use quiver_storage::{Job, JobControl, JobKind, Shard};
+use retained::trim_pasts_if_due;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -28,6 +30,9 @@ use std::time::{Duration, Instant};
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::task::JoinHandle;
 use verification::VerificationPasses;
+
+pub(super) use disks::DiskAdmission;
+pub(super) use mirror::Mirror;
 
 /// How long a round waits if nobody wakes it.
 const ROUND: Duration = Duration::from_millis(200);
@@ -74,9 +79,15 @@ impl RunningJob {
     }
 }
 
+/// Maintenance that a statement or another node asks for. Its jobs use most parts of the node, so this borrows the whole node.
+#[derive(Clone, Copy, Debug)]
+pub struct Maintenance<'a> {
+    pub(super) cluster: &'a Arc<Cluster>,
+}
+
 /// The scheduler of background work.
 #[derive(Debug)]
-pub(crate) struct Upkeep {
+pub(crate) struct Scheduler {
     state: Mutex<State>,
     agenda: Mutex<Agenda>,
     expiry: ExpiryPasses,
@@ -91,18 +102,12 @@ pub(crate) struct Upkeep {
     flush_thread: Arc<Semaphore>,
     /// One sweep at a time.
     sweeping: Arc<Semaphore>,
-    /// One look after this node's own objects at a time.
-    mirroring: Arc<Semaphore>,
     thread_count: usize,
     wake: Notify,
     /// Counts jobs that ended.
     ended: watch::Sender<u64>,
     /// A writer is waiting for memory: flush the largest shard.
     pressure: AtomicBool,
-    /// So many other nodes have no room for rows that no majority has.
-    others_are_short: AtomicBool,
-    /// Rows were refused for want of room when somebody last looked.
-    was_short: AtomicBool,
     stopping: AtomicBool,
     task: Mutex<Option<JoinHandle<()>>>,
 }
@@ -123,30 +128,22 @@ struct State {
     sweep_at: Option<Instant>,
     /// After a failure, when the deletion of released objects is tried again.
     release_at: Option<Instant>,
-    /// When this node last looked whether it has all objects.
-    mirrored_at: Option<Instant>,
-    /// Whether it led then.
-    mirrored_as: Option<bool>,
-    /// When it is to compare all of its disk with the manifests again.
-    look_over_at: Option<Instant>,
 }
 
-impl Cluster {
-    /// Tells storage whether another replica runs another release, which may not read the newest form of a manifest entry.
-    fn note_releases(&self) {
-        let are_mixed = self.nodes.as_ref().is_some_and(|nodes| {
-            let view = self.meta.view();
-            let mut others = view.members.present().filter(|(node, _)| *node != nodes.node);
-            others.any(|(_, member)| member.release != env!("CARGO_PKG_VERSION"))
-        });
-        self.data.values().for_each(|group| group.env.set_mixed_releases(are_mixed));
-    }
+/// Tells storage whether another replica runs another release, which may not read the newest form of a manifest entry.
+fn note_releases(replica: &Replica) {
+    let are_mixed = replica.nodes.as_ref().is_some_and(|nodes| {
+        let view = replica.meta.view();
+        let mut others = view.members.present().filter(|(node, _)| *node != nodes.node);
+        others.any(|(_, member)| member.release != env!("CARGO_PKG_VERSION"))
+    });
+    replica.data.values().for_each(|group| group.env.set_mixed_releases(are_mixed));
 }
 
-impl Upkeep {
-    pub(crate) fn new(threads: usize) -> Upkeep {
+impl Scheduler {
+    pub(crate) fn new(threads: usize) -> Scheduler {
         let thread_count = threads.max(1);
-        Upkeep {
+        Scheduler {
             state: Mutex::default(),
             agenda: Mutex::default(),
             expiry: ExpiryPasses::default(),
@@ -156,13 +153,10 @@ impl Upkeep {
             build_memory: BuildMemory::default(),
             flush_thread: Arc::new(Semaphore::new(1)),
             sweeping: Arc::new(Semaphore::new(1)),
-            mirroring: Arc::new(Semaphore::new(1)),
             thread_count,
             wake: Notify::new(),
             ended: watch::Sender::new(0),
             pressure: AtomicBool::new(false),
-            others_are_short: AtomicBool::new(false),
-            was_short: AtomicBool::new(false),
             stopping: AtomicBool::new(false),
             task: Mutex::default(),
         }
@@ -170,15 +164,15 @@ impl Upkeep {
 
     /// Starts rounds; they end when the cluster is dropped or stopped.
     pub(crate) fn start(cluster: &Arc<Cluster>) {
-        let upkeep = cluster.upkeep.clone();
+        let scheduler = cluster.scheduler.clone();
         let weak = Arc::downgrade(cluster);
-        cluster.note_releases();
+        note_releases(&cluster.replica);
         let rounds = async move {
-            while !upkeep.is_stopping() {
-                let _ = tokio::time::timeout(ROUND, upkeep.wake.notified()).await;
+            while !scheduler.is_stopping() {
+                let _ = tokio::time::timeout(ROUND, scheduler.wake.notified()).await;
                 let Some(cluster) = weak.upgrade() else { return };
-                cluster.note_releases();
-                let own = upkeep.clone();
+                note_releases(&cluster.replica);
+                let own = scheduler.clone();
                 // A bug in one round must not be the end of all flushes.
                 if let Err(panic) = tokio::spawn(async move { own.round(&cluster).await }).await {
                     tracing::error!(
@@ -194,7 +188,7 @@ impl Upkeep {
                 cluster.history.finish().await;
             }
         };
-        *cluster.upkeep.task.lock() = Some(tokio::spawn(rounds));
+        *cluster.scheduler.task.lock() = Some(tokio::spawn(rounds));
     }
 
     fn is_stopping(&self) -> bool {
@@ -227,17 +221,18 @@ impl Upkeep {
     }
 
     async fn round(self: &Arc<Self>, cluster: &Arc<Cluster>) {
-        self.look_at_disks(cluster);
-        cluster.data.values().for_each(|group| group.trim_successors());
-        if cluster.objects().is_trim_due() {
-            let objects = cluster.objects();
+        cluster.replica.disk.set_unflushed(self.agenda.lock().unflushed.total());
+        cluster.disks.update();
+        cluster.replica.data.values().for_each(|group| group.trim_successors());
+        if cluster.replica.objects().is_trim_due() {
+            let objects = cluster.replica.objects();
             drop(tokio::task::spawn_blocking(move || objects.trim_cache()));
         }
-        if cluster.objects().is_deletion_due() {
-            let objects = cluster.objects();
+        if cluster.replica.objects().is_deletion_due() {
+            let objects = cluster.replica.objects();
             drop(tokio::task::spawn_blocking(move || objects.delete_free()));
         }
-        for group in cluster.data.values() {
+        for group in cluster.replica.data.values() {
             group
                 .undecided_publishes
                 .release_decided()
@@ -245,8 +240,8 @@ impl Upkeep {
                 .for_each(|shard| group.changes.note(shard));
         }
         crate::steady_clock::now_us();
-        let leads = cluster.is_serving();
-        self.mirror(cluster, leads);
+        let leads = cluster.leadership.is_serving();
+        cluster.mirror.start_if_due(leads);
         self.collect_released(cluster, leads);
         self.verification.start_if_due(cluster, leads);
         if !leads {
@@ -254,19 +249,19 @@ impl Upkeep {
             self.look_at_due(cluster, false);
             return;
         }
-        for group in cluster.data.values() {
+        for group in cluster.replica.data.values() {
             for (txn, unresolved) in group.unresolved() {
                 if unresolved.prepared {
-                    cluster.finish_abandoned(group, txn);
-                } else if !cluster.live_staged.lock().contains_key(&txn) {
-                    cluster.abort_staged(group, txn).await;
+                    cluster.recovery.finish_abandoned(group, txn);
+                } else if !cluster.recovery.is_live(txn) {
+                    cluster.recovery.abort_staged(group, txn).await;
                 }
             }
         }
         self.expiry.start_if_due(cluster);
-        cluster.trim_pasts_if_due().await;
+        trim_pasts_if_due(cluster).await;
         self.schedule(cluster).await;
-        cluster.renew_record_if_due();
+        cluster.history.renew_record_if_due();
         self.sweep_again(cluster);
     }
 
@@ -290,7 +285,7 @@ impl Upkeep {
         if memory.used_bytes() <= high {
             return Ok(());
         }
-        let deadline = Instant::now() + cluster.config.write_wait_max;
+        let deadline = Instant::now() + cluster.replica.config.write_wait_max;
         while memory.used_bytes() > high {
             let unflushed = {
                 let mut agenda = self.agenda.lock();

@@ -1,10 +1,10 @@
 //! Room on the disks of all nodes: the leader refuses rows before a majority has no room for them.
 
-use super::Upkeep;
-use crate::Cluster;
+use super::Maintenance;
+use crate::replica::Replica;
 use quiver_base::{GroupId, Result, SqlState};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 /// Rows are in the log and in a segment for a while.
@@ -24,20 +24,33 @@ struct OtherDisks {
     ample: usize,
 }
 
-impl Upkeep {
+/// Admits rows while enough nodes have disk space for them.
+pub(crate) struct DiskAdmission {
+    replica: Arc<Replica>,
+    /// So many other nodes have no room for rows that no majority has.
+    others_are_short: AtomicBool,
+    /// Rows were refused for want of room when somebody last looked.
+    was_short: AtomicBool,
+}
+
+impl DiskAdmission {
+    pub(crate) fn new(replica: Arc<Replica>) -> DiskAdmission {
+        let (others_are_short, was_short) = Default::default();
+        DiskAdmission { replica, others_are_short, was_short }
+    }
+
     /// Looks at the disks, and says so when rows begin or cease to be refused.
-    pub(super) fn look_at_disks(&self, cluster: &Cluster) {
-        cluster.disk.set_unflushed(self.agenda.lock().unflushed.total());
-        cluster.disk.tend();
-        let others = cluster.other_disks();
+    pub(super) fn update(&self) {
+        self.replica.disk.tend();
+        let others = self.other_disks();
         // With this node they have to be a majority. Without a short one it is not the disks that are in the way.
-        let are_short = others.short > 0 && others.roomy < cluster.other_votes_needed();
+        let are_short = others.short > 0 && others.roomy < self.other_votes_needed();
         self.others_are_short.store(are_short, Ordering::Release);
-        let is_short = are_short || cluster.disk.is_short();
+        let is_short = are_short || self.replica.disk.is_short();
         if self.was_short.swap(is_short, Ordering::AcqRel) == is_short {
             return;
         }
-        let (free, reserve) = (cluster.disk.free(), cluster.disk.reserve());
+        let (free, reserve) = (self.replica.disk.free(), self.replica.disk.reserve());
         match is_short {
             true => {
                 tracing::warn!(
@@ -53,58 +66,30 @@ impl Upkeep {
             }
         }
     }
-}
 
-impl Cluster {
     /// 53100 if rows of so many bytes would take what is kept for making room, here or on so many nodes that no majority has any.
     pub(crate) fn admit_rows(&self, bytes: usize) -> Result<()> {
-        if self.upkeep.others_are_short.load(Ordering::Acquire) {
-            return Err(self.disk.refusal("the disks of too many nodes are nearly full"));
+        if self.others_are_short.load(Ordering::Acquire) {
+            return Err(self.replica.disk.refusal("the disks of too many nodes are nearly full"));
         }
-        self.disk.admit(bytes as u64 * COPIES)
-    }
-
-    /// Takes a checkpoint for a user. A checkpoint contains the unflushed rows, so if the disk has no room for it, those rows are flushed
-    /// and the smaller state is tried.
-    pub async fn checkpoint_making_room(&self) -> Result<()> {
-        let deadline = Instant::now() + CHECKPOINT_WAIT_MAX;
-        loop {
-            match self.checkpoint().await {
-                Err(error) if error.state() == SqlState::DISK_FULL && Instant::now() < deadline => {
-                    self.upkeep.pressure.store(true, Ordering::Release);
-                    self.upkeep.wake();
-                    tokio::time::sleep(CHECKPOINT_PAUSE).await;
-                }
-                outcome => return outcome,
-            }
-        }
-    }
-
-    /// The disk of this node's data directory.
-    pub fn disk(&self) -> &Arc<quiver_base::DiskSpace> {
-        &self.disk
-    }
-
-    /// The free bytes on the disk of this node's data, and how many of them are reserved.
-    pub fn disk_bytes(&self) -> (u64, u64) {
-        (self.disk.free(), self.disk.reserve())
+        self.replica.disk.admit(bytes as u64 * COPIES)
     }
 
     /// Whether another node should lead: rows are refused for want of room here, and it has some.
     pub(crate) fn leaves_room_to_others(&self) -> bool {
-        self.disk.is_short() && self.other_disks().ample > 0
+        self.replica.disk.is_short() && self.other_disks().ample > 0
     }
 
     /// How many votes a leader needs beside its own.
     fn other_votes_needed(&self) -> usize {
-        let status = self.proposer.raft().ok().and_then(|raft| raft.status(GroupId::META));
+        let status = self.replica.proposer.raft().ok().and_then(|raft| raft.status(GroupId::META));
         status.map_or(0, |status| status.voters.len() / 2)
     }
 
     fn other_disks(&self) -> OtherDisks {
         let mut disks = OtherDisks::default();
-        let Some(nodes) = &self.nodes else { return disks };
-        let status = self.proposer.raft().ok().and_then(|raft| raft.status(GroupId::META));
+        let Some(nodes) = &self.replica.nodes else { return disks };
+        let status = self.replica.proposer.raft().ok().and_then(|raft| raft.status(GroupId::META));
         let Some(status) = status.filter(|status| status.leads_in.is_some()) else { return disks };
         for voter in status.followers.iter().filter(|it| status.voters.contains(&it.replica)) {
             let is_short = nodes.is_short_of_disk(voter.node);
@@ -113,5 +98,23 @@ impl Cluster {
             disks.ample += usize::from(voter.is_active && nodes.has_ample_room(voter.node));
         }
         disks
+    }
+}
+
+impl Maintenance<'_> {
+    /// Takes a checkpoint for a user. A checkpoint contains the unflushed rows, so if the disk has no room for it, those rows are flushed
+    /// and the smaller state is tried.
+    pub async fn checkpoint_making_room(self) -> Result<()> {
+        let deadline = Instant::now() + CHECKPOINT_WAIT_MAX;
+        loop {
+            match self.cluster.replica.checkpoint().await {
+                Err(error) if error.state() == SqlState::DISK_FULL && Instant::now() < deadline => {
+                    self.cluster.scheduler.pressure.store(true, Ordering::Release);
+                    self.cluster.scheduler.wake();
+                    tokio::time::sleep(CHECKPOINT_PAUSE).await;
+                }
+                outcome => return outcome,
+            }
+        }
     }
 }

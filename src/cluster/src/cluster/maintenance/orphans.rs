@@ -1,6 +1,7 @@
 //! Shards that no table names any more: of dropped and truncated tables, and of transactions that did not commit.
 
-use super::Upkeep;
+use super::Scheduler;
+use super::retained::reserve_abandoned_ids;
 use crate::cluster::Cluster;
 use crate::command::{Command, Kind};
 use crate::data::DataGroup;
@@ -17,7 +18,7 @@ use std::time::{Duration, Instant};
 /// How long a store is left alone that could not delete what nobody needs.
 const SWEEP_AGAIN: Duration = Duration::from_secs(60);
 
-impl Upkeep {
+impl Scheduler {
     /// Drops those of the `unowned` shards that are orphans and whose last readers have gone.
     pub(super) async fn drop_orphans(
         &self,
@@ -27,14 +28,14 @@ impl Upkeep {
     ) {
         // What is an orphan to this leader may be in use by the next.
         let Ok(term) = group.leader_term() else { return };
-        cluster.reserve_abandoned_ids(group, &unowned).await;
+        reserve_abandoned_ids(cluster, group, &unowned).await;
         let orphans = self.ripe_orphans(cluster, group, unowned);
         if orphans.is_empty() {
             return;
         }
         let blobs = orphans.iter().map(|shard| (shard.id().0, Bytes::new())).collect();
         let command = Command { blobs, ..Command::new(Kind::DropShards, TxnId(0)) };
-        match cluster.propose_data(group, &command, Stamp::checked_in(term)).await {
+        match cluster.log.propose_data(group, &command, Stamp::checked_in(term)).await {
             Ok(Outcome::Done) => {}
             Ok(outcome) => {
                 return tracing::warn!(
@@ -51,7 +52,7 @@ impl Upkeep {
         }
         for shard in orphans {
             self.state.lock().orphans.remove(&shard.id());
-            cluster.forget_rows(shard.id());
+            cluster.ids.forget_rows(shard.id());
             let id = shard.id();
             let destroyed = tokio::task::spawn_blocking(move || shard.destroy()).await;
             let destroyed: Result<()> = destroyed
@@ -85,12 +86,12 @@ impl Upkeep {
         }
         let cluster = cluster.clone();
         drop(tokio::task::spawn_blocking(move || {
-            if let Err(error) = cluster.sweep_dropped_shards() {
+            if let Err(error) = cluster.sweeper.sweep_dropped_shards() {
                 tracing::warn!(
                     %error,
                     "garbage collection: could not delete the objects of dropped shards; retrying later"
                 );
-                cluster.upkeep.sweep_later();
+                cluster.scheduler.sweep_later();
             }
         }));
     }

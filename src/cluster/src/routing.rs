@@ -1,14 +1,20 @@
 //! Clients may connect to any node; one node serves their sessions. What arrives elsewhere is passed on as it is.
 
-use crate::Cluster;
+mod session_service;
+
+pub use session_service::SessionService;
+
+use crate::Leadership;
 use crate::nodes::ask::{Question, ask};
 use crate::nodes::leaderless::{Leaderless, no_leader};
 use crate::nodes::{Nodes, PassedSession, Purpose};
+use crate::replica::Replica;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use quiver_base::{Error, GroupId, NodeId, Result, SqlState};
 use quiver_raft::Status;
 use quiver_rpc::{Hello, Stream};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 /// How long a client waits for a cluster that is electing a leader.
@@ -28,25 +34,38 @@ pub enum Served {
     There(NodeId, Stream),
 }
 
-impl Cluster {
+/// Routes sessions to the leader, and requests about sessions to the other replicas.
+pub struct SessionRouter {
+    replica: Arc<Replica>,
+    leadership: Arc<Leadership>,
+    session_service: OnceLock<Arc<dyn SessionService>>,
+}
+
+quiver_base::opaque_debug!(SessionRouter);
+
+impl SessionRouter {
+    pub(crate) fn new(replica: Arc<Replica>, leadership: Arc<Leadership>) -> SessionRouter {
+        SessionRouter { replica, leadership, session_service: Default::default() }
+    }
+
     /// Finds the node that serves sessions, and waits for one while others can still elect it: 57P03 if that takes too long, and soon where too
     /// few of them answer, so that a client which knows other nodes goes there. `head` is what that node should know of the client.
-    pub async fn place_session(&self, head: &[u8]) -> Result<Served> {
-        let Some(nodes) = &self.nodes else { return Ok(Served::Here) };
+    pub async fn route_session(&self, head: &[u8]) -> Result<Served> {
+        let Some(nodes) = &self.replica.nodes else { return Ok(Served::Here) };
         self.unless_cut_off(nodes, self.find_leader(nodes, head)).await
     }
 
-    /// Tries something that needs a leader until it gives a value, for as long as [`Self::place_session`] would wait for one.
-    pub(crate) async fn until_led<T, F>(&self, attempt: impl Fn() -> F) -> Result<T>
+    /// Tries something that needs a leader until it gives a value, for as long as [`Self::route_session`] would wait for one.
+    pub(crate) async fn retry_until_leader<T, F>(&self, attempt: impl Fn() -> F) -> Result<T>
     where
         F: Future<Output = Result<Option<T>>>,
     {
-        let Some(nodes) = &self.nodes else { return Err(no_leader()) };
+        let Some(nodes) = &self.replica.nodes else { return Err(no_leader()) };
         let deadline = Instant::now() + WAIT_MAX;
         let attempts = async {
             while Instant::now() < deadline {
                 tokio::time::sleep(RETRY).await;
-                nodes.expelled().map_or_else(|| self.refuse_stopping(), Err)?;
+                nodes.expelled().map_or_else(|| self.replica.refuse_stopping(), Err)?;
                 if let Some(value) = attempt().await? {
                     return Ok(value);
                 }
@@ -67,7 +86,7 @@ impl Cluster {
     async fn find_leader(&self, nodes: &Nodes, head: &[u8]) -> Result<Served> {
         let deadline = Instant::now() + WAIT_MAX;
         loop {
-            if self.is_serving() && self.is_followed().await {
+            if self.leadership.is_serving() && self.is_followed().await {
                 return Ok(Served::Here);
             }
             if let Some(error) = nodes.expelled() {
@@ -84,7 +103,7 @@ impl Cluster {
                     Err(error) => last = Some(error),
                 }
             }
-            self.refuse_stopping()?;
+            self.replica.refuse_stopping()?;
             if Instant::now() >= deadline {
                 let error = no_leader();
                 if !nodes.standing.takes_part() {
@@ -101,8 +120,10 @@ impl Cluster {
     /// Whether a quorum still takes this node for the leader: one that was cut off learns late that it is none.
     async fn is_followed(&self) -> bool {
         // A single server would ask its bucket, whose delay is no lack of a leader. Each statement checks for a fence itself.
-        let Some(group) = self.data.values().next().filter(|_| !self.is_sole_voter()) else { return true };
-        matches!(tokio::time::timeout(ANSWER_MAX, self.wait_readable(group)).await, Ok(Ok(())))
+        let Some(group) = self.replica.data.values().next().filter(|_| !self.replica.is_sole_voter()) else {
+            return true;
+        };
+        matches!(tokio::time::timeout(ANSWER_MAX, self.leadership.wait_readable(group)).await, Ok(Ok(())))
     }
 
     /// Returns once this node has tried for a while to reach as many others as make a majority with it, and has not.
@@ -117,9 +138,9 @@ impl Cluster {
     }
 
     async fn reach_majority(&self, nodes: &Nodes) {
-        let status = self.proposer.raft().ok().and_then(|raft| raft.status(GroupId::META));
+        let status = self.replica.proposer.raft().ok().and_then(|raft| raft.status(GroupId::META));
         let Some(Status { voters, .. }) = status else { return };
-        let members = self.meta.view().members;
+        let members = self.replica.meta.view().members;
         let voting = members.present().filter(|(_, member)| voters.contains(&member.replica));
         let (own, others): (Vec<_>, Vec<_>) = voting.partition(|(node, _)| *node == nodes.node);
         let mut answers: FuturesUnordered<_> = others
@@ -142,25 +163,24 @@ impl Cluster {
 
     /// Fails with 57P03 unless a caller is a member of the cluster, at the address that it has proved. The leader believes what the caller says
     /// about a client's address and login. A node that has just moved tries again until its new address is recorded.
-    pub(super) fn require_member(&self, hello: &Hello) -> Result<()> {
-        if self.meta.view().members.get(hello.node).is_some_and(|member| member.address == hello.address) {
+    pub(crate) fn require_member(&self, hello: &Hello) -> Result<()> {
+        if self
+            .replica
+            .meta
+            .view()
+            .members
+            .get(hello.node)
+            .is_some_and(|member| member.address == hello.address)
+        {
             return Ok(());
         }
         let message = format!("node {} is not a member of the cluster", hello.address);
         Err(Error::new(SqlState::CANNOT_CONNECT_NOW, message))
     }
 
-    /// Returns once another node than this one leads: what it serves goes on nowhere else.
-    pub async fn leader_is_not(&self, node: NodeId) {
-        let Some(nodes) = &self.nodes else { return std::future::pending().await };
-        let mut leader = nodes.leader.subscribe();
-        // The sender lives as long as the cluster.
-        let _ = leader.wait_for(|leader| leader.is_some_and(|leader| leader != node)).await;
-    }
-
     /// The next client that another node passes on; never returns on a server without others.
     pub async fn next_passed_session(&self) -> PassedSession {
-        let Some(nodes) = &self.nodes else { return std::future::pending().await };
+        let Some(nodes) = &self.replica.nodes else { return std::future::pending().await };
         match nodes.taken.lock().await.recv().await {
             Some(passed) => passed,
             None => std::future::pending().await,

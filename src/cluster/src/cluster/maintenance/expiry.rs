@@ -73,7 +73,7 @@ impl State {
     async fn pass(&mut self, cluster: &Arc<Cluster>) -> bool {
         let mut has_backlog = false;
         for (database, table) in &self.tables {
-            if !cluster.is_serving() || cluster.upkeep.is_stopping() {
+            if !cluster.leadership.is_serving() || cluster.scheduler.is_stopping() {
                 return false;
             }
             match delete_batch(cluster, *database, *table).await {
@@ -82,7 +82,7 @@ impl State {
                 Err(_) if self.warned_at.is_some_and(|warned| warned.elapsed() < WARN_EVERY) => {}
                 Err(error) => {
                     self.warned_at = Some(Instant::now());
-                    cluster.monitoring.job_failures.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
+                    cluster.metrics.note_job_failure();
                     tracing::warn!(
                         %table, %error,
                         "row expiration: could not delete expired rows; retrying later"

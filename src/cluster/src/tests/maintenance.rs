@@ -13,9 +13,12 @@ async fn rows_are_flushed_by_size_and_stay_readable_in_old_snapshots() {
     for key in 1..60 {
         node.insert(&table, &[(key, "a value that takes some room")]).await.unwrap();
     }
-    eventually("a segment is written", || node.cluster.table_stats(&table).shards[0].segments > 0).await;
-    node.cluster.compact(node.database(), table.id, true).await.unwrap();
-    let stats = node.cluster.table_stats(&table).shards[0].clone();
+    eventually("a segment is written", || {
+        node.cluster.statistics().table_stats(&table).shards[0].segments > 0
+    })
+    .await;
+    node.cluster.maintenance().compact(node.database(), table.id, true).await.unwrap();
+    let stats = node.cluster.statistics().table_stats(&table).shards[0].clone();
     assert_eq!((stats.segments, stats.memtable_rows, stats.live_rows), (1, 0, 60));
     assert_eq!(reader.rows(&table), map(&[(0, "old")]));
     assert_eq!(node.rows(&table).await.len(), 60);
@@ -29,20 +32,20 @@ async fn shards_of_dropped_tables_go_once_nobody_reads_them() {
     let node = Node::new().await;
     let table = node.table("t").await;
     node.insert(&table, &[(1, "a")]).await.unwrap();
-    node.cluster.compact(node.database(), table.id, false).await.unwrap();
+    node.cluster.maintenance().compact(node.database(), table.id, false).await.unwrap();
     let reader = node.begin().await;
     let mut txn = node.begin().await;
     txn.lock_table(table.id, TableLock::AccessExclusive).await.unwrap();
     txn.edit(vec![CatalogEdit::DropTable(node.database(), table.id)]).await.unwrap();
     txn.commit().await.unwrap();
-    let shards = || node.cluster.data.values().map(|group| group.shards().len()).sum::<usize>();
+    let shards = || node.cluster.replica.data.values().map(|group| group.shards().len()).sum::<usize>();
     tokio::time::sleep(Duration::from_millis(300)).await;
     assert_eq!(shards(), 1, "somebody reads it");
     assert_eq!(reader.rows(&table), map(&[(1, "a")]));
     drop(reader);
     eventually("the shard is dropped", || shards() == 0).await;
     let node = node.kill_and_reopen().await;
-    assert!(node.cluster.data.values().all(|group| group.shards().is_empty()));
+    assert!(node.cluster.replica.data.values().all(|group| group.shards().is_empty()));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -53,8 +56,8 @@ async fn a_full_memory_makes_writers_wait_for_flushes_not_fail() {
     for key in 0..1_500 {
         node.insert(&table, &[(key, &words)]).await.unwrap();
     }
-    assert!(node.cluster.table_stats(&table).shards[0].segments > 0, "nothing was flushed");
-    assert_eq!(node.cluster.table_stats(&table).shards[0].live_rows, 1_500);
+    assert!(node.cluster.statistics().table_stats(&table).shards[0].segments > 0, "nothing was flushed");
+    assert_eq!(node.cluster.statistics().table_stats(&table).shards[0].live_rows, 1_500);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -65,7 +68,7 @@ async fn tables_that_are_never_full_do_not_fill_checkpoints() {
         let table = node.table(&format!("t{name}")).await;
         node.insert(&table, &[(1, &words)]).await.unwrap();
     }
-    let shards = || node.cluster.data.values().flat_map(|group| group.shards());
+    let shards = || node.cluster.replica.data.values().flat_map(|group| group.shards());
     eventually("the rows are flushed", || {
         shards().map(|shard| shard.stats().memtable_bytes).sum::<u64>() <= 64_000
     })
@@ -79,7 +82,7 @@ async fn objects_of_a_dropped_shard_go_even_if_a_crash_came_between() {
     let node = Node::new().await;
     let table = node.table("t").await;
     node.insert(&table, &[(1, "a")]).await.unwrap();
-    node.cluster.compact(node.database(), table.id, false).await.unwrap();
+    node.cluster.maintenance().compact(node.database(), table.id, false).await.unwrap();
     let orphan = node.dir.path().join("objects/shards").join(table.shards[0].to_string());
     assert!(orphan.exists());
     // As if the folder of a shard that was dropped long ago were still there.
@@ -110,7 +113,7 @@ async fn what_a_transaction_loads_into_its_own_table_leaves_memory_before_the_co
         txn.insert(&table, &batch(&rows), ConflictMode::Error).await.unwrap();
     }
     eventually("the staged rows are flushed", || {
-        node.cluster.table_stats(&table).shards[0].staged_bytes < 50_000
+        node.cluster.statistics().table_stats(&table).shards[0].staged_bytes < 50_000
     })
     .await;
     assert_eq!(txn.rows(&table).len(), 4_000);
@@ -128,16 +131,17 @@ async fn numbers_say_what_the_node_does_and_damage_has_a_name() {
     node.insert(&table, &[(1, "a")]).await.unwrap();
     let mut txn = node.begin().await;
     txn.insert(&table, &batch(&[(2, "b")]), ConflictMode::Error).await.unwrap();
-    assert_eq!(node.cluster.lock_counts(), (2, 0), "the table and a key");
+    assert_eq!(node.cluster.locks.counts(), (2, 0), "the table and a key");
     txn.rollback().await;
-    assert_eq!(node.cluster.lock_counts(), (0, 0));
-    let groups = node.cluster.group_stats();
+    assert_eq!(node.cluster.locks.counts(), (0, 0));
+    let groups = node.cluster.statistics().group_stats();
     assert_eq!(groups.len(), 3);
     assert!(groups.iter().all(|group| group.leads_in.is_some()));
-    let applied = || node.cluster.group_stats().iter().all(|group| group.applied == group.commit);
+    let applied =
+        || node.cluster.statistics().group_stats().iter().all(|group| group.applied == group.commit);
     eventually("all entries are applied", applied).await;
-    node.cluster.compact(node.database(), table.id, false).await.unwrap();
-    node.cluster.verify().await.unwrap();
+    node.cluster.maintenance().compact(node.database(), table.id, false).await.unwrap();
+    node.cluster.statistics().verify().await.unwrap();
     let segment = node.dir.path().join("objects/shards").join(table.shards[0].to_string());
     let rows = walk(&segment).into_iter().find(|path| path.extension().is_some_and(|end| end == "parquet"));
     let rows = rows.unwrap();
@@ -145,7 +149,7 @@ async fn numbers_say_what_the_node_does_and_damage_has_a_name() {
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
     std::fs::write(&rows, bytes).unwrap();
-    let error = node.cluster.verify().await.unwrap_err();
+    let error = node.cluster.statistics().verify().await.unwrap_err();
     assert_eq!(error.state(), quiver_base::SqlState::DATA_CORRUPTED);
     let name = rows.file_name().unwrap().to_string_lossy().into_owned();
     assert!(error.message().contains(&name), "{error}");
@@ -161,8 +165,13 @@ async fn the_objects_of_a_lost_publish_are_deleted_after_its_term() {
     let node = Node::new().await;
     let table = node.table("t").await;
     node.insert(&table, &[(1, "a")]).await.unwrap();
-    let (group, shard) =
-        node.cluster.data.values().find_map(|group| Some((group, group.shard(table.shards[0])?))).unwrap();
+    let (group, shard) = node
+        .cluster
+        .replica
+        .data
+        .values()
+        .find_map(|group| Some((group, group.shard(table.shards[0])?)))
+        .unwrap();
     let layout = node.begin().await.read_view().layout(&table);
     let flush = shard.flush_job().unwrap();
     let publish = shard.run_job(&flush, &layout, group.last_commit(), &Default::default()).unwrap();

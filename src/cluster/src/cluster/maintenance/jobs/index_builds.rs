@@ -1,8 +1,7 @@
 //! Builds a committed index at full priority, for a statement that waits for it.
 
 use super::{Awaited, TableShard};
-use crate::cluster::Cluster;
-use crate::cluster::upkeep::{RunningJob, Upkeep};
+use crate::cluster::maintenance::{Maintenance, RunningJob, Scheduler};
 use crate::data::DataGroup;
 use quiver_base::{DatabaseId, IndexId, Result, ShardId, TableId};
 use quiver_storage::Job;
@@ -37,16 +36,11 @@ impl IndexPart {
     }
 }
 
-impl Cluster {
+impl Maintenance<'_> {
     /// Waits until an index covers the rows that its table has now. Small segments need no index files, and rows that arrive meanwhile are
     /// indexed in the background. The wait also ends if the index or its table is dropped.
-    pub async fn wait_indexed(
-        self: &Arc<Self>,
-        database: DatabaseId,
-        table: TableId,
-        index: IndexId,
-    ) -> Result<()> {
-        let catalog = self.catalog();
+    pub async fn wait_indexed(self, database: DatabaseId, table: TableId, index: IndexId) -> Result<()> {
+        let catalog = self.cluster.catalog();
         let Some(found) = catalog.databases.get(&database).and_then(|it| it.tables.get(&table)) else {
             return Ok(());
         };
@@ -60,23 +54,28 @@ impl Cluster {
         Ok(())
     }
 
-    async fn build_part(self: &Arc<Self>, shard: ShardId, index: IndexId) -> Result<()> {
+    async fn build_part(self, shard: ShardId, index: IndexId) -> Result<()> {
         let Some(IndexPart { group, place, is_vector, .. }) = self.index_part(shard, index) else {
             return Ok(());
         };
-        let _awaited = Awaited::new(&self.upkeep, shard);
+        let _awaited = Awaited::new(&self.cluster.scheduler, shard);
         if is_vector || place.layout.text_index(index).is_some() {
             let flush = |running: &[Job]| {
                 if running.iter().any(Job::is_flush) { None } else { place.shard.index_flush_job() }
             };
-            self.upkeep.drive(self, &group, &place, flush).await?;
+            self.cluster.scheduler.drive(self.cluster, &group, &place, flush).await?;
         }
         if !is_vector {
-            self.upkeep.wait_for_flush(shard).await;
+            self.cluster.scheduler.wait_for_flush(shard).await;
         }
         // The catalog is read again for each job: one that ran with an outdated layout would remove the files of a newer index.
         while let Some(part) = self.index_part(shard, index).filter(|part| !part.is_built()) {
-            if !self.upkeep.drive(self, &part.group, &part.place, |running| part.next_job(running)).await? {
+            if !self
+                .cluster
+                .scheduler
+                .drive(self.cluster, &part.group, &part.place, |running| part.next_job(running))
+                .await?
+            {
                 break;
             }
         }
@@ -84,16 +83,16 @@ impl Cluster {
     }
 
     /// Returns `None` if the index or the shard has been dropped, or if the shard has never been written to.
-    fn index_part(&self, shard: ShardId, index: IndexId) -> Option<IndexPart> {
-        let catalog = self.catalog();
+    fn index_part(self, shard: ShardId, index: IndexId) -> Option<IndexPart> {
+        let catalog = self.cluster.catalog();
         let (database, table) = catalog.owner_of(shard)?;
         let is_vector = table.indexes.iter().find(|it| it.id == index)?.is_vector();
-        let (group, shard) = self.locate(shard)?;
+        let (group, shard) = self.cluster.replica.locate(shard)?;
         let place = TableShard {
             database,
             table: table.id,
             shard,
-            layout: self.layouts.of(&catalog.with_retained_columns(database, table)),
+            layout: self.cluster.layouts.of(&catalog.with_retained_columns(database, table)),
         };
         Some(IndexPart {
             group,
@@ -105,7 +104,7 @@ impl Cluster {
     }
 }
 
-impl Upkeep {
+impl Scheduler {
     /// Waits for the flush of a shard that is running now. It may have begun before the index existed, so its segment may lack the files.
     async fn wait_for_flush(&self, shard: ShardId) {
         let mut ended = self.ended.subscribe();

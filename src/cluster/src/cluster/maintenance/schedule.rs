@@ -1,11 +1,12 @@
 //! The look at the shards that are on the agenda: starts the jobs that they need, finds their garbage, and decides when each needs another look.
 
-use super::Upkeep;
+use super::Scheduler;
 use super::agenda::Again;
-use super::jobs::TableShard;
+use super::jobs::{TableShard, written_shards};
+use super::retained::oldest_needed;
 use crate::cluster::Cluster;
 use crate::data::DataGroup;
-use quiver_base::ShardId;
+use crate::replica::Located;
 use quiver_catalog::Catalog;
 use quiver_storage::{Job, JobKind, Shard};
 use std::sync::Arc;
@@ -15,19 +16,16 @@ use std::time::Instant;
 /// Rows in memory of one group, at most, in shards that are full: a checkpoint holds them all.
 const UNFLUSHED_SHARDS: usize = 16;
 
-/// A shard and the group that has it.
-type Located = (Arc<DataGroup>, Arc<Shard>);
-
-impl Upkeep {
+impl Scheduler {
     /// One round of a node that leads: starts what shards need, as far as there are threads, and removes what nobody needs.
     pub(super) async fn schedule(self: &Arc<Self>, cluster: &Arc<Cluster>) {
         let (garbage, unowned) = self.look_at_due(cluster, true);
         self.collect_garbage(cluster, garbage);
         // What large transactions have staged for tables that only they know.
-        let uncommitted: Vec<_> = cluster.live_staged.lock().values().flatten().cloned().collect();
-        for group in cluster.data.values() {
+        let uncommitted = cluster.recovery.uncommitted_tables();
+        for group in cluster.replica.data.values() {
             for (database, table) in &uncommitted {
-                for place in cluster.places_of(*database, group, table) {
+                for place in written_shards(cluster, *database, group, table) {
                     self.start_pending(cluster, group, place);
                 }
             }
@@ -35,7 +33,8 @@ impl Upkeep {
             self.drop_orphans(cluster, group, own.map(|(_, shard)| shard.clone()).collect()).await;
         }
         let unflushed = self.agenda.lock().unflushed.of_fullest_group();
-        let is_full = unflushed as usize > UNFLUSHED_SHARDS * cluster.config.storage.memtable_bytes_max;
+        let is_full =
+            unflushed as usize > UNFLUSHED_SHARDS * cluster.replica.config.storage.memtable_bytes_max;
         if self.pressure.swap(false, Ordering::AcqRel) || is_full {
             self.flush_largest(cluster);
         }
@@ -53,7 +52,7 @@ impl Upkeep {
         let (mut garbage, mut unowned) = (Vec::new(), Vec::new());
         for id in due {
             let mut again = Again::Never;
-            if let Some((group, shard)) = cluster.locate(id) {
+            if let Some((group, shard)) = cluster.replica.locate(id) {
                 if catalog.owner_of(id).is_some() {
                     again = self.look_at(cluster, &catalog, &group, &shard);
                 } else if leads && catalog.keeper_of(id).is_none() {
@@ -85,8 +84,8 @@ impl Upkeep {
         if shard.is_too_small_for_jobs() {
             return Again::Never;
         }
-        let Some(place) = cluster.place_of(catalog, shard.clone()) else { return Again::Never };
-        let oldest = cluster.oldest_needed(group, place.database);
+        let Some(place) = table_shard(cluster, catalog, shard.clone()) else { return Again::Never };
+        let oldest = oldest_needed(&cluster.replica, group, place.database);
         // Asked first: a shard that comes to rest during the look may need what it did not need before.
         let is_at_rest = shard.is_at_rest(oldest) && !self.state.lock().awaited.contains_key(&shard.id());
         let layout = place.layout.clone();
@@ -107,8 +106,8 @@ impl Upkeep {
         let Ok(turn) = self.sweeping.clone().try_acquire_owned() else { return };
         let cluster = cluster.clone();
         drop(tokio::task::spawn_blocking(move || {
-            for (group, shard) in shards.iter().filter(|(_, shard)| !cluster.awaits_objects(shard)) {
-                if let Err(error) = shard.collect_garbage(&|| cluster.confirm_lead(group)) {
+            for (group, shard) in shards.iter().filter(|(_, shard)| !cluster.mirror.awaits_objects(shard)) {
+                if let Err(error) = shard.collect_garbage(&|| cluster.leadership.confirm_leader(group)) {
                     tracing::warn!(
                         shard = %shard.id(), %error,
                         "garbage collection: could not delete the unused objects of a shard; retrying later"
@@ -123,8 +122,8 @@ impl Upkeep {
     fn flush_largest(self: &Arc<Self>, cluster: &Arc<Cluster>) {
         let catalog = cluster.catalog();
         let largest = self.agenda.lock().unflushed.largest().find(|id| catalog.keeper_of(*id).is_some());
-        let Some((group, shard)) = largest.and_then(|id| cluster.locate(id)) else { return };
-        let Some(place) = cluster.place_of(&catalog, shard) else { return };
+        let Some((group, shard)) = largest.and_then(|id| cluster.replica.locate(id)) else { return };
+        let Some(place) = table_shard(cluster, &catalog, shard) else { return };
         self.hurry(&place.shard);
         // Beside a flush that was stopped just now: else that would begin anew first.
         let flush = |running: &[Job], _| {
@@ -137,16 +136,10 @@ impl Upkeep {
     }
 }
 
-impl Cluster {
-    pub(super) fn locate(&self, id: ShardId) -> Option<Located> {
-        self.data.values().find_map(|group| group.shard(id).map(|shard| (group.clone(), shard)))
-    }
-
-    fn place_of(&self, catalog: &Catalog, shard: Arc<Shard>) -> Option<TableShard> {
-        let (database, table) = catalog.keeper_of(shard.id())?;
-        let table = &catalog.with_retained_columns(database, table);
-        Some(TableShard { database, table: table.id, shard, layout: self.layouts.of(table) })
-    }
+fn table_shard(cluster: &Cluster, catalog: &Catalog, shard: Arc<Shard>) -> Option<TableShard> {
+    let (database, table) = catalog.keeper_of(shard.id())?;
+    let table = &catalog.with_retained_columns(database, table);
+    Some(TableShard { database, table: table.id, shard, layout: cluster.layouts.of(table) })
 }
 
 #[cfg(test)]
@@ -174,13 +167,13 @@ mod tests {
         }
         txn.commit().await.unwrap();
         at_rest(&node).await;
-        node.cluster.upkeep.agenda.lock().looks.clear();
+        node.cluster.scheduler.agenda.lock().looks.clear();
         (node, tables)
     }
 
     async fn at_rest(node: &Node) {
         eventually("the agenda is empty", || {
-            let mut agenda = node.cluster.upkeep.agenda.lock();
+            let mut agenda = node.cluster.scheduler.agenda.lock();
             agenda.catch_up(&node.cluster);
             agenda.len() == 0
         })
@@ -188,7 +181,7 @@ mod tests {
     }
 
     fn most_looks(node: &Node) -> usize {
-        node.cluster.upkeep.agenda.lock().looks.iter().copied().max().unwrap()
+        node.cluster.scheduler.agenda.lock().looks.iter().copied().max().unwrap()
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -198,25 +191,29 @@ mod tests {
         for key in 1..20 {
             node.insert(table, &[(key, &words)]).await.unwrap();
         }
-        eventually("a segment is written", || node.cluster.table_stats(table).shards[0].segments > 0).await;
+        eventually("a segment is written", || {
+            node.cluster.statistics().table_stats(table).shards[0].segments > 0
+        })
+        .await;
         at_rest(&node).await;
         assert!(most_looks(&node) <= LOOKS_MAX, "{}", most_looks(&node));
-        let in_memory: u64 = node.cluster.shards().iter().map(|shard| shard.stats().memtable_bytes).sum();
-        assert_eq!(node.cluster.upkeep.agenda.lock().unflushed.total(), in_memory);
+        let in_memory: u64 =
+            node.cluster.replica.shards().iter().map(|shard| shard.stats().memtable_bytes).sum();
+        assert_eq!(node.cluster.scheduler.agenda.lock().unflushed.total(), in_memory);
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn a_change_of_the_catalog_concerns_only_the_shards_of_its_tables() {
         let (node, tables) = with_many_tables().await;
-        let before = node.cluster.upkeep.agenda.lock().unflushed.total();
+        let before = node.cluster.scheduler.agenda.lock().unflushed.total();
         node.table("another").await;
         let mut txn = node.begin().await;
         txn.edit(vec![CatalogEdit::DropTable(node.database(), tables[TABLES - 1].id)]).await.unwrap();
         txn.commit().await.unwrap();
-        eventually("the shard is dropped", || node.cluster.shards().len() == TABLES - 1).await;
+        eventually("the shard is dropped", || node.cluster.replica.shards().len() == TABLES - 1).await;
         at_rest(&node).await;
         assert!(most_looks(&node) <= LOOKS_MAX, "{}", most_looks(&node));
-        assert_eq!(node.cluster.upkeep.agenda.lock().unflushed.total(), before - before / TABLES as u64);
+        assert_eq!(node.cluster.scheduler.agenda.lock().unflushed.total(), before - before / TABLES as u64);
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -224,7 +221,7 @@ mod tests {
         let node = Node::new().await;
         let table = node.table("t").await;
         node.insert(&table, &[(1, "a"), (2, "b")]).await.unwrap();
-        node.cluster.compact(node.database(), table.id, false).await.unwrap();
+        node.cluster.maintenance().compact(node.database(), table.id, false).await.unwrap();
         let reader = node.begin().await;
         let mut txn = node.begin().await;
         let row = txn.row(&table, 1);
@@ -233,11 +230,11 @@ mod tests {
             .unwrap();
         txn.delete(&table, &[row]).await.unwrap();
         txn.commit().await.unwrap();
-        let (_, shard) = node.cluster.locate(table.shards[0]).unwrap();
-        let group = node.cluster.data_group(reader.database().group);
+        let (_, shard) = node.cluster.replica.locate(table.shards[0]).unwrap();
+        let group = node.cluster.replica.data_group(reader.database().group);
         eventually("the shard is at rest", || shard.is_at_rest(group.last_commit())).await;
         assert!(!shard.is_at_rest(group.leases.oldest(|| group.last_commit())));
-        assert_eq!(node.cluster.upkeep.agenda.lock().len(), 1);
+        assert_eq!(node.cluster.scheduler.agenda.lock().len(), 1);
         drop(reader);
         at_rest(&node).await;
         assert_eq!(shard.stats().tombstones, 0, "the segment was written anew");

@@ -1,7 +1,6 @@
 //! Measures how far background work is behind.
 
-use super::Upkeep;
-use crate::Cluster;
+use super::{Maintenance, Scheduler};
 use quiver_base::ShardId;
 use std::time::{Duration, Instant};
 
@@ -16,7 +15,7 @@ pub(crate) struct Backlog {
     pub(crate) unflushed_bytes: u64,
 }
 
-impl Upkeep {
+impl Scheduler {
     /// Records whether the scheduler has found work for a shard. The shard also stays in the backlog while one of its jobs runs.
     pub(super) fn note_backlog(&self, shard: ShardId, has_work: bool) {
         let mut state = self.state.lock();
@@ -33,15 +32,15 @@ impl Upkeep {
     }
 }
 
-impl Cluster {
-    pub(crate) fn backlog(&self) -> Backlog {
-        let waiting = self.upkeep.state.lock().waiting.clone();
-        let shards = waiting.keys().filter_map(|id| self.locate(*id));
+impl Maintenance<'_> {
+    pub(crate) fn backlog(self) -> Backlog {
+        let waiting = self.cluster.scheduler.state.lock().waiting.clone();
+        let shards = waiting.keys().filter_map(|id| self.cluster.replica.locate(*id));
         Backlog {
             shards: waiting.len() as u64,
             segments: shards.map(|(_, shard)| shard.stats().segments).sum(),
             longest_wait: waiting.values().min().map_or(Duration::ZERO, |since| since.elapsed()),
-            unflushed_bytes: self.upkeep.agenda.lock().unflushed.total(),
+            unflushed_bytes: self.cluster.scheduler.agenda.lock().unflushed.total(),
         }
     }
 }

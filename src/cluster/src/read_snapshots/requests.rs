@@ -1,7 +1,7 @@
-//! How a follower asks the leader for cuts: one question at a time for each group, shared by all statements that waited when it was sent.
+//! How a follower asks the leader for snapshots: one request at a time for each group, shared by all statements that waited when it was sent.
 
+use super::ReadSnapshots;
 use super::known::KnownCut;
-use crate::Cluster;
 use crate::data::DataGroup;
 use crate::nodes::Purpose;
 use crate::nodes::ask::{Answer, Question, ask_on};
@@ -9,8 +9,7 @@ use crate::pause::BootTime;
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
 use parking_lot::Mutex;
-use quiver_base::Cut;
-use quiver_base::{Error, GroupId, NodeId, Result, SqlState};
+use quiver_base::{Cut, Error, GroupId, NodeId, Result, SqlState};
 use quiver_rpc::Stream;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,84 +19,76 @@ use tokio::io::BufReader;
 /// A follower whose strong reads come no further apart than this asks for a read lease. An idle one would only hold commits up.
 const BUSY_WITHIN: Duration = Duration::from_millis(10);
 
-/// The questions of this node.
+/// The requests of this node.
 #[derive(Default)]
-pub(super) struct Questions {
-    desks: Mutex<BTreeMap<GroupId, Arc<Desk>>>,
+pub(super) struct Requests {
+    queues: Mutex<BTreeMap<GroupId, Arc<Queue>>>,
     #[cfg(test)]
     simulated: std::sync::OnceLock<SimulatedLine>,
 }
 
-impl std::fmt::Debug for Questions {
+impl std::fmt::Debug for Requests {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Questions").finish_non_exhaustive()
     }
 }
 
-/// The connection to the leader, between two questions.
+/// The connection to the leader, between two requests.
 type Line = Option<(NodeId, BufReader<Stream>)>;
 
-/// A question that several statements wait for.
-type SharedQuestion = Shared<BoxFuture<'static, Result<Option<KnownCut>>>>;
+/// A request that several statements wait for.
+type SharedRequest = Shared<BoxFuture<'static, Result<Option<KnownCut>>>>;
 
-/// The questions about one group.
+/// The requests about one group.
 #[derive(Default)]
-struct Desk {
-    /// The question that has not been sent yet. A statement must not join one that has.
-    waiting: Mutex<Option<SharedQuestion>>,
+struct Queue {
+    /// The request that has not been sent yet. A statement must not join one that has.
+    waiting: Mutex<Option<SharedRequest>>,
     /// Whoever holds this is asking.
     line: tokio::sync::Mutex<Line>,
     answered_at: Mutex<Option<BootTime>>,
 }
 
-impl Cluster {
-    /// Whether another node can lead while this one runs.
-    pub fn has_other_nodes(&self) -> bool {
-        #[cfg(test)]
-        if self.cuts.questions.simulated.get().is_some() {
-            return true;
-        }
-        self.nodes.is_some()
-    }
-
-    /// Asks the leader for a cut, together with all who wait for one. `None` if there is no leader to answer.
-    pub(super) async fn ask_cut(self: &Arc<Self>, group: &Arc<DataGroup>) -> Result<Option<KnownCut>> {
-        let desk = self.cuts.questions.desks.lock().entry(group.id).or_default().clone();
-        let question = {
-            let mut waiting = desk.waiting.lock();
-            let new = || Cluster::question(self.clone(), group.clone(), desk.clone()).boxed().shared();
+impl ReadSnapshots {
+    /// Asks the leader for a snapshot, together with all who wait for one. `None` if there is no leader to answer.
+    pub(super) async fn request(self: &Arc<Self>, group: &Arc<DataGroup>) -> Result<Option<KnownCut>> {
+        let queue = self.requests.queues.lock().entry(group.id).or_default().clone();
+        let request = {
+            let mut waiting = queue.waiting.lock();
+            let new =
+                || ReadSnapshots::shared_request(self.clone(), group.clone(), queue.clone()).boxed().shared();
             waiting.get_or_insert_with(new).clone()
         };
-        question.await
+        request.await
     }
 
-    async fn question(
-        cluster: Arc<Cluster>,
+    async fn shared_request(
+        snapshots: Arc<ReadSnapshots>,
         group: Arc<DataGroup>,
-        desk: Arc<Desk>,
+        queue: Arc<Queue>,
     ) -> Result<Option<KnownCut>> {
-        let mut line = desk.line.lock().await;
-        // Whoever comes from here on waits for the next question.
-        let sent = desk.waiting.lock().take();
+        let mut line = queue.line.lock().await;
+        // Whoever comes from here on waits for the next request.
+        let sent = queue.waiting.lock().take();
         #[cfg(test)]
         if crate::planted::has(crate::planted::Bug::JoinsSentQuestion) {
-            desk.waiting.lock().clone_from(&sent);
+            queue.waiting.lock().clone_from(&sent);
         }
         // This future must not hold a handle to itself, or it would keep the line after its last waiter has gone.
         drop(sent);
         let (asked_at, installs, revocations) =
-            (BootTime::now(), group.installs(), cluster.cuts.revocations.received());
-        let reads = std::mem::take(&mut cluster.cuts.known.lock().entry(group.id).or_default().strong_reads);
-        let wants_lease = desk.answered_at.lock().is_some_and(|last| last.elapsed() < BUSY_WITHIN * reads);
-        let answer = cluster.send_question(&mut line, group.id, wants_lease).await;
-        *desk.answered_at.lock() = Some(BootTime::now());
+            (BootTime::now(), group.installs(), snapshots.revocations.received());
+        let reads = std::mem::take(&mut snapshots.known.lock().entry(group.id).or_default().strong_reads);
+        let wants_lease = queue.answered_at.lock().is_some_and(|last| last.elapsed() < BUSY_WITHIN * reads);
+        let answer = snapshots.send_request(&mut line, group.id, wants_lease).await;
+        *queue.answered_at.lock() = Some(BootTime::now());
         #[cfg(test)]
         if crate::planted::has(crate::planted::Bug::JoinsSentQuestion) {
-            desk.waiting.lock().take();
+            queue.waiting.lock().take();
         }
         #[cfg(test)]
         let revocations = match crate::planted::has(crate::planted::Bug::RevokedLeaseArrives) {
-            true => cluster.cuts.revocations.received(),
+            true => snapshots.revocations.received(),
             false => revocations,
         };
         match answer? {
@@ -108,16 +99,16 @@ impl Cluster {
         }
     }
 
-    async fn send_question(&self, line: &mut Line, group: GroupId, wants_lease: bool) -> Result<Answer> {
+    async fn send_request(&self, line: &mut Line, group: GroupId, wants_lease: bool) -> Result<Answer> {
         #[cfg(test)]
-        if let Some(ask) = self.cuts.questions.simulated.get() {
+        if let Some(ask) = self.requests.simulated.get() {
             return Ok(ask(group, wants_lease).await);
         }
         let nobody = Answer::AskLeader(None);
-        let Some(nodes) = &self.nodes else { return Ok(nobody) };
+        let Some(nodes) = &self.replica.nodes else { return Ok(nobody) };
         let mut leaders = nodes.leader.subscribe();
         let Some(leader) = *leaders.borrow_and_update() else { return Ok(nobody) };
-        // The stream is taken out of the line: a question that is abandoned leaves its answer behind on it.
+        // The stream is taken out of the line: a request that is abandoned leaves its answer behind on it.
         let kept = line.take().filter(|(node, _)| *node == leader).map(|(_, stream)| stream);
         let asked = async {
             let is_new = kept.is_none();
@@ -149,14 +140,15 @@ impl Cluster {
     }
 }
 
-/// Carries a question to the leader in a simulation, and its answer back.
+/// Carries a request to the leader in a simulation, and its answer back.
 #[cfg(test)]
 type SimulatedLine = Box<dyn Fn(GroupId, bool) -> BoxFuture<'static, Answer> + Send + Sync>;
 
 #[cfg(test)]
-impl Cluster {
-    /// Makes this node send its questions over that line.
-    pub(crate) fn simulate_questions(&self, line: SimulatedLine) {
-        assert!(self.cuts.questions.simulated.set(line).is_ok(), "a node has one line");
+impl ReadSnapshots {
+    /// Makes this node send its requests over that line.
+    pub(crate) fn simulate_requests(&self, line: SimulatedLine) {
+        assert!(self.requests.simulated.set(line).is_ok(), "a node has one line");
+        self.replica.has_simulated_nodes.store(true, std::sync::atomic::Ordering::Relaxed);
     }
 }

@@ -3,12 +3,13 @@
 mod index_builds;
 
 use super::elsewhere::run_elsewhere;
-use super::{RunningJob, Upkeep};
+use super::retained::oldest_needed;
+use super::{Maintenance, RunningJob, Scheduler};
 use crate::cluster::Cluster;
 use crate::command::{Command, Kind};
 use crate::data::DataGroup;
 use crate::proposer::Stamp;
-use crate::requests::Outcome;
+use crate::requests::{Outcome, is_outcome_unknown};
 use crate::threads::{blocking, yielding};
 use bytes::Bytes;
 use quiver_base::{DatabaseId, Error, Result, ShardId, SqlState, TableId, TxnId};
@@ -44,17 +45,17 @@ impl Drop for CancelOnDrop {
 }
 
 /// A statement waits for work on a shard, until this is dropped: none of it yields to others meanwhile.
-struct Awaited<'a>(&'a Upkeep, ShardId);
+struct Awaited<'a>(&'a Scheduler, ShardId);
 
 impl<'a> Awaited<'a> {
     /// What runs already and yields is stopped. It is done anew, as fast as it can be.
-    fn new(upkeep: &'a Upkeep, shard: ShardId) -> Awaited<'a> {
-        let mut state = upkeep.state.lock();
+    fn new(scheduler: &'a Scheduler, shard: ShardId) -> Awaited<'a> {
+        let mut state = scheduler.state.lock();
         *state.awaited.entry(shard).or_default() += 1;
         for running in state.running.iter().filter(|running| running.yields && running.job.shard == shard) {
             running.control.cancel.store(true, Ordering::Release);
         }
-        Awaited(upkeep, shard)
+        Awaited(scheduler, shard)
     }
 }
 
@@ -70,7 +71,7 @@ impl Drop for Awaited<'_> {
     }
 }
 
-impl Upkeep {
+impl Scheduler {
     /// Takes the job that `pick` finds, given those that run on the shard already and whether a statement waits for its work.
     pub(super) fn claim(
         &self,
@@ -149,13 +150,13 @@ impl Upkeep {
         if until.is_some_and(|until| until > Instant::now()) {
             return true;
         }
-        let oldest = cluster.oldest_needed(group, place.database);
+        let oldest = oldest_needed(&cluster.replica, group, place.database);
         if place.shard.is_overfull() {
             self.hurry(&place.shard);
         }
         // Who follows has the leader's segments, and makes only what a process has for itself.
-        let follows = !cluster.is_serving();
-        let is_short = cluster.disk.is_short();
+        let follows = !cluster.leadership.is_serving();
+        let is_short = cluster.replica.disk.is_short();
         let (mut permit, mut found) = (None, false);
         let claimed = self.claim(&place, |running, is_awaited| {
             let (shard, layout) = (&place.shard, &place.layout);
@@ -190,18 +191,18 @@ impl Upkeep {
         running: RunningJob,
         mut permit: Option<OwnedSemaphorePermit>,
     ) -> JoinHandle<Result<()>> {
-        let (upkeep, cluster, group) = (self.clone(), cluster.clone(), group.clone());
+        let (scheduler, cluster, group) = (self.clone(), cluster.clone(), group.clone());
         tokio::spawn(async move {
             let result = run(&cluster, &group, &place, &running, &mut permit).await;
             match &result {
-                Ok(()) => upkeep.note_progress(running.job.shard),
-                Err(error) => upkeep.note_failure(&cluster, &running, error),
+                Ok(()) => scheduler.note_progress(running.job.shard),
+                Err(error) => scheduler.note_failure(&cluster, &running, error),
             }
-            upkeep.state.lock().running.retain(|other| other.id != running.id);
+            scheduler.state.lock().running.retain(|other| other.id != running.id);
             drop(permit);
             group.changes.note(place.shard.id());
-            upkeep.ended.send_modify(|count| *count += 1);
-            upkeep.wake();
+            scheduler.ended.send_modify(|count| *count += 1);
+            scheduler.wake();
             result
         })
     }
@@ -215,7 +216,7 @@ impl Upkeep {
                 return;
             }
         } else {
-            cluster.monitoring.job_failures.fetch_add(1, Ordering::Relaxed);
+            cluster.metrics.note_job_failure();
             let (kind, table, shard) = (running.kind_name(), running.table.0, job.shard.0);
             tracing::warn!(
                 kind, table, shard, %error,
@@ -267,7 +268,7 @@ async fn run(
     running: &RunningJob,
     permit: &mut Option<OwnedSemaphorePermit>,
 ) -> Result<()> {
-    let oldest = cluster.oldest_needed(group, place.database);
+    let oldest = oldest_needed(&cluster.replica, group, place.database);
     let (shard, layout) = (place.shard.clone(), place.layout.clone());
     let (job, control) = (running.job.clone(), running.control.clone());
     if job.kind == JobKind::Link {
@@ -275,7 +276,7 @@ async fn run(
     }
     let term = group.leader_term()?;
     let work = move || shard.run_job(&job, &layout, oldest, &control);
-    cluster.note_releases();
+    super::note_releases(&cluster.replica);
     // Another node does not know that a replica needs the earlier form of a grouped segment.
     let elsewhere = match place.layout.partition_key.is_some() && group.env.has_mixed_releases() {
         true => None,
@@ -286,13 +287,14 @@ async fn run(
         None => {
             let bytes = place.shard.graph_build_bytes(&running.job, &place.layout);
             let limit_bytes = cluster.memory().limit_bytes();
-            let _admitted = cluster.upkeep.build_memory.admit(bytes, limit_bytes, &running.control).await?;
+            let _admitted =
+                cluster.scheduler.build_memory.admit(bytes, limit_bytes, &running.control).await?;
             if running.is_gentle { yielding(work).await? } else { blocking(work).await? }
         }
     };
     // A flush frees memory, and waits for no other node.
     if matches!(running.job.kind, JobKind::Compact | JobKind::Rewrite | JobKind::BuildIndex)
-        && let Some(nodes) = cluster.query_nodes()
+        && let Some(nodes) = cluster.workers.query_nodes()
         && let Some(table) = cluster.catalog().owner_of(place.shard.id()).map(|(_, table)| table.clone())
     {
         let shards = table.shards.iter().filter_map(|shard| group.shard(*shard));
@@ -305,8 +307,8 @@ async fn run(
         ..Command::new(Kind::Publish, TxnId(0))
     };
     let published = async {
-        cluster.record_before_publish(&running.control.cancel).await?;
-        cluster.propose_data(group, &command, Stamp::checked_in(term)).await
+        cluster.history.record_before_publish(&running.control.cancel).await?;
+        cluster.log.propose_data(group, &command, Stamp::checked_in(term)).await
     };
     match published.await {
         Ok(Outcome::Done) => {
@@ -315,7 +317,7 @@ async fn run(
             let (cluster, group) = (cluster.clone(), group.clone());
             let after = move || {
                 shard.read_ahead(&publish);
-                shard.collect_garbage(&|| cluster.confirm_lead(&group)).map(drop)
+                shard.collect_garbage(&|| cluster.leadership.confirm_leader(&group)).map(drop)
             };
             blocking(after).await
         }
@@ -323,7 +325,7 @@ async fn run(
             discard(place, publish).await?;
             Ok(())
         }
-        Err(error) if Cluster::is_unknown(&error) => {
+        Err(error) if is_outcome_unknown(&error) => {
             group.undecided_publishes.add(term, &place.shard, publish);
             Err(error)
         }
@@ -343,24 +345,24 @@ async fn discard(place: &TableShard, publish: Publish) -> Result<()> {
     .await
 }
 
-impl Cluster {
+impl Maintenance<'_> {
     /// Jobs that are running now.
-    pub fn running_jobs(&self) -> Vec<RunningJob> {
-        self.upkeep.state.lock().running.clone()
+    pub fn running_jobs(self) -> Vec<RunningJob> {
+        self.cluster.scheduler.state.lock().running.clone()
     }
 
     /// VACUUM: flush, write delete bitmaps, merge until nothing is left to do. `full`: into one segment a shard.
-    pub async fn compact(self: &Arc<Self>, database: DatabaseId, table: TableId, full: bool) -> Result<()> {
-        for (group, place) in self.places(database, table)? {
-            let _awaited = Awaited::new(&self.upkeep, place.shard.id());
+    pub async fn compact(self, database: DatabaseId, table: TableId, full: bool) -> Result<()> {
+        for (group, place) in self.table_shards(database, table)? {
+            let _awaited = Awaited::new(&self.cluster.scheduler, place.shard.id());
             let flush = |running: &[Job]| {
                 if running.iter().any(Job::is_flush) { None } else { place.shard.flush_job() }
             };
-            self.upkeep.drive(self, &group, &place, flush).await?;
+            self.cluster.scheduler.drive(self.cluster, &group, &place, flush).await?;
             if full {
                 let compact =
                     |running: &[Job]| if running.is_empty() { place.shard.compact_job() } else { None };
-                self.upkeep.drive(self, &group, &place, compact).await?;
+                self.cluster.scheduler.drive(self.cluster, &group, &place, compact).await?;
             }
             self.settle(&group, &place).await?;
         }
@@ -368,18 +370,18 @@ impl Cluster {
     }
 
     /// Does what a shard needs until it needs nothing.
-    async fn settle(self: &Arc<Self>, group: &Arc<DataGroup>, place: &TableShard) -> Result<()> {
+    async fn settle(self, group: &Arc<DataGroup>, place: &TableShard) -> Result<()> {
         let pending = |running: &[Job]| {
-            let oldest = self.oldest_needed(group, place.database);
+            let oldest = oldest_needed(&self.cluster.replica, group, place.database);
             place.shard.pending_work_now(&place.layout, running, oldest)
         };
-        while self.upkeep.drive(self, group, place, pending).await? {}
+        while self.cluster.scheduler.drive(self.cluster, group, place, pending).await? {}
         Ok(())
     }
 
     /// The table's shards that somebody has written to.
-    fn places(&self, database: DatabaseId, table: TableId) -> Result<Vec<(Arc<DataGroup>, TableShard)>> {
-        let catalog = self.catalog();
+    fn table_shards(self, database: DatabaseId, table: TableId) -> Result<Vec<(Arc<DataGroup>, TableShard)>> {
+        let catalog = self.cluster.catalog();
         let found = catalog.databases.get(&database).and_then(|d| Some((d, d.tables.get(&table)?)));
         let Some((owner, table)) = found else {
             return Err(Error::new(
@@ -387,26 +389,26 @@ impl Cluster {
                 format!("could not open relation with OID {table}"),
             ));
         };
-        let group = self.data_group(owner.group);
-        let places = self.places_of(database, &group, table);
+        let group = self.cluster.replica.data_group(owner.group);
+        let places = written_shards(self.cluster, database, &group, table);
         Ok(places.into_iter().map(|place| (group.clone(), place)).collect())
     }
+}
 
-    /// A table's shards as far as the group has them.
-    pub(super) fn places_of(
-        &self,
-        database: DatabaseId,
-        group: &DataGroup,
-        table: &Arc<Table>,
-    ) -> Vec<TableShard> {
-        let shards: Vec<Arc<Shard>> = table.shards.iter().filter_map(|shard| group.shard(*shard)).collect();
-        if shards.is_empty() {
-            return Vec::new();
-        }
-        let layout = self.layouts.of(&self.catalog().with_retained_columns(database, table));
-        let place = |shard| TableShard { database, table: table.id, shard, layout: layout.clone() };
-        shards.into_iter().map(place).collect()
+/// A table's shards as far as the group has them.
+pub(super) fn written_shards(
+    cluster: &Cluster,
+    database: DatabaseId,
+    group: &DataGroup,
+    table: &Arc<Table>,
+) -> Vec<TableShard> {
+    let shards: Vec<Arc<Shard>> = table.shards.iter().filter_map(|shard| group.shard(*shard)).collect();
+    if shards.is_empty() {
+        return Vec::new();
     }
+    let layout = cluster.layouts.of(&cluster.catalog().with_retained_columns(database, table));
+    let place = |shard| TableShard { database, table: table.id, shard, layout: layout.clone() };
+    shards.into_iter().map(place).collect()
 }
 
 #[cfg(test)]
@@ -433,25 +435,25 @@ mod tests {
             TableShard { database: DatabaseId(1), table: TableId(2), shard, layout: Arc::default() }
         };
         let (own, other) = (place(1), place(2));
-        let upkeep = Upkeep::new(4);
+        let scheduler = Scheduler::new(4);
         let job = |place: &TableShard, kind| {
             let mut job = place.shard.flush_job().unwrap();
             job.kind = kind;
             job
         };
-        let claim = |place: &TableShard, kind| upkeep.claim(place, |_, _| Some(job(place, kind))).unwrap();
+        let claim = |place: &TableShard, kind| scheduler.claim(place, |_, _| Some(job(place, kind))).unwrap();
         let stopped = |job: &RunningJob| job.control.cancel.load(Ordering::Acquire);
         let (merge, flush, elsewhere) =
             (claim(&own, JobKind::Compact), claim(&own, JobKind::Flush), claim(&other, JobKind::Compact));
         assert!(merge.yields && elsewhere.yields && !flush.yields);
         {
-            let _first = Awaited::new(&upkeep, own.shard.id());
-            let second = Awaited::new(&upkeep, own.shard.id());
+            let _first = Awaited::new(&scheduler, own.shard.id());
+            let second = Awaited::new(&scheduler, own.shard.id());
             assert!(stopped(&merge) && !stopped(&flush) && !stopped(&elsewhere));
             let again = claim(&own, JobKind::BuildIndex);
             assert!(!again.yields);
             drop(second);
-            let _third = Awaited::new(&upkeep, own.shard.id());
+            let _third = Awaited::new(&scheduler, own.shard.id());
             assert!(!stopped(&again), "it runs as fast as it can already");
             assert!(!claim(&own, JobKind::Compact).yields);
         }

@@ -3,7 +3,7 @@
 //! An archive that works but lags lets writers add to the log only a fraction of the bytes that it sends, until it has caught up. An archive that
 //! fails or does not answer slows nobody down: an outage of the bucket must not become an outage of the database.
 
-use super::now_micros;
+use crate::usage::now_us;
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -79,7 +79,7 @@ impl State {
 }
 
 impl ArchiveMonitor {
-    pub(super) fn status(&self) -> ArchiveStatus {
+    pub(crate) fn status(&self) -> ArchiveStatus {
         let state = self.state.lock();
         ArchiveStatus {
             lag: age(state.log_since),
@@ -89,7 +89,7 @@ impl ArchiveMonitor {
     }
 
     /// Starts or stops counting the lag, as this node gains or loses the lead.
-    pub(super) fn set_active(&self, is_active: bool) {
+    pub(crate) fn set_active(&self, is_active: bool) {
         let mut state = self.state.lock();
         if is_active {
             state.log_since.get_or_insert_with(Instant::now);
@@ -100,12 +100,12 @@ impl ArchiveMonitor {
     }
 
     /// Notes that everything before an instant is archived.
-    pub(super) fn note_log_archived(&self, before: Instant) {
+    pub(crate) fn note_log_archived(&self, before: Instant) {
         self.change(|state| state.log_since = Some(before));
     }
 
     /// Notes since when the oldest object that is not archived yet has waited.
-    pub(super) fn note_objects_waiting(&self, since: Option<Instant>) {
+    pub(crate) fn note_objects_waiting(&self, since: Option<Instant>) {
         self.change(|state| state.objects_since = since);
     }
 
@@ -118,7 +118,7 @@ impl ArchiveMonitor {
     }
 
     /// Notes an archived piece. `until` is the moment that it completes, or 0.
-    pub(super) fn note_piece(&self, name: String, until: u64) {
+    pub(crate) fn note_piece(&self, name: String, until: u64) {
         if self.is_throttling.load(Ordering::Relaxed) {
             self.add_credit(CREDIT_PER_PIECE);
         }
@@ -129,19 +129,19 @@ impl ArchiveMonitor {
         }
     }
 
-    pub(super) fn note_object_sent(&self, bytes: u64) {
+    pub(crate) fn note_object_sent(&self, bytes: u64) {
         self.state.lock().objects_sent_at = Some(Instant::now());
         self.note_sent(bytes);
     }
 
-    pub(super) fn note_sent(&self, bytes: u64) {
+    pub(crate) fn note_sent(&self, bytes: u64) {
         let mut state = self.state.lock();
         let is_behind = state.is_behind();
         self.grant(&mut state, bytes, is_behind);
     }
 
     /// As [`ArchiveMonitor::note_sent`] for the archive's first backup, which began when the log had `written_before` bytes.
-    pub(super) fn note_backup_sent(&self, bytes: u64, written_before: u64) {
+    pub(crate) fn note_backup_sent(&self, bytes: u64, written_before: u64) {
         let is_behind = self.written_bytes() - written_before > FIRST_BACKUP_LOG_BYTES;
         self.grant(&mut self.state.lock(), bytes, is_behind);
     }
@@ -161,10 +161,10 @@ impl ArchiveMonitor {
         self.credit.fetch_add(room.min(bytes), Ordering::Relaxed);
     }
 
-    pub(super) fn note_failure(&self, what: String) {
+    pub(crate) fn note_failure(&self, what: String) {
         let mut state = self.state.lock();
         state.status.failed_count += 1;
-        state.status.last_failed = Some((what, now_micros()));
+        state.status.last_failed = Some((what, now_us().cast_unsigned()));
         state.objects_sent_at = None;
         self.release_writers();
     }
@@ -175,7 +175,7 @@ impl ArchiveMonitor {
     }
 
     /// Bytes that this process has proposed to the logs of the data groups.
-    pub(super) fn written_bytes(&self) -> u64 {
+    pub(crate) fn written_bytes(&self) -> u64 {
         self.written_bytes.load(Ordering::Relaxed)
     }
 

@@ -30,7 +30,7 @@ pub(super) async fn run_elsewhere(
     permit: &mut Option<OwnedSemaphorePermit>,
 ) -> Result<Option<Publish>> {
     let is_large = place.shard.input_bytes(&running.job)
-        > cluster.config.storage.memtable_bytes_max as u64 / SMALL_SHARE;
+        > cluster.replica.config.storage.memtable_bytes_max as u64 / SMALL_SHARE;
     let Some(table) = cluster.layouts.table_of(place.table, &place.layout).filter(|_| is_large) else {
         return Ok(None);
     };
@@ -38,18 +38,18 @@ pub(super) async fn run_elsewhere(
     let (begun, mut tried) = (Instant::now(), Vec::new());
     while tried.len() < TRIES {
         let may_wait = running.yields && begun.elapsed() < WAIT_MAX;
-        match cluster.vacancy(!needs_compiler(&place.layout), may_wait, &tried) {
+        match cluster.workers.vacancy(!needs_compiler(&place.layout), may_wait, &tried) {
             Vacancy::None => break,
             Vacancy::Soon => tokio::time::sleep(WAIT_POLL).await,
             Vacancy::At(slot) => {
                 if slot.is_data_node() && permit.take().is_some() {
-                    cluster.upkeep.wake();
+                    cluster.scheduler.wake();
                 }
                 let address = slot.address().to_owned();
                 let (cluster, shard, running, table) =
                     (cluster.clone(), place.shard.clone(), running.clone(), table.clone());
                 let work = move || {
-                    let searches = cluster.searches_here(shard.id());
+                    let searches = cluster.mirror.searches_here(shard.id());
                     shard.run_job_elsewhere(
                         &running.job,
                         oldest_read_ts,
@@ -57,7 +57,8 @@ pub(super) async fn run_elsewhere(
                         searches,
                         |inputs| {
                             let order = JobOrder::new(&table, inputs, running.yields)?;
-                            let publish = slot.run(&order, &running.control, &|| cluster.is_serving())?;
+                            let publish =
+                                slot.run(&order, &running.control, &|| cluster.leadership.is_serving())?;
                             // A node of an earlier release ignores the partition key, so the job would become due again and again.
                             if !publish.is_grouped_by(table.partition_key()) {
                                 return Err(Error::internal(
@@ -85,7 +86,7 @@ pub(super) async fn run_elsewhere(
                 tried.push(address);
             }
         }
-        if running.control.cancel.load(Ordering::Acquire) || !cluster.is_serving() {
+        if running.control.cancel.load(Ordering::Acquire) || !cluster.leadership.is_serving() {
             return Err(Error::new(SqlState::QUERY_CANCELED, "background job was cancelled"));
         }
     }

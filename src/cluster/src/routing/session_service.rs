@@ -1,6 +1,6 @@
 //! Requests about sessions, from one replica to all others: what they run, and that one is to stop. Their text means nothing to this crate.
 
-use crate::Cluster;
+use super::SessionRouter;
 use crate::nodes::ask::{Answer, Question, ask};
 use futures::future::join_all;
 use std::fmt;
@@ -16,7 +16,7 @@ pub trait SessionService: Send + Sync + fmt::Debug {
     fn answer(&self, request: &str) -> String;
 }
 
-impl Cluster {
+impl SessionRouter {
     /// Has `service` answer from now on. The first one counts.
     pub fn set_session_service(&self, service: Arc<dyn SessionService>) {
         let _ = self.session_service.set(service);
@@ -24,8 +24,8 @@ impl Cluster {
 
     /// Returns the answers of those other replicas that have reported lately and answer in time.
     pub async fn ask_about_sessions(&self, request: &str) -> Vec<String> {
-        let Some(nodes) = &self.nodes else { return Vec::new() };
-        let (members, question) = (self.meta.view().members, &Question::Sessions(request.to_owned()));
+        let Some(nodes) = &self.replica.nodes else { return Vec::new() };
+        let (members, question) = (self.replica.meta.view().members, &Question::Sessions(request.to_owned()));
         let others = members.present().filter(|(node, _)| *node != nodes.node);
         let asked = others.filter_map(|(node, _)| nodes.reported_address(node)).map(|address| async move {
             match tokio::time::timeout(ANSWER_MAX, ask(&nodes.endpoint, &address, question)).await {
@@ -34,5 +34,10 @@ impl Cluster {
             }
         });
         join_all(asked).await.into_iter().flatten().collect()
+    }
+
+    /// Answers another replica's request.
+    pub(crate) fn answer_about_sessions(&self, request: &str) -> Answer {
+        self.session_service.get().map_or(Answer::Done, |service| Answer::Sessions(service.answer(request)))
     }
 }

@@ -52,8 +52,8 @@ impl Agenda {
     /// Takes over the changes that were applied since the last call.
     pub(super) fn catch_up(&mut self, cluster: &Cluster) {
         let now = Instant::now();
-        let of_catalog = cluster.meta.changes.take();
-        for group in cluster.data.values() {
+        let of_catalog = cluster.replica.meta.changes.take();
+        for group in cluster.replica.data.values() {
             let of_rows = group.changes.take();
             if of_rows.all || of_catalog.all {
                 self.unflushed.forget_group(group.id);

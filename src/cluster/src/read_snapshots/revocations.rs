@@ -3,8 +3,8 @@
 //! The holder counts revocations, and a lease counts only if none came since it was asked for. That also voids a lease whose answer is still on
 //! its way, on another connection.
 
+use super::ReadSnapshots;
 use super::read_leases::{LEASE, Revocation, Suspended};
-use crate::Cluster;
 use crate::nodes::ask::{Answer, Question, ask_on};
 use crate::nodes::{Nodes, Purpose};
 use futures::FutureExt;
@@ -41,30 +41,30 @@ impl Revocations {
     }
 }
 
-impl Cluster {
+impl ReadSnapshots {
     /// Ends the read leases on a group, which grants no other while the guard lives.
     pub(crate) async fn suspend_read_leases_of(&self, group: GroupId, term: Term) -> Suspended<'_> {
-        self.cuts.read_leases.suspend(group, term, |holder| self.revoke(holder)).await
+        self.read_leases.suspend(group, term, |holder| self.revoke(holder)).await
     }
 
     /// Ends all read leases, before the lead is handed over: an heir of an earlier release does not wait for them.
     pub(crate) async fn suspend_read_leases(&self) -> Suspended<'_> {
-        let term = *self.meta.term.borrow();
+        let term = *self.replica.meta.term.borrow();
         self.suspend_read_leases_of(GroupId::META, term).await
     }
 
     /// Voids all read leases that this node has, or has asked for.
     pub(crate) fn give_up_read_leases(&self) {
-        self.cuts.revocations.received.fetch_add(1, Ordering::SeqCst);
+        self.revocations.received.fetch_add(1, Ordering::SeqCst);
     }
 
     fn revoke(&self, holder: NodeId) -> Revocation {
         #[cfg(test)]
-        if let Some(revoke) = self.cuts.revocations.simulated.get() {
+        if let Some(revoke) = self.revocations.simulated.get() {
             return revoke(holder);
         }
-        let Some(nodes) = self.nodes.clone() else { return std::future::pending().boxed() };
-        let (threads, lines) = (nodes.threads().clone(), self.cuts.revocations.lines.clone());
+        let Some(nodes) = self.replica.nodes.clone() else { return std::future::pending().boxed() };
+        let (threads, lines) = (nodes.threads().clone(), self.revocations.lines.clone());
         // These threads outlive the session whose commit asks first.
         let told =
             threads.spawn(async move { tokio::time::timeout(LEASE, tell(&nodes, &lines, holder)).await });
@@ -106,9 +106,9 @@ async fn tell(nodes: &Nodes, lines: &Lines, holder: NodeId) -> bool {
 type SimulatedLine = Box<dyn Fn(NodeId) -> Revocation + Send + Sync>;
 
 #[cfg(test)]
-impl Cluster {
+impl ReadSnapshots {
     /// Makes this node send its revocations over that line.
     pub(crate) fn simulate_revocations(&self, line: SimulatedLine) {
-        assert!(self.cuts.revocations.simulated.set(line).is_ok(), "a node has one line");
+        assert!(self.revocations.simulated.set(line).is_ok(), "a node has one line");
     }
 }

@@ -1,5 +1,6 @@
 //! Verifies live objects against their checksums: slowly in the background, and at full speed on request.
 
+use super::Maintenance;
 use crate::Cluster;
 use crate::threads::blocking;
 use parking_lot::Mutex;
@@ -33,7 +34,8 @@ impl VerificationPasses {
         if self.due_at.lock().take_if(|at| *at <= Instant::now()).is_none() {
             return;
         }
-        let (shards, upkeep, due_at) = (cluster.shards(), cluster.upkeep.clone(), self.due_at.clone());
+        let (shards, scheduler, due_at) =
+            (cluster.replica.shards(), cluster.scheduler.clone(), self.due_at.clone());
         let next = Instant::now() + DAY;
         let pass = move || {
             quiver_base::yield_to_others();
@@ -42,7 +44,7 @@ impl VerificationPasses {
                 |object: &ObjectRef| leads && (u64::from(object.crc32c) + day).is_multiple_of(DOWNLOAD_DAYS);
             let pace = |bytes: u64| {
                 let until = Instant::now() + Duration::from_secs_f64(bytes as f64 / BYTES_PER_SECOND);
-                while !upkeep.is_stopping() {
+                while !scheduler.is_stopping() {
                     let Some(left) = until.checked_duration_since(Instant::now()) else { return Ok(()) };
                     std::thread::sleep(left.min(POLL));
                 }
@@ -50,7 +52,7 @@ impl VerificationPasses {
             };
             // Damage is logged and counted where it is found.
             if let Err(error) = check(shards, &is_downloaded, &pace)
-                && !upkeep.is_stopping()
+                && !scheduler.is_stopping()
             {
                 tracing::warn!(%error, "object verification: a pass failed; retrying in a day");
             }
@@ -80,11 +82,11 @@ async fn check_now(shards: Vec<Arc<Shard>>, downloads: bool) -> Result<Findings>
     blocking(move || interruptible(flag, || check(shards, &|_| downloads, &|_| check_interrupts()))).await
 }
 
-impl Cluster {
+impl Maintenance<'_> {
     /// Verifies all live objects, on this node and in the bucket. Returns the number of damaged files that were fetched again; XX001 if an
     /// object has no intact copy.
-    pub async fn verify_objects(&self) -> Result<u64> {
-        let Findings { replaced, damaged } = check_now(self.shards(), true).await?;
+    pub async fn verify_objects(self) -> Result<u64> {
+        let Findings { replaced, damaged } = check_now(self.cluster.replica.shards(), true).await?;
         match damaged.first() {
             None => Ok(replaced),
             Some(first) => Err(Error::new(SqlState::DATA_CORRUPTED, first.message())
@@ -93,8 +95,8 @@ impl Cluster {
     }
 
     /// Verifies this node's files of some shards, and replaces damaged ones.
-    pub async fn check_files(&self, ids: &[ShardId]) -> Result<Findings> {
-        let shard = |id: &ShardId| self.data.values().find_map(|group| group.shard(*id));
+    pub async fn check_files(self, ids: &[ShardId]) -> Result<Findings> {
+        let shard = |id: &ShardId| self.cluster.replica.shard(*id);
         check_now(ids.iter().filter_map(shard).collect(), false).await
     }
 }

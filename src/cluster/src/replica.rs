@@ -1,0 +1,210 @@
+//! This node's replica of the Raft groups: their state machines, the Raft node and the data directory. Most other parts of a node
+//! hold it, so the directory stays locked while one of them still works.
+
+use crate::config::ClusterConfig;
+use crate::data::DataGroup;
+use crate::folder::Folder;
+use crate::meta::MetaGroup;
+use crate::nodes::Nodes;
+use crate::oracle::Oracle;
+use crate::proposer::Proposer;
+use quiver_base::{DiskSpace, Error, GroupId, IndexId, Result, ShardId, SqlState, Term};
+use quiver_catalog::Table;
+use quiver_raft::RaftNode;
+use quiver_storage::{Objects, Shard};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+/// This node's replica of the meta group and of all data groups.
+pub struct Replica {
+    pub(crate) config: ClusterConfig,
+    pub(crate) disk: Arc<DiskSpace>,
+    pub(crate) meta: Arc<MetaGroup>,
+    pub(crate) data: BTreeMap<GroupId, Arc<DataGroup>>,
+    pub(crate) proposer: Proposer,
+    /// The other nodes, on a server that may have some.
+    pub(crate) nodes: Option<Arc<Nodes>>,
+    stopping: AtomicBool,
+    pub(crate) folder: Folder,
+    #[cfg(test)]
+    pub(crate) crash_at: parking_lot::Mutex<Option<&'static str>>,
+    /// Whether a simulation stands in for the other nodes.
+    #[cfg(test)]
+    pub(crate) has_simulated_nodes: AtomicBool,
+}
+
+quiver_base::opaque_debug!(Replica);
+
+/// What opening the folder gave: groups that replay their logs.
+pub(crate) struct Opened {
+    pub(crate) config: ClusterConfig,
+    pub(crate) folder: Folder,
+    pub(crate) disk: Arc<DiskSpace>,
+    pub(crate) raft: RaftNode,
+    pub(crate) oracle: Arc<Oracle>,
+    pub(crate) meta: Arc<MetaGroup>,
+    pub(crate) data: BTreeMap<GroupId, Arc<DataGroup>>,
+    pub(crate) nodes: Option<Arc<Nodes>>,
+}
+
+/// The terms of all groups in which a node started serving, the meta group's first; empty if it has not.
+pub(crate) type ServingTerms = Vec<Term>;
+
+/// A shard and the group that has it.
+pub(crate) type Located = (Arc<DataGroup>, Arc<Shard>);
+
+impl Replica {
+    pub(crate) fn new(opened: Opened) -> Replica {
+        Replica {
+            config: opened.config,
+            disk: opened.disk,
+            meta: opened.meta,
+            data: opened.data,
+            proposer: Proposer::new(opened.raft, opened.oracle),
+            nodes: opened.nodes,
+            stopping: AtomicBool::new(false),
+            folder: opened.folder,
+            #[cfg(test)]
+            crash_at: Default::default(),
+            #[cfg(test)]
+            has_simulated_nodes: AtomicBool::new(false),
+        }
+    }
+
+    /// Marks the node as stopping, and returns whether it was already.
+    pub(crate) fn begin_stopping(&self) -> bool {
+        self.stopping.swap(true, Ordering::AcqRel)
+    }
+
+    /// What tells this cluster from others.
+    pub fn cluster_id(&self) -> u64 {
+        self.folder.cluster()
+    }
+
+    /// How many data groups there are: see [`quiver_catalog::Catalog::least_used_group`].
+    pub fn data_groups(&self) -> u16 {
+        self.data.len() as u16
+    }
+
+    /// Takes a checkpoint of every group and purges the log.
+    pub async fn checkpoint(&self) -> Result<()> {
+        let raft = self.proposer.raft()?;
+        // A node that was never filled has nothing to keep.
+        let filled = |group: &GroupId| raft.applied_index(*group).is_some_and(|index| index.0 > 0);
+        for group in self.groups().filter(filled) {
+            raft.checkpoint(group).await?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn objects(&self) -> Arc<Objects> {
+        let group = self.data.values().next().expect("a cluster has at least one data group");
+        group.env.objects.clone()
+    }
+
+    pub(crate) fn shards(&self) -> Vec<Arc<Shard>> {
+        self.data.values().flat_map(|group| group.shards()).collect()
+    }
+
+    /// 57P01 once the node is to stop.
+    pub(crate) fn refuse_stopping(&self) -> Result<()> {
+        if self.is_stopping() {
+            return Err(Error::new(SqlState::ADMIN_SHUTDOWN, "the node is shutting down"));
+        }
+        Ok(())
+    }
+
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.stopping.load(Ordering::Acquire)
+    }
+
+    /// A group of the cluster. A catalog names no others; the first stands in so that no caller has to fail.
+    pub(crate) fn data_group(&self, id: GroupId) -> Arc<DataGroup> {
+        let group = self.data.get(&id).or_else(|| self.data.values().next());
+        group.cloned().expect("a cluster has at least one data group")
+    }
+
+    /// Tests end a transaction here as if the process had been killed, or let it panic.
+    #[cfg(test)]
+    pub(crate) fn crash_point(&self, name: &'static str) -> Result<()> {
+        let at = *self.crash_at.lock();
+        match at {
+            Some(at) if at == name => Err(Error::internal(format!("crashed at {name}"))),
+            Some(at) if at.strip_prefix("panic: ") == Some(name) => {
+                // Once: who finishes the transaction comes by here, too.
+                *self.crash_at.lock() = None;
+                panic!("{name}")
+            }
+            _ => Ok(()),
+        }
+    }
+
+    #[cfg(not(test))]
+    #[inline]
+    pub(crate) fn crash_point(&self, _name: &'static str) -> Result<()> {
+        Ok(())
+    }
+
+    /// All groups, the meta group first.
+    pub(crate) fn groups(&self) -> impl Iterator<Item = GroupId> + '_ {
+        std::iter::once(GroupId::META).chain(self.data.keys().copied())
+    }
+
+    /// The terms in which this node leads all groups; `None` if it does not.
+    pub(crate) fn terms(&self) -> Option<ServingTerms> {
+        let meta = self.meta.leader_term().ok()?;
+        let data = self.data.values().map(|group| group.leader_term().ok());
+        std::iter::once(Some(meta)).chain(data).collect()
+    }
+
+    /// Whether an entry of a log could not take effect here: others may serve, this node cannot.
+    pub(crate) fn has_failed(&self) -> bool {
+        self.meta.check().is_err() || self.data.values().any(|group| group.check().is_err())
+    }
+
+    /// Whether no other node votes in any group.
+    pub(crate) fn is_sole_voter(&self) -> bool {
+        self.data.values().all(|group| self.reads_alone(group))
+    }
+
+    pub(crate) fn reads_alone(&self, group: &DataGroup) -> bool {
+        self.meta.is_sole_voter.load(Ordering::Acquire) && group.is_sole_voter.load(Ordering::Acquire)
+    }
+
+    /// Downloads a table with all its indexes, or one index, as far as the cache holds it. Returns the bytes that are now local. Blocks.
+    pub fn prewarm(&self, table: &Table, index: Option<IndexId>) -> Result<u64> {
+        let mut loaded = 0;
+        for shard in table.shards.iter().filter_map(|id| self.shard(*id)) {
+            shard.prewarm(index, &mut loaded)?;
+        }
+        Ok(loaded)
+    }
+
+    /// The free bytes on the disk of this node's data, and how many of them are reserved.
+    pub fn disk_bytes(&self) -> (u64, u64) {
+        (self.disk.free(), self.disk.reserve())
+    }
+
+    pub(crate) fn shard(&self, id: ShardId) -> Option<Arc<Shard>> {
+        self.data.values().find_map(|group| group.shard(id))
+    }
+
+    pub(crate) fn locate(&self, id: ShardId) -> Option<Located> {
+        self.data.values().find_map(|group| group.shard(id).map(|shard| (group.clone(), shard)))
+    }
+
+    /// Whether another node can lead while this one runs.
+    pub fn has_other_nodes(&self) -> bool {
+        #[cfg(test)]
+        if self.has_simulated_nodes.load(Ordering::Relaxed) {
+            return true;
+        }
+        self.nodes.is_some()
+    }
+
+    /// Whether this node was started as a streaming node.
+    pub(crate) fn is_streaming(&self) -> bool {
+        self.config.nodes.as_ref().is_some_and(|nodes| nodes.is_streaming)
+    }
+}
