@@ -36,3 +36,5 @@ SELECT DISTINCT b FROM figures;
 SELECT p = p FROM figures;
 SELECT p / point(0, 0) FROM figures;
 SELECT 1 / 3::float8, (1 / 3.0)::real, 1e20 / 3::float8, (2 / 3::float8)::text;
+SELECT '(0,0)(0,100)'::box, '[(0,0) (1,1)]'::lseg, box('4,4,2,2'), point('1,2'), circle('<(1,2),3>');
+SELECT '(0,0)(1,1)'::path;

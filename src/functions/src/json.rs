@@ -6,6 +6,7 @@ pub(crate) mod edit;
 pub(crate) mod raw;
 pub(crate) mod record;
 pub(crate) mod sort_key;
+pub(crate) mod validity;
 
 use super::{Args, Function};
 use crate::recipe::Recipe;

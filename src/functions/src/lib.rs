@@ -430,6 +430,7 @@ pub fn fixed() -> &'static HashMap<String, Arc<ScalarUDF>> {
             json::functions(),
             array::lists::functions(),
             math::functions(),
+            strings::normal_forms::functions(),
             strings::regex::functions(),
             aggregates::hypothetical::functions(),
             json::edit::functions(),
@@ -444,6 +445,7 @@ pub fn fixed() -> &'static HashMap<String, Arc<ScalarUDF>> {
             text_search::functions(),
             vec![
                 between::between_once(),
+                json::validity::function(),
                 strings::chunks::chunk_text(),
                 strings::pattern::unchecked_like_escape(),
                 similar_to_escape(),

@@ -27,17 +27,7 @@ const ALIASES: [Keyword; 9] = [
 ];
 
 /// Keywords that sqlparser would take for the name of an ordinary function if a parenthesis follows them in an expression.
-const NO_FUNCTIONS: [&str; 9] = [
-    "cube",
-    "json_arrayagg",
-    "json_objectagg",
-    "normalize",
-    "rollup",
-    "treat",
-    "values",
-    "xmlconcat",
-    "xmlforest",
-];
+const NO_FUNCTIONS: [&str; 6] = ["cube", "rollup", "treat", "values", "xmlconcat", "xmlforest"];
 
 /// Reserved words that sqlparser would take for the name of a column where an expression may be left out before them.
 const NO_COLUMNS: [Keyword; 12] = [
@@ -127,8 +117,8 @@ impl Dialect for Bounded {
             let marked = |value| Expr::Prefixed { prefix: "VARIADIC".into(), value: Box::new(value) };
             return Some(parser.parse_expr().map(marked));
         }
-        if super::json_object::is_next(parser) {
-            return Some(super::json_object::parse(parser));
+        if super::sql_json::is_next(parser) {
+            return Some(super::sql_json::parse(parser));
         }
         super::operators::prefix(parser, self)
     }
@@ -167,6 +157,9 @@ impl Dialect for Bounded {
     ) -> Option<Result<Expr, ParserError>> {
         if let Some(read) = super::operators::infix(parser, expr, precedence) {
             return Some(read);
+        }
+        if let Some(test) = super::sql_json::test(parser, expr) {
+            return Some(Ok(test));
         }
         let ways = [
             (&[Keyword::BETWEEN, Keyword::SYMMETRIC][..], false, true),

@@ -86,6 +86,9 @@ impl Analyzer<'_> {
             Ast::Array(array) => self.array(&array.elem, None),
             Ast::Tuple(items) => self.row(items.iter()),
             Ast::UnaryOp { op, expr } => self.unary(*op, expr),
+            Ast::BinaryOp { left, op, right } if let Some(test) = quiver_parser::JsonTest::of(op, right) => {
+                self.json_test(left, &test)
+            }
             Ast::BinaryOp { left, op, right } => self.binary(left, op, right),
             Ast::IsNull(operand) => self.null_test(operand, false),
             Ast::IsNotNull(operand) => self.null_test(operand, true),

@@ -71,7 +71,7 @@ impl Cursor<'_> {
             "trim" => Self::skip_trim_arguments,
             _ => return Ok(false),
         };
-        if self.is_any(&["treat", "normalize"]) {
+        if self.is("treat") {
             self.lacks(start, self.keyword(0).to_uppercase());
         }
         self.at += 1;

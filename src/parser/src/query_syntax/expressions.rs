@@ -156,7 +156,7 @@ impl Cursor<'_> {
             self.skip_prefixed(place)?;
         } else if self.take("is") {
             self.take("not");
-            if self.take_lacking("json", "IS JSON") {
+            if self.take("json") {
                 self.take_any(&["value", "array", "object", "scalar"]);
                 if self.take_any(&["with unique", "without unique"]).is_some() {
                     self.take("keys");

@@ -255,6 +255,11 @@ impl Printer<'_> {
                 let word = if *op == BinaryOperator::And { " AND " } else { " OR " };
                 self.boolean(parts.join(word))
             }
+            _ if quiver_parser::JsonTest::of(op, right).is_some() => self.wrapped(
+                format!("{} {op} {right}", self.operand(&self.print(left))),
+                Some(SqlType::Bool),
+                Shape::Operator,
+            ),
             BinaryOperator::NotEq => self.operator(left, "<>", right),
             other => self.operator(left, &other.to_string(), right),
         }

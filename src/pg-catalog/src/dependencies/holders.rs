@@ -201,7 +201,7 @@ pub fn routine_texts(routine: &mut Routine) -> Vec<&mut String> {
 }
 
 impl Dependent {
-    /// The name of a part that is not an [`Object`], if it exists.
+    /// The name of a part that is not an `Object`, if it exists.
     pub fn part_name(self, database: &Database) -> Option<&str> {
         let table = |id| database.tables.get(&id);
         Some(match self {

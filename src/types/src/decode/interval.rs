@@ -106,9 +106,9 @@ impl Sum {
 
     /// `1 year 2 mons -3 days 04:05:06.7 ago`.
     fn words(&mut self, text: &str) -> Option<()> {
-        let mut rest = text.strip_prefix('@').unwrap_or(text).trim_start();
-        let mut ago = false;
+        let (mut rest, mut ago) = (text, false);
         while !rest.is_empty() {
+            rest = rest.strip_prefix('@').unwrap_or(rest).trim_start();
             let (negative, number, after) = signed_number(rest)?;
             let sign = if negative { -1.0 } else { 1.0 };
             if after.starts_with(':') {
@@ -152,7 +152,7 @@ impl Sum {
     /// `[+-]HH:MM[:SS[.f]]`.
     fn clock<'a>(&mut self, text: &'a str, negative: bool) -> Option<&'a str> {
         let is_signed = text.starts_with(['+', '-']);
-        let text = &text[usize::from(is_signed)..];
+        let text = text[usize::from(is_signed)..].trim_start();
         let end = text.find(|c: char| !c.is_ascii_digit() && !matches!(c, ':' | '.')).unwrap_or(text.len());
         let parts: Vec<&str> = text[..end].split(':').collect();
         let (hours, minutes, seconds) = match parts[..] {
@@ -179,16 +179,44 @@ impl Sum {
         Some(&text[end..])
     }
 
-    /// After the P: `1Y2M3DT4H5M6.7S`, `1W`.
+    /// After the P: `1Y2M3DT4H5M6.7S` or `1W`, or the alternative forms `0001-02-03T04:05:06` and `00010203T040506`.
     fn iso(&mut self, text: &str) -> Option<()> {
-        let mut rest = text;
-        let mut in_time = false;
-        while !rest.is_empty() {
-            if let Some(after) = rest.strip_prefix(['T', 't']) {
-                in_time = true;
-                rest = after;
-                continue;
+        let (date, time) = text.split_once(['T', 't']).unwrap_or((text, ""));
+        for (part, in_time) in [(date, false), (time, true)].into_iter().filter(|(part, _)| !part.is_empty())
+        {
+            match part.ends_with(|last: char| last.is_ascii_alphabetic()) {
+                true => self.iso_units(part, in_time)?,
+                false => self.iso_fields(part, in_time)?,
             }
+        }
+        self.any.then_some(())
+    }
+
+    /// The date or the time of an alternative form.
+    fn iso_fields(&mut self, text: &str, in_time: bool) -> Option<()> {
+        let (units, separator, width) = match in_time {
+            true => ([Unit::Micros(3.6e9), Unit::Micros(6e7), Unit::Micros(1e6)], ':', 6),
+            false => ([Unit::Months(12.0), Unit::Months(1.0), Unit::Days(1.0)], '-', 8),
+        };
+        if text.len() == width && text.bytes().all(|it| it.is_ascii_digit()) {
+            let (first, second, third) =
+                (&text[..width - 4], &text[width - 4..width - 2], &text[width - 2..]);
+            return self.iso_fields(&format!("{first}{separator}{second}{separator}{third}"), in_time);
+        }
+        let mut rest = text;
+        for unit in units {
+            let (negative, number, after) = signed_number(rest)?;
+            self.add(number.parse::<f64>().ok()? * if negative { -1.0 } else { 1.0 }, unit);
+            if after.is_empty() {
+                return Some(());
+            }
+            rest = after.strip_prefix(separator)?;
+        }
+        None
+    }
+
+    fn iso_units(&mut self, mut rest: &str, in_time: bool) -> Option<()> {
+        while !rest.is_empty() {
             let (negative, number, after) = signed_number(rest)?;
             let value = number.parse::<f64>().ok()? * if negative { -1.0 } else { 1.0 };
             let letter = after.chars().next()?.to_ascii_uppercase();
@@ -205,7 +233,7 @@ impl Sum {
             self.add(value, unit);
             rest = &after[1..];
         }
-        self.any.then_some(())
+        Some(())
     }
 }
 
@@ -245,7 +273,7 @@ impl Unit {
             "y" | "yr" | "yrs" | "year" | "years" => Unit::Months(12.0),
             "dec" | "decs" | "decade" | "decades" => Unit::Months(120.0),
             "c" | "cent" | "century" | "centuries" => Unit::Months(1_200.0),
-            "mil" | "mils" | "millennium" | "millennia" => Unit::Months(12_000.0),
+            "mil" | "mils" | "millennium" | "millenniums" | "millennia" => Unit::Months(12_000.0),
             _ => return None,
         })
     }
@@ -259,7 +287,7 @@ fn is_clock(text: &str) -> bool {
 /// A sign, the digits with at most one point, and what follows.
 fn signed_number(text: &str) -> Option<(bool, &str, &str)> {
     let negative = text.starts_with('-');
-    let body = text.strip_prefix(['+', '-']).unwrap_or(text);
+    let body = text.strip_prefix(['+', '-']).map_or(text, str::trim_start);
     let end = body.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(body.len());
     let number = &body[..end];
     let has_digit = number.bytes().any(|byte| byte.is_ascii_digit());

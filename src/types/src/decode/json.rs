@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 const DEPTH_MAX: usize = 1_000;
 
 /// Fails with 22P02 if a text is not JSON.
-pub(super) fn check_json(text: &str) -> Result<()> {
+pub fn check_json(text: &str) -> Result<()> {
     Parser::new(text, false).document().map(|_| ())
 }
 

@@ -54,7 +54,9 @@ impl Reader<'_> {
         let is_open = self.take('[');
         let end = if is_open { Some(']') } else { self.take_outer_parenthesis().then_some(')') };
         let mut points = vec![self.point()?];
-        while self.take(',') {
+        // The comma between two points in parentheses is optional for the shapes that have two.
+        let is_pair = !matches!(self.shape, Shape::Path | Shape::Polygon);
+        while self.take(',') || is_pair && self.rest.trim_ascii_start().starts_with('(') {
             points.push(self.point()?);
         }
         end.map_or(Ok(()), |end| self.expect(end)).map(|()| (points, is_open))

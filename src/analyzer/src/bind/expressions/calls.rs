@@ -61,10 +61,11 @@ const CALLED_TYPES: [&str; 33] = [
 const OF_ENGINE: [&str; 4] = ["starts_with", "array_append", "array_prepend", "array_cat"];
 
 /// Functions that only the analyser may call, because they do not check their arguments.
-const INTERNAL: [&str; 6] = [
+const INTERNAL: [&str; 7] = [
     "collation_compare",
     "collation_key",
     "collation_value",
+    "is_json",
     quiver_functions::MAXSIM,
     "tsquery_key",
     "tsvector_length",
@@ -271,6 +272,14 @@ impl Analyzer<'_> {
         if let Some(value) = self.variadic_call(name, call.args)? {
             return Ok(value);
         }
+        if let ("normalize", [text, form]) = (name, call.args)
+            && let (Some(text), Some(ast::Expr::Identifier(form))) =
+                (plain_argument(text), plain_argument(form))
+            && matches!(folded(form).as_str(), "nfc" | "nfd" | "nfkc" | "nfkd")
+        {
+            let args = vec![self.expr(text)?, untyped(&form.value)];
+            return self.named_call(name, args);
+        }
         let args = self.arguments(name, call.args)?;
         if set_returning::returns_set(name) {
             self.scope.clause.allow_set()?;
@@ -315,8 +324,10 @@ impl Analyzer<'_> {
 
     /// `date(at)` and `current_timestamp(2)`, which are casts.
     fn called_cast(&mut self, name: &str, argument: &ast::Expr) -> Result<Option<Expr>> {
-        if CALLED_TYPES.contains(&name) && exact(name).is_none() {
-            let schema = SqlType::parse(name).filter(can_be_hidden).map(|_| Ident::new("pg_catalog"));
+        let is_string = matches!(argument, ast::Expr::Value(it) if literals::string(&it.value).is_some());
+        let hidden = SqlType::parse(name).filter(can_be_hidden);
+        if CALLED_TYPES.contains(&name) && exact(name).is_none() || is_string && hidden.is_some() {
+            let schema = hidden.map(|_| Ident::new("pg_catalog"));
             let name: Vec<Ident> = schema.into_iter().chain([Ident::with_quote('"', name)]).collect();
             let ty = DataType::Custom(name.into(), Vec::new());
             return self.cast(argument, &ty).map(Some);
@@ -399,6 +410,12 @@ impl Analyzer<'_> {
                 };
                 let listed = trim_characters.iter().flatten().map(Some);
                 (name, [Some(&**expr), trim_what.as_deref()].into_iter().chain(listed).collect())
+            }
+            Ast::IsNormalized { expr, form, negated } => {
+                let args =
+                    [self.expr(expr)?].into_iter().chain(form.map(|it| untyped(it.to_string()))).collect();
+                let holds = self.named_call("is_normalized", args)?;
+                return Ok(if *negated { !holds } else { holds });
             }
             Ast::Overlay { expr, overlay_what, overlay_from, overlay_for } => {
                 ("overlay", vec![Some(expr), Some(overlay_what), Some(overlay_from), overlay_for.as_deref()])

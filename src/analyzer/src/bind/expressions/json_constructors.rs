@@ -1,14 +1,89 @@
-//! The constructors JSON_OBJECT and JSON_ARRAY of SQL/JSON, which become calls of `json_build_object` and `json_build_array`.
+//! SQL/JSON: `IS JSON`, and the constructors and aggregates, which become calls of `json_build_object`, `json_agg` and their relatives.
 
+use super::bare;
 use super::calls::plain_argument;
+use super::literals::string;
 use crate::bind::analyzer::Analyzer;
-use datafusion::logical_expr::Expr;
+use crate::bind::build::untyped;
+use datafusion::logical_expr::{Expr, lit, not};
 use datafusion::sql::sqlparser::ast::{
-    self, FunctionArg, FunctionArgExpr, FunctionArgumentClause, FunctionArguments, JsonNullClause,
+    self, FunctionArg, FunctionArgExpr, FunctionArgumentClause, FunctionArguments, Ident, JsonNullClause,
 };
 use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_parser::JsonTest;
 
 impl Analyzer<'_> {
+    pub(super) fn json_test(&mut self, value: &ast::Expr, test: &JsonTest<'_>) -> Result<Expr> {
+        let (value, typing) = (self.expr(value)?, self.typing());
+        let text = match typing.of(&value)? {
+            SqlType::Bytea => typing.call("convert_from", vec![value, untyped("UTF8")])?,
+            ty if quiver_types::is_text(&ty)
+                || matches!(ty, SqlType::Unknown | SqlType::Json | SqlType::Jsonb) =>
+            {
+                typing.cast(value, &SqlType::Text)?
+            }
+            ty => {
+                return Err(Error::new(
+                    SqlState::DATATYPE_MISMATCH,
+                    format!("cannot use type {ty} in IS JSON predicate"),
+                ));
+            }
+        };
+        let kind = typing.cast(untyped(test.kind), &SqlType::Text)?;
+        let holds = typing.call("is_json", vec![text, kind, lit(test.has_unique_keys)])?;
+        Ok(if test.is_negated { not(holds) } else { holds })
+    }
+
+    /// JSON_ARRAYAGG or JSON_OBJECTAGG.
+    fn json_aggregate(
+        &mut self,
+        node: &ast::Function,
+        is_object: bool,
+        skips_nulls: bool,
+        ty: &SqlType,
+    ) -> Result<Expr> {
+        let mut plain = node.clone();
+        let FunctionArguments::List(list) = &mut plain.args else {
+            return Err(Error::internal("a call has no arguments"));
+        };
+        let args = match (&list.args[..], is_object) {
+            _ if list.duplicate_treatment.is_some() || !node.within_group.is_empty() => None,
+            ([FunctionArg::ExprNamed { name, arg: FunctionArgExpr::Expr(value), .. }], true) => {
+                Some(vec![name.clone(), value.clone()])
+            }
+            ([only], false) => plain_argument(only).map(|value| vec![value.clone()]),
+            _ => None,
+        };
+        let args = args.ok_or_else(|| {
+            Error::new(SqlState::SYNTAX_ERROR, format!("syntax error in the arguments of {}", node.name))
+        })?;
+        // An untyped literal is text here, whereas the plain aggregates cannot tell its type.
+        let typed = |arg: ast::Expr| match bare(&arg) {
+            ast::Expr::Value(it) if it.value == ast::Value::Null || string(&it.value).is_some() => {
+                ast::Expr::Cast {
+                    kind: ast::CastKind::DoubleColon,
+                    expr: Box::new(arg),
+                    data_type: ast::DataType::Text,
+                    array: false,
+                    format: None,
+                }
+            }
+            _ => arg,
+        };
+        list.args =
+            args.into_iter().map(|arg| FunctionArg::Unnamed(FunctionArgExpr::Expr(typed(arg)))).collect();
+        list.clauses.retain(|clause| matches!(clause, FunctionArgumentClause::OrderBy(_)));
+        let name = format!(
+            "{}{}_agg{}",
+            if *ty == SqlType::Jsonb { "jsonb" } else { "json" },
+            if is_object { "_object" } else { "" },
+            if skips_nulls { "_strict" } else { "" },
+        );
+        plain.name = vec![Ident::new("pg_catalog"), Ident::new(name)].into();
+        let value = self.function(&plain)?;
+        self.typing().cast(value, ty)
+    }
+
     /// The value of a call, or `None` if it is no such constructor.
     pub(super) fn json_constructor(&mut self, node: &ast::Function) -> Result<Option<Expr>> {
         let (FunctionArguments::List(list), [name]) = (&node.args, &node.name.0[..]) else { return Ok(None) };
@@ -16,9 +91,10 @@ impl Analyzer<'_> {
             name.as_ident().is_some_and(|it| it.quote_style.is_none() && it.value.eq_ignore_ascii_case(word))
         };
         // With plain arguments, `json_object` is the function over arrays.
-        let is_object =
-            is("json_object") && list.args.iter().all(|it| matches!(it, FunctionArg::ExprNamed { .. }));
-        if !is_object && !is("json_array") {
+        let has_keys = list.args.iter().all(|it| matches!(it, FunctionArg::ExprNamed { .. }));
+        let is_object = (is("json_object") || is("json_objectagg")) && has_keys;
+        let is_aggregate = is("json_arrayagg") || is("json_objectagg") && has_keys;
+        if !is_object && !is_aggregate && !is("json_array") {
             return Ok(None);
         }
         let (mut skips_nulls, mut ty) = (!is_object, SqlType::Json);
@@ -30,8 +106,12 @@ impl Analyzer<'_> {
                 FunctionArgumentClause::JsonReturningClause(it) => {
                     ty = self.binder.type_names().sql_type(&it.data_type)?
                 }
+                FunctionArgumentClause::OrderBy(_) if is_aggregate => {}
                 other => return Err(Error::unsupported(format!("{other} in {name}"))),
             }
+        }
+        if is_aggregate {
+            return self.json_aggregate(node, is_object, skips_nulls, &ty).map(Some);
         }
         let mut args = Vec::new();
         for arg in &list.args {
