@@ -12,6 +12,7 @@ pub use cursors::{CursorPlace, Cursors, OpenCursor};
 pub use variables::{VariableUse, Variables, transition_variable};
 
 use crate::constraints::PendingChecks;
+use datafusion::physical_plan::ExecutionPlan;
 use datafusion::scalar::ScalarValue;
 use quiver_backends::SessionInfo;
 use quiver_base::{MemoryBudget, Reservation};
@@ -47,6 +48,8 @@ pub struct StatementContext<'a> {
     pub extensions: Arc<Extensions>,
     /// While several parts of one statement write: what they have in common.
     pub modifying_cte: Option<ModifyingCte>,
+    /// Set while EXPLAIN ANALYZE runs a statement that writes. It receives the plan that finds the statement's rows.
+    pub explained: Option<parking_lot::Mutex<Option<Arc<dyn ExecutionPlan>>>>,
     /// Set for a locking query whose rows are fetched one by one. Each row is then locked only when it is fetched.
     pub cursor: Option<Arc<CursorRows>>,
     /// Foreign keys that wait for the end of the statement or of the transaction.

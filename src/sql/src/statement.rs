@@ -248,6 +248,7 @@ impl Bound {
     /// The tables that INSERT, UPDATE and DELETE write to.
     fn targets(&self) -> Vec<Arc<Table>> {
         match self {
+            Bound::Explain(options, explained) if options.analyze => explained.targets(),
             Bound::Call(_) | Bound::Query(_) | Bound::Explain(..) => Vec::new(),
             Bound::Insert(insert) => vec![insert.table.clone()],
             Bound::Change(change) => vec![change.table.clone()],

@@ -8,6 +8,7 @@ use super::queries::locking::Locked;
 use super::types::casts::{can_assign, cast_expr, literal};
 use super::types::typing::fixed_size;
 use super::types::{modifiers, params};
+use crate::context::StatementContext;
 use arrow::datatypes::{Field, Schema, SchemaRef};
 use datafusion::common::DFSchema;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
@@ -15,10 +16,12 @@ use datafusion::execution::SendableRecordBatchStream;
 use datafusion::logical_expr::expr::{Exists, InSubquery, Placeholder};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
+use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::stream::RecordBatchReceiverStreamBuilder;
 use datafusion::scalar::ScalarValue;
 use datafusion::sql::sqlparser::ast;
 use futures::StreamExt;
+use parking_lot::Mutex;
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_catalog::Table;
 use quiver_functions::Properties;
@@ -238,8 +241,30 @@ impl Binder {
 
     /// Optimises, plans and starts a query whose parameters are filled in.
     pub async fn start(&self, plan: &LogicalPlan) -> Result<SendableRecordBatchStream> {
-        let physical = self.engine.plan(&self.state, plan).await?;
-        let stream = self.engine.run(&self.state, self.engine.for_one_run(&self.state, physical)?)?;
+        self.start_showing(plan, None).await
+    }
+
+    /// Fills in the parameters of the query that finds a statement's rows, and starts it.
+    pub async fn start_query(
+        &self,
+        ctx: &StatementContext<'_>,
+        plan: &LogicalPlan,
+        values: &[ScalarValue],
+        types: &[SqlType],
+    ) -> Result<SendableRecordBatchStream> {
+        self.start_showing(&self.fill(plan.clone(), values, types)?, ctx.explained.as_ref()).await
+    }
+
+    async fn start_showing(
+        &self,
+        plan: &LogicalPlan,
+        shown: Option<&Mutex<Option<Arc<dyn ExecutionPlan>>>>,
+    ) -> Result<SendableRecordBatchStream> {
+        let physical = self.engine.for_one_run(&self.state, self.engine.plan(&self.state, plan).await?)?;
+        if let Some(shown) = shown {
+            *shown.lock() = Some(physical.clone());
+        }
+        let stream = self.engine.run(&self.state, physical)?;
         Ok(if may_wait(plan) { in_task_of_its_own(stream) } else { stream })
     }
 }

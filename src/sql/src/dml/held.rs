@@ -67,7 +67,7 @@ pub(crate) async fn all_rows(
 ) -> Result<RowStore> {
     let ctx = ctx.lend();
     let (binder, mut held) = (Binder::new(&ctx, &[]), ctx.row_store("rows of a query that calls functions"));
-    let rows = binder.start(&binder.fill(query.plan.clone(), params, types)?).await?;
+    let rows = binder.start_query(&ctx, &query.plan, params, types).await?;
     held.extend(Rows::Stream(conform_stream(rows, &query.schema))).await?;
     Ok(held)
 }

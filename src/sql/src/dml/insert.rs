@@ -349,7 +349,7 @@ pub(crate) async fn run_insert(
         Source::Query(query) => {
             let mut stream = match insert.has_effects {
                 true => Box::pin(all_rows(ctx, query, params, types)).await?.into_stream(&query.schema),
-                false => binder.get().start(&binder.get().fill(query.plan.clone(), params, types)?).await?,
+                false => binder.get().start_query(ctx, &query.plan, params, types).await?,
             };
             while let Some(batch) = stream.next().await {
                 let batch = batch.map_err(from_datafusion)?;

@@ -119,7 +119,7 @@ impl KeptPlan {
         types: &[SqlType],
     ) -> Result<Rows> {
         // The parts of one statement see the same rows, which are not those of a new snapshot.
-        if ctx.modifying_cte.is_none() {
+        if ctx.modifying_cte.is_none() && ctx.explained.is_none() {
             if let Some(rows) = self.run_at_hand(ctx, values, types)? {
                 return Ok(rows);
             }
@@ -131,8 +131,7 @@ impl KeptPlan {
             }
             self.made.fetch_add(1, Ordering::Relaxed);
         }
-        let binder = Binder::new(ctx, &[]);
-        Ok(Rows::Stream(binder.start(&binder.fill(plan.clone(), values, types)?).await?))
+        Ok(Rows::Stream(Binder::new(ctx, &[]).start_query(ctx, plan, values, types).await?))
     }
 
     pub(crate) fn counts(&self) -> PlanCounts {

@@ -142,6 +142,7 @@ impl Session {
             in_block,
             extensions: Arc::default(),
             modifying_cte: None,
+            explained: None,
             cursor: None,
             pending: &mut transaction.pending,
             notices,

@@ -112,12 +112,13 @@ pub(crate) async fn execute(
         Bound::With(_) => return Err(Error::unsupported("EXPLAIN of a WITH that writes")),
         Bound::Explain(..) => return Err(Error::unsupported("EXPLAIN of EXPLAIN")),
     };
-    if options.analyze && head.is_some() {
-        return Err(Error::unsupported("EXPLAIN ANALYZE of a statement that writes"));
-    }
     // Scans describe their partitions by the binder's catalog, so it must outlive the rendering.
     let binder = Binder::new(ctx, &[]);
-    let explained = explain(&ctx.lend(), &binder, options, logical, params, types).await?;
+    let planned = ExplainOptions { analyze: options.analyze && head.is_none(), ..*options };
+    let mut explained = explain(&ctx.lend(), &binder, &planned, logical, params, types).await?;
+    if options.analyze && head.is_some() {
+        write(ctx, &binder, bound, (params, types), &mut explained).await?;
+    }
     let text: Vec<String> = if options.json {
         vec![serde_json::to_string_pretty(&explained.json(head.as_deref())).unwrap_or_default()]
     } else {
@@ -182,17 +183,7 @@ async fn run(
     let physical =
         binder.engine.for_one_run(&binder.state, binder.engine.plan(&binder.state, &plan).await?)?;
     explained.planning_ms = start.elapsed().as_secs_f64() * 1000.0;
-    explained.nodes = Some(physical.clone());
-    let mut left = vec![physical.clone()];
-    while let Some(node) = left.pop() {
-        left.extend(node.children().into_iter().cloned());
-        if let Some(inner) =
-            Box::pin(plan_for_each_row(&node, &binder.state)).await.map_err(from_datafusion)?
-        {
-            left.push(inner.clone());
-            explained.inner.push([node, inner]);
-        }
-    }
+    explained.show(binder, physical.clone()).await?;
     if explained.analyzed {
         // Operators describe what they have seen, so those that are shown must not run.
         let physical = match explained.hides_counts {
@@ -208,6 +199,32 @@ async fn run(
         explained.execution_ms = start.elapsed().as_secs_f64() * 1000.0;
     }
     Ok(())
+}
+
+/// Runs a statement that writes, with its checks and triggers, and shows the plan that has found its rows.
+async fn write(
+    ctx: &mut StatementContext<'_>,
+    binder: &Binder,
+    bound: &Bound,
+    (params, types): (&[ParamValue], &[SqlType]),
+    explained: &mut Explained,
+) -> Result<()> {
+    let start = Instant::now();
+    // Operators describe what they have seen, so a plan over hidden rows is shown as it was before it ran.
+    ctx.explained = (!explained.hides_counts).then(Default::default);
+    let outcome = Box::pin(super::run_bound(ctx, bound, params, types)).await;
+    let finder = ctx.explained.take().and_then(|it| it.into_inner());
+    let (Outcome::Done(tag) | Outcome::Rows { tag: Tag::Fixed(tag), .. }) = outcome? else {
+        return Err(Error::internal("a write has no command tag"));
+    };
+    Box::pin(crate::dml::settle(ctx)).await?;
+    explained.execution_ms = start.elapsed().as_secs_f64() * 1000.0;
+    explained.rows = tag.rsplit(' ').next().and_then(|count| count.parse().ok()).unwrap_or_default();
+    explained.analyzed = true;
+    match finder {
+        Some(finder) => explained.show(binder, finder).await,
+        None => Ok(()),
+    }
 }
 
 /// The node, or the one below it if it only gives others a turn.
@@ -299,6 +316,22 @@ fn describe_briefly(node: &Arc<dyn ExecutionPlan>, how: &Explained, width: usize
 }
 
 impl Explained {
+    /// Makes a plan the one to show, together with the plans that its operators run for each row.
+    async fn show(&mut self, binder: &Binder, plan: Arc<dyn ExecutionPlan>) -> Result<()> {
+        (self.nodes, self.inner) = (Some(plan.clone()), Vec::new());
+        let mut left = vec![plan];
+        while let Some(node) = left.pop() {
+            left.extend(node.children().into_iter().cloned());
+            if let Some(inner) =
+                Box::pin(plan_for_each_row(&node, &binder.state)).await.map_err(from_datafusion)?
+            {
+                left.push(inner.clone());
+                self.inner.push([node, inner]);
+            }
+        }
+        Ok(())
+    }
+
     fn shows_counts(&self) -> bool {
         self.analyzed && !self.hides_counts
     }
@@ -307,7 +340,11 @@ impl Explained {
         let mut lines = Vec::new();
         let mut depth = 0;
         if let Some(head) = head {
-            lines.push(head.to_owned());
+            lines.push(if self.shows_counts() {
+                format!("{head}  (rows={})", self.rows)
+            } else {
+                head.to_owned()
+            });
             depth = 1;
         }
         if let Some(node) = &self.nodes {

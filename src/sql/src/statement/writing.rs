@@ -5,25 +5,8 @@ use quiver_parser::{BackupCommand, LockingClause, Parsed, Statement, writes};
 
 /// What a statement that writes is called in the refusal of a read-only transaction.
 pub(crate) fn writing_command(parsed: &Parsed) -> Option<String> {
-    let of_query = |query: &ast::Query| match query.body.as_ref() {
-        ast::SetExpr::Insert(_) => Some("INSERT"),
-        ast::SetExpr::Update(_) => Some("UPDATE"),
-        ast::SetExpr::Delete(_) => Some("DELETE"),
-        ast::SetExpr::Merge(_) => Some("MERGE"),
-        _ => writes(query).then_some("SELECT"),
-    };
     let fixed = match &parsed.statement {
-        Statement::Plannable(statement) => match statement.as_ref() {
-            ast::Statement::Insert(_) => Some("INSERT"),
-            ast::Statement::Update(_) => Some("UPDATE"),
-            ast::Statement::Delete(_) => Some("DELETE"),
-            ast::Statement::Merge(_) => Some("MERGE"),
-            ast::Statement::Query(query) if let Some(first) = query.locks.first() => {
-                return Some(format!("SELECT {}", LockingClause::of(first).lock.clause()));
-            }
-            ast::Statement::Query(query) => of_query(query),
-            _ => None,
-        },
+        Statement::Plannable(statement) => return of_tree(statement),
         Statement::Copy(copy) => (!copy.to).then_some("COPY FROM"),
         Statement::Ddl(_) | Statement::Admin(_) => {
             let words = parsed.sql.split_ascii_whitespace().map(str::to_ascii_uppercase);
@@ -46,4 +29,29 @@ pub(crate) fn writing_command(parsed: &Parsed) -> Option<String> {
         | Statement::Do(_) => None,
     };
     fixed.map(str::to_owned)
+}
+
+fn of_tree(statement: &ast::Statement) -> Option<String> {
+    let fixed = match statement {
+        ast::Statement::Insert(_) => "INSERT",
+        ast::Statement::Update(_) => "UPDATE",
+        ast::Statement::Delete(_) => "DELETE",
+        ast::Statement::Merge(_) => "MERGE",
+        ast::Statement::Query(query) if let Some(first) = query.locks.first() => {
+            return Some(format!("SELECT {}", LockingClause::of(first).lock.clause()));
+        }
+        ast::Statement::Query(query) => match query.body.as_ref() {
+            ast::SetExpr::Insert(it)
+            | ast::SetExpr::Update(it)
+            | ast::SetExpr::Delete(it)
+            | ast::SetExpr::Merge(it) => return of_tree(it),
+            _ => writes(query).then_some("SELECT")?,
+        },
+        ast::Statement::Explain { .. } => {
+            let (options, explained) = super::explain::options(statement).ok()?;
+            return of_tree(explained).filter(|command| options.analyze && !command.starts_with("SELECT "));
+        }
+        _ => return None,
+    };
+    Some(fixed.to_owned())
 }
