@@ -1,4 +1,5 @@
 -- The normal forms of Unicode.
+CREATE FUNCTION "normalize"(a int, b int) RETURNS int RETURN a + b;
 CREATE TABLE t (s text CHECK (s IS NOT NFKC NORMALIZED), clean text GENERATED ALWAYS AS (normalize(s, NFKC)) STORED);
 CREATE INDEX ON t (normalize(s, nfd));
 INSERT INTO t VALUES (U&'a\0308'), (U&'\FB01n'), (NULL);

@@ -99,7 +99,7 @@ def test_binary_forms(server, postgres, database):
 
     def copied(url):
         with psycopg.connect(url) as connection:
-            columns = "a, c, i, n, d, t.z, t.s, '(7,9)'::tid, others.*"
+            columns = "a, t.c, i, n, d, t.z, t.s, '(7,9)'::tid, others.*"
             query = f"COPY (SELECT {columns} FROM t, others ORDER BY a) TO STDOUT (FORMAT binary)"
             with connection.cursor().copy(query) as copy:
                 return b"".join(copy)

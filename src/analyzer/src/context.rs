@@ -12,6 +12,7 @@ pub use cursors::{CursorPlace, Cursors, OpenCursor};
 pub use variables::{VariableUse, Variables, transition_variable};
 
 use crate::constraints::PendingChecks;
+use datafusion::execution::SessionState;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::scalar::ScalarValue;
 use quiver_backends::SessionInfo;
@@ -49,7 +50,7 @@ pub struct StatementContext<'a> {
     /// While several parts of one statement write: what they have in common.
     pub modifying_cte: Option<ModifyingCte>,
     /// Set while EXPLAIN ANALYZE runs a statement that writes. It receives the plan that finds the statement's rows.
-    pub explained: Option<parking_lot::Mutex<Option<Arc<dyn ExecutionPlan>>>>,
+    pub explained: Option<ExplainedPlan>,
     /// Set for a locking query whose rows are fetched one by one. Each row is then locked only when it is fetched.
     pub cursor: Option<Arc<CursorRows>>,
     /// Foreign keys that wait for the end of the statement or of the transaction.
@@ -61,6 +62,9 @@ pub struct StatementContext<'a> {
     /// The variables in scope, if the statement is part of such a function.
     pub variables: Option<Arc<Variables>>,
 }
+
+/// A place for a plan that has been started, and for the state by which its scans describe their partitions.
+pub type ExplainedPlan = parking_lot::Mutex<Option<(Arc<dyn ExecutionPlan>, Arc<SessionState>)>>;
 
 impl StatementContext<'_> {
     /// A store for rows that go to a temporary file if they are many. `what` names them in errors.

@@ -632,7 +632,7 @@ mod tests {
     #[test]
     fn a_type_of_times_is_stored_with_its_digits() {
         #[derive(Debug, PartialEq, Serialize, Deserialize)]
-        struct Column(#[serde(with = "stored")] SqlType);
+        struct Column(#[serde(with = "crate::stored_type")] SqlType);
         let read = |bytes: &[u8]| rmp_serde::from_slice::<Column>(bytes).ok();
         for ty in
             [SqlType::Timestamp(Some(3)), SqlType::Timestamp(None), SqlType::Varchar(Some(7)), SqlType::Text]
@@ -649,7 +649,7 @@ mod tests {
     #[test]
     fn older_nodes_can_read_an_interval_with_fields() {
         #[derive(Debug, PartialEq, Serialize, Deserialize)]
-        struct Column(#[serde(with = "stored")] SqlType);
+        struct Column(#[serde(with = "crate::stored_type")] SqlType);
         #[derive(Debug, PartialEq, Deserialize)]
         struct Rounded {
             rounded: SqlType,

@@ -50,7 +50,7 @@ pub(super) fn in_brackets(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     let is_solid = |token: &&TokenWithSpan| !matches!(token.token, Token::Whitespace(_));
     let mut out: Vec<TokenWithSpan> = Vec::with_capacity(tokens.len());
     for (at, token) in tokens.iter().enumerate() {
-        if !at_word(token, "array") {
+        if !at_word(token, "array") || ends_with_is_json(&out) {
             out.push(token.clone());
             continue;
         }
@@ -71,4 +71,11 @@ pub(super) fn in_brackets(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
         }
     }
     out
+}
+
+/// Whether the tokens end with `IS [NOT] JSON`, after which ARRAY is a kind of JSON value.
+fn ends_with_is_json(tokens: &[TokenWithSpan]) -> bool {
+    let mut last = tokens.iter().rev().filter(|it| !matches!(it.token, Token::Whitespace(_)));
+    last.next().is_some_and(|it| at_word(it, "json"))
+        && last.next().is_some_and(|it| at_word(it, "is") || at_word(it, "not"))
 }

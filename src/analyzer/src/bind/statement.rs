@@ -8,7 +8,7 @@ use super::queries::locking::Locked;
 use super::types::casts::{can_assign, cast_expr, literal};
 use super::types::typing::fixed_size;
 use super::types::{modifiers, params};
-use crate::context::StatementContext;
+use crate::context::{ExplainedPlan, StatementContext};
 use arrow::datatypes::{Field, Schema, SchemaRef};
 use datafusion::common::DFSchema;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
@@ -16,12 +16,10 @@ use datafusion::execution::SendableRecordBatchStream;
 use datafusion::logical_expr::expr::{Exists, InSubquery, Placeholder};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
-use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::stream::RecordBatchReceiverStreamBuilder;
 use datafusion::scalar::ScalarValue;
 use datafusion::sql::sqlparser::ast;
 use futures::StreamExt;
-use parking_lot::Mutex;
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_catalog::Table;
 use quiver_functions::Properties;
@@ -258,11 +256,11 @@ impl Binder {
     async fn start_showing(
         &self,
         plan: &LogicalPlan,
-        shown: Option<&Mutex<Option<Arc<dyn ExecutionPlan>>>>,
+        shown: Option<&ExplainedPlan>,
     ) -> Result<SendableRecordBatchStream> {
         let physical = self.engine.for_one_run(&self.state, self.engine.plan(&self.state, plan).await?)?;
         if let Some(shown) = shown {
-            *shown.lock() = Some(physical.clone());
+            *shown.lock() = Some((physical.clone(), self.state.clone()));
         }
         let stream = self.engine.run(&self.state, physical)?;
         Ok(if may_wait(plan) { in_task_of_its_own(stream) } else { stream })

@@ -9,15 +9,20 @@ use quiver_types::decode::check_json;
 use std::collections::HashSet;
 use std::sync::Arc;
 
-/// `is_json(text, kind, has_unique_keys)`.
+/// Its arguments are the text, the kind of value that is wanted, and whether keys must be unique.
 pub(crate) fn function() -> Function {
-    Function::new("is_json", Volatility::Immutable, SqlType::Bool, |args: &Args<'_>| -> Result<ArrayRef> {
-        let (texts, kinds, unique) = (args.text(0)?, args.text(1)?, args.array(2).as_boolean());
-        let test = |(row, text): (usize, Option<&str>)| {
-            text.map(|text| is_json(text, kinds.value(row), unique.value(row))).transpose()
-        };
-        Ok(Arc::new(texts.iter().enumerate().map(test).collect::<Result<BooleanArray>>()?))
-    })
+    Function::new(
+        "sql_json_predicate",
+        Volatility::Immutable,
+        SqlType::Bool,
+        |args: &Args<'_>| -> Result<ArrayRef> {
+            let (texts, kinds, unique) = (args.text(0)?, args.text(1)?, args.array(2).as_boolean());
+            let test = |(row, text): (usize, Option<&str>)| {
+                text.map(|text| is_json(text, kinds.value(row), unique.value(row))).transpose()
+            };
+            Ok(Arc::new(texts.iter().enumerate().map(test).collect::<Result<BooleanArray>>()?))
+        },
+    )
 }
 
 fn is_json(text: &str, kind: &str, needs_unique_keys: bool) -> Result<bool> {

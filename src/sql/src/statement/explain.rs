@@ -6,6 +6,7 @@ use crate::statement::long_lists::without_long_lists;
 use crate::statement::plan_line::{WIDTH, brief, wrapped};
 use arrow::array::{ArrayRef, RecordBatch, StringArray};
 use arrow::datatypes::{Schema, SchemaRef};
+use datafusion::execution::SessionState;
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
 use datafusion::physical_plan::coop::CooperativeExec;
@@ -112,12 +113,11 @@ pub(crate) async fn execute(
         Bound::With(_) => return Err(Error::unsupported("EXPLAIN of a WITH that writes")),
         Bound::Explain(..) => return Err(Error::unsupported("EXPLAIN of EXPLAIN")),
     };
-    // Scans describe their partitions by the binder's catalog, so it must outlive the rendering.
     let binder = Binder::new(ctx, &[]);
     let planned = ExplainOptions { analyze: options.analyze && head.is_none(), ..*options };
     let mut explained = explain(&ctx.lend(), &binder, &planned, logical, params, types).await?;
     if options.analyze && head.is_some() {
-        write(ctx, &binder, bound, (params, types), &mut explained).await?;
+        write(ctx, bound, (params, types), &mut explained).await?;
     }
     let text: Vec<String> = if options.json {
         vec![serde_json::to_string_pretty(&explained.json(head.as_deref())).unwrap_or_default()]
@@ -132,6 +132,8 @@ pub(crate) async fn execute(
 
 struct Explained {
     nodes: Option<Arc<dyn ExecutionPlan>>,
+    /// Scans describe their partitions by the catalog of this state, so it must outlive the rendering.
+    _state: Option<Arc<SessionState>>,
     /// Operators that run a plan for each row, with that plan.
     inner: Vec<[Arc<dyn ExecutionPlan>; 2]>,
     analyzed: bool,
@@ -155,6 +157,7 @@ async fn explain(
 ) -> Result<Explained> {
     let mut explained = Explained {
         nodes: None,
+        _state: None,
         inner: Vec::new(),
         analyzed: options.analyze,
         verbose: options.verbose,
@@ -183,7 +186,7 @@ async fn run(
     let physical =
         binder.engine.for_one_run(&binder.state, binder.engine.plan(&binder.state, &plan).await?)?;
     explained.planning_ms = start.elapsed().as_secs_f64() * 1000.0;
-    explained.show(binder, physical.clone()).await?;
+    explained.show(binder.state.clone(), physical.clone()).await?;
     if explained.analyzed {
         // Operators describe what they have seen, so those that are shown must not run.
         let physical = match explained.hides_counts {
@@ -204,7 +207,6 @@ async fn run(
 /// Runs a statement that writes, with its checks and triggers, and shows the plan that has found its rows.
 async fn write(
     ctx: &mut StatementContext<'_>,
-    binder: &Binder,
     bound: &Bound,
     (params, types): (&[ParamValue], &[SqlType]),
     explained: &mut Explained,
@@ -222,7 +224,7 @@ async fn write(
     explained.rows = tag.rsplit(' ').next().and_then(|count| count.parse().ok()).unwrap_or_default();
     explained.analyzed = true;
     match finder {
-        Some(finder) => explained.show(binder, finder).await,
+        Some((finder, state)) => explained.show(state, finder).await,
         None => Ok(()),
     }
 }
@@ -317,18 +319,17 @@ fn describe_briefly(node: &Arc<dyn ExecutionPlan>, how: &Explained, width: usize
 
 impl Explained {
     /// Makes a plan the one to show, together with the plans that its operators run for each row.
-    async fn show(&mut self, binder: &Binder, plan: Arc<dyn ExecutionPlan>) -> Result<()> {
+    async fn show(&mut self, state: Arc<SessionState>, plan: Arc<dyn ExecutionPlan>) -> Result<()> {
         (self.nodes, self.inner) = (Some(plan.clone()), Vec::new());
         let mut left = vec![plan];
         while let Some(node) = left.pop() {
             left.extend(node.children().into_iter().cloned());
-            if let Some(inner) =
-                Box::pin(plan_for_each_row(&node, &binder.state)).await.map_err(from_datafusion)?
-            {
+            if let Some(inner) = Box::pin(plan_for_each_row(&node, &state)).await.map_err(from_datafusion)? {
                 left.push(inner.clone());
                 self.inner.push([node, inner]);
             }
         }
+        self._state = Some(state);
         Ok(())
     }
 

@@ -198,10 +198,17 @@ impl Sum {
             true => ([Unit::Micros(3.6e9), Unit::Micros(6e7), Unit::Micros(1e6)], ':', 6),
             false => ([Unit::Months(12.0), Unit::Months(1.0), Unit::Days(1.0)], '-', 8),
         };
-        if text.len() == width && text.bytes().all(|it| it.is_ascii_digit()) {
-            let (first, second, third) =
-                (&text[..width - 4], &text[width - 4..width - 2], &text[width - 2..]);
-            return self.iso_fields(&format!("{first}{separator}{second}{separator}{third}"), in_time);
+        let (negative, digits, after) = signed_number(text)?;
+        if after.is_empty() && digits.find('.').unwrap_or(digits.len()) == width {
+            // PostgreSQL drops the fraction of such a time.
+            if in_time && digits.len() > width {
+                return None;
+            }
+            let fields = [&digits[..width - 4], &digits[width - 4..width - 2], &digits[width - 2..]];
+            for (field, unit) in fields.into_iter().zip(units) {
+                self.add(field.parse::<f64>().ok()? * if negative { -1.0 } else { 1.0 }, unit);
+            }
+            return Some(());
         }
         let mut rest = text;
         for unit in units {

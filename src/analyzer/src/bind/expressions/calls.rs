@@ -65,8 +65,8 @@ const INTERNAL: [&str; 7] = [
     "collation_compare",
     "collation_key",
     "collation_value",
-    "is_json",
     quiver_functions::MAXSIM,
+    "sql_json_predicate",
     "tsquery_key",
     "tsvector_length",
 ];
@@ -202,6 +202,9 @@ impl Analyzer<'_> {
             return Ok(value);
         }
         let mut call = Call::of(node)?;
+        if let Some(value) = self.normalize_to_form(&call)? {
+            return Ok(value);
+        }
         if let Some(name) = quiver_pg_catalog::vector_function(&self.binder.database, &node.name) {
             call.name = folded(name);
         }
@@ -249,6 +252,23 @@ impl Analyzer<'_> {
         })
     }
 
+    /// `normalize(text, NFC)`, whose second argument is a keyword.
+    fn normalize_to_form(&mut self, call: &Call<'_>) -> Result<Option<Expr>> {
+        let ("normalize", [text, form], [_]) = (call.name.as_str(), call.args, &call.node.name.0[..]) else {
+            return Ok(None);
+        };
+        match (plain_argument(text), plain_argument(form)) {
+            (Some(text), Some(ast::Expr::Identifier(form)))
+                if matches!(folded(form).as_str(), "nfc" | "nfd" | "nfkc" | "nfkd") =>
+            {
+                call.check_plain()?;
+                let args = vec![self.expr(text)?, untyped(&form.value)];
+                self.named_call("normalize", args).map(Some)
+            }
+            _ => Ok(None),
+        }
+    }
+
     fn scalar_call(&mut self, call: &Call<'_>) -> Result<Expr> {
         let name = call.name.as_str();
         if name == "rrf" {
@@ -271,14 +291,6 @@ impl Analyzer<'_> {
         }
         if let Some(value) = self.variadic_call(name, call.args)? {
             return Ok(value);
-        }
-        if let ("normalize", [text, form]) = (name, call.args)
-            && let (Some(text), Some(ast::Expr::Identifier(form))) =
-                (plain_argument(text), plain_argument(form))
-            && matches!(folded(form).as_str(), "nfc" | "nfd" | "nfkc" | "nfkd")
-        {
-            let args = vec![self.expr(text)?, untyped(&form.value)];
-            return self.named_call(name, args);
         }
         let args = self.arguments(name, call.args)?;
         if set_returning::returns_set(name) {

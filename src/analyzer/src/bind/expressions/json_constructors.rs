@@ -30,7 +30,7 @@ impl Analyzer<'_> {
             }
         };
         let kind = typing.cast(untyped(test.kind), &SqlType::Text)?;
-        let holds = typing.call("is_json", vec![text, kind, lit(test.has_unique_keys)])?;
+        let holds = typing.call("sql_json_predicate", vec![text, kind, lit(test.has_unique_keys)])?;
         Ok(if test.is_negated { not(holds) } else { holds })
     }
 

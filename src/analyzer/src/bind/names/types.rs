@@ -1,7 +1,7 @@
 //! Names of types: those that everybody has, then those that statements made, along search_path.
 
 use super::relations::{RelationName, relation_name};
-use datafusion::sql::sqlparser::ast::{ArrayElemTypeDef, DataType};
+use datafusion::sql::sqlparser::ast::{ArrayElemTypeDef, DataType, ObjectNamePart};
 use quiver_base::{Error, RecordType, Result, SqlType};
 use quiver_catalog::{Composite, Database, Domain, UserType, row_within};
 use quiver_parser::{sql_type, sql_type_or};
@@ -74,6 +74,19 @@ impl TypeNames {
     /// The name of a type for a stored definition. A built-in type that a later table or type could hide gets its schema.
     pub fn stable_name(ty: &SqlType) -> String {
         if can_be_hidden(ty.leaf()) { format!("pg_catalog.{ty}") } else { ty.to_string() }
+    }
+
+    /// Adds its schema to the name of such a built-in type.
+    pub fn keep_visible(&self, written: &mut DataType) {
+        let is_hidable =
+            self.domain(written).is_none() && self.sql_type(written).is_ok_and(|ty| can_be_hidden(&ty));
+        match written {
+            DataType::Array(ArrayElemTypeDef::SquareBracket(item, _)) => self.keep_visible(item),
+            DataType::Custom(name, _) if is_hidable && name.0.len() == 1 => {
+                name.0.insert(0, ObjectNamePart::Identifier("pg_catalog".into()))
+            }
+            _ => {}
+        }
     }
 
     /// A composite type by name.

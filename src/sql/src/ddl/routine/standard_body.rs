@@ -1,6 +1,7 @@
 //! Bodies in the form of the SQL standard: RETURN and BEGIN ATOMIC. PostgreSQL resolves their names when the routine is created, so they
 //! are stored with the schemas of all that they name, and with their dependencies.
 
+use crate::ddl::names::type_names;
 use datafusion::sql::sqlparser::ast::{self, Ident, ObjectName, Query, TableFactor, VisitMut, VisitorMut};
 use quiver_analyzer::bind::{catalog_context, find_table, find_view, relation_name};
 use quiver_analyzer::context::StatementContext;
@@ -66,6 +67,15 @@ impl VisitorMut for Names<'_, '_> {
 
     fn post_visit_query(&mut self, _: &mut Query) -> ControlFlow<()> {
         self.hidden.pop();
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_expr(&mut self, expr: &mut ast::Expr) -> ControlFlow<()> {
+        if let ast::Expr::Cast { data_type, .. }
+        | ast::Expr::TypedString(ast::TypedString { data_type, .. }) = expr
+        {
+            type_names(self.ctx).keep_visible(data_type);
+        }
         ControlFlow::Continue(())
     }
 
