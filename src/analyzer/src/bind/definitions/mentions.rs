@@ -33,8 +33,10 @@ pub(super) fn visit<'n>(
         }
     });
     visit_relation_constants(tree, |text| {
-        if let Some(new) = relation(database, path, text).and_then(&mut respell) {
-            *text = spelled(new);
+        // The analyser looks such a name up along the session's path, which need not be the definition's.
+        let Some(object) = relation(database, path, text) else { return };
+        if let Some(new) = respell(object).map(spelled).or_else(|| object.name(database).map(spelled)) {
+            *text = new;
         }
     });
     let _ = tree.visit(&mut Types { database, path, respell });
