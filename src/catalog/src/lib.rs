@@ -31,6 +31,7 @@ mod trigger;
 mod undo;
 mod user_type;
 mod view;
+mod view_columns;
 
 use crate::shared_serde::{arc, arc_map};
 pub use boot::first_edits;
@@ -574,28 +575,4 @@ pub struct View {
     /// The routines that its stored expressions call.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub calls: Vec<RoutineCall>,
-}
-
-/// Names and types of a view's columns, the types as [`Column`] keeps them.
-mod view_columns {
-    use quiver_base::SqlType;
-    use serde::{Deserialize, Deserializer, Serialize, Serializer};
-
-    #[derive(Serialize, Deserialize)]
-    struct Named(String, #[serde(with = "quiver_base::stored_type")] SqlType);
-
-    pub(super) fn serialize<S: Serializer>(
-        columns: &[(String, SqlType)],
-        serializer: S,
-    ) -> Result<S::Ok, S::Error> {
-        let named: Vec<_> = columns.iter().map(|(name, ty)| Named(name.clone(), ty.clone())).collect();
-        named.serialize(serializer)
-    }
-
-    pub(super) fn deserialize<'de, D: Deserializer<'de>>(
-        deserializer: D,
-    ) -> Result<Vec<(String, SqlType)>, D::Error> {
-        let named = Vec::<Named>::deserialize(deserializer)?;
-        Ok(named.into_iter().map(|Named(name, ty)| (name, ty)).collect())
-    }
 }

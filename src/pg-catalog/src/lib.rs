@@ -9,6 +9,7 @@ mod context;
 mod definitions;
 mod deparse;
 pub mod dependencies;
+mod dependency_views;
 mod extensions;
 mod functions;
 mod information_schema;
@@ -17,8 +18,8 @@ pub mod privileges;
 mod table;
 mod table_options;
 
-pub use context::CatalogContext;
 pub use context::vector_schema::vector_function;
+pub use context::{CatalogContext, Resolver};
 pub use definitions::built_in_triggers;
 pub use definitions::partitions::{bound_values_text, partition_key_names};
 pub use definitions::simple_views;

@@ -9,7 +9,7 @@ use crate::context::fixed_rows::FixedRows;
 use crate::context::rows::Rows;
 use crate::definitions::{enum_types, table_views, text_search};
 use crate::definitions::{objects, relations, row_types, shared, views};
-use crate::dependencies::usage;
+use crate::dependency_views::usage;
 use crate::extensions;
 use crate::information_schema::{routines, types};
 use crate::monitoring::{metric_views, models, storage_views, subscriptions};
@@ -189,7 +189,7 @@ fn source(is_pg_catalog: bool, name: &str) -> Option<Source> {
         "pg_inherits" => Source::Made(crate::definitions::partitions::pg_inherits),
         "pg_partitioned_table" => Source::Made(crate::definitions::partitions::pg_partitioned_table),
         "pg_sequence" => Source::Made(relations::pg_sequence),
-        "pg_depend" => Source::Extended(crate::dependencies::pg_depend::pg_depend),
+        "pg_depend" => Source::Extended(crate::dependency_views::pg_depend::pg_depend),
         "pg_indexes" => Source::Made(table_views::pg_indexes),
         "pg_tables" => Source::Made(table_views::pg_tables),
         "pg_type" => Source::Extended(row_types::pg_type),

@@ -7,7 +7,7 @@ use crate::context::names;
 use crate::context::oids::{PG_ATTRDEF, PG_CLASS, PG_CONSTRAINT};
 use crate::definitions::relations::default_oid;
 use crate::dependencies::Object;
-use crate::dependencies::pg_depend::{PG_POLICY, PG_REWRITE, PG_TRIGGER};
+use crate::dependency_views::pg_depend::{PG_POLICY, PG_REWRITE, PG_TRIGGER};
 use datafusion::common::ScalarValue;
 use quiver_base::{Error, IndexId, Result, SqlState, TableId, TextSearchKind};
 use quiver_catalog::TriggerEvent;

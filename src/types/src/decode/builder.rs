@@ -212,7 +212,7 @@ impl ColumnBuilder {
                 SqlType::Macaddr | SqlType::Macaddr8 => {
                     values.append_value(mac_address::parse(&self.ty, text)?)
                 }
-                SqlType::Geometry(shape) => values.append_value(geometry::parse(shape, text)?),
+                SqlType::Geometry(shape) => values.append_value(geometry::parse(shape, text, parse_float8)?),
                 SqlType::Hstore => values.append_value(hstore::parse(text)?.encode()),
                 _ => values.append_value(parse_bytea(text)?),
             },

@@ -1,13 +1,13 @@
 //! The text forms of the geometric types. On input, the parentheses around points and around the whole value are optional.
 
 use super::figures::{Circle, Figure, Line, Path, Point, Polygon, Rectangle, Segment};
-use crate::decode::parse_float8;
 use quiver_base::{Error, Result, Shape, SqlState};
 
 struct Reader<'a> {
     shape: Shape,
     text: &'a str,
     rest: &'a str,
+    parse_number: fn(&str) -> Result<f64>,
 }
 
 impl Reader<'_> {
@@ -29,7 +29,7 @@ impl Reader<'_> {
         let is_part = |it: char| it.is_ascii_alphanumeric() || matches!(it, '+' | '-' | '.');
         let (number, after) = rest.split_at(rest.find(|it| !is_part(it)).unwrap_or(rest.len()));
         self.rest = after;
-        parse_float8(number).map_err(|error| match error.state() {
+        (self.parse_number)(number).map_err(|error| match error.state() {
             SqlState::INVALID_TEXT_REPRESENTATION => self.invalid(),
             _ => error,
         })
@@ -107,9 +107,9 @@ impl Reader<'_> {
     }
 }
 
-/// Reads the text form, and returns the bytes to store.
-pub(crate) fn parse(shape: Shape, text: &str) -> Result<Vec<u8>> {
-    let mut reader = Reader { shape, text, rest: text };
+/// Reads the text form, and returns the bytes to store. `parse_number` reads a coordinate.
+pub(crate) fn parse(shape: Shape, text: &str, parse_number: fn(&str) -> Result<f64>) -> Result<Vec<u8>> {
+    let mut reader = Reader { shape, text, rest: text, parse_number };
     let bytes = match shape {
         Shape::Point => reader.point()?.encode(),
         Shape::Lseg => reader.two_points(true)?.encode(),

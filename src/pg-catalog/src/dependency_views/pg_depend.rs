@@ -1,10 +1,11 @@
 //! pg_depend. pg_dump sorts the objects of a dump by it, and a parallel pg_restore runs at once whatever it does not connect.
 
-use super::{Dependent, Holder, Object, needs_of};
+use super::needs_of;
 use crate::context::CatalogContext;
 use crate::context::oids::{PG_ATTRDEF, PG_CLASS, PG_CONSTRAINT};
 use crate::context::rows::Rows;
 use crate::definitions::relations::default_oid;
+use crate::dependencies::{Dependent, Holder, Object};
 use crate::live_columns;
 use quiver_base::{ColumnId, SqlType, TableId};
 use quiver_catalog::{ConstraintKind, FIRST_USER_OID, Routine, Table, Trigger};

@@ -1,9 +1,10 @@
 //! The views of `information_schema` that tell which relations, columns and functions a definition uses. As in PostgreSQL, they show
 //! only the uses of objects that the current role owns.
 
-use super::{Dependent, Holder, Object, needs_of};
+use super::needs_of;
 use crate::context::CatalogContext;
 use crate::context::rows::{Cell, Rows};
+use crate::dependencies::{Dependent, Holder, Object};
 use crate::privileges::Visibility;
 use quiver_base::{ColumnId, TableId};
 use quiver_catalog::Routine;
