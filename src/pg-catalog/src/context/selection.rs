@@ -57,9 +57,10 @@ impl Key {
             let readers =
                 database.views.values().filter(|view| view.reads.iter().any(|id| found.contains(&id.0)));
             let partitions = found.iter().flat_map(|oid| database.partitions(TableId(*oid)));
-            found.extend(
-                readers.map(|view| view.id.0).chain(partitions.map(|it| it.id.0)).collect::<Vec<_>>(),
-            );
+            // A policy may read any table.
+            let guarded = database.tables.values().filter(|table| !table.row_security.policies.is_empty());
+            let tables = partitions.map(|it| it.id.0).chain(guarded.map(|it| it.id.0));
+            found.extend(readers.map(|view| view.id.0).chain(tables).collect::<Vec<_>>());
         }
         if matches!(
             self,
@@ -90,12 +91,13 @@ impl Key {
             Key::OptionalOid | Key::ReferencedOid if oid == 0 => return None,
             // The oids of column defaults lie among those of row types, and do not lead back to a table.
             Key::Dependent if relation_of_row_type(oid).is_some() => return None,
-            // No index has the expressions that use a sequence, a function or a text search object, or the members of an extension.
+            // No index has the users of a type, a sequence, a function or a text search object, or the members of an extension.
             Key::DependedOn
-                if database.sequences.contains_key(&id)
-                    || database.routines.get(oid).is_some()
-                    || database.text_search.get(oid).is_some()
-                    || oid == crate::context::oids::STAT_STATEMENTS =>
+                if oid == crate::context::oids::STAT_STATEMENTS
+                    || oid >= FIRST_USER_OID
+                        && !database.tables.contains_key(&id)
+                        && !database.views.contains_key(&id)
+                        && database.table_with_part(oid).is_none() =>
             {
                 return None;
             }
