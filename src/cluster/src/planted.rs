@@ -1,8 +1,8 @@
-//! Bugs that tests plant in reads on followers, to show that the simulation finds them. Production has neither this file nor the places that call it.
+//! Bugs that tests plant to show that a simulation finds them. Production has neither this file nor the places that call it.
 
 use std::cell::Cell;
 
-/// A race that a follower loses.
+/// A race that a follower, an upload or a writer of the log in the bucket loses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Bug {
     /// A statement uses whichever catalog its node has applied, although the logs of catalog and rows are applied independently.
@@ -25,6 +25,22 @@ pub(crate) enum Bug {
     CommitIgnoresLease,
     /// A lease counts although its revocation has overtaken the answer that grants it.
     RevokedLeaseArrives,
+    /// Garbage collection does not know of a segment between its upload and its publish.
+    UploadUnregistered,
+    /// A checkpoint lets the fences before it be deleted.
+    FencesPruned,
+    /// A fence that has leapt ahead of a writer leaves the numbers between them free.
+    GapBeforeFence,
+    /// A fence counts although it has taken a number that pruning has freed, behind the writer.
+    FenceInPrunedLog,
+    /// A writer takes the first attempt of its own request for another writer's object.
+    OwnAttemptCollides,
+    /// A server renews its lease although it has been fenced.
+    LeaseIgnoresFence,
+    /// A successor serves while the lease of the fenced server holds.
+    LeaseNotAwaited,
+    /// A server uses a store without testing its conditional writes.
+    ConditionalWritesUntested,
 }
 
 thread_local! {

@@ -3,15 +3,20 @@
 //! | file | job |
 //! |---|---|
 //! | `store` | the names and formats of checkpoints, log objects and fences |
+//! | `requests` | what they need of an object store |
 //! | `checkpoints` | uploads checkpoints, and delays the deletion of the objects that they name |
 //! | `takeover` | fences earlier writers before a leader serves |
 //! | `writer` | uploads committed entries, and lets Raft apply them afterwards |
 //! | `lease` | keeps a fenced server from answering strong reads |
 //! | `rebuild` | fills a data directory from the bucket |
+//! | `simulation` | tests takeovers in simulated time |
 
 mod checkpoints;
 mod lease;
 mod rebuild;
+mod requests;
+#[cfg(test)]
+mod simulation;
 mod store;
 mod takeover;
 mod writer;
@@ -104,8 +109,11 @@ impl BucketHandle {
 
     /// Prepares the node for the checkpoints and the log in its object store. Blocks.
     pub(super) fn open(&self) -> Result<()> {
-        let store = RecoveryStore::open(&self.replica.objects(), &self.replica.config.data_dir)?;
-        store.set_disk(self.replica.disk.clone());
+        let store = RecoveryStore::open(
+            &self.replica.objects(),
+            &self.replica.config.data_dir,
+            Some(self.replica.disk.clone()),
+        )?;
         let (checkpoints, log, failure) = Default::default();
         self.opened.get_or_init(|| Arc::new(Bucket { store, checkpoints, log, failure }));
         Ok(())

@@ -1,4 +1,4 @@
-//! The races of reads on followers. Each is planted as a bug that the simulation has to find; the same run has to pass without it.
+//! The races of reads on followers and of uploads. Each is planted as a bug that the simulation has to find; the same run has to pass without it.
 
 use super::clients::{self, ACCOUNTS, Deed};
 use super::node::{Machine, ready};
@@ -154,6 +154,37 @@ async fn read_across_an_install(bug: Option<Bug>) -> Result<usize> {
     simulated.simulation.links.heal();
     simulated.until("a Raft snapshot", |_| follower.data().installs() > installs).await;
     txn.try_seen(&table).map(|accounts| accounts.len())
+}
+
+/// Random runs sweep only at their end, so this run follows a script.
+#[test]
+fn an_upload_that_is_swept_before_its_commit_is_found() {
+    assert!(block_on(import_beside_sweeps(None)));
+    assert!(!block_on(import_beside_sweeps(Some(Bug::UploadUnregistered))));
+}
+
+/// Whether a transaction whose segments bypass the log commits with all their objects, while the leader sweeps at every step.
+async fn import_beside_sweeps(bug: Option<Bug>) -> bool {
+    let mut simulated = Simulated::new(super::FIRST_SEED_WITH_CLONES + 1, bug);
+    assert!(simulated.plan.stages_rows);
+    simulated.create_table().await;
+    let leader = ready(&simulated.directory).remove(0);
+    let group = leader.replica.data[&super::node::DATA].clone();
+    let import =
+        tokio::spawn(clients::change(leader, TxnOptions::default(), Deed::Import, [0, 0], "new".to_owned()));
+    let sweep = |_: &Simulated| {
+        for shard in group.shards() {
+            // This makes a sweep due, as the failure of another upload would.
+            shard.leave_garbage();
+            shard.collect_garbage(&|| Ok(())).unwrap();
+        }
+        import.is_finished()
+    };
+    simulated.until("an import", sweep).await;
+    let objects: Vec<_> = group.shards().iter().flat_map(|shard| shard.objects()).collect();
+    import.await.unwrap().is_ok()
+        && !objects.is_empty()
+        && group.env.objects.absent_among(&objects).unwrap().is_empty()
 }
 
 #[test]

@@ -55,6 +55,10 @@ pub(super) struct Unproposed {
 
 impl Unproposed {
     pub(super) fn new(group: Arc<DataGroup>, shard: Arc<Shard>, publish: Publish) -> Unproposed {
+        #[cfg(test)]
+        if crate::planted::has(crate::planted::Bug::UploadUnregistered) {
+            shard.abandon(&publish);
+        }
         Unproposed { group, shard, publish, may_be_in_log: false }
     }
 }

@@ -3,11 +3,13 @@
 //! A request that finds no fence shows that no successor had begun when it was sent. A successor waits for longer than the lease before it
 //! acknowledges anything, so reads need no request until then. Only reads renew the lease, and they write nothing.
 
+use super::store::RecoveryStore;
 use super::writer::OpenLog;
 use super::{Bucket, BucketHandle, STALL};
+#[cfg(test)]
+use crate::planted::{self, Bug};
 use crate::threads::blocking;
 use quiver_base::{Error, Result, SqlState};
-use quiver_raft::boot_time;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -21,28 +23,44 @@ pub(super) struct Lease {
 
 impl Lease {
     pub(super) const TIME: Duration = Duration::from_secs(1);
+
     /// How long a successor waits. The excess is for clocks that run at different speeds.
-    pub(super) const WAIT: Duration = Duration::from_millis(1_050);
+    pub(super) fn wait() -> Duration {
+        #[cfg(test)]
+        if planted::has(Bug::LeaseNotAwaited) {
+            return Duration::ZERO;
+        }
+        Lease::TIME + Lease::TIME / 20
+    }
 
     /// Records that there was no fence at this time.
     pub(super) fn extend(&self, asked: Duration) {
         self.until.fetch_max((asked + Lease::TIME).as_micros() as u64, Ordering::AcqRel);
     }
 
-    fn holds_at(&self, time: Duration) -> bool {
+    pub(super) fn holds_at(&self, time: Duration) -> bool {
         (time.as_micros() as u64) < self.until.load(Ordering::Acquire)
+    }
+}
+
+impl OpenLog {
+    /// Returns false if the bucket has a fence after this writer's last object. Blocks.
+    pub(super) fn renew_lease(&self, store: &RecoveryStore) -> Result<bool> {
+        let (asked, last) = ((self.clock)(), self.end.lock().0);
+        let is_fenced = store.has_fence_after(last)?;
+        #[cfg(test)]
+        let is_fenced = is_fenced && !planted::has(Bug::LeaseIgnoresFence);
+        if !is_fenced {
+            self.lease.extend(asked);
+        }
+        Ok(!is_fenced)
     }
 }
 
 impl Bucket {
     /// Fails if the bucket has a fence after this writer's last object. Blocks.
     pub(super) fn confirm(&self, log: &OpenLog) -> Result<()> {
-        let (asked, last) = (boot_time(), log.end.lock().0);
-        if self.store.has_fence_after(last)? {
-            return Err(self.fenced());
-        }
-        log.lease.extend(asked);
-        Ok(())
+        if log.renew_lease(&self.store)? { Ok(()) } else { Err(self.fenced()) }
     }
 }
 
@@ -50,7 +68,7 @@ impl BucketHandle {
     /// Returns once it is certain that no successor of this single server has acknowledged a commit before the call.
     pub(crate) async fn wait_unfenced(&self) -> Result<()> {
         let Some((bucket, log)) = self.get().zip(self.log()) else { return Ok(()) };
-        let now = boot_time();
+        let now = (log.clock)();
         if log.lease.holds_at(now + Lease::TIME / 4) {
             return Ok(());
         }

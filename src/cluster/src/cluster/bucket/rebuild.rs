@@ -98,7 +98,7 @@ impl Source {
         let options =
             ObjectsOptions { cache_bytes_max: config.cache_bytes_max, ..ObjectsOptions::new(folder.cache()) };
         let objects = Objects::open_to_append(url, options)?;
-        let store = RecoveryStore::open(&objects, &config.data_dir)?;
+        let store = RecoveryStore::open(&objects, &config.data_dir, None)?;
         Ok(Source { config, folder, objects, store })
     }
 
@@ -136,7 +136,7 @@ impl Source {
         write_node(&raft, &fs, &checkpoints, own.replica, groups.into_values().collect())?;
         if let Some((number, header, fenced_at)) = fence {
             if !own.is_closed {
-                std::thread::sleep(Lease::WAIT.saturating_sub(fenced_at.elapsed()));
+                std::thread::sleep(Lease::wait().saturating_sub(fenced_at.elapsed()));
             }
             // This piece tells the start that follows where the log ends, and that no lease is left.
             let piece =
@@ -198,7 +198,7 @@ impl Source {
 }
 
 /// The pieces after a checkpoint, in the batches in which they are read. Fails if a number is missing among them.
-fn batches(listing: &Listing, base: &CheckpointName) -> Result<Vec<Vec<LogObject>>> {
+pub(super) fn batches(listing: &Listing, base: &CheckpointName) -> Result<Vec<Vec<LogObject>>> {
     let (mut batches, mut bytes) = (Vec::<Vec<LogObject>>::new(), 0);
     let end = listing.last_piece().filter(|_| base.log > 0).map_or(0, |piece| piece.number);
     let later = listing.log.iter().filter(|it| it.number > base.log && it.number <= end);

@@ -4,7 +4,10 @@
 //! its own fence, so the first object that a successor creates is in its way. Fences are never deleted, because a paused writer could
 //! then take the number. See docs/internals/formats.md for the bytes.
 
+use super::requests::Requests;
 use crate::backup::{PieceContent, Positions, Records, read_piece, write_piece};
+#[cfg(test)]
+use crate::planted::{self, Bug};
 use crate::state_bytes;
 use bytes::Bytes;
 use quiver_base::{DiskSpace, Error, GroupId, LogIndex, NodeId, ReplicaId, Result, SqlState, Term};
@@ -22,6 +25,8 @@ const FENCE_BYTES: u64 = 8 + 8 + 7 * 8 + 4;
 /// How far ahead a fence is placed at most, to get in front of a busy writer.
 const FENCE_STEP_MAX: u64 = 64;
 const FENCE_TRIES: usize = 20;
+/// How often a fence is placed again, if it has landed behind the writer.
+const FENCE_ROUNDS: usize = 3;
 /// How long a failing request is repeated. Callers repeat their own work, and a shutdown must not wait for long.
 const PATIENCE: Duration = Duration::from_secs(3);
 /// The status and the error code with which a remote store says that it is full.
@@ -154,11 +159,15 @@ impl Listing {
 
 /// The directory `recovery/` of an object store.
 #[derive(Clone, Debug)]
-pub(super) struct RecoveryStore(Arc<Objects>);
+pub(super) struct RecoveryStore(Arc<dyn Requests>);
 
 impl RecoveryStore {
     /// Opens the directory with connections of its own, so that commits do not queue behind the transfers of segments.
-    pub(super) fn open(objects: &Objects, data_dir: &Path) -> Result<RecoveryStore> {
+    pub(super) fn open(
+        objects: &Objects,
+        data_dir: &Path,
+        disk: Option<Arc<DiskSpace>>,
+    ) -> Result<RecoveryStore> {
         let options = ObjectsOptions {
             cache_bytes_max: 0,
             tries_min: 2,
@@ -166,11 +175,13 @@ impl RecoveryStore {
             write_patience: PATIENCE,
             ..ObjectsOptions::new(data_dir.join("uploads"))
         };
-        objects.below("recovery", options).map(RecoveryStore)
+        let below = objects.below("recovery", options)?;
+        disk.into_iter().for_each(|disk| below.set_disk(disk));
+        Ok(RecoveryStore::over(Arc::new(below)))
     }
 
-    pub(super) fn set_disk(&self, disk: Arc<DiskSpace>) {
-        self.0.set_disk(disk);
+    pub(super) fn over(requests: Arc<dyn Requests>) -> RecoveryStore {
+        RecoveryStore(requests)
     }
 
     /// Ends the requests in progress.
@@ -188,26 +199,47 @@ impl RecoveryStore {
     }
 
     pub(super) fn list(&self) -> Result<Listing> {
-        let found = self.0.list("")?;
+        let found = self.0.list("", None)?;
         let mut checkpoints: Vec<CheckpointName> =
-            found.iter().filter_map(|it| CheckpointName::parse(&it.path, it.bytes)).collect();
+            found.iter().filter_map(|(path, bytes)| CheckpointName::parse(path, *bytes)).collect();
         // A deposed leader's upload may arrive late, and its failed attempts have raised its sequence number.
         let cluster = checkpoints.iter().max().map(|it| it.cluster);
         checkpoints.sort_by_key(|it| ((Some(it.cluster) == cluster).then_some(it.term), it.sequence));
         Ok(Listing {
             checkpoints,
-            log: found.iter().filter_map(|it| log_object(&it.path, it.bytes)).collect(),
+            log: found.iter().filter_map(|(path, bytes)| log_object(path, *bytes)).collect(),
         })
     }
 
     /// Whether somebody has placed a fence after this number.
     pub(super) fn has_fence_after(&self, number: u64) -> Result<bool> {
-        let found = self.0.list_after("log", Some(&log_path(number)))?;
-        Ok(found.iter().filter_map(|it| log_object(&it.path, it.bytes)).any(|it| it.is_fence()))
+        let found = self.0.list("log", Some(&log_path(number)))?;
+        Ok(found.iter().filter_map(|(path, bytes)| log_object(path, *bytes)).any(|it| it.is_fence()))
     }
 
     /// Stops all earlier writers. Returns the number of the fence, and a listing that has everything that they wrote.
     pub(super) fn fence(&self, listing: &Listing, header: &Header) -> Result<(u64, Listing)> {
+        let mut later: Option<Listing> = None;
+        for _ in 0..FENCE_ROUNDS {
+            let number = self.place_fence(later.as_ref().unwrap_or(listing), header)?;
+            let listing = self.list()?;
+            let is_last = listing.last_piece().is_none_or(|last| last.number < number);
+            #[cfg(test)]
+            let is_last = is_last || planted::has(Bug::FenceInPrunedLog);
+            if is_last {
+                return Ok((number, listing));
+            }
+            // Either a successor has come, or the number was free because a busy writer had pruned it since the listing.
+            if listing.log.iter().any(|it| it.is_fence() && it.number > number) {
+                break;
+            }
+            later = Some(listing);
+        }
+        Err(keeps_writing())
+    }
+
+    /// Creates a fence at a free number after those of a listing, and at all free numbers before it. Returns that number.
+    fn place_fence(&self, listing: &Listing, header: &Header) -> Result<u64> {
         let bytes = state_bytes::encode(LOG_MAGIC, std::iter::once(header.encode()));
         let (mut number, mut step) = (listing.log.last().map_or(0, |it| it.number), 1);
         for _ in 0..FENCE_TRIES {
@@ -216,18 +248,23 @@ impl RecoveryStore {
             if !self.create(number, &bytes)? {
                 continue;
             }
-            if self.0.put_new(&log_path(number), &bytes)? {
+            let ignores_conditions = self.0.put_new(&log_path(number), &bytes)?;
+            #[cfg(test)]
+            let ignores_conditions = ignores_conditions && !planted::has(Bug::ConditionalWritesUntested);
+            if ignores_conditions {
                 return Err(no_conditional_writes());
             }
             // An earlier writer can go on as long as a number before the fence is free.
             let taken: BTreeSet<u64> = listing.log.iter().map(|it| it.number).collect();
             let first = listing.last_piece().map_or(1, |it| it.number + 1);
+            #[cfg(test)]
+            let first = if planted::has(Bug::GapBeforeFence) { number } else { first };
             for free in (first..number).filter(|it| !taken.contains(it)) {
                 self.0.put_new(&log_path(free), &bytes)?;
             }
-            return Ok((number, self.list()?));
+            return Ok(number);
         }
-        Err(Error::new(SqlState::OBJECT_IN_USE, "another server keeps writing the log in the object store"))
+        Err(keeps_writing())
     }
 
     /// Creates a log object. Returns false if another writer has the number.
@@ -235,15 +272,17 @@ impl RecoveryStore {
         let path = log_path(number);
         match self.0.put_new(&path, bytes) {
             Err(error) if error.state() == SqlState::FEATURE_NOT_SUPPORTED => Err(no_conditional_writes()),
+            #[cfg(test)]
+            Ok(false) if planted::has(Bug::OwnAttemptCollides) => Ok(false),
             // A repeated request can collide with its own first attempt.
-            Ok(false) => Ok(self.0.get(&path)? == bytes),
+            Ok(false) => Ok(self.0.get(&path, None)? == bytes),
             created => created,
         }
     }
 
     pub(super) fn read_log(&self, object: LogObject) -> Result<Piece> {
         let path = log_path(object.number);
-        let bytes = self.0.get_range(&path, 0..object.bytes)?;
+        let bytes = self.0.get(&path, Some(object.bytes))?;
         let parts = state_bytes::decode(LOG_MAGIC, &bytes).map_err(|_| damaged(&path))?;
         let header = parts.first().and_then(|part| Header::decode(part)).ok_or_else(|| damaged(&path))?;
         let ends = parts.get(1).map(|part| numbers(part)).unwrap_or_default();
@@ -262,11 +301,11 @@ impl RecoveryStore {
     ) -> Result<u64> {
         let groups = groups.into_iter().flat_map(|(group, state)| [words(&[group.0]), state]);
         let bytes = state_bytes::encode(CHECKPOINT_MAGIC, std::iter::once(header.encode()).chain(groups));
-        Ok(self.0.put(&name.path(), &bytes)?.bytes)
+        self.0.put(&name.path(), &bytes).map(|()| bytes.len() as u64)
     }
 
     pub(super) fn read_checkpoint(&self, name: &CheckpointName) -> Result<(Header, Vec<(GroupId, Bytes)>)> {
-        let bytes = self.0.get_range(&name.path(), 0..name.bytes)?;
+        let bytes = self.0.get(&name.path(), Some(name.bytes))?;
         let read = || {
             let parts = state_bytes::decode(CHECKPOINT_MAGIC, &bytes).ok()?;
             let (header, groups) = parts.split_first()?;
@@ -284,9 +323,12 @@ impl RecoveryStore {
     /// free numbers after it.
     pub(super) fn prune(&self, listing: &Listing, before: u64) -> Result<()> {
         let before = before.min(listing.last_piece().map_or(0, |last| last.number));
-        let pieces = listing.log.iter().filter(|it| it.number < before && !it.is_fence());
-        self.0.delete_all(&listing.checkpoints.iter().map(CheckpointName::path).collect::<Vec<_>>())?;
-        self.0.delete_all(&pieces.map(|it| log_path(it.number)).collect::<Vec<_>>())
+        let stays = LogObject::is_fence;
+        #[cfg(test)]
+        let stays = |it: &LogObject| stays(it) && !planted::has(Bug::FencesPruned);
+        let pieces = listing.log.iter().filter(|it| it.number < before && !stays(it));
+        self.0.delete(&listing.checkpoints.iter().map(CheckpointName::path).collect::<Vec<_>>())?;
+        self.0.delete(&pieces.map(|it| log_path(it.number)).collect::<Vec<_>>())
     }
 }
 
@@ -307,6 +349,10 @@ fn log_object(path: &str, bytes: u64) -> Option<LogObject> {
 
 fn damaged(path: &str) -> Error {
     Error::corrupt(format!("object \"recovery/{path}\" is damaged, or a newer version of Quiver wrote it"))
+}
+
+fn keeps_writing() -> Error {
+    Error::new(SqlState::OBJECT_IN_USE, "another server keeps writing the log in the object store")
 }
 
 fn no_conditional_writes() -> Error {
@@ -334,7 +380,7 @@ mod tests {
     fn the_late_checkpoint_of_a_deposed_leader_is_not_the_newest() {
         let dir = tempfile::tempdir().unwrap();
         let objects = Objects::local(dir.path(), Arc::new(RealFs)).unwrap();
-        let store = RecoveryStore::open(&objects, dir.path()).unwrap();
+        let store = RecoveryStore::open(&objects, dir.path(), None).unwrap();
         let newest_after = |sequence, term, cluster| {
             let name = CheckpointName { sequence, term, cluster, log: 0, bytes: 0 };
             store.put_checkpoint(&name, &header(1), Vec::new()).unwrap();
@@ -349,7 +395,7 @@ mod tests {
     fn a_fence_stops_a_writer_that_is_ahead_of_the_listing_and_survives_pruning() {
         let dir = tempfile::tempdir().unwrap();
         let objects = Objects::local(dir.path(), Arc::new(RealFs)).unwrap();
-        let store = RecoveryStore::open(&objects, dir.path()).unwrap();
+        let store = RecoveryStore::open(&objects, dir.path(), None).unwrap();
         let (first, old) = store.fence(&store.list().unwrap(), &header(1)).unwrap();
         assert!(old.log[0].is_fence() && !store.has_fence_after(first).unwrap());
         (2..=4).for_each(|number| assert!(store.create(number, &piece(1)).unwrap()));

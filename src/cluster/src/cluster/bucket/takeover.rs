@@ -10,7 +10,7 @@ use crate::config::Durability;
 use crate::replica::ServingTerms;
 use crate::threads::blocking;
 use quiver_base::{Error, GroupId, LogIndex, Result, SqlState, Term};
-use quiver_raft::RaftNode;
+use quiver_raft::{RaftNode, boot_time};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -93,7 +93,8 @@ impl BucketSync {
         if let Some(head) = &head {
             self.check_head(&raft, head, &receipt)?;
         }
-        let log = Arc::new(OpenLog::new(fence, head.as_ref().is_some_and(|head| head.last.is_alone)));
+        let log =
+            Arc::new(OpenLog::new(fence, head.as_ref().is_some_and(|head| head.last.is_alone), boot_time));
         *bucket.log.write() = Some(log.clone());
         if head.is_some() {
             self.history.begin_term(terms).await?;
@@ -112,7 +113,7 @@ impl BucketSync {
         let terms = self.replica.groups().zip(terms.iter().copied()).collect();
         Writer { bucket: bucket.clone(), log, raft, header, terms }.start().await?;
         if has_lease {
-            tokio::time::sleep_until(fenced_at + Lease::WAIT).await;
+            tokio::time::sleep_until(fenced_at + Lease::wait()).await;
         }
         Ok(())
     }

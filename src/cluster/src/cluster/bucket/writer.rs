@@ -1,12 +1,12 @@
 //! Uploads the committed entries of all groups as pieces, with one request in flight, and lets Raft apply them afterwards.
 
 use super::lease::Lease;
-use super::store::{Ends, Header, encode_piece};
+use super::store::{Ends, Header, RecoveryStore, encode_piece};
 use super::{Bucket, STALL};
 use crate::backup::{Records, now_micros};
 use parking_lot::Mutex;
 use quiver_base::{Error, GroupId, LogIndex, Result, SqlState, Term};
-use quiver_raft::{ApplyLimit, RaftNode, boot_time};
+use quiver_raft::{ApplyLimit, RaftNode};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::thread::{self, Thread};
@@ -28,6 +28,8 @@ pub(super) struct OpenLog {
     /// The pieces, and their bytes, since the last checkpoint.
     pub(super) unpruned: (AtomicU64, AtomicU64),
     pub(super) lease: Lease,
+    /// Times the lease.
+    pub(super) clock: fn() -> Duration,
     /// Whether the log has shown that this data directory has the newest history of a single server.
     pub(super) proves_history: bool,
     /// When the first attempt to write the current piece began.
@@ -39,17 +41,34 @@ pub(super) struct OpenLog {
 }
 
 impl OpenLog {
-    pub(super) fn new(fence: u64, proves_history: bool) -> OpenLog {
+    pub(super) fn new(fence: u64, proves_history: bool, clock: fn() -> Duration) -> OpenLog {
         OpenLog {
             end: Mutex::new((fence, Ends::new())),
             unpruned: Default::default(),
             lease: Lease::default(),
+            clock,
             proves_history,
             writing_since: Mutex::default(),
             is_stopping: AtomicBool::new(false),
             thread: OnceLock::new(),
             ended: Mutex::default(),
         }
+    }
+
+    /// Creates the next piece, which reaches up to `ends`. Returns false if another writer has its number. Blocks.
+    pub(super) fn append(&self, store: &RecoveryStore, bytes: &[u8], ends: &Ends) -> Result<bool> {
+        let (number, asked) = (self.end.lock().0 + 1, (self.clock)());
+        if !store.create(number, bytes)? {
+            return Ok(false);
+        }
+        // An earlier attempt may have created the piece, and a fence may have followed it since.
+        if self.waited() < Lease::TIME / 2 {
+            self.lease.extend(asked.saturating_sub(self.waited()));
+        }
+        *self.end.lock() = (number, ends.clone());
+        self.unpruned.0.fetch_add(1, Ordering::Relaxed);
+        self.unpruned.1.fetch_add(bytes.len() as u64, Ordering::Relaxed);
+        Ok(true)
     }
 
     fn waited(&self) -> Duration {
@@ -184,18 +203,7 @@ impl Writer {
 
     /// Creates the next piece and releases its entries. Returns false if another writer has its number.
     fn create(&self, bytes: &[u8], ends: &Ends) -> Result<bool> {
-        let (number, asked) = (self.log.end.lock().0 + 1, boot_time());
-        if !self.bucket.store.create(number, bytes)? {
-            return Ok(false);
-        }
-        // An earlier attempt may have created the piece, and a fence may have followed it since.
-        if self.log.waited() < Lease::TIME / 2 {
-            self.log.lease.extend(asked.saturating_sub(self.log.waited()));
-        }
-        *self.log.end.lock() = (number, ends.clone());
-        self.log.unpruned.0.fetch_add(1, Ordering::Relaxed);
-        self.log.unpruned.1.fetch_add(bytes.len() as u64, Ordering::Relaxed);
-        self.release().map(|()| true)
+        Ok(self.log.append(&self.bucket.store, bytes, ends)? && self.release().map(|()| true)?)
     }
 
     /// Handles a fence in the way. In a cluster it may be the late work of a deposed leader, which is then fenced in turn.
