@@ -4,7 +4,8 @@
 
 Prints each fault and how long nobody was served. With `--backups` a backup is taken every so many seconds, restored elsewhere and compared with what
 clients were told. With `--upgrade-from` the cluster starts on an earlier release and is upgraded node by node, under the same load, before the
-faults begin. CI runs a short round of it (`test_faults`).
+faults begin. With `--durability` the cluster has a bucket and nodes of all roles, which fail too (`scaled_faults`). CI runs a short round
+of it (`test_faults`).
 """
 
 import argparse
@@ -13,6 +14,7 @@ import itertools
 import os
 import pathlib
 import random
+import shutil
 import signal
 import statistics
 import subprocess
@@ -21,8 +23,10 @@ import time
 from collections.abc import Callable, Iterator
 
 import psycopg
-from harness import copying, network, nodes, runs, servers
+import scaled_faults
+from harness import copying, network, nodes, runs, servers, throttled_s3
 from harness.backups import Backups
+from harness.batches import Batches
 from harness.lineage import Lineage
 from harness.serial_order import SerialOrder
 from harness.workload import Workload, read_after_seldom_writes
@@ -69,9 +73,11 @@ class Faults:
             self.all_moved,
             self.quiet_groups_restarted,
             self.writes_seldom,
-            self.leader_files_damaged,
-            self.follower_files_damaged,
         ]
+
+    def of_local_objects(self) -> list[Callable[[], None]]:
+        """The faults of a cluster without a bucket."""
+        return [self.leader_files_damaged, self.follower_files_damaged]
 
     def run(self, fault: Callable[[], None]) -> None:
         begun, served = time.monotonic(), len(self.load.successes)
@@ -343,17 +349,44 @@ def small_disks(folder: str) -> Iterator[None]:
             subprocess.run(["umount", "--lazy", place], check=False)
 
 
-def drop_everything(cluster: nodes.Cluster) -> None:
+@contextlib.contextmanager
+def logs_kept(cluster: nodes.Cluster) -> Iterator[None]:
+    """After a failure, the nodes' logs outlive their disks."""
+    try:
+        yield
+    except BaseException:
+        place = tempfile.mkdtemp(prefix="quiver-fault-logs-")
+        for number, node in (cluster.nodes | cluster.stateless).items():
+            shutil.copy(node.folder / "log", f"{place}/{number}.log")
+        print(f"the logs of the nodes are in {place}")
+        raise
+
+
+def drop_tables(cluster: nodes.Cluster) -> None:
+    others = "SELECT datname FROM pg_database WHERE NOT datistemplate AND datname NOT IN ('quiver', 'postgres')"
+    for (database,) in cluster.execute(others):
+        cluster.execute(f"DROP DATABASE IF EXISTS {database} WITH (FORCE)")
+    cluster.execute("DROP SCHEMA IF EXISTS public CASCADE")
+
+
+def empty_bucket(cluster: nodes.Cluster, bucket: throttled_s3.Bucket) -> None:
+    """Drops all tables, and waits until the bucket has no object of a shard."""
+    assert bucket.stored("/shards/")
+    drop_tables(cluster)
+    try:
+        cluster.wait_for("the leader deletes all objects", lambda: not bucket.stored("/shards/"), patience=240)
+    finally:
+        print(*bucket.stored("/shards/")[:20], sep="\n")
+
+
+def empty_disks(cluster: nodes.Cluster) -> None:
     """Drops all tables, and waits until no node has an object of a shard."""
 
     def is_empty(number: int) -> bool:
         return not nodes.file_sizes(cluster.node(number).folder / "data" / "objects" / "shards")
 
     assert not is_empty(cluster.leader())
-    others = "SELECT datname FROM pg_database WHERE NOT datistemplate AND datname NOT IN ('quiver', 'postgres')"
-    for (database,) in cluster.execute(others):
-        cluster.execute(f"DROP DATABASE IF EXISTS {database} WITH (FORCE)")
-    cluster.execute("DROP SCHEMA IF EXISTS public CASCADE")
+    drop_tables(cluster)
     cluster.wait_for("the leader deletes all objects", lambda: is_empty(cluster.leader()), patience=240)
     # A follower looks for copies that were never published when it starts, and then only every ten minutes.
     for number in itertools.filterfalse(is_empty, [1, 2, 3]):
@@ -370,14 +403,21 @@ def round_of_faults(
     backup_pause: float | None = None,
     pause: float = 0,
     earlier: str | None = None,
+    durability: str | None = None,
 ) -> Faults:
-    """Damages files, and then runs faults in random order until the time is over. A long round has each of them at least once."""
+    """Runs faults in random order until the time is over. A long round has each of them at least once."""
     dice = random.Random(seed)
     with contextlib.ExitStack() as stack:
         folder = stack.enter_context(tempfile.TemporaryDirectory(prefix="quiver-faults-"))
         stack.enter_context(small_disks(folder))
-        net = stack.enter_context(network.network(3))
-        cluster = stack.enter_context(nodes.cluster(earlier or binary, folder, net=net))
+        net = stack.enter_context(network.network(max(scaled_faults.ROLES) if durability else 3))
+        bucket, options = None, []
+        if durability:
+            bucket = stack.enter_context(throttled_s3.bucket(pathlib.Path(folder, "s3"), net.address(network.OUTSIDE)))
+            options = scaled_faults.options(durability)
+        environment = bucket.environment | {"AWS_ALLOW_HTTP": "true"} if bucket else None
+        cluster = stack.enter_context(nodes.cluster(earlier or binary, folder, 3, net, options, environment))
+        stack.enter_context(logs_kept(cluster))
         load = Workload(cluster, seed, pause=pause)
         stack.callback(load.stop)
         load.start()
@@ -392,6 +432,11 @@ def round_of_faults(
         load.tenancy.start()
         # These clients reconnect at times that vary, so they must not draw from the generator that chooses the faults.
         serial_dice, lineage_dice = random.Random(f"{seed} serial"), random.Random(f"{seed} lineage")
+
+        def connect(number: int, database: str) -> psycopg.Connection:
+            timeouts = {"connect_timeout": nodes.FAILOVER_SECONDS, "tcp_user_timeout": 30_000}
+            return psycopg.connect(cluster.conninfo(number), dbname=database, autocommit=True, **timeouts)
+
         serial = SerialOrder(
             lambda: load.connect(serial_dice.choice([1, 2, 3])),
             "SERIALIZABLE",
@@ -401,17 +446,26 @@ def round_of_faults(
         stack.callback(serial.stop)
         serial.start()
         lineage = Lineage(
-            lambda name: psycopg.connect(
-                cluster.conninfo(lineage_dice.choice([1, 2, 3])),
-                dbname=name,
-                autocommit=True,
-                connect_timeout=nodes.FAILOVER_SECONDS,
-            ),
+            lambda name: connect(lineage_dice.choice([1, 2, 3]), name),
             seed,
             pause=lambda: load.ledger.is_awake.wait() and time.sleep(max(pause, 0.2)),
         )
         stack.callback(lineage.stop)
         lineage.start()
+        batches, kinds = None, faults.all() + faults.of_local_objects()
+        if bucket:
+            scaled, readers = scaled_faults.ScaledFaults(cluster, net, bucket, dice), itertools.cycle([1, 2, 3, 4])
+            for number in scaled_faults.ROLES:
+                scaled.start(number)
+            batches = Batches(
+                lambda name: connect(scaled_faults.STREAMING, name),
+                lambda name: connect(next(readers), name),
+                seed,
+                pause=lambda: load.ledger.is_awake.wait() and time.sleep(max(pause, 0.5)),
+            )
+            stack.callback(batches.stop)
+            batches.start()
+            kinds = faults.all() + scaled.all()
         backups = None
         if backup_pause:
             # Beside the nodes' small disks, not on them.
@@ -419,10 +473,11 @@ def round_of_faults(
             backups = Backups(cluster, load, lineage, pathlib.Path(place), backup_pause)
             backups.start()
         try:
-            faults.run(faults.leader_files_damaged)
+            if not bucket:
+                faults.run(faults.leader_files_damaged)
             deadline = time.monotonic() + seconds
             while time.monotonic() < deadline:
-                for fault in dice.sample(faults.all(), len(faults.all())):
+                for fault in dice.sample(kinds, len(kinds)):
                     if time.monotonic() >= deadline:
                         break
                     faults.run(fault)
@@ -434,10 +489,16 @@ def round_of_faults(
                 print(backups.summary())
         lineage.finish()
         print(f"clones and imports: {dict(lineage.counts)}")
+        if batches:
+            batches.finish()
+            print(f"batches through the streaming node: {dict(batches.counts)}")
         load.finish()
         assert (found := serial.finish()) is None, found
         print("every answer keeps the guarantee of its level")
-        drop_everything(cluster)
+        if bucket:
+            empty_bucket(cluster, bucket)
+        else:
+            empty_disks(cluster)
         print("no object is left over")
         return faults
 
@@ -449,9 +510,11 @@ def main() -> None:
     parser.add_argument("--backups", type=float, metavar="SECONDS", help="take a backup every so many seconds")
     parser.add_argument("--pause", type=float, default=0, metavar="SECONDS", help="between the requests of a client")
     parser.add_argument("--upgrade-from", metavar="PROGRAM", help="start on this program and upgrade to QUIVER_BIN")
-    arguments = parser.parse_args()
-    seconds, earlier = arguments.minutes * 60, arguments.upgrade_from
-    faults = round_of_faults(nodes.binary(), arguments.seed, seconds, arguments.backups, arguments.pause, earlier)
+    parser.add_argument("--durability", choices=["disk", "bucket"], help="add a bucket and nodes of all roles")
+    given = parser.parse_args()
+    faults = round_of_faults(
+        nodes.binary(), given.seed, given.minutes * 60, given.backups, given.pause, given.upgrade_from, given.durability
+    )
     print("seconds until somebody was served again:")
     for name, waits in sorted(faults.waits.items()):
         waits.sort()

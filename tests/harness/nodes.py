@@ -59,10 +59,15 @@ class Cluster:
     """Nodes by number, over folders of their own."""
 
     def __init__(
-        self, binary: str, folder: str, net: network.Network | None = None, options: list[str] | None = None
+        self,
+        binary: str,
+        folder: str,
+        net: network.Network | None = None,
+        options: list[str] | None = None,
+        environment: dict[str, str] | None = None,
     ) -> None:
         self.binary, self.folder, self.net = binary, pathlib.Path(folder), net
-        self.options = options or []
+        self.options, self.environment = options or [], environment or {}
         self.nodes: dict[int, Node] = {}
         # Query and data nodes, by numbers that no replica has.
         self.stateless: dict[int, Node] = {}
@@ -113,12 +118,13 @@ class Cluster:
             command += ["--join", ",".join(f"{other.host}:{other.rpc}" for other in others)]
         if self.net:
             command += ["--password", PASSWORD, *self.certificates(node)]
+        clock = {"LD_PRELOAD": str(clock_library()), "CLOCK_OFFSET": str(self.offset(number))}
         with open(node.folder / "log", "a") as log:
             node.process = subprocess.Popen(
                 [*command, *self.options, *options],
                 stdout=subprocess.DEVNULL,
                 stderr=log,
-                env=os.environ | {"LD_PRELOAD": str(clock_library()), "CLOCK_OFFSET": str(self.offset(number))},
+                env=os.environ | self.environment | clock,
             )
         return node
 
@@ -267,10 +273,10 @@ class Cluster:
             raise AssertionError(f"{error}{''.join(logs)}") from error
 
     def wait_whole(self, count: int) -> None:
-        """Until there are so many nodes, alive and with everything. One of an even number waits for another before it votes."""
+        """Until there are so many replicas, alive and with everything. One of an even number waits for another before it votes."""
 
         def is_whole() -> bool:
-            states = self.states().values()
+            states = [state for state in self.states().values() if state[1] != "streaming"]
             learners = sum(role not in ("leader", "voter") for _, role, *_ in states)
             return (
                 len(states) == count
@@ -302,10 +308,15 @@ class Cluster:
 
 @contextlib.contextmanager
 def cluster(
-    binary: str, folder: str, count: int = 3, net: network.Network | None = None, options: list[str] | None = None
+    binary: str,
+    folder: str,
+    count: int = 3,
+    net: network.Network | None = None,
+    options: list[str] | None = None,
+    environment: dict[str, str] | None = None,
 ) -> Iterator[Cluster]:
     """So many nodes that vote."""
-    nodes = Cluster(binary, folder, net, options)
+    nodes = Cluster(binary, folder, net, options, environment)
     try:
         for number in range(1, count + 1):
             nodes.start(number)

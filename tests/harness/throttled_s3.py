@@ -1,4 +1,4 @@
-"""An S3 server on 127.0.0.1 with a set latency and bandwidth, which records its requests and refuses some on demand.
+"""An S3 server on this machine with a set latency and bandwidth, which records its requests and refuses some on demand.
 
 It has one bucket, checks no signature, and keeps the objects in a directory.
 """
@@ -44,17 +44,20 @@ def round_trips(requests: list[Request]) -> int:
 
 
 class Bucket(http.server.ThreadingHTTPServer):
-    """Tests change `latency`, `bandwidth`, `page`, `is_append_only`, `ignores_conditions` and `refusal` while it runs."""
+    """Tests change `latency`, `bandwidth`, `page`, `is_append_only`, `ignores_conditions`, `refusal` and `loses_answer` while it runs."""
 
     daemon_threads, request_queue_size = True, 256
 
-    def __init__(self, folder: pathlib.Path) -> None:
-        super().__init__(("127.0.0.1", 0), Handler)
+    def __init__(self, folder: pathlib.Path, host: str) -> None:
+        super().__init__((host, 0), Handler)
+        self.host = host
         self.folder, self.lock, self.link_free_at = folder, threading.Lock(), 0.0
         self.latency, self.bandwidth, self.page, self.is_append_only = 0.0, float("inf"), 1000, False
         self.ignores_conditions = False
         # Returns the status with which a kind of request for a key is refused, if it is.
         self.refusal: Callable[[str, str], int | None] = lambda _kind, _key: None
+        # Returns whether a request that was carried out gets a closed connection in place of its answer.
+        self.loses_answer: Callable[[], bool] = lambda: False
         # An object is the list of the files of its parts.
         self.objects: dict[str, list[pathlib.Path]] = {}
         self.uploads: dict[str, dict[int, pathlib.Path]] = {}
@@ -65,7 +68,7 @@ class Bucket(http.server.ThreadingHTTPServer):
     @property
     def environment(self) -> dict[str, str]:
         keys = {"AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": "testtest", "AWS_REGION": "us-east-1"}
-        return {"AWS_ENDPOINT_URL": f"http://127.0.0.1:{self.server_port}", **keys}
+        return {"AWS_ENDPOINT_URL": f"http://{self.host}:{self.server_port}", **keys}
 
     def handle_error(self, request: object, client_address: object) -> None:
         """A client that hangs up is no error."""
@@ -139,6 +142,9 @@ class Handler(http.server.BaseHTTPRequestHandler):
         bucket.carry(len(answer))
         size = answer.count(b"<Key>") if kind == "LIST" else len(body) + len(answer)
         bucket.requests.append(Request(kind, key, size, began, time.monotonic()))
+        if bucket.loses_answer():
+            self.close_connection = True
+            return
         self.send_response(status)
         for name, value in ({"Content-Length": str(len(answer))} | headers).items():
             self.send_header(name, value)
@@ -209,10 +215,10 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
 
 @contextlib.contextmanager
-def bucket(folder: pathlib.Path) -> Iterator[Bucket]:
+def bucket(folder: pathlib.Path, host: str = "127.0.0.1") -> Iterator[Bucket]:
     """A running server, for URLs that begin with `s3://bucket/`."""
     folder.mkdir(parents=True)
-    with Bucket(folder) as server:
+    with Bucket(folder, host) as server:
         threading.Thread(target=server.serve_forever, daemon=True).start()
         try:
             yield server
