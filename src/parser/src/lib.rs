@@ -52,7 +52,9 @@ pub use commands::{
 pub use dump_comments::for_quiver_only;
 pub use extensions::{DO_NOTHING, Extensions, FRAME_EXCLUDES, IndexTarget, Overriding};
 pub use locking::{LockingClause, current_of};
-pub use named_constants::{visit_relation_constants, visit_text_search_names};
+pub use named_constants::{
+    NamedConstant, visit_named_constants, visit_relation_constants, visit_text_search_names,
+};
 pub use names::{NAME_BYTES_MAX, assigned_path, column_name, cut, folded};
 pub use only::is_only;
 pub use place::{first_parameter, located, placed};

@@ -1,4 +1,4 @@
-//! Finds the string constants in a syntax tree that name relations or text search objects. The catalog keeps expressions as text,
+//! Finds the string constants in a syntax tree that name relations, types, routines or text search objects. The catalog keeps expressions as text,
 //! so these names have to be qualified when they are stored, and rewritten when their objects are renamed.
 
 use crate::folded;
@@ -6,7 +6,10 @@ use datafusion::sql::sqlparser::ast::{
     CastKind, DataType, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, ObjectName,
     Value, ValueWithSpan, VisitMut, visit_expressions_mut,
 };
-use quiver_base::{SqlType, TextSearchKind};
+use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
+use datafusion::sql::sqlparser::parser::Parser;
+use datafusion::sql::sqlparser::tokenizer::Token;
+use quiver_base::{SqlType, TextSearchKind, split_name};
 use std::ops::ControlFlow;
 
 /// Calls `visit` with each name, which it may change, and gives a name without a cast its cast. Returns whether the tree also computes a
@@ -55,6 +58,67 @@ pub fn visit_relation_constants<T: VisitMut>(tree: &mut T, mut visit: impl FnMut
         constant.and_then(string_of).into_iter().for_each(&mut visit);
         ControlFlow::<()>::Continue(())
     });
+}
+
+/// The name in a constant of the type `regtype`, `regproc` or `regprocedure`.
+#[derive(Debug)]
+pub enum NamedConstant<'a> {
+    /// A type.
+    Type(&'a mut DataType),
+    /// A routine, with the types of its arguments if the constant lists them. Each of these types is also visited by itself, afterwards.
+    Routine(&'a mut ObjectName, Option<&'a [DataType]>),
+}
+
+/// Calls `visit` with the names in each such constant, and writes the constant again if it has changed them.
+pub fn visit_named_constants<T: VisitMut>(tree: &mut T, mut visit: impl FnMut(NamedConstant<'_>)) {
+    let _ = visit_expressions_mut(tree, |expr| {
+        if let Expr::Cast { expr, data_type, .. } = expr
+            && let Some(text) = string_of(expr)
+        {
+            let new = match crate::sql_type(data_type) {
+                Ok(SqlType::Regtype) => visit_type(text, &mut visit),
+                Ok(SqlType::Regproc | SqlType::Regprocedure) => visit_routine(text, &mut visit),
+                _ => None,
+            };
+            new.into_iter().for_each(|new| *text = new);
+        }
+        ControlFlow::<()>::Continue(())
+    });
+}
+
+/// The types of a list that has commas between them.
+fn parse_types(text: &str) -> Option<Vec<DataType>> {
+    let mut parser = Parser::new(&PostgreSqlDialect {}).try_with_sql(text).ok()?;
+    let types = parser.parse_comma_separated0(Parser::parse_data_type, Token::EOF).ok()?;
+    (parser.peek_token().token == Token::EOF).then_some(types)
+}
+
+/// Returns the new text, if it differs.
+fn visit_type(text: &str, visit: &mut impl FnMut(NamedConstant<'_>)) -> Option<String> {
+    let [old] = <[DataType; 1]>::try_from(parse_types(text)?).ok()?;
+    let mut new = old.clone();
+    visit(NamedConstant::Type(&mut new));
+    (new != old).then(|| new.to_string())
+}
+
+/// Returns the new text, if it differs.
+fn visit_routine(text: &str, visit: &mut impl FnMut(NamedConstant<'_>)) -> Option<String> {
+    let is_unquoted = |at: &usize| text[..*at].matches('"').count().is_multiple_of(2);
+    let (name, arguments) = match text.match_indices('(').map(|(at, _)| at).find(is_unquoted) {
+        Some(at) => (&text[..at], Some(parse_types(text[at + 1..].trim_end().strip_suffix(')')?)?)),
+        None => (text, None),
+    };
+    let part = |part: String| {
+        let is_plain = part.bytes().all(|it| it.is_ascii_lowercase() || it.is_ascii_digit() || it == b'_');
+        if is_plain { Ident::new(part) } else { Ident::with_quote('"', part) }
+    };
+    let old = (ObjectName::from(split_name(name).ok()?.into_iter().map(part).collect::<Vec<_>>()), arguments);
+    let (mut name, mut arguments) = old.clone();
+    visit(NamedConstant::Routine(&mut name, arguments.as_deref()));
+    arguments.iter_mut().flatten().for_each(|ty| visit(NamedConstant::Type(ty)));
+    let list = |types: &Vec<DataType>| types.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
+    let new = format!("{name}{}", arguments.as_ref().map(|it| format!("({})", list(it))).unwrap_or_default());
+    ((name, arguments) != old).then_some(new)
 }
 
 fn last_part(name: &ObjectName) -> Option<String> {

@@ -28,7 +28,7 @@ use notes::{Notes, Target, Use};
 use parking_lot::Mutex;
 use printer::Form;
 use quiver_base::{Error, Result, SqlType, TableId};
-use quiver_catalog::{Database, Table};
+use quiver_catalog::{Database, Routine, Table};
 use quiver_exec::Engine;
 use quiver_parser::{Extensions, Statement, parse_expression, text_of};
 use quiver_pg_catalog::Resolver;
@@ -93,6 +93,16 @@ impl Binder {
         let unchanged = Change { before: &self.database, now: &self.database, renames_attribute: false };
         let found = self.respelled(site, &written, &self.search_path, &unchanged, &constants);
         found.ok_or_else(|| Error::unsupported("storing a definition whose names cannot be made unambiguous"))
+    }
+
+    /// The body of a routine with constants that mean the same in every session, or `None` if it cannot be resolved.
+    pub fn with_fixed_constants(&self, routine: Arc<Routine>) -> Option<String> {
+        let (binder, site) = (self.clone().for_definition(), &Site::Body(routine.clone()));
+        let written = binder.resolve_text(site, &routine.body, false).ok()?;
+        // The tree has the schemas of the objects that its constants name.
+        let mut tree = written.tree.clone();
+        constants::replace(&mut tree, &constants::without_session(&binder, site, &written));
+        Some(bodies::text(&tree))
     }
 
     /// Analyses an expression in the tree of its statement, so that an error has its position there.

@@ -4,6 +4,7 @@
 //! or a row type belong to their table. A selection may contain more objects than necessary, because the scan filters the rows afterwards.
 
 use super::CatalogContext;
+use crate::dependencies::{Holder, Object};
 use quiver_base::TableId;
 use quiver_catalog::{Composite, Database, Domain, FIRST_USER_OID, Schema, Sequence, Table, UserType, View};
 use quiver_exec::KeySet;
@@ -60,7 +61,9 @@ impl Key {
             // A policy may read any table.
             let guarded = database.tables.values().filter(|table| !table.row_security.policies.is_empty());
             let tables = partitions.map(|it| it.id.0).chain(guarded.map(|it| it.id.0));
-            found.extend(readers.map(|view| view.id.0).chain(tables).collect::<Vec<_>>());
+            let named =
+                readers.map(|view| view.id.0).chain(tables).chain(with_relation_constant(database, &found));
+            found.extend(named.collect::<Vec<_>>());
         }
         if matches!(
             self,
@@ -158,6 +161,25 @@ impl Key {
         }
         Some(())
     }
+}
+
+/// The objects with a definition that may name one of some relations in a `regclass` constant.
+fn with_relation_constant(database: &Database, relations: &BTreeSet<u32>) -> Vec<u32> {
+    // Constants double the quotes in a name, so only its first word is looked for.
+    let word = |oid: &u32| Object::Relation(TableId(*oid)).name(database)?.1.split(['"', '\'']).next();
+    let words: Vec<&str> = relations.iter().filter_map(word).collect();
+    let has_constant = |sql: &String| {
+        words.iter().any(|word| sql.contains(word)) && sql.to_ascii_lowercase().contains("regclass")
+    };
+    let holders =
+        Holder::all(database).filter(|holder| holder.texts().iter().any(|(_, sql)| has_constant(sql)));
+    let oid = |holder| match holder {
+        Holder::Table(table) => table.id.0,
+        Holder::View(view) => view.id.0,
+        Holder::Domain(domain) => domain.oid,
+        Holder::Routine(routine) => routine.oid,
+    };
+    holders.map(oid).collect()
 }
 
 /// The relations that use a name, including those of composite types.

@@ -6,7 +6,10 @@ use crate::context::names::{quote_ident, split_name};
 use datafusion::sql::sqlparser::ast::{
     self, ArrayElemTypeDef, DataType, Expr, ObjectName, Query, TableFactor, VisitMut, VisitorMut,
 };
-use quiver_parser::{Statement, folded, idents, parse_expression, text_of, visit_relation_constants};
+use quiver_parser::{
+    NamedConstant, Statement, folded, idents, parse_expression, text_of, visit_named_constants,
+    visit_relation_constants,
+};
 use quiver_types::catalog::is_function;
 use std::borrow::Cow;
 use std::ops::ControlFlow;
@@ -32,6 +35,12 @@ fn shortened<T: Clone + VisitMut + std::fmt::Display>(context: &CatalogContext, 
             && shortener.is_relation_visible(schema, name)
         {
             *text = quote_ident(name);
+        }
+    });
+    visit_named_constants(&mut tree, |constant| match constant {
+        NamedConstant::Type(ty) => shortener.data_type(ty),
+        NamedConstant::Routine(name, _) => {
+            shorten(name, |schema, name| shortener.is_function_visible(schema, name))
         }
     });
     let _ = tree.visit(&mut shortener);

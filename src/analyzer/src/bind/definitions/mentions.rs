@@ -1,7 +1,8 @@
-//! Finds the names in a definition that can be resolved without a scope: those of types, and those of relations and text search objects
-//! in string constants.
+//! Finds the names in a definition that can be resolved without a scope: those of types, and those of any object in a string
+//! constant.
 
 use super::printer::qualified;
+use crate::bind::names::relations::relation_name;
 use crate::bind::names::types::{TypeNames, can_be_hidden};
 use datafusion::sql::sqlparser::ast::{
     self, ArrayElemTypeDef, DataType, Expr, TableFactor, VisitMut, VisitorMut,
@@ -9,8 +10,12 @@ use datafusion::sql::sqlparser::ast::{
 use quiver_base::{SqlType, TableId, split_name};
 use quiver_catalog::Database;
 use quiver_functions::quote_ident;
-use quiver_parser::{folded, idents, visit_relation_constants, visit_text_search_names};
-use quiver_pg_catalog::dependencies::Object;
+use quiver_parser::{
+    NamedConstant, folded, idents, visit_named_constants, visit_relation_constants, visit_text_search_names,
+};
+use quiver_pg_catalog::dependencies::{Object, type_of_routine};
+use quiver_types::catalog::is_function;
+use quiver_types::oids::told_oid;
 use std::ops::ControlFlow;
 
 /// Calls `respell` with the object of each name, and writes the schema and the name that it returns.
@@ -39,7 +44,50 @@ pub(super) fn visit<'n>(
             *text = new;
         }
     });
-    let _ = tree.visit(&mut Types { database, path, respell });
+    let mut types = Types { database, path, respell, is_in_constant: true };
+    visit_named_constants(tree, |constant| match constant {
+        NamedConstant::Type(ty) => types.data_type(ty),
+        NamedConstant::Routine(name, arguments) => {
+            let object = routine(database, path, name, arguments);
+            object.and_then(|object| types.new_name(object)).into_iter().for_each(|new| *name = new);
+        }
+    });
+    let _ = tree.visit(&mut Types { is_in_constant: false, ..types });
+}
+
+/// The user-defined routine that a `regproc` or `regprocedure` constant names, unless a built-in one may be meant.
+fn routine(
+    database: &Database,
+    path: &[String],
+    name: &ast::ObjectName,
+    arguments: Option<&[DataType]>,
+) -> Option<Object> {
+    let name = relation_name(name, &database.name).ok()?;
+    let schemas = if name.schema.is_some() { name.schema.as_slice() } else { path };
+    let schemas: Vec<u32> = schemas.iter().filter_map(|it| Some(database.schema_named(it)?.id)).collect();
+    let found = database.routines.along(&schemas, &name.name);
+    let is_type = |(ty, oid): (&DataType, u32)| {
+        let mut item = ty;
+        while let DataType::Array(ArrayElemTypeDef::SquareBracket(inner, _)) = item {
+            item = inner;
+        }
+        match TypeNames::object(database, path, item) {
+            Some(object) => {
+                let is_array = matches!(type_of_routine(database, oid), Some(SqlType::Array(_)));
+                Object::of_type(database, oid) == Some(object) && is_array == (item != ty)
+            }
+            None => quiver_parser::sql_type(ty).is_ok_and(|ty| told_oid(&ty) == oid),
+        }
+    };
+    let found = match (arguments, found.as_slice()) {
+        (Some(written), _) => found.iter().find(|it| {
+            let types = it.input_types();
+            types.len() == written.len() && written.iter().zip(types).all(is_type)
+        })?,
+        (None, [only]) if name.schema.is_some() || !is_function(&name.name) => only,
+        (None, _) => return None,
+    };
+    Some(Object::Routine(found.oid))
 }
 
 /// The relation that a `regclass` constant names, unless it may be a system catalog.
@@ -58,17 +106,24 @@ struct Types<'a, F> {
     database: &'a Database,
     path: &'a [String],
     respell: F,
+    /// The analyser looks the names in constants up along the session's path, so they always get their schemas.
+    is_in_constant: bool,
 }
 
 impl<'n, F: FnMut(Object) -> Option<(&'n str, &'n str)>> Types<'_, F> {
+    fn new_name(&mut self, object: Object) -> Option<ast::ObjectName> {
+        let current = || object.name(self.database).filter(|_| self.is_in_constant).map(qualified);
+        (self.respell)(object).map(qualified).or_else(current)
+    }
+
     fn data_type(&mut self, ty: &mut DataType) {
         let object = TypeNames::object(self.database, self.path, ty);
         match ty {
             DataType::Array(ArrayElemTypeDef::SquareBracket(item, _)) => self.data_type(item),
             DataType::Custom(name, _) => {
-                if let Some(new) = object.and_then(&mut self.respell) {
-                    *name = qualified(new);
-                } else if let (None, [own]) = (object, &idents(name)[..])
+                if let Some(new) = object.and_then(|object| self.new_name(object)) {
+                    *name = new;
+                } else if let (None, [own], false) = (object, &idents(name)[..], self.is_in_constant)
                     && let Some(built_in) = SqlType::parse(&folded(own)).filter(can_be_hidden)
                 {
                     *name = qualified(("pg_catalog", &built_in.to_string()));

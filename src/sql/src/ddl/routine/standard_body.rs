@@ -3,14 +3,15 @@
 
 use crate::ddl::names::type_names;
 use datafusion::sql::sqlparser::ast::{self, Ident, ObjectName, Query, TableFactor, VisitMut, VisitorMut};
-use quiver_analyzer::bind::{catalog_context, find_table, find_view, relation_name};
+use quiver_analyzer::bind::{Binder, catalog_context, find_table, find_view, relation_name};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState, TableId};
-use quiver_catalog::{Database, Routine};
+use quiver_catalog::{Database, Language, Routine};
 use quiver_functions::quote_ident;
 use quiver_parser::{Statement, folded, parse, text_of};
 use quiver_types::catalog::is_function;
 use std::ops::ControlFlow;
+use std::sync::Arc;
 
 /// Makes some statements the body of a routine.
 pub(super) fn define(ctx: &StatementContext<'_>, routine: &mut Routine, statements: &[String]) -> Result<()> {
@@ -45,6 +46,10 @@ pub(super) fn define(ctx: &StatementContext<'_>, routine: &mut Routine, statemen
     routine.calls.sort_unstable();
     routine.calls.dedup();
     (routine.body, routine.is_standard) = (texts.join(";\n"), true);
+    let sql = Arc::new(Routine { language: Language::Sql, ..routine.clone() });
+    if let Some(body) = Binder::new(ctx, &[]).with_fixed_constants(sql) {
+        routine.body = body;
+    }
     Ok(())
 }
 
