@@ -5,6 +5,7 @@
 //! search is repeated with more: a frequent word has thousands of items that are about equally near.
 
 mod file;
+mod ranged;
 
 pub(crate) use file::is_maxsim_file;
 pub use file::{ItemRanges, MaxSimIndex};

@@ -3,7 +3,7 @@
 use super::IvfParams;
 use super::codes::{ListCoder, bits_for, origin};
 use super::format::{Header, new_list, seal, write_head};
-use super::kmeans::{Centres, assign, chained, check, spread};
+use super::kmeans::{Centres, Space, assign, chained, check, spread};
 use super::training::{Clusters, Prepared, Training};
 use crate::rowset::positions;
 use crate::{BuildControl, BuildStats, Metric, RowSet, VectorColumn, distance};
@@ -77,12 +77,7 @@ pub(super) fn build(
         Training { vectors, sample: &sampled, lists, seeds: plan.seeds, rounds: plan.rounds, control };
     let Clusters { space, centres, length } = training.clusters(metric)?;
     let centres = if plan.is_cold { chained(space, &centres, dim) } else { centres };
-    let (mut owners, targets) = (vec![0u32; rows.len()], Centres::new(space, &centres, dim));
-    for (rows, owners) in rows.chunks(plan.batch_rows).zip(owners.chunks_mut(plan.batch_rows)) {
-        let some = Prepared::of(space, vectors, rows);
-        assign(&some.rows(), &targets, control.threads, owners, &control.cancel)?;
-        control.done_rows.fetch_add(rows.len() as u64, Ordering::Relaxed);
-    }
+    let owners = nearest_centres(vectors, &rows, (space, &centres), plan, control)?;
     let (starts, listed) = sorted(&rows, &owners, lists);
     let header = Header {
         metric,
@@ -102,6 +97,51 @@ pub(super) fn build(
         file_bytes += owners.len() as u64;
     }
     Ok(BuildStats { rows: lists.header.rows, nodes: lists.header.linked, file_bytes })
+}
+
+/// `count` centroids of a column that has no NULL and at least that many rows, and the nearest of them for each row. The training is short.
+pub(crate) fn labelled(
+    vectors: &VectorColumn,
+    count: usize,
+    control: &BuildControl,
+) -> Result<(Vec<f32>, Vec<u32>)> {
+    if count == 0 {
+        return Ok(Default::default());
+    }
+    let plan = Plan {
+        lists: count,
+        sample: 16 * count,
+        seeds: 2 * count,
+        rounds: 4,
+        batch_rows: 2048,
+        ..Plan::of_index(IvfParams::default())
+    };
+    let rows: Vec<u32> = (0..vectors.rows()).collect();
+    let _memory = control
+        .memory
+        .try_reserve("Clustering vectors", plan.memory_bytes(rows.len(), vectors.dim().into()))?;
+    let sample = &spread(&rows, plan.sample);
+    let training =
+        Training { vectors, sample, lists: count, seeds: plan.seeds, rounds: plan.rounds, control };
+    let centres = training.in_space(Space::Flat)?.centres;
+    let labels = nearest_centres(vectors, &rows, (Space::Flat, &centres), plan, control)?;
+    Ok((centres, labels))
+}
+
+fn nearest_centres(
+    vectors: &VectorColumn,
+    rows: &[u32],
+    (space, centres): (Space, &[f32]),
+    plan: Plan,
+    control: &BuildControl,
+) -> Result<Vec<u32>> {
+    let (mut owners, targets) = (vec![0u32; rows.len()], Centres::new(space, centres, vectors.dim().into()));
+    for (rows, owners) in rows.chunks(plan.batch_rows).zip(owners.chunks_mut(plan.batch_rows)) {
+        let some = Prepared::of(space, vectors, rows);
+        assign(&some.rows(), &targets, control.threads, owners, &control.cancel)?;
+        control.done_rows.fetch_add(rows.len() as u64, Ordering::Relaxed);
+    }
+    Ok(owners)
 }
 
 /// What is to be written.

@@ -19,6 +19,7 @@ use quiver_base::Result;
 use serde::{Deserialize, Serialize};
 use std::io::Write;
 
+pub(crate) use build::labelled;
 pub use cold::{Breadth, ColdLayout};
 pub(crate) use format::is_list_file;
 pub use owners::ListOwners;

@@ -59,7 +59,7 @@ impl Training<'_> {
         Ok(if is_better { by_position } else { by_direction })
     }
 
-    fn in_space(&self, space: Space) -> Result<Clusters> {
+    pub(super) fn in_space(&self, space: Space) -> Result<Clusters> {
         let (sample, control) = (Prepared::of(space, self.vectors, self.sample), self.control);
         let centres = centres(
             space,

@@ -23,10 +23,15 @@ pub(crate) fn is_maxsim_file(bytes: &[u8]) -> bool {
     bytes.starts_with(&MAGIC)
 }
 
+/// The place of the items' column in the file of so many rows.
+pub(super) fn column_offset(rows: usize) -> usize {
+    (ALIGN + rows * 4).next_multiple_of(ALIGN)
+}
+
 /// The items that belong to each row.
 #[derive(Debug, Default)]
 pub struct ItemRanges {
-    ends: Vec<u32>,
+    pub(super) ends: Vec<u32>,
 }
 
 impl ItemRanges {
@@ -130,7 +135,7 @@ impl MaxSimIndex {
             return Err(corrupt("the rows have a wrong checksum"));
         }
         let ranges = ItemRanges { ends: numbers(&ends) };
-        let column_at = (ALIGN + ends.len()).next_multiple_of(ALIGN);
+        let column_at = column_offset(ranges.ends.len());
         let column = section(column_at, (size_high as usize) << 32 | size_low as usize)?;
         let index_at = (column_at + column.len()).next_multiple_of(ALIGN);
         let index = section(index_at, bytes.len().saturating_sub(index_at))?;

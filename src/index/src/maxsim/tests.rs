@@ -17,15 +17,18 @@ fn file(rows: usize) -> Vec<u8> {
     let items: Vec<[f32; 2]> = (0..ranges.items() as usize).map(item).collect();
     let (mut column, mut file) = (Vec::new(), Vec::new());
     VectorColumn::write(&mut column, 2, items.iter().map(|item| Some(&item[..]))).unwrap();
-    let control = BuildControl {
+    let kind = VectorIndexKind::Hnsw(HnswParams::default());
+    MaxSimIndex::build(kind, &ranges, &Mapped::from_bytes(column), &control(), &mut file).unwrap();
+    file
+}
+
+fn control() -> BuildControl {
+    BuildControl {
         cancel: Default::default(),
         done_rows: Default::default(),
         threads: 1,
         memory: MemoryBudget::new(1 << 30),
-    };
-    let kind = VectorIndexKind::Hnsw(HnswParams::default());
-    MaxSimIndex::build(kind, &ranges, &Mapped::from_bytes(column), &control, &mut file).unwrap();
-    file
+    }
 }
 
 fn open(file: &[u8]) -> Result<MaxSimIndex> {
@@ -42,6 +45,32 @@ fn the_index_finds_the_rows_of_an_exact_search() {
         let found = index.search(&query, 5, Some(Effort::new(40, 1)), allowed).unwrap();
         assert_eq!(found.neighbors, exact.neighbors);
     }
+}
+
+#[test]
+fn a_search_by_range_finds_the_same_rows_in_a_small_part_of_the_file() {
+    let file = file(6_000);
+    let directory = MaxSimIndex::range_directory(&Mapped::from_bytes(&file), &control()).unwrap();
+    let (index, query, bytes) = (open(&file).unwrap(), [item(7), item(8)].concat(), std::cell::Cell::new(0));
+    let read = |ranges: &[std::ops::Range<u64>]| {
+        bytes.set(bytes.get() + ranges.iter().map(|it| it.end - it.start).sum::<u64>());
+        Ok(Some(ranges.iter().map(|it| file[it.start as usize..it.end as usize].to_vec()).collect()))
+    };
+    let few = RowSet::from_fn(6_000, |row| row < 9);
+    for allowed in [None, Some(&RowSet::from_fn(6_000, |row| row % 5 > 0)), Some(&few)] {
+        let found =
+            MaxSimIndex::search_ranges(&directory, read, &query, (10, Some(Effort::new(40, 1))), allowed);
+        assert_eq!(
+            found.unwrap().unwrap().neighbors,
+            index.search(&query, 10, None, allowed).unwrap().neighbors
+        );
+    }
+    assert!(bytes.get() < file.len() as u64 / 10);
+    assert!(MaxSimIndex::search_ranges(&directory, read, &query, (10, None), None).unwrap().is_none());
+    assert!(
+        MaxSimIndex::search_ranges(&directory[..directory.len() - 2], read, &query, (10, None), None)
+            .is_err()
+    );
 }
 
 #[test]

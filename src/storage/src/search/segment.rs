@@ -13,8 +13,8 @@ use crate::{Opened, Segment, VectorForm, VectorIndexDef};
 use arrow::array::Array;
 use quiver_base::{Error, IndexId, Result};
 use quiver_index::{
-    AskedCodes, Effort, Neighbor, Rival, RowSet, SearchOutcome, SparseIndex, Strategy, VectorColumn,
-    VectorIndex, compare_scores, search_segment, sifted_search,
+    AskedCodes, Effort, MaxSimIndex, Neighbor, Rival, RowSet, SearchOutcome, SparseIndex, Strategy,
+    VectorColumn, VectorIndex, compare_scores, search_segment, sifted_search,
 };
 use std::sync::Arc;
 
@@ -213,7 +213,7 @@ impl Search<'_> {
 
     /// Searches an index whose file holds the vectors too, so that it also serves exact searches.
     fn in_index_file(&mut self, part: u32, sealed: &Sealed, allowed: &Alive) -> Result<Vec<Hit>> {
-        let outcome = match self.in_sparse_ranges(&sealed.segment, allowed)? {
+        let outcome = match self.in_index_ranges(&sealed.segment, allowed)? {
             None => self.in_whole_index_file(&sealed.segment, allowed)?,
             outcome => outcome,
         };
@@ -224,19 +224,24 @@ impl Search<'_> {
         identified(part, &sealed.segment, &outcome.neighbors, distance)
     }
 
-    /// Searches a sparse index by range. Returns `None` if there is none, or if it has to be opened whole.
-    fn in_sparse_ranges(&self, segment: &Segment, allowed: &Alive) -> Result<Option<SearchOutcome>> {
-        let VectorQuery { metric, sparse: Some(query), k, index: Some(index), .. } = self.query else {
+    /// Searches an index file by range. Returns `None` if there is none, or if it has to be opened whole.
+    fn in_index_ranges(&self, segment: &Segment, allowed: &Alive) -> Result<Option<SearchOutcome>> {
+        let VectorQuery { metric, query, sparse, k, effort, exact, index: Some(index), .. } = self.query
+        else {
             return Ok(None);
         };
         let Some(file) = segment.ranged_index(|meta| meta.graph(*index))? else { return Ok(None) };
-        SparseIndex::search_ranges(
-            file.directory(),
-            |ranges| file.read_into_memory(ranges),
-            (*metric, query),
-            *k,
-            allowed.as_filter(),
-        )
+        let (read, allowed) = (|ranges: &[_]| file.read_into_memory(ranges), allowed.as_filter());
+        match sparse {
+            Some(query) => SparseIndex::search_ranges(file.directory(), read, (*metric, query), *k, allowed),
+            None => MaxSimIndex::search_ranges(
+                file.directory(),
+                read,
+                query,
+                (*k, (!exact).then_some(*effort)),
+                allowed,
+            ),
+        }
     }
 
     /// Returns `None` if the index has not been built.

@@ -3,14 +3,14 @@
 use super::Run;
 use crate::indexes::lookup::LookupIndex;
 use crate::indexes::ordered::{ORDERED, OrderIndex};
-use crate::indexes::ranged::{OUTLINE_COLUMN, OUTLINE_SUFFIX, encode_outline};
+use crate::indexes::ranged::{OUTLINE_COLUMN, OUTLINE_SUFFIX, encode_outline, if_memory_allows};
 use crate::jobs::publish::Change;
 use crate::objects::ObjectRef;
 use crate::segment::{LookupFile, is_text_file};
 use crate::{Indexed, LookupCode, VectorForm};
 use quiver_base::{IndexId, Result};
 use quiver_index::bm25::Bm25Index;
-use quiver_index::{Mapped, SparseIndex};
+use quiver_index::{BuildControl, Mapped, MaxSimIndex, SparseIndex};
 
 /// A smaller file is downloaded whole, which saves a round trip.
 const RANGED_BYTES_MIN: u64 = 256 << 10;
@@ -39,18 +39,38 @@ impl Run<'_> {
             })?;
             outlines.extend(outline.map(|outline| (*id, OUTLINE_COLUMN, *code, outline)));
         }
-        for (id, file) in graphs.iter().filter(|(id, _)| self.is_sparse(*id)) {
-            let outline =
-                self.write_outline(file, |content| Ok(SparseIndex::open(content)?.range_directory()))?;
+        for (id, file) in graphs {
+            let outline = match self.form(*id) {
+                VectorForm::Dense => None,
+                VectorForm::Sparse => {
+                    self.write_outline(file, |content| Ok(SparseIndex::open(content)?.range_directory()))?
+                }
+                VectorForm::Several => {
+                    let (cancel, memory) = (self.control.cancel.clone(), self.env.memory.clone());
+                    let control = BuildControl {
+                        cancel,
+                        done_rows: Default::default(),
+                        threads: self.control.threads,
+                        memory,
+                    };
+                    // Without an outline, the file is downloaded whole.
+                    if_memory_allows(
+                        self.write_outline(file, |content| MaxSimIndex::range_directory(&content, &control)),
+                    )?
+                    .flatten()
+                }
+            };
             outlines.extend(outline.map(|outline| (*id, OUTLINE_COLUMN, LookupCode::Items, outline)));
         }
         lookups.extend(outlines);
         Ok(())
     }
 
-    fn is_sparse(&self, index: IndexId) -> bool {
-        let of = self.layout.vector_index(index).map(|index| &index.of);
-        matches!(of, Some(Indexed::Computed(vectors)) if vectors.form() == VectorForm::Sparse)
+    fn form(&self, index: IndexId) -> VectorForm {
+        match self.layout.vector_index(index).map(|index| &index.of) {
+            Some(Indexed::Computed(vectors)) => vectors.form(),
+            _ => VectorForm::Dense,
+        }
     }
 
     fn write_outline(
