@@ -8,7 +8,7 @@ use quiver_base::{
     DatabaseId, DiskSpace, Error, InterruptFlag, Result, Secret, SqlState, SqlType, TableId, TemporaryFiles,
 };
 use quiver_catalog::{BOOTSTRAP_ROLE, Database};
-use quiver_cluster::{AdvisoryLocks, Cluster, ExportedSnapshot, SequenceLocker, Txn};
+use quiver_cluster::{AdvisoryLocks, ExportedSnapshot, Locks, SequenceLocker, Txn};
 use quiver_settings::Settings;
 use quiver_types::Clock;
 use quiver_wire::connection::Encryption;
@@ -280,7 +280,7 @@ impl SessionInfo {
     }
 
     /// Of nobody: for what the server does by itself.
-    pub fn of_server(cluster: &Cluster, database: &Database) -> SessionInfo {
+    pub fn of_server(database: &Database) -> SessionInfo {
         let identity = Identity {
             user: "postgres".to_owned(),
             role: BOOTSTRAP_ROLE,
@@ -292,7 +292,7 @@ impl SessionInfo {
             role_limit: -1,
             database_limit: -1,
         };
-        SessionInfo::new(identity, 0, Weak::new(), cluster.locks().advisory_locks(0), Arc::default())
+        SessionInfo::new(identity, 0, Weak::new(), Arc::<Locks>::default().advisory_locks(0), Arc::default())
     }
 
     /// What it has set and prepared, from when it has logged in.

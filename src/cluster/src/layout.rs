@@ -1,6 +1,9 @@
 //! A catalog table as storage wants it described. Layouts are kept by table, as long as the table stays the same.
 
+mod definitions;
 mod expiry_rules;
+
+pub(crate) use definitions::{Definition, ReceivedTables};
 
 use crate::Usage;
 use arrow::array::{
@@ -37,6 +40,7 @@ pub struct Layouts {
 struct Entry {
     table: Arc<Table>,
     layout: Arc<TableLayout>,
+    definition: Arc<OnceLock<Arc<Definition>>>,
 }
 
 /// How many tables' layouts are kept.
@@ -104,7 +108,8 @@ impl Layouts {
         }
         let variants = entries.entry(table.id).or_default();
         variants.truncate(VARIANTS_MAX - 1);
-        variants.insert(0, Entry { table: table.clone(), layout: layout.clone() });
+        variants
+            .insert(0, Entry { table: table.clone(), layout: layout.clone(), definition: Arc::default() });
         layout
     }
 

@@ -4,7 +4,7 @@
 use crate::cluster::ownership;
 use crate::config::ClusterConfig;
 use crate::folder::{new_node, open_cache_only};
-use crate::layout::{Layouts, column_def};
+use crate::layout::{IndexCompiler, Layouts, ReceivedTables};
 use crate::monitoring::{Metrics, of_process};
 use crate::nodes::ask::{lost, read, read_up_to, write};
 use crate::nodes::clock_offset::clock_ms;
@@ -12,14 +12,14 @@ use crate::nodes::{Purpose, SILENCE_MAX};
 use crate::threads::blocking;
 use crate::workers::{
     Executor, Heartbeat, MESSAGE_BYTES_MAX, PLANS_VERSION, Participant, Replicas, SearchReply, SearchRequest,
-    TaskDecoder, WorkerRole,
+    ShardRequest, TaskDecoder, WorkerRole,
 };
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use quiver_base::{DiskSpace, Error, InterruptFlag, Result, SqlState};
 use quiver_rpc::{Endpoint, Hello, Host, LogThrottle, Stream};
 use quiver_storage::objects::ObjectsOptions;
-use quiver_storage::{Objects, SegmentCache, StorageEnv};
+use quiver_storage::{Objects, RequestedShard, SegmentCache, StorageEnv};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::sync::Arc;
@@ -44,6 +44,8 @@ pub struct StatelessNode {
     env: Arc<StorageEnv>,
     disk: Arc<DiskSpace>,
     segments: Arc<SegmentCache>,
+    tables: Arc<ReceivedTables>,
+    decoder: Arc<dyn TaskDecoder>,
     participant: Arc<Participant>,
     searching: Arc<Semaphore>,
     searches: AtomicU64,
@@ -66,6 +68,7 @@ impl StatelessNode {
         config: ClusterConfig,
         role: WorkerRole,
         decoder: Arc<dyn TaskDecoder>,
+        compiler: Arc<dyn IndexCompiler>,
     ) -> Result<Arc<StatelessNode>> {
         let needs = |what: &str| {
             Error::new(SqlState::CONFIG_FILE_ERROR, format!("a {} node needs {what}", role.name()))
@@ -100,18 +103,24 @@ impl StatelessNode {
         }
         let env = StorageEnv::new(objects, config.memory, config.storage);
         let segments = Arc::new(SegmentCache::new(env.clone(), config.cache_bytes_max));
+        let layouts = Arc::<Layouts>::default();
+        layouts.set_compiler(compiler);
+        let tables = Arc::new(ReceivedTables::new(layouts.clone()));
+        let caches = (segments.clone(), tables.clone());
         let participant =
-            Participant::new(decoder, endpoint.clone(), segments.clone(), env.memory.clone(), disk.clone())?;
+            Participant::new(decoder.clone(), endpoint.clone(), caches, env.memory.clone(), disk.clone())?;
         let node = Arc::new(StatelessNode {
             role,
             endpoint: endpoint.clone(),
             participant,
             segments,
+            tables,
+            decoder,
             env,
             disk,
             searching: Arc::new(Semaphore::new(SEARCHES_MAX)),
             searches: AtomicU64::new(0),
-            layouts: Arc::default(),
+            layouts,
             executor: Executor::default(),
             threads: config.background_threads,
             join: nodes.join,
@@ -265,15 +274,17 @@ impl StatelessNode {
 
     fn answer(&self, request: SearchRequest, interrupt: InterruptFlag) -> Result<SearchReply> {
         let found = match request {
-            SearchRequest::Search { columns, query, segments } => {
-                self.segments.search(columns.iter().map(column_def).collect(), query, segments, interrupt)?
+            SearchRequest::Search { query, filter, shards } => {
+                let mut requested = Vec::with_capacity(shards.len());
+                for ShardRequest { position, table, index, segments } in shards {
+                    let Some((_, layout)) = self.tables.get(&table)? else {
+                        return Ok(SearchReply::UnknownDigest);
+                    };
+                    requested.push(RequestedShard { position, layout, index, segments });
+                }
+                let filter = filter.map(|filter| self.decoder.decode_filter(&filter.0)).transpose()?;
+                self.segments.search(query, filter, &requested, interrupt)?
             }
-            SearchRequest::SearchText { columns, query, segments } => self.segments.search_text(
-                columns.iter().map(column_def).collect(),
-                query,
-                segments,
-                interrupt,
-            )?,
             SearchRequest::Load(objects) => {
                 return self.segments.load(&objects).map(|()| SearchReply::Loaded);
             }

@@ -29,12 +29,12 @@ mod scan;
 mod spread;
 
 pub use coordinator::Coordinator;
-pub(crate) use dispatch::{Vacancy, needs_compiler};
+pub(crate) use dispatch::Vacancy;
 pub(crate) use executor::Executor;
 pub(crate) use participant::Participant;
 pub use protocol::WorkerRole;
 pub(crate) use protocol::{
-    Heartbeat, JobOrder, MESSAGE_BYTES_MAX, PLANS_VERSION, Replicas, SearchReply, SearchRequest,
+    Heartbeat, JobOrder, MESSAGE_BYTES_MAX, PLANS_VERSION, Replicas, SearchReply, SearchRequest, ShardRequest,
 };
 pub(crate) use registry::Link;
 pub use registry::Workers;

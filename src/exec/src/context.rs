@@ -11,7 +11,7 @@ use datafusion::prelude::SessionConfig;
 use quiver_base::{DiskSpace, Error, IndexId, Result, RowStore, SqlState, TemporaryFiles};
 use quiver_catalog::{Catalog, Table};
 use quiver_cluster::{QueryNodes, ReadView, Run, SpreadMode, TaskRows, Usage};
-use quiver_storage::{Snapshot, TableLayout};
+use quiver_storage::{RowFilter, Snapshot, TableLayout};
 use quiver_types::to_datafusion;
 use std::fmt;
 use std::sync::Arc;
@@ -31,6 +31,8 @@ pub struct QueryContext {
     pub methods: Methods,
     /// The query nodes that were heard when the statement began.
     pub query_nodes: Option<Arc<QueryNodes>>,
+    /// Encodes filters for those nodes.
+    pub filter_encoder: Option<Arc<dyn FilterEncoder>>,
     /// What functions may look at beside their arguments.
     pub session_inputs: Arc<dyn SessionInputs>,
     /// Set when the statement is cancelled or timed out: blocking work stops at its next batch with 57014.
@@ -46,6 +48,12 @@ pub struct QueryContext {
 }
 
 quiver_base::opaque_debug!(QueryContext);
+
+/// Encodes the filter of a search for query nodes.
+pub trait FilterEncoder: Send + Sync {
+    /// Returns `None` if no other node can evaluate the filter.
+    fn encode(&self, filter: &dyn RowFilter) -> Option<Vec<u8>>;
+}
 
 /// What the results of functions depend on that are not immutable: settings, who asks, what day it is.
 pub trait SessionInputs: Send + Sync + fmt::Debug {
@@ -119,6 +127,10 @@ pub(crate) trait Statement: Send + Sync + fmt::Debug {
     fn query_nodes(&self) -> Option<(&QueryNodes, SpreadMode)> {
         None
     }
+    /// A filter as those nodes receive it, if they can evaluate it.
+    fn encode_filter(&self, _filter: &dyn RowFilter) -> Option<Vec<u8>> {
+        None
+    }
     /// The files to which its operators may spill.
     fn temporary_files(&self) -> Option<TemporaryFiles> {
         None
@@ -182,6 +194,10 @@ impl Statement for QueryContext {
 
     fn query_nodes(&self) -> Option<(&QueryNodes, SpreadMode)> {
         self.query_nodes.as_deref().map(|nodes| (nodes, self.session_inputs.spread_searches()))
+    }
+
+    fn encode_filter(&self, filter: &dyn RowFilter) -> Option<Vec<u8>> {
+        self.filter_encoder.as_ref()?.encode(filter)
     }
 
     fn is_cancelled(&self) -> bool {

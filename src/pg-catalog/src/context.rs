@@ -28,8 +28,8 @@ pub trait Resolver: std::fmt::Debug + Send + Sync {
 /// One statement's view of what exists, and its session.
 #[derive(Clone, Debug)]
 pub struct CatalogContext {
-    /// The node, for numbers about tables.
-    pub cluster: Arc<Cluster>,
+    /// The replica, for numbers about tables. A query or data node has none.
+    pub cluster: Option<Arc<Cluster>>,
     /// The catalog with the transaction's own DDL.
     pub catalog: Arc<Catalog>,
     /// The session's database in it.
@@ -43,6 +43,11 @@ pub struct CatalogContext {
 }
 
 impl CatalogContext {
+    /// The replica. A query or data node binds only index expressions, whose immutable functions never ask for it.
+    pub fn cluster(&self) -> &Arc<Cluster> {
+        self.cluster.as_ref().expect("only a replica runs functions that are not immutable")
+    }
+
     /// The privileges of the role that the session acts as now, which may be another than when the statement was bound.
     pub(super) fn access(&self) -> Access {
         self.access_of(self.settings.current_role(&self.catalog))

@@ -374,15 +374,15 @@ impl std::fmt::Debug for SystemTable {
 impl SystemTable {
     async fn batch(&self) -> Result<arrow::record_batch::RecordBatch> {
         if self.is_leaders {
-            self.context.cluster.leadership().require_leader()?;
+            self.context.cluster().leadership().require_leader()?;
         }
         let mut rows = if self.standard { Rows::with_nulls(self.columns) } else { Rows::new(self.columns) };
         match self.source {
             Source::Empty => {}
             Source::Sequence(sequence) => {
-                let CatalogContext { cluster, session, database, .. } = &*self.context;
+                let CatalogContext { session, database, .. } = &*self.context;
                 let (last, is_called) =
-                    cluster.sequences().state(session.owner(), database.id, sequence).await?;
+                    self.context.cluster().sequences().state(session.owner(), database.id, sequence).await?;
                 rows.push([("last_value", last.into()), ("is_called", is_called.into())]);
             }
             Source::Fixed | Source::Extended(_) => {

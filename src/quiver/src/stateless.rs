@@ -17,7 +17,8 @@ use tokio::net::TcpListener;
 pub(crate) async fn serve(config: &Config, role: WorkerRole) -> Result<()> {
     let memory = MemoryBudget::spilling_early(config.memory_limit_bytes, config.spill_limit_bytes);
     let engine = Engine::new(memory.clone())?;
-    let node = StatelessNode::open(cluster_config(config, memory), role, engine).await?;
+    let compiler = quiver_sql::stateless_index_compiler(engine.clone());
+    let node = StatelessNode::open(cluster_config(config, memory), role, engine, compiler).await?;
     let cannot_listen = |cause| Error::io(format!("cannot listen on {}", config.http), cause);
     let http = TcpListener::bind(config.http).await.map_err(cannot_listen)?;
     let address = http.local_addr().map_err(cannot_listen)?;

@@ -16,31 +16,37 @@ use quiver_types::from_datafusion;
 use std::ops::ControlFlow;
 use std::sync::{Arc, Weak};
 
-/// Compiles indexes for a cluster.
+/// Compiles indexes for a node.
 #[derive(Debug)]
 pub(crate) struct Compiler {
-    cluster: Weak<Cluster>,
+    /// A query or data node has none.
+    cluster: Option<Weak<Cluster>>,
     engine: Arc<Engine>,
+}
+
+/// The compiler of a query or data node. An index carries the functions and text search objects that it uses, so it needs no catalog.
+pub fn stateless_index_compiler(engine: Arc<Engine>) -> Arc<dyn IndexCompiler> {
+    Arc::new(Compiler { cluster: None, engine })
 }
 
 impl Compiler {
     /// Lets a cluster build and search indexes over expressions.
     pub(crate) fn install(cluster: &Arc<Cluster>, engine: &Arc<Engine>) {
-        let compiler = Compiler { cluster: Arc::downgrade(cluster), engine: engine.clone() };
+        let compiler = Compiler { cluster: Some(Arc::downgrade(cluster)), engine: engine.clone() };
         cluster.set_index_compiler(Arc::new(compiler));
     }
-}
 
-impl Compiler {
     fn binder(&self, index: &Index) -> Result<Binder> {
-        let cluster = self.cluster.upgrade().ok_or_else(|| Error::internal("the server has stopped"))?;
-        server_binder(&cluster, &self.engine, &index.texts().collect::<Vec<_>>())
+        let running =
+            |it: &Weak<Cluster>| it.upgrade().ok_or_else(|| Error::internal("the server has stopped"));
+        let cluster = self.cluster.as_ref().map(running).transpose()?;
+        server_binder(cluster, &self.engine, &index.texts().collect::<Vec<_>>())
     }
 }
 
 /// A binder that knows only the objects which some index expressions carry.
 pub(crate) fn server_binder(
-    cluster: &Arc<Cluster>,
+    cluster: Option<Arc<Cluster>>,
     engine: &Arc<Engine>,
     texts: &[&IndexText],
 ) -> Result<Binder> {

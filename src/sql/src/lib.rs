@@ -26,6 +26,7 @@ mod system_time;
 mod workers;
 
 pub use backup::parse_moment;
+pub use index_compiler::stateless_index_compiler;
 pub use quiver_analyzer::context::BLOCKING_CALLS_MAX;
 pub use quiver_wire::connection::Encryption;
 pub use quiver_wire::{HbaSource, TlsFiles};

@@ -17,7 +17,6 @@ use crate::expiry::ExpiryCache;
 use crate::rows::RowBatch;
 use crate::{KeyDef, TableLayout};
 use arrow::array::{Array, ArrayRef, MutableArrayData, make_array};
-use arrow::compute::take;
 use arrow::datatypes::FieldRef;
 use key_cache::{HashedKeys, KeyCache};
 use quiver_base::{ColumnId, MemoryBudget, Reservation, Result, RowId, Timestamp, batch_bytes};
@@ -188,7 +187,7 @@ impl Chunk {
             return computed.evaluate(layout, inputs.collect::<Result<_>>()?, rows.len());
         }
         let indices = arrow::array::UInt32Array::from(rows.to_vec());
-        let stored = self.stored(id).map(|array| take(array, &indices, None)).transpose()?;
+        let stored = self.stored(id).map(|array| crate::take_values(array, &indices)).transpose()?;
         conform(definition(layout, id)?, stored, rows.len())
     }
 

@@ -32,6 +32,7 @@ mod visibility;
 
 pub use caches::column_cache::values_decoded_without_room;
 pub use columns::batch_of;
+pub use columns::take::{take_batch, take_values};
 pub use counters::{CacheStats, damaged_copies, request_counts};
 pub use env::{StorageEnv, StorageOptions};
 pub use expiry::{Expiry, ExpiryRule};
@@ -57,16 +58,12 @@ pub use random::repeat_ids;
 pub use rows::mapped_rows::MappedRows;
 pub use rows::{RowBatch, ShardWrite};
 pub use search::{
-    Blob, Hit, RemoteAnswer, RemoteQuery, RemoteSegment, ScanSegment, SearchResult, SearchStats,
-    SegmentCache, SegmentRequest, SegmentSize, Strategies, TestedSearch, VectorQuery, remote_segments,
-    search_each,
+    Blob, Hit, RemoteAnswer, RemoteQuery, RemoteSegment, RequestedShard, ScanSegment, SearchResult,
+    SearchStats, SegmentCache, SegmentRequest, SegmentSize, SharedQuery, SharedShard, Strategies,
+    TestedSearch, VectorQuery, remote_segments, search_each,
 };
-pub use search::{
-    PartitionLayout, remote_partition_segments, search_partitions, search_without_helpers, side_by_side,
-};
-pub use search::{
-    RemoteTextQuery, TextQuery, remote_text_segments, search_text_each, search_text_partitions,
-};
+pub use search::{PartitionLayout, search_partitions, search_without_helpers, side_by_side};
+pub use search::{TextQuery, search_text_each, search_text_partitions};
 pub use segment::{
     BuiltIndex, DeletesRef, IndexedRows, KeyMatch, Opened, RowIds, Segment, SegmentMeta, SegmentStatistics,
     SegmentWriter,

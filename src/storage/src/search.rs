@@ -8,6 +8,7 @@ mod key_group;
 mod memory;
 mod memtable_index;
 mod parallel;
+mod partitions;
 mod remote;
 mod segment;
 mod segment_cache;
@@ -15,12 +16,12 @@ mod source;
 mod text;
 
 pub use filter_cost::TestedSearch;
-pub use remote::partitions::{PartitionLayout, remote_partition_segments, search_partitions};
-pub use remote::text::{RemoteTextQuery, remote_text_segments};
+pub use partitions::{PartitionLayout, search_partitions};
 pub use remote::{
-    Blob, RemoteAnswer, RemoteQuery, RemoteSegment, ScanSegment, SegmentRequest, SegmentSize, remote_segments,
+    Blob, RemoteAnswer, RemoteQuery, RemoteSegment, ScanSegment, SegmentRequest, SegmentSize, SharedQuery,
+    SharedShard, remote_segments,
 };
-pub use segment_cache::SegmentCache;
+pub use segment_cache::{RequestedShard, SegmentCache};
 pub use text::{TextQuery, search_text_each, search_text_partitions};
 
 use crate::damage::surviving;
@@ -230,12 +231,12 @@ pub fn search_each(
 impl Snapshot {
     /// The k nearest rows. Blocking.
     pub fn search(&self, layout: &TableLayout, query: &VectorQuery) -> Result<SearchResult> {
-        self.search_within(layout, query, self.whole_search(query))
+        self.search_within(layout, query, self.whole_search(query.filter.is_some()))
     }
 
-    fn whole_search(&self, query: &VectorQuery) -> WholeSearch {
+    fn whole_search(&self, is_filtered: bool) -> WholeSearch {
         let rows = self.parts().iter().map(|part| u64::from(part.rows())).sum();
-        WholeSearch { rows, is_filtered: query.filter.is_some() }
+        WholeSearch { rows, is_filtered }
     }
 
     fn search_within(
@@ -453,10 +454,14 @@ fn largest_first(parts: &[Part]) -> Vec<usize> {
 /// Ascending distance, NaN after all numbers; equal distances by row id, so that the answer does not depend on where
 /// rows are stored.
 fn compare_hits(a: &Hit, b: &Hit) -> Ordering {
+    compare_distances(a, b).then_with(|| a.row_id.cmp(&b.row_id))
+}
+
+/// Ascending, with NaN after all numbers and NULL last.
+fn compare_distances(a: &Hit, b: &Hit) -> Ordering {
     let distance = |hit: &Hit| hit.distance.unwrap_or(f64::NAN);
-    let (x, y) = (distance(a), distance(b));
-    let order = x.partial_cmp(&y).unwrap_or_else(|| x.is_nan().cmp(&y.is_nan()));
-    order.then_with(|| a.row_id.cmp(&b.row_id))
+    let rank = |hit: &Hit| (distance(hit).is_nan(), hit.distance.is_none());
+    distance(a).partial_cmp(&distance(b)).unwrap_or_else(|| rank(a).cmp(&rank(b)))
 }
 
 /// pgvector's error.

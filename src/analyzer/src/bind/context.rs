@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use quiver_backends::functions::{FunctionContext, FunctionSet};
 use quiver_backends::{SessionInfo, StatementInputs};
 use quiver_base::{Error, Result, SqlState, SqlType};
-use quiver_catalog::{Access, Database, Table, TextSearchCopy, View};
+use quiver_catalog::{Access, Catalog, Database, Table, TextSearchCopy, View};
 use quiver_cluster::{Cluster, ReadView};
 use quiver_exec::{CollectionTable, Engine, GeneratedRows, Methods, QueryContext, RuleSet, SearchSettings};
 use quiver_parser::Extensions;
@@ -131,6 +131,7 @@ impl Binder {
 
     /// What running plans ask of the statement.
     pub fn query_context(ctx: &StatementContext<'_>, view: ReadView) -> QueryContext {
+        let query_nodes = ctx.cluster.workers().query_nodes();
         QueryContext {
             view,
             search: SearchSettings {
@@ -140,7 +141,8 @@ impl Binder {
                 is_for_cursor: ctx.extensions.is_cursor,
             },
             methods: Binder::methods(ctx.settings),
-            query_nodes: ctx.cluster.workers().query_nodes(),
+            filter_encoder: query_nodes.as_ref().map(|_| ctx.engine.clone() as _),
+            query_nodes,
             session_inputs: Arc::new(StatementInputs {
                 session: ctx.session.clone(),
                 settings: ctx.settings.clone(),
@@ -162,13 +164,14 @@ impl Binder {
     }
 
     /// A binder of nobody's statement, over no rows: for what the catalog keeps as text. It has the given text search objects, and
-    /// all extensions, because the text was checked against those of its own database.
+    /// all extensions, because the text was checked against those of its own database. Query and data nodes have no `cluster`.
     pub fn of_server(
-        cluster: &Arc<Cluster>,
+        cluster: Option<Arc<Cluster>>,
         engine: &Arc<Engine>,
         text_search: &TextSearchCopy,
     ) -> Result<Binder> {
-        let catalog = cluster.catalog();
+        let initial = || Arc::new(Catalog::default().with_edits(&quiver_catalog::first_edits(1, true)));
+        let catalog = cluster.as_ref().map_or_else(initial, |cluster| cluster.catalog());
         let database = catalog.databases.values().next().cloned();
         let database = database.ok_or_else(|| Error::internal("there is no database"))?;
         let mut database = database.with_text_search(text_search);
@@ -177,10 +180,10 @@ impl Binder {
         }
         let (database, settings) = (Arc::new(database), Settings::new("postgres"));
         let system = Arc::new(CatalogContext {
-            cluster: cluster.clone(),
+            cluster,
             catalog,
             settings: settings.clone(),
-            session: Arc::new(SessionInfo::of_server(cluster, &database)),
+            session: Arc::new(SessionInfo::of_server(&database)),
             database,
             resolver: super::resolver(engine),
         });
@@ -381,7 +384,7 @@ impl Binder {
 /// What system relations and functions read.
 pub fn catalog_context(ctx: &StatementContext<'_>) -> Arc<CatalogContext> {
     Arc::new(CatalogContext {
-        cluster: ctx.cluster.clone(),
+        cluster: Some(ctx.cluster.clone()),
         catalog: ctx.txn.catalog(),
         database: ctx.txn.database(),
         settings: ctx.settings.clone(),

@@ -27,7 +27,7 @@ pub(super) fn functions(context: &Arc<FunctionContext>) -> Vec<Function> {
 
 /// One key a row; `None` where an argument is NULL: the function is not called then.
 fn keys(context: &FunctionContext, args: &Args<'_>, name: &str) -> Result<Vec<Option<AdvisoryKey>>> {
-    context.cluster.leadership().require_leader()?;
+    context.cluster().leadership().require_leader()?;
     let database = context.database.id;
     let halves = |value: i64| ((value >> 32) as u32, value as u32);
     match args.count() {
@@ -144,11 +144,11 @@ fn unlock_all(context: &Arc<FunctionContext>) -> Function {
 
 /// The function by which PostgreSQL's isolationtester asks whether a session waits for one of some others.
 fn is_blocked(context: &Arc<FunctionContext>) -> Function {
-    let cluster = context.cluster.clone();
+    let context = context.clone();
     Function::new("pg_isolation_test_session_is_blocked", Volatility::Volatile, SqlType::Bool, move |args| {
         let (pids, others) = (args.int8(0)?, args.cast(1, &SqlType::Array(Box::new(SqlType::Int4)))?);
         let is_blocked = pids.iter().zip(others.as_list::<i32>().iter()).map(|(pid, others)| {
-            let blockers = cluster.locks().blockers(pid?.max(0).unsigned_abs());
+            let blockers = context.cluster().locks().blockers(pid?.max(0).unsigned_abs());
             let is_blocker = |other: i32| blockers.contains(&other.unsigned_abs().into());
             Some(others?.as_primitive::<Int32Type>().iter().flatten().any(is_blocker))
         });
@@ -158,7 +158,7 @@ fn is_blocked(context: &Arc<FunctionContext>) -> Function {
 
 /// pg_blocking_pids.
 fn blocking_pids(context: &Arc<FunctionContext>) -> Function {
-    let cluster = context.cluster.clone();
+    let context = context.clone();
     let ty = SqlType::Array(Box::new(SqlType::Int4));
     Function::new("pg_blocking_pids", Volatility::Volatile, ty, move |args| {
         let pids = args.int8(0)?;
@@ -169,7 +169,7 @@ fn blocking_pids(context: &Arc<FunctionContext>) -> Function {
                 out.append_null();
                 continue;
             }
-            let blocking = cluster.locks().blockers(pids.value(row).max(0).unsigned_abs());
+            let blocking = context.cluster().locks().blockers(pids.value(row).max(0).unsigned_abs());
             out.append_value(blocking.into_iter().map(|session| i32::try_from(session).ok()));
         }
         Ok(Arc::new(out.finish()))

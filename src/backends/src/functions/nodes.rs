@@ -12,7 +12,7 @@ pub(super) fn functions(context: &Arc<FunctionContext>) -> Vec<Function> {
     let (removing, handing, draining) = (context.clone(), context.clone(), context.clone());
     vec![
         Function::typed("quiver.remove_node", Volatility::Volatile, of_node("remove_node", 1), move |args| {
-            each(&removing, args, |number, _| wait(removing.cluster.membership().remove_node(number)))
+            each(&removing, args, |number, _| wait(removing.cluster().membership().remove_node(number)))
         }),
         Function::typed(
             "quiver.transfer_leadership",
@@ -20,13 +20,13 @@ pub(super) fn functions(context: &Arc<FunctionContext>) -> Vec<Function> {
             of_node("transfer_leadership", 1),
             move |args| {
                 each(&handing, args, |number, _| {
-                    wait(handing.cluster.membership().transfer_leadership(number))
+                    wait(handing.cluster().membership().transfer_leadership(number))
                 })
             },
         ),
         Function::typed("quiver.drain_node", Volatility::Volatile, of_node("drain_node", 2), move |args| {
             each(&draining, args, |number, is_on| {
-                wait(draining.cluster.membership().drain_node(number, is_on))
+                wait(draining.cluster().membership().drain_node(number, is_on))
             })
         }),
     ]

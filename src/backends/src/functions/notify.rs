@@ -12,7 +12,7 @@ pub(super) fn functions(context: &Arc<FunctionContext>) -> Vec<Function> {
         (context.clone(), context.session.clone(), context.session.backends.clone());
     vec![
         Function::new("pg_notify", Volatile, SqlType::Void, move |args| {
-            sender.cluster.leadership().require_leader()?;
+            sender.cluster().leadership().require_leader()?;
             for (channel, payload) in args.text(0)?.iter().zip(&args.text(1)?) {
                 sender.session.mailbox.notify(channel.unwrap_or_default(), payload.unwrap_or_default())?;
             }

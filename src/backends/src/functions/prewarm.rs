@@ -55,7 +55,7 @@ fn prewarm(context: &FunctionContext, oid: u32) -> Result<i64> {
         ));
     };
     context.access().require(Securable::Relation(table.id), Privileges::SELECT)?;
-    let load = || context.cluster.replica().prewarm(table, index);
+    let load = || context.cluster().replica().prewarm(table, index);
     let bytes = quiver_exec::off_the_runtime(|| interruptible(Some(context.session.interrupt.flag()), load))?;
     Ok(i64::try_from(bytes.div_ceil(PAGE_BYTES)).unwrap_or(i64::MAX))
 }

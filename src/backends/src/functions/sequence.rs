@@ -69,7 +69,7 @@ impl FunctionContext {
     pub fn next_value(&self, sequence: TableId) -> Result<i64> {
         let database = self.session.database_id;
         self.lock_sequence(sequence)?;
-        let value = wait(self.cluster.sequences().next_value(self.session.owner(), database, sequence))?;
+        let value = wait(self.cluster().sequences().next_value(self.session.owner(), database, sequence))?;
         self.session.set_current_value(sequence, value);
         Ok(value)
     }
@@ -185,7 +185,7 @@ fn set_value(args: &Args<'_>, context: &FunctionContext) -> Result<ArrayRef> {
         let called = called.as_ref().is_none_or(|called| called.value(row));
         let database = context.session.database_id;
         context.lock_sequence(sequence.id)?;
-        wait(context.cluster.sequences().set_value(
+        wait(context.cluster().sequences().set_value(
             context.session.owner(),
             database,
             sequence.id,

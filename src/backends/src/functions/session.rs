@@ -19,8 +19,8 @@ use std::time::{Duration, Instant};
 /// What functions may read of the session they run in.
 #[derive(Debug)]
 pub struct FunctionContext {
-    /// The node.
-    pub cluster: Arc<Cluster>,
+    /// The replica. A query or data node has none.
+    pub cluster: Option<Arc<Cluster>>,
     /// Who is asking.
     pub session: Arc<SessionInfo>,
     /// Their settings.
@@ -65,10 +65,15 @@ impl Cancel {
 const CANCEL_STEP: Duration = Duration::from_millis(20);
 
 impl FunctionContext {
+    /// The replica. A query or data node binds only index expressions, whose immutable functions never ask for it.
+    pub fn cluster(&self) -> &Arc<Cluster> {
+        self.cluster.as_ref().expect("only a replica runs functions that are not immutable")
+    }
+
     /// The privileges of the current role. A cached plan outlives SET ROLE and REVOKE, so a function asks for them when it runs.
     pub(super) fn access(&self) -> Access {
         self.settings.access().unwrap_or_else(|| {
-            let catalog = self.cluster.catalog();
+            let catalog = self.cluster().catalog();
             Access::new(catalog.clone(), self.database.clone(), self.settings.current_role(&catalog))
         })
     }
@@ -153,9 +158,11 @@ pub(super) fn functions(context: &Arc<FunctionContext>) -> Vec<Function> {
 
 /// txid_current() and pg_current_xact_id(). The id is a timestamp of the cluster's oracle, so that ids are unique and rise across nodes and restarts.
 fn transaction_id(context: &Arc<FunctionContext>, name: &'static str) -> Function {
-    let (cluster, session) = (context.cluster.clone(), context.session.clone());
+    let context = context.clone();
     Function::new(name, Volatility::Stable, SqlType::Int8, move |args| {
-        let id = session.transaction_id(|| Ok(wait(cluster.log().timestamp())?.0.cast_signed()))?;
+        let id = context
+            .session
+            .transaction_id(|| Ok(wait(context.cluster().log().timestamp())?.0.cast_signed()))?;
         Ok(Arc::new(Int64Array::from(vec![id; args.rows()])))
     })
 }
@@ -209,7 +216,7 @@ pub(super) fn current_setting(context: &Arc<FunctionContext>, volatility: Volati
     let context = context.clone();
     let show = move |name: &str| match name.eq_ignore_ascii_case("quiver.session_token") {
         // The statement reads a cut that covers all that its session has seen, and this node has applied that cut.
-        true => Ok(context.cluster.read_snapshots().seen_now(context.session.database_id).to_token()),
+        true => Ok(context.cluster().read_snapshots().seen_now(context.session.database_id).to_token()),
         false => context.settings.show(name),
     };
     Function::new("current_setting", volatility, SqlType::Text, move |args| {
@@ -234,8 +241,9 @@ pub(super) fn current_setting(context: &Arc<FunctionContext>, volatility: Volati
 }
 
 fn set_config(context: &Arc<FunctionContext>) -> Function {
-    let (settings, catalog) = (context.settings.clone(), context.cluster.catalog());
+    let context = context.clone();
     Function::new("set_config", Volatility::Volatile, SqlType::Text, move |args| {
+        let settings = &context.settings;
         let (names, values, local) = (args.text(0)?, args.text(1)?, args.bool(2)?);
         let mut out = StringBuilder::new();
         for row in 0..args.rows() {
@@ -248,7 +256,7 @@ fn set_config(context: &Arc<FunctionContext>) -> Function {
             };
             let value = if values.is_null(row) { "" } else { values.value(row) };
             if names.value(row).eq_ignore_ascii_case("role") {
-                set_role(&catalog, &settings, Some(value), scope)?;
+                set_role(&context.cluster().catalog(), settings, Some(value), scope)?;
                 out.append_value(value);
                 continue;
             }

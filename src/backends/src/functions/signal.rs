@@ -81,6 +81,6 @@ fn send(context: &FunctionContext, pid: i64, stop: Stop) -> Result<bool> {
         let message = format!("permission denied to {what}");
         return Err(Error::new(SqlState::INSUFFICIENT_PRIVILEGE, message).with_detail(detail));
     }
-    wait(stop_anywhere(&context.cluster, &other, stop).map(Ok))?;
+    wait(stop_anywhere(context.cluster(), &other, stop).map(Ok))?;
     Ok(true)
 }

@@ -45,7 +45,7 @@ fn reset(context: &FunctionContext, args: &Args<'_>) -> Result<arrow::array::Arr
         done.push(Some(""));
     }
     if let Some(backends) = context.session.backends.upgrade() {
-        super::wait(reset_statements_everywhere(&context.cluster, &backends, &patterns).map(Ok))?;
+        super::wait(reset_statements_everywhere(context.cluster(), &backends, &patterns).map(Ok))?;
     }
     Ok(Arc::new(StringArray::from(done)))
 }

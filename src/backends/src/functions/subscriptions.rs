@@ -45,7 +45,7 @@ fn each(context: &FunctionContext, args: &Args<'_>) -> Result<ArrayRef> {
 
 /// Returns false if the subscription has not copied its tables and applied the position in time.
 async fn reaches(context: &FunctionContext, name: &str, lsn: u64, seconds: f64) -> Result<bool> {
-    context.cluster.leadership().require_leader()?;
+    context.cluster().leadership().require_leader()?;
     let (database, backends, begun) = (&context.database, context.session.server()?, Instant::now());
     let Some((object, subscription)) = database.subscriptions().find(|(it, _)| it.name == name) else {
         return Err(Error::new(

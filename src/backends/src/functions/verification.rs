@@ -15,7 +15,7 @@ pub(super) fn functions(context: &Arc<FunctionContext>) -> Vec<Function> {
             let message = "permission denied: only superusers can verify objects";
             return Err(Error::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
         }
-        let replaced = wait(context.cluster.maintenance().verify_objects())?;
+        let replaced = wait(context.cluster().maintenance().verify_objects())?;
         Ok(Arc::new(Int64Array::from(vec![replaced.cast_signed(); args.rows()])) as ArrayRef)
     })]
 }

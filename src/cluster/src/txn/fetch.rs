@@ -2,7 +2,7 @@
 
 use super::{RowRef, Txn};
 use arrow::array::{ArrayRef, UInt32Array};
-use arrow::compute::{concat_batches, take_record_batch};
+use arrow::compute::concat_batches;
 use arrow::datatypes::Schema;
 use arrow::record_batch::RecordBatch;
 use quiver_base::{ColumnId, Result, RowId, ShardId};
@@ -67,6 +67,6 @@ impl Txn {
         for (at, position) in order.into_iter().enumerate() {
             inverse[position as usize] = at as u32;
         }
-        Ok(take_record_batch(&fetched, &UInt32Array::from(inverse))?)
+        quiver_storage::take_batch(&fetched, &UInt32Array::from(inverse))
     }
 }

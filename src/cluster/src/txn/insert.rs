@@ -8,7 +8,7 @@ use crate::keys::{KeyValues, as_shown, columns, duplicate_key, is_routed_by, sha
 use crate::locks::{Mode, Resource};
 use crate::txn::read::SnapshotSource;
 use arrow::array::{ArrayRef, UInt32Array};
-use arrow::compute::{take, take_record_batch};
+use arrow::compute::take;
 use arrow::datatypes::Schema;
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use hashbrown::{HashMap, HashSet};
@@ -266,7 +266,7 @@ impl Txn {
                     self.defer_key(
                         table,
                         incoming.keys[*key].def.id,
-                        take_record_batch(&incoming.batch, &UInt32Array::from(rows.clone()))?,
+                        quiver_storage::take_batch(&incoming.batch, &UInt32Array::from(rows.clone()))?,
                     )?;
                 }
             }
@@ -475,7 +475,7 @@ impl Txn {
             let batch = if rows.len() == incoming.rows() {
                 incoming.batch.clone()
             } else {
-                take_record_batch(&incoming.batch, &UInt32Array::from(rows.clone()))?
+                quiver_storage::take_batch(&incoming.batch, &UInt32Array::from(rows.clone()))?
             };
             self.memory.try_grow("a transaction's rows", batch_bytes(&batch))?;
             let first = self.cluster.ids.allocate_rows(&self.group, *shard, rows.len() as u64);

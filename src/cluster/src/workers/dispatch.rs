@@ -6,7 +6,7 @@ use crate::nodes::ask::{lost, read_up_to, write};
 use crate::nodes::{Nodes, Purpose, SILENCE_MAX};
 use parking_lot::Mutex;
 use quiver_base::{Error, GroupId, Result, SqlState};
-use quiver_storage::{Building, Indexed, JobControl, Publish, TableLayout};
+use quiver_storage::{Building, JobControl, Publish};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -32,24 +32,16 @@ pub(crate) struct Slot {
     busy: Arc<Mutex<Vec<String>>>,
 }
 
-/// Whether a table has indexes over expressions or over some rows. To compile these takes a catalog, which a data node has not got.
-pub(crate) fn needs_compiler(layout: &TableLayout) -> bool {
-    let is_plain = |of: &Indexed| matches!(of, Indexed::Column { rows: None, .. });
-    !layout.computed.is_empty() || !layout.vector_indexes.iter().all(|index| is_plain(&index.of))
-}
-
 impl Workers {
     /// Takes a slot on the least busy data node, or else on a follower with time to spare, leaving out those that were `tried`. Both must run this
     /// release, so that all nodes can read what they write.
-    pub(crate) fn vacancy(&self, on_data_nodes: bool, may_wait: bool, tried: &[String]) -> Vacancy {
+    pub(crate) fn vacancy(&self, may_wait: bool, tried: &[String]) -> Vacancy {
         let Some(nodes) = &self.replica.nodes else { return Vacancy::None };
         let fits = |address: &String, release: &str| {
             release == env!("CARGO_PKG_VERSION") && !tried.contains(address)
         };
         let mut data_nodes = self.links();
-        data_nodes.retain(|it| {
-            on_data_nodes && it.heartbeat().role == WorkerRole::Data && fits(&it.address, &it.release)
-        });
+        data_nodes.retain(|it| it.heartbeat().role == WorkerRole::Data && fits(&it.address, &it.release));
         let followers = self.followers_with_time(nodes);
         let mut busy = self.busy.lock();
         let jobs = |address: &String| busy.iter().filter(|other| *other == address).count();

@@ -3,12 +3,11 @@
 
 use super::protocol::{MESSAGE_BYTES_MAX, RunNews, RunStart, ScanRequest, TaskCall, TaskOrder};
 use super::run::{Resources, Run, Runs, TaskDecoder, TaskRows};
-use crate::layout::Layouts;
+use crate::layout::ReceivedTables;
 use crate::nodes::ask::{lost, read_up_to, write};
 use crate::threads::blocking;
 use parking_lot::Mutex;
 use quiver_base::{DiskSpace, Error, MemoryBudget, MemoryQuota, Result, SqlState, TemporaryFiles};
-use quiver_catalog::Table;
 use quiver_rpc::{Endpoint, Stream};
 use quiver_storage::SegmentCache;
 use std::collections::HashMap;
@@ -39,7 +38,7 @@ pub(crate) struct Participant {
     runs: Arc<Runs>,
     /// What the runs of each holder of a quota have reserved.
     reserved: Mutex<HashMap<String, Arc<AtomicUsize>>>,
-    layouts: Layouts,
+    tables: Arc<ReceivedTables>,
     turns: Semaphore,
     scans: AtomicU64,
 }
@@ -61,7 +60,7 @@ impl Participant {
     pub(crate) fn new(
         decoder: Arc<dyn TaskDecoder>,
         endpoint: Arc<Endpoint>,
-        segments: Arc<SegmentCache>,
+        (segments, tables): (Arc<SegmentCache>, Arc<ReceivedTables>),
         memory: Arc<MemoryBudget>,
         disk: Arc<DiskSpace>,
     ) -> Result<Arc<Participant>> {
@@ -72,7 +71,7 @@ impl Participant {
             .build()
             .map_err(|cause| Error::io("could not start the threads for tasks", cause))?;
         let threads = TaskThreads { handle: runtime.handle().clone(), runtime: Some(runtime) };
-        let ((runs, reserved, layouts, scans), turns) = (Default::default(), Semaphore::new(RUNS_MAX));
+        let ((runs, reserved, scans), turns) = (Default::default(), Semaphore::new(RUNS_MAX));
         Ok(Arc::new(Participant {
             decoder,
             endpoint,
@@ -82,7 +81,7 @@ impl Participant {
             threads,
             runs,
             reserved,
-            layouts,
+            tables,
             turns,
             scans,
         }))
@@ -166,12 +165,12 @@ impl Participant {
     }
 
     fn open(&self, scan: ScanRequest) -> Result<(TaskRows, usize)> {
-        let table: Table = serde_json::from_str(&scan.table)
-            .map_err(|cause| Error::internal(format!("a scan's table cannot be read: {cause}")))?;
-        let opened = scan.shards.into_iter().map(|shard| self.segments.snapshot(shard));
-        let ((snapshots, cached), table): ((Vec<_>, Vec<usize>), _) =
-            (opened.collect::<Result<_>>()?, Arc::new(table));
+        let received = self.tables.get(&scan.table)?;
+        let (table, layout) =
+            received.ok_or_else(|| Error::internal("a scan lacks the definition of its table"))?;
+        let opened = scan.shards.into_iter().map(|shard| self.segments.snapshot(scan.table.digest, shard));
+        let (snapshots, cached): (Vec<_>, Vec<usize>) = opened.collect::<Result<_>>()?;
         self.scans.fetch_add(1, Ordering::Relaxed);
-        Ok((TaskRows { layout: self.layouts.of(&table), table, snapshots }, cached.iter().sum()))
+        Ok((TaskRows { table, layout, snapshots }, cached.iter().sum()))
     }
 }

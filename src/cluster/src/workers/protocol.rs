@@ -1,19 +1,19 @@
 //! Messages between replicas and the nodes that work for them, framed as in `nodes::ask`. None of them is ever stored.
 
+use crate::layout::Definition;
 use quiver_base::{Error, IndexId, Result, SqlState, bounded_field};
-use quiver_catalog::{Column, Table};
+use quiver_catalog::Table;
 use quiver_index::VectorIndexKind;
 use quiver_storage::{
-    Blob, JobInputs, ObjectRef, Publish, RemoteAnswer, RemoteQuery, RemoteTextQuery, ScanSegment,
-    SegmentRequest,
+    Blob, JobInputs, ObjectRef, Publish, RemoteAnswer, RemoteQuery, ScanSegment, SegmentRequest,
 };
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
 
 /// The longest request or answer.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 256 << 20;
-/// The version of distributed plans and their messages. It is the head of their connections.
-pub(crate) const PLANS_VERSION: u8 = 1;
+/// The version of distributed plans and searches, and of their messages. It is the head of their connections.
+pub(crate) const PLANS_VERSION: u8 = 2;
 
 /// What a node without state does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,7 +46,7 @@ pub(crate) struct Heartbeat {
     /// The sender's time in milliseconds since 1970.
     #[serde(default)]
     pub(crate) clock: Option<i64>,
-    /// Its [`PLANS_VERSION`]. A gateway sends plans only to nodes with its own.
+    /// Its [`PLANS_VERSION`]. A gateway uses only the query nodes that have its own.
     #[serde(default)]
     pub(crate) plans: u8,
 }
@@ -58,12 +58,21 @@ pub(crate) struct Replicas(pub(crate) Vec<String>);
 /// What a query node is asked.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum SearchRequest {
-    /// The nearest rows of some segments of a table that has these columns, among others.
-    Search { columns: Vec<Column>, query: RemoteQuery, segments: Vec<SegmentRequest> },
+    /// The best rows of some segments. The filter is encoded by the gateway's query engine.
+    Search { query: RemoteQuery, filter: Option<Blob>, shards: Vec<ShardRequest> },
     /// To fetch objects that it will soon be asked to search.
     Load(Vec<ObjectRef>),
-    /// The rows of some segments with the highest BM25 scores.
-    SearchText { columns: Vec<Column>, query: RemoteTextQuery, segments: Vec<SegmentRequest> },
+}
+
+/// The segments of one shard that a query node is asked to search.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct ShardRequest {
+    /// The shard's position among those of the search.
+    pub(crate) position: u32,
+    /// The shard's table or partition.
+    pub(crate) table: Definition,
+    pub(crate) index: Option<IndexId>,
+    pub(crate) segments: Vec<SegmentRequest>,
 }
 
 /// What a query node answers.
@@ -113,8 +122,7 @@ pub(super) struct TaskOrder {
 /// The rows that a task reads.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct ScanRequest {
-    /// The table as the catalog stores it, in JSON.
-    pub(super) table: String,
+    pub(super) table: Definition,
     /// The segments by shard: rows of different shards can have the same id, so they never share a snapshot.
     pub(super) shards: Vec<Vec<ScanSegment>>,
 }

@@ -207,7 +207,8 @@ impl Workers {
         change(&mut all);
         // Another release may not read these requests, or the segments.
         let searches = |link: &&Arc<Link>| {
-            link.heartbeat().role == WorkerRole::Query && link.release == env!("CARGO_PKG_VERSION")
+            let Heartbeat { role, plans, .. } = link.heartbeat();
+            role == WorkerRole::Query && plans == PLANS_VERSION && link.release == env!("CARGO_PKG_VERSION")
         };
         let links: Vec<_> = all.values().filter(searches).cloned().collect();
         self.has_query_nodes.store(!links.is_empty(), Ordering::Relaxed);
@@ -219,6 +220,7 @@ impl Workers {
                 memory: self.replica.config.memory.clone(),
                 latencies: self.latencies.clone(),
                 runs: self.runs.clone(),
+                layouts: self.layouts.clone(),
             })
         });
     }

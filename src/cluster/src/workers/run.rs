@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use quiver_base::{Error, InterruptFlag, MemoryBudget, Result, TemporaryFiles};
 use quiver_catalog::Table;
 use quiver_rpc::Endpoint;
-use quiver_storage::{Snapshot, TableLayout};
+use quiver_storage::{RowFilter, Snapshot, TableLayout};
 use std::collections::HashMap;
 use std::fmt;
 use std::panic::AssertUnwindSafe;
@@ -30,7 +30,7 @@ pub trait Task: Send + Sync + fmt::Debug {
     fn is_scan(&self) -> bool;
 }
 
-/// Makes tasks from the plans that gateways send.
+/// Makes tasks and filters from the bytes that gateways send.
 pub trait TaskDecoder: Send + Sync + fmt::Debug {
     /// Makes the task with number `index` among those of its stage.
     fn decode(
@@ -41,6 +41,9 @@ pub trait TaskDecoder: Send + Sync + fmt::Debug {
         plan: &[u8],
         rows: Option<TaskRows>,
     ) -> Result<Arc<dyn Task>>;
+
+    /// Makes the filter of a search.
+    fn decode_filter(&self, filter: &[u8]) -> Result<Arc<dyn RowFilter>>;
 }
 
 /// The rows that the scan of a task reads.

@@ -1,10 +1,11 @@
 //! Decides which scans query nodes share, and divides their rows. Each node reads the segments that it owns, and the gateway the rest.
 
 use super::placement::owners;
-use super::protocol::{PLANS_VERSION, ScanRequest};
+use super::protocol::ScanRequest;
 use super::registry::Link;
 use super::spread::{QueryNodes, SpreadMode};
-use quiver_base::{Error, Result};
+use crate::layout::{Definition, Layouts};
+use quiver_base::Result;
 use quiver_catalog::Table;
 use quiver_storage::{SegmentSize, Snapshot};
 use std::sync::Arc;
@@ -23,6 +24,7 @@ pub struct ScanShare {
     pub snapshots: Vec<Arc<Snapshot>>,
     /// The segments for query nodes, in the order of their shards.
     segments: Vec<Segment>,
+    layouts: Arc<Layouts>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -44,11 +46,9 @@ pub struct Site {
 }
 
 impl QueryNodes {
-    /// The nodes that can run the plans of this version, without those at some addresses. `None` if no node is left.
+    /// These nodes without those at some addresses. `None` if no node is left.
     pub fn for_plans(&self, excluded: &[String]) -> Option<QueryNodes> {
-        let runs_plans = |link: &&Arc<Link>| {
-            link.heartbeat().plans == PLANS_VERSION && !link.is_gone() && !excluded.contains(&link.address)
-        };
+        let runs_plans = |link: &&Arc<Link>| !link.is_gone() && !excluded.contains(&link.address);
         let links: Vec<_> = self.links.iter().filter(runs_plans).cloned().collect();
         (!links.is_empty()).then(|| QueryNodes { links, ..self.clone() })
     }
@@ -87,7 +87,7 @@ impl QueryNodes {
                 (rows >= TABLE_ROWS_MIN && segments.len() > 1) || bytes > self.memory.limit_bytes() as u64
             }
         };
-        is_spread.then_some(ScanShare { table, snapshots, segments })
+        is_spread.then_some(ScanShare { table, snapshots, segments, layouts: self.layouts.clone() })
     }
 
     /// Divides a scan among the owners of its segments, and the gateway if rows in memory or small segments are left.
@@ -97,7 +97,12 @@ impl QueryNodes {
         let mut owned = vec![Vec::new(); self.links.len()];
         scan.segments.iter().zip(owners).for_each(|(segment, owner)| owned[owner].push(*segment));
         let reading = |site: Site, snapshots, segments| Site {
-            scan: Some(Arc::new(ScanShare { table: scan.table.clone(), snapshots, segments })),
+            scan: Some(Arc::new(ScanShare {
+                table: scan.table.clone(),
+                snapshots,
+                segments,
+                layouts: self.layouts.clone(),
+            })),
             ..site
         };
         let owners = self.sites().into_iter().zip(owned).filter(|(_, segments)| !segments.is_empty());
@@ -130,11 +135,7 @@ impl ScanShare {
 
     /// Describes the segments to their query node. Blocks.
     pub(super) fn request(&self) -> Result<ScanRequest> {
-        // To compile an index over an expression or over some rows takes a catalog.
-        let mut table = Table::clone(&self.table);
-        table.indexes.retain(|index| index.is_plain());
-        let table = serde_json::to_string(&table)
-            .map_err(|cause| Error::internal(format!("a scan's table: {cause}")))?;
+        let table = Definition::clone(&*self.layouts.definition(&self.table, &self.layouts.of(&self.table))?);
         let described = |it: &Segment| self.snapshots[it.shard].scan_segment(it.part);
         let shards = self.segments.chunk_by(|a, b| a.shard == b.shard);
         let shards = shards.map(|shard| shard.iter().map(described).collect()).collect::<Result<_>>()?;

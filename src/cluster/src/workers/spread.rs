@@ -9,16 +9,14 @@ use super::placement::owners;
 use super::protocol::SearchRequest;
 use super::registry::Link;
 use super::run::Runs;
-use fanout::{Fanout, Query};
+use crate::layout::{Definition, Layouts};
+use fanout::Fanout;
 use quiver_base::{ColumnId, MemoryBudget, Result};
 use quiver_catalog::Table;
 use quiver_rpc::Endpoint;
 use quiver_storage::{
-    Hit, JobControl, Publish, RemoteQuery, SearchStats, SegmentSize, Snapshot, TableLayout, VectorQuery,
-    remote_segments,
-};
-use quiver_storage::{
-    PartitionLayout, RemoteTextQuery, TextQuery, remote_partition_segments, remote_text_segments,
+    Blob, Hit, JobControl, PartitionLayout, Publish, RemoteQuery, SearchStats, SegmentSize, SharedQuery,
+    SharedShard, Snapshot, TableLayout, remote_segments,
 };
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -54,37 +52,39 @@ pub struct QueryNodes {
     pub(super) memory: Arc<MemoryBudget>,
     pub(super) latencies: Arc<Latencies>,
     pub(super) runs: Arc<Runs>,
+    pub(super) layouts: Arc<Layouts>,
 }
 
 /// A search of a table, by a vector or by BM25.
-#[derive(Debug)]
-pub struct SpreadSearch<'a, Q = VectorQuery> {
-    /// The table.
-    pub table: &'a Table,
-    /// The table's layout.
-    pub layout: &'a TableLayout,
-    /// A snapshot of each of its shards.
+#[derive(Clone, Copy, Debug)]
+pub struct SpreadSearch<'a> {
+    /// The table, or the partitions in the order of their shards.
+    pub tables: &'a [&'a Table],
+    /// The layout of the first of them.
+    pub layout: &'a Arc<TableLayout>,
+    /// A snapshot of each of their shards.
     pub snapshots: &'a [&'a Arc<Snapshot>],
     /// The layout of each shard if they belong to several partitions, and otherwise empty.
     pub partitions: &'a [PartitionLayout],
     /// What is searched for.
-    pub query: &'a Q,
+    pub query: SharedQuery<'a>,
     /// The columns that will be fetched of the rows found.
     pub fetched: &'a [ColumnId],
     /// The session's setting.
     pub mode: SpreadMode,
 }
 
-impl<'a, Q> SpreadSearch<'a, Q> {
-    fn with_query<R>(&self, query: &'a R) -> SpreadSearch<'a, R> {
-        let SpreadSearch { table, layout, snapshots, partitions, query: _, fetched, mode } = *self;
-        SpreadSearch { table, layout, snapshots, partitions, query, fetched, mode }
-    }
-
-    /// The size from which a segment is searched on a query node.
-    fn segment_bytes_min(&self) -> u64 {
-        if self.mode == SpreadMode::On { 0 } else { SEGMENT_BYTES_MIN }
-    }
+/// What the requests of a search are made of.
+#[derive(Debug)]
+struct Description<'a> {
+    query: RemoteQuery,
+    /// The filter, if query nodes evaluate it.
+    filter: Option<Blob>,
+    /// Whether they do so for the first time, which takes longer.
+    is_filter_new: bool,
+    /// Each shard with the definition of its table.
+    shards: Vec<SharedShard<'a>>,
+    definitions: Vec<Arc<Definition>>,
 }
 
 /// The rows that some node has found in one shard.
@@ -107,6 +107,8 @@ pub struct SpreadStats {
     pub nodes: Vec<NodeShare>,
     /// How often a segment was asked for again, on another node or on the gateway.
     pub asked_again: usize,
+    /// Whether the query nodes have evaluated the filter, and not the gateway.
+    pub has_sent_filter: bool,
 }
 
 /// An answer of a query node.
@@ -135,39 +137,45 @@ impl QueryNodes {
         }
     }
 
-    /// Finds at least the k nearest rows of the table, in no order. Returns `None` if the search is not one to spread. Blocks.
-    pub fn search(&self, search: SpreadSearch<'_>) -> Result<Option<(Vec<SpreadHits>, SpreadStats)>> {
-        let SpreadSearch { layout, snapshots, query, mode, .. } = search;
-        let is_spread = query.k <= K_MAX && self.spreads(snapshots.iter().copied(), mode);
-        let Some(mut remote) = RemoteQuery::of(layout, query, search.fetched).filter(|_| is_spread) else {
+    /// Finds at least the k best rows of the table, in no order. Returns `None` if the search is not one to spread. `encode_filter`
+    /// returns `None` if no other node can evaluate the filter. Blocks.
+    pub fn search(
+        &self,
+        search: SpreadSearch<'_>,
+        encode_filter: impl FnOnce() -> Option<Vec<u8>>,
+    ) -> Result<Option<(Vec<SpreadHits>, SpreadStats)>> {
+        let SpreadSearch { snapshots, query, mode, .. } = search;
+        if query.k() > K_MAX || !self.spreads(snapshots.iter().copied(), mode) {
             return Ok(None);
-        };
-        let bytes_min = search.segment_bytes_min();
-        let (segments, stats) = match search.partitions {
-            [] => remote_segments(snapshots, layout, query, bytes_min)?,
-            partitions => remote_partition_segments(snapshots, partitions, query, &mut remote, bytes_min)?,
-        };
-        let query = Query::Vector(query, remote);
-        let (found, mut spread) = Fanout::search(self, search.with_query(&query), segments)?;
+        }
+        let description = self.describe(search, encode_filter().map(Blob))?;
+        let is_sent = description.filter.is_some();
+        let bytes_min = if mode == SpreadMode::On { 0 } else { SEGMENT_BYTES_MIN };
+        let (segments, stats) = remote_segments(&description.shards, query, is_sent, bytes_min)?;
+        let is_asked = !segments.is_empty();
+        let (found, mut spread) = Fanout::search(self, search, &description, segments)?;
+        if let Some(filter) = query.filter().filter(|_| description.is_filter_new && is_asked) {
+            snapshots[0].note_sent(filter);
+        }
         spread.search.add(&stats);
+        spread.has_sent_filter = is_sent && is_asked;
         Ok(Some((found, spread)))
     }
 
-    /// As [`QueryNodes::search`], for the k rows with the highest BM25 scores.
-    pub fn search_text(
-        &self,
-        search: SpreadSearch<'_, TextQuery>,
-    ) -> Result<Option<(Vec<SpreadHits>, SpreadStats)>> {
-        let SpreadSearch { layout, snapshots, partitions, query, fetched, mode, .. } = search;
-        if query.k > K_MAX || !self.spreads(snapshots.iter().copied(), mode) {
-            return Ok(None);
+    fn describe<'a>(&self, search: SpreadSearch<'a>, filter: Option<Blob>) -> Result<Description<'a>> {
+        let SpreadSearch { tables, layout, snapshots, partitions, query, fetched, .. } = search;
+        let (mut shards, mut definitions) = (Vec::new(), Vec::new());
+        for table in tables {
+            let own = partitions.get(shards.len());
+            let (layout, index) = own.map_or((layout, query.index()), |own| (&own.layout, own.index));
+            let definition = self.layouts.definition(table, layout)?;
+            for snapshot in snapshots.iter().skip(shards.len()).take(table.shards.len()) {
+                shards.push(SharedShard { snapshot, layout, index, table_digest: definition.digest });
+                definitions.push(definition.clone());
+            }
         }
-        let (segments, stats) =
-            remote_text_segments(snapshots, layout, partitions, query, search.segment_bytes_min())?;
-        let query = Query::Text(query, RemoteTextQuery::of(snapshots.len(), partitions, query, fetched));
-        let (found, mut spread) = Fanout::search(self, search.with_query(&query), segments)?;
-        spread.search.add(&stats);
-        Ok(Some((found, spread)))
+        let is_filter_new = filter.is_some() && query.filter().is_some_and(|it| !snapshots[0].has_sent(it));
+        Ok(Description { query: query.remote(fetched), filter, is_filter_new, shards, definitions })
     }
 
     /// Has the future owners of a job's segments fetch them before searches ask for them. `sizes` are the table's segments without the job's result.

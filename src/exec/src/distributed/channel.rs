@@ -240,4 +240,8 @@ impl TaskDecoder for Engine {
         let task = StageTask::decoded(limited.as_deref().unwrap_or(self), run, stage, index, plan, rows);
         Ok(Arc::new(task.map_err(from_datafusion)?))
     }
+
+    fn decode_filter(&self, filter: &[u8]) -> quiver_base::Result<Arc<dyn quiver_storage::RowFilter>> {
+        Ok(super::filter::decode_filter(self, filter).map_err(from_datafusion)?)
+    }
 }

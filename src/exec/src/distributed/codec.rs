@@ -247,7 +247,7 @@ fn unportable(name: &str) -> datafusion::error::DataFusionError {
     not_impl_datafusion_err!("no other node can compute {name}")
 }
 
-fn parse<T: Message + Default>(bytes: &[u8]) -> Result<T> {
+pub(super) fn parse<T: Message + Default>(bytes: &[u8]) -> Result<T> {
     T::decode(bytes).map_err(|cause| internal_datafusion_err!("cannot read a plan: {cause}"))
 }
 

@@ -8,7 +8,7 @@ use crate::expressions::params::Param;
 use crate::expressions::resolve::without_rows;
 use crate::operators::cancel::Asking;
 use crate::plan_nodes::Expression;
-use crate::short_circuit::{InOrder, inlined};
+use crate::short_circuit::{InOrder, fence_function, inlined};
 use arrow::datatypes::{Field, FieldRef, Schema};
 use datafusion::common::metadata::FieldMetadata;
 use datafusion::common::tree_node::TreeNode;
@@ -66,6 +66,8 @@ enum Callee {
     OneOf(PortableFunction, bool),
     /// Returns its argument.
     Identity,
+    /// Keeps the conditions after it from the rows that a policy hides.
+    Fence,
 }
 
 impl Codec {
@@ -162,6 +164,7 @@ impl Codec {
         };
         let callee = match call.fun().inner().downcast_ref::<OneOf>() {
             Some(list) => portable(&list.each).map(|each| Callee::OneOf(each, list.negated)),
+            None if *call.fun() == *fence_function() => Some(Callee::Fence),
             None => portable(call.fun()).map(Callee::Function),
         };
         callee.map(|callee| Ok(Extension::Call(callee, ipc::encode(field, None)?))).transpose()
@@ -220,6 +223,7 @@ impl Codec {
         match callee {
             Callee::Function(function) => make(function),
             Callee::OneOf(each, is_negated) => Ok(one_of(make(each)?, *is_negated)),
+            Callee::Fence => Ok(fence_function()),
             // The call's field says the type.
             Callee::Identity => Ok(label(&SqlType::Unknown)),
         }

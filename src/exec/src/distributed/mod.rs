@@ -11,6 +11,7 @@
 //! | `stages.rs` | builds its stages for some nodes |
 //! | `broadcast_limit.rs` | bounds the rows of a broadcast |
 //! | `codec.rs`, `expr.rs`, `ipc.rs` | encode the plan of a stage |
+//! | `filter.rs` | encodes the filter of a search |
 //! | `channel.rs` | sends tasks and runs them |
 //! | `attempts.rs` | repeats a region when a node fails |
 //! | `exec.rs` | is the gateway's operator |
@@ -21,6 +22,7 @@ mod channel;
 mod codec;
 mod exec;
 mod expr;
+mod filter;
 mod ipc;
 mod stages;
 mod steps;

@@ -4,7 +4,7 @@ use super::CollectionScanExec;
 use super::partitions::{column_in, index_in};
 use crate::context::{Statement, running_statement};
 use arrow::array::{Array, UInt32Array};
-use arrow::compute::{SortOptions, take_record_batch};
+use arrow::compute::SortOptions;
 use arrow::datatypes::DataType;
 use arrow::record_batch::RecordBatch;
 use datafusion::common::tree_node::TreeNodeRecursion;
@@ -171,7 +171,7 @@ impl ShardReader {
         let piece = |start: usize| {
             let places: UInt32Array =
                 (start as u32..rows.len().min(start + self.batch_rows) as u32).collect();
-            Ok(take_record_batch(&batch, &places)?)
+            quiver_storage::take_batch(&batch, &places)
         };
         (0..rows.len()).step_by(self.batch_rows).map(piece).collect::<Result<_>>().map(Some)
     }

@@ -48,6 +48,8 @@ pub(super) fn widened(effort: Effort, k: usize, candidates: usize) -> Effort {
 /// A search with a filter that an index over all rows serves.
 pub(super) struct FilteredSearch<'a> {
     pub(super) view: &'a TableView,
+    /// Whether query nodes share the search, and so may have the filter's bitmaps.
+    pub(super) is_spread: bool,
     /// The predicate from which the query's filter was prepared, and the columns that it is over.
     pub(super) predicate: (&'a Predicate, &'a Schema),
     pub(super) k: usize,
@@ -107,6 +109,7 @@ impl FilteredSearch<'_> {
         let without_bitmap = || snapshots().map(|snapshot| snapshot.rows_without_bitmap(filter)).sum();
         let rows: u64 = if is_repeated { self.view.row_count() } else { without_bitmap() };
         if rows == 0
+            || self.is_spread && !is_repeated && snapshots().take(1).any(|first| first.has_sent(filter))
             || filter.columns().is_empty()
             || is_volatile(self.predicate.0.expr())
             || filter.scores(layout).is_some()

@@ -2,7 +2,7 @@
 
 use super::shards::{ShardHit, Source, TableView, Wanted, compare_distances};
 use arrow::array::UInt32Array;
-use arrow::compute::{concat_batches, take_record_batch};
+use arrow::compute::concat_batches;
 use arrow::record_batch::RecordBatch;
 use quiver_base::{Result, RowId, ShardId};
 use std::collections::BTreeMap;
@@ -158,6 +158,10 @@ impl Hits {
             )?);
         }
         let rows = concat_batches(&Arc::new(table.row_schema.project(projection)?), &batches)?;
-        Ok(if projection.is_empty() { rows } else { take_record_batch(&rows, &UInt32Array::from(places))? })
+        Ok(if projection.is_empty() {
+            rows
+        } else {
+            quiver_storage::take_batch(&rows, &UInt32Array::from(places))?
+        })
     }
 }

@@ -53,7 +53,9 @@ impl SearchMetrics {
         }
         let mut runs = self.runs.lock();
         let rounds = nearest.rounds.iter().map(|rows| format!("{rows} candidates"));
-        runs.filtering = rounds.chain(nearest.by_bitmap.then(|| "bitmap".to_owned())).collect();
+        let is_sent = spread.as_ref().is_some_and(|spread| spread.has_sent_filter);
+        let bitmap = if is_sent { "bitmap on query nodes" } else { "bitmap" };
+        runs.filtering = rounds.chain(nearest.by_bitmap.then(|| bitmap.to_owned())).collect();
         if !stats.strategies.is_empty() {
             runs.strategies = stats.strategies;
         }

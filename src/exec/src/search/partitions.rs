@@ -133,10 +133,13 @@ impl Search {
 impl ShardGroup<'_> {
     /// Whether the group is searched on this machine, in memory or in local files.
     pub(super) fn is_local(&self, statement: &dyn Statement) -> bool {
-        let snapshots = || self.view.shards.iter().map(|(_, snapshot)| snapshot);
-        let nodes = statement.query_nodes();
-        !nodes.is_some_and(|(nodes, mode)| nodes.spreads(&snapshots().cloned().collect::<Vec<_>>(), mode))
-            && snapshots().all(|snapshot| snapshot.is_local())
+        !self.is_spread(statement) && self.view.shards.iter().all(|(_, snapshot)| snapshot.is_local())
+    }
+
+    /// Whether query nodes share its searches.
+    pub(super) fn is_spread(&self, statement: &dyn Statement) -> bool {
+        let snapshots = self.view.shards.iter().map(|(_, snapshot)| snapshot);
+        statement.query_nodes().is_some_and(|(nodes, mode)| nodes.spreads(snapshots, mode))
     }
 
     /// Whether the bm25 indexes have all but a few rows, so that a search need not parse many texts first.

@@ -6,15 +6,16 @@ use crate::expressions::columns::ScanColumn;
 use crate::plan_nodes::Expression;
 use crate::scan::CollectionScanExec;
 use arrow::array::{ArrayRef, Float64Array, Int64Array, UInt32Array};
-use arrow::compute::{concat_batches, take_record_batch};
+use arrow::compute::concat_batches;
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use datafusion::physical_expr::expressions::Column;
 use quiver_base::{ColumnId, Result, RowId, ShardId, TableId};
 use quiver_catalog::Table;
-use quiver_cluster::{NodeShare, QueryNodes, SpreadHits, SpreadSearch, SpreadStats};
+use quiver_cluster::{NodeShare, SpreadSearch, SpreadStats};
 use quiver_storage::{
-    Hit, PartitionLayout, RowFilter, ScanRequest, SearchResult, SearchStats, Snapshot, TableLayout,
+    Hit, PartitionLayout, RowFilter, ScanRequest, SearchResult, SearchStats, SharedQuery, Snapshot,
+    TableLayout,
 };
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -87,9 +88,10 @@ impl TableView {
         Ok(match Snapshot::fetch_each(&wanted, &self.layout, columns)?.as_slice() {
             [] => RecordBatch::new_empty(Arc::new(Schema::empty())),
             [one] => one.clone(),
-            all @ [first, ..] => {
-                take_record_batch(&concat_batches(&first.schema(), all)?, &UInt32Array::from(places))?
-            }
+            all @ [first, ..] => quiver_storage::take_batch(
+                &concat_batches(&first.schema(), all)?,
+                &UInt32Array::from(places),
+            )?,
         })
     }
 }
@@ -128,6 +130,7 @@ pub(crate) struct Spread {
     pub(crate) view: TableView,
     pub(crate) nodes: Vec<NodeShare>,
     pub(crate) asked_again: usize,
+    pub(crate) has_sent_filter: bool,
 }
 
 /// How many neighbours.
@@ -191,9 +194,6 @@ impl Wanted {
     }
 }
 
-/// Sends a query of one kind to the query nodes.
-type Sender<Q> = fn(&QueryNodes, SpreadSearch<'_, Q>) -> Result<Option<(Vec<SpreadHits>, SpreadStats)>>;
-
 impl Source {
     pub(super) fn of(scan: &CollectionScanExec) -> Source {
         let score = Arc::new(Field::new("score", DataType::Float64, true));
@@ -207,38 +207,42 @@ impl Source {
         }
     }
 
-    /// Has query nodes share a search for k rows, if there are any and it is one to spread. Their answers have the columns of
-    /// `projection`, and those that a filter is to be `tested` on.
-    pub(super) fn spread<Q>(
+    /// Has query nodes share a search of this table and of the partitions `others`, if there are any nodes and it is one to spread.
+    /// Their answers have the columns of `projection`, and those that a filter is to be `tested` on.
+    pub(super) fn spread(
         &self,
-        view: &TableView,
+        (view, others): (&TableView, &[Arc<Table>]),
         statement: &dyn Statement,
-        (send, query, k): (Sender<Q>, &Q, usize),
+        query: SharedQuery<'_>,
         projection: &[usize],
         tested: &[ColumnId],
     ) -> Result<Option<Nearest>> {
         let Some((nodes, mode)) = statement.query_nodes() else { return Ok(None) };
         let snapshots: &[_] = &view.shards.iter().map(|(_, snapshot)| snapshot).collect::<Vec<_>>();
+        let tables: &[_] = &std::iter::once(&self.table).chain(others).map(Arc::as_ref).collect::<Vec<_>>();
         let stored = self.stored(projection);
         let fetched = stored.iter().chain(tested.iter().filter(|column| !stored.contains(column)));
-        let (table, layout, fetched) = (&self.table, &view.layout, &fetched.copied().collect::<Vec<_>>());
+        let (layout, fetched) = (&view.layout, &fetched.copied().collect::<Vec<_>>());
         let search =
-            SpreadSearch { table, layout, snapshots, partitions: &view.partitions, query, fetched, mode };
-        let Some((found, stats)) = send(nodes, search)? else { return Ok(None) };
+            SpreadSearch { tables, layout, snapshots, partitions: &view.partitions, query, fetched, mode };
+        let encode_filter = || statement.encode_filter(query.filter()?);
+        let Some((found, stats)) = nodes.search(search, encode_filter)? else { return Ok(None) };
         let (mut hits, mut shards) = (Vec::new(), Vec::new());
+        let positions: Vec<usize> = found.iter().map(|found| found.shard).collect();
         for (shard, found) in found.into_iter().enumerate() {
             hits.extend(found.hits.into_iter().map(|hit| ShardHit { shard, hit }));
             shards.push((view.shards[found.shard].0, found.rows));
         }
         // Equal distances come in the order that they have without query nodes, whichever answer came first.
-        let place = |hit: &ShardHit| (shards[hit.shard].0, hit.hit.row_id);
+        let place = |hit: &ShardHit| (positions[hit.shard], hit.hit.row_id);
         hits.sort_by(|a, b| {
             compare_distances(a.hit.distance, b.hit.distance).then_with(|| place(a).cmp(&place(b)))
         });
-        hits.truncate(k);
+        hits.truncate(query.k());
         let view = TableView { shards, layout: layout.clone(), partitions: Vec::new() };
-        let spread = Some(Spread { view, nodes: stats.nodes, asked_again: stats.asked_again });
-        Ok(Some(Nearest { hits, stats: stats.search, spread, ..Nearest::default() }))
+        let SpreadStats { search, nodes, asked_again, has_sent_filter } = stats;
+        let spread = Some(Spread { view, nodes, asked_again, has_sent_filter });
+        Ok(Some(Nearest { hits, stats: search, spread, ..Nearest::default() }))
     }
 
     /// Gives `visit` each batch of the rows that pass, with the position of its shard and the ids of its rows, until it returns false.

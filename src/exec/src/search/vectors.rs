@@ -19,10 +19,9 @@ use arrow::array::{Array, AsArray};
 use arrow::datatypes::DataType;
 use datafusion::physical_expr::expressions::Column;
 use quiver_base::{Error, IndexId, Result, SqlState};
-use quiver_cluster::QueryNodes;
 use quiver_functions::VectorItems;
 use quiver_index::{Effort, Element, Metric, SparseVector, VectorIndexKind};
-use quiver_storage::{Snapshot, VectorQuery, search_each, search_partitions};
+use quiver_storage::{SharedQuery, Snapshot, VectorQuery, search_each, search_partitions};
 use quiver_types::from_datafusion;
 use quiver_types::vector::Vectors;
 use std::fmt;
@@ -253,8 +252,13 @@ impl VectorRanking {
             statement.check_cancel()?;
             let tested = tested.as_ref().filter(|_| query.filter.is_none()).map(|filter| filter.columns());
             let (tested, fetched) = (tested.unwrap_or_default(), run.outputs.fetched());
-            let spread =
-                source.spread(view, statement, (QueryNodes::search, query, query.k), fetched, tested)?;
+            let spread = source.spread(
+                (view, &group.others),
+                statement,
+                SharedQuery::Vector(query),
+                fetched,
+                tested,
+            )?;
             let nearest = spread.map_or_else(|| search_shards(view, query), Ok)?;
             Ok(Nearest { by_bitmap: query.filter.is_some(), ..nearest })
         };
@@ -272,8 +276,15 @@ impl VectorRanking {
                     None => all_shards(query),
                 };
                 let predicate = (predicate, source.table_schema.as_ref());
-                FilteredSearch { view, predicate, k: query.k, vector: Some(&query.query), search: &search }
-                    .run(filter)
+                FilteredSearch {
+                    view,
+                    is_spread: group.is_spread(statement),
+                    predicate,
+                    k: query.k,
+                    vector: Some(&query.query),
+                    search: &search,
+                }
+                .run(filter)
             }
             _ => all_shards(query),
         };

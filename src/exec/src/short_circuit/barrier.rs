@@ -58,14 +58,19 @@ impl ScalarUDFImpl for Barrier {
     }
 }
 
-fn call(args: Vec<Expr>) -> Expr {
+/// The function whose call without arguments is a fence.
+pub(crate) fn fence_function() -> Arc<ScalarUDF> {
     static FUNCTION: LazyLock<Arc<ScalarUDF>> = LazyLock::new(|| {
         let forms = vec![TypeSignature::Any(1), TypeSignature::Nullary];
         Arc::new(ScalarUDF::new_from_impl(Barrier {
             signature: Signature::one_of(forms, Volatility::Immutable),
         }))
     });
-    Expr::ScalarFunction(ScalarFunction::new_udf(FUNCTION.clone(), args))
+    FUNCTION.clone()
+}
+
+fn call(args: Vec<Expr>) -> Expr {
+    Expr::ScalarFunction(ScalarFunction::new_udf(fence_function(), args))
 }
 
 fn is_mark(expr: &Expr) -> bool {

@@ -72,6 +72,7 @@ impl Node {
             generated: Default::default(),
             view: txn.read_view(),
             query_nodes: None,
+            filter_encoder: None,
             search: SearchSettings { ef_search: 100, ..SearchSettings::default() },
             session_inputs: Arc::new(()),
             cancel: Arc::default(),

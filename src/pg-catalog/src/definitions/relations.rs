@@ -101,7 +101,7 @@ fn persistence(schema: u32, table: Option<&Table>) -> Cell {
 }
 
 fn live_rows(context: &CatalogContext, table: &Table) -> u64 {
-    context.cluster.statistics().table_stats(table).live_rows()
+    context.cluster().statistics().table_stats(table).live_rows()
 }
 
 fn push_table(context: &CatalogContext, rows: &mut Rows<'_>, table: &Table) {
@@ -121,7 +121,7 @@ fn push_table(context: &CatalogContext, rows: &mut Rows<'_>, table: &Table) {
         acl_cell(context, rows, "relacl", Securable::Relation(table.id)),
         ("relam", if stores_rows { HEAP } else { 0 }.into()),
         ("relfilenode", if stores_rows { table.id.0 } else { 0 }.into()),
-        rows.if_wanted("relpages", || table_pages(&context.cluster, table)),
+        rows.if_wanted("relpages", || table_pages(context.cluster(), table)),
         rows.if_wanted("reltuples", || {
             Cell::Float(if stores_rows { live_rows(context, table) as f64 } else { -1.0 })
         }),
@@ -163,7 +163,7 @@ fn push_index(context: &CatalogContext, rows: &mut Rows<'_>, table: &Table, inde
         ("relowner", table.owner.into()),
         ("relam", access_method_oid(index).into()),
         ("relfilenode", if table.is_partitioned() { 0 } else { index.id.0 }.into()),
-        rows.if_wanted("relpages", || index_pages(&context.cluster, table, index)),
+        rows.if_wanted("relpages", || index_pages(context.cluster(), table, index)),
         rows.if_wanted("reltuples", || Cell::Float(entries())),
         ("relpersistence", persistence(table.schema, Some(table))),
         ("relkind", if table.is_partitioned() { "I" } else { "i" }.into()),

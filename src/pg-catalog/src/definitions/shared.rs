@@ -295,7 +295,7 @@ fn shown_address(rule: &Rule) -> (Option<String>, Option<String>) {
 pub(crate) fn activity(context: &CatalogContext, rows: &mut Rows<'_>) {
     let Some(backends) = context.session.backends.upgrade() else { return };
     let access = context.access();
-    let (sessions, cluster) = (backends.list(), &context.cluster);
+    let (sessions, cluster) = (backends.list(), context.cluster());
     let mut remote = match sessions.iter().any(|session| is_remote(cluster, session.pid)) {
         true => quiver_backends::functions::wait(remote_statuses(cluster).map(Ok)).unwrap_or_default(),
         false => Default::default(),

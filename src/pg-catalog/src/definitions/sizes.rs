@@ -51,10 +51,10 @@ fn size(context: &CatalogContext, args: Arguments<'_>) -> Result<Option<Size>> {
         (None, None) => return Ok(None),
     };
     if let Some(table) = user_table(context, oid) {
-        return Ok(Some(table_size(&context.cluster, table)));
+        return Ok(Some(table_size(context.cluster(), table)));
     }
     if let Some((table, index)) = find_index(context, oid) {
-        return Ok(Some(index_size(&context.cluster, table, index)));
+        return Ok(Some(index_size(context.cluster(), table, index)));
     }
     // Views, sequences and system relations have no files.
     Ok(names::relation(context, oid).map(|_| Size::default()))
@@ -103,10 +103,10 @@ fn database_size(context: &CatalogContext, args: Arguments<'_>) -> Result<Value>
         None => name == Some(database.name.as_str()),
     };
     if is_it(&context.database) {
-        return Ok(bytes(database_bytes(&context.cluster, &context.database)));
+        return Ok(bytes(database_bytes(context.cluster(), &context.database)));
     }
     match (context.catalog.databases.values().find(|database| is_it(database)), number, name) {
-        (Some(database), ..) => Ok(bytes(database_bytes(&context.cluster, database))),
+        (Some(database), ..) => Ok(bytes(database_bytes(context.cluster(), database))),
         (None, None, Some(name)) if !crate::context::templates::is_template(name) => {
             Err(missing(SqlState::INVALID_CATALOG_NAME, "database", name))
         }
@@ -121,7 +121,7 @@ fn tablespace_size(context: &CatalogContext, args: Arguments<'_>) -> Result<Valu
         (None, name) => name == Some("pg_default"),
     };
     let databases = context.catalog.databases.values().filter(|_| is_default);
-    Ok(bytes(databases.map(|database| database_bytes(&context.cluster, database)).sum()))
+    Ok(bytes(databases.map(|database| database_bytes(context.cluster(), database)).sum()))
 }
 
 /// `pg_size_bytes('1 MB')`.

@@ -155,7 +155,7 @@ pub(crate) fn sequences<'a>(
         for sequence in context.database.sequences.values() {
             // One that was dropped since has no value.
             let (session, database) = (context.session.owner(), context.database.id);
-            let state = context.cluster.sequences().state(session, database, sequence.id).await;
+            let state = context.cluster().sequences().state(session, database, sequence.id).await;
             let wanted = Privileges::SELECT | Privileges::USAGE;
             let may_read = context.access().require_any(Securable::Relation(sequence.id), wanted).is_ok();
             let last = state.ok().filter(|(_, is_called)| *is_called && may_read).map(|(last, _)| last);

@@ -36,8 +36,8 @@ pub(crate) fn metrics<'a>(
     mut rows: Rows<'a>,
 ) -> BoxFuture<'a, Result<Rows<'a>>> {
     Box::pin(async move {
-        context.cluster.leadership().require_leader()?;
-        for NodeMetrics { node, metrics } in context.cluster.monitoring().metrics_of_all_nodes().await {
+        context.cluster().leadership().require_leader()?;
+        for NodeMetrics { node, metrics } in context.cluster().monitoring().metrics_of_all_nodes().await {
             for sample in metrics.samples() {
                 rows.push_all(identity(&node).chain([
                     ("name", sample.name.as_str().into()),
@@ -52,8 +52,8 @@ pub(crate) fn metrics<'a>(
 
 pub(crate) fn caches<'a>(context: &'a CatalogContext, mut rows: Rows<'a>) -> BoxFuture<'a, Result<Rows<'a>>> {
     Box::pin(async move {
-        context.cluster.leadership().require_leader()?;
-        for NodeMetrics { node, metrics } in context.cluster.monitoring().metrics_of_all_nodes().await {
+        context.cluster().leadership().require_leader()?;
+        for NodeMetrics { node, metrics } in context.cluster().monitoring().metrics_of_all_nodes().await {
             for (cache, bytes) in metrics.by_label("quiver_cache_bytes") {
                 let value = |name: &str| {
                     Cell::from(

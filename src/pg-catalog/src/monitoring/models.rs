@@ -71,7 +71,7 @@ fn each_backlog(
     context: &CatalogContext,
     mut show: impl FnMut([(&'static str, Cell); 3], Embedding, EmbeddingStatus),
 ) -> Result<()> {
-    context.cluster.leadership().require_leader()?;
+    context.cluster().leadership().require_leader()?;
     let (database, access, backends) = (&context.database, context.access(), context.session.server()?);
     for (table, column, embedding) in embedded_columns(database) {
         if embedding.is_async && table.partition_of.is_none() && access.has_privileges_of(table.owner) {
@@ -91,7 +91,7 @@ pub(crate) fn embeddings(context: &CatalogContext, rows: &mut Rows<'_>) -> Resul
     each_backlog(context, |place, embedding, status| {
         // Zero must not be shown before the worker has looked at the latest commits.
         let is_known = status.pending > 0
-            || status.searched == Some((status.requested, context.cluster.catalog_version()));
+            || status.searched == Some((status.requested, context.cluster().catalog_version()));
         rows.push_all(place.into_iter().chain([
             ("model", embedding.model.into()),
             ("pending", is_known.then_some(status.pending.cast_signed()).into()),

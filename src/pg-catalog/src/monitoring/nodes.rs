@@ -67,7 +67,7 @@ pub(crate) fn known(value: Option<u64>) -> Cell {
 
 /// Rows of quiver.nodes.
 pub(crate) fn nodes(context: &CatalogContext, rows: &mut Rows<'_>) {
-    for node in context.cluster.membership().nodes() {
+    for node in context.cluster().membership().nodes() {
         rows.push([
             ("id", known(node.number)),
             ("address", Some(node.address).filter(|address| !address.is_empty()).into()),
@@ -93,7 +93,7 @@ pub(crate) fn groups(context: &CatalogContext, rows: &mut Rows<'_>) {
     let ids = |replicas: Vec<u64>| -> Vec<i64> {
         replicas.into_iter().map(|id| i64::try_from(id).unwrap_or(i64::MAX)).collect()
     };
-    for group in context.cluster.statistics().group_stats() {
+    for group in context.cluster().statistics().group_stats() {
         rows.push([
             ("id", number(group.group.0)),
             ("leader", known(group.leader.map(|replica| replica.0))),

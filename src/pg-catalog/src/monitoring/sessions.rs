@@ -7,7 +7,7 @@ use quiver_cluster::LockTarget;
 
 /// pg_locks: tables, advisory locks, and rows that somebody waits for.
 pub(crate) fn pg_locks(context: &CatalogContext, rows: &mut Rows<'_>) {
-    for lock in context.cluster.locks().list_locks() {
+    for lock in context.cluster().locks().list_locks() {
         let (database, relation, [class, object, kind_number]) = match lock.target {
             LockTarget::Table(database, table) => (Some(database.0), Some(table.0), [None; 3]),
             LockTarget::Advisory(key) => {

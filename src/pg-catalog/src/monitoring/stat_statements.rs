@@ -61,7 +61,7 @@ pub(crate) fn statements(context: &CatalogContext, rows: &mut Rows<'_>) {
     let never: Vec<(&str, Cell)> =
         never.map(|name| (name, if name.ends_with("_time") { Cell::Float(0.0) } else { 0.into() })).collect();
     let listed =
-        quiver_backends::functions::wait(statements_of_all_nodes(&context.cluster, &backends).map(Ok));
+        quiver_backends::functions::wait(statements_of_all_nodes(context.cluster(), &backends).map(Ok));
     for (key, (text, counts)) in listed.unwrap_or_default() {
         let sees = sees_all || key.role == access.role();
         let text = if sees { text.as_str() } else { "<insufficient privilege>" };

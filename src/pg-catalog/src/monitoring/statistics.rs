@@ -48,7 +48,7 @@ fn number(count: u64) -> i64 {
 /// Of the relation with this oid; `None` if there is none.
 fn usage(context: &CatalogContext, args: Arguments<'_>) -> Option<RelationUsage> {
     let oid = oid(args, 0)?;
-    let usage = context.cluster.usage();
+    let usage = context.cluster().usage();
     match user_table(context, oid) {
         Some(table) => Some(usage.table(context.database.id, table.id)),
         None => find_index(context, oid).map(|(_, index)| usage.index(context.database.id, index.id)),
@@ -77,7 +77,7 @@ fn rows_of(
     count: fn(&TableStats) -> u64,
 ) -> quiver_base::Result<Value> {
     let table = oid(args, 0).and_then(|oid| user_table(context, oid));
-    let rows = table.map(|table| count(&context.cluster.statistics().table_stats(table)));
+    let rows = table.map(|table| count(&context.cluster().statistics().table_stats(table)));
     Ok(rows.map_or(Value::Null, |rows| Value::Int(number(rows))))
 }
 
@@ -85,10 +85,10 @@ fn rows_of(
 pub(crate) fn tables(context: &CatalogContext, rows: &mut Rows<'_>) {
     rows.leave_null();
     for table in context.tables() {
-        let stats = context.cluster.statistics().table_stats(table);
-        let own = context.cluster.usage().table(context.database.id, table.id);
+        let stats = context.cluster().statistics().table_stats(table);
+        let own = context.cluster().usage().table(context.database.id, table.id);
         let indexes =
-            table.indexes.iter().map(|index| context.cluster.usage().index(context.database.id, index.id));
+            table.indexes.iter().map(|index| context.cluster().usage().index(context.database.id, index.id));
         let indexes: Vec<RelationUsage> = indexes.collect();
         let by_index = (!indexes.is_empty()).then(|| number(indexes.iter().map(|index| index.scans).sum()));
         rows.push([
@@ -129,7 +129,7 @@ pub(crate) fn indexes(context: &CatalogContext, rows: &mut Rows<'_>) {
     rows.leave_null();
     for table in context.tables() {
         for index in &table.indexes {
-            let usage = context.cluster.usage().index(context.database.id, index.id);
+            let usage = context.cluster().usage().index(context.database.id, index.id);
             let counted =
                 [("idx_scan", number(usage.scans).into()), ("last_idx_scan", usage.last_scan_us.into())];
             rows.push_all(named(context, table, index).into_iter().chain(counted));
@@ -164,7 +164,7 @@ pub(crate) fn databases(context: &CatalogContext, rows: &mut Rows<'_>) {
     rows.leave_null();
     let Some(backends) = context.session.backends.upgrade() else { return };
     let sessions = backends.list();
-    let usage = context.cluster.usage();
+    let usage = context.cluster().usage();
     for database in context.catalog.databases.values() {
         let here = sessions.iter().filter(|session| session.database_id == database.id).count();
         let counts = backends.counts(database.id);
@@ -191,7 +191,7 @@ pub(crate) fn databases(context: &CatalogContext, rows: &mut Rows<'_>) {
 
 /// pg_stat_archiver. `last_archived_time` is the newest moment that can be restored, so under load its age is the archive's lag.
 pub(crate) fn archiver(context: &CatalogContext, rows: &mut Rows<'_>) {
-    let status = context.cluster.backups().archive_status();
+    let status = context.cluster().backups().archive_status();
     let ((archived, archived_at), (failed, failed_at)) =
         (status.last_archived.unzip(), status.last_failed.unzip());
     rows.push([
@@ -201,7 +201,7 @@ pub(crate) fn archiver(context: &CatalogContext, rows: &mut Rows<'_>) {
         ("failed_count", number(status.failed_count).into()),
         ("last_failed_wal", failed.into()),
         ("last_failed_time", failed_at.map(number).into()),
-        ("stats_reset", context.cluster.usage().since_us().into()),
+        ("stats_reset", context.cluster().usage().since_us().into()),
     ]);
 }
 
@@ -214,20 +214,20 @@ pub(crate) fn conflicts(context: &CatalogContext, rows: &mut Rows<'_>) {
 
 /// pg_stat_bgwriter. There are no shared buffers to write, so all counters are 0. postgres_exporter fails on NULL.
 pub(crate) fn background_writer(context: &CatalogContext, rows: &mut Rows<'_>) {
-    rows.push([("stats_reset", context.cluster.usage().since_us().into())]);
+    rows.push([("stats_reset", context.cluster().usage().since_us().into())]);
 }
 
 /// A view with one row of counters that are not kept.
 pub(crate) fn one_row(context: &CatalogContext, rows: &mut Rows<'_>) {
     rows.leave_null();
-    rows.push([("stats_reset", context.cluster.usage().since_us().into())]);
+    rows.push([("stats_reset", context.cluster().usage().since_us().into())]);
 }
 
 /// pg_stat_progress_create_index: vector indexes that are built now, a row for each segment whose rows get one. Background work has no
 /// session, so pid is 0.
 pub(crate) fn progress_create_index(context: &CatalogContext, rows: &mut Rows<'_>) {
     let count = |rows: u64| i64::try_from(rows).unwrap_or(i64::MAX);
-    for job in context.cluster.maintenance().running_jobs() {
+    for job in context.cluster().maintenance().running_jobs() {
         let Some(building) = job.control.building.lock().clone() else { continue };
         let done = building.done_rows.load(Ordering::Relaxed);
         let phase = match building.kind {
@@ -259,7 +259,7 @@ pub(crate) fn progress_create_index(context: &CatalogContext, rows: &mut Rows<'_
 
 /// pg_stat_progress_basebackup: the backup that is being made. One that begins the archive of the log has no session, so its pid is 0.
 pub(crate) fn progress_basebackup(context: &CatalogContext, rows: &mut Rows<'_>) {
-    let Some(backup) = context.cluster.backups().running() else { return };
+    let Some(backup) = context.cluster().backups().running() else { return };
     let count = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
     let total = backup.total.load(Ordering::Relaxed);
     let phase = if total == 0 { "estimating backup size" } else { "streaming database files" };

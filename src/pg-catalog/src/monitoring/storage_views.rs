@@ -87,7 +87,7 @@ fn may_see(access: &Access, table: &Table) -> bool {
 }
 
 fn visible_tables(context: &CatalogContext) -> Result<Vec<&Arc<Table>>> {
-    context.cluster.leadership().require_leader()?;
+    context.cluster().leadership().require_leader()?;
     let access = context.access();
     Ok(context.tables().filter(|table| table.schema != TEMPORARY_SCHEMA && may_see(&access, table)).collect())
 }
@@ -102,7 +102,7 @@ fn segments_of(context: &CatalogContext, table: &Table) -> (Vec<SegmentSummary>,
     table
         .shards
         .iter()
-        .flat_map(|shard| context.cluster.statistics().segments(*shard))
+        .flat_map(|shard| context.cluster().statistics().segments(*shard))
         .partition(|it| it.id.is_some())
 }
 
@@ -138,7 +138,7 @@ pub(crate) fn tables(context: &CatalogContext, rows: &mut Rows<'_>) -> Result<()
 pub(crate) fn segments(context: &CatalogContext, rows: &mut Rows<'_>) -> Result<()> {
     for table in visible_tables(context)? {
         for shard in &table.shards {
-            for segment in context.cluster.statistics().segments(*shard) {
+            for segment in context.cluster().statistics().segments(*shard) {
                 rows.push_all(identity(context, table).chain([
                     ("shard", number(shard.0)),
                     ("segment", segment.id.map(|id| id.to_string()).into()),
@@ -162,7 +162,7 @@ pub(crate) fn indexes<'a>(
     Box::pin(async move {
         let tables = visible_tables(context)?;
         let rechecks = rechecks(
-            &context.cluster.monitoring().metrics_of_all_nodes().await,
+            &context.cluster().monitoring().metrics_of_all_nodes().await,
             &context.database.id.0.to_string(),
         );
         for table in tables {
@@ -202,9 +202,9 @@ fn rechecks(nodes: &[NodeMetrics], database_oid: &str) -> HashMap<String, (f64, 
 }
 
 pub(crate) fn jobs(context: &CatalogContext, rows: &mut Rows<'_>) -> Result<()> {
-    context.cluster.leadership().require_leader()?;
+    context.cluster().leadership().require_leader()?;
     let access = context.access();
-    for job in context.cluster.maintenance().running_jobs() {
+    for job in context.cluster().maintenance().running_jobs() {
         let database = context.catalog.databases.get(&job.database);
         let table = database.and_then(|it| it.tables.get(&job.table));
         let is_shown = access.has_privileges_of(PredefinedRole::READ_ALL_STATS)

@@ -52,7 +52,7 @@ pub(crate) fn pg_subscription(context: &CatalogContext, rows: &mut Rows<'_>) {
                 ("subskiplsn", show_lsn(it.skip.unwrap_or(0)).into()),
                 ("subname", object.name.as_str().into()),
                 ("subowner", object.owner.into()),
-                ("subenabled", it.runs_in(context.cluster.replica().cluster_id(), database.id).into()),
+                ("subenabled", it.runs_in(context.cluster().replica().cluster_id(), database.id).into()),
                 ("subbinary", it.is_on("binary").into()),
                 ("substream", it.options.get("streaming").map_or("f", |mode| &mode[..1]).into()),
                 ("subtwophasestate", "d".into()),
@@ -118,10 +118,11 @@ pub(crate) fn pg_stat_subscription_stats(context: &CatalogContext, rows: &mut Ro
 
 /// An error may quote the values of a row, so only superusers see its text.
 pub(crate) fn subscriptions(context: &CatalogContext, rows: &mut Rows<'_>) -> Result<()> {
-    context.cluster.leadership().require_leader()?;
+    context.cluster().leadership().require_leader()?;
     let is_superuser = context.access().is_superuser();
     for (object, subscription, status) in with_status(context) {
-        let state = match subscription.runs_in(context.cluster.replica().cluster_id(), context.database.id) {
+        let state = match subscription.runs_in(context.cluster().replica().cluster_id(), context.database.id)
+        {
             false => "disabled",
             true if status.error.is_some() => "failing",
             true if status.is_copying => "copying",

@@ -572,6 +572,9 @@ pub(super) fn batch_of(table: &Table, columns: Vec<ArrayRef>, rows: usize) -> Re
 
 /// Some rows of a batch.
 pub(crate) fn take_rows(batch: &RecordBatch, rows: &[usize]) -> Result<RecordBatch> {
+    if rows.iter().copied().eq(0..batch.num_rows()) {
+        return Ok(batch.clone());
+    }
     let indices: UInt32Array = rows.iter().map(|row| u32::try_from(*row).ok()).collect();
-    Ok(arrow::compute::take_record_batch(batch, &indices)?)
+    quiver_cluster::take_batch(batch, &indices)
 }

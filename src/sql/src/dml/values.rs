@@ -3,14 +3,14 @@
 use super::defaults::{DefaultValues, Defaults};
 use super::evaluate::{RowExpr, Run, evaluate_over};
 use arrow::array::{Array, ArrayRef, new_null_array};
-use datafusion::common::DFSchema;
+use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::sql::sqlparser::ast::{self, UnaryOperator, Value, ValueWithSpan};
-use quiver_analyzer::bind::{Binder, Clause, about_literal, cast_scalar};
+use quiver_analyzer::bind::{Binder, Clause, about_literal};
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_functions::is_time;
 use quiver_types::decode::ColumnBuilder;
 use quiver_types::oids::shows_name;
-use quiver_types::{CastContext, from_datafusion, is_text, without_modifier};
+use quiver_types::{CastContext, cast_array, from_datafusion, is_text, without_modifier};
 use std::sync::Arc;
 
 /// One value of a row.
@@ -146,7 +146,9 @@ impl Evaluation<'_> {
     ) -> Result<ArrayRef> {
         let mut parts: Vec<ArrayRef> = Vec::new();
         let mut texts = ColumnBuilder::new(ty, cells.size_hint().0);
-        for cell in cells {
+        let cells: Vec<&Cell> = cells.collect();
+        let mut rest = cells.as_slice();
+        while let Some(cell) = rest.split_off_first() {
             let part = match cell {
                 Cell::Text(text) => {
                     texts
@@ -159,7 +161,22 @@ impl Evaluation<'_> {
                     continue;
                 }
                 Cell::Default => self.default_values.column(self.defaults, position, 1).await?,
-                Cell::Param(index) => self.param(*index, ty)?,
+                Cell::Param(first) => {
+                    let (value, from) = self.param(*first)?;
+                    let mut values = vec![value];
+                    // Neighbours of one type are cast together.
+                    while let Some(Cell::Param(next)) = rest.first()
+                        && let Ok((next, own)) = self.param(*next)
+                        && own == from
+                        && !next.is_null()
+                        && !value.is_null()
+                        && next.data_type() == value.data_type()
+                    {
+                        values.push(next);
+                        rest = &rest[1..];
+                    }
+                    self.cast_params(&values, from, ty)?
+                }
                 Cell::Expression(expr) => self.expression(expr, ty).await?,
             };
             if !texts.is_empty() {
@@ -170,25 +187,24 @@ impl Evaluation<'_> {
         if !texts.is_empty() || parts.is_empty() {
             parts.push(texts.finish());
         }
-        if let [only] = parts.as_slice() {
-            return Ok(only.clone());
-        }
-        let parts: Vec<&dyn Array> = parts.iter().map(AsRef::as_ref).collect();
-        Ok(arrow::compute::concat(&parts)?)
+        joined(&parts)
     }
 
-    fn param(&self, index: usize, ty: &SqlType) -> Result<ArrayRef> {
-        let (Some(value), Some(from)) = (self.run.params.get(index), self.run.types.get(index)) else {
-            return Err(Error::new(
-                SqlState::UNDEFINED_PARAMETER,
-                format!("there is no parameter ${}", index + 1),
-            ));
-        };
-        if value.is_null() {
-            return Ok(new_null_array(&ty.arrow_type(), 1));
+    /// The value and the type of a parameter.
+    fn param(&self, index: usize) -> Result<(&ScalarValue, &SqlType)> {
+        let missing =
+            || Error::new(SqlState::UNDEFINED_PARAMETER, format!("there is no parameter ${}", index + 1));
+        self.run.params.get(index).zip(self.run.types.get(index)).ok_or_else(missing)
+    }
+
+    /// A column of values that have one Arrow type, and of which all or none are NULL.
+    fn cast_params(&self, values: &[&ScalarValue], from: &SqlType, ty: &SqlType) -> Result<ArrayRef> {
+        if values[0].is_null() {
+            return Ok(new_null_array(&ty.arrow_type(), values.len()));
         }
-        let value = cast_scalar(value, from, ty, CastContext::Assignment, self.run.binder.style())?;
-        value.to_array().map_err(from_datafusion)
+        let parts = values.iter().map(|value| value.to_array().map_err(from_datafusion));
+        let values = joined(&parts.collect::<Result<Vec<_>>>()?)?;
+        cast_array(&values, from, ty, CastContext::Assignment, self.run.binder.style())
     }
 
     async fn expression(&self, expr: &RowExpr, ty: &SqlType) -> Result<ArrayRef> {
@@ -198,5 +214,12 @@ impl Evaluation<'_> {
         let schema = Arc::new(DFSchema::empty());
         let columns = evaluate_over(self.run, std::iter::once(expr), &schema, &nothing).await?;
         Ok(arrow::compute::cast(&columns[0], &ty.arrow_type())?)
+    }
+}
+
+fn joined(parts: &[ArrayRef]) -> Result<ArrayRef> {
+    match parts {
+        [only] => Ok(only.clone()),
+        _ => Ok(arrow::compute::concat(&parts.iter().map(AsRef::as_ref).collect::<Vec<&dyn Array>>())?),
     }
 }

@@ -281,7 +281,14 @@ impl Session {
         };
         let (settings, session) = (self.settings.clone(), self.info.clone());
         let resolver = quiver_analyzer::bind::resolver(&self.quotas.resources.engine);
-        let system = Arc::new(CatalogContext { cluster, catalog, database, settings, session, resolver });
+        let system = Arc::new(CatalogContext {
+            cluster: Some(cluster),
+            catalog,
+            database,
+            settings,
+            session,
+            resolver,
+        });
         Ok(Arc::new(CatalogNames { system, is_used: Arc::default() }))
     }
 

@@ -2,6 +2,7 @@
 
 pub(crate) mod few_rows;
 pub(crate) mod numerics;
+pub(crate) mod take;
 
 use self::numerics::converted;
 use crate::{ColumnDef, TableLayout};

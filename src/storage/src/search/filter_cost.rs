@@ -38,6 +38,16 @@ impl Snapshot {
         self.accounts().into_iter().for_each(|cache| cache.note_tested(search.0));
     }
 
+    /// Whether query nodes have evaluated a filter for a recent search, and so have its bitmaps.
+    pub fn has_sent(&self, filter: &dyn RowFilter) -> bool {
+        TestedSearch::new(filter, &[], 0).is_some_and(|sent| self.has_tested(sent))
+    }
+
+    /// Remembers that query nodes have evaluated a filter.
+    pub fn note_sent(&self, filter: &dyn RowFilter) {
+        TestedSearch::new(filter, &[], 0).into_iter().for_each(|sent| self.note_tested(sent));
+    }
+
     /// The largest part keeps the accounts of the whole shard.
     fn accounts(&self) -> Option<&FilterCache> {
         self.parts().iter().max_by_key(|part| part.rows())?.filters()

@@ -59,7 +59,7 @@ impl Search<'_> {
     }
 
     /// The nearest allowed rows of a segment, if they all belong to one group that has a graph. This serves filters with further
-    /// conditions, and query nodes, which get only a bitmap.
+    /// conditions, and those of which a query node gets only a bitmap.
     pub(super) fn in_group_of(
         &mut self,
         part: u32,

@@ -1,21 +1,20 @@
 //! The gateway's half of a search or scan that query nodes share, and the messages of both halves.
 //!
-//! The gateway decides which rows of each segment may be an answer, from its snapshot and the filter, and sends them as a bitmap. A query node
-//! therefore knows nothing of timestamps, deletes, transactions or expressions. Manifest entries and bitmaps are named by digests, and travel only
-//! to a node that lacks them.
+//! The gateway decides which rows of each segment are visible, and sends them as a bitmap. A query node therefore knows nothing of
+//! timestamps, deletes or transactions. A filter that the node cannot evaluate is part of that bitmap. Manifest entries and bitmaps are
+//! named by digests, and travel only to a node that lacks them.
 
-pub(super) mod partitions;
-pub(super) mod text;
-
+use super::allowed::allowed_rows;
 use super::parallel::side_by_side;
 use super::source::Source;
-use super::{Hit, Search, SearchStats, VectorQuery, WholeSearch};
+use super::{Hit, SearchStats, TextQuery, VectorQuery, WholeSearch};
 use crate::damage::surviving;
 use crate::snapshot::part::Part;
 use crate::visibility::Alive;
-use crate::{Indexed, Locator, SegmentMeta, Shard, ShardWrite, Snapshot, TableLayout, VectorForm};
+use crate::{Locator, RowFilter, SegmentMeta, Shard, ShardWrite, Snapshot, TableLayout};
 use quiver_base::{ColumnId, Error, IndexId, MemoryBudget, Result, RowId, SegmentId};
-use quiver_index::{Element, Metric, RowSet, VectorIndexKind};
+use quiver_index::bm25::Scorer;
+use quiver_index::{Metric, RowSet};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use xxhash_rust::xxh3::Xxh3;
@@ -40,52 +39,112 @@ impl SegmentSize {
     }
 }
 
-/// A search without its filter.
+/// A search without its index and its filter.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct RemoteQuery {
-    /// The vector column; meaningless if the index has vectors of its own.
-    pub column: ColumnId,
-    pub(super) index: Option<RemoteIndex>,
-    pub(super) metric: Metric,
-    pub(super) vector: Vec<f32>,
+    pub(super) ranking: RemoteRanking,
     pub(super) k: usize,
-    pub(super) ef: usize,
-    pub(super) probes: usize,
-    pub(super) exact: bool,
     /// The columns to return of the rows found.
     pub(super) fetched: Vec<ColumnId>,
 }
 
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(super) struct RemoteIndex {
-    pub(super) id: IndexId,
-    pub(super) kind: VectorIndexKind,
-    /// Dimensions and element type, if the index has vectors of its own.
-    pub(super) own_vectors: Option<(u32, Element)>,
+/// The fields of a [`VectorQuery`] or a [`TextQuery`] that order the rows.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) enum RemoteRanking {
+    Vector {
+        column: ColumnId,
+        metric: Metric,
+        /// The values of a dense or a sparse vector, as little-endian floats.
+        values: Blob,
+        /// The dimensions and the places of a sparse vector.
+        sparse: Option<(u32, Vec<u32>)>,
+        ef: usize,
+        probes: usize,
+        exact: bool,
+    },
+    /// The weights travel with the query, so a node needs no statistics.
+    Text { scorer: Scorer, fills: bool },
 }
 
-impl RemoteQuery {
-    /// Describes a search for another node. Returns `None` for sparse vectors and lists of vectors, which have no flat files.
-    pub fn of(layout: &TableLayout, query: &VectorQuery, fetched: &[ColumnId]) -> Option<RemoteQuery> {
-        let def = query.index.and_then(|id| layout.vector_index(id));
-        let (column, own_vectors) = match def.map(|def| &def.of) {
-            Some(Indexed::Column { column, .. }) => (*column, None),
-            Some(Indexed::Computed(computed)) if computed.form() != VectorForm::Dense => return None,
-            Some(Indexed::Computed(computed)) => (query.column, Some((computed.dim(), computed.element()))),
-            Some(Indexed::Unknown) | None => (query.column, None),
+/// A search that query nodes can share.
+#[derive(Clone, Copy, Debug)]
+pub enum SharedQuery<'a> {
+    /// By a dense or sparse vector, or by MaxSim.
+    Vector(&'a VectorQuery),
+    /// By BM25.
+    Text(&'a TextQuery),
+}
+
+impl<'a> SharedQuery<'a> {
+    /// The number of rows.
+    pub fn k(self) -> usize {
+        match self {
+            SharedQuery::Vector(query) => query.k,
+            SharedQuery::Text(query) => query.k,
+        }
+    }
+
+    /// The index of a table without partitions.
+    pub fn index(self) -> Option<IndexId> {
+        match self {
+            SharedQuery::Vector(query) => query.index,
+            SharedQuery::Text(query) => Some(query.index),
+        }
+    }
+
+    /// The rows to choose from.
+    pub fn filter(self) -> Option<&'a dyn RowFilter> {
+        match self {
+            SharedQuery::Vector(query) => query.filter.as_deref(),
+            SharedQuery::Text(query) => query.filter.as_deref(),
+        }
+    }
+
+    /// Describes the search for another node, which is to return the columns `fetched`.
+    pub fn remote(self, fetched: &[ColumnId]) -> RemoteQuery {
+        let ranking = match self {
+            SharedQuery::Vector(VectorQuery { column, metric, query, sparse, effort, exact, .. }) => {
+                let values = sparse.as_ref().map_or(query, |sparse| &sparse.values);
+                RemoteRanking::Vector {
+                    column: *column,
+                    metric: *metric,
+                    values: Blob(values.iter().flat_map(|value| value.to_le_bytes()).collect()),
+                    sparse: sparse.as_ref().map(|sparse| (sparse.dim, sparse.places.clone())),
+                    ef: effort.ef,
+                    probes: effort.probes,
+                    exact: *exact,
+                }
+            }
+            SharedQuery::Text(query) => {
+                RemoteRanking::Text { scorer: Scorer::clone(&query.scorer), fills: query.fills }
+            }
         };
-        Some(RemoteQuery {
-            column,
-            index: def.map(|def| RemoteIndex { id: def.id, kind: def.kind, own_vectors }),
-            metric: query.metric,
-            vector: query.query.clone(),
-            k: query.k,
-            ef: query.effort.ef,
-            probes: query.effort.probes,
-            exact: query.exact,
-            fetched: fetched.to_vec(),
+        RemoteQuery { ranking, k: self.k(), fetched: fetched.to_vec() }
+    }
+
+    /// Whether a segment has the file that the search reads.
+    fn has_file(self, shard: &SharedShard<'_>, meta: &SegmentMeta) -> Result<bool> {
+        Ok(match self {
+            SharedQuery::Vector(query) => {
+                Source::of_index(shard.layout, shard.index, query.column)?.flat_object(meta).is_some()
+                    || shard.index.is_some_and(|index| meta.graph(index).is_some())
+            }
+            SharedQuery::Text(_) => shard.index.is_some_and(|index| meta.text_file(index).is_some()),
         })
     }
+}
+
+/// A shard whose segments query nodes may search.
+#[derive(Clone, Copy, Debug)]
+pub struct SharedShard<'a> {
+    /// The statement's snapshot.
+    pub snapshot: &'a Snapshot,
+    /// The layout of its table or partition.
+    pub layout: &'a TableLayout,
+    /// The index that is searched.
+    pub index: Option<IndexId>,
+    /// Differs between tables whose layouts differ.
+    pub table_digest: u128,
 }
 
 /// A segment of a snapshot that a query node can search.
@@ -106,8 +165,6 @@ pub struct RemoteSegment {
 /// A segment that a query node is asked to search.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct SegmentRequest {
-    /// Tells the shards of a table apart; segments of one shard are adjacent.
-    pub(super) shard: u32,
     pub(super) whole: WholeSearch,
     pub(super) meta_digest: u128,
     pub(super) meta: Option<SegmentMeta>,
@@ -140,7 +197,6 @@ impl RemoteSegment {
     /// The request for a node. Only the digest travels of what `is_known` says that it has.
     pub fn request(&self, is_known: impl Fn(u128) -> bool) -> Result<SegmentRequest> {
         Ok(SegmentRequest {
-            shard: self.shard as u32,
             whole: self.whole,
             meta_digest: self.meta_digest,
             meta: (!is_known(self.meta_digest)).then(|| SegmentMeta::clone(&self.meta)),
@@ -204,36 +260,39 @@ impl Snapshot {
     }
 }
 
-/// Lists the segments of a table's shards that have a flat file of the searched vectors and at least `bytes_min` of vectors and indexes, and
-/// evaluates the filter on them. Blocks.
+/// Lists the segments that have the searched file and at least `bytes_min` of vectors and indexes. Evaluates the filter on them, unless
+/// it `is_sent` to the query nodes. Blocks.
 pub fn remote_segments(
-    snapshots: &[&Arc<Snapshot>],
-    layout: &TableLayout,
-    query: &VectorQuery,
+    shards: &[SharedShard<'_>],
+    query: SharedQuery<'_>,
+    is_sent: bool,
     bytes_min: u64,
 ) -> Result<(Vec<RemoteSegment>, SearchStats)> {
-    let (source, mut places) = (Source::of(layout, query)?, Vec::new());
-    for (shard, snapshot) in snapshots.iter().enumerate() {
-        let whole = snapshot.whole_search(query);
-        for (at, part) in snapshot.parts().iter().enumerate() {
+    let (filter, mut places) = (query.filter().filter(|_| !is_sent), Vec::new());
+    for (number, shard) in shards.iter().enumerate() {
+        let whole = shard.snapshot.whole_search(query.filter().is_some());
+        for (at, part) in shard.snapshot.parts().iter().enumerate() {
             if let Part::Segment(sealed) = part
-                && source.flat_object(sealed.meta()).is_some()
+                && query.has_file(shard, sealed.meta())?
                 && SegmentSize::of(sealed.meta()).vector_bytes >= bytes_min
             {
-                places.push((shard, at, sealed.segment.meta(), whole));
+                places.push((number, at, sealed.segment.meta(), whole));
             }
         }
     }
     let describe = |place: usize| {
         let (shard, at, meta, whole) = places[place];
-        let snapshot = snapshots[shard];
-        let mut search = Search::new(snapshot, layout, query, source, whole);
-        let rows = surviving(|| search.allowed(at), || snapshot.damage())??;
+        let (SharedShard { snapshot, layout, table_digest, .. }, mut stats) =
+            (shards[shard], SearchStats::default());
+        let rows =
+            surviving(|| allowed_rows(snapshot, layout, filter, at, &mut stats), || snapshot.damage())??;
         let (is_empty, allowed) = (rows.len() == 0, allowed_with_digest(rows));
-        let (part, meta, meta_digest) = (at as u32, meta.clone(), digest_of_meta(meta));
-        Ok((RemoteSegment { shard, part, meta, meta_digest, allowed, is_empty, whole }, search.stats))
+        let usage =
+            if matches!(query, SharedQuery::Text(_)) { Usage::TextSearch } else { Usage::VectorSearch };
+        let (part, meta, meta_digest) = (at as u32, meta.clone(), digest_of_meta(meta, table_digest, usage));
+        Ok((RemoteSegment { shard, part, meta, meta_digest, allowed, is_empty, whole }, stats))
     };
-    let described: Vec<_> = match query.filter {
+    let described: Vec<_> = match filter {
         Some(_) => side_by_side(places.len(), describe)?,
         None => (0..places.len()).map(describe).collect::<Result<_>>()?,
     };
@@ -252,12 +311,21 @@ fn allowed_with_digest(rows: Alive) -> Option<(Arc<RowSet>, u128)> {
     }
 }
 
-/// Paths are never used twice, and those of the rows and of the vector indexes determine all that a query node reads.
-fn digest_of_meta(meta: &SegmentMeta) -> u128 {
-    // A clone lists the same files under other index ids.
-    let mut digest = Xxh3::with_seed(meta.id.0);
-    digest.update(meta.data.path.as_bytes());
-    meta.graphs.iter().for_each(|(_, object)| digest.update(object.path.as_bytes()));
+/// The reasons for which a query node opens a segment. Each fetches other files ahead.
+#[derive(Clone, Copy)]
+pub(super) enum Usage {
+    VectorSearch,
+    TextSearch,
+    Scan,
+}
+
+/// Paths are never used twice, so they determine all that a query node reads. The table counts too: a clone lists the same files under
+/// other index ids, and may give the rows other values for a column that was added later.
+pub(super) fn digest_of_meta(meta: &SegmentMeta, table_digest: u128, usage: Usage) -> u128 {
+    let mut digest = Xxh3::with_seed(meta.id.0 ^ usage as u64);
+    digest.update(&table_digest.to_le_bytes());
+    let read = std::iter::once(&meta.data).chain(meta.index_objects().map(|(_, object)| object));
+    read.for_each(|object| digest.update(object.path.as_bytes()));
     digest.digest128()
 }
 
@@ -306,7 +374,7 @@ impl RemoteAnswer {
 }
 
 /// Bytes that serde writes as one value, and not as a list of numbers.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Blob(pub Vec<u8>);
 
 impl Serialize for Blob {

@@ -1,25 +1,21 @@
 //! A query node's half of a shared search or scan: the segments and bitmaps that gateways have described to it, and the search over them.
 
 use super::parallel::side_by_side_if_long;
-use super::remote::{Blob, RemoteAnswer, RemoteQuery, ScanSegment, SegmentRequest};
-use super::{Hit, RemoteTextQuery, SearchResult, SearchStats, TextQuery, VectorQuery, compare_hits};
+use super::remote::{
+    Blob, RemoteAnswer, RemoteQuery, RemoteRanking, ScanSegment, SegmentRequest, Usage, digest_of_meta,
+};
+use super::{Hit, SearchResult, SearchStats, TextQuery, VectorQuery, compare_distances};
 use crate::objects::ObjectRef;
 use crate::segment::is_ranged;
 use crate::version::sealed::Sealed;
 use crate::visibility::Alive;
-use crate::{
-    ColumnDef, ComputedVectors, Indexed, Locator, RowBatch, SegmentMeta, ShardWrite, Snapshot, StorageEnv,
-    TableLayout, VectorForm, VectorIndexDef,
-};
-use arrow::array::ArrayRef;
-use arrow::record_batch::RecordBatch;
+use crate::{Locator, RowBatch, RowFilter, SegmentMeta, ShardWrite, Snapshot, StorageEnv, TableLayout};
 use parking_lot::Mutex;
-use quiver_base::{ColumnId, Error, InterruptFlag, Reservation, Result, interruptible};
-use quiver_index::{Effort, Element, RowSet};
+use quiver_base::{ColumnId, Error, IndexId, InterruptFlag, Reservation, Result, interruptible};
+use quiver_index::{Effort, RowSet, SparseVector};
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use xxhash_rust::xxh3::Xxh3;
 
 /// Entries of each cache. An open segment maps a few files, and a process may map 65,530.
 const ENTRIES_MAX: u64 = 8_192;
@@ -37,11 +33,17 @@ pub struct SegmentCache {
     bitmaps: Lru<Arc<(Arc<RowSet>, Reservation)>>,
 }
 
-/// The rows and columns that an answer has.
-struct Wanted<'a> {
-    layout: &'a TableLayout,
-    k: usize,
-    fetched: &'a [ColumnId],
+/// The segments of one shard that a query node is asked to search.
+#[derive(Debug)]
+pub struct RequestedShard {
+    /// The shard's position in the gateway's table.
+    pub position: u32,
+    /// The layout of its table or partition.
+    pub layout: Arc<TableLayout>,
+    /// The index that is searched.
+    pub index: Option<IndexId>,
+    /// At least one segment.
+    pub segments: Vec<SegmentRequest>,
 }
 
 impl SegmentCache {
@@ -63,102 +65,114 @@ impl SegmentCache {
         whole.try_for_each(|object| self.env.objects.map(object).map(drop))
     }
 
-    /// Searches segments of a table with these columns. Returns `None` if a digest came alone that is not known here. Blocks.
+    /// Searches some segments. Returns `None` if a digest came alone that is not known here. Blocks.
     ///
     /// `interrupt` stops the search but not the downloads before it. Otherwise a node whose first answers all come too late would stay cold.
     pub fn search(
         &self,
-        columns: Vec<ColumnDef>,
-        query: RemoteQuery,
-        requests: Vec<SegmentRequest>,
+        RemoteQuery { ranking, k, fetched }: RemoteQuery,
+        filter: Option<Arc<dyn RowFilter>>,
+        shards: &[RequestedShard],
         interrupt: InterruptFlag,
     ) -> Result<Option<RemoteAnswer>> {
-        let fetched = query.fetched.clone();
-        let (layout, query) = unpack(columns, query);
-        let load = |meta: &SegmentMeta| {
-            let mut vectors = meta.vector_objects().chain(meta.index_vectors.iter().map(|it| &it.1));
-            // A large segment is searched by range until it is hot.
-            if vectors.any(|file| is_ranged(&self.env, file)) {
-                Ok(())
-            } else {
-                self.load(meta.vector_search_objects())
+        match ranking {
+            RemoteRanking::Vector { column, metric, values, sparse, ef, probes, exact } => {
+                let values = values.0.as_chunks().0.iter().map(|value| f32::from_le_bytes(*value)).collect();
+                let (query, sparse) = match sparse {
+                    Some((dim, places)) => (Vec::new(), Some(SparseVector { dim, places, values })),
+                    None => (values, None),
+                };
+                let (effort, ahead) = (Effort::new(ef, probes), filter.as_ref().map(|_| fetched.clone()));
+                let query = VectorQuery {
+                    column,
+                    index: None,
+                    metric,
+                    query,
+                    sparse,
+                    k,
+                    effort,
+                    exact,
+                    filter,
+                    fetched: ahead.unwrap_or_default(),
+                };
+                let search = |snapshot: &Snapshot, shard: &RequestedShard| {
+                    let query = VectorQuery { index: shard.index, ..query.clone() };
+                    snapshot.search_within(&shard.layout, &query, shard.segments[0].whole)
+                };
+                self.answer(shards, (k, &fetched), |meta| self.load_vectors(meta), search, interrupt)
             }
-        };
-        let search =
-            |shard: &Snapshot, request: &SegmentRequest| shard.search_within(&layout, &query, request.whole);
-        self.answer(
-            &requests,
-            Wanted { layout: &layout, k: query.k, fetched: &fetched },
-            load,
-            search,
-            interrupt,
-        )
+            RemoteRanking::Text { scorer, fills } => {
+                let scorer = Arc::new(scorer);
+                let load = |meta: &SegmentMeta| {
+                    self.load(meta.text_files().filter(|file| meta.outline(file).is_none()))
+                };
+                let search = |snapshot: &Snapshot, shard: &RequestedShard| {
+                    let index = shard.index.ok_or_else(|| Error::internal("a BM25 search names no index"))?;
+                    let (scorer, filter) = (scorer.clone(), filter.clone());
+                    snapshot.search_text(&shard.layout, &TextQuery { index, scorer, k, filter, fills })
+                };
+                self.answer(shards, (k, &fetched), load, search, interrupt)
+            }
+        }
     }
 
-    /// As [`SegmentCache::search`], through BM25 indexes.
-    pub fn search_text(
-        &self,
-        columns: Vec<ColumnDef>,
-        query: RemoteTextQuery,
-        requests: Vec<SegmentRequest>,
-        interrupt: InterruptFlag,
-    ) -> Result<Option<RemoteAnswer>> {
-        let RemoteTextQuery { indexes, scorer, k, fills, fetched } = query;
-        let (layout, scorer) = (TableLayout { columns, ..TableLayout::default() }, Arc::new(scorer));
-        let load =
-            |meta: &SegmentMeta| self.load(meta.text_files().filter(|file| meta.outline(file).is_none()));
-        let search = |shard: &Snapshot, request: &SegmentRequest| {
-            let index = indexes.get(request.shard as usize).copied();
-            let index = index.ok_or_else(|| Error::internal("a BM25 search names no index for a shard"))?;
-            shard.search_text(&layout, &TextQuery { index, scorer: scorer.clone(), k, filter: None, fills })
-        };
-        self.answer(&requests, Wanted { layout: &layout, k, fetched: &fetched }, load, search, interrupt)
+    /// Downloads the files of vector searches. Large ones are read by range until they are hot.
+    fn load_vectors(&self, meta: &SegmentMeta) -> Result<()> {
+        let mut vectors = meta.vector_objects().chain(meta.index_vectors.iter().map(|it| &it.1));
+        if vectors.any(|file| is_ranged(&self.env, file))
+            || meta.graphs.iter().any(|(_, file)| meta.outline(file).is_some())
+        {
+            return Ok(());
+        }
+        self.load(meta.vector_search_objects())
     }
 
-    /// Runs `search` on the requested segments of each shard, and fetches the best rows of all. `load` downloads the files of a new segment.
+    /// Runs `search` on the requested segments of each shard, and fetches some columns of the k best rows of all. `load` downloads the
+    /// files of a new segment.
     fn answer(
         &self,
-        requests: &[SegmentRequest],
-        Wanted { layout, k, fetched }: Wanted<'_>,
+        shards: &[RequestedShard],
+        (k, fetched): (usize, &[ColumnId]),
         load: impl Fn(&SegmentMeta) -> Result<()>,
-        search: impl Fn(&Snapshot, &SegmentRequest) -> Result<SearchResult> + Sync,
+        search: impl Fn(&Snapshot, &RequestedShard) -> Result<SearchResult> + Sync,
         interrupt: InterruptFlag,
     ) -> Result<Option<RemoteAnswer>> {
-        let (mut segments, mut cached_segments) = (Vec::with_capacity(requests.len()), 0);
-        for request in requests {
-            let known = self.segments.get(request.meta_digest);
-            cached_segments += u32::from(known.is_some());
-            let Some(sealed) = known.map(Ok).or_else(|| self.open(request, &load)).transpose()? else {
-                return Ok(None);
-            };
-            let Some(allowed) = self.allowed(request, sealed.meta().rows)? else { return Ok(None) };
-            segments.push((sealed, allowed));
+        let layout = &shards.first().ok_or_else(|| Error::internal("a search of no shard"))?.layout;
+        let (mut segments, mut positions, mut snapshots, mut cached_segments) = (vec![], vec![], vec![], 0);
+        for shard in shards {
+            let first = segments.len();
+            for request in &shard.segments {
+                let known = self.segments.get(request.meta_digest);
+                cached_segments += u32::from(known.is_some());
+                let Some(sealed) = known.map(Ok).or_else(|| self.open(request, &load)).transpose()? else {
+                    return Ok(None);
+                };
+                let Some(allowed) = self.allowed(request, sealed.meta().rows)? else { return Ok(None) };
+                segments.push((sealed, allowed));
+                positions.push(shard.position);
+            }
+            snapshots.push((first as u32, Snapshot::of_segments(segments[first..].to_vec())));
         }
-        let mut first = 0;
-        let of_shard = |requests: &[SegmentRequest]| {
-            first += requests.len();
-            (first - requests.len(), Snapshot::of_segments(segments[first - requests.len()..first].to_vec()))
-        };
-        let shards: Vec<(usize, Snapshot)> =
-            requests.chunk_by(|a, b| a.shard == b.shard).map(of_shard).collect();
-        let search = |at: usize| search(&shards[at].1, &requests[shards[at].0]);
+        let search = |at: usize| search(&snapshots[at].1, &shards[at]);
         let found = interruptible(Some(interrupt), || side_by_side_if_long(shards.len(), search))?;
         let (mut hits, mut stats) = (Vec::<Hit>::new(), SearchStats::default());
-        for ((first, _), result) in shards.iter().zip(found) {
-            let among_all = |hit: Hit| Hit {
-                locator: Locator { part: hit.locator.part + *first as u32, ..hit.locator },
-                ..hit
-            };
+        for ((first, _), result) in snapshots.iter().zip(found) {
+            let among_all =
+                |hit: Hit| Hit { locator: Locator { part: hit.locator.part + first, ..hit.locator }, ..hit };
             hits.extend(result.hits.into_iter().map(among_all));
             stats.add(&result.stats);
         }
-        hits.sort_unstable_by(compare_hits);
+        // Ties are cut as the gateway cuts them, so that the answer does not depend on which node has which shard.
+        let position = |hit: &Hit| positions[hit.locator.part as usize];
+        hits.sort_unstable_by(|a, b| {
+            compare_distances(a, b).then((position(a), a.row_id).cmp(&(position(b), b.row_id)))
+        });
         hits.truncate(k);
         let locators: Vec<Locator> = hits.iter().map(|hit| hit.locator).collect();
         let batch = Snapshot::of_segments(segments).fetch(layout, &locators, fetched)?;
         let rows = Arc::new(RowBatch { batch, row_ids: hits.iter().map(|hit| hit.row_id).collect() });
         Ok(Some(RemoteAnswer {
-            hits: hits.iter().map(|hit| (requests[hit.locator.part as usize].shard, hit.distance)).collect(),
+            hits: hits.iter().map(|hit| (position(hit), hit.distance)).collect(),
             rows: Blob(ShardWrite { inserts: vec![rows], deletes: Vec::new() }.encode()?),
             stats,
             cached_segments,
@@ -166,14 +180,15 @@ impl SegmentCache {
     }
 
     /// Returns a snapshot of the visible rows of some segments of one shard, and how many of the segments were open already. Blocks.
-    pub fn snapshot(&self, requested: Vec<ScanSegment>) -> Result<(Arc<Snapshot>, usize)> {
+    pub fn snapshot(
+        &self,
+        table_digest: u128,
+        requested: Vec<ScanSegment>,
+    ) -> Result<(Arc<Snapshot>, usize)> {
         let (mut segments, mut cached) = (Vec::with_capacity(requested.len()), 0);
         for ScanSegment { meta, visible } in requested {
-            // A scan may read any index, and fetches no vectors ahead: its entry is not that of searches.
-            let mut digest = Xxh3::with_seed(meta.id.0 ^ 1);
-            let read = std::iter::once(&meta.data).chain(meta.index_objects().map(|(_, object)| object));
-            read.for_each(|object| digest.update(object.path.as_bytes()));
-            let (digest, rows, bytes) = (digest.digest128(), meta.rows, meta.data.bytes);
+            let (digest, rows, bytes) =
+                (digest_of_meta(&meta, table_digest, Usage::Scan), meta.rows, meta.data.bytes);
             let known = self.segments.get(digest);
             cached += usize::from(known.is_some());
             let sealed = known.unwrap_or_else(|| {
@@ -222,65 +237,6 @@ fn decompressed(bitmap: &Blob, rows: u32) -> Result<Arc<RowSet>> {
         .map_err(|cause| Error::corrupt(format!("a bitmap of rows from a gateway: {cause}")))?;
     let words = bytes.as_chunks().0.iter().map(|word| u64::from_le_bytes(*word));
     Ok(Arc::new(RowSet::from_words(rows, words.collect())))
-}
-
-/// Makes the layout and the query that a local search takes.
-fn unpack(columns: Vec<ColumnDef>, query: RemoteQuery) -> (TableLayout, VectorQuery) {
-    let RemoteQuery { column, index, metric, vector, k, ef, probes, exact, .. } = query;
-    let defs = index.map(|index| {
-        let of = match index.own_vectors {
-            Some((dim, element)) => Indexed::Computed(Arc::new(StoredVectors { dim, element })),
-            None => Indexed::Column { column, rows: None },
-        };
-        VectorIndexDef { id: index.id, of, metric, kind: index.kind }
-    });
-    let layout =
-        TableLayout { columns, vector_indexes: defs.into_iter().collect(), ..TableLayout::default() };
-    let (index, effort) = (index.map(|index| index.id), Effort::new(ef, probes));
-    (
-        layout,
-        VectorQuery {
-            column,
-            index,
-            metric,
-            query: vector,
-            sparse: None,
-            k,
-            effort,
-            exact,
-            filter: None,
-            fetched: Vec::new(),
-        },
-    )
-}
-
-/// The vectors of an index over an expression, as a query node sees them: it is only asked for segments that have them in a file.
-#[derive(Debug)]
-struct StoredVectors {
-    dim: u32,
-    element: Element,
-}
-
-impl ComputedVectors for StoredVectors {
-    fn columns(&self) -> &[ColumnId] {
-        &[]
-    }
-
-    fn dim(&self) -> u32 {
-        self.dim
-    }
-
-    fn element(&self) -> Element {
-        self.element
-    }
-
-    fn form(&self) -> VectorForm {
-        VectorForm::Dense
-    }
-
-    fn evaluate(&self, _batch: &RecordBatch) -> Result<ArrayRef> {
-        Err(Error::internal("a query node cannot compute the vectors of an index"))
-    }
 }
 
 /// Values by digest, bounded in weight and number. The least recently used ones leave first.

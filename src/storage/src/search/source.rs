@@ -22,7 +22,16 @@ pub(super) enum Source<'a> {
 
 impl<'a> Source<'a> {
     pub(super) fn of(layout: &'a TableLayout, query: &VectorQuery) -> Result<Source<'a>> {
-        let Some(id) = query.index else { return Ok(Source::Column(query.column)) };
+        Source::of_index(layout, query.index, query.column)
+    }
+
+    /// The vectors of an index, or those of `column` without one.
+    pub(super) fn of_index(
+        layout: &'a TableLayout,
+        index: Option<IndexId>,
+        column: ColumnId,
+    ) -> Result<Source<'a>> {
+        let Some(id) = index else { return Ok(Source::Column(column)) };
         let index = layout.vector_index(id);
         match index.map(|index| &index.of) {
             Some(Indexed::Column { column, .. }) => Ok(Source::Column(*column)),

@@ -3,7 +3,7 @@
 use super::data_file::DataFile;
 use crate::caches::column_cache::{BlockKey, ColumnCache};
 use arrow::array::{Array, ArrayRef, BooleanArray, BooleanBufferBuilder, UInt32Array, new_empty_array};
-use arrow::compute::{concat, filter, interleave, take};
+use arrow::compute::{concat, filter, interleave};
 use hashbrown::HashMap;
 use hashbrown::hash_map::Entry;
 use quiver_base::{Error, Result};
@@ -96,7 +96,7 @@ impl Blocks<'_> {
             [position] => {
                 let block = self.block_of(*position);
                 let row = UInt32Array::from_value(position - block.rows.start, 1);
-                Ok(take(&self.block(block.group, block.number)?, &row, None)?)
+                crate::take_values(&self.block(block.group, block.number)?, &row)
             }
             [first, .., last] if self.file.has_short_values(self.column) && are_dense(positions) => {
                 let mut wanted = BooleanBufferBuilder::new(0);

@@ -19,7 +19,7 @@ impl Analyzer<'_> {
         // Each execution checks the privilege and lists the files again.
         self.binder.reads.note_snapshot();
         self.binder.reads.note_all();
-        let cluster = &self.binder.system.cluster;
+        let cluster = self.binder.system.cluster();
         let files = ServerFiles::for_reading(cluster, &self.binder.access)?.find(pattern)?;
         let table = ParquetTable::open(files, cluster)?;
         scan(self.qualifier(READ_PARQUET), Arc::new(table))

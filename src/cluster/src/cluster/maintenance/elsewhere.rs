@@ -4,7 +4,7 @@ use super::RunningJob;
 use super::jobs::TableShard;
 use crate::cluster::Cluster;
 use crate::threads::on_own_thread;
-use crate::workers::{JobOrder, Vacancy, needs_compiler};
+use crate::workers::{JobOrder, Vacancy};
 use quiver_base::{Error, Result, SqlState, Timestamp};
 use quiver_storage::Publish;
 use std::sync::Arc;
@@ -38,7 +38,7 @@ pub(super) async fn run_elsewhere(
     let (begun, mut tried) = (Instant::now(), Vec::new());
     while tried.len() < TRIES {
         let may_wait = running.yields && begun.elapsed() < WAIT_MAX;
-        match cluster.workers.vacancy(!needs_compiler(&place.layout), may_wait, &tried) {
+        match cluster.workers.vacancy(may_wait, &tried) {
             Vacancy::None => break,
             Vacancy::Soon => tokio::time::sleep(WAIT_POLL).await,
             Vacancy::At(slot) => {

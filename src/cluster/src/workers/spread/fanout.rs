@@ -4,13 +4,13 @@
 //! left, or all that were asked are overdue, the gateway searches it. So an answer is never short, whatever happens to query nodes.
 
 use super::latency::SearchKind;
-use super::{NodeShare, QueryNodes, SpreadHits, SpreadSearch, SpreadStats};
+use super::{Description, NodeShare, QueryNodes, SpreadHits, SpreadSearch, SpreadStats};
 use crate::workers::placement::owners;
-use crate::workers::protocol::{SearchReply, SearchRequest};
-use quiver_base::{ColumnId, Error, Result, RowId, check_interrupts};
+use crate::workers::protocol::{SearchReply, SearchRequest, ShardRequest};
+use quiver_base::{Error, Result, RowId, check_interrupts};
 use quiver_storage::{
-    Hit, RemoteAnswer, RemoteQuery, RemoteSegment, RemoteTextQuery, SegmentSize, Snapshot, TextQuery,
-    VectorQuery, search_each, search_partitions, search_text_each, search_text_partitions,
+    Hit, RemoteAnswer, RemoteSegment, SegmentSize, SharedQuery, Snapshot, search_each, search_partitions,
+    search_text_each, search_text_partitions,
 };
 use std::collections::HashSet;
 use std::sync::{Arc, mpsc};
@@ -28,13 +28,6 @@ const PATIENCE_MAX: Duration = Duration::from_secs(4);
 const FETCH_BYTES_PER_SECOND: f64 = 20e6;
 /// Between looks for late nodes and for a cancellation.
 const POLL: Duration = Duration::from_millis(5);
-
-/// What is searched for, as the gateway runs it and as query nodes do.
-#[derive(Debug)]
-pub(super) enum Query<'a> {
-    Vector(&'a VectorQuery, RemoteQuery),
-    Text(&'a TextQuery, RemoteTextQuery),
-}
 
 /// A segment that query nodes can search.
 struct Wanted {
@@ -81,7 +74,9 @@ type Answered = (usize, Result<SearchReply>, Instant);
 /// A spread search under way.
 pub(super) struct Fanout<'a> {
     nodes: &'a QueryNodes,
-    search: SpreadSearch<'a, Query<'a>>,
+    search: SpreadSearch<'a>,
+    description: &'a Description<'a>,
+    kind: SearchKind,
     segments: Vec<Wanted>,
     calls: Vec<Call>,
     /// By node: it has failed or been late in this search.
@@ -97,7 +92,8 @@ impl<'a> Fanout<'a> {
     /// Searches `segments` on query nodes, and all other rows here. Blocks.
     pub(super) fn search(
         nodes: &'a QueryNodes,
-        search: SpreadSearch<'a, Query<'a>>,
+        search: SpreadSearch<'a>,
+        description: &'a Description<'a>,
         segments: Vec<RemoteSegment>,
     ) -> Result<(Vec<SpreadHits>, SpreadStats)> {
         let (answers, answered) = mpsc::channel();
@@ -105,6 +101,8 @@ impl<'a> Fanout<'a> {
         let mut fanout = Fanout {
             nodes,
             search,
+            description,
+            kind: SearchKind::of(&search, description.is_filter_new),
             segments: segments.into_iter().map(wanted).collect(),
             calls: Vec::new(),
             avoided: vec![false; nodes.links.len()],
@@ -122,7 +120,7 @@ impl<'a> Fanout<'a> {
         let remote: HashSet<_> = (0..self.segments.len()).map(|at| self.place(at)).collect();
         self.search_here(true, |place| !remote.contains(&place))?;
         self.take_over(&unasked)?;
-        let late_after = self.nodes.latencies.late_after(SearchKind::of(&self.search));
+        let late_after = self.nodes.latencies.late_after(self.kind);
         while self.segments.iter().any(|wanted| !wanted.is_done) {
             check_interrupts()?;
             match answered.recv_timeout(POLL) {
@@ -180,21 +178,19 @@ impl<'a> Fanout<'a> {
         let described = || segments.iter().map(|at| &self.segments[*at].segment);
         let cold_bytes =
             described().filter(|it| !is_known(it.digest())).map(|it| it.size().vector_bytes).sum();
-        let requests = described().map(|segment| segment.request(is_known)).collect::<Result<_>>()?;
-        let columns = |searched: Option<ColumnId>| {
-            let is_read = |id: ColumnId| Some(id) == searched || self.search.fetched.contains(&id);
-            self.search.table.columns.iter().filter(|column| is_read(column.id)).cloned().collect()
+        let Description { query, filter, shards, definitions, .. } = self.description;
+        let of_shard = |segments: &[&RemoteSegment]| {
+            let shard = segments[0].shard;
+            Ok(ShardRequest {
+                position: shard as u32,
+                table: definitions[shard].unless_known(is_known),
+                index: shards[shard].index,
+                segments: segments.iter().map(|it| it.request(is_known)).collect::<Result<_>>()?,
+            })
         };
-        let request = match self.search.query {
-            Query::Vector(_, query) => SearchRequest::Search {
-                columns: columns(Some(query.column)),
-                query: query.clone(),
-                segments: requests,
-            },
-            Query::Text(_, query) => {
-                SearchRequest::SearchText { columns: columns(None), query: query.clone(), segments: requests }
-            }
-        };
+        let described: Vec<_> = described().collect();
+        let shards = described.chunk_by(|a, b| a.shard == b.shard).map(of_shard).collect::<Result<_>>()?;
+        let request = SearchRequest::Search { query: query.clone(), filter: filter.clone(), shards };
         let (endpoint, answers, call) = (self.nodes.endpoint.clone(), self.answers.clone(), self.calls.len());
         let sent = Instant::now();
         let task = self.nodes.threads.spawn(async move {
@@ -237,7 +233,7 @@ impl<'a> Fanout<'a> {
         let awaited: HashSet<usize> = awaited.flat_map(|call| call.segments.iter().copied()).collect();
         let overdue = self.open((0..self.segments.len()).filter(|at| !awaited.contains(at)));
         if !overdue.is_empty() {
-            self.nodes.latencies.note_overdue(SearchKind::of(&self.search), overdue_after.min(PATIENCE_MAX));
+            self.nodes.latencies.note_overdue(self.kind, overdue_after.min(PATIENCE_MAX));
         }
         self.stats.asked_again += overdue.len();
         self.take_over(&overdue)
@@ -278,11 +274,13 @@ impl<'a> Fanout<'a> {
         took: Duration,
     ) -> Result<()> {
         let link = &self.nodes.links[node];
-        link.note_known(segments.iter().flat_map(|at| self.segments[*at].segment.digests()));
+        let table = |segment: &RemoteSegment| self.description.definitions[segment.shard].digest;
+        let answered = segments.iter().map(|at| &self.segments[*at].segment);
+        link.note_known(answered.flat_map(|segment| segment.digests().chain([table(segment)])));
         segments.iter().for_each(|at| self.segments[*at].is_done = true);
         let cached = answer.cached_segments as usize;
         if cached == segments.len() {
-            self.nodes.latencies.note(SearchKind::of(&self.search), took);
+            self.nodes.latencies.note(self.kind, took);
         }
         self.stats.nodes.push(NodeShare { address: link.address.clone(), segments: segments.len(), cached });
         self.stats.search.add(&answer.stats);
@@ -315,10 +313,10 @@ impl<'a> Fanout<'a> {
         let of_partitions =
             || narrowed.iter().zip(shards.iter().map(|shard| &partitions[*shard])).collect::<Vec<_>>();
         let found = match (query, partitions) {
-            (Query::Vector(query, _), []) => search_each(&of_table(), layout, query)?,
-            (Query::Vector(query, _), _) => search_partitions(&of_partitions(), query)?,
-            (Query::Text(query, _), []) => search_text_each(&of_table(), layout, query)?,
-            (Query::Text(query, _), _) => search_text_partitions(&of_partitions(), query)?,
+            (SharedQuery::Vector(query), []) => search_each(&of_table(), layout, query)?,
+            (SharedQuery::Vector(query), _) => search_partitions(&of_partitions(), query)?,
+            (SharedQuery::Text(query), []) => search_text_each(&of_table(), layout, query)?,
+            (SharedQuery::Text(query), _) => search_text_partitions(&of_partitions(), query)?,
         };
         for (shard, result) in shards.into_iter().zip(found) {
             self.stats.search.add(&result.stats);

@@ -1,9 +1,9 @@
 //! How long query nodes usually take, from which a gateway tells that one is late.
 
 use super::SpreadSearch;
-use super::fanout::Query;
 use parking_lot::Mutex;
-use quiver_base::TableId;
+use quiver_base::{IndexId, TableId};
+use quiver_storage::SharedQuery;
 use std::collections::HashMap;
 use std::time::Duration;
 
@@ -19,26 +19,28 @@ const KINDS_MAX: usize = 16_384;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct SearchKind {
     table: TableId,
-    is_text: bool,
+    index: Option<IndexId>,
     is_exact: bool,
     is_filtered: bool,
+    is_filter_new: bool,
     /// Binary logarithms of the candidates, which are at least k, and of the probes.
     effort: [u32; 2],
 }
 
 impl SearchKind {
-    pub(super) fn of(search: &SpreadSearch<'_, Query<'_>>) -> SearchKind {
-        let (is_exact, filter, effort) = match search.query {
-            Query::Vector(query, _) => {
-                (query.exact || query.index.is_none(), &query.filter, [query.effort.ef, query.effort.probes])
+    pub(super) fn of(search: &SpreadSearch<'_>, is_filter_new: bool) -> SearchKind {
+        let (is_exact, effort) = match search.query {
+            SharedQuery::Vector(query) => {
+                (query.exact || query.index.is_none(), [query.effort.ef, query.effort.probes])
             }
-            Query::Text(query, _) => (true, &query.filter, [query.k, 1]),
+            SharedQuery::Text(query) => (true, [query.k, 1]),
         };
         SearchKind {
-            table: search.table.id,
-            is_text: matches!(search.query, Query::Text(..)),
+            table: search.tables[0].id,
+            index: search.query.index(),
             is_exact,
-            is_filtered: filter.is_some(),
+            is_filtered: search.query.filter().is_some(),
+            is_filter_new,
             effort: effort.map(|count| count.max(1).ilog2()),
         }
     }

@@ -206,6 +206,8 @@ pub(crate) struct ExprFilter {
     for_indexes: OnceLock<Arc<dyn PhysicalExpr>>,
     constraints: OnceLock<Constraints>,
     over_fields: OnceLock<Option<FieldFilter>>,
+    /// The filter as query nodes receive it, if they can evaluate it.
+    pub(crate) encoded: OnceLock<Option<Vec<u8>>>,
     /// A condition has failed on a row that one before it might have left out.
     in_turn: AtomicBool,
 }
@@ -222,9 +224,37 @@ impl ExprFilter {
 
     fn of(of: Narrow, seen: Option<String>) -> ExprFilter {
         let volatile = datafusion::physical_expr_common::physical_expr::is_volatile(&of.predicate);
-        let (pruning, cache_key, for_indexes, constraints, over_fields) = Default::default();
+        let (pruning, cache_key, for_indexes, constraints, over_fields, encoded) = Default::default();
         let in_turn = AtomicBool::new(of.is_fenced);
-        ExprFilter { of, seen, volatile, pruning, cache_key, for_indexes, constraints, over_fields, in_turn }
+        ExprFilter {
+            of,
+            seen,
+            volatile,
+            pruning,
+            cache_key,
+            for_indexes,
+            constraints,
+            over_fields,
+            encoded,
+            in_turn,
+        }
+    }
+
+    /// A filter that a gateway has sent, with the parts that [`ExprFilter::condition`] and [`RowFilter`] give.
+    pub(crate) fn received(
+        predicate: Arc<dyn PhysicalExpr>,
+        schema: Schema,
+        columns: Vec<ColumnId>,
+        cache_key: Option<String>,
+    ) -> Arc<ExprFilter> {
+        let (columns, schema, is_fenced) = (columns.into(), Arc::new(schema), has_fence(&predicate));
+        let filter = ExprFilter::of(Narrow { columns, schema, predicate, is_fenced }, None);
+        Arc::new(ExprFilter { cache_key: cache_key.into(), ..filter })
+    }
+
+    /// The condition, and the schema of the columns that it reads.
+    pub(crate) fn condition(&self) -> (&Arc<dyn PhysicalExpr>, &Schema) {
+        (&self.of.predicate, &self.of.schema)
     }
 
     fn understood(&self) -> &Constraints {

@@ -30,8 +30,7 @@ use datafusion::physical_expr::expressions::Column;
 use datafusion::physical_expr::utils::{collect_columns, split_conjunction};
 use quiver_base::{ColumnId, IndexId, Result};
 use quiver_catalog::{Index, Table};
-use quiver_cluster::QueryNodes;
-use quiver_storage::{TableLayout, TextQuery, search_text_each, search_text_partitions};
+use quiver_storage::{SharedQuery, TableLayout, TextQuery, search_text_each, search_text_partitions};
 use quiver_types::from_datafusion;
 use std::any::Any;
 use std::borrow::Cow;
@@ -219,9 +218,9 @@ fn best_of(
             None => (query, [].as_slice()),
         };
         let spread = group.source.spread(
-            view,
+            (view, &group.others),
             run.statement,
-            (QueryNodes::search_text, query, query.k),
+            SharedQuery::Text(query),
             run.outputs.fetched(),
             tested,
         )?;
@@ -231,7 +230,15 @@ fn best_of(
     match group.predicate.as_deref().zip(query.filter.as_deref()) {
         Some((predicate, filter)) if is_whole => {
             let predicate = (predicate, group.source.table_schema.as_ref());
-            FilteredSearch { view, predicate, k: query.k, vector: None, search: &search }.run(filter)
+            FilteredSearch {
+                view,
+                is_spread: group.is_spread(run.statement),
+                predicate,
+                k: query.k,
+                vector: None,
+                search: &search,
+            }
+            .run(filter)
         }
         _ => search(None),
     }

@@ -120,7 +120,7 @@ pub(in crate::ddl) fn copy_routines(
         return Ok(());
     }
     text.routines = Some(Box::new(copy));
-    match bind(&server_binder(ctx.cluster, ctx.engine, &[text])?) {
+    match bind(&server_binder(Some(ctx.cluster.clone()), ctx.engine, &[text])?) {
         Ok(stored) if stored == own => Ok(()),
         _ => Err(Error::unsupported(
             "an index on a function that depends on the search path or on a user-defined type",

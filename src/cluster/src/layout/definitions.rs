@@ -1,0 +1,90 @@
+//! A table's definition on its way to a query node, which makes the same layout of it as the gateway has.
+
+use super::Layouts;
+use hashbrown::HashMap;
+use parking_lot::Mutex;
+use quiver_base::{Error, Result};
+use quiver_catalog::Table;
+use quiver_storage::TableLayout;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+use xxhash_rust::xxh3::xxh3_128;
+
+/// The definitions that a query node remembers.
+const RECEIVED_MAX: usize = 16_384;
+
+/// A table as the catalog stores it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Definition {
+    /// Covers all that the layout depends on.
+    pub(crate) digest: u128,
+    /// It is left out for a node that probably knows the digest.
+    json: Option<String>,
+}
+
+impl Definition {
+    fn of(table: &Table) -> Result<Definition> {
+        let unwritable =
+            |cause| Error::internal(format!("could not encode the definition of a table: {cause}"));
+        let covered = serde_json::to_vec(&(table.id, &table.columns, &table.indexes, &table.options));
+        let json = serde_json::to_string(table).map_err(unwritable)?;
+        Ok(Definition { digest: xxh3_128(&covered.map_err(unwritable)?), json: Some(json) })
+    }
+
+    /// The definition for a node, with only the digest if `is_known` says that the node has it.
+    pub(crate) fn unless_known(&self, is_known: impl Fn(u128) -> bool) -> Definition {
+        Definition {
+            digest: self.digest,
+            json: self.json.as_ref().filter(|_| !is_known(self.digest)).cloned(),
+        }
+    }
+}
+
+impl Layouts {
+    /// The definition of a table that has this layout.
+    pub(crate) fn definition(&self, table: &Table, layout: &Arc<TableLayout>) -> Result<Arc<Definition>> {
+        let cell = self.entries.lock().get(&table.id).and_then(|variants| {
+            Some(variants.iter().find(|entry| Arc::ptr_eq(&entry.layout, layout))?.definition.clone())
+        });
+        let cell = cell.unwrap_or_default();
+        if let Some(definition) = cell.get() {
+            return Ok(definition.clone());
+        }
+        let definition = Arc::new(Definition::of(table)?);
+        Ok(cell.get_or_init(|| definition).clone())
+    }
+}
+
+/// A table with its layout.
+pub(crate) type ReceivedTable = (Arc<Table>, Arc<TableLayout>);
+
+/// The tables that gateways have described to a query node.
+#[derive(Debug)]
+pub(crate) struct ReceivedTables {
+    layouts: Arc<Layouts>,
+    by_digest: Mutex<HashMap<u128, ReceivedTable>>,
+}
+
+impl ReceivedTables {
+    pub(crate) fn new(layouts: Arc<Layouts>) -> ReceivedTables {
+        ReceivedTables { layouts, by_digest: Mutex::default() }
+    }
+
+    /// Returns `None` if the digest came alone and is not known here.
+    pub(crate) fn get(&self, definition: &Definition) -> Result<Option<ReceivedTable>> {
+        if let Some(known) = self.by_digest.lock().get(&definition.digest) {
+            return Ok(Some(known.clone()));
+        }
+        let Some(json) = &definition.json else { return Ok(None) };
+        let table: Arc<Table> = serde_json::from_str(json).map(Arc::new).map_err(|cause| {
+            Error::internal(format!("could not decode the definition of a table: {cause}"))
+        })?;
+        let received = (table.clone(), self.layouts.of(&table));
+        let mut by_digest = self.by_digest.lock();
+        if by_digest.len() >= RECEIVED_MAX {
+            by_digest.clear();
+        }
+        by_digest.insert(definition.digest, received.clone());
+        Ok(Some(received))
+    }
+}
