@@ -16,7 +16,7 @@ from collections.abc import Iterator
 import prerequisites
 import psycopg
 import pytest
-from harness import nodes, runs, servers, throttled_s3, waiting
+from harness import metrics, nodes, runs, servers, throttled_s3, waiting
 
 STORE = ["--object-store", "s3://bucket/data"]
 DURABLE = [*STORE, "--durability", "bucket"]
@@ -141,6 +141,7 @@ def test_concurrent_commits_share_a_write_and_stay_invisible_until_it_succeeds(b
             commits = [pool.submit(insert, session) for session in sessions]
             waiting.until("all commits wait", lambda: db.execute(running).fetchone() == (len(sessions),))
             assert ids(db) == before and not any(commit.done() for commit in commits)
+            waiting.until("a waiting piece", lambda: metrics.of(cluster.nodes[1])["quiver_bucket_log_wait_seconds"] > 0)
         finally:
             released.set()
         assert before | {commit.result() for commit in commits} == ids(db)

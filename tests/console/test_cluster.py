@@ -8,6 +8,7 @@ def test_backups_and_the_archive(console, db):
     db.execute("BACKUP")
     expect(console.card("Backups and archive")).to_contain_text("ago")
     expect(console.card("Backups and archive")).to_contain_text("Archive lag")
+    expect(console.card("Backups and archive")).to_contain_text("the disks of a majority")
     expect(console.card("Caches")).to_contain_text("columns")
     console.click("List backups")
     expect(console.card("Stored backups").get_by_role("cell").first).to_be_visible()

@@ -24,10 +24,12 @@ mod writer;
 use super::history::History;
 use super::leadership::Leadership;
 use crate::config::Durability;
+use crate::monitoring::{MetricKind, Metrics};
 use crate::replica::Replica;
 use checkpoints::Checkpoints;
 use parking_lot::RwLock;
 use quiver_base::{Error, Result, SqlState};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use store::RecoveryStore;
@@ -121,6 +123,17 @@ impl BucketHandle {
 
     fn log(&self) -> Option<Arc<OpenLog>> {
         self.get().filter(|_| self.replica.config.durability == Durability::Bucket)?.log()
+    }
+
+    /// Adds the metrics of the log in the bucket, if this node writes it.
+    pub(crate) fn collect(&self, metrics: &mut Metrics) {
+        let Some(log) = self.log().filter(|_| self.replica.meta.leader_term().is_ok()) else { return };
+        let pieces = log.unpruned.0.load(Ordering::Relaxed);
+        metrics.gauge("quiver_bucket_log_pieces", "Pieces of the log after the bucket's checkpoint", pieces);
+        let help = "How long the current piece of the log has waited for the bucket";
+        metrics
+            .add(MetricKind::Gauge, "quiver_bucket_log_wait_seconds", help)
+            .sample(&[], log.waited().as_secs_f64());
     }
 
     /// Waits for work that needs the log, unless the bucket stops accepting the log. The work is then dropped, and `state` says what

@@ -98,6 +98,7 @@ impl Monitoring<'_> {
         self.collect_maintenance(&mut metrics);
         self.cluster.backups.collect(&mut metrics);
         self.cluster.bypass.collect(&mut metrics);
+        self.cluster.bucket.collect(&mut metrics);
         self.cluster.usage().recall.collect(&mut metrics);
         if self.cluster.archive().is_some() {
             let status = self.cluster.backups.archive_status();

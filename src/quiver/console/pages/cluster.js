@@ -123,7 +123,11 @@ function archive(nodes, metric) {
   const lag = metric("quiver_archive_lag_seconds", leader);
   /** @param {number | null} count */
   const failures = (count) => (count ? badge(format.plural(count, "failure"), "bad") : "No failures");
+  const bucketWait = metric("quiver_bucket_log_wait_seconds", leader);
   return tiles(
+    bucketWait === null
+      ? ["Durability", "Disk", "Commits wait for the disks of a majority."]
+      : ["Durability", "Bucket", bucketWait > 1 ? badge("Commits are waiting", "bad") : "Commits wait for it too."],
     ["Last backup", lastBackup > 0 ? `${format.seconds(Number(nodes[0].now) - lastBackup)} ago` : "None known"],
     ["Backups made", format.count(metric("quiver_backups_total")), failures(metric("quiver_backup_failures_total"))],
     lag === null

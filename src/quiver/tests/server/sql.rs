@@ -131,6 +131,12 @@ async fn files_answer_the_same_when_they_spill() {
     run(&share_of_files(11), Topology::Spilling).await;
 }
 
+/// Distributed searches and plans must change no answer.
+#[tokio::test(flavor = "multi_thread")]
+async fn files_answer_the_same_on_query_nodes() {
+    run(&share_of_files(40), Topology::QueryNodes).await;
+}
+
 /// These files count how often cached plans are used.
 const OF_THE_PLAN_CACHE: [&str; 2] = ["quiver/plan_cache.slt", "quiver/plan_versions.slt"];
 
@@ -168,7 +174,9 @@ async fn run_file(file: &Path, topology: Topology) -> bool {
     let address = deployment.address;
     let mut runner = Runner::new(move || async move { Ok(Wire { client: try_connect(address).await? }) });
     let outcome = match topology {
-        Topology::Unoptimized | Topology::Spilling => run_ignoring_plans(&mut runner, file).await,
+        Topology::Unoptimized | Topology::Spilling | Topology::QueryNodes => {
+            run_ignoring_plans(&mut runner, file).await
+        }
         _ => runner.run_file_async(file).await,
     };
     match &outcome {

@@ -71,7 +71,8 @@ impl OpenLog {
         Ok(true)
     }
 
-    fn waited(&self) -> Duration {
+    /// How long the current piece has waited for the bucket.
+    pub(super) fn waited(&self) -> Duration {
         self.writing_since.lock().map_or(Duration::ZERO, |since| since.elapsed())
     }
 
