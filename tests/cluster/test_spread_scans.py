@@ -80,6 +80,7 @@ SHUFFLED = [
         SELECT rank() OVER w AS r, sum(price) OVER w AS running, lag(note, 2, 'none') OVER w AS before
         FROM sales WHERE weight < 3 WINDOW w AS (PARTITION BY shop ORDER BY id)) w""",
     "SELECT shop, id, count(*) OVER (PARTITION BY shop ORDER BY id) FROM sales WHERE weight = 1 ORDER BY 1, 2",
+    "SELECT sum(r) FROM (SELECT rank() OVER (PARTITION BY shop ORDER BY price::numeric, tags) AS r FROM sales) w",
 ]
 # datafusion-proto would drop a part of these windows, and the last query collects values in the order of its window.
 WINDOWS_ON_THE_GATEWAY = [

@@ -213,16 +213,20 @@ pub fn frame_key(expr: Expr) -> Expr {
                 JSONB_KEY | QUERY_KEY | ARRAY_KEY | ROW_KEY | NUMERIC_KEY | RANGE_KEY
             ) =>
         {
-            let digits = Function::new("key_digits", Volatility::Immutable, SqlType::Text, |args| {
-                let keys = arrow::compute::cast(args.array(0), &SqlType::Bytea.arrow_type())?;
-                let digits = |byte: &u8| [byte >> 4, byte & 15].map(|digit| char::from(b'a' + digit));
-                let text = |key: &[u8]| key.iter().flat_map(digits).collect::<String>();
-                Ok(Arc::new(keys.as_binary::<i32>().iter().map(|key| key.map(text)).collect::<StringArray>()))
-            });
-            Expr::ScalarFunction(ScalarFunction::new_udf(digits.udf(), vec![expr]))
+            Expr::ScalarFunction(ScalarFunction::new_udf(key_digits().udf(), vec![expr]))
         }
         _ => expr,
     }
+}
+
+pub(crate) fn key_digits() -> Function {
+    Function::new("key_digits", Volatility::Immutable, SqlType::Text, |args| {
+        let keys = arrow::compute::cast(args.array(0), &SqlType::Bytea.arrow_type())?;
+        let digits = |byte: &u8| [byte >> 4, byte & 15].map(|digit| char::from(b'a' + digit));
+        let text = |key: &[u8]| key.iter().flat_map(digits).collect::<String>();
+        Ok(Arc::new(keys.as_binary::<i32>().iter().map(|key| key.map(text)).collect::<StringArray>()))
+    })
+    .made_by(Recipe::KeyDigits)
 }
 
 /// In nanoseconds, with months of 30 days of 24 hours.

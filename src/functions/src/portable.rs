@@ -91,6 +91,7 @@ impl PortableFunction {
             Recipe::Key(ty) => crate::ordering::key_function(&ty.get())?,
             Recipe::TrimmedJsonb => crate::ordering::trimmed_jsonb(),
             Recipe::OneZero => crate::ordering::unsigned_zero(),
+            Recipe::KeyDigits => crate::ordering::key_digits(),
             Recipe::TextSearch(_) => return None,
         };
         Some(function.udf())

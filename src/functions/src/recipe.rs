@@ -39,6 +39,7 @@ pub(crate) enum Recipe {
     Key(Type),
     TrimmedJsonb,
     OneZero,
+    KeyDigits,
     /// A function that reads user-defined text search objects with this fingerprint. Nodes without a catalog cannot make it.
     TextSearch(u64),
 }
