@@ -132,9 +132,33 @@ def test_cached_bitmaps_of_a_node_respect_sessions_deletes_and_clones(db: psycop
     assert [len(rows) for rows in found] == [10, 0]
 
 
-def test_policies_and_errors_hold_on_query_nodes(db: psycopg.Connection) -> None:
+def test_an_index_that_needs_the_catalog_stays_with_the_replicas(cluster: nodes.Cluster) -> None:
+    with psycopg.connect(cluster.conninfo(), dbname="postgres", autocommit=True) as db:
+        db.execute(f"CREATE TYPE mood AS ENUM ('calm', 'wild'); CREATE TABLE docs ({COLUMNS})")
+        load(db, "docs")
+        db.execute("VACUUM docs")
+        condition = "id <> 'docs'::regclass::oid::int"
+        db.execute(f"CREATE INDEX ON docs USING hnsw (v vector_l2_ops) WHERE {condition}")
+        db.execute("CREATE INDEX ON docs USING hnsw (s sparsevec_ip_ops); SET quiver.spread_searches = on")
+        assert assert_as_alone(db, search(condition))
+        assert "query node" in plan(db, search("tenant = 3", "sparse"))
+    assert "ERROR" not in "".join(log_of(cluster, number) for number in [1, 11, 12, DATA_NODE])
+
+
+def test_an_index_may_compare_with_an_array_of_labels(db: psycopg.Connection) -> None:
+    db.execute("CREATE TABLE moody (id int, moods mood[], mood mood)")
+    db.execute("CREATE UNIQUE INDEX ON moody (id) WHERE moods && ARRAY['calm']::mood[]")
+    db.execute("CREATE UNIQUE INDEX ON moody (id) WHERE mood = ANY (ARRAY['calm']::mood[])")
+    db.execute("INSERT INTO moody VALUES (1, '{wild}', 'wild'), (1, '{calm}', 'wild'), (1, '{wild}', 'calm')")
+    for row in ["'{calm}', 'wild'", "'{wild}', 'calm'"]:
+        with pytest.raises(psycopg.errors.UniqueViolation):
+            db.execute(f"INSERT INTO moody VALUES (1, {row})")
+
+
+def test_policies_and_errors_hold_on_query_nodes(cluster: nodes.Cluster, db: psycopg.Connection) -> None:
     with pytest.raises(psycopg.errors.DivisionByZero):
         db.execute(search("1 / (tenant - 2) = 7"))
+    assert "WARN" not in log_of(cluster, 11) + log_of(cluster, 12)
     db.execute("CREATE TABLE guarded CLONE docs; CREATE ROLE reader; GRANT SELECT ON guarded TO reader")
     db.execute("ALTER TABLE guarded ENABLE ROW LEVEL SECURITY")
     db.execute("CREATE POLICY own ON guarded USING (tenant = current_setting('app.tenant')::int); SET ROLE reader")

@@ -67,6 +67,10 @@ pub trait IndexCompiler: Send + Sync + fmt::Debug {
     fn compile_key(&self, table: &Table, index: &Index, part: KeyPart) -> Result<Arc<dyn ComputedValues>>;
     /// What the index of this table is over.
     fn compile(&self, table: &Table, index: &Index) -> Result<Indexed>;
+    /// Whether an index names an object that it does not carry, so that only a replica can compile it.
+    fn needs_catalog(&self, _table: &Table, _index: &Index) -> bool {
+        false
+    }
 }
 
 impl Layouts {

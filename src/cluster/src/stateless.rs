@@ -11,8 +11,8 @@ use crate::nodes::clock_offset::clock_ms;
 use crate::nodes::{Purpose, SILENCE_MAX};
 use crate::threads::blocking;
 use crate::workers::{
-    Executor, Heartbeat, MESSAGE_BYTES_MAX, PLANS_VERSION, Participant, Replicas, SearchReply, SearchRequest,
-    ShardRequest, TaskDecoder, WorkerRole,
+    Executor, Failure, Heartbeat, MESSAGE_BYTES_MAX, PLANS_VERSION, Participant, Replicas, SearchReply,
+    SearchRequest, ShardRequest, TaskDecoder, WorkerRole,
 };
 use async_trait::async_trait;
 use parking_lot::Mutex;
@@ -254,13 +254,14 @@ impl StatelessNode {
             let reply = tokio::select! {
                 biased;
                 reply = answered => reply.unwrap_or_else(|error| {
-                    if self.warnings.is_due(error.state().code()) {
+                    let failure = Failure::from(error.clone());
+                    if !failure.is_of_data() && self.warnings.is_due(error.state().code()) {
                         tracing::warn!(
                             %error,
                             "query node: a search failed; the requesting replica will run it on another node"
                         );
                     }
-                    SearchReply::Failed(error.into())
+                    SearchReply::Failed(failure)
                 }),
                 _ = stream.fill_buf() => {
                     interrupt.store(true, Ordering::Relaxed);

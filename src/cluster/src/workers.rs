@@ -34,7 +34,8 @@ pub(crate) use executor::Executor;
 pub(crate) use participant::Participant;
 pub use protocol::WorkerRole;
 pub(crate) use protocol::{
-    Heartbeat, JobOrder, MESSAGE_BYTES_MAX, PLANS_VERSION, Replicas, SearchReply, SearchRequest, ShardRequest,
+    Failure, Heartbeat, JobOrder, MESSAGE_BYTES_MAX, PLANS_VERSION, Replicas, SearchReply, SearchRequest,
+    ShardRequest,
 };
 pub(crate) use registry::Link;
 pub use registry::Workers;

@@ -120,6 +120,16 @@ impl IndexCompiler for Compiler {
         futures::executor::block_on(compile_key(&self.engine, &binder.state, &plan, ty))
     }
 
+    fn needs_catalog(&self, table: &Table, index: &Index) -> bool {
+        let bind = || {
+            let binder = server_binder(None, &self.engine, &index.texts().collect::<Vec<_>>())?;
+            let table = Arc::new(Table { indexes: Vec::new(), ..table.clone() });
+            let rows = rows_of(&binder, &table, index)?;
+            index.columns.iter().try_for_each(|key| value_of(&binder, &table, key, rows.schema()).map(drop))
+        };
+        !index.is_plain() && bind().is_err()
+    }
+
     fn compile(&self, table: &Table, index: &Index) -> Result<Indexed> {
         let binder = self.binder(index)?;
         let key = index.columns.first().ok_or_else(|| Error::internal("an index without a key"))?;
@@ -143,12 +153,14 @@ impl IndexCompiler for Compiler {
 /// and `~~` where a query says `name IN ('a')` and LIKE, and the index must be found for both.
 pub(crate) fn as_written(table: &Table, sql: &str) -> Result<ast::Expr> {
     let mut expr = parse_expression(sql)?;
-    let _ = visit_expressions_mut(&mut expr, |expr| {
-        if let Some(written) = written(table, expr) {
-            *expr = written;
-        }
-        ControlFlow::<()>::Continue(())
-    });
+    for rewritten in [written, label_array] {
+        let _ = visit_expressions_mut(&mut expr, |expr| {
+            if let Some(written) = rewritten(table, expr) {
+                *expr = written;
+            }
+            ControlFlow::<()>::Continue(())
+        });
+    }
     Ok(expr)
 }
 
@@ -180,6 +192,21 @@ fn written(table: &Table, expr: &ast::Expr) -> Option<ast::Expr> {
         }),
         _ => None,
     }
+}
+
+/// An array of labels as a constant without a type, for the same reason as a single label.
+fn label_array(table: &Table, expr: &ast::Expr) -> Option<ast::Expr> {
+    let ast::Expr::Cast { expr: inner, data_type, .. } = expr else { return None };
+    let (ast::Expr::Array(labels), true) = (plain(inner), is_enum(table, data_type)) else { return None };
+    let quoted = |label: &ast::Expr| match label {
+        ast::Expr::Value(label) => Some(format!(
+            "\"{}\"",
+            label.value.clone().into_string()?.replace('\\', "\\\\").replace('"', "\\\"")
+        )),
+        _ => None,
+    };
+    let labels = labels.elem.iter().map(quoted).collect::<Option<Vec<_>>>()?;
+    Some(ast::Expr::value(ast::Value::SingleQuotedString(format!("{{{}}}", labels.join(",")))))
 }
 
 /// Whether a type is an enum that a column of the table has, or arrays of it.

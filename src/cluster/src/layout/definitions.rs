@@ -1,10 +1,10 @@
 //! A table's definition on its way to a query node, which makes the same layout of it as the gateway has.
 
-use super::Layouts;
+use super::{IndexCompiler, Layouts};
 use hashbrown::HashMap;
 use parking_lot::Mutex;
-use quiver_base::{Error, Result};
-use quiver_catalog::Table;
+use quiver_base::{Error, IndexId, Result};
+use quiver_catalog::{Index, Table};
 use quiver_storage::TableLayout;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -20,15 +20,21 @@ pub(crate) struct Definition {
     pub(crate) digest: u128,
     /// It is left out for a node that probably knows the digest.
     json: Option<String>,
+    /// The indexes that are left out of it, because only a replica can compile them.
+    #[serde(skip)]
+    pub(crate) left_out: Vec<IndexId>,
 }
 
 impl Definition {
-    fn of(table: &Table) -> Result<Definition> {
+    fn of(table: &Table, compiler: Option<&Arc<dyn IndexCompiler>>) -> Result<Definition> {
+        let (whole, mut table) = (table, table.clone());
+        let needs_catalog = |index: &mut Index| compiler.is_some_and(|it| it.needs_catalog(whole, index));
+        let left_out = table.indexes.extract_if(.., needs_catalog).map(|index| index.id).collect();
         let unwritable =
             |cause| Error::internal(format!("could not encode the definition of a table: {cause}"));
         let covered = serde_json::to_vec(&(table.id, &table.columns, &table.indexes, &table.options));
-        let json = serde_json::to_string(table).map_err(unwritable)?;
-        Ok(Definition { digest: xxh3_128(&covered.map_err(unwritable)?), json: Some(json) })
+        let json = serde_json::to_string(&table).map_err(unwritable)?;
+        Ok(Definition { digest: xxh3_128(&covered.map_err(unwritable)?), json: Some(json), left_out })
     }
 
     /// The definition for a node, with only the digest if `is_known` says that the node has it.
@@ -36,6 +42,7 @@ impl Definition {
         Definition {
             digest: self.digest,
             json: self.json.as_ref().filter(|_| !is_known(self.digest)).cloned(),
+            left_out: Vec::new(),
         }
     }
 }
@@ -50,7 +57,7 @@ impl Layouts {
         if let Some(definition) = cell.get() {
             return Ok(definition.clone());
         }
-        let definition = Arc::new(Definition::of(table)?);
+        let definition = Arc::new(Definition::of(table, self.compiler())?);
         Ok(cell.get_or_init(|| definition).clone())
     }
 }

@@ -35,13 +35,15 @@ pub(crate) struct Slot {
 impl Workers {
     /// Takes a slot on the least busy data node, or else on a follower with time to spare, leaving out those that were `tried`. Both must run this
     /// release, so that all nodes can read what they write.
-    pub(crate) fn vacancy(&self, may_wait: bool, tried: &[String]) -> Vacancy {
+    pub(crate) fn vacancy(&self, on_data_nodes: bool, may_wait: bool, tried: &[String]) -> Vacancy {
         let Some(nodes) = &self.replica.nodes else { return Vacancy::None };
         let fits = |address: &String, release: &str| {
             release == env!("CARGO_PKG_VERSION") && !tried.contains(address)
         };
         let mut data_nodes = self.links();
-        data_nodes.retain(|it| it.heartbeat().role == WorkerRole::Data && fits(&it.address, &it.release));
+        data_nodes.retain(|it| {
+            on_data_nodes && it.heartbeat().role == WorkerRole::Data && fits(&it.address, &it.release)
+        });
         let followers = self.followers_with_time(nodes);
         let mut busy = self.busy.lock();
         let jobs = |address: &String| busy.iter().filter(|other| *other == address).count();

@@ -204,6 +204,13 @@ pub(crate) struct Failure {
     message: String,
 }
 
+impl Failure {
+    /// Whether an expression has failed on a value, as it would on any node.
+    pub(crate) fn is_of_data(&self) -> bool {
+        self.state.starts_with("22")
+    }
+}
+
 impl From<Error> for Failure {
     fn from(error: Error) -> Failure {
         Failure {

@@ -149,16 +149,20 @@ impl QueryNodes {
             return Ok(None);
         }
         let description = self.describe(search, encode_filter().map(Blob))?;
+        let mut searched = description.shards.iter().zip(&description.definitions);
+        if searched.any(|(shard, table)| shard.index.is_some_and(|index| table.left_out.contains(&index))) {
+            return Ok(None);
+        }
         let is_sent = description.filter.is_some();
         let bytes_min = if mode == SpreadMode::On { 0 } else { SEGMENT_BYTES_MIN };
         let (segments, stats) = remote_segments(&description.shards, query, is_sent, bytes_min)?;
-        let is_asked = !segments.is_empty();
         let (found, mut spread) = Fanout::search(self, search, &description, segments)?;
-        if let Some(filter) = query.filter().filter(|_| description.is_filter_new && is_asked) {
+        if let Some(filter) = query.filter().filter(|_| description.is_filter_new && !spread.nodes.is_empty())
+        {
             snapshots[0].note_sent(filter);
         }
         spread.search.add(&stats);
-        spread.has_sent_filter = is_sent && is_asked;
+        spread.has_sent_filter = is_sent && !spread.nodes.is_empty();
         Ok(Some((found, spread)))
     }
 

@@ -287,8 +287,7 @@ pub fn remote_segments(
         let rows =
             surviving(|| allowed_rows(snapshot, layout, filter, at, &mut stats), || snapshot.damage())??;
         let (is_empty, allowed) = (rows.len() == 0, allowed_with_digest(rows));
-        let usage =
-            if matches!(query, SharedQuery::Text(_)) { Usage::TextSearch } else { Usage::VectorSearch };
+        let usage = Usage::Search(shards[shard].index);
         let (part, meta, meta_digest) = (at as u32, meta.clone(), digest_of_meta(meta, table_digest, usage));
         Ok((RemoteSegment { shard, part, meta, meta_digest, allowed, is_empty, whole }, stats))
     };
@@ -314,15 +313,19 @@ fn allowed_with_digest(rows: Alive) -> Option<(Arc<RowSet>, u128)> {
 /// The reasons for which a query node opens a segment. Each fetches other files ahead.
 #[derive(Clone, Copy)]
 pub(super) enum Usage {
-    VectorSearch,
-    TextSearch,
+    /// A search through an index, or without one.
+    Search(Option<IndexId>),
     Scan,
 }
 
 /// Paths are never used twice, so they determine all that a query node reads. The table counts too: a clone lists the same files under
 /// other index ids, and may give the rows other values for a column that was added later.
 pub(super) fn digest_of_meta(meta: &SegmentMeta, table_digest: u128, usage: Usage) -> u128 {
-    let mut digest = Xxh3::with_seed(meta.id.0 ^ usage as u64);
+    let usage = match usage {
+        Usage::Search(index) => index.map_or(0, |index| index.0.into()),
+        Usage::Scan => u64::MAX,
+    };
+    let mut digest = Xxh3::with_seed(meta.id.0 ^ usage);
     digest.update(&table_digest.to_le_bytes());
     let read = std::iter::once(&meta.data).chain(meta.index_objects().map(|(_, object)| object));
     read.for_each(|object| digest.update(object.path.as_bytes()));

@@ -9,7 +9,10 @@ use crate::objects::ObjectRef;
 use crate::segment::is_ranged;
 use crate::version::sealed::Sealed;
 use crate::visibility::Alive;
-use crate::{Locator, RowBatch, RowFilter, SegmentMeta, ShardWrite, Snapshot, StorageEnv, TableLayout};
+use crate::{
+    Indexed, Locator, RowBatch, RowFilter, SegmentMeta, ShardWrite, Snapshot, StorageEnv, TableLayout,
+    VectorForm, VectorIndexDef,
+};
 use parking_lot::Mutex;
 use quiver_base::{ColumnId, Error, IndexId, InterruptFlag, Reservation, Result, interruptible};
 use quiver_index::{Effort, RowSet, SparseVector};
@@ -99,11 +102,17 @@ impl SegmentCache {
                     let query = VectorQuery { index: shard.index, ..query.clone() };
                     snapshot.search_within(&shard.layout, &query, shard.segments[0].whole)
                 };
-                self.answer(shards, (k, &fetched), |meta| self.load_vectors(meta), search, interrupt)
+                self.answer(
+                    shards,
+                    (k, &fetched),
+                    |meta, shard| self.load_vectors(meta, shard),
+                    search,
+                    interrupt,
+                )
             }
             RemoteRanking::Text { scorer, fills } => {
                 let scorer = Arc::new(scorer);
-                let load = |meta: &SegmentMeta| {
+                let load = |meta: &SegmentMeta, _: &RequestedShard| {
                     self.load(meta.text_files().filter(|file| meta.outline(file).is_none()))
                 };
                 let search = |snapshot: &Snapshot, shard: &RequestedShard| {
@@ -116,15 +125,19 @@ impl SegmentCache {
         }
     }
 
-    /// Downloads the files of vector searches. Large ones are read by range until they are hot.
-    fn load_vectors(&self, meta: &SegmentMeta) -> Result<()> {
-        let mut vectors = meta.vector_objects().chain(meta.index_vectors.iter().map(|it| &it.1));
-        if vectors.any(|file| is_ranged(&self.env, file))
-            || meta.graphs.iter().any(|(_, file)| meta.outline(file).is_some())
+    /// Downloads the files of a vector search. Large ones are read by range until they are hot.
+    fn load_vectors(&self, meta: &SegmentMeta, shard: &RequestedShard) -> Result<()> {
+        let index = shard.index.and_then(|index| shard.layout.vector_index(index));
+        if let Some(VectorIndexDef { id, of: Indexed::Computed(vectors), .. }) = index
+            && vectors.form() != VectorForm::Dense
         {
+            return self.load(meta.graph(*id).filter(|file| meta.outline(file).is_none()));
+        }
+        let mut vectors = meta.vector_objects().chain(meta.index_vectors.iter().map(|it| &it.1));
+        if vectors.any(|file| is_ranged(&self.env, file)) {
             return Ok(());
         }
-        self.load(meta.vector_search_objects())
+        self.load(meta.vector_search_objects().filter(|file| meta.outline(file).is_none()))
     }
 
     /// Runs `search` on the requested segments of each shard, and fetches some columns of the k best rows of all. `load` downloads the
@@ -133,7 +146,7 @@ impl SegmentCache {
         &self,
         shards: &[RequestedShard],
         (k, fetched): (usize, &[ColumnId]),
-        load: impl Fn(&SegmentMeta) -> Result<()>,
+        load: impl Fn(&SegmentMeta, &RequestedShard) -> Result<()>,
         search: impl Fn(&Snapshot, &RequestedShard) -> Result<SearchResult> + Sync,
         interrupt: InterruptFlag,
     ) -> Result<Option<RemoteAnswer>> {
@@ -144,7 +157,9 @@ impl SegmentCache {
             for request in &shard.segments {
                 let known = self.segments.get(request.meta_digest);
                 cached_segments += u32::from(known.is_some());
-                let Some(sealed) = known.map(Ok).or_else(|| self.open(request, &load)).transpose()? else {
+                let Some(sealed) =
+                    known.map(Ok).or_else(|| self.open(request, |meta| load(meta, shard))).transpose()?
+                else {
                     return Ok(None);
                 };
                 let Some(allowed) = self.allowed(request, sealed.meta().rows)? else { return Ok(None) };

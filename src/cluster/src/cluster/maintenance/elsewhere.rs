@@ -34,11 +34,13 @@ pub(super) async fn run_elsewhere(
     let Some(table) = cluster.layouts.table_of(place.table, &place.layout).filter(|_| is_large) else {
         return Ok(None);
     };
+    let (layouts, own, layout) = (cluster.layouts.clone(), table.clone(), place.layout.clone());
+    let on_data_nodes = on_own_thread(move || layouts.definition(&own, &layout)).await?.left_out.is_empty();
     let threads = permit.as_ref().map(|permit| permit.semaphore().clone());
     let (begun, mut tried) = (Instant::now(), Vec::new());
     while tried.len() < TRIES {
         let may_wait = running.yields && begun.elapsed() < WAIT_MAX;
-        match cluster.workers.vacancy(may_wait, &tried) {
+        match cluster.workers.vacancy(on_data_nodes, may_wait, &tried) {
             Vacancy::None => break,
             Vacancy::Soon => tokio::time::sleep(WAIT_POLL).await,
             Vacancy::At(slot) => {

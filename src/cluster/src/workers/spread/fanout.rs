@@ -248,6 +248,7 @@ impl<'a> Fanout<'a> {
             Ok(SearchReply::UnknownDigest) if !is_complete => {
                 return self.call(node, segments, may_hedge, true);
             }
+            Ok(SearchReply::Failed(failure)) if failure.is_of_data() => return Err(failure.into()),
             Ok(SearchReply::Failed(failure)) => {
                 segments.iter().for_each(|at| self.segments[*at].tries += TRIES_MAX / 2);
                 failure.into()
