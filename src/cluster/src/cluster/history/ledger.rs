@@ -121,6 +121,10 @@ impl Ledger {
         if !self.is_surveyed {
             let survey = self.survey(own)?;
             if let Some(why) = survey.describe_missing() {
+                // A leader that was paused after `record` has listed the work of its successor, which is no loss.
+                if matches!(self.record(own)?, Recorded::Overtaken(_)) {
+                    return Err(contended());
+                }
                 tracing::error!("{why}");
                 self.keep(survey.unknown)?;
             }

@@ -244,3 +244,17 @@ fn an_older_copy_that_reaches_the_record_of_another_node_keeps_a_merged_segment(
     ledger.keep_if_incomplete(&older).unwrap();
     assert_eq!(ledger.kept, BTreeSet::from([merged]));
 }
+
+#[test]
+fn a_paused_leader_keeps_nothing_that_its_successor_has_written() {
+    let (mut world, mut paused) = World::new();
+    paused.named.insert(world.new_object());
+    let mut ledger = world.record(&paused).unwrap();
+    let mut successor = world.copy(&paused);
+    successor.named = HashSet::from([world.new_object()]);
+    successor.append();
+    assert!(world.sweep(&successor));
+    assert_eq!(world.stored(), successor.named);
+    assert!(ledger.keep_if_incomplete(&paused).is_err());
+    assert!(kept::read(&world.objects).unwrap().is_empty());
+}
