@@ -52,6 +52,12 @@ pub(crate) const STREAM_FACTOR: usize = 4;
 /// The most segments that are smaller than a full memtable during a stream.
 const STREAM_SEGMENTS_MAX: usize = 12;
 
+/// During a bulk load, a segment with vectors that is smaller than this share of a memtable is a single batch, which bypassed the log.
+const BATCH_SHARE: u64 = 8;
+/// So many batches are merged at once, and only with each other. Their vectors are then written about as often as flushed ones.
+/// A stream that has become a bulk load has enough of them.
+const BATCH_FAN_IN: usize = STREAM_SEGMENTS_MAX + 1;
+
 /// How fast rows come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Pace {
@@ -82,6 +88,9 @@ impl Pace {
         }
     }
 }
+
+/// Segments that can be merged with each other, by the columns of theirs that the table's layout does not know.
+type Alike<'a> = BTreeMap<Vec<ColumnId>, Vec<&'a Sealed>>;
 
 /// What is to be merged.
 #[derive(Clone, Copy)]
@@ -207,16 +216,19 @@ impl Policy<'_> {
     /// Segments of similar size become one: enough of them while rows are loaded, any two otherwise, since each is one more that a search walks
     /// through. A large one is left alone until the smaller ones together are worth making its graph anew.
     fn merge(&self) -> Option<Job> {
-        let mut alike: BTreeMap<Vec<ColumnId>, Vec<&Sealed>> = BTreeMap::new();
+        let (mut alike, mut batches) = (Alike::new(), Alike::new());
         let graphs_first =
             self.pace == Pace::Stream || self.pace == Pace::Settled && self.is_mostly_indexed();
         let waits =
             |sealed: &Sealed| graphs_first && !wanted_graphs(self.env, self.layout, sealed).is_empty();
         for sealed in self.free_segments().filter(|sealed| !waits(sealed)) {
             let unknown = unknown_columns(self.layout, &Part::Segment(sealed.clone()));
-            alike.entry(unknown).or_default().push(sealed);
+            let lists = if self.is_batch(sealed) { &mut batches } else { &mut alike };
+            lists.entry(unknown).or_default().push(sealed);
         }
-        alike.values_mut().for_each(|list| list.sort_by_key(|sealed| self.written_rows(sealed)));
+        for list in alike.values_mut().chain(batches.values_mut()) {
+            list.sort_by_key(|sealed| self.written_rows(sealed));
+        }
         let rows_max = segment_rows_max(self.env, self.layout) as u64;
         let small =
             Wanted { rows_min: 0, rows_max: SMALL_MERGE_ROWS.min(rows_max), ratio: None, count: FAN_IN_MIN };
@@ -233,16 +245,20 @@ impl Policy<'_> {
             Pace::Load | Pace::Stream => &[many],
             Pace::Settled | Pace::Awaited => &[any],
         };
-        let run = wanted.iter().find_map(|wanted| self.longest_run(&alike, wanted))?;
+        let run = self
+            .longest_run(&batches, &Wanted { count: BATCH_FAN_IN, ..many })
+            .or_else(|| wanted.iter().find_map(|wanted| self.longest_run(&alike, wanted)))?;
         self.job(JobKind::Compact, JobInput::Segments(run))
     }
 
+    /// Whether a segment is a [batch](BATCH_SHARE) of a bulk load.
+    fn is_batch(&self, sealed: &Sealed) -> bool {
+        let (meta, bytes_max) = (sealed.meta(), self.env.options.memtable_bytes_max as u64 / BATCH_SHARE);
+        self.pace == Pace::Load && meta.object_bytes() < bytes_max && meta.vector_objects().next().is_some()
+    }
+
     /// The most segments that are wanted as one, of lists that ascend by size.
-    fn longest_run(
-        &self,
-        alike: &BTreeMap<Vec<ColumnId>, Vec<&Sealed>>,
-        wanted: &Wanted,
-    ) -> Option<Vec<SegmentId>> {
+    fn longest_run(&self, alike: &Alike<'_>, wanted: &Wanted) -> Option<Vec<SegmentId>> {
         // Of runs that are equally long the last counts: that of the smallest segments.
         let starts = alike.values().flat_map(|list| (0..list.len()).rev().map(move |first| &list[first..]));
         let starts = starts.filter(|list| self.written_rows(list[0]) >= wanted.rows_min);

@@ -498,6 +498,16 @@ fn what_trickles_in_is_merged_with_what_is_not_much_larger() {
     assert_eq!(merged(&four.map(u64::from)).unwrap(), four, "or there would be ever more");
 }
 
+#[test]
+fn the_batches_of_a_bulk_load_are_merged_many_at_a_time() {
+    let merged = |batches: usize| {
+        let shard = trickling(&vec![100; batches]);
+        shard.work(&layout(), &[], &[JobKind::BuildIndex], Timestamp(1), Pace::Load).map(|job| job.input)
+    };
+    assert_eq!(merged(12), None);
+    assert!(matches!(merged(13), Some(JobInput::Segments(all)) if all.len() == 13));
+}
+
 /// What a merge has to write counts, not what is left once old readers have gone.
 #[test]
 fn deleted_rows_that_somebody_may_see_count_as_rows() {
