@@ -2,9 +2,9 @@
 
     target/bench/bin/python bench/streaming_nodes.py PROGRAM [--rows COUNT] [--baseline PROGRAM]
 
-Three replicas and a data node use a bucket with a latency of 30 ms. Four clients write batches of 1,000 rows of 768 dimensions, first through
+Three replicas and four data nodes use a bucket with a latency of 30 ms. Four clients write batches of 1,000 rows of 768 dimensions, first through
 a follower without the bypass, and then through four streaming nodes. The figures include the merges, up to the end of a VACUUM.
-Needs `ss` (Debian: iproute2). Exits with 1 if the leader or a streaming node takes more than a third of the first leader's time, or
+Needs `ss` (Debian: iproute2). Exits with 1 if any node then takes more than a third of the first leader's time, or
 if the leader receives more than 300 bytes a row from other nodes.
 """
 
@@ -26,7 +26,7 @@ from harness import nodes, throttled_s3
 from scale import head, row, usage
 
 DIM, BATCH, LATENCY = 768, 1_000, 0.03
-STREAMING, DATA = [4, 5, 6, 7], 11
+STREAMING, DATA = [4, 5, 6, 7], [11, 12, 13, 14]
 SHARE_MAX, BYTES_MAX = 1 / 3, 300
 VECTORS = [
     struct.pack(">hh", DIM, 0) + it.tobytes() for it in np.random.default_rng(1).random((BATCH, DIM)).astype(">f4")
@@ -68,7 +68,7 @@ def started(program: str, is_streaming: bool, bypass: list[str]) -> Iterator[tup
     with tempfile.TemporaryDirectory() as folder, throttled_s3.bucket(pathlib.Path(folder, "s3")) as bucket:
         bucket.latency, options = LATENCY, ["--object-store", "s3://bucket/data", "--memory-limit", "768MB", *bypass]
         with nodes.cluster(program, folder, options=options, environment=bucket.environment) as cluster:
-            cluster.add_stateless("data", DATA)
+            cluster.add_stateless("data", *DATA)
             for number in STREAMING if is_streaming else []:
                 cluster.start(number, "--role", "streaming")
             yield cluster, bucket
@@ -79,7 +79,7 @@ def measure(cluster: nodes.Cluster, bucket: throttled_s3.Bucket, write: Write, r
     leader = cluster.leader()
     followers = [number for number in [1, 2, 3] if number != leader]
     gateways = STREAMING if STREAMING[0] in cluster.nodes else followers[:1] * len(STREAMING)
-    roles = {"leader": [leader], "gateway": gateways, "follower": followers[1:], "data": [DATA]}
+    roles = {"leader": [leader], "gateway": gateways, "follower": followers[1:], "data": DATA}
     everyone, sessions = cluster.nodes | cluster.stateless, [prepared(cluster, number) for number in gateways]
 
     def load(client: int) -> None:
@@ -112,7 +112,7 @@ def main() -> None:
         "follower, µs",
         "data node, µs",
         "to the leader, bytes",
-        "share",
+        "busiest, of the first leader",
     )
     baseline, is_met = dict[str, float](), True
     for is_streaming in [False, True]:
@@ -123,7 +123,8 @@ def main() -> None:
                 if name != "upsert":
                     cluster.execute(f"DROP TABLE IF EXISTS t; CREATE TABLE t (id bigint PRIMARY KEY, v vector({DIM}))")
                 costs = measure(cluster, bucket, write, given.rows)
-                share = max(costs["leader"], costs["gateway"]) / baseline.setdefault(name, costs["leader"])
+                busiest = max(cost for role, cost in costs.items() if role != "bytes")
+                share = busiest / baseline.setdefault(name, costs["leader"])
                 cells = [f"{it:.0f}" for it in costs.values()]
                 row(name, "streaming nodes" if is_streaming else "a follower", *cells, f"{share:.2f}")
                 is_met &= not is_streaming or share <= SHARE_MAX and costs["bytes"] <= BYTES_MAX

@@ -213,15 +213,15 @@ def test_data_nodes_build_indexes_and_another_one_goes_on_when_one_fails(tmp_pat
         create(connection, "docs", shards=1)
         for turn, fault in enumerate([*runs.sized([], [None]), signal.SIGKILL, signal.SIGSTOP]):
             first, second = 11 + 2 * turn, 12 + 2 * turn
-            cluster.add_stateless("data", first, second)
             connection.execute("DROP INDEX IF EXISTS graph")
             connection.execute("CREATE INDEX graph ON docs USING hnsw (v vector_l2_ops) WITH (ef_construction = 1000)")
             cluster.wait_for("all is settled", lambda: left_over(connection, tmp_path / "store") == 0)
+            cluster.add_stateless("data", first, second)
             rewriting = threading.Thread(target=connection.execute, args=["VACUUM FULL docs"])
             files = nodes.file_sizes(tmp_path / "store" / "shards").keys()
             rewriting.start()
             if fault:
-                # Of idle nodes the one with the least address comes first. It has written rows, and builds their graph.
+                # Of unused nodes the one with the least address comes first. It has written rows, and builds their graph.
                 victim = min([first, second], key=lambda number: str(cluster.stateless[number].rpc))
                 while rewriting.is_alive() and nodes.file_sizes(tmp_path / "store" / "shards").keys() <= files:
                     time.sleep(0.002)

@@ -2,6 +2,7 @@
 
 use super::Workers;
 use super::protocol::{Accept, JobNews, JobOrder, MESSAGE_BYTES_MAX, WorkerRole};
+use super::registry::Link;
 use crate::nodes::ask::{lost, read_up_to, write};
 use crate::nodes::{Nodes, Purpose, SILENCE_MAX};
 use parking_lot::Mutex;
@@ -48,7 +49,9 @@ impl Workers {
         let mut busy = self.busy.lock();
         let jobs = |address: &String| busy.iter().filter(|other| *other == address).count();
         let free = data_nodes.iter().filter(|link| jobs(&link.address) < link.heartbeat().slots);
-        let (address, is_data_node) = match free.min_by_key(|link| jobs(&link.address)) {
+        // Jobs that follow each other would otherwise all go to the first node.
+        let load = |link: &&Arc<Link>| (jobs(&link.address), link.heartbeat().jobs);
+        let (address, is_data_node) = match free.min_by_key(load) {
             Some(link) => (link.address.clone(), true),
             None if may_wait && !data_nodes.is_empty() => return Vacancy::Soon,
             None => match followers
