@@ -33,7 +33,7 @@ pub(crate) use defaults::{DefaultValues, Defaults, default_of};
 pub(crate) use exclusions::verify_exclusion;
 pub(crate) use find::{locked_rows, row_at};
 pub(crate) use held::{Held, all_rows};
-pub(crate) use insert::{BoundInsert, bind_insert, placeholder_param, run_insert, take_rows};
+pub(crate) use insert::{BoundInsert, bind_insert, placeholder_params, run_insert, take_rows};
 pub(crate) use merge::{BoundMerge, bind_merge};
 pub(crate) use partitions::{PartitionConstraint, Router};
 pub(crate) use references::{References, settle, settle_transaction, verify};

@@ -15,30 +15,40 @@ pub const PLACEHOLDER_DIM_MIN: usize = 16;
 /// A half float holds every integer of this many bits.
 const DIGIT_BITS: u32 = 11;
 
-/// The elements of the placeholder for a ticket. `dim` is at least [`PLACEHOLDER_DIM_MIN`].
-pub fn placeholder(ticket: u32, dim: usize) -> Vec<f32> {
-    let digit = |at: u32| ((ticket >> (at * DIGIT_BITS)) & ((1 << DIGIT_BITS) - 1)) as f32;
-    let mut elements = vec![0.0; dim];
-    elements[..4].copy_from_slice(&[f32::NAN, digit(0), digit(1), digit(2)]);
-    elements
+/// A column of the Arrow type of a `vector(n)` or a `halfvec(n)`, with a placeholder for each ticket and NULL for each `None`. The
+/// dimension is at least [`PLACEHOLDER_DIM_MIN`].
+pub fn placeholders(ty: &DataType, tickets: &[Option<u32>]) -> Result<FixedSizeListArray> {
+    let DataType::FixedSizeList(item, length) = ty else {
+        return Err(Error::internal("a placeholder needs a dimension"));
+    };
+    let mut floats = vec![0.0; tickets.len() * *length as usize];
+    for (elements, ticket) in floats.chunks_exact_mut(*length as usize).zip(tickets) {
+        let Some(ticket) = ticket else { continue };
+        let digit = |at: u32| ((ticket >> (at * DIGIT_BITS)) & ((1 << DIGIT_BITS) - 1)) as f32;
+        elements[..4].copy_from_slice(&[f32::NAN, digit(0), digit(1), digit(2)]);
+    }
+    let nulls = tickets.contains(&None).then(|| tickets.iter().map(Option::is_some).collect());
+    let elements = cast(&Float32Array::from(floats), item.data_type())?;
+    Ok(FixedSizeListArray::try_new(item.clone(), *length, elements, nulls)?)
 }
 
-/// The ticket of a `vector` or a `halfvec` with these elements, if it is a placeholder.
-pub fn ticket_of(elements: &dyn Array) -> Option<u32> {
+/// The ticket of a row of a `vector` or a `halfvec` column, if it is a placeholder.
+pub fn ticket_of(column: &FixedSizeListArray, row: usize) -> Option<u32> {
+    let (elements, dim) = (column.values(), column.value_length() as usize);
     let element = |at: usize| match elements.data_type() {
-        DataType::Float32 => Some(elements.as_primitive::<Float32Type>().value(at)),
-        DataType::Float16 => Some(elements.as_primitive::<Float16Type>().value(at).to_f32()),
+        DataType::Float32 => Some(elements.as_primitive::<Float32Type>().value(row * dim + at)),
+        DataType::Float16 => Some(elements.as_primitive::<Float16Type>().value(row * dim + at).to_f32()),
         _ => None,
     };
-    if elements.len() < PLACEHOLDER_DIM_MIN || !element(0)?.is_nan() {
+    if dim < PLACEHOLDER_DIM_MIN || column.is_null(row) || !element(0)?.is_nan() {
         return None;
     }
     (1..4).rev().try_fold(0, |ticket: u32, at| Some((ticket << DIGIT_BITS) | element(at)? as u32))
 }
 
 fn tickets_in(column: &dyn Array) -> impl Iterator<Item = u32> {
-    let vectors = column.as_fixed_size_list_opt().into_iter().flat_map(FixedSizeListArray::iter);
-    vectors.filter_map(|vector| ticket_of(vector?.as_ref()))
+    let vectors = column.as_fixed_size_list_opt().into_iter();
+    vectors.flat_map(|vectors| (0..vectors.len()).filter_map(|row| ticket_of(vectors, row)))
 }
 
 /// The tickets of all placeholders in a batch.
@@ -67,13 +77,16 @@ fn pack_column(column: &dyn Array) -> Result<Option<BinaryArray>> {
     if tickets_in(column).next().is_none() {
         return Ok(None);
     }
-    let pack = |vector: ArrayRef| -> Result<Vec<u8>> {
-        Ok(match ticket_of(vector.as_ref()) {
+    let vectors = column.as_fixed_size_list();
+    let pack = |row: usize| -> Result<Vec<u8>> {
+        Ok(match ticket_of(vectors, row) {
             Some(ticket) => ticket.to_le_bytes().to_vec(),
-            None => to_bytes(cast(&vector, &DataType::Float32)?.as_primitive::<Float32Type>().values()),
+            None => to_bytes(
+                cast(&vectors.value(row), &DataType::Float32)?.as_primitive::<Float32Type>().values(),
+            ),
         })
     };
-    let values = column.as_fixed_size_list().iter().map(|vector| vector.map(pack).transpose());
+    let values = (0..vectors.len()).map(|row| vectors.is_valid(row).then(|| pack(row)).transpose());
     Ok(Some(values.collect::<Result<Vec<_>>>()?.into_iter().collect()))
 }
 
@@ -155,12 +168,18 @@ mod tests {
 
     #[test]
     fn a_ticket_survives_both_element_types() {
-        for ticket in [0, 1, 2_047, 2_048, 5_000_000, u32::MAX] {
-            for ty in [DataType::Float32, DataType::Float16] {
-                let elements = Float32Array::from(placeholder(ticket, PLACEHOLDER_DIM_MIN));
-                assert_eq!(ticket_of(cast(&elements, &ty).unwrap().as_ref()), Some(ticket));
+        let tickets = [Some(0), Some(1), None, Some(2_047), Some(2_048), Some(5_000_000), Some(u32::MAX)];
+        for item in [DataType::Float32, DataType::Float16] {
+            let ty = DataType::new_fixed_size_list(item, PLACEHOLDER_DIM_MIN as i32, true);
+            let column = placeholders(&ty, &tickets).unwrap();
+            for (row, ticket) in tickets.into_iter().enumerate() {
+                assert_eq!(ticket_of(&column, row), ticket);
+                assert_eq!(ticket_of(&column.slice(row, 1), 0), ticket);
             }
         }
-        assert_eq!(ticket_of(&Float32Array::from(vec![0.0; PLACEHOLDER_DIM_MIN])), None);
+        let zeros = [Some([Some(0.0); PLACEHOLDER_DIM_MIN])];
+        let column =
+            FixedSizeListArray::from_iter_primitive::<Float32Type, _, _>(zeros, PLACEHOLDER_DIM_MIN as i32);
+        assert_eq!(ticket_of(&column, 0), None);
     }
 }

@@ -13,12 +13,11 @@ use futures::future::BoxFuture;
 use quiver_analyzer::bind::cast_scalar;
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Reservation, Result, SqlState, SqlType};
-use quiver_cluster::{Parcel, placeholder};
+use quiver_cluster::{Parcel, placeholders};
 use quiver_pg_catalog::live_columns;
 use quiver_types::decode::ColumnBuilder;
 use quiver_types::encoding::Encoding;
 use quiver_types::oids::shows_name;
-use quiver_types::vector::dense_column;
 use quiver_types::{CastContext, CastStyle};
 use quiver_wire::backend::CopyFormat;
 use quiver_wire::recode;
@@ -68,8 +67,8 @@ pub(crate) struct CopyIn {
     fields: Vec<Option<Vec<u8>>>,
     /// For long rows that have not come whole.
     memory: Reservation,
-    /// The input columns whose vectors a gateway may withhold, with their dimensions.
-    withheld: Vec<(usize, usize)>,
+    /// The input columns whose vectors a gateway may withhold.
+    withheld: Vec<usize>,
 }
 
 /// What waits in the buffer without being counted against the memory limit.
@@ -373,13 +372,11 @@ impl CopyIn {
             has_more = self.parse(false)?;
             let rows = self.builder_rows();
             let mut given: Vec<ArrayRef> = self.builders.iter_mut().map(ColumnBuilder::finish).collect();
-            for (at, (index, dim)) in self.withheld.iter().enumerate() {
+            for (at, index) in self.withheld.iter().enumerate() {
                 let (markers, columns) = (&given[*index], self.withheld.len());
-                let placeholders = dense_column(&self.types[*index].arrow_type(), rows, |row| {
-                    let ticket = ((first_row + row) * columns + at) as u32;
-                    Ok(markers.is_valid(row).then(|| placeholder(ticket, *dim)))
-                })?;
-                given[*index] = placeholders;
+                let ticket = |row| markers.is_valid(row).then_some(((first_row + row) * columns + at) as u32);
+                let tickets: Vec<_> = (0..rows).map(ticket).collect();
+                given[*index] = Arc::new(placeholders(&self.types[*index].arrow_type(), &tickets)?);
             }
             (self.batch_bytes, first_row) = (0, first_row + rows);
             self.writer.write(ctx, &self.positions, &given).await?;
@@ -429,13 +426,12 @@ impl CopySink for CopyIn {
         let bypassed = self.writer.bypassed_columns(ctx);
         let mut columns = vec![CopyColumn::Forwarded; self.positions.len()];
         for (index, _) in self.positions.iter().enumerate().filter(|(_, it)| bypassed.contains(it)) {
-            let (column, dim) = match self.types[index] {
-                SqlType::Vector(Some(dim)) => (CopyColumn::Vector(dim), dim),
-                SqlType::Halfvec(Some(dim)) => (CopyColumn::Halfvec(dim), dim),
+            columns[index] = match self.types[index] {
+                SqlType::Vector(Some(dim)) => CopyColumn::Vector(dim),
+                SqlType::Halfvec(Some(dim)) => CopyColumn::Halfvec(dim),
                 _ => continue,
             };
-            columns[index] = column;
-            self.withheld.push((index, usize::from(dim)));
+            self.withheld.push(index);
         }
         let parcel_bytes = PARCEL_BYTES_MAX.min(ctx.memory.least_limit_bytes() / 32);
         bypass::shape_of(&self.options, columns, parcel_bytes).filter(|_| !self.withheld.is_empty())
@@ -453,13 +449,13 @@ impl CopySink for CopyIn {
             }
             self.count(rows.len())?;
             self.buffer.extend_from_slice(&rows);
-            for (index, _) in &self.withheld {
+            for index in &self.withheld {
                 self.builders[*index] = ColumnBuilder::new(&SqlType::Text, 1024);
             }
             ctx.txn.set_parcel(Some(parcel));
             let written = self.write_withheld(ctx).await;
             ctx.txn.set_parcel(None);
-            for (index, _) in &self.withheld {
+            for index in &self.withheld {
                 self.builders[*index] = ColumnBuilder::new(&self.types[*index], 1024);
             }
             written.and_then(|()| self.count(0))

@@ -243,6 +243,8 @@ impl BoundConflict {
             }));
             pending = later;
         }
+        // The only batch with rows is then not copied.
+        batches.retain(|batch| batch.num_rows() > 0);
         // RETURNING gives rows in the order in which they were proposed.
         let mut order: Vec<_> = places.into_iter().enumerate().map(|(at, place)| (place, at)).collect();
         order.sort_unstable_by_key(|(place, _)| place.position);

@@ -2,7 +2,7 @@
 
 mod placeholders;
 
-pub(crate) use placeholders::placeholder_param;
+pub(crate) use placeholders::placeholder_params;
 
 use super::assignments::{bind_partial_values, refuse_repeated};
 use super::checks::RowChecks;

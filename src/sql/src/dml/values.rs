@@ -204,6 +204,13 @@ impl Evaluation<'_> {
         }
         let parts = values.iter().map(|value| value.to_array().map_err(from_datafusion));
         let values = joined(&parts.collect::<Result<Vec<_>>>()?)?;
+        // The Arrow type of such a vector has the column's dimension, so the cast would only copy it.
+        if matches!(ty, SqlType::Vector(Some(_)) | SqlType::Halfvec(Some(_)))
+            && *from == without_modifier(ty)
+            && *values.data_type() == ty.arrow_type()
+        {
+            return Ok(values);
+        }
         cast_array(&values, from, ty, CastContext::Assignment, self.run.binder.style())
     }
 

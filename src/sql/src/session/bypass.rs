@@ -7,7 +7,7 @@ pub(super) use withholder::{Offered, Withholder};
 
 use super::portal::PortalState;
 use super::{Flow, Session};
-use crate::dml::placeholder_param;
+use crate::dml::placeholder_params;
 use crate::outcome::CopyShape;
 use datafusion::sql::sqlparser::ast;
 use quiver_base::{Error, Result, SqlType};
@@ -138,16 +138,15 @@ impl Session {
         let sent: usize = bind.values.iter().flatten().map(|value| value.len()).sum();
         let withheld: usize = values.iter().map(|value| value.1 * size_of::<f32>()).sum();
         let memory = self.reserve_parameter_bytes(sent + withheld)?;
-        let mut placeholders = Vec::with_capacity(values.len());
-        for (ticket, WithheldValue(position, dim, _)) in (0..).zip(values) {
-            placeholders.push((*position, placeholder_param(&types[*position], ticket, *dim as u16)?));
-        }
+        let placeholders = placeholder_params(
+            values.iter().map(|WithheldValue(position, dim, _)| (&types[*position], *dim as u16)),
+        )?;
         self.bind(conn, bind)?;
         let portal =
             self.portals.get_mut("").ok_or_else(|| violation("withheld parameters of a named portal"))?;
         portal.memory = memory;
         if let PortalState::Ready { params, parcel: own, .. } = &mut portal.state {
-            placeholders.into_iter().for_each(|(position, value)| params[position] = value);
+            values.iter().zip(placeholders).for_each(|(value, placeholder)| params[value.0] = placeholder);
             *own = Some(parcel);
         }
         Ok(())

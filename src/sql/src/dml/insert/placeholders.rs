@@ -4,17 +4,29 @@ use super::{BoundInsert, Source};
 use crate::dml::values::Cell;
 use datafusion::scalar::ScalarValue;
 use quiver_base::{Result, SqlType};
-use quiver_cluster::{Parcel, Txn, placeholder, ticket_of};
+use quiver_cluster::{Parcel, Txn, placeholders, ticket_of};
 use quiver_types::vector::dense_column;
 use quiver_types::{from_datafusion, only_value};
+use std::sync::Arc;
 
-/// The placeholder for a parameter of type `vector` or `halfvec`. It has a fixed size, because the cast of any other list refuses NaN.
-pub(crate) fn placeholder_param(ty: &SqlType, ticket: u32, dim: u16) -> Result<ScalarValue> {
-    let ty = match ty {
+/// The placeholders for parameters of type `vector` or `halfvec` with these dimensions, in the order of their tickets. They have a fixed
+/// size, because the cast of any other list refuses NaN.
+pub(crate) fn placeholder_params<'a>(
+    params: impl Iterator<Item = (&'a SqlType, u16)>,
+) -> Result<Vec<ScalarValue>> {
+    let sized = |(ty, dim): (&SqlType, u16)| match ty {
         SqlType::Halfvec(_) => SqlType::Halfvec(Some(dim)),
         _ => SqlType::Vector(Some(dim)),
     };
-    vector_value(&ty, &placeholder(ticket, dim.into()))
+    let types: Vec<SqlType> = params.map(sized).collect();
+    let mut values = Vec::with_capacity(types.len());
+    // Neighbours of one type share an array.
+    for alike in types.chunk_by(|a, b| a == b) {
+        let tickets: Vec<_> = (values.len() as u32..).take(alike.len()).map(Some).collect();
+        let column = placeholders(&alike[0].arrow_type(), &tickets)?;
+        values.extend((0..alike.len()).map(|row| ScalarValue::FixedSizeList(Arc::new(column.slice(row, 1)))));
+    }
+    Ok(values)
 }
 
 fn vector_value(ty: &SqlType, elements: &[f32]) -> Result<ScalarValue> {
@@ -23,9 +35,7 @@ fn vector_value(ty: &SqlType, elements: &[f32]) -> Result<ScalarValue> {
 
 fn ticket(value: &ScalarValue, ty: &SqlType) -> Option<u32> {
     match (value, ty) {
-        (ScalarValue::FixedSizeList(list), SqlType::Vector(_) | SqlType::Halfvec(_)) if !value.is_null() => {
-            ticket_of(list.value(0).as_ref())
-        }
+        (ScalarValue::FixedSizeList(list), SqlType::Vector(_) | SqlType::Halfvec(_)) => ticket_of(list, 0),
         _ => None,
     }
 }
