@@ -221,9 +221,13 @@ impl Attempts {
         });
         if self.newest.is_none() {
             let rows = self.start_on_gateway().map_err(from_datafusion);
-            // No attempt follows this one, so its first batch decides.
+            let hedge_memory = (!self.running.is_empty()).then(|| self.job.engine.memory().clone());
             let first = async move {
                 let mut rows = rows?;
+                // A hedge can still fail for lack of memory or of the bucket, and must not displace the other attempts before that.
+                if let Some(memory) = hedge_memory {
+                    return Ok(Buffered::read(rows, &memory).await?.into_stream());
+                }
                 let Some(first) = rows.try_next().await? else { return Ok(stream::empty().boxed()) };
                 Ok(stream::iter([Ok(first)]).chain(rows).boxed())
             };
