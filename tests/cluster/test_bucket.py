@@ -8,6 +8,7 @@ import os
 import random
 import re
 import signal
+import socket
 import subprocess
 import threading
 import time
@@ -21,6 +22,7 @@ from harness import metrics, nodes, runs, servers, throttled_s3, waiting
 STORE = ["--object-store", "s3://bucket/data"]
 DURABLE = [*STORE, "--durability", "bucket"]
 TABLE = "CREATE TABLE t (id bigserial PRIMARY KEY, note text)"
+FENCE_BYTES, LEASE_SECONDS = 76, 1
 
 
 @pytest.fixture
@@ -168,6 +170,69 @@ def test_a_second_server_fences_the_first(bucket, cluster):
     assert ids(first) >= set(acknowledged)
 
 
+def test_a_slow_start_waits_for_the_lease_of_a_server_that_has_overtaken_it(bucket, cluster):
+    serve(cluster, 1, *DURABLE).execute(TABLE)
+    cluster.terminate(1)
+    has_listed = threading.Event()
+
+    def freeze_after_listing(kind, key):
+        if kind == "GET" and "/recovery/log/" in key and not has_listed.is_set():
+            cluster.signal(2, signal.SIGSTOP)
+            has_listed.set()
+
+    bucket.refusal = freeze_after_listing
+    cluster.start(2, *DURABLE, joins=False)
+    assert has_listed.wait(waiting.PATIENCE)
+    acknowledged = insert(serve(cluster, 3, *DURABLE))
+    resumed = time.monotonic()
+    cluster.signal(2, signal.SIGCONT)
+    slow = waiting.until("the slow server", lambda: cluster.connect(2), ignoring=(psycopg.OperationalError,))
+    assert ids(slow) == {acknowledged}
+    writes = [it for it in bucket.requests if it.kind == "PUT" and "/recovery/log/" in it.key and it.began > resumed]
+    fence = next(it for it in writes if it.size == FENCE_BYTES)
+    piece = next(it for it in writes if it.key > fence.key and bucket.size(it.key) > FENCE_BYTES)
+    assert piece.began - fence.ended > LEASE_SECONDS
+
+
+@pytest.mark.parametrize("step", ["/recovery/log/00000000000000000002", "/recovery/checkpoints/"])
+def test_a_first_start_that_loses_its_directory_does_not_block_the_prefix(bucket, cluster, step):
+    has_reached_step = threading.Event()
+
+    def refuse_step(kind, key):
+        if kind == "PUT" and step in key:
+            has_reached_step.set()
+            return 503
+        return None
+
+    bucket.refusal = refuse_step
+    process = cluster.start(1, *DURABLE, joins=False).process
+    assert has_reached_step.wait(waiting.PATIENCE)
+    process.kill()
+    cluster.wait_ended(1)
+    bucket.refusal = lambda _kind, _key: None
+    db = serve(cluster, 2, *DURABLE)
+    db.execute(TABLE)
+    acknowledged = {insert(db)}
+    cluster.kill(2)
+    # The first directory has the same identity, but is stale.
+    assert ids(serve(cluster, 1, *DURABLE)) == acknowledged
+
+
+def test_a_store_without_a_checkpoint_is_not_taken_from_a_server_in_the_default_mode(bucket, cluster):
+    bucket.refusal = lambda kind, key: 503 if kind == "PUT" and "/recovery/checkpoints/" in key else None
+    serve(cluster, 1, *STORE).execute(TABLE)
+    assert "belongs to another cluster" in refusal(cluster, 2, *DURABLE)
+
+
+def test_a_server_that_cannot_start_fences_nobody(bucket, cluster):
+    db = serve(cluster, 1, *DURABLE)
+    db.execute(TABLE)
+    assert "missing.conf" in refusal(cluster, 2, *DURABLE, "--hba", "missing.conf")
+    with socket.create_server((cluster.node(3).host, cluster.node(3).sql)):
+        assert "could not listen" in refusal(cluster, 3, *DURABLE)
+    assert {insert(db)} == ids(db)
+
+
 def test_a_store_that_ignores_conditional_writes_is_refused(bucket, cluster):
     assert "requires object-store" in refusal(cluster, 1, "--durability", "bucket")
     bucket.ignores_conditions = True
@@ -179,15 +244,21 @@ def test_an_outage_gives_errors_and_ends_by_itself(bucket, cluster):
     db.execute(TABLE)
     acknowledged = {insert(db)}
     bucket.refusal = lambda kind, _key: 503 if kind == "PUT" else None
+    # So many rows are staged in the log before their commit, and their rollback needs the log too.
+    large = "INSERT INTO t SELECT -n, repeat('x', 2000) FROM generate_series(2, 3000) n"
+    with cluster.connect(1) as other:
+        other.execute("SET statement_timeout = '2s'")
+        with pytest.raises(psycopg.errors.QueryCanceled):
+            other.execute(large)
     with pytest.raises(psycopg.errors.TransactionResolutionUnknown, match="could not write the log"):
         insert(db)
-    for statement in ["INSERT INTO t VALUES (-1, repeat('x', 2000))", "SELECT setval('t_id_seq', 1)"]:
+    for statement in ["INSERT INTO t VALUES (-1, repeat('x', 2000))", "SELECT setval('t_id_seq', 1)", large]:
         with pytest.raises(psycopg.errors.IoError, match="could not write the log"):
             db.execute(statement)
     assert ids(db) == acknowledged
     bucket.refusal = lambda _kind, _key: None
     acknowledged.add(waiting.until("a commit", lambda: insert(db), ignoring=(psycopg.errors.IoError,)))
-    assert ids(db) >= acknowledged and -1 not in ids(db)
+    assert ids(db) >= acknowledged and min(ids(db)) > 0
 
 
 @pytest.mark.long

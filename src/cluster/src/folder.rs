@@ -93,6 +93,13 @@ impl Folder {
         Ok(())
     }
 
+    /// Gives a folder that was never used the id of another node.
+    pub(crate) fn set_node(&mut self, node: NodeId) -> Result<()> {
+        write(&self.dir, node, self.groups, self.joined)?;
+        self.node = node;
+        Ok(())
+    }
+
     /// The folder is that of a node which joins another's cluster.
     pub(crate) fn set_joined(&mut self, joined: Joined) -> Result<()> {
         write(&self.dir, self.node, self.groups, Some(joined))?;

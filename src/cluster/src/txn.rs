@@ -31,6 +31,7 @@ mod validation;
 
 use crate::ReadView;
 use crate::cluster::Cluster;
+use crate::config::Durability;
 use crate::data::{DataGroup, FIRST_TEMPORARY_SHARD};
 use crate::leases::Lease;
 use crate::locks::{LockSavepoint, Resource};
@@ -193,6 +194,8 @@ pub trait Undoable: Send + Sync + std::fmt::Debug {
 
 /// The memory of one row in the set of those that the transaction has ended, in bytes.
 const DELETE_BYTES: usize = 20;
+/// How long a rollback waits for the bucket to take the entry that discards its staged rows.
+const ABORT_WAIT_MAX: Duration = Duration::from_millis(250);
 
 impl Txn {
     /// The privileges of `role`, by the catalog that this transaction sees.
@@ -520,8 +523,12 @@ impl Txn {
 
     /// Forgets everything.
     pub async fn rollback(self) {
-        if let Some(txn) = self.staged {
-            self.cluster.recovery.abort_staged(&self.group, txn).await;
+        let Some(txn) = self.staged else { return };
+        let abort = self.cluster.recovery.abort_staged(&self.group, txn);
+        match self.cluster.replica.config.durability {
+            Durability::Disk => abort.await,
+            // The entry takes effect only once the bucket has it, but an outage must not hold back an error or a cancellation.
+            Durability::Bucket => drop(tokio::time::timeout(ABORT_WAIT_MAX, abort).await),
         }
     }
 }

@@ -6,7 +6,7 @@ use crate::signals::Signals;
 use crate::{console, http_listener};
 use axum::Router;
 use quiver_base::{Error, MemoryBudget, Result, SqlState};
-use quiver_cluster::{Cluster, ClusterConfig, show_moment};
+use quiver_cluster::{Cluster, ClusterConfig, Durability, show_moment};
 use quiver_exec::Engine;
 use quiver_sql::{Reload, ServerConfig, SqlServer};
 use quiver_storage::StorageOptions;
@@ -39,8 +39,6 @@ impl Server {
     /// Opens the data folder and binds both addresses.
     pub(crate) async fn open(config: &Config) -> Result<Server> {
         let memory = MemoryBudget::spilling_early(config.memory_limit_bytes, config.spill_limit_bytes);
-        let cluster = Cluster::open(cluster_config(config, memory.clone())).await?;
-        let engine = Engine::new(memory)?;
         let sql_config = ServerConfig {
             password: config.password.clone(),
             tls: config.tls.clone(),
@@ -51,10 +49,18 @@ impl Server {
             message_bytes_max: config.message_bytes,
             ..ServerConfig::new(config.listen)
         };
-        let sql = SqlServer::bind(sql_config, cluster.clone(), engine).await?;
-        let http = TcpListener::bind(config.http)
-            .await
-            .map_err(|cause| Error::io(format!("cannot listen on {}", config.http), cause))?;
+        let bind_http = async || {
+            let listener = TcpListener::bind(config.http).await;
+            listener.map_err(|cause| Error::io(format!("cannot listen on {}", config.http), cause))
+        };
+        // This start fences the server that uses the bucket, so a mistake in the configuration has to stop it before that.
+        if config.durability == Durability::Bucket {
+            SqlServer::check(&sql_config).await?;
+            bind_http().await?;
+        }
+        let cluster = Cluster::open(cluster_config(config, memory.clone())).await?;
+        let sql = SqlServer::bind(sql_config, cluster.clone(), Engine::new(memory)?).await?;
+        let http = bind_http().await?;
         let console = config.console.then(|| console::router(sql.gateway(), config.console_hosts.clone()));
         Ok(Server { cluster, sql, http, console, data_dir: config.data_dir.clone() })
     }

@@ -8,6 +8,7 @@ use super::leadership::Leadership;
 use super::maintenance::Scheduler;
 use crate::data::DataGroup;
 use crate::replica::Replica;
+use crate::threads::blocking;
 use quiver_base::{Error, NodeId, Result, ShardId, SqlState};
 use quiver_storage::{Objects, Shard};
 use std::collections::BTreeSet;
@@ -54,8 +55,13 @@ pub(crate) async fn owner_of(url: &str, cache: &Path) -> Result<u64> {
 
 /// As [`owner_of`], for a store that is open.
 pub(crate) async fn owner(objects: Arc<Objects>, url: &str) -> Result<u64> {
-    let read = tokio::task::spawn_blocking(move || objects.get(PATH)).await;
-    match read.map_err(|panic| Error::internal(format!("could not start the node: {panic}")))? {
+    let url = url.to_owned();
+    blocking(move || read_owner(&objects, &url)).await
+}
+
+/// As [`owner`], but blocks.
+pub(super) fn read_owner(objects: &Arc<Objects>, url: &str) -> Result<u64> {
+    match objects.get(PATH) {
         Ok(mark) if mark.len() == MARK_BYTES => {
             Ok(u64::from_le_bytes(mark[8..16].try_into().expect("8 bytes")))
         }

@@ -102,16 +102,37 @@ pub(crate) struct Server {
     sockets: Arc<Semaphore>,
 }
 
-impl SqlServer {
-    /// Opens the port. Nobody may reach a server without a password from another machine, so that is refused here.
-    pub async fn bind(config: ServerConfig, cluster: Arc<Cluster>, engine: Arc<Engine>) -> Result<SqlServer> {
-        refuse_open(&config, config.hba.as_ref())?;
+/// The parts of a server that its configuration alone can make fail.
+struct Listening {
+    session_options: SessionOptions,
+    tls: Option<Renewed<Tls>>,
+    hba: Option<Arc<Hba>>,
+    listener: TcpListener,
+}
+
+impl Listening {
+    /// Nobody may reach a server without a password from another machine, so that is refused here.
+    async fn open(config: &ServerConfig) -> Result<Listening> {
+        refuse_open(config, config.hba.as_ref())?;
         let session_options = SessionOptions::parse(&config.session_options)?;
         let tls = config.tls.as_ref().map(Tls::renewed).transpose()?;
         let hba = config.hba.as_ref().map(Hba::load).transpose()?.map(Arc::new);
         let listener = TcpListener::bind(config.listen)
             .await
             .map_err(|error| Error::io(format!("could not listen on {}", config.listen), error))?;
+        Ok(Listening { session_options, tls, hba, listener })
+    }
+}
+
+impl SqlServer {
+    /// Fails if [`SqlServer::bind`] would, without keeping the port.
+    pub async fn check(config: &ServerConfig) -> Result<()> {
+        Listening::open(config).await.map(drop)
+    }
+
+    /// Opens the port.
+    pub async fn bind(config: ServerConfig, cluster: Arc<Cluster>, engine: Arc<Engine>) -> Result<SqlServer> {
+        let Listening { session_options, tls, hba, listener } = Listening::open(&config).await?;
         let local_addr =
             listener.local_addr().map_err(|error| Error::io("could not read the listen address", error))?;
         Compiler::install(&cluster, &engine);

@@ -5,11 +5,13 @@ use super::lease::Lease;
 use super::store::{CheckpointName, Ends, Header, Listing, LogObject, RecoveryStore, encode_piece};
 use super::takeover::Head;
 use crate::ClusterConfig;
-use crate::backup::Records;
+use crate::backup::{Records, now_micros};
 use crate::cluster::history::Receipt;
+use crate::cluster::open::FIRST_REPLICA;
+use crate::cluster::ownership;
 use crate::config::Durability;
 use crate::data::{DataGroup, DataMachine};
-use crate::folder::{Folder, Joined};
+use crate::folder::{Folder, Joined, new_node};
 use crate::meta::{MetaGroup, MetaMachine};
 use crate::oracle::Oracle;
 use crate::threads::blocking;
@@ -17,11 +19,12 @@ use quiver_base::{Error, GroupId, Result, SqlState, Term, redact_url};
 use quiver_raft::{
     DiskFs, FileCheckpoints, Peer, RaftConfig, RaftFs, ReplayedGroup, StateMachine, write_node,
 };
+use quiver_rpc::Endpoint;
 use quiver_storage::objects::ObjectsOptions;
 use quiver_storage::{Objects, StorageEnv};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// The pieces that are read concurrently, and their bytes.
 const PIECES_AT_ONCE: usize = 64;
@@ -43,11 +46,14 @@ pub(in crate::cluster) async fn start_from_bucket(config: &ClusterConfig) -> Res
     if !config.can_start_from_bucket() {
         return Ok(());
     }
+    // A server that cannot open its port must not fence the one that runs.
+    if let Some(nodes) = &config.nodes {
+        Endpoint::bind(&nodes.rpc, new_node()).await?;
+    }
     let config = config.clone();
     blocking(move || {
         let mut source = Source::open(config)?;
-        let listing = source.store.list()?;
-        let head = Head::read(&source.store, &listing)?.map(|head| head.last);
+        let (listing, head) = source.read_head()?;
         let folder = &source.folder;
         match head.filter(|head| head.is_alone) {
             Some(head) if folder.groups == 0 => source.rebuild(listing, Some(head)).map(drop),
@@ -58,6 +64,7 @@ pub(in crate::cluster) async fn start_from_bucket(config: &ClusterConfig) -> Res
                 }
             }
             None if folder.groups == 0 && !listing.checkpoints.is_empty() => Err(needs_recovery(head)),
+            None if folder.groups == 0 && folder.joined.is_none() => source.found(),
             _ => Ok(()),
         }
     })
@@ -74,8 +81,7 @@ pub async fn fill_from_bucket(config: ClusterConfig) -> Result<u64> {
             let hint = "--from-bucket fills a new data directory. Set --data-dir to an empty directory.";
             return Err(Error::new(SqlState::OBJECT_IN_USE, message).with_hint(hint));
         }
-        let listing = source.store.list()?;
-        let head = Head::read(&source.store, &listing)?.map(|head| head.last);
+        let (listing, head) = source.read_head()?;
         source.rebuild(listing, head)
     })
     .await
@@ -102,6 +108,60 @@ impl Source {
         Ok(Source { config, folder, objects, store })
     }
 
+    /// Lists the bucket, and reads the header of the last object in its log.
+    fn read_head(&self) -> Result<(Listing, Option<Header>)> {
+        self.with_listing(self.store.list()?, |listing| Head::read(&self.store, listing))
+            .map(|(listing, head)| (listing, head.map(|head| head.last)))
+    }
+
+    /// Reads objects of a listing. A checkpoint of the last writer may delete them meanwhile, or between two pages of the listing.
+    fn with_listing<T>(
+        &self,
+        mut listing: Listing,
+        read: impl Fn(&Listing) -> Result<T>,
+    ) -> Result<(Listing, T)> {
+        for _ in 1..TRIES {
+            match read(&listing) {
+                Err(error)
+                    if matches!(error.state(), SqlState::UNDEFINED_FILE | SqlState::DATA_CORRUPTED) =>
+                {
+                    listing = self.store.list()?;
+                }
+                result => return result.map(|value| (listing, value)),
+            }
+        }
+        read(&listing).map(|value| (listing, value))
+    }
+
+    /// Prepares the start of a new database. The directory takes the identity of the first server that has tried this, because that one
+    /// may have marked the store and then lost its directory before its first checkpoint.
+    fn found(&mut self) -> Result<()> {
+        let url = redact_url(self.config.object_store.as_deref().unwrap_or_default());
+        let (owner, node) = (ownership::read_owner(&self.objects, &url)?, self.folder.node);
+        if owner == 0 {
+            // The receipt makes a later start in the default mode upload a checkpoint, so that its rows are not taken for none.
+            let token = Receipt::open(&self.config.data_dir, RECEIPT_FILE)?.prepare(1, 0)?;
+            self.store.found(&Header {
+                cluster: node.0,
+                node,
+                replica: FIRST_REPLICA,
+                term: Term(0),
+                token,
+                at: now_micros(),
+                is_alone: true,
+                is_closed: false,
+            })?;
+        }
+        match self.store.unfinished_founder(&self.store.list()?)? {
+            Some(founder)
+                if [0, founder.cluster].contains(&owner) && self.objects.list("shards")?.is_empty() =>
+            {
+                self.folder.set_node(founder.node)
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Fences the writer with this header, and writes the directory. Returns the moment of its state.
     fn rebuild(&mut self, mut listing: Listing, writer: Option<Header>) -> Result<u64> {
         let mut fence = None;
@@ -113,17 +173,14 @@ impl Source {
             let token = Receipt::open(&self.config.data_dir, RECEIPT_FILE)?.prepare(number, 0)?;
             // `is_alone` tells the leader of a cluster that this is no late fence of one of its own nodes.
             let header = Header { token, is_alone: true, is_closed: false, ..writer };
-            let number;
-            (number, listing) = self.store.fence(&listing, &header)?;
-            fence = Some((number, header, Instant::now()));
+            let (own_number, later) = self.store.fence(&listing, &header)?;
+            // Another server may have started between the first listing and the fence.
+            let is_closed =
+                writer.is_closed && later.last_piece().is_some_and(|last| last.number + 1 == number);
+            let lease = if is_closed { Duration::ZERO } else { Lease::wait() };
+            (fence, listing) = (Some((own_number, header, Instant::now() + lease)), later);
         }
-        let mut replayed = self.replay(&listing);
-        for _ in 1..TRIES {
-            if replayed.as_ref().is_err_and(|error| error.state() == SqlState::UNDEFINED_FILE) {
-                replayed = self.replay(&self.store.list()?);
-            }
-        }
-        let (last, mut groups) = replayed?;
+        let (_, (last, mut groups)) = self.with_listing(listing, |listing| self.replay(listing))?;
         let ends: Ends = groups.iter().map(|(id, group)| (*id, (group.index(), Term(0)))).collect();
         let own = writer.unwrap_or(last);
         if writer.is_none() {
@@ -134,10 +191,8 @@ impl Source {
         let checkpoints = FileCheckpoints::open(self.folder.checkpoints(), fs.clone())?;
         let raft = RaftConfig::new(own.node, self.folder.raft());
         write_node(&raft, &fs, &checkpoints, own.replica, groups.into_values().collect())?;
-        if let Some((number, header, fenced_at)) = fence {
-            if !own.is_closed {
-                std::thread::sleep(Lease::wait().saturating_sub(fenced_at.elapsed()));
-            }
+        if let Some((number, header, lease_end)) = fence {
+            std::thread::sleep(lease_end.saturating_duration_since(Instant::now()));
             // This piece tells the start that follows where the log ends, and that no lease is left.
             let piece =
                 encode_piece(&Header { is_closed: true, at: last.at, ..header }, &ends, &Records::new());

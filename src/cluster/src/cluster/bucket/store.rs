@@ -149,6 +149,11 @@ impl Listing {
         self.log.iter().rfind(|it| !it.is_fence()).copied()
     }
 
+    /// Whether no server has got beyond its fence, so that none has acknowledged a commit.
+    pub(super) fn has_only_fences(&self) -> bool {
+        self.checkpoints.is_empty() && self.last_piece().is_none()
+    }
+
     /// The number of pieces that a start would replay, and their bytes.
     pub(super) fn unpruned(&self) -> (u64, u64) {
         let first = self.base().map_or(0, |base| base.log);
@@ -217,6 +222,18 @@ impl RecoveryStore {
         Ok(found.iter().filter_map(|(path, bytes)| log_object(path, *bytes)).any(|it| it.is_fence()))
     }
 
+    /// Creates the first object of the log, unless another server has. It is a fence with the term 0, and precedes the store's mark.
+    pub(super) fn found(&self, header: &Header) -> Result<()> {
+        self.create(1, &encode_fence(header)).map(drop)
+    }
+
+    /// The server that has [founded](Self::found) a database here, if the store has nothing of it but fences.
+    pub(super) fn unfinished_founder(&self, listing: &Listing) -> Result<Option<Header>> {
+        let first = listing.log.first().filter(|first| first.number == 1 && listing.has_only_fences());
+        let first = first.map(|first| self.read_log(*first)).transpose()?;
+        Ok(first.map(|first| first.header).filter(|header| header.term == Term(0)))
+    }
+
     /// Stops all earlier writers. Returns the number of the fence, and a listing that has everything that they wrote.
     pub(super) fn fence(&self, listing: &Listing, header: &Header) -> Result<(u64, Listing)> {
         let mut later: Option<Listing> = None;
@@ -240,7 +257,7 @@ impl RecoveryStore {
 
     /// Creates a fence at a free number after those of a listing, and at all free numbers before it. Returns that number.
     fn place_fence(&self, listing: &Listing, header: &Header) -> Result<u64> {
-        let bytes = state_bytes::encode(LOG_MAGIC, std::iter::once(header.encode()));
+        let bytes = encode_fence(header);
         let (mut number, mut step) = (listing.log.last().map_or(0, |it| it.number), 1);
         for _ in 0..FENCE_TRIES {
             number += step;
@@ -330,6 +347,10 @@ impl RecoveryStore {
         self.0.delete(&listing.checkpoints.iter().map(CheckpointName::path).collect::<Vec<_>>())?;
         self.0.delete(&pieces.map(|it| log_path(it.number)).collect::<Vec<_>>())
     }
+}
+
+fn encode_fence(header: &Header) -> Vec<u8> {
+    state_bytes::encode(LOG_MAGIC, std::iter::once(header.encode()))
 }
 
 /// The bytes of a piece. `ends` include its entries.

@@ -62,15 +62,20 @@ impl BucketSync {
             earlier.stop().await;
         }
         let (raft, store) = (self.replica.proposer.raft()?, bucket.store.clone());
-        let (listing, head) = blocking(move || {
+        let (listing, head, founder) = blocking(move || {
             let listing = store.list()?;
-            Head::read(&store, &listing).map(|head| (listing, head))
+            let (head, founder) = (Head::read(&store, &listing)?, store.unfinished_founder(&listing)?);
+            Ok((listing, head, founder))
         })
         .await?;
+        // Other directories may have begun the same database and written history records, but none has served.
+        let is_first = founder.is_some_and(|founder| founder.cluster == self.replica.cluster_id())
+            && self.replica.meta.catalog().version == 0;
         let head = head.filter(|head| head.last.cluster == self.replica.cluster_id());
         let mut receipt = Receipt::open(&self.replica.config.data_dir, RECEIPT_FILE)?;
         match &head {
             Some(head) => self.check_head(&raft, head, &receipt)?,
+            None if is_first => {}
             // Nothing may be written before the history records have shown that this directory is the newest.
             None => {
                 self.history.begin_term(terms).await?;
@@ -82,21 +87,24 @@ impl BucketSync {
         let (header, store) = (Header { token, ..self.header(&raft)? }, bucket.store.clone());
         let known = listing.last_piece().map(|piece| piece.number);
         let (pieces, bytes) = listing.unpruned();
-        let (fence, later) = blocking(move || {
+        let (fence, later, has_only_fences) = blocking(move || {
             let (fence, listing) = store.fence(&listing, &header)?;
             let later = listing.last_piece().filter(|piece| Some(piece.number) != known);
-            Ok((fence, later.map(|piece| store.read_log(piece)).transpose()?))
+            Ok((fence, later.map(|piece| store.read_log(piece)).transpose()?, listing.has_only_fences()))
         })
         .await?;
+        if is_first && !has_only_fences {
+            return Err(self.rebuild_at_next_start());
+        }
         let fenced_at = Instant::now();
         let head = head.map(|head| later.map_or(head, |it| Head { last: it.header, ends: it.ends }));
         if let Some(head) = &head {
             self.check_head(&raft, head, &receipt)?;
         }
-        let log =
-            Arc::new(OpenLog::new(fence, head.as_ref().is_some_and(|head| head.last.is_alone), boot_time));
+        let proves_history = is_first || head.as_ref().is_some_and(|head| head.last.is_alone);
+        let log = Arc::new(OpenLog::new(fence, proves_history, boot_time));
         *bucket.log.write() = Some(log.clone());
-        if head.is_some() {
+        if is_first || head.is_some() {
             self.history.begin_term(terms).await?;
         }
         let has_lease = head.as_ref().is_some_and(|head| head.last.is_alone && !head.last.is_closed);
@@ -128,19 +136,28 @@ impl BucketSync {
         if is_own && head.ends.iter().all(|(group, end)| has_entry(raft, *group, *end)) {
             return Ok(());
         }
-        let dir = &self.replica.config.data_dir;
-        let message =
-            format!("data directory \"{}\" lacks commits that are in its object store", dir.display());
         if is_own && head.last.is_alone && self.replica.config.can_start_from_bucket() {
-            // This is an older copy of the writer's directory. Without the receipt, the next start rebuilds it.
-            let receipt = dir.join(RECEIPT_FILE);
-            std::fs::remove_file(&receipt).map_err(|cause| Error::io(receipt.display(), cause))?;
-            return Err(Error::new(SqlState::SNAPSHOT_TOO_OLD, message));
+            // This is an older copy of the writer's directory.
+            return Err(self.rebuild_at_next_start());
         }
-        Err(Error::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message).with_hint(
+        Err(self.lacks_commits(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE).with_hint(
             "Another server may be using the store. If none is, run \"quiver recover --from-bucket\" with an \
              empty data directory.",
         ))
+    }
+
+    /// Removes the receipt, without which a start rebuilds the directory, and returns the error that makes the server start again.
+    fn rebuild_at_next_start(&self) -> Error {
+        let receipt = self.replica.config.data_dir.join(RECEIPT_FILE);
+        match std::fs::remove_file(&receipt) {
+            Ok(()) => self.lacks_commits(SqlState::SNAPSHOT_TOO_OLD),
+            Err(cause) => Error::io(receipt.display(), cause),
+        }
+    }
+
+    fn lacks_commits(&self, state: SqlState) -> Error {
+        let dir = self.replica.config.data_dir.display();
+        Error::new(state, format!("data directory \"{dir}\" lacks commits that are in its object store"))
     }
 
     /// This node as the writer of an object.
