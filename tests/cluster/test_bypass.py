@@ -248,6 +248,13 @@ def test_a_long_copy_is_uploaded_in_pieces(cluster: nodes.Cluster) -> None:
         cluster.wait_for("the release of the parcels", lambda: counter(cluster, "withheld_bytes") == 0)
 
 
+def test_the_first_session_of_a_new_streaming_node_is_not_relayed(cluster: nodes.Cluster) -> None:
+    cluster.kill(STREAMING)
+    cluster.start(STREAMING, "--role", "streaming")
+    with waiting.until("a session", lambda: cluster.connect(STREAMING), ignoring=(psycopg.OperationalError,)) as db:
+        assert db.execute("SHOW in_hot_standby").fetchone() == ("on",)
+
+
 def test_a_streaming_node_needs_a_cluster_with_a_store(tmp_path) -> None:
     command = [nodes.binary(), "start", "--role", "streaming", "--data-dir", str(tmp_path), "--rpc", "127.0.0.1:0"]
     done = subprocess.run(command, capture_output=True, text=True, timeout=nodes.PATIENCE, check=False)

@@ -102,6 +102,11 @@ quiver_base::opaque_debug!(ReadSnapshots);
 
 /// How long this node may take to apply a snapshot.
 const APPLY_MAX: Duration = Duration::from_secs(10);
+/// How long a login waits for this node to catch up before it is relayed to the leader.
+const LOGIN_WAIT_MAX: Duration = Duration::from_millis(250);
+const STREAMING_LOGIN_WAIT_MAX: Duration = Duration::from_secs(5);
+/// The time between the attempts of a streaming node, which may still be starting or looking for the leader.
+const LOGIN_RETRY: Duration = Duration::from_millis(20);
 
 impl ReadSnapshots {
     pub(crate) fn new(
@@ -173,9 +178,27 @@ impl ReadSnapshots {
     }
 
     /// Returns once this node has the catalog of now, for a login that begins; 57P03 if there is no leader.
-    pub async fn catch_up(self: &Arc<Self>) -> Result<()> {
+    pub(crate) async fn catch_up(self: &Arc<Self>) -> Result<()> {
         let Some(group) = self.replica.data.values().next() else { return Ok(()) };
         self.fetch(group).await?.map(drop).ok_or_else(no_leader)
+    }
+
+    /// Catches up for a login, and returns whether the session can begin on this node. Otherwise its whole connection is relayed to the
+    /// leader. That would defeat a streaming node, which therefore waits much longer, and also for the end of its own start.
+    pub async fn catch_up_for_login(self: &Arc<Self>) -> bool {
+        let is_draining = || self.replica.nodes.as_ref().is_some_and(|nodes| nodes.is_draining());
+        let is_streaming = self.replica.is_streaming();
+        let caught_up = async {
+            while !(self.serves_follower_reads() && self.catch_up().await.is_ok()) {
+                if !is_streaming || is_draining() || self.replica.has_failed() {
+                    return false;
+                }
+                tokio::time::sleep(LOGIN_RETRY).await;
+            }
+            true
+        };
+        let patience = if is_streaming { STREAMING_LOGIN_WAIT_MAX } else { LOGIN_WAIT_MAX };
+        tokio::time::timeout(patience, caught_up).await.unwrap_or(false)
     }
 
     /// Whether sessions of this node read what it has while another one leads.

@@ -202,7 +202,8 @@ impl Bypass {
                 (writing.await, false)
             }
         };
-        let output = output.inspect_err(|error| self.note_failure(error))?;
+        // This error lies in the table or its rows. Only a fault of the store pauses the bypass for all tables.
+        let output = output.inspect_err(|_| _ = self.failed_uploads.fetch_add(1, Ordering::Relaxed))?;
         let accepted = match output.publish.clone() {
             // A leader that gives up sooner does so because its statement was cancelled.
             _ if !is_wanted && begun.elapsed() < STORE_WAIT_MAX / 2 => Err(lost("the peer closed it")),

@@ -15,7 +15,6 @@ use quiver_wire::client::Login;
 use quiver_wire::connection::Connection;
 use quiver_wire::frontend::{Body, violation};
 use rand::Rng;
-use std::time::Duration;
 
 const CANCEL_REQUEST: u32 = 80_877_102;
 const SSL_REQUEST: u32 = 80_877_103;
@@ -158,9 +157,6 @@ async fn log_in(
     Ok(Box::new(Session::new(server.shared.clone(), registered, settings, follower)))
 }
 
-/// How long a client waits for this node to hear from the leader before it is passed on there.
-const CATCH_UP_MAX: Duration = Duration::from_millis(250);
-
 /// Whether the level of consistency goes on without a leader.
 fn asks_nobody(level: &str) -> bool {
     ["bounded", "eventual"].contains(&level)
@@ -178,10 +174,9 @@ async fn serves_here(server: &Server, first: &First) -> bool {
             let is_asked = |(name, value): &(String, String)| {
                 name.eq_ignore_ascii_case("quiver.consistency") && asks_nobody(&value.to_ascii_lowercase())
             };
-            let has_caught_up = tokio::time::timeout(CATCH_UP_MAX, cluster.read_snapshots().catch_up());
-            cluster.read_snapshots().serves_follower_reads()
-                && (has_caught_up.await.is_ok_and(|caught_up| caught_up.is_ok())
-                    || startup.settings.iter().any(is_asked))
+            let snapshots = cluster.read_snapshots();
+            snapshots.catch_up_for_login().await
+                || snapshots.serves_follower_reads() && startup.settings.iter().any(is_asked)
         }
     }
 }
