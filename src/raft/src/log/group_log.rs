@@ -154,12 +154,12 @@ impl GroupLog {
     }
 
     fn read(&self, low: u64, high: u64, max_bytes: Option<usize>) -> Result<Vec<Entry>> {
-        let mut entries = Vec::new();
-        let (engine, group) = (&self.shared.engine, self.group.0);
-        let mut fetch = || engine.fetch_entries_to::<EntryCodec>(group, low, high, max_bytes, &mut entries);
+        let (shared, group) = (&self.shared, self.group);
+        let fetch = || shared.fetch(group, low, high, max_bytes);
         // Simulated nodes share a thread.
         let fetched = if cfg!(any(test, feature = "testing")) { apart(fetch) } else { fetch() };
-        fetched.map_err(|e| engine_error(&self.shared.dir, e).context(format!("group {}", self.group)))?;
+        let entries = fetched
+            .map_err(|e| engine_error(&self.shared.dir, e).context(format!("group {}", self.group)))?;
         if entries.first().is_none_or(|e| e.index != low) {
             return Err(Error::corrupt(format!(
                 "log in {}: group {}: entry {low} is missing",

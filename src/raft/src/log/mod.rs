@@ -26,6 +26,9 @@ pub(crate) use self::group_log::GroupLog;
 pub(crate) use self::state::GroupState;
 use crate::fs::RaftFs;
 
+/// How often entries are read before their corruption is believed.
+const FETCH_TRIES: usize = 4;
+
 /// Tells raft-engine how to read an entry's index.
 pub(crate) struct EntryCodec;
 
@@ -134,16 +137,35 @@ impl SharedLog {
         if self.engine.first_index(group.0).is_none_or(|first| first > low) {
             return Ok(None);
         }
-        let mut entries = Vec::new();
-        let fetched = group_log::apart(|| {
-            self.engine.fetch_entries_to::<EntryCodec>(group.0, low, high, Some(bytes_max), &mut entries)
-        });
-        match fetched {
+        match group_log::apart(|| self.fetch(group, low, high, Some(bytes_max))) {
             // They were cut meanwhile.
             Err(raft_engine::Error::EntryCompacted | raft_engine::Error::EntryNotFound) => Ok(None),
             Err(error) => Err(engine_error(&self.dir, error).context(format!("group {group}"))),
-            Ok(_) => Ok(entries.first().is_some_and(|entry| entry.index == low).then_some(entries)),
+            Ok(entries) => Ok(entries.first().is_some_and(|entry| entry.index == low).then_some(entries)),
         }
+    }
+
+    /// Reads entries from the files. raft-engine looks up their places first, and reports corruption if a [purge](Self::purge) on another
+    /// thread then moves them and removes their file. The next attempt finds the new places.
+    fn fetch(
+        &self,
+        group: GroupId,
+        low: u64,
+        high: u64,
+        bytes_max: Option<usize>,
+    ) -> raft_engine::Result<Vec<Entry>> {
+        let attempt = || {
+            let mut entries = Vec::new();
+            self.engine.fetch_entries_to::<EntryCodec>(group.0, low, high, bytes_max, &mut entries)?;
+            Ok(entries)
+        };
+        for _ in 1..FETCH_TRIES {
+            match attempt() {
+                Err(raft_engine::Error::Corruption(_)) => {}
+                fetched => return fetched,
+            }
+        }
+        attempt()
     }
 
     /// Removes files that hold nothing live; returns groups whose old entries keep a file alive.

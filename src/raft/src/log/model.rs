@@ -159,3 +159,34 @@ fn live(seed: u64) {
 fn a_start_finds_what_was_there_and_nothing_else() {
     run_seeds(50, live);
 }
+
+#[test]
+fn entries_can_be_read_while_a_purge_moves_them() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut run = Run::start(dir.path(), Dice::new(1), BTreeMap::new());
+    run.create(0);
+    for quiet in 1..=20 {
+        run.create(quiet);
+        (0..10).for_each(|_| run.append(quiet, 3));
+        // The busy group makes the files of the quiet one old enough to be removed.
+        for _ in 0..10 {
+            run.append(0, 20);
+        }
+        let (log, _) = run.logs.get_mut(&0).unwrap();
+        let mut batch = LogBatch::default();
+        log.compact(&mut batch, log.last());
+        log.flush_state(&mut batch, false).unwrap();
+        run.shared.write(&mut batch).unwrap();
+        let (_, model) = run.logs.get_mut(&0).unwrap();
+        model.truncated = model.last();
+        model.entries.clear();
+        let (shared, (log, _)) = (&run.shared, &run.logs[&quiet]);
+        std::thread::scope(|scope| {
+            let purge = scope.spawn(|| shared.purge().unwrap());
+            while !purge.is_finished() {
+                let entries = shared.fetch(GroupId(quiet), log.first(), log.last() + 1, None).unwrap();
+                assert_eq!(entries.len() as u64, log.last() + 1 - log.first());
+            }
+        });
+    }
+}
