@@ -53,6 +53,8 @@ def test_connections_count_on_all_nodes_together(cluster: nodes.Cluster) -> None
 def test_a_statement_counts_once_on_the_node_that_runs_it(cluster: nodes.Cluster) -> None:
     cluster.execute(f"CREATE ROLE slow LOGIN; ALTER ROLE slow SET quiver.role_max_statements_per_second = {RATE}")
     with cluster.connect_follower(a_follower(cluster), "slow") as connection:
+        # libpq has run a query to see that this is a standby, and the quota needs a moment to recover from that.
+        time.sleep(1 / RATE)
         # Forwarded statements use up the leader's quota, and leave all of the follower's for reads.
         assert until_refused(connection, "DELETE FROM written") >= RATE
         assert until_refused(connection, "SELECT count(*) FROM written") >= RATE
