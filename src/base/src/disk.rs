@@ -41,6 +41,8 @@ pub struct DiskSpace {
     free: AtomicU64,
     /// Bytes of rows that are in memory and in the log only. A flush or a checkpoint will write them again.
     unflushed: AtomicU64,
+    /// The bytes of all [claims](SpaceClaim).
+    claimed: AtomicU64,
     looked_at: Mutex<Option<Instant>>,
     held: Mutex<Held>,
     closing: AtomicBool,
@@ -52,6 +54,21 @@ struct Held {
     file: Option<File>,
     bytes: u64,
     bytes_max: u64,
+}
+
+/// Space that the log is about to write. Objects and further entries leave it alone until the claim is dropped, because a write of the
+/// log cannot be given up: on a full disk it would use up the reserve and then block the node.
+#[derive(Debug)]
+#[must_use]
+pub struct SpaceClaim {
+    disk: Arc<DiskSpace>,
+    bytes: u64,
+}
+
+impl Drop for SpaceClaim {
+    fn drop(&mut self) {
+        self.disk.claimed.fetch_sub(self.bytes, Ordering::Relaxed);
+    }
 }
 
 /// What the temporary files on one disk have taken so far.
@@ -97,6 +114,7 @@ impl DiskSpace {
             reserve,
             free: AtomicU64::new(u64::MAX),
             unflushed: AtomicU64::new(0),
+            claimed: AtomicU64::new(0),
             looked_at: Mutex::default(),
             held: Mutex::new(held),
             closing: AtomicBool::new(false),
@@ -124,6 +142,15 @@ impl DiskSpace {
             *looked_at = Some(Instant::now());
         }
         self.free.load(Ordering::Relaxed)
+    }
+
+    fn unclaimed(&self) -> u64 {
+        self.free().saturating_sub(self.claimed.load(Ordering::Relaxed))
+    }
+
+    fn claim(self: &Arc<Self>, bytes: u64) -> SpaceClaim {
+        self.claimed.fetch_add(bytes, Ordering::Relaxed);
+        SpaceClaim { disk: self.clone(), bytes }
     }
 
     /// Whether a folder is on the data folder's disk.
@@ -159,7 +186,7 @@ impl DiskSpace {
 
     /// Whether next to nothing would be free after so many bytes more, so that all but small entries of the log are to be refused.
     fn is_full_after(&self, bytes: u64) -> bool {
-        self.free() < (self.reserve / 8).saturating_add(bytes)
+        self.unclaimed() < (self.reserve / 8).saturating_add(bytes)
     }
 
     /// Notes what is about to be written, which the next look at the disk will tell.
@@ -196,14 +223,22 @@ impl DiskSpace {
         }
     }
 
-    /// Whether a node that follows takes entries of so many bytes. Others may have room for them: then it does without until it has, too.
-    pub fn takes_entries(&self, bytes: u64) -> bool {
-        if self.reserve == 0 || !self.is_full_after(bytes) {
+    /// Claims space for entries that a follower has received. Without space, the follower ignores them, and the leader sends them again.
+    pub fn claim_for_entries(self: &Arc<Self>, bytes: u64) -> Option<SpaceClaim> {
+        let fits_in_reserve = || {
+            let held = self.held.lock();
+            bytes <= SMALL_BYTES && held.bytes >= held.bytes_max / 2
+        };
+        let fits = self.reserve == 0 || !self.is_full_after(bytes) || fits_in_reserve();
+        fits.then(|| {
             self.count(bytes);
-            return true;
-        }
-        let held = self.held.lock();
-        bytes <= SMALL_BYTES && held.bytes >= held.bytes_max / 2
+            self.claim(bytes)
+        })
+    }
+
+    /// Claims space for the entries that the log writes again before it removes their files.
+    pub fn claim_for_purge(self: &Arc<Self>, bytes: u64) -> Option<SpaceClaim> {
+        self.has_room_for(bytes).then(|| self.claim(bytes))
     }
 
     /// Whether an object that has so many bytes may get some more. Merges and copies for other nodes leave space for the log, a checkpoint and small
@@ -232,7 +267,7 @@ impl DiskSpace {
 
     /// Whether work that writes so many bytes may go on.
     pub fn has_room_for(&self, bytes: u64) -> bool {
-        self.reserve == 0 || self.free() >= (self.reserve / 4).saturating_add(bytes)
+        self.reserve == 0 || self.unclaimed() >= (self.reserve / 4).saturating_add(bytes)
     }
 
     /// Whether segments may be written anew, which takes so many bytes until the old ones can go. Checkpoints and flushes need what it leaves.
@@ -336,7 +371,7 @@ mod tests {
         assert!(greedy.is_short() && greedy.admit(1).is_err());
         let none = DiskSpace::open(dir.path(), None, Some(0)).unwrap();
         none.admit(free * 2).unwrap();
-        assert!(none.takes_entries(free * 2) && none.has_room_for(free * 2));
+        assert!(none.claim_for_entries(free * 2).is_some() && none.has_room_for(free * 2));
         assert!(!dir.path().join("RESERVE").exists());
     }
 
@@ -344,13 +379,32 @@ mod tests {
     fn a_large_entry_leaves_the_reserve_to_small_ones() {
         let dir = tempfile::tempdir().unwrap();
         let disk = DiskSpace::open(dir.path(), None, Some(1 << 20)).unwrap();
-        assert!(disk.takes_entries(1 << 20) && disk.admit_entry(1 << 20).is_ok());
+        assert!(disk.claim_for_entries(1 << 20).is_some() && disk.admit_entry(1 << 20).is_ok());
         // Other processes can free space between two looks at the disk.
         let refuses_all_that_is_free = |_| {
             let free = disk.free();
-            !disk.takes_entries(free) && disk.admit_entry(free as usize).is_err() && !disk.has_room_for(free)
+            disk.claim_for_entries(free).is_none()
+                && disk.admit_entry(free as usize).is_err()
+                && !disk.has_room_for(free)
         };
-        assert!((0..100).any(refuses_all_that_is_free) && disk.takes_entries(100));
+        assert!((0..100).any(refuses_all_that_is_free) && disk.claim_for_entries(100).is_some());
+    }
+
+    #[test]
+    fn claimed_space_is_given_to_nobody_else() {
+        let dir = tempfile::tempdir().unwrap();
+        let disk = DiskSpace::open(dir.path(), None, Some(16 << 20)).unwrap();
+        *disk.looked_at.lock() = Some(Instant::now() + Duration::from_secs(600));
+        // The disk reports the same free space until the claimed bytes are written.
+        let look = || disk.free.store(20 << 20, Ordering::Relaxed);
+        for claim in [DiskSpace::claim_for_entries, DiskSpace::claim_for_purge] {
+            look();
+            let claimed = claim(&disk, 15 << 20).unwrap();
+            look();
+            assert!(disk.claim_for_entries(4 << 20).is_none() && !disk.takes_object_bytes(0, 2 << 20));
+            drop(claimed);
+            assert!(disk.claim_for_entries(4 << 20).is_some() && disk.takes_object_bytes(0, 2 << 20));
+        }
     }
 
     #[test]

@@ -41,7 +41,7 @@ mod zoned_time;
 pub use array_bytes::{array_bytes, batch_bytes};
 pub use computed_values::ComputedValues;
 pub use cut::Cut;
-pub use disk::{DiskSpace, TemporaryUsage};
+pub use disk::{DiskSpace, SpaceClaim, TemporaryUsage};
 pub use enums::{EnumLabel, EnumType};
 pub use error::{Error, Result, SqlState, Subject};
 pub use hash_bytes::hash_bytes;

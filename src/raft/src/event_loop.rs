@@ -10,7 +10,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use crossbeam_channel::{Receiver, Select, Sender, TryRecvError};
-use quiver_base::{Error, GroupId, Result, SqlState};
+use quiver_base::{Error, GroupId, Result, SpaceClaim, SqlState};
 use raft::prelude::Message;
 use raft_engine::LogBatch;
 
@@ -49,6 +49,8 @@ pub(crate) struct EventLoop {
     pub(crate) clock: WallClock,
     /// How large it was when the last one was asked for because it is too large.
     pub(crate) purged_at_bytes: u64,
+    /// The disk space for the entries that have been received since the last turn.
+    pub(crate) claims: Vec<SpaceClaim>,
 }
 
 /// Where commands and frames come in.
@@ -168,7 +170,7 @@ impl EventLoop {
         match wire::decode(frame) {
             Ok((from, messages)) => {
                 for (id, message) in messages {
-                    if self.has_room_for(&message)
+                    if self.claim_room_for(&message)
                         && let Ok(group) = self.touch(id)
                     {
                         group.check_acknowledged(&message)?;
@@ -187,11 +189,12 @@ impl EventLoop {
     }
 
     /// A follower without room is one that hears of no new entries: the others go on, and it does once it has room.
-    fn has_room_for(&self, message: &Message) -> bool {
+    fn claim_room_for(&mut self, message: &Message) -> bool {
         let Some(disk) = self.config.disk.as_ref().filter(|_| !message.entries.is_empty()) else {
             return true;
         };
-        disk.takes_entries(message.entries.iter().map(|entry| entry.data.len() as u64).sum())
+        let bytes = message.entries.iter().map(|entry| entry.data.len() as u64).sum();
+        disk.claim_for_entries(bytes).map(|claim| self.claims.push(claim)).is_some()
     }
 
     /// Carries a command out; false if it is to stop.
@@ -350,6 +353,7 @@ impl EventLoop {
         if !batch.is_empty() {
             self.log.write(&mut batch)?;
         }
+        self.claims.clear();
         let now = self.clock.next();
         for (id, index) in turns.iter().filter_map(|(id, turn)| Some((*id, turn.covered_by?))) {
             self.purges += 1;

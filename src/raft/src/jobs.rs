@@ -75,7 +75,8 @@ impl Worker {
 
     /// Removes old files of the log. On a full disk that must not take the room that is kept for new entries: it waits until less is left in them.
     fn purge_log(&self, rewritten: u64) {
-        let has_room = self.disk.as_ref().is_none_or(|disk| disk.has_room_for(rewritten));
+        let claim = self.disk.as_ref().map(|disk| disk.claim_for_purge(rewritten));
+        let has_room = claim.as_ref().is_none_or(Option::is_some);
         let held_by = match has_room {
             true => self.log.purge().unwrap_or_else(|e| {
                 tracing::warn!(

@@ -118,6 +118,7 @@ impl RaftNode {
             outbox: Outbox::new(),
             purges: 0,
             purged_at_bytes: 0,
+            claims: Vec::new(),
             clock: WallClock::default(),
         };
         let worker = Worker {
