@@ -185,20 +185,22 @@ impl ReadSnapshots {
 
     /// Catches up for a login, and returns whether the session can begin on this node. Otherwise its whole connection is relayed to the
     /// leader. That would defeat a streaming node, which therefore waits much longer, and also for the end of its own start.
-    pub async fn catch_up_for_login(self: &Arc<Self>) -> bool {
+    /// A session that `accepts_stale_reads` begins here even if the node has not caught up.
+    pub async fn catch_up_for_login(self: &Arc<Self>, accepts_stale_reads: bool) -> bool {
         let is_draining = || self.replica.nodes.as_ref().is_some_and(|nodes| nodes.is_draining());
-        let is_streaming = self.replica.is_streaming();
+        let needs_no_leader = || accepts_stale_reads && self.serves_follower_reads();
+        let is_patient = self.replica.is_streaming() && !needs_no_leader();
         let caught_up = async {
             while !(self.serves_follower_reads() && self.catch_up().await.is_ok()) {
-                if !is_streaming || is_draining() || self.replica.has_failed() {
+                if !is_patient || needs_no_leader() || is_draining() || self.replica.has_failed() {
                     return false;
                 }
                 tokio::time::sleep(LOGIN_RETRY).await;
             }
             true
         };
-        let patience = if is_streaming { STREAMING_LOGIN_WAIT_MAX } else { LOGIN_WAIT_MAX };
-        tokio::time::timeout(patience, caught_up).await.unwrap_or(false)
+        let patience = if is_patient { STREAMING_LOGIN_WAIT_MAX } else { LOGIN_WAIT_MAX };
+        tokio::time::timeout(patience, caught_up).await.unwrap_or(false) || needs_no_leader()
     }
 
     /// Whether sessions of this node read what it has while another one leads.

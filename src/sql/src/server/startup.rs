@@ -174,9 +174,7 @@ async fn serves_here(server: &Server, first: &First) -> bool {
             let is_asked = |(name, value): &(String, String)| {
                 name.eq_ignore_ascii_case("quiver.consistency") && asks_nobody(&value.to_ascii_lowercase())
             };
-            let snapshots = cluster.read_snapshots();
-            snapshots.catch_up_for_login().await
-                || snapshots.serves_follower_reads() && startup.settings.iter().any(is_asked)
+            cluster.read_snapshots().catch_up_for_login(startup.settings.iter().any(is_asked)).await
         }
     }
 }
