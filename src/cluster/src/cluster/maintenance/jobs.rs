@@ -227,6 +227,23 @@ impl Scheduler {
         self.state.lock().backing_off.insert(job.shard, Instant::now() + rest);
     }
 
+    /// Fails with the reason if no further job of a shard can succeed on this node. A job may also have been [hurried](Self::hurry),
+    /// and the caller then asks for the next one.
+    fn check_work_continues(&self, cluster: &Cluster, place: &TableShard) -> Result<()> {
+        if self.is_stopping() {
+            return Err(Error::new(SqlState::ADMIN_SHUTDOWN, "the server is shutting down"));
+        }
+        if !cluster.leadership.is_serving() {
+            let message = "this node is no longer the leader of the cluster";
+            return Err(Error::new(SqlState::CANNOT_CONNECT_NOW, message));
+        }
+        if self.state.lock().orphans.contains_key(&place.shard.id()) {
+            let message = format!("relation with OID {} was dropped or rewritten concurrently", place.table);
+            return Err(Error::new(SqlState::UNDEFINED_TABLE, message));
+        }
+        Ok(())
+    }
+
     /// Runs one job of a shard now. `pick` is asked again whenever another job of the shard has ended, until it finds something or
     /// nothing runs. Returns whether it ran one.
     async fn drive(
@@ -250,8 +267,16 @@ impl Scheduler {
                 let result = task.await.unwrap_or_else(|panic| {
                     Err(Error::internal(format!("a background job failed: {panic}")))
                 });
+                let was_stopped = guard.0.cancel.load(Ordering::Acquire);
                 std::mem::forget(guard);
-                return result.map(|()| true);
+                return match result {
+                    // The statement itself was not cancelled, since it still waits.
+                    Err(error) if error.state() == SqlState::QUERY_CANCELED => {
+                        self.check_work_continues(cluster, place)?;
+                        if was_stopped { Ok(true) } else { Err(error) }
+                    }
+                    result => result.map(|()| true),
+                };
             }
             if idle || ended.changed().await.is_err() {
                 return Ok(false);
