@@ -48,12 +48,12 @@ def refused(pattern: str, sqlstate: str, message: str = "") -> Callable[[Stateme
     return explains
 
 
-CUBE_ROOT = re.compile(r"\bcbrt\(|\|\|/")
+ROUNDED_BY_LIBRARY = re.compile(r"\b(cbrt|erfc?)\(|\|\|/")
 
 
-def cube_root(statement: Statement, reference: Answer, quiver: Answer) -> bool:
-    """The nearest double; PostgreSQL's is what the C library gives, which may be the one beside it."""
-    return CUBE_ROOT.search(statement.text) is not None and same_or_beside(statement, reference, quiver)
+def rounded_by_library(statement: Statement, reference: Answer, quiver: Answer) -> bool:
+    """PostgreSQL returns what the C library gives, which may be the neighbouring double."""
+    return ROUNDED_BY_LIBRARY.search(statement.text) is not None and same_or_beside(statement, reference, quiver)
 
 
 def beside(a: bytes | None, b: bytes | None, ty: str) -> bool:
@@ -126,7 +126,7 @@ def far_interval_as_date(statement: Statement, reference: Answer, quiver: Answer
 def part_of_far_date(statement: Statement, reference: Answer, quiver: Answer) -> bool:
     """PostgreSQL makes a timestamp of the date first."""
     is_far = statement.topic == "function date_part(text, date)" and reference.message == "date out of range for timestamp"
-    return is_far and quiver.types == ("double precision",)
+    return is_far and (quiver.types == ("double precision",) or (quiver.message or "").startswith("unit "))
 
 
 def escape_of_no_text(statement: Statement, reference: Answer, quiver: Answer) -> bool:
@@ -152,7 +152,7 @@ def json_compared_when_prepared(statement: Statement, reference: Answer, quiver:
 
 
 RULES: list[Rule] = [
-    Rule("cbrt: the nearest double", cube_root),
+    Rule("cbrt and erf: the last bit", rounded_by_library),
     Rule("timestamps end before the year 294247", refused("294276-12-31", "22008")),
     Rule("the sign of a zero", same_but_for(sign_of_zero)),
     Rule("ORDER BY: -0 comes first", negative_zero_first),

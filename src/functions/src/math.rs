@@ -1,7 +1,6 @@
 //! Arithmetic that fails where PostgreSQL's fails: integers past their range, division by zero; and days as integers.
 
 pub(crate) mod degrees;
-pub(crate) mod erf;
 pub(crate) mod exact;
 
 use super::{Args, Function};

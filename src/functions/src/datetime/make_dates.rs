@@ -82,12 +82,12 @@ fn days(args: &Args<'_>) -> Result<Vec<Option<i64>>> {
 }
 
 fn civil(year: i64, month: i64, day: i64) -> Result<i64> {
+    // -1 is the year before 1. PostgreSQL's messages show this year too.
+    let astronomical = if year < 0 && year > i64::from(i32::MIN) { year + 1 } else { year };
     let bad = || {
-        let message = format!("date field value out of range: {year}-{month:02}-{day:02}");
+        let message = format!("date field value out of range: {astronomical}-{month:02}-{day:02}");
         Error::new(SqlState::DATETIME_FIELD_OVERFLOW, message)
     };
-    // -1 is the year before 1.
-    let astronomical = if year < 0 { year + 1 } else { year };
     let month = u32::try_from(month).ok().filter(|it| (1..=12).contains(it) && year != 0).ok_or_else(bad)?;
     // The least integer has no year of the other era.
     if !(1..=31).contains(&day) || year == i64::from(i32::MIN) {
@@ -95,7 +95,7 @@ fn civil(year: i64, month: i64, day: i64) -> Result<i64> {
     }
     // PostgreSQL's first day is in November of 4714 BC.
     if !(-4_713..5_874_898).contains(&astronomical) {
-        let message = format!("date out of range: {year}-{month:02}-{day:02}");
+        let message = format!("date out of range: {astronomical}-{month:02}-{day:02}");
         return Err(Error::new(SqlState::DATETIME_FIELD_OVERFLOW, message));
     }
     let day = u32::try_from(day).ok().filter(|it| (1..=days_in_month(astronomical, month)).contains(it));

@@ -1,6 +1,5 @@
 //! Trigonometry that fails where PostgreSQL's does, and that of degrees, which is exact at multiples of 30 and 45; and the error function.
 
-use super::erf;
 use crate::Function;
 use arrow::datatypes::Float64Type;
 use datafusion::logical_expr::Volatility;
@@ -51,8 +50,8 @@ pub(crate) fn functions() -> Vec<Function> {
             })?;
             Ok(Arc::new(degrees))
         }),
-        one("erf", |x| Ok(erf::erf(x))),
-        one("erfc", |x| Ok(erf::erfc(x))),
+        one("erf", |x| Ok(libm::erf(x))),
+        one("erfc", |x| Ok(libm::erfc(x))),
     ]
 }
 

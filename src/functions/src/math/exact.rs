@@ -34,6 +34,7 @@ pub(crate) fn functions() -> Vec<Function> {
         of_number("power", Ok, power),
         of_number("pow", Ok, power),
         one("degrees", |x| in_range(x / RADIANS_PER_DEGREE, x.is_infinite(), true)),
+        one("radians", |x| in_range(x * RADIANS_PER_DEGREE, true, x == 0.0)),
         one("round_even", |x| Ok(x.round_ties_even())),
         Function::new("to_hex_int4", Volatility::Immutable, SqlType::Text, |args| {
             let values = args.int8(0)?;
