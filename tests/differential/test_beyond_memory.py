@@ -55,6 +55,15 @@ STATEMENTS = {
         """SELECT sum(large), sum(small * id), max(body) FROM (SELECT id, body, max(id) OVER (PARTITION BY id % 3) large,
         count(*) OVER (PARTITION BY left(body, 4)) small FROM event) s"""
     ],
+    "running total with many peers": [
+        """SELECT max(body), sum(total), sum(total * id), max(last) FROM (SELECT id, body, sum(owner) OVER w total,
+        last_value(id / 100000) OVER w last FROM event WINDOW w AS (ORDER BY id / 100000)) s"""
+    ],
+    "collected groups": [
+        """SELECT id % 100, md5(string_agg(body, ',' ORDER BY id)), percentile_disc(0.5) WITHIN GROUP (ORDER BY body),
+        count(*) FILTER (WHERE owner > 9) FROM event GROUP BY 1 ORDER BY 1"""
+    ],
+    "in under or": ["SELECT count(*) FROM event WHERE id IN (SELECT owner + 1 FROM event) OR owner = 5"],
     "several distinct counts": [
         """SELECT count(DISTINCT body), count(DISTINCT owner) FILTER (WHERE id > 9), count(*), avg(id), min(body)
         FROM event"""
@@ -96,6 +105,12 @@ STATEMENTS = {
         CHUNK_SUMS,
     ],
     "delete": ["DELETE FROM event WHERE id > 10", EVENT_SUMS],
+    "delete in with": ["WITH gone AS (DELETE FROM chunk RETURNING *) " + CHUNK_SUMS.replace("chunk", "gone")],
+    "upsert": [
+        f"""INSERT INTO chunk SELECT n, n FROM generate_series(10, {CHUNKS + 10}) n
+        ON CONFLICT (id) DO UPDATE SET tenant = excluded.tenant""",
+        CHUNK_SUMS,
+    ],
     "insert": [f"INSERT INTO event SELECT id + {EVENTS}, owner, body FROM event", EVENT_SUMS],
     "temporary table": [
         "CREATE TEMP TABLE copied AS SELECT * FROM chunk",

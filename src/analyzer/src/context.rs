@@ -17,12 +17,11 @@ use datafusion::physical_plan::ExecutionPlan;
 use datafusion::scalar::ScalarValue;
 use quiver_backends::SessionInfo;
 use quiver_base::{MemoryBudget, Reservation};
-use quiver_cluster::{Cluster, ReadView, RowRef, Txn};
+use quiver_cluster::{Cluster, ReadView, RowRefSet, Txn};
 use quiver_exec::{CursorRows, Engine, SharedRows};
 use quiver_parser::Extensions;
 use quiver_settings::Settings;
 use quiver_wire::notice::Notice;
-use std::collections::HashSet;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
@@ -94,9 +93,9 @@ pub struct ModifyingCte {
     /// What all of them see.
     pub view: ReadView,
     /// Rows that a part has ended: the others leave them alone.
-    pub ended: HashSet<RowRef>,
+    pub ended: RowRefSet,
     /// Rows that a part has written.
-    pub made: HashSet<RowRef>,
+    pub made: RowRefSet,
     /// The rows of the volatile WITH queries, which several parts may read.
     pub shared: SharedRows,
     /// For the rows that parts have returned.

@@ -15,7 +15,15 @@ impl RowRefSet {
         self.0.entry(row.shard).or_default().insert(row.row.0)
     }
 
-    pub(crate) fn contains(&self, row: RowRef) -> bool {
+    /// Adds rows.
+    pub fn extend<'a>(&mut self, rows: impl IntoIterator<Item = &'a RowRef>) {
+        for row in rows {
+            self.insert(*row);
+        }
+    }
+
+    /// Whether it has a row.
+    pub fn contains(&self, row: RowRef) -> bool {
         self.0.get(&row.shard).is_some_and(|rows| rows.contains(row.row.0))
     }
 

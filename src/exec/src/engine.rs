@@ -170,13 +170,10 @@ impl Engine {
         let Some(context) = task.session_config().get_extension::<QueryContext>() else {
             return execute_stream(plan, Arc::new(task));
         };
-        let tasks = task.session_config().target_partitions();
-        let task = match spill::batch_rows(&plan, self.memory().spill_limit_bytes(), tasks) {
-            BATCH_ROWS => task,
-            rows => {
-                let config = task.session_config().clone().with_batch_size(rows);
-                task.with_session_config(config)
-            }
+        let task = match spill::fitted_config(task.session_config(), &plan, self.memory().spill_limit_bytes())
+        {
+            Some(config) => task.with_session_config(config),
+            None => task,
         };
         // The runtime can outlive the statement within its shared results, so it must not keep the context.
         let (disk, inputs) = (context.view.disk().clone(), context.session_inputs.clone());

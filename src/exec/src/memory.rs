@@ -11,7 +11,7 @@ use std::sync::Arc;
 /// The operators that can spill get this share of the limit together.
 const SPILLING_SHARE: usize = 2;
 /// An operator below this share of the limit spills only if no memory is left at all. Its files would be too small to be of use.
-const SMALL_SHARE: usize = 64;
+pub(crate) const SMALL_SHARE: usize = 64;
 
 /// All queries' memory, as one reservation that grows and shrinks.
 #[derive(Debug)]

@@ -36,6 +36,7 @@ pub(crate) type Expression = Arc<dyn PhysicalExpr>;
 pub(crate) const LOCK_ROWS: &str = "LockRows";
 pub(crate) const SHARED_QUERY: &str = "SharedQuery";
 /// The names of the operators of `spill`.
+pub(crate) const SPILLING_AGGREGATE: &str = "SpillingAggregateExec";
 pub(crate) const SPILLING_JOIN: &str = "SpillingJoinExec";
 pub(crate) const SPILLING_WINDOW: &str = "SpillingWindowExec";
 
@@ -87,7 +88,7 @@ impl Node {
             "AppendExec" => plain(Role::Moves),
             "IndexJoinExec" => plain(Role::Joins),
             SPILLING_JOIN => Node { is_reusable: false, ..plain(Role::Joins) },
-            SPILLING_WINDOW => Node { is_reusable: false, ..plain(Role::Other) },
+            SPILLING_AGGREGATE | SPILLING_WINDOW => Node { is_reusable: false, ..plain(Role::Other) },
             LOCK_ROWS | SHARED_QUERY | "RowByRowExec" => plain(Role::Other),
             "Bm25TopKExec"
             | "CollectionScanExec"

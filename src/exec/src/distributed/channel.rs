@@ -9,7 +9,7 @@ use crate::index_plans::sort_bounds::with_sort_bounds;
 use crate::joins::index_join::IndexJoins;
 use crate::operators::cancel::Stops;
 use crate::plan_nodes::Plan;
-use crate::spill::batch_rows;
+use crate::spill::fitted_config;
 use crate::spill::join::SpillingJoinExec;
 use crate::workarounds::one_group_aggregates::AggregatesForEachGroup;
 use crate::{Engine, QueryContext};
@@ -177,9 +177,10 @@ impl StageTask {
             (Codec::new(engine, source).decode(plan, &task)?, task.session_config().options());
         let plan = AggregatesForEachGroup.optimize(with_sort_bounds(plan)?, options)?;
         let plan = IndexJoins.optimize(Stops.optimize(plan, options)?, options)?;
-        let config = task.session_config().clone();
-        let rows = batch_rows(&plan, engine.memory().spill_limit_bytes(), config.target_partitions());
-        let task = with_config(&task, config.with_batch_size(rows));
+        let task = match fitted_config(task.session_config(), &plan, engine.memory().spill_limit_bytes()) {
+            Some(config) => with_config(&task, config),
+            None => task,
+        };
         Ok(StageTask { plan: with_spilling_joins(plan)?, task, is_scan })
     }
 }

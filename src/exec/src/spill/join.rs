@@ -2,7 +2,7 @@
 //! planned. Otherwise both sides are joined in parts, and the order and the partitioning that the plan has promised are restored.
 
 use super::partitioned_join::PartitionedJoin;
-use crate::context::row_store;
+use super::parts::Divider;
 use crate::memory::budget_of;
 use crate::operators::found_rows::{of_stream, without_promises};
 use crate::plan_nodes::{Expression, Plan, SPILLING_JOIN};
@@ -27,14 +27,11 @@ use datafusion::physical_plan::{
 };
 use futures::future::{BoxFuture, Shared};
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
-use quiver_types::to_datafusion;
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 
 /// The rows of a build side take at most this share of the memory limit. The join copies them once, and adds its hash table.
 const BUILD_SHARE: usize = 8;
-/// The bytes of a row in a hash table besides its values.
-pub(super) const HASH_ENTRY_BYTES: usize = 32;
 
 /// The largest build side that is joined in memory, in bytes.
 pub(crate) fn build_bytes_max(limit_bytes: usize) -> usize {
@@ -88,33 +85,25 @@ impl SpillingJoinExec {
             self.join.downcast_ref().ok_or_else(|| internal_datafusion_err!("only hash joins spill"))?;
         let bytes_max =
             build_bytes_max(budget_of(task.memory_pool()).spill_limit_bytes()) / self.chosen.len();
-        let mut rest = hash.left().execute(unit, task.clone())?;
-        let (mut head, mut rows) = (row_store(task, "the build side of a join").keeping(bytes_max), 0);
-        let mut fits = true;
-        while fits && let Some(batch) = rest.try_next().await? {
-            rows += batch.num_rows();
-            head.push(batch).map_err(to_datafusion)?;
-            fits = !head.has_spilled() && head.bytes() + rows * HASH_ENTRY_BYTES <= bytes_max;
-        }
-        let head = stream::iter(head.into_batches()).map_err(to_datafusion);
+        let metrics = SpillMetrics::new(&self.metrics, unit);
+        let divider = Divider { what: "the rows of a join", bytes_max, task: task.clone(), metrics };
+        let (build, fits) = divider.measured(hash.left().execute(unit, task.clone())?.boxed()).await?;
         let probe = match self.chosen.len() {
             1 => hash.right().clone(),
             _ => of_stream(hash.right().execute(unit, task.clone())?.boxed(), hash.right()),
         };
         if fits {
-            let sides = vec![of_stream(head.boxed(), hash.left()), probe];
+            let sides = vec![of_stream(build, hash.left()), probe];
             let join = hash.builder().reset_state().with_partition_mode(PartitionMode::CollectLeft);
             return join.with_new_children(sides)?.build_exec();
         }
         let partitioning = probe.output_partitioning().partition_count();
-        let probe = CoalescePartitionsExec::new(probe).execute(0, task.clone())?;
-        let metrics = SpillMetrics::new(&self.metrics, unit);
-        let (build, probe) = (head.chain(rest).boxed(), probe.boxed());
+        let probe = CoalescePartitionsExec::new(probe).execute(0, task.clone())?.boxed();
         let (join, build, probe) = match hash.null_aware {
             true => super::not_in::as_anti_join(hash, build, probe, task).await?,
             false => (self.join.clone(), build, probe),
         };
-        let join = PartitionedJoin { join, bytes_max, task: task.clone(), metrics };
+        let join = PartitionedJoin { join, divider };
         let rows = without_promises(join.rows(build, probe), self.schema());
         self.with_promises_kept(rows, partitioning)
     }

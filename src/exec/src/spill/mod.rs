@@ -1,24 +1,33 @@
 //! Fits a plan to the memory limit just before it runs. DataFusion's sorts and aggregates spill by themselves, if their batches are small
-//! enough. Hash joins, windows and sorts with a limit do not, so large ones are replaced.
+//! enough. Hash joins, windows, sorts with a limit and aggregates that collect their values do not, so large ones are replaced.
 //!
 //! | file | job |
 //! |---|---|
+//! | `aggregate.rs` | computes collecting aggregates over a large input in parts |
 //! | `files.rs` | gives DataFusion's operators the session's temporary files |
 //! | `join.rs` | is the hash join that looks at the size of its build side first |
 //! | `not_in.rs` | makes an ordinary join of a large NOT IN |
 //! | `partitioned_join.rs` | joins two large inputs in parts |
+//! | `parts.rs` | divides rows into files by their keys |
+//! | `stand_in.rs` | is the operator that replaces an aggregate or a window |
 //! | `window.rs` | computes window functions one partition at a time |
 //! | `window_inputs.rs` | reduces rows to what those functions read |
+//! | `window_peers.rs` | computes running window functions without holding the rows of peers |
 
+mod aggregate;
 pub(crate) mod files;
 pub(crate) mod join;
 mod not_in;
 mod partitioned_join;
+mod parts;
+mod stand_in;
 mod window;
 mod window_inputs;
+mod window_peers;
 
 use crate::context::BATCH_ROWS;
-use crate::plan_nodes::{LOCK_ROWS, Node, Plan, Role, SHARED_QUERY, role};
+use crate::memory::SMALL_SHARE;
+use crate::plan_nodes::{LOCK_ROWS, Node, Plan, Role, SHARED_QUERY, SPILLING_AGGREGATE, role};
 use crate::scan::CollectionScanExec;
 use arrow::datatypes::{DataType, Schema};
 use datafusion::common::tree_node::{Transformed, TreeNode};
@@ -30,9 +39,10 @@ use datafusion::physical_plan::memory::LazyMemoryExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::statistics::{StatisticsArgs, StatisticsContext};
 use datafusion::physical_plan::windows::WindowAggExec;
+use datafusion::prelude::SessionConfig;
 use join::{SpillingJoinExec, build_bytes_max};
+use stand_in::{StandInExec, window_functions};
 use std::sync::Arc;
-use window::SpillingWindowExec;
 
 /// The bytes that a value of varying length is assumed to have.
 const VARYING_BYTES: usize = 256;
@@ -45,8 +55,9 @@ const BATCH_ROWS_MIN: usize = 32;
 const TOP_ROWS_SHARE: usize = 32;
 /// DataFusion may hold the input of a window if that is expected to take at most this share of the memory limit.
 const WINDOW_SHARE: usize = 128;
-/// A join may have to spill if its tables are this many times smaller than its memory, because their rows may be longer than assumed.
-const JOIN_MARGIN: usize = 16;
+/// A join or an aggregate may have to spill if its tables are this many times smaller than its memory, because their rows may be longer
+/// than assumed.
+const HASH_TABLE_MARGIN: usize = 16;
 
 /// The bytes of a row, if each value of varying length has `varying` of them.
 pub(crate) fn row_bytes(schema: &Schema, varying: usize) -> usize {
@@ -66,15 +77,21 @@ pub(crate) fn within_memory(plan: Plan, limit_bytes: usize) -> Result<Transforme
     }
     plan.map_children(|input| within_memory(input, limit_bytes))?.transform_data(|plan| {
         let bytes = |rows: usize, of: &Plan| rows.saturating_mul(row_bytes(&of.schema(), VARYING_BYTES));
-        if let Some(join) = plan.downcast_ref::<HashJoinExec>()
-            && bytes(rows_read(join.left()), join.left()) > build_bytes_max(limit_bytes) / JOIN_MARGIN
-        {
+        let input_bytes = |of: &Plan| bytes(rows_read(of.children()[0]), of.children()[0]);
+        let may_not_fit = |of: &Plan| input_bytes(of) > build_bytes_max(limit_bytes) / HASH_TABLE_MARGIN;
+        if plan.is::<HashJoinExec>() && may_not_fit(&plan) {
             return Ok(Transformed::yes(SpillingJoinExec::over(plan)));
         }
-        if let Some(window) = plan.downcast_ref::<WindowAggExec>()
-            && bytes(rows_read(window.input()), window.input()) > limit_bytes / WINDOW_SHARE
-        {
-            return Ok(Transformed::yes(SpillingWindowExec::over(plan)));
+        if let Some(whole) = aggregate::in_one_stage(&plan).filter(may_not_fit) {
+            return Ok(Transformed::yes(StandInExec::over(whole, aggregate::rows)));
+        }
+        if !window_functions(&plan).is_empty() && input_bytes(&plan) > limit_bytes / WINDOW_SHARE {
+            if plan.is::<WindowAggExec>() {
+                return Ok(Transformed::yes(StandInExec::over(plan, window::rows)));
+            }
+            if window_peers::applies(&plan) {
+                return Ok(Transformed::yes(StandInExec::over(plan, window_peers::rows)));
+            }
         }
         if let Some(sort) = plan.downcast_ref::<SortExec>()
             && let Some(rows) = sort.fetch().filter(|rows| *rows > BATCH_ROWS_MIN)
@@ -100,8 +117,27 @@ fn rows_read(plan: &Plan) -> usize {
     }
 }
 
+/// The configuration for one run of a plan, if the memory limit calls for another than the given one.
+pub(crate) fn fitted_config(
+    config: &SessionConfig,
+    plan: &Plan,
+    limit_bytes: usize,
+) -> Option<SessionConfig> {
+    let rows = batch_rows(plan, limit_bytes, config.target_partitions());
+    // A sort concatenates the batches of a small input, and fails if the pool refuses the few bytes that this can add. The pool
+    // refuses nothing to an operator below twice this size.
+    let concatenated_max = limit_bytes / SMALL_SHARE / 2;
+    let concatenated = config.options().execution.sort_in_place_threshold_bytes;
+    (rows != BATCH_ROWS || concatenated > concatenated_max).then(|| {
+        config
+            .clone()
+            .with_batch_size(rows)
+            .with_sort_in_place_threshold_bytes(concatenated.min(concatenated_max))
+    })
+}
+
 /// The rows of a batch for one run of a plan. Wide rows get smaller batches, especially if an operator holds many of them.
-pub(crate) fn batch_rows(plan: &Plan, limit_bytes: usize, tasks: usize) -> usize {
+fn batch_rows(plan: &Plan, limit_bytes: usize, tasks: usize) -> usize {
     if sorts_views_of_series(plan) {
         return BATCH_ROWS;
     }
@@ -121,7 +157,9 @@ fn widest_held_row(plan: &Plan) -> usize {
     let holds_rows = match plan.downcast_ref::<AggregateExec>() {
         Some(aggregate) => !aggregate.group_expr().is_empty(),
         None if plan.is::<SortExec>() => plan.fetch().is_none(),
-        None => role(plan) == Role::Joins || [LOCK_ROWS, SHARED_QUERY].contains(&plan.name()),
+        None => {
+            role(plan) == Role::Joins || [LOCK_ROWS, SHARED_QUERY, SPILLING_AGGREGATE].contains(&plan.name())
+        }
     };
     let of_input = |input: &Plan| {
         let own = if holds_rows { row_bytes(&input.schema(), VARYING_BYTES) } else { 0 };

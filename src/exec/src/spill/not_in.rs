@@ -1,6 +1,7 @@
 //! Turns NOT IN into an ordinary anti join, which can run in parts. A NULL in any part of the subquery decides the result of all parts,
 //! so the subquery is read first.
 
+use super::stand_in::Batches;
 use crate::context::row_store;
 use crate::plan_nodes::{Expression, Plan};
 use arrow::array::{Array, ArrayRef};
@@ -9,11 +10,8 @@ use arrow::record_batch::RecordBatch;
 use datafusion::error::Result;
 use datafusion::execution::TaskContext;
 use datafusion::physical_plan::joins::HashJoinExec;
-use futures::stream::{self, BoxStream};
-use futures::{StreamExt, TryStreamExt, future};
+use futures::{StreamExt, TryStreamExt, future, stream};
 use quiver_types::to_datafusion;
-
-type Batches = BoxStream<'static, Result<RecordBatch>>;
 
 fn keys(key: &Expression, rows: &RecordBatch) -> Result<ArrayRef> {
     key.evaluate(rows)?.into_array(rows.num_rows())

@@ -2,52 +2,38 @@
 //! outside of the memory limit. This one holds one partition at a time, and of that only the columns that the functions read. The rows
 //! themselves wait in a [`RowStore`].
 
+use super::stand_in::{Batches, Partition, window_functions};
 use super::window_inputs::{Runs, WindowInputs};
 use crate::context::{row_store, running_statement};
 use crate::memory::budget_of;
-use crate::plan_nodes::{Expression, Plan, SPILLING_WINDOW};
+use crate::plan_nodes::Plan;
 use arrow::array::{Array, ArrayRef};
 use arrow::compute::{concat, concat_batches};
 use arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
-use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::error::Result;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_expr::window::{StandardWindowExpr, WindowExpr};
-use datafusion::physical_plan::coop::make_cooperative;
-use datafusion::physical_plan::metrics::{
-    BaselineMetrics, ExecutionPlanMetricsSet, MetricsSet, RecordOutput, SpillMetrics,
-};
-use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
-use datafusion::physical_plan::windows::WindowAggExec;
-use datafusion::physical_plan::{
-    DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, replace_children_if_necessary,
-};
-use futures::stream::{self, BoxStream};
-use futures::{StreamExt, TryStreamExt};
+use datafusion::physical_plan::metrics::SpillMetrics;
+use futures::{StreamExt, TryStreamExt, stream};
 use quiver_base::{Reservation, RowStore, array_bytes, batch_bytes};
 use quiver_types::to_datafusion;
-use std::fmt;
 use std::sync::Arc;
 
 const WHAT: &str = "a partition of a window";
 
-/// The operator.
-#[derive(Clone, Debug)]
-pub(super) struct SpillingWindowExec {
-    /// The operator that it stands in for.
-    window: Plan,
-    functions: Arc<[Arc<dyn WindowExpr>]>,
-    metrics: ExecutionPlanMetricsSet,
-}
-
-impl SpillingWindowExec {
-    /// Other operators stay as they are.
-    pub(super) fn over(window: Plan) -> Plan {
-        let Some(whole) = window.downcast_ref::<WindowAggExec>() else { return window };
-        let functions = whole.window_expr().into();
-        Arc::new(SpillingWindowExec { window, functions, metrics: ExecutionPlanMetricsSet::new() })
-    }
+/// The rows of a `WindowAggExec`.
+pub(super) fn rows(Partition { planned, input, task, spills }: Partition) -> Result<Batches> {
+    let execution = Execution {
+        inputs: WindowInputs::new(window_functions(&planned), &input.schema()),
+        partitions: Runs::default(),
+        waiting: Waiting::new(&task),
+        window: planned,
+        spills,
+        input,
+        task,
+    };
+    Ok(stream::try_unfold(Some(execution), Execution::next).try_flatten().boxed())
 }
 
 /// The rows whose results are not known yet.
@@ -121,7 +107,7 @@ fn goes_row_by_row(function: &Arc<dyn WindowExpr>) -> Result<bool> {
 
 /// One task of an execution. Its input is sorted by the partition keys.
 struct Execution {
-    exec: SpillingWindowExec,
+    window: Plan,
     task: Arc<TaskContext>,
     input: SendableRecordBatchStream,
     inputs: WindowInputs,
@@ -129,8 +115,6 @@ struct Execution {
     waiting: Waiting,
     spills: SpillMetrics,
 }
-
-type Batches = BoxStream<'static, Result<RecordBatch>>;
 
 impl Execution {
     /// Reads until a partition is complete, and returns the rows of all that are.
@@ -143,7 +127,7 @@ impl Execution {
             if count == 0 {
                 continue;
             }
-            let keys = this.exec.functions[0].partition_by().iter();
+            let keys = window_functions(&this.window)[0].partition_by().iter();
             let keys = keys.map(|key| key.evaluate(&rows)?.into_array(count)).collect::<Result<Vec<_>>>()?;
             let (starts, inputs) = (this.partitions.starts(&keys)?, this.inputs.of(&rows)?);
             let Some(&last) = starts.last() else {
@@ -171,8 +155,8 @@ impl Execution {
             self.spills.spilled_bytes.add(waiting.rows.bytes());
             self.spills.spilled_rows.add(waiting.count);
         }
-        let results = waiting.results(&self.exec.functions)?;
-        let (Waiting { rows, memory, .. }, schema, mut start) = (waiting, self.exec.schema(), 0);
+        let results = waiting.results(window_functions(&self.window))?;
+        let (Waiting { rows, memory, .. }, schema, mut start) = (waiting, self.window.schema(), 0);
         let joined = rows.into_batches().map(move |rows| {
             let (rows, _reserved) = (rows.map_err(to_datafusion)?, &memory);
             let own = results.iter().map(|result| result.slice(start, rows.num_rows()));
@@ -181,59 +165,5 @@ impl Execution {
             Ok(RecordBatch::try_new(schema.clone(), columns)?)
         });
         Ok(stream::iter(joined).boxed())
-    }
-}
-
-impl DisplayAs for SpillingWindowExec {
-    fn fmt_as(&self, _style: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let describe = |it: &Arc<dyn WindowExpr>| format!("{}, frame: {}", it.name(), it.get_window_frame());
-        let functions: Vec<String> = self.functions.iter().map(describe).collect();
-        write!(f, "{}: wdw=[{}]", self.window.name(), functions.join(", "))
-    }
-}
-
-impl ExecutionPlan for SpillingWindowExec {
-    fn name(&self) -> &str {
-        SPILLING_WINDOW
-    }
-
-    fn properties(&self) -> &Arc<PlanProperties> {
-        self.window.properties()
-    }
-
-    fn children(&self) -> Vec<&Plan> {
-        self.window.children()
-    }
-
-    fn with_new_children(self: Arc<Self>, children: Vec<Plan>) -> Result<Plan> {
-        replace_children_if_necessary(self.window.clone(), children).map(SpillingWindowExec::over)
-    }
-
-    fn apply_expressions(
-        &self,
-        f: &mut dyn FnMut(&Expression) -> Result<TreeNodeRecursion>,
-    ) -> Result<TreeNodeRecursion> {
-        self.window.apply_expressions(f)
-    }
-
-    fn execute(&self, partition: usize, task: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
-        let input = self.children()[0].execute(partition, task.clone())?;
-        let execution = Execution {
-            exec: self.clone(),
-            inputs: WindowInputs::new(&self.functions, &input.schema()),
-            partitions: Runs::default(),
-            waiting: Waiting::new(&task),
-            spills: SpillMetrics::new(&self.metrics, partition),
-            input,
-            task,
-        };
-        let measured = BaselineMetrics::new(&self.metrics, partition);
-        let rows = stream::try_unfold(Some(execution), Execution::next).try_flatten();
-        let rows = rows.map_ok(move |rows| rows.record_output(&measured));
-        Ok(make_cooperative(Box::pin(RecordBatchStreamAdapter::new(self.schema(), rows))))
-    }
-
-    fn metrics(&self) -> Option<MetricsSet> {
-        Some(self.metrics.clone_inner())
     }
 }

@@ -114,7 +114,7 @@ fn has_distances(frame: &WindowFrame) -> bool {
 
 /// The columns that the FILTER of a function may read. DataFusion shows the FILTER only in its debug output. If that has an unknown
 /// form, all columns count.
-fn filter_columns(function: &Arc<dyn WindowExpr>, columns: usize) -> Vec<usize> {
+pub(super) fn filter_columns(function: &Arc<dyn WindowExpr>, columns: usize) -> Vec<usize> {
     let text = format!("{function:?}");
     if function.as_any().is::<StandardWindowExpr>() || text.ends_with("filter: None }") {
         return Vec::new();

@@ -32,7 +32,6 @@ use quiver_cluster::{RowRef, RowRefSet};
 use quiver_exec::TABLE_COLUMN;
 use quiver_pg_catalog::live_columns;
 use quiver_types::from_datafusion;
-use std::collections::HashSet;
 use std::sync::Arc;
 
 /// A bound UPDATE or DELETE.
@@ -270,14 +269,14 @@ impl BoundChange {
         &self,
         batch: RecordBatch,
         mut seen: Option<&mut RowRefSet>,
-        ended: Option<&HashSet<RowRef>>,
+        ended: Option<&RowRefSet>,
     ) -> Result<(Vec<RowRef>, RecordBatch)> {
         let found = (0..batch.num_rows()).filter_map(|at| Some((row_at(&batch, self.places.row, at)?, at)));
         // The rows of a view have no places to tell them apart by.
         let (rows, positions): (_, Vec<_>) = found
             .filter(|(row, _)| {
                 self.table.is_view()
-                    || (ended.is_none_or(|it| !it.contains(row))
+                    || (ended.is_none_or(|it| !it.contains(*row))
                         && seen.as_mut().is_none_or(|it| it.insert(*row)))
             })
             .unzip();

@@ -20,7 +20,7 @@ use quiver_analyzer::bind::{Analyzer, Binder, Clause, WriteTarget};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, IndexId, Result, SqlState};
 use quiver_catalog::{Table, TriggerEvent};
-use quiver_cluster::{ConflictMode, Prior, RowRef};
+use quiver_cluster::{ConflictMode, Prior, RowRef, RowRefSet};
 use quiver_parser::IndexTarget;
 use quiver_pg_catalog::live_columns;
 
@@ -49,7 +49,14 @@ struct BoundUpdate {
 
 /// Rows that this statement inserted or updated: none may be changed again.
 #[derive(Debug, Default)]
-pub(super) struct Written(HashSet<RowRef>);
+pub(super) struct Written(RowRefSet);
+
+impl Written {
+    /// The rows of the whole command, to which the other parts of a WITH belong too.
+    fn of_command<'a>(&'a mut self, ctx: &'a mut StatementContext<'_>) -> &'a mut RowRefSet {
+        ctx.modifying_cte.as_mut().map_or(&mut self.0, |it| &mut it.made)
+    }
+}
 
 /// The table that an INSERT names, and the partition of it to which some rows were routed.
 #[derive(Clone, Copy)]
@@ -198,12 +205,7 @@ impl BoundConflict {
             None => store::insert(ctx, table, batch, mode(self.keys.clone())).await?,
         };
         let positions: Vec<usize> = outcome.inserted.iter().map(|(position, _)| *position).collect();
-        written.0.extend(outcome.inserted.iter().map(|(_, row)| *row));
-        if let Some(modifying_cte) = &mut ctx.modifying_cte {
-            // Rows that other parts of the statement wrote are of the same command.
-            modifying_cte.made.extend(&written.0);
-            written.0.extend(&modifying_cte.made);
-        }
+        written.of_command(ctx).extend(outcome.inserted.iter().map(|(_, row)| row));
         let inserted = take_rows(batch, &positions)?;
         let positions: Vec<_> = outcome
             .inserted
@@ -218,7 +220,7 @@ impl BoundConflict {
         let mut pending = Vec::with_capacity(outcome.conflicts.len());
         for (position, prior) in &outcome.conflicts {
             match prior {
-                Prior::Row(row) if !written.0.contains(row) => pending.push((*row, *position)),
+                Prior::Row(row) if !written.of_command(ctx).contains(*row) => pending.push((*row, *position)),
                 _ => return Err(twice()),
             }
         }
@@ -357,9 +359,8 @@ impl BoundUpdate {
         references.written(ctx, Some(&existing), &new_rows).await?;
         if let Some(modifying_cte) = &mut ctx.modifying_cte {
             modifying_cte.ended.extend(&rows);
-            modifying_cte.made.extend(&now);
         }
-        written.0.extend(&now);
+        written.of_command(ctx).extend(&now);
         Ok((new_rows, kept_rows.into_iter().zip(now).collect()))
     }
 }

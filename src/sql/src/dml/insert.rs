@@ -29,7 +29,7 @@ use datafusion::sql::sqlparser::ast::{self, SetExpr};
 use futures::StreamExt;
 use quiver_analyzer::bind::{Analyzer, Binder, BoundQuery, Insertion, LateBinder, WriteTarget, can_assign};
 use quiver_analyzer::context::StatementContext;
-use quiver_base::{Error, Result, RowStore, SqlState, SqlType};
+use quiver_base::{Error, Result, RowStore, SqlState, SqlType, batch_bytes};
 use quiver_catalog::{Column, Routine, Table, TriggerEvent};
 use quiver_parser::{Overriding, folded};
 use quiver_pg_catalog::live_columns;
@@ -363,6 +363,9 @@ pub(crate) async fn run_insert(
         }
     }
     savepoint.into_iter().for_each(|it| ctx.txn.release(it));
+    if writer.is_import {
+        Box::pin(ctx.txn.end_import()).await?;
+    }
     writer.finish()
 }
 
@@ -375,6 +378,10 @@ struct Writer<'a> {
     returned: Option<RowStore>,
     written: super::conflict::Written,
     rows: usize,
+    /// The bytes of the rows that an upsert has updated so far.
+    updated_bytes: usize,
+    /// Whether they were enough to begin an import, as a large UPDATE does.
+    is_import: bool,
 }
 
 impl<'a> Writer<'a> {
@@ -385,6 +392,8 @@ impl<'a> Writer<'a> {
             returned: insert.returning.as_ref().map(|_| ctx.row_store("rows of RETURNING")),
             written: super::conflict::Written::default(),
             rows: 0,
+            updated_bytes: 0,
+            is_import: false,
         }
     }
 
@@ -433,6 +442,11 @@ impl<'a> Writer<'a> {
         let (rows, places) = conflict
             .write(ctx, self.run, self.insert.conflict_target(None), &batch, &mut self.written)
             .await?;
+        let updated = places.iter().filter(|it| it.is_updated).count();
+        if updated > 0 && !self.is_import && ctx.txn.parcel().is_none() {
+            self.updated_bytes += batch_bytes(&rows) / places.len() * updated;
+            self.is_import = ctx.txn.begin_import_of_versions(&self.insert.table, self.updated_bytes);
+        }
         self.report(ctx, rows, &places.iter().map(|it| it.row).collect::<Vec<_>>(), &places).await
     }
 

@@ -34,7 +34,6 @@ use quiver_cluster::{RowRef, RowRefSet};
 use quiver_parser::DO_NOTHING;
 use quiver_pg_catalog::live_columns;
 use quiver_types::{CastContext, from_datafusion};
-use std::collections::HashSet;
 use std::sync::Arc;
 
 /// The last column of the query: the position of the row's action, or NULL.
@@ -304,11 +303,11 @@ impl BoundMerge {
         &self,
         found: &RecordBatch,
         seen: &mut RowRefSet,
-        ended: Option<&HashSet<RowRef>>,
+        ended: Option<&RowRefSet>,
     ) -> Result<Vec<RowRef>> {
         let acting = (0..found.num_rows()).filter(|at| action_at(found, *at).is_some());
         let rows: Vec<_> = acting.filter_map(|at| row_at(found, self.places.row, at)).collect();
-        if rows.iter().any(|row| !seen.insert(*row) || ended.is_some_and(|it| it.contains(row))) {
+        if rows.iter().any(|row| !seen.insert(*row) || ended.is_some_and(|it| it.contains(*row))) {
             return Err(Error::new(
                 SqlState::CARDINALITY_VIOLATION,
                 "MERGE command cannot affect row a second time",

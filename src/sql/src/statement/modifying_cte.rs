@@ -9,8 +9,8 @@ use datafusion::catalog::MemTable;
 use quiver_analyzer::context::ModifyingCte;
 use quiver_analyzer::context::{ParamValue, StatementContext};
 use quiver_base::{Result, SqlType};
+use quiver_cluster::RowRefSet;
 use quiver_exec::{SharedRows, locks_rows};
-use std::collections::HashSet;
 use std::sync::Arc;
 
 /// A bound statement and the parts of its WITH that write, in their order.
@@ -46,8 +46,8 @@ pub(crate) async fn run_with(
     let savepoint = ctx.txn.savepoint();
     ctx.modifying_cte = Some(ModifyingCte {
         view: ctx.txn.read_view(),
-        ended: HashSet::new(),
-        made: HashSet::new(),
+        ended: RowRefSet::default(),
+        made: RowRefSet::default(),
         shared: SharedRows::default(),
         memory: Vec::new(),
     });
@@ -89,12 +89,22 @@ impl Part {
     ) -> Result<()> {
         let outcome = Box::pin(run_bound(ctx, &self.bound, params, types)).await?;
         if let (Outcome::Rows { rows, .. }, Some(kept)) = (outcome, &self.rows) {
-            let mut held = quiver_base::RowStore::new(ctx.memory, "rows of a WITH query", None);
+            let mut held = ctx.row_store("rows of a WITH query");
             held.extend(rows).await?;
-            let (bytes, batches) = (held.bytes(), held.into_batches().collect::<Result<_>>()?);
-            if let Some(modifying_cte) = &mut ctx.modifying_cte {
-                modifying_cte.memory.push(ctx.memory.reserve_unchecked(bytes));
-            }
+            // Rows that cannot be mapped may still fit in memory.
+            let batches = match held.has_spilled().then(|| ctx.txn.map_rows(held.batches()).ok()).flatten() {
+                Some(mapped) => mapped,
+                None => {
+                    let memory = match held.has_spilled() {
+                        true => held.reserve_copy()?,
+                        false => ctx.memory.reserve_unchecked(held.bytes()),
+                    };
+                    if let Some(modifying_cte) = &mut ctx.modifying_cte {
+                        modifying_cte.memory.push(memory);
+                    }
+                    held.into_batches().collect::<Result<_>>()?
+                }
+            };
             kept.fill(batches).await;
         }
         Ok(())

@@ -7,6 +7,7 @@ use crate::bind::build::{
 use crate::bind::names::columns::seen_from_within;
 use crate::bind::operators::comparison::is_moment;
 use crate::bind::operators::numeric_comparison;
+use crate::bind::operators::quantified::is_one_of;
 use crate::bind::types::casts::{cast_expr, is_untold, labelled};
 use crate::bind::types::dimensions::differ_in_dimensions;
 use crate::bind::types::typing::{Typing, comparable, no_operator, operand_type, wider};
@@ -203,8 +204,13 @@ pub(super) fn as_value(test: Expr) -> Result<Expr> {
             if negated { rows.eq(lit(0_i64)) } else { rows.gt(lit(0_i64)) }
         }
         Expr::InSubquery(InSubquery { expr, subquery, negated }) => {
+            let is_nested = subquery.subquery.schema().field(0).data_type().is_nested();
             let items = array_agg().call(vec![column(&subquery.subquery, 0)]);
             let items = call(array_of_nothing(), vec![total(subquery.subquery, items)?]);
+            if !is_nested {
+                return Ok(is_one_of(*expr, items, negated));
+            }
+            // Arrays and rows make no set.
             let (operator, quantifier) =
                 if negated { ("<>", Quantifier::All) } else { ("=", Quantifier::Any) };
             call(compare_array(operator, quantifier), vec![*expr, items])

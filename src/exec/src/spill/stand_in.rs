@@ -1,0 +1,101 @@
+//! The operator that takes the place of a planned window or aggregate. It has the plan's inputs and promises, and computes each
+//! partition by a method that can use temporary files.
+
+use crate::plan_nodes::{Expression, Plan, SPILLING_AGGREGATE, SPILLING_WINDOW};
+use arrow::record_batch::RecordBatch;
+use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::error::Result;
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::physical_expr::window::WindowExpr;
+use datafusion::physical_plan::coop::make_cooperative;
+use datafusion::physical_plan::metrics::{
+    BaselineMetrics, ExecutionPlanMetricsSet, MetricsSet, RecordOutput, SpillMetrics,
+};
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
+use datafusion::physical_plan::{
+    DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, replace_children_if_necessary,
+};
+use futures::TryStreamExt;
+use futures::stream::BoxStream;
+use std::fmt;
+use std::sync::Arc;
+
+pub(super) type Batches = BoxStream<'static, Result<RecordBatch>>;
+
+/// One partition of an execution.
+pub(super) struct Partition {
+    pub(super) planned: Plan,
+    pub(super) input: SendableRecordBatchStream,
+    pub(super) task: Arc<TaskContext>,
+    pub(super) spills: SpillMetrics,
+}
+
+/// The operator. The planned one must have a single input.
+#[derive(Clone, Debug)]
+pub(super) struct StandInExec {
+    planned: Plan,
+    method: fn(Partition) -> Result<Batches>,
+    metrics: ExecutionPlanMetricsSet,
+}
+
+impl StandInExec {
+    pub(super) fn over(planned: Plan, method: fn(Partition) -> Result<Batches>) -> Plan {
+        Arc::new(StandInExec { planned, method, metrics: ExecutionPlanMetricsSet::new() })
+    }
+}
+
+/// The functions of a window. Any other operator has none.
+pub(super) fn window_functions(plan: &Plan) -> &[Arc<dyn WindowExpr>] {
+    let bounded = plan.downcast_ref().map(BoundedWindowAggExec::window_expr);
+    bounded.or_else(|| plan.downcast_ref().map(WindowAggExec::window_expr)).unwrap_or_default()
+}
+
+impl DisplayAs for StandInExec {
+    fn fmt_as(&self, style: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let describe = |it: &Arc<dyn WindowExpr>| format!("{}, frame: {}", it.name(), it.get_window_frame());
+        let functions: Vec<String> = window_functions(&self.planned).iter().map(describe).collect();
+        match functions.is_empty() {
+            true => self.planned.fmt_as(style, f),
+            false => write!(f, "{}: wdw=[{}]", self.planned.name(), functions.join(", ")),
+        }
+    }
+}
+
+impl ExecutionPlan for StandInExec {
+    fn name(&self) -> &str {
+        if window_functions(&self.planned).is_empty() { SPILLING_AGGREGATE } else { SPILLING_WINDOW }
+    }
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        self.planned.properties()
+    }
+
+    fn children(&self) -> Vec<&Plan> {
+        self.planned.children()
+    }
+
+    fn with_new_children(self: Arc<Self>, children: Vec<Plan>) -> Result<Plan> {
+        Ok(StandInExec::over(replace_children_if_necessary(self.planned.clone(), children)?, self.method))
+    }
+
+    fn apply_expressions(
+        &self,
+        f: &mut dyn FnMut(&Expression) -> Result<TreeNodeRecursion>,
+    ) -> Result<TreeNodeRecursion> {
+        self.planned.apply_expressions(f)
+    }
+
+    fn execute(&self, partition: usize, task: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+        let input = self.children()[0].execute(partition, task.clone())?;
+        let spills = SpillMetrics::new(&self.metrics, partition);
+        let rows = (self.method)(Partition { planned: self.planned.clone(), input, task, spills })?;
+        let measured = BaselineMetrics::new(&self.metrics, partition);
+        let rows = rows.map_ok(move |rows| rows.record_output(&measured));
+        Ok(make_cooperative(Box::pin(RecordBatchStreamAdapter::new(self.schema(), rows))))
+    }
+
+    fn metrics(&self) -> Option<MetricsSet> {
+        Some(self.metrics.clone_inner())
+    }
+}
