@@ -1,8 +1,10 @@
 """Recall on vectors that mislead codes and graph builds. `bench/recall.py` compares more data sets with pgvector."""
 
+import os
+
 import numpy as np
 import pytest
-from harness import recall, runs, vector_shapes
+from harness import cold_node, recall, runs, throttled_s3, vector_shapes
 
 ROWS, QUERIES = runs.sized(5_000, 20_000), runs.sized(30, 200)
 SHAPES = {
@@ -69,3 +71,16 @@ def test_maxsim_finds_documents_with_frequent_words(admin):
         sql = "SELECT id FROM documents ORDER BY tokens @# %s::vector[] LIMIT 10"
         found += [id in best for (id,) in admin.execute(sql, [literal(query)])]
     assert np.mean(found) >= 0.9
+
+
+@pytest.mark.long
+def test_cold_lists_rank_long_vectors_first(tmp_path):
+    if "QUIVER_BIN" not in os.environ:
+        pytest.skip("it needs a server of its own")
+    rows, queries = vector_shapes.dominant_dimensions(np.random.default_rng(runs.SEED), 10_000, QUERIES, 256)
+    with throttled_s3.bucket(tmp_path / "bucket") as bucket:
+        with cold_node.started(os.environ["QUIVER_BIN"], tmp_path / "data", bucket) as db:
+            recall.Table(db, rows, queries, "ip").load_fresh()
+        assert bucket.stored(".lists")
+        with cold_node.started(os.environ["QUIVER_BIN"], tmp_path / "data", bucket, "--cache-size", "1MB") as db:
+            assert recall.Table(db, rows, queries, "ip").recall() >= 0.9

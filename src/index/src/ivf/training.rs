@@ -7,8 +7,9 @@ use super::kmeans::{Centres, Space, assign, centres, spread};
 use crate::{BuildControl, Metric, TopK, VectorColumn, distance};
 use quiver_base::Result;
 
-/// Lengths count as equal if their standard deviation is at most this share of their mean.
-const LENGTH_DEVIATION_MAX: f64 = 0.05;
+/// Lengths count as equal if their standard deviation is at most this share of their mean, as it is for normalised vectors. Among
+/// vectors that all point in nearly the same direction, a difference of one percent in length already decides the order.
+const LENGTH_DEVIATION_MAX: f64 = 0.001;
 /// Two clusterings are compared by searching the sample for this many of its own vectors, and for this many neighbours of each.
 const QUERIES: usize = 64;
 const NEIGHBOURS: usize = 10;
