@@ -4,7 +4,7 @@
 use crate::folded;
 use datafusion::sql::sqlparser::ast::{
     CastKind, DataType, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, ObjectName,
-    Value, ValueWithSpan, VisitMut, visit_expressions_mut,
+    TypedString, Value, ValueWithSpan, VisitMut, visit_expressions_mut,
 };
 use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use datafusion::sql::sqlparser::parser::Parser;
@@ -30,8 +30,8 @@ pub fn visit_text_search_names<T: VisitMut>(
         ControlFlow::<()>::Continue(())
     });
     let _ = visit_expressions_mut(tree, |expr| {
-        if let Expr::Cast { expr, data_type, .. } = expr
-            && let (Some(kind), Some(name)) = (kind_of(data_type), string_of(expr))
+        if let Some((data_type, name)) = typed_constant(expr)
+            && let Some(kind) = kind_of(data_type)
         {
             visit(kind, name);
         }
@@ -44,18 +44,17 @@ pub fn visit_text_search_names<T: VisitMut>(
 pub fn visit_relation_constants<T: VisitMut>(tree: &mut T, mut visit: impl FnMut(&mut String)) {
     let _ = visit_expressions_mut(tree, |expr| {
         let constant = match expr {
-            Expr::Cast { expr, data_type, .. }
-                if matches!(crate::sql_type(data_type), Ok(SqlType::Regclass)) =>
-            {
-                Some(&mut **expr)
-            }
             Expr::Function(call) => match last_part(&call.name).as_deref() {
-                Some("nextval" | "currval" | "setval") => arguments(call).into_iter().next(),
+                Some("nextval" | "currval" | "setval") => {
+                    arguments(call).into_iter().next().and_then(string_of)
+                }
                 _ => None,
             },
-            _ => None,
+            _ => typed_constant(expr)
+                .filter(|(ty, _)| matches!(crate::sql_type(ty), Ok(SqlType::Regclass)))
+                .map(|(_, text)| text),
         };
-        constant.and_then(string_of).into_iter().for_each(&mut visit);
+        constant.into_iter().for_each(&mut visit);
         ControlFlow::<()>::Continue(())
     });
 }
@@ -72,9 +71,7 @@ pub enum NamedConstant<'a> {
 /// Calls `visit` with the names in each such constant, and writes the constant again if it has changed them.
 pub fn visit_named_constants<T: VisitMut>(tree: &mut T, mut visit: impl FnMut(NamedConstant<'_>)) {
     let _ = visit_expressions_mut(tree, |expr| {
-        if let Expr::Cast { expr, data_type, .. } = expr
-            && let Some(text) = string_of(expr)
-        {
+        if let Some((data_type, text)) = typed_constant(expr) {
             let new = match crate::sql_type(data_type) {
                 Ok(SqlType::Regtype) => visit_type(text, &mut visit),
                 Ok(SqlType::Regproc | SqlType::Regprocedure) => visit_routine(text, &mut visit),
@@ -130,6 +127,19 @@ fn kind_of(ty: &DataType) -> Option<TextSearchKind> {
     match last_part(name)?.as_str() {
         "regconfig" => Some(TextSearchKind::Configuration),
         "regdictionary" => Some(TextSearchKind::Dictionary),
+        _ => None,
+    }
+}
+
+/// The type and the text of `'text'::type` or `type 'text'`.
+fn typed_constant(expr: &mut Expr) -> Option<(&DataType, &mut String)> {
+    match expr {
+        Expr::Cast { expr, data_type, .. } => Some((data_type, string_of(expr)?)),
+        Expr::TypedString(TypedString {
+            data_type,
+            value: ValueWithSpan { value: Value::SingleQuotedString(text), .. },
+            ..
+        }) => Some((data_type, text)),
         _ => None,
     }
 }

@@ -71,8 +71,12 @@ impl Resolved {
     fn is_equivalent(&self, other: &Resolved, change: &Change<'_>) -> bool {
         let is_same = |(old, new): (&Use, &Use)| {
             old.relation == new.relation
-                && match old.target {
-                    Target::Object(object) => change.successor(object) == new.target.object(),
+                && match (&old.target, &new.target) {
+                    (Target::Object(object), new) => change.successor(*object) == new.object(),
+                    (Target::Positions(old), Target::Positions(new)) => old
+                        .iter()
+                        .enumerate()
+                        .all(|(at, it)| change.successor(*it).is_some_and(|it| new.get(at) == Some(&it))),
                     _ => old.target == new.target,
                 }
         };
@@ -88,7 +92,7 @@ impl Binder {
     /// with the columns that `*` stands for, and with constants that mean the same in every session.
     pub fn define(&self, site: &Site, sql: &str) -> Result<Resolved> {
         let binder = self.clone().for_definition();
-        let written = binder.resolve_text(site, sql, false)?;
+        let written = binder.resolve_written(site, sql)?;
         let constants = constants::without_session(&binder, site, &written);
         let unchanged = Change { before: &self.database, now: &self.database, renames_attribute: false };
         let found = self.respelled(site, &written, &self.search_path, &unchanged, &constants);
@@ -98,7 +102,7 @@ impl Binder {
     /// The body of a routine with constants that mean the same in every session, or `None` if it cannot be resolved.
     pub fn with_fixed_constants(&self, routine: Arc<Routine>) -> Option<String> {
         let (binder, site) = (self.clone().for_definition(), &Site::Body(routine.clone()));
-        let written = binder.resolve_text(site, &routine.body, false).ok()?;
+        let written = binder.resolve_written(site, &routine.body).ok()?;
         // The tree has the schemas of the objects that its constants name.
         let mut tree = written.tree.clone();
         constants::replace(&mut tree, &constants::without_session(&binder, site, &written));
@@ -119,7 +123,7 @@ impl Binder {
     /// column gets another. `None` if it has no such constant.
     pub fn with_typed_constants(&self, site: &Site, sql: &str, column: &SqlType) -> Option<String> {
         let (old, ty) = (self.resolve(site, sql).ok()?, super::types::typing::operand_type(column));
-        constants::with_casts(&self.for_site(site), site, &old, &ty).map(|tree| text_of(&tree))
+        constants::with_casts(&self.for_site(site), (site, &old, true), &ty).map(|tree| text_of(&tree))
     }
 
     /// Returns a text that means after a change what `old` meant before it, or `None` if there is none. The text stays as it is where
@@ -152,12 +156,7 @@ impl Binder {
             constants::replace(&mut tree, texts);
             mentions::visit(&mut tree, change.before, path, |object| object.name(change.now));
             printer::respell(&mut tree, old, change, form);
-            let sql = match (site, &tree) {
-                (Site::View(..), ast::Expr::Subquery(query)) => text_of(&**query),
-                (Site::Body(_), _) => bodies::text(&tree),
-                _ => text_of(&tree),
-            };
-            self.resolve(site, &sql).ok().filter(|new| old.is_equivalent(new, change))
+            self.resolve(site, &text(site, &tree)).ok().filter(|new| old.is_equivalent(new, change))
         })
     }
 
@@ -170,6 +169,18 @@ impl Binder {
             _ => self.for_stored_query(vec!["public".to_owned()], Vec::new()),
         }
         .for_definition()
+    }
+
+    /// Resolves a new definition. A constant that names an object, such as the argument of `pg_relation_size`, gets its cast, by which
+    /// it is recognised from then on.
+    fn resolve_written(&self, site: &Site, sql: &str) -> Result<Resolved> {
+        let mut written = self.resolve_text(site, sql, false)?;
+        for ty in [SqlType::Regclass, SqlType::Regtype, SqlType::Regproc, SqlType::Regprocedure] {
+            if let Some(tree) = constants::with_casts(self, (site, &written, false), &ty) {
+                written = self.resolve_text(site, &text(site, &tree), false)?;
+            }
+        }
+        Ok(written)
     }
 
     fn resolve_text(&self, site: &Site, sql: &str, is_stored: bool) -> Result<Resolved> {
@@ -217,6 +228,14 @@ impl Resolver for OfCatalogs {
         let mut binder = Binder::without_rows(Arc::new(context.clone()), &self.0);
         binder.site = Some(Arc::default());
         Some(binder.resolve(site, sql).ok()?.needs())
+    }
+}
+
+fn text(site: &Site, tree: &ast::Expr) -> String {
+    match (site, tree) {
+        (Site::View(..), ast::Expr::Subquery(query)) => text_of(&**query),
+        (Site::Body(_), _) => bodies::text(tree),
+        _ => text_of(tree),
     }
 }
 

@@ -2,8 +2,8 @@
 
 use super::constraint::skipping;
 use super::names::{
-    index, is_missing, is_taken, last_part, new_owner, no_relation, schema, sequence, split, table,
-    table_of_kind, view,
+    check_row_type, index, is_missing, is_taken, last_part, new_owner, no_relation, schema, sequence, split,
+    table, table_of_kind, view,
 };
 use super::tables::create::put;
 use super::view::alter;
@@ -127,6 +127,7 @@ async fn move_table(ctx: &mut StatementContext<'_>, name: &RelationName, to: &Id
     names.extend(found.indexes.iter().map(|index| index.name.as_str()));
     names.extend(owned().map(|sequence| sequence.name.as_str()));
     let Some(schema) = new_schema(&database, found.schema, to, &names)? else { return Ok(()) };
+    check_row_type(&database, schema, &found.name)?;
     let id = ctx.session.database_id;
     let mut edits = Vec::new();
     for sequence in owned() {

@@ -246,10 +246,10 @@ fn with_type(sequence: &Sequence, ty: &SqlType) -> Sequence {
     let mut changed = sequence.clone();
     changed.ty = ty.clone();
     if sequence.max == old_high {
-        changed.max = if sequence.increment > 0 { high } else { -1 };
+        changed.max = high;
     }
     if sequence.min == old_low {
-        changed.min = if sequence.increment > 0 { 1 } else { low };
+        changed.min = low;
     }
     changed
 }
@@ -294,7 +294,7 @@ pub(super) fn altered(
     changes: &[SequenceOption],
 ) -> Result<Vec<CatalogEdit>> {
     let mut changed = found.clone();
-    let mut restart = None;
+    let (mut restart, mut min, mut max) = (None, None, None);
     for change in changes {
         match change {
             SequenceOption::RenameTo(ident) => {
@@ -317,8 +317,8 @@ pub(super) fn altered(
             SequenceOption::Start(value) => changed.start = *value,
             SequenceOption::Increment(0) => return Err(invalid("INCREMENT must not be zero".to_owned())),
             SequenceOption::Increment(value) => changed.increment = *value,
-            SequenceOption::Min(value) => changed.min = value.unwrap_or(1),
-            SequenceOption::Max(value) => changed.max = value.unwrap_or(limits(&changed.ty).1),
+            SequenceOption::Min(value) => min = Some(*value),
+            SequenceOption::Max(value) => max = Some(*value),
             SequenceOption::Cycle(cycle) => changed.cycle = *cycle,
             SequenceOption::OwnedBy(column) => {
                 changed.owned_by = match column {
@@ -329,6 +329,11 @@ pub(super) fn altered(
             SequenceOption::AsType(ty) => changed = with_type(&changed, &sequence_type(ty)?),
         }
     }
+    // NO MINVALUE and NO MAXVALUE depend on the type and the direction, which a later option may have changed.
+    let (low, high) = limits(&changed.ty);
+    let (low, high) = if changed.increment > 0 { (1, high) } else { (low, -1) };
+    changed.min = min.map_or(changed.min, |value| value.unwrap_or(low));
+    changed.max = max.map_or(changed.max, |value| value.unwrap_or(high));
     check_limits(&changed)?;
     if changed.min >= changed.max {
         return Err(invalid(format!(

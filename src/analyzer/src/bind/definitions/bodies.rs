@@ -1,20 +1,25 @@
 //! Resolves the body of a routine in the form of the SQL standard. Of a statement that writes, only the names are resolved here.
 
 use super::constants::may_change;
-use crate::bind::analyzer::{Analyzer, Untyped};
+use crate::bind::analyzer::{AnalyzedQuery, Analyzer, Untyped};
+use crate::bind::build::{null, one_row, project};
 use crate::bind::clause::Clause;
 use crate::bind::context::Binder;
-use crate::bind::names::scope::{Relation, Source};
+use crate::bind::expressions::rows::row_values;
+use crate::bind::names::scope::{Cte, Relation, Source};
+use crate::bind::queries::from::renamed;
 use crate::context::Variables;
+use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast::{
-    self, Assignment, AssignmentTarget, ConflictTarget, FromTable, Ident, OnConflict, OnConflictAction,
-    OnInsert, Query, SelectItem, SetExpr, TableAlias, TableFactor, TableObject, TableWithJoins,
-    UpdateTableFromKind,
+    self, Assignment, AssignmentTarget, ConflictTarget, FromTable, Ident, Join, JoinConstraint, JoinOperator,
+    MergeAction, MergeClauseKind, MergeInsertKind, ObjectName, OnConflict, OnConflictAction, OnInsert, Query,
+    SelectItem, SetExpr, TableAlias, TableFactor, TableObject, TableWithJoins, UpdateTableFromKind,
 };
 use quiver_base::{Error, Result, SqlType};
 use quiver_catalog::{Database, Routine};
 use quiver_parser::{
-    Statement, assigned_path, bare_select, folded, plpgsql, query_of, table_factor, text_of,
+    DO_NOTHING, Statement, assigned_path, bare_select, folded, idents, plpgsql, query_of, table_factor,
+    text_of,
 };
 use quiver_pg_catalog::dependencies::type_of_routine;
 use std::sync::Arc;
@@ -28,6 +33,7 @@ pub(super) fn parse(body: &str) -> Result<ast::Expr> {
             insert @ ast::Statement::Insert(_) => SetExpr::Insert(insert),
             update @ ast::Statement::Update(_) => SetExpr::Update(update),
             delete @ ast::Statement::Delete(_) => SetExpr::Delete(delete),
+            merge @ ast::Statement::Merge(_) => SetExpr::Merge(merge),
             _ => return Err(not_resolved()),
         };
         let empty = query_of(bare_select());
@@ -63,31 +69,11 @@ pub(super) fn parameters(database: &Database, routine: &Routine) -> Result<Arc<V
 
 /// Analyses each statement of a body.
 pub(super) fn analyze(binder: &Binder, tree: &ast::Expr) -> Result<()> {
-    for query in statements(tree) {
-        let (mut analyzer, with) = (Analyzer::new(binder), query.with.as_ref());
-        match &*query.body {
-            SetExpr::Insert(ast::Statement::Insert(insert)) => analyzer.insert_names(with, insert)?,
-            SetExpr::Update(ast::Statement::Update(update)) => {
-                let mut from = vec![update.table.clone()];
-                if let Some(UpdateTableFromKind::AfterSet(tables) | UpdateTableFromKind::BeforeSet(tables)) =
-                    &update.from
-                {
-                    from.extend(tables.iter().cloned());
-                }
-                analyzer.rows_of(with, &from, update.selection.as_ref())?;
-                analyzer.assignment_names(&update.assignments)?;
-                analyzer.returned_names(update.returning.as_deref())?;
-            }
-            SetExpr::Delete(ast::Statement::Delete(delete)) => {
-                let (FromTable::WithFromKeyword(target) | FromTable::WithoutKeyword(target)) = &delete.from;
-                let from: Vec<_> = target.iter().chain(delete.using.iter().flatten()).cloned().collect();
-                analyzer.rows_of(with, &from, delete.selection.as_ref())?;
-                analyzer.returned_names(delete.returning.as_deref())?;
-            }
-            _ => drop(analyzer.query(query, Untyped::AsText)?),
-        }
-    }
-    Ok(())
+    statements(tree).try_for_each(|query| Analyzer::new(binder).statement_names(query).map(drop))
+}
+
+fn is_write(query: &Query) -> bool {
+    matches!(*query.body, SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_) | SetExpr::Merge(_))
 }
 
 /// The target of an INSERT as an item of FROM.
@@ -101,51 +87,162 @@ pub(super) fn insert_target(insert: &ast::Insert) -> Option<TableFactor> {
 }
 
 impl Analyzer<'_> {
-    fn insert_names(&mut self, with: Option<&ast::With>, insert: &ast::Insert) -> Result<()> {
+    /// Analyses a query or a write, and returns the columns of its result.
+    fn statement_names(&mut self, query: &Query) -> Result<AnalyzedQuery> {
+        let mut ctes = query.with.iter().flat_map(|it| &it.cte_tables);
+        if !is_write(query) && !ctes.any(|it| is_write(&it.query)) {
+            return self.query(query, Untyped::AsText);
+        }
+        let known = self.ctes.len();
+        query.with.iter().try_for_each(|with| self.with_names(with))?;
+        let rows = match is_write(query) {
+            true => self.in_new_scope(|this| this.write_names(&query.body))?,
+            false => self.query(&Query { with: None, ..query.clone() }, Untyped::AsText)?,
+        };
+        self.ctes.truncate(known);
+        Ok(rows)
+    }
+
+    fn with_names(&mut self, with: &ast::With) -> Result<()> {
+        for cte in &with.cte_tables {
+            if !is_write(&cte.query) {
+                self.rows_of(Some(&ast::With { cte_tables: vec![cte.clone()], ..with.clone() }), &[], None)?;
+                continue;
+            }
+            let mut rows = self.statement_names(&cte.query)?;
+            let width = rows.names.len();
+            rows.names = renamed(rows.names, width, &cte.alias, "WITH query")?;
+            self.ctes.push(Cte { name: folded(&cte.alias.name), rows, is_step: false, once: None });
+        }
+        Ok(())
+    }
+
+    fn write_names(&mut self, write: &SetExpr) -> Result<AnalyzedQuery> {
+        match write {
+            SetExpr::Insert(ast::Statement::Insert(insert)) => self.insert_names(insert),
+            SetExpr::Update(ast::Statement::Update(update)) => {
+                let mut from = vec![update.table.clone()];
+                if let Some(UpdateTableFromKind::AfterSet(tables) | UpdateTableFromKind::BeforeSet(tables)) =
+                    &update.from
+                {
+                    from.extend(tables.iter().cloned());
+                }
+                self.target_names(&from, update.selection.as_ref())?;
+                self.assignment_names(&update.assignments)?;
+                self.returned_names(update.returning.as_deref())
+            }
+            SetExpr::Delete(ast::Statement::Delete(delete)) => {
+                let (FromTable::WithFromKeyword(target) | FromTable::WithoutKeyword(target)) = &delete.from;
+                let from: Vec<_> = target.iter().chain(delete.using.iter().flatten()).cloned().collect();
+                self.target_names(&from, delete.selection.as_ref())?;
+                self.returned_names(delete.returning.as_deref())
+            }
+            SetExpr::Merge(ast::Statement::Merge(merge)) => {
+                self.merge_names(merge)?;
+                self.returned_names(None)
+            }
+            _ => Err(not_resolved()),
+        }
+    }
+
+    /// Puts the relations of a write in scope. The first of them is its target.
+    fn target_names(&mut self, from: &[TableWithJoins], condition: Option<&ast::Expr>) -> Result<()> {
+        self.rows_of(None, from, condition)?;
+        self.note_target(self.target_relation()?);
+        Ok(())
+    }
+
+    fn insert_names(&mut self, insert: &ast::Insert) -> Result<AnalyzedQuery> {
         let relation = insert_target(insert).ok_or_else(not_resolved)?;
-        self.rows_of(with, &[TableWithJoins { relation, joins: Vec::new() }], None)?;
-        let named = insert.columns.iter().map(|name| self.assigned_column(&assigned_path(name)?.0));
-        let mut columns = named.collect::<Result<Vec<_>>>()?;
+        self.target_names(&[TableWithJoins { relation, joins: Vec::new() }], None)?;
         // The source does not see the target.
         let target = std::mem::take(&mut self.scope.visible);
-        let listed =
-            if columns.is_empty() { self.target_relation()?.listed().collect() } else { columns.clone() };
-        let width = match insert.source.as_deref() {
+        self.inserted_names(&insert.columns, |this, columns| match insert.source.as_deref() {
             Some(Query { body, with: None, .. }) if let SetExpr::Values(values) = &**body => {
-                for row in &values.rows {
-                    row.content
-                        .iter()
-                        .zip(&listed)
-                        .try_for_each(|(value, at)| self.assigned_value(value, Some(*at)))?;
-                }
-                values.rows.first().map_or(0, |row| row.content.len())
+                this.assigned_values(values, columns)
             }
-            Some(query) => {
-                let source = Query { with: query.with.clone().or_else(|| with.cloned()), ..query.clone() };
-                Analyzer::new(self.binder).query(&source, Untyped::AsText)?.names.len()
-            }
-            None => 0,
-        };
+            Some(query) => this.assigned_query(query, columns),
+            None => Ok(0),
+        })?;
         self.scope.visible = target;
-        if columns.is_empty() {
-            columns = listed.into_iter().take(width).collect();
+        let returned = self.returned_names(insert.returning.as_deref())?;
+        if let Some(OnInsert::OnConflict(conflict)) = &insert.on {
+            self.conflict_names(conflict)?;
         }
-        for at in columns {
+        Ok(returned)
+    }
+
+    /// Notes the columns that get values. `source` analyses the values for the columns at some positions, and returns their number.
+    fn inserted_names(
+        &mut self,
+        names: &[ObjectName],
+        source: impl FnOnce(&mut Self, &[usize]) -> Result<usize>,
+    ) -> Result<()> {
+        let named = names.iter().map(|name| self.assigned_column(&assigned_path(name)?.0));
+        let columns: Vec<usize> = match names {
+            [] => self.target_relation()?.listed().collect(),
+            _ => named.collect::<Result<_>>()?,
+        };
+        let width = source(self, &columns)?;
+        for at in columns.into_iter().take(width) {
             self.note_read(self.target_relation()?, at);
         }
-        self.returned_names(insert.returning.as_deref())?;
-        let Some(OnInsert::OnConflict(OnConflict { conflict_target, action })) = &insert.on else {
-            return Ok(());
+        Ok(())
+    }
+
+    fn conflict_names(&mut self, OnConflict { conflict_target, action }: &OnConflict) -> Result<()> {
+        let table = match &self.target_relation()?.source {
+            Source::Table(table) => Some(table.clone()),
+            _ => None,
         };
-        if let Some(ConflictTarget::Columns(keys)) = conflict_target {
-            keys.iter().try_for_each(|key| self.assigned_column(key).map(drop))?;
+        match (conflict_target, &table) {
+            (Some(ConflictTarget::Columns(keys)), _) => {
+                keys.iter().try_for_each(|key| self.assigned_column(key).map(drop))?;
+            }
+            (Some(ConflictTarget::OnConstraint(name)), Some(table)) => {
+                let name = name.0.last().and_then(|it| it.as_ident()).ok_or_else(not_resolved)?;
+                let constraint = table.constraints.iter().find(|it| it.name == folded(name));
+                self.binder.note_constraint(name, table.id, constraint.ok_or_else(not_resolved)?.id);
+            }
+            _ => {}
         }
         let OnConflictAction::DoUpdate(update) = action else { return Ok(()) };
-        let Source::Table(table) = &self.target_relation()?.source else { return Err(not_resolved()) };
-        let table = table.clone();
-        self.add_row(&table, Some("excluded"));
+        self.add_row(&table.ok_or_else(not_resolved)?, Some("excluded"));
         self.assignment_names(&update.assignments)?;
         update.selection.iter().try_for_each(|condition| self.expression(condition, Clause::Update).map(drop))
+    }
+
+    fn merge_names(&mut self, merge: &ast::Merge) -> Result<()> {
+        let join_operator = JoinOperator::Inner(JoinConstraint::On((*merge.on).clone()));
+        let joins = vec![Join { relation: merge.source.clone(), global: false, join_operator }];
+        self.target_names(&[TableWithJoins { relation: merge.table.clone(), joins }], None)?;
+        for clause in &merge.clauses {
+            match clause.clause_kind {
+                MergeClauseKind::Matched => self.merge_clause_names(clause)?,
+                _ => self.without_target(|this| this.merge_clause_names(clause))?,
+            }
+        }
+        Ok(())
+    }
+
+    fn merge_clause_names(&mut self, clause: &ast::MergeClause) -> Result<()> {
+        clause.predicate.iter().try_for_each(|it| self.expression(it, Clause::MergeWhen).map(drop))?;
+        let is_nothing = |name: &ObjectName| idents(name).iter().any(|it| it.value == DO_NOTHING);
+        let sets_nothing =
+            |it: &Assignment| matches!(&it.target, AssignmentTarget::ColumnName(it) if is_nothing(it));
+        match &clause.action {
+            MergeAction::Update(update) if !update.assignments.iter().any(sets_nothing) => {
+                self.assignment_names(&update.assignments)
+            }
+            MergeAction::Insert(ast::MergeInsertExpr {
+                columns,
+                kind: MergeInsertKind::Values(values),
+                ..
+            }) if !columns.iter().any(is_nothing) => {
+                self.inserted_names(columns, |this, columns| this.assigned_values(values, columns))
+            }
+            _ => Ok(()),
+        }
     }
 
     fn assignment_names(&mut self, assignments: &[Assignment]) -> Result<()> {
@@ -157,9 +254,13 @@ impl Analyzer<'_> {
                     self.assigned_value(value, path.is_empty().then_some(at))?;
                 }
                 AssignmentTarget::Tuple(names) => {
-                    let ast::Expr::Tuple(values) = value else { return Err(not_resolved()) };
-                    for (name, value) in names.iter().zip(values) {
-                        let at = self.assigned_column(&assigned_path(name)?.0)?;
+                    let columns = names.iter().map(|name| self.assigned_column(&assigned_path(name)?.0));
+                    let columns = columns.collect::<Result<Vec<_>>>()?;
+                    if let ast::Expr::Subquery(query) = value {
+                        self.assigned_query(query, &columns)?;
+                        continue;
+                    }
+                    for (value, at) in row_values(value).ok_or_else(not_resolved)?.into_iter().zip(columns) {
                         self.assigned_value(value, Some(at))?;
                     }
                 }
@@ -168,8 +269,16 @@ impl Analyzer<'_> {
         Ok(())
     }
 
-    fn returned_names(&mut self, items: Option<&[SelectItem]>) -> Result<()> {
-        self.select_list(items.unwrap_or_default(), Clause::Returning).map(drop)
+    /// The columns of a RETURNING list, without rows.
+    fn returned_names(&mut self, items: Option<&[SelectItem]>) -> Result<AnalyzedQuery> {
+        let outputs = self.select_list(items.unwrap_or_default(), Clause::Returning)?;
+        let (typing, mut names, mut nulls) = (self.typing(), Vec::new(), Vec::new());
+        for (at, output) in outputs.into_iter().enumerate() {
+            let ty = typing.of(&typing.adapt(output.value, &SqlType::Text)?)?;
+            nulls.push(typing.adapt(null(), &ty)?.alias(format!("column{at}")));
+            names.push(output.name);
+        }
+        Ok(AnalyzedQuery::new(if nulls.is_empty() { one_row() } else { project(one_row(), nulls)? }, names))
     }
 
     fn target_relation(&self) -> Result<&Relation> {
@@ -190,8 +299,32 @@ impl Analyzer<'_> {
             return Ok(());
         }
         let value = self.expression(value, Clause::Update)?;
-        let target = self.target_relation()?;
-        let ty = column.and_then(|at| SqlType::of_field(&target.fields[at]));
+        column.map_or(Ok(()), |at| self.stored_in(value, at))
+    }
+
+    /// Analyses rows for the target's columns at some positions, and returns their width.
+    fn assigned_values(&mut self, values: &ast::Values, columns: &[usize]) -> Result<usize> {
+        for row in &values.rows {
+            row.content
+                .iter()
+                .zip(columns)
+                .try_for_each(|(value, at)| self.assigned_value(value, Some(*at)))?;
+        }
+        Ok(values.rows.first().map_or(0, |row| row.content.len()))
+    }
+
+    /// Does the same for the rows of a query.
+    fn assigned_query(&mut self, query: &Query, columns: &[usize]) -> Result<usize> {
+        let rows = self.query(query, Untyped::Kept)?;
+        for (position, value) in rows.untyped {
+            columns.get(position).map_or(Ok(()), |at| self.stored_in(value, *at))?;
+        }
+        Ok(rows.names.len())
+    }
+
+    /// Gives a constant the type of the target's column at a position, if its meaning depends on that type.
+    fn stored_in(&self, value: Expr, at: usize) -> Result<()> {
+        let ty = SqlType::of_field(&self.target_relation()?.fields[at]);
         ty.filter(may_change).map_or(Ok(()), |ty| self.typing().adapt(value, &ty).map(drop))
     }
 }

@@ -67,16 +67,23 @@ pub(super) fn without_session(binder: &Binder, site: &Site, written: &Resolved) 
     })
 }
 
-/// The tree of a stored definition, with a cast on each constant that is read as a value of `ty` without having one.
-pub(super) fn with_casts(binder: &Binder, site: &Site, old: &Resolved, ty: &SqlType) -> Option<Expr> {
+/// The tree of a definition, with a cast on each constant that is read as a value of `ty` without having one.
+pub(super) fn with_casts(
+    binder: &Binder,
+    definition: (&Site, &Resolved, bool),
+    ty: &SqlType,
+) -> Option<Expr> {
+    let mut places = found(binder, definition, |_, own| (own == ty).then_some(()));
+    if places.is_empty() {
+        return None;
+    }
     let name = match ty {
         SqlType::Bpchar(_) => "bpchar".to_owned(),
         SqlType::Bit(_) => "varbit".to_owned(),
         ty => TypeNames::stable_name(ty),
     };
     let Ok(Expr::Cast { data_type, .. }) = parse_expression(&format!("NULL::{name}")) else { return None };
-    let mut places = found(binder, (site, old, true), |_, own| (own == ty).then_some(()));
-    let mut tree = old.tree.clone();
+    let mut tree = definition.1.tree.clone();
     let _ = visit_expressions_mut(&mut tree, |expr| {
         if let Expr::Cast { expr, .. } = expr
             && let Expr::Value(value) = crate::bind::expressions::bare(expr)
@@ -85,8 +92,10 @@ pub(super) fn with_casts(binder: &Binder, site: &Site, old: &Resolved, ty: &SqlT
         }
         ControlFlow::<()>::Continue(())
     });
+    let mut has_casts = false;
     let _ = visit_expressions_mut(&mut tree, |expr| {
         if matches!(expr, Expr::Value(value) if places.contains_key(&value.span)) {
+            has_casts = true;
             let (operand, data_type) = (Box::new(expr.clone()), data_type.clone());
             *expr = Expr::Cast {
                 kind: CastKind::DoubleColon,
@@ -98,7 +107,7 @@ pub(super) fn with_casts(binder: &Binder, site: &Site, old: &Resolved, ty: &SqlT
         }
         ControlFlow::<()>::Continue(())
     });
-    (!places.is_empty()).then_some(tree)
+    has_casts.then_some(tree)
 }
 
 /// What `answer` says of each constant, given its text and its type.

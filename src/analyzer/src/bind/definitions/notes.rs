@@ -6,7 +6,7 @@ use crate::bind::analyzer::Analyzer;
 use crate::bind::context::Binder;
 use crate::bind::names::relations::find_sequence;
 use crate::bind::names::scope::{Item, Reference, Relation, Source};
-use datafusion::sql::sqlparser::ast::{Ident, ObjectName, TableAlias, TableFactor};
+use datafusion::sql::sqlparser::ast::{Expr, Ident, ObjectName, Spanned, TableAlias, TableFactor};
 use datafusion::sql::sqlparser::tokenizer::Span;
 use quiver_base::{ColumnId, RecordType, Result, SqlType, TableId};
 use quiver_parser::folded;
@@ -26,13 +26,17 @@ pub(in crate::bind) struct Notes {
     pub(super) columns: HashMap<Span, NotedColumn>,
     /// The columns of each `*`. A star with a qualifier is at the position of that qualifier.
     pub(super) stars: HashMap<Span, Vec<NotedColumn>>,
-    /// The fields of composite values, and the columns that a statement assigns.
+    /// The fields of composite values, the columns that a statement assigns, and the constraints that it names.
     pub(super) attributes: HashMap<Span, Object>,
     /// The names that refer to parameters of a routine, each with its number, such as `$1`, and whether the name is that of a field.
     pub(super) parameters: HashMap<Span, (String, bool)>,
     pub(super) calls: HashMap<Span, NotedCall>,
     /// The string constants with the types as which they were read.
     pub(super) constants: Vec<(String, SqlType)>,
+    /// The relations to whose row types row constructors are cast, by the position of each constructor's first item.
+    pub(super) row_casts: HashMap<Span, TableId>,
+    /// The columns of the last join that has an alias.
+    joined: Vec<Option<NotedColumn>>,
     /// The relation whose row type the last function in FROM returns.
     returned_row: Option<TableId>,
 }
@@ -50,6 +54,8 @@ pub(super) enum Target {
     /// A column that the catalog does not store, such as one of a subquery.
     Named(String),
     WholeRow,
+    /// The columns that a row constructor fills by position. The definition does not need them, but they must keep their places.
+    Positions(Vec<Object>),
 }
 
 impl Target {
@@ -73,8 +79,27 @@ pub(super) struct NotedRelation {
     pub row: Option<TableId>,
     /// The names by which the definition refers to its columns, and their ids in `row`.
     pub columns: Vec<(String, Option<ColumnId>)>,
+    /// For a join with an alias, the columns of its relations that its own columns show.
+    pub origins: Vec<Option<NotedColumn>>,
+    /// Whether a statement writes to it, so that it cannot have column aliases.
+    pub is_target: bool,
     /// Whether its name would capture a qualifier that is meant for another relation.
     pub hides_another: bool,
+}
+
+impl NotedRelation {
+    /// The stored column at a position.
+    pub(super) fn column(&self, at: usize) -> Option<Object> {
+        Some(Object::Column(self.row?, self.columns.get(at)?.1?))
+    }
+
+    /// The relation and the position of the column that a join shows at a position.
+    pub(super) fn origin(&self, at: usize) -> Option<(usize, usize)> {
+        match self.origins.get(at)? {
+            Some(NotedColumn::Of { relation, at, .. }) => Some((*relation, *at)),
+            _ => None,
+        }
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -141,6 +166,25 @@ impl Binder {
         });
     }
 
+    /// Notes that a name is that of a table's constraint.
+    pub(super) fn note_constraint(&self, name: &Ident, table: TableId, constraint: u32) {
+        self.note_key(table, constraint);
+        self.note(|notes| notes.attributes.extend([(name.span, Object::Constraint(table, constraint))]));
+    }
+
+    /// Notes that the items of a row constructor become the fields of a record.
+    pub(in crate::bind) fn note_row_cast(&self, items: &[&Expr], record: &RecordType) {
+        self.note(|notes| {
+            let Some(id) = record.oid.and_then(relation_of_row_type).map(|(id, _)| TableId(id)) else {
+                return;
+            };
+            let filled =
+                columns(&self.database, id).into_iter().map(|(column, _)| Object::Column(id, column));
+            notes.uses.push(Use { relation: None, target: Target::Positions(filled.collect()) });
+            notes.row_casts.extend(items.first().map(|first| (first.span(), id)));
+        });
+    }
+
     /// Notes the call of a user-defined function with arguments of the `given` types, for parameters of the `taken` ones.
     pub(in crate::bind) fn note_call(
         &self,
@@ -197,6 +241,8 @@ impl Analyzer<'_> {
                 (_, None) => Vec::new(),
             };
             let column = |at| (relation.column_name(at).to_owned(), ids.get(at).copied());
+            let is_join = matches!(factor, Some(TableFactor::NestedJoin { .. }));
+            let origins = if is_join { std::mem::take(&mut notes.joined) } else { Vec::new() };
             // The analyser reads some clauses twice.
             let known = place.and_then(|_| notes.relations.iter().position(|it| it.place == place));
             let at = known.unwrap_or(notes.relations.len());
@@ -209,6 +255,8 @@ impl Analyzer<'_> {
                     stored,
                     row,
                     columns: relation.listed().map(column).collect(),
+                    origins,
+                    is_target: false,
                     hides_another: false,
                 });
             }
@@ -226,12 +274,32 @@ impl Analyzer<'_> {
     /// Notes that the definition reads the column at a position of a relation.
     pub(in crate::bind) fn note_read(&self, relation: &Relation, at: usize) {
         self.binder.note(|notes| {
-            let noted = relation.noted.map(|it| &notes.relations[it]);
-            let stored = noted.and_then(|it| Some(Object::Column(it.row?, it.columns.get(at)?.1?)));
-            let target =
-                stored.map_or_else(|| Target::Named(relation.column_name(at).to_owned()), Target::Object);
-            notes.uses.push(Use { relation: relation.noted, target });
+            let (mut noted, mut at, mut name) = (relation.noted, at, relation.column_name(at));
+            // A column of a join also counts as the column that it shows, because the join's aliases go by position.
+            loop {
+                let of = noted.map(|it| &notes.relations[it]);
+                let stored = of.and_then(|it| it.column(at));
+                let target = stored.map_or_else(|| Target::Named(name.to_owned()), Target::Object);
+                notes.uses.push(Use { relation: noted, target });
+                let Some((relation, position)) = of.and_then(|it| it.origin(at)) else { break };
+                (noted, at, name) =
+                    (Some(relation), position, &notes.relations[relation].columns[position].0);
+            }
         });
+    }
+
+    /// Notes the columns of a join that is about to become a relation.
+    pub(in crate::bind) fn note_joined(&self, items: &[Item]) {
+        self.binder.note(|notes| {
+            notes.joined =
+                self.scope.listed(items).iter().map(|it| self.noted_column(notes, 0, it)).collect();
+        });
+    }
+
+    /// Notes that a statement writes to a relation.
+    pub(super) fn note_target(&self, relation: &Relation) {
+        self.binder
+            .note(|notes| relation.noted.into_iter().for_each(|at| notes.relations[at].is_target = true));
     }
 
     /// Notes that a statement names the column at a position of its target, as in SET.

@@ -1,20 +1,23 @@
 //! Writes the relations, columns and functions of a resolved definition with the names that they have after a change. The output columns
 //! of every query keep their names, so nothing that reads a query has to change with it.
 
+mod aliases;
+
 use super::Resolved;
 use super::bodies::insert_target;
 use super::notes::{NotedCall, NotedColumn, NotedRelation, Notes, alias_and_place, place_of};
+use crate::bind::expressions::rows::row_values;
 use crate::bind::names::types::TypeNames;
 use datafusion::sql::sqlparser::ast::{
     self, AccessExpr, Assignment, AssignmentTarget, CastKind, ConflictTarget, DataType, Expr, FunctionArg,
-    FunctionArgExpr, FunctionArguments, Ident, ObjectName, ObjectNamePart, OnConflict, OnConflictAction,
-    OnInsert, Query, Select, SelectItem, SelectItemQualifiedWildcardKind, SetExpr, Statement, TableAlias,
-    TableAliasColumnDef, TableFactor, TableObject, VisitMut, VisitorMut,
+    FunctionArgExpr, FunctionArguments, Ident, MergeAction, ObjectName, ObjectNamePart, OnConflict,
+    OnConflictAction, OnInsert, Query, Select, SelectItem, SelectItemQualifiedWildcardKind, SetExpr, Spanned,
+    Statement, TableFactor, TableObject, VisitMut, VisitorMut,
 };
 use datafusion::sql::sqlparser::tokenizer::Span;
-use quiver_base::{ColumnId, SqlType};
+use quiver_base::SqlType;
 use quiver_functions::quote_ident;
-use quiver_parser::{column_name, folded, idents, parse_expression, row_call};
+use quiver_parser::{column_name, idents, parse_expression, row_call};
 use quiver_pg_catalog::dependencies::type_of_routine;
 use quiver_pg_catalog::dependencies::{Change, Object, columns};
 use quiver_pg_catalog::vector_function;
@@ -114,7 +117,9 @@ impl Printer<'_> {
 
     /// Whether the relation's columns get aliases for the names that they had.
     fn keeps_column_names(&self, relation: &NotedRelation) -> bool {
-        relation.place.is_some() && (relation.has_column_aliases || self.form == Form::Aliased)
+        relation.place.is_some()
+            && !relation.is_target
+            && (relation.has_column_aliases || self.form == Form::Aliased)
     }
 
     /// The former name of a column, and the path that refers to it now.
@@ -252,13 +257,41 @@ impl Printer<'_> {
         }
         self.assigned_columns(&mut insert.columns);
         if let Some(OnInsert::OnConflict(OnConflict { conflict_target, action })) = &mut insert.on {
-            if let Some(ConflictTarget::Columns(keys)) = conflict_target {
-                keys.iter_mut().for_each(|key| self.attribute(key));
+            match conflict_target {
+                Some(ConflictTarget::Columns(keys)) => keys.iter_mut().for_each(|key| self.attribute(key)),
+                Some(ConflictTarget::OnConstraint(name)) => self.assigned_columns(std::slice::from_mut(name)),
+                None => {}
             }
             if let OnConflictAction::DoUpdate(update) = action {
                 self.assignments(&mut update.assignments);
             }
         }
+    }
+
+    /// Writes the columns that the clauses of a MERGE assign.
+    fn merge(&self, merge: &mut ast::Merge) {
+        for clause in &mut merge.clauses {
+            match &mut clause.action {
+                MergeAction::Insert(insert) => self.assigned_columns(&mut insert.columns),
+                MergeAction::Update(update) => self.assignments(&mut update.assignments),
+                MergeAction::Delete { .. } => {}
+            }
+        }
+    }
+
+    /// Gives a row constructor a NULL for each column that has been added to the type to which it is cast.
+    fn pad_row(&self, row: &mut Expr) -> Option<()> {
+        let items = row_values(row).filter(|_| !self.notes.row_casts.is_empty())?;
+        let id = self.notes.row_casts.get(&items.first()?.span())?;
+        let nulls = (items.len()..columns(self.change.now, *id).len()).map(|_| Expr::value(ast::Value::Null));
+        match row {
+            Expr::Tuple(items) => items.extend(nulls),
+            Expr::Function(ast::Function { args: FunctionArguments::List(list), .. }) => {
+                list.args.extend(nulls.map(|it| FunctionArg::Unnamed(FunctionArgExpr::Expr(it))));
+            }
+            _ => {}
+        }
+        Some(())
     }
 
     /// Writes a parameter of a routine, or a field of one. All forms but the first have `$1` in place of its name, which a new column
@@ -340,66 +373,6 @@ impl Printer<'_> {
         }
     }
 
-    /// The list of aliases under which the current columns of a relation have the names that the definition knows.
-    fn column_aliases(&mut self, relation: &NotedRelation) -> Option<Vec<String>> {
-        let row = relation.row.filter(|_| self.keeps_column_names(relation) && !self.change.is_empty())?;
-        let change = self.change;
-        let known = |id: ColumnId| {
-            let is_it =
-                |old: ColumnId| change.successor(Object::Column(row, old)) == Some(Object::Column(row, id));
-            relation.columns.iter().find(|(_, old)| old.is_some_and(is_it)).map(|(name, _)| name.clone())
-        };
-        let current = columns(change.now, row);
-        current.iter().for_each(|(_, name)| self.taken.push_str(&format!(" {}", name.to_lowercase())));
-        let (mut aliases, mut needed) = (Vec::new(), 0);
-        for (id, name) in current {
-            aliases.push(match known(id) {
-                Some(known) => known,
-                None if self.form == Form::Aliased => self.unused_name(name),
-                None => name.to_owned(),
-            });
-            if aliases.last().is_some_and(|alias| alias != name) {
-                needed = aliases.len();
-            }
-        }
-        // WITH ORDINALITY adds a column after those of the row type.
-        match relation.columns.last().filter(|(_, id)| id.is_none()) {
-            Some((name, _)) => aliases.push(name.clone()),
-            None => aliases.truncate(needed),
-        }
-        Some(aliases)
-    }
-
-    /// Gives an item of FROM the alias that it needs. Without one, it is known as `own_name`.
-    fn alias(&mut self, at: usize, own_name: Option<&str>, alias: &mut Option<TableAlias>) {
-        let relation = &self.notes.relations[at];
-        let Some(name) = self.relation_names[at].clone() else { return };
-        // The column of a function has the name of its relation.
-        let of_function = || {
-            let is_renamed = relation.row.is_none() && relation.name.as_ref() != Some(&name);
-            let names = relation.columns.iter().map(|(name, _)| name.clone());
-            (is_renamed && !relation.has_column_aliases).then(|| names.collect::<Vec<_>>())
-        };
-        let columns = self.column_aliases(relation).or_else(of_function);
-        let has_columns = columns.as_ref().is_some_and(|it| !it.is_empty());
-        if alias.is_none() && !has_columns && own_name.or(relation.name.as_deref()) == Some(&name) {
-            return;
-        }
-        let alias = alias.get_or_insert(TableAlias {
-            explicit: true,
-            name: ident(&name),
-            columns: Vec::new(),
-            at: None,
-        });
-        if folded(&alias.name) != name {
-            alias.name = ident(&name);
-        }
-        if let Some(columns) = columns {
-            alias.columns =
-                columns.iter().map(|it| TableAliasColumnDef { name: ident(it), data_type: None }).collect();
-        }
-    }
-
     /// Writes `name[…]`, `relation.name[…]` and `(value).field`.
     fn access(&self, root: &mut Expr, steps: &mut Vec<AccessExpr>) {
         for step in steps.iter_mut() {
@@ -440,6 +413,7 @@ impl VisitorMut for Printer<'_> {
         match statement {
             Statement::Insert(insert) => self.insert(insert),
             Statement::Update(update) => self.assignments(&mut update.assignments),
+            Statement::Merge(merge) => self.merge(merge),
             _ => {}
         }
         if let Some(items) = returning(statement) {
@@ -502,6 +476,7 @@ impl VisitorMut for Printer<'_> {
         if self.parameter(expr).is_some() {
             return ControlFlow::Continue(());
         }
+        self.pad_row(expr);
         // `relation.function` is written as the call that it is.
         if let Expr::CompoundIdentifier(path) = expr
             && path.last().is_some_and(|last| self.notes.calls.contains_key(&last.span))

@@ -81,6 +81,7 @@ impl Analyzer<'_> {
                 && let Some(items) = rows::row_values(row)
                 && items.len() == record.fields.len() =>
             {
+                self.binder.note_row_cast(&items, record);
                 let values = items.into_iter().zip(&record.fields).map(|(item, (_, ty))| {
                     let value = self.with_collation(|this| this.cast_to(item, ty))?.0;
                     if let SqlType::Array(_) = ty { self.typing().one_dimensional(value) } else { Ok(value) }

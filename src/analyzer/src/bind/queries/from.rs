@@ -45,7 +45,7 @@ pub(in crate::bind) fn scan(name: TableReference, rows: Arc<dyn TableProvider>) 
 }
 
 /// The names of a relation's columns once an alias has renamed the first of them; `what` is the kind of relation.
-pub(super) fn renamed(
+pub(in crate::bind) fn renamed(
     mut names: Vec<String>,
     available: usize,
     alias: &TableAlias,

@@ -82,6 +82,7 @@ impl Analyzer<'_> {
                     let (place, items) = (options.wildcard_token.0.span, &self.scope.visible.columns);
                     // A star without a position stands for the columns of a join that has an alias.
                     let columns = if place == Span::empty() {
+                        self.note_joined(items);
                         self.noting_whole_row(None, || self.named_values(0, items))?
                     } else {
                         self.note_star(Some(place), 0, items);

@@ -1,7 +1,7 @@
 //! Sums up the edits of a statement, so that only the definitions which they may concern have to be resolved.
 
 use quiver_base::{SqlType, TableId};
-use quiver_catalog::{CatalogEdit, ConstraintKind, Database, Table, row_within};
+use quiver_catalog::{CatalogEdit, Database, Table, row_within};
 use quiver_pg_catalog::dependencies::{Change, Object};
 use quiver_types::oids::row_type;
 use std::collections::{BTreeSet, HashSet};
@@ -19,15 +19,11 @@ pub(super) struct Altered {
     pub has_drops: bool,
     /// The extension that has been dropped, as messages name it.
     pub extension: Option<String>,
-    /// A dropped object that a definition can need without naming it, as messages name it.
-    pub unnamed: Option<String>,
 }
 
-/// The words of a name or of a definition, in lower case.
-pub(super) fn words(text: &str) -> impl Iterator<Item = String> + '_ {
-    text.split(|it: char| !it.is_alphanumeric() && it != '_')
-        .filter(|it| !it.is_empty())
-        .map(str::to_lowercase)
+/// The words of a name or of a definition.
+pub(super) fn words(text: &str) -> impl Iterator<Item = &str> {
+    text.split(|it: char| !it.is_alphanumeric() && it != '_').filter(|it| !it.is_empty())
 }
 
 impl Altered {
@@ -67,12 +63,12 @@ impl Altered {
 
     /// Whether the meaning of a text may have changed.
     pub(super) fn concerns(&self, sql: &str) -> bool {
-        self.concerns_all || words(sql).any(|word| self.words.contains(&word))
+        self.concerns_all || words(&sql.to_lowercase()).any(|word| self.words.contains(word))
     }
 
     fn add_name(&mut self, name: &str) {
-        match words(name).next() {
-            Some(word) => drop(self.words.insert(word)),
+        match words(&name.to_lowercase()).next() {
+            Some(word) => drop(self.words.insert(word.to_owned())),
             None => self.concerns_all = true,
         }
     }
@@ -90,7 +86,6 @@ impl Altered {
             CatalogEdit::DropExtension(_, name) if !now.extensions.contains_key(name) => {
                 (self.concerns_all, self.has_drops) = (true, true);
                 self.extension = Some(format!("extension {name}"));
-                self.unnamed.clone_from(&self.extension);
             }
             _ => {}
         }
@@ -117,7 +112,7 @@ impl Altered {
         }
     }
 
-    /// Whether a relation has other columns, or has lost the primary key by which a view may group.
+    /// Whether a relation has other columns, or has lost or renamed a key.
     fn has_relation_changed(&mut self, id: TableId, change: &Change<'_>) -> bool {
         let Change { before, now, .. } = change;
         let Some(old) = before.tables.get(&id) else {
@@ -130,18 +125,15 @@ impl Altered {
             }
         }
         let Some(new) = now.tables.get(&id) else { return true };
-        let is_primary =
-            |it: &&quiver_catalog::Constraint| matches!(it.kind, ConstraintKind::PrimaryKey { .. });
-        let key = old
-            .constraints
-            .iter()
-            .find(is_primary)
-            .filter(|key| new.constraints.iter().all(|it| it.id != key.id));
-        let dropped = old.columns.iter().zip(&new.columns).find(|(old, new)| new.dropped && !old.dropped);
-        let column = dropped.map(|(it, _)| format!("column {} of table {}", it.name, old.name));
-        self.has_drops |= column.is_some() || key.is_some();
-        self.unnamed = self.unnamed.take().or(column);
-        key.is_some() || !shape(old).eq(shape(new))
+        // A view may group by a primary key, and ON CONFLICT may name any constraint that has an index.
+        let mut has_other_keys = false;
+        for key in old.constraints.iter().filter(|it| it.kind.own_index().is_some()) {
+            let now = new.constraints.iter().find(|it| it.id == key.id);
+            has_other_keys |= now.is_none_or(|now| now.name != key.name);
+            self.has_drops |= now.is_none();
+        }
+        self.has_drops |= old.columns.iter().zip(&new.columns).any(|(old, new)| new.dropped && !old.dropped);
+        has_other_keys || !shape(old).eq(shape(new))
     }
 
     /// Adds the functions and views through which a definition can reach the columns of some row types without naming their relations.

@@ -28,10 +28,11 @@ fn calls(ctx: &StatementContext<'_>, holder: Holder<'_>, earlier: &[RoutineCall]
             _ => continue,
         };
         // A stored call has its schema, and a name that is not a plain word has quotes.
-        let is_function = |word: String| database.routines.named(&word).next().is_some();
+        let is_function = |word: &str| database.routines.named(word).next().is_some();
         let has_earlier = earlier.iter().any(|it| it.caller == caller);
         if !has_earlier
-            && !(sql.contains('.') && (sql.contains('"') || sql.contains('$') || words(sql).any(is_function)))
+            && !(sql.contains('.')
+                && (sql.contains('"') || sql.contains('$') || words(&sql.to_lowercase()).any(is_function)))
         {
             continue;
         }

@@ -175,9 +175,10 @@ impl Follower<'_, '_> {
             return Ok(Followed::Kept(Box::new(new)));
         }
         check_interrupts()?;
-        match (retyped, &self.altered.unnamed) {
+        match (retyped, &self.altered.extension) {
             (Some(column), _) => Err(self.retyped(column, dependent, "by a view or rule")),
-            (None, Some(object)) => Ok(Followed::Lost(object.clone())),
+            // The types and functions of an extension are not objects of the graph.
+            (None, Some(extension)) => Ok(Followed::Lost(extension.clone())),
             (None, None) => {
                 let name = self.descriptions.dependent(dependent);
                 Err(Error::new(

@@ -26,7 +26,9 @@ pub(super) fn lost(
     let now = change.now;
     let mut finder =
         Finder { descriptions: Descriptions { ctx, database: before }, change, lost: Vec::new() };
-    for routine in now.routines.iter() {
+    for routine in
+        now.routines.iter().filter(|it| altered.has_drops || it.is_standard && altered.concerns(&it.body))
+    {
         finder.routine(routine)?;
     }
     if !altered.has_drops {
@@ -225,8 +227,9 @@ impl Finder<'_, '_> {
             return outdated(self.descriptions.object(object));
         }
         let Object::Relation(id) = object else { return Ok(()) };
-        let new = columns_of(now, id);
-        for (column, _) in columns_of(before, id).iter().filter(|it| !new.contains(it)) {
+        // An added column could take over the name of a parameter or of an outer column.
+        let (old, new) = (columns_of(before, id), columns_of(now, id));
+        for (column, _) in old.iter().chain(&new).filter(|it| !old.contains(it) || !new.contains(it)) {
             if quiver_parser::plpgsql::words(&routine.body)?.iter().any(|word| word == column) {
                 return outdated(format!("column {column} of {}", self.descriptions.object(object)));
             }

@@ -6,7 +6,7 @@ use crate::ddl::constraint::foreign_key::forget;
 use crate::ddl::constraint::{TableMaker, skipping};
 use crate::ddl::done;
 use crate::ddl::drop::{drop_column_objects, drop_referrers_of_index};
-use crate::ddl::names::{cut, is_taken};
+use crate::ddl::names::{check_row_type, cut, is_taken};
 use crate::dml::{DefaultValues, Defaults, RowChecks, default_of, verify};
 use crate::outcome::Outcome;
 use arrow::array::{Array, StringArray};
@@ -178,6 +178,7 @@ async fn apply(ctx: &mut StatementContext<'_>, maker: &mut TableMaker, action: &
                     format!("relation \"{new}\" already exists"),
                 ));
             }
+            check_row_type(&ctx.txn.database(), maker.table.schema, &new)?;
             maker.table.name = new;
             Ok(())
         }

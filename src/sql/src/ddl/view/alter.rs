@@ -1,7 +1,7 @@
 //! ALTER VIEW.
 
 use super::options::changed_options;
-use crate::ddl::names::{cut, is_taken, new_owner};
+use crate::ddl::names::{check_row_type, cut, is_taken, new_owner};
 use crate::ddl::relation::{new_schema, refused};
 use crate::ddl::tables::storage::refuse_values;
 use quiver_analyzer::context::StatementContext;
@@ -23,6 +23,7 @@ pub(in crate::ddl) async fn alter_view(
         match action {
             TableAction::SetSchema(to) => {
                 if let Some(schema) = new_schema(&database, made.schema, to, &[&made.name])? {
+                    check_row_type(&database, schema, &made.name)?;
                     made.schema = schema;
                 }
             }
@@ -50,6 +51,7 @@ pub(in crate::ddl) async fn alter_view(
                     let message = format!("relation \"{new}\" already exists");
                     return Err(Error::new(SqlState::DUPLICATE_TABLE, message));
                 }
+                check_row_type(&database, made.schema, &new)?;
                 made.name = new;
             }
             action => return Err(refused(action, &made.name, "views")),
