@@ -1,6 +1,5 @@
 //! SQL text of what the catalog holds: pg_get_indexdef, pg_get_constraintdef.
 
-pub(crate) mod checks;
 pub(crate) mod index_text;
 pub(crate) mod qualified;
 pub(crate) mod visible;
@@ -240,7 +239,7 @@ pub(super) fn constraint_definition(
         }
         ConstraintKind::Check { sql, not_valid, .. } => {
             let left = if *not_valid { " NOT VALID" } else { "" };
-            let usual = |sql: &str| checks::condition(sql, table, pretty);
+            let usual = |sql: &str| expression_text(table, sql, pretty);
             format!("CHECK ({}){left}", qualified::text_or(context, Some(table), sql, usual))
         }
         ConstraintKind::Exclusion { index } => {

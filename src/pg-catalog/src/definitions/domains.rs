@@ -3,8 +3,7 @@
 use crate::context::CatalogContext;
 use crate::context::fixed_rows::rows_with;
 use crate::context::rows::Rows;
-use crate::deparse::checks::condition_of_value;
-use crate::deparse::index_text::default_text;
+use crate::deparse::index_text::{condition_of_value, default_text};
 use crate::deparse::qualified;
 use crate::privileges::acl_cell;
 use quiver_base::SqlType;

@@ -1,4 +1,4 @@
-//! Indexed expressions, conditions and defaults as PostgreSQL prints them: casts as `(e)::type`, constants with their types, operators by their
+//! Indexed expressions, checks, conditions and defaults as PostgreSQL prints them: casts as `(e)::type`, constants with their types, operators by their
 //! names, everything in parentheses. What is not known here is printed as it was written.
 
 use crate::context::names::quote_ident;
@@ -14,20 +14,22 @@ use quiver_types::{is_text, without_modifier};
 
 /// The text of an expression over a row of the table.
 pub(crate) fn expression_text(table: &Table, sql: &str, pretty: bool) -> String {
-    match parse_expression(sql) {
-        Ok(expr) => Printer { table: Some(table), pretty }.print(&expr).text,
-        // The catalog keeps nothing that does not parse.
-        Err(_) => sql.to_owned(),
-    }
+    Printer { table: Some(table), value: None, pretty }.text(sql)
+}
+
+/// The text of a check of a domain over the type `base`.
+pub(crate) fn condition_of_value(sql: &str, base: &SqlType, pretty: bool) -> String {
+    Printer { table: None, value: Some(base), pretty }.text(sql)
 }
 
 /// The text of a column's default, which reads no row.
 pub(crate) fn default_text(sql: &str) -> String {
-    match parse_expression(sql) {
-        Ok(expr) => Printer { table: None, pretty: false }.print(&expr).text,
-        Err(_) => sql.to_owned(),
-    }
+    Printer { table: None, value: None, pretty: false }.text(sql)
 }
+
+/// Common functions that take `text`, to which a `varchar` is cast.
+const OF_TEXT: [&str; 8] =
+    ["btrim", "char_length", "length", "lower", "md5", "octet_length", "substr", "upper"];
 
 /// How tightly a text holds together: whether it needs parentheses inside of something else.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,6 +55,8 @@ struct Printed {
 struct Printer<'a> {
     /// Whose columns an expression may read.
     table: Option<&'a Table>,
+    /// The type of VALUE in a domain's check.
+    value: Option<&'a SqlType>,
     pretty: bool,
 }
 
@@ -61,6 +65,11 @@ fn simple(text: String, ty: Option<SqlType>) -> Printed {
 }
 
 impl Printer<'_> {
+    fn text(&self, sql: &str) -> String {
+        // The catalog keeps nothing that does not parse.
+        parse_expression(sql).map_or_else(|_| sql.to_owned(), |expr| self.print(&expr).text)
+    }
+
     fn print(&self, expr: &Expr) -> Printed {
         match expr {
             Expr::Nested(inner) => self.print(inner),
@@ -87,7 +96,7 @@ impl Printer<'_> {
                 self.boolean(format!("NOT {}", self.operand(&inner)))
             }
             Expr::UnaryOp { op: UnaryOperator::Minus, expr } => match self.print(expr) {
-                inner if inner.constant => {
+                inner if inner.constant && inner.text.starts_with(|first: char| first.is_ascii_digit()) => {
                     Printed { text: format!("'-{}'::{}", inner.text, shown(&inner.ty)), ..inner }
                 }
                 inner => {
@@ -110,13 +119,33 @@ impl Printer<'_> {
             Expr::InList { expr, list, negated } => self.in_list(expr, list, *negated),
             Expr::AnyOp { left, compare_op: BinaryOperator::Eq, right, .. } => match array_of(right) {
                 Some(list) => self.in_list(left, list, false),
-                None => simple(expr.to_string(), None),
+                None => self.as_written(expr),
             },
-            other => simple(other.to_string(), None),
+            Expr::IsDistinctFrom(left, right) => self.operator(left, "IS DISTINCT FROM", right),
+            Expr::IsNotDistinctFrom(..)
+            | Expr::IsUnknown(_)
+            | Expr::IsNotUnknown(_)
+            | Expr::AnyOp { .. }
+            | Expr::AllOp { .. }
+            | Expr::Like { .. }
+            | Expr::ILike { .. }
+            | Expr::SimilarTo { .. }
+            | Expr::UnaryOp { .. }
+            | Expr::AtTimeZone { .. }
+            | Expr::Collate { .. } => self.as_written(expr),
+            other => simple(quiver_parser::text_of(other), None),
         }
     }
 
+    /// An operator whose operands are printed as they were written. It needs parentheses inside another, like any operator.
+    fn as_written(&self, expr: &Expr) -> Printed {
+        self.wrapped(quiver_parser::text_of(expr), None, Shape::Operator)
+    }
+
     fn column(&self, name: &str) -> Printed {
+        if let Some(ty) = self.value.filter(|_| name == "value") {
+            return simple("VALUE".to_owned(), Some(ty.clone()));
+        }
         let columns = self.table.map(live_columns).unwrap_or_default();
         let column = columns.into_iter().find(|column| column.name == name);
         simple(quote_ident(name), column.map(|column| column.ty.clone()))
@@ -223,6 +252,12 @@ impl Printer<'_> {
                         printed.text
                     }
                     Some(ty) if printed.ty == Some(SqlType::Unknown) => format!("{}::{ty}", printed.text),
+                    _ if matches!(printed.ty, Some(SqlType::Varchar(_)))
+                        && !printed.constant
+                        && OF_TEXT.contains(&name.as_str()) =>
+                    {
+                        self.cast_text(&printed, "text")
+                    }
                     _ => typed(&printed, None, self.pretty),
                 }
             }
@@ -235,13 +270,18 @@ impl Printer<'_> {
             name if name.ends_with("to_tsquery") => Some(SqlType::Tsquery),
             "jsonb_path_query_first" | "jsonb_path_query_array" => Some(SqlType::Jsonb),
             "lower" | "upper" | "btrim" | "substr" | "md5" => Some(SqlType::Text),
-            "length" | "vector_dims" => Some(SqlType::Int4),
+            "length" | "char_length" | "octet_length" | "vector_dims" => Some(SqlType::Int4),
             _ => None,
         };
         let name = match name.as_str() {
             // Grammar and no functions: in quotes PostgreSQL would not read them back.
             "coalesce" | "greatest" | "least" | "nullif" => name.to_uppercase(),
-            _ => quote_ident(&name),
+            _ => match quiver_parser::idents(&call.name).as_slice() {
+                [.., schema, _] if !matches!(folded(schema).as_str(), "public" | "pg_catalog") => {
+                    format!("{}.{}", quote_ident(&folded(schema)), quote_ident(&name))
+                }
+                _ => quote_ident(&name),
+            },
         };
         simple(format!("{name}({})", args.join(", ")), ty)
     }
@@ -306,7 +346,7 @@ impl Printer<'_> {
             right = Printed { text, constant: false, ..right };
         }
         let result = match op {
-            "@@" | "@@@" | "@?" => Some(SqlType::Bool),
+            "@@" | "@@@" | "@?" | "~" | "!~" | "~*" | "!~*" | "IS DISTINCT FROM" => Some(SqlType::Bool),
             "=" | "<>" | "<" | "<=" | ">" | ">=" | "~~" | "!~~" | "~~*" | "!~~*" | "@>" | "<@" | "?" => {
                 Some(SqlType::Bool)
             }
@@ -403,7 +443,7 @@ fn quoted(text: &str) -> String {
 }
 
 /// A type's name, without the schema that everybody finds it in.
-pub(crate) fn type_text(ty: &DataType) -> String {
+fn type_text(ty: &DataType) -> String {
     match ty {
         DataType::Array(ArrayElemTypeDef::SquareBracket(item, _)) => format!("{}[]", type_text(item)),
         DataType::Custom(name, _) => {
@@ -434,6 +474,9 @@ fn constant(value: &Value) -> Printed {
         Value::SingleQuotedString(text) => (quoted(text), Some(SqlType::Unknown)),
         Value::Number(text, _) if text.contains(['.', 'e', 'E']) => {
             (text.clone(), Some(SqlType::Numeric(None)))
+        }
+        Value::Number(text, _) if text.parse::<i32>().is_err() && text.parse::<i64>().is_ok() => {
+            (format!("'{text}'::bigint"), Some(SqlType::Int8))
         }
         Value::Number(text, _) => (text.clone(), Some(SqlType::Int4)),
         Value::Boolean(value) => (value.to_string(), Some(SqlType::Bool)),

@@ -190,7 +190,7 @@ pub(crate) fn check_constraints(context: &CatalogContext, rows: &mut Rows<'_>) {
             if let ConstraintKind::Check { sql, .. } = &constraint.kind {
                 push(
                     constraint.name.clone(),
-                    format!("({})", crate::deparse::checks::condition(sql, table, false)),
+                    format!("({})", crate::deparse::index_text::expression_text(table, sql, false)),
                 );
             }
         }
