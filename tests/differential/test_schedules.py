@@ -1,6 +1,7 @@
 """Competing sessions get the results, the waits and the final rows that they get on PostgreSQL."""
 
 import difflib
+import itertools
 import pathlib
 import re
 
@@ -11,7 +12,8 @@ from harness.schedules import Sessions, Step
 # PostgreSQL's outcome depends on the order in which its plan visits rows, and on which waiting session wakes first.
 PLANS = ["SET enable_seqscan = on; SET enable_indexscan = off", "SET enable_seqscan = off; SET enable_indexscan = on"]
 ATTEMPTS = 8
-# The share of schedules that may stay undecided, because PostgreSQL has several outcomes and did not show Quiver's.
+# The share of schedules that may stay undecided, because PostgreSQL has several outcomes and did not show Quiver's, or
+# because they meet a documented difference.
 UNDECIDED_MAX = 0.02
 
 _, *PARTS = re.split(r"^== (.*)\n", (pathlib.Path(__file__).parent / "schedules.txt").read_text(), flags=re.MULTILINE)
@@ -56,6 +58,20 @@ def test_written_schedules(both, name):
     assert not [line for line in found.lines if "ERROR 42" in line], "the schedule has a mistake"
 
 
+def is_documented(differing):
+    """Whether the first difference is one of those in docs/reference/compatibility.md."""
+    lines = differing.splitlines()[3:]
+    before = list(itertools.takewhile(lambda line: line.startswith(" "), lines))
+    expected, found = (next((it for it in lines if it.startswith(sign)), "") for sign in "-+")
+    waits_to_set_key = any("SET id =" in line and line.endswith("waits") for line in before)
+    is_earlier_deadlock = expected.endswith("waits") and found.endswith("40P01")
+    return (
+        (waits_to_set_key and found.endswith(("40P01", "40001")))
+        or (is_earlier_deadlock and any(it.startswith("-") and it.endswith("40P01") for it in lines))
+        or ("SKIP LOCKED" in expected and expected.endswith("waits"))
+    )
+
+
 def test_random_schedules(both, request):
     for sessions in both:
         sessions.configure("RESET search_path")
@@ -68,7 +84,8 @@ def test_random_schedules(both, request):
         setup = [random_schedules.ROWS, *([] if number % 5 else ["VACUUM account, entry"])]
         found, differing = difference(both, setup, steps, random_schedules.FINAL)
         with_waits += bool(found.waited)
-        if differing and (found.most_waiting > 1 or any(random_schedules.UNORDERED in it for it in found.waited)):
+        is_open = found.most_waiting > 1 or any(random_schedules.UNORDERED in it for it in found.waited)
+        if differing and (is_open or is_documented(differing)):
             undecided += 1
         elif differing:
             wrong.append(f"schedule {number}:\n{differing}")
