@@ -20,6 +20,8 @@ NO_TELEMETRY = {"DO_NOT_TRACK": "true", "MASTRA_TELEMETRY_DISABLED": "1", "MLFLO
 @pytest.mark.parametrize("program", sorted(HERE.glob("apps/*/program.*")), ids=lambda program: program.parent.name)
 def test_application(database: servers.Server, program: Path, tmp_path: Path) -> None:
     assert ENVIRONMENTS.is_dir(), "`scripts/test tools` installs the applications"
+    if program.parent.name == "pgtap" and not shutil.which("apt-get"):
+        pytest.skip("needs apt-get to download pgTAP (run it on Debian or Ubuntu, for example in a container)")
     if program.suffix == ".py":
         command = [ENVIRONMENTS / program.parent.name / "bin" / "python", program]
     else:

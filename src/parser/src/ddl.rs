@@ -25,6 +25,7 @@ pub use table::{
     CloneTable, ColumnConstraint, ColumnDefinition, ConstraintDefinition, CreateTable, ExclusionDefinition,
     ForeignKeyDefinition, KeyDefinition, Like, LikeOptions, PartitionBound, PartitionBy, PartitionKey,
     PartitionOf, PartitionStrategy, RangeBound, TableConstraint, TableElement, TableKind, TableQuery,
+    TableSource,
 };
 pub use text_search::{DefinitionOption, MappingChange, OptionValue, TextSearchChange};
 

@@ -57,7 +57,7 @@ pub use named_constants::{
 };
 pub use names::{NAME_BYTES_MAX, assigned_path, column_name, cut, folded};
 pub use only::is_only;
-pub use place::{first_parameter, located, placed};
+pub use place::{first_parameter, located, placed, with_parameters_replaced};
 pub use rows_from::ROWS_FROM;
 pub use sql_json::JsonTest;
 pub use statement::{Parsed, Statement, is_write, refuse_writes, writes};

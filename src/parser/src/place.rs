@@ -76,6 +76,20 @@ pub fn first_parameter(sql: &str, given: usize) -> Option<String> {
     })
 }
 
+/// The statement with `values[0]` in place of `$1`, and so on.
+pub fn with_parameters_replaced(sql: &str, values: &[String]) -> String {
+    let (text, mut replaced, mut copied) = (Text::new(sql), String::new(), 0);
+    for token in tokens(sql).unwrap_or_default() {
+        let Token::Placeholder(id) = &token.token else { continue };
+        let number = id.strip_prefix('$').and_then(|digits| digits.parse::<usize>().ok());
+        let Some(value) = number.and_then(|number| values.get(number.checked_sub(1)?)) else { continue };
+        let start = text.byte(token.span.start);
+        replaced.extend([&sql[copied..start], " ", value]);
+        copied = start + id.len();
+    }
+    replaced + &sql[copied..]
+}
+
 /// What statements begin with whose names PostgreSQL looks up while it analyses them.
 const QUERIES: [&str; 12] = [
     "select", "with", "values", "table", "insert", "update", "delete", "merge", "explain", "prepare",

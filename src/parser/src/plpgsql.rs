@@ -29,6 +29,8 @@ pub struct Program {
     /// The variables that are declared CONSTANT, and those declared NOT NULL.
     pub constants: Vec<Slot>,
     pub not_null: Vec<Slot>,
+    /// The variables of type `refcursor`.
+    pub cursors: Vec<Slot>,
     /// The variables that are declared with COLLATE.
     pub collations: Vec<(Slot, ObjectName)>,
 }

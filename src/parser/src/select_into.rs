@@ -1,7 +1,7 @@
 //! Turns `SELECT … INTO table` into the CREATE TABLE AS that it stands for.
 
 use crate::Statement;
-use crate::ddl::{CreateTable, Ddl, TableKind, TableQuery, temporary_name};
+use crate::ddl::{CreateTable, Ddl, TableKind, TableQuery, TableSource, temporary_name};
 use datafusion::sql::sqlparser::ast::{self, SelectInto, SetExpr};
 use quiver_base::Result;
 
@@ -23,7 +23,11 @@ pub(crate) fn classified(statement: ast::Statement) -> Result<Statement> {
         partition_of: None,
         partition_by: None,
         parameters: Vec::new(),
-        query: Some(TableQuery { column_names: Vec::new(), query, with_data: true }),
+        query: Some(TableQuery {
+            column_names: Vec::new(),
+            source: TableSource::Query(query),
+            with_data: true,
+        }),
     };
     Ok(Ddl::CreateTable(create).into())
 }

@@ -1,17 +1,24 @@
 //! The built-in functions that are written in SQL or PL/pgSQL. They are resolved like user-defined ones, and every role may call them.
 
-use quiver_base::SqlType::{self, Array, Float8, Int4, Numeric, Regclass, Text};
-use quiver_catalog::{PG_CATALOG_SCHEMA, ParameterMode, Routine, RoutineParameter, RoutineVolatility};
+use quiver_base::SqlType::{
+    self, Array, Bool, Float8, Int4, Int8, Numeric, Oid, Regclass, Text, Timestamptz,
+};
+use quiver_catalog::{
+    Language, PG_CATALOG_SCHEMA, ParameterMode, Routine, RoutineParameter, RoutineVolatility,
+};
 use quiver_types::oids::type_oid;
 use std::sync::{Arc, LazyLock};
 
 static OF_QUIVER: LazyLock<[Arc<Routine>; 1]> = LazyLock::new(|| [Arc::new(measure_recall())]);
 
-static OF_PG_CATALOG: LazyLock<[Arc<Routine>; 3]> = LazyLock::new(|| {
+static OF_PG_CATALOG: LazyLock<[Arc<Routine>; 6]> = LazyLock::new(|| {
     [
         about_wal_positions(2849, "pg_current_wal_lsn", 0, &Text),
         about_wal_positions(6103, "pg_lsn", 1, &Text),
         about_wal_positions(3165, "pg_wal_lsn_diff", 2, &Numeric(None)),
+        identify_object_as_address(),
+        get_object_address(),
+        stat_get_activity(),
     ]
     .map(Arc::new)
 });
@@ -77,11 +84,71 @@ fn measure_recall() -> Routine {
         ],
         result: Routine::RECORD,
         returns_set: true,
-        body: include_str!("measure_recall.sql").to_owned(),
+        body: include_str!("built_in_routines/measure_recall.sql").to_owned(),
         // All of its searches then read one snapshot, and the filter cannot write.
         volatility: RoutineVolatility::Stable,
         settings: settings.map(|(name, value)| (name.to_owned(), value.to_owned())).into(),
         ..Routine::default()
+    }
+}
+
+/// The parameters of a function with these inputs and outputs.
+fn parameters(inputs: &[(&str, SqlType)], outputs: &[(&str, SqlType)]) -> Vec<RoutineParameter> {
+    let output =
+        |(name, ty): &(&str, SqlType)| RoutineParameter { mode: ParameterMode::Out, ..input(name, ty, None) };
+    inputs.iter().map(|(name, ty)| input(name, ty, None)).chain(outputs.iter().map(output)).collect()
+}
+
+/// A stable function of `pg_catalog` that returns its outputs as a row.
+fn returning_row(oid: u32, name: &str, parameters: Vec<RoutineParameter>, body: &str) -> Routine {
+    Routine {
+        oid,
+        schema: PG_CATALOG_SCHEMA,
+        name: name.to_owned(),
+        parameters,
+        result: Routine::RECORD,
+        body: body.to_owned(),
+        volatility: RoutineVolatility::Stable,
+        is_strict: true,
+        ..Routine::default()
+    }
+}
+
+fn object_ids() -> [(&'static str, SqlType); 3] {
+    [("classid", Oid), ("objid", Oid), ("objsubid", Int4)]
+}
+
+fn object_names() -> [(&'static str, SqlType); 3] {
+    [("type", Text), ("object_names", Array(Box::new(Text))), ("object_args", Array(Box::new(Text)))]
+}
+
+fn identify_object_as_address() -> Routine {
+    let body = include_str!("built_in_routines/pg_identify_object_as_address.sql");
+    returning_row(3382, "pg_identify_object_as_address", parameters(&object_ids(), &object_names()), body)
+}
+
+fn get_object_address() -> Routine {
+    let body = include_str!("built_in_routines/pg_get_object_address.sql");
+    returning_row(3954, "pg_get_object_address", parameters(&object_names(), &object_ids()), body)
+}
+
+fn stat_get_activity() -> Routine {
+    #[rustfmt::skip]
+    let columns = [
+        ("datid", Oid), ("pid", Int4), ("usesysid", Oid), ("application_name", Text), ("state", Text), ("query", Text),
+        ("wait_event_type", Text), ("wait_event", Text), ("xact_start", Timestamptz(None)), ("query_start", Timestamptz(None)),
+        ("backend_start", Timestamptz(None)), ("state_change", Timestamptz(None)), ("client_addr", Text), ("client_hostname", Text),
+        ("client_port", Int4), ("backend_xid", Text), ("backend_xmin", Text), ("backend_type", Text), ("ssl", Bool),
+        ("sslversion", Text), ("sslcipher", Text), ("sslbits", Int4), ("ssl_client_dn", Text), ("ssl_client_serial", Numeric(None)),
+        ("ssl_issuer_dn", Text), ("gss_auth", Bool), ("gss_princ", Text), ("gss_enc", Bool), ("gss_delegation", Bool),
+        ("leader_pid", Int4), ("query_id", Int8),
+    ];
+    let body = include_str!("built_in_routines/pg_stat_get_activity.sql");
+    Routine {
+        language: Language::Sql,
+        returns_set: true,
+        is_strict: false,
+        ..returning_row(2022, "pg_stat_get_activity", parameters(&[("", Int4)], &columns), body)
     }
 }
 

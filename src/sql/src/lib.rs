@@ -12,6 +12,7 @@ mod index_compiler;
 mod lock_tables;
 mod maintenance;
 mod metrics;
+mod nested_execute;
 mod notifications;
 mod outcome;
 mod plan_cache;

@@ -50,6 +50,8 @@ impl Binder {
             Ok(_) => true,
             Err(error) => error.state() == SqlState::INDETERMINATE_DATATYPE,
         };
+        // In a routine, `$1` is a variable.
+        let may_have_one = may_have_one && self.variables.is_none();
         match may_have_one.then(|| first_parameter(&query.to_string(), 0)).flatten() {
             Some(id) => Err(no_parameter(&id)),
             None => bound.and_then(|bound| self.check_privileges().map(|()| bound)),

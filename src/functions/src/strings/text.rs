@@ -4,11 +4,11 @@ use super::identifiers::quote_ident;
 use crate::SessionContext;
 use crate::numeric::numerics;
 use crate::{Args, Function};
-use arrow::array::{Array, ArrayRef, Int32Array, ListBuilder, StringArray, StringBuilder};
+use arrow::array::{Array, ArrayRef, AsArray, Int32Array, ListBuilder, StringArray, StringBuilder};
 use datafusion::logical_expr::Volatility;
 use quiver_base::numeric::{Numeric, Rounding};
 use quiver_base::{Error, Result, SqlState, SqlType};
-use quiver_types::to_text_array;
+use quiver_types::{CastContext, CastStyle, cast_array, to_text_array};
 use std::sync::Arc;
 
 fn rows(args: &Args<'_>, index: usize, value: impl Fn(&str) -> Result<Option<String>>) -> Result<ArrayRef> {
@@ -66,18 +66,26 @@ fn lower(text: &str) -> String {
 }
 
 pub(crate) fn functions(context: &Arc<SessionContext>) -> Vec<Function> {
-    let (concat_style, ws_style, format_style) =
-        (context.style.clone(), context.style.clone(), context.style.clone());
+    let [concat_style, ws_style, format_style, array_style] = [(); 4].map(|()| context.style.clone());
+    let quoting = |name: &str, null: Option<&'static str>| {
+        let style = context.style.clone();
+        Function::new(name, Volatility::Immutable, SqlType::Text, move |args| {
+            let texts = match args.ty(0) {
+                SqlType::Json | SqlType::Jsonb => args.text(0)?,
+                ty => cast_array(args.array(0), ty, &SqlType::Text, CastContext::Explicit, &style)?
+                    .as_string()
+                    .clone(),
+            };
+            let quoted = |text: Option<&str>| text.map(quote_literal).or_else(|| null.map(str::to_owned));
+            Ok(Arc::new(texts.iter().map(quoted).collect::<StringArray>()))
+        })
+    };
     vec![
         simple("quote_ident", quote_ident),
         simple("upper", upper),
         simple("lower", lower),
-        simple("quote_literal", quote_literal),
-        Function::new("quote_nullable", Volatility::Immutable, SqlType::Text, |args| {
-            let texts = args.text(0)?;
-            let quoted = texts.iter().map(|text| Some(text.map_or_else(|| "NULL".to_owned(), quote_literal)));
-            Ok(Arc::new(quoted.collect::<StringArray>()))
-        }),
+        quoting("quote_literal", None),
+        quoting("quote_nullable", Some("NULL")),
         Function::new("concat", Volatility::Stable, SqlType::Text, move |args| {
             let texts = texts(args, 0, &concat_style)?;
             Ok(join(args.rows(), &texts, |_| Some("")))
@@ -109,7 +117,9 @@ pub(crate) fn functions(context: &Arc<SessionContext>) -> Vec<Function> {
             split,
         ),
         Function::new("overlay", Volatility::Immutable, SqlType::Text, overlay),
-        Function::new("array_to_string", Volatility::Stable, SqlType::Text, array_to_string),
+        Function::new("array_to_string", Volatility::Stable, SqlType::Text, move |args| {
+            array_to_string(args, &array_style)
+        }),
         Function::new("pg_size_pretty", Volatility::Immutable, SqlType::Text, |args| {
             let sizes = numerics(args, 0)?;
             let texts = (0..args.array(0).len()).map(|row| sizes.get(row).map(size_pretty));
@@ -140,7 +150,7 @@ fn length(name: &str, count: fn(&str) -> usize) -> Function {
     })
 }
 
-fn texts(args: &Args<'_>, from: usize, style: &quiver_types::CastStyle) -> Result<Vec<StringArray>> {
+fn texts(args: &Args<'_>, from: usize, style: &CastStyle) -> Result<Vec<StringArray>> {
     let one = |index: usize| match args.ty(index) {
         // By the output function, where a cast to text says true and false.
         SqlType::Bool => {
@@ -273,7 +283,7 @@ fn split(args: &Args<'_>) -> Result<ArrayRef> {
     Ok(Arc::new(out.finish()))
 }
 
-fn array_to_string(args: &Args<'_>) -> Result<ArrayRef> {
+fn array_to_string(args: &Args<'_>, style: &CastStyle) -> Result<ArrayRef> {
     let item = match args.ty(0) {
         SqlType::Array(item) => (**item).clone(),
         SqlType::Int2Vector => SqlType::Int2,
@@ -289,7 +299,7 @@ fn array_to_string(args: &Args<'_>) -> Result<ArrayRef> {
     };
     let separators = args.text(1)?;
     let nulls = if args.count() > 2 { Some(args.text(2)?) } else { None };
-    let items = to_text_array(list.values(), &item, &quiver_types::CastStyle::utc())?;
+    let items = to_text_array(list.values(), &item, style)?;
     let mut out = StringBuilder::new();
     for row in 0..args.rows() {
         if list.is_null(row) || separators.is_null(row) {

@@ -42,10 +42,19 @@ pub enum TableKind {
 pub struct TableQuery {
     /// Names for the first columns.
     pub column_names: Vec<Ident>,
-    /// The query after AS.
-    pub query: Box<Query>,
+    /// What follows AS.
+    pub source: TableSource,
     /// False for WITH NO DATA.
     pub with_data: bool,
+}
+
+/// Where the rows of CREATE TABLE AS come from.
+#[derive(Clone, Debug)]
+pub enum TableSource {
+    /// A query.
+    Query(Box<Query>),
+    /// EXECUTE: the name of a prepared statement, and the texts of its arguments.
+    Execute(String, Vec<String>),
 }
 
 /// An item in the parentheses of CREATE TABLE.

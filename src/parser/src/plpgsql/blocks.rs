@@ -128,7 +128,7 @@ impl Reader<'_> {
         let default =
             self.cursor.take_any(&[":=", "=", "default"]).map(|_| self.expression(&[])).transpose()?;
         let slot = self.declare(name, None);
-        self.cursor_variables.extend(is_cursor.then_some(slot));
+        self.program.cursors.extend(is_cursor.then_some(slot));
         if not_null && default.is_none() {
             let message =
                 format!("variable \"{name}\" must have a default value, since it's declared NOT NULL");

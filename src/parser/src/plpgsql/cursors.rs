@@ -33,7 +33,7 @@ impl Reader<'_> {
         self.scope = scope;
         let (slot, parameters) = (self.declare(name, None), variables.iter().map(|it| it.slot).collect());
         self.bound_cursors.push(BoundCursor { slot, parameters, query, scrolls });
-        self.cursor_variables.push(slot);
+        self.program.cursors.push(slot);
         variables.push(variable(slot, TypeReference::Named(DataType::Text)));
         Ok(Some(variables))
     }
@@ -48,7 +48,7 @@ impl Reader<'_> {
     fn cursor_variable(&mut self) -> Result<Slot> {
         let path = self.path()?;
         match self.program.resolve(self.scope, &path) {
-            Some((it, [])) if self.cursor_variables.contains(&it.slot) => Ok(it.slot),
+            Some((it, [])) if self.program.cursors.contains(&it.slot) => Ok(it.slot),
             Some((it, _)) => {
                 let message = format!("variable \"{}\" must be of type cursor or refcursor", it.name);
                 Err(Error::new(SqlState::DATATYPE_MISMATCH, message))

@@ -14,7 +14,6 @@ pub(super) struct Reader<'a> {
     pub routine: &'a Routine,
     pub program: Program,
     pub scope: Option<usize>,
-    pub cursor_variables: Vec<Slot>,
     pub bound_cursors: Vec<BoundCursor>,
     /// The labels of the enclosing blocks and loops, each with whether it belongs to a loop.
     pub labels: Vec<(Option<String>, bool)>,
@@ -34,7 +33,6 @@ pub fn parse(routine: &Routine, predefined: &[&str]) -> Result<Program> {
         program: Program::default(),
         scope: None,
         bound_cursors: Vec::new(),
-        cursor_variables: Vec::new(),
         labels,
         depth: 0,
     };
@@ -42,7 +40,7 @@ pub fn parse(routine: &Routine, predefined: &[&str]) -> Result<Program> {
     for parameter in &routine.parameters {
         let is_visible = !is_sql || parameter.mode.is_input();
         let slot = reader.declare(if is_visible { &parameter.name } else { "" }, None);
-        reader.cursor_variables.extend((parameter.ty == Routine::REFCURSOR).then_some(slot));
+        reader.program.cursors.extend((parameter.ty == Routine::REFCURSOR).then_some(slot));
         if is_visible {
             number += 1;
             reader.name(&format!("${number}"), slot, None);

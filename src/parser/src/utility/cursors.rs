@@ -20,7 +20,7 @@ impl Cursor<'_> {
     }
 
     /// The texts between the outer commas of `(a, b(c, d))`, if a parenthesis comes next.
-    fn list_of_texts(&mut self) -> Result<Vec<String>> {
+    pub(super) fn list_of_texts(&mut self) -> Result<Vec<String>> {
         let text = |cursor: &mut Self| {
             let (start, mut depth) = (cursor.at, 0_usize);
             while !cursor.at_end() {

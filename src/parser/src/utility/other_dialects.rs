@@ -7,7 +7,8 @@ use crate::ddl::{
     AlterRelation, ColumnAction, ColumnConstraint, ColumnDefinition, CommentTarget, ConstraintDefinition,
     CreateExtension, CreateIndex, CreateSchema, CreateTable, CreateView, Ddl, DropObjects,
     ForeignKeyDefinition, KeyDefinition, LabelPosition, Like, LikeOptions, ObjectKind, RelationKind,
-    SequenceOption, TableAction, TableConstraint, TableElement, TableQuery, Truncate, TypeChange,
+    SequenceOption, TableAction, TableConstraint, TableElement, TableQuery, TableSource, Truncate,
+    TypeChange,
 };
 use crate::dialect::Reading;
 use crate::extensions::Extensions;
@@ -155,7 +156,11 @@ fn table(create: ast::CreateTable) -> Option<CreateTable> {
         kind: crate::ddl::TableKind::Ordinary,
         on_commit: None,
         parameters: with_options(create.table_options)?,
-        query: create.query.map(|query| TableQuery { column_names, query, with_data: true }),
+        query: create.query.map(|query| TableQuery {
+            column_names,
+            source: TableSource::Query(query),
+            with_data: true,
+        }),
     })
 }
 

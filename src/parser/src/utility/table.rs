@@ -5,6 +5,7 @@ use crate::cursor::Cursor;
 use crate::ddl::{
     CloneTable, ColumnDefinition, CreateTable, Ddl, Like, LikeOptions, PartitionBound, PartitionBy,
     PartitionKey, PartitionOf, PartitionStrategy, RangeBound, TableElement, TableKind, TableQuery,
+    TableSource,
 };
 use datafusion::sql::sqlparser::ast::Expr;
 use quiver_base::{Error, Result, SqlState};
@@ -61,11 +62,13 @@ impl Cursor<'_> {
         let mut query = None;
         if let Some(column_names) = column_names {
             self.expect("as")?;
-            self.refuse_clauses("CREATE TABLE AS", &["execute"])?;
             let endings = ["with data", "with no data"];
-            let tree = self.query(&endings)?;
+            let source = match self.take("execute") {
+                true => TableSource::Execute(self.name()?, self.list_of_texts()?),
+                false => TableSource::Query(self.query(&endings)?),
+            };
             let with_data = self.take_any(&endings) != Some("with no data");
-            query = Some(TableQuery { column_names, query: tree, with_data });
+            query = Some(TableQuery { column_names, source, with_data });
         }
         Ok(Ddl::CreateTable(CreateTable {
             name,

@@ -5,6 +5,7 @@ use super::cell::Cell;
 use super::control::null_not_allowed;
 use super::frame::Frame;
 use super::value::{Value, detached, fields_of, scalar};
+use crate::nested_execute::executed_statement;
 use crate::outcome::Outcome;
 use crate::statement::{self, Analyzed, without_hidden_values, writing_command};
 use arrow::array::ArrayRef;
@@ -375,7 +376,12 @@ impl Frame<'_> {
         // A procedure that EXECUTE calls cannot end the transaction.
         let _atomic = self.ctx.calls.control.as_ref().map(TransactionControl::subtransaction);
         let tables = if using.is_empty() { self.transition_tables()? } else { None };
-        for parsed in parse(&text)? {
+        for mut parsed in parse(&text)? {
+            if let Statement::Session(command) = &parsed.statement
+                && let SessionCommand::Execute { name, arguments } = &**command
+            {
+                parsed = executed_statement(&self.ctx, name, arguments)?;
+            }
             self.begin_statement().await?;
             let prepared = self.analyze(Arc::new(parsed), tables.clone(), &types).await?;
             prepared.require_parameters(params.len())?;

@@ -4,6 +4,7 @@ use super::Session;
 use super::extended::already_prepared;
 use super::rows::RowSource;
 use super::run::{Executed, Step};
+use crate::nested_execute::check_argument_count;
 use crate::outcome::Outcome;
 use crate::statement::Analyzed;
 use datafusion::scalar::ScalarValue;
@@ -64,11 +65,7 @@ impl Session {
     ) -> Result<Executed> {
         let prepared = self.find_prepared(name)?;
         let types = &prepared.analyzed.params;
-        if arguments.len() != types.len() {
-            let message = format!("wrong number of parameters for prepared statement \"{name}\"");
-            let detail = format!("Expected {} parameters but got {}.", types.len(), arguments.len());
-            return Err(Error::new(SqlState::SYNTAX_ERROR, message).with_detail(detail));
-        }
+        check_argument_count(name, types.len(), arguments.len())?;
         let mut given = types.clone();
         let params = self.evaluate(conn, arguments, &mut given, step).await?;
         let widened = (given != *types).then(|| prepared.analyzed.with_parameter_types(given));

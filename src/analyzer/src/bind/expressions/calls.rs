@@ -311,6 +311,12 @@ impl Analyzer<'_> {
         let name = match name {
             "today" => "current_date",
             "current_time" if args.is_empty() => return current_time::value(&typing),
+            "timeofday" if args.is_empty() => {
+                let format = untyped("Dy Mon DD HH24:MI:SS.US YYYY TZ");
+                return typing.call("to_char", vec![typing.call("clock_timestamp", args)?, format]);
+            }
+            "like" => "textlike",
+            "notlike" => "textnlike",
             name => name,
         };
         if INTERNAL.contains(&name) {

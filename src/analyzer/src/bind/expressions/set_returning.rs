@@ -72,7 +72,23 @@ fn definition(function: &str) -> Option<(&'static [&'static str], &'static [&'st
 }
 
 pub(in crate::bind) fn returns_set(function: &str) -> bool {
-    function == "unnest" || definition(function).is_some()
+    function == "unnest" || definition(function).is_some() || populated_kind(function).is_some()
+}
+
+/// `json` or `jsonb`, if the function is `json_populate_recordset` or `jsonb_populate_recordset`.
+pub(in crate::bind) fn populated_kind(function: &str) -> Option<&str> {
+    function.strip_suffix("_populate_recordset").filter(|kind| matches!(*kind, "json" | "jsonb"))
+}
+
+/// The value of a call of such a function, which is a row for each item of a list, and that list.
+pub(in crate::bind) fn populated(kind: &str, args: Vec<Expr>, typing: &Typing<'_>) -> Result<(Expr, Expr)> {
+    let [base, array] = match <[Expr; 2]>::try_from(args) {
+        Ok(args) => args,
+        Err(args) => return Err(no_function(&format!("{kind}_populate_recordset"), &typing.all_of(&args)?)),
+    };
+    let list = typing.call(&format!("{kind}_array_elements_list"), vec![array])?;
+    let row = typing.call(&format!("{kind}_populate_record"), vec![base, unnested(list.clone(), typing)?])?;
+    Ok((row, list))
 }
 
 /// The columns of a call as lists, each with its name if it has one.
@@ -134,6 +150,9 @@ pub(in crate::bind) fn unnested(list: Expr, typing: &Typing<'_>) -> Result<Expr>
 pub(super) fn value(function: &str, args: Vec<Expr>, typing: &Typing<'_>) -> Result<Expr> {
     if function == "unnest" && args.len() != 1 {
         return Err(no_function(function, &typing.all_of(&args)?));
+    }
+    if let Some(kind) = populated_kind(function) {
+        return Ok(populated(kind, args, typing)?.0);
     }
     let column = |(name, list): (Option<&str>, Expr)| {
         Ok((name.unwrap_or(function).to_owned(), unnested(list, typing)?))

@@ -7,7 +7,7 @@ use crate::bind::analyzer::{AnalyzedQuery, Analyzer};
 use crate::bind::build::{UniqueNames, boxed, column, one_row, project, untyped};
 use crate::bind::clause::Clause;
 use crate::bind::expressions::calls::{function_name, plain_argument};
-use crate::bind::expressions::set_returning::{lists, returns_set, unnested};
+use crate::bind::expressions::set_returning::{lists, populated, populated_kind, returns_set, unnested};
 use crate::bind::operators::{choices, records};
 use crate::bind::types::casts::cast_expr;
 use datafusion::catalog::TableFunctionArgs;
@@ -294,14 +294,8 @@ impl Analyzer<'_> {
             return Err(Error::unsupported(format!("{name} in ROWS FROM or WITH ORDINALITY")));
         }
         let outputs = match returns_set(name) {
-            _ if let (Some(kind @ ("json" | "jsonb")), [base, array]) =
-                (name.strip_suffix("_populate_recordset"), args.as_slice()) =>
-            {
-                let list = typing.call(&format!("{kind}_array_elements_list"), vec![array.clone()])?;
-                let row = typing.call(
-                    &format!("{kind}_populate_record"),
-                    vec![base.clone(), unnested(list.clone(), &typing)?],
-                )?;
+            _ if let Some(kind) = populated_kind(name) => {
+                let (row, list) = populated(kind, args, &typing)?;
                 Outputs { columns: vec![(None, row)], lists: vec![list] }
             }
             false => Outputs { columns: vec![(None, self.named_call(name, args)?)], lists: Vec::new() },

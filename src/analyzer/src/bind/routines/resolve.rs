@@ -9,6 +9,7 @@ use crate::bind::clause::Clause;
 use crate::bind::functions::resolve::{ambiguous_function, undefined_function, undetermined};
 use crate::bind::types::dimensions::{is_multi, is_nested};
 use crate::bind::{RelationName, relation_name};
+use crate::context::Variables;
 use datafusion::common::DFSchema;
 use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast::{self, FunctionArg, FunctionArgExpr, ObjectName};
@@ -119,7 +120,8 @@ impl Analyzer<'_> {
             .iter()
             .map(|it| Ok(without_modifier(&self.typing().of(&it.value)?)))
             .collect::<Result<Vec<_>>>()?;
-        let candidates = found.into_iter().filter_map(|it| candidate(it, &args)).collect();
+        let mut candidates = found.into_iter().filter_map(|it| candidate(it, &args)).collect();
+        self.prefer_by_cursors(&mut candidates, &args);
         let Some(chosen) = self.choose(&name, candidates, &types, args.iter().any(|it| it.name.is_some()))?
         else {
             return Ok(None);
@@ -162,6 +164,28 @@ impl Analyzer<'_> {
             given.push(Argument { name, value: self.expr(&written)?, written, is_array: array.is_some() });
         }
         Ok(given)
+    }
+
+    /// A `refcursor` is carried as text, so types cannot tell overloads for the two apart. Keeps those that take a `refcursor` for
+    /// exactly the arguments that are cursor variables, if there are any.
+    fn prefer_by_cursors(&self, candidates: &mut Vec<Candidate>, args: &[Argument]) {
+        let is_cursor = |arg: &Argument| match (&arg.written, self.variables()) {
+            (ast::Expr::Identifier(name), Some(Variables { program, scope, .. })) => program
+                .resolve(*scope, &[folded(name)])
+                .is_some_and(|(it, _)| program.cursors.contains(&it.slot)),
+            (ast::Expr::Value(value), Some(Variables { program, scope, .. })) => program
+                .resolve(*scope, &[value.to_string()])
+                .is_some_and(|(it, _)| program.cursors.contains(&it.slot)),
+            _ => false,
+        };
+        let fits = |(routine, positions): &Candidate| {
+            let takes_cursor = |at: &usize| routine.parameters[*at].ty == Routine::REFCURSOR;
+            positions.iter().zip(args).all(|(at, arg)| takes_cursor(at) == is_cursor(arg))
+        };
+        let has_cursor = |(routine, _): &Candidate| routine.types().any(|ty| ty == Routine::REFCURSOR);
+        if candidates.iter().any(has_cursor) && candidates.iter().any(fits) {
+            candidates.retain(fits);
+        }
     }
 
     /// The types that a candidate takes for arguments of the `given` types.

@@ -4,10 +4,10 @@ use crate::ddl::constraint::{TableMaker, skipping};
 use crate::ddl::done;
 use crate::ddl::names::check_row_type;
 use crate::ddl::names::{creation_schema, is_taken, split};
+use crate::nested_execute::executed_query;
 use crate::outcome::Outcome;
 use arrow::array::RecordBatch;
 use arrow::datatypes::Field;
-use datafusion::sql::sqlparser::ast;
 use futures::StreamExt;
 use quiver_analyzer::bind::{Binder, BoundQuery};
 use quiver_analyzer::context::StatementContext;
@@ -19,6 +19,7 @@ use quiver_catalog::{
 use quiver_cluster::ConflictMode;
 use quiver_parser::ddl::{
     ColumnConstraint, ConstraintDefinition, CreateTable, TableConstraint, TableElement, TableKind,
+    TableQuery, TableSource,
 };
 use quiver_parser::folded;
 use quiver_types::{CastContext, cast_array, from_datafusion, without_modifier};
@@ -68,11 +69,7 @@ pub(in crate::ddl) async fn create_table(
     };
     let mut maker = TableMaker::new(ctx, table);
     crate::ddl::partitions::partition_of(ctx, &mut maker, create).await?;
-    let query = create
-        .query
-        .as_ref()
-        .map(|it| query_columns(ctx, &mut maker, &it.query, &it.column_names, it.with_data))
-        .transpose()?;
+    let query = create.query.as_ref().map(|it| query_columns(ctx, &mut maker, it)).transpose()?;
     let mut constraints = Vec::new();
     for element in &create.elements {
         match element {
@@ -137,12 +134,14 @@ fn shard_key(table: &Table) -> Vec<quiver_base::ColumnId> {
 fn query_columns(
     ctx: &StatementContext<'_>,
     maker: &mut TableMaker,
-    query: &ast::Query,
-    names: &[ast::Ident],
-    with_data: bool,
+    TableQuery { column_names: names, source, with_data }: &TableQuery,
 ) -> Result<BoundQuery> {
+    let query = match source {
+        TableSource::Query(query) => query.as_ref(),
+        TableSource::Execute(name, arguments) => &executed_query(ctx, name, arguments)?,
+    };
     let binder = Binder::new(ctx, &[]);
-    let bound = if with_data { binder } else { binder.for_definition() }.bind_alone(query)?;
+    let bound = if *with_data { binder } else { binder.for_definition() }.bind_alone(query)?;
     if names.len() > bound.schema.fields().len() {
         return Err(Error::new(SqlState::SYNTAX_ERROR, "too many column names were specified"));
     }

@@ -15,7 +15,7 @@ use quiver_base::TableLock;
 use quiver_base::{Error, Result, SqlState};
 use quiver_catalog::{CatalogEdit, MATERIALIZED_OPTION, Table};
 use quiver_cluster::{ConflictMode, RowRef};
-use quiver_parser::ddl::CreateTable;
+use quiver_parser::ddl::{CreateTable, TableSource};
 use quiver_settings::NestedSettings;
 use quiver_types::from_datafusion;
 use std::collections::HashMap;
@@ -29,7 +29,10 @@ pub(in crate::ddl) async fn create(ctx: &mut StatementContext<'_>, create: &Crea
     const TAG: &str = "CREATE MATERIALIZED VIEW";
     let query =
         create.query.as_ref().ok_or_else(|| Error::internal("a materialized view without a query"))?;
-    if view::reads_temporary(ctx, &query.query) {
+    let TableSource::Query(tree) = &query.source else {
+        return Err(Error::new(SqlState::SYNTAX_ERROR, "syntax error at or near \"EXECUTE\""));
+    };
+    if view::reads_temporary(ctx, tree) {
         return Err(Error::new(
             SqlState::FEATURE_NOT_SUPPORTED,
             "materialized views must not use temporary tables or views",
@@ -40,7 +43,7 @@ pub(in crate::ddl) async fn create(ctx: &mut StatementContext<'_>, create: &Crea
     let existed = is_taken(&ctx.txn.database(), schema, &name.name);
     // The query is defined first, because the new table could hide a relation that it names.
     let mut defined =
-        view::define(ctx, (quiver_base::TableId(0), schema, &name.name), &query.query, &query.column_names)?;
+        view::define(ctx, (quiver_base::TableId(0), schema, &name.name), tree, &query.column_names)?;
     let mut empty = create.clone();
     empty.query.iter_mut().for_each(|it| it.with_data = false);
     create_table(ctx, &empty).await?;
