@@ -135,6 +135,7 @@ VARIANTS = {
     "distinct counts of groups",
     "windows of large and small partitions",
     "join with one frequent key",
+    "running total with many peers",
 }
 SORT = STATEMENTS["sort"][0]
 

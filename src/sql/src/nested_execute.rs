@@ -2,10 +2,12 @@
 //! statement with the arguments in place of its parameters.
 
 use datafusion::sql::sqlparser::ast::{self, Expr};
+use quiver_analyzer::bind::TypeNames;
 use quiver_analyzer::context::StatementContext;
-use quiver_base::{Error, Result, SqlState};
+use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_parser::session_command::SessionCommand;
 use quiver_parser::{Parsed, Statement, parse, parse_expression, with_parameters_replaced};
+use quiver_types::without_modifier;
 use std::ops::ControlFlow;
 
 pub(crate) fn executed_statement(
@@ -34,7 +36,7 @@ pub(crate) fn executed_statement(
     let mut values = Vec::new();
     for (argument, ty) in arguments.iter().zip(&listed.params) {
         check_constant(argument)?;
-        values.push(format!("CAST(({argument}\n) AS {ty})"));
+        values.push(format!("CAST(({argument}\n) AS {})", type_name(ty)?));
     }
     parse(&with_parameters_replaced(&prepared.ok_or_else(missing)?.sql, &values))?.pop().ok_or_else(missing)
 }
@@ -60,6 +62,20 @@ pub(crate) fn check_argument_count(name: &str, expected: usize, given: usize) ->
     let message = format!("wrong number of parameters for prepared statement \"{name}\"");
     let detail = format!("Expected {expected} parameters but got {given}.");
     Err(Error::new(SqlState::SYNTAX_ERROR, message).with_detail(detail))
+}
+
+/// The name of a parameter's type in a cast that keeps the whole value.
+fn type_name(ty: &SqlType) -> Result<String> {
+    let brackets = if ty.leaf() == ty { "" } else { "[]" };
+    match ty.leaf() {
+        SqlType::Enum(_) | SqlType::Record(_) => {
+            Err(Error::unsupported("a parameter of a user-defined type in a nested EXECUTE"))
+        }
+        // The usual names would mean one character and one bit.
+        SqlType::Bpchar(_) => Ok(format!("bpchar{brackets}")),
+        SqlType::Bit(_) => Ok(format!("varbit{brackets}")),
+        _ => Ok(TypeNames::stable_name(&without_modifier(ty))),
+    }
 }
 
 /// An argument is evaluated wherever its parameter stands, which only a constant can bear.

@@ -10,6 +10,8 @@ use datafusion::sql::sqlparser::ast::{
 use quiver_base::SqlType;
 use quiver_catalog::Table;
 use quiver_parser::{folded, parse_expression, sql_type};
+use quiver_types::catalog::{Choice, chosen_function, chosen_operator};
+use quiver_types::oids::{type_of_oid, type_oid};
 use quiver_types::{is_text, without_modifier};
 
 /// The text of an expression over a row of the table.
@@ -26,10 +28,6 @@ pub(crate) fn condition_of_value(sql: &str, base: &SqlType, pretty: bool) -> Str
 pub(crate) fn default_text(sql: &str) -> String {
     Printer { table: None, value: None, pretty: false }.text(sql)
 }
-
-/// Common functions that take `text`, to which a `varchar` is cast.
-const OF_TEXT: [&str; 8] =
-    ["btrim", "char_length", "length", "lower", "md5", "octet_length", "substr", "upper"];
 
 /// How tightly a text holds together: whether it needs parentheses inside of something else.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -209,6 +207,10 @@ impl Printer<'_> {
         let items: Vec<Printed> = items.iter().map(|item| self.print(item)).collect();
         let known = || items.iter().filter_map(|item| item.ty.as_ref()).filter(|ty| **ty != SqlType::Unknown);
         let met = known().find(|ty| matches!(ty, SqlType::Numeric(_))).or_else(|| known().next());
+        if item_type.is_none() && items.iter().any(|item| item.ty.is_none() && item.text != "NULL") {
+            let items: Vec<String> = items.into_iter().map(|item| item.text).collect();
+            return simple(format!("ARRAY[{}]", items.join(", ")), None);
+        }
         let ty = item_type.or(met).cloned().unwrap_or(SqlType::Text);
         let item = |item: &Printed| match &item.ty {
             _ if item.text == "NULL" || item.ty == Some(SqlType::Unknown) => format!("{}::{ty}", item.text),
@@ -240,49 +242,30 @@ impl Printer<'_> {
             return simple(call.to_string().to_uppercase(), None);
         };
         let name = call.name.0.last().and_then(|part| part.as_ident()).map(folded).unwrap_or_default();
-        let argument = |(position, arg): (usize, &FunctionArg)| match arg {
-            // Arguments are set off by commas.
-            FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) => {
-                let printed = self.print(expr);
-                match parameter_type(&name, list.args.len(), position) {
-                    // Which arguments these have depends on the types of the others.
-                    None if printed.constant
-                        && matches!(name.as_str(), "ts_rank" | "ts_rank_cd" | "ts_headline") =>
-                    {
-                        printed.text
-                    }
-                    Some(ty) if printed.ty == Some(SqlType::Unknown) => format!("{}::{ty}", printed.text),
-                    _ if matches!(printed.ty, Some(SqlType::Varchar(_)))
-                        && !printed.constant
-                        && OF_TEXT.contains(&name.as_str()) =>
-                    {
-                        self.cast_text(&printed, "text")
-                    }
-                    _ => typed(&printed, None, self.pretty),
-                }
-            }
-            other => other.to_string(),
+        let argument = |arg: &FunctionArg| match arg {
+            FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) => self.print(expr),
+            other => simple(other.to_string(), None),
         };
-        let args: Vec<String> = list.args.iter().enumerate().map(argument).collect();
-        let ty = match name.as_str() {
-            "to_tsvector" | "json_to_tsvector" | "jsonb_to_tsvector" | "setweight" | "strip"
-            | "array_to_tsvector" => Some(SqlType::Tsvector),
-            name if name.ends_with("to_tsquery") => Some(SqlType::Tsquery),
-            "jsonb_path_query_first" | "jsonb_path_query_array" => Some(SqlType::Jsonb),
-            "lower" | "upper" | "btrim" | "substr" | "md5" => Some(SqlType::Text),
-            "length" | "char_length" | "octet_length" | "vector_dims" => Some(SqlType::Int4),
-            _ => None,
-        };
-        let name = match name.as_str() {
+        let args: Vec<Printed> = list.args.iter().map(argument).collect();
+        let (name, (parameters, ty)) = match (name.as_str(), quiver_parser::idents(&call.name).as_slice()) {
+            (_, [.., schema, _]) if !matches!(folded(schema).as_str(), "public" | "pg_catalog") => (
+                format!("{}.{}", quote_ident(&folded(schema)), quote_ident(&name)),
+                resolved(&args, |_| None),
+            ),
             // Grammar and no functions: in quotes PostgreSQL would not read them back.
-            "coalesce" | "greatest" | "least" | "nullif" => name.to_uppercase(),
-            _ => match quiver_parser::idents(&call.name).as_slice() {
-                [.., schema, _] if !matches!(folded(schema).as_str(), "public" | "pg_catalog") => {
-                    format!("{}.{}", quote_ident(&folded(schema)), quote_ident(&name))
-                }
-                _ => quote_ident(&name),
-            },
+            ("coalesce" | "greatest" | "least" | "nullif", _) => {
+                let ty = only_type(&args);
+                (name.to_uppercase(), (vec![ty.clone(); args.len()], ty))
+            }
+            ("row", _) => (name.to_uppercase(), resolved(&args, |_| None)),
+            _ => (quote_ident(&name), resolved(&args, |oids| chosen_function(&name, oids))),
         };
+        let argument = |(arg, parameter): (&Printed, Option<SqlType>)| match (&arg.ty, parameter) {
+            (Some(SqlType::Unknown), parameter) => typed(arg, parameter.as_ref(), self.pretty),
+            (Some(SqlType::Varchar(_)), Some(SqlType::Text)) if !arg.constant => self.cast_text(arg, "text"),
+            _ => arg.text.clone(),
+        };
+        let args: Vec<String> = args.iter().zip(parameters).map(argument).collect();
         simple(format!("{name}({})", args.join(", ")), ty)
     }
 
@@ -325,37 +308,29 @@ impl Printer<'_> {
             inner = nested;
         }
         match inner {
-            Expr::BinaryOp { op: BinaryOperator::Or, .. } => self.operand(&printed),
+            Expr::BinaryOp { op: BinaryOperator::Or, .. } | Expr::Between { negated: true, .. } => {
+                self.operand(&printed)
+            }
             _ => self.conjunct(&printed),
         }
     }
 
     fn operator(&self, left: &Expr, op: &str, right: &Expr) -> Printed {
-        let (left, mut right) = (self.print(left), self.print(right));
-        // The name of a member, whatever it is taken from.
-        if right.ty == Some(SqlType::Unknown) && matches!(op, "->" | "->>" | "?") {
-            right = Printed { text: format!("{}::text", right.text), constant: false, ..right };
-        }
-        // These operators take another type on the right than on the left.
-        if right.ty == Some(SqlType::Unknown) && matches!(op, "@@" | "@@@" | "@?") {
-            let text = match left.ty {
-                Some(SqlType::Tsvector) => format!("{}::tsquery", right.text),
-                Some(SqlType::Jsonb) => format!("{}::jsonpath", right.text),
-                _ => right.text,
-            };
-            right = Printed { text, constant: false, ..right };
-        }
-        let result = match op {
-            "@@" | "@@@" | "@?" | "~" | "!~" | "~*" | "!~*" | "IS DISTINCT FROM" => Some(SqlType::Bool),
-            "=" | "<>" | "<" | "<=" | ">" | ">=" | "~~" | "!~~" | "~~*" | "!~~*" | "@>" | "<@" | "?" => {
-                Some(SqlType::Bool)
+        let operands = [self.print(left), self.print(right)];
+        let (parameters, result) = resolved(&operands, |oids| chosen_operator(op, oids));
+        let is_comparison = matches!(op, "=" | "<>" | "<" | "<=" | ">" | ">=" | "IS DISTINCT FROM");
+        let side = |at: usize| match (&operands[at], &operands[1 - at]) {
+            (own, other) if own.ty != Some(SqlType::Unknown) => self.side(own, other),
+            (own, Printed { ty: Some(ty), .. })
+                if is_comparison && !matches!(ty, SqlType::Varchar(_))
+                    || matches!(ty, SqlType::Vector(_) | SqlType::Halfvec(_) | SqlType::Sparsevec(_)) =>
+            {
+                typed(own, Some(ty), self.pretty)
             }
-            "->>" => Some(SqlType::Text),
-            "->" => Some(SqlType::Jsonb),
-            _ => left.ty.clone(),
+            (own, _) => typed(own, parameters[at].as_ref(), self.pretty),
         };
-        let text = format!("{} {op} {}", self.side(&left, &right), self.side(&right, &left));
-        self.wrapped(text, result, Shape::Operator)
+        let result = if is_comparison { Some(SqlType::Bool) } else { result };
+        self.wrapped(format!("{} {op} {}", side(0), side(1)), result, Shape::Operator)
     }
 
     /// One side of an operator, cast to what the other side makes of it.
@@ -410,26 +385,37 @@ impl Printer<'_> {
     }
 }
 
-/// The type that a string constant gets as an argument of a function of text search or of JSON paths, where that is not `text`.
-fn parameter_type(function: &str, count: usize, position: usize) -> Option<&'static str> {
-    Some(match (function, position) {
-        ("setweight" | "strip" | "ts_delete" | "ts_filter" | "tsvector_to_array", 0) => "tsvector",
-        ("setweight", 1) => "\"char\"",
-        ("setweight", 2) | ("array_to_tsvector", 0) => "text[]",
-        ("ts_filter", 1) => "\"char\"[]",
-        ("json_to_tsvector" | "jsonb_to_tsvector", _) if position + 1 == count => "jsonb",
-        ("numnode" | "querytree" | "ts_rewrite" | "tsquery_phrase", _) => "tsquery",
-        (name, 1) if name.starts_with("jsonb_path_") => "jsonpath",
-        (name, 0 | 2) if name.starts_with("jsonb_path_") => "jsonb",
-        _ => return None,
-    })
+/// The types of the parameters and of the result of the built-in function or operator that takes these operands. They stay
+/// unknown where the choice is not certain.
+fn resolved(
+    operands: &[Printed],
+    choose: impl FnOnce(&[u32]) -> Option<Choice>,
+) -> (Vec<Option<SqlType>>, Option<SqlType>) {
+    // The extension citext has overloads that the built-in catalog does not list.
+    let oid = |it: &Printed| it.ty.as_ref().filter(|ty| **ty != SqlType::Citext).map(type_oid);
+    let known = |oid: u32| type_of_oid(oid).filter(|ty| *ty != SqlType::Unknown);
+    match operands.iter().map(oid).collect::<Option<Vec<u32>>>().and_then(|oids| choose(&oids)) {
+        Some(Choice::One(chosen)) => (chosen.args.into_iter().map(known).collect(), known(chosen.result)),
+        _ => (vec![None; operands.len()], None),
+    }
 }
 
-/// The items of `ARRAY[…]`, cast or not.
+/// The type of some values, if all that are not strings have the same.
+fn only_type(values: &[Printed]) -> Option<SqlType> {
+    let typed = values.iter().filter(|it| it.ty != Some(SqlType::Unknown) && it.text != "NULL");
+    let mut types = typed.map(|it| it.ty.as_ref().map(without_modifier));
+    let first = types.next().unwrap_or(Some(SqlType::Text))?;
+    types.all(|ty| ty.as_ref() == Some(&first)).then_some(first)
+}
+
+/// The items of `ARRAY[…]`, which may be cast to an array of texts.
 fn array_of(expr: &Expr) -> Option<&[Expr]> {
     match expr {
         Expr::Array(array) => Some(&array.elem),
-        Expr::Nested(inner) | Expr::Cast { expr: inner, .. } => array_of(inner),
+        Expr::Nested(inner) => array_of(inner),
+        Expr::Cast { expr, data_type, .. } if sql_type(data_type).is_ok_and(|ty| is_text(ty.leaf())) => {
+            array_of(expr)
+        }
         _ => None,
     }
 }
@@ -478,6 +464,9 @@ fn constant(value: &Value) -> Printed {
         Value::Number(text, _) if text.parse::<i32>().is_err() && text.parse::<i64>().is_ok() => {
             (format!("'{text}'::bigint"), Some(SqlType::Int8))
         }
+        Value::Number(text, _) if text.parse::<i32>().is_err() => {
+            (text.clone(), Some(SqlType::Numeric(None)))
+        }
         Value::Number(text, _) => (text.clone(), Some(SqlType::Int4)),
         Value::Boolean(value) => (value.to_string(), Some(SqlType::Bool)),
         other => (other.to_string(), None),
@@ -491,7 +480,10 @@ fn typed(printed: &Printed, neighbour: Option<&SqlType>, pretty: bool) -> String
         return printed.text.clone();
     }
     match (&printed.ty, neighbour) {
+        // A string without a cast is read back with the type that it had. One with a guessed cast may not be.
+        (_, None) => printed.text.clone(),
         (_, Some(ty)) if matches!(ty.leaf(), SqlType::Record(_)) => printed.text.clone(),
+        (Some(SqlType::Unknown), Some(SqlType::Bit(_))) => format!("{}::\"bit\"", printed.text),
         (Some(SqlType::Unknown), Some(ty)) if !is_text(ty) && *ty != SqlType::Unknown => {
             format!("{}::{}", printed.text, without_modifier(ty))
         }

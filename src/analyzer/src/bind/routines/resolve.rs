@@ -6,6 +6,7 @@ use super::variadic::variadic_array;
 use crate::bind::analyzer::Analyzer;
 use crate::bind::build::null;
 use crate::bind::clause::Clause;
+use crate::bind::expressions::bare;
 use crate::bind::functions::resolve::{ambiguous_function, undefined_function, undetermined};
 use crate::bind::types::dimensions::{is_multi, is_nested};
 use crate::bind::{RelationName, relation_name};
@@ -121,7 +122,7 @@ impl Analyzer<'_> {
             .map(|it| Ok(without_modifier(&self.typing().of(&it.value)?)))
             .collect::<Result<Vec<_>>>()?;
         let mut candidates = found.into_iter().filter_map(|it| candidate(it, &args)).collect();
-        self.prefer_by_cursors(&mut candidates, &args);
+        self.prefer_by_cursors(&mut candidates, &args, &types);
         let Some(chosen) = self.choose(&name, candidates, &types, args.iter().any(|it| it.name.is_some()))?
         else {
             return Ok(None);
@@ -166,26 +167,29 @@ impl Analyzer<'_> {
         Ok(given)
     }
 
-    /// A `refcursor` is carried as text, so types cannot tell overloads for the two apart. Keeps those that take a `refcursor` for
-    /// exactly the arguments that are cursor variables, if there are any.
-    fn prefer_by_cursors(&self, candidates: &mut Vec<Candidate>, args: &[Argument]) {
-        let is_cursor = |arg: &Argument| match (&arg.written, self.variables()) {
-            (ast::Expr::Identifier(name), Some(Variables { program, scope, .. })) => program
-                .resolve(*scope, &[folded(name)])
-                .is_some_and(|(it, _)| program.cursors.contains(&it.slot)),
-            (ast::Expr::Value(value), Some(Variables { program, scope, .. })) => program
-                .resolve(*scope, &[value.to_string()])
-                .is_some_and(|(it, _)| program.cursors.contains(&it.slot)),
-            _ => false,
+    /// A `refcursor` is carried as text, so types cannot tell overloads for the two apart. Among such overloads, keeps the one that
+    /// takes a `refcursor` for exactly the arguments that are cursor variables, if there is one.
+    fn prefer_by_cursors(&self, candidates: &mut Vec<Candidate>, args: &[Argument], types: &[SqlType]) {
+        if !candidates.iter().any(|(routine, _)| routine.types().any(|ty| ty == Routine::REFCURSOR)) {
+            return;
+        }
+        let is_cursor = |arg: &Argument| {
+            let name = match bare(&arg.written) {
+                ast::Expr::Identifier(name) => folded(name),
+                ast::Expr::Value(value) => value.to_string(),
+                _ => return false,
+            };
+            self.variables().is_some_and(|Variables { program, scope, .. }| {
+                program.resolve(*scope, &[name]).is_some_and(|(it, _)| program.cursors.contains(&it.slot))
+            })
         };
         let fits = |(routine, positions): &Candidate| {
             let takes_cursor = |at: &usize| routine.parameters[*at].ty == Routine::REFCURSOR;
             positions.iter().zip(args).all(|(at, arg)| takes_cursor(at) == is_cursor(arg))
         };
-        let has_cursor = |(routine, _): &Candidate| routine.types().any(|ty| ty == Routine::REFCURSOR);
-        if candidates.iter().any(has_cursor) && candidates.iter().any(fits) {
-            candidates.retain(fits);
-        }
+        let preferred: Vec<Signature> =
+            candidates.iter().filter(|it| fits(it)).map(|it| self.signature(it, types)).collect();
+        candidates.retain(|it| fits(it) || !preferred.contains(&self.signature(it, types)));
     }
 
     /// The types that a candidate takes for arguments of the `given` types.
