@@ -483,6 +483,7 @@ fn typed(printed: &Printed, neighbour: Option<&SqlType>, pretty: bool) -> String
         // A string without a cast is read back with the type that it had. One with a guessed cast may not be.
         (_, None) => printed.text.clone(),
         (_, Some(ty)) if matches!(ty.leaf(), SqlType::Record(_)) => printed.text.clone(),
+        (Some(SqlType::Unknown), Some(SqlType::Char)) => format!("{}::\"char\"", printed.text),
         (Some(SqlType::Unknown), Some(SqlType::Bit(_))) => format!("{}::\"bit\"", printed.text),
         (Some(SqlType::Unknown), Some(ty)) if !is_text(ty) && *ty != SqlType::Unknown => {
             format!("{}::{}", printed.text, without_modifier(ty))
