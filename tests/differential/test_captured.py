@@ -84,11 +84,6 @@ KNOWN = [
         r"((?<=collation_schema )|(?<=access_method_name )|(?<=Function )|(?<=collation ))(name|text)\b",
     ),
     Difference(
-        "The definition of an index omits the implicit cast of varchar to text in its expression.",
-        r"^\\d\+? items$|pg_get_indexdef\(i\.indexrelid|AS elements_opclass|AS exprdef.*'items'",
-        r"(?<=lower\()(name::text|\(name\)::text|name)",
-    ),
-    Difference(
         "pg_get_expr ignores its argument `pretty` for a generated column.",
         r"^\\d\+? items$|pg_get_expr\(d\.adbin, d\.adrelid, true\)",
         r"price \* 2::numeric|\(price \* \(2\)::numeric\)",
