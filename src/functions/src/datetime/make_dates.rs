@@ -16,7 +16,7 @@ pub(crate) fn functions(context: &Arc<SessionContext>) -> Vec<Function> {
     let zone = context.style.input.time_zone;
     vec![
         Function::new("make_date", Volatility::Immutable, SqlType::Date, |args| {
-            let dates = days(args)?.into_iter().map(|day| match day {
+            let dates = days(args, astronomical_year)?.into_iter().map(|day| match day {
                 Some(day) => i32::try_from(day).map(Some).map_err(|_| out_of_range("date")),
                 None => Ok(None),
             });
@@ -71,21 +71,26 @@ fn offset_s(text: &str) -> Option<i64> {
     Some(sign * (part(15)? * 3600 + part(59)? * 60 + part(59)?))
 }
 
-fn days(args: &Args<'_>) -> Result<Vec<Option<i64>>> {
+/// -1 is the year before 1.
+fn astronomical_year(year: i64) -> i64 {
+    if year < 0 && year > i64::from(i32::MIN) { year + 1 } else { year }
+}
+
+/// `shown` gives the year of an error message, in which PostgreSQL's functions differ.
+fn days(args: &Args<'_>, shown: fn(i64) -> i64) -> Result<Vec<Option<i64>>> {
     let (years, months, days) = (args.int8(0)?, args.int8(1)?, args.int8(2)?);
     (0..args.rows())
         .map(|row| match years.is_null(row) || months.is_null(row) || days.is_null(row) {
             true => Ok(None),
-            false => civil(years.value(row), months.value(row), days.value(row)).map(Some),
+            false => civil(years.value(row), months.value(row), days.value(row), shown).map(Some),
         })
         .collect()
 }
 
-fn civil(year: i64, month: i64, day: i64) -> Result<i64> {
-    // -1 is the year before 1. PostgreSQL's messages show this year too.
-    let astronomical = if year < 0 && year > i64::from(i32::MIN) { year + 1 } else { year };
+fn civil(year: i64, month: i64, day: i64, shown: fn(i64) -> i64) -> Result<i64> {
+    let (astronomical, shown) = (astronomical_year(year), shown(year));
     let bad = || {
-        let message = format!("date field value out of range: {astronomical}-{month:02}-{day:02}");
+        let message = format!("date field value out of range: {shown}-{month:02}-{day:02}");
         Error::new(SqlState::DATETIME_FIELD_OVERFLOW, message)
     };
     let month = u32::try_from(month).ok().filter(|it| (1..=12).contains(it) && year != 0).ok_or_else(bad)?;
@@ -95,7 +100,7 @@ fn civil(year: i64, month: i64, day: i64) -> Result<i64> {
     }
     // PostgreSQL's first day is in November of 4714 BC.
     if !(-4_713..5_874_898).contains(&astronomical) {
-        let message = format!("date out of range: {astronomical}-{month:02}-{day:02}");
+        let message = format!("date out of range: {shown}-{month:02}-{day:02}");
         return Err(Error::new(SqlState::DATETIME_FIELD_OVERFLOW, message));
     }
     let day = u32::try_from(day).ok().filter(|it| (1..=days_in_month(astronomical, month)).contains(it));
@@ -139,7 +144,7 @@ pub(crate) fn general(value: f64) -> String {
 }
 
 fn moments(args: &Args<'_>) -> Result<Vec<Option<i64>>> {
-    let days = days(args)?;
+    let days = days(args, |year| year)?;
     (0..args.rows())
         .map(|row| match days[row] {
             Some(day) => match clock(args, 3, row)? {
