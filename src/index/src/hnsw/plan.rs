@@ -30,6 +30,9 @@ const EXPECTED_LOOKED_FROM: usize = 2;
 const TWO_HOP_SHARE_MAX: f64 = 0.2;
 /// Candidates of a walk that looks past rows, for each that one without a filter has: fewer ways lead to each row.
 const TWO_HOP_WIDTH: f64 = 1.15;
+/// Above this many nodes, that width grows with the fourth root of their number. Among 500,000 nodes of which a tenth is allowed, the
+/// fixed width has a recall of 0.93, where a traversal of all nodes has 0.99.
+const TWO_HOP_WIDTH_NODES: f64 = 131_072.0;
 /// What each of them costs, in nodes compared for each of the links that a node may have on an upper level. Measured where 5 to 15 % of the rows are allowed: 190 to
 /// 250 µs for 46 candidates, beside 75 ns for a node.
 const TWO_HOP_NODES: f64 = 4.2;
@@ -111,7 +114,8 @@ impl Plan {
             };
         // Rows that cannot be linked are allowed, too.
         let share = (f64::from(survivors) / f64::from(header.linked_rows.max(1))).min(1.0);
-        let wider = (2 * k).max((ef as f64 * TWO_HOP_WIDTH) as usize);
+        let width = TWO_HOP_WIDTH * (f64::from(header.nodes) / TWO_HOP_WIDTH_NODES).max(1.0).sqrt().sqrt();
+        let wider = (2 * k).max((ef as f64 * width) as usize);
         let two_hop =
             share < TWO_HOP_SHARE_MAX && holds_together(header.degree(), share) && wider <= SORTED_BEAM_MAX;
         let ef = if two_hop { wider } else { ef };
