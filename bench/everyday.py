@@ -41,6 +41,9 @@ INSERT INTO documents SELECT g, g % 500, jsonb_build_object('items', jsonb_build
   FROM generate_series(1, {documents}) g;
 CREATE INDEX ON documents USING hnsw (v vector_l2_ops);
 CREATE INDEX ON documents (owner);
+CREATE TABLE notes (id bigint PRIMARY KEY, account int, body text);
+CREATE SEQUENCE numbers;
+CREATE FUNCTION own_account() RETURNS int LANGUAGE plpgsql STABLE AS 'BEGIN RETURN 7; END';
 """
 FUSION = """
 WITH near AS (SELECT id, rank() OVER (ORDER BY v <-> %s::vector) AS r FROM documents ORDER BY v <-> %s::vector LIMIT 20),
@@ -222,6 +225,20 @@ def statements(rows: int) -> dict[str, tuple[str, Arguments]]:
         "an update from a list": (
             "UPDATE events SET body = 'listed' FROM unnest(%s::bigint[]) x(id) WHERE events.id = x.id RETURNING events.id",
             lambda run: ([(run * 131 + step * 8191) % rows for step in range(50)],),
+        ),
+        "the next number": ("SELECT nextval('numbers')", lambda run: ()),
+        "the account that a function names": ("SELECT name FROM accounts WHERE id = own_account()", lambda run: ()),
+        "an insert from arrays": (
+            "INSERT INTO notes SELECT nextval('numbers'), * FROM unnest(%s::int[], %s::text[])",
+            lambda run: ([run] * 10, ["note"] * 10),
+        ),
+        "an insert with a subquery": (
+            "INSERT INTO notes VALUES (nextval('numbers'), %s, (SELECT name FROM accounts WHERE id = %s))",
+            lambda run: (run, run),
+        ),
+        "an update that WITH records": (
+            "WITH seen AS (UPDATE events SET body = 'seen' WHERE id = %s RETURNING tenant) INSERT INTO notes SELECT nextval('numbers'), tenant FROM seen",
+            lambda run: (run + 1,),
         ),
     }
 

@@ -45,7 +45,7 @@ pub use access::requirements::Requirements;
 pub use access::target::WriteTarget;
 pub use access::writes::{Insertion, PolicyCheck, PolicyChecks};
 pub use analyzer::Analyzer;
-pub use build::{has_subquery, with_unique_names};
+pub use build::{has_subquery, subquery_of, with_unique_names};
 pub use clause::Clause;
 pub use context::INTERMEDIATE_SCHEMA;
 pub use context::{Binder, cast_style, catalog_context};

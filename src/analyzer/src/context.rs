@@ -12,6 +12,7 @@ pub use cursors::{CursorPlace, Cursors, OpenCursor};
 pub use variables::{VariableUse, Variables, transition_variable};
 
 use crate::constraints::PendingChecks;
+use arrow::array::RecordBatch;
 use datafusion::execution::SessionState;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::scalar::ScalarValue;
@@ -98,6 +99,8 @@ pub struct ModifyingCte {
     pub made: RowRefSet,
     /// The rows of the volatile WITH queries, which several parts may read.
     pub shared: SharedRows,
-    /// For the rows that parts have returned.
+    /// The rows that each part has returned, by its position.
+    pub returned: Vec<Vec<RecordBatch>>,
+    /// The memory of those rows.
     pub memory: Vec<Reservation>,
 }

@@ -39,6 +39,9 @@ pub struct QueryContext {
     pub cancel: Arc<AtomicBool>,
     /// The rows of the leaves of a plan that rechecks locked rows.
     pub given: Vec<Vec<RecordBatch>>,
+    /// The rows that one part of the statement has computed for another. Those that the writes in WITH have returned come first, in the
+    /// order of these writes. The rows over which an expression with a subquery is evaluated may follow.
+    pub intermediate: Vec<Vec<RecordBatch>>,
     /// The system relations that the statement has scanned in full.
     pub generated: GeneratedRows,
     /// The results of the queries that run at most once in the statement.
@@ -48,6 +51,13 @@ pub struct QueryContext {
 }
 
 quiver_base::opaque_debug!(QueryContext);
+
+impl QueryContext {
+    /// The number of rows at each place of [`Self::intermediate`].
+    pub(crate) fn intermediate_counts(&self) -> impl Iterator<Item = usize> {
+        self.intermediate.iter().map(|batches| batches.iter().map(RecordBatch::num_rows).sum())
+    }
+}
 
 /// Encodes the filter of a search for query nodes.
 pub trait FilterEncoder: Send + Sync {

@@ -66,6 +66,7 @@ pub use correlated::{is_correlated, is_volatile, outer_columns};
 pub use cursor_rows::{CursorRows, LockedRows};
 pub use effects::lock_rows::{LockedScan, lock_rows};
 pub use effects::shared_query::{shared_input, shared_query};
+pub use effects::waiting::{in_task_of_its_own, may_wait};
 pub use engine::{Engine, evaluate};
 pub use expressions::lists::one_of;
 pub use generated_rows::GeneratedRows;

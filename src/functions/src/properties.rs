@@ -100,6 +100,15 @@ impl Properties {
         function.name().starts_with("user_function ")
     }
 
+    /// Whether a call may be made again if its result was discarded, because it has certainly changed nothing.
+    pub fn is_repeatable(function: &ScalarUDF) -> bool {
+        function.signature().volatility != Volatility::Volatile
+            || matches!(
+                function.name(),
+                "clock_timestamp" | "gen_random_uuid" | "random" | "uuid_generate_v4"
+            )
+    }
+
     /// Whether a function may see a row that its caller must not: it raises no error at all, and its result is not much larger than its
     /// arguments. This asks more than [`Fails::Never`], which tolerates errors such as an unknown unit of `date_trunc()`.
     #[rustfmt::skip]
@@ -160,6 +169,7 @@ impl Properties {
             | "json_build_array_without_nulls" | "json_build_object_without_nulls" | "jsonb_build_array_without_nulls"
             | "jsonb_build_object_without_nulls"
             | "jsonb_build_array" | "jsonb_build_object" | "jsonb_object" | "row_to_json" | "to_char" | "to_date" | "to_json"
+            | "date_bin" | "hstore of row" | "make_timestamptz" | "overlaps"
             | "to_jsonb" | "to_number" | "to_timestamp" => Properties { reads: Reads::Style, ..DEFAULT },
 
             // A statement that calls one of these is analysed again when the current role changes, too.
@@ -190,7 +200,9 @@ impl Properties {
             }
             "embed" | "embed_async" | "embed_query" | "rerank" => Properties { reads: Reads::Statement, ..DEFAULT },
             "quiver.wait_for_lsn" => Properties { effect: Effect::Changes, waits: true, ..ON_LEADER },
-            "get_current_ts_config" => Properties { reads: Reads::Statement, ..DEFAULT },
+            "get_current_ts_config" | "inet_client_addr" | "inet_client_port" | "localtime" | "pg_postmaster_start_time"
+            | "pg_trigger_depth" => Properties { reads: Reads::Statement, ..DEFAULT },
+            "pg_current_xact_id" | "txid_current" => Properties { reads: Reads::Statement, ..ON_LEADER },
             // With two arguments, ts_rewrite() waits for a query, as ts_stat() does.
             "ts_rewrite" | "ts_stat_list" => Properties { waits: true, ..DEFAULT },
 
@@ -209,7 +221,7 @@ impl Properties {
             }
             "currval" | "lastval" => Properties { effect: Effect::Observes, ..ON_LEADER },
             "pg_blocking_pids" | "pg_cancel_backend" | "pg_notification_queue_usage" | "pg_reload_conf" | "pg_sequence_last_value"
-            | "pg_current_xact_id" | "pg_isolation_test_session_is_blocked" | "pg_export_snapshot" | "pg_terminate_backend" | "txid_current" => ON_LEADER,
+            | "pg_isolation_test_session_is_blocked" | "pg_export_snapshot" | "pg_terminate_backend" => ON_LEADER,
 
             _ => DEFAULT,
         }

@@ -7,6 +7,7 @@ use datafusion::execution::SendableRecordBatchStream;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use futures::StreamExt;
 use quiver_base::{Error, Result, SqlType};
+use quiver_exec::Rows;
 use quiver_types::{CastContext, cast_array, to_datafusion};
 use std::sync::Arc;
 
@@ -46,6 +47,16 @@ pub(crate) fn conform_stream(
         conform(&batch, &target).map_err(to_datafusion)
     });
     Box::pin(RecordBatchStreamAdapter::new(schema.clone(), batches))
+}
+
+/// Rows of either form, brought to the types that the schema says.
+pub(crate) fn conform_rows(rows: Rows, schema: &SchemaRef) -> Result<Rows> {
+    Ok(match rows {
+        Rows::Stream(stream) => Rows::Stream(conform_stream(stream, schema)),
+        Rows::Batches(batches) => {
+            Rows::Batches(batches.iter().map(|batch| conform(batch, schema)).collect::<Result<_>>()?)
+        }
+    })
 }
 
 /// The values of several arrays of one type as one array.

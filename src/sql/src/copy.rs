@@ -181,7 +181,7 @@ async fn copy_out(
     let bound = binder.bind_alone(query)?;
     let _calls = ctx.open_any_calls(binder.reads.calls(|_| true));
     let stream = match ctx.has_open_calls() {
-        true => Box::pin(all_rows(ctx, &bound, &[], &[])).await?.into_stream(&bound.schema),
+        true => Box::pin(all_rows(ctx, &bound.clone().into(), &[], &[])).await?.into_stream(&bound.schema),
         false => binder.start(&bound.plan).await?,
     };
     let stream = crate::conform::conform_stream(stream, &bound.schema);

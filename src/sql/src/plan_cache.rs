@@ -3,12 +3,16 @@
 //! slots for the values of parameters (`kept_plan`).
 
 mod cacheable;
+mod caller;
 mod constants;
 mod kept_plan;
+mod kept_query;
 mod page;
 mod statements;
 
-pub(crate) use cacheable::is_cacheable;
+pub(crate) use cacheable::Reuse;
+pub(crate) use caller::Caller;
 pub(crate) use constants::{Lifted, lift, lift_tentatively};
 pub(crate) use kept_plan::KeptPlan;
+pub(crate) use kept_query::KeptQuery;
 pub(crate) use statements::{KnownStatements, TEXT_BYTES_MAX};

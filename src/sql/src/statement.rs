@@ -15,11 +15,11 @@ mod writing;
 pub(crate) use error_details::without_hidden_values;
 pub(crate) use writing::writing_command;
 
-use crate::conform::{conform, conform_stream};
+use crate::conform::conform_rows;
 use crate::dml::Held;
 use crate::dml::{BoundChange, BoundInsert, BoundMerge};
 use crate::outcome::{Outcome, Tag};
-use crate::plan_cache::{KeptPlan, is_cacheable};
+use crate::plan_cache::{Caller, KeptQuery, Reuse};
 use crate::statement::explain::ExplainOptions;
 use crate::statement::modifying_cte::BoundWith;
 use crate::statement::validity::Validity;
@@ -82,7 +82,11 @@ impl Analyzed {
     /// Whether it is a statement that is planned and means the same whenever it is read, as long as catalog and settings stay.
     pub(crate) fn is_cacheable(&self) -> bool {
         let Statement::Plannable(statement) = &self.parsed.statement else { return false };
-        self.plan.lock().as_ref().is_some_and(|plan| plan.is_cacheable()) && !reads_clock(statement)
+        self.plan
+            .lock()
+            .as_ref()
+            .is_some_and(|plan| plan.bound.reuse() > Reuse::Never && !plan.reads.has_snapshot())
+            && !reads_clock(statement)
     }
 
     /// Whether it writes to a table with a column such as `interval day`, which reads a literal differently from a parameter.
@@ -134,15 +138,9 @@ impl Analyzed {
         Arc::ptr_eq(&self.plan, &other.plan)
     }
 
-    /// How often a query, or the one that finds the rows of an UPDATE or DELETE, ran with which kind of plan.
+    /// How often a query, or the one that finds the rows of a write, ran with which kind of plan.
     pub(crate) fn plans(&self) -> PlanCounts {
-        let plan = self.plan.lock();
-        let kept = plan.as_ref().map(|plan| match &plan.bound {
-            Bound::Change(change) => &change.finder.kept,
-            Bound::Merge(merge) => &merge.finder.kept,
-            _ => &plan.kept,
-        });
-        kept.map(|kept| kept.counts()).unwrap_or_default()
+        self.plan.lock().as_ref().map(|plan| plan.bound.plan_counts()).unwrap_or_default()
     }
 
     /// The plan that goes with the catalog and settings of now; 0A000 if it has other columns.
@@ -185,8 +183,6 @@ struct Plan {
     bound: Bound,
     /// The tables whose rows its queries lock.
     locked: Vec<Arc<Table>>,
-    /// The physical plan of a query.
-    kept: Arc<KeptPlan>,
     /// The query as a single expression, once a function has evaluated it.
     expression: OnceLock<Option<calls::Expression>>,
     /// The statement as one call and a query over its result, once it has run.
@@ -207,20 +203,8 @@ impl Plan {
             literals: ctx.settings.input_style(ctx.session.transaction_start_us()),
             has_older_literals: false,
             bound,
-            kept: Arc::default(),
             expression: OnceLock::new(),
             leading_call: OnceLock::new(),
-        }
-    }
-
-    /// Whether it means the same whenever it runs, as long as what it was bound by stays.
-    fn is_cacheable(&self) -> bool {
-        match &self.bound {
-            Bound::Query(query) => is_cacheable(&query.plan),
-            Bound::Change(change) => change.is_cacheable(),
-            Bound::Merge(merge) => merge.is_cacheable(),
-            Bound::Insert(insert) => insert.is_cacheable(),
-            Bound::Call(_) | Bound::With(_) | Bound::Explain(..) => false,
         }
     }
 }
@@ -229,7 +213,7 @@ impl Plan {
 #[derive(Debug)]
 pub(crate) enum Bound {
     /// SELECT and its kin.
-    Query(BoundQuery),
+    Query(KeptQuery),
     /// INSERT.
     Insert(BoundInsert),
     /// UPDATE and DELETE.
@@ -245,6 +229,29 @@ pub(crate) enum Bound {
 }
 
 impl Bound {
+    /// For how long it means the same.
+    fn reuse(&self) -> Reuse {
+        match self {
+            Bound::Query(query) => Reuse::of(&query.plan),
+            Bound::Change(change) => change.reuse(),
+            Bound::Merge(merge) => merge.reuse(),
+            Bound::Insert(insert) => insert.reuse(),
+            Bound::With(with) => Reuse::of_all(with.statements().map(Bound::reuse)),
+            Bound::Call(_) | Bound::Explain(..) => Reuse::Never,
+        }
+    }
+
+    fn plan_counts(&self) -> PlanCounts {
+        match self {
+            Bound::Query(query) => query.kept.counts(),
+            Bound::Change(change) => change.finder.kept.counts(),
+            Bound::Merge(merge) => merge.finder.kept.counts(),
+            Bound::Insert(insert) => insert.query().map(|query| query.kept.counts()).unwrap_or_default(),
+            Bound::With(with) => with.main.plan_counts(),
+            Bound::Call(_) | Bound::Explain(..) => PlanCounts::default(),
+        }
+    }
+
     /// The tables that INSERT, UPDATE and DELETE write to.
     fn targets(&self) -> Vec<Arc<Table>> {
         match self {
@@ -253,10 +260,7 @@ impl Bound {
             Bound::Insert(insert) => vec![insert.table.clone()],
             Bound::Change(change) => vec![change.table.clone()],
             Bound::Merge(merge) => vec![merge.table.clone()],
-            Bound::With(with) => {
-                let parts = with.parts.iter().map(|part| &part.bound);
-                parts.chain([&*with.main]).flat_map(Bound::targets).collect()
-            }
+            Bound::With(with) => with.statements().flat_map(Bound::targets).collect(),
         }
     }
 }
@@ -328,7 +332,7 @@ fn bind_reading(
 fn bind_by(binder: &Binder, statement: &ast::Statement) -> Result<Bound> {
     Ok(match statement {
         ast::Statement::Query(query) if writes(query) => with::bind_with(binder, query)?,
-        ast::Statement::Query(query) => Bound::Query(binder.bind(query)?),
+        ast::Statement::Query(query) => Bound::Query(binder.bind(query)?.into()),
         ast::Statement::Insert(insert) => Bound::Insert(dml::bind_insert(binder, insert)?),
         ast::Statement::Update(update) => Bound::Change(dml::bind_update(binder, update, None)?),
         ast::Statement::Delete(delete) => Bound::Change(dml::bind_delete(binder, delete, None)?),
@@ -371,9 +375,12 @@ pub(crate) fn execute_kept(
         analyzed.plan.lock().as_ref().filter(|plan| plan.locked.is_empty() && plan.is_current(ctx)).cloned();
     let Some(plan) = plan else { return Ok(None) };
     let Bound::Query(query) = &plan.bound else { return Ok(None) };
+    if plan.may_call() {
+        return Ok(None);
+    }
     plan.authorize(ctx)?;
-    let rows = plan.kept.run_at_hand(ctx, params, &analyzed.params)?;
-    rows.map(|rows| rows_of(query, rows)).transpose()
+    let rows = query.kept.run_at_hand(Caller::Statement(ctx), (params, &analyzed.params))?;
+    rows.map(|rows| Ok(rows_of(query, conform_rows(rows, &query.schema)?))).transpose()
 }
 
 /// Runs an analysed statement, binding and planning again if the catalog has changed. Never called for
@@ -439,14 +446,11 @@ async fn run_plan(
         // The client must not be told of a row before all are locked, unless it fetches them one by one.
         Bound::Query(query) if !ctx.has_open_calls() && !plan.locked.is_empty() && ctx.cursor.is_none() => {
             let rows =
-                Box::pin(dml::locked_rows(ctx, (&query.plan, &plan.kept), (params, types), true, false))
+                Box::pin(dml::locked_rows(ctx, (&query.plan, &query.kept), (params, types), true, false))
                     .await?;
             let schema =
                 rows.batches().next().transpose()?.map_or_else(|| query.schema.clone(), |it| it.schema());
-            rows_of(query, rows.into_rows(&schema))?
-        }
-        Bound::Query(query) if !ctx.has_open_calls() => {
-            rows_of(query, plan.kept.rows(ctx, &query.plan, params, types).await?)?
+            rows_of(query, conform_rows(rows.into_rows(&schema), &query.schema)?)
         }
         _ if let Some(call) = plan.leading_call(ctx, types) => Box::pin(call.run(ctx, params, types)).await?,
         bound => run_bound(ctx, bound, params, types).await?,
@@ -511,13 +515,9 @@ pub(crate) async fn run_bound(
         Bound::Call(call) => Box::pin(calls::run_call(ctx, call, params, types)).await,
         Bound::Query(query) if ctx.has_open_calls() => {
             let rows = Box::pin(dml::all_rows(ctx, query, params, types)).await?;
-            rows_of(query, rows.into_rows(&query.schema))
+            Ok(rows_of(query, rows.into_rows(&query.schema)))
         }
-        Bound::Query(query) => {
-            let binder = Binder::new(ctx, &[]);
-            let plan = binder.fill(query.plan.clone(), params, types)?;
-            rows_of(query, Rows::Stream(binder.start(&plan).await?))
-        }
+        Bound::Query(query) => Ok(rows_of(query, query.rows(Caller::Statement(ctx), (params, types)).await?)),
         Bound::Insert(insert) => dml::run_insert(ctx, insert, params, types).await,
         Bound::Change(change) => dml::run_change(ctx, change, params, types).await,
         Bound::Merge(merge) => Box::pin(merge.run(ctx, params, types)).await,
@@ -526,15 +526,9 @@ pub(crate) async fn run_bound(
     }
 }
 
-fn rows_of(query: &BoundQuery, rows: Rows) -> Result<Outcome> {
-    let schema = query.schema.clone();
-    let rows = match rows {
-        Rows::Stream(stream) => Rows::Stream(conform_stream(stream, &schema)),
-        Rows::Batches(batches) => {
-            Rows::Batches(batches.iter().map(|batch| conform(batch, &schema)).collect::<Result<_>>()?)
-        }
-    };
-    Ok(Outcome::Rows { schema, rows, tag: Tag::Counted("SELECT") })
+/// The outcome of a query whose rows have the types of its schema.
+fn rows_of(query: &BoundQuery, rows: Rows) -> Outcome {
+    Outcome::Rows { schema: query.schema.clone(), rows, tag: Tag::Counted("SELECT") }
 }
 
 /// 0A000: a client was told other columns. pgjdbc prepares such a statement again, and knows it by the routine.

@@ -39,7 +39,7 @@ pub(crate) async fn past_transaction(
     }
     reads.requirements.check(&access(ctx))?;
     let calls = ctx.open_calls(!ctx.has_open_calls());
-    let rows = dml::all_rows(ctx, &query, params, types).await;
+    let rows = dml::all_rows(ctx, &query.clone().into(), params, types).await;
     calls.close(ctx);
     let mut batches: Vec<_> =
         rows?.into_stream(&query.schema).try_collect().await.map_err(from_datafusion)?;

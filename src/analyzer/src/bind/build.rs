@@ -45,7 +45,7 @@ pub(super) fn contains(expr: &Expr, test: impl Fn(&Expr) -> bool) -> bool {
 }
 
 /// The subquery that an expression is.
-pub(super) fn subquery_of(expr: &Expr) -> Option<&Subquery> {
+pub fn subquery_of(expr: &Expr) -> Option<&Subquery> {
     match expr {
         Expr::ScalarSubquery(subquery) => Some(subquery),
         Expr::Exists(exists) => Some(&exists.subquery),

@@ -104,7 +104,7 @@ impl Binder {
     }
 
     /// What the statement sees.
-    pub(super) fn view_of(ctx: &StatementContext<'_>) -> ReadView {
+    pub fn view_of(ctx: &StatementContext<'_>) -> ReadView {
         let within = ctx.modifying_cte.as_ref().map(|modifying_cte| modifying_cte.view.clone());
         within.unwrap_or_else(|| ctx.txn.read_view())
     }
@@ -149,6 +149,7 @@ impl Binder {
             }),
             cancel: ctx.cancel.clone(),
             given: Vec::new(),
+            intermediate: ctx.modifying_cte.as_ref().map(|it| it.returned.clone()).unwrap_or_default(),
             shared: ctx.modifying_cte.as_ref().map(|it| it.shared.clone()).unwrap_or_default(),
             cursor: ctx.cursor.clone(),
             generated: GeneratedRows::default(),

@@ -3,8 +3,10 @@
 
 use super::context::{Binder, cast_style, catalog_context};
 use crate::context::StatementContext;
+use arrow::array::RecordBatch;
 use quiver_exec::{Engine, QueryContext};
 use quiver_pg_catalog::CatalogContext;
+use quiver_settings::Settings;
 use quiver_types::CastStyle;
 use std::sync::{Arc, OnceLock};
 
@@ -29,9 +31,34 @@ impl LateBinder {
         }
     }
 
+    /// A binder over the same snapshot whose queries can also read these rows, and their place among the
+    /// [intermediate rows](QueryContext::intermediate).
+    pub fn with_rows(&self, rows: RecordBatch) -> (LateBinder, usize) {
+        let mut context = QueryContext::clone(&self.context);
+        let place = context.intermediate.len();
+        context.intermediate.push(vec![rows]);
+        let (system, engine, style) = (self.system.clone(), self.engine.clone(), self.style.clone());
+        (LateBinder { system, engine, context: Arc::new(context), style, made: OnceLock::new() }, place)
+    }
+
+    /// The session's settings.
+    pub fn settings(&self) -> &Settings {
+        &self.system.settings
+    }
+
+    /// The planner and executor.
+    pub fn engine(&self) -> &Engine {
+        &self.engine
+    }
+
     /// What text means in the session.
     pub fn style(&self) -> &CastStyle {
         &self.style
+    }
+
+    /// What a cached plan needs in order to see the same rows.
+    pub fn query_context(&self) -> &Arc<QueryContext> {
+        &self.context
     }
 
     /// The binder.

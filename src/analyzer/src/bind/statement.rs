@@ -8,21 +8,19 @@ use super::queries::locking::Locked;
 use super::types::casts::{can_assign, cast_expr, literal};
 use super::types::typing::fixed_size;
 use super::types::{modifiers, params};
-use crate::context::{ExplainedPlan, StatementContext};
+use crate::context::ExplainedPlan;
 use arrow::datatypes::{Field, Schema, SchemaRef};
 use datafusion::common::DFSchema;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::execution::SendableRecordBatchStream;
 use datafusion::logical_expr::expr::{Exists, InSubquery, Placeholder};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
-use datafusion::physical_plan::stream::RecordBatchReceiverStreamBuilder;
 use datafusion::scalar::ScalarValue;
 use datafusion::sql::sqlparser::ast;
-use futures::StreamExt;
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_catalog::Table;
-use quiver_functions::Properties;
+use quiver_exec::{in_task_of_its_own, may_wait};
 use quiver_parser::first_parameter;
 use quiver_types::{CastContext, from_datafusion, literal_type, to_datafusion, without_modifier};
 use std::sync::Arc;
@@ -244,15 +242,14 @@ impl Binder {
         self.start_showing(plan, None).await
     }
 
-    /// Fills in the parameters of the query that finds a statement's rows, and starts it.
+    /// Fills in the parameters of a query and starts it. `shown` receives the plan.
     pub async fn start_query(
         &self,
-        ctx: &StatementContext<'_>,
         plan: &LogicalPlan,
-        values: &[ScalarValue],
-        types: &[SqlType],
+        (values, types): (&[ScalarValue], &[SqlType]),
+        shown: Option<&ExplainedPlan>,
     ) -> Result<SendableRecordBatchStream> {
-        self.start_showing(&self.fill(plan.clone(), values, types)?, ctx.explained.as_ref()).await
+        self.start_showing(&self.fill(plan.clone(), values, types)?, shown).await
     }
 
     async fn start_showing(
@@ -267,35 +264,6 @@ impl Binder {
         let stream = self.engine.run(&self.state, physical)?;
         Ok(if may_wait(plan) { in_task_of_its_own(stream) } else { stream })
     }
-}
-
-/// Whether a query calls a function that waits inside: for a lock, or to sleep.
-fn may_wait(plan: &LogicalPlan) -> bool {
-    let is_waiting =
-        |expr: &Expr| matches!(expr, Expr::ScalarFunction(call) if Properties::of(&call.func).waits);
-    let mut found = false;
-    let visited = plan.apply_with_subqueries(|node| {
-        node.apply_expressions(|expr| {
-            found |= expr.exists(|expr| Ok(is_waiting(expr)))?;
-            Ok(if found { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
-        })
-    });
-    found || visited.is_err()
-}
-
-/// Reads a stream in another task, so that who waits for its rows can also wait for a cancel, a timeout or the client's leaving.
-fn in_task_of_its_own(mut stream: SendableRecordBatchStream) -> SendableRecordBatchStream {
-    let mut builder = RecordBatchReceiverStreamBuilder::new(stream.schema(), 1);
-    let sender = builder.tx();
-    builder.spawn(async move {
-        while let Some(batch) = stream.next().await {
-            if sender.send(batch).await.is_err() {
-                break;
-            }
-        }
-        Ok(())
-    });
-    builder.build()
 }
 
 /// The type that a client is told for a column of a plan.

@@ -8,6 +8,7 @@ pub(crate) mod locking_run;
 pub(crate) mod on_demand;
 pub(crate) mod recheck;
 pub(crate) mod shared_query;
+pub(crate) mod waiting;
 
 use crate::plan_nodes::{Plan, Role, role};
 use datafusion::common::config::ConfigOptions;

@@ -33,12 +33,20 @@ use std::sync::Arc;
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd)]
 pub(crate) struct SharedQuery {
     id: u64,
+    spans_plans: bool,
     input: LogicalPlan,
 }
 
-/// A query that reads no outer row, as one whose rows are shared by all queries with this id in a statement.
-pub fn shared_query(id: u64, input: LogicalPlan) -> LogicalPlan {
-    LogicalPlan::Extension(Extension { node: Arc::new(SharedQuery { id, input }) })
+/// A query that reads no outer row, as one whose rows are shared by all queries with this id in a statement. `spans_plans` says
+/// whether parts of the statement that have plans of their own may read it too.
+pub fn shared_query(id: u64, spans_plans: bool, input: LogicalPlan) -> LogicalPlan {
+    LogicalPlan::Extension(Extension { node: Arc::new(SharedQuery { id, spans_plans, input }) })
+}
+
+/// Whether a node is a shared query that another plan of the statement may continue after this one has ended.
+pub(crate) fn may_outlive_its_plan(node: &LogicalPlan) -> bool {
+    let LogicalPlan::Extension(Extension { node }) = node else { return false };
+    node.as_any().downcast_ref::<SharedQuery>().is_some_and(|it| it.spans_plans)
 }
 
 /// The query of a plan that is a [shared query](shared_query).
@@ -72,7 +80,7 @@ impl UserDefinedLogicalNodeCore for SharedQuery {
         let Ok([input]) = <[LogicalPlan; 1]>::try_from(inputs) else {
             return internal_err!("SharedQuery has one input");
         };
-        Ok(SharedQuery { id: self.id, input })
+        Ok(SharedQuery { id: self.id, spans_plans: self.spans_plans, input })
     }
 }
 

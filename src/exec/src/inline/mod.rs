@@ -117,7 +117,12 @@ fn of_other(plan: &Plan, run: &Run<'_>) -> Result<Option<Vec<RecordBatch>>> {
         return shared.rows_inline(context, &crate::memory::budget_of(run.memory), |input| rows(input, run));
     }
     if let Some(work_table) = plan.downcast_ref::<WorkTableExec>() {
-        return work_table.read(Some(context)).map(Some);
+        let found = work_table.read(Some(context))?;
+        let is_small = || {
+            found.iter().map(RecordBatch::num_rows).sum::<usize>() <= SOURCE_ROWS_MAX
+                && found.iter().map(batch_bytes).sum::<usize>() <= JOINED_BYTES_MAX
+        };
+        return Ok((!work_table.is_intermediate() || is_small()).then_some(found));
     }
     if let Some(search) = plan.downcast_ref::<SearchExec>() {
         return search.rows_inline(context, run.memory, |plan| rows(plan, run));
@@ -149,9 +154,9 @@ fn of_other(plan: &Plan, run: &Run<'_>) -> Result<Option<Vec<RecordBatch>>> {
     }
     if plan.is::<LazyMemoryExec>() {
         // The copy has its own metrics, which would otherwise grow with each run of a cached plan.
-        let first = polled(&LocalLimitExec::new(plan.clone().reset_state()?, SERIES_ROWS_MAX + 1), run)?;
+        let first = polled(&LocalLimitExec::new(plan.clone().reset_state()?, SOURCE_ROWS_MAX + 1), run)?;
         return Ok(
-            first.filter(|rows| rows.iter().map(RecordBatch::num_rows).sum::<usize>() <= SERIES_ROWS_MAX)
+            first.filter(|rows| rows.iter().map(RecordBatch::num_rows).sum::<usize>() <= SOURCE_ROWS_MAX)
         );
     }
     if let Some(apply) = plan.downcast_ref::<LateralApplyExec>() {
@@ -268,8 +273,8 @@ fn aggregated(aggregate: &AggregateExec, run: &Run<'_>) -> Result<Option<Vec<Rec
     Ok(Some(vec![row]))
 }
 
-/// A longer `generate_series` runs as a stream.
-const SERIES_ROWS_MAX: usize = 1_000;
+/// A longer `generate_series` runs as a stream, and so do more rows from another part of the statement.
+const SOURCE_ROWS_MAX: usize = 1_000;
 /// Larger results are left to operators that count their memory.
 const JOINED_BYTES_MAX: usize = 16 << 20;
 /// How often an operator over rows in memory is asked to go on: it only pauses to let others have a turn.

@@ -1,5 +1,5 @@
 //! A table whose rows are supplied anew for each execution: the previous step of a recursive query, the rows that are
-//! rechecked after a lock, or a system relation.
+//! rechecked after a lock, those that another part of the statement has computed, or a system relation.
 
 use crate::context::{BATCH_ROWS, QueryContext};
 use crate::system::{SystemRelation, whole_scan};
@@ -32,29 +32,50 @@ const ROWS_EXPECTED: usize = 10;
 /// More bytes are not copied to be in one batch.
 const BATCH_BYTES_MAX: usize = 1 << 20;
 
+/// Where an execution finds the rows.
+#[derive(Clone, Copy, Debug)]
+enum Supply {
+    /// In the operator, where a recursion puts them for each step.
+    Step,
+    /// At this position of [`QueryContext::given`].
+    Given(usize),
+    /// At this position of [`QueryContext::intermediate`].
+    Intermediate(usize),
+}
+
 /// Stands for such rows in a query.
 #[derive(Debug)]
 pub struct WorkTable {
     name: String,
     schema: SchemaRef,
-    given: Option<usize>,
+    supply: Supply,
     system: Option<Arc<dyn SystemRelation>>,
 }
 
 impl WorkTable {
     /// A recursive query's own name, where its recursive term reads it.
     pub fn new(name: &str, schema: SchemaRef) -> WorkTable {
-        WorkTable { name: name.to_owned(), schema, given: None, system: None }
+        WorkTable { name: name.to_owned(), schema, supply: Supply::Step, system: None }
     }
 
     /// The rows at a place of [`QueryContext::given`].
     pub(crate) fn given(place: usize, schema: SchemaRef) -> WorkTable {
-        WorkTable { name: String::new(), schema, given: Some(place), system: None }
+        WorkTable { name: String::new(), schema, supply: Supply::Given(place), system: None }
+    }
+
+    /// The rows at a place of [`QueryContext::intermediate`].
+    pub fn intermediate(place: usize, schema: SchemaRef) -> WorkTable {
+        WorkTable { name: String::new(), schema, supply: Supply::Intermediate(place), system: None }
     }
 
     /// The rows that a system relation generates.
     pub fn system(relation: Arc<dyn SystemRelation>) -> WorkTable {
-        WorkTable { name: String::new(), schema: relation.schema(), given: None, system: Some(relation) }
+        WorkTable {
+            name: String::new(),
+            schema: relation.schema(),
+            supply: Supply::Step,
+            system: Some(relation),
+        }
     }
 
     /// The system relation that a scan reads.
@@ -80,7 +101,7 @@ impl TableProvider for WorkTable {
     // As `async_trait` writes it, but without a future that holds `filters`: see `CollectionTable`.
     fn scan<'life0, 'life1, 'life2, 'life3, 'async_trait>(
         &'life0 self,
-        _state: &'life1 dyn Session,
+        state: &'life1 dyn Session,
         projection: Option<&'life2 Vec<usize>>,
         _filters: &'life3 [Expr],
         _limit: Option<usize>,
@@ -96,7 +117,11 @@ impl TableProvider for WorkTable {
         if let Some(relation) = &self.system {
             return Box::pin(ready(whole_scan(relation.clone(), columns)));
         }
-        let exec = WorkTableExec::new(self, columns);
+        let counted = match (self.supply, state.config().get_extension::<QueryContext>()) {
+            (Supply::Intermediate(place), Some(context)) => context.intermediate_counts().nth(place),
+            _ => None,
+        };
+        let exec = WorkTableExec::new(self, columns, counted.unwrap_or(ROWS_EXPECTED));
         Box::pin(ready(exec.map(|exec| Arc::new(exec) as Arc<dyn ExecutionPlan>)))
     }
 }
@@ -131,14 +156,15 @@ impl StepRows {
 #[derive(Clone, Debug)]
 pub(crate) struct WorkTableExec {
     pub(crate) query: String,
-    given: Option<usize>,
+    supply: Supply,
+    rows_expected: usize,
     columns: Arc<[usize]>,
     pub(crate) rows: Arc<StepRows>,
     properties: Arc<PlanProperties>,
 }
 
 impl WorkTableExec {
-    fn new(table: &WorkTable, columns: Vec<usize>) -> Result<WorkTableExec> {
+    fn new(table: &WorkTable, columns: Vec<usize>, rows_expected: usize) -> Result<WorkTableExec> {
         let properties = PlanProperties::new(
             EquivalenceProperties::new(Arc::new(table.schema.project(&columns)?)),
             Partitioning::UnknownPartitioning(1),
@@ -148,17 +174,28 @@ impl WorkTableExec {
         let (columns, rows) = (columns.into(), Arc::default());
         Ok(WorkTableExec {
             query: table.name.clone(),
-            given: table.given,
+            supply: table.supply,
+            rows_expected,
             columns,
             rows,
             properties: Arc::new(properties),
         })
     }
 
+    /// Whether its rows come from another part of the statement, and may thus be any number.
+    pub(crate) fn is_intermediate(&self) -> bool {
+        matches!(self.supply, Supply::Intermediate(_))
+    }
+
     /// The rows, as the plan above calls them.
     pub(crate) fn read(&self, context: Option<&QueryContext>) -> Result<Vec<RecordBatch>> {
-        let (given, of_step) = (self.given.and_then(|place| context?.given.get(place)), self.rows.0.lock());
-        let Some(rows) = given.or(of_step.as_ref()) else {
+        let of_step = self.rows.0.lock();
+        let rows = match self.supply {
+            Supply::Step => of_step.as_ref(),
+            Supply::Given(place) => context.and_then(|context| context.given.get(place)),
+            Supply::Intermediate(place) => context.and_then(|context| context.intermediate.get(place)),
+        };
+        let Some(rows) = rows else {
             // DataFusion takes a term that reads them in a subquery alone for one that is not recursive.
             let query = &self.query;
             let message =
@@ -219,7 +256,7 @@ impl ExecutionPlan for WorkTableExec {
         _args: &StatisticsArgs,
     ) -> Result<Arc<Statistics>> {
         let mut statistics = Statistics::new_unknown(&self.schema());
-        statistics.num_rows = Precision::Inexact(ROWS_EXPECTED);
+        statistics.num_rows = Precision::Inexact(self.rows_expected);
         Ok(Arc::new(statistics))
     }
 }

@@ -14,6 +14,7 @@ use datafusion::error::Result as DfResult;
 use datafusion::execution::SendableRecordBatchStream;
 use datafusion::physical_plan::placeholder_row::PlaceholderRowExec;
 use datafusion::physical_plan::projection::ProjectionExec;
+use futures::stream::{self, BoxStream, StreamExt};
 use quiver_base::{Error, Result};
 use quiver_catalog::Table;
 use quiver_types::from_datafusion;
@@ -29,17 +30,31 @@ pub struct GenericPlan {
     /// The projection that was at the top of the plan. Its operator would make metrics for each expression in each run, which takes
     /// longer than evaluating it.
     pub(super) projection: Option<Arc<ProjectionExec>>,
-    /// The only row of a query that reads nothing and has no slots, once it was asked for, if it is small.
-    pub(super) constant: OnceLock<RecordBatch>,
+    /// The only row of a query that reads nothing, once it was asked for, if it is small. `None` if the row can change.
+    pub(super) constant: Option<OnceLock<RecordBatch>>,
+    pub(super) execution: Execution,
     /// What its BM25 scores read their statistics through, if it has any.
     pub(super) scorers: Option<Arc<Scorers>>,
     pub(super) scanned: Vec<Scanned>,
+    /// The numbers of [intermediate rows](QueryContext::intermediate) for which it was planned.
+    pub(super) intermediate: Vec<usize>,
     /// Which side of a join is kept in memory was chosen by the tables' sizes.
     pub(super) joins: bool,
     /// When the session that planned it wanted merge joins.
     pub(super) merge_joins: MergeJoins,
     /// Of which a scan may have as many.
     pub(super) tasks: usize,
+}
+
+/// How a generic plan runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Execution {
+    /// On the inline executor, and again as a stream if that gives up.
+    InlineFirst,
+    /// Always as a stream, because it calls a function that may have side effects.
+    Streamed,
+    /// As a stream in another task, because it calls a function that may wait.
+    InOwnTask,
 }
 
 /// A table that is scanned, and what of its size the plan depends on.
@@ -55,6 +70,10 @@ impl GenericPlan {
     /// Whether the plan is still the one that would be made now, for all that is in the tables.
     pub fn fits(&self, context: &QueryContext) -> Result<bool> {
         if self.joins && context.merge_joins() != self.merge_joins {
+            return Ok(false);
+        }
+        let mut intermediate = context.intermediate_counts().zip(&self.intermediate);
+        if !intermediate.all(|(rows, planned)| is_like(rows as u64, *planned as u64)) {
             return Ok(false);
         }
         for scanned in &self.scanned {
@@ -90,18 +109,19 @@ impl GenericPlan {
 
     /// The only row of a plan that reads nothing; one value a slot.
     pub fn row(&self, values: Vec<ScalarValue>) -> Result<RecordBatch> {
-        if let Some(row) = self.constant.get() {
+        if let Some(row) = self.constant.as_ref().and_then(OnceLock::get) {
             return Ok(row.clone());
         }
-        let has_slots = !values.is_empty();
         self.reusable.fill(values);
         let one = RecordBatchOptions::new().with_row_count(Some(1));
         let nothing = RecordBatch::try_new_with_options(Arc::new(Schema::empty()), vec![], &one)?;
         let projection = self.projection.as_ref().ok_or_else(|| Error::internal("a plan of nothing"))?;
         let row = projected(projection, &nothing).map_err(from_datafusion)?;
-        if !has_slots && row.get_array_memory_size() <= CONSTANT_BYTES_MAX {
+        if let Some(constant) =
+            self.constant.as_ref().filter(|_| row.get_array_memory_size() <= CONSTANT_BYTES_MAX)
+        {
             // One run at a time: nobody else has set it.
-            let _ = self.constant.set(row.clone());
+            let _ = constant.set(row.clone());
         }
         Ok(row)
     }
@@ -113,6 +133,16 @@ pub enum Rows {
     Batches(Vec<RecordBatch>),
     /// As a plan that runs gives them.
     Stream(SendableRecordBatchStream),
+}
+
+impl Rows {
+    /// The batches in their order, whichever form they have.
+    pub fn into_batches(self) -> BoxStream<'static, DfResult<RecordBatch>> {
+        match self {
+            Rows::Batches(all) => stream::iter(all).map(Ok).boxed(),
+            Rows::Stream(rows) => rows.boxed(),
+        }
+    }
 }
 
 /// Whether a join of tables of one size is planned as one of those of the other.

@@ -10,14 +10,17 @@ mod reusable;
 pub(crate) mod shared;
 mod slots;
 
-use crate::plan_nodes::{Node, Role, role};
-use generic::Scanned;
+use crate::plan_nodes::{Expression, Node, Plan, Role, role};
+use generic::{Execution, Scanned};
 pub use generic::{GenericPlan, Rows};
 use reusable::ReusablePlan;
 pub use slots::Slot;
+use slots::has_volatile_values;
 
 use crate::context::Statement;
 use crate::correlated::optimized;
+use crate::effects::shared_query::may_outlive_its_plan;
+use crate::effects::waiting::{in_task_of_its_own, may_wait};
 use crate::expressions::distances::is_distance_function;
 use crate::expressions::lists::OneOf;
 use crate::inline::{self, Run};
@@ -29,14 +32,17 @@ use crate::scan::PARALLEL_SCAN_ROWS_MIN;
 use crate::scan::indexed_expressions::{computed, partial};
 use crate::scan::partitions::rough_rows;
 use crate::search::SearchExec;
+use crate::simplify::has_count;
 use crate::{Engine, QueryContext};
 use datafusion::common::ScalarValue;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::error::Result as DfResult;
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{Expr, LogicalPlan};
+use datafusion::physical_expr::ScalarFunctionExpr;
 use datafusion::physical_expr::utils::collect_columns;
-use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
+use datafusion::physical_expr_common::physical_expr::is_volatile;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
@@ -44,6 +50,7 @@ use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use futures::StreamExt;
 use quiver_base::{Error, Result};
 use quiver_catalog::Table;
+use quiver_functions::Properties;
 use quiver_storage::{Indexed, TableLayout};
 use quiver_types::from_datafusion;
 
@@ -58,6 +65,10 @@ impl Engine {
         plan: &LogicalPlan,
         expected: &(dyn Fn(&Slot) -> Option<ScalarValue> + Sync),
     ) -> Result<Option<(GenericPlan, Vec<Slot>)>> {
+        if needs_custom_plan(plan).map_err(from_datafusion)? {
+            return Ok(None);
+        }
+        let waits = may_wait(plan);
         let (bound, scorers) = self.with_scores(state, plan)?.unzip();
         let optimized = optimized(state, bound.as_ref().unwrap_or(plan)).map_err(from_datafusion)?;
         if optimized.exists(|node| Ok(parameters_may_remove(node))).map_err(from_datafusion)? {
@@ -80,16 +91,28 @@ impl Engine {
         };
         let scanned = scans.into_iter().map(scanned).collect::<Result<_>>()?;
         let joins = plan.exists(|node| Ok(role(node) == Role::Joins)).map_err(from_datafusion)?;
-        let projection = plan.downcast_ref::<ProjectionExec>().cloned().map(Arc::new);
+        let is_constant = reusable.parameters.is_empty() && !has_expression(&plan, is_volatile);
+        let projection = plan.downcast_ref::<ProjectionExec>().filter(|_| !waits).cloned().map(Arc::new);
         reusable.plan = projection.as_ref().map_or(plan, |projection| projection.input().clone());
         let wanted = reusable.parameters.clone();
-        let constant = OnceLock::new();
-        let tasks = state.config().target_partitions();
-        let merge_joins = context.merge_joins();
-        Ok(Some((
-            GenericPlan { reusable, projection, constant, scorers, scanned, joins, merge_joins, tasks },
-            wanted,
-        )))
+        let execution = match waits {
+            true => Execution::InOwnTask,
+            false if may_change_something(&reusable.plan) => Execution::Streamed,
+            false => Execution::InlineFirst,
+        };
+        let generic = GenericPlan {
+            reusable,
+            projection,
+            constant: is_constant.then(OnceLock::new),
+            execution,
+            scorers,
+            scanned,
+            intermediate: context.intermediate_counts().collect(),
+            joins,
+            merge_joins: context.merge_joins(),
+            tasks: state.config().target_partitions(),
+        };
+        Ok(Some((generic, wanted)))
     }
 
     /// Runs a plan for a statement; one value a slot.
@@ -110,17 +133,35 @@ impl Engine {
             memory: &self.runtime().memory_pool,
             task: &|| Arc::new(self.task(context.clone())),
         };
-        let rows = inline::rows(&generic.reusable.plan, &run);
-        if let Some(rows) = rows.map_err(from_datafusion)? {
+        if generic.execution == Execution::InlineFirst
+            && let Some(rows) = inline::rows(&generic.reusable.plan, &run).map_err(from_datafusion)?
+        {
             return generic.project(rows);
         }
         let plan = generic.reusable.restarted().map_err(from_datafusion)?;
         let plan = self.fitted(plan, &context).map_err(from_datafusion)?;
         let rows = self.stream(plan, self.task(context)).map_err(from_datafusion)?;
+        let rows = if generic.execution == Execution::InOwnTask { in_task_of_its_own(rows) } else { rows };
         let Some(projection) = generic.projection.clone() else { return Ok(Rows::Stream(rows)) };
         let (schema, rows) = (projection.schema(), rows.map(move |batch| projected(&projection, &batch?)));
         Ok(Rows::Stream(Box::pin(RecordBatchStreamAdapter::new(schema, rows))))
     }
+}
+
+/// Whether an analysed query has a part that cannot serve several executions.
+fn needs_custom_plan(plan: &LogicalPlan) -> DfResult<bool> {
+    // Each row would become a branch of a union, whose calls could come in another order.
+    let is_volatile_list = |node: &LogicalPlan| {
+        matches!(node, LogicalPlan::Values(list) if list.values.len() > 1) && has_volatile_values(node)
+    };
+    // The slots of a plan are emptied when it ends.
+    let visited =
+        plan.apply_with_subqueries(|node| match may_outlive_its_plan(node) || is_volatile_list(node) {
+            true => Ok(TreeNodeRecursion::Stop),
+            false => Ok(TreeNodeRecursion::Continue),
+        })?;
+    // Planning evaluates LIMIT and OFFSET.
+    Ok(visited == TreeNodeRecursion::Stop || has_count(plan, Expr::is_volatile)?)
 }
 
 /// Whether a filter on parameters alone discards the result of an aggregate, as in the branch of a UNION that has another tag. A generic
@@ -168,30 +209,40 @@ fn sorts_distances(plan: &Arc<dyn ExecutionPlan>) -> bool {
 }
 
 /// Whether an operator compares rows with a list that a run gives: planned for the run, it makes a set of it once. Scans do so by themselves.
-fn asks_lists(plan: &Arc<dyn ExecutionPlan>) -> bool {
-    let mut found = false;
-    let visited = plan.apply_expressions(&mut |expr| {
-        found |= expr
-            .exists(|expr| Ok(OneOf::of(expr).is_some_and(|(_, list)| collect_columns(list).is_empty())))?;
-        Ok(TreeNodeRecursion::Continue)
-    });
-    found || visited.is_err()
+fn asks_lists(plan: &Plan) -> bool {
+    let asks = |expr: &Expression| OneOf::of(expr).is_some_and(|(_, list)| collect_columns(list).is_empty());
+    has_expression(plan, |expr| expr.exists(|part| Ok(asks(part))).unwrap_or(true))
 }
 
-fn measures(plan: &Arc<dyn ExecutionPlan>) -> bool {
+fn measures(plan: &Plan) -> bool {
     // A search has been found there; a bound on a distance is no order.
     if plan.is::<SearchExec>() || plan.is::<CollectionScanExec>() {
         return false;
     }
-    let mut found = false;
-    let is_measure = |expr: &Arc<dyn PhysicalExpr>| {
+    let is_measure = |expr: &Expression| {
         Ok(expr.downcast_ref::<ScalarFunctionExpr>().is_some_and(|call| is_distance_function(call.fun())))
     };
+    has_expression(plan, |expr| expr.exists(is_measure).unwrap_or(true))
+        || plan.children().into_iter().any(measures)
+}
+
+/// Whether any operator of a plan calls a function that must not be called twice in place of once.
+fn may_change_something(plan: &Plan) -> bool {
+    let may_change = |expr: &Expression| {
+        Ok(expr
+            .downcast_ref::<ScalarFunctionExpr>()
+            .is_some_and(|call| !Properties::is_repeatable(call.fun())))
+    };
+    has_expression(plan, |expr| expr.exists(may_change).unwrap_or(true))
+        || plan.children().into_iter().any(may_change_something)
+}
+
+/// Whether an expression of the top operator passes a test.
+fn has_expression(plan: &Plan, test: impl Fn(&Expression) -> bool) -> bool {
     let visited = plan.apply_expressions(&mut |expr| {
-        found |= expr.exists(is_measure)?;
-        Ok(TreeNodeRecursion::Continue)
+        Ok(if test(expr) { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
     });
-    found || visited.is_err() || plan.children().into_iter().any(measures)
+    !matches!(visited, Ok(TreeNodeRecursion::Continue))
 }
 
 fn has_partial_index(layout: &TableLayout) -> bool {

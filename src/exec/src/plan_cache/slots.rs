@@ -63,7 +63,7 @@ pub(super) fn with_values(
 }
 
 /// Replaces each parameter except the placeholders in `kept`, which take the values of the rows for which a part of the plan runs.
-/// `finish` is applied to each node that has changed.
+/// `finish` is applied to each node that has changed, and to VALUES that call a volatile function.
 fn substituted(
     plan: LogicalPlan,
     kept: &[String],
@@ -93,9 +93,16 @@ fn substituted(
             })?;
             Ok(changed.update_data(|expr| name.restore(expr)))
         })?;
-        if changed.transformed { changed.map_data(finish) } else { Ok(changed) }
+        match changed.transformed || has_volatile_values(&changed.data) {
+            true => finish(changed.data).map(Transformed::yes),
+            false => Ok(changed),
+        }
     };
     plan.transform_up_with_subqueries(in_node).data()
+}
+
+pub(super) fn has_volatile_values(node: &LogicalPlan) -> bool {
+    matches!(node, LogicalPlan::Values(list) if list.values.iter().flatten().any(Expr::is_volatile))
 }
 
 /// VALUES as a union of single rows, because DataFusion evaluates a list of values when it plans it.

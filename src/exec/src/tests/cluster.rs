@@ -69,6 +69,7 @@ impl Node {
             shared: Default::default(),
             cursor: None,
             given: Vec::new(),
+            intermediate: Vec::new(),
             generated: Default::default(),
             view: txn.read_view(),
             query_nodes: None,

@@ -16,7 +16,7 @@ use super::triggers;
 use super::write::unread_columns::{deletes_by_keys, with_only_keys};
 use super::write::{Destination, Update, kept_columns, sets_keys};
 use crate::outcome::Outcome;
-use crate::plan_cache::is_cacheable;
+use crate::plan_cache::Reuse;
 use arrow::array::{Array, ArrayRef, RecordBatch, RecordBatchOptions};
 use arrow::datatypes::Schema;
 use datafusion::common::{DFSchema, DFSchemaRef};
@@ -253,9 +253,11 @@ impl BoundChange {
         !self.check_options.is_empty() || self.returning.as_ref().is_some_and(Returning::has_subquery)
     }
 
-    /// Whether it means the same in every statement: checks and RETURNING call their functions anew each time.
-    pub(crate) fn is_cacheable(&self) -> bool {
-        is_cacheable(&self.finder.plan) && !self.reads_after_write()
+    /// For how long it means the same.
+    pub(crate) fn reuse(&self) -> Reuse {
+        let of_returning = self.returning.iter().map(Returning::reuse);
+        Reuse::of_all(of_returning.chain([Reuse::of(&self.finder.plan)]))
+            .only_if(self.check_options.is_empty())
     }
 
     /// UPDATE, else DELETE.

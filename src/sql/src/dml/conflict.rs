@@ -12,6 +12,7 @@ use super::store;
 use super::target::row_schema;
 use super::triggers::BeforeRows;
 use super::write::kept_columns;
+use crate::plan_cache::Reuse;
 use arrow::array::{Array, ArrayRef, AsArray, RecordBatch};
 use arrow::datatypes::{Field, Schema};
 use datafusion::common::{Column, DFSchema, DFSchemaRef, TableReference};
@@ -156,13 +157,13 @@ impl BoundConflict {
         self.update.as_ref().map(|update| update.kept_columns.as_slice())
     }
 
-    /// Whether it reads no other tables.
-    pub(super) fn is_cacheable(&self) -> bool {
+    /// For how long it means the same.
+    pub(super) fn reuse(&self) -> Reuse {
         let exprs = self
             .update
             .iter()
             .flat_map(|update| update.assignments.iter().map(|(_, expr)| expr).chain(&update.condition));
-        !exprs.into_iter().any(RowExpr::has_subquery)
+        Reuse::of_all(exprs.map(RowExpr::reuse))
     }
 
     /// Whether it reads none of some parameters, and the proposed value at a position only to assign it to its own column.

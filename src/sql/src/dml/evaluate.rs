@@ -1,9 +1,10 @@
-//! Values of expressions over rows in memory. One that holds a subquery is planned as a query over these rows, others are evaluated as they are,
+//! Values of expressions over rows in memory. One that holds a subquery runs as a cached query over these rows. The others are evaluated as they are,
 //! and made ready for that once if they hold no parameter.
 
+use crate::conform::joined;
+use crate::plan_cache::{Caller, KeptPlan, Reuse};
 use arrow::array::{ArrayRef, Int64Array, RecordBatch};
-use arrow::datatypes::{DataType, Field, Schema};
-use datafusion::catalog::MemTable;
+use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion::common::tree_node::TreeNode;
 use datafusion::common::{Column, DFSchemaRef};
 use datafusion::datasource::provider_as_source;
@@ -12,8 +13,10 @@ use datafusion::physical_expr::expressions::lit;
 use datafusion::physical_plan::PhysicalExpr;
 use datafusion::scalar::ScalarValue;
 use futures::TryStreamExt;
-use quiver_analyzer::bind::{Binder, LateBinder, has_subquery};
+use quiver_analyzer::bind::{LateBinder, has_subquery};
 use quiver_base::{Error, Result, SqlType};
+use quiver_exec::WorkTable;
+use quiver_functions::{Effect, Properties};
 use quiver_types::from_datafusion;
 use std::sync::{Arc, OnceLock};
 
@@ -36,13 +39,49 @@ pub(super) struct RowExpr {
     /// It is the same in every run.
     is_fixed: bool,
     ready: OnceLock<Arc<dyn PhysicalExpr>>,
+    /// The query of its first evaluation, if it has a subquery. `None` if each evaluation makes its own.
+    query: Option<OnceLock<Arc<RowQuery>>>,
+    /// Whether it calls a function that changes something, and one that reads such a change.
+    changes: bool,
+    observes: bool,
+}
+
+/// A query that returns the value of an expression for each of some rows, in their order.
+#[derive(Debug)]
+struct RowQuery {
+    /// The columns of the rows, and their place among the statement's intermediate rows.
+    input: (SchemaRef, usize),
+    plan: LogicalPlan,
+    kept: Arc<KeptPlan>,
 }
 
 impl RowExpr {
     pub(super) fn new(expr: Expr) -> RowExpr {
         let has_subquery = has_subquery(&expr);
         let has_params = expr.exists(|expr| Ok(matches!(expr, Expr::Placeholder(_)))).unwrap_or(true);
-        RowExpr { expr, has_subquery, is_fixed: !has_subquery && !has_params, ready: OnceLock::new() }
+        let has_effect = |effect| {
+            let has_it = |part: &Expr| matches!(part, Expr::ScalarFunction(call) if Properties::of(&call.func).effect == effect);
+            expr.is_volatile() && expr.exists(|part| Ok(has_it(part))).unwrap_or(true)
+        };
+        RowExpr {
+            has_subquery,
+            is_fixed: !has_subquery && !has_params,
+            ready: OnceLock::new(),
+            query: Some(OnceLock::new()),
+            changes: has_effect(Effect::Changes),
+            observes: has_effect(Effect::Observes),
+            expr,
+        }
+    }
+
+    /// Makes it plan its subqueries for each evaluation.
+    pub(super) fn keep_no_plan(&mut self) {
+        self.query = None;
+    }
+
+    /// For how long it means the same.
+    pub(super) fn reuse(&self) -> Reuse {
+        Reuse::of_subqueries(&self.expr)
     }
 
     pub(super) fn has_subquery(&self) -> bool {
@@ -74,7 +113,7 @@ impl RowExpr {
             return Ok(ready.clone());
         }
         let binder = run.binder.get();
-        let ready = match self.filled(run)? {
+        let ready = match binder.fill_in(self.expr.clone(), run.params, run.types)? {
             Expr::Literal(value, _) => lit(value),
             expr => binder.engine.bind_expr(&binder.state, expr, schema)?,
         };
@@ -85,8 +124,33 @@ impl RowExpr {
         Ok(ready)
     }
 
-    fn filled(&self, run: Run<'_>) -> Result<Expr> {
-        run.binder.get().fill_in(self.expr.clone(), run.params, run.types)
+    /// Evaluates an expression that has a subquery.
+    async fn evaluate_as_query(
+        &self,
+        run: Run<'_>,
+        schema: &DFSchemaRef,
+        rows: &RecordBatch,
+    ) -> Result<ArrayRef> {
+        let numbered = numbered(rows)?;
+        let input = numbered.schema();
+        let (binder, place) = run.binder.with_rows(numbered);
+        let input = (input, place);
+        let query = match self.query.as_ref().and_then(OnceLock::get).filter(|query| query.input == input) {
+            Some(query) => query.clone(),
+            None => Arc::new(RowQuery::new(&self.expr, schema, input)?),
+        };
+        if let Some(first) = &self.query {
+            first.get_or_init(|| query.clone());
+        }
+        let found =
+            query.kept.rows(Caller::Earlier(&binder, None), &query.plan, (run.params, run.types)).await?;
+        let found: Vec<RecordBatch> = found.into_batches().try_collect().await.map_err(from_datafusion)?;
+        let values: Vec<ArrayRef> = found.iter().map(|batch| batch.column(0).clone()).collect();
+        let values = joined(query.plan.schema().field(0).data_type(), &values)?;
+        if values.len() != rows.num_rows() {
+            return Err(Error::internal("an expression over rows did not give a value for each"));
+        }
+        Ok(values)
     }
 }
 
@@ -97,58 +161,65 @@ pub(super) async fn evaluate_over(
     schema: &DFSchemaRef,
     rows: &RecordBatch,
 ) -> Result<Vec<ArrayRef>> {
-    if !exprs.clone().any(|expr| expr.has_subquery) {
-        let ready = exprs.map(|expr| expr.ready(run, schema)).collect::<Result<Vec<_>>>()?;
-        return quiver_exec::evaluate(&ready, rows);
+    if rows.num_rows() < 2 || !exprs.clone().any(|it| it.changes) || !exprs.clone().any(|it| it.observes) {
+        return by_columns(run, exprs, schema, rows).await;
     }
-    let (binder, exprs) = (run.binder.get(), exprs.map(|expr| expr.filled(run)).collect::<Result<Vec<_>>>()?);
-    Box::pin(evaluate_as_query(binder, &exprs, schema, rows)).await
+    // In `nextval('s'), currval('s')`, the second call must see the first one of its own row.
+    let mut columns = vec![Vec::new(); exprs.clone().count()];
+    for row in 0..rows.num_rows() {
+        let values = Box::pin(by_columns(run, exprs.clone(), schema, &rows.slice(row, 1))).await?;
+        columns.iter_mut().zip(values).for_each(|(column, value)| column.push(value));
+    }
+    columns.iter().map(|values| joined(values[0].data_type(), values)).collect()
 }
 
-async fn evaluate_as_query(
-    binder: &Binder,
-    exprs: &[Expr],
+/// Evaluates each expression for all rows before the next one.
+async fn by_columns(
+    run: Run<'_>,
+    exprs: impl Iterator<Item = &RowExpr>,
     schema: &DFSchemaRef,
     rows: &RecordBatch,
 ) -> Result<Vec<ArrayRef>> {
-    let plan = over(exprs, schema, rows)?;
-    let found: Vec<RecordBatch> = binder.start(&plan).await?.try_collect().await.map_err(from_datafusion)?;
-    let schema = found.first().map(RecordBatch::schema).ok_or_else(|| Error::internal("no row came back"))?;
-    let found = arrow::compute::concat_batches(&schema, &found)?;
-    if found.num_rows() != rows.num_rows() {
-        return Err(Error::internal("an expression over rows did not give a value for each"));
+    let mut columns = Vec::new();
+    for expr in exprs {
+        match expr.has_subquery {
+            true => columns.push(Box::pin(expr.evaluate_as_query(run, schema, rows)).await?),
+            false => columns.extend(quiver_exec::evaluate(&[expr.ready(run, schema)?], rows)?),
+        }
     }
-    Ok(found.columns()[..exprs.len()].to_vec())
+    Ok(columns)
 }
 
-/// The expressions as a query's select list, in the order of the rows.
-fn over(exprs: &[Expr], schema: &DFSchemaRef, rows: &RecordBatch) -> Result<LogicalPlan> {
-    // Two relations may have columns of one name.
-    let name = |at: usize| format!("column{at}");
-    let column = |name: String| Expr::Column(Column::new_unqualified(name));
-    let mut fields: Vec<Field> = Vec::with_capacity(rows.num_columns() + 1);
-    for (at, field) in rows.schema_ref().fields().iter().enumerate() {
-        fields.push(field.as_ref().clone().with_name(name(at)));
-    }
-    fields.push(Field::new(ROW, DataType::Int64, false));
+/// Two relations may have columns of one name, so the query reads its rows by position.
+fn column_name(position: usize) -> String {
+    format!("column{position}")
+}
+
+/// The rows with their positions in a last column.
+fn numbered(rows: &RecordBatch) -> Result<RecordBatch> {
+    let fields = rows.schema_ref().fields().iter().enumerate();
+    let fields = fields.map(|(at, field)| field.as_ref().clone().with_name(column_name(at)));
+    let fields: Vec<Field> = fields.chain([Field::new(ROW, DataType::Int64, false)]).collect();
     let mut columns = rows.columns().to_vec();
     columns.push(Arc::new(Int64Array::from_iter_values((0_i64..).take(rows.num_rows()))));
-    let numbered = RecordBatch::try_new(Arc::new(Schema::new(fields)), columns)?;
-    let table = MemTable::try_new(numbered.schema(), vec![vec![numbered]]).map_err(from_datafusion)?;
-    let row = column(ROW.to_owned());
-    let named = schema
-        .iter()
-        .enumerate()
-        .map(|(at, (qualifier, field))| column(name(at)).alias_qualified(qualifier.cloned(), field.name()));
-    let mut values = Vec::with_capacity(exprs.len() + 1);
-    for (at, expr) in exprs.iter().enumerate() {
-        values.push(expr.clone().alias(name(at)));
+    Ok(RecordBatch::try_new(Arc::new(Schema::new(fields)), columns)?)
+}
+
+impl RowQuery {
+    /// The query for an expression over the columns of `schema`. `input` describes the [`numbered`] rows.
+    fn new(expr: &Expr, schema: &DFSchemaRef, input: (SchemaRef, usize)) -> Result<RowQuery> {
+        let column = |name: String| Expr::Column(Column::new_unqualified(name));
+        let row = column(ROW.to_owned());
+        let named = schema.iter().enumerate().map(|(at, (qualifier, field))| {
+            column(column_name(at)).alias_qualified(qualifier.cloned(), field.name())
+        });
+        let table = Arc::new(WorkTable::intermediate(input.1, input.0.clone()));
+        let plan = LogicalPlanBuilder::scan("rows", provider_as_source(table), None)
+            .and_then(|plan| plan.project(named.chain([row.clone()])))
+            .and_then(|plan| plan.project([expr.clone().alias(column_name(0)), row.clone()]))
+            .and_then(|plan| plan.sort([row.sort(true, false)]))
+            .and_then(LogicalPlanBuilder::build)
+            .map_err(from_datafusion)?;
+        Ok(RowQuery { input, plan, kept: Arc::default() })
     }
-    values.push(row.clone());
-    LogicalPlanBuilder::scan("rows", provider_as_source(Arc::new(table)), None)
-        .and_then(|plan| plan.project(named.chain([row.clone()])))
-        .and_then(|plan| plan.project(values))
-        .and_then(|plan| plan.sort([row.sort(true, false)]))
-        .and_then(LogicalPlanBuilder::build)
-        .map_err(from_datafusion)
 }

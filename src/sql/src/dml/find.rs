@@ -1,7 +1,7 @@
 //! Runs the query that finds and locks the rows which an UPDATE, a DELETE or a MERGE changes.
 
 use super::held::Held;
-use crate::plan_cache::KeptPlan;
+use crate::plan_cache::{Caller, KeptPlan};
 use arrow::array::{Array, ArrayRef, AsArray, RecordBatch};
 use arrow::datatypes::{Int64Type, SchemaRef};
 use datafusion::common::Column;
@@ -122,7 +122,9 @@ pub(crate) async fn locked_rows(
     loop {
         let mut held = ctx.row_store("rows to change").keeping(memory_bytes_max);
         let loan = ctx.lend();
-        let found = async { held.extend(kept.rows(&loan, plan, params, types).await?).await }.await;
+        let found =
+            async { held.extend(kept.rows(Caller::Statement(&loan), plan, (params, types)).await?).await }
+                .await;
         drop(loan);
         match found {
             Err(error)

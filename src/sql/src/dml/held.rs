@@ -1,13 +1,12 @@
 //! Rows that a statement keeps before it goes on or answers. They count against the memory limit, or go to a temporary file.
 
-use crate::conform::conform_stream;
+use crate::plan_cache::{Caller, KeptQuery};
 use arrow::array::RecordBatch;
 use arrow::compute::concat_batches;
 use arrow::datatypes::SchemaRef;
 use datafusion::execution::SendableRecordBatchStream;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use futures::{TryStreamExt, stream};
-use quiver_analyzer::bind::{Binder, BoundQuery};
 use quiver_analyzer::context::{ParamValue, StatementContext};
 use quiver_base::{Result, RowStore, SqlType};
 use quiver_exec::Rows;
@@ -61,13 +60,12 @@ impl Held for RowStore {
 /// Runs a query to its end, and lets the functions that it calls write meanwhile.
 pub(crate) async fn all_rows(
     ctx: &mut StatementContext<'_>,
-    query: &BoundQuery,
+    query: &KeptQuery,
     params: &[ParamValue],
     types: &[SqlType],
 ) -> Result<RowStore> {
     let ctx = ctx.lend();
-    let (binder, mut held) = (Binder::new(&ctx, &[]), ctx.row_store("rows of a query that calls functions"));
-    let rows = binder.start_query(&ctx, &query.plan, params, types).await?;
-    held.extend(Rows::Stream(conform_stream(rows, &query.schema))).await?;
+    let mut held = ctx.row_store("rows of a query that calls functions");
+    held.extend(query.rows(Caller::Statement(&ctx), (params, types)).await?).await?;
     Ok(held)
 }

@@ -16,18 +16,19 @@ use super::policies::CheckOptions;
 use super::references::References;
 use super::returning::Returning;
 use super::target::{assigned_part, row_schema, target_columns, with_stars_expanded};
-use super::values::{Cell, Evaluation, bind_cell};
+use super::values::{Cell, Evaluation, bind_cell, limit_kept_plans};
 use super::{Destination, all_rows, triggers};
 use crate::dml::Held;
 use crate::dml::target::target;
 use crate::outcome::{Outcome, Tag};
+use crate::plan_cache::{Caller, KeptQuery, Reuse};
 use arrow::array::{ArrayRef, Int64Array, RecordBatch, RecordBatchOptions, UInt32Array};
 use quiver_cluster::RowRef;
 
 use datafusion::scalar::ScalarValue;
 use datafusion::sql::sqlparser::ast::{self, SetExpr};
 use futures::StreamExt;
-use quiver_analyzer::bind::{Analyzer, Binder, BoundQuery, Insertion, LateBinder, WriteTarget, can_assign};
+use quiver_analyzer::bind::{Analyzer, Binder, Insertion, LateBinder, WriteTarget, can_assign};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, RowStore, SqlState, SqlType, batch_bytes};
 use quiver_catalog::{Column, Routine, Table, TriggerEvent};
@@ -65,20 +66,25 @@ pub(crate) struct BoundInsert {
 #[derive(Debug)]
 enum Source {
     Values(Vec<Vec<Cell>>),
-    Query(BoundQuery),
+    Query(KeptQuery),
 }
 
 impl BoundInsert {
-    /// Whether it means the same in every statement: what it evaluates is called anew each time, and reads no tables.
-    pub(crate) fn is_cacheable(&self) -> bool {
-        let is_cacheable = |cell: &Cell| match cell {
-            Cell::Expression(expr) => !expr.has_subquery(),
-            _ => true,
+    /// For how long it means the same.
+    pub(crate) fn reuse(&self) -> Reuse {
+        let of_source = match &self.source {
+            Source::Query(query) => Reuse::of(&query.plan),
+            Source::Values(rows) => Reuse::of_all(rows.iter().flatten().filter_map(|cell| match cell {
+                Cell::Expression(expr) => Some(expr.reuse()),
+                _ => None,
+            })),
         };
-        let Source::Values(rows) = &self.source else { return false };
-        rows.iter().flatten().all(is_cacheable)
-            && !self.reads_after_write()
-            && self.conflict.as_ref().is_none_or(BoundConflict::is_cacheable)
+        let of_clauses = self
+            .returning
+            .iter()
+            .map(Returning::reuse)
+            .chain(self.conflict.as_ref().map(BoundConflict::reuse));
+        Reuse::of_all(of_clauses.chain([of_source])).only_if(self.check_options.is_empty())
     }
 
     fn reads_after_write(&self) -> bool {
@@ -90,9 +96,9 @@ impl BoundInsert {
     }
 
     /// The query that rows come from, if they come from one.
-    pub(crate) fn query_plan(&self) -> Option<&datafusion::logical_expr::LogicalPlan> {
+    pub(crate) fn query(&self) -> Option<&KeptQuery> {
         match &self.source {
-            Source::Query(query) => Some(&query.plan),
+            Source::Query(query) => Some(query),
             Source::Values(_) => None,
         }
     }
@@ -123,6 +129,9 @@ pub(crate) fn bind_insert(binder: &Binder, insert: &ast::Insert) -> Result<Bound
         }
         Some(query) => bind_source(binder, query, &target, &mut positions, !names.is_empty())?,
     };
+    if let Source::Values(rows) = &mut source {
+        limit_kept_plans(rows);
+    }
     let bound_positions = positions;
     let has_effects = binder.reads.calls(Routine::is_volatile) || binder.reads.locks_rows();
     check_identity(
@@ -242,7 +251,7 @@ fn bind_source(
             .with_hint("You will need to rewrite or cast the expression."));
         }
     }
-    Ok(Source::Query(bound))
+    Ok(Source::Query(bound.into()))
 }
 
 /// Replaces `NEW.*` in the VALUES of a function's statement with the fields of that variable.
@@ -342,21 +351,24 @@ pub(crate) async fn run_insert(
     match &insert.source {
         Source::Values(rows) => {
             for rows in rows.chunks(if insert.is_row_by_row { 1 } else { VALUES_BATCH_ROWS }) {
-                let batch = writer.values(&ctx.lend(), rows).await?;
+                let batch = values_batch(&writer, &ctx.lend(), rows).await?;
                 writer.write(ctx, batch).await?;
             }
         }
         Source::Query(query) => {
-            let mut stream = match insert.has_effects {
-                true => Box::pin(all_rows(ctx, query, params, types)).await?.into_stream(&query.schema),
-                false => binder.get().start_query(ctx, &query.plan, params, types).await?,
+            let rows = match insert.has_effects {
+                true => Box::pin(all_rows(ctx, query, params, types)).await?.into_rows(&query.schema),
+                false => {
+                    Box::pin(query.rows(Caller::Earlier(&binder, ctx.explained.as_ref()), (params, types)))
+                        .await?
+                }
             };
-            while let Some(batch) = stream.next().await {
+            let mut batches = rows.into_batches();
+            while let Some(batch) = batches.next().await {
                 let batch = batch.map_err(from_datafusion)?;
-                let batch = crate::conform::conform(&batch, &query.schema)?;
                 let size = if insert.is_row_by_row { 1 } else { batch.num_rows().max(1) };
                 for first in (0..batch.num_rows()).step_by(size) {
-                    let rows = writer.rows_of_query(&ctx.lend(), &batch.slice(first, size)).await?;
+                    let rows = query_batch(&writer, &ctx.lend(), &batch.slice(first, size)).await?;
                     writer.write(ctx, rows).await?;
                 }
             }
@@ -395,16 +407,6 @@ impl<'a> Writer<'a> {
             updated_bytes: 0,
             is_import: false,
         }
-    }
-
-    async fn values(&self, ctx: &StatementContext<'_>, rows: &[Vec<Cell>]) -> Result<RecordBatch> {
-        let (cluster, session) = (ctx.cluster.clone(), ctx.session.clone());
-        values_batch(self, &cluster, &session, rows).await
-    }
-
-    async fn rows_of_query(&self, ctx: &StatementContext<'_>, batch: &RecordBatch) -> Result<RecordBatch> {
-        let (cluster, session) = (ctx.cluster.clone(), ctx.session.clone());
-        query_batch(self, &cluster, &session, batch).await
     }
 
     async fn write(&mut self, ctx: &mut StatementContext<'_>, batch: RecordBatch) -> Result<()> {
@@ -527,12 +529,11 @@ pub(super) fn rows_outcome(returning: &Returning, rows: RowStore, tag: String) -
 
 async fn values_batch(
     writer: &Writer<'_>,
-    cluster: &Arc<quiver_cluster::Cluster>,
-    session: &Arc<quiver_backends::SessionInfo>,
+    ctx: &StatementContext<'_>,
     rows: &[Vec<Cell>],
 ) -> Result<RecordBatch> {
     let insert = writer.insert;
-    let default_values = DefaultValues { cluster, session };
+    let default_values = DefaultValues { cluster: ctx.cluster, session: ctx.session };
     let evaluation =
         Evaluation { run: writer.run, defaults: &insert.defaults, default_values: &default_values };
     let live = live_columns(&insert.table);
@@ -551,12 +552,11 @@ async fn values_batch(
 
 async fn query_batch(
     writer: &Writer<'_>,
-    cluster: &Arc<quiver_cluster::Cluster>,
-    session: &Arc<quiver_backends::SessionInfo>,
+    ctx: &StatementContext<'_>,
     batch: &RecordBatch,
 ) -> Result<RecordBatch> {
     let insert = writer.insert;
-    let default_values = DefaultValues { cluster, session };
+    let default_values = DefaultValues { cluster: ctx.cluster, session: ctx.session };
     let live = live_columns(&insert.table);
     let mut columns = Vec::with_capacity(live.len());
     for (position, column) in live.iter().enumerate() {

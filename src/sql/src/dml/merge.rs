@@ -15,7 +15,7 @@ use super::triggers;
 use super::values::is_default;
 use super::write::{Destination, Update, kept_columns, sets_keys};
 use crate::outcome::Outcome;
-use crate::plan_cache::is_cacheable;
+use crate::plan_cache::Reuse;
 use arrow::array::{Array, ArrayRef, AsArray, RecordBatch};
 use arrow::datatypes::Int64Type;
 use datafusion::common::{Column, DFSchema};
@@ -229,9 +229,10 @@ fn inserted_values(
 const EVENTS: [TriggerEvent; 3] = [TriggerEvent::Insert, TriggerEvent::Update, TriggerEvent::Delete];
 
 impl BoundMerge {
-    /// Whether it means the same in every statement.
-    pub(crate) fn is_cacheable(&self) -> bool {
-        is_cacheable(&self.finder.plan) && !self.has_subqueries()
+    /// For how long it means the same.
+    pub(crate) fn reuse(&self) -> Reuse {
+        let values = self.actions.iter().flat_map(|it| &it.values);
+        Reuse::of_all(values.map(RowExpr::reuse)).min(Reuse::of(&self.finder.plan))
     }
 
     fn has_subqueries(&self) -> bool {

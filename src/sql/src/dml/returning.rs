@@ -1,6 +1,7 @@
 //! RETURNING: expressions over the rows that were written.
 
 use super::evaluate::{RowExpr, Run, evaluate_over};
+use crate::plan_cache::Reuse;
 use arrow::array::RecordBatch;
 use arrow::datatypes::{Schema, SchemaRef};
 use datafusion::common::{Column, DFSchemaRef};
@@ -48,6 +49,10 @@ impl Returning {
 
     pub(super) fn has_subquery(&self) -> bool {
         self.exprs.iter().any(RowExpr::has_subquery)
+    }
+
+    pub(super) fn reuse(&self) -> Reuse {
+        Reuse::of_all(self.exprs.iter().map(RowExpr::reuse))
     }
 
     /// Whether it may read the column at a position, or one of some parameters.

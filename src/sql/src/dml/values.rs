@@ -26,6 +26,16 @@ pub(super) enum Cell {
     Expression(Box<RowExpr>),
 }
 
+/// Makes the subqueries of a long list keep no plans, because nothing counts the memory of those.
+pub(super) fn limit_kept_plans(rows: &mut [Vec<Cell>]) {
+    const ROWS_MAX: usize = 64;
+    for cell in rows.iter_mut().skip(ROWS_MAX).flatten() {
+        if let Cell::Expression(expr) = cell {
+            expr.keep_no_plan();
+        }
+    }
+}
+
 /// Whether an expression is the word DEFAULT.
 pub(super) fn is_default(expr: &ast::Expr) -> bool {
     matches!(expr, ast::Expr::Identifier(ident) if ident.quote_style.is_none() && ident.value.eq_ignore_ascii_case("default"))

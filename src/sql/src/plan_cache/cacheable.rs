@@ -1,6 +1,6 @@
 //! Decides which plans mean the same in every execution, and so can be cached. A statement is analysed again when the session's time zone
 //! or formats change, so a cached plan may depend on these. A call such as `now()`, `current_user` or `current_setting('app.tenant')` is
-//! replaced with a parameter, whose value is computed once for each execution.
+//! replaced with a parameter, whose value is computed once for each execution. A volatile call stays in the plan.
 
 use arrow::datatypes::FieldRef;
 use datafusion::common::config::ConfigOptions;
@@ -11,104 +11,155 @@ use datafusion::functions_table::generate_series::GenerateSeriesTable;
 use datafusion::logical_expr::expr::Placeholder;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{
-    ColumnarValue, Expr, ExprSchemable, LogicalPlan, ScalarFunctionArgs, ScalarUDF,
+    ColumnarValue, Expr, ExprSchemable, LogicalPlan, ScalarFunctionArgs, ScalarUDF, Volatility,
 };
-use quiver_analyzer::bind::param_index;
+use quiver_analyzer::bind::{param_index, subquery_of};
 use quiver_base::{Result, SqlType};
 use quiver_exec::{CollectionTable, WorkTable};
-use quiver_functions::{PgCast, Properties, Reads};
+use quiver_functions::{Function, PgCast, Properties, Reads};
 use quiver_types::{from_datafusion, only_value};
 use std::sync::{Arc, LazyLock};
 
-/// Whether a plan means the same in every execution: it reads no view of the server's state, and all its calls can be cached.
-pub(crate) fn is_cacheable(plan: &LogicalPlan) -> bool {
-    let mut settled = true;
-    let visited = plan.apply_with_subqueries(|node| {
-        if let LogicalPlan::TableScan(scan) = node {
-            let provider = source_as_provider(&scan.source)?;
-            settled &= provider.is::<CollectionTable>()
-                || provider.is::<WorkTable>()
-                || provider.is::<GenerateSeriesTable>();
-        }
-        node.apply_expressions(|expr| {
-            settled &= !expr.exists(|expr| Ok(!is_cacheable_call(expr)))?;
-            Ok(TreeNodeRecursion::Continue)
-        })?;
-        Ok(if settled { TreeNodeRecursion::Continue } else { TreeNodeRecursion::Stop })
-    });
-    settled && visited.is_ok()
+/// Begins the id of a placeholder that stands for a call.
+const CALL_PREFIX: &str = "$call ";
+
+/// For how long the analysis and the plan of a statement may be reused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Reuse {
+    /// Planning may read something that changes, so each execution needs its own plan.
+    Never,
+    /// A function of the plan may hold the catalog by which it was bound, so any DDL and any change of the role end the reuse.
+    UntilAnyDdl,
+    /// The reuse ends when an object changes that the statement names.
+    UntilItsObjectsChange,
 }
 
-fn is_cacheable_call(expr: &Expr) -> bool {
-    match expr {
-        Expr::ScalarFunction(call) => match Properties::of(&call.func).reads {
-            Reads::Arguments | Reads::Style | Reads::Snapshot => true,
-            Reads::Statement => StableCall::of(expr).is_some(),
-            Reads::Anything => false,
-        },
-        Expr::Placeholder(placeholder) => placeholder.field.is_some(),
-        _ => true,
+impl Reuse {
+    /// The reuse that all scans and calls of a plan allow.
+    pub(crate) fn of(plan: &LogicalPlan) -> Reuse {
+        let mut reuse = Reuse::UntilItsObjectsChange;
+        let visited = plan.apply_with_subqueries(|node| {
+            if let LogicalPlan::TableScan(scan) = node {
+                let provider = source_as_provider(&scan.source)?;
+                let is_read_when_run = provider.is::<CollectionTable>()
+                    || provider.is::<WorkTable>()
+                    || provider.is::<GenerateSeriesTable>();
+                reuse = reuse.only_if(is_read_when_run);
+            }
+            node.apply_expressions(|expr| {
+                expr.apply(|part| {
+                    reuse = reuse.min(Reuse::of_part(part));
+                    Ok(if reuse == Reuse::Never {
+                        TreeNodeRecursion::Stop
+                    } else {
+                        TreeNodeRecursion::Continue
+                    })
+                })
+            })
+        });
+        reuse.only_if(visited.is_ok())
+    }
+
+    /// The reuse that the subqueries of an expression allow. Its other calls are evaluated in each execution, without a plan.
+    pub(crate) fn of_subqueries(expr: &Expr) -> Reuse {
+        let mut reuse = Reuse::UntilItsObjectsChange;
+        let visited = expr.apply(|part| {
+            reuse = subquery_of(part).map_or(reuse, |query| reuse.min(Reuse::of(&query.subquery)));
+            Ok(TreeNodeRecursion::Continue)
+        });
+        reuse.only_if(visited.is_ok())
+    }
+
+    /// The reuse that all of several parts allow.
+    pub(crate) fn of_all(parts: impl Iterator<Item = Reuse>) -> Reuse {
+        parts.min().unwrap_or(Reuse::UntilItsObjectsChange)
+    }
+
+    /// This reuse if a condition holds, and otherwise none.
+    pub(crate) fn only_if(self, condition: bool) -> Reuse {
+        if condition { self } else { Reuse::Never }
+    }
+
+    fn of_part(expr: &Expr) -> Reuse {
+        let call = match expr {
+            Expr::ScalarFunction(call) => call,
+            Expr::Placeholder(it) => return Reuse::UntilItsObjectsChange.only_if(it.field.is_some()),
+            _ => return Reuse::UntilItsObjectsChange,
+        };
+        match Properties::of(&call.func).reads {
+            Reads::Arguments | Reads::Style | Reads::Snapshot => Reuse::UntilItsObjectsChange,
+            Reads::Statement => Reuse::UntilItsObjectsChange.only_if(StableCall::of(expr).is_some()),
+            // Planning never calls a volatile function, but it would replace a stable one with its result.
+            Reads::Anything => {
+                Reuse::UntilAnyDdl.only_if(expr.is_volatile_node() || StableCall::of(expr).is_some())
+            }
+        }
     }
 }
 
-/// A call whose result is fixed during a statement. Its arguments are constants or parameters.
-#[derive(Clone, Debug)]
+/// A call whose result is fixed during a statement. Its arguments are constants, parameters, or such calls in turn.
+#[derive(Clone, Debug, PartialEq)]
 pub(super) struct StableCall {
-    /// The id of the placeholder that stands for the call in a plan.
-    pub id: String,
     function: Arc<ScalarUDF>,
     args: Vec<Argument>,
     arg_fields: Vec<FieldRef>,
     return_field: FieldRef,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 enum Argument {
     Constant(ScalarValue),
     /// The parameter at this position.
     Param(usize),
-    /// The call that a cast is applied to.
     Call(StableCall),
 }
 
+/// Whether a function may return another result in the next statement, but not within this one.
+fn is_fixed_in_statement(function: &ScalarUDF) -> bool {
+    Properties::of(function).reads == Reads::Statement
+        || Properties::is_user_defined(function) && function.signature().volatility == Volatility::Stable
+}
+
 impl StableCall {
+    /// The call that an expression is, if it needs a slot. The slot includes a cast to a usual type of keys, as in
+    /// `current_setting('app.tenant')::int`, which saves each execution the simplification of the condition around it.
     fn of(expr: &Expr) -> Option<StableCall> {
+        use SqlType::{Int2, Int4, Int8, Text, Uuid};
         let Expr::ScalarFunction(call) = expr else { return None };
-        if Properties::of(&call.func).reads != Reads::Statement {
-            return None;
+        match call.args.as_slice() {
+            _ if is_fixed_in_statement(&call.func) => StableCall::with_arguments(expr),
+            [Expr::ScalarFunction(input)]
+                if call.func.inner().is::<PgCast>() && is_fixed_in_statement(&input.func) =>
+            {
+                let is_key = |ty| matches!(ty, Int2 | Int4 | Int8 | Text | Uuid);
+                StableCall::with_arguments(expr)
+                    .filter(|cast| SqlType::of_field(&cast.return_field).is_some_and(is_key))
+            }
+            _ => None,
         }
+    }
+
+    fn with_arguments(expr: &Expr) -> Option<StableCall> {
+        let Expr::ScalarFunction(call) = expr else { return None };
         let argument = |arg: &Expr| match arg {
             Expr::Placeholder(Placeholder { id, field: Some(_) }) => param_index(id).map(Argument::Param),
+            Expr::ScalarFunction(inner) => {
+                // DataFusion's own functions may need the coercion or the simplification of a plan.
+                let is_own = inner.func.inner().is::<Function>() || inner.func.inner().is::<PgCast>();
+                let is_pure =
+                    is_own && matches!(Properties::of(&inner.func).reads, Reads::Arguments | Reads::Style);
+                (is_pure || is_fixed_in_statement(&inner.func))
+                    .then(|| StableCall::with_arguments(arg).map(Argument::Call))?
+            }
             _ => arg.as_literal().cloned().map(Argument::Constant),
         };
         let args = call.args.iter().map(argument).collect::<Option<_>>()?;
         let field = |expr: &Expr| Some(expr.to_field(&DFSchema::empty()).ok()?.1);
         Some(StableCall {
-            id: format!("$call {expr}"),
             function: call.func.clone(),
             args,
             arg_fields: call.args.iter().map(field).collect::<Option<_>>()?,
             return_field: field(expr)?,
-        })
-    }
-
-    /// A cast of one of these calls to a usual type of keys, as in `current_setting('app.tenant')::int`. With a slot of its own, it
-    /// saves each execution the simplification of the condition around it.
-    fn cast_of(expr: &Expr, calls: &[StableCall]) -> Option<StableCall> {
-        use SqlType::{Int2, Int4, Int8, Text, Uuid};
-        let Expr::ScalarFunction(cast) = expr else { return None };
-        let [Expr::Placeholder(placeholder)] = cast.args.as_slice() else { return None };
-        let input =
-            calls.iter().find(|call| cast.func.inner().is::<PgCast>() && call.id == placeholder.id)?;
-        let return_field = expr.to_field(&DFSchema::empty()).ok()?.1;
-        let ty =
-            SqlType::of_field(&return_field).filter(|ty| matches!(ty, Int2 | Int4 | Int8 | Text | Uuid))?;
-        Some(StableCall {
-            id: format!("{}::{ty}", input.id),
-            function: cast.func.clone(),
-            args: vec![Argument::Call(input.clone())],
-            arg_fields: vec![input.return_field.clone()],
-            return_field,
         })
     }
 
@@ -137,19 +188,28 @@ impl StableCall {
     }
 }
 
-/// Replaces the stable calls of a plan with placeholders, and returns the calls.
+/// The position of the call for which a placeholder stands, among those that [`without_stable_calls`] has returned.
+pub(super) fn call_index(id: &str) -> Option<usize> {
+    id.strip_prefix(CALL_PREFIX)?.parse().ok()
+}
+
+/// Replaces the stable calls of a plan with placeholders, and returns the calls. Equal calls share a placeholder.
 pub(super) fn without_stable_calls(plan: LogicalPlan) -> Result<(LogicalPlan, Vec<StableCall>)> {
     let mut calls = Vec::new();
     let changed = plan.transform_up_with_subqueries(|node| {
         let names = NamePreserver::new(&node);
         node.map_expressions(|expr| {
             let name = names.save(&expr);
-            let changed = expr.transform_up(|expr| {
-                let call = StableCall::of(&expr).or_else(|| StableCall::cast_of(&expr, &calls));
-                let Some(call) = call else { return Ok(Transformed::no(expr)) };
-                let placeholder =
-                    Placeholder::new_with_field(call.id.clone(), Some(call.return_field.clone()));
-                calls.push(call);
+            let changed = expr.transform_down(|expr| {
+                let Some(call) = StableCall::of(&expr) else { return Ok(Transformed::no(expr)) };
+                let at = calls.iter().position(|known| *known == call).unwrap_or(calls.len());
+                let placeholder = Placeholder::new_with_field(
+                    format!("{CALL_PREFIX}{at}"),
+                    Some(call.return_field.clone()),
+                );
+                if at == calls.len() {
+                    calls.push(call);
+                }
                 Ok(Transformed::yes(Expr::Placeholder(placeholder)))
             })?;
             Ok(changed.update_data(|expr| name.restore(expr)))

@@ -366,6 +366,8 @@ fn take_out(query: &str, is_tentative: bool) -> Option<Lifted<'_>> {
                         (part, where_depth) = (Part::Condition, depth)
                     }
                     (Part::Target, word) if word.eq_ignore_ascii_case("values") => part = Part::Rows,
+                    // The query may still fail when rows have been written.
+                    (Part::Target, word) if word.eq_ignore_ascii_case("select") => return None,
                     (_, "(" | "[") => depth += 1,
                     (_, ")" | "]") => {
                         depth = depth.saturating_sub(1);

@@ -1,7 +1,8 @@
 //! Plans that a prepared query keeps from one run to the next. The first run has a plan of its own, made for its parameters'
 //! values; from the second on there is one with slots for them, if a query of its kind can have one.
 
-use super::cacheable::{StableCall, is_cacheable, without_stable_calls};
+use super::cacheable::{Reuse, StableCall, call_index, without_stable_calls};
+use super::caller::Caller;
 use super::page::{Page, rows_for, serves, sliced};
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{DFSchema, ScalarValue};
@@ -14,8 +15,7 @@ use datafusion::logical_expr::{Expr, Limit, LogicalPlan, lit};
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use futures::StreamExt;
 use parking_lot::Mutex;
-use quiver_analyzer::bind::{Binder, cast_scalar, cast_style, fixed_size, param_index};
-use quiver_analyzer::context::StatementContext;
+use quiver_analyzer::bind::{Binder, cast_scalar, fixed_size, param_index};
 use quiver_backends::PlanCounts;
 use quiver_base::{Result, SqlType};
 use quiver_exec::{GenericPlan, Rows, RuleSet, Slot, bounds_rank, may_read_ahead};
@@ -73,38 +73,53 @@ enum SlotType {
     Call(StableCall),
 }
 
+/// Why an execution did not use the plan.
+enum Miss {
+    /// There is no plan yet, or it was made for other limits or sizes.
+    NoSuitablePlan,
+    /// Another generic plan would not help, because the cache is turned off or a stable call has failed.
+    NeedsCustomPlan,
+}
+
 impl KeptPlan {
     /// Runs a query with the plan that is here. `None`: there is none, or none that is right for this run.
     pub(crate) fn run_at_hand(
         self: &Arc<Self>,
-        ctx: &StatementContext<'_>,
-        values: &[ScalarValue],
-        types: &[SqlType],
+        caller: Caller<'_, '_>,
+        params: (&[ScalarValue], &[SqlType]),
     ) -> Result<Option<Rows>> {
-        if !ctx.settings.caches_plans() {
-            return Ok(None);
+        Ok(self.attempt(caller, params)?.ok())
+    }
+
+    fn attempt(
+        self: &Arc<Self>,
+        caller: Caller<'_, '_>,
+        (values, types): (&[ScalarValue], &[SqlType]),
+    ) -> Result<Result<Rows, Miss>> {
+        if !caller.settings().caches_plans() {
+            return Ok(Err(Miss::NeedsCustomPlan));
         }
-        let Some(kept) = self.take_here() else { return Ok(None) };
+        let Some(kept) = self.take_here() else { return Ok(Err(Miss::NoSuitablePlan)) };
         // Puts the plan back however the run ends.
         let guard = PlanGuard { home: self.clone(), kept: Some(kept), refused: false };
-        let Some(kept) = guard.kept.as_ref().filter(|kept| kept.is_for(ctx, values)) else { return Ok(None) };
+        let Some(kept) = guard.kept.as_ref().filter(|kept| kept.is_for(caller, values)) else {
+            return Ok(Err(Miss::NoSuitablePlan));
+        };
         let page = kept.page.as_ref().map(|(page, _)| page.rows(values)).transpose()?;
-        let Some(values) = kept.values(ctx, values, types)? else { return Ok(None) };
-        let rows = if kept.ready.reads_nothing() {
-            self.kept.fetch_add(1, Ordering::Relaxed);
-            Rows::Batches(vec![kept.ready.row(values)?])
-        } else {
-            let context = Arc::new(Binder::query_context(ctx, ctx.txn.read_view()));
-            if !kept.ready.fits(&context)? {
-                return Ok(None);
-            }
-            self.kept.fetch_add(1, Ordering::Relaxed);
-            match ctx.engine.run_generic(&kept.ready, context, values)? {
+        let context = (!kept.ready.reads_nothing()).then(|| caller.query_context());
+        if !context.as_ref().map_or(Ok(true), |context| kept.ready.fits(context))? {
+            return Ok(Err(Miss::NoSuitablePlan));
+        }
+        let Some(values) = kept.values(caller, values, types)? else { return Ok(Err(Miss::NeedsCustomPlan)) };
+        self.kept.fetch_add(1, Ordering::Relaxed);
+        let rows = match context {
+            None => Rows::Batches(vec![kept.ready.row(values)?]),
+            Some(context) => match caller.engine().run_generic(&kept.ready, context, values)? {
                 Rows::Stream(stream) => Rows::Stream(guard.until_end_of(stream)),
                 all => all,
-            }
+            },
         };
-        Ok(Some(match page {
+        Ok(Ok(match page {
             Some(page) => sliced(rows, page),
             None => rows,
         }))
@@ -113,25 +128,22 @@ impl KeptPlan {
     /// Runs a query: by the plan that is here, by one that is made to be kept, or by one for this run.
     pub(crate) async fn rows(
         self: &Arc<Self>,
-        ctx: &StatementContext<'_>,
+        caller: Caller<'_, '_>,
         plan: &LogicalPlan,
-        values: &[ScalarValue],
-        types: &[SqlType],
+        (values, types): (&[ScalarValue], &[SqlType]),
     ) -> Result<Rows> {
-        // The parts of one statement see the same rows, which are not those of a new snapshot.
-        if ctx.modifying_cte.is_none() && ctx.explained.is_none() {
-            if let Some(rows) = self.run_at_hand(ctx, values, types)? {
-                return Ok(rows);
+        if caller.explained().is_none() {
+            let mut attempt = self.attempt(caller, (values, types))?;
+            if let Err(Miss::NoSuitablePlan) = attempt {
+                Box::pin(self.prepare(caller, plan, values, types)).await;
+                attempt = self.attempt(caller, (values, types))?;
             }
-            if ctx.settings.caches_plans() {
-                Box::pin(self.prepare(ctx, plan, values, types)).await;
-            }
-            if let Some(rows) = self.run_at_hand(ctx, values, types)? {
+            if let Ok(rows) = attempt {
                 return Ok(rows);
             }
             self.made.fetch_add(1, Ordering::Relaxed);
         }
-        Ok(Rows::Stream(Binder::new(ctx, &[]).start_query(ctx, plan, values, types).await?))
+        Ok(Rows::Stream(caller.binder().start_query(plan, (values, types), caller.explained()).await?))
     }
 
     pub(crate) fn counts(&self) -> PlanCounts {
@@ -141,7 +153,7 @@ impl KeptPlan {
     /// Makes a plan if there is none that is right, and one may be worth it.
     async fn prepare(
         self: &Arc<Self>,
-        ctx: &StatementContext<'_>,
+        caller: Caller<'_, '_>,
         plan: &LogicalPlan,
         values: &[ScalarValue],
         types: &[SqlType],
@@ -152,7 +164,7 @@ impl KeptPlan {
             _ => return,
         };
         let mut guard = PlanGuard { home: self.clone(), kept: None, refused: false };
-        guard.kept = make(ctx, plan, values, types, limits_vary).await.map(Box::new);
+        guard.kept = make(caller, plan, values, types, limits_vary).await.map(Box::new);
         guard.refused = guard.kept.is_none();
     }
 
@@ -215,8 +227,8 @@ impl Drop for PlanGuard {
 
 impl Kept {
     /// Whether what the plan was made for holds of these values.
-    fn is_for(&self, ctx: &StatementContext<'_>, values: &[ScalarValue]) -> bool {
-        self.rules == Binder::methods(ctx.settings).rules
+    fn is_for(&self, caller: Caller<'_, '_>, values: &[ScalarValue]) -> bool {
+        self.rules == Binder::methods(caller.settings()).rules
             && self.has_limits(values)
             && self.equal.iter().all(|(param, first)| values.get(*param) == values.get(*first))
             && self
@@ -232,18 +244,18 @@ impl Kept {
     /// The value of each slot. `None` if a stable call fails.
     fn values(
         &self,
-        ctx: &StatementContext<'_>,
+        caller: Caller<'_, '_>,
         values: &[ScalarValue],
         types: &[SqlType],
     ) -> Result<Option<Vec<ScalarValue>>> {
-        self.slots.iter().map(|slot| slot.value(ctx, values, types)).collect()
+        self.slots.iter().map(|slot| slot.value(caller, values, types)).collect()
     }
 }
 
 impl SlotType {
     fn value(
         &self,
-        ctx: &StatementContext<'_>,
+        caller: Caller<'_, '_>,
         values: &[ScalarValue],
         types: &[SqlType],
     ) -> Result<Option<ScalarValue>> {
@@ -255,7 +267,7 @@ impl SlotType {
         let value = match (ty, wanted) {
             (SqlType::Vector(_), Some(SqlType::Vector(Some(dim)))) => fixed_size(value.clone(), *dim),
             (ty, Some(wanted)) if without_modifier(ty) != without_modifier(wanted) => {
-                cast_scalar(value, ty, wanted, CastContext::Explicit, &cast_style(ctx))
+                cast_scalar(value, ty, wanted, CastContext::Explicit, &caller.style())
             }
             _ => Ok(value.clone()),
         };
@@ -265,16 +277,16 @@ impl SlotType {
 
 /// Makes a plan to keep. What fails here fails again, and is told, when the query is planned for its run.
 async fn make(
-    ctx: &StatementContext<'_>,
+    caller: Caller<'_, '_>,
     plan: &LogicalPlan,
     values: &[ScalarValue],
     types: &[SqlType],
     limits_vary: bool,
 ) -> Option<Kept> {
-    if values.len() > PARAMS_MAX || !is_cacheable(plan) {
+    if values.len() > PARAMS_MAX || Reuse::of(plan) == Reuse::Never {
         return None;
     }
-    let binder = Binder::new(ctx, &[]);
+    let binder = caller.binder();
     let equal = equal_vectors(values, types);
     let (plan, page) = match limits_vary.then(|| for_pages(plan, values)).flatten() {
         Some((plan, page)) => (plan, Some(page)),
@@ -285,8 +297,8 @@ async fn make(
     let plan = with_configurations(&binder, plan, (values, types), &mut limits).ok()?;
     let (plan, calls) = without_stable_calls(plan).ok()?;
     let slot_type = |slot: &Slot| {
-        if let Some(call) = calls.iter().find(|call| call.id == slot.id) {
-            return Some(SlotType::Call(call.clone()));
+        if let Some(at) = call_index(&slot.id) {
+            return calls.get(at).cloned().map(SlotType::Call);
         }
         let param = param_index(&slot.id).filter(|param| *param < types.len())?;
         let wanted = SqlType::of_field(&slot.field);
@@ -297,10 +309,10 @@ async fn make(
         };
         (ty.arrow_type() == *slot.field.data_type()).then_some(SlotType::Param(param, wanted))
     };
-    let expected = |slot: &Slot| slot_type(slot)?.value(ctx, values, types).ok()?;
-    let (ready, slots) = ctx.engine.plan_generic(&binder.state, &plan, &expected).await.ok()??;
+    let expected = |slot: &Slot| slot_type(slot)?.value(caller, values, types).ok()?;
+    let (ready, slots) = caller.engine().plan_generic(&binder.state, &plan, &expected).await.ok()??;
     let slots = slots.iter().map(slot_type).collect::<Option<Vec<_>>>()?;
-    Some(Kept { ready, slots, limits, page, equal, rules: Binder::methods(ctx.settings).rules })
+    Some(Kept { ready, slots, limits, page, equal, rules: Binder::methods(caller.settings()).rules })
 }
 
 /// A query with a limit as one for the rows up to its page and some more, if these cost little and change nothing.

@@ -13,8 +13,8 @@ use arrow::datatypes::SchemaRef;
 use datafusion::execution::SendableRecordBatchStream;
 use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast;
+use futures::StreamExt;
 use futures::future::BoxFuture;
-use futures::{StreamExt, stream};
 use quiver_analyzer::bind::literal;
 use quiver_analyzer::bind::param_index;
 use quiver_analyzer::context::{CallKind, TransactionControl, VariableUse, Variables, transition_variable};
@@ -421,10 +421,7 @@ impl Frame<'_> {
         match outcome {
             Outcome::Rows { rows: Rows::Stream(rows), .. } if locked.is_some() => rest = Some(rows),
             Outcome::Rows { rows, .. } => {
-                let mut rows = match rows {
-                    Rows::Stream(rows) => rows.boxed(),
-                    Rows::Batches(all) => stream::iter(all).map(Ok).boxed(),
-                };
+                let mut rows = rows.into_batches();
                 while count < most
                     && let Some(batch) = rows.next().await
                 {

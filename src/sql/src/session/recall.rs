@@ -137,6 +137,10 @@ impl Session {
                 return Ok(None);
             }
         }
+        // A statement that fails is repeated with its constants, which must not repeat the writes of a function.
+        if analyzed.has_query_that_may_write() {
+            return Ok(None);
+        }
         if lifted.has_inserted_text() && analyzed.writes_interval_fields() {
             return Ok(None);
         }

@@ -4,7 +4,7 @@ use super::{Analyzed, Bound, Plan, rows_of};
 use crate::conform::conform;
 use crate::dml::{Held, all_rows};
 use crate::outcome::{Outcome, Tag};
-use crate::plan_cache::KeptPlan;
+use crate::plan_cache::{Caller, KeptQuery, Reuse};
 use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions};
 use arrow::datatypes::{Schema, SchemaRef};
 use datafusion::common::DFSchema;
@@ -44,8 +44,11 @@ pub(super) async fn run_call(
     params: &[ParamValue],
     types: &[SqlType],
 ) -> Result<Outcome> {
-    let (rows, schema, tag) =
-        (all_rows(ctx, &call.query, params, types).await?, call.query.schema.clone(), "CALL".to_owned());
+    let (rows, schema, tag) = (
+        all_rows(ctx, &call.query.clone().into(), params, types).await?,
+        call.query.schema.clone(),
+        "CALL".to_owned(),
+    );
     Ok(if call.outputs.is_empty() {
         Outcome::Done(tag)
     } else {
@@ -74,14 +77,13 @@ pub(super) struct LeadingCall {
     callee: Arc<Callee>,
     args: Vec<Expression>,
     /// `None` for a CALL without output parameters.
-    rest: Option<BoundQuery>,
-    kept: Arc<KeptPlan>,
+    rest: Option<KeptQuery>,
 }
 
 impl LeadingCall {
     fn of(ctx: &StatementContext<'_>, bound: &Bound, types: &[SqlType]) -> Option<LeadingCall> {
         let (query, has_rows) = match bound {
-            Bound::Query(query) => (query, true),
+            Bound::Query(query) => (&**query, true),
             Bound::Call(call) => (&call.query, !call.outputs.is_empty()),
             _ => return None,
         };
@@ -115,8 +117,7 @@ impl LeadingCall {
         Some(LeadingCall {
             callee: callee.clone(),
             args: args.collect::<Option<_>>()?,
-            rest,
-            kept: Arc::default(),
+            rest: rest.map(KeptQuery::from),
         })
     }
 
@@ -138,8 +139,8 @@ impl LeadingCall {
         let params = [&params[..types.len()], &[only_value(&result).map_err(from_datafusion)?]].concat();
         let types = [types, &[self.callee.value_type()]].concat();
         let mut held = ctx.row_store("rows of a query that calls functions");
-        held.extend(self.kept.rows(ctx, &rest.plan, &params, &types).await?).await?;
-        let mut outcome = rows_of(rest, held.into_rows(&rest.schema))?;
+        held.extend(rest.rows(Caller::Statement(ctx), (&params, &types)).await?).await?;
+        let mut outcome = rows_of(rest, held.into_rows(&rest.schema));
         if let (true, Outcome::Rows { tag, .. }) = (self.callee.routine.is_procedure, &mut outcome) {
             *tag = Tag::Fixed("CALL".to_owned());
         }
@@ -284,6 +285,12 @@ impl Analyzed {
     /// Whether the statement calls a routine that may write.
     pub(crate) fn calls_volatile(&self) -> bool {
         self.plan.lock().as_ref().is_some_and(|plan| plan.reads.calls(Routine::is_volatile))
+    }
+
+    /// Whether one of the statement's queries, as opposed to a default or a check, may call such a routine.
+    pub(crate) fn has_query_that_may_write(&self) -> bool {
+        self.calls_volatile()
+            && self.plan.lock().as_ref().is_some_and(|plan| plan.bound.reuse() < Reuse::UntilItsObjectsChange)
     }
 
     /// Whether the statement is known to be an expression that reads no table, even through a function.

@@ -103,7 +103,9 @@ pub(crate) async fn execute(
 ) -> Result<Outcome> {
     let (logical, head) = match bound {
         Bound::Query(query) => (Some(&query.plan), None),
-        Bound::Insert(insert) => (insert.query_plan(), Some(format!("Insert on {}", insert.table.name))),
+        Bound::Insert(insert) => {
+            (insert.query().map(|query| &query.plan), Some(format!("Insert on {}", insert.table.name)))
+        }
         Bound::Change(change) => {
             let word = if change.is_update() { "Update" } else { "Delete" };
             (Some(&change.finder.plan), Some(format!("{word} on {}", change.table.name)))

@@ -4,14 +4,11 @@
 use crate::dml::{Held, all_rows};
 use crate::outcome::Outcome;
 use crate::statement::{Bound, rows_of, run_bound};
-use arrow::array::RecordBatch;
-use datafusion::catalog::MemTable;
 use quiver_analyzer::context::ModifyingCte;
 use quiver_analyzer::context::{ParamValue, StatementContext};
 use quiver_base::{Result, SqlType};
 use quiver_cluster::RowRefSet;
 use quiver_exec::{SharedRows, locks_rows};
-use std::sync::Arc;
 
 /// A bound statement and the parts of its WITH that write, in their order.
 #[derive(Debug)]
@@ -22,6 +19,13 @@ pub(crate) struct BoundWith {
     pub parts: Vec<Part>,
 }
 
+impl BoundWith {
+    /// The parts and the main statement.
+    pub(crate) fn statements(&self) -> impl Iterator<Item = &Bound> {
+        self.parts.iter().map(|part| &part.bound).chain([&*self.main])
+    }
+}
+
 /// One statement that writes in a WITH.
 #[derive(Debug)]
 pub(crate) struct Part {
@@ -29,8 +33,6 @@ pub(crate) struct Part {
     pub name: String,
     /// The statement.
     pub bound: Bound,
-    /// Where the rows of RETURNING go. They are there while the statement is running.
-    pub rows: Option<Arc<MemTable>>,
     /// Whether the main statement reads them, itself or by way of others.
     pub is_read: bool,
 }
@@ -49,10 +51,10 @@ pub(crate) async fn run_with(
         ended: RowRefSet::default(),
         made: RowRefSet::default(),
         shared: SharedRows::default(),
+        returned: vec![Vec::new(); with.parts.len()],
         memory: Vec::new(),
     });
     let outcome = run_parts(ctx, with, params, types).await;
-    with.forget().await;
     ctx.modifying_cte = None;
     outcome.inspect(|_| ctx.txn.release(savepoint))
 }
@@ -63,32 +65,34 @@ async fn run_parts(
     params: &[ParamValue],
     types: &[SqlType],
 ) -> Result<Outcome> {
-    for part in with.parts.iter().filter(|part| part.is_read) {
-        part.run(ctx, params, types).await?;
+    for (place, part) in with.parts.iter().enumerate().filter(|(_, part)| part.is_read) {
+        part.run(ctx, place, params, types).await?;
     }
     let outcome = match &*with.main {
         // It must take its locks before the remaining parts run.
         Bound::Query(query) if locks_rows(&query.plan) => {
             let rows = Box::pin(all_rows(ctx, query, params, types)).await?;
-            rows_of(query, rows.into_rows(&query.schema))?
+            rows_of(query, rows.into_rows(&query.schema))
         }
         main => Box::pin(run_bound(ctx, main, params, types)).await?,
     };
-    for part in with.parts.iter().filter(|part| !part.is_read) {
-        part.run(ctx, params, types).await?;
+    for (place, part) in with.parts.iter().enumerate().filter(|(_, part)| !part.is_read) {
+        part.run(ctx, place, params, types).await?;
     }
     Ok(outcome)
 }
 
 impl Part {
+    /// Runs the part at a place of the clause, and keeps the rows that it returns for the other parts.
     async fn run(
         &self,
         ctx: &mut StatementContext<'_>,
+        place: usize,
         params: &[ParamValue],
         types: &[SqlType],
     ) -> Result<()> {
         let outcome = Box::pin(run_bound(ctx, &self.bound, params, types)).await?;
-        if let (Outcome::Rows { rows, .. }, Some(kept)) = (outcome, &self.rows) {
+        if let Outcome::Rows { rows, .. } = outcome {
             let mut held = ctx.row_store("rows of a WITH query");
             held.extend(rows).await?;
             // Rows that cannot be mapped may still fit in memory.
@@ -105,30 +109,10 @@ impl Part {
                     held.into_batches().collect::<Result<_>>()?
                 }
             };
-            kept.fill(batches).await;
+            if let Some(modifying_cte) = &mut ctx.modifying_cte {
+                modifying_cte.returned[place] = batches;
+            }
         }
         Ok(())
-    }
-}
-
-impl BoundWith {
-    /// Plans that run have the rows by now.
-    async fn forget(&self) {
-        for rows in self.parts.iter().filter_map(|part| part.rows.as_ref()) {
-            rows.fill(Vec::new()).await;
-        }
-    }
-}
-
-/// Rows that are kept for the parts that read them.
-trait Kept {
-    async fn fill(&self, batches: Vec<RecordBatch>);
-}
-
-impl Kept for MemTable {
-    async fn fill(&self, batches: Vec<RecordBatch>) {
-        if let Some(partition) = self.batches.first() {
-            *partition.write().await = batches;
-        }
     }
 }

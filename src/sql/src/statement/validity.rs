@@ -2,6 +2,7 @@
 //! remembered, so that an execution costs two comparisons as long as neither the catalog nor a setting has changed.
 
 use super::Plan;
+use crate::plan_cache::Reuse;
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{MemoryBudget, Result};
 use quiver_catalog::Definitions;
@@ -59,7 +60,7 @@ impl Plan {
         if (known.definitions, known.role) == (definitions, role) {
             return true;
         }
-        let holds = self.is_cacheable()
+        let holds = self.bound.reuse() == Reuse::UntilItsObjectsChange
             && self.reads.hold(&self.database, &ctx.txn.database())
             && self.reads.requirements.suit(&ctx.txn.access(role));
         if holds {

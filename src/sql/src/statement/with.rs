@@ -6,7 +6,6 @@ use super::modifying_cte::{BoundWith, Part};
 use crate::dml::{bind_delete, bind_insert, bind_merge, bind_update};
 use crate::statement::Bound;
 use arrow::datatypes::SchemaRef;
-use datafusion::catalog::MemTable;
 use datafusion::sql::sqlparser::ast::{
     Cte, Ident, Query, SetExpr, Statement, TableAlias, TableFactor, TableWithJoins, VisitMut, Visitor,
     VisitorMut, With,
@@ -14,11 +13,11 @@ use datafusion::sql::sqlparser::ast::{
 use datafusion::sql::sqlparser::ast::{Insert, Visit};
 use quiver_analyzer::bind::{Binder, INTERMEDIATE_SCHEMA, with_unique_names};
 use quiver_base::{Error, Result, SqlState};
+use quiver_exec::WorkTable;
 use quiver_parser::folded;
 use quiver_parser::is_write;
 use quiver_parser::refuse_writes;
 use quiver_parser::{query_of, select_all, table_factor};
-use quiver_types::from_datafusion;
 use std::collections::HashSet;
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -54,22 +53,17 @@ pub(crate) fn bind_with(binder: &Binder, query: &Query) -> Result<Bound> {
         refuse_silent(&cte.query, &silent)?;
         let scope = inner_with(&visible, &mut cte.query);
         let bound = bind_one(&binder, &cte.query, Some(&scope))?;
-        let rows = match returned(&bound) {
-            None => {
-                silent.insert(name.clone());
-                None
-            }
+        match returned(&bound) {
+            None => drop(silent.insert(name.clone())),
             Some(schema) => {
                 check_aliases(&cte.alias, &name, schema.fields().len())?;
-                let rows = MemTable::try_new(with_unique_names(&schema), vec![Vec::new()]);
-                let rows = Arc::new(rows.map_err(from_datafusion)?);
+                let rows = Arc::new(WorkTable::intermediate(parts.len(), with_unique_names(&schema)));
                 let made = format!("returned_{number}");
-                binder.add_intermediate(made.clone(), rows.clone(), &schema);
+                binder.add_intermediate(made.clone(), rows, &schema);
                 visible.cte_tables.push(Cte { query: Box::new(select_all_of(&made)), ..cte });
-                Some(rows)
             }
-        };
-        parts.push(Part { name, bound, rows, is_read: false });
+        }
+        parts.push(Part { name, bound, is_read: false });
     }
     refuse_silent(&query, &silent)?;
     let main = bind_one(&binder, &query, Some(&visible))?;
@@ -121,7 +115,7 @@ fn bind_one(binder: &Binder, query: &Query, with: Option<&With>) -> Result<Bound
         _ => {
             let mut query = query.clone();
             query.with = with.cloned();
-            Ok(Bound::Query(binder.bind(&query)?))
+            Ok(Bound::Query(binder.bind(&query)?.into()))
         }
     }
 }

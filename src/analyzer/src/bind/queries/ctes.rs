@@ -63,7 +63,7 @@ impl Analyzer<'_> {
                     false => {}
                     true if shared_input(&rows.plan).is_some() && !self.binder.shares_with_queries => {}
                     true if is_repeated || self.binder.shares_with_queries || locks_rows(&rows.plan) => {
-                        rows.plan = shared_query(id, rows.plan);
+                        rows.plan = shared_query(id, self.binder.shares_with_queries, rows.plan);
                     }
                     true => once = Some((id, self.outer.len())),
                 }
@@ -81,7 +81,9 @@ impl Analyzer<'_> {
                 || self.ctes[at..].iter().any(|it| it.is_step)
         };
         match once.filter(is_repeated) {
-            Some((id, _)) => AnalyzedQuery { plan: shared_query(id, rows.plan.clone()), ..rows.clone() },
+            Some((id, _)) => {
+                AnalyzedQuery { plan: shared_query(id, false, rows.plan.clone()), ..rows.clone() }
+            }
             None => rows.clone(),
         }
     }

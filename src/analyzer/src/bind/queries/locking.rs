@@ -150,7 +150,7 @@ impl Analyzer<'_> {
         // DataFusion finds the column of `IN (subquery)` only in its own nodes.
         let columns =
             plan.schema().columns().into_iter().map(datafusion::logical_expr::Expr::Column).collect();
-        let shared = Arc::new(shared_query(Binder::unique_id(), plan));
+        let shared = Arc::new(shared_query(Binder::unique_id(), false, plan));
         let list = datafusion::logical_expr::Projection::try_new(columns, shared);
         list.map(LogicalPlan::Projection).map_err(quiver_types::from_datafusion)
     }

@@ -88,7 +88,7 @@ fn compiled(binder: &Binder, domain: &Domain, sql: &str, is_stored: bool) -> Res
 pub(in crate::bind) fn checking_function(binder: &Binder, domain: &Arc<Domain>) -> Result<Function> {
     let calls = binder.reads.calls.lock().len();
     let checks = DomainChecks::new(binder, domain)?;
-    // A check that calls the interpreter must stay out of cached plans and of storage's threads.
+    // A check that calls the interpreter must stay out of the filter cache and of storage's threads.
     let has_call = binder.reads.calls.lock().len() > calls;
     let volatility = if has_call { Volatility::Volatile } else { Volatility::Immutable };
     let name = format!("domain {} {}", domain.name, domain.oid);
