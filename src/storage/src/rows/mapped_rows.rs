@@ -91,9 +91,10 @@ impl MappedRows {
         all.retain(|_, it| it.strong_count() > 0);
         all.insert(mapping.bytes.as_ptr() as usize, Arc::downgrade(&mapping));
         drop(all);
-        let whole = Buffer::from(Bytes::from_owner(Owner(mapping)));
+        let whole = Bytes::from_owner(Owner(mapping));
         let decoded = places.into_iter().map(|(schema, place)| {
-            let mut part = whole.slice_with_length(place.start as usize, (place.end - place.start) as usize);
+            // Each batch gets a buffer of its own size, because a sort counts the whole buffer of every batch that it holds.
+            let mut part = Buffer::from(whole.slice(place.start as usize..place.end as usize));
             let rows = StreamDecoder::new().decode(&mut part)?.ok_or_else(unreadable)?;
             let options = RecordBatchOptions::new().with_row_count(Some(rows.num_rows()));
             Ok(RecordBatch::try_new_with_options(schema, rows.columns().to_vec(), &options)?)
@@ -156,5 +157,15 @@ mod tests {
         drop((slice, mapping));
         assert!(mapped.by_address.lock().values().all(|it| it.strong_count() == 0));
         assert!(mapped.check().is_err());
+    }
+
+    #[test]
+    fn a_batch_does_not_count_as_large_as_its_file() {
+        let folder = tempfile::tempdir().unwrap();
+        let (disk, mapped) = (DiskSpace::open(folder.path(), None, Some(0)).unwrap(), MappedRows::default());
+        let texts: ArrayRef = Arc::new(StringArray::from(vec!["x".repeat(10_000)]));
+        let batch = RecordBatch::try_from_iter([("t", texts)]).unwrap();
+        let found = mapped.map(&disk, vec![batch; 100].into_iter().map(Ok)).unwrap();
+        assert!(found.iter().all(|it| it.get_array_memory_size() < 50_000));
     }
 }
