@@ -55,9 +55,11 @@ impl Blocks<'_> {
         }
     }
 
-    /// Puts the rows of a row group into the cache.
-    pub(super) fn load(&self, group: Range<u32>) -> Result<()> {
-        self.read_group(self.file.group_of(group.start), 0..group.len() as u32, &mut Vec::new())
+    /// Puts a range of rows into the cache. They must lie in one row group.
+    pub(super) fn load(&self, rows: Range<u32>) -> Result<()> {
+        let group = self.file.group_of(rows.start);
+        let first = self.file.group(group).start;
+        self.read_group(group, rows.start - first..rows.end - first, &mut Vec::new())
     }
 
     /// Rows of one row group, counted within it.

@@ -1,6 +1,6 @@
-//! Columns of which rows are read here and there. A reader for each block of them takes longer than to decode, so that the rest of such a column is decoded
-//! after a few blocks, a row group at a time, if there is room for it. So are the columns of a large segment that has just been written: it may have
-//! taken the place of segments that were read all the time.
+//! Decodes the rest of a column in the background once a few of its blocks have been read singly, if the cache has room for it. A
+//! single block costs several times as much as one in a sequence. The short columns of a large new segment are decoded too, because it
+//! may replace segments that were read all the time.
 
 use super::Segment;
 use super::blocks::Blocks;
@@ -11,6 +11,9 @@ use std::collections::{HashMap, VecDeque};
 
 /// Blocks that are decoded one by one first.
 const BLOCKS_MIN: u32 = 4;
+
+/// Blocks that are decoded at once. They take a few megabytes outside the memory limit.
+const STEP_BLOCKS: u32 = 64;
 
 /// The blocks of a smaller segment are soon decoded by those who want them.
 const NEW_ROWS_MIN: u32 = 65_536;
@@ -68,7 +71,7 @@ fn read_waiting() {
 impl Segment {
     /// Blocks of a column had to be decoded for a few rows.
     pub(super) fn note_decoded(&self, column: usize, blocks: u32) {
-        if blocks == 0 || !self.is_local() || !self.parts.ahead.is_due(column, blocks) {
+        if blocks == 0 || self.has_cold_rows() || !self.parts.ahead.is_due(column, blocks) {
             return;
         }
         Ahead { segment: self.clone(), column, is_unread: false }.enqueue();
@@ -80,7 +83,7 @@ impl Segment {
             return;
         };
         let scalars = self.meta.columns.iter().filter(|id| self.meta.vector_file(**id).is_none());
-        for column in scalars.filter_map(|id| file.column(*id)) {
+        for column in scalars.filter_map(|id| file.column(*id)).filter(|it| file.has_short_values(*it)) {
             Ahead { segment: self.clone(), column, is_unread: true }.enqueue();
         }
     }
@@ -107,17 +110,21 @@ impl Ahead {
         let Ahead { segment, column, is_unread } = self;
         let Ok(file) = segment.data() else { return };
         let cache = &segment.parts.env.columns;
-        let left_free = if is_unread { segment.parts.env.options.column_cache_bytes as u64 / 2 } else { 0 };
-        // A row group of long values is too much to decode at once.
-        if !file.has_short_values(column) || !cache.has_room(file.column_bytes(column) + left_free) {
+        // Long values would soon fill the cache, in which the keys and the columns of filters matter more.
+        let yields = is_unread || !file.has_short_values(column);
+        let left_free = if yields { segment.parts.env.options.column_cache_bytes as u64 / 2 } else { 0 };
+        if !cache.has_room(file.column_bytes(column) + left_free) {
             return;
         }
         let blocks =
             Blocks { file: &file, cache, segment: segment.parts.number, column, decoded: Cell::new(0) };
+        let step = STEP_BLOCKS * file.block_rows(column);
         for group in file.row_groups() {
-            // Whoever wants a block that cannot be read is told so.
-            if blocks.load(group).is_err() {
-                return;
+            for start in group.clone().step_by(step as usize) {
+                // A statement that needs a damaged block gets the error.
+                if cache.is_nearly_full() || blocks.load(start..group.end.min(start + step)).is_err() {
+                    return;
+                }
             }
         }
     }
