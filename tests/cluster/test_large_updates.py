@@ -19,10 +19,6 @@ def loaded(db: psycopg.Connection) -> recall.Table:
     return table
 
 
-def logged_bytes(folder) -> int:
-    return sum(len(path.read_bytes().rstrip(b"\0")) for path in folder.rglob("*.raftlog"))
-
-
 def totals(db: psycopg.Connection, table: str = "recall") -> tuple:
     return db.execute(f"SELECT count(*), sum(n), sum(id * (v::real[])[1]::numeric) FROM {table}").fetchone()
 
@@ -30,12 +26,12 @@ def totals(db: psycopg.Connection, table: str = "recall") -> tuple:
 def test_unchanged_vectors_stay_out_of_the_log_and_recall_holds(tmp_path):
     with nodes.cluster(nodes.binary(), tmp_path, 1) as cluster, cluster.connect(1) as db:
         table, rounds = loaded(db), runs.sized(2, 10)
-        (*_, checksum), fresh, before = totals(db), table.recall(), logged_bytes(tmp_path)
+        (*_, checksum), fresh, before = totals(db), table.recall(), nodes.logged_bytes(tmp_path)
         merge = "MERGE INTO recall USING generate_series(0, 9999) g ON id = g WHEN MATCHED THEN UPDATE SET n = n + 1"
         for turn in range(rounds):
             db.execute(merge if turn % 2 else "UPDATE recall SET n = n + 1")
             db.execute("VACUUM recall")
-        assert logged_bytes(tmp_path) - before < rounds * table.rows.nbytes / 20
+        assert nodes.logged_bytes(tmp_path) - before < rounds * table.rows.nbytes / 20
         assert totals(db) == (ROWS, rounds * ROWS, checksum)
         assert table.recall() >= fresh - 0.01
 

@@ -32,6 +32,11 @@ def clock_library() -> pathlib.Path:
     return library
 
 
+def logged_bytes(folder: pathlib.Path) -> int:
+    """The size of the Raft logs below a directory, without the space that is only allocated."""
+    return sum(len(path.read_bytes().rstrip(b"\0")) for path in folder.rglob("*.raftlog"))
+
+
 def file_sizes(folder: pathlib.Path) -> dict[pathlib.Path, int]:
     """The files at any depth of a folder from which a server may be deleting."""
     sizes = {}

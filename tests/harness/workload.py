@@ -21,6 +21,8 @@ from harness.history import Event, violations
 from harness.ledger import Ledger
 from harness.tenancy import Tenancy
 
+# Transfers inherit this long value instead of logging it.
+NOTE = "repeat(md5(id::text), 20)"
 ACCOUNTS, BALANCE = 8, 1_000
 # A register is left alone after so many requests: a long history takes long to check.
 REQUESTS_OF_KEY = 40
@@ -114,8 +116,9 @@ class Workload:
         with self.connect() as connection:
             connection.execute("CREATE TABLE registers (key int PRIMARY KEY, value int)")
             connection.execute("CREATE TABLE added (id int PRIMARY KEY, v vector(3))")
-            connection.execute("CREATE TABLE accounts (id int PRIMARY KEY, balance int NOT NULL)")
+            connection.execute("CREATE TABLE accounts (id int PRIMARY KEY, balance int NOT NULL, note text)")
             connection.execute("INSERT INTO accounts SELECT g, %s FROM generate_series(1, %s) g", [BALANCE, ACCOUNTS])
+            connection.execute(f"UPDATE accounts SET note = {NOTE}")
         self.ledger.start()
         for thread in self.threads:
             thread.start()
@@ -196,7 +199,7 @@ class Workload:
         with connection.transaction():
             connection.execute("UPDATE accounts SET balance = balance - %s WHERE id = %s", [amount, min(one, other)])
             connection.execute("UPDATE accounts SET balance = balance + %s WHERE id = %s", [amount, max(one, other)])
-        total = connection.execute("SELECT sum(balance) FROM accounts").fetchone()
+        total = connection.execute(f"SELECT sum(balance) FROM accounts WHERE note = {NOTE}").fetchone()
         if total != (ACCOUNTS * BALANCE,):
             self.unexpected.append(f"half a transfer was seen: {total}")
 

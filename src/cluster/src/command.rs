@@ -18,9 +18,9 @@ const STAGED: u8 = 1;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum Kind {
-    /// Data: makes writes (blobs: shard, `ShardWrite`) and, if staged, what the transaction staged before visible at commit_ts.
+    /// Data: makes writes (blobs: shard, `LoggedWrite`) and, if staged, what the transaction staged before visible at commit_ts.
     Commit = 1,
-    /// Data: keeps rows (blobs: shard, `ShardWrite`) of a transaction for later.
+    /// Data: keeps rows (blobs: shard, `LoggedWrite`) of a transaction for later.
     Stage = 2,
     /// Data: forgets what a transaction staged or prepared.
     Abort = 3,
@@ -32,7 +32,7 @@ pub(crate) enum Kind {
     DropShards = 6,
     /// Data: creates shards (blobs: shard, `CloneSource`) for a transaction, which puts their tables into the catalog when it commits.
     Clone = 8,
-    /// Data: applies writes (blobs: shard, `ShardWrite`) to such shards, as if they had been committed at commit_ts.
+    /// Data: applies writes (blobs: shard, `LoggedWrite`) to such shards, as if they had been committed at commit_ts.
     AmendClone = 9,
     /// Meta: changes the catalog (blob: 0, edits) whatever is there. What makes a cluster's first catalog, and all DDL of the first release.
     Edit = 16,

@@ -13,7 +13,7 @@ use hashbrown::HashMap;
 use parking_lot::{Mutex, RwLock};
 use quiver_base::{Error, GroupId, LogIndex, Result, ShardId, Term, Timestamp, TxnId};
 use quiver_raft::{DecodedState, Entry, Leadership, SnapshotDecoder, SnapshotEncoder, StateMachine};
-use quiver_storage::{CloneSource, ObjectRef, Publish, PublishOutcome, Shard, ShardWrite, StorageEnv};
+use quiver_storage::{CloneSource, LoggedWrite, ObjectRef, Publish, PublishOutcome, Shard, StorageEnv};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -407,8 +407,8 @@ pub(crate) fn distinct(objects: impl Iterator<Item = ObjectRef>) -> Vec<ObjectRe
     objects.filter(|object| seen.insert(object.path.clone())).collect()
 }
 
-fn decode_writes(command: &Command) -> Result<BTreeMap<ShardId, ShardWrite>> {
-    let decode = |(id, bytes): &(u64, Bytes)| Ok((ShardId(*id), ShardWrite::decode(bytes)?));
+fn decode_writes(command: &Command) -> Result<BTreeMap<ShardId, LoggedWrite>> {
+    let decode = |(id, bytes): &(u64, Bytes)| Ok((ShardId(*id), LoggedWrite::decode(bytes)?));
     command.blobs.iter().map(decode).collect()
 }
 

@@ -186,6 +186,15 @@ impl Replica {
         (self.disk.free(), self.disk.reserve())
     }
 
+    /// Whether another replica runs another release, which may not read the newest formats.
+    pub(crate) fn has_mixed_releases(&self) -> bool {
+        self.nodes.as_ref().is_some_and(|nodes| {
+            let view = self.meta.view();
+            let mut others = view.members.present().filter(|(node, _)| *node != nodes.node);
+            others.any(|(_, member)| member.release != env!("CARGO_PKG_VERSION"))
+        })
+    }
+
     pub(crate) fn shard(&self, id: ShardId) -> Option<Arc<Shard>> {
         self.data.values().find_map(|group| group.shard(id))
     }

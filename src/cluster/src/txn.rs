@@ -13,6 +13,7 @@ mod fetch;
 mod import;
 mod insert;
 mod locking;
+mod logging;
 mod mapping;
 pub(crate) mod new_indexes;
 mod new_keys;
@@ -42,8 +43,8 @@ use buffer::Buffer;
 use own_keys::OwnKeys;
 use parking_lot::Mutex;
 use quiver_base::{
-    Cut, DatabaseId, Error, GroupId, IndexId, Isolation, MemoryBudget, Reservation, Result, RowId, ShardId,
-    SqlState, TableLock, Term, TxnId,
+    ColumnId, Cut, DatabaseId, Error, GroupId, IndexId, Isolation, MemoryBudget, Reservation, Result, RowId,
+    ShardId, SqlState, TableId, TableLock, Term, TxnId,
 };
 use quiver_catalog::{Catalog, CatalogEdit, CatalogObject, Database, Table};
 use quiver_storage::TableLayout;
@@ -126,6 +127,8 @@ pub struct Txn {
     meta_term: Option<Term>,
     buffer: Buffer,
     own_keys: OwnKeys,
+    /// The columns that upserts have overwritten without reading them.
+    unread_columns: hashbrown::HashSet<(TableId, ColumnId)>,
     import: import::Import,
     early_segments: Vec<import::EarlySegment>,
     /// The vectors that the gateway of the current statement has withheld.
@@ -224,6 +227,7 @@ impl Txn {
             meta_term: None,
             buffer: Buffer::default(),
             own_keys: OwnKeys::default(),
+            unread_columns: Default::default(),
             import: import::Import::Off,
             early_segments: Vec::new(),
             parcel: None,

@@ -2,6 +2,7 @@
 //! decided by [`crate::visibility`].
 
 pub(crate) mod code_cache;
+pub(crate) mod inherited;
 pub(crate) mod key_cache;
 mod lookups;
 mod texts;
@@ -17,7 +18,8 @@ use crate::expiry::ExpiryCache;
 use crate::rows::RowBatch;
 use crate::{KeyDef, TableLayout};
 use arrow::array::{Array, ArrayRef, MutableArrayData, make_array};
-use arrow::datatypes::FieldRef;
+use arrow::datatypes::{FieldRef, SchemaRef};
+use inherited::InheritedColumn;
 use key_cache::{HashedKeys, KeyCache};
 use quiver_base::{ColumnId, MemoryBudget, Reservation, Result, RowId, Timestamp, batch_bytes};
 use std::ops::Range;
@@ -57,7 +59,10 @@ impl Born {
 /// A run of memtable rows in commit order.
 #[derive(Debug)]
 pub(crate) struct Chunk {
+    /// The columns of `inherited` have the type `Null` here.
     rows: Arc<RowBatch>,
+    schema: SchemaRef,
+    inherited: Vec<InheritedColumn>,
     born: Born,
     columns: ColumnIds,
     ids: Range<u64>,
@@ -100,6 +105,8 @@ impl Chunk {
         let end = rows.row_ids.iter().map(|id| id.0 + 1).max().unwrap_or(0);
         Chunk {
             columns: column_ids(rows.batch.schema_ref()),
+            schema: rows.batch.schema(),
+            inherited: Vec::new(),
             bytes: batch_bytes(&rows.batch) + rows.row_ids.len() * 8,
             ids: first..end,
             order: OnceLock::new(),
@@ -125,11 +132,6 @@ impl Chunk {
         self.bytes
     }
 
-    /// The rows as they came.
-    pub(crate) fn rows(&self) -> &Arc<RowBatch> {
-        &self.rows
-    }
-
     /// Row ids by position.
     pub(crate) fn row_ids(&self) -> &[RowId] {
         &self.rows.row_ids
@@ -152,15 +154,14 @@ impl Chunk {
         }
     }
 
-    /// A stored column.
-    pub(crate) fn stored(&self, id: ColumnId) -> Option<&ArrayRef> {
-        let (_, at) = self.columns.iter().find(|(column, _)| *column == id)?;
-        Some(self.rows.batch.column(*at))
+    /// The position of a stored column in the schema.
+    fn place(&self, id: ColumnId) -> Option<usize> {
+        self.columns.iter().find(|(column, _)| *column == id).map(|(_, place)| *place)
     }
 
     /// The chunk's columns.
     pub(crate) fn fields(&self) -> impl Iterator<Item = (ColumnId, &FieldRef)> + '_ {
-        let fields = self.rows.batch.schema_ref().fields();
+        let fields = self.schema.fields();
         self.columns.iter().map(|(id, at)| (*id, &fields[*at]))
     }
 
@@ -170,7 +171,7 @@ impl Chunk {
             let inputs = computed.of.columns().iter().map(|id| self.column(layout, *id, rows.clone()));
             return computed.evaluate(layout, inputs.collect::<Result<_>>()?, rows.len());
         }
-        let stored = self.stored(id).map(|array| array.slice(rows.start, rows.len()));
+        let stored = self.stored(id)?.map(|array| array.slice(rows.start, rows.len()));
         conform(definition(layout, id)?, stored, rows.len())
     }
 
@@ -178,7 +179,7 @@ impl Chunk {
     pub(crate) fn take(&self, layout: &TableLayout, id: ColumnId, rows: &[u32]) -> Result<ArrayRef> {
         // As it lies: the chunk is in memory anyway, and a copy of one value takes longer. Not lists: a slice of them has the items of all rows.
         if let [row] = rows
-            && self.stored(id).is_some_and(|array| !array.data_type().is_nested())
+            && self.stored(id)?.is_some_and(|array| !array.data_type().is_nested())
         {
             return self.column(layout, id, *row as usize..*row as usize + 1);
         }
@@ -187,7 +188,7 @@ impl Chunk {
             return computed.evaluate(layout, inputs.collect::<Result<_>>()?, rows.len());
         }
         let indices = arrow::array::UInt32Array::from(rows.to_vec());
-        let stored = self.stored(id).map(|array| crate::take_values(array, &indices)).transpose()?;
+        let stored = self.stored(id)?.map(|array| crate::take_values(array, &indices)).transpose()?;
         conform(definition(layout, id)?, stored, rows.len())
     }
 
@@ -212,7 +213,7 @@ impl Chunk {
     /// Codes of a column's vectors by position, if there can be some.
     pub(crate) fn codes(&self, column: ColumnId) -> Option<Arc<ColumnCodes>> {
         let memory = self.budget();
-        self.codes.get(column, || ColumnCodes::of_column(self.stored(column)?, memory))
+        self.codes.get(column, || ColumnCodes::of_column(self.stored_in_memory(column)?, memory))
     }
 
     /// The codes of a column's vectors, if they have already been made.
@@ -232,24 +233,24 @@ impl Chunk {
 
     /// Whether two neighbours can be one.
     pub(crate) fn has_columns_of(&self, other: &Chunk) -> bool {
-        let (a, b) = (self.rows.batch.schema_ref(), other.rows.batch.schema_ref());
-        Arc::ptr_eq(a, b) || a == b
+        Arc::ptr_eq(&self.schema, &other.schema) || self.schema == other.schema
     }
 
     /// The rows from one on, in fresh memory if that can be had.
     pub(crate) fn tail(chunk: &Chunk, from: usize, memory: &Arc<MemoryBudget>) -> Chunk {
         let range = from..chunk.len();
         Chunk::concat(&[(chunk, range.clone())], memory).unwrap_or_else(|_| {
-            let batch = chunk.rows.batch.slice(from, range.len());
-            let rows = RowBatch { batch, row_ids: chunk.row_ids()[range.clone()].to_vec() };
-            Chunk::new(Arc::new(rows), compact_born(range.map(|row| chunk.born.at(row)).collect()), memory)
+            let (unfetched, rows) = (chunk.unfetched(), chunk.rows().slice(range.clone()));
+            let born = compact_born(range.map(|row| chunk.born.at(row)).collect());
+            Chunk::new(Arc::new(rows), born, memory).inheriting(unfetched)
         })
     }
 
     /// Rows of several chunks of equal columns, the given ranges one after the other, in fresh memory.
     pub(crate) fn concat(parts: &[(&Chunk, Range<usize>)], memory: &Arc<MemoryBudget>) -> Result<Chunk> {
+        let unfetched = parts.iter().flat_map(|(chunk, _)| chunk.unfetched()).collect();
         let (rows, born) = gather(parts)?;
-        let mut chunk = Chunk::new(Arc::new(rows), born, memory);
+        let mut chunk = Chunk::new(Arc::new(rows), born, memory).inheriting(unfetched);
         chunk.codes = CodeCache::of_parts(parts, memory);
         chunk.texts = ChunkTexts::of_parts(parts);
         Ok(chunk)
@@ -257,20 +258,21 @@ impl Chunk {
 }
 
 /// See [`Chunk::concat`]. The bytes of the result depend on the rows alone, not on how they were divided.
-pub(crate) fn gather<'a>(parts: &[(&'a Chunk, Range<usize>)]) -> Result<(RowBatch, Born)> {
-    let schema = parts[0].0.rows.batch.schema();
+pub(crate) fn gather(parts: &[(&Chunk, Range<usize>)]) -> Result<(RowBatch, Born)> {
+    let schema = parts[0].0.schema.clone();
+    let batches: Vec<Arc<RowBatch>> = parts.iter().map(|(chunk, _)| chunk.rows()).collect();
     let total = parts.iter().map(|(_, range)| range.len()).sum();
     let columns = (0..schema.fields().len())
         .map(|at| {
             if total <= FEW_ROWS {
-                let own =
-                    |(chunk, range): &(&'a Chunk, Range<usize>)| (chunk.rows.batch.column(at), range.clone());
-                let own: Vec<_> = parts.iter().map(own).collect();
+                let own = batches.iter().zip(parts);
+                let own: Vec<_> =
+                    own.map(|(rows, (_, range))| (rows.batch.column(at), range.clone())).collect();
                 if let Some(array) = few_rows::joined(schema.field(at).data_type(), &own) {
                     return Ok(array);
                 }
             }
-            let data: Vec<_> = parts.iter().map(|(chunk, _)| chunk.rows.batch.column(at).to_data()).collect();
+            let data: Vec<_> = batches.iter().map(|rows| rows.batch.column(at).to_data()).collect();
             let mut joined = MutableArrayData::new(data.iter().collect(), false, total);
             for (source, (_, range)) in parts.iter().enumerate() {
                 joined.try_extend(source, range.start, range.end)?;

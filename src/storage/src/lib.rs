@@ -55,6 +55,7 @@ pub use quiver_base::ComputedValues;
 pub use quiver_base::key::{KeyEncoder, encode_key, key_hash};
 #[cfg(feature = "testing")]
 pub use random::repeat_ids;
+pub use rows::logged::LoggedWrite;
 pub use rows::mapped_rows::MappedRows;
 pub use rows::{RowBatch, ShardWrite};
 pub use search::{

@@ -165,6 +165,13 @@ impl Memtable {
         true
     }
 
+    /// Replaces a chunk with one that has the same rows.
+    pub(crate) fn replace(&mut self, at: usize, chunk: Arc<Chunk>) {
+        if !Arc::ptr_eq(&self.chunks[at].chunk, &chunk) {
+            self.chunks[at].chunk = chunk;
+        }
+    }
+
     /// Where a row is: the chunk's place in the list and the position in it.
     pub(crate) fn position(&self, row: RowId) -> Option<(usize, u32)> {
         let found = |(at, entry): (usize, &MemChunk)| Some((at, entry.chunk.position(row)?));

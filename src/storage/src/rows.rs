@@ -1,6 +1,7 @@
 //! Rows on their way into a shard, and the bytes they travel as.
 
 pub(crate) mod format;
+pub(crate) mod logged;
 pub(crate) mod mapped_rows;
 
 use crate::columns::numerics::{with_companions, without_companions};
@@ -10,6 +11,7 @@ use arrow::ipc::writer::StreamWriter;
 use arrow::record_batch::RecordBatch;
 use format::{fits, put_rows, take_rows};
 use quiver_base::{Error, Result, RowId, batch_bytes};
+use std::ops::Range;
 use std::sync::Arc;
 
 /// Rows as Arrow IPC streams.
@@ -24,6 +26,13 @@ pub struct RowBatch {
     pub batch: RecordBatch,
     /// One id a row, ascending.
     pub row_ids: Vec<RowId>,
+}
+
+impl RowBatch {
+    /// Some adjacent rows, which share the buffers of these.
+    pub(crate) fn slice(&self, rows: Range<usize>) -> RowBatch {
+        RowBatch { batch: self.batch.slice(rows.start, rows.len()), row_ids: self.row_ids[rows].to_vec() }
+    }
 }
 
 /// What one transaction does to one shard.

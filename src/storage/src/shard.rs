@@ -8,6 +8,7 @@ mod integrity;
 pub(crate) mod inventory;
 pub(crate) mod prewarm;
 pub(crate) mod temporary;
+mod unchanged;
 mod value_indexes;
 
 pub use integrity::Findings;
@@ -22,10 +23,13 @@ use crate::jobs::publish::Change;
 use crate::jobs::run::{Run, wanted_graphs};
 use crate::objects::ObjectRef;
 use crate::objects::until_cancelled;
+use crate::rows::logged::InheritedValue;
 use crate::version::Version;
 use crate::version::gc::Retired;
 use crate::version::manifest;
-use crate::{JobInputs, Publish, PublishOutcome, ShardWrite, Snapshot, StorageEnv, TableLayout, memtable};
+use crate::{
+    JobInputs, LoggedWrite, Publish, PublishOutcome, ShardWrite, Snapshot, StorageEnv, TableLayout, memtable,
+};
 use parking_lot::{Mutex, RwLock};
 use quiver_base::{
     Error, IndexId, Reservation, Result, RowId, SegmentId, ShardId, Timestamp, TxnId, batch_bytes,
@@ -112,8 +116,7 @@ impl Shard {
         })
     }
 
-    /// Manifest, unflushed and staged rows, tombstones. The state is fixed when this is called, encoded when the closure runs;
-    /// equal histories give equal bytes.
+    /// Manifest, unflushed and staged rows, tombstones. The state is fixed when this is called, encoded when the closure runs.
     pub fn encode_state(&self) -> Box<dyn FnOnce() -> Vec<u8> + Send> {
         let (id, version) = (self.id, self.version());
         Box::new(move || manifest::encode(id, &version).expect("these rows came as Arrow IPC"))
@@ -127,20 +130,22 @@ impl Shard {
     // Called from apply: memory only, cannot fail.
 
     /// Makes a write visible at `ts`, which is above all before it. Also what `txn` has staged, if given.
-    pub fn commit(&self, ts: Timestamp, write: ShardWrite, staged: Option<TxnId>) {
+    pub fn commit(&self, ts: Timestamp, write: impl Into<LoggedWrite>, staged: Option<TxnId>) {
+        let write = write.into();
         let commit = |version: &mut Version| version.commit(ts, &write, staged, &self.env);
         match staged {
             None => self.change(commit),
             // Its rows are moved, not copied: memory for both is not to be had.
             Some(_) => self.change_in_place(commit),
         }
-        self.note_arrival(&write);
+        self.note_arrival(&write.write, &write.inherited);
     }
 
     /// Keeps a part of a large transaction, invisible to others until its commit.
-    pub fn stage(&self, txn: TxnId, write: ShardWrite) {
+    pub fn stage(&self, txn: TxnId, write: impl Into<LoggedWrite>) {
+        let write = write.into();
         self.change_in_place(|version| version.stage(txn, &write, &self.env));
-        self.note_arrival(&write);
+        self.note_arrival(&write.write, &write.inherited);
     }
 
     /// Drops what a transaction staged.
@@ -383,6 +388,8 @@ impl Shard {
         }
         let version = self.version();
         let as_of = oldest_read_ts.min(version.newest_ts);
+        // A flush writes the inheriting rows whole, so it may drop their origins.
+        let as_of = if job.is_flush() { as_of } else { version.reclaimable_ts(as_of) };
         let env = &self.env;
         let done = until_cancelled(Some(control.cancel.clone()), || {
             let publish = work(&version, as_of)?;
@@ -414,7 +421,12 @@ impl Shard {
                 joined.keys(layout, key)?;
             }
             // If a writer has joined some of them meanwhile there will be a next time.
-            if !self.change(|version| version.memtable.join(parts, &joined)) {
+            let join = |version: &mut Version| {
+                let is_joined = version.memtable.join(parts, &joined);
+                version.relocate_inherited();
+                is_joined
+            };
+            if !self.change(join) {
                 return Ok(());
             }
         }
@@ -481,8 +493,9 @@ impl Shard {
         }
     }
 
-    fn note_arrival(&self, write: &ShardWrite) {
-        let bytes = write.inserts.iter().map(|rows| batch_bytes(&rows.batch)).sum();
+    fn note_arrival(&self, write: &ShardWrite, inherited: &[InheritedValue]) {
+        let logged = write.inserts.iter().map(|rows| batch_bytes(&rows.batch));
+        let bytes = logged.chain(inherited.iter().map(|value| value.extra_bytes as usize)).sum();
         self.arrivals.lock().note(bytes, Instant::now());
     }
 

@@ -1,7 +1,9 @@
 //! What a shard holds at one position of the log: an immutable value that snapshots share and apply replaces.
 
 pub(crate) mod gc;
+mod inheritance;
 pub(crate) mod manifest;
+mod pinned_segment;
 pub(crate) mod pins;
 pub(crate) mod sealed;
 pub(crate) mod tombstones;
@@ -9,7 +11,8 @@ pub(crate) mod tombstones;
 use crate::chunk::{Born, Chunk};
 use crate::memtable::Memtable;
 use crate::rows::RowBatch;
-use crate::{ShardWrite, StorageEnv};
+use crate::{LoggedWrite, StorageEnv};
+use inheritance::InheritingCommits;
 use quiver_base::{Result, RowId, SegmentId, Timestamp, TxnId};
 use roaring::RoaringTreemap;
 use sealed::Sealed;
@@ -36,6 +39,8 @@ pub(crate) struct Version {
     pub(crate) max_row_id: RowId,
     /// What had ended by then may be gone: nobody reads at an earlier time.
     pub(crate) horizon: Timestamp,
+    /// Set while rows in the memtable have inherited values.
+    pub(crate) inheriting: Option<InheritingCommits>,
 }
 
 /// What one transaction has staged.
@@ -49,6 +54,8 @@ pub(crate) struct Staged {
     pub(crate) chunks: Vec<Arc<Chunk>>,
     /// The ids of the rows that it deletes. Its snapshots share this set.
     pub(crate) deletes: Arc<RoaringTreemap>,
+    /// Whether `chunks` may have inherited values.
+    pub(crate) inherits: bool,
 }
 
 impl Staged {
@@ -63,7 +70,7 @@ impl Version {
     pub(crate) fn commit(
         &mut self,
         ts: Timestamp,
-        write: &ShardWrite,
+        LoggedWrite { write, inherited }: &LoggedWrite,
         staged: Option<TxnId>,
         env: &Arc<StorageEnv>,
     ) {
@@ -74,29 +81,39 @@ impl Version {
             meta.commit_override = Some(ts);
             self.segments.push(sealed.with_meta(meta));
         }
+        if staged.inherits || !inherited.is_empty() {
+            self.inheriting = Some(InheritingCommits::including(self.inheriting, ts));
+        }
         for chunk in staged.chunks {
-            self.append(chunk.rows().clone(), ts, env);
+            let chunk = self.adopt(&chunk, chunk.len(), Born::All(ts));
+            self.memtable.append(chunk, &env.memory);
         }
         for rows in &write.inserts {
-            self.append(rows.clone(), ts, env);
+            self.note_ids(rows);
+            let chunk = self.with_inherited(Chunk::new(rows.clone(), Born::All(ts), &env.memory), inherited);
+            self.memtable.append(chunk, &env.memory);
         }
         for row in staged.deletes.iter().map(RowId).chain(write.deletes.iter().copied()) {
             self.delete(row, ts);
         }
     }
 
-    fn append(&mut self, rows: Arc<RowBatch>, ts: Timestamp, env: &Arc<StorageEnv>) {
-        self.note_ids(&rows);
-        self.memtable.append(Chunk::new(rows, Born::All(ts), &env.memory), &env.memory);
-    }
-
     /// Keeps a part of a transaction.
-    pub(crate) fn stage(&mut self, txn: TxnId, write: &ShardWrite, env: &Arc<StorageEnv>) {
+    pub(crate) fn stage(
+        &mut self,
+        txn: TxnId,
+        LoggedWrite { write, inherited }: &LoggedWrite,
+        env: &Arc<StorageEnv>,
+    ) {
         write.inserts.iter().for_each(|rows| self.note_ids(rows));
+        let chunks = write
+            .inserts
+            .iter()
+            .map(|rows| Chunk::new(rows.clone(), Born::All(Timestamp::ZERO), &env.memory));
+        let chunks: Vec<_> = chunks.map(|chunk| Arc::new(self.with_inherited(chunk, inherited))).collect();
         let staged = self.staged.entry(txn).or_default();
-        for rows in &write.inserts {
-            staged.chunks.push(Arc::new(Chunk::new(rows.clone(), Born::All(Timestamp::ZERO), &env.memory)));
-        }
+        staged.chunks.extend(chunks);
+        staged.inherits |= !inherited.is_empty();
         if !write.deletes.is_empty() {
             Arc::make_mut(&mut staged.deletes).extend(write.deletes.iter().map(|row| row.0));
         }

@@ -132,11 +132,7 @@ struct State {
 
 /// Tells storage whether another replica runs another release, which may not read the newest form of a manifest entry.
 fn note_releases(replica: &Replica) {
-    let are_mixed = replica.nodes.as_ref().is_some_and(|nodes| {
-        let view = replica.meta.view();
-        let mut others = view.members.present().filter(|(node, _)| *node != nodes.node);
-        others.any(|(_, member)| member.release != env!("CARGO_PKG_VERSION"))
-    });
+    let are_mixed = replica.has_mixed_releases();
     replica.data.values().for_each(|group| group.env.set_mixed_releases(are_mixed));
 }
 

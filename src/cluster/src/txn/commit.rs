@@ -10,7 +10,7 @@ use crate::requests::{Outcome, is_outcome_unknown};
 use crate::row_refs::LinkRun;
 use bytes::Bytes;
 use futures::FutureExt;
-use quiver_base::{Error, Result, SqlState, Term, TxnId};
+use quiver_base::{Error, Result, ShardId, SqlState, Term, TxnId};
 use quiver_catalog::CatalogEdit;
 use quiver_storage::ShardWrite;
 use std::panic::AssertUnwindSafe;
@@ -181,8 +181,10 @@ impl Txn {
 
     fn encode_writes(&self) -> Result<Vec<(u64, Bytes)>> {
         let writes = self.buffer.to_writes()?;
-        let encoded =
-            writes.iter().map(|(shard, write)| Ok((shard.0, Bytes::from(write.encode()?)))).collect();
+        let encoded = writes
+            .into_iter()
+            .map(|(shard, write)| Ok((shard.0, self.encode_write(shard, write)?)))
+            .collect();
         self.check_mapped_rows().and(encoded)
     }
 
@@ -259,15 +261,15 @@ impl Txn {
         write: ShardWrite,
     ) -> impl Future<Output = Result<Outcome>> + Send + 'static {
         let (cluster, group) = (self.cluster.clone(), self.group.clone());
+        let bytes = self.encode_write(ShardId(shard), write);
         async move {
-            let bytes = Bytes::from(write.encode()?);
+            let bytes = bytes?;
             let limit = cluster.replica.config.row_bytes_max;
             if bytes.len() > limit {
                 // Only a row that is longer than an entry should be stands alone in one.
                 let message = format!("a row of {} bytes exceeds the maximum of {limit}", bytes.len());
                 return Err(Error::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
             }
-            drop(write);
             let command = Command { blobs: vec![(shard, bytes)], ..Command::new(Kind::Stage, txn) };
             cluster.log.propose_data(&group, &command, Stamp::checked_in(term)).await
         }

@@ -20,13 +20,14 @@ impl Txn {
 
     /// As [`Txn::fetch`], but takes the columns at the positions `skipped` from `others`, which has as many rows.
     pub fn fetch_except(
-        &self,
+        &mut self,
         table: &Arc<Table>,
         rows: &[RowRef],
         skipped: &[usize],
         others: &RecordBatch,
     ) -> Result<Vec<ArrayRef>> {
         let layout = self.layout(table);
+        self.unread_columns.extend(skipped.iter().map(|at| (table.id, layout.columns[*at].id)));
         let (positions, ids): (Vec<usize>, Vec<ColumnId>) =
             layout.columns.iter().map(|it| it.id).enumerate().filter(|(at, _)| !skipped.contains(at)).unzip();
         let mut columns = others.columns().to_vec();

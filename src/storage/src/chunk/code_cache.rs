@@ -131,12 +131,13 @@ fn join(
     parts: &[(&Chunk, Range<usize>)],
     memory: &Arc<MemoryBudget>,
 ) -> Option<Arc<ColumnCodes>> {
+    // Unfetched values have no codes, so the next search makes them for the whole chunk.
     let rows = parts.iter().map(|(_, range)| range.len()).sum();
-    let mut joined = room(parts.first()?.0.stored(column)?, rows, memory)?;
+    let mut joined = room(parts.first()?.0.stored_in_memory(column)?, rows, memory)?;
     for (chunk, range) in parts {
         match chunk.made_codes(column) {
             Some(made) => joined.codes.extend(&made.codes, range.clone()),
-            None => push_rows(&mut joined.codes, chunk.stored(column)?, range.clone())?,
+            None => push_rows(&mut joined.codes, chunk.stored_in_memory(column)?, range.clone())?,
         }
     }
     Some(Arc::new(joined))

@@ -28,6 +28,17 @@ pub fn take_batch(batch: &RecordBatch, rows: &UInt32Array) -> Result<RecordBatch
     batch_of(batch.schema(), columns.collect::<Result<_>>()?, rows.len())
 }
 
+/// Values of several arrays of one type. Each entry of `order` is the number of an array and a position in it.
+pub(crate) fn spliced(arrays: &[ArrayRef], order: &[(usize, usize)]) -> Result<ArrayRef> {
+    let data: Vec<_> = arrays.iter().map(|array| array.to_data()).collect();
+    let mut values = MutableArrayData::new(data.iter().collect(), false, order.len());
+    for run in order.chunk_by(|(array, row), next| *next == (*array, row + 1)) {
+        let (array, first) = run[0];
+        values.try_extend(array, first, first + run.len())?;
+    }
+    Ok(make_array(values.freeze()))
+}
+
 #[cfg(test)]
 #[allow(clippy::unwrap_used)] // tests
 mod tests {

@@ -182,10 +182,33 @@ impl Policy<'_> {
                 Pace::Stream => bare >= options.trickle_bytes_max.saturating_mul(STREAM_FACTOR),
                 Pace::Settled => true,
             };
-        if bytes < bytes_max && !due && !self.is_memory_mostly_expired() {
+        if bytes < bytes_max && !due && !self.is_memory_mostly_expired() && !self.holds_back_deletes() {
             return None;
         }
         self.job(if is_linked { JobKind::FlushIndexed } else { JobKind::Flush }, JobInput::Memtable)
+    }
+
+    /// The recently deleted rows of a segment that neither a reader nor an inherited value needs.
+    fn reclaimable_rows(&self, sealed: &Sealed) -> usize {
+        sealed.deletes.settled_by(self.version.reclaimable_ts(self.oldest_read_ts))
+    }
+
+    /// Whether inherited values in memory keep a job from reclaiming many rows besides their own origins.
+    fn holds_back_deletes(&self) -> bool {
+        let (version, options) = (self.version, &self.env.options);
+        let settled = |sealed: &Sealed| sealed.deletes.settled_by(self.oldest_read_ts);
+        let held = |sealed: &Sealed| settled(sealed) - self.reclaimable_rows(sealed);
+        let is_due = |sealed: &Sealed| held(sealed) > 0 && self.has_many_dead(sealed, settled(sealed));
+        let all: usize = version.segments.iter().map(held).sum();
+        all >= version.memtable.rows() + options.index_rows_min
+            && (all > options.tombstones_max || version.segments.iter().any(is_due))
+    }
+
+    /// Whether a segment is worth a rewrite that drops `deleted` rows besides those of its published bitmap.
+    fn has_many_dead(&self, sealed: &Sealed, deleted: usize) -> bool {
+        let meta = sealed.meta();
+        f64::from(meta.rows - meta.live_rows()) + deleted as f64
+            > f64::from(meta.rows) * self.env.options.dead_share_max
     }
 
     /// Whether a table with a time to live has come to rest with mostly dead rows in memory. Only a flush frees them.
@@ -298,7 +321,7 @@ impl Policy<'_> {
 
     /// Rows that a merge would write: those that some reader may still see.
     fn written_rows(&self, sealed: &Sealed) -> u64 {
-        let settled = sealed.deletes.settled_by(self.oldest_read_ts) as u64;
+        let settled = self.reclaimable_rows(sealed) as u64;
         u64::from(sealed.meta().live_rows()).saturating_sub(settled)
     }
 
@@ -324,12 +347,7 @@ impl Policy<'_> {
 
     /// A segment is written anew if many of its rows are dead for every reader, or if it [is outdated](Self::is_outdated).
     fn rewrite(&self) -> Option<Job> {
-        let dead = |sealed: &&Sealed| {
-            let meta = sealed.meta();
-            let published = u64::from(meta.rows - meta.live_rows());
-            let settled = sealed.deletes.settled_by(self.oldest_read_ts) as u64;
-            (published + settled) as f64 > f64::from(meta.rows) * self.env.options.dead_share_max
-        };
+        let dead = |sealed: &&Sealed| self.has_many_dead(sealed, self.reclaimable_rows(sealed));
         let waits = self.pace == Pace::Trickle && self.merges_many_rows();
         let rows_max = if waits { SMALL_MERGE_ROWS } else { u64::MAX };
         let may_run = |sealed: &&Sealed| {
@@ -414,7 +432,7 @@ impl Policy<'_> {
 
     /// Tombstones of segments fill the memory. Those of rows in memory go with the next flush.
     fn write_deletes(&self) -> Option<Job> {
-        let settled = |sealed: &Sealed| sealed.deletes.settled_by(self.oldest_read_ts);
+        let settled = |sealed: &Sealed| self.reclaimable_rows(sealed);
         if self.version.segments.iter().map(settled).sum::<usize>() <= self.env.options.tombstones_max {
             return None;
         }

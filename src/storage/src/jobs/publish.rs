@@ -79,6 +79,16 @@ impl Publish {
         matches!(&self.change, Change::Graphs { add, remove, lookups, .. } if add.is_empty() && remove.is_empty() && lookups.is_empty())
     }
 
+    /// Whether it moves committed rows out of memory.
+    pub fn is_flush(&self) -> bool {
+        matches!(self.change, Change::Flush { .. })
+    }
+
+    /// Whether it adds segments to a transaction.
+    pub fn is_spill(&self) -> bool {
+        matches!(self.change, Change::Spill { .. })
+    }
+
     /// Whether it adds segments to a transaction that has not spilled, and replaces none of its staged rows. It depends on no other publish.
     pub fn is_upload(&self) -> bool {
         matches!(self.change, Change::Spill { to: 0, .. })
@@ -161,7 +171,13 @@ impl Version {
         if publish.shard != shard {
             return None;
         }
-        match &publish.change {
+        let replaced = match &publish.change {
+            // Only a restore that has skipped a flush meets a job that would drop the origin of an inherited value.
+            Change::Merge { as_of, .. } | Change::Deletes { deletes: DeletesRef { as_of, .. }, .. }
+                if self.reclaimable_ts(*as_of) < *as_of =>
+            {
+                None
+            }
             Change::Flush { from, to, as_of, add } => self.publish_flush(*from, *to, *as_of, add, env),
             Change::Spill { txn, from, to, add } => self.publish_spill(*txn, *from, *to, add, env),
             Change::Merge { as_of, remove, add } => self.publish_merge(*as_of, remove, add, env),
@@ -171,7 +187,9 @@ impl Version {
             Change::Deletes { segment, previous, deletes } => {
                 self.publish_deletes(*segment, *previous, deletes)
             }
-        }
+        }?;
+        self.relocate_inherited();
+        Some(replaced)
     }
 
     fn publish_flush(
@@ -186,6 +204,7 @@ impl Version {
             return None;
         }
         self.flushed_ts = to;
+        self.inheriting = self.inheriting.and_then(|commits| commits.after(to));
         let taken = self.memtable.cut(to, &env.memory);
         // A chunk that was cut comes whole: deletes of rows that stay are newer than `as_of`, and no new segment has them.
         let deleted = taken.iter().flat_map(|entry| {
@@ -212,6 +231,7 @@ impl Version {
         }
         staged.chunks.drain(..spilled);
         staged.spilled_batches = to;
+        staged.inherits &= !staged.chunks.is_empty();
         staged.segments.extend(add.iter().map(|meta| Sealed::new(env, meta.clone(), Deletes::default())));
         Some(Vec::new())
     }

@@ -325,7 +325,7 @@ impl Memtable {
             if start >= end {
                 continue;
             }
-            let stored = entry.chunk.stored(index.column);
+            let stored = entry.chunk.stored(index.column)?;
             let Some(stored) = stored.filter(|stored| has_dim(stored.data_type(), index.dim)) else {
                 return Ok(None);
             };

@@ -90,7 +90,7 @@ impl<'a> Search<'a> {
         if memtable_index.is_empty() {
             return Ok(());
         }
-        let containers = self.containers()?;
+        let containers = self.containers(column)?;
         let Range { start: mut done, end } = containers.numbers();
         for memtable_index in memtable_index {
             let own = memtable_index.numbers();
@@ -112,12 +112,14 @@ impl<'a> Search<'a> {
         Ok(())
     }
 
-    fn containers(&mut self) -> Result<Containers<'a>> {
+    /// The committed chunks, with all values of `column` in memory.
+    fn containers(&mut self, column: ColumnId) -> Result<Containers<'a>> {
         let (snapshot, mut list) = (self.snapshot, Vec::new());
         for (part, container) in snapshot.parts().iter().enumerate() {
             if let Part::Memory(chunk) = container
                 && chunk.first < u64::MAX
             {
+                chunk.chunk.stored(column)?;
                 let allowed = self.allowed(part)?;
                 list.push(Container { part: part as u32, chunk, allowed });
             }
@@ -137,7 +139,8 @@ impl<'a> Search<'a> {
         let (metric, query) = (self.query.metric, self.query.query.as_slice());
         let vector = |number: u64| {
             let (container, row) = containers.find(number)?;
-            let vector = Vectors::new(container.chunk.chunk.stored(column)?).ok()?.get(row as usize)?;
+            let vector =
+                Vectors::new(container.chunk.chunk.stored_in_memory(column)?).ok()?.get(row as usize)?;
             Some((container, row, vector))
         };
         let allowed = containers.allowed(numbers) as u32;

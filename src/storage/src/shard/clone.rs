@@ -7,7 +7,7 @@ use crate::indexes::ranged::OUTLINE_COLUMN;
 use crate::segment::{cold_lists_id, index_of_graph};
 use crate::version::sealed::Sealed;
 use crate::version::{Staged, Version};
-use crate::{ObjectRef, RowBatch, SegmentMeta, ShardWrite, StorageEnv};
+use crate::{LoggedWrite, ObjectRef, SegmentMeta, StorageEnv};
 use quiver_base::{ColumnId, Error, IndexId, Result, RowId, SegmentId, ShardId, Timestamp, TxnId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -99,8 +99,11 @@ impl CloneSource {
             ..Version::default()
         };
         for entry in source.memtable.chunks() {
-            version.memtable.append(rows_until(&entry.chunk, self.as_of, env), &env.memory);
+            let chunk = rows_until(&entry.chunk, self.as_of, &version);
+            version.memtable.append(chunk, &env.memory);
         }
+        let inheriting = source.inheriting.filter(|_| version.memtable.rows() > 0);
+        version.inheriting = inheriting.and_then(|commits| commits.until(self.as_of));
         let deletes = source.tombstones.in_commit_order().take_while(|(_, ts)| *ts <= self.as_of);
         deletes.for_each(|(row, ts)| version.delete(row, ts));
         if let Some((txn, staged)) = self.staged.and_then(|txn| source.staged.get_key_value(&txn)) {
@@ -108,22 +111,20 @@ impl CloneSource {
                 *txn,
                 Staged { segments: staged.segments.iter().map(shared).collect(), ..staged.clone() },
             );
-            version.commit(self.as_of, &ShardWrite::default(), Some(*txn), env);
+            version.commit(self.as_of, &LoggedWrite::default(), Some(*txn), env);
         }
         version
     }
 }
 
 /// The rows of a chunk that were committed by a timestamp, without the chunk's indexes.
-fn rows_until(chunk: &Chunk, ts: Timestamp, env: &StorageEnv) -> Chunk {
+fn rows_until(chunk: &Chunk, ts: Timestamp, clone: &Version) -> Chunk {
     let count = chunk.born().visible(chunk.len(), ts);
     let born = match chunk.born() {
         Born::All(ts) => Born::All(*ts),
         Born::Each(list) => Born::Each(list[..count].to_vec()),
     };
-    let rows =
-        RowBatch { batch: chunk.rows().batch.slice(0, count), row_ids: chunk.row_ids()[..count].to_vec() };
-    Chunk::new(Arc::new(rows), born, &env.memory)
+    clone.adopt(chunk, count, born)
 }
 
 impl Shard {

@@ -22,6 +22,7 @@ use std::time::Duration;
 use std::{fs::File, io};
 
 mod order;
+mod updates;
 
 /// A row's history.
 #[derive(Clone, Debug)]
@@ -182,24 +183,15 @@ impl World {
         ids
     }
 
-    fn write_of(&mut self, list: &[Row], deletes: &[u64]) -> ShardWrite {
-        let cut = self.rng.random_range(0..=list.len());
-        ShardWrite {
-            inserts: [&list[..cut], &list[cut..]].into_iter().map(rows).collect(),
-            deletes: deletes.iter().copied().map(RowId).collect(),
-        }
-    }
-
     fn commit(&mut self) {
         let most = *[3, 20, 60].choose(&mut self.rng).unwrap();
-        let (list, deletes) = (self.new_rows(most), self.some_live(8));
-        let write = self.write_of(&list, &deletes);
+        let (mut list, deletes) = (self.new_rows(most), self.some_live(8));
+        let write = self.write_of(&mut list, &deletes);
         self.apply_commit(write, None, &list, &deletes);
     }
 
-    fn apply_commit(&mut self, write: ShardWrite, txn: Option<u64>, list: &[Row], deletes: &[u64]) {
+    fn apply_commit(&mut self, write: LoggedWrite, txn: Option<u64>, list: &[Row], deletes: &[u64]) {
         self.now += self.rng.random_range(1..3);
-        let write = ShardWrite::decode(&write.encode().unwrap()).unwrap();
         self.both(|shard| shard.commit(Timestamp(self.now), write.clone(), txn.map(TxnId)));
         for row in list {
             self.committed.insert(row.id, Life { row: row.clone(), born: self.now, died: u64::MAX });
@@ -217,14 +209,14 @@ impl World {
                 self.next_txn
             }
         };
-        let (list, mut deletes) = (self.new_rows(60), self.some_live(4));
+        let (mut list, mut deletes) = (self.new_rows(60), self.some_live(4));
         let own = self.staged.entry(txn).or_default();
         if let Some(row) = own.0.choose(&mut self.rng)
             && !own.1.contains(&row.id)
         {
             deletes.push(row.id);
         }
-        let write = self.write_of(&list, &deletes);
+        let write = self.write_of(&mut list, &deletes);
         self.both(|shard| shard.stage(TxnId(txn), write.clone()));
         let own = self.staged.entry(txn).or_default();
         own.0.extend(list);
@@ -240,8 +232,8 @@ impl World {
             self.both(|shard| shard.abort(TxnId(txn)));
             return;
         }
-        let (more, ended) = (self.new_rows(5), self.some_live(3));
-        let write = self.write_of(&more, &ended);
+        let (mut more, ended) = (self.new_rows(5), self.some_live(3));
+        let write = self.write_of(&mut more, &ended);
         list.extend(more);
         deletes.extend(ended);
         self.apply_commit(write, Some(txn), &list, &deletes);
@@ -394,7 +386,7 @@ impl World {
             self.check_snapshot(&held, &view);
         }
         if self.rng.random_ratio(1, 4) {
-            assert!(self.leader.encode_state()() == self.follower.encode_state()(), "the replicas differ");
+            self.check_follower();
         }
         let ids: Vec<RowId> = (0..10).map(|_| RowId(self.rng.random_range(0..self.next_row + 2))).collect();
         let live: Vec<bool> = ids.iter().map(|id| view.contains_key(&id.0)).collect();
@@ -529,7 +521,7 @@ impl World {
     }
 
     fn finish(mut self) -> BTreeMap<&'static str, u64> {
-        assert_eq!(self.leader.encode_state()(), self.follower.encode_state()());
+        self.check_follower();
         self.held.clear();
         for (_, publish) in std::mem::take(&mut self.in_flight) {
             self.leader.discard(&publish);
@@ -596,5 +588,6 @@ fn random_histories_agree_with_a_map() {
     println!("{done:?}");
     let kinds =
         ["flush", "indexed flush", "link", "spill", "compact", "index", "deletes", "stale", "restart"];
+    assert!(seeds < 40 || done.contains_key("unfetched"), "{done:?}");
     assert!(seeds < 40 || kinds.iter().all(|kind| done.contains_key(kind)), "{done:?}");
 }

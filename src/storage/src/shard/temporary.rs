@@ -71,7 +71,7 @@ impl TemporaryStore<'_> {
     fn live_rows(self, version: &Version) -> Result<Memtable> {
         let (mut live, is_live) = (Memtable::default(), |row: &RowId| !version.tombstones.contains(*row));
         for entry in version.memtable.chunks() {
-            let RowBatch { batch, row_ids } = entry.chunk.rows().as_ref();
+            let RowBatch { batch, row_ids } = &*entry.chunk.rows();
             let batch = filter_record_batch(
                 batch,
                 &BooleanArray::from(row_ids.iter().map(is_live).collect::<Vec<_>>()),

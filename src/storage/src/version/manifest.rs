@@ -1,10 +1,11 @@
 //! A shard's state as bytes, for checkpoints: the manifest of its segments, and everything that is only in memory.
-//! Equal histories give equal bytes, however the rows happen to be divided into chunks.
+//! Equal histories give equal bytes, however the rows happen to be divided into chunks, once all inherited values are fetched.
 //!
 //! ```text
 //! frame( facts as MessagePack | memtable groups | batches of each staging transaction )
 //! ```
 
+use super::inheritance::InheritingCommits;
 use super::sealed::Sealed;
 use super::tombstones::Tombstones;
 use super::{Staged, Version};
@@ -12,6 +13,7 @@ use crate::chunk::{Born, Chunk, gather};
 use crate::columns::numerics::{with_companions, without_companions};
 use crate::frame::{Format, Reader, put_block, put_u64s};
 use crate::objects::ObjectRef;
+use crate::rows::logged::InheritedValue;
 use crate::rows::{RowBatch, put_batch, take_batch};
 use crate::{SegmentMeta, StorageEnv};
 use quiver_base::{Error, Result, RowId, ShardId, Timestamp, TxnId};
@@ -37,6 +39,44 @@ struct Facts {
     /// The oldest timestamp at which the shard can be read. Earlier releases refuse a state that has this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     horizon: Option<Timestamp>,
+    /// Fields are stored by position, so a state that has this one also has `horizon`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    inheritance: Option<InheritanceFacts>,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct InheritanceFacts {
+    commits: Option<InheritingCommits>,
+    /// The transactions whose staged rows may inherit.
+    staged: Vec<TxnId>,
+    /// The values for which the stored rows may have placeholders, in the order of their row ids.
+    unfetched: Vec<InheritedValue>,
+}
+
+impl InheritanceFacts {
+    fn of(version: &Version) -> Option<InheritanceFacts> {
+        let staged: Vec<TxnId> =
+            version.staged.iter().filter(|(_, it)| it.inherits).map(|(txn, _)| *txn).collect();
+        let committed = version.memtable.chunks().iter().map(|entry| &entry.chunk);
+        let chunks = committed.chain(version.staged.values().flat_map(|staged| &staged.chunks));
+        let mut unfetched: Vec<_> =
+            chunks.flat_map(|chunk| chunk.unfetched()).map(|(value, _)| value).collect();
+        unfetched.sort_by_key(|value| value.row);
+        let commits = version.inheriting;
+        (commits.is_some() || !staged.is_empty()).then_some(InheritanceFacts { commits, staged, unfetched })
+    }
+
+    /// Gives a decoded chunk its inherited values.
+    fn restore(&self, chunk: Chunk, version: &Version) -> Result<Chunk> {
+        let (first, last) = (chunk.row_ids().iter().min(), chunk.row_ids().iter().max());
+        let values = &self.unfetched[self.unfetched.partition_point(|it| Some(&it.row) < first)..];
+        let values = &values[..values.partition_point(|it| Some(&it.row) <= last)];
+        if values.is_empty() {
+            return Ok(chunk);
+        }
+        // Decoded columns share one buffer, which would keep the placeholders in memory.
+        Ok(version.with_inherited(Chunk::concat(&[(&chunk, 0..chunk.len())], chunk.budget())?, values))
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -58,6 +98,7 @@ pub(crate) fn encode(shard: ShardId, version: &Version) -> Result<Vec<u8>> {
         batches: staged.chunks.len() as u64,
         deletes: staged.deletes.iter().map(RowId).collect(),
     };
+    let inheritance = InheritanceFacts::of(version);
     let facts = Facts {
         shard,
         newest_ts: version.newest_ts,
@@ -66,7 +107,8 @@ pub(crate) fn encode(shard: ShardId, version: &Version) -> Result<Vec<u8>> {
         segments: metas(&version.segments),
         tombstones: version.tombstones.clone(),
         staged: version.staged.iter().map(staged_facts).collect(),
-        horizon: stored_horizon(shard, version),
+        horizon: stored_horizon(shard, version).or(inheritance.as_ref().map(|_| version.newest_ts)),
+        inheritance,
     };
     let facts = rmp_serde::to_vec(&facts).map_err(|e| Error::internal(format!("shard state: {e}")))?;
     let mut out = FORMAT.start();
@@ -115,7 +157,9 @@ pub(crate) fn decode(env: &Arc<StorageEnv>, bytes: &[u8]) -> Result<(ShardId, Ve
     let sealed = |metas: Vec<SegmentMeta>| {
         metas.into_iter().map(|meta| Sealed::new(env, meta, Default::default())).collect::<Vec<_>>()
     };
+    let inheritance = facts.inheritance.unwrap_or_default();
     let mut version = Version {
+        inheriting: inheritance.commits,
         segments: sealed(facts.segments),
         newest_ts: facts.newest_ts,
         flushed_ts: facts.flushed_ts,
@@ -124,12 +168,15 @@ pub(crate) fn decode(env: &Arc<StorageEnv>, bytes: &[u8]) -> Result<(ShardId, Ve
         ..Version::default()
     };
     for _ in 0..reader.u64()? {
-        version.memtable.append(take_rows(&mut reader, env)?, &env.memory);
+        let chunk = inheritance.restore(take_rows(&mut reader, env)?, &version)?;
+        version.memtable.append(chunk, &env.memory);
     }
     for staged in facts.staged {
-        let chunks = (0..staged.batches).map(|_| Ok(Arc::new(take_rows(&mut reader, env)?)));
+        let chunks = (0..staged.batches)
+            .map(|_| Ok(Arc::new(inheritance.restore(take_rows(&mut reader, env)?, &version)?)));
         let restored = Staged {
             chunks: chunks.collect::<Result<_>>()?,
+            inherits: inheritance.staged.contains(&staged.txn),
             segments: sealed(staged.segments),
             spilled_batches: staged.spilled_batches,
             deletes: Arc::new(staged.deletes.iter().map(|row| row.0).collect()),
@@ -144,7 +191,7 @@ pub(crate) fn decode(env: &Arc<StorageEnv>, bytes: &[u8]) -> Result<(ShardId, Ve
 type Group<'a> = Vec<(&'a Chunk, Range<usize>)>;
 
 /// Memtable rows in commit order, cut where columns change and after every [`GROUP_ROWS_MAX`] rows: by what they are, not by
-/// the chunks they are in.
+/// the chunks they are in. A chunk with unfetched values stays apart, because its placeholders do not show how long a group would become.
 fn groups(version: &Version) -> Vec<Group<'_>> {
     let mut groups: Vec<Group<'_>> = Vec::new();
     let mut room = 0;
@@ -152,8 +199,10 @@ fn groups(version: &Version) -> Vec<Group<'_>> {
         let chunk = entry.chunk.as_ref();
         let mut start = 0;
         while start < chunk.len() {
-            let continues =
-                room > 0 && groups.last().is_some_and(|group: &Group<'_>| group[0].0.has_columns_of(chunk));
+            let fits = |first: &Chunk| {
+                first.has_columns_of(chunk) && !first.has_unfetched() && !chunk.has_unfetched()
+            };
+            let continues = room > 0 && groups.last().is_some_and(|group: &Group<'_>| fits(group[0].0));
             if !continues {
                 groups.push(Vec::new());
                 room = GROUP_ROWS_MAX;

@@ -1,6 +1,6 @@
 //! A segment as one version of a shard has it: with the deletes that its published bitmap does not hold.
 
-use super::pins::Pin;
+use super::pinned_segment::PinnedSegment;
 use crate::caches::filter_cache::FilterCache;
 use crate::copy_on_write::CopyOnWrite;
 use crate::expiry::ExpiryCache;
@@ -27,7 +27,7 @@ pub(crate) struct SealedRows {
     pub(crate) expiry: Arc<ExpiryCache>,
     /// When this process learnt of the segment.
     pub(crate) known_since: Instant,
-    pin: Arc<Pin>,
+    pub(super) pinned: Arc<PinnedSegment>,
 }
 
 impl Stored for Segment {
@@ -47,25 +47,26 @@ impl CopyOnWrite<SealedRows> {
         let segment = Arc::new(Segment::new(env, meta.clone()));
         let filters = FilterCache::evictable(&env.filters);
         CopyOnWrite::from(SealedRows {
-            segment,
+            segment: segment.clone(),
             deletes,
             filters,
             expiry: Arc::default(),
             known_since: Instant::now(),
-            pin: env.pins.pin(meta),
+            pinned: Arc::new(PinnedSegment { segment, pin: env.pins.pin(meta) }),
         })
     }
 
     /// These sealed rows under a new manifest entry.
     pub(crate) fn with_meta(&self, meta: SegmentMeta) -> Sealed {
         let meta = Arc::new(meta);
+        let segment = Arc::new(self.segment.with_meta(meta.clone()));
         CopyOnWrite::from(SealedRows {
-            segment: Arc::new(self.segment.with_meta(meta.clone())),
+            segment: segment.clone(),
             deletes: self.deletes.clone(),
             filters: self.filters.clone(),
             expiry: self.expiry.clone(),
             known_since: self.known_since,
-            pin: self.pin.beside(meta),
+            pinned: Arc::new(PinnedSegment { segment, pin: self.pinned.pin.beside(meta) }),
         })
     }
 

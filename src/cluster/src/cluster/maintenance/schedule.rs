@@ -7,6 +7,7 @@ use super::retained::oldest_needed;
 use crate::cluster::Cluster;
 use crate::data::DataGroup;
 use crate::replica::Located;
+use quiver_base::ShardId;
 use quiver_catalog::Catalog;
 use quiver_storage::{Job, JobKind, Shard};
 use std::sync::Arc;
@@ -118,10 +119,15 @@ impl Scheduler {
         }));
     }
 
-    /// The shard with the most rows in memory gives them up.
+    /// The shard with the most rows in memory gives them up, unless its last job has just failed.
     fn flush_largest(self: &Arc<Self>, cluster: &Arc<Cluster>) {
         let catalog = cluster.catalog();
-        let largest = self.agenda.lock().unflushed.largest().find(|id| catalog.keeper_of(*id).is_some());
+        let backing_off = self.state.lock().backing_off.clone();
+        let may_run = |id: &ShardId| {
+            catalog.keeper_of(*id).is_some()
+                && backing_off.get(id).is_none_or(|until| *until <= Instant::now())
+        };
+        let largest = self.agenda.lock().unflushed.largest().find(may_run);
         let Some((group, shard)) = largest.and_then(|id| cluster.replica.locate(id)) else { return };
         let Some(place) = table_shard(cluster, &catalog, shard) else { return };
         self.hurry(&place.shard);

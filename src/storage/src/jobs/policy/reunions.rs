@@ -53,7 +53,7 @@ impl Policy<'_> {
 
     fn reunion(&self, parent: &Sealed, children: &[&Sealed], lineage: &mut Lineage) -> Option<Reunion> {
         let (objects, is_settled) =
-            (&self.env.objects, parent.deletes.settled_by(self.oldest_read_ts) == parent.deletes.len());
+            (&self.env.objects, self.reclaimable_rows(parent) == parent.deletes.len());
         // A merge that has to keep the old versions frees nothing, so it leaves the reserve of the disk alone.
         let has_room = |bytes| {
             if is_settled {
