@@ -519,7 +519,7 @@ fn published_by(records: &Records) -> Result<Vec<ObjectRef>> {
 }
 
 /// The objects that an entry publishes.
-pub(super) fn objects_of_entry(data: &Bytes) -> Result<Vec<ObjectRef>> {
+fn objects_of_entry(data: &Bytes) -> Result<Vec<ObjectRef>> {
     let command = Command::decode(data)?;
     match (command.kind, command.blobs.first()) {
         (Kind::Publish, Some((_, bytes))) => {

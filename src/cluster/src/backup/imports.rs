@@ -11,7 +11,7 @@ use quiver_storage::{ObjectRef, Objects, Publish};
 use std::sync::Arc;
 
 /// The publish of an entry, if its rows were never in the log.
-pub(super) fn unlogged_rows(data: &Bytes) -> Option<Publish> {
+fn unlogged_rows(data: &Bytes) -> Option<Publish> {
     let command = Command::decode(data).ok().filter(|it| it.kind == Kind::Publish && it.staged)?;
     Publish::decode(&command.blobs.first()?.1).ok()
 }

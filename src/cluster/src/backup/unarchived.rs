@@ -1,16 +1,17 @@
 //! Replays a data group's log without the publishes whose objects had not reached the archive.
 //!
-//! A publish only moves rows that the log has already into other files. Without it the rows stay where they were, as if the job had not finished, and
-//! later publishes that build on it are stale and change nothing. The publish of an [upload](super::imports) is never left out.
+//! A publish only moves rows that the log has already into other files. Without it the rows stay where they were, as if the job had not
+//! finished, and later publishes that build on it are stale. A flush after a skipped spill would still fit, and would drop the rows of that
+//! spill from memory, so it is left out too. The publish of an [upload](super::imports) is never left out.
 
-use super::archive::objects_of_entry;
-use super::imports::unlogged_rows;
 use super::piece::Positions;
+use crate::command::{Command, Kind};
 use crate::intercepted::intercept;
 use parking_lot::Mutex;
-use quiver_base::{Error, Result};
+use quiver_base::{Error, Result, ShardId};
 use quiver_raft::{Entry, StateMachine};
-use quiver_storage::Objects;
+use quiver_storage::{Objects, Publish};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// What the state machines of one replay share.
@@ -20,13 +21,20 @@ pub(super) struct Unarchived {
     /// Only publishes behind it are checked. An earlier one is applied even without its objects, because these have been replaced since, and leaving
     /// it out would keep all later rows of its shard in memory.
     watermark: Mutex<Positions>,
+    /// The shards of which a spill has been left out.
+    unspilled: Mutex<BTreeSet<ShardId>>,
     /// Applying an entry cannot fail, so a failed look at the archive is kept here.
     failure: Mutex<Option<Error>>,
 }
 
 impl Unarchived {
     pub(super) fn new(archive: Arc<Objects>) -> Arc<Unarchived> {
-        Arc::new(Unarchived { archive, watermark: Mutex::default(), failure: Mutex::default() })
+        Arc::new(Unarchived {
+            archive,
+            watermark: Mutex::default(),
+            unspilled: Mutex::default(),
+            failure: Mutex::default(),
+        })
     }
 
     pub(super) fn set_watermark(&self, watermark: Positions) {
@@ -36,7 +44,7 @@ impl Unarchived {
     /// Wraps the state machine of a data group.
     pub(super) fn leave_out_of(self: &Arc<Self>, machine: Box<dyn StateMachine>) -> Box<dyn StateMachine> {
         let unarchived = self.clone();
-        intercept(machine, move |machine, entry| match unarchived.lacks_objects_of(&entry) {
+        intercept(machine, move |machine, entry| match unarchived.leaves_out(&entry) {
             Ok(true) => {}
             Ok(false) => machine.apply(entry),
             Err(error) => *unarchived.failure.lock() = Some(error),
@@ -47,12 +55,74 @@ impl Unarchived {
         self.failure.lock().clone().map_or(Ok(()), Err)
     }
 
-    fn lacks_objects_of(&self, entry: &Entry<'_>) -> Result<bool> {
+    fn leaves_out(&self, entry: &Entry<'_>) -> Result<bool> {
         if self.watermark.lock().get(&entry.group).is_none_or(|watermark| entry.index <= *watermark) {
             return Ok(false);
         }
         self.check()?;
-        Ok(unlogged_rows(entry.data).is_none()
-            && !self.archive.absent_among(&objects_of_entry(entry.data)?)?.is_empty())
+        let command = Command::decode(entry.data)?;
+        let (Kind::Publish, false, Some((_, bytes))) = (command.kind, command.staged, command.blobs.first())
+        else {
+            return Ok(false);
+        };
+        self.skips(&Publish::decode(bytes)?)
+    }
+
+    fn skips(&self, publish: &Publish) -> Result<bool> {
+        if publish.is_flush() && self.unspilled.lock().contains(&publish.shard()) {
+            return Ok(true);
+        }
+        let objects: Vec<_> = publish.objects().into_iter().cloned().collect();
+        let lacks_objects = !self.archive.absent_among(&objects)?.is_empty();
+        if lacks_objects && publish.is_spill() {
+            self.unspilled.lock().insert(publish.shard());
+        }
+        Ok(lacks_objects)
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)] // tests
+mod tests {
+    use super::*;
+    use arrow::datatypes::Schema;
+    use quiver_base::{MemoryBudget, RowId, Timestamp, TxnId};
+    use quiver_storage::objects::RealFs;
+    use quiver_storage::{
+        Job, JobControl, RowBatch, Shard, ShardWrite, StorageEnv, StorageOptions, TableLayout, batch_of,
+    };
+
+    #[test]
+    fn the_rows_of_a_skipped_spill_survive_a_later_flush() {
+        let dir = tempfile::tempdir().unwrap();
+        let objects = Objects::local(dir.path(), Arc::new(RealFs)).unwrap();
+        let options = StorageOptions { memtable_bytes_max: 1, ..StorageOptions::default() };
+        let env = StorageEnv::new(objects.clone(), MemoryBudget::unlimited(), options);
+        let shards = [(); 2].map(|()| Shard::new(ShardId(1), env.clone()));
+        let ([leader, restored], layout) = (&shards, TableLayout::default());
+        let unarchived = Unarchived::new(objects.clone());
+        let row = |id| {
+            let batch = batch_of(Arc::new(Schema::empty()), Vec::new(), 1).unwrap();
+            ShardWrite {
+                inserts: vec![Arc::new(RowBatch { batch, row_ids: vec![RowId(id)] })],
+                deletes: vec![],
+            }
+        };
+        let run = |job: Option<Job>, is_archived: bool| {
+            let publish =
+                leader.run_job(&job.unwrap(), &layout, Timestamp::ZERO, &JobControl::default()).unwrap();
+            leader.publish(&publish);
+            if !is_archived {
+                objects.delete(&publish.objects()[0].path).unwrap();
+            }
+            if !unarchived.skips(&publish).unwrap() {
+                restored.publish(&publish);
+            }
+        };
+        shards.iter().for_each(|shard| shard.stage(TxnId(1), row(1)));
+        run(leader.pending_work(&layout, &[], &[], Timestamp::ZERO), false);
+        shards.iter().for_each(|shard| shard.commit(Timestamp(1), row(2), Some(TxnId(1))));
+        run(leader.flush_job(), true);
+        assert_eq!(restored.stats().live_rows, 2);
     }
 }
