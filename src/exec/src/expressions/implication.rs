@@ -6,7 +6,9 @@ use arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::Operator;
 use datafusion::physical_expr::PhysicalExpr;
-use datafusion::physical_expr::expressions::{BinaryExpr, InListExpr, IsNotNullExpr, LikeExpr, Literal};
+use datafusion::physical_expr::expressions::{
+    BinaryExpr, InListExpr, IsNotNullExpr, LikeExpr, Literal, NotExpr,
+};
 use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -17,7 +19,8 @@ pub(crate) fn implies(filters: &[Arc<dyn PhysicalExpr>], wanted: &[Arc<dyn Physi
 }
 
 fn follows(filter: &Arc<dyn PhysicalExpr>, wanted: &Arc<dyn PhysicalExpr>) -> bool {
-    if same(filter, wanted) {
+    let ((tested, has), (needed, needs)) = (truth_test(filter), truth_test(wanted));
+    if has == needs && same(tested, needed) {
         return true;
     }
     if let Some(either) = filter.downcast_ref::<BinaryExpr>()
@@ -37,6 +40,22 @@ fn follows(filter: &Arc<dyn PhysicalExpr>, wanted: &Arc<dyn PhysicalExpr>) -> bo
     }
     let (Some(has), Some(needs)) = (Range::of(filter), Range::of(wanted)) else { return false };
     same(has.of, needs.of) && has.is_within(&needs)
+}
+
+/// The boolean that a condition tests, and the value that passes. A parameter leaves `x = true`, which the planner simplifies to `x`.
+fn truth_test(condition: &Arc<dyn PhysicalExpr>) -> (&Arc<dyn PhysicalExpr>, bool) {
+    if let Some(not) = condition.downcast_ref::<NotExpr>() {
+        return (not.arg(), false);
+    }
+    let comparison =
+        condition.downcast_ref::<BinaryExpr>().filter(|it| matches!(it.op(), Operator::Eq | Operator::NotEq));
+    let test = comparison.and_then(|it| {
+        [(it.left(), it.right()), (it.right(), it.left())].into_iter().find_map(|(tested, other)| {
+            let ScalarValue::Boolean(Some(value)) = constant(other)? else { return None };
+            Some((tested, *value == (*it.op() == Operator::Eq)))
+        })
+    });
+    test.unwrap_or((condition, true))
 }
 
 /// Whether a filter is not true where an expression is NULL.

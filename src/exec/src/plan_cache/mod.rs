@@ -29,7 +29,6 @@ use crate::recursion::short_recursion;
 use crate::scalar::one_row::projected;
 use crate::scan::CollectionScanExec;
 use crate::scan::PARALLEL_SCAN_ROWS_MIN;
-use crate::scan::indexed_expressions::{computed, partial};
 use crate::scan::partitions::rough_rows;
 use crate::search::SearchExec;
 use crate::simplify::has_count;
@@ -51,7 +50,6 @@ use futures::StreamExt;
 use quiver_base::{Error, Result};
 use quiver_catalog::Table;
 use quiver_functions::Properties;
-use quiver_storage::{Indexed, TableLayout};
 use quiver_types::from_datafusion;
 
 use std::sync::{Arc, OnceLock};
@@ -185,11 +183,8 @@ fn can_run_again(plan: &Arc<dyn ExecutionPlan>, scanned: &mut Vec<(Arc<Table>, b
         return true;
     }
     if let Some(search) = plan.downcast_ref::<SearchExec>() {
-        // A parameter's value says whether a partial index has the rows.
-        let children = search.children();
-        return search.layout().is_none_or(|layout| !has_partial_index(layout))
-            && !search.has_partial_text_index()
-            && children.into_iter().all(|child| can_run_again(child, scanned));
+        return !search.needs_values_for_indexes()
+            && search.children().into_iter().all(|child| can_run_again(child, scanned));
     }
     Node::of(plan).is_reusable
         && !sorts_distances(plan)
@@ -243,13 +238,6 @@ fn has_expression(plan: &Plan, test: impl Fn(&Expression) -> bool) -> bool {
         Ok(if test(expr) { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
     });
     !matches!(visited, Ok(TreeNodeRecursion::Continue))
-}
-
-fn has_partial_index(layout: &TableLayout) -> bool {
-    layout.vector_indexes.iter().any(|index| match &index.of {
-        Indexed::Column { rows, .. } => rows.as_ref().is_some_and(|rows| partial(rows.as_ref()).is_some()),
-        _ => computed(index).is_some_and(|computed| !computed.conjuncts.is_empty()),
-    })
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! The search operator, with its output expressions and its plan properties.
 
 use super::cpu_time::{Moment, Pace};
+use super::index_choice::has_index_for_custom_plans;
 use super::metrics::SearchMetrics;
 use super::output::Outputs;
 use super::ranking::Ranking;
@@ -87,7 +88,7 @@ impl SearchExec {
     }
 
     /// The table at planning time, as storage wants it described.
-    pub(crate) fn layout(&self) -> Option<&TableLayout> {
+    fn layout(&self) -> Option<&TableLayout> {
         self.layout.as_deref()
     }
 
@@ -95,9 +96,10 @@ impl SearchExec {
         self.search.ranking.has_index()
     }
 
-    /// Whether the table has a bm25 index over only some of its rows.
-    pub(crate) fn has_partial_text_index(&self) -> bool {
+    /// Whether it may miss a partial index if it is planned without the values of its parameters.
+    pub(crate) fn needs_values_for_indexes(&self) -> bool {
         self.search.has_partial_text_index()
+            || self.layout().is_some_and(|it| has_index_for_custom_plans(&self.search.source.table, it))
     }
 
     /// The search for the candidates of a first round, and the state that it shares with the later rounds.

@@ -3,6 +3,9 @@
 use super::vectors::ChosenIndex;
 use crate::expressions::columns::same;
 use crate::expressions::implication::implies;
+use crate::expressions::params::Param;
+use crate::expressions::resolve::Unknowns;
+use crate::plan_nodes::Expression;
 use crate::scan::indexed_expressions::{computed, partial};
 use arrow::datatypes::Schema;
 use arrow::record_batch::RecordBatch;
@@ -11,12 +14,12 @@ use datafusion::logical_expr::ColumnarValue;
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::{Literal, lit};
 use datafusion::physical_expr::scalar_subquery::ScalarSubqueryExpr;
-use datafusion::physical_expr::utils::collect_columns;
+use datafusion::physical_expr::utils::{collect_columns, split_conjunction};
 use datafusion::physical_expr_common::physical_expr::is_volatile;
 use quiver_base::ColumnId;
 use quiver_catalog::{IndexMethod, Table};
 use quiver_index::{Metric, VectorIndexKind};
-use quiver_storage::{Indexed, TableLayout};
+use quiver_storage::{Indexed, TableLayout, VectorIndexDef};
 use std::sync::Arc;
 
 /// The best index for a value and a metric; `column` is that value, if it is a column. Of several that would do, a partial one is the
@@ -58,6 +61,67 @@ pub(super) fn choose(
         }
     }
     best.map(|(_, index)| index)
+}
+
+/// The conditions of an index, which has some only if it is partial.
+fn conditions(index: &VectorIndexDef) -> &[Expression] {
+    let conjuncts = match &index.of {
+        Indexed::Column { rows, .. } => rows.as_deref().and_then(partial).map(|it| &it.conjuncts),
+        _ => computed(index).map(|it| &it.conjuncts),
+    };
+    conjuncts.map_or(&[], Vec::as_slice)
+}
+
+/// Whether a table has a partial vector index that a [`LateChoice`] cannot choose.
+pub(super) fn has_index_for_custom_plans(table: &Table, layout: &TableLayout) -> bool {
+    let mut partial = layout.vector_indexes.iter().filter(|index| !conditions(index).is_empty());
+    partial.any(|index| table.is_partitioned() || computed(index).is_some())
+}
+
+/// The choice of an index that each execution repeats, because a parameter decides whether a partial index has the rows.
+#[derive(Clone, Debug)]
+pub(super) struct LateChoice {
+    measured: Expression,
+    metric: Metric,
+    column: Option<ColumnId>,
+}
+
+impl LateChoice {
+    /// Returns `None` unless a filter compares a parameter with a column of a partial index's condition.
+    pub(super) fn new(
+        layout: &TableLayout,
+        (measured, metric): (&Expression, Metric),
+        column: Option<ColumnId>,
+        filters: &[Expression],
+    ) -> Option<LateChoice> {
+        let columns = |expr| collect_columns(expr).into_iter().map(|column| column.index());
+        let fits = |index: &&VectorIndexDef| {
+            index.metric == metric
+                && matches!(index.of, Indexed::Column { column: own, .. } if Some(own) == column)
+        };
+        let decisive: Vec<usize> =
+            layout.vector_indexes.iter().filter(fits).flat_map(conditions).flat_map(columns).collect();
+        let has_param =
+            |filter: &&Expression| filter.exists(|it| Ok(Param::of(it).is_some())).unwrap_or(true);
+        let is_open = filters.iter().filter(has_param).flat_map(columns).any(|it| decisive.contains(&it));
+        is_open.then(|| LateChoice { measured: measured.clone(), metric, column })
+    }
+
+    /// The best index for the current values of the parameters of a filter, which is over the columns `schema`.
+    pub(super) fn choose(
+        &self,
+        table: &Table,
+        layout: &TableLayout,
+        (filter, schema): (&Expression, &Schema),
+    ) -> Option<ChosenIndex> {
+        // A subquery may not have run yet. A condition that is left out only rules out indexes.
+        let is_ready = |it: &&Expression| !it.exists(|it| Ok(it.is::<ScalarSubqueryExpr>())).unwrap_or(true);
+        let resolved = |it: &Expression| Unknowns::of(it).ok()?.resolve(it, schema).ok();
+        let filters: Vec<_> =
+            split_conjunction(filter).into_iter().filter(is_ready).filter_map(resolved).collect();
+        let filters: Vec<_> = filters.iter().flat_map(split_conjunction).map(folded).collect();
+        choose(table, layout, (&self.measured, self.metric), self.column, &filters)
+    }
 }
 
 /// The expression with what reads no column as a constant, as after a parameter's value was put in.

@@ -60,14 +60,23 @@ impl Search {
             return self.partition_groups(statement, vectors);
         }
         note_reads(statement, &self.source.table, &self.predicate, &self.null_predicate);
+        let view = TableView::new(statement, &self.source.table)?;
         Ok(vec![ShardGroup {
             source: Cow::Borrowed(&self.source),
             others: Vec::new(),
-            index: vectors.and_then(|vectors| vectors.index.clone()),
-            view: TableView::new(statement, &self.source.table)?,
+            index: vectors
+                .and_then(|vectors| self.late_index(vectors, &view).or_else(|| vectors.index.clone())),
+            view,
             predicate: self.predicate.clone(),
             null_predicate: self.null_predicate.clone(),
         }])
+    }
+
+    /// The index for this execution's parameters. It must hold the same kind of values as the one that was planned.
+    fn late_index(&self, vectors: &VectorRanking, view: &TableView) -> Option<ChosenIndex> {
+        let filter = (self.predicate.as_ref()?.expr(), self.source.table_schema.as_ref());
+        let index = vectors.late_choice.as_ref()?.choose(&self.source.table, &view.layout, filter)?;
+        (index.computed == vectors.index.as_ref().and_then(|planned| planned.computed)).then_some(index)
     }
 
     /// The groups of the partitions that have rows and that the filter allows in this execution.

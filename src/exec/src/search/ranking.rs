@@ -62,7 +62,7 @@ impl Ranking {
     }
 
     pub(super) fn has_index(&self) -> bool {
-        !matches!(self, Ranking::Vectors(vectors) if vectors.index.is_none())
+        !matches!(self, Ranking::Vectors(vectors) if vectors.index.is_none() && vectors.late_choice.is_none())
     }
 
     /// The expressions that are evaluated once for each execution.

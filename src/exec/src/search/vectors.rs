@@ -2,7 +2,7 @@
 
 use super::candidates::{FilteredSearch, widened};
 use super::hits::Hits;
-use super::index_choice::choose;
+use super::index_choice::{LateChoice, choose};
 use super::partitions::ShardGroup;
 use super::pattern::{Measurement, NearestOrder};
 use super::recheck;
@@ -47,6 +47,8 @@ pub(super) struct VectorRanking {
     pub(super) column: Option<usize>,
     /// The index to search through.
     pub(super) index: Option<ChosenIndex>,
+    /// Set if the parameters of an execution may allow a better one.
+    pub(super) late_choice: Option<LateChoice>,
     pub(super) metric: Metric,
     dim: usize,
     /// What is measured, as errors name it.
@@ -143,7 +145,9 @@ impl VectorRanking {
         };
         let (query, values) = (order.query.clone(), Values::of(computed, &order.measured.data_type(table)?));
         let column = column.filter(|_| computed.is_none());
-        Ok(Some(VectorRanking { query, column, index, metric, dim, values }))
+        let layout = scan.layout.as_ref().filter(|_| !scan.table.is_partitioned());
+        let late_choice = layout.and_then(|layout| LateChoice::new(layout, measured, stored, filters));
+        Ok(Some(VectorRanking { query, column, index, late_choice, metric, dim, values }))
     }
 
     /// The query vector, once scalar subqueries have run.
@@ -289,9 +293,8 @@ impl VectorRanking {
             _ => all_shards(query),
         };
         let found = search(&query)?;
-        if let Some(index) =
-            self.index.as_ref().or(index.as_ref()).filter(|_| stage.is_first && !stage.is_exhaustive)
-        {
+        let planned = self.index.as_ref().filter(|_| self.late_choice.is_none());
+        if let Some(index) = planned.or(index.as_ref()).filter(|_| stage.is_first && !stage.is_exhaustive) {
             recheck::sample(
                 statement,
                 group,
