@@ -1,10 +1,12 @@
 """Statements that differ only in their literals share a cached plan, and mean the same as without one."""
 
+import concurrent.futures
 import datetime
 from collections.abc import Iterator
 
 import psycopg
 import pytest
+from harness import waiting
 
 
 @pytest.fixture
@@ -28,6 +30,12 @@ def db(server) -> Iterator[psycopg.Connection]:
         "SELECT n FROM literals WHERE id = {} AND n > 0.5",
         "UPDATE literals SET days = NULL WHERE id = {} RETURNING literals.n",
         'INSERT INTO literals VALUES (10{0}, {0}) RETURNING "n"',
+        "INSERT INTO literals VALUES (1, {}) ON CONFLICT (id) DO UPDATE SET n = excluded.n RETURNING n + 0",
+        "INSERT INTO literals VALUES (10{0}, (SELECT n FROM literals WHERE id = {0})) RETURNING n",
+        "INSERT INTO literals SELECT * FROM unnest('{{10{0}}}'::int[], ARRAY[{0}]) RETURNING n",
+        "WITH gone AS (DELETE FROM literals WHERE id = {} RETURNING n) SELECT n FROM gone",
+        "SELECT n FROM literals WHERE n || chr(39) || 's' = '{}''s'",
+        "SELECT n FROM literals WHERE to_tsvector('simple', n::text) @@ plainto_tsquery('simple', '{}')",
     ],
 )
 def test_one_plan_serves_all_literals(db: psycopg.Connection, statement: str) -> None:
@@ -59,3 +67,60 @@ def test_a_fraction_keeps_its_type(db: psycopg.Connection, condition: str, count
     for n in range(4):
         db.execute(f"SELECT count(*) FROM literals WHERE (n / 10.0)::real = '0.2' AND id < {20 + n}")
         assert db.execute(f"SELECT count(*) FROM literals WHERE {condition} AND id < {20 + n}").fetchone() == (count,)
+
+
+@pytest.fixture
+def notes(db: psycopg.Connection) -> Iterator[psycopg.Connection]:
+    db.execute("CREATE EXTENSION IF NOT EXISTS vector")
+    db.execute("CREATE TABLE notes (id int PRIMARY KEY, s int2, body varchar(4), price numeric(4, 2), v vector(2))")
+    db.execute("INSERT INTO notes SELECT g, g % 3, NULL, 0, ARRAY[g, 0]::vector FROM generate_series(1, 30) g")
+    yield db
+    db.execute("DROP TABLE notes")
+
+
+def test_assigned_literals_share_a_plan(notes: psycopg.Connection) -> None:
+    for n in range(1, 5):
+        update = f"UPDATE notes SET body = '{n}''s', price = {n}.255, v = '[{n},1]' WHERE id = 1"
+        row = notes.execute(update + " RETURNING body, price::text, v::text").fetchone()
+        assert row == (f"{n}'s", f"{n}.26", f"[{n},1]")
+    cached = [str(row) for row in notes.execute("SELECT * FROM quiver.plan_cache WHERE pid = pg_backend_pid()")]
+    assert sum("UPDATE notes" in row for row in cached) == 1, cached
+
+
+@pytest.mark.parametrize("row", [1, 0])
+@pytest.mark.parametrize(
+    ("column", "fits", "too_large", "sqlstate"),
+    [
+        ("s", "1", "70000", "22003"),
+        ("body", "'a'", "'abcde'", "22001"),
+        ("price", "1.5", "100.5", "22003"),
+        ("v", "'[1,2]'", "'[1,2,3]'", "22000"),
+    ],
+)
+def test_a_literal_must_fit_its_column_even_if_no_row_matches(notes, row, column, fits, too_large, sqlstate) -> None:
+    for _ in range(3):
+        with pytest.raises(psycopg.Error) as refusal:
+            notes.execute(f"UPDATE notes SET {column} = {too_large} WHERE id = {row}")
+        assert refusal.value.sqlstate == sqlstate
+        assert notes.execute(f"UPDATE notes SET {column} = {fits} WHERE id = {row}").rowcount == row
+
+
+@pytest.mark.parametrize("write", ["INSERT INTO notes VALUES (99, '007')", "UPDATE notes SET s = '007' WHERE id = 1"])
+def test_a_literal_gets_the_type_that_its_column_has_after_a_wait(server, notes, write: str) -> None:
+    with psycopg.connect(server.url(), autocommit=True) as other, concurrent.futures.ThreadPoolExecutor() as pool:
+        with other.transaction():
+            other.execute("ALTER TABLE notes ALTER s TYPE text")
+            written = pool.submit(notes.execute, write + " RETURNING s")
+            waiting.until_blocked(other, notes.info.backend_pid, written)
+        assert written.result().fetchall() == [("007",)]
+
+
+def test_one_plan_chooses_a_partial_index_for_each_value(notes: psycopg.Connection) -> None:
+    for s in (0, 1):
+        notes.execute(f"CREATE INDEX notes_{s} ON notes USING hnsw (v vector_l2_ops) WHERE s = {s}")
+    notes.execute("PREPARE near (int) AS SELECT id FROM notes WHERE s = $1 ORDER BY v <-> '[0,0]' LIMIT 1")
+    values = [0, 1, 2, 1, 0, 1, 2]
+    assert [notes.execute(f"EXECUTE near({s})").fetchone() for s in values] == [(s or 3,) for s in values]
+    assert notes.execute("SELECT custom_plans FROM pg_prepared_statements WHERE name = 'near'").fetchone() == (1,)
+    scans = "SELECT idx_scan FROM pg_stat_user_indexes WHERE indexrelname ~ '^notes_[01]' ORDER BY indexrelname"
+    assert notes.execute(scans).fetchall() == [(2,), (3,)]

@@ -13,6 +13,7 @@ mod with;
 mod writing;
 
 pub(crate) use error_details::without_hidden_values;
+pub(crate) use validity::OutdatedAnalysis;
 pub(crate) use writing::writing_command;
 
 use crate::conform::conform_rows;
@@ -56,14 +57,31 @@ pub(crate) struct Analyzed {
     pub columns: Option<SchemaRef>,
     /// Whether the client may have been told the columns: they stay then.
     is_told: bool,
+    /// Whether its parameters stand for constants, whose types a new analysis would have to infer again.
+    is_auto_parameterized: bool,
     /// The plan, and what it was made from: used again while that has not changed, and made again once it has.
     plan: Arc<Mutex<Option<Arc<Plan>>>>,
 }
 
 impl Analyzed {
+    fn new(
+        parsed: Arc<Parsed>,
+        params: Vec<SqlType>,
+        columns: Option<SchemaRef>,
+        plan: Option<Plan>,
+    ) -> Analyzed {
+        let plan = Arc::new(Mutex::new(plan.map(Arc::new)));
+        Analyzed { parsed, params, columns, is_told: true, is_auto_parameterized: false, plan }
+    }
+
+    /// Makes the statement fail with [`OutdatedAnalysis`] where it would be analysed again.
+    pub(crate) fn auto_parameterized(self) -> Analyzed {
+        Analyzed { is_auto_parameterized: true, ..self }
+    }
+
     /// A statement that nobody plans: of the session, or empty.
     pub(crate) fn without_plan(parsed: Arc<Parsed>, columns: Option<SchemaRef>) -> Analyzed {
-        Analyzed { parsed, params: Vec::new(), columns, is_told: true, plan: Arc::default() }
+        Analyzed::new(parsed, Vec::new(), columns, None)
     }
 
     /// The statement for a client that learns the columns only once there are rows. A plan with other columns is not shared with
@@ -149,6 +167,9 @@ impl Analyzed {
             && plan.is_current(ctx)
         {
             return Ok(plan.clone());
+        }
+        if self.is_auto_parameterized {
+            return Err(OutdatedAnalysis.into());
         }
         let declared: Vec<_> = self.params.iter().cloned().map(Some).collect();
         // As in PostgreSQL, literals keep their values until a change of the catalog or of search_path has the statement read again.
@@ -277,9 +298,7 @@ pub(crate) async fn analyze(
             ctx.extensions = parsed.extensions.clone();
             let (bound, params, reads) = bind(ctx, statement, declared)?;
             let columns = columns(&bound);
-            let plan = Plan::new(ctx, bound, reads);
-            let plan = Arc::new(Mutex::new(Some(Arc::new(plan))));
-            Ok(Analyzed { parsed, params, columns, is_told: true, plan })
+            Ok(Analyzed::new(parsed, params, columns, Some(Plan::new(ctx, bound, reads))))
         }
         Statement::Historical(query) => {
             Box::pin(historical::analyze(ctx, parsed.clone(), query, declared)).await
@@ -290,7 +309,7 @@ pub(crate) async fn analyze(
                 Statement::Backup(command) => backup::columns(command),
                 _ => None,
             };
-            Ok(Analyzed { parsed, params, columns, is_told: true, plan: Arc::default() })
+            Ok(Analyzed::new(parsed, params, columns, None))
         }
     }
 }

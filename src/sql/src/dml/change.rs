@@ -4,7 +4,7 @@
 use super::assignments::{bind_assignments, refuse_repeated};
 use super::checks::RowChecks;
 use super::current_of::CurrentOf;
-use super::evaluate::Run;
+use super::evaluate::{RowExpr, Run, evaluate_over};
 use super::find::{Places, RowFinder, all_columns, as_type, row_at};
 use super::insert::rows_outcome;
 use super::partitions::{Router, rows_at};
@@ -20,7 +20,7 @@ use crate::plan_cache::Reuse;
 use arrow::array::{Array, ArrayRef, RecordBatch, RecordBatchOptions};
 use arrow::datatypes::Schema;
 use datafusion::common::{DFSchema, DFSchemaRef};
-use datafusion::logical_expr::{LogicalPlan, LogicalPlanBuilder};
+use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
 use datafusion::scalar::ScalarValue;
 use datafusion::sql::sqlparser::ast::{self, FromTable, SelectItem, UpdateTableFromKind};
 use quiver_analyzer::bind::{Analyzer, Binder, LateBinder, WriteTarget};
@@ -30,6 +30,7 @@ use quiver_base::{ColumnId, Error, Result, SqlState, SqlType};
 use quiver_catalog::{Table, TriggerEvent};
 use quiver_cluster::{RowRef, RowRefSet};
 use quiver_exec::TABLE_COLUMN;
+use quiver_functions::PgCast;
 use quiver_pg_catalog::live_columns;
 use quiver_types::from_datafusion;
 use std::sync::Arc;
@@ -54,6 +55,8 @@ pub(crate) struct BoundChange {
 
     /// The columns that an UPDATE does not set.
     kept_columns: Vec<ColumnId>,
+    /// The assigned values that are casts of parameters.
+    cast_params: Vec<RowExpr>,
 }
 
 /// Begins the names of the columns with the values that an UPDATE writes. No name in a statement is this long.
@@ -79,6 +82,8 @@ pub(crate) fn bind_update(
     let found = Places::find(&plan, &target.table)?;
     let assigned = bind_assignments(&mut analyzer, &target, &update.assignments, plan.schema())?;
     refuse_repeated(&target.table, assigned.iter().map(|(at, _)| *at))?;
+    let cast_params = assigned.iter().filter(|(_, value)| is_cast_of_param(value));
+    let cast_params = cast_params.map(|(_, value)| RowExpr::new(value.clone())).collect();
     let mut exprs = all_columns(&plan);
     let mut new = found.old.clone();
     for (position, expr) in assigned {
@@ -92,8 +97,17 @@ pub(crate) fn bind_update(
     let checks = Some(RowChecks::new(binder, &target.table)?);
     Ok(BoundChange {
         current_of,
+        cast_params,
         ..finish(&mut analyzer, &target, plan, found, Some(new), checks, update.returning.as_deref())?
     })
+}
+
+fn is_cast_of_param(expr: &Expr) -> bool {
+    let input = match expr {
+        Expr::ScalarFunction(call) if call.func.inner().is::<PgCast>() => call.args.first(),
+        _ => None,
+    };
+    input.is_some_and(|input| matches!(input, Expr::Placeholder(_)) || is_cast_of_param(input))
 }
 
 /// Binds a DELETE.
@@ -177,6 +191,7 @@ fn finish(
         check_options: CheckOptions::of(target)?,
         finder: RowFinder::new(analyzer.binder, plan),
         current_of: None,
+        cast_params: Vec::new(),
         router: Router::of(&table),
         table,
         returning,
@@ -241,6 +256,9 @@ pub(crate) async fn run_change(
     if is_import {
         Box::pin(ctx.txn.end_import()).await?;
     }
+    if count == 0 && !change.cast_params.is_empty() {
+        Box::pin(change.check_cast_params(Run { binder: &LateBinder::new(ctx), params, types })).await?;
+    }
     let tag = format!("{} {count}", event.keyword());
     Ok(match returned {
         Some((returning, returned)) => rows_outcome(returning, returned, tag),
@@ -249,6 +267,13 @@ pub(crate) async fn run_change(
 }
 
 impl BoundChange {
+    /// PostgreSQL refuses a constant that does not fit its column even if no row matches. Here it may have become a parameter.
+    async fn check_cast_params(&self, run: Run<'_>) -> Result<()> {
+        let one = RecordBatchOptions::new().with_row_count(Some(1));
+        let row = RecordBatch::try_new_with_options(Arc::new(Schema::empty()), Vec::new(), &one)?;
+        evaluate_over(run, self.cast_params.iter(), &Arc::new(DFSchema::empty()), &row).await.map(drop)
+    }
+
     fn reads_after_write(&self) -> bool {
         !self.check_options.is_empty() || self.returning.as_ref().is_some_and(Returning::has_subquery)
     }

@@ -2,13 +2,15 @@
 //! statements which differ in nothing else are one with parameters, which keeps its plan. Whatever is out of the ordinary is left to the
 //! usual way.
 
+mod clauses;
 mod tentative;
 
+use clauses::{Clause, Clauses};
 use quiver_base::SqlType;
 use quiver_types::is_integer;
 use quiver_types::oids::{shows_name, type_oid};
 use std::borrow::Cow;
-use tentative::{array_at, array_text, fraction_at};
+use tentative::{argument_at, array_at, array_text, fraction_at, long_vector_at};
 
 /// Longer statements are not looked at, in bytes.
 const TEXT_BYTES_MAX: usize = 512 << 10;
@@ -16,7 +18,6 @@ const TEXT_BYTES_MAX: usize = 512 << 10;
 const CONSTANTS_MAX: usize = 32;
 /// Lists whose items would make more constants keep them: they become sets once, those of parameters at each run.
 const LISTED_MAX: usize = 16;
-const WRITES: [&str; 4] = ["insert", "update", "delete", "merge"];
 
 /// A constant of a statement.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -27,7 +28,7 @@ pub(crate) enum Constant<'a> {
     Text(&'a str),
     /// A whole number that is compared, is an OFFSET, or is added to something by an UPDATE.
     Number(&'a str),
-    /// `'…'` that is a value of an INSERT: what its column reads.
+    /// `'…'` that is the whole value of a column in an INSERT or an UPDATE.
     Value(&'a str),
     /// A number that is one.
     ValueNumber(&'a str),
@@ -43,6 +44,9 @@ impl<'a> Constant<'a> {
     /// The text of the parameter's value.
     pub(crate) fn text(self) -> Cow<'a, str> {
         match self {
+            Constant::Text(text) | Constant::Value(text) if text.contains('\'') => {
+                Cow::Owned(text.replace("''", "'"))
+            }
             Constant::Vector(text)
             | Constant::Text(text)
             | Constant::Number(text)
@@ -113,8 +117,10 @@ pub(crate) struct Lifted<'a> {
     pub(crate) apart: String,
     /// The constant of each place.
     pub(crate) places: Vec<usize>,
-    /// Whether a fraction or an array is among the constants.
+    /// Whether a [tentative] constant is among them.
     pub(crate) is_tentative: bool,
+    /// For each place, the byte at which it ends in `text` and in the original statement.
+    ends: Vec<(usize, usize)>,
 }
 
 impl<'a> Lifted<'a> {
@@ -124,7 +130,7 @@ impl<'a> Lifted<'a> {
         self.apart.push_str(text);
     }
 
-    fn push_constant(&mut self, constant: Constant<'a>) {
+    fn push_constant(&mut self, constant: Constant<'a>, end: usize) {
         let is_value = matches!(constant, Constant::Value(_) | Constant::ValueNumber(_));
         let known = self.constants.iter().position(|other| *other == constant && !is_value);
         let number = known.unwrap_or_else(|| {
@@ -134,10 +140,19 @@ impl<'a> Lifted<'a> {
         self.places.push(number);
         self.text.push_str(&format!("${}", number + 1));
         self.apart.push_str(&format!("${}", self.places.len()));
+        self.ends.push((self.text.len(), end));
     }
 
-    /// Whether a quoted value of an INSERT is among the constants.
-    pub(crate) fn has_inserted_text(&self) -> bool {
+    /// Translates the position of an error in `text` to the original statement. Both count characters from 1.
+    pub(crate) fn position_in(&self, original: &str, position: u32) -> u32 {
+        let before = self.text.chars().take((position as usize).saturating_sub(1));
+        let byte: usize = before.map(char::len_utf8).sum();
+        let (own, theirs) = self.ends.iter().rfind(|(end, _)| *end <= byte).unwrap_or(&(0, 0));
+        original.char_indices().take_while(|(at, _)| *at < theirs + (byte - own)).count() as u32 + 1
+    }
+
+    /// Whether a quoted value of a column is among the constants.
+    pub(crate) fn has_stored_text(&self) -> bool {
         self.constants.iter().any(|constant| matches!(constant, Constant::Value(_)))
     }
 
@@ -169,44 +184,23 @@ enum After {
     Frame,
     /// `+`, `-` and `*`.
     Arithmetic,
-    /// The parenthesis or a comma of a row of VALUES.
-    Cell,
+    /// The `=` of an assignment.
+    Assignment,
     Other,
 }
 
-/// What kind of statement constants are taken out of, and where in it.
-#[derive(Clone, Copy, PartialEq)]
-enum Part {
-    /// A query, a DELETE, and an UPDATE from its WHERE on.
-    Condition,
-    /// Before the WHERE of an UPDATE numbers are taken out only: a text is cut or refused by the length that the column allows.
-    Assignments,
-    /// An INSERT up to its VALUES, and the rows after it.
-    Target,
-    Rows,
-}
-
-impl Part {
-    fn of(statement: &str) -> Option<Part> {
-        let begins = |word: &str| statement.get(..word.len()).is_some_and(|it| it.eq_ignore_ascii_case(word));
-        match () {
-            () if begins("update") => Some(Part::Assignments),
-            () if ["select", "delete", "with", "("].into_iter().any(begins) => Some(Part::Condition),
-            () if begins("insert") => Some(Part::Target),
-            () => None,
-        }
-    }
-
-    fn has_number(self, after: After) -> bool {
-        match self {
-            Part::Condition => after.compares(),
-            Part::Assignments => after.compares() || after == After::Arithmetic,
-            Part::Target | Part::Rows => false,
-        }
-    }
-}
-
 impl After {
+    /// Whether a number becomes a parameter here.
+    fn takes_number(self, clause: Clause) -> bool {
+        match clause {
+            Clause::Query => self.compares(),
+            Clause::AssignedValue | Clause::WithinAssignment => {
+                self.compares() || matches!(self, After::Assignment | After::Arithmetic)
+            }
+            _ => false,
+        }
+    }
+
     /// Whether a constant is compared with something here.
     fn compares(self) -> bool {
         matches!(self, After::Comparison | After::Between | After::List)
@@ -220,7 +214,7 @@ impl After {
                 After::Quantifier
             }
             After::Quantifier if word == "(" => After::Comparison,
-            After::In | After::Comparison if word == "(" => After::List,
+            After::In | After::Comparison | After::Assignment if word == "(" => After::List,
             After::Item | After::ItemCast if word == ":" => After::ItemCast,
             After::ItemCast => After::Item,
             After::Item if word == "," => After::List,
@@ -266,158 +260,162 @@ impl After {
 }
 
 /// Takes out what [`Constant`] lists, of a single statement. `None` if there is nothing, or where the text needs more than a look to be read:
-/// comments, dollars, backslashes. Fractions and arrays stay.
+/// comments, dollars, backslashes. The [tentative] constants stay.
 pub(crate) fn lift(query: &str) -> Option<Lifted<'_>> {
     take_out(query, false)
 }
 
-/// As [`lift`], but fractions and arrays are taken out too.
+/// As [`lift`], but the [tentative] constants are taken out too.
 pub(crate) fn lift_tentatively(query: &str) -> Option<Lifted<'_>> {
     take_out(query, true)
 }
 
 fn take_out(query: &str, is_tentative: bool) -> Option<Lifted<'_>> {
-    let start = query.trim_ascii_start();
     if query.len() > TEXT_BYTES_MAX {
         return None;
     }
-    let mut part = Part::of(start)?;
-    let may_have_with = start.starts_with(['w', 'W', '(']);
-    let bytes = query.as_bytes();
-    let (mut at, mut kept) = (0, 0);
-    let mut lifted = Lifted::default();
+    let (bytes, mut clauses) = (query.as_bytes(), Clauses::of(query)?);
+    let (mut at, mut kept, mut lifted) = (0, 0, Lifted::default());
     // The operator before, if nothing but blanks came since.
     let mut after = After::Other;
-    // How many parentheses are open, and how many were at the WHERE that ended the assignments, which may belong to a subquery.
-    let (mut depth, mut where_depth) = (0_usize, 0);
     while let Some(byte) = bytes.get(at) {
-        if part == Part::Rows && (*byte == b'\'' || *byte == b'-' || byte.is_ascii_digit()) {
-            // Rows with other constants than these differ in text each time, and are not worth being remembered.
-            let (constant, end) = value_at(query, at).filter(|_| after == After::Cell)?;
-            lifted.push(query.get(kept..at)?);
-            lifted.push_constant(constant);
-            if lifted.constants.len() > CONSTANTS_MAX {
-                return None;
-            }
-            (at, kept, after) = (end, end, After::Other);
+        if byte.is_ascii_whitespace() {
+            at += 1;
             continue;
         }
-        // After an operator a sign is part of the number.
-        let sign = usize::from(
-            *byte == b'-' && part.has_number(after) && bytes.get(at + 1).is_some_and(u8::is_ascii_digit),
-        );
-        let tentative = match byte {
-            _ if !is_tentative || !part.has_number(after) => None,
-            b'a' | b'A' if after == After::Comparison => array_at(query, at),
-            byte if sign == 1 || byte.is_ascii_digit() => fraction_at(query, at),
-            _ => None,
-        };
-        lifted.is_tentative |= tentative.is_some();
-        let (end, constant) = match byte {
-            _ if let Some((constant, end)) = tentative => (end, Some(constant)),
-            b'\'' => {
-                let end = at + 2 + query.get(at + 1..)?.find('\'')?;
-                let inner = query.get(at + 1..end - 1)?;
-                let is_lifted = part == Part::Condition && !casts_to_fields(query.get(end..)?);
-                (end, constant(after, inner, bytes.get(end)).filter(|_| is_lifted))
-            }
-            b'a' | b'A'
-                if after == After::Distance
-                    && part == Part::Condition
-                    && let Some((vector, end)) = array_as_vector(query, at) =>
-            {
-                (end, Some(Constant::Vector(vector)))
-            }
-            b'"' => (at + 2 + query.get(at + 1..)?.find('"')?, None),
-            b'$' | b'\\' => return None,
-            b';' => {
-                let is_last = query.get(at + 1..)?.trim_ascii().is_empty();
-                return is_last.then(|| finished(lifted, query, kept))?;
-            }
-            byte if sign == 1 || byte.is_ascii_digit() => {
-                let end = at + sign + word(&bytes[at + sign..]);
-                let number = query.get(at..end)?;
-                // A cast comes before the sign.
-                let is_whole = number.parse::<i64>().is_ok()
-                    && bytes.get(end) != Some(&b'.')
-                    && !(sign == 1 && query.get(end..)?.trim_ascii_start().starts_with("::"));
-                (end, (is_whole && part.has_number(after)).then_some(Constant::Number(number)))
-            }
-            byte if is_operator(*byte) => {
-                let end = at + bytes[at..].iter().take_while(|byte| is_operator(**byte)).count();
-                let operator = query.get(at..end)?;
-                if operator.contains("--") || operator.contains("/*") {
-                    return None;
-                }
-                (at, after) =
-                    (end, if after == After::Literal { After::Other } else { After::operator(operator) });
-                continue;
-            }
-            byte if byte.is_ascii_whitespace() => {
-                at += 1;
-                continue;
-            }
-            _ => {
-                let end = at + word(&bytes[at..]).max(1);
-                let word = query.get(at..end)?;
-                after = after.word(word);
-                match (part, word) {
-                    (Part::Assignments, word) if word.eq_ignore_ascii_case("where") => {
-                        (part, where_depth) = (Part::Condition, depth)
-                    }
-                    (Part::Target, word) if word.eq_ignore_ascii_case("values") => part = Part::Rows,
-                    // The query may still fail when rows have been written.
-                    (Part::Target, word) if word.eq_ignore_ascii_case("select") => return None,
-                    (_, "(" | "[") => depth += 1,
-                    (_, ")" | "]") => {
-                        depth = depth.saturating_sub(1);
-                        if depth < where_depth {
-                            (part, where_depth) = (Part::Assignments, 0);
-                        }
-                    }
-                    (_, word) if word.eq_ignore_ascii_case("returning") => {
-                        return lists_columns(query.get(end..)?).then(|| finished(lifted, query, kept))?;
-                    }
-                    // ON CONFLICT and WITH evaluate more once rows are written. If that fails, the statement cannot run again with its constants.
-                    (Part::Rows, word) if depth == 0 && word != "," => return None,
-                    (_, word) if may_have_with && WRITES.iter().any(|it| word.eq_ignore_ascii_case(it)) => {
-                        return None;
-                    }
-                    _ => {}
-                }
-                if part == Part::Rows {
-                    after = if depth == 1 && matches!(word, "(" | ",") { After::Cell } else { After::Other };
-                }
-                if after == After::List
-                    && *byte == b'('
-                    && lifted.constants.len() + items(&bytes[end..]) > LISTED_MAX
-                {
-                    after = After::Other;
-                }
-                at = end;
-                continue;
-            }
-        };
-        if let Some(constant) = constant {
+        let mut found = constant_at(query, at, &clauses, after);
+        if found.is_none() && is_tentative {
+            found = tentative_at(query, at, &clauses, after);
+            lifted.is_tentative |= found.is_some();
+        }
+        if let Some((constant, end)) = found {
             // A text that goes on behind a line break, or a mistake.
             if query.get(end..)?.trim_ascii_start().starts_with('\'') {
                 return None;
             }
             lifted.push(query.get(kept..at)?);
-            lifted.push_constant(constant);
+            lifted.push_constant(constant, end);
             if lifted.constants.len() > CONSTANTS_MAX {
                 return lifted.is_tentative.then(|| lift(query))?;
             }
-            kept = end;
+            clauses.pass_operand();
+            (at, kept, after) = (end, end, after.constant());
+        } else if *byte == b';' && query.get(at + 1..)?.trim_ascii().is_empty() {
+            break;
+        } else {
+            (at, after) = pass_token(query, at, &mut clauses, after)?;
+            if after == After::List
+                && *byte == b'('
+                && lifted.constants.len() + items(&bytes[at..]) > LISTED_MAX
+            {
+                after = After::Other;
+            }
         }
-        let next = match constant {
-            Some(_) => after.constant(),
-            None if after == After::Start && *byte != b'"' => After::Literal,
-            None => After::Other,
-        };
-        (at, after) = (end, next);
     }
-    finished(lifted, query, kept)
+    lifted.push(query.get(kept..)?);
+    (!lifted.constants.is_empty()).then_some(lifted)
+}
+
+/// Moves past a token that stays in the text, and returns its end. Returns `None` if the statement keeps all its constants.
+fn pass_token<'a>(
+    query: &'a str,
+    at: usize,
+    clauses: &mut Clauses<'a>,
+    after: After,
+) -> Option<(usize, After)> {
+    let bytes = &query.as_bytes()[at..];
+    let end = match bytes[0] {
+        b'$' | b'\\' | b';' => return None,
+        b'\'' => {
+            // In a string with escapes, a quote after a backslash is not the last.
+            let (_, end) = string_at(query, at)?;
+            (!query[..at].ends_with(['e', 'E']) || !query[at..end].contains("\\'")).then_some(end)?
+        }
+        b'"' => at + 2 + query.get(at + 1..)?.find('"')?,
+        b'0'..=b'9' => at + word(bytes),
+        byte if is_operator(byte) => {
+            let end = at + bytes.iter().take_while(|byte| is_operator(**byte)).count();
+            let operator = query.get(at..end).filter(|it| !it.contains("--") && !it.contains("/*"))?;
+            let next = match clauses.pass_operator(operator) {
+                true => After::Assignment,
+                false if after == After::Literal => After::Other,
+                false => After::operator(operator),
+            };
+            return Some((end, next));
+        }
+        _ => {
+            let word = query.get(at..at + word(bytes).max(1))?;
+            clauses.pass(word)?;
+            return Some((at + word.len(), after.word(word)));
+        }
+    };
+    clauses.pass_operand();
+    Some((end, if after == After::Start && bytes[0] != b'"' { After::Literal } else { After::Other }))
+}
+
+/// The constant that starts at `at` and becomes a parameter, and where it ends.
+fn constant_at<'a>(
+    query: &'a str,
+    at: usize,
+    clauses: &Clauses<'_>,
+    after: After,
+) -> Option<(Constant<'a>, usize)> {
+    match (clauses.current, query.as_bytes()[at]) {
+        (Clause::Row, b'\'' | b'-' | b'0'..=b'9') if clauses.begins_item() => value_at(query, at),
+        (clause, b'-' | b'0'..=b'9') if after.takes_number(clause) => integer_at(query, at),
+        (Clause::Query, b'\'') if after == After::Distance => {
+            string_at(query, at).filter(|(it, _)| is_vector(it)).map(|(it, end)| (Constant::Vector(it), end))
+        }
+        (Clause::Query, b'\'') if after.compares() => {
+            let (inner, end) = string_at(query, at)?;
+            (!casts_to_fields(query.get(end..)?)).then_some((Constant::Text(inner), end))
+        }
+        (Clause::Query, b'a' | b'A') if after == After::Distance => {
+            array_as_vector(query, at).map(|(vector, end)| (Constant::Vector(vector), end))
+        }
+        _ => None,
+    }
+}
+
+/// As [`constant_at`], for the [tentative] constants.
+fn tentative_at<'a>(
+    query: &'a str,
+    at: usize,
+    clauses: &Clauses<'_>,
+    after: After,
+) -> Option<(Constant<'a>, usize)> {
+    match (clauses.current, query.as_bytes()[at]) {
+        (clause @ (Clause::UnnestedArrays | Clause::SearchWords), _) if clauses.begins_item() => {
+            argument_at(query, at, clause)
+        }
+        (_, b'\'' | b'-' | b'0'..=b'9') if after == After::Assignment => value_at(query, at),
+        (_, b'a' | b'A') if after == After::Assignment => array_at(query, at),
+        (Clause::Query, b'\'') => long_vector_at(query, at),
+        (Clause::Query, b'a' | b'A') if after == After::Comparison => array_at(query, at),
+        (clause, b'-' | b'0'..=b'9') if after.takes_number(clause) => fraction_at(query, at),
+        _ => None,
+    }
+}
+
+/// The content of the string that starts at `at`, with its quotes still doubled, and where the string ends.
+fn string_at(query: &str, at: usize) -> Option<(&str, usize)> {
+    let mut end = at;
+    while query.as_bytes().get(end) == Some(&b'\'') {
+        end += 2 + query.get(end + 1..)?.find('\'')?;
+    }
+    Some((query.get(at + 1..end.checked_sub(1)?)?, end))
+}
+
+/// The integer that starts at `at` with its sign, and where it ends.
+fn integer_at(query: &str, at: usize) -> Option<(Constant<'_>, usize)> {
+    let rest = query.get(at..)?;
+    let sign = usize::from(rest.starts_with('-'));
+    let (number, next) = rest.split_at_checked(sign + word(&rest.as_bytes()[sign..]))?;
+    // A cast is applied before the sign.
+    let is_whole = number.parse::<i64>().is_ok()
+        && !next.starts_with('.')
+        && !(sign == 1 && next.trim_ascii_start().starts_with("::"));
+    is_whole.then_some((Constant::Number(number), at + number.len()))
 }
 
 /// The `[…]` of an array of numbers that is cast to a vector, which is also the text of that vector, and where it ends.
@@ -434,22 +432,11 @@ fn array_as_vector(query: &str, at: usize) -> Option<(&str, usize)> {
     (is_cast && is_vector(items)).then_some((items, end))
 }
 
-/// Whether the list after RETURNING consists only of names. An error in such a list has no position, and so repeats no write.
-fn lists_columns(list: &str) -> bool {
-    let list = list.trim_ascii().trim_end_matches(';').trim_ascii_end();
-    list == "*"
-        || list.chars().all(|it| it.is_alphanumeric() || it.is_ascii_whitespace() || "_\".,".contains(it))
-}
-
-/// The constant that is a whole value of a row, or that is cast to be one, and where it ends.
+/// The constant that is the whole value of a column, or that is cast to be one, and where it ends.
 fn value_at(query: &str, at: usize) -> Option<(Constant<'_>, usize)> {
     let bytes = query.as_bytes();
-    let rest = query.get(at..)?;
-    let (constant, end) = match rest.strip_prefix('\'') {
-        Some(text) => {
-            let inner = text.get(..text.find('\'')?)?;
-            (Constant::Value(inner), at + inner.len() + 2)
-        }
+    let (constant, end) = match string_at(query, at) {
+        Some((inner, end)) => (Constant::Value(inner), end),
         None => {
             let is_part = |byte: &&u8| byte.is_ascii_alphanumeric() || b"+-._".contains(byte);
             let end = at + bytes[at..].iter().take_while(is_part).count();
@@ -466,7 +453,10 @@ fn value_at(query: &str, at: usize) -> Option<(Constant<'_>, usize)> {
     };
     let next = query.get(end..)?.trim_ascii_start();
     let is_cast = next.starts_with("::") && matches!(constant, Constant::Value(_)) && !casts_to_fields(next);
-    (is_cast || next.starts_with([',', ')'])).then_some((constant, end))
+    let next_word = next.get(..word(next.as_bytes()))?;
+    let is_last =
+        next.is_empty() || ["where", "from", "returning"].iter().any(|it| next_word.eq_ignore_ascii_case(it));
+    (is_cast || is_last || next.starts_with([',', ')', ';'])).then_some((constant, end))
 }
 
 /// Whether a text begins with a cast to an interval with fields. These change how a literal is read, but not how a parameter is:
@@ -486,19 +476,6 @@ fn casts_to_fields(text: &str) -> bool {
     name.eq_ignore_ascii_case("interval") && FIELDS.iter().any(|field| next.eq_ignore_ascii_case(field))
 }
 
-/// A quoted text with what follows its last quote.
-fn constant<'a>(after: After, inner: &'a str, next: Option<&u8>) -> Option<Constant<'a>> {
-    // A doubled quote is one of the text's own.
-    if next == Some(&b'\'') {
-        return None;
-    }
-    match after {
-        After::Distance if is_vector(inner) => Some(Constant::Vector(inner)),
-        _ if after.compares() => Some(Constant::Text(inner)),
-        _ => None,
-    }
-}
-
 /// How many items a list has, or more: commas in quotes are counted, too.
 fn items(list: &[u8]) -> usize {
     1 + list.iter().take_while(|byte| **byte != b')').filter(|byte| **byte == b',').count()
@@ -512,11 +489,6 @@ fn word(bytes: &[u8]) -> usize {
 
 fn is_operator(byte: u8) -> bool {
     b"+-*/<>=~!@#%^&|`?".contains(&byte)
-}
-
-fn finished<'a>(mut lifted: Lifted<'a>, query: &str, kept: usize) -> Option<Lifted<'a>> {
-    lifted.push(query.get(kept..)?);
-    (!lifted.constants.is_empty()).then_some(lifted)
 }
 
 fn is_vector(text: &str) -> bool {

@@ -1,10 +1,10 @@
 //! Statements that a session has analysed already: the same text again, or one that differs in constants alone.
 
-use super::Session;
 use super::guard::{ends_session, guarded};
 use super::run::Step;
+use super::{Session, in_query};
 use crate::plan_cache::{Lifted, TEXT_BYTES_MAX, lift, lift_tentatively};
-use crate::statement::Analyzed;
+use crate::statement::{Analyzed, OutdatedAnalysis};
 use quiver_analyzer::context::ParamValue;
 use quiver_base::{Result, SqlState, SqlType};
 use quiver_parser::{Parsed, Statement};
@@ -72,7 +72,7 @@ impl Session {
         let (lifted, analyzed) = loop {
             let Some(lifted) = next else { return Ok(false) };
             if let Some(analyzed) = self.shared_statement(conn, &lifted).await? {
-                break (lifted, analyzed);
+                break (lifted, analyzed.auto_parameterized());
             }
             next = lifted.is_tentative.then(|| lift(query)).flatten();
         };
@@ -87,9 +87,14 @@ impl Session {
         let step = Step { last: true, alone: true, query: query.into() };
         self.measure_text(&analyzed.parsed, query);
         let outcome = match Box::pin(self.execute(conn, &analyzed, &values, &step, None)).await {
-            // What fails over a part of the text has written nothing yet.
-            Err(error) if error.position().is_some() => return Ok(false),
-            outcome => outcome?,
+            Ok(outcome) => outcome,
+            // The catalog has changed while the statement waited for a lock, and its constants may now get other types.
+            Err(error) if OutdatedAnalysis::is_cause_of(&error) => return Ok(false),
+            Err(error) => {
+                let error = in_query(error, &lifted.text, analyzed.parsed.offset);
+                let Some(position) = error.position() else { return Err(error) };
+                return Err(error.with_position(lifted.position_in(query, position)));
+            }
         };
         Box::pin(self.deliver(conn, outcome, &[], true, true)).await?;
         Ok(true)
@@ -137,11 +142,9 @@ impl Session {
                 return Ok(None);
             }
         }
-        // A statement that fails is repeated with its constants, which must not repeat the writes of a function.
-        if analyzed.has_query_that_may_write() {
-            return Ok(None);
-        }
-        if lifted.has_inserted_text() && analyzed.writes_interval_fields() {
+        if lifted.has_stored_text() && analyzed.writes_interval_fields()
+            || lifted.is_tentative && analyzed.calls_strict_set_function()
+        {
             return Ok(None);
         }
         let mut places = analyzed.params.iter().zip(&lifted.constants);

@@ -4,7 +4,7 @@ use super::{Analyzed, Bound, Plan, rows_of};
 use crate::conform::conform;
 use crate::dml::{Held, all_rows};
 use crate::outcome::{Outcome, Tag};
-use crate::plan_cache::{Caller, KeptQuery, Reuse};
+use crate::plan_cache::{Caller, KeptQuery};
 use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions};
 use arrow::datatypes::{Schema, SchemaRef};
 use datafusion::common::DFSchema;
@@ -287,10 +287,9 @@ impl Analyzed {
         self.plan.lock().as_ref().is_some_and(|plan| plan.reads.calls(Routine::is_volatile))
     }
 
-    /// Whether one of the statement's queries, as opposed to a default or a check, may call such a routine.
-    pub(crate) fn has_query_that_may_write(&self) -> bool {
-        self.calls_volatile()
-            && self.plan.lock().as_ref().is_some_and(|plan| plan.bound.reuse() < Reuse::UntilItsObjectsChange)
+    /// Whether it calls a strict function that returns a set, which is inlined only if its arguments are constants.
+    pub(crate) fn calls_strict_set_function(&self) -> bool {
+        self.plan.lock().as_ref().is_some_and(|plan| plan.reads.calls(|it| it.is_strict && it.returns_set))
     }
 
     /// Whether the statement is known to be an expression that reads no table, even through a function.

@@ -4,7 +4,7 @@
 use super::Plan;
 use crate::plan_cache::Reuse;
 use quiver_analyzer::context::StatementContext;
-use quiver_base::{MemoryBudget, Result};
+use quiver_base::{Error, MemoryBudget, Result};
 use quiver_catalog::Definitions;
 use std::sync::Arc;
 
@@ -90,3 +90,27 @@ impl Plan {
         Ok(())
     }
 }
+
+/// An auto-parameterised statement has found its analysis outdated before it began to run. The session then runs the original text.
+#[derive(Debug)]
+pub(crate) struct OutdatedAnalysis;
+
+impl OutdatedAnalysis {
+    pub(crate) fn is_cause_of(error: &Error) -> bool {
+        std::error::Error::source(error).is_some_and(|it| it.is::<Self>())
+    }
+}
+
+impl From<OutdatedAnalysis> for Error {
+    fn from(cause: OutdatedAnalysis) -> Error {
+        Error::internal(cause.to_string()).with_source(cause)
+    }
+}
+
+impl std::fmt::Display for OutdatedAnalysis {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("the catalog has changed since the statement was analysed")
+    }
+}
+
+impl std::error::Error for OutdatedAnalysis {}

@@ -1,11 +1,31 @@
 //! Recognises the constants that are taken out of a statement tentatively. If one of them cannot be a parameter, the statement is
 //! tried again with its other constants alone.
 
-use super::{Constant, is_operator};
+use super::clauses::Clause;
+use super::{Constant, is_operator, is_vector, string_at};
 
 /// The analyser turns `ANY` or `ALL` over this many written items into an `IN` list, which partial indexes and joins handle better
 /// than an array.
 const WRITTEN_MAX: usize = 20;
+
+/// A shorter string in brackets may well be JSON or a range.
+const VECTOR_BYTES_MIN: usize = 64;
+
+/// A string that starts at `at` and looks like an embedding, such as the argument of a search function, and where it ends.
+pub(super) fn long_vector_at(query: &str, at: usize) -> Option<(Constant<'_>, usize)> {
+    let (inner, end) = string_at(query, at)?;
+    let has_prefix = query.get(..at)?.ends_with(|it: char| it.is_alphanumeric() || matches!(it, '_' | '&'));
+    (inner.len() >= VECTOR_BYTES_MIN && !has_prefix && is_vector(inner))
+        .then_some((Constant::Vector(inner), end))
+}
+
+/// An array of `unnest` or the words of a text search that start at `at`, and where they end.
+pub(super) fn argument_at(query: &str, at: usize, clause: Clause) -> Option<(Constant<'_>, usize)> {
+    let Some((inner, end)) = string_at(query, at) else { return constructor_at(query, at, 0) };
+    // The configuration of a text search comes first, and stays as written so that it matches an index.
+    let next = if clause == Clause::SearchWords { ")" } else { "::" };
+    query.get(end..)?.trim_ascii_start().starts_with(next).then_some((Constant::Text(inner), end))
+}
 
 /// A number with a fraction or an exponent that starts at `at`, and where it ends.
 pub(super) fn fraction_at(query: &str, at: usize) -> Option<(Constant<'_>, usize)> {
@@ -21,13 +41,18 @@ pub(super) fn fraction_at(query: &str, at: usize) -> Option<(Constant<'_>, usize
     (is_plain && is_whole_operand(next)).then_some((Constant::Fraction(number), at + number.len()))
 }
 
-/// An `ARRAY[…]` of integers or of quoted strings that starts at `at`, and where it ends.
+/// A compared `ARRAY[…]` that starts at `at`, and where it ends.
 pub(super) fn array_at(query: &str, at: usize) -> Option<(Constant<'_>, usize)> {
+    let is_quantified = query.get(..at)?.trim_ascii_end().ends_with('(');
+    constructor_at(query, at, if is_quantified { WRITTEN_MAX + 1 } else { 0 })
+}
+
+/// An `ARRAY[…]` of at least `items_min` integers or quoted strings that starts at `at`, and where it ends.
+fn constructor_at(query: &str, at: usize, items_min: usize) -> Option<(Constant<'_>, usize)> {
     let (word, rest) = query.get(at..)?.split_at_checked("array".len())?;
     let rest = rest.trim_ascii_start().strip_prefix('[').filter(|_| word.eq_ignore_ascii_case("array"))?;
     let (items, next) = rest.split_once(']').filter(|(_, next)| is_whole_operand(next))?;
-    let is_quantified = query.get(..at)?.trim_ascii_end().ends_with('(');
-    if is_quantified && items.split(',').count() <= WRITTEN_MAX {
+    if items.split(',').count() < items_min {
         return None;
     }
     let all = |test: fn(&str) -> bool| items.split(',').map(str::trim_ascii).all(test);

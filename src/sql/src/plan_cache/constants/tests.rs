@@ -59,12 +59,9 @@ fn lists_and_ranges_are_taken_out() {
 #[test]
 fn updates_and_deletes_have_constants_too() {
     let update = "UPDATE t SET a = a + -5, b = 7, c = 'x' WHERE id = 3 AND d = 'y' AND e = f + 1";
-    let lifted = lift(update).unwrap();
-    assert_eq!(
-        lifted.text,
-        "UPDATE t SET a = a + $1, b = $2, c = 'x' WHERE id = $3 AND d = $4 AND e = f + 1"
-    );
-    assert_eq!(lifted.constants, [Number("-5"), Number("7"), Number("3"), Text("y")]);
+    let lifted = lift_tentatively(update).unwrap();
+    assert_eq!(lifted.text, "UPDATE t SET a = a + $1, b = $2, c = $3 WHERE id = $4 AND d = $5 AND e = f + 1");
+    assert_eq!(lifted.constants, [Number("-5"), Number("7"), Value("x"), Number("3"), Text("y")]);
     assert_eq!(lift("delete from t where id = 5").unwrap().text, "delete from t where id = $1");
     assert_eq!(lift("select a + 5 from t"), None);
 }
@@ -81,15 +78,13 @@ fn values_of_an_insert_are_taken_out() {
     for values in [
         "1 + 2",
         "f(1)",
-        "'it''s'",
         "E'x'",
         "ARRAY[1, 2]",
         "-0",
-        "1, date '2000-01-01'",
+        "date '2000-01-01'",
         "1::int",
         "'1'::interval day",
-        "1) returning (a",
-        "1) on conflict (a",
+        "1) union (select a",
         "null",
     ] {
         assert_eq!(lift(&format!("insert into t values ({values})")), None, "{values}");
@@ -103,20 +98,27 @@ fn compound_queries_compared_rows_and_returned_columns_share_a_text() {
         "with w as (select a from t where a = $1) select * from w where a > $2",
         "select a from t where (a, b) < ($1::int8, $2)",
         "insert into t values ($1, $2) returning \"t\".\"id\", b;",
-        "update t set a = (select a from t where b = $1), c = '2' where (d) = $2",
+        "update t set a = (select a from t where b = $1), c = '2' || c where (d) = $2",
         "select a from t where 1=0 and ('a' = 'a' or \"b\" = $1) and c % 2 = $2",
         "update t set a = $1 where b = $2 RETURNING *",
+        "with w as (delete from t where a = $1 returning a) update u set b = $2 from w, x on c = $3 returning b + 1",
+        "insert into t values (nextval('s'), $1, (select a from u where b = $2))",
+        "insert into t values ($1) on conflict (a) where (b = 1) do update set c = 2 where d = 3 returning e = $2",
+        "insert into t (a, values) select 1, b from u where c = $1 on conflict do nothing",
+        r"update t set (a, b) = ($1, $2) where c like 'x' escape '\'",
+        "select t.update, t.set from t where a = $1 for update",
     ] {
         assert_eq!(lift(&shared.replace('$', "7")).unwrap().text, shared);
     }
     for kept in [
-        "with w as (select 1 where a = 1) update t set b = 'x'",
-        "with w as (delete from t where a = 1 returning a) select * from w",
-        "delete from t where a = 1 returning 'x'::int",
+        "with w as (select 1 where a = 1) merge into t using w on true when matched then update set b = 'x'",
+        "with w as (select 1) insert into t values (1), (2)",
+        "update t set (a, b) = ('x', 'y'), e[1] = 'w', c = d is distinct from 'z'",
+        r"select E'a\' = 1 or \'' from t",
         "select a = ('1')::interval day from t",
         "delete from t where a = 1 returning a; select b",
     ] {
-        assert_eq!(lift(kept), None, "{kept}");
+        assert_eq!(lift_tentatively(kept), None, "{kept}");
     }
 }
 
@@ -124,7 +126,6 @@ fn compound_queries_compared_rows_and_returned_columns_share_a_text() {
 fn what_is_out_of_the_ordinary_is_left_alone() {
     for query in [
         "select 1",
-        "insert into t select a <-> '[1]' from u",
         "select a <-> '[1]' from t where b = $1",
         "select a <-> '[1]' -- from u\nfrom t",
         "select a <-> '[1]' /* from u */ from t",
@@ -139,7 +140,7 @@ fn what_is_out_of_the_ordinary_is_left_alone() {
         "select a -> 'b', a ->> 'c', a || 'e' from t where b",
         "select a = 1.5, b = 1e3, c = 0x1f, d = -1::int2, e =-1, f = date '2000-01-01' from t",
         "select a = 99999999999999999999 from t",
-        "select a = E'b', c = 'it''s' from t limit 3",
+        "select a = E'b' from t limit 3",
         "select a = 'foo'\n'bar'",
         "select a = 1 'bar'",
         "select a = '1:30' :: INTERVAL minute to second from t",
@@ -175,5 +176,28 @@ fn fractions_and_arrays_are_taken_out_tentatively() {
         "a = ARRAY['\"']",
     ] {
         assert_eq!(lift_tentatively(&format!("select b from t where {condition}")), None, "{condition}");
+    }
+}
+
+#[test]
+fn arguments_that_carry_data_are_taken_out_tentatively() {
+    let vector = format!("[{}1]", "0.25,".repeat(20));
+    let query = format!(
+        "select f('{vector}', '[1]') from unnest('{{1}}'::int[], ARRAY['a']), plainto_tsquery('english', 'it''s')"
+    );
+    let lifted = lift_tentatively(&query).unwrap();
+    assert_eq!(lifted.text, "select f($1, '[1]') from unnest($2::int[], $3), plainto_tsquery('english', $4)");
+    let texts: Vec<_> = lifted.constants.iter().map(|constant| constant.text()).collect();
+    assert_eq!(texts, [vector.as_str(), "{1}", r#"{"a"}"#, "it's"]);
+    assert_eq!(lift(&query), None);
+}
+
+#[test]
+fn positions_of_errors_refer_to_the_original_statement() {
+    let query = "select é from t where a = 'ééé' and b = 1 and x";
+    let lifted = lift(query).unwrap();
+    let position = |text: &str, part: &str| text[..text.find(part).unwrap()].chars().count() as u32 + 1;
+    for (shared, original) in [("from", "from"), ("$1", "'"), ("b", "b"), ("$2", "1"), ("x", "x")] {
+        assert_eq!(lifted.position_in(query, position(&lifted.text, shared)), position(query, original));
     }
 }
