@@ -26,11 +26,13 @@ pub enum Strategy {
     FilteredLists,
     /// Inverted lists were added up, which is exact.
     Inverted,
+    /// Every allowed row was scored by the high nibbles of its code, and the nearest ones were compared.
+    CodeScan,
 }
 
 impl Strategy {
     /// In the order of their numbers.
-    pub const ALL: [Strategy; 7] = [
+    pub const ALL: [Strategy; 8] = [
         Strategy::Exact,
         Strategy::ExactByCodes,
         Strategy::Graph,
@@ -38,6 +40,7 @@ impl Strategy {
         Strategy::Lists,
         Strategy::FilteredLists,
         Strategy::Inverted,
+        Strategy::CodeScan,
     ];
 }
 
@@ -51,6 +54,7 @@ impl fmt::Display for Strategy {
             Strategy::Lists => "lists",
             Strategy::FilteredLists => "filtered lists",
             Strategy::Inverted => "inverted lists",
+            Strategy::CodeScan => "scan of codes",
         })
     }
 }

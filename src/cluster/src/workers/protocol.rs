@@ -13,7 +13,7 @@ use std::ops::Range;
 /// The longest request or answer.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 256 << 20;
 /// The version of distributed plans and searches, and of their messages. It is the head of their connections.
-pub(crate) const PLANS_VERSION: u8 = 2;
+pub(crate) const PLANS_VERSION: u8 = 3;
 
 /// What a node without state does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,6 +3,7 @@
 
 use super::format::{LEVELS_MAX, NO_LINK};
 use super::kept::Kept;
+use super::reconnect::reconnected;
 use super::scorers::Scorer;
 use super::scratch::Scratch;
 use super::walk::{Candidate, Ending, Links, beam, greedy};
@@ -166,7 +167,9 @@ pub(super) fn grow(
     let (slots, level_counts) = draw_levels(nodes, params.m);
     let m = usize::from(params.m);
     let lowest = match &mut kept {
-        Some(kept) => Level::with_links(std::mem::take(&mut kept.links), nodes as usize, 2 * m, Vec::new()),
+        Some(kept) => {
+            Level::with_links(reconnected(kept, distances, control)?, nodes as usize, 2 * m, Vec::new())
+        }
         None => Level::new(nodes as usize, 2 * m, Vec::new()),
     };
     let mut levels = vec![lowest];

@@ -43,6 +43,11 @@ impl UpperError {
         }
     }
 
+    /// Twice this error, for bounds that must practically never fail.
+    pub(super) fn doubled(self) -> UpperError {
+        UpperError { each: 2.0 * self.each, ..self }
+    }
+
     /// The standard deviation of a score.
     fn deviation(&self, score: f64) -> f64 {
         self.each * self.query.unwrap_or_else(|| (score + self.bias).max(0.0).sqrt())

@@ -140,17 +140,29 @@ pub(super) struct Kept<'a> {
     /// How many nodes have their links.
     pub(super) nodes: u32,
     linked: Vec<AtomicBool>,
-    others: Vec<Other<'a>>,
+    /// The graph whose links are kept, and the other ones.
+    pub(super) first: RenumberedLinks<'a>,
+    others: Vec<RenumberedLinks<'a>>,
     /// For each node, which of the others has it, and under which number; empty if there are none.
     places: Vec<(u32, u32)>,
 }
 
-/// A graph whose links are not kept.
-struct Other<'a> {
+/// The lowest level of an earlier graph, and the numbers that its nodes have in the new one.
+#[derive(Default)]
+pub(super) struct RenumberedLinks<'a> {
     links: &'a [u32],
-    degree: usize,
+    pub(super) degree: usize,
     /// See [`new_numbers`].
-    numbers: Vec<u32>,
+    pub(super) numbers: Vec<u32>,
+}
+
+impl RenumberedLinks<'_> {
+    /// The old and the new number of each neighbour of an old node. The new one is `NO_LINK` if the neighbour is gone.
+    pub(super) fn of(&self, old: u32) -> impl Iterator<Item = (u32, u32)> {
+        let start = old as usize * self.degree;
+        let links = self.links.get(start..start + self.degree).unwrap_or_default();
+        links.iter().map_while(|link| Some((*link, *self.numbers.get(*link as usize)?)))
+    }
 }
 
 impl<'a> Kept<'a> {
@@ -173,6 +185,7 @@ impl<'a> Kept<'a> {
             entry: NO_LINK,
             nodes: 0,
             linked: (0..nodes.count()).map(|_| AtomicBool::new(false)).collect(),
+            first: RenumberedLinks::default(),
             others: Vec::new(),
             places: Vec::new(),
         };
@@ -184,6 +197,7 @@ impl<'a> Kept<'a> {
         if kept.entry == NO_LINK {
             return Ok(None);
         }
+        kept.first = RenumberedLinks { links, degree, numbers };
         if !others.is_empty() {
             kept.places = vec![(NO_LINK, 0); nodes.count() as usize];
         }
@@ -204,12 +218,9 @@ impl<'a> Kept<'a> {
     /// A node's neighbours in its earlier graph that already have their links.
     pub(super) fn neighbours(&self, node: u32) -> impl Iterator<Item = u32> {
         let place = self.places.get(node as usize);
-        let found = place.and_then(|(other, old)| Some((self.others.get(*other as usize)?, *old as usize)));
-        found.into_iter().flat_map(|(other, old)| {
-            let links = other.links.get(old * other.degree..(old + 1) * other.degree).unwrap_or_default();
-            let numbers = links.iter().map_while(|link| other.numbers.get(*link as usize).copied());
-            numbers.filter(|link| *link != NO_LINK && self.has(*link))
-        })
+        let found = place.and_then(|(other, old)| Some((self.others.get(*other as usize)?, *old)));
+        let neighbours = found.into_iter().flat_map(|(other, old)| other.of(old));
+        neighbours.map(|(_, new)| new).filter(|link| *link != NO_LINK && self.has(*link))
     }
 
     fn note(&mut self, earlier: &Earlier<'a>, nodes: &Nodes, rows: u32) {
@@ -220,7 +231,7 @@ impl<'a> Kept<'a> {
                 *place = (number, old);
             }
         }
-        self.others.push(Other { links, degree, numbers });
+        self.others.push(RenumberedLinks { links, degree, numbers });
     }
 
     /// Takes over a node's links, unless too many lead to nodes that are gone, now or merge by merge: then it is linked like a new one.

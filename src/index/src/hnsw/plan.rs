@@ -3,7 +3,7 @@
 
 use super::calibrate::widened;
 use super::format::{CodeKind, Header};
-use super::two_hop::holds_together;
+use super::two_hop::{holds_together, width};
 use crate::{Element, Expected, Rival};
 
 /// Beyond this many candidates a heap is cheaper than a sorted array.
@@ -28,16 +28,18 @@ const LENIENT: f64 = 1.25;
 const EXPECTED_LOOKED_FROM: usize = 2;
 /// Where more rows are allowed than this share, a walk that compares the others, too, is as quick and finds more.
 const TWO_HOP_SHARE_MAX: f64 = 0.2;
-/// Candidates of a walk that looks past rows, for each that one without a filter has: fewer ways lead to each row.
-const TWO_HOP_WIDTH: f64 = 1.15;
-/// Above this many nodes, that width grows with the fourth root of their number. Among 500,000 nodes of which a tenth is allowed, the
-/// fixed width has a recall of 0.93, where a traversal of all nodes has 0.99.
-const TWO_HOP_WIDTH_NODES: f64 = 131_072.0;
-/// What each of them costs, in nodes compared for each of the links that a node may have on an upper level. Measured where 5 to 15 % of the rows are allowed: 190 to
+/// What each candidate of a two-hop traversal costs, in nodes compared for each of the links that a node may have on an upper level. Measured where 5 to 15 % of the rows are allowed: 190 to
 /// 250 µs for 46 candidates, beside 75 ns for a node.
 const TWO_HOP_NODES: f64 = 4.2;
 /// The share of the candidates it wants after which a walk through rows at random is asked how many it has.
 const ASKED_AFTER: f64 = 0.5;
+
+/// A scan of high nibbles reranks twice as many nodes as there are results and this many more, and at least `ef`.
+const SCAN_SPARE: usize = 30;
+/// The cost of a row in such a scan, relative to a scan of whole codes.
+const HALVED_CODE: f64 = 0.75;
+/// A scan of fewer rows than this for each candidate is exact, because reading only high nibbles would save little.
+const SCANNED_PER_CANDIDATE: usize = 20;
 
 /// The cheaper way, by the number of vectors each is expected to compare.
 pub(super) struct Plan {
@@ -45,6 +47,8 @@ pub(super) struct Plan {
     pub(super) exact: bool,
     /// If so, whether at its code first.
     pub(super) by_codes: bool,
+    /// Set if a scan reads only the high nibbles at first, to the number of nodes that it then reranks.
+    pub(super) scan_candidates: Option<usize>,
     pub(super) ef: usize,
     /// The share of the linked rows that is allowed.
     pub(super) share: f64,
@@ -98,6 +102,9 @@ impl Plan {
         survivors: u32,
         rival: Option<Rival>,
     ) -> Plan {
+        let scan_candidates = Some(ef.max(k.saturating_mul(2).saturating_add(SCAN_SPARE)))
+            .filter(|_| header.is_halved() && survivors < header.rows / 2)
+            .filter(|count| survivors as usize / SCANNED_PER_CANDIDATE >= *count);
         let ef = effort(header, k, ef);
         // Nanoseconds of one comparison, measured: rows are read one after the other, nodes here and there.
         // Memory is what they wait for, so bytes count.
@@ -114,7 +121,7 @@ impl Plan {
             };
         // Rows that cannot be linked are allowed, too.
         let share = (f64::from(survivors) / f64::from(header.linked_rows.max(1))).min(1.0);
-        let width = TWO_HOP_WIDTH * (f64::from(header.nodes) / TWO_HOP_WIDTH_NODES).max(1.0).sqrt().sqrt();
+        let width = width(header.degree(), share, header.nodes);
         let wider = (2 * k).max((ef as f64 * width) as usize);
         let two_hop =
             share < TWO_HOP_SHARE_MAX && holds_together(header.degree(), share) && wider <= SORTED_BEAM_MAX;
@@ -129,6 +136,7 @@ impl Plan {
         let plain_ns = f64::from(survivors) * row_ns;
         let compared = PRUNING_COMPARED + 3.0 * k as f64;
         let bounded = matches!(header.codes, CodeKind::Rabitq(_)) || header.has_code_errors();
+        let code_share = code_share * if scan_candidates.is_some() { HALVED_CODE } else { 1.0 };
         let codes_ns =
             if bounded { f64::from(survivors) * code_share * code_ns(header) } else { f64::INFINITY };
         let pruned_ns = PRUNING_START_NS + codes_ns + compared * row_ns;
@@ -142,6 +150,7 @@ impl Plan {
         Plan {
             exact: exact * GIVEN_UP <= walked,
             by_codes: pruned_ns < plain_ns,
+            scan_candidates,
             ef,
             share,
             two_hop,

@@ -2,6 +2,9 @@
 
 use super::HnswGraph;
 use super::format::{GraphFile, NO_LINK, Section};
+use crate::RowSet;
+use std::cell::RefCell;
+use std::collections::HashMap;
 
 /// More rows than these are many for one vector.
 const CROWD: usize = 32;
@@ -48,21 +51,6 @@ impl<'a> RowsOfNode<'a> {
         }
     }
 
-    /// Whether they are too many to be looked at whenever the node is met.
-    #[inline(always)]
-    pub(super) fn is_crowd(self) -> bool {
-        matches!(self, RowsOfNode::Listed(rows) if rows.len() > CROWD)
-    }
-
-    /// Whether it is so for one of them.
-    #[inline(always)]
-    pub(super) fn any(self, mut is_so: impl FnMut(u32) -> bool) -> bool {
-        match self {
-            RowsOfNode::Same(row) => is_so(row),
-            RowsOfNode::Listed(rows) => rows.iter().any(|row| is_so(*row)),
-        }
-    }
-
     #[inline(always)]
     pub(super) fn iter(self) -> impl Iterator<Item = u32> + 'a {
         let (same, listed) = match self {
@@ -70,6 +58,54 @@ impl<'a> RowsOfNode<'a> {
             RowsOfNode::Listed(rows) => (None, rows),
         };
         same.into_iter().chain(listed.iter().copied())
+    }
+}
+
+/// The nodes that have a row which a filter allows.
+pub(super) struct AllowedNodes<'a> {
+    allowed: &'a RowSet,
+    rows: NodeRows<'a>,
+    /// The answers for nodes with many rows, which a traversal meets again and again.
+    crowds: RefCell<HashMap<u32, bool>>,
+}
+
+impl<'a> AllowedNodes<'a> {
+    pub(super) fn new(allowed: &'a RowSet, rows: NodeRows<'a>) -> AllowedNodes<'a> {
+        AllowedNodes { allowed, rows, crowds: RefCell::default() }
+    }
+
+    #[inline(always)]
+    pub(super) fn contains(&self, node: u32) -> bool {
+        match self.rows.of_node(node) {
+            RowsOfNode::Same(row) | RowsOfNode::Listed(&[row]) => self.allowed.contains(row),
+            RowsOfNode::Listed(rows) => self.contains_any(node, rows),
+        }
+    }
+
+    /// Writes the allowed ones of `nodes` to the start of `out`, and returns their number. No branch depends on the filter, because
+    /// a CPU cannot predict it.
+    #[inline(always)]
+    pub(super) fn select(&self, nodes: impl Iterator<Item = u32>, out: &mut [u32]) -> usize {
+        #[inline(always)]
+        fn select(nodes: impl Iterator<Item = u32>, out: &mut [u32], keep: impl Fn(u32) -> bool) -> usize {
+            let mut count = 0;
+            for node in nodes {
+                out[count] = node;
+                count += usize::from(keep(node));
+            }
+            count
+        }
+        if self.rows.starts.is_empty() {
+            select(nodes, out, |node| self.allowed.contains(node))
+        } else {
+            select(nodes, out, |node| self.contains(node))
+        }
+    }
+
+    #[inline(never)]
+    fn contains_any(&self, node: u32, rows: &[u32]) -> bool {
+        let any = || rows.iter().any(|row| self.allowed.contains(*row));
+        if rows.len() > CROWD { *self.crowds.borrow_mut().entry(node).or_insert_with(any) } else { any() }
     }
 }
 

@@ -1,7 +1,8 @@
 //! Memory of walks: which points were visited, what was compared, and candidates. Knows no order of walking.
 
+use super::rows::AllowedNodes;
 use super::scorers::Scorer;
-use super::walk::{Candidate, Links};
+use super::walk::{Candidate, FrozenLinks, Links};
 use parking_lot::Mutex;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -145,55 +146,42 @@ impl Scratch {
         self.compared = count;
     }
 
-    /// Visits the points linked from `point` that `keep` lets through, and in place of the others what these are linked to, until there are `enough`.
+    /// Visits the allowed points that are linked from `point`, and those that are linked from its other neighbours, until there are `enough`.
     #[inline(always)]
     pub(super) fn gather_through(
         &mut self,
-        links: &impl Links,
-        scorer: &impl Scorer,
+        links: &FrozenLinks<'_>,
         point: u32,
         enough: usize,
-        keep: impl Fn(u32) -> bool,
+        allowed: &AllowedNodes<'_>,
     ) {
-        let (before, first) = (self.compared, self.passed.len());
-        self.make_room(links.degree());
-        links.each(point, |linked| {
-            if self.is_visited(linked) {
-                return;
-            }
-            if keep(linked) {
-                scorer.prefetch(linked);
-                self.visit(linked);
-            } else {
-                links.prefetch(linked);
-                self.mark(linked);
-                self.passed.push(linked);
-            }
-        });
+        self.make_room(enough + links.degree);
+        let first = self.passed.len();
+        self.passed.resize(first + links.degree, 0);
+        let (visited, touched, passed) = (&mut self.visited[..], &mut self.touched[..], &mut self.passed[..]);
+        let (mut count, mut end) = (self.compared, first);
+        for linked in links.of(point) {
+            let (is_new, is_allowed) = (mark(visited, linked), allowed.contains(linked));
+            (touched[count], passed[end]) = (linked, linked);
+            count += usize::from(is_new & is_allowed);
+            end += usize::from(is_new & !is_allowed);
+        }
+        passed[first..end].iter().for_each(|point| links.prefetch(*point));
         let mut at = first;
-        while at < self.passed.len() && self.compared - before < enough {
-            self.make_room(links.degree());
-            links.each(self.passed[at], |linked| {
-                if !self.is_visited(linked) && keep(linked) {
-                    scorer.prefetch(linked);
-                    self.visit(linked);
-                }
-            });
+        while at < end && count - self.compared < enough {
+            let selected = count..count + allowed.select(links.of(passed[at]), &mut touched[count..]);
+            for place in selected {
+                let linked = touched[place];
+                count = visit(visited, touched, count, linked);
+            }
             at += 1;
         }
-        self.prefetched = self.compared - self.scored;
-        // Another one may lead to what was not looked through.
-        for point in self.passed.drain(at..) {
-            self.visited[point as usize / 64] &= !(1 << (point % 64));
+        // A later point may lead to the neighbours that were not needed here.
+        for point in &passed[at..end] {
+            visited[*point as usize / 64] &= !(1 << (point % 64));
         }
-    }
-
-    fn is_visited(&self, point: u32) -> bool {
-        self.visited[point as usize / 64] >> (point % 64) & 1 == 1
-    }
-
-    fn mark(&mut self, point: u32) {
-        self.visited[point as usize / 64] |= 1 << (point % 64);
+        self.passed.truncate(at);
+        self.compared = count;
     }
 
     /// Scores the visited points that have no score yet, and keeps those that are nearer than `limit`.
@@ -251,9 +239,16 @@ impl Scratch {
 /// Marks a point and appends it to the first `count` of `touched`. Returns the new count, which is unchanged if the point was marked.
 #[inline(always)]
 fn visit(visited: &mut [u64], touched: &mut [u32], count: usize, point: u32) -> usize {
+    let is_new = mark(visited, point);
+    touched[count] = point;
+    count + usize::from(is_new)
+}
+
+/// Marks a point, and returns whether it was unmarked.
+#[inline(always)]
+fn mark(visited: &mut [u64], point: u32) -> bool {
     let (word, bit) = (&mut visited[point as usize / 64], 1 << (point % 64));
     let is_new = *word & bit == 0;
     *word |= bit;
-    touched[count] = point;
-    count + usize::from(is_new)
+    is_new
 }

@@ -7,8 +7,9 @@ use super::high_nibbles::UpperError;
 use super::plan::{Patience, Plan, SORTED_BEAM_MAX};
 use super::rabitq_codes::RabitqPruner;
 use super::rerank::{Lowers, rerank};
-use super::rows::NodeRows;
+use super::rows::{AllowedNodes, NodeRows, RowNodes};
 use super::scalar_pruner::ScalarPruner;
+use super::scan::nearest_nodes;
 use super::scorers::{FullScorer, L1Scorer, ProductScorer, Scorer};
 use super::scratch::Scratch;
 use super::sketch::{Certainty, answers, likely, scalar_codes, sketch, upper_halves};
@@ -16,12 +17,12 @@ use super::stopping_rule::StoppingRule;
 use super::two_hop::two_hop_beam;
 use super::walk::{Candidate, Ending, FrozenLinks, beam, beam_of_some, filtered_beam, greedy};
 use super::{HnswGraph, NodesCoder};
-use crate::bound_pruning::{BLOCK, Sketch, pruned_outcome};
+use crate::bound_pruning::{BLOCK, Sketch, allowed_rows, pruned_outcome};
 use crate::scorer::RowScorer;
 use crate::segment::exact_outcome;
-use crate::{Effort, Metric, RowSet, SearchOutcome, Strategy, VectorColumn, compare_scores, distance};
-use std::cell::RefCell;
-use std::collections::HashMap;
+use crate::{
+    Effort, Metric, Neighbor, RowSet, SearchOutcome, Strategy, TopK, VectorColumn, compare_scores, distance,
+};
 
 /// From this share of allowed rows on the others are few enough to be sorted among them.
 const MOST_ROWS: f64 = 0.5;
@@ -30,6 +31,10 @@ const HIDDEN_MAX: f32 = 0.01;
 /// The same for high nibbles and RaBitQ codes, whose usual error the build has checked or made up for with a wider beam.
 const HIDDEN_BY_NIBBLES_MAX: f32 = 0.05;
 const HIDDEN_BY_RABITQ_MAX: f32 = 0.1;
+/// The same for a scan of high nibbles, which stands in for an exact scan.
+const HIDDEN_FROM_SCAN_MAX: f32 = 0.002;
+/// A code counts as clipped if its error is over this many times that of rounding.
+const CLIPPED_ERROR: f32 = 2.0;
 
 /// What to look for.
 pub(super) struct Question<'a> {
@@ -71,8 +76,11 @@ pub(super) fn search(graph: &HnswGraph, question: &Question<'_>) -> SearchOutcom
         Some(sketch) => pruned_outcome(&sketch, vectors, metric, query, k, allowed, rival),
         None => exact_outcome(vectors, metric, query, k, allowed),
     };
+    let scan = || {
+        plan.scan_candidates.and_then(|count| scan_high_nibbles(graph, question, count)).unwrap_or_else(exact)
+    };
     if plan.exact {
-        return SearchOutcome { expected: allowed.map(|_| plan.expected), ..exact() };
+        return SearchOutcome { expected: allowed.map(|_| plan.expected), ..scan() };
     }
     let question = Question {
         allowed: allowed.filter(|_| !question.is_everything()),
@@ -92,7 +100,7 @@ pub(super) fn search(graph: &HnswGraph, question: &Question<'_>) -> SearchOutcom
         }
         // The walk gave up, or found too few: perhaps some of the survivors are NULL, perhaps not.
         short => {
-            let mut outcome = exact();
+            let mut outcome = scan();
             outcome.visited += short.map_or(compared, |short| short.visited);
             SearchOutcome { expected, ..outcome }
         }
@@ -216,21 +224,64 @@ fn with_upper_halves(
     scratch: &mut Scratch,
     plan: &Plan,
 ) -> Option<Walked> {
-    let header = &graph.file.header;
-    let codes = upper_halves(&graph.file);
     let mut query = std::mem::take(&mut scratch.query_i8);
-    query.clear();
-    query.resize(codes.stride, 0);
-    let unit = upper.round(prepared, &mut query);
-    let (form, left_out_of_scores) = upper.search_form(prepared, &query, unit);
-    let error = UpperError::new(header.metric, upper, distance::norm(prepared), header.upper_error);
-    let left_out_of_scores = left_out_of_scores - error.bias as f32;
-    let scorer =
-        ProductScorer { codes, query: &query, form, left_out: left_out_of_scores, error: Some(error) };
+    let (scorer, error) = high_nibble_scorer(graph, upper, prepared, &mut query);
     let outcome =
         walk(graph, question, &scorer, Some(&|found, to| scorer.lowers(error, found, to)), scratch, plan);
     scratch.query_i8 = query;
     outcome
+}
+
+/// Rounds a prepared query into `query`. Returns its scorer over high nibbles, and the error of those scores.
+fn high_nibble_scorer<'a>(
+    graph: &'a HnswGraph,
+    upper: &Quantizer,
+    prepared: &[f32],
+    query: &'a mut Vec<i8>,
+) -> (ProductScorer<'a>, UpperError) {
+    let (header, codes) = (&graph.file.header, upper_halves(&graph.file));
+    query.clear();
+    query.resize(codes.stride, 0);
+    let unit = upper.round(prepared, query);
+    let (form, left_out) = upper.search_form(prepared, query, unit);
+    let error = UpperError::new(header.metric, upper, distance::norm(prepared), header.upper_error);
+    (ProductScorer { codes, query, form, left_out: left_out - error.bias as f32, error: Some(error) }, error)
+}
+
+/// Scores every allowed row by its high nibbles, and reranks the `count` nearest. A row whose code is clipped or missing is compared
+/// in full. Returns `None` if that may have missed a result.
+fn scan_high_nibbles(graph: &HnswGraph, question: &Question<'_>, count: usize) -> Option<SearchOutcome> {
+    let NodesCoder::Scalar(whole, Some(upper)) = &graph.coder else { return None };
+    let (mut prepared, mut query, nodes) = (Vec::new(), Vec::new(), RowNodes::of(graph));
+    whole.prepare(question.query, &mut prepared);
+    let (scorer, error) = high_nibble_scorer(graph, upper, &prepared, &mut query);
+    let (errors, error_max) = (graph.file.code_errors(), CLIPPED_ERROR * whole.lost().0.sqrt() as f32);
+    let is_unclipped = |node: &u32| errors.get(*node as usize).is_some_and(|[error, _]| *error <= error_max);
+    let full = RowScorer::new(question.vectors, graph.metric(), question.query);
+    let mut top = TopK::new(question.k);
+    let coded = allowed_rows(question.vectors, question.allowed).filter_map(|row| {
+        let node = nodes.of_row(row).filter(is_unclipped);
+        if node.is_none() {
+            top.push(full.score(row), row);
+        }
+        node
+    });
+    let found = nearest_nodes(&scorer, coded, count);
+    let lowers: Lowers<'_> = &|found, to| scorer.lowers(error.doubled(), found, to);
+    let (neighbors, hidden) = reranked(graph, question, (&found, &scorer), Some(lowers));
+    for neighbor in neighbors {
+        top.push(neighbor.score, neighbor.row);
+    }
+    if let Some(last) = found.get(count - 1) {
+        // `hidden` rests on the results of this segment, of which a rival may have left none.
+        let beyond = error.lower(f64::from(last.score()) + f64::from(scorer.left_out));
+        let rival = question.effort.rival.filter(|rival| top.bound().is_none_or(|own| rival.score < own));
+        if hidden > HIDDEN_FROM_SCAN_MAX || rival.is_some_and(|rival| beyond <= f64::from(rival.score)) {
+            return None;
+        }
+    }
+    let (neighbors, visited) = (top.into_neighbors(), question.survivors().into());
+    Some(SearchOutcome { neighbors, visited, strategy: Strategy::CodeScan, expected: None })
 }
 
 /// For a pruner that is asked for nodes.
@@ -265,7 +316,6 @@ fn walk(
     let stopping_rule = StoppingRule::new(header.growth, question.k, ef, left_out, scorer.blurred());
     let rival = question.effort.rival.map_or(f32::INFINITY, |rival| scorer.limit(rival.score));
     let ending = Ending { rival, looked_from: plan.looked_from, stopping_rule: Some(stopping_rule) };
-    let crowds = RefCell::default();
     let found_by_heap;
     let (found, strategy): (&[Candidate], Strategy) = match question.allowed {
         None if ef <= SORTED_BEAM_MAX => {
@@ -277,10 +327,11 @@ fn walk(
             (&found_by_heap, Strategy::Graph)
         }
         Some(allowed) => {
-            let keep = |node| is_allowed(allowed, node, &rows, &crowds);
+            let allowed = AllowedNodes::new(allowed, rows);
+            let keep = |node| allowed.contains(node);
             let wanted = question.k.min(question.survivors() as usize);
             let found = if plan.two_hop {
-                two_hop_beam(&links, scorer, start, ef, ending, keep, scratch)?
+                two_hop_beam(&links, scorer, start, ef, ending, &allowed, scratch)?
             } else {
                 let mut kept = 0;
                 if stopping_rule.ends_early() && plan.share >= MOST_ROWS && ef <= SORTED_BEAM_MAX {
@@ -302,6 +353,19 @@ fn walk(
             (found, Strategy::FilteredGraph)
         }
     };
+    let (neighbors, hidden) = reranked(graph, question, (found, scorer), lowers);
+    let outcome = SearchOutcome { neighbors, visited: scratch.compared_in_all(), strategy, expected: None };
+    Some(Walked { outcome, hidden })
+}
+
+/// The best rows of some candidates, and the expected share of the results that the error of their scores has hidden.
+fn reranked(
+    graph: &HnswGraph,
+    question: &Question<'_>,
+    (found, scorer): (&[Candidate], &impl Scorer),
+    lowers: Option<Lowers<'_>>,
+) -> (Vec<Neighbor>, f32) {
+    let (header, rows) = (&graph.file.header, NodeRows::of(&graph.file));
     let (neighbors, errors) = rerank(question, header.metric, (found, scorer), &rows, lowers);
     let rival = question.effort.rival.map_or(f32::INFINITY, |rival| rival.score);
     let results = &neighbors[..neighbors.partition_point(|it| it.score <= rival)];
@@ -309,21 +373,7 @@ fn walk(
         Some(edge) => errors.expected_misses(results, edge.score(), |score| scorer.limit(score)),
         None => 0.0,
     };
-    let outcome = SearchOutcome { neighbors, visited: scratch.compared_in_all(), strategy, expected: None };
-    Some(Walked { outcome, hidden: misses / question.k as f32 })
-}
-
-/// Whether a filter lets any row of a node through. The answer for a node of many rows is kept: a walk meets it again and again.
-#[inline(always)]
-fn is_allowed(
-    allowed: &RowSet,
-    node: u32,
-    rows: &NodeRows<'_>,
-    crowds: &RefCell<HashMap<u32, bool>>,
-) -> bool {
-    let own = rows.of_node(node);
-    let any = || own.any(|row| allowed.contains(row));
-    if own.is_crowd() { *crowds.borrow_mut().entry(node).or_insert_with(any) } else { any() }
+    (neighbors, misses / question.k as f32)
 }
 
 /// What makes half a squared distance of a negative inner product, where all vectors have one length: that to the query if it had this length, too, as how long

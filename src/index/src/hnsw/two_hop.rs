@@ -2,35 +2,51 @@
 //! (ACORN: Patel et al., "Performant and Predicate-Agnostic Search Over Vector Embeddings and Structured Data", 2024). Where a tenth of all points is
 //! allowed this compares a fifth of what a walk through all of them does. Knows no file.
 
+use super::rows::AllowedNodes;
 use super::scorers::Scorer;
 use super::scratch::Scratch;
-use super::walk::{Candidate, Ending, Links, nth, sorted_walk};
+use super::walk::{Candidate, Ending, FrozenLinks, nth, sorted_walk};
 
 /// Points two links away that a point must have for each that is allowed, or the allowed ones hardly hold together.
-const NEIGHBOURHOOD_MIN: f64 = 50.0;
+const NEIGHBOURHOOD_MIN: f64 = 30.0;
 /// Allowed points that are to be found two links from where a walk starts, which is near the query. If what a filter leaves lies elsewhere, it is met
 /// at its rim, of which a walk finds a part: of verbs near nouns 93 to 96 % where there are fewer than this, otherwise 99 %.
 const NEAR_MIN: usize = 16;
+
+/// An expansion stops following second links once it has this many new points for each link that a point may have. A lower bound
+/// leaves out whole directions, which costs more recall than it saves time.
+const GATHERED_PER_LINK: usize = 3;
+/// With this many allowed points within two links, the traversal needs as many candidates as one without a filter.
+const NEIGHBOURHOOD_FULL: f64 = 100.0;
+const WIDTH_MIN: f64 = 0.85;
+/// Above this many nodes, the width grows with the fourth root of their number.
+const WIDTH_NODES: f64 = 131_072.0;
+
+/// The candidates of the traversal as a multiple of `ef`. The fewer points are allowed, the fewer paths lead to each.
+pub(super) fn width(degree: usize, share: f64, nodes: u32) -> f64 {
+    let for_share = (NEIGHBOURHOOD_FULL / (share * (degree * degree) as f64)).sqrt().max(WIDTH_MIN);
+    for_share * (f64::from(nodes) / WIDTH_NODES).max(1.0).sqrt().sqrt()
+}
 
 /// Whether a walk may look past what is not allowed, if this share of the points is.
 pub(super) fn holds_together(degree: usize, share: f64) -> bool {
     share * (degree * degree) as f64 >= NEIGHBOURHOOD_MIN
 }
 
-/// Finds about the `ef` nearest of the points that `keep` lets through, the nearest first. `None` if there are few where it starts.
+/// Finds about the `ef` nearest of the allowed points, the nearest first. `None` if there are few where it starts.
 pub(super) fn two_hop_beam<'s>(
-    links: &impl Links,
+    links: &FrozenLinks<'_>,
     scorer: &impl Scorer,
     start: u32,
     ef: usize,
     ending: Ending,
-    keep: impl Fn(u32) -> bool,
+    allowed: &AllowedNodes<'_>,
     scratch: &'s mut Scratch,
 ) -> Option<&'s [Candidate]> {
-    let enough = links.degree();
-    let gather = |scratch: &mut Scratch, point| scratch.gather_through(links, scorer, point, enough, &keep);
+    let enough = GATHERED_PER_LINK * links.degree;
+    let gather = |scratch: &mut Scratch, point| scratch.gather_through(links, point, enough, allowed);
     scratch.start(links);
-    if keep(start) {
+    if allowed.contains(start) {
         scratch.visit(start);
     }
     gather(scratch, start);

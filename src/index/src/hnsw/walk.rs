@@ -29,6 +29,16 @@ pub(super) struct FrozenLinks<'a> {
     pub(super) points: u32,
 }
 
+impl FrozenLinks<'_> {
+    /// The points that are linked from a point. The list also ends at a link that a damaged file sends nowhere.
+    #[inline(always)]
+    pub(super) fn of(&self, point: u32) -> impl Iterator<Item = u32> {
+        let (start, points) = (point as usize * self.degree, self.points);
+        let slots = self.links.get(start..start + self.degree).unwrap_or_default();
+        slots.iter().copied().take_while(move |link| *link < points)
+    }
+}
+
 impl Links for FrozenLinks<'_> {
     fn points(&self) -> u32 {
         self.points
@@ -40,13 +50,8 @@ impl Links for FrozenLinks<'_> {
 
     #[inline(always)]
     fn each(&self, point: u32, mut visit: impl FnMut(u32)) {
-        let start = point as usize * self.degree;
-        for link in self.links.get(start..start + self.degree).unwrap_or_default() {
-            // Also false for a link that a damaged file sends nowhere.
-            if *link >= self.points {
-                break;
-            }
-            visit(*link);
+        for link in self.of(point) {
+            visit(link);
         }
     }
 

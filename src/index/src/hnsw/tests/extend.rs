@@ -225,3 +225,26 @@ fn a_graph_of_other_rows_is_refused() {
     let earlier = Earlier { graph: EarlierGraph::Frozen(&merged.graph), rows: &merged.rows };
     assert!(HnswGraph::extend(&[earlier], &narrow, None, &control, &mut Vec::new()).is_err());
 }
+
+#[test]
+fn repeated_deletes_do_not_thin_a_graph_out() {
+    let links_per_node = |graph: &HnswGraph| {
+        let links = graph.file.numbers(Section::Links).iter().filter(|link| **link != NO_LINK);
+        links.count() as f64 / f64::from(graph.nodes())
+    };
+    let mut rows = spread_out(&mut StdRng::seed_from_u64(44), 6000, 32);
+    let mut graph = built_as(HnswParams::default(), Metric::L2, &column(32, &rows));
+    let fresh = links_per_node(&graph);
+    for _ in 0..3 {
+        let left = rows.len() as u32 / 4 * 3;
+        let moved: Vec<u32> =
+            (0..graph.rows()).map(|row| if row < left { row } else { Earlier::NO_ROW }).collect();
+        rows.truncate(left as usize);
+        let (earlier, mut out) =
+            ([Earlier { graph: EarlierGraph::Frozen(&graph), rows: &moved }], Vec::new());
+        HnswGraph::extend(&earlier, &column(32, &rows), None, &BuildControl::unlimited(), &mut out).unwrap();
+        graph = HnswGraph::open(Mapped::from_bytes(out)).unwrap();
+        graph.verify().unwrap();
+        assert!(links_per_node(&graph) >= 0.95 * fresh, "{} of {fresh} links", links_per_node(&graph));
+    }
+}

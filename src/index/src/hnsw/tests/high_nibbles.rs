@@ -165,3 +165,50 @@ fn an_error_that_no_build_writes_is_damage() {
         assert!(with(error).is_err(), "{error:x}");
     }
 }
+
+#[test]
+fn a_scan_of_high_nibbles_yields_to_an_exact_one_among_near_duplicates() {
+    let mut rng = StdRng::seed_from_u64(35);
+    let mut rows = spread_out(&mut rng, 12_000, DIM);
+    let centre = rows[0].clone().unwrap();
+    for row in rows.iter_mut().step_by(10).take(150) {
+        *row = Some(centre.iter().map(|value| value + rng.random_range(-0.01..0.01)).collect());
+    }
+    (rows[2_000], rows[2_010]) = (None, rows[2_020].clone());
+    let (vectors, tenth) = (column(DIM, &rows), RowSet::from_fn(12_000, |row| row % 10 == 0));
+    let graph = graph(&vectors, Metric::L2);
+    let strategy = |query: &[f32], effort| {
+        let found = graph.search(&vectors, query, 10, effort, Some(&tenth));
+        assert_eq!(found.neighbors, exact_search(&vectors, Metric::L2, query, 10, Some(&tenth)));
+        found.strategy
+    };
+    let queries = rows[2_020..2_060].iter().flatten();
+    assert!(
+        queries.clone().filter(|it| strategy(it, Effort::new(40, 1)) == Strategy::CodeScan).count() >= 35
+    );
+    assert!(queries.clone().all(|it| strategy(it, Effort::EXHAUSTIVE) == Strategy::ExactByCodes));
+    assert_eq!(strategy(&centre, Effort::new(40, 1)), Strategy::ExactByCodes);
+
+    // Another segment has rows that only the nearest of the near-duplicates beats.
+    for query in rows.iter().step_by(10).take(20).flatten() {
+        let nearest = exact_search(&vectors, Metric::L2, query, 2, Some(&tenth));
+        let rival = Some(crate::Rival { score: nearest[1].score / 2.0, looked_from: 0.5 });
+        let found = graph.search(&vectors, query, 10, Effort { rival, ..Effort::new(40, 1) }, Some(&tenth));
+        assert_eq!(found.neighbors.first(), nearest.first());
+    }
+}
+
+#[test]
+fn a_scan_of_high_nibbles_finds_outliers() {
+    let mut rows = spread_out(&mut StdRng::seed_from_u64(36), 12_000, DIM);
+    // They lie outside the sample from which the ranges of the codes are learned.
+    for row in rows.iter_mut().skip(10).step_by(60).take(12).flatten() {
+        row[0] = 1_000.0;
+    }
+    let (vectors, tenth) = (column(DIM, &rows), RowSet::from_fn(12_000, |row| row % 10 == 0));
+    let (graph, query) = (graph(&vectors, Metric::L2), rows[10].as_ref().unwrap());
+    let nearest = exact_search(&vectors, Metric::L2, query, 10, Some(&tenth));
+    let rival = Some(crate::Rival { score: nearest[9].score, looked_from: 0.5 });
+    let found = graph.search(&vectors, query, 10, Effort { rival, ..Effort::new(40, 1) }, Some(&tenth));
+    assert_eq!((found.neighbors, found.strategy), (nearest, Strategy::CodeScan));
+}

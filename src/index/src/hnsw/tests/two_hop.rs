@@ -48,6 +48,30 @@ fn few_are_compared_and_a_filter_that_lies_elsewhere_is_noticed() {
 
 #[test]
 fn a_filter_that_leaves_too_few_ways_is_walked_through() {
-    assert!(holds_together(32, 0.05) && !holds_together(32, 0.04));
+    assert!(holds_together(32, 0.03) && !holds_together(32, 0.02));
     assert!(!holds_together(8, 0.2));
+}
+
+#[test]
+fn recall_holds_down_to_the_smallest_share() {
+    let mut rng = StdRng::seed_from_u64(18);
+    let mut rows = spread_out(&mut rng, 30_000, 48);
+    // Rows and nodes then have different numbers.
+    (rows[3], rows[4]) = (None, rows[5].clone());
+    let (vectors, queries) = (column(48, &rows), spread_out(&mut rng, 50, 48));
+    let graph = HnswGraph::open(Mapped::from_bytes(build_bytes(&vectors, Metric::L2, 1))).unwrap();
+    for every in [6, 12, 30] {
+        let allowed = RowSet::from_fn(30_000, |row| row % every == 0);
+        let recalls = queries.iter().flatten().filter_map(|query| {
+            let truth = exact_search(&vectors, Metric::L2, query, 10, Some(&allowed));
+            Some(recall(&walked(&graph, &vectors, query, &allowed)?.neighbors, &truth))
+        });
+        let recalls: Vec<f64> = recalls.collect();
+        let mean = recalls.iter().sum::<f64>() / recalls.len() as f64;
+        assert!(
+            recalls.len() >= 20 && mean >= 0.98,
+            "one row in {every}: {mean} in {} traversals",
+            recalls.len()
+        );
+    }
 }
