@@ -132,7 +132,7 @@ fn number(text: &str, ty: &SqlType) -> Option<Cell> {
         SqlType::Int2 => text.parse::<i16>().is_ok(),
         SqlType::Int4 => text.parse::<i32>().is_ok(),
         SqlType::Int8 => text.parse::<i64>().is_ok(),
-        SqlType::Float4 | SqlType::Float8 | SqlType::Numeric(_) => true,
+        SqlType::Float4 | SqlType::Float8 | SqlType::Numeric(_) => !text.contains('_'),
         SqlType::Text | SqlType::Varchar(None) => integer && text.len() < 18 && !text.starts_with('0'),
         _ => false,
     };
