@@ -106,6 +106,13 @@ STATEMENTS = {
     ],
     "delete": ["DELETE FROM event WHERE id > 10", EVENT_SUMS],
     "delete in with": ["WITH gone AS (DELETE FROM chunk RETURNING *) " + CHUNK_SUMS.replace("chunk", "gone")],
+    "one batch of wide rows": [
+        "CREATE TABLE page (id int PRIMARY KEY, hits int, body text, draft text)",
+        f"""INSERT INTO page SELECT n, 0, body, body
+        FROM (SELECT n, repeat(md5(n::text), {LIMIT_MB * 6}) body FROM generate_series(1, 3000) n) s""",
+        "INSERT INTO page SELECT generate_series(-100, 3000) ON CONFLICT (id) DO UPDATE SET hits = page.hits + 1",
+        "SELECT count(*), sum(hits), max(md5(body)) FROM page",
+    ],
     "upsert": [
         f"""INSERT INTO chunk SELECT n, n FROM generate_series(10, {CHUNKS + 10}) n
         ON CONFLICT (id) DO UPDATE SET tenant = excluded.tenant""",

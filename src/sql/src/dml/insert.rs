@@ -1,42 +1,40 @@
 //! INSERT: rows from VALUES or a query, defaults for what they leave out, checks, keys.
 
 mod placeholders;
+mod writer;
 
 pub(crate) use placeholders::placeholder_params;
 
 use super::assignments::{bind_partial_values, refuse_repeated};
 use super::checks::RowChecks;
-use super::conflict::Upserted;
 use super::conflict::{BoundConflict, Target, bind_conflict};
 use super::defaults::{DefaultValues, Defaults};
 use super::evaluate::Run;
-use super::find::place_columns;
-use super::partitions::{Leaf, Router, StoredRows, returned_columns, rows_at};
+use super::partitions::{Leaf, Router, returned_columns};
 use super::policies::CheckOptions;
 use super::references::References;
 use super::returning::Returning;
 use super::target::{assigned_part, row_schema, target_columns, with_stars_expanded};
 use super::values::{Cell, Evaluation, bind_cell, limit_kept_plans};
-use super::{Destination, all_rows, triggers};
+use super::{all_rows, triggers};
 use crate::dml::Held;
 use crate::dml::target::target;
 use crate::outcome::{Outcome, Tag};
 use crate::plan_cache::{Caller, KeptQuery, Reuse};
-use arrow::array::{ArrayRef, Int64Array, RecordBatch, RecordBatchOptions, UInt32Array};
-use quiver_cluster::RowRef;
-
+use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions, UInt32Array};
 use datafusion::scalar::ScalarValue;
 use datafusion::sql::sqlparser::ast::{self, SetExpr};
 use futures::StreamExt;
 use quiver_analyzer::bind::{Analyzer, Binder, Insertion, LateBinder, WriteTarget, can_assign};
 use quiver_analyzer::context::StatementContext;
-use quiver_base::{Error, Result, RowStore, SqlState, SqlType, batch_bytes};
+use quiver_base::{Error, Result, RowStore, SqlState, SqlType};
 use quiver_catalog::{Column, Routine, Table, TriggerEvent};
 use quiver_parser::{Overriding, folded};
 use quiver_pg_catalog::live_columns;
 use quiver_types::{CastContext, cast_array, from_datafusion, without_modifier};
 use std::borrow::Cow;
 use std::sync::Arc;
+use writer::Writer;
 
 /// Rows of VALUES that are written at once.
 const VALUES_BATCH_ROWS: usize = 8192;
@@ -379,146 +377,6 @@ pub(crate) async fn run_insert(
         Box::pin(ctx.txn.end_import()).await?;
     }
     writer.finish()
-}
-
-/// Writes the rows of one INSERT.
-struct Writer<'a> {
-    insert: &'a BoundInsert,
-    run: Run<'a>,
-
-    /// Set if the statement has RETURNING.
-    returned: Option<RowStore>,
-    written: super::conflict::Written,
-    rows: usize,
-    /// The bytes of the rows that an upsert has updated so far.
-    updated_bytes: usize,
-    /// Whether they were enough to begin an import, as a large UPDATE does.
-    is_import: bool,
-}
-
-impl<'a> Writer<'a> {
-    fn new(ctx: &StatementContext<'_>, insert: &'a BoundInsert, run: Run<'a>) -> Writer<'a> {
-        Writer {
-            insert,
-            run,
-            returned: insert.returning.as_ref().map(|_| ctx.row_store("rows of RETURNING")),
-            written: super::conflict::Written::default(),
-            rows: 0,
-            updated_bytes: 0,
-            is_import: false,
-        }
-    }
-
-    async fn write(&mut self, ctx: &mut StatementContext<'_>, batch: RecordBatch) -> Result<()> {
-        let BoundInsert { table, references, router, checks, conflict, .. } = self.insert;
-        let destination = Destination { table, references, router: router.as_ref() };
-        let events = [TriggerEvent::Insert, TriggerEvent::Update];
-        for rows in destination.groups(
-            ctx,
-            batch,
-            &events[..=usize::from(conflict.as_ref().and_then(BoundConflict::kept_columns).is_some())],
-        ) {
-            let rows = destination
-                .admitted(ctx, checks, self.run.binder, rows, conflict.as_ref().map(BoundConflict::arbiters))
-                .await?;
-            if rows.num_rows() > 0 {
-                self.write_admitted(ctx, destination, rows).await?;
-            }
-        }
-        Ok(())
-    }
-
-    async fn write_admitted(
-        &mut self,
-        ctx: &mut StatementContext<'_>,
-        destination: Destination<'_>,
-        batch: RecordBatch,
-    ) -> Result<()> {
-        if let Some(router) = &self.insert.router {
-            return Box::pin(self.write_routed(ctx, router, &batch)).await;
-        }
-        let Some(conflict) = &self.insert.conflict else {
-            let made = destination.insert(ctx, &batch).await?;
-            return self.report(ctx, batch, &made, &[]).await;
-        };
-        let (rows, places) = conflict
-            .write(ctx, self.run, self.insert.conflict_target(None), &batch, &mut self.written)
-            .await?;
-        let updated = places.iter().filter(|it| it.is_updated).count();
-        if updated > 0 && !self.is_import && ctx.txn.parcel().is_none() {
-            self.updated_bytes += batch_bytes(&rows) / places.len() * updated;
-            self.is_import = ctx.txn.begin_import_of_versions(&self.insert.table, self.updated_bytes);
-        }
-        self.report(ctx, rows, &places.iter().map(|it| it.row).collect::<Vec<_>>(), &places).await
-    }
-
-    /// Counts, checks and returns written rows. For an upsert, `places` says which of them were updated.
-    async fn report(
-        &mut self,
-        ctx: &mut StatementContext<'_>,
-        mut rows: RecordBatch,
-        made: &[RowRef],
-        places: &[Upserted],
-    ) -> Result<()> {
-        self.rows += rows.num_rows();
-        self.insert.check_options.check(self.run.binder, rows.columns(), rows.num_rows()).await?;
-        let Some((returning, returned)) = self.insert.returning.as_ref().zip(self.returned.as_mut()) else {
-            return Ok(());
-        };
-        let mut hidden: Vec<ArrayRef> = Vec::new();
-        if self.insert.conflict.is_some() {
-            hidden.push(Arc::new(places.iter().map(|it| i64::from(it.is_updated)).collect::<Int64Array>()));
-        }
-        if rows.num_columns() + hidden.len() < returning.input.fields().len() {
-            hidden.extend(place_columns(made));
-        }
-        if !hidden.is_empty() {
-            rows = RecordBatch::try_new(returning.input.inner().clone(), [rows.columns(), &hidden].concat())?;
-        }
-        returned.push(returning.evaluate(ctx, self.run, &rows).await?)
-    }
-
-    /// Writes completed rows to the partitions of the table.
-    async fn write_routed(
-        &mut self,
-        ctx: &mut StatementContext<'_>,
-        router: &Router,
-        batch: &RecordBatch,
-    ) -> Result<()> {
-        let (mut stored, mut places) = (StoredRows::default(), Vec::new());
-        if let Some(conflict) = &self.insert.conflict {
-            for (leaf, positions) in router.route(ctx, batch).await? {
-                let (target, rows) =
-                    (self.insert.conflict_target(Some(&leaf)), leaf.completed(&rows_at(batch, &positions)?)?);
-                let (rows, written) = conflict.write(ctx, self.run, target, &rows, &mut self.written).await?;
-                stored.push(&leaf, written.iter().map(|it| positions[it.position]), rows);
-                stored.made.extend(written.iter().map(|it| it.row));
-                places.extend(
-                    written.into_iter().map(|it| Upserted { position: positions[it.position], ..it }),
-                );
-            }
-        } else {
-            stored = router.insert(ctx, batch).await?;
-        }
-
-        if let Some(modifying_cte) = &mut ctx.modifying_cte {
-            modifying_cte.made.extend(&stored.made);
-        }
-        if self.insert.returning.is_none() && self.insert.check_options.is_empty() {
-            self.rows += stored.count();
-            return Ok(());
-        }
-        places.sort_unstable_by_key(|it| it.position);
-        self.report(ctx, stored.with_table_oids(&self.insert.table)?, &stored.made_in_order(), &places).await
-    }
-
-    fn finish(self) -> Result<Outcome> {
-        let tag = format!("INSERT 0 {}", self.rows);
-        match self.insert.returning.as_ref().zip(self.returned) {
-            None => Ok(Outcome::Done(tag)),
-            Some((returning, returned)) => Ok(rows_outcome(returning, returned, tag)),
-        }
-    }
 }
 
 /// RETURNING's rows with a command's tag.
