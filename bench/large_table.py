@@ -9,8 +9,10 @@ VACUUM, so its time includes the background work that it has caused. The vectors
 The program prints the time, the server's CPU time and its peak anonymous memory for each step. It fails if
 
 - that memory passes 1.2 times the limit plus that of an empty server,
-- the recall of a filter is below 0.95,
+- the recall of a filter is below 0.95 at default settings,
 - the time of a step grows 1.3 times as fast as the rows, or that of a search 0.3 times as fast.
+
+It also prints the recall with `hnsw.ef_search = 100`, from searches that are not timed.
 
 The larger table needs about three times its vectors' size on the disk of the temporary directory.
 """
@@ -36,6 +38,7 @@ BLOCK_ROWS, QUERIES, K = 10_000, 50, 10
 TENANT_BOUNDS = (50, 10, 1)
 MEMORY_FACTOR, RECALL_MIN, STEP_GROWTH_MAX, SEARCH_GROWTH_MAX = 1.2, 0.95, 1.3, 0.3
 SAMPLE_SECONDS = 0.02
+WIDE_EF_SEARCH = 100
 BASIS = np.random.default_rng(0).standard_normal((DIRECTIONS, DIM), dtype=np.float32)
 # A row of `docs` in COPY's binary format. Each value follows its length.
 COPIED_ROW = np.dtype(
@@ -142,6 +145,11 @@ class Table:
 
         return min(map(recall, TENANT_BOUNDS))
 
+    def wide_search(self, truth: dict[tuple[int, bool], np.ndarray], is_deleted: bool) -> float:
+        with self.connection.transaction():
+            self.connection.execute(f"SET LOCAL hnsw.ef_search = {WIDE_EF_SEARCH}")
+            return self.search(truth, is_deleted)
+
     def dump(self) -> None:
         with self.connection.cursor().copy("COPY docs TO STDOUT") as copy:
             dumped = sum(1 for _ in copy)
@@ -155,6 +163,9 @@ def life(program: str, rows: int, limit_megabytes: int) -> tuple[dict[str, Step]
     def note(name: str, step: Step) -> None:
         steps[name] = step
         print(f"{rows:,} rows, {name}: {step}", file=sys.stderr, flush=True)
+        if step.recall is not None:
+            recall = table.wide_search(truth, is_deleted="delete" in steps)
+            print(f"{rows:,} rows, {name}: recall {recall:.3f} with ef_search = {WIDE_EF_SEARCH}", flush=True)
 
     with tempfile.TemporaryDirectory(prefix="large-table-") as folder, contextlib.ExitStack() as running:
 
