@@ -288,10 +288,10 @@ impl Shard {
         Policy { reunions, ..policy }.choose()
     }
 
-    /// Records that a large update has replaced a row. It is enough to call this where the new id is a multiple of
-    /// [`LINEAGE_STRIDE`](crate::LINEAGE_STRIDE).
-    pub fn note_replacement(&self, old: RowId, new: RowId) {
-        self.lineage.lock().note(old, new);
+    /// Records that a large update has replaced rows. Each pair has an old and a new version, and the new ones ascend.
+    pub fn note_replacements(&self, replaced: &[(RowId, RowId)]) {
+        let version = self.version();
+        self.lineage.lock().note(&version, replaced);
     }
 
     /// A flush of everything now in memory (for VACUUM, shutdown, checkpoints and tests); `None` if there is nothing.
@@ -324,7 +324,8 @@ impl Shard {
         control: &JobControl,
     ) -> Result<Publish> {
         self.with_job(job, oldest_read_ts, control, |version, as_of| {
-            Run { env: &self.env, shard: self.id, version, layout, as_of, control }.run(job)
+            let parents = self.lineage.lock().parents_for(job.kind);
+            Run { env: &self.env, shard: self.id, version, layout, as_of, control, parents }.run(job)
         })
     }
 

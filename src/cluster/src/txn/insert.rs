@@ -20,6 +20,8 @@ use std::sync::Arc;
 
 /// Above so many rows look-ups leave the async thread.
 const INLINE_ROWS_MAX: usize = 256;
+/// A piece of a large update has at least this size, even if its rows are wide and therefore few.
+const LARGE_UPDATE_BYTES: usize = 256 << 10;
 /// So often all locks of a statement are wanted at once before it keeps those that it has.
 const TOGETHER_MAX: usize = 50;
 
@@ -207,7 +209,9 @@ impl Txn {
         };
         let inserted = self.add(&incoming, &accepted)?;
         self.note_replaced(inserted.iter().map(|(at, new)| (rows[*at], *new, keeps_keys[*at])));
-        if !incoming.layout.vector_indexes.is_empty() {
+        let is_large =
+            || rows.len() >= LINEAGE_STRIDE as usize || batch_bytes(new_rows) >= LARGE_UPDATE_BYTES;
+        if !incoming.layout.vector_indexes.is_empty() && is_large() {
             self.note_lineage(rows, &inserted);
         }
         self.note_inserted(table, &incoming.batch, &accepted, &[])?;
@@ -218,12 +222,13 @@ impl Txn {
 
     /// Tells the shards which rows a large update has replaced, so that the new versions can keep their places in the graphs.
     fn note_lineage(&self, old: &[RowRef], new: &[(usize, RowRef)]) {
-        if new.len() < LINEAGE_STRIDE as usize {
-            return;
+        let mut by_shard: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for (at, new) in new.iter().filter(|(at, new)| old[*at].shard == new.shard) {
+            by_shard.entry(new.shard).or_default().push((old[*at].row, new.row));
         }
-        for (at, new) in new.iter().filter(|(_, new)| new.row.0.is_multiple_of(LINEAGE_STRIDE)) {
-            if let Some(shard) = self.group.shard(new.shard).filter(|_| old[*at].shard == new.shard) {
-                shard.note_replacement(old[*at].row, new.row);
+        for (shard, replaced) in by_shard {
+            if let Some(shard) = self.group.shard(shard) {
+                shard.note_replacements(&replaced);
             }
         }
     }

@@ -3,15 +3,14 @@
 
 mod grouping;
 
-use super::job::JobControl;
+use super::run::Run;
 use super::segment_size::{read_rows_max, segment_rows_max};
 use crate::snapshot::interleave_batches;
 use crate::snapshot::part::Part;
 use crate::visibility::Alive;
-use crate::{SegmentMeta, SegmentWriter, StorageEnv, TableLayout};
+use crate::{SegmentMeta, SegmentWriter, TableLayout};
 use arrow::record_batch::RecordBatch;
-use quiver_base::{ColumnId, Result, RowId, SegmentId, ShardId, Timestamp};
-use std::sync::Arc;
+use quiver_base::{ColumnId, Result, RowId, SegmentId, Timestamp};
 use std::sync::atomic::Ordering;
 
 /// A row to write: its id, its part, its position there.
@@ -24,15 +23,10 @@ const SCATTERED_ROWS: usize = 256;
 /// Runs of rows from one part are written separately if they have this length on average.
 const RUN_ROWS_MIN: usize = 128;
 
-/// Writes the rows of `parts` that were not deleted by `as_of`, as several segments of equal size if they are too many for one.
-pub(crate) fn write_rows(
-    env: &Arc<StorageEnv>,
-    shard: ShardId,
-    layout: &TableLayout,
-    parts: &[Part],
-    as_of: Timestamp,
-    control: &JobControl,
-) -> Result<Vec<SegmentMeta>> {
+/// Writes the rows of `parts` that were not deleted by `as_of`, as several segments of equal size if they are too many for one. The new
+/// versions of an update are [divided by the segment that they have left](super::lineage::Parents::group).
+pub(crate) fn write_rows(run: &Run<'_>, parts: &[Part]) -> Result<Vec<SegmentMeta>> {
+    let Run { env, shard, layout, as_of, control, .. } = *run;
     let mut order = surviving_rows(parts, as_of)?;
     let _memory = env.memory.reserve_unchecked(size_of_val(order.as_slice()));
     control.total_rows.fetch_add(order.len() as u64, Ordering::Relaxed);
@@ -42,6 +36,7 @@ pub(crate) fn write_rows(
     if let Some(column) = layout.partition_key {
         grouping::group_by_key(env, layout, column, parts, &mut order)?;
     }
+    let families = run.parents.group(&mut order, |(id, ..)| *id, env.options.index_rows_min);
     let layout = with_columns_of(layout, parts)?;
     let columns: Vec<ColumnId> = layout.columns.iter().map(|column| column.id).collect();
     let born = parts.iter().map(Part::commit_ts).collect::<Result<Vec<_>>>()?;
@@ -60,8 +55,13 @@ pub(crate) fn write_rows(
         }
         writer.finish()
     };
-    let segments = order.len().div_ceil(segment_rows_max(env, &layout));
-    order.chunks(order.len().div_ceil(segments)).map(write).collect()
+    let mut rest = order.as_slice();
+    let families = families.into_iter().filter_map(|rows| rest.split_off(..rows));
+    let rows_max = segment_rows_max(env, &layout);
+    families
+        .flat_map(|rows| rows.chunks(rows.len().div_ceil(rows.len().div_ceil(rows_max))))
+        .map(write)
+        .collect()
 }
 
 /// Cuts rows where their part changes, so that they need not be copied into one batch. They stay together if the runs would be short.

@@ -2,6 +2,7 @@
 //! store and the table's layout, and nothing of the log.
 
 use super::job::{Job, JobControl, JobInput, JobKind};
+use super::lineage::Parents;
 use super::publish::Change;
 use super::run::{Run, gone};
 use crate::chunk::{Born, Chunk};
@@ -54,7 +55,8 @@ impl JobInputs {
         let job = Job { kind, shard, input: JobInput::Segments(segments.iter().map(|it| it.0.id).collect()) };
         let open = |(meta, deletes)| Sealed::new(env, meta, Deletes::from_unordered(deletes));
         let version = Version { segments: segments.into_iter().map(open).collect(), ..Version::default() };
-        JobOutput::of(&Run { env, shard, version: &version, layout, as_of, control }, &job)
+        let parents = Parents::default();
+        JobOutput::of(&Run { env, shard, version: &version, layout, as_of, control, parents }, &job)
     }
 }
 
@@ -80,7 +82,8 @@ impl JobOutput {
             .map(|rows| Chunk::uncounted(rows.clone(), Born::All(Timestamp::ZERO), &env.memory));
         let staged = Staged { chunks: chunks.map(Arc::new).collect(), ..Staged::default() };
         let version = Version { staged: [(txn, staged)].into(), ..Version::default() };
-        let run = Run { env, shard, version: &version, layout, as_of: Timestamp::ZERO, control };
+        let (as_of, parents) = (Timestamp::ZERO, Parents::default());
+        let run = Run { env, shard, version: &version, layout, as_of, control, parents };
         let mut output = JobOutput::of(&run, &Job { kind: JobKind::Spill, shard, input: JobInput::Txn(txn) });
         if let Ok(Publish { change: Change::Spill { to, .. }, .. }) = &mut output.publish {
             // No replica has received these batches.

@@ -7,6 +7,7 @@ mod texts;
 pub(crate) use texts::wanted_texts;
 
 use super::job::{Job, JobControl, JobInput, JobKind};
+use super::lineage::Parents;
 use super::merge::{unknown_columns, write_rows};
 use super::publish::{Change, Publish, bitmap_age};
 use super::segment_size::sorted_rows_max;
@@ -44,6 +45,8 @@ pub(crate) struct Run<'a> {
     /// Deletes up to here are seen by every reader.
     pub(crate) as_of: Timestamp,
     pub(crate) control: &'a JobControl,
+    /// Rows from different parents are written to different segments.
+    pub(crate) parents: Parents,
 }
 
 impl Run<'_> {
@@ -103,7 +106,7 @@ impl Run<'_> {
         }
         let mut written = Vec::new();
         for parts in groups.values() {
-            for mut meta in write_rows(self.env, self.shard, self.layout, parts, self.as_of, self.control)? {
+            for mut meta in write_rows(self, parts)? {
                 self.add_text_indexes(&mut meta, if reuse == Reuse::Indexes { parts } else { &[] })?;
                 written.push(meta);
             }

@@ -98,7 +98,8 @@ impl Shard {
                 staged.chunks.push(Arc::new(chunk));
             }
             version.staged.insert(txn, staged);
-            let run = Run { env: &self.env, shard: self.id, version: &version, layout, as_of, control };
+            let (env, parents) = (&self.env, self.lineage.lock().parents_for(job.kind));
+            let run = Run { env, shard: self.id, version: &version, layout, as_of, control, parents };
             let mut publish = run.run(&job)?;
             if let Change::Spill { to, .. } = &mut publish.change {
                 // Replicas count only the batches that they have received.

@@ -119,19 +119,25 @@ mod tests {
         while let Some(job) = shard.pending_work_now(&layout, &[], Timestamp(1)) {
             run(job, 1);
         }
-        for (ts, piece) in (2..).zip(old.chunks(512)) {
-            let new: Vec<Row> = piece.iter().map(|row| Row { id: row.id + 2_048, ..row.clone() }).collect();
-            let sampled = new.iter().filter(|row| row.id.is_multiple_of(LINEAGE_STRIDE));
-            sampled.for_each(|row| shard.note_replacement(RowId(row.id - 2_048), RowId(row.id)));
+        // A parallel scan returns the batches of both segments in turn.
+        let scanned = [0, 4, 1, 5, 2, 6, 3, 7].map(|batch| &old[256 * batch..][..256]).concat();
+        let mut ids = 2_049..;
+        for (ts, piece) in (2..).zip(scanned.chunks(1_024)) {
+            let new: Vec<Row> =
+                piece.iter().zip(&mut ids).map(|(row, id)| Row { id, ..row.clone() }).collect();
+            let replaced = piece.iter().zip(&new).map(|(old, new)| (RowId(old.id), RowId(new.id)));
+            shard.note_replacements(&replaced.collect::<Vec<_>>());
             let deletes = piece.iter().map(|row| RowId(row.id)).collect();
             shard.commit(Timestamp(ts), ShardWrite { inserts: vec![rows(&new)], deletes }, None);
             run(shard.flush_job().unwrap(), 1);
         }
         assert_eq!(shard.pending_work(&layout, &[], &[], Timestamp(1)), None, "a reader needs the old rows");
-        let ids: Vec<_> = shard.version().segments.iter().map(|sealed| sealed.meta().id).collect();
-        for family in [[0, 2, 3], [1, 4, 5]] {
+        let version = shard.version();
+        let segment_of =
+            |row| version.segments.iter().find(|it| it.slot(RowId(row)).is_some()).unwrap().meta().id;
+        for family in [[1, 2_049, 3_073], [1_025, 2_305, 3_329]] {
             let job = shard.pending_work(&layout, &[], &[], Timestamp(5)).unwrap();
-            assert_eq!(job.input, JobInput::Segments(family.map(|at| ids[at]).to_vec()));
+            assert_eq!(job.input, JobInput::Segments(family.map(segment_of).to_vec()));
             run(job, 5);
         }
         assert!(shard.is_indexed(&layout, IndexId(7)));
