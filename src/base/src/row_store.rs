@@ -1,4 +1,4 @@
-//! A list of batches that stay in memory up to a size, and go to a temporary file beyond it.
+//! A list of batches that stay in memory up to a size, and go to temporary files beyond it.
 
 use crate::{Error, MemoryBudget, Reservation, Result, TemporaryFile, TemporaryFiles, batch_bytes};
 use arrow::ipc::reader::StreamReader;
@@ -9,6 +9,10 @@ use std::sync::Arc;
 
 /// By default, a store keeps this share of the memory limit in memory. A statement can have several stores, and copies their rows.
 const MEMORY_SHARE: usize = 8;
+/// A file is full at this size, or at this share of all rows if that is more. It is removed once its batches have been taken, so a
+/// statement that moves them into a table does not need their disk space twice.
+const FILE_BYTES_MIN: usize = if cfg!(test) { 4_096 } else { 64 << 20 };
+const FILE_SHARE: usize = 8;
 
 /// The batches, in the order in which they were added.
 #[derive(Debug)]
@@ -19,14 +23,16 @@ pub struct RowStore {
     memory_bytes_max: usize,
     bytes: usize,
     files: Option<TemporaryFiles>,
-    file: Option<TemporaryFile>,
+    /// The file to which batches are appended.
+    file: Option<Arc<TemporaryFile>>,
+    has_spilled: bool,
 }
 
 #[derive(Debug)]
 enum Entry {
     /// A batch with the bytes that are reserved for it.
     InMemory(RecordBatch, usize),
-    InFile(Range<u64>),
+    InFile(Arc<TemporaryFile>, Range<u64>),
     Taken,
 }
 
@@ -42,6 +48,7 @@ impl RowStore {
             bytes: 0,
             files,
             file: None,
+            has_spilled: false,
         }
     }
 
@@ -70,13 +77,15 @@ impl RowStore {
     }
 
     fn write(&mut self, files: &TemporaryFiles, batch: &RecordBatch) -> Result<()> {
+        self.file.take_if(|file| file.size() as usize >= FILE_BYTES_MIN.max(self.bytes / FILE_SHARE));
         let file = match &mut self.file {
             Some(file) => file,
-            none => none.insert(files.create()?),
+            none => none.insert(Arc::new(files.create()?)),
         };
         let mut writer = StreamWriter::try_new(Vec::new(), batch.schema_ref())?;
         writer.write(batch)?;
-        self.entries.push(Entry::InFile(file.append(&writer.into_inner()?)?));
+        self.entries.push(Entry::InFile(file.clone(), file.append(&writer.into_inner()?)?));
+        self.has_spilled = true;
         // The file is there to relieve the memory, so this must not be refused.
         self.memory.grow_unchecked(size_of::<Entry>());
         Ok(())
@@ -97,9 +106,9 @@ impl RowStore {
         self.bytes
     }
 
-    /// Whether some batches are in the file.
+    /// Whether some batches went to a file.
     pub fn has_spilled(&self) -> bool {
-        self.file.as_ref().is_some_and(|file| file.size() > 0)
+        self.has_spilled
     }
 
     /// Reserves memory for a copy of all rows.
@@ -109,9 +118,9 @@ impl RowStore {
 
     /// The batch at a position.
     pub fn get(&self, position: usize) -> Result<RecordBatch> {
-        let batch = match (self.entries.get(position), &self.file) {
-            (Some(Entry::InMemory(batch, _)), _) => Some(batch.clone()),
-            (Some(Entry::InFile(place)), Some(file)) => {
+        let batch = match self.entries.get(position) {
+            Some(Entry::InMemory(batch, _)) => Some(batch.clone()),
+            Some(Entry::InFile(file, place)) => {
                 StreamReader::try_new(file.read(place.clone())?.as_slice(), None)?.next().transpose()?
             }
             _ => None,
@@ -164,6 +173,8 @@ mod tests {
         assert!(store.batches().zip(0..).all(|(found, at)| found.unwrap() == batch(at)));
         let refused = (0..100).find_map(|at| store.push(batch(at)).err()).unwrap();
         assert_eq!(refused.state(), SqlState::CONFIGURATION_LIMIT_EXCEEDED);
+        (0..store.len()).for_each(|at| drop(store.take(at).unwrap()));
+        assert!(files.session_bytes.load(Ordering::Relaxed) < 10_000, "only the last file is left");
         drop(store);
         assert_eq!((memory.used_bytes(), files.session_bytes.load(Ordering::Relaxed)), (0, 0));
     }
