@@ -164,8 +164,12 @@ const ROW_CODED: u64 = 2;
 const PIECE_NS: f64 = if cfg!(test) { 100.0 } else { 60_000.0 };
 /// Vectors that the walk of a graph compares for each candidate that it keeps, or fewer.
 const COMPARED_PER_CANDIDATE: u64 = 20;
+/// A graph of more than this many numbers is far larger than the processor's caches. Its traversal is also longer, and takes about
+/// this many times as long, or twice that with a filter. Measured with 580,000 rows of 384 dimensions.
+const LARGE_GRAPH_NUMBERS: u64 = 100 << 20;
+const LARGE_GRAPH_COST: u64 = 10;
 /// The parts in the first wave of a concurrent search, and the factor by which each further wave is larger.
-const FIRST_WAVE_PARTS: usize = 4;
+const FIRST_WAVE_PARTS: usize = 2;
 const WAVE_GROWTH: usize = 4;
 
 impl SearchStats {
@@ -347,7 +351,9 @@ impl<'a> Search<'a> {
                 let index = self.index_for(&sealed.segment).and_then(|index| self.layout.vector_index(index));
                 let is_coded = index.is_some_and(|index| index.kind.has_codes());
                 let node = NODE_NUMBERS + if is_coded { row / CODED_NUMBERS } else { row };
-                compared.min(part.rows().into()).saturating_mul(node)
+                let is_large = u64::from(part.rows()) * row > LARGE_GRAPH_NUMBERS;
+                let factor = if is_large { LARGE_GRAPH_COST << u8::from(self.whole.is_filtered) } else { 1 };
+                compared.min(part.rows().into()).saturating_mul(node * factor)
             }
             part => {
                 let searched = if let Part::Memory(chunk) = part { chunk.searched(linked_to_row) } else { 0 };
