@@ -159,6 +159,11 @@ impl Chunk {
         self.columns.iter().find(|(column, _)| *column == id).map(|(_, place)| *place)
     }
 
+    /// The average bytes of a stored column's values.
+    pub(crate) fn value_bytes(&self, id: ColumnId) -> Option<usize> {
+        quiver_base::array_bytes(self.rows.batch.columns().get(self.place(id)?)?).checked_div(self.len())
+    }
+
     /// The chunk's columns.
     pub(crate) fn fields(&self) -> impl Iterator<Item = (ColumnId, &FieldRef)> + '_ {
         let fields = self.schema.fields();

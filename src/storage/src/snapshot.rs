@@ -11,6 +11,7 @@ mod point;
 mod probe;
 mod ranked;
 mod scan;
+mod widths;
 
 pub use in_order::{IndexPosition, IndexReader};
 pub(crate) use point::interleave_batches;

@@ -6,7 +6,7 @@ use crate::expressions::columns::{outputs_of, substitute};
 use crate::expressions::lists::widens;
 use crate::scan::{ASCENDING, CollectionScanExec, OrderedScanExec};
 use crate::settings::MergeJoins;
-use crate::spill::row_bytes;
+use crate::spill::widths::{long_value_bytes, row_bytes};
 use arrow::datatypes::Schema;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
@@ -220,7 +220,11 @@ impl ExecutionPlan for MergeJoinExec {
         let MemoryLimit::Finite(limit) = task.memory_pool().memory_limit() else {
             return self.join.execute(partition, task);
         };
-        let row_bytes: usize = self.children().iter().map(|side| row_bytes(&side.schema(), LONG_BYTES)).sum();
+        let row_bytes: usize = self
+            .children()
+            .iter()
+            .map(|side| row_bytes(&side.schema(), LONG_BYTES) + long_value_bytes(side))
+            .sum();
         let batch_rows = (limit / BATCH_SHARE / row_bytes).clamp(1, BATCH_ROWS);
         let config = task.session_config().clone().with_batch_size(batch_rows);
         let task = TaskContext::default().with_session_config(config).with_runtime(task.runtime_env());

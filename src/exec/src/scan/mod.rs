@@ -92,6 +92,8 @@ pub(crate) struct CollectionScanExec {
     limit: Option<usize>,
     rows_estimate: Option<u64>,
     passing_estimate: Option<u64>,
+    /// The positions in `table_schema` and the average sizes of the columns whose values were long at planning time.
+    long_columns: Vec<(usize, usize)>,
     sampler: Option<Arc<Sampler>>,
     /// Search settings at planning time, which EXPLAIN shows.
     pub(crate) settings: Option<SearchSettings>,
@@ -137,6 +139,7 @@ impl CollectionScanExec {
             limit: None,
             rows_estimate: None,
             passing_estimate: None,
+            long_columns: Vec::new(),
             sampler: None,
             settings: None,
             merge_joins: MergeJoins::default(),
@@ -417,6 +420,11 @@ impl CollectionScanExec {
     /// The rows of the table when the scan was planned.
     pub(crate) fn table_rows(&self) -> Option<u64> {
         self.rows_estimate
+    }
+
+    /// The average bytes of the long values in an output row.
+    pub(crate) fn long_value_bytes(&self) -> usize {
+        self.long_columns.iter().filter(|(at, _)| self.projection.contains(at)).map(|(_, bytes)| bytes).sum()
     }
 
     /// The cost of the scan if its table has this many rows, where reading one row costs 1.

@@ -9,6 +9,7 @@ use crate::scan::key_lookup::{self, KeyLookup};
 use crate::scan::partitions::{SampledPartitions, rough_rows};
 use crate::scan::sample::Sampler;
 use crate::scan::{CollectionScanExec, PARALLEL_SCAN_ROWS_MIN};
+use crate::spill::widths::{VARYING_BYTES, fixed_width};
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion::catalog::{Session, TableProvider};
 use datafusion::common::DFSchema;
@@ -180,6 +181,26 @@ impl CollectionTable {
         Ok(Estimate { rows, passing, tables: sample.tables.into_iter().map(|(table, _)| table).collect() })
     }
 
+    /// Those of some columns whose values are longer than plans assume, with their average sizes. `stored` is the table itself or one
+    /// of its partitions.
+    fn long_columns(
+        &self,
+        statement: &dyn Statement,
+        stored: &Table,
+        columns: &[usize],
+    ) -> Option<Vec<(usize, usize)>> {
+        let varies = |at: &&usize| fixed_width(self.schema.field(**at).data_type()).is_none();
+        columns.iter().find(varies)?;
+        let snapshots = statement.unrecorded_snapshots(stored).ok()?;
+        let snapshot = snapshots.iter().max_by_key(|snapshot| snapshot.rows_estimate())?;
+        let long = |at: &usize| {
+            let field = self.schema.field(*at);
+            let column = stored.columns.iter().find(|it| !it.dropped && it.name == *field.name())?;
+            Some((*at, snapshot.value_bytes(column.id))).filter(|(_, bytes)| *bytes > VARYING_BYTES)
+        };
+        Some(columns.iter().filter(varies).filter_map(long).collect())
+    }
+
     /// A scan of some columns of all rows.
     pub(crate) fn plain_scan(&self, projection: Vec<usize>, partitions: usize) -> Result<CollectionScanExec> {
         CollectionScanExec::new(
@@ -230,9 +251,12 @@ impl CollectionTable {
             if parallel { state.config().target_partitions() } else { 1 },
         )?;
         let sampled = statement.as_ref().zip(estimate);
+        let long_columns = sampled.as_ref().filter(|_| lookup.is_none()).and_then(|(statement, estimate)| {
+            self.long_columns(statement.as_ref(), estimate.tables.first()?, &scan.projection)
+        });
         let sampler = sampled.map(|(statement, it)| Sampler::new(statement, expected.as_ref(), it.tables));
         Ok(Arc::new(
-            CollectionScanExec { sampler, ..scan }
+            CollectionScanExec { sampler, long_columns: long_columns.unwrap_or_default(), ..scan }
                 .with_known_predicate(predicate)
                 .with_lookup(lookup)
                 .with_limit(limit)

@@ -10,6 +10,7 @@
 //! | `partitioned_join.rs` | joins two large inputs in parts |
 //! | `parts.rs` | divides rows into files by their keys |
 //! | `stand_in.rs` | is the operator that replaces an aggregate or a window |
+//! | `widths.rs` | estimates the size of an operator's rows |
 //! | `window.rs` | computes window functions one partition at a time |
 //! | `window_inputs.rs` | reduces rows to what those functions read |
 //! | `window_peers.rs` | computes running window functions without holding the rows of peers |
@@ -21,6 +22,7 @@ mod not_in;
 mod partitioned_join;
 mod parts;
 mod stand_in;
+pub(crate) mod widths;
 mod window;
 mod window_inputs;
 mod window_peers;
@@ -29,7 +31,7 @@ use crate::context::BATCH_ROWS;
 use crate::memory::SMALL_SHARE;
 use crate::plan_nodes::{LOCK_ROWS, Node, Plan, Role, SHARED_QUERY, SPILLING_AGGREGATE, role};
 use crate::scan::CollectionScanExec;
-use arrow::datatypes::{DataType, Schema};
+use arrow::datatypes::DataType;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::error::Result;
 use datafusion::physical_plan::aggregates::AggregateExec;
@@ -43,14 +45,15 @@ use datafusion::prelude::SessionConfig;
 use join::{SpillingJoinExec, build_bytes_max};
 use stand_in::{StandInExec, window_functions};
 use std::sync::Arc;
+use widths::output_bytes;
 
-/// The bytes that a value of varying length is assumed to have.
-const VARYING_BYTES: usize = 256;
 /// The batches of all tasks take this share of the limit. A merge of sorted files holds four batches of each file.
 const BATCH_SHARE: usize = 256;
 /// The batches of a scan whose rows no operator holds may be this many times larger.
 const STREAMED_FACTOR: usize = 8;
+/// A batch has at least this many rows, or as many as fit in this size.
 const BATCH_ROWS_MIN: usize = 32;
+const BATCH_BYTES_MIN: usize = 256 << 10;
 /// A sort keeps the rows of its limit in memory if they take at most this share of the memory limit.
 const TOP_ROWS_SHARE: usize = 32;
 /// DataFusion may hold the input of a window if that is expected to take at most this share of the memory limit.
@@ -59,24 +62,13 @@ const WINDOW_SHARE: usize = 128;
 /// than assumed.
 const HASH_TABLE_MARGIN: usize = 16;
 
-/// The bytes of a row, if each value of varying length has `varying` of them.
-pub(crate) fn row_bytes(schema: &Schema, varying: usize) -> usize {
-    let width = |ty: &DataType| match ty {
-        DataType::FixedSizeList(item, len) => Some(item.data_type().primitive_width()? * *len as usize),
-        DataType::FixedSizeBinary(len) => Some(*len as usize),
-        DataType::Boolean => Some(1),
-        other => other.primitive_width(),
-    };
-    schema.fields().iter().map(|field| width(field.data_type()).unwrap_or(varying)).sum()
-}
-
 /// The plan with operators that can spill in place of those that may need too much memory. The result runs once.
 pub(crate) fn within_memory(plan: Plan, limit_bytes: usize) -> Result<Transformed<Plan>> {
     if !Node::of(&plan).runs_inputs_once {
         return Ok(Transformed::no(plan));
     }
     plan.map_children(|input| within_memory(input, limit_bytes))?.transform_data(|plan| {
-        let bytes = |rows: usize, of: &Plan| rows.saturating_mul(row_bytes(&of.schema(), VARYING_BYTES));
+        let bytes = |rows: usize, of: &Plan| rows.saturating_mul(output_bytes(of));
         let input_bytes = |of: &Plan| bytes(rows_read(of.children()[0]), of.children()[0]);
         let may_not_fit = |of: &Plan| input_bytes(of) > build_bytes_max(limit_bytes) / HASH_TABLE_MARGIN;
         if plan.is::<HashJoinExec>() && may_not_fit(&plan) {
@@ -141,7 +133,9 @@ fn batch_rows(plan: &Plan, limit_bytes: usize, tasks: usize) -> usize {
     if sorts_views_of_series(plan) {
         return BATCH_ROWS;
     }
-    (limit_bytes / BATCH_SHARE / tasks / widest_held_row(plan).max(1)).clamp(BATCH_ROWS_MIN, BATCH_ROWS)
+    let row_bytes = widest_held_row(plan).max(1);
+    let rows_min = (BATCH_BYTES_MIN / row_bytes).clamp(2, BATCH_ROWS_MIN);
+    (limit_bytes / BATCH_SHARE / tasks / row_bytes).clamp(rows_min, BATCH_ROWS)
 }
 
 /// A series always comes in full batches. A sort would cut those into smaller ones, and count the whole buffer of a string view, which
@@ -162,9 +156,9 @@ fn widest_held_row(plan: &Plan) -> usize {
         }
     };
     let of_input = |input: &Plan| {
-        let own = if holds_rows { row_bytes(&input.schema(), VARYING_BYTES) } else { 0 };
+        let own = if holds_rows { output_bytes(input) } else { 0 };
         own.max(widest_held_row(input))
     };
-    let streamed = || row_bytes(&plan.schema(), VARYING_BYTES) / STREAMED_FACTOR;
+    let streamed = || output_bytes(plan) / STREAMED_FACTOR;
     plan.children().into_iter().map(of_input).max().unwrap_or_else(streamed)
 }

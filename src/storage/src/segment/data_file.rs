@@ -144,6 +144,11 @@ impl DataFile {
         rows * self.blocks[column].bytes / u64::from(self.blocks[column].rows)
     }
 
+    /// The average bytes of a column's values.
+    pub(super) fn value_bytes(&self, column: usize) -> u64 {
+        self.blocks[column].row_bytes
+    }
+
     pub(super) fn block_rows(&self, column: usize) -> u32 {
         self.blocks[column].rows
     }
@@ -287,6 +292,8 @@ fn nan_columns(metadata: &ParquetMetaData) -> HashSet<ColumnId> {
 struct BlockShape {
     rows: u32,
     bytes: u64,
+    /// The average size of a value.
+    row_bytes: u64,
 }
 
 /// Wide columns get short blocks.
@@ -297,7 +304,10 @@ fn block_shapes(metadata: &ParquetMetaData, columns: usize) -> Vec<BlockShape> {
         for (leaf, chunk) in group.columns().iter().enumerate() {
             if let Some((bytes, is_string)) = sizes.get_mut(schema.get_column_root_idx(leaf)) {
                 *is_string = chunk.column_type() == Type::BYTE_ARRAY;
-                *bytes += u64::try_from(chunk.uncompressed_size()).unwrap_or(0);
+                // A dictionary stores a repeated value once, and a block has it for each row.
+                let decoded =
+                    chunk.uncompressed_size().max(chunk.unencoded_byte_array_data_bytes().unwrap_or(0));
+                *bytes += u64::try_from(decoded).unwrap_or(0);
             }
         }
     }
@@ -311,6 +321,7 @@ fn block_shapes(metadata: &ParquetMetaData, columns: usize) -> Vec<BlockShape> {
         BlockShape {
             rows: (bytes / row_bytes).clamp(rows_min, BLOCK_ROWS.end).next_power_of_two() as u32,
             bytes,
+            row_bytes,
         }
     };
     sizes.into_iter().map(block).collect()

@@ -55,6 +55,13 @@ impl Segment {
         )
     }
 
+    /// The average bytes of a stored column's values, unless that would take a request to a remote store. A file that cannot be opened
+    /// fails when its rows are read.
+    pub(crate) fn value_bytes(&self, id: ColumnId) -> Option<usize> {
+        let file = self.parts.env.objects.is_at_hand(&self.meta.data.path).then(|| self.data())?.ok()?;
+        Some(file.value_bytes(file.column(id)?) as usize)
+    }
+
     /// A stored column as it was when it was written: for who has no layout that knows it.
     pub(crate) fn stored_column(&self, id: ColumnId) -> Result<ColumnDef> {
         let file = self.data()?;

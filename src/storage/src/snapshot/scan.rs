@@ -103,6 +103,16 @@ impl Snapshot {
             None => range,
         };
         let rows_max = request.batch_rows.max(1);
+        let memory = match container {
+            Part::Memory(rows) => rows.chunk.budget(),
+            Part::Segment(sealed) => &sealed.segment.env().memory,
+        };
+        let bytes_max = (memory.limit_bytes() / BATCH_SHARE).min(BATCH_BYTES_MAX);
+        let mut rows = rows_max.min(FIRST_ROWS_MAX);
+        if rows.min(range.len()) > UNMEASURED_ROWS_MAX {
+            let row_bytes: usize = request.columns.iter().map(|id| container.value_bytes(*id)).sum();
+            rows = (bytes_max / row_bytes.max(1)).clamp(1, rows);
+        }
         Ok(PartRows {
             container,
             layout,
@@ -110,16 +120,20 @@ impl Snapshot {
             chosen,
             range,
             rows_max,
-            rows: rows_max.min(FIRST_ROWS),
+            bytes_max,
+            rows,
             has_row_ids: true,
         })
     }
 }
 
-/// About how much a batch has, however long its rows are.
-const BATCH_BYTES: usize = 16 << 20;
-/// Rows of a first batch: how long rows are shows then.
-const FIRST_ROWS: usize = 1_024;
+/// A batch takes about this share of the memory limit, and at most this size, however long its rows are.
+const BATCH_SHARE: usize = 64;
+const BATCH_BYTES_MAX: usize = 16 << 20;
+/// The most rows of the first batch, whose size rests on an estimate. Each later one is sized by the batch before it.
+const FIRST_ROWS_MAX: usize = 1_024;
+/// A read of this few rows is not worth an estimate.
+const UNMEASURED_ROWS_MAX: usize = 32;
 
 /// Batches of a scanned piece.
 #[derive(Debug)]
@@ -132,6 +146,7 @@ pub struct PartRows<'a> {
     /// What is left: of the chosen rows, or of the container's.
     range: Range<u32>,
     rows_max: usize,
+    bytes_max: usize,
     /// Of the next batch.
     rows: usize,
     has_row_ids: bool,
@@ -150,7 +165,7 @@ impl Iterator for PartRows<'_> {
         let batch = self.read(start..self.range.start);
         if let Ok(ScanBatch { batch, .. }) = &batch {
             let row_bytes = batch_bytes(batch) / batch.num_rows().max(1);
-            self.rows = (BATCH_BYTES / row_bytes.max(1)).clamp(1, self.rows_max);
+            self.rows = (self.bytes_max / row_bytes.max(1)).clamp(1, self.rows_max);
         }
         Some(batch)
     }
