@@ -30,6 +30,8 @@ pub struct MemoryBudget {
     quotas: Vec<MemoryQuota>,
     /// The part of `used_bytes` that was reserved [with an overdraft](MemoryBudget::with_overdraft).
     overdrawn_bytes: Arc<AtomicUsize>,
+    /// See [`MemoryBudget::set_unreserved`].
+    unreserved_bytes: Arc<AtomicUsize>,
     has_overdraft: bool,
 }
 
@@ -102,6 +104,7 @@ impl MemoryBudget {
             used_bytes: Arc::default(),
             caches: Arc::default(),
             overdrawn_bytes: Arc::default(),
+            unreserved_bytes: Arc::default(),
             has_overdraft: false,
             quotas: Vec::new(),
         })
@@ -115,6 +118,7 @@ impl MemoryBudget {
             used_bytes: self.used_bytes.clone(),
             caches: self.caches.clone(),
             overdrawn_bytes: self.overdrawn_bytes.clone(),
+            unreserved_bytes: self.unreserved_bytes.clone(),
             has_overdraft: false,
             quotas,
         })
@@ -129,6 +133,7 @@ impl MemoryBudget {
             used_bytes: self.used_bytes.clone(),
             caches: self.caches.clone(),
             overdrawn_bytes: self.overdrawn_bytes.clone(),
+            unreserved_bytes: self.unreserved_bytes.clone(),
             has_overdraft: true,
             quotas: Vec::new(),
         })
@@ -139,8 +144,20 @@ impl MemoryBudget {
         let is_tight = |used: usize, limit: usize| used.saturating_add(bytes) > limit / 4 * 3;
         let cached = || self.live_caches().iter().map(|cache| cache.reserved_bytes()).sum::<usize>();
         self.quotas.iter().any(|quota| is_tight(quota.used_bytes.load(Ordering::Relaxed), quota.limit_bytes))
-            || is_tight(self.used_bytes(), self.limit_bytes)
-                && is_tight(self.used_bytes().saturating_sub(cached()), self.limit_bytes)
+            || is_tight(self.used_bytes(), self.soft_limit_bytes())
+                && is_tight(self.used_bytes().saturating_sub(cached()), self.soft_limit_bytes())
+    }
+
+    /// Records how much memory the process holds without a reservation. Caches shrink and operators spill to make up for it, for at most
+    /// half of the limit. No reservation is refused because of it.
+    pub fn set_unreserved(&self, bytes: usize) {
+        self.unreserved_bytes.store(bytes.min(self.limit_bytes / 2), Ordering::Relaxed);
+        self.evict_excess();
+    }
+
+    /// The limit for work that can do with less memory.
+    fn soft_limit_bytes(&self) -> usize {
+        self.limit_bytes - self.unreserved_bytes.load(Ordering::Relaxed)
     }
 
     /// Registers a cache, which is then evicted whenever another reservation would not fit beside it.
@@ -190,7 +207,7 @@ impl MemoryBudget {
     /// calls [`MemoryBudget::evict_excess`] after it has stored the entry.
     pub fn reserve_spare(self: &Arc<Self>, bytes: usize) -> Option<Reservation> {
         debug_assert!(self.quotas.is_empty(), "caches belong to the process, not to a session");
-        add_within(&self.used_bytes, bytes, self.limit_bytes).ok()?;
+        add_within(&self.used_bytes, bytes, self.soft_limit_bytes()).ok()?;
         self.note_overdrawn(bytes);
         Some(Reservation { budget: self.clone(), bytes })
     }
@@ -198,8 +215,8 @@ impl MemoryBudget {
     /// Evicts caches while more than the limit is reserved. An unchecked reservation does so itself, but it cannot evict an
     /// entry that another thread has reserved and not yet stored.
     pub fn evict_excess(&self) {
-        if self.used_bytes() > self.limit_bytes {
-            self.evict_for(0, &self.live_caches());
+        if self.used_bytes() > self.soft_limit_bytes() {
+            self.evict_for(self.unreserved_bytes.load(Ordering::Relaxed), &self.live_caches());
         }
     }
 
@@ -392,6 +409,19 @@ mod tests {
         budget.add_cache(&cache);
         assert_eq!(cache.reserved_bytes(), 100);
         (budget, cache)
+    }
+
+    #[test]
+    fn unreserved_memory_shrinks_caches_and_refuses_nothing() {
+        let (budget, cache) = filled_by_a_cache();
+        assert!(!budget.is_tight_with(60));
+        budget.set_unreserved(30);
+        assert!(
+            cache.reserved_bytes() == 70 && budget.reserve_spare(1).is_none() && budget.is_tight_with(60)
+        );
+        budget.set_unreserved(1_000);
+        assert_eq!(cache.reserved_bytes(), 50);
+        assert!(budget.try_reserve("test", 100).is_ok());
     }
 
     #[test]

@@ -1,10 +1,11 @@
 //! The allocator of the process, and giving back to the system what is no longer used. Knows nothing of who allocates.
 
 use mimalloc::MiMalloc;
-use quiver_base::{Error, Result, resident_bytes};
+use quiver_base::{Error, MemoryBudget, Result, resident_bytes};
 use std::alloc::{GlobalAlloc, Layout};
 use std::cell::Cell;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -13,6 +14,9 @@ static ALLOCATOR: Allocator = Allocator;
 
 /// Is zero while the process is within its limit, and otherwise changes each time that the size is checked.
 static COLLECTION: AtomicU64 = AtomicU64::new(0);
+
+/// The budget that learns how much memory the process holds beyond its reservations.
+static BUDGET: OnceLock<Arc<MemoryBudget>> = OnceLock::new();
 
 thread_local! {
     /// The value of [`COLLECTION`] at which this thread last collected its heap.
@@ -77,8 +81,13 @@ unsafe impl GlobalAlloc for Allocator {
 const LIMIT_BYTES_PER_MS: usize = 400_000;
 const TRIM_EVERY_MS_MAX: usize = 10_000;
 
-/// How often the resident size is compared with the limit.
+/// How often the resident size is compared with the limit. That happens more often while the size is rising near the limit.
 const WATCH_EVERY: Duration = Duration::from_millis(100);
+const WATCH_CLOSELY_EVERY: Duration = Duration::from_millis(10);
+/// The bytes by which a process can grow between two usual checks.
+const GROWTH_BYTES: u64 = 128 << 20;
+/// Memory that was held without a reservation is still allowed for after this long, by a share of 1/e.
+const UNRESERVED_FADES: Duration = Duration::from_secs(5);
 /// Under a lower limit, the partly used huge pages of all threads would be a large share of it.
 const HUGE_PAGES_LIMIT_MIN: usize = 1 << 30;
 
@@ -103,10 +112,11 @@ pub(crate) fn trim_in_background(memory_limit_bytes: usize) -> Result<()> {
     };
     let mut pressure = Pressure::new(memory_limit_bytes as u64, resident_bytes().unwrap_or(0));
     let trim = move || {
-        let mut trimmed = Instant::now();
+        let (mut trimmed, mut pause, mut before) = (Instant::now(), WATCH_EVERY, 0);
         for check in 1.. {
-            thread::sleep(WATCH_EVERY);
-            let is_high = resident_bytes().is_some_and(|bytes| pressure.is_high_at(bytes));
+            thread::sleep(pause);
+            let resident = resident_bytes().unwrap_or(0);
+            let is_high = pressure.is_high_at(resident);
             // SAFETY: both functions may be called at any time from any thread.
             unsafe {
                 if is_high || trimmed.elapsed() >= every {
@@ -118,10 +128,23 @@ pub(crate) fn trim_in_background(memory_limit_bytes: usize) -> Result<()> {
                 libmimalloc_sys::mi_option_set(PURGE_DELAY, if is_high { 0 } else { usual_delay });
             }
             COLLECTION.store(if is_high { check } else { 0 }, Ordering::Relaxed);
+            if let Some(budget) = BUDGET.get() {
+                let purged = is_high.then(resident_bytes).flatten();
+                budget
+                    .set_unreserved(pressure.unreserved(purged, budget.used_bytes() as u64, pause) as usize);
+            }
+            let is_near = resident > before && resident + GROWTH_BYTES > pressure.high_bytes;
+            pause = if is_near { WATCH_CLOSELY_EVERY } else { WATCH_EVERY.min(2 * pause) };
+            before = resident;
         }
     };
     let thread = thread::Builder::new().name("quiver-trim".to_owned()).spawn(trim);
     thread.map(drop).map_err(|cause| Error::io("cannot start the thread that trims memory", cause))
+}
+
+/// Has the caches and the operators of a budget make room whenever the process outgrows its limit.
+pub(crate) fn report_to(budget: &Arc<MemoryBudget>) {
+    BUDGET.get_or_init(|| budget.clone());
 }
 
 fn avoid_huge_pages() {
@@ -143,12 +166,24 @@ struct Pressure {
     low_bytes: u64,
     high_bytes: u64,
     is_high: bool,
+    empty_bytes: u64,
+    unreserved_bytes: u64,
 }
 
 impl Pressure {
     fn new(limit_bytes: u64, empty_bytes: u64) -> Pressure {
         let low_bytes = limit_bytes.saturating_add(empty_bytes);
-        Pressure { low_bytes, high_bytes: low_bytes.saturating_add(limit_bytes / 16), is_high: false }
+        let high_bytes = low_bytes.saturating_add(limit_bytes / 16);
+        Pressure { low_bytes, high_bytes, is_high: false, empty_bytes, unreserved_bytes: 0 }
+    }
+
+    /// The memory to allow for besides the reservations. It is only measured just after a purge, because the resident size includes
+    /// freed memory at other times.
+    fn unreserved(&mut self, purged_bytes: Option<u64>, reserved_bytes: u64, elapsed: Duration) -> u64 {
+        let measured = purged_bytes.unwrap_or(0).saturating_sub(self.empty_bytes + reserved_bytes);
+        let faded = self.unreserved_bytes as f64 * (-elapsed.div_duration_f64(UNRESERVED_FADES)).exp();
+        self.unreserved_bytes = measured.max(faded as u64);
+        self.unreserved_bytes
     }
 
     fn is_high_at(&mut self, resident_bytes: u64) -> bool {
@@ -160,6 +195,15 @@ impl Pressure {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn unreserved_memory_is_measured_after_a_purge_and_then_fades() {
+        let mut pressure = Pressure::new(1_000, 50);
+        assert_eq!(pressure.unreserved(None, 900, WATCH_EVERY), 0);
+        assert_eq!(pressure.unreserved(Some(1_250), 900, WATCH_EVERY), 300);
+        assert_eq!(pressure.unreserved(None, 0, UNRESERVED_FADES), 110);
+        assert_eq!(pressure.unreserved(None, 0, 10 * UNRESERVED_FADES), 0);
+    }
 
     #[test]
     fn blocks_of_any_size_have_the_alignment_that_is_asked_for() {

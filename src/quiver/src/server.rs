@@ -39,6 +39,7 @@ impl Server {
     /// Opens the data folder and binds both addresses.
     pub(crate) async fn open(config: &Config) -> Result<Server> {
         let memory = MemoryBudget::spilling_early(config.memory_limit_bytes, config.spill_limit_bytes);
+        crate::allocator::report_to(&memory);
         let sql_config = ServerConfig {
             password: config.password.clone(),
             tls: config.tls.clone(),

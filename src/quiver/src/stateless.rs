@@ -16,6 +16,7 @@ use tokio::net::TcpListener;
 /// Serves until the future is dropped, or the cluster refuses the node.
 pub(crate) async fn serve(config: &Config, role: WorkerRole) -> Result<()> {
     let memory = MemoryBudget::spilling_early(config.memory_limit_bytes, config.spill_limit_bytes);
+    crate::allocator::report_to(&memory);
     let engine = Engine::new(memory.clone())?;
     let compiler = quiver_sql::stateless_index_compiler(engine.clone());
     let node = StatelessNode::open(cluster_config(config, memory), role, engine, compiler).await?;
