@@ -47,10 +47,21 @@ pub struct Triggered {
 pub struct WrittenRows {
     /// The row triggers.
     pub triggered: Triggered,
-    /// OLD and NEW, as arrays of records.
+    /// OLD and NEW, as arrays of records. The one that the write lacks has the type `Null`, which takes no memory.
     pub versions: [ArrayRef; 2],
+    /// Set if the rows were written by turns with those of the neighbouring entries.
+    pub packed: Option<Packed>,
     /// For the rows, unless they are in a mapped file.
     pub memory: Arc<Reservation>,
+}
+
+/// The place of an entry in a pack, which holds the rows of many small writes.
+#[derive(Clone, Debug)]
+pub struct Packed {
+    /// The order of the pack's rows, as pairs of a member and a number of its rows. All members share it.
+    pub order: Arc<[(u32, u32)]>,
+    /// The number of this member.
+    pub member: u32,
 }
 
 /// The work of a statement while a function runs other statements inside it.

@@ -53,15 +53,10 @@ impl RowFinder {
     ) -> Result<Pieces> {
         // The savepoint keeps what functions write out of the shards, which the query is still reading.
         let savepoint = self.has_effects.then(|| ctx.txn.savepoint());
-        let limit = ctx.memory.least_limit_bytes();
         let rows =
             locked_rows(ctx, (&self.plan, &self.kept), (params, types), !self.has_effects, sets_keys).await?;
         savepoint.into_iter().for_each(|it| ctx.txn.release(it));
-        let copy = if rows.len() > 1 { rows.reserve_copy().ok() } else { Some(ctx.memory.empty()) };
-        let is_whole = !rows.has_spilled() && copy.is_some();
-        let piece_bytes = if is_whole { usize::MAX } else { (limit / PIECE_SHARE).min(PIECE_BYTES_MAX) };
-        let schema = self.plan.schema().inner().clone();
-        Ok(Pieces { rows, schema, next: None, piece_bytes, memory: ctx.memory.empty() })
+        Ok(Pieces::new(ctx, rows, self.plan.schema().inner().clone()))
     }
 }
 
@@ -77,6 +72,14 @@ pub(super) struct Pieces {
 }
 
 impl Pieces {
+    /// `schema` is that of the only piece if there are no rows.
+    pub(super) fn new(ctx: &StatementContext<'_>, rows: RowStore, schema: SchemaRef) -> Pieces {
+        let is_whole = !rows.has_spilled() && (rows.len() <= 1 || rows.reserve_copy().is_ok());
+        let limit = ctx.memory.least_limit_bytes();
+        let piece_bytes = if is_whole { usize::MAX } else { (limit / PIECE_SHARE).min(PIECE_BYTES_MAX) };
+        Pieces { rows, schema, next: None, piece_bytes, memory: ctx.memory.empty() }
+    }
+
     /// The bytes of all rows.
     pub(super) fn bytes(&self) -> usize {
         self.rows.bytes()
@@ -106,6 +109,14 @@ impl Pieces {
     }
 }
 
+/// An empty store that keeps in memory as many rows as are [written together](RowFinder::rows).
+pub(super) fn store_for_changes(ctx: &StatementContext<'_>, sets_keys: bool) -> RowStore {
+    ctx.row_store("rows to change").keeping(match sets_keys {
+        true => ctx.memory.least_limit_bytes() / 2,
+        false => ctx.memory.spill_limit_bytes() / TOGETHER_SHARE,
+    })
+}
+
 /// Runs a query that locks rows to its end. A partition is locked only when one of its rows is, so it may have been truncated or
 /// rewritten by then. The query starts over in that case, if it `may_repeat` and can take a new snapshot.
 pub(crate) async fn locked_rows(
@@ -115,12 +126,8 @@ pub(crate) async fn locked_rows(
     may_repeat: bool,
     sets_keys: bool,
 ) -> Result<RowStore> {
-    let memory_bytes_max = match sets_keys {
-        true => ctx.memory.least_limit_bytes() / 2,
-        false => ctx.memory.spill_limit_bytes() / TOGETHER_SHARE,
-    };
     loop {
-        let mut held = ctx.row_store("rows to change").keeping(memory_bytes_max);
+        let mut held = store_for_changes(ctx, sets_keys);
         let loan = ctx.lend();
         let found =
             async { held.extend(kept.rows(Caller::Statement(&loan), plan, (params, types)).await?).await }

@@ -4,6 +4,8 @@
 
 mod keys;
 mod lookup;
+mod merging;
+mod referring;
 mod settle;
 
 pub(crate) use settle::{settle, settle_transaction, verify};

@@ -1,6 +1,7 @@
 //! Decides which triggers a write fires, and when: BEFORE triggers at once, and AFTER triggers at the end of the statement.
 
 mod call;
+mod queue;
 
 use super::insert::batch_of;
 use super::store::check_undisturbed;
@@ -11,7 +12,7 @@ use arrow::compute::{filter, is_not_null};
 use call::{Call, as_records};
 use quiver_analyzer::constraints::{PendingTriggers, Triggered, WrittenRows};
 use quiver_analyzer::context::StatementContext;
-use quiver_base::{ColumnId, Result, batch_bytes};
+use quiver_base::{ColumnId, Result};
 use quiver_catalog::{Database, Table, Trigger, TriggerEvent, TriggerFiring};
 use quiver_cluster::RowRef;
 use quiver_pg_catalog::dependencies::row_type;
@@ -21,9 +22,6 @@ use std::sync::Arc;
 /// A function without any of these words, and without a call of another user-defined function, reads and writes no table.
 const TABLE_WORDS: [&str; 9] =
     ["call", "delete", "execute", "insert", "merge", "perform", "select", "table", "update"];
-
-/// Fewer bytes of queued rows are not worth a file.
-const MAPPED_BYTES_MIN: usize = 128 << 10;
 
 /// OLD and NEW.
 type Versions<'a> = [Option<&'a RecordBatch>; 2];
@@ -106,20 +104,7 @@ pub(super) async fn end_statement(
     mut pending: PendingTriggers,
 ) -> Result<()> {
     pending.rows.iter_mut().for_each(|rows| ctx.pending.defer_triggers(rows));
-    for WrittenRows { triggered, versions, .. } in &pending.rows {
-        let calls = triggered
-            .triggers
-            .iter()
-            .map(|it| Call::new(ctx, triggered, it, &[], &pending.rows))
-            .collect::<Result<Vec<_>>>()?;
-        // All triggers fire for one row before any fires for the next.
-        let size = if calls.len() > 1 { 1 } else { versions[0].len() };
-        for first in (0..versions[0].len()).step_by(size) {
-            for call in &calls {
-                call.run(ctx, versions.each_ref().map(|it| it.slice(first, size))).await?;
-            }
-        }
-    }
+    queue::fire(ctx, &pending.rows).await?;
     for due in &pending.statements {
         fire_for_statement(ctx, due, false, &pending.rows).await?;
     }
@@ -144,25 +129,7 @@ impl AfterRows {
     }
 
     pub(super) fn queue(self, ctx: &mut StatementContext<'_>, rows: Versions<'_>) -> Result<()> {
-        let bytes: usize = rows.into_iter().flatten().map(batch_bytes).sum();
-        let queued = || ctx.pending.triggers.rows.iter().map(|it| it.memory.bytes()).sum::<usize>();
-        let is_large = bytes >= MAPPED_BYTES_MIN && bytes + queued() > ctx.memory.spill_limit_bytes() / 8;
-        // Rows for which the disk has no room may still fit in memory.
-        let mapped =
-            is_large.then(|| ctx.txn.map_rows(rows.into_iter().flatten().cloned().map(Ok)).ok()).flatten();
-        let memory =
-            ctx.memory.try_reserve("rows for AFTER triggers", if mapped.is_some() { 0 } else { bytes })?;
-        let mut copies = mapped.iter().flatten();
-        let versions =
-            as_records(&self.0.table, rows.map(|rows| rows.map(|it| copies.next().unwrap_or(it))))?;
-        if !versions[0].is_empty() {
-            ctx.pending.triggers.rows.push(WrittenRows {
-                triggered: self.0,
-                versions,
-                memory: Arc::new(memory),
-            });
-        }
-        Ok(())
+        queue::push(ctx, self.0, rows)
     }
 }
 

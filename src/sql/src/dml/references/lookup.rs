@@ -30,9 +30,14 @@ pub(super) struct Lookup<'a> {
 type List = (ScalarValue, SqlType);
 
 impl Lookup<'_> {
-    /// The rows in which each column of the key has one of its values, committed by now or own. Their live columns are followed by
+    /// Adds to `store` the rows in which each column of the key has one of its values, committed by now or own. Their live columns are followed by
     /// their places. The values must be in the form that unique keys hold.
-    pub(super) async fn rows(&self, ctx: &StatementContext<'_>, keys: &[ArrayRef]) -> Result<RowStore> {
+    pub(super) async fn read(
+        &self,
+        ctx: &StatementContext<'_>,
+        keys: &[ArrayRef],
+        store: &mut RowStore,
+    ) -> Result<()> {
         let (columns, live) = (places(self.table, &self.key.columns)?, live_columns(self.table));
         let lists = columns.iter().zip(keys).map(|(place, keys)| list_of_keys(keys, &live[*place].ty));
         let lists = lists.collect::<Result<Vec<_>>>()?;
@@ -40,16 +45,21 @@ impl Lookup<'_> {
         let may_share = ctx.settings.caches_plans()
             && Binder::methods(ctx.settings).rules == RuleSet::All
             && !self.table.is_partitioned();
-        if may_share && let Some(rows) = self.by_shared_plan(ctx, &lists).await? {
-            return Ok(rows);
+        if may_share && self.by_shared_plan(ctx, &lists, store).await? {
+            return Ok(());
         }
         let binder = Binder::of_newest(ctx);
         let plan = self.query(&binder, lists.iter().map(|(list, ty)| literal(list.clone(), ty)))?;
-        gathered(ctx, Rows::Stream(binder.start(&plan).await?)).await
+        store.extend(Rows::Stream(binder.start(&plan).await?)).await
     }
 
-    /// `None` if the query has no generic plan for such lists.
-    async fn by_shared_plan(&self, ctx: &StatementContext<'_>, lists: &[List]) -> Result<Option<RowStore>> {
+    /// Returns false if the query has no generic plan for such lists.
+    async fn by_shared_plan(
+        &self,
+        ctx: &StatementContext<'_>,
+        lists: &[List],
+        store: &mut RowStore,
+    ) -> Result<bool> {
         let (plans, query) =
             (ctx.engine.shared_plans(), u64::from(self.constraint) << 1 | u64::from(self.only_keys));
         let context = Arc::new(Binder::query_context(ctx, ctx.txn.newest_view()));
@@ -57,14 +67,15 @@ impl Lookup<'_> {
             Some(plan) if plan.generic.as_ref().map_or(Ok(true), |(it, _)| it.fits(&context))? => plan,
             _ => Box::pin(self.shared_plan(ctx, lists)).await?,
         };
-        let mut rows = None;
+        let mut has_run = false;
         if let Some((generic, slots)) = &plan.generic
             && let Some(values) = slots.iter().map(|slot| value_of(slot, lists)).collect()
         {
-            rows = Some(gathered(ctx, ctx.engine.run_generic(generic, context, values)?).await?);
+            store.extend(ctx.engine.run_generic(generic, context, values)?).await?;
+            has_run = true;
         }
         plans.put(query, plan);
-        Ok(rows)
+        Ok(has_run)
     }
 
     async fn shared_plan(&self, ctx: &StatementContext<'_>, lists: &[List]) -> Result<SharedPlan> {
@@ -94,11 +105,6 @@ impl Lookup<'_> {
             Ok(plan)
         }
     }
-}
-
-async fn gathered(ctx: &StatementContext<'_>, rows: Rows) -> Result<RowStore> {
-    let mut held = RowStore::new(ctx.memory, "rows that refer to others", None);
-    held.extend(rows).await.map(|()| held)
 }
 
 fn value_of(slot: &Slot, lists: &[List]) -> Option<ScalarValue> {

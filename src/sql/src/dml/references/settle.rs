@@ -1,25 +1,26 @@
 //! What is done at the end of a statement, or of the transaction: rows that refer to what is gone are found, by an index if there is one, and
 //! refused, deleted or changed, as their foreign key says.
 
-use super::keys::{KeySet, as_keys, assigned, converted, in_order, shown};
+use super::keys::{assigned, converted, in_order, shown};
 use super::lookup::Lookup;
+use super::merging::next_merged;
+use super::referring::Referring;
 use super::{OwnKey, References, find, none_null, places, push, some_of};
-use crate::dml::insert::{batch_of, take_rows};
-use crate::dml::write::unread_columns::{batch_with_unread, deletes_by_keys};
-use crate::dml::write::{Destination, Update, kept_columns};
-use crate::dml::{DefaultValues, Defaults, Held, Router, RowChecks, exclusions, triggers};
-use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, RecordBatch, UInt32Array, new_null_array};
+use crate::dml::find::{Pieces, store_for_changes};
+use crate::dml::insert::batch_of;
+use crate::dml::write::unread_columns::deletes_by_keys;
+use crate::dml::write::{Destination, Update, kept_columns, sets_keys};
+use crate::dml::{DefaultValues, Defaults, Router, RowChecks, exclusions, triggers};
+use arrow::array::{Array, ArrayRef, BooleanArray, RecordBatch, UInt32Array, new_null_array};
 use arrow::compute::take;
-use arrow::datatypes::Int64Type;
 use futures::TryStreamExt;
 use quiver_analyzer::bind::Binder;
 use quiver_analyzer::constraints::{Change, Event};
 use quiver_analyzer::context::StatementContext;
-use quiver_base::{ColumnId, Error, Result, RowId, ShardId, SqlState};
+use quiver_base::{ColumnId, Error, Result, SqlState};
 use quiver_base::{LockWait, RowLock, TableLock};
 use quiver_catalog::{Constraint, ForeignKey, ReferentialAction, Referrer, Table, TriggerEvent};
-use quiver_cluster::{KeyCheck, Locked, RowRef, ShardReplaced};
-use quiver_exec::{ROW_COLUMN, SHARD_COLUMN};
+use quiver_cluster::{KeyCheck, Locked, ShardReplaced};
 use quiver_pg_catalog::live_columns;
 use quiver_settings::NestedSettings;
 use quiver_types::from_datafusion;
@@ -29,10 +30,13 @@ use std::sync::Arc;
 /// Does all that is due at the end of a statement, and what follows from it.
 pub(crate) async fn settle(ctx: &mut StatementContext<'_>) -> Result<()> {
     // What an action leads to waits for all that was due before it: a row may be reached in several ways, of which only one deletes it.
-    let mut due = VecDeque::from(ctx.pending.take_statement());
-    while let Some(event) = due.pop_front() {
-        act(ctx, event).await?;
-        due.extend(ctx.pending.take_statement());
+    // Only the events of one write are merged, since a later one may have changed the same rows again.
+    let mut due: VecDeque<_> = due_events(ctx).into_iter().collect();
+    while let Some(mut of_write) = due.pop_front() {
+        while let Some(event) = next_merged(&mut of_write, ctx.memory)? {
+            act(ctx, event).await?;
+            due.extend(due_events(ctx));
+        }
     }
     let modes = &*ctx.pending.modes();
     ctx.txn
@@ -42,6 +46,10 @@ pub(crate) async fn settle(ctx: &mut StatementContext<'_>) -> Result<()> {
         return Ok(());
     }
     Box::pin(triggers::end_statement(ctx, pending)).await
+}
+
+fn due_events(ctx: &mut StatementContext<'_>) -> Option<VecDeque<Event>> {
+    Some(VecDeque::from(ctx.pending.take_statement())).filter(|events| !events.is_empty())
 }
 
 /// Does all that is deferred to the end of the transaction, and what follows from it.
@@ -128,15 +136,6 @@ async fn act(ctx: &mut StatementContext<'_>, event: Event) -> Result<()> {
     }
 }
 
-/// Rows that refer to keys.
-struct Found {
-    rows: Vec<RowRef>,
-    /// Their live columns.
-    batch: RecordBatch,
-    /// The key of each.
-    keys: Vec<usize>,
-}
-
 impl Subject {
     /// Keys that were not there when rows were written: they have come since, or the rows have gone.
     async fn check_missing(&self, ctx: &mut StatementContext<'_>, keys: &[ArrayRef]) -> Result<()> {
@@ -148,9 +147,8 @@ impl Subject {
         if missing.first().is_none_or(|keys| keys.is_empty()) {
             return Ok(());
         }
-        let found = self.referring(ctx, &missing, true).await?;
-        match found.keys.first() {
-            Some(key) => Err(own.not_present(ctx, &missing, *key)),
+        match self.referring(&missing, true)?.first(ctx).await? {
+            Some((_, key)) => Err(own.not_present(ctx, &missing, key)),
             None => Ok(()),
         }
     }
@@ -166,12 +164,12 @@ impl Subject {
     /// Keys of the parent, as its rows had them: 23503 if any row refers to one.
     async fn refuse_referring(&self, ctx: &mut StatementContext<'_>, keys: &[ArrayRef]) -> Result<()> {
         let (own, places) = self.in_own_types(ctx, keys)?;
+        let referring = self.referring(&own, true)?;
         let key = loop {
-            let found = self.referring(ctx, &own, true).await?;
-            let Some(key) = found.keys.first() else { return Ok(()) };
+            let Some((row, key)) = referring.first(ctx).await? else { return Ok(()) };
             // Another transaction may be deleting the row, so the check waits for it.
-            match ctx.txn.lock_rows(&self.table, &found.rows[..1], RowLock::KeyShare, LockWait::Block).await {
-                Ok(locked) if locked == [Locked::Same] => break *key,
+            match ctx.txn.lock_rows(&self.table, &[row], RowLock::KeyShare, LockWait::Block).await {
+                Ok(locked) if locked == [Locked::Same] => break key,
                 Ok(_) => {}
                 Err(error) if ShardReplaced::has_caused(&error) && ctx.txn.reads_committed() => {
                     ctx.txn.refresh_catalog().await?
@@ -205,44 +203,12 @@ impl Subject {
         Ok((some_of(&own, &whole)?, places))
     }
 
-    /// Rows that refer to one of the keys, committed by now or own. With `only_keys`, their wide columns are left unread.
-    async fn referring(
-        &self,
-        ctx: &StatementContext<'_>,
-        keys: &[ArrayRef],
-        only_keys: bool,
-    ) -> Result<Found> {
-        let live = live_columns(&self.table).len();
-        let nothing = || {
-            let batch = batch_of(&self.table, empty(&self.table), 0)?;
-            Ok(Found { rows: Vec::new(), batch, keys: Vec::new() })
-        };
-        if keys.first().is_none_or(|keys| keys.is_empty()) {
-            return nothing();
-        }
-        let columns = places(&self.table, &self.key.columns)?;
-        let as_keys = |values| as_keys(&self.table, self.key.columns.iter().copied(), values);
-        let keys = as_keys(keys)?;
-        let lookup = Lookup { table: &self.table, constraint: self.constraint.id, key: &self.key, only_keys };
-        let held = lookup.rows(ctx, &keys).await?;
-        let Some(first) = held.batches().next() else { return nothing() };
-        let batch = held.concatenated(&first?.schema())?;
-        let values: Vec<ArrayRef> = columns.iter().map(|place| batch.column(*place).clone()).collect();
-        let found = KeySet::new(&keys)?.find(&as_keys(&values)?)?;
-        let positions: Vec<usize> = (0..found.len()).filter(|row| found[*row].is_some()).collect();
-        let batch = take_rows(&batch, &positions)?;
-        let number = |name: &str| -> Result<Vec<u64>> {
-            let column =
-                batch.column_by_name(name).ok_or_else(|| Error::internal("rows without their places"))?;
-            #[allow(clippy::cast_sign_loss)] // carried as bigint, made from u64
-            Ok(column.as_primitive::<Int64Type>().values().iter().map(|value| *value as u64).collect())
-        };
-        let places = number(SHARD_COLUMN)?.into_iter().zip(number(ROW_COLUMN)?);
-        Ok(Found {
-            rows: places.map(|(shard, row)| RowRef { shard: ShardId(shard), row: RowId(row) }).collect(),
-            batch: batch_with_unread(&self.table, batch.columns()[..live].to_vec(), positions.len())?,
-            keys: found.into_iter().flatten().collect(),
-        })
+    /// The search for the rows that refer to one of the keys. With `only_keys`, their wide columns are left unread.
+    fn referring(&self, keys: &[ArrayRef], only_keys: bool) -> Result<Referring<'_>> {
+        Referring::new(
+            Lookup { table: &self.table, constraint: self.constraint.id, key: &self.key, only_keys },
+            keys,
+        )
     }
 
     /// Runs an action as the owner of the referring table. That role has chosen the table's triggers, checks and defaults, and must not
@@ -293,70 +259,94 @@ impl Subject {
             }
         };
         triggers::begin_statement(ctx, &self.table, event, &kept).await?;
-        let found = self
-            .lock_referring(
-                ctx,
-                &own,
-                if event == TriggerEvent::Delete { RowLock::Remove } else { RowLock::Replace },
-            )
-            .await?;
-        if found.rows.is_empty() {
+        let is_update = event == TriggerEvent::Update;
+        let referring =
+            self.referring(&own, !is_update && deletes_by_keys(&ctx.txn.database(), &self.table))?;
+        let Some(mut pieces) = self.lock_referring(ctx, &referring, is_update.then_some(&kept)).await? else {
             return Ok(());
-        }
-        let references = References::of(&ctx.txn.database(), &self.table)?;
-        let new = match (action, to) {
-            (ReferentialAction::Cascade, None) => None,
-            (ReferentialAction::Cascade, Some(to)) => {
-                let style = quiver_analyzer::bind::cast_style(ctx);
-                let to =
-                    assigned(&self.parent, &self.key.referenced, to, &self.table, &self.key.columns, &style)?;
-                let of = found.keys.iter().map(|key| places[*key]);
-                let of = UInt32Array::from(of.collect::<Vec<_>>());
-                let values =
-                    to.iter().map(|values| Ok(take(values, &of, None)?)).collect::<Result<Vec<_>>>()?;
-                Some(self.with_values(&found, &self.key.columns, values)?)
-            }
-            (action, _) => {
-                let values = self.reset(ctx, columns, found.rows.len(), action).await?;
-                Some(self.with_values(&found, columns, values)?)
-            }
         };
+        let style = quiver_analyzer::bind::cast_style(ctx);
+        let to = to
+            .filter(|_| action == ReferentialAction::Cascade)
+            .map(|to| assigned(&self.parent, &self.key.referenced, to, &self.table, columns, &style))
+            .transpose()?;
+        let (references, router) =
+            (References::of(&ctx.txn.database(), &self.table)?, Router::of(&self.table));
         let checks = RowChecks::new(&Binder::new(ctx, &[]), &self.table)?;
-        let (router, update) =
-            (Router::of(&self.table), new.map(|rows| Update { checks: &checks, rows, kept: &kept }));
         let destination =
             Destination { table: &self.table, references: &references, router: router.as_ref() };
-        Box::pin(destination.change(ctx, &found.rows, found.batch.columns().to_vec(), update)).await.map(drop)
+        let is_import = is_update && ctx.txn.begin_import_of_versions(&self.table, pieces.bytes());
+        while let Some(piece) = pieces.next_piece()? {
+            let found = referring.matches(&piece)?;
+            let old = referring.columns(&piece, &found)?;
+            drop(piece);
+            let values = match &to {
+                _ if found.rows.is_empty() => continue,
+                Some(to) => {
+                    let of = UInt32Array::from_iter_values(found.keys.iter().map(|key| places[*key]));
+                    Some(to.iter().map(|values| Ok(take(values, &of, None)?)).collect::<Result<_>>()?)
+                }
+                None if is_update => Some(self.reset(ctx, columns, found.rows.len(), action).await?),
+                None => None,
+            };
+            let new = values.map(|values| self.with_values(&old, columns, values)).transpose()?;
+            let update = new.map(|rows| Update { checks: &checks, rows, kept: &kept });
+            Box::pin(destination.change(ctx, &found.rows, old, update)).await?;
+        }
+        if is_import {
+            Box::pin(ctx.txn.end_import()).await?;
+        }
+        Ok(())
     }
 
-    /// The rows that refer to keys, locked. A row that has changed stays locked while they are found again, so this comes to an end.
+    /// Locks the referring rows, and returns the candidates among which they are, or `None` if there is no such row. `kept` are the
+    /// columns that an update keeps. A row that has changed stays locked while they are found again, so this comes to an end.
     async fn lock_referring(
         &self,
         ctx: &mut StatementContext<'_>,
-        keys: &[ArrayRef],
-        lock: RowLock,
-    ) -> Result<Found> {
-        loop {
-            let only_keys = lock == RowLock::Remove && deletes_by_keys(&ctx.txn.database(), &self.table);
-            let found = self.referring(ctx, keys, only_keys).await?;
-            ctx.txn.refuse_unseen_rows(&found.rows)?;
-            match ctx.txn.lock_rows(&self.table, &found.rows, lock, LockWait::Block).await {
-                Ok(locked) if locked.iter().any(|it| *it != Locked::Same) => {}
-                Ok(_) => return ctx.txn.refresh_partitions(&self.table, &found.rows).await.map(|()| found),
-                Err(error) if ShardReplaced::has_caused(&error) && ctx.txn.reads_committed() => {
-                    ctx.txn.refresh_catalog().await?
+        referring: &Referring<'_>,
+        kept: Option<&[ColumnId]>,
+    ) -> Result<Option<Pieces>> {
+        let lock = if kept.is_some() { RowLock::Replace } else { RowLock::Remove };
+        let sets_keys = kept.is_some_and(|kept| sets_keys(&self.table, kept));
+        'search: loop {
+            let candidates = referring.candidates(ctx, store_for_changes(ctx, sets_keys)).await?;
+            let (mut schema, mut are_current) = (None, true);
+            for at in 0..candidates.len() {
+                let batch = candidates.get(at)?;
+                let rows = referring.matches(&batch)?.rows;
+                if rows.is_empty() {
+                    continue;
                 }
-                Err(error) => return Err(error),
+                schema = Some(batch.schema());
+                ctx.txn.refuse_unseen_rows(&rows)?;
+                match ctx.txn.lock_rows(&self.table, &rows, lock, LockWait::Block).await {
+                    Ok(locked) if locked.iter().any(|it| *it != Locked::Same) => are_current = false,
+                    Ok(_) => ctx.txn.refresh_partitions(&self.table, &rows).await?,
+                    Err(error) if ShardReplaced::has_caused(&error) && ctx.txn.reads_committed() => {
+                        ctx.txn.refresh_catalog().await?;
+                        continue 'search;
+                    }
+                    Err(error) => return Err(error),
+                }
+            }
+            if are_current {
+                return Ok(schema.map(|schema| Pieces::new(ctx, candidates, schema)));
             }
         }
     }
 
-    fn with_values(&self, found: &Found, columns: &[ColumnId], values: Vec<ArrayRef>) -> Result<RecordBatch> {
-        let mut all = found.batch.columns().to_vec();
+    fn with_values(
+        &self,
+        old: &[ArrayRef],
+        columns: &[ColumnId],
+        values: Vec<ArrayRef>,
+    ) -> Result<RecordBatch> {
+        let mut all = old.to_vec();
         for (place, value) in places(&self.table, columns)?.into_iter().zip(values) {
             all[place] = value;
         }
-        batch_of(&self.table, all, found.rows.len())
+        batch_of(&self.table, all, old.first().map_or(0, |values| values.len()))
     }
 
     /// What SET NULL and SET DEFAULT write.
@@ -380,10 +370,6 @@ impl Subject {
         }
         Ok(found)
     }
-}
-
-fn empty(table: &Table) -> Vec<ArrayRef> {
-    live_columns(table).iter().map(|column| new_null_array(&column.ty.arrow_type(), 0)).collect()
 }
 
 fn schema_name(ctx: &StatementContext<'_>, table: &Table) -> String {

@@ -18,18 +18,17 @@ use std::sync::Arc;
 /// OLD and NEW as arrays of records. The one that a write lacks is NULL.
 pub(super) fn as_records(table: &Table, rows: Versions<'_>) -> Result<[ArrayRef; 2]> {
     let (ty, count) = (row_type(table).arrow_type(), rows[0].or(rows[1]).map_or(0, RecordBatch::num_rows));
-    let [old, new] = rows.map(|rows| -> Result<ArrayRef> {
-        match (rows, &ty) {
-            (Some(rows), DataType::Struct(fields)) => Ok(Arc::new(StructArray::try_new_with_length(
-                fields.clone(),
-                rows.columns().to_vec(),
-                None,
-                count,
-            )?)),
-            _ => Ok(new_null_array(&ty, count)),
+    Ok([as_record(&ty, rows[0], count)?, as_record(&ty, rows[1], count)?])
+}
+
+/// `count` rows as records of a type, or as many NULLs.
+pub(super) fn as_record(ty: &DataType, rows: Option<&RecordBatch>, count: usize) -> Result<ArrayRef> {
+    Ok(match (rows, ty) {
+        (Some(rows), DataType::Struct(fields)) => {
+            Arc::new(StructArray::try_new_with_length(fields.clone(), rows.columns().to_vec(), None, count)?)
         }
-    });
-    Ok([old?, new?])
+        _ => new_null_array(ty, count),
+    })
 }
 
 fn texts<'a>(values: impl IntoIterator<Item = &'a str>) -> ArrayRef {

@@ -8,14 +8,21 @@ use arrow::datatypes::{Field, Schema};
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, lit};
 use quiver_base::Result;
-use quiver_catalog::{Database, Table};
+use quiver_catalog::{Database, Table, TriggerEvent};
 use quiver_pg_catalog::live_columns;
 use quiver_types::from_datafusion;
 use std::sync::Arc;
 
-/// Whether rows of the table can be deleted without other values than their keys. AFTER triggers fetch the rows themselves.
+/// Whether rows of the table can be deleted without other values than their keys. AFTER triggers fetch the rows of each piece
+/// whole, so the pieces must be measured with all columns.
 pub(in crate::dml) fn deletes_by_keys(database: &Database, table: &Arc<Table>) -> bool {
-    !table.is_view() && !table.is_partitioned() && !BeforeRows::may_change(database, table)
+    let mut triggers = std::iter::once(table).chain(database.ancestors(table)).flat_map(|it| &it.triggers);
+    !table.is_view()
+        && !table.is_partitioned()
+        && !BeforeRows::may_change(database, table)
+        && !triggers.any(|it| {
+            it.events.contains(&TriggerEvent::Delete) && (it.is_per_row || it.transition_tables[0].is_some())
+        })
 }
 
 /// Replaces the table's columns of variable width and its vectors with untyped NULLs, unless they are part of a key or of a foreign key.
