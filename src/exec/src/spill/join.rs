@@ -1,8 +1,10 @@
 //! A hash join that reads its build side before it chooses its method. If the rows fit in memory, DataFusion's join runs as it was
 //! planned. Otherwise both sides are joined in parts, and the order and the partitioning that the plan has promised are restored.
+//! A cross join has no keys to divide its rows by, and keeps its other side in memory instead.
 
 use super::partitioned_join::PartitionedJoin;
 use super::parts::Divider;
+use super::stand_in::Batches;
 use crate::memory::budget_of;
 use crate::operators::found_rows::{of_stream, without_promises};
 use crate::plan_nodes::{Expression, Plan, SPILLING_JOIN};
@@ -12,7 +14,7 @@ use datafusion::error::{DataFusionError, Result};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_expr::expressions::UnKnownColumn;
 use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
-use datafusion::physical_plan::joins::{HashJoinExec, PartitionMode};
+use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec, PartitionMode};
 use datafusion::physical_plan::limit::LimitStream;
 use datafusion::physical_plan::metrics::{
     BaselineMetrics, ExecutionPlanMetricsSet, MetricsSet, SpillMetrics,
@@ -44,7 +46,7 @@ type Choice = OnceLock<Shared<BoxFuture<'static, Result<Plan, Arc<DataFusionErro
 /// The operator. It can be executed once.
 #[derive(Clone, Debug)]
 pub(crate) struct SpillingJoinExec {
-    /// The hash join that it stands in for.
+    /// The join that it stands in for.
     join: Plan,
     /// The plans that run instead: one for all partitions, or one for each if both sides are partitioned by their keys.
     chosen: Arc<[Choice]>,
@@ -54,12 +56,11 @@ pub(crate) struct SpillingJoinExec {
 impl SpillingJoinExec {
     /// Other joins stay as they are. So does a correlated NOT IN, for which the NULLs that count differ from row to row.
     pub(crate) fn over(join: Plan) -> Plan {
-        let Some(hash) =
-            join.downcast_ref::<HashJoinExec>().filter(|it| !it.null_aware || it.filter().is_none())
-        else {
+        let hash = join.downcast_ref::<HashJoinExec>().filter(|it| !it.null_aware || it.filter().is_none());
+        if hash.is_none() && !join.is::<CrossJoinExec>() {
             return join;
-        };
-        let is_partitioned = *hash.partition_mode() == PartitionMode::Partitioned;
+        }
+        let is_partitioned = hash.is_some_and(|it| *it.partition_mode() == PartitionMode::Partitioned);
         let count = if is_partitioned { join.output_partitioning().partition_count() } else { 1 };
         let chosen = (0..count).map(|_| OnceLock::new()).collect();
         Arc::new(SpillingJoinExec { join, chosen, metrics: ExecutionPlanMetricsSet::new() })
@@ -81,13 +82,22 @@ impl SpillingJoinExec {
     }
 
     async fn choose(&self, unit: usize, task: &Arc<TaskContext>) -> Result<Plan> {
-        let hash: &HashJoinExec =
-            self.join.downcast_ref().ok_or_else(|| internal_datafusion_err!("only hash joins spill"))?;
         let bytes_max =
             build_bytes_max(budget_of(task.memory_pool()).spill_limit_bytes()) / self.chosen.len();
         let metrics = SpillMetrics::new(&self.metrics, unit);
         let divider = Divider { what: "the rows of a join", bytes_max, task: task.clone(), metrics };
-        let (build, fits) = divider.measured(hash.left().execute(unit, task.clone())?.boxed()).await?;
+        let build = self.join.children()[0].execute(unit, task.clone())?;
+        let (build, fits) = divider.measured(build.boxed()).await?;
+        if let Some(cross) = self.join.downcast_ref::<CrossJoinExec>() {
+            return match fits {
+                true => {
+                    Ok(Arc::new(CrossJoinExec::new(of_stream(build, cross.left()), cross.right().clone())))
+                }
+                false => self.large_cross_join(cross, build, &divider).await,
+            };
+        }
+        let hash: &HashJoinExec =
+            self.join.downcast_ref().ok_or_else(|| internal_datafusion_err!("only hash joins spill"))?;
         let probe = match self.chosen.len() {
             1 => hash.right().clone(),
             _ => of_stream(hash.right().execute(unit, task.clone())?.boxed(), hash.right()),
@@ -106,6 +116,23 @@ impl SpillingJoinExec {
         let join = PartitionedJoin { join, divider };
         let rows = without_promises(join.rows(build, probe), self.schema());
         self.with_promises_kept(rows, partitioning)
+    }
+
+    /// Swaps the sides if the right one fits in memory. If neither does, only a limit can end the join in any reasonable time.
+    async fn large_cross_join(
+        &self,
+        cross: &CrossJoinExec,
+        left: Batches,
+        divider: &Divider,
+    ) -> Result<Plan> {
+        let right = CoalescePartitionsExec::new(cross.right().clone()).execute(0, divider.task.clone())?;
+        let (right, fits) = divider.measured(right.boxed()).await?;
+        let join = CrossJoinExec::new(
+            without_promises(left, cross.left().schema()),
+            without_promises(right, cross.right().schema()),
+        );
+        let join = if fits { join.swap_inputs()? } else { Arc::new(join) };
+        self.with_promises_kept(join, cross.right().output_partitioning().partition_count())
     }
 
     fn with_promises_kept(&self, mut rows: Plan, partitions: usize) -> Result<Plan> {

@@ -5,7 +5,7 @@
 //! |---|---|
 //! | `aggregate.rs` | computes collecting aggregates over a large input in parts |
 //! | `files.rs` | gives DataFusion's operators the session's temporary files |
-//! | `join.rs` | is the hash join that looks at the size of its build side first |
+//! | `join.rs` | is the join that looks at the size of its build side first |
 //! | `not_in.rs` | makes an ordinary join of a large NOT IN |
 //! | `partitioned_join.rs` | joins two large inputs in parts |
 //! | `parts.rs` | divides rows into files by their keys |
@@ -35,7 +35,7 @@ use arrow::datatypes::DataType;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::error::Result;
 use datafusion::physical_plan::aggregates::AggregateExec;
-use datafusion::physical_plan::joins::HashJoinExec;
+use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec};
 use datafusion::physical_plan::limit::LocalLimitExec;
 use datafusion::physical_plan::memory::LazyMemoryExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
@@ -71,7 +71,11 @@ pub(crate) fn within_memory(plan: Plan, limit_bytes: usize) -> Result<Transforme
         let bytes = |rows: usize, of: &Plan| rows.saturating_mul(output_bytes(of));
         let input_bytes = |of: &Plan| bytes(rows_read(of.children()[0]), of.children()[0]);
         let may_not_fit = |of: &Plan| input_bytes(of) > build_bytes_max(limit_bytes) / HASH_TABLE_MARGIN;
-        if plan.is::<HashJoinExec>() && may_not_fit(&plan) {
+        // Most cross joins attach a single row, and their cached plans are quicker if they stay as they are.
+        let is_large_cross_join = plan.is::<CrossJoinExec>()
+            && input_bytes(&plan) > build_bytes_max(limit_bytes)
+            && expected_rows(plan.children()[0]) != Some(1);
+        if plan.is::<HashJoinExec>() && may_not_fit(&plan) || is_large_cross_join {
             return Ok(Transformed::yes(SpillingJoinExec::over(plan)));
         }
         if let Some(whole) = aggregate::in_one_stage(&plan).filter(may_not_fit) {
@@ -101,12 +105,18 @@ pub(crate) fn within_memory(plan: Plan, limit_bytes: usize) -> Result<Transforme
 fn rows_read(plan: &Plan) -> usize {
     match (plan.downcast_ref::<CollectionScanExec>(), plan.children().as_slice()) {
         (Some(scan), _) => scan.table_rows().unwrap_or(0) as usize,
-        (None, []) => {
-            let statistics = StatisticsContext::new().compute(plan.as_ref(), &StatisticsArgs::new());
-            statistics.ok().and_then(|it| it.num_rows.get_value().copied()).unwrap_or(0)
-        }
+        (None, []) => expected_rows(plan).unwrap_or(0),
         (None, inputs) => inputs.iter().map(|input| rows_read(input)).fold(0, usize::saturating_add),
     }
+}
+
+fn expected_rows(plan: &Plan) -> Option<usize> {
+    StatisticsContext::new()
+        .compute(plan.as_ref(), &StatisticsArgs::new())
+        .ok()?
+        .num_rows
+        .get_value()
+        .copied()
 }
 
 /// The configuration for one run of a plan, if the memory limit calls for another than the given one.

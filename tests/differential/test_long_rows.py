@@ -1,4 +1,4 @@
-"""Foreign key actions and AFTER triggers over more rows than a statement keeps in memory give PostgreSQL's results."""
+"""Foreign key actions, triggers and queries over more long rows than a statement keeps in memory give PostgreSQL's results."""
 
 import concurrent.futures
 import os
@@ -114,6 +114,18 @@ def test_an_action_waits_for_a_writer_and_keeps_its_change(both):
         deleting.result()
         assert acting.execute("SELECT count(*), count(site) FROM copy").fetchone() == (600, 61)
         assert acting.execute("SELECT site, body FROM copy WHERE id = 595").fetchall() == [(None, "new")]
+
+
+def test_a_transition_table_that_does_not_fit_is_refused(both):
+    trigger = "CREATE TRIGGER t AFTER DELETE ON page REFERENCING OLD TABLE gone EXECUTE FUNCTION audit()"
+    with pytest.raises(psycopg.errors.OutOfMemory, match="A transition table needs"):
+        results(both[0], [trigger, "DELETE FROM page"], [])
+
+
+def test_a_cross_join_keeps_its_smaller_side(both):
+    wide = "SELECT id, body || body || body AS body FROM page OFFSET 0"
+    query = f"SELECT id, n, substr(body, n, 9) FROM ({wide}) s, generate_series(1, 3) n ORDER BY id, n"
+    assert results(both[0], [], [query]) == results(both[1], [], [query])
 
 
 def test_a_window_over_few_but_long_rows_spills(both):
