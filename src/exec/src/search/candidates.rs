@@ -27,6 +27,10 @@ const LONG_CALL_NANOS: u64 = 100;
 const CANDIDATE_NANOS: u64 = 2_000;
 /// That time grows in proportion for vectors of more dimensions than these.
 const CANDIDATE_DIMENSIONS: u64 = 384;
+/// It also grows with the table, because each segment is searched for all candidates. A segment adds that time once for every this
+/// many rows, up to a maximum.
+const CANDIDATE_ROWS: u64 = 1 << 17;
+const SEGMENT_WEIGHT_MAX: u64 = 6;
 /// A bitmap that takes less than this is always built. Each round is charged as much beside its candidates, so that a repeated
 /// filter soon gets its bitmap.
 const ROUND_NANOS: u64 = 200_000;
@@ -71,10 +75,12 @@ impl FilteredSearch<'_> {
             return (self.search)(None);
         };
         let (mut stats, mut rounds) = (SearchStats::default(), Vec::new());
+        let segments = shards.iter().flat_map(|(_, snapshot)| snapshot.segments());
+        let rows = segments.map(|(_, size, _)| u64::from(size.rows));
+        let nanos = self.vector.map_or(CANDIDATE_NANOS, |vector| candidate_nanos(vector.len(), rows));
         // The first shard keeps the account of the whole table.
         let is_cheaper = |wanted: usize| {
-            let dimensions = self.vector.map_or(0, |it| it.len() as u64).max(CANDIDATE_DIMENSIONS);
-            let cost = ROUND_NANOS + wanted as u64 * CANDIDATE_NANOS * dimensions / CANDIDATE_DIMENSIONS;
+            let cost = ROUND_NANOS + wanted as u64 * nanos;
             is_repeated || shards[0].1.charge_filter(filter, cost, ROUND_NANOS + budget)
         };
         let mut found = None;
@@ -145,6 +151,13 @@ impl FilteredSearch<'_> {
     }
 }
 
+/// The estimated time to find one more candidate in the vector indexes of segments with these numbers of rows.
+fn candidate_nanos(dimensions: usize, segments: impl Iterator<Item = u64>) -> u64 {
+    let rows: u64 = segments.map(|rows| rows.min(SEGMENT_WEIGHT_MAX * CANDIDATE_ROWS)).sum();
+    let dimensions = (dimensions as u64).max(CANDIDATE_DIMENSIONS);
+    (rows / CANDIDATE_ROWS).max(1) * CANDIDATE_NANOS * dimensions / CANDIDATE_DIMENSIONS
+}
+
 /// The estimated time to evaluate a predicate for one row.
 fn row_nanos(predicate: &Arc<dyn PhysicalExpr>, table: &Schema) -> u64 {
     let call_nanos = |column: &Column| match table.field(column.index()).data_type().is_primitive() {
@@ -164,4 +177,16 @@ fn row_nanos(predicate: &Arc<dyn PhysicalExpr>, table: &Schema) -> u64 {
         Ok(TreeNodeRecursion::Continue)
     });
     nanos
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_thousand_candidates_from_many_large_segments_cost_more_than_a_bitmap() {
+        assert_eq!(candidate_nanos(128, [100_000, 15_000].into_iter()), CANDIDATE_NANOS);
+        let (nanos, bitmap) = (candidate_nanos(384, [580_000; 17].into_iter()), 10_000_000 * ROW_NANOS);
+        assert!((40 * nanos..1_000 * nanos).contains(&bitmap));
+    }
 }
