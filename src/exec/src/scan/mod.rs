@@ -20,6 +20,7 @@ mod sample;
 pub(crate) mod sort_bound;
 pub(crate) mod table;
 mod term_conditions;
+pub(crate) mod value_widths;
 
 use self::in_order::FirstFound;
 pub(crate) use self::ordered::{ASCENDING, OrderedScanExec};

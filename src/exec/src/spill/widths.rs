@@ -2,20 +2,8 @@
 
 use crate::plan_nodes::{Plan, Role, role};
 use crate::scan::CollectionScanExec;
-use arrow::datatypes::{DataType, Schema};
-
-/// The bytes that a value of varying length is assumed to have, unless its table is known to have longer ones.
-pub(crate) const VARYING_BYTES: usize = 256;
-
-/// The bytes of each value of a type, or `None` if they vary.
-pub(crate) fn fixed_width(ty: &DataType) -> Option<usize> {
-    match ty {
-        DataType::FixedSizeList(item, len) => Some(item.data_type().primitive_width()? * *len as usize),
-        DataType::FixedSizeBinary(len) => Some(*len as usize),
-        DataType::Boolean => Some(1),
-        other => other.primitive_width(),
-    }
-}
+use crate::scan::value_widths::{VARYING_BYTES, fixed_width};
+use arrow::datatypes::Schema;
 
 /// The bytes of a row, if each value of varying length has `varying` of them.
 pub(crate) fn row_bytes(schema: &Schema, varying: usize) -> usize {
