@@ -10,8 +10,8 @@ mod settle;
 
 pub(crate) use settle::{settle, settle_transaction, verify};
 
-use arrow::array::{Array, ArrayRef, BooleanArray, RecordBatch};
-use arrow::compute::{filter, is_not_null};
+use arrow::array::{Array, ArrayRef, BooleanArray, RecordBatch, UInt32Array};
+use arrow::compute::is_not_null;
 use keys::{converted, differing, in_order};
 use quiver_analyzer::constraints::{Change, Event};
 use quiver_analyzer::context::StatementContext;
@@ -63,11 +63,11 @@ fn pick(batch: &RecordBatch, places: &[usize]) -> Vec<ArrayRef> {
     places.iter().map(|place| batch.column(*place).clone()).collect()
 }
 
+/// Copies some keys. A filter that passes all rows would share their buffer, which holds all columns if it was read from a temporary file.
 fn some_of(arrays: &[ArrayRef], rows: &BooleanArray) -> Result<Vec<ArrayRef>> {
-    if rows.true_count() == rows.len() {
-        return Ok(arrays.to_vec());
-    }
-    arrays.iter().map(|array| Ok(filter(array, rows)?)).collect()
+    let passing = (0..).zip(rows).filter_map(|(at, passes)| (passes == Some(true)).then_some(at));
+    let positions = UInt32Array::from_iter_values(passing);
+    arrays.iter().map(|array| Ok(arrow::compute::take(array, &positions, None)?)).collect()
 }
 
 impl References {
