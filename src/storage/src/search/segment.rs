@@ -152,7 +152,9 @@ impl Search<'_> {
         let effort = self.query.effort;
         // A filter may leave all results in one part. Its traversal then goes on, because they are nearer than the rival.
         let ef = if self.whole.is_filtered { effort.ef } else { ef_among(effort.ef, rows, self.whole.rows) };
-        let is_few = u64::from(rows) * FEW_OF_ALL <= self.whole.rows;
+        // A large table consists of many full segments, each of which is a small share of it.
+        const FEW_ROWS_MAX: u32 = 1 << 17;
+        let is_few = rows <= FEW_ROWS_MAX && u64::from(rows) * FEW_OF_ALL <= self.whole.rows;
         let looked_from = if is_few { LOOKED_FROM_IN_FEW } else { LOOKED_FROM };
         let rival = |score| Rival { score, looked_from };
         Effort { ef, rival: self.rival_score().map(rival), ..effort }
