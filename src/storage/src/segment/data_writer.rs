@@ -16,6 +16,8 @@ use std::collections::BTreeMap;
 const ROW_GROUP_BYTES_MAX: usize = 128 << 20;
 /// Their vectors take at most this share of the memory limit, and so do their other columns. Several jobs write at once, and none is refused.
 const ROW_GROUP_SHARE: usize = 16;
+/// An encoder uses about this much besides its encoded values. That of a 64-bit integer reports a megabyte, which it never touches.
+const ENCODER_BYTES_MAX: usize = 64 << 10;
 
 pub(super) struct DataWriter {
     file: SerializedFileWriter<ObjectWriter>,
@@ -81,8 +83,10 @@ impl DataWriter {
 
     /// The bytes that the current row group holds.
     pub(super) fn memory_size(&self) -> usize {
-        self.leaves.iter().map(ArrowColumnWriter::memory_size).sum::<usize>()
-            + self.group_rows * self.vector_row_bytes
+        let used = |leaf: &ArrowColumnWriter| {
+            leaf.memory_size().min(leaf.get_estimated_total_bytes() + ENCODER_BYTES_MAX)
+        };
+        self.leaves.iter().map(used).sum::<usize>() + self.group_rows * self.vector_row_bytes
     }
 
     pub(super) fn append_key_value_metadata(&mut self, entry: KeyValue) {

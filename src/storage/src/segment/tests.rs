@@ -5,6 +5,7 @@
 mod corruption;
 mod keys;
 mod lookups;
+mod memory;
 mod remote;
 mod round_trip;
 mod shortened;

@@ -59,7 +59,7 @@ impl std::fmt::Debug for SegmentWriter {
 }
 
 impl SegmentWriter {
-    /// Begins a segment with the columns and keys of `layout`. Its indexes are built in `memory`.
+    /// Begins a segment with the columns and keys of `layout`. Its indexes and its open row group count against `memory`.
     pub fn new(
         env: &Arc<StorageEnv>,
         memory: &Arc<quiver_base::MemoryBudget>,
@@ -129,7 +129,7 @@ impl SegmentWriter {
             order,
             rows: 0,
             timestamps: None,
-            memory: env.memory.empty(),
+            memory: memory.empty(),
         })
     }
 
@@ -246,7 +246,7 @@ impl SegmentWriter {
         stored.push(Arc::new(Int64Array::from_iter_values(commit_ts.iter().map(|ts| ts.0 as i64))));
         let batch = RecordBatch::try_new(self.schema.clone(), stored)?;
         let written = self.parquet.write(&batch);
-        self.memory = self.env.memory.reserve_unchecked(self.parquet.memory_size());
+        self.memory.resize_unchecked(self.parquet.memory_size());
         written.map_err(|e| object_error(self.parquet.path(), e))
     }
 
