@@ -42,10 +42,11 @@ pub(crate) fn write_rows(run: &Run<'_>, parts: &[Part]) -> Result<Vec<SegmentMet
     let born = parts.iter().map(Part::commit_ts).collect::<Result<Vec<_>>>()?;
     let frees_memory = parts.iter().all(|part| matches!(part, Part::Memory(_)));
     let memory = if frees_memory { env.memory.with_overdraft() } else { env.memory.clone() };
+    let read_rows_max = read_rows_max(env, &layout, average_row_bytes(parts, &columns));
     let write = |order: &[Source]| {
         let ids = order.iter().map(|(id, ..)| *id);
         let mut writer = SegmentWriter::in_order(env, &memory, shard, new_segment_id(), &layout, ids)?;
-        for rows in order.chunks(read_rows_max(env, &layout)).flat_map(long_runs) {
+        for rows in order.chunks(read_rows_max).flat_map(long_runs) {
             let batch = read_rows(&layout, &columns, parts, rows)?;
             let ids: Vec<RowId> = rows.iter().map(|(id, ..)| *id).collect();
             let ts: Vec<Timestamp> =
@@ -62,6 +63,18 @@ pub(crate) fn write_rows(run: &Run<'_>, parts: &[Part]) -> Result<Vec<SegmentMet
         .flat_map(|rows| rows.chunks(rows.len().div_ceil(rows.len().div_ceil(rows_max))))
         .map(write)
         .collect()
+}
+
+fn average_row_bytes(parts: &[Part], columns: &[ColumnId]) -> usize {
+    let row_bytes = |part: &Part| columns.iter().map(|id| part.value_bytes(*id)).sum::<usize>();
+    // Of a segment that is only in a remote store, nothing else is known.
+    let file_bytes = |part: &Part| match part {
+        Part::Segment(sealed) => sealed.meta().data.bytes as usize,
+        Part::Memory(_) => 0,
+    };
+    let bytes: usize =
+        parts.iter().map(|part| (part.rows() as usize * row_bytes(part)).max(file_bytes(part))).sum();
+    bytes / parts.iter().map(|part| part.rows() as usize).sum::<usize>().max(1)
 }
 
 /// Cuts rows where their part changes, so that they need not be copied into one batch. They stay together if the runs would be short.

@@ -11,8 +11,10 @@ const KEY_BUILD_BYTES: usize = 64;
 const GRAPH_BUILD_BYTES: usize = 400;
 /// Smaller segments would cost searches more than they save.
 const ROWS_MIN: usize = 16_384;
-/// The vectors that a job reads at once take up to this share of the memory limit.
+/// The rows that a job reads at once take up to this share of the memory limit.
 const READ_SHARE: usize = 64;
+/// Smaller reads would slow a job down, whatever the limit is.
+const READ_BYTES_MIN: usize = 256 << 10;
 
 /// Merges stop at this size, so that a rewrite or a download of one segment stays a short job.
 pub(crate) const SEGMENT_BYTES_MAX: u64 = 8 << 30;
@@ -42,8 +44,9 @@ pub(crate) fn sorted_rows_max(env: &StorageEnv) -> usize {
     (env.memory.limit_bytes() / BUILD_SHARE / KEY_BUILD_BYTES).max(ROWS_MIN)
 }
 
-/// The most rows that a job reads at once.
-pub(crate) fn read_rows_max(env: &StorageEnv, layout: &TableLayout) -> usize {
-    let row_bytes = vector_dimensions(layout).sum::<usize>() * size_of::<f32>();
-    (env.memory.limit_bytes() / READ_SHARE / row_bytes.max(1)).max(256).min(env.options.row_group_rows.max(1))
+/// The most rows that a job reads at once, if they have `stored_bytes` on average. A vector takes its full width even if it is NULL.
+pub(crate) fn read_rows_max(env: &StorageEnv, layout: &TableLayout, stored_bytes: usize) -> usize {
+    let row_bytes = stored_bytes.max(vector_dimensions(layout).sum::<usize>() * size_of::<f32>());
+    let bytes = (env.memory.limit_bytes() / READ_SHARE).max(READ_BYTES_MIN);
+    (bytes / row_bytes.max(1)).min(env.options.row_group_rows).max(1)
 }

@@ -23,7 +23,7 @@ impl Snapshot {
 
 impl Part {
     /// The average bytes of a column's values, or 0 if they are not known.
-    pub(super) fn value_bytes(&self, column: ColumnId) -> usize {
+    pub(crate) fn value_bytes(&self, column: ColumnId) -> usize {
         match self {
             Part::Memory(rows) => rows.chunk.value_bytes(column),
             Part::Segment(sealed) => sealed.segment.value_bytes(column),
