@@ -152,10 +152,9 @@ impl Search<'_> {
         let effort = self.query.effort;
         // A filter may leave all results in one part. Its traversal then goes on, because they are nearer than the rival.
         let ef = if self.whole.is_filtered { effort.ef } else { ef_among(effort.ef, rows, self.whole.rows) };
-        // A large table consists of many full segments, each of which is a small share of it.
-        const FEW_ROWS_MAX: u32 = 1 << 17;
-        let is_few = rows <= FEW_ROWS_MAX && u64::from(rows) * FEW_OF_ALL <= self.whole.rows;
-        let looked_from = if is_few { LOOKED_FROM_IN_FEW } else { LOOKED_FROM };
+        let largest = self.snapshot.parts().iter().map(Part::rows).max().unwrap_or(0);
+        let looked_from =
+            if is_minor(rows, self.whole.rows, largest) { LOOKED_FROM_IN_FEW } else { LOOKED_FROM };
         let rival = |score| Rival { score, looked_from };
         Effort { ef, rival: self.rival_score().map(rival), ..effort }
     }
@@ -336,6 +335,11 @@ fn ef_among(ef: usize, rows: u32, all: u64) -> usize {
     (ef as f64 * share.powf(1.5)).ceil() as usize
 }
 
+/// Whether a part is unlikely to hold a result. The full segments of a large table do not count, although each is a small share of it.
+fn is_minor(rows: u32, all: u64, largest: u32) -> bool {
+    rows <= largest / 4 && u64::from(rows) * FEW_OF_ALL <= all
+}
+
 fn outcome(
     query: &VectorQuery,
     effort: Effort,
@@ -349,7 +353,13 @@ fn outcome(
 
 #[cfg(test)]
 mod tests {
-    use super::ef_among;
+    use super::{ef_among, is_minor};
+
+    #[test]
+    fn a_full_segment_of_a_large_table_is_searched_thoroughly() {
+        assert!(!is_minor(588_000, 10_000_000, 612_000) && !is_minor(40_000, 1_000_000, 46_000));
+        assert!(is_minor(5_880, 100_000, 80_000) && !is_minor(10_000, 100_000, 80_000));
+    }
 
     #[test]
     fn small_segments_need_fewer_candidates() {
