@@ -63,8 +63,16 @@ fn pick(batch: &RecordBatch, places: &[usize]) -> Vec<ArrayRef> {
     places.iter().map(|place| batch.column(*place).clone()).collect()
 }
 
+/// Keys may share buffers of up to this size with their rows.
+const SHARED_KEY_BYTES_MAX: usize = 256;
+
 /// Copies some keys. A filter that passes all rows would share their buffer, which holds all columns if it was read from a temporary file.
 fn some_of(arrays: &[ArrayRef], rows: &BooleanArray) -> Result<Vec<ArrayRef>> {
+    // A statement of one row skips the copy.
+    let is_small = |array: &ArrayRef| array.get_buffer_memory_size() <= SHARED_KEY_BYTES_MAX;
+    if rows.true_count() == rows.len() && arrays.iter().all(is_small) {
+        return Ok(arrays.to_vec());
+    }
     let passing = (0..).zip(rows).filter_map(|(at, passes)| (passes == Some(true)).then_some(at));
     let positions = UInt32Array::from_iter_values(passing);
     arrays.iter().map(|array| Ok(arrow::compute::take(array, &positions, None)?)).collect()
