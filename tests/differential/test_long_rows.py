@@ -21,10 +21,7 @@ SETUP = [
         END IF;
         RETURN NULL; END $$""",
     "INSERT INTO site SELECT generate_series(0, 9)",
-    *(
-        f"INSERT INTO page SELECT n, n % 10, repeat(md5(n::text), 500) FROM generate_series({first}, {first + 99}) n"
-        for first in range(0, PAGES, 100)
-    ),
+    f"INSERT INTO page SELECT n, n % 10, repeat(md5(n::text), 500) FROM generate_series(0, {PAGES - 1}) n",
     "INSERT INTO link SELECT id FROM page",
     "VACUUM ANALYZE page",
 ]
@@ -116,10 +113,25 @@ def test_an_action_waits_for_a_writer_and_keeps_its_change(both):
         assert acting.execute("SELECT site, body FROM copy WHERE id = 595").fetchall() == [(None, "new")]
 
 
-def test_a_transition_table_that_does_not_fit_is_refused(both):
-    trigger = "CREATE TRIGGER t AFTER DELETE ON page REFERENCING OLD TABLE gone EXECUTE FUNCTION audit()"
-    with pytest.raises(psycopg.errors.OutOfMemory, match="A transition table needs"):
-        results(both[0], [trigger, "DELETE FROM page"], [])
+def test_each_call_of_a_trigger_scans_its_own_transition_tables(both):
+    statements = [
+        """CREATE FUNCTION compare() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+            INSERT INTO audit (entry) SELECT concat_ws(' ', count(*), sum(n.site - o.site), max(left(n.body, 9)))
+            FROM earlier o JOIN later n ON n.id = o.id AND n.body >= o.body;
+            EXECUTE 'INSERT INTO audit (entry) SELECT (SELECT sum(site) FROM later) - (SELECT sum(site) FROM earlier)';
+            RETURN NULL; END $$""",
+        "CREATE TRIGGER t AFTER UPDATE ON page REFERENCING OLD TABLE earlier NEW TABLE later EXECUTE FUNCTION compare()",
+        *(f"UPDATE page SET site = site + 1 WHERE id < {end}" for end in (2, PAGES, 50, 60, 3, 0)),
+    ]
+    own, expected = (results(server, statements, ["SELECT entry FROM audit ORDER BY n"]) for server in both)
+    assert own == expected and len(own[0]) == 12
+
+
+def test_long_values_are_generated_in_small_batches(both):
+    # One full batch of these values would exceed the memory limit.
+    query = "SELECT n, repeat(md5(n::text), 300) FROM generate_series(1, 8000) n"
+    queries = [query, query, query, query + " ORDER BY -n"]
+    assert results(both[0], [], queries) == results(both[1], [], queries)
 
 
 def test_a_cross_join_keeps_its_smaller_side(both):

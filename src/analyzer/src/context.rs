@@ -9,7 +9,7 @@ pub use calls::{
     TransactionControl,
 };
 pub use cursors::{CursorPlace, Cursors, OpenCursor};
-pub use variables::{VariableUse, Variables, transition_variable};
+pub use variables::{ScannedTable, VariableUse, Variables, transition_variable};
 
 use crate::constraints::PendingChecks;
 use arrow::array::RecordBatch;

@@ -76,7 +76,7 @@ pub use optimizer::top_k_pushdown::bounds_rank;
 pub use plan_cache::read_ahead::may_read_ahead;
 pub use plan_cache::shared::{SharedPlan, SharedPlans};
 pub use plan_cache::{GenericPlan, Rows, Slot};
-pub use plan_nodes::{is_lock_rows, locks_rows};
+pub use plan_nodes::{SMALL_BATCHES, is_lock_rows, locks_rows};
 pub use quiver_storage::{ComputedValues, Indexed, KeyEncoder};
 pub use scan::filter::indexed_values::one_key;
 pub use scan::indexed_expressions::{IndexChecks, IndexedType};

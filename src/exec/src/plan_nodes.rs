@@ -39,6 +39,8 @@ pub(crate) const SHARED_QUERY: &str = "SharedQuery";
 pub(crate) const SPILLING_AGGREGATE: &str = "SpillingAggregateExec";
 pub(crate) const SPILLING_JOIN: &str = "SpillingJoinExec";
 pub(crate) const SPILLING_WINDOW: &str = "SpillingWindowExec";
+/// The name of the operator that cuts batches, which EXPLAIN leaves out.
+pub const SMALL_BATCHES: &str = "SmallBatchesExec";
 
 /// The properties of one operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -87,6 +89,7 @@ impl Node {
             "UnorderedExec" => plain(Role::Passes),
             "AppendExec" => plain(Role::Moves),
             "IndexJoinExec" => plain(Role::Joins),
+            SMALL_BATCHES => Node { is_reusable: false, ..plain(Role::Passes) },
             SPILLING_JOIN => Node { is_reusable: false, ..plain(Role::Joins) },
             SPILLING_AGGREGATE | SPILLING_WINDOW => Node { is_reusable: false, ..plain(Role::Other) },
             LOCK_ROWS | SHARED_QUERY | "RowByRowExec" => plain(Role::Other),

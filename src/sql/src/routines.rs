@@ -103,7 +103,8 @@ impl Interpreter for Instances {
             let results = instance.run(ctx, args, rows).await;
             ctx.pending.resume(suspended);
             ctx.txn.set_lock_timeout(ctx.settings.timeout("lock_timeout"));
-            if callee.kind != CallKind::Block {
+            // The plans over a scanned table hold its rows.
+            if callee.kind != CallKind::Block && callee.scanned.is_empty() {
                 self.keep(instance);
             }
             results

@@ -5,6 +5,7 @@
 
 use super::StatementContext;
 use super::cursors::Cursors;
+use super::variables::ScannedTable;
 use crate::constraints::PendingChecks;
 use arrow::array::ArrayRef;
 use futures::future::BoxFuture;
@@ -48,6 +49,8 @@ pub struct Callee {
     pub parameters: Vec<SqlType>,
     /// Further variables, such as NEW. Their values follow the arguments.
     pub predefined: Vec<(String, SqlType)>,
+    /// The transition tables that are too large to be such variables.
+    pub scanned: Vec<ScannedTable>,
     /// The type of the result, or of each item of a set.
     pub result: SqlType,
 }
@@ -70,7 +73,7 @@ pub enum CallKind {
 impl Callee {
     /// A call of a routine that has no parameters.
     pub fn new(routine: Arc<Routine>, kind: CallKind, result: SqlType) -> Callee {
-        Callee { routine, kind, parameters: Vec::new(), predefined: Vec::new(), result }
+        Callee { routine, kind, parameters: Vec::new(), predefined: Vec::new(), scanned: Vec::new(), result }
     }
 
     /// The result as the columns of a relation.

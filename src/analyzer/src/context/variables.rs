@@ -4,6 +4,7 @@ use datafusion::logical_expr::Expr;
 use parking_lot::Mutex;
 use quiver_base::SqlType;
 use quiver_catalog::Routine;
+use quiver_exec::WorkTable;
 use quiver_parser::plpgsql::{Program, Slot};
 use std::sync::Arc;
 
@@ -22,6 +23,8 @@ pub struct Variables {
     pub is_stored: bool,
     /// The aggregate for which the body was generated. Its calls mean that aggregate's functions, whatever overloads they have now.
     pub aggregate: Option<Arc<Routine>>,
+    /// The transition tables that are no variables.
+    pub scanned: Vec<ScannedTable>,
     /// The meaning of `$1`, `$2` and so on in the plan.
     pub used: Mutex<Vec<VariableUse>>,
 }
@@ -35,7 +38,22 @@ pub struct VariableUse {
     pub field: Option<usize>,
 }
 
-/// The name of the variable that holds the rows of a trigger's transition table as an array.
+/// A large transition table of a trigger.
+#[derive(Clone, Debug)]
+pub struct ScannedTable {
+    /// The name that the trigger gives it.
+    pub name: String,
+    /// Its rows.
+    pub rows: Arc<WorkTable>,
+}
+
+impl PartialEq for ScannedTable {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.rows, &other.rows)
+    }
+}
+
+/// The name of the variable that holds the rows of a small transition table as an array.
 pub fn transition_variable(table: &str) -> String {
     format!("transition table {table}")
 }

@@ -1,10 +1,12 @@
 //! A table whose rows are supplied anew for each execution: the previous step of a recursive query, the rows that are
-//! rechecked after a lock, those that another part of the statement has computed, or a system relation.
+//! rechecked after a lock, those that another part of the statement has computed, or a system relation. It also stands
+//! for the large transition table of a trigger, whose plans serve one call only.
 
 use crate::context::{BATCH_ROWS, QueryContext};
+use crate::scan::value_widths::{VARYING_BYTES, fixed_width};
 use crate::system::{SystemRelation, whole_scan};
-use arrow::array::ArrayRef;
-use arrow::compute::concat_batches;
+use arrow::array::{ArrayRef, UInt64Array};
+use arrow::compute::{concat_batches, take_arrays};
 use arrow::datatypes::SchemaRef;
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use datafusion::catalog::{Session, TableProvider};
@@ -21,8 +23,9 @@ use datafusion::physical_plan::statistics::StatisticsArgs;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties};
 use futures::future::{BoxFuture, ready};
+use futures::stream;
 use parking_lot::Mutex;
-use quiver_base::{Error, SqlState, batch_bytes};
+use quiver_base::{Error, SqlState, array_bytes, batch_bytes};
 use quiver_types::to_datafusion;
 use std::fmt;
 use std::sync::Arc;
@@ -33,7 +36,7 @@ const ROWS_EXPECTED: usize = 10;
 const BATCH_BYTES_MAX: usize = 1 << 20;
 
 /// Where an execution finds the rows.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone)]
 enum Supply {
     /// In the operator, where a recursion puts them for each step.
     Step,
@@ -41,7 +44,11 @@ enum Supply {
     Given(usize),
     /// At this position of [`QueryContext::intermediate`].
     Intermediate(usize),
+    /// In the plan itself.
+    Fixed(Arc<Vec<RecordBatch>>),
 }
+
+quiver_base::opaque_debug!(Supply);
 
 /// Stands for such rows in a query.
 #[derive(Debug)]
@@ -66,6 +73,11 @@ impl WorkTable {
     /// The rows at a place of [`QueryContext::intermediate`].
     pub fn intermediate(place: usize, schema: SchemaRef) -> WorkTable {
         WorkTable { name: String::new(), schema, supply: Supply::Intermediate(place), system: None }
+    }
+
+    /// Rows that exist already, perhaps in mapped files.
+    pub fn fixed(schema: SchemaRef, rows: Vec<RecordBatch>) -> WorkTable {
+        WorkTable { name: String::new(), schema, supply: Supply::Fixed(Arc::new(rows)), system: None }
     }
 
     /// The rows that a system relation generates.
@@ -117,11 +129,13 @@ impl TableProvider for WorkTable {
         if let Some(relation) = &self.system {
             return Box::pin(ready(whole_scan(relation.clone(), columns)));
         }
-        let counted = match (self.supply, state.config().get_extension::<QueryContext>()) {
-            (Supply::Intermediate(place), Some(context)) => context.intermediate_counts().nth(place),
+        let context = state.config().get_extension::<QueryContext>();
+        let known = match (&self.supply, &context) {
+            (Supply::Intermediate(place), Some(context)) => context.intermediate.get(*place),
+            (Supply::Fixed(rows), _) => Some(rows.as_ref()),
             _ => None,
         };
-        let exec = WorkTableExec::new(self, columns, counted.unwrap_or(ROWS_EXPECTED));
+        let exec = WorkTableExec::new(self, columns, known.map(Vec::as_slice));
         Box::pin(ready(exec.map(|exec| Arc::new(exec) as Arc<dyn ExecutionPlan>)))
     }
 }
@@ -158,13 +172,22 @@ pub(crate) struct WorkTableExec {
     pub(crate) query: String,
     supply: Supply,
     rows_expected: usize,
+    /// The average bytes of a row in those columns whose values are longer than plans assume.
+    pub(crate) long_value_bytes: usize,
     columns: Arc<[usize]>,
     pub(crate) rows: Arc<StepRows>,
     properties: Arc<PlanProperties>,
 }
 
 impl WorkTableExec {
-    fn new(table: &WorkTable, columns: Vec<usize>, rows_expected: usize) -> Result<WorkTableExec> {
+    fn new(table: &WorkTable, columns: Vec<usize>, known: Option<&[RecordBatch]>) -> Result<WorkTableExec> {
+        let rows_expected = known.map_or(ROWS_EXPECTED, |rows| rows.iter().map(RecordBatch::num_rows).sum());
+        let average_bytes = |at: &usize| {
+            let bytes = known.unwrap_or_default().iter().map(|rows| array_bytes(rows.column(*at)));
+            bytes.sum::<usize>() / rows_expected.max(1)
+        };
+        let varying = columns.iter().filter(|at| fixed_width(table.schema.field(**at).data_type()).is_none());
+        let long_value_bytes = varying.map(average_bytes).filter(|bytes| *bytes > VARYING_BYTES).sum();
         let properties = PlanProperties::new(
             EquivalenceProperties::new(Arc::new(table.schema.project(&columns)?)),
             Partitioning::UnknownPartitioning(1),
@@ -174,8 +197,9 @@ impl WorkTableExec {
         let (columns, rows) = (columns.into(), Arc::default());
         Ok(WorkTableExec {
             query: table.name.clone(),
-            supply: table.supply,
+            supply: table.supply.clone(),
             rows_expected,
+            long_value_bytes,
             columns,
             rows,
             properties: Arc::new(properties),
@@ -184,16 +208,17 @@ impl WorkTableExec {
 
     /// Whether its rows come from another part of the statement, and may thus be any number.
     pub(crate) fn is_intermediate(&self) -> bool {
-        matches!(self.supply, Supply::Intermediate(_))
+        matches!(self.supply, Supply::Intermediate(_) | Supply::Fixed(_))
     }
 
     /// The rows, as the plan above calls them.
     pub(crate) fn read(&self, context: Option<&QueryContext>) -> Result<Vec<RecordBatch>> {
         let of_step = self.rows.0.lock();
-        let rows = match self.supply {
+        let rows = match &self.supply {
             Supply::Step => of_step.as_ref(),
-            Supply::Given(place) => context.and_then(|context| context.given.get(place)),
-            Supply::Intermediate(place) => context.and_then(|context| context.intermediate.get(place)),
+            Supply::Given(place) => context.and_then(|context| context.given.get(*place)),
+            Supply::Intermediate(place) => context.and_then(|context| context.intermediate.get(*place)),
+            Supply::Fixed(rows) => Some(rows.as_ref()),
         };
         let Some(rows) = rows else {
             // DataFusion takes a term that reads them in a subquery alone for one that is not recursive.
@@ -209,6 +234,19 @@ impl WorkTableExec {
         };
         rows.iter().map(wanted).collect()
     }
+}
+
+/// Copies a batch in pieces of `size` rows. A slice would not do, because a sort or a join counts the whole buffer behind it.
+fn pieces(batch: RecordBatch, size: usize) -> impl Iterator<Item = Result<RecordBatch>> {
+    (0..batch.num_rows()).step_by(size).map(move |first| {
+        let rows = UInt64Array::from_iter_values(first as u64..batch.num_rows().min(first + size) as u64);
+        let options = RecordBatchOptions::new().with_row_count(Some(rows.len()));
+        Ok(RecordBatch::try_new_with_options(
+            batch.schema(),
+            take_arrays(batch.columns(), &rows, None)?,
+            &options,
+        )?)
+    })
 }
 
 impl DisplayAs for WorkTableExec {
@@ -246,8 +284,12 @@ impl ExecutionPlan for WorkTableExec {
 
     fn execute(&self, _partition: usize, task: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
         let context = task.session_config().get_extension::<QueryContext>();
-        let rows = futures::stream::iter(self.read(context.as_deref())?.into_iter().map(Ok));
-        Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), rows)))
+        let (rows, size) = (self.read(context.as_deref())?.into_iter(), task.session_config().batch_size());
+        if matches!(self.supply, Supply::Fixed(_)) || self.long_value_bytes > 0 {
+            let rows = stream::iter(rows.flat_map(move |batch| pieces(batch, size)));
+            return Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), rows)));
+        }
+        Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), stream::iter(rows.map(Ok)))))
     }
 
     fn statistics_from_inputs(

@@ -32,6 +32,7 @@ use crate::scan::PARALLEL_SCAN_ROWS_MIN;
 use crate::scan::partitions::rough_rows;
 use crate::search::SearchExec;
 use crate::simplify::has_count;
+use crate::spill::widths::computed_bytes;
 use crate::{Engine, QueryContext};
 use datafusion::common::ScalarValue;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
@@ -44,6 +45,7 @@ use datafusion::physical_expr::utils::collect_columns;
 use datafusion::physical_expr_common::physical_expr::is_volatile;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::projection::ProjectionExec;
+use datafusion::physical_plan::replace_children_if_necessary;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use futures::StreamExt;
@@ -136,11 +138,16 @@ impl Engine {
         {
             return generic.project(rows);
         }
-        let plan = generic.reusable.restarted().map_err(from_datafusion)?;
+        let mut plan = generic.reusable.restarted().map_err(from_datafusion)?;
+        // The batches have to suit a projection of long values, so it becomes a part of the plan again.
+        let mut projection = generic.projection.clone();
+        if let Some(wide) = projection.take_if(|it| computed_bytes(&(it.clone() as Plan)) > 0) {
+            plan = replace_children_if_necessary(wide, vec![plan]).map_err(from_datafusion)?;
+        }
         let plan = self.fitted(plan, &context).map_err(from_datafusion)?;
         let rows = self.stream(plan, self.task(context)).map_err(from_datafusion)?;
         let rows = if generic.execution == Execution::InOwnTask { in_task_of_its_own(rows) } else { rows };
-        let Some(projection) = generic.projection.clone() else { return Ok(Rows::Stream(rows)) };
+        let Some(projection) = projection else { return Ok(Rows::Stream(rows)) };
         let (schema, rows) = (projection.schema(), rows.map(move |batch| projected(&projection, &batch?)));
         Ok(Rows::Stream(Box::pin(RecordBatchStreamAdapter::new(schema, rows))))
     }

@@ -9,6 +9,7 @@
 //! | `not_in.rs` | makes an ordinary join of a large NOT IN |
 //! | `partitioned_join.rs` | joins two large inputs in parts |
 //! | `parts.rs` | divides rows into files by their keys |
+//! | `small_batches.rs` | cuts the input of a projection that makes long values |
 //! | `stand_in.rs` | is the operator that replaces an aggregate or a window |
 //! | `widths.rs` | estimates the size of an operator's rows |
 //! | `window.rs` | computes window functions one partition at a time |
@@ -21,6 +22,7 @@ pub(crate) mod join;
 mod not_in;
 mod partitioned_join;
 mod parts;
+mod small_batches;
 mod stand_in;
 pub(crate) mod widths;
 mod window;
@@ -29,11 +31,12 @@ mod window_peers;
 
 use crate::context::BATCH_ROWS;
 use crate::memory::SMALL_SHARE;
-use crate::plan_nodes::{LOCK_ROWS, Node, Plan, Role, SHARED_QUERY, SPILLING_AGGREGATE, role};
+use crate::plan_nodes::{LOCK_ROWS, Node, Plan, Role, SHARED_QUERY, SMALL_BATCHES, SPILLING_AGGREGATE, role};
 use crate::scan::CollectionScanExec;
 use arrow::datatypes::DataType;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::error::Result;
+use datafusion::functions_table::generate_series::GenericSeriesState;
 use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec};
 use datafusion::physical_plan::limit::LocalLimitExec;
@@ -45,7 +48,7 @@ use datafusion::prelude::SessionConfig;
 use join::{SpillingJoinExec, build_bytes_max};
 use stand_in::{StandInExec, window_functions};
 use std::sync::Arc;
-use widths::output_bytes;
+use widths::{computed_bytes, output_bytes};
 
 /// The batches of all tasks take this share of the limit. A merge of sorted files holds four batches of each file.
 const BATCH_SHARE: usize = 256;
@@ -97,6 +100,9 @@ pub(crate) fn within_memory(plan: Plan, limit_bytes: usize) -> Result<Transforme
                 .with_preserve_partitioning(sort.preserve_partitioning());
             return Ok(Transformed::yes(Arc::new(LocalLimitExec::new(Arc::new(whole), rows)) as Plan));
         }
+        if computed_bytes(&plan) * BATCH_ROWS > limit_bytes / BATCH_SHARE * STREAMED_FACTOR {
+            return plan.map_children(|input| Ok(Transformed::yes(small_batches::of(input))));
+        }
         Ok(Transformed::no(plan))
     })
 }
@@ -105,9 +111,16 @@ pub(crate) fn within_memory(plan: Plan, limit_bytes: usize) -> Result<Transforme
 fn rows_read(plan: &Plan) -> usize {
     match (plan.downcast_ref::<CollectionScanExec>(), plan.children().as_slice()) {
         (Some(scan), _) => scan.table_rows().unwrap_or(0) as usize,
-        (None, []) => expected_rows(plan).unwrap_or(0),
+        (None, []) => series_rows(plan).or_else(|| expected_rows(plan)).unwrap_or(0),
         (None, inputs) => inputs.iter().map(|input| rows_read(input)).fold(0, usize::saturating_add),
     }
+}
+
+/// The length of a series of integers, for which DataFusion has no statistics.
+fn series_rows(plan: &Plan) -> Option<usize> {
+    let generator = plan.downcast_ref::<LazyMemoryExec>()?.generators().first()?.read();
+    let series = generator.as_any().downcast_ref::<GenericSeriesState<i64>>()?;
+    usize::try_from(series.end().saturating_sub(*series.start()).checked_div(*series.step())?).ok()
 }
 
 fn expected_rows(plan: &Plan) -> Option<usize> {
@@ -152,9 +165,13 @@ fn batch_rows(plan: &Plan, limit_bytes: usize, tasks: usize) -> usize {
 /// `md5` returns, for each of them.
 fn sorts_views_of_series(plan: &Plan) -> bool {
     let has_views = || plan.schema().fields().iter().any(|field| *field.data_type() == DataType::Utf8View);
-    let has_series = || matches!(plan.exists(|node| Ok(node.is::<LazyMemoryExec>())), Ok(true));
-    plan.is::<SortExec>() && has_views() && has_series()
+    plan.is::<SortExec>() && has_views() && has_uncut_series(plan)
         || plan.children().into_iter().any(sorts_views_of_series)
+}
+
+fn has_uncut_series(plan: &Plan) -> bool {
+    plan.is::<LazyMemoryExec>()
+        || plan.name() != SMALL_BATCHES && plan.children().into_iter().any(has_uncut_series)
 }
 
 fn widest_held_row(plan: &Plan) -> usize {
@@ -170,5 +187,6 @@ fn widest_held_row(plan: &Plan) -> usize {
         own.max(widest_held_row(input))
     };
     let streamed = || output_bytes(plan) / STREAMED_FACTOR;
-    plan.children().into_iter().map(of_input).max().unwrap_or_else(streamed)
+    let below = plan.children().into_iter().map(of_input).max().unwrap_or_else(streamed);
+    below.max(computed_bytes(plan) / STREAMED_FACTOR)
 }

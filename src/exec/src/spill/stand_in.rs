@@ -1,13 +1,13 @@
-//! The operator that takes the place of a planned window or aggregate. It has the plan's inputs and promises, and computes each
-//! partition by a method that can use temporary files.
+//! The operator that takes the place of a planned one, such as a window. It has the plan's inputs and promises, and computes each
+//! partition by a method that needs less memory.
 
-use crate::plan_nodes::{Expression, Plan, SPILLING_AGGREGATE, SPILLING_WINDOW};
+use crate::plan_nodes::{Expression, Plan, SMALL_BATCHES, SPILLING_AGGREGATE, SPILLING_WINDOW};
 use arrow::record_batch::RecordBatch;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::error::Result;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_expr::window::WindowExpr;
-use datafusion::physical_plan::coop::make_cooperative;
+use datafusion::physical_plan::coop::{CooperativeExec, make_cooperative};
 use datafusion::physical_plan::metrics::{
     BaselineMetrics, ExecutionPlanMetricsSet, MetricsSet, RecordOutput, SpillMetrics,
 };
@@ -64,7 +64,11 @@ impl DisplayAs for StandInExec {
 
 impl ExecutionPlan for StandInExec {
     fn name(&self) -> &str {
-        if window_functions(&self.planned).is_empty() { SPILLING_AGGREGATE } else { SPILLING_WINDOW }
+        match window_functions(&self.planned) {
+            [] if self.planned.is::<CooperativeExec>() => SMALL_BATCHES,
+            [] => SPILLING_AGGREGATE,
+            _ => SPILLING_WINDOW,
+        }
     }
 
     fn properties(&self) -> &Arc<PlanProperties> {

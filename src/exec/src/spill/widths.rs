@@ -1,9 +1,21 @@
 //! Estimates the size of the rows that an operator returns.
 
-use crate::plan_nodes::{Plan, Role, role};
+use crate::operators::work_table::WorkTableExec;
+use crate::plan_nodes::{Expression, Plan, Role, role};
 use crate::scan::CollectionScanExec;
 use crate::scan::value_widths::{VARYING_BYTES, fixed_width};
-use arrow::datatypes::Schema;
+use arrow::datatypes::{DataType, Schema};
+use datafusion::common::ScalarValue;
+use datafusion::logical_expr::Operator;
+use datafusion::physical_expr::ScalarFunctionExpr;
+use datafusion::physical_expr::expressions::{BinaryExpr, Column, Literal};
+use datafusion::physical_plan::placeholder_row::PlaceholderRowExec;
+use datafusion::physical_plan::projection::ProjectionExec;
+
+/// The assumed length of a text that is repeated.
+const REPEATED_BYTES: usize = 32;
+/// No value is longer.
+const VALUE_BYTES_MAX: usize = 1 << 30;
 
 /// The bytes of a row, if each value of varying length has `varying` of them.
 pub(crate) fn row_bytes(schema: &Schema, varying: usize) -> usize {
@@ -20,9 +32,57 @@ pub(crate) fn long_value_bytes(plan: &Plan) -> usize {
     if let Some(scan) = plan.downcast_ref::<CollectionScanExec>() {
         return scan.long_value_bytes();
     }
+    if let Some(table) = plan.downcast_ref::<WorkTableExec>() {
+        return table.long_value_bytes;
+    }
     if plan.schema().fields().iter().all(|field| fixed_width(field.data_type()).is_some()) {
         return 0;
     }
     let inputs = plan.children().into_iter().map(long_value_bytes);
-    if role(plan) == Role::Joins { inputs.sum() } else { inputs.max().unwrap_or(0) }
+    let passed = if role(plan) == Role::Joins { inputs.sum() } else { inputs.max().unwrap_or(0) };
+    passed
+        + computed_values(
+            plan,
+            |ty, value| if fixed_width(ty).is_none() { generated_bytes(value) } else { 0 },
+        )
+}
+
+/// The bytes of the long values that a projection computes for each row. Any other operator has none.
+pub(crate) fn computed_bytes(plan: &Plan) -> usize {
+    computed_values(plan, |ty, value| fixed_width(ty).unwrap_or_else(|| generated_bytes(value)))
+}
+
+fn computed_values(plan: &Plan, bytes: impl Fn(&DataType, &Expression) -> usize) -> usize {
+    let Some(projection) = plan.downcast_ref::<ProjectionExec>() else { return 0 };
+    // A long value in a single row says nothing about the rows that are made from it.
+    if projection.input().is::<PlaceholderRowExec>() {
+        return 0;
+    }
+    let schema = plan.schema();
+    let computed = projection.expr().iter().zip(schema.fields()).filter(|(it, _)| !it.expr.is::<Column>());
+    computed.map(|(it, field)| bytes(field.data_type(), &it.expr)).filter(|it| *it > VARYING_BYTES).sum()
+}
+
+/// The length that a value gets from the constants in its expression, as opposed to the columns.
+fn generated_bytes(value: &Expression) -> usize {
+    if let Some(constant) = value.downcast_ref::<Literal>().map(Literal::value) {
+        return constant.try_as_str().flatten().map_or(0, str::len);
+    }
+    let call = value.downcast_ref::<ScalarFunctionExpr>();
+    // Most functions only look something up in a long constant.
+    let copies_constants = call.is_some_and(|it| it.name().starts_with("concat"))
+        || value.downcast_ref::<BinaryExpr>().is_some_and(|it| *it.op() == Operator::StringConcat);
+    let inputs = value.children().into_iter().filter(|it| copies_constants || !it.is::<Literal>());
+    let inputs = inputs.map(generated_bytes).max().unwrap_or(0);
+    let Some(call) = call else { return inputs };
+    let count = match call.args().get(1).and_then(|it| it.downcast_ref::<Literal>()).map(Literal::value) {
+        Some(ScalarValue::Int64(Some(count))) => usize::try_from(*count).unwrap_or(0),
+        _ => return inputs,
+    };
+    let bytes = match call.name() {
+        "repeat" => count.saturating_mul(inputs.max(REPEATED_BYTES)),
+        "lpad" | "rpad" => count,
+        _ => inputs,
+    };
+    bytes.min(VALUE_BYTES_MAX)
 }

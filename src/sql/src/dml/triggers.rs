@@ -2,6 +2,7 @@
 
 mod call;
 mod queue;
+mod transition_tables;
 
 use super::insert::batch_of;
 use super::store::check_undisturbed;

@@ -228,6 +228,7 @@ impl Frame<'_> {
             values,
             is_stored: self.callee.kind == CallKind::Condition,
             aggregate: self.callee.routine.aggregate.as_ref().map(|_| self.callee.routine.clone()),
+            scanned: self.callee.scanned.clone(),
             used: Default::default(),
         })))
     }
@@ -338,7 +339,7 @@ impl Frame<'_> {
         let tables = all.filter(|(name, _)| name.starts_with(&transition_variable("")));
         let (names, values): (Vec<&str>, Vec<Value>) =
             tables.filter_map(|(name, cell)| Some((name.as_str(), cell.value()?))).unzip();
-        if names.is_empty() {
+        if names.is_empty() && self.callee.scanned.is_empty() {
             return Ok(None);
         }
         Ok(Some(Arc::new(Variables {
@@ -346,7 +347,8 @@ impl Frame<'_> {
                 &Routine { language: Language::Sql, ..Routine::default() },
                 &names,
             )?),
-            scope: Some(names.len() - 1),
+            scope: names.len().checked_sub(1),
+            scanned: self.callee.scanned.clone(),
             types: values.iter().map(|it| Some(it.ty.clone())).collect(),
             values: Some(
                 values.iter().map(|it| Ok(literal(scalar(&it.array)?, &it.ty))).collect::<Result<_>>()?,

@@ -231,10 +231,11 @@ async fn write(
     }
 }
 
-/// The node, or the one below it if it only gives others a turn.
+/// The node, or the one below it if it only gives others a turn or cuts batches.
 fn shown(node: &Arc<dyn ExecutionPlan>) -> &Arc<dyn ExecutionPlan> {
     match node.downcast_ref::<CooperativeExec>() {
         Some(turns) => shown(turns.input()),
+        None if node.name() == quiver_exec::SMALL_BATCHES => shown(node.children()[0]),
         None => node,
     }
 }

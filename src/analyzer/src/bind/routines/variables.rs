@@ -5,6 +5,7 @@ use crate::bind::build::null;
 use crate::bind::definitions::notes::place_of;
 use crate::bind::names::scope::Item;
 use crate::bind::operators::records;
+use crate::bind::queries::from::scan;
 use crate::context::{VariableUse, Variables, transition_variable};
 use datafusion::logical_expr::{Expr, placeholder};
 use datafusion::sql::sqlparser::ast::{Ident, ObjectName};
@@ -102,9 +103,12 @@ impl Analyzer<'_> {
     }
 
     /// The rows of the trigger's transition table with this name, if there is one.
-    pub(in crate::bind) fn transition_table(&self, name: &str) -> Result<Option<AnalyzedQuery>> {
-        if self.variables().is_none() {
-            return Ok(None);
+    pub(in crate::bind) fn transition_table(&mut self, name: &str) -> Result<Option<AnalyzedQuery>> {
+        let Some(variables) = self.variables() else { return Ok(None) };
+        if let Some(rows) = variables.scanned.iter().find(|it| it.name == name).map(|it| it.rows.clone()) {
+            let plan = scan(self.qualifier("transition table"), rows)?;
+            let names = plan.schema().fields().iter().map(|field| field.name().clone()).collect();
+            return Ok(Some(AnalyzedQuery::new(plan, names)));
         }
         self.variable(&[transition_variable(name)])?.map(|rows| self.rows_of_array(rows, false)).transpose()
     }

@@ -1,6 +1,7 @@
 //! Calls the function of one trigger: builds OLD, NEW, the TG_ variables and the transition tables, and tests the WHEN condition.
 
 use super::Versions;
+use super::transition_tables::TransitionTable;
 use crate::conform::list_of;
 use arrow::array::{
     Array, ArrayRef, AsArray, BooleanArray, Int32Array, Int64Array, RecordBatch, StringArray, StructArray,
@@ -10,13 +11,10 @@ use arrow::compute::filter;
 use arrow::datatypes::DataType;
 use quiver_analyzer::constraints::{Triggered, WrittenRows};
 use quiver_analyzer::context::{CallKind, Callee, StatementContext, transition_variable};
-use quiver_base::{Error, Reservation, Result, SqlState, SqlType, array_bytes};
+use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_catalog::{Routine, Table, Trigger};
 use quiver_pg_catalog::dependencies::row_type;
 use std::sync::Arc;
-
-/// A transition table is one array, which a query over it copies while it unnests the rows.
-const TRANSITION_COPIES: usize = 4;
 
 /// OLD and NEW as arrays of records. The one that a write lacks is NULL.
 pub(super) fn as_records(table: &Table, rows: Versions<'_>) -> Result<[ArrayRef; 2]> {
@@ -44,8 +42,6 @@ pub(super) struct Call {
     condition: Option<Arc<Callee>>,
     /// The values of the variables that follow OLD and NEW.
     values: Vec<ArrayRef>,
-    /// For the transition tables.
-    _memory: Reservation,
 }
 
 impl Call {
@@ -116,26 +112,30 @@ impl Call {
             Arc::new(Int32Array::from(vec![i32::try_from(trigger.arguments.len()).ok()])),
         );
         define("tg_argv", text_array, arguments);
-        let mut memory = ctx.memory.empty();
+        let mut scanned = Vec::new();
         for (at, name) in trigger.transition_tables.iter().enumerate() {
             let Some(name) = name else { continue };
             let own = written
                 .iter()
                 .filter(|it| (it.triggered.table.id, it.triggered.event) == (due.table.id, due.event));
-            let ty = SqlType::Array(Box::new(row.clone()));
             let parts: Vec<ArrayRef> = own.map(|it| it.versions[at].clone()).collect();
-            let bytes: usize = parts.iter().map(|part| array_bytes(part)).sum();
-            memory.try_grow("A transition table", TRANSITION_COPIES * bytes)?;
-            let rows = list_of(&ty, &parts)?;
-            predefined.push((transition_variable(name), ty));
-            values.push(rows);
+            match TransitionTable::new(ctx, name, &row, &parts)? {
+                TransitionTable::Array(ty, rows) => {
+                    predefined.push((transition_variable(name), ty));
+                    values.push(rows);
+                }
+                TransitionTable::Scanned(table) => scanned.push(table),
+            }
         }
         let result = if trigger.is_before && trigger.is_per_row { row } else { SqlType::Void };
         Ok(Call {
-            function: Arc::new(Callee { predefined, ..Callee::new(routine, CallKind::Trigger, result) }),
+            function: Arc::new(Callee {
+                predefined,
+                scanned,
+                ..Callee::new(routine, CallKind::Trigger, result)
+            }),
             condition,
             values,
-            _memory: memory,
         })
     }
 

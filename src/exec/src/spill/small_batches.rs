@@ -1,0 +1,25 @@
+//! Cuts the input of a projection that makes its rows much wider. A series or a list of values comes in full batches, whatever batch size
+//! has been chosen for the run.
+
+use super::stand_in::{Batches, Partition, StandInExec};
+use crate::plan_nodes::Plan;
+use datafusion::error::Result;
+use datafusion::physical_plan::coop::CooperativeExec;
+use futures::{StreamExt, TryStreamExt, stream};
+use std::sync::Arc;
+
+/// The same rows, in batches of at most the size of the run.
+pub(super) fn of(input: Plan) -> Plan {
+    StandInExec::over(Arc::new(CooperativeExec::new(input)), |partition| Ok(rows(partition)))
+}
+
+fn rows(Partition { input, task, .. }: Partition) -> Batches {
+    let size = task.session_config().batch_size();
+    let slices = input.map_ok(move |batch| {
+        let starts = (0..batch.num_rows()).step_by(size);
+        stream::iter(
+            starts.map(move |at| -> Result<_> { Ok(batch.slice(at, size.min(batch.num_rows() - at))) }),
+        )
+    });
+    slices.try_flatten().boxed()
+}
