@@ -166,6 +166,17 @@ def test_one_full_disk_of_three_stops_nobody(tmp_path):
         assert count(cluster, "t") == 40000
 
 
+@needs.ROOT
+def test_temporary_files_stop_at_the_reserve(tmp_path):
+    options = ["--memory-limit", "64MB", "--disk-reserve", "350MB"]
+    sort = "SELECT n, repeat(md5(n::text), 100) FROM generate_series(1, 5000000) n ORDER BY -n"
+    with small_disks(tmp_path, 1), nodes.cluster(nodes.binary(), str(tmp_path), count=1, options=options) as cluster:
+        with cluster.connect(1) as connection, pytest.raises(psycopg.errors.DiskFull):
+            connection.execute(sort)
+        cluster.wait_for("writes", lambda: cluster.execute("CREATE TABLE t AS SELECT 1") is not None)
+        assert count(cluster, "t") == 1
+
+
 def test_metrics_and_options(tmp_path):
     with nodes.cluster(nodes.binary(), str(tmp_path), count=1, options=["--disk-reserve", "7MB"]) as cluster:
         node = cluster.nodes[1]
