@@ -274,7 +274,7 @@ fn aggregated(aggregate: &AggregateExec, run: &Run<'_>) -> Result<Option<Vec<Rec
 }
 
 /// A longer `generate_series` runs as a stream, and so do more rows from another part of the statement.
-const SOURCE_ROWS_MAX: usize = 1_000;
+pub(crate) const SOURCE_ROWS_MAX: usize = 1_000;
 /// Larger results are left to operators that count their memory.
 const JOINED_BYTES_MAX: usize = 16 << 20;
 /// How often an operator over rows in memory is asked to go on: it only pauses to let others have a turn.

@@ -3,6 +3,7 @@
 use super::reusable::ReusablePlan;
 use crate::bm25::Scorers;
 use crate::context::Statement;
+use crate::plan_nodes::Plan;
 use crate::scalar::one_row::projected;
 use crate::scan::PARALLEL_SCAN_ROWS_MIN;
 use crate::scan::partitions::rough_rows;
@@ -33,6 +34,8 @@ pub struct GenericPlan {
     /// The only row of a query that reads nothing, once it was asked for, if it is small. `None` if the row can change.
     pub(super) constant: Option<OnceLock<RecordBatch>>,
     pub(super) execution: Execution,
+    /// The projections whose values may be too long for the inline executor.
+    pub(super) wide: Vec<Plan>,
     /// What its BM25 scores read their statistics through, if it has any.
     pub(super) scorers: Option<Arc<Scorers>>,
     pub(super) scanned: Vec<Scanned>,

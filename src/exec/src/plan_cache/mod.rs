@@ -32,7 +32,7 @@ use crate::scan::PARALLEL_SCAN_ROWS_MIN;
 use crate::scan::partitions::rough_rows;
 use crate::search::SearchExec;
 use crate::simplify::has_count;
-use crate::spill::widths::computed_bytes;
+use crate::spill::widths::{computed_bytes, wide_projections};
 use crate::{Engine, QueryContext};
 use datafusion::common::ScalarValue;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
@@ -55,6 +55,9 @@ use quiver_functions::Properties;
 use quiver_types::from_datafusion;
 
 use std::sync::{Arc, OnceLock};
+
+/// The inline executor projects all its rows at once, so their computed values must fit in this share of the memory limit.
+const INLINE_SHARE: usize = 8;
 
 impl Engine {
     /// Plans a query whose types are settled and whose placeholders say theirs. With the plan come the slots to fill, in order. `expected`: the value of
@@ -92,6 +95,7 @@ impl Engine {
         let scanned = scans.into_iter().map(scanned).collect::<Result<_>>()?;
         let joins = plan.exists(|node| Ok(role(node) == Role::Joins)).map_err(from_datafusion)?;
         let is_constant = reusable.parameters.is_empty() && !has_expression(&plan, is_volatile);
+        let wide = wide_projections(&plan);
         let projection = plan.downcast_ref::<ProjectionExec>().filter(|_| !waits).cloned().map(Arc::new);
         reusable.plan = projection.as_ref().map_or(plan, |projection| projection.input().clone());
         let wanted = reusable.parameters.clone();
@@ -105,6 +109,7 @@ impl Engine {
             projection,
             constant: is_constant.then(OnceLock::new),
             execution,
+            wide,
             scorers,
             scanned,
             intermediate: context.intermediate_counts().collect(),
@@ -133,7 +138,9 @@ impl Engine {
             memory: &self.runtime().memory_pool,
             task: &|| Arc::new(self.task(context.clone())),
         };
+        let row_bytes: usize = generic.wide.iter().map(computed_bytes).sum();
         if generic.execution == Execution::InlineFirst
+            && row_bytes * inline::SOURCE_ROWS_MAX <= self.memory().limit_bytes() / INLINE_SHARE
             && let Some(rows) = inline::rows(&generic.reusable.plan, &run).map_err(from_datafusion)?
         {
             return generic.project(rows);
@@ -141,7 +148,7 @@ impl Engine {
         let mut plan = generic.reusable.restarted().map_err(from_datafusion)?;
         // The batches have to suit a projection of long values, so it becomes a part of the plan again.
         let mut projection = generic.projection.clone();
-        if let Some(wide) = projection.take_if(|it| computed_bytes(&(it.clone() as Plan)) > 0) {
+        if let Some(wide) = projection.take_if(|_| row_bytes > 0) {
             plan = replace_children_if_necessary(wide, vec![plan]).map_err(from_datafusion)?;
         }
         let plan = self.fitted(plan, &context).map_err(from_datafusion)?;

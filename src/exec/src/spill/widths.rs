@@ -1,11 +1,14 @@
 //! Estimates the size of the rows that an operator returns.
 
+use crate::expressions::params::Param;
 use crate::operators::work_table::WorkTableExec;
 use crate::plan_nodes::{Expression, Plan, Role, role};
 use crate::scan::CollectionScanExec;
 use crate::scan::value_widths::{VARYING_BYTES, fixed_width};
-use arrow::datatypes::{DataType, Schema};
+use arrow::array::AsArray;
+use arrow::datatypes::{DataType, Int32Type, Schema};
 use datafusion::common::ScalarValue;
+use datafusion::common::tree_node::TreeNode;
 use datafusion::logical_expr::Operator;
 use datafusion::physical_expr::ScalarFunctionExpr;
 use datafusion::physical_expr::expressions::{BinaryExpr, Column, Literal};
@@ -74,15 +77,48 @@ fn generated_bytes(value: &Expression) -> usize {
         || value.downcast_ref::<BinaryExpr>().is_some_and(|it| *it.op() == Operator::StringConcat);
     let inputs = value.children().into_iter().filter(|it| copies_constants || !it.is::<Literal>());
     let inputs = inputs.map(generated_bytes).max().unwrap_or(0);
-    let Some(call) = call else { return inputs };
-    let count = match call.args().get(1).and_then(|it| it.downcast_ref::<Literal>()).map(Literal::value) {
-        Some(ScalarValue::Int64(Some(count))) => usize::try_from(*count).unwrap_or(0),
-        _ => return inputs,
+    let Some((item_bytes, count)) = generator(value) else { return inputs };
+    let count = known_count(count).unwrap_or(1);
+    let repeated = if call.is_some_and(|it| it.name().ends_with("pad")) { 0 } else { inputs };
+    count.saturating_mul(item_bytes.max(repeated)).min(VALUE_BYTES_MAX)
+}
+
+/// For a call that makes a value of a requested length, the assumed bytes of an item and the number of items.
+fn generator(value: &Expression) -> Option<(usize, &Expression)> {
+    let call = value.downcast_ref::<ScalarFunctionExpr>()?;
+    let item_bytes = match call.name() {
+        "repeat" => REPEATED_BYTES,
+        "array_fill" => size_of::<f64>(),
+        "lpad" | "rpad" => 1,
+        _ => return None,
     };
-    let bytes = match call.name() {
-        "repeat" => count.saturating_mul(inputs.max(REPEATED_BYTES)),
-        "lpad" | "rpad" => count,
-        _ => inputs,
+    Some((item_bytes, call.args().get(1)?))
+}
+
+/// The value of a constant or a parameter, also inside a cast or an array.
+fn known_count(count: &Expression) -> Option<usize> {
+    let value = match (count.downcast_ref::<Literal>(), count.children().as_slice()) {
+        (Some(constant), _) => constant.value().clone(),
+        (None, [only]) => return known_count(only),
+        (None, _) => Param::of(count)?.value().ok()?,
     };
-    bytes.min(VALUE_BYTES_MAX)
+    match value {
+        ScalarValue::Int16(count) => count?.try_into().ok(),
+        ScalarValue::Int32(count) => count?.try_into().ok(),
+        ScalarValue::Int64(count) => count?.try_into().ok(),
+        ScalarValue::List(list) => {
+            list.values().as_primitive_opt::<Int32Type>()?.iter().next()??.try_into().ok()
+        }
+        _ => None,
+    }
+}
+
+/// The projections of a plan that compute long values, or that may do so for some values of its parameters.
+pub(crate) fn wide_projections(plan: &Plan) -> Vec<Plan> {
+    let generates = |value: &Expression| matches!(value.exists(|it| Ok(generator(it).is_some())), Ok(true));
+    let is_wide = computed_bytes(plan) > 0
+        || plan
+            .downcast_ref::<ProjectionExec>()
+            .is_some_and(|all| all.expr().iter().any(|it| generates(&it.expr)));
+    plan.children().into_iter().flat_map(wide_projections).chain(is_wide.then(|| plan.clone())).collect()
 }
