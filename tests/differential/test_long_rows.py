@@ -119,12 +119,13 @@ def test_each_call_of_a_trigger_scans_its_own_transition_tables(both):
             INSERT INTO audit (entry) SELECT concat_ws(' ', count(*), sum(n.site - o.site), max(left(n.body, 9)))
             FROM earlier o JOIN later n ON n.id = o.id AND n.body >= o.body;
             EXECUTE 'INSERT INTO audit (entry) SELECT (SELECT sum(site) FROM later) - (SELECT sum(site) FROM earlier)';
+            EXECUTE 'INSERT INTO audit (entry) SELECT count(*) FROM later WHERE id > $1' USING 0;
             RETURN NULL; END $$""",
         "CREATE TRIGGER t AFTER UPDATE ON page REFERENCING OLD TABLE earlier NEW TABLE later EXECUTE FUNCTION compare()",
         *(f"UPDATE page SET site = site + 1 WHERE id < {end}" for end in (2, PAGES, 50, 60, 3, 0)),
     ]
     own, expected = (results(server, statements, ["SELECT entry FROM audit ORDER BY n"]) for server in both)
-    assert own == expected and len(own[0]) == 12
+    assert own == expected and len(own[0]) == 18
 
 
 def test_long_values_are_generated_in_small_batches(both):
@@ -132,6 +133,14 @@ def test_long_values_are_generated_in_small_batches(both):
     query = "SELECT n, repeat(md5(n::text), 300) FROM generate_series(1, 8000) n"
     queries = [query, query, query, query + " ORDER BY -n"]
     assert results(both[0], [], queries) == results(both[1], [], queries)
+
+
+def test_a_cached_plan_follows_the_length_in_its_parameter(both):
+    query = "SELECT repeat(md5(n::text), %s) FROM generate_series(1, 300) n"
+    with connect(both[0]) as connection:
+        for count in (1, 1, 1, 8000):
+            lengths = [len(text) for (text,) in connection.execute(query, [count], prepare=True)]
+            assert lengths == [32 * count] * 300
 
 
 def test_a_cross_join_keeps_its_smaller_side(both):

@@ -25,6 +25,8 @@ pub struct Variables {
     pub aggregate: Option<Arc<Routine>>,
     /// The transition tables that are no variables.
     pub scanned: Vec<ScannedTable>,
+    /// Whether EXECUTE runs the statement, so that `$1` is a value of its USING and no variable.
+    pub is_dynamic: bool,
     /// The meaning of `$1`, `$2` and so on in the plan.
     pub used: Mutex<Vec<VariableUse>>,
 }

@@ -229,6 +229,7 @@ impl Frame<'_> {
             is_stored: self.callee.kind == CallKind::Condition,
             aggregate: self.callee.routine.aggregate.as_ref().map(|_| self.callee.routine.clone()),
             scanned: self.callee.scanned.clone(),
+            is_dynamic: false,
             used: Default::default(),
         })))
     }
@@ -347,6 +348,7 @@ impl Frame<'_> {
                 &Routine { language: Language::Sql, ..Routine::default() },
                 &names,
             )?),
+            is_dynamic: true,
             scope: names.len().checked_sub(1),
             scanned: self.callee.scanned.clone(),
             types: values.iter().map(|it| Some(it.ty.clone())).collect(),
@@ -377,7 +379,7 @@ impl Frame<'_> {
         }
         // A procedure that EXECUTE calls cannot end the transaction.
         let _atomic = self.ctx.calls.control.as_ref().map(TransactionControl::subtransaction);
-        let tables = if using.is_empty() { self.transition_tables()? } else { None };
+        let tables = self.transition_tables()?;
         for mut parsed in parse(&text)? {
             if let Statement::Session(command) = &parsed.statement
                 && let SessionCommand::Execute { name, arguments } = &**command

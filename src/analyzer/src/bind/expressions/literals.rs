@@ -37,7 +37,7 @@ impl Analyzer<'_> {
                 _ => Error::new(SqlState::SYNTAX_ERROR, format!("syntax error at or near \"{id}\"")),
             });
         }
-        if self.variables().is_some() {
+        if self.variables().is_some_and(|it| !it.is_dynamic) {
             let missing = || Error::new(SqlState::UNDEFINED_PARAMETER, format!("there is no parameter {id}"));
             return self.variable(&[id.to_owned()])?.ok_or_else(missing);
         }
