@@ -22,11 +22,13 @@ const SORTED_MAX: usize = 2048;
 
 /// Where walks find less than this, as among random vectors, all nodes are about equally far apart, and there is no stopping rule.
 const FOUND_LEAST: f64 = 0.95;
+/// A larger graph gets more candidates for that test, because its size alone would make it fail.
+const SMALL_GRAPH_NODES: f64 = 100_000.0;
 /// The multiple of `ef` that a graph gets if its sample reaches a recall at the default `ef`. The more a graph misses, the further
 /// it can fall behind pgvector's, which has more links.
-const WIDTHS: [(f64, f32); 2] = [(0.985, 1.0), (0.95, 1.2)];
-/// The multiple for a lower recall, and for a graph without a stopping rule, which does not adapt to harder queries.
-const WIDEST: f32 = 1.4;
+const WIDTHS: [(f64, f32); 4] = [(0.985, 1.0), (0.95, 1.2), (0.8, 1.4), (0.0, 1.7)];
+/// The multiple for a graph without a stopping rule, which does not adapt to harder queries.
+const FIXED_WIDTH: f32 = 1.4;
 
 /// What some nodes of a graph see around them.
 #[derive(Debug, Default)]
@@ -70,8 +72,9 @@ pub(super) fn surroundings<S: Scorer>(
     let sample: Vec<Neighbourhood> = nodes.map(&mut around).collect();
     let powers: Vec<f64> = sample.iter().filter_map(power).collect();
     let growth = if powers.len() < count as usize / 2 || powers.is_empty() { 0.0 } else { common(&powers) };
+    let ef = (2.0 * NEAR as f64 * (f64::from(links.points) / SMALL_GRAPH_NODES).max(1.0).sqrt()) as usize;
     let found = found_from_afar(&sample, |node, starts, scratch| {
-        beam(links, &seen_from(node), starts, 2 * NEAR, Ending::LAST, scratch)
+        beam(links, &seen_from(node), starts, ef, Ending::LAST, scratch)
     });
     let growth = if found < FOUND_LEAST { 0.0 } else { growth };
     // A query is no node, whose own links would lead to its neighbours.
@@ -81,7 +84,7 @@ pub(super) fn surroundings<S: Scorer>(
         beam(&Without { links, node }, &seen_from(node), starts, FAR, ending, scratch)
     });
     let width =
-        WIDTHS.into_iter().find(|(least, _)| growth > 0.0 && recall >= *least).map_or(WIDEST, |it| it.1);
+        WIDTHS.into_iter().find(|(least, _)| growth > 0.0 && recall >= *least).map_or(FIXED_WIDTH, |it| it.1);
     Surroundings { growth, width, sample }
 }
 
