@@ -49,6 +49,8 @@ pub struct Rival {
     pub score: f32,
     /// The share of a walk's candidates that are looked from even if they are farther, as nearer ones may be behind them.
     pub looked_from: f64,
+    /// The number of rows that have passed the filter in those segments, or 0 if it is unknown.
+    pub rows_passed: u64,
 }
 
 impl Effort {

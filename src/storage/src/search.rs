@@ -220,6 +220,8 @@ pub(crate) struct Search<'a> {
     known: Vec<Option<Alive>>,
     /// The bound of the parts that were searched before this search of one part began.
     earlier_bound: Option<f64>,
+    /// The allowed rows of the parts from which the bound comes.
+    rows_passed: u64,
 }
 
 /// The k nearest rows of each of several shards, side by side as far as processors are idle. Blocking.
@@ -282,6 +284,7 @@ impl<'a> Search<'a> {
             searched_to: 0,
             known: Vec::new(),
             earlier_bound: None,
+            rows_passed: 0,
         }
     }
 
@@ -324,9 +327,11 @@ impl<'a> Search<'a> {
     fn wave(&mut self, parts: &[usize], cold: usize) -> Result<()> {
         let (snapshot, layout, query, source) = (self.snapshot, self.layout, self.query, self.source);
         let (whole, searched_to, known, bound) = (self.whole, self.searched_to, &self.known, self.bound());
+        let rows_passed = self.rows_passed;
         let searched = concurrently(cold, parts.len(), |at| {
             let (part, mut search) = (parts[at], Search::new(snapshot, layout, query, source, whole));
-            (search.searched_to, search.earlier_bound) = (searched_to, bound);
+            (search.searched_to, search.earlier_bound, search.rows_passed) =
+                (searched_to, bound, rows_passed);
             search.known =
                 known.iter().enumerate().map(|(at, known)| known.clone().filter(|_| at == part)).collect();
             search.part(part)?;
@@ -335,6 +340,7 @@ impl<'a> Search<'a> {
         for (hits, qualified, stats, remote) in searched {
             self.count(remote);
             self.hits.extend(hits);
+            self.rows_passed += qualified.iter().map(|(_, allowed)| u64::from(allowed.len())).sum::<u64>();
             self.qualified.extend(qualified);
             self.stats.add(&stats);
             self.shorten();
@@ -395,6 +401,7 @@ impl<'a> Search<'a> {
             self.hits.extend(hits);
             self.shorten();
         }
+        self.rows_passed += u64::from(allowed.len());
         self.qualified.push((part, allowed));
         Ok(())
     }

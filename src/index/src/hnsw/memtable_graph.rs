@@ -276,7 +276,7 @@ impl MemtableGraph {
         loop {
             let looked_from =
                 rival.map_or(ef, |rival| (ef as f64 * rival.looked_from) as usize).max(wanted.k);
-            let ending = Ending { rival: rival_score, looked_from, stopping_rule: None };
+            let ending = Ending { rival: rival_score, looked_from, ..Ending::LAST };
             let found = beam(&self.levels[0], asked, &[start], ef, ending, scratch);
             let top = self.compare(wanted, asked, found, rival_score, score);
             let bound = top.bound().unwrap_or(f32::INFINITY).min(rival_score);

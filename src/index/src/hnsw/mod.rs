@@ -31,6 +31,7 @@ mod sketch;
 mod stopping_rule;
 mod two_hop;
 mod walk;
+mod within_rival;
 mod workers;
 
 use codes::Quantizer;
@@ -113,6 +114,8 @@ pub struct HnswGraph {
     coder: NodesCoder,
     /// The node of each row, `NO_LINK` for none; made when first asked for, unless they are the same numbers.
     node_of_row: Arc<OnceLock<Vec<u32>>>,
+    /// The rows whose code is clipped or missing. They are found when a search first needs them.
+    outliers: Arc<OnceLock<RowSet>>,
 }
 
 /// What queries are made comparable with codes by.
@@ -168,7 +171,7 @@ impl HnswGraph {
                 NodesCoder::Rabitq(Box::new(coder))
             }
         };
-        Ok(HnswGraph { file, coder, node_of_row: Arc::default() })
+        Ok(HnswGraph { file, coder, node_of_row: Arc::default(), outliers: Arc::default() })
     }
 
     /// Reads everything, compares it with its checksums and checks every link: once, when the file is new on
@@ -221,7 +224,7 @@ impl HnswGraph {
         allowed: Option<&RowSet>,
     ) -> Option<(f64, Expected)> {
         let plan = Question { vectors, query: &[], k, effort, allowed }.plan(self);
-        plan.exact.then_some((plan.rows_ns, plan.expected))
+        (plan.exact && plan.within_rival.is_none()).then_some((plan.rows_ns, plan.expected))
     }
 
     /// Finds the `k` nearest of the allowed rows; see [`search_segment`](crate::search_segment).

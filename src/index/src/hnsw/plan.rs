@@ -4,6 +4,7 @@
 use super::calibrate::widened;
 use super::format::{CodeKind, Header};
 use super::two_hop::{holds_together, width};
+use super::within_rival::{self, Reach};
 use crate::{Element, Expected, Rival};
 
 /// Beyond this many candidates a heap is cheaper than a sorted array.
@@ -34,6 +35,15 @@ const TWO_HOP_NODES: f64 = 4.2;
 /// The share of the candidates it wants after which a walk through rows at random is asked how many it has.
 const ASKED_AFTER: f64 = 0.5;
 
+/// From this share of allowed rows on, the others are few enough to be sorted among them.
+pub(super) const MOST_ROWS: f64 = 0.5;
+/// A traversal within the rival expands at least this many times the candidates of one without a filter.
+const REACH_WIDTH: f64 = 1.75;
+/// It also expands at least this many, because it may replace an exact scan.
+const REACH_MIN: usize = 32;
+/// It gives up at this multiple of its expected candidates.
+const REACH_MARGIN: usize = 2;
+
 /// A scan of high nibbles reranks twice as many nodes as there are results and this many more, and at least `ef`.
 const SCAN_SPARE: usize = 30;
 /// The cost of a row in such a scan, relative to a scan of whole codes.
@@ -42,6 +52,7 @@ const HALVED_CODE: f64 = 0.75;
 const SCANNED_PER_CANDIDATE: usize = 20;
 
 /// The cheaper way, by the number of vectors each is expected to compare.
+#[derive(Clone, Copy)]
 pub(super) struct Plan {
     /// Whether to look at every allowed row.
     pub(super) exact: bool,
@@ -56,6 +67,8 @@ pub(super) struct Plan {
     pub(super) two_hop: bool,
     /// Candidates that a walk looks from in any case; more if they are nearer than what others have.
     pub(super) looked_from: usize,
+    /// Set if a traversal of all nodes that are nearer than the rival is tried first. The other fields apply if it gives up.
+    pub(super) within_rival: Option<Reach>,
     /// How far a filtered walk may go.
     pub(super) patience: Patience,
     pub(super) expected: Expected,
@@ -125,7 +138,7 @@ impl Plan {
         let wider = (2 * k).max((ef as f64 * width) as usize);
         let two_hop =
             share < TWO_HOP_SHARE_MAX && holds_together(header.degree(), share) && wider <= SORTED_BEAM_MAX;
-        let ef = if two_hop { wider } else { ef };
+        let (unfiltered_ef, ef) = (ef, if two_hop { wider } else { ef });
         let looked_from = rival.map_or(ef, |rival| k.max((ef as f64 * rival.looked_from) as usize).min(ef));
         let expanded = ef.min(EXPECTED_LOOKED_FROM * looked_from);
         let walked = match two_hop {
@@ -147,7 +160,11 @@ impl Plan {
             ef,
             m: header.params.m,
         };
+        let within_rival = rival
+            .filter(|_| share < MOST_ROWS && (bounded || header.codes == CodeKind::Full))
+            .and_then(|rival| reach(header, (k, unfiltered_ef), rival, walked.min(exact * GIVEN_UP)));
         Plan {
+            within_rival: within_rival.map(|(reach, _)| reach),
             exact: exact * GIVEN_UP <= walked,
             by_codes: pruned_ns < plain_ns,
             scan_candidates,
@@ -156,10 +173,27 @@ impl Plan {
             two_hop,
             looked_from,
             patience,
-            expected: Expected { walk: walked as u64, exact: exact as u64 },
+            expected: Expected {
+                walk: within_rival.map_or(walked, |(_, walked)| walked) as u64,
+                exact: exact as u64,
+            },
             rows_ns: plain_ns.min(codes_ns),
         }
     }
+}
+
+/// Sizes a traversal of the nodes that are nearer than the rival. Returns it with its expected comparisons, if they are fewer than `otherwise`.
+fn reach(header: &Header, (k, ef): (usize, usize), rival: Rival, otherwise: f64) -> Option<(Reach, f64)> {
+    // The rival is the k-th of the rows that have passed, and the nodes of this graph are assumed to be distributed like them.
+    let nearer = (k as u64).saturating_mul(header.nodes.into()).checked_div(rival.rows_passed)? as usize;
+    let least = REACH_MIN.max(k).max((ef as f64 * rival.looked_from * REACH_WIDTH) as usize);
+    let expected = within_rival::expanded(least, nearer);
+    let most = expected.saturating_mul(REACH_MARGIN);
+    // In a graph without a stopping rule, a traversal misses too many of the nodes within a distance.
+    let is_possible =
+        header.growth > 0.0 && ef < header.nodes as usize && (1..=SORTED_BEAM_MAX).contains(&most);
+    let compared = walked(header.params.m, expected, 1.0);
+    (is_possible && compared < otherwise).then_some((Reach { least, most }, compared))
 }
 
 /// Candidates that a walk keeps.

@@ -3,29 +3,22 @@
 use super::scorers::Scorer;
 use super::walk::Candidate;
 
-/// Nodes are collected in batches of this many, so that their codes can be prefetched.
-const BATCH_NODES: usize = 512;
-const PREFETCH_DISTANCE: usize = 12;
+/// A node waits for its code while this many groups of four are scored.
+const WAITING_GROUPS: usize = 4;
 
 /// Returns the `count` nearest nodes, the nearest first. A node may be given several times.
 pub(super) fn nearest_nodes(
     scorer: &impl Scorer,
-    mut nodes: impl Iterator<Item = u32>,
+    nodes: impl Iterator<Item = u32>,
     count: usize,
 ) -> Vec<Candidate> {
     let (mut nearest, mut limit) = (Vec::with_capacity(2 * count), Candidate::LAST);
-    let mut batch = Vec::with_capacity(BATCH_NODES);
-    loop {
-        batch.clear();
-        batch.extend(nodes.by_ref().take(BATCH_NODES));
-        let Some(last) = batch.last().copied() else { break };
-        batch.resize(batch.len().next_multiple_of(4), last);
-        batch.iter().take(PREFETCH_DISTANCE).for_each(|node| scorer.prefetch(*node));
-        for (number, four) in batch.as_chunks::<4>().0.iter().enumerate() {
-            let ahead = 4 * number + PREFETCH_DISTANCE;
-            for node in batch.get(ahead..ahead + 4).unwrap_or_default() {
-                scorer.prefetch(*node);
-            }
+    let (mut waiting, mut taken) = ([[0; 4]; WAITING_GROUPS], 0);
+    // Each prefetch follows the work of finding its node, so that this work overlaps with the latency of memory.
+    nodes.for_each(|node| {
+        scorer.prefetch(node);
+        let four = &mut waiting[taken / 4 % WAITING_GROUPS];
+        if taken % 4 == 0 && taken >= 4 * WAITING_GROUPS {
             for (node, score) in four.iter().zip(scorer.scores(*four)) {
                 let candidate = Candidate::new(score, *node);
                 if candidate < limit {
@@ -36,7 +29,11 @@ pub(super) fn nearest_nodes(
                 limit = keep_nearest(&mut nearest, count);
             }
         }
-    }
+        four[taken % 4] = node;
+        taken += 1;
+    });
+    let rest = waiting.as_flattened().iter().take(taken);
+    nearest.extend(rest.map(|node| Candidate::new(scorer.score(*node), *node)));
     keep_nearest(&mut nearest, count);
     nearest
 }
@@ -47,4 +44,28 @@ fn keep_nearest(candidates: &mut Vec<Candidate>, count: usize) -> Candidate {
     candidates.dedup();
     candidates.truncate(count);
     candidates.get(count - 1).copied().unwrap_or(Candidate::LAST)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    struct Scrambled;
+
+    impl Scorer for Scrambled {
+        fn score(&self, node: u32) -> f32 {
+            (node * 37 % 101) as f32
+        }
+
+        fn prefetch(&self, _: u32) {}
+    }
+
+    #[test]
+    fn every_node_is_scored_whatever_their_number() {
+        for (end, count) in (1..70).flat_map(|end| [(end, 3), (end, 100)]) {
+            let mut all: Vec<_> = (1..end).map(|node| Candidate::new(Scrambled.score(node), node)).collect();
+            keep_nearest(&mut all, count);
+            assert_eq!(nearest_nodes(&Scrambled, 1..end, count), all);
+        }
+    }
 }

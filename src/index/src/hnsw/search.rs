@@ -4,7 +4,7 @@
 use super::codes::Quantizer;
 use super::format::{GraphFile, Header, Section};
 use super::high_nibbles::UpperError;
-use super::plan::{Patience, Plan, SORTED_BEAM_MAX};
+use super::plan::{MOST_ROWS, Patience, Plan, SORTED_BEAM_MAX};
 use super::rabitq_codes::RabitqPruner;
 use super::rerank::{Lowers, rerank};
 use super::rows::{AllowedNodes, NodeRows, RowNodes};
@@ -16,6 +16,7 @@ use super::sketch::{Certainty, answers, likely, scalar_codes, sketch, upper_halv
 use super::stopping_rule::StoppingRule;
 use super::two_hop::two_hop_beam;
 use super::walk::{Candidate, Ending, FrozenLinks, beam, beam_of_some, filtered_beam, greedy};
+use super::within_rival::beam_within_rival;
 use super::{HnswGraph, NodesCoder};
 use crate::bound_pruning::{BLOCK, Sketch, allowed_rows, pruned_outcome};
 use crate::scorer::RowScorer;
@@ -24,8 +25,6 @@ use crate::{
     Effort, Metric, Neighbor, RowSet, SearchOutcome, Strategy, TopK, VectorColumn, compare_scores, distance,
 };
 
-/// From this share of allowed rows on the others are few enough to be sorted among them.
-const MOST_ROWS: f64 = 0.5;
 /// The share of the results that one-byte codes may be expected to hide. Beyond it, the full vectors decide.
 const HIDDEN_MAX: f32 = 0.01;
 /// The same for high nibbles and RaBitQ codes, whose usual error the build has checked or made up for with a wider beam.
@@ -70,6 +69,26 @@ pub(super) fn search(graph: &HnswGraph, question: &Question<'_>) -> SearchOutcom
         return exact_outcome(vectors, metric, query, k, allowed);
     }
     let plan = question.plan(graph);
+    if plan.within_rival.is_none() || question.is_everything() {
+        return as_planned(graph, question, Plan { within_rival: None, ..plan });
+    }
+    let mut scratch = Scratch::take();
+    if let Some(mut outcome) = with_scorer(graph, question, &mut scratch, &plan) {
+        if plan.exact {
+            merge(&mut outcome.neighbors, nearest_outliers(graph, question), k);
+        }
+        return SearchOutcome { expected: Some(plan.expected), ..outcome };
+    }
+    let compared = scratch.compared_in_all();
+    drop(scratch);
+    let outcome = as_planned(graph, question, Plan { within_rival: None, ..plan });
+    SearchOutcome { visited: outcome.visited + compared, ..outcome }
+}
+
+/// Scans the allowed rows, or traverses the graph and falls back to the scan.
+fn as_planned(graph: &HnswGraph, question: &Question<'_>, plan: Plan) -> SearchOutcome {
+    let metric = graph.metric();
+    let Question { vectors, query, k, allowed, .. } = *question;
     let rival = question.effort.rival.map(|rival| rival.score);
     let by_codes = || plan.by_codes.then(|| sketch(graph, vectors, query, Certainty::Likely)).flatten();
     let exact = || match by_codes() {
@@ -156,10 +175,7 @@ pub(super) fn with_scorer(
     }
     let mut outcome = with_full_vectors(graph, question, scratch, plan)?.outcome;
     // The traversals may have ended in different regions.
-    outcome.neighbors.extend(walked.outcome.neighbors);
-    outcome.neighbors.sort_unstable_by(|a, b| compare_scores(a.score, b.score).then(a.row.cmp(&b.row)));
-    outcome.neighbors.dedup_by_key(|neighbor| neighbor.row);
-    outcome.neighbors.truncate(question.k);
+    merge(&mut outcome.neighbors, walked.outcome.neighbors, question.k);
     Some(outcome)
 }
 
@@ -255,12 +271,11 @@ fn scan_high_nibbles(graph: &HnswGraph, question: &Question<'_>, count: usize) -
     let (mut prepared, mut query, nodes) = (Vec::new(), Vec::new(), RowNodes::of(graph));
     whole.prepare(question.query, &mut prepared);
     let (scorer, error) = high_nibble_scorer(graph, upper, &prepared, &mut query);
-    let (errors, error_max) = (graph.file.code_errors(), CLIPPED_ERROR * whole.lost().0.sqrt() as f32);
-    let is_unclipped = |node: &u32| errors.get(*node as usize).is_some_and(|[error, _]| *error <= error_max);
+    let outliers = outliers(graph, whole);
     let full = RowScorer::new(question.vectors, graph.metric(), question.query);
     let mut top = TopK::new(question.k);
     let coded = allowed_rows(question.vectors, question.allowed).filter_map(|row| {
-        let node = nodes.of_row(row).filter(is_unclipped);
+        let node = nodes.of_row(row).filter(|_| outliers.is_empty() || !outliers.contains(row));
         if node.is_none() {
             top.push(full.score(row), row);
         }
@@ -282,6 +297,40 @@ fn scan_high_nibbles(graph: &HnswGraph, question: &Question<'_>, count: usize) -
     }
     let (neighbors, visited) = (top.into_neighbors(), question.survivors().into());
     Some(SearchOutcome { neighbors, visited, strategy: Strategy::CodeScan, expected: None })
+}
+
+/// The rows whose code is clipped or missing. Reading the error of each code during a scan would cost one more cache miss for every row.
+fn outliers<'g>(graph: &'g HnswGraph, whole: &Quantizer) -> &'g RowSet {
+    graph.outliers.get_or_init(|| {
+        let (errors, error_max) = (graph.file.code_errors(), CLIPPED_ERROR * whole.lost().0.sqrt() as f32);
+        let is_unclipped =
+            |node: u32| errors.get(node as usize).is_some_and(|[error, _]| *error <= error_max);
+        let nodes = RowNodes::of(graph);
+        RowSet::from_fn(graph.rows(), |row| !nodes.of_row(row).is_some_and(is_unclipped))
+    })
+}
+
+/// Compares the allowed outliers in full, as a scan would have done.
+fn nearest_outliers(graph: &HnswGraph, question: &Question<'_>) -> Vec<Neighbor> {
+    let (NodesCoder::Scalar(whole, _), Some(allowed)) = (&graph.coder, question.allowed) else {
+        return Vec::new();
+    };
+    let mut rows = outliers(graph, whole).clone();
+    rows.and(allowed);
+    let full = RowScorer::new(question.vectors, graph.metric(), question.query);
+    let mut top = TopK::new(question.k);
+    for row in allowed_rows(question.vectors, Some(&rows)) {
+        top.push(full.score(row), row);
+    }
+    top.into_neighbors()
+}
+
+/// Keeps the best `k` rows of two results.
+fn merge(neighbors: &mut Vec<Neighbor>, others: Vec<Neighbor>, k: usize) {
+    neighbors.extend(others);
+    neighbors.sort_unstable_by(|a, b| compare_scores(a.score, b.score).then(a.row.cmp(&b.row)));
+    neighbors.dedup_by_key(|neighbor| neighbor.row);
+    neighbors.truncate(k);
 }
 
 /// For a pruner that is asked for nodes.
@@ -315,7 +364,8 @@ fn walk(
     let left_out = left_out(header, question.query) - scorer.limit(0.0);
     let stopping_rule = StoppingRule::new(header.growth, question.k, ef, left_out, scorer.blurred());
     let rival = question.effort.rival.map_or(f32::INFINITY, |rival| scorer.limit(rival.score));
-    let ending = Ending { rival, looked_from: plan.looked_from, stopping_rule: Some(stopping_rule) };
+    let ending =
+        Ending { rival, looked_from: plan.looked_from, per_nearer: None, stopping_rule: Some(stopping_rule) };
     let found_by_heap;
     let (found, strategy): (&[Candidate], Strategy) = match question.allowed {
         None if ef <= SORTED_BEAM_MAX => {
@@ -325,6 +375,16 @@ fn walk(
             let limits = (ending, Patience::ENDLESS);
             found_by_heap = filtered_beam(&links, scorer, start, ef, limits, |_| true, scratch)?;
             (&found_by_heap, Strategy::Graph)
+        }
+        Some(allowed) if let Some(reach) = plan.within_rival => {
+            let allowed = AllowedNodes::new(allowed, rows);
+            let keep = |node| allowed.contains(node);
+            let found = beam_within_rival(&links, scorer, start, (rival, reach), keep, scratch)?;
+            // Among near-duplicates, the codes cannot tell that the nodes beyond the last candidate are farther than the rival.
+            let mut edge = [0.0; BLOCK];
+            lowers?(&found[found.len() - 1..], &mut edge);
+            question.effort.rival.filter(|rival| edge[0] > f64::from(rival.score))?;
+            (found, Strategy::FilteredGraph)
         }
         Some(allowed) => {
             let allowed = AllowedNodes::new(allowed, rows);

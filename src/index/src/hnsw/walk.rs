@@ -153,13 +153,22 @@ pub(super) struct Ending {
     /// Others have nearer ones: what is farther ends it, once so many nearer ones have been looked from.
     pub(super) rival: f32,
     pub(super) looked_from: usize,
+    /// If set, the traversal expands this many candidates for each one that is nearer than the rival, in addition to `looked_from`.
+    pub(super) per_nearer: Option<f32>,
     /// Where it ends by what it has found itself.
     pub(super) stopping_rule: Option<StoppingRule>,
 }
 
 impl Ending {
     /// Not before the last.
-    pub(super) const LAST: Ending = Ending { rival: f32::INFINITY, looked_from: 0, stopping_rule: None };
+    pub(super) const LAST: Ending =
+        Ending { rival: f32::INFINITY, looked_from: 0, per_nearer: None, stopping_rule: None };
+
+    /// The place of the candidate that must be nearer than the rival for the one at `next` to be expanded.
+    #[inline(always)]
+    pub(super) fn judged(&self, next: usize) -> usize {
+        self.per_nearer.map_or(next, |each| (next.saturating_sub(self.looked_from) as f32 / each) as usize)
+    }
 
     /// This ending widened for a traversal of all points, of which only `share` count.
     pub(super) fn among(self, share: f64) -> Ending {
@@ -287,9 +296,10 @@ pub(super) fn sorted_walk<'s>(
             links.prefetch(candidate.point());
         }
         let is_hopeless = stopping_rule.ends_early() && counts == usize::MAX;
+        let is_beaten = next >= ending.looked_from
+            && beam.get(ending.judged(next)).is_some_and(|candidate| candidate.score() > ending.rival);
         let is_too_far = |candidate: Candidate| {
-            next >= ending.looked_from && candidate.score() > ending.rival
-                || next >= stopping_rule.least && (is_hopeless || candidate > beyond)
+            is_beaten || next >= stopping_rule.least && (is_hopeless || candidate > beyond)
         };
         let Some(candidate) = beam.get_mut(next).filter(|candidate| !is_too_far(**candidate)) else {
             if !scratch.has_deferred() {

@@ -155,7 +155,7 @@ impl Search<'_> {
         let largest = self.snapshot.parts().iter().map(Part::rows).max().unwrap_or(0);
         let looked_from =
             if is_minor(rows, self.whole.rows, largest) { LOOKED_FROM_IN_FEW } else { LOOKED_FROM };
-        let rival = |score| Rival { score, looked_from };
+        let rival = |score| Rival { score, looked_from, rows_passed: self.rows_passed };
         Effort { ef, rival: self.rival_score().map(rival), ..effort }
     }
 

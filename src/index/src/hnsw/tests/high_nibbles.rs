@@ -192,7 +192,7 @@ fn a_scan_of_high_nibbles_yields_to_an_exact_one_among_near_duplicates() {
     // Another segment has rows that only the nearest of the near-duplicates beats.
     for query in rows.iter().step_by(10).take(20).flatten() {
         let nearest = exact_search(&vectors, Metric::L2, query, 2, Some(&tenth));
-        let rival = Some(crate::Rival { score: nearest[1].score / 2.0, looked_from: 0.5 });
+        let rival = Some(crate::Rival { score: nearest[1].score / 2.0, looked_from: 0.5, rows_passed: 0 });
         let found = graph.search(&vectors, query, 10, Effort { rival, ..Effort::new(40, 1) }, Some(&tenth));
         assert_eq!(found.neighbors.first(), nearest.first());
     }
@@ -208,7 +208,21 @@ fn a_scan_of_high_nibbles_finds_outliers() {
     let (vectors, tenth) = (column(DIM, &rows), RowSet::from_fn(12_000, |row| row % 10 == 0));
     let (graph, query) = (graph(&vectors, Metric::L2), rows[10].as_ref().unwrap());
     let nearest = exact_search(&vectors, Metric::L2, query, 10, Some(&tenth));
-    let rival = Some(crate::Rival { score: nearest[9].score, looked_from: 0.5 });
+    let rival = Some(crate::Rival { score: nearest[9].score, looked_from: 0.5, rows_passed: 0 });
     let found = graph.search(&vectors, query, 10, Effort { rival, ..Effort::new(40, 1) }, Some(&tenth));
     assert_eq!((found.neighbors, found.strategy), (nearest, Strategy::CodeScan));
+}
+
+#[test]
+fn a_traversal_that_replaces_a_scan_finds_outliers() {
+    let mut rows = spread_out(&mut StdRng::seed_from_u64(36), 12_000, DIM);
+    for row in rows.iter_mut().skip(10).step_by(60).take(12).flatten() {
+        row[0] = 1_000.0;
+    }
+    let (vectors, third) = (column(DIM, &rows), RowSet::from_fn(12_000, |row| row % 3 == 1));
+    let (graph, query) = (graph(&vectors, Metric::L2), rows[10].as_ref().unwrap());
+    let nearest = exact_search(&vectors, Metric::L2, query, 10, Some(&third));
+    let rival = Some(crate::Rival { score: nearest[9].score, looked_from: 0.5, rows_passed: 100_000 });
+    let found = graph.search(&vectors, query, 10, Effort { rival, ..Effort::new(40, 1) }, Some(&third));
+    assert_eq!((found.neighbors, found.strategy), (nearest, Strategy::FilteredGraph));
 }

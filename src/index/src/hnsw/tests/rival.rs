@@ -19,7 +19,7 @@ fn a_rival_ends_the_walk() {
         HnswGraph::build(&vectors, metric, params, None, &control, &mut graph).unwrap();
         let graph = VectorIndex::open(Mapped::from_bytes(graph)).unwrap();
         let search = |query: &[f32], score: Option<f32>| {
-            let rival = score.map(|score| Rival { score, looked_from: 0.25 });
+            let rival = score.map(|score| Rival { score, looked_from: 0.25, rows_passed: 0 });
             let effort = Effort { rival, ..Effort::new(60, 1) };
             search_segment(&vectors, Some(&graph), metric, query, 10, effort, None, false)
         };
@@ -53,7 +53,7 @@ fn what_is_farther_is_left_out_exactly() {
         let graph = VectorIndex::Hnsw(build(&vectors, metric));
         for query in clustered(&mut rng, 20, 48, 20).iter().flatten() {
             let truth = exact_search(&vectors, metric, query, 10, None);
-            let rival = Some(Rival { score: truth[3].score, looked_from: 1.0 });
+            let rival = Some(Rival { score: truth[3].score, looked_from: 1.0, rows_passed: 0 });
             let effort = Effort { rival, ..Effort::new(1500, 1) };
             let outcome = search_segment(&vectors, Some(&graph), metric, query, 10, effort, None, false);
             assert_eq!(outcome.strategy, Strategy::ExactByCodes);
@@ -79,7 +79,7 @@ fn a_rival_ends_a_filtered_walk() {
             allowed.insert(row);
         }
         let search = |query: &[f32], score: Option<f32>| {
-            let rival = score.map(|score| Rival { score, looked_from: 0.25 });
+            let rival = score.map(|score| Rival { score, looked_from: 0.25, rows_passed: 0 });
             let effort = Effort { rival, ..Effort::new(40, 1) };
             search_segment(&vectors, Some(&graph), Metric::L2, query, 10, effort, Some(&allowed), false)
         };
@@ -99,5 +99,52 @@ fn a_rival_ends_a_filtered_walk() {
     for percent in [80, 45] {
         let recall = measure(percent);
         assert!(recall >= unfiltered - 0.05, "{percent} %: {recall} and {unfiltered}");
+    }
+}
+
+/// Searches a graph beside a rival at the third allowed row. Returns the recall of those three rows, and the comparisons.
+fn beside_third_row(
+    (vectors, graph): (&VectorColumn, &HnswGraph),
+    queries: &[Option<Vec<f32>>],
+    allowed: impl Fn(&[f32]) -> RowSet,
+    rows_passed: u64,
+) -> (f64, u64) {
+    let (mut recalls, mut visited) = (0.0, 0);
+    for query in queries.iter().flatten() {
+        let allowed = allowed(query);
+        let truth = exact_search(vectors, graph.metric(), query, 3, Some(&allowed));
+        let rival = Some(Rival { score: truth[2].score * 1.0001, looked_from: 0.5, rows_passed });
+        let outcome =
+            graph.search(vectors, query, 10, Effort { rival, ..Effort::new(40, 1) }, Some(&allowed));
+        assert!(outcome.neighbors.iter().all(|it| allowed.contains(it.row)));
+        recalls += recall(&outcome.neighbors, &truth);
+        visited += outcome.visited;
+    }
+    (recalls / queries.len() as f64, visited)
+}
+
+#[test]
+fn a_near_rival_replaces_the_filter_and_a_distant_one_does_not() {
+    const ROWS: u32 = 30_000;
+    let mut rows = clustered(&mut StdRng::seed_from_u64(8), ROWS as usize + 50, 24, 10);
+    let queries = rows.split_off(ROWS as usize);
+    let vectors = column(24, &rows);
+    let quarter = |_: &[f32]| RowSet::from_fn(ROWS, |row| row % 4 == 0);
+    for metric in [Metric::L2, Metric::Cosine] {
+        let graph = build(&vectors, metric);
+        let [unknown, known] =
+            [0, ROWS.into()].map(|passed| beside_third_row((&vectors, &graph), &queries, quarter, passed));
+        assert!(known.0 >= 0.97 && known.1 < unknown.1, "{metric}: {known:?} and {unknown:?}");
+        let distant = |query: &[f32]| {
+            let mut allowed = quarter(query);
+            for near in exact_search(&vectors, metric, query, 1000, None) {
+                allowed.remove(near.row);
+            }
+            allowed
+        };
+        let [unknown, known] =
+            [0, ROWS.into()].map(|passed| beside_third_row((&vectors, &graph), &queries, distant, passed));
+        assert_eq!(known.0, unknown.0, "{metric}");
+        assert!((1..50 * 1000).contains(&(known.1 - unknown.1)), "{metric}: {known:?} and {unknown:?}");
     }
 }

@@ -1,0 +1,52 @@
+//! A filtered search that ignores its filter while it traverses the graph, and visits all nodes that are nearer than the rival.
+//!
+//! In a table of many segments, few nodes of each later segment are nearer than the k-th row so far, whether they pass the filter or not.
+//! Visiting those costs less than finding `ef` nodes that pass, nearly all of which would be too far.
+
+use super::scorers::Scorer;
+use super::scratch::Scratch;
+use super::walk::{Candidate, Ending, FrozenLinks, nth, sorted_walk};
+
+/// The traversal expands this many candidates for each node that is nearer than the rival, because some of those lie behind farther ones.
+const EXPANDED_PER_NEARER: f32 = 1.5;
+
+/// The size of such a traversal, in candidates.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Reach {
+    /// It expands this many even if no node is nearer than the rival.
+    pub(super) least: usize,
+    /// It gives up if it would have to expand more than this many.
+    pub(super) most: usize,
+}
+
+/// The candidates that a traversal expands if `nearer` nodes are nearer than the rival.
+pub(super) fn expanded(least: usize, nearer: usize) -> usize {
+    least.saturating_add((nearer as f32 * EXPANDED_PER_NEARER) as usize)
+}
+
+/// Returns the candidates that pass `keep`, nearest first, and then the farthest of all candidates. Returns `None` if too many nodes
+/// are nearer than the rival, as when a filter rejects the rows around the query, or if the links lead to too few nodes.
+pub(super) fn beam_within_rival<'s>(
+    links: &FrozenLinks<'_>,
+    scorer: &impl Scorer,
+    start: u32,
+    (rival, reach): (f32, Reach),
+    keep: impl Fn(u32) -> bool,
+    scratch: &'s mut Scratch,
+) -> Option<&'s [Candidate]> {
+    let per_nearer = Some(EXPANDED_PER_NEARER);
+    let ending = Ending { rival, looked_from: reach.least, per_nearer, stopping_rule: None };
+    let is_crowded =
+        |beam: &[Candidate]| beam.get(ending.judged(reach.most)).is_some_and(|it| it.score() <= rival);
+    let gather = |scratch: &mut Scratch, point| {
+        if !is_crowded(&scratch.beam) {
+            scratch.gather(links, point);
+        }
+    };
+    scratch.start(links);
+    scratch.visit(start);
+    let beam = sorted_walk(links, scorer, reach.most, ending, scratch, gather, nth);
+    let edge = *beam.last().filter(|_| beam.len() >= reach.least && !is_crowded(beam))?;
+    scratch.beam.retain(|candidate| *candidate == edge || keep(candidate.point()));
+    Some(&scratch.beam)
+}
