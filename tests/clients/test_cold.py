@@ -96,6 +96,15 @@ def test_a_tenant_reads_only_its_vectors(start, bucket):
         assert fetched(bucket) < VECTORS.nbytes / 8
 
 
+def test_an_upsert_does_not_fetch_the_columns_that_it_overwrites(start, bucket):
+    rows = f"SELECT n, n % 40, 'new', NULL, '{VECTORS[0].tolist()}' FROM generate_series(0, {ROWS - 1}, 10) n"
+    changes = "body = excluded.body, v = excluded.v"
+    with start(*SMALL_CACHE) as db, db.transaction(force_rollback=True):
+        assert db.execute(f"INSERT INTO t {rows} ON CONFLICT (id) DO UPDATE SET {changes}").rowcount == ROWS // 10
+        # The old vectors of these rows alone would exceed this bound, and so would the pages of their texts.
+        assert fetched(bucket, ".parquet") < VECTORS.nbytes / 10
+
+
 def test_keys_and_columns_are_read_by_range(start, bucket):
     with start(*SMALL_CACHE) as db:
         assert db.execute("SELECT body FROM t WHERE id = 321").fetchall() == [(BODIES[321],)]

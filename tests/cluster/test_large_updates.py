@@ -5,7 +5,7 @@ import psycopg
 import pytest
 from harness import nodes, recall, runs, vector_shapes
 
-ROWS, DIM = 3_000, 512
+ROWS, DIM = 3_000, runs.sized(512, 1536)
 
 
 def loaded(db: psycopg.Connection) -> recall.Table:

@@ -63,7 +63,11 @@ STATEMENTS = {
         """SELECT id % 100, md5(string_agg(body, ',' ORDER BY id)), percentile_disc(0.5) WITHIN GROUP (ORDER BY body),
         count(*) FILTER (WHERE owner > 9) FROM event GROUP BY 1 ORDER BY 1"""
     ],
-    "in under or": ["SELECT count(*) FROM event WHERE id IN (SELECT owner + 1 FROM event) OR owner = 5"],
+    "in under or": [
+        # PostgreSQL takes quadratic time if the subquery does not fit in its hash table.
+        "SET LOCAL work_mem = '256MB'",
+        "SELECT count(*) FROM event WHERE id IN (SELECT owner + 1 FROM event) OR owner = 5",
+    ],
     "several distinct counts": [
         """SELECT count(DISTINCT body), count(DISTINCT owner) FILTER (WHERE id > 9), count(*), avg(id), min(body)
         FROM event"""
