@@ -113,8 +113,8 @@ def any_of_different(statement: Statement, reference: Answer, quiver: Answer) ->
     return quiver.rows in [((it.encode(),),) for it in EDGES[found[1]][:2]]
 
 
-# Years or weeks at the ends of integer, as constants or as rows of its table, and seconds that no interval holds.
-OVERFLOWING_INTERVAL = r"^SELECT make_interval\(('-?214748364[78]'|t0\.v.* t0\.id = [56]\b|.*'(1e15|1\.7976931348623157e308)'::float8\))"
+# Years or weeks at the ends of integer, and seconds that no interval holds, as constants or as rows of their tables.
+OVERFLOWING_INTERVAL = r"^SELECT make_interval\(('-?214748364[78]'|t0\.v.* t0\.id = [56]\b|.*'(1e15|1\.7976931348623157e308)'::float8\)|.*t6\.id = [46]\b)"
 
 
 def far_interval_as_date(statement: Statement, reference: Answer, quiver: Answer) -> bool:
