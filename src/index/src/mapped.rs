@@ -15,6 +15,9 @@ use std::sync::atomic::{AtomicBool, Ordering, fence};
 #[cfg(target_endian = "big")]
 compile_error!("vector and graph files are little-endian and read in place");
 
+/// A file is preloaded in pieces of this size, so that one that exceeds the page cache is read only once.
+const PRELOAD_BYTES: usize = 32 << 20;
+
 /// Immutable bytes, 64-byte aligned; a clone shares them.
 ///
 /// A mapped file must not be changed while it is mapped. Objects are written once under a name that is never
@@ -109,9 +112,41 @@ impl Mapped {
         }
     }
 
+    /// Computes the CRC-32C of the bytes. What this reads from the disk enters the page cache in huge pages, as a new file does.
+    pub fn crc32c(&self) -> u32 {
+        self.chunks(PRELOAD_BYTES).fold(0, |crc, piece| {
+            #[cfg(target_os = "linux")]
+            if matches!(*self.owner, Bytes::File(_)) {
+                preload(piece);
+            }
+            crc32c::crc32c_append(crc, piece)
+        })
+    }
+
     /// Copies bytes into aligned memory.
     pub fn from_bytes(bytes: impl AsRef<[u8]>) -> Mapped {
         Mapped::of(Bytes::Memory(AlignedBytes::copy(bytes.as_ref())))
+    }
+}
+
+/// Reads a piece of a mapped file into huge pages, if the kernel and the file system can.
+///
+/// The advice goes to a second, temporary mapping. On the lasting one, it would make each later miss read megabytes for a single vector.
+#[cfg(target_os = "linux")]
+fn preload(piece: &[u8]) {
+    const HUGE_PAGE_BYTES: usize = 2 << 20;
+    if piece.len() < HUGE_PAGE_BYTES {
+        return;
+    }
+    // SAFETY: with an old size of 0, `mremap` duplicates a shared mapping and leaves it as it is. Only the kernel touches the duplicate,
+    // and it reports a failed read as an error instead of a signal.
+    unsafe {
+        let second = libc::mremap(piece.as_ptr().cast_mut().cast(), 0, piece.len(), libc::MREMAP_MAYMOVE);
+        if second != libc::MAP_FAILED {
+            libc::madvise(second, piece.len(), libc::MADV_HUGEPAGE);
+            libc::madvise(second, piece.len(), libc::MADV_POPULATE_READ);
+            libc::munmap(second, piece.len());
+        }
     }
 }
 
@@ -198,6 +233,20 @@ pub(crate) fn as_bytes<T: Plain>(numbers: &[T]) -> &[u8] {
 #[allow(clippy::unwrap_used)] // tests
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_checksum_covers_every_piece_and_leaves_the_mapping_readable() {
+        let bytes = Vec::from_iter(0..251u8).repeat((PRELOAD_BYTES + (3 << 20)) / 251);
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(file.path(), &bytes).unwrap();
+        let mapped = Mapped::from_file(file.path()).unwrap();
+        assert_eq!(mapped.crc32c(), crc32c::crc32c(&bytes));
+        assert_eq!(mapped.part(64..4 << 20).unwrap().crc32c(), crc32c::crc32c(&bytes[64..4 << 20]));
+        assert!(*mapped == *bytes && mapped.is_whole());
+        file.as_file().set_len(1 << 20).unwrap();
+        assert_ne!(mapped.crc32c(), crc32c::crc32c(&bytes));
+        assert!(!mapped.is_whole());
+    }
 
     #[test]
     fn memory_and_file_hold_the_same() {

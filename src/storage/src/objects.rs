@@ -381,7 +381,8 @@ impl Objects {
     pub fn read(&self, object: &ObjectRef) -> Result<Bytes> {
         self.fetch_missing(object)?;
         let bytes = self.get(&object.path)?;
-        check_bytes(object, &bytes)?;
+        check_len(object, &bytes)?;
+        check_crc(object, crc32c::crc32c(&bytes))?;
         Ok(bytes)
     }
 
@@ -396,7 +397,7 @@ impl Objects {
         }
         let _flight = self.maps.enter(&object.path);
         if !self.maps.is_verified(&object.path) {
-            check_bytes(object, &map)?;
+            check_crc(object, map.mapped().crc32c())?;
             self.maps.set_verified(&object.path);
         }
         Ok(map)
@@ -436,7 +437,7 @@ impl Objects {
     fn map_checked(&self, object: &ObjectRef, file: &Path) -> Result<Mapped> {
         let mapped = map_file(object, file)?;
         if !self.maps.is_verified(&object.path) {
-            check_bytes(object, &mapped)?;
+            check_crc(object, mapped.crc32c())?;
             self.maps.set_verified(&object.path);
         }
         Ok(mapped)
@@ -481,10 +482,7 @@ impl Objects {
             crc = crc32c::crc32c_append(crc, &self.get_range(&object.path, at..end)?);
             at = end;
         }
-        if crc != object.crc32c {
-            return Err(damaged(object, "its checksum is wrong"));
-        }
-        Ok(())
+        check_crc(object, crc)
     }
 
     /// Makes what a writer wrote an object.
@@ -538,9 +536,8 @@ fn check_len(object: &ObjectRef, bytes: &[u8]) -> Result<()> {
     Ok(())
 }
 
-fn check_bytes(object: &ObjectRef, bytes: &[u8]) -> Result<()> {
-    check_len(object, bytes)?;
-    if crc32c::crc32c(bytes) != object.crc32c {
+fn check_crc(object: &ObjectRef, crc: u32) -> Result<()> {
+    if crc != object.crc32c {
         return Err(damaged(object, "its checksum is wrong"));
     }
     Ok(())
