@@ -1,7 +1,7 @@
 //! From a vector column to a graph file: which rows are linked, how they are encoded, and the writing.
 
 use super::calibrate::widths;
-use super::codes::Codes;
+use super::codes::{Codes, Form};
 use super::encoded::Encoded;
 use super::format::{CodeKind, Header, ROWS_MAX, WIDTH_MAX, scalar_stride, write};
 use super::grow::{Distances, Graph, grow};
@@ -18,12 +18,19 @@ use crate::mapped::as_bytes;
 use crate::scorer::{RowScorer, score_rows};
 use crate::{Metric, RowSet, VectorColumn, distance};
 use quiver_base::{Error, Reservation, Result, SqlState};
+use std::cell::LazyCell;
 use std::io::Write;
 
 /// Vectors whose lengths are compared, about.
 const LENGTHS_ASKED: usize = 1000;
 /// How many times the square of the shortest of them the longest one's may be: normalised vectors of halves are not quite of one length.
 const SAME_LENGTH: f32 = 1.01;
+
+/// Insertion is more precise with a second code of each node, rounded as a query. It has those if the build then takes at most this share of the
+/// memory limit, and uses the short codes of a batch build otherwise.
+const TWO_CODES_SHARE: usize = 3;
+/// The memory for a node besides its code and its lowest level: the terms and errors of the code, upper levels, row numbers and marks.
+const NODE_BYTES: usize = 72;
 
 /// What to build a graph over, and how.
 pub(super) struct Input<'a> {
@@ -78,25 +85,8 @@ pub(super) fn build(input: &Input<'_>, control: &BuildControl, out: &mut dyn Wri
     let exact = &FullDistances { vectors, metric, nodes: &nodes };
     let ((graph, around), scalar) = match linked_by {
         CodeKind::Full => (link(&header, (exact, None), kept, control)?, None),
-        _ if let Some(_memory) = reserve_batch(&header, vectors, &nodes, kept.as_ref(), control) => {
-            drop(kept);
-            let (mut graph, points) = batch::link(&header, vectors, &nodes, control)?;
-            let around = check(&mut graph, &header, (&points, Some(exact)), control)?;
-            drop(points);
-            let scalar = Encoded::new(metric, vectors, &nodes, control)?;
-            let links = FrozenLinks { links: &graph.links, degree: header.degree(), points: header.nodes };
-            let around =
-                around.unwrap_or_else(|| surroundings(&links, header.length, |node| scalar.seen_from(node)));
-            ((graph, around), Some(scalar))
-        }
         _ => {
-            let scalar = Encoded::new(metric, vectors, &nodes, control)?;
-            let linked = match metric {
-                Metric::L1 => {
-                    link(&header, (&L1Distances { codes: scalar.codes() }, Some(exact)), kept, control)?
-                }
-                _ => link(&header, (&scalar.distances(), Some(exact)), kept, control)?,
-            };
+            let (linked, scalar) = link_by_codes(&header, exact, kept, bytes, control)?;
             (linked, Some(scalar))
         }
     };
@@ -136,31 +126,64 @@ pub(super) fn build(input: &Input<'_>, control: &BuildControl, out: &mut dyn Wri
     Ok(BuildStats { rows: header.rows, nodes: header.nodes, file_bytes })
 }
 
-/// Reserves the memory for a batch build. Returns `None` if the nodes are to be inserted one by one instead.
-fn reserve_batch(
+/// Links the nodes in the fastest way for which there is memory besides the `reserved` bytes. Also returns their one-byte codes.
+fn link_by_codes<'a>(
     header: &Header,
-    vectors: &VectorColumn,
-    nodes: &Nodes,
-    kept: Option<&Kept<'_>>,
+    exact: &FullDistances<'a>,
+    kept: Option<Kept<'_>>,
+    reserved: usize,
     control: &BuildControl,
-) -> Option<Reservation> {
-    let orders_like_l2 = || match header.metric {
-        Metric::L2 | Metric::Cosine => true,
-        // A single long vector can be the best match of most queries, so a sample is not enough here.
-        Metric::InnerProduct => {
-            header.length > 0.0 && common_length(vectors, &nodes.first_rows(), usize::MAX) > 0.0
-        }
-        _ => false,
+) -> Result<((Graph, Surroundings), Encoded<'a>)> {
+    let FullDistances { vectors, metric, nodes } = *exact;
+    let encode = || Encoded::new(metric, vectors, nodes, control);
+    if metric == Metric::L1 {
+        let scalar = encode()?;
+        return Ok((
+            link(header, (&L1Distances { codes: scalar.codes() }, Some(exact)), kept, control)?,
+            scalar,
+        ));
+    }
+    // A single long vector can be the best match of most queries, so a sample is not enough here.
+    let orders_like_l2 = LazyCell::new(|| {
+        metric != Metric::InnerProduct
+            || header.length > 0.0 && common_length(vectors, &nodes.first_rows(), usize::MAX) > 0.0
+    });
+    let wants_batch =
+        batch::is_faster(header.nodes, kept.as_ref().map_or(0, |kept| kept.nodes)) && *orders_like_l2;
+    let batch_memory =
+        wants_batch.then(|| reserve_spare(batch::extra_bytes(header, control.threads), control)).flatten();
+    let query_bytes = header.nodes as usize * (scalar_stride(header.dim) + size_of::<Form>());
+    if batch_memory.is_none()
+        && reserved + query_bytes <= control.memory.limit_bytes() / TWO_CODES_SHARE
+        && let Some(_memory) = reserve_spare(query_bytes, control)
+    {
+        let scalar = encode()?;
+        let linked = link(header, (&scalar.distances(), Some(exact)), kept, control)?;
+        return Ok((linked, scalar));
+    }
+    let points = match *orders_like_l2 {
+        true => batch::centred_points(header, vectors, nodes, control)?,
+        false => batch::product_points(vectors, nodes, control)?,
     };
-    if !batch::is_faster(header.nodes, kept.map_or(0, |kept| kept.nodes)) || !orders_like_l2() {
+    let kept = kept.filter(|_| batch_memory.is_none());
+    let mut graph = match batch_memory {
+        Some(_memory) => batch::link(header, &points, control)?,
+        None => grow(header.nodes, header.params, &points, kept, control)?,
+    };
+    let around = check(&mut graph, header, (&points, Some(exact)), control)?;
+    drop(points);
+    let scalar = encode()?;
+    let links = FrozenLinks { links: &graph.links, degree: header.degree(), points: header.nodes };
+    let around = around.unwrap_or_else(|| surroundings(&links, header.length, |node| scalar.seen_from(node)));
+    Ok(((graph, around), scalar))
+}
+
+/// Reserves memory that only speeds a build up, unless statements and writers may need it.
+fn reserve_spare(bytes: usize, control: &BuildControl) -> Option<Reservation> {
+    if control.memory.is_tight_with(bytes) {
         return None;
     }
-    // A faster build is not worth the memory that statements and writers need.
-    let (memory, bytes) = (&control.memory, batch::extra_bytes(header, control.threads));
-    if memory.is_tight_with(bytes) {
-        return None;
-    }
-    memory.try_reserve("Building an hnsw index", bytes).ok()
+    control.memory.try_reserve("Building an hnsw index", bytes).ok()
 }
 
 /// Encodes all nodes, and finds out how much longer walks over these codes have to be. Returns the codes and their origin.
@@ -239,7 +262,7 @@ fn common_length(vectors: &VectorColumn, rows: &[u32], sample: usize) -> f32 {
     if most.is_finite() && most <= least * SAME_LENGTH { most } else { 0.0 }
 }
 
-/// Bytes a build holds at its largest.
+/// The memory without which a build cannot run, in bytes.
 fn memory_bytes(input: &Input<'_>, linked_by: CodeKind) -> usize {
     let Input { vectors, params, only, earlier, .. } = *input;
     let rows = only.map_or(vectors.present(), |only| only.len().min(vectors.present())) as usize;
@@ -250,14 +273,12 @@ fn memory_bytes(input: &Input<'_>, linked_by: CodeKind) -> usize {
     };
     // Those that are kept are made when those for linking are gone.
     let code = match linked_by {
-        CodeKind::Scalar8 => (2 * scalar_stride(vectors.dim()) + 20).max(kept),
+        CodeKind::Scalar8 => scalar_stride(vectors.dim()).max(kept),
         _ => kept,
     };
-    // Links of the lowest level, of the upper ones (at most as many nodes again when m = 2), locks; numbers of
-    // nodes and rows while duplicates are found; marks of each thread.
-    let linking = rows * (code + 2 * m * 4 + m * 4 + 2 + 24);
-    // The links that are kept, once more while they are taken over, and where nodes were; new numbers of rows and nodes.
-    let keeping = rows * (2 * m * 4 + 1 + 8) + vectors.rows() as usize * 4;
+    let linking = rows * (code + 2 * m * size_of::<u32>() + NODE_BYTES);
+    // Kept links become the lowest level, so they only add the old and the new numbers of nodes and rows.
+    let keeping = rows * 16 + vectors.rows() as usize * 4;
     let numbers = earlier.iter().map(|earlier| earlier.rows.len() * 4).sum::<usize>();
     linking + if earlier.is_empty() { 0 } else { keeping + numbers }
 }

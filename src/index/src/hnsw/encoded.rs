@@ -78,29 +78,32 @@ impl<'a> Encoded<'a> {
             return Ok(0.0);
         }
         let upper = self.quantizer.upper();
-        // This memory is reserved, because the second set of codes by which the nodes were linked is gone.
-        let mut bytes = zeroed_pages(self.bytes.len())?;
-        let tasks = self.bytes.chunks(TASK_NODES * stride).zip(bytes.chunks_mut(TASK_NODES * stride));
-        let terms = run_tasks(control, tasks, |(codes, halved)| {
-            let (mut terms, mut buffer) = (Vec::new(), Vec::new());
-            for (code, halved) in codes.chunks_exact(stride).zip(halved.chunks_exact_mut(stride)) {
+        let halve = |codes: &mut [u8]| {
+            let (mut terms, mut buffer, mut whole) = (Vec::new(), Vec::new(), vec![0; stride]);
+            for code in codes.chunks_exact_mut(stride) {
                 if metric == Metric::L2 {
                     terms.push(upper.term_of_high_nibbles(code, &mut buffer));
                 }
-                let (high, low) = halved.split_at_mut(stride / 2);
-                crate::distance::split_halves(code, high, low);
+                whole.copy_from_slice(code);
+                let (high, low) = code.split_at_mut(stride / 2);
+                crate::distance::split_halves(&whole, high, low);
             }
             terms
-        })?;
-        let mut terms = terms.concat();
-        let codes = Codes { bytes: &bytes, stride, layout: Layout::UpperHalves, terms: &terms };
-        let Some(error) =
-            high_nibbles::suffice(metric, &codes, &upper, &around.sample, |node| self.prepared(node))
-        else {
+        };
+        // The test works on copies of single codes, so that all codes can then be rearranged in place.
+        let score = |node, query: &[i8], form| {
+            let mut code = self.codes().get(node).to_vec();
+            let terms = halve(&mut code);
+            Codes { bytes: &code, stride, layout: Layout::UpperHalves, terms: &terms }.score(0, query, form)
+        };
+        let Some(error) = high_nibbles::suffice(metric, (stride, score), &upper, &around.sample, |node| {
+            self.prepared(node)
+        }) else {
             return Ok(0.0);
         };
+        let mut terms = run_tasks(control, self.bytes.chunks_mut(TASK_NODES * stride), halve)?.concat();
         terms.append(&mut self.terms);
-        (self.bytes, self.terms) = (bytes, terms);
+        self.terms = terms;
         Ok(error)
     }
 

@@ -69,7 +69,11 @@ impl Level {
         &self.links[start..start + self.degree]
     }
 
-    fn write(&self, point: u32, links: &[Candidate]) {
+    pub(super) fn neighbours(&self, point: u32) -> impl Iterator<Item = u32> + Clone {
+        self.slots(point).iter().map(|slot| slot.load(Ordering::Relaxed)).take_while(|link| *link != NO_LINK)
+    }
+
+    pub(super) fn write(&self, point: u32, links: &[Candidate]) {
         let links = links.iter().map(|link| link.point()).chain(std::iter::repeat(NO_LINK));
         for (slot, link) in self.slots(point).iter().zip(links) {
             slot.store(link, Ordering::Relaxed);
@@ -82,7 +86,7 @@ impl Level {
         links.iter().map(|link| link.load(Ordering::Relaxed)).collect()
     }
 
-    fn into_links(self) -> Vec<u32> {
+    pub(super) fn into_links(self) -> Vec<u32> {
         self.links.into_iter().map(AtomicU32::into_inner).collect()
     }
 }

@@ -1,7 +1,7 @@
 //! One-byte codes whose high nibbles lie apart from their lower ones. A walk reads the upper ones only: sixteen steps for each dimension tell near from far,
 //! and half as much memory has to be waited for. What looks at rows one by one reads both. Knows no links.
 
-use super::codes::{Codes, Quantizer};
+use super::codes::{Form, Quantizer};
 use super::stopping_rule::Neighbourhood;
 use crate::Metric;
 use crate::distance;
@@ -77,24 +77,24 @@ pub(super) fn may_suffice(metric: Metric, stride: usize, length: f32, growth: f3
 }
 
 /// If walks over these high nibbles find as much as over whole codes: how many times as wrong scores are as rounding alone makes them. `sample` has what
-/// whole codes say, `prepared` gives the vector of a node.
+/// whole codes say, `prepared` gives the vector of a node, and `score` compares its high nibbles with a rounded query.
 pub(super) fn suffice(
     metric: Metric,
-    codes: &Codes<'_>,
+    (stride, score): (usize, impl Fn(u32, &[i8], Form) -> f32),
     upper: &Quantizer,
     sample: &[Neighbourhood],
     mut prepared: impl FnMut(u32) -> Vec<f32>,
 ) -> Option<f32> {
     let (mut found, mut poor) = (0, 0);
     let (mut squares, mut pairs) = (0.0, 0.0);
-    let mut query = vec![0; codes.stride];
+    let mut query = vec![0; stride];
     for around in sample {
         let vector = prepared(around.node);
         let form = upper.form(&vector, &mut query);
         let error = UpperError::new(metric, upper, distance::norm(&vector), 1.0);
         let mut seen = Vec::with_capacity(around.near.len());
         for (place, near) in around.near.iter().enumerate() {
-            let score = codes.score(near.point(), &query, form);
+            let score = score(near.point(), &query, form);
             let wrong = f64::from(score) - error.bias - f64::from(near.score());
             squares += (wrong / error.deviation(near.score().into())).powi(2);
             pairs += 1.0;

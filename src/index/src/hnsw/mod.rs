@@ -8,6 +8,7 @@ mod code_errors;
 mod codes;
 mod encoded;
 mod format;
+mod gathered;
 mod grow;
 mod high_nibbles;
 mod kept;
@@ -41,6 +42,7 @@ use rabitq_codes::NodeCoder;
 use search::Question;
 use sketch::Certainty;
 
+pub use gathered::GatheredCodes;
 pub use kept::{Earlier, EarlierGraph, MemtableLinks, follow_vectors};
 pub use memtable_graph::{MemtableGraph, Wanted};
 pub use quantization::Quantization;
@@ -223,7 +225,7 @@ impl HnswGraph {
         effort: Effort,
         allowed: Option<&RowSet>,
     ) -> Option<(f64, Expected)> {
-        let plan = Question { vectors, query: &[], k, effort, allowed }.plan(self);
+        let plan = Question { vectors, query: &[], k, effort, allowed, gathered: None }.plan(self);
         (plan.exact && plan.within_rival.is_none()).then_some((plan.rows_ns, plan.expected))
     }
 
@@ -236,7 +238,35 @@ impl HnswGraph {
         effort: Effort,
         allowed: Option<&RowSet>,
     ) -> SearchOutcome {
-        search::search(self, &Question { vectors, query, k, effort, allowed })
+        search::search(self, &Question { vectors, query, k, effort, allowed, gathered: None })
+    }
+
+    /// Whether a search of these rows is a scan that [`GatheredCodes`] would speed up.
+    pub fn scans_high_nibbles(
+        &self,
+        vectors: &VectorColumn,
+        k: usize,
+        effort: Effort,
+        allowed: &RowSet,
+    ) -> bool {
+        let plan =
+            Question { vectors, query: &[], k, effort, allowed: Some(allowed), gathered: None }.plan(self);
+        plan.exact && plan.within_rival.is_none() && plan.scan_candidates.is_some()
+    }
+
+    /// Gives the answer of [`search`](Self::search). A scan reads the gathered codes, if they include all allowed rows.
+    pub fn search_gathered(
+        &self,
+        vectors: &VectorColumn,
+        query: &[f32],
+        k: usize,
+        effort: Effort,
+        (allowed, gathered): (&RowSet, &GatheredCodes),
+    ) -> SearchOutcome {
+        search::search(
+            self,
+            &Question { vectors, query, k, effort, allowed: Some(allowed), gathered: Some(gathered) },
+        )
     }
 }
 

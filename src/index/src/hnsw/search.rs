@@ -17,7 +17,7 @@ use super::stopping_rule::StoppingRule;
 use super::two_hop::two_hop_beam;
 use super::walk::{Candidate, Ending, FrozenLinks, beam, beam_of_some, filtered_beam, greedy};
 use super::within_rival::beam_within_rival;
-use super::{HnswGraph, NodesCoder};
+use super::{GatheredCodes, HnswGraph, NodesCoder};
 use crate::bound_pruning::{BLOCK, Sketch, allowed_rows, pruned_outcome};
 use crate::scorer::RowScorer;
 use crate::segment::exact_outcome;
@@ -42,6 +42,7 @@ pub(super) struct Question<'a> {
     pub(super) k: usize,
     pub(super) effort: Effort,
     pub(super) allowed: Option<&'a RowSet>,
+    pub(super) gathered: Option<&'a GatheredCodes>,
 }
 
 impl Question<'_> {
@@ -274,14 +275,24 @@ fn scan_high_nibbles(graph: &HnswGraph, question: &Question<'_>, count: usize) -
     let outliers = outliers(graph, whole);
     let full = RowScorer::new(question.vectors, graph.metric(), question.query);
     let mut top = TopK::new(question.k);
-    let coded = allowed_rows(question.vectors, question.allowed).filter_map(|row| {
-        let node = nodes.of_row(row).filter(|_| outliers.is_empty() || !outliers.contains(row));
-        if node.is_none() {
+    let gathered = question.gathered.filter(|it| it.is_of(graph)).zip(question.allowed);
+    let found = if let Some((found, outliers)) =
+        gathered.and_then(|(it, allowed)| it.scan(&scorer, allowed, count))
+    {
+        for row in outliers.into_iter().filter(|row| question.vectors.is_present(*row)) {
             top.push(full.score(row), row);
         }
-        node
-    });
-    let found = nearest_nodes(&scorer, coded, count);
+        found
+    } else {
+        let coded = allowed_rows(question.vectors, question.allowed).filter_map(|row| {
+            let node = nodes.of_row(row).filter(|_| outliers.is_empty() || !outliers.contains(row));
+            if node.is_none() {
+                top.push(full.score(row), row);
+            }
+            node
+        });
+        nearest_nodes(&scorer, coded, count)
+    };
     let lowers: Lowers<'_> = &|found, to| scorer.lowers(error.doubled(), found, to);
     let (neighbors, hidden) = reranked(graph, question, (&found, &scorer), Some(lowers));
     for neighbor in neighbors {
@@ -300,7 +311,7 @@ fn scan_high_nibbles(graph: &HnswGraph, question: &Question<'_>, count: usize) -
 }
 
 /// The rows whose code is clipped or missing. Reading the error of each code during a scan would cost one more cache miss for every row.
-fn outliers<'g>(graph: &'g HnswGraph, whole: &Quantizer) -> &'g RowSet {
+pub(super) fn outliers<'g>(graph: &'g HnswGraph, whole: &Quantizer) -> &'g RowSet {
     graph.outliers.get_or_init(|| {
         let (errors, error_max) = (graph.file.code_errors(), CLIPPED_ERROR * whole.lost().0.sqrt() as f32);
         let is_unclipped =
@@ -315,11 +326,11 @@ fn nearest_outliers(graph: &HnswGraph, question: &Question<'_>) -> Vec<Neighbor>
     let (NodesCoder::Scalar(whole, _), Some(allowed)) = (&graph.coder, question.allowed) else {
         return Vec::new();
     };
-    let mut rows = outliers(graph, whole).clone();
-    rows.and(allowed);
     let full = RowScorer::new(question.vectors, graph.metric(), question.query);
     let mut top = TopK::new(question.k);
-    for row in allowed_rows(question.vectors, Some(&rows)) {
+    for row in
+        allowed_rows(question.vectors, Some(outliers(graph, whole))).filter(|row| allowed.contains(*row))
+    {
         top.push(full.score(row), row);
     }
     top.into_neighbors()

@@ -161,7 +161,14 @@ fn the_graph_is_really_walked() {
     );
     assert_eq!(graph.search(&vectors, query, 15_000, Effort::new(40, 1), None).strategy, Strategy::Exact);
     // More candidates than a sorted array is good for, however cheap it would be to look at everything.
-    let question = Question { vectors: &vectors, query, k: 850, effort: Effort::new(1100, 1), allowed: None };
+    let question = Question {
+        vectors: &vectors,
+        query,
+        k: 850,
+        effort: Effort::new(1100, 1),
+        allowed: None,
+        gathered: None,
+    };
     let outcome =
         search::with_scorer(&graph, &question, &mut scratch::Scratch::take(), &question.plan(&graph))
             .unwrap();
@@ -445,8 +452,14 @@ fn coarser_codes_find_as_much() {
                 let hits = queries.iter().flatten().map(|query| {
                     let truth = exact_search(&vectors, metric, query, k, None);
                     let ef = plan::effort(&graph.file.header, k, ef);
-                    let question =
-                        Question { vectors: &vectors, query, k, effort: Effort::new(ef, 1), allowed: None };
+                    let question = Question {
+                        vectors: &vectors,
+                        query,
+                        k,
+                        effort: Effort::new(ef, 1),
+                        allowed: None,
+                        gathered: None,
+                    };
                     let scratch = &mut scratch::Scratch::take();
                     let found =
                         search::with_scorer(&graph, &question, scratch, &question.plan(&graph)).unwrap();

@@ -1,11 +1,13 @@
-//! Which rows of a segment pass a predicate, kept for the predicates asked for last.
+//! Which rows of a segment pass a predicate, kept for the predicates asked for last. A predicate whose rows are scanned again
+//! and again also keeps a copy of their codes.
 
 use parking_lot::Mutex;
 use quiver_base::{MemoryBudget, MemoryCache, Reservation};
-use quiver_index::RowSet;
+use quiver_index::{GatheredCodes, HnswGraph, RowSet};
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
 use xxhash_rust::xxh3::xxh3_64;
 
 const ENTRIES_MAX: usize = 32;
@@ -13,6 +15,13 @@ const ENTRIES_MAX: usize = 32;
 const CHARGES_MAX: usize = 128;
 /// Searches that are remembered to have tested their filter on candidates.
 const TESTED_MAX: usize = 1_024;
+/// The codes of a predicate's rows are gathered at this scan. Gathering them takes as long as a few scans.
+const GATHERED_AT_SCAN: u32 = 8;
+/// Codes are gathered while the caches of all segments stay within this share of the memory limit. They displace no other codes, because
+/// predicates that take turns would then gather their codes again and again.
+const GATHERED_SHARE: usize = 8;
+/// Codes that have not been scanned for this long do make room for others of their segment.
+const GATHERED_IDLE_MAX: Duration = Duration::from_secs(60);
 
 /// The caches of all segments. They grow with the stored rows, so they give their memory back when other work needs it.
 #[derive(Debug)]
@@ -75,11 +84,22 @@ pub(crate) struct FilterCache {
 struct Entry {
     key: String,
     rows: Arc<RowSet>,
+    _memory: Counted,
+    /// The scans of these rows that had no gathered codes.
+    scans: u32,
+    scanned_at: Instant,
+    /// At most one copy for each index.
+    gathered: Vec<(Arc<GatheredCodes>, Counted)>,
+}
+
+/// A reservation that counts towards the size of a group of caches.
+#[derive(Debug)]
+struct Counted {
     memory: Reservation,
     group: Option<Arc<FilterCaches>>,
 }
 
-impl Drop for Entry {
+impl Drop for Counted {
     fn drop(&mut self) {
         if let Some(group) = &self.group {
             group.bytes.fetch_sub(self.memory.bytes(), Ordering::Relaxed);
@@ -116,20 +136,66 @@ impl FilterCache {
     /// Keeps them, in place of the one unused for longest; not if memory is short.
     pub(crate) fn put(&self, key: &str, rows: Arc<RowSet>) {
         let bytes = rows.rows() as usize / 8 + key.len();
-        let Ok(memory) = self.memory.try_reserve("filter bitmap", bytes) else { return };
+        let Some(memory) = self.reserve(bytes) else { return };
         let mut entries = self.entries.lock();
         entries.retain(|entry| entry.key != key);
         if entries.len() == ENTRIES_MAX {
             entries.remove(0);
         }
-        let group = self.group.as_ref().map(|(group, _)| group.clone());
-        entries.push(Entry { key: key.to_owned(), rows, memory, group });
-        if let Some((group, own)) = &self.group {
-            group.bytes.fetch_add(bytes, Ordering::Relaxed);
-            if !self.is_listed.swap(true, Ordering::SeqCst) {
-                group.list(own.clone());
-            }
+        entries.push(Entry {
+            key: key.to_owned(),
+            rows,
+            _memory: memory,
+            scans: 0,
+            scanned_at: Instant::now(),
+            gathered: Vec::new(),
+        });
+        if let Some((group, own)) = &self.group
+            && !self.is_listed.swap(true, Ordering::SeqCst)
+        {
+            group.list(own.clone());
         }
+    }
+
+    fn reserve(&self, bytes: usize) -> Option<Counted> {
+        let memory = self.memory.try_reserve("filter cache", bytes).ok()?;
+        let group = self.group.as_ref().map(|(group, _)| group.clone());
+        if let Some(group) = &group {
+            group.bytes.fetch_add(bytes, Ordering::Relaxed);
+        }
+        Some(Counted { memory, group })
+    }
+
+    /// Counts a scan of a predicate's rows, and returns their codes if such scans are frequent and there is memory for them.
+    pub(crate) fn gathered(&self, key: &str, graph: &HnswGraph) -> Option<Arc<GatheredCodes>> {
+        let rows = {
+            let mut entries = self.entries.lock();
+            let entry = entries.iter_mut().find(|entry| entry.key == key)?;
+            entry.scanned_at = Instant::now();
+            if let Some((codes, _)) = entry.gathered.iter().find(|(codes, _)| codes.is_of(graph)) {
+                return Some(codes.clone());
+            }
+            entry.gathered.retain(|(codes, _)| codes.is_current());
+            entry.scans = (entry.scans + 1) % GATHERED_AT_SCAN;
+            let rows = (entry.scans == 0).then(|| entry.rows.clone())?;
+            for idle in entries.iter_mut().filter(|entry| entry.scanned_at.elapsed() > GATHERED_IDLE_MAX) {
+                idle.gathered.clear();
+            }
+            rows
+        };
+        let (bytes, (group, _)) = (GatheredCodes::bytes(graph, rows.len()), self.group.as_ref()?);
+        if group.reserved_bytes() + bytes > self.memory.limit_bytes() / GATHERED_SHARE
+            || self.memory.is_tight_with(bytes)
+        {
+            return None;
+        }
+        let memory = self.reserve(bytes)?;
+        let codes = Arc::new(GatheredCodes::new(graph, &rows)?);
+        let mut entries = self.entries.lock();
+        let entry = entries.iter_mut().find(|entry| entry.key == key)?;
+        entry.gathered.retain(|(other, _)| !other.is_of(graph));
+        entry.gathered.push((codes.clone(), memory));
+        Some(codes)
     }
 
     pub(crate) fn has_tested(&self, search: u64) -> bool {

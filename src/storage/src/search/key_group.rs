@@ -93,7 +93,7 @@ impl Search<'_> {
         let window = vectors.window(group.clone());
         let allowed = allowed.filter(|allowed| allowed.len() < window.rows());
         let mut outcome = match graph {
-            Some(graph) => self.through_index(&window, graph, allowed)?,
+            Some(graph) => self.through_index(&window, (graph, None), allowed)?,
             None => self.exact_outcome(&window, allowed)?,
         };
         outcome.neighbors.iter_mut().for_each(|neighbor| neighbor.row += group.start);

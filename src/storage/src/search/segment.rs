@@ -3,7 +3,7 @@
 use super::memory::Rows;
 use super::parallel::{idle, side_by_side};
 use super::source::Source;
-use super::{Hit, PIECE_NS, Search, THREAD_WORTH, VectorQuery};
+use super::{Hit, PIECE_NS, Search, THREAD_WORTH, VectorQuery, filter_key};
 use crate::chunk::code_cache::ColumnCodes;
 use crate::snapshot::Locator;
 use crate::snapshot::part::Part;
@@ -13,8 +13,8 @@ use crate::{Opened, Segment, VectorForm, VectorIndexDef};
 use arrow::array::Array;
 use quiver_base::{Error, IndexId, Result};
 use quiver_index::{
-    AskedCodes, Effort, MaxSimIndex, Neighbor, Rival, RowSet, SearchOutcome, SparseIndex, Strategy,
-    VectorColumn, VectorIndex, compare_scores, search_segment, sifted_search,
+    AskedCodes, Effort, GatheredCodes, MaxSimIndex, Neighbor, Rival, RowSet, SearchOutcome, SparseIndex,
+    Strategy, VectorColumn, VectorIndex, compare_scores, search_segment, sifted_search,
 };
 use std::sync::Arc;
 
@@ -23,6 +23,9 @@ const FEW_OF_ALL: u64 = 16;
 /// The share of its candidates that a walk looks from although they are farther than what other segments have; there, and otherwise.
 const LOOKED_FROM_IN_FEW: f64 = 0.25;
 const LOOKED_FROM: f64 = 0.5;
+
+/// An index, and the codes of the filter's rows if they are cached.
+type IndexWithCodes<'a> = (&'a VectorIndex, Option<&'a GatheredCodes>);
 
 /// The hits for some neighbours in a segment.
 pub(super) fn identified(
@@ -64,7 +67,10 @@ impl Search<'_> {
                 Some((codes, asked)) => self.sifted(&vectors, &codes, asked, allowed),
                 None => self.exact_outcome(&vectors, allowed)?,
             },
-            Some(graph) => self.through_index(&vectors, graph, allowed)?,
+            Some(graph) => {
+                let gathered = self.gathered_codes(sealed, &vectors, graph, allowed);
+                self.through_index(&vectors, (graph, gathered.as_deref()), allowed)?
+            }
         };
         self.count_outcome(&outcome);
         let hits = self.hits_of(part, sealed, &vectors, &outcome);
@@ -127,16 +133,34 @@ impl Search<'_> {
         self.in_pieces(numbers / THREAD_WORTH, self.query.effort, vectors, None, allowed)
     }
 
+    /// The cached codes of the filter's rows, if the search is going to scan them.
+    fn gathered_codes(
+        &self,
+        sealed: &Sealed,
+        vectors: &VectorColumn,
+        index: &VectorIndex,
+        allowed: Option<&RowSet>,
+    ) -> Option<Arc<GatheredCodes>> {
+        let (VectorIndex::Hnsw(graph), filter) = (index, self.query.filter.as_deref()?) else { return None };
+        let effort = self.effort_among(vectors.rows());
+        if graph.metric() != self.query.metric
+            || !graph.scans_high_nibbles(vectors, self.query.k, effort, allowed?)
+        {
+            return None;
+        }
+        sealed.filters.gathered(&filter_key(filter)?, graph)
+    }
+
     /// Searches through an index. If the index would compare all rows that a filter leaves, that runs in parallel pieces;
     /// otherwise the index's walk runs as one piece.
     pub(super) fn through_index(
         &self,
         vectors: &VectorColumn,
-        index: &VectorIndex,
+        index: IndexWithCodes<'_>,
         allowed: Option<&RowSet>,
     ) -> Result<SearchOutcome> {
         let effort = self.effort_among(vectors.rows());
-        match index.exact_cost(vectors, self.query.k, effort, allowed) {
+        match index.0.exact_cost(vectors, self.query.k, effort, allowed) {
             Some((nanos, expected)) => {
                 let pieces = (nanos / PIECE_NS) as u64;
                 let outcome = self.in_pieces(pieces, effort, vectors, Some(index), allowed)?;
@@ -165,7 +189,7 @@ impl Search<'_> {
         pieces: u64,
         effort: Effort,
         vectors: &VectorColumn,
-        index: Option<&VectorIndex>,
+        index: Option<IndexWithCodes<'_>>,
         allowed: Option<&RowSet>,
     ) -> Result<SearchOutcome> {
         let query = self.query;
@@ -344,11 +368,14 @@ fn outcome(
     query: &VectorQuery,
     effort: Effort,
     vectors: &VectorColumn,
-    graph: Option<&VectorIndex>,
+    index: Option<IndexWithCodes<'_>>,
     allowed: Option<&RowSet>,
 ) -> SearchOutcome {
     let VectorQuery { metric, query, k, exact, .. } = query;
-    search_segment(vectors, graph, *metric, query, *k, effort, allowed, *exact)
+    if let (Some((VectorIndex::Hnsw(graph), Some(codes))), Some(allowed)) = (index, allowed) {
+        return graph.search_gathered(vectors, query, *k, effort, (allowed, codes));
+    }
+    search_segment(vectors, index.map(|(index, _)| index), *metric, query, *k, effort, allowed, *exact)
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use crate::hnsw::workers::run_tasks;
 use quiver_base::Result;
 
 /// A cluster holds at most this multiple of the average, which bounds the work for any data.
-const SIZE_MAX: usize = 4;
+pub(super) const SIZE_MAX: usize = 4;
 /// The rounds of k-means, and the size of their samples.
 const ROUNDS: u64 = 2;
 const SAMPLE_PER_CLUSTER: usize = 24;
@@ -102,11 +102,8 @@ fn nearest_centroids(
     k: usize,
     control: &BuildControl,
 ) -> Result<Vec<u16>> {
-    let panels = Panels::pack(
-        centroids,
-        &Groups::new(1, (0..centroids.count()).map(|centroid| (0, centroid))),
-        control,
-    )?;
+    let mut panels = Panels::default();
+    panels.pack(centroids, &Vec::from_iter(0..centroids.count()));
     let positions: Vec<u32> = (0..TASK_POINTS as u32).collect();
     let mut found = vec![0; queries.len() * k];
     run_tasks(
@@ -114,7 +111,7 @@ fn nearest_centroids(
         queries.chunks(TASK_POINTS).zip(found.chunks_mut(TASK_POINTS * k)),
         |(queries, found)| {
             let mut nearest = Nearest::new(points, queries, k);
-            panels.compare(0, &positions[..queries.len()], &mut nearest);
+            panels.compare(&positions[..queries.len()], &mut nearest);
             for (position, found) in found.chunks_exact_mut(k).enumerate() {
                 found
                     .iter_mut()

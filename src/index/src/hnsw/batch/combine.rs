@@ -1,55 +1,50 @@
 //! The second pass over the nodes: each one combines its outgoing links, its incoming links and those of its upper levels.
 
 use super::groups::Groups;
-use super::outgoing::Outgoing;
 use super::points::Points;
 use super::select::select;
 use crate::BuildControl;
-use crate::hnsw::format::NO_LINK;
-use crate::hnsw::grow::Distances;
-use crate::hnsw::walk::Candidate;
+use crate::hnsw::grow::{Distances, Level};
+use crate::hnsw::walk::{Candidate, Links};
 use crate::hnsw::workers::{TASK_NODES, run_tasks};
 use quiver_base::Result;
 
-/// Returns the links of the lowest level. `order` lists the nodes as `outgoing` has them.
+/// Replaces the outgoing links in `level` with the final ones. `order` lists the nodes cluster by cluster.
+///
+/// The distances of the links are computed again, because keeping them would double the memory of the links.
 pub(super) fn combine(
+    level: &Level,
     distant: &Groups<u32>,
-    degree: usize,
     points: &Points,
     order: &[u32],
-    outgoing: Outgoing,
     control: &BuildControl,
-) -> Result<Vec<u32>> {
-    let reversed = order.iter().enumerate().flat_map(|(position, node)| {
-        outgoing.at(position).map(|link| (link.point(), Candidate::new(link.score(), *node)))
-    });
-    let incoming = Groups::new(order.len(), reversed);
-    let parts = run_tasks(control, order.chunks(TASK_NODES).enumerate(), |(task, nodes)| {
-        let (mut links, mut candidates) = (vec![NO_LINK; nodes.len() * degree], Vec::new());
-        for (at, (node, links)) in nodes.iter().zip(links.chunks_exact_mut(degree)).enumerate() {
+) -> Result<()> {
+    let reversed = order.iter().flat_map(|node| level.neighbours(*node).map(|link| (link, *node)));
+    let (incoming, degree) = (Groups::new(order.len(), reversed), level.degree());
+    run_tasks(control, order.chunks(TASK_NODES), |nodes| {
+        let (mut others, mut candidates) = (Vec::new(), Vec::new());
+        for node in nodes {
+            others.clear();
+            others.extend(level.neighbours(*node));
+            others.extend(incoming.get(*node));
+            others.extend(distant.get(*node));
+            others.iter().take(2 * degree).for_each(|other| points.prefetch(*other));
+            others.sort_unstable();
+            others.dedup();
             candidates.clear();
-            candidates.extend(outgoing.at(task * TASK_NODES + at));
-            candidates.extend(incoming.get(*node));
-            candidates.extend(
-                distant.get(*node).iter().map(|other| Candidate::new(points.between(*other, *node), *other)),
-            );
-            // The two directions of a link can differ in the last bits of their scores.
-            candidates.sort_unstable_by_key(|link| link.point());
-            candidates.dedup_by_key(|link| link.point());
+            for some in others.chunks(4) {
+                let scores = points.four(std::array::from_fn(|at| some[at.min(some.len() - 1)]), *node);
+                candidates
+                    .extend(some.iter().zip(scores).map(|(other, score)| Candidate::new(score, *other)));
+            }
             candidates.sort_unstable();
             if candidates.len() > degree {
                 // The few slots that this leaves free can take routes.
                 let count = select(points, &mut candidates, 0, 0, degree).max(degree - degree / 8);
                 candidates.truncate(count);
             }
-            links.iter_mut().zip(&candidates).for_each(|(slot, link)| *slot = link.point());
+            level.write(*node, &candidates);
         }
-        links
     })?;
-    drop((outgoing, incoming));
-    let mut level = vec![NO_LINK; order.len() * degree];
-    for (node, links) in order.iter().zip(parts.iter().flat_map(|part| part.chunks_exact(degree))) {
-        level[*node as usize * degree..][..degree].copy_from_slice(links);
-    }
-    Ok(level)
+    Ok(())
 }

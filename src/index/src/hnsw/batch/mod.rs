@@ -14,14 +14,13 @@ mod select;
 
 use super::codes::prepare;
 use super::format::{Header, NO_LINK, scalar_stride};
-use super::grow::{Distances, Graph, grow_upper_levels};
+use super::grow::{Graph, grow_upper_levels};
 use super::nodes::Nodes;
 use super::walk::Candidate;
 use crate::distance::tile::COLUMNS;
-use crate::{BuildControl, HnswParams, VectorColumn};
-use clusters::{Clusters, cluster_count};
+use crate::{BuildControl, HnswParams, Metric, VectorColumn};
+use clusters::{Clusters, SIZE_MAX, cluster_count};
 use groups::Groups;
-use outgoing::{Outgoing, TASK_CANDIDATES};
 use points::Points;
 use quiver_base::Result;
 
@@ -38,15 +37,16 @@ pub(super) fn is_faster(nodes: u32, kept: u32) -> bool {
     nodes >= NODES_MIN && f64::from(nodes.saturating_sub(kept)) > cost * f64::from(nodes)
 }
 
-/// Returns how much more memory a batch build needs than insertion. Both hold two codes and the links of each node.
+/// Returns how much more memory a batch build needs than insertion. Both hold one code and the links of each node.
 pub(super) fn extra_bytes(header: &Header, threads: usize) -> usize {
-    let (nodes, stride) = (header.nodes as usize, scalar_stride(header.dim));
-    let links = outgoing::width(header.params) * size_of::<Candidate>();
-    // The incoming links take the place of the panels.
-    let node = links + links.saturating_sub(stride) + probes(header.params) * size_of::<u16>() + 32;
-    let candidates =
-        (threads.max(1) * TASK_CANDIDATES).min(nodes * (usize::from(header.params.ef_construction) + 1));
-    nodes * node + cluster_count(nodes) * COLUMNS * stride + 3 * candidates * size_of::<Candidate>()
+    let (nodes, params, stride) = (header.nodes as usize, header.params, scalar_stride(header.dim));
+    let clusters = cluster_count(nodes);
+    let query = 2 * outgoing::wanted(params) * size_of::<Candidate>() + probes(params) * size_of::<u32>();
+    let panels = (SIZE_MAX * nodes / clusters + COLUMNS) * stride;
+    let task = outgoing::task_nodes(nodes, params, threads) * query + panels;
+    let first_pass = nodes * probes(params) * size_of::<u16>() + threads.max(1) * task;
+    let second_pass = nodes * (outgoing::width(params) * size_of::<u32>() + size_of::<usize>());
+    first_pass.max(second_pass) + 2 * clusters * stride
 }
 
 /// Returns the number of clusters in which a node looks for neighbours, which is 24 by default.
@@ -54,31 +54,39 @@ fn probes(params: HnswParams) -> usize {
     (9 * usize::from(params.ef_construction)).isqrt()
 }
 
-/// Links all nodes by Euclidean distance, which must order their neighbours as the graph's metric does. Also returns the
-/// distances by which they were linked.
-pub(super) fn link(
-    header: &Header,
+/// Links all nodes by Euclidean distance, which must order their neighbours as the graph's metric does.
+pub(super) fn link(header: &Header, points: &Points, control: &BuildControl) -> Result<Graph> {
+    let params = header.params;
+    let mut graph = grow_upper_levels(header.nodes, params, points, control)?;
+    let distant = upper_links(&graph, header.nodes as usize, params.m.into());
+    let (level, members) = {
+        let clusters = Clusters::new(points, probes(params), control)?;
+        (outgoing::find(points, &clusters, &distant, params, control)?, clusters.members)
+    };
+    combine::combine(&level, &distant, points, members.items(), control)?;
+    graph.links = level.into_links();
+    routes::add_routes(&mut graph, header.degree(), points, members.items(), control)?;
+    Ok(graph)
+}
+
+/// Encodes the vectors so that their distances order them by the inner product.
+pub(super) fn product_points(
     vectors: &VectorColumn,
     nodes: &Nodes,
     control: &BuildControl,
-) -> Result<(Graph, impl Distances + use<>)> {
-    let (params, degree) = (header.params, header.degree());
-    let points = centred_points(header, vectors, nodes, control)?;
-    let mut graph = grow_upper_levels(header.nodes, params, &points, control)?;
-    let clusters = Clusters::new(&points, probes(params), control)?;
-    let (order, distant) =
-        (clusters.members.items(), upper_links(&graph, header.nodes as usize, params.m.into()));
-    let outgoing = Outgoing::find(&points, &clusters, &distant, params, control)?;
-    graph.links = combine::combine(&distant, degree, &points, order, outgoing, control)?;
-    routes::add_routes(&mut graph, degree, &points, order, control)?;
-    Ok((graph, points))
+) -> Result<Points> {
+    let mut points = Points::encode(nodes.count(), scalar_stride(vectors.dim()), control, |node, out| {
+        prepare(Metric::InnerProduct, vectors.widened(nodes.row(node), &mut Vec::new()), out);
+    })?;
+    points.ignore_lengths();
+    Ok(points)
 }
 
 /// The vectors whose median is the origin of the codes.
 const CENTRE_SAMPLE: usize = 256;
 
 /// Encodes the vectors relative to their median, so that neither a common offset nor an outlier costs precision.
-fn centred_points(
+pub(super) fn centred_points(
     header: &Header,
     vectors: &VectorColumn,
     nodes: &Nodes,
@@ -88,13 +96,13 @@ fn centred_points(
         prepare(header.metric, vectors.widened(nodes.row(node), &mut Vec::new()), out)
     };
     let (mut dimensions, mut vector) = (vec![Vec::new(); header.dim.into()], Vec::new());
-    for node in (0..header.nodes).step_by((header.nodes as usize).div_ceil(CENTRE_SAMPLE)) {
+    for node in (0..header.nodes).step_by((header.nodes as usize).div_ceil(CENTRE_SAMPLE).max(1)) {
         read(node, &mut vector);
         dimensions.iter_mut().zip(&vector).for_each(|(values, value)| values.push(*value));
     }
     let median = |mut values: Vec<f32>| {
         let middle = values.len() / 2;
-        *values.select_nth_unstable_by(middle, f32::total_cmp).1
+        if values.is_empty() { 0.0 } else { *values.select_nth_unstable_by(middle, f32::total_cmp).1 }
     };
     let centre: Vec<f32> = dimensions.into_iter().map(median).collect();
     Points::encode(header.nodes, scalar_stride(header.dim), control, |node, out| {

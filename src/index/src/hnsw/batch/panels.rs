@@ -1,17 +1,14 @@
-//! Groups of points in the layout of the matrix kernel, and the comparison of many queries with one group.
+//! A group of points in the layout of the matrix kernel, and the comparison of many queries with it.
 
-use super::groups::Groups;
 use super::nearest::Nearest;
 use super::points::Points;
-use crate::BuildControl;
 use crate::distance;
 use crate::distance::tile::{BIAS, COLUMNS, ColumnTerms, GROUP, ROWS, TileRows};
 use crate::hnsw::grow::Distances;
-use crate::hnsw::pages::zeroed_pages;
-use crate::hnsw::workers::{TASK_NODES, run_tasks};
-use memmap2::MmapMut;
-use quiver_base::Result;
 
+const LINE_BYTES: usize = 64;
+/// Codes are prefetched this many points before they are packed.
+const AHEAD: usize = 4;
 /// All queries are compared with this many bytes of panels before the next, so that the panels stay in the CPU's second cache.
 const BLOCK_BYTES: usize = 192 << 10;
 
@@ -28,41 +25,33 @@ const UNUSED: Columns = Columns {
     terms: ColumnTerms { biases: [0; COLUMNS], scales: [0.0; COLUMNS], squares: [f32::INFINITY; COLUMNS] },
 };
 
+#[derive(Default)]
 pub(super) struct Panels {
-    codes: MmapMut,
+    codes: Vec<u8>,
+    /// The first panel begins at this offset, which is the start of a cache line.
+    start: usize,
     columns: Vec<Columns>,
-    /// The first panel of each group, followed by the number of panels.
-    starts: Vec<usize>,
 }
 
 impl Panels {
-    pub(super) fn pack(points: &Points, groups: &Groups<u32>, control: &BuildControl) -> Result<Panels> {
-        let (mut starts, mut members) = (vec![0], Vec::new());
-        for group in groups.iter() {
-            members.extend(group.chunks(COLUMNS));
-            starts.push(members.len());
-        }
-        let (panel_bytes, task) = (COLUMNS * points.stride(), TASK_NODES / COLUMNS);
-        let (mut codes, mut columns) =
-            (zeroed_pages(members.len() * panel_bytes)?, vec![UNUSED; members.len()]);
-        let tasks =
-            members.chunks(task).zip(codes.chunks_mut(task * panel_bytes)).zip(columns.chunks_mut(task));
-        run_tasks(control, tasks, |((members, codes), columns)| {
-            for ((members, panel), columns) in members.iter().zip(codes.chunks_mut(panel_bytes)).zip(columns)
-            {
-                pack_panel(points, members, panel, columns);
-            }
-        })?;
-        Ok(Panels { codes, columns, starts })
+    /// Replaces the contents with some points.
+    pub(super) fn pack(&mut self, points: &Points, members: &[u32]) {
+        members.iter().take(AHEAD).for_each(|point| points.prefetch(*point));
+        let (panel_bytes, panels) = (COLUMNS * points.stride(), members.len().div_ceil(COLUMNS));
+        self.codes.resize(self.codes.len().max(panels * panel_bytes + LINE_BYTES), 0);
+        self.start = self.codes.as_ptr().addr().wrapping_neg() % LINE_BYTES;
+        self.columns.clear();
+        let panels = self.codes[self.start..].chunks_exact_mut(panel_bytes).take(panels).enumerate();
+        self.columns.extend(panels.map(|(at, panel)| pack_panel(points, &members[at * COLUMNS..], panel)));
     }
 
-    /// Offers each point of a group to some of the queries of `nearest`, which are given by their positions.
-    pub(super) fn compare(&self, group: usize, positions: &[u32], nearest: &mut Nearest<'_>) {
+    /// Offers each point to some of the queries of `nearest`, which are given by their positions.
+    pub(super) fn compare(&self, positions: &[u32], nearest: &mut Nearest<'_>) {
         let (points, queries) = (nearest.points, nearest.queries);
         let panel_bytes = COLUMNS * points.stride();
-        let (block, end) = ((BLOCK_BYTES / panel_bytes).max(1), self.starts[group + 1]);
+        let (block, end) = ((BLOCK_BYTES / panel_bytes).max(1), self.columns.len());
         let mut scores = [0.0; ROWS * COLUMNS];
-        for first in (self.starts[group]..end).step_by(block) {
+        for first in (0..end).step_by(block) {
             for (number, tile) in positions.chunks(ROWS).enumerate() {
                 for next in positions.iter().skip((number + 1) * ROWS).take(ROWS) {
                     points.prefetch(queries[*next as usize]);
@@ -77,8 +66,10 @@ impl Panels {
                     rows.limits[row] = nearest.limit(*position as usize);
                 }
                 for panel in first..end.min(first + block) {
-                    let (codes, columns) =
-                        (&self.codes[panel * panel_bytes..][..panel_bytes], &self.columns[panel]);
+                    let (codes, columns) = (
+                        &self.codes[self.start + panel * panel_bytes..][..panel_bytes],
+                        &self.columns[panel],
+                    );
                     let mut below = distance::score_tile(&rows, codes, &columns.terms, &mut scores);
                     while below != 0 {
                         let at = below.trailing_zeros() as usize;
@@ -92,10 +83,14 @@ impl Panels {
     }
 }
 
-fn pack_panel(points: &Points, members: &[u32], panel: &mut [u8], columns: &mut Columns) {
-    members.iter().for_each(|point| points.prefetch(*point));
+/// Packs as many of the first points as a panel holds.
+fn pack_panel(points: &Points, members: &[u32], panel: &mut [u8]) -> Columns {
+    let mut columns = UNUSED;
     let lines = panel.as_chunks_mut::<GROUP>().0.as_chunks_mut::<COLUMNS>().0;
-    for (column, point) in members.iter().enumerate() {
+    for (column, point) in members.iter().take(COLUMNS).enumerate() {
+        if let Some(next) = members.get(column + AHEAD) {
+            points.prefetch(*next);
+        }
         for (line, group) in lines.iter_mut().zip(points.code(*point).as_chunks::<GROUP>().0) {
             line[column] = (u32::from_ne_bytes(*group) ^ u32::from_ne_bytes([BIAS; GROUP])).to_ne_bytes();
         }
@@ -105,4 +100,5 @@ fn pack_panel(points: &Points, members: &[u32], panel: &mut [u8], columns: &mut 
         columns.terms.scales[column] = terms.scale;
         columns.terms.squares[column] = terms.square;
     }
+    columns
 }

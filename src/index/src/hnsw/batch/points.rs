@@ -22,7 +22,7 @@ pub(super) struct Terms {
     pub(super) bias: i32,
 }
 
-pub(super) struct Points {
+pub(in crate::hnsw) struct Points {
     codes: MmapMut,
     terms: Vec<Terms>,
     stride: usize,
@@ -70,6 +70,11 @@ impl Points {
     /// Adds an amount to all squared distances from a point.
     pub(super) fn add_penalty(&mut self, point: u32, amount: f32) {
         self.terms[point as usize].square += amount;
+    }
+
+    /// Leaves the squared lengths out of all distances, which then are negative inner products, doubled.
+    pub(super) fn ignore_lengths(&mut self) {
+        self.terms.iter_mut().for_each(|terms| terms.square = 0.0);
     }
 
     /// Replaces the contents of `mean` with the mean of some points.

@@ -85,3 +85,21 @@ fn a_build_without_memory_for_a_batch_inserts_its_nodes() {
     assert!(batch != inserted && batch == build_bytes(&vectors, Metric::L2, 1));
     assert_eq!(reachable(&HnswGraph::open(Mapped::from_bytes(inserted)).unwrap()), ROWS);
 }
+
+#[test]
+fn graphs_of_few_or_no_nodes_are_built_while_memory_is_tight() {
+    let control = BuildControl { memory: MemoryBudget::new(1 << 20), ..BuildControl::unlimited() };
+    let _others = control.memory.try_reserve("a statement", 900 << 10).unwrap();
+    for (nodes, metric) in (0..3).flat_map(|nodes| METRICS.map(|metric| (nodes, metric))) {
+        let rows: Vec<_> = (0..5).map(|row| (row < nodes).then(|| separated(row, 0.3))).collect();
+        let built = HnswGraph::build(
+            &column(DIM, &rows),
+            metric,
+            HnswParams::default(),
+            None,
+            &control,
+            &mut Vec::new(),
+        );
+        assert_eq!(built.unwrap().nodes as usize, nodes);
+    }
+}

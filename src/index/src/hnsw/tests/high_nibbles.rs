@@ -37,7 +37,8 @@ fn walks_by_upper_halves_find_as_much_and_filters_are_exact() {
             let found = queries.iter().flatten().map(|query| {
                 let truth = exact_search(&vectors, metric, query, k, None);
                 let effort = Effort::new(ef, 1);
-                let question = Question { vectors: &vectors, query, k, effort, allowed: None };
+                let question =
+                    Question { vectors: &vectors, query, k, effort, allowed: None, gathered: None };
                 let scratch = &mut scratch::Scratch::take();
                 recall(
                     &search::with_scorer(graph, &question, scratch, &question.plan(graph)).unwrap().neighbors,
@@ -225,4 +226,58 @@ fn a_traversal_that_replaces_a_scan_finds_outliers() {
     let rival = Some(crate::Rival { score: nearest[9].score, looked_from: 0.5, rows_passed: 100_000 });
     let found = graph.search(&vectors, query, 10, Effort { rival, ..Effort::new(40, 1) }, Some(&third));
     assert_eq!((found.neighbors, found.strategy), (nearest, Strategy::FilteredGraph));
+}
+
+#[test]
+fn gathered_codes_change_no_answer() {
+    let mut rows = spread_out(&mut StdRng::seed_from_u64(37), 12_000, DIM);
+    rows[10].as_mut().unwrap()[0] = 1_000.0;
+    (rows[20], rows[30], rows[9_000]) = (None, rows[40].clone(), rows[7].clone());
+    let (vectors, effort) = (column(DIM, &rows), Effort::new(40, 1));
+    let tenth = RowSet::from_fn(12_000, |row| row % 10 == 0);
+    let after_deletes = RowSet::from_fn(12_000, |row| row % 10 == 0 && row % 110 != 30);
+    let with_others = RowSet::from_fn(12_000, |row| row % 10 == 0 || row == 5);
+    let graphs = [Metric::L2, Metric::Cosine].map(|metric| graph(&vectors, metric));
+    let copies = graphs.each_ref().map(|graph| GatheredCodes::new(graph, &tenth).unwrap());
+    assert!(copies[0].is_of(&graphs[0]) && !copies[0].is_of(&graphs[1]));
+    for (graph, copy) in graphs.iter().flat_map(|graph| copies.iter().map(move |copy| (graph, copy))) {
+        for allowed in [&tenth, &after_deletes, &with_others] {
+            assert!(graph.scans_high_nibbles(&vectors, 10, effort, allowed));
+            for query in rows[..50].iter().flatten() {
+                let usual = graph.search(&vectors, query, 10, effort, Some(allowed));
+                let found = graph.search_gathered(&vectors, query, 10, effort, (allowed, copy));
+                assert_eq!((found.neighbors, found.strategy), (usual.neighbors, usual.strategy));
+            }
+        }
+    }
+    drop(graphs);
+    assert!(!copies[0].is_current());
+}
+
+#[test]
+fn a_build_with_memory_for_one_code_of_each_node_keeps_its_recall() {
+    const ROWS: usize = 3_000;
+    let mut rng = StdRng::seed_from_u64(38);
+    let mut rows = spread_out(&mut rng, ROWS + 100, DIM);
+    for row in rows.iter_mut().flatten() {
+        let factor = rng.random_range(0.5..2.0);
+        row.iter_mut().for_each(|value| *value = (*value + 0.3) * factor);
+    }
+    let vectors = column(DIM, &rows[..ROWS]);
+    for metric in [Metric::L2, Metric::Cosine, Metric::InnerProduct] {
+        let [lean, ample] = [ROWS * (DIM.next_multiple_of(64) + 220), 1 << 30].map(|limit| {
+            let (control, mut bytes) =
+                (BuildControl { memory: MemoryBudget::new(limit), ..BuildControl::unlimited() }, Vec::new());
+            HnswGraph::build(&vectors, metric, HnswParams::default(), None, &control, &mut bytes).unwrap();
+            let graph = HnswGraph::open(Mapped::from_bytes(bytes)).unwrap();
+            assert_eq!(reachable(&graph), ROWS);
+            let recall = |query: &Vec<f32>| {
+                let found = graph.search(&vectors, query, 10, Effort::new(20, 1), None);
+                assert_eq!(found.strategy, Strategy::Graph);
+                recall(&found.neighbors, &exact_search(&vectors, metric, query, 10, None))
+            };
+            rows[ROWS..].iter().flatten().map(recall).sum::<f64>() / 100.0
+        });
+        assert!(lean >= ample - 0.01, "{metric}: {lean} instead of {ample}");
+    }
 }

@@ -10,7 +10,14 @@ fn walked(
     query: &[f32],
     allowed: &RowSet,
 ) -> Option<SearchOutcome> {
-    let question = Question { vectors, query, k: 10, effort: Effort::new(60, 1), allowed: Some(allowed) };
+    let question = Question {
+        vectors,
+        query,
+        k: 10,
+        effort: Effort::new(60, 1),
+        allowed: Some(allowed),
+        gathered: None,
+    };
     let plan = question.plan(graph);
     assert!(plan.two_hop);
     let question = Question { effort: Effort::new(plan.ef, 1), ..question };
