@@ -350,10 +350,10 @@ def test_an_index_is_built_over_a_segment_that_a_larger_server_has_written(tmp_p
         connection.execute(
             "CREATE EXTENSION IF NOT EXISTS vector; CREATE TABLE t (id int, v vector(2)) WITH (shards = 1)"
         )
-        connection.execute("INSERT INTO t SELECT n, ARRAY[n % 250, n / 250] FROM generate_series(1, 66000) n")
+        connection.execute("INSERT INTO t SELECT n, ARRAY[n % 250, n / 250] FROM generate_series(1, 90000) n")
         connection.execute("VACUUM t")
     options = ["--memory-limit", "64MB"]
     with servers.quiver(os.environ["QUIVER_BIN"], str(tmp_path), options=options) as own, connect(own) as connection:
         connection.execute("CREATE INDEX ON t USING hnsw (v vector_l2_ops) WITH (ef_construction = 32)")
-        assert connection.execute("SELECT count(*), sum(live_rows) FROM quiver.segments").fetchone() == (2, 66000)
+        assert connection.execute("SELECT count(*), sum(live_rows) FROM quiver.segments").fetchone() == (2, 90000)
         assert connection.execute("SELECT id FROM t ORDER BY v <-> '[7,100]' LIMIT 1").fetchone() == (25007,)

@@ -8,7 +8,7 @@ use super::run::{
     outdated_graphs, undeclared, wanted_cold_lists, wanted_graphs, wanted_lookups, wanted_orders,
     wanted_texts,
 };
-use super::segment_size::{SEGMENT_BYTES_MAX, segment_rows_max};
+use super::segment_size::{SEGMENT_BYTES_MAX, needs_split, segment_rows_max};
 use crate::snapshot::part::Part;
 use crate::version::Version;
 use crate::version::sealed::Sealed;
@@ -379,13 +379,9 @@ impl Policy<'_> {
         self.layout.keys.iter().filter(|key| sealed.meta().key_file(key).is_none()).count()
     }
 
-    /// A segment that needs a graph is written as several if it is far too large for a build. An earlier release or a node with more
-    /// memory may have made it.
     fn split(&self) -> Option<Job> {
-        let rows_max = segment_rows_max(self.env, self.layout) / 2 * 3;
         let sealed = self.free_segments().find(|sealed| {
-            sealed.meta().rows as usize > rows_max
-                && !wanted_graphs(self.env, self.layout, sealed).is_empty()
+            needs_split(self.env, self.layout, sealed)
                 && self.env.objects.has_room_for_merge(self.written_bytes(sealed))
         })?;
         self.job(JobKind::Compact, JobInput::Segments(vec![sealed.meta().id]))

@@ -21,7 +21,7 @@ use std::sync::Arc;
 /// Down to so many rows that a filter leaves, all of them are compared: each may cost the reading of a block.
 const EXACT_ROWS_MAX: usize = 256;
 /// Cold lists are optional, so they are built only if that takes at most this share of the memory limit.
-const BUILD_MEMORY_SHARE: usize = 4;
+const BUILD_MEMORY_SHARE: usize = 3;
 /// The smaller codes of cold lists save too little for a smaller file of an `ivfflat` index.
 const IVFFLAT_BYTES_MIN: u64 = 8 << 20;
 const EXTENSION: &str = "lists";

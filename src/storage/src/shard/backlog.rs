@@ -56,7 +56,9 @@ impl Shard {
         let version = self.version();
         let inputs = segments.iter().filter_map(|id| version.segment(*id));
         let rows = inputs.map(|it| (it.meta().live_rows() as usize).saturating_sub(it.deletes.len()));
-        rows.sum::<usize>() * build_row_bytes(layout)
+        let bytes = rows.sum::<usize>() * build_row_bytes(layout);
+        // Within a third of the limit, a build may hold a second code of each row.
+        bytes.max((2 * bytes).min(self.env.memory.limit_bytes() / 3))
     }
 
     /// Whether garbage collection should wait, because the process has just started and would only list a remote store.

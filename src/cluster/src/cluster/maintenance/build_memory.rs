@@ -1,4 +1,4 @@
-//! Admission of the jobs that build graphs. The build for a segment of full size takes a third of the memory limit, so several of them
+//! Admission of the jobs that build graphs. The build for a segment of full size takes two fifths of the memory limit, so several of them
 //! at once would fail or leave nothing to statements.
 
 use quiver_base::{Error, Result, SqlState};

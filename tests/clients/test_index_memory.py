@@ -1,0 +1,72 @@
+"""Indexes are built within the memory limit, and the codes that a repeated filter caches change no answer."""
+
+import os
+
+import numpy as np
+import psycopg
+import pytest
+from harness import servers
+
+
+@pytest.fixture(scope="module")
+def db(tmp_path_factory):
+    if "QUIVER_BIN" not in os.environ:
+        pytest.skip("it needs a server of its own")
+    folder, options = str(tmp_path_factory.mktemp("index-memory")), ["--memory-limit", "64MB"]
+    with servers.quiver(os.environ["QUIVER_BIN"], folder, options=options) as server:
+        servers.create_extension(server)
+        with psycopg.connect(server.url(), autocommit=True) as connection:
+            yield connection
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("kind", "usual", "rare", "index", "search"),
+    [
+        ("int[]", str(set(range(80))), "{99}", "gin (x)", "WHERE x @> '{99}'"),
+        (
+            "sparsevec(100)",
+            "{" + ",".join(f"{at}:1" for at in range(1, 61)) + "}/100",
+            "{99:1}/100",
+            "hnsw (x sparsevec_ip_ops)",
+            "ORDER BY x <#> '{99:1}/100' LIMIT 1",
+        ),
+    ],
+    ids=["gin", "sparse"],
+)
+def test_a_segment_is_split_for_an_index_whose_entries_exceed_the_limit(db, kind, usual, rare, index, search):
+    db.execute(f"DROP TABLE IF EXISTS t; CREATE TABLE t (id int, x {kind}) WITH (shards = 1)")
+    db.execute(f"INSERT INTO t SELECT n, '{usual}' FROM generate_series(1, 60000) n")
+    db.execute(f"INSERT INTO t VALUES (0, '{rare}')")
+    db.execute("VACUUM FULL t")
+    db.execute(f"CREATE INDEX ON t USING {index}")
+    segments = "SELECT count(*), sum(live_rows) FROM quiver.segments WHERE table_name = 't'"
+    assert db.execute(segments).fetchone() == (4, 60_001)
+    assert db.execute(f"SELECT id FROM t {search}").fetchall() == [(0,)]
+
+
+def test_a_repeated_selective_filter_follows_deletes_and_a_new_index(db):
+    random = np.random.default_rng(1)
+    rows = (random.standard_normal((12_000, 12)) @ random.standard_normal((12, 256))).astype(">f4")
+    db.execute("CREATE TABLE docs (id int, tenant int, v vector(256)) WITH (shards = 1)")
+    with db.cursor().copy("COPY docs FROM STDIN (FORMAT binary)") as copy:
+        copy.set_types(["int4", "int4", "bytea"])
+        for id, row in enumerate(rows):
+            copy.write_row((id, id % 10, b"\1\0\0\0" + row.tobytes()))
+    db.execute("VACUUM FULL docs")
+    db.execute("CREATE INDEX near ON docs USING hnsw (v vector_l2_ops)")
+
+    def check(ids):
+        for query in rows[:12]:
+            search = f"SELECT id FROM docs WHERE tenant = 3 ORDER BY v <-> '{query.tolist()}' LIMIT 5"
+            nearest = ids[np.argsort(np.linalg.norm(rows[ids] - query, axis=1))[:5]]
+            assert [id for (id,) in db.execute(search)] == nearest.tolist()
+        assert "scan of codes" in str(db.execute(f"EXPLAIN ANALYZE {search}").fetchall())
+
+    ids = np.arange(3, len(rows), 10)
+    check(ids)
+    db.execute("DELETE FROM docs WHERE id % 70 = 3")
+    check(ids[ids % 70 != 3])
+    db.execute("DROP INDEX near")
+    db.execute("CREATE INDEX near ON docs USING hnsw (v vector_l2_ops) WITH (m = 20)")
+    check(ids[ids % 70 != 3])
