@@ -117,6 +117,24 @@ def test_rows_are_refused_while_there_is_room_for_what_makes_room(cluster):
 
 
 @needs.ROOT
+def test_rows_in_memory_are_flushed_while_they_still_fit_on_the_disk(tmp_path):
+    with small_disks(tmp_path, 1), nodes.cluster(nodes.binary(), str(tmp_path), count=1, options=SMALL) as cluster:
+        (cluster.nodes[1].folder / "filler").write_bytes(bytes(DISK_BYTES - (120 << 20)))
+        dice = random.Random(runs.SEED)
+        with cluster.connect() as connection, pytest.raises(psycopg.errors.DiskFull):
+            # No table has enough rows for a flush of its own.
+            for table in range(100):
+                connection.execute(f"CREATE TABLE t{table} (note bytea)")
+                connection.execute(f"INSERT INTO t{table} VALUES (%b)", [dice.randbytes(2 << 20)])
+        served = metrics.of(cluster.nodes[1])
+        assert table > 10
+        assert served["quiver_unflushed_bytes"] < served["quiver_disk_reserve_bytes"]
+        for _ in range(2):
+            cluster.execute("CHECKPOINT")
+        assert [count(cluster, f"t{stored}") for stored in range(table)] == [1] * table
+
+
+@needs.ROOT
 def test_a_disk_that_something_else_fills_ends_nothing(cluster):
     running = processes(cluster)
     with cluster.connect() as connection:

@@ -174,6 +174,15 @@ impl DiskSpace {
         self.unflushed.store(bytes, Ordering::Relaxed);
     }
 
+    /// Whether the rows in memory, with so many bytes more, exceed the space that is kept for them and do not fit twice beside the
+    /// reserve either. Writers must then wait for flushes, because a checkpoint could leave no room for a flush or for the next checkpoint.
+    pub fn has_too_many_unflushed(&self, more: u64) -> bool {
+        let unflushed = self.unflushed.load(Ordering::Relaxed).saturating_add(more);
+        self.reserve > 0
+            && unflushed > self.reserve / 2
+            && self.free().saturating_sub(self.reserve) / 2 < unflushed
+    }
+
     /// The space that is kept for a checkpoint of the rows in memory. It is bounded, so that many small tables cannot claim a small disk.
     fn checkpoint_bytes(&self) -> u64 {
         self.unflushed.load(Ordering::Relaxed).min(self.reserve / 2)
@@ -432,6 +441,10 @@ mod tests {
         assert_eq!((written, disk.free()), (10, 10 << 20));
         disk.set_unflushed(u64::MAX);
         assert_eq!(disk.shortage(0), 22 << 20);
+        disk.set_unflushed(8 << 20);
+        assert!(!disk.has_too_many_unflushed(0) && disk.has_too_many_unflushed(1));
+        disk.free.store(56 << 20, Ordering::Relaxed);
+        assert!(!disk.has_too_many_unflushed(12 << 20) && disk.has_too_many_unflushed(13 << 20));
     }
 
     #[test]

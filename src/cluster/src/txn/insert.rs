@@ -154,7 +154,7 @@ impl Txn {
         mode: ConflictMode,
     ) -> Result<InsertOutcome> {
         self.begin_write(table).await?;
-        self.cluster.disks.admit_rows(batch_bytes(batch))?;
+        self.cluster.maintenance().admit_rows(batch_bytes(batch)).await?;
         let filled = self.filled_unless_bypassed(batch).await?;
         let incoming = Arc::new(Incoming::new(self, table, filled.as_ref().unwrap_or(batch))?);
         let verdict = self.check_keys(table, &incoming, &mode).await?;
@@ -189,7 +189,7 @@ impl Txn {
         kept: &[ColumnId],
     ) -> Result<Vec<RowRef>> {
         self.begin_write(table).await?;
-        self.cluster.disks.admit_rows(batch_bytes(new_rows))?;
+        self.cluster.maintenance().admit_rows(batch_bytes(new_rows)).await?;
         if rows.len() != new_rows.num_rows() {
             return Err(Error::internal("an update must bring one new row for each old one"));
         }

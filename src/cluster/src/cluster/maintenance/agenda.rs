@@ -155,6 +155,11 @@ impl Unflushed {
         self.committed.values().copied().max().unwrap_or(0)
     }
 
+    /// Staged rows of the shard that has the most.
+    pub(super) fn most_staged(&self) -> u64 {
+        self.shards.values().map(|bytes| bytes.staged).max().unwrap_or(0)
+    }
+
     /// The shards that have committed rows in memory, the one with the most first.
     pub(super) fn largest(&self) -> impl Iterator<Item = ShardId> + use<'_> {
         self.by_size.iter().rev().take_while(|(bytes, _)| *bytes > 0).map(|(_, id)| *id)

@@ -1,6 +1,6 @@
 //! Room on the disks of all nodes: the leader refuses rows before a majority has no room for them.
 
-use super::Maintenance;
+use super::{ADMISSION_POLL, Maintenance};
 use crate::replica::Replica;
 use quiver_base::{GroupId, Result, SqlState};
 use std::sync::Arc;
@@ -9,6 +9,8 @@ use std::time::{Duration, Instant};
 
 /// Rows are in the log and in a segment for a while.
 const COPIES: u64 = 2;
+/// The rows in memory are counted once in each round of maintenance. Within this many bytes of their bound, each writer counts them again.
+const RECOUNT_BYTES: u64 = 256 << 20;
 /// How long CHECKPOINT waits for flushes and merges to make room for it, and how long it pauses between attempts.
 const CHECKPOINT_WAIT_MAX: Duration = Duration::from_secs(20);
 const CHECKPOINT_PAUSE: Duration = Duration::from_millis(200);
@@ -68,7 +70,7 @@ impl DiskAdmission {
     }
 
     /// 53100 if rows of so many bytes would take what is kept for making room, here or on so many nodes that no majority has any.
-    pub(crate) fn admit_rows(&self, bytes: usize) -> Result<()> {
+    fn admit_rows(&self, bytes: usize) -> Result<()> {
         if self.others_are_short.load(Ordering::Acquire) {
             return Err(self.replica.disk.refusal("the disks of too many nodes are nearly full"));
         }
@@ -102,6 +104,37 @@ impl DiskAdmission {
 }
 
 impl Maintenance<'_> {
+    /// Admits new rows of so many bytes, or fails with 53100. If the rows in memory are too many for the free space, this waits for
+    /// their flushes first.
+    pub(crate) async fn admit_rows(self, bytes: usize) -> Result<()> {
+        let (cluster, disk) = (self.cluster, &self.cluster.replica.disk);
+        let mut deadline = None;
+        while disk.has_too_many_unflushed(RECOUNT_BYTES) {
+            let can_shrink = self.recount_unflushed();
+            if !disk.has_too_many_unflushed(0) {
+                break;
+            }
+            cluster.scheduler.pressure.store(true, Ordering::Release);
+            cluster.scheduler.wake();
+            let deadline =
+                *deadline.get_or_insert_with(|| Instant::now() + cluster.replica.config.write_wait_max);
+            if !can_shrink || disk.is_short() || Instant::now() >= deadline {
+                return Err(disk.refusal("the disk is nearly full"));
+            }
+            tokio::time::sleep(ADMISSION_POLL).await;
+        }
+        cluster.disks.admit_rows(bytes)
+    }
+
+    /// Tells the disk how many bytes of rows are in memory now. Returns whether a flush or a spill may lower that number.
+    fn recount_unflushed(self) -> bool {
+        let (replica, mut agenda) = (&self.cluster.replica, self.cluster.scheduler.agenda.lock());
+        agenda.catch_up(self.cluster);
+        replica.disk.set_unflushed(agenda.unflushed.total());
+        agenda.unflushed.of_fullest_group() > 0
+            || agenda.unflushed.most_staged() >= replica.config.storage.memtable_bytes_max as u64
+    }
+
     /// Takes a checkpoint for a user. A checkpoint contains the unflushed rows, so if the disk has no room for it, those rows are flushed
     /// and the smaller state is tried.
     pub async fn checkpoint_making_room(self) -> Result<()> {
