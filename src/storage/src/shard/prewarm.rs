@@ -1,10 +1,35 @@
-//! Downloads the objects of a shard into the cache on request.
+//! Prepares the objects of a shard before queries need them: downloads them on request, and verifies the files of new vector indexes.
 
+use crate::jobs::publish::Change;
 use crate::objects::ObjectRef;
-use crate::{SegmentMeta, Shard};
+use crate::{Publish, SegmentMeta, Shard};
 use quiver_base::{IndexId, Result, SqlState};
 
+/// A search verifies a smaller file within a few milliseconds.
+const SLOW_TO_VERIFY_BYTES: u64 = 16 << 20;
+
 impl Shard {
+    /// Verifies the large local files that searches will use once a merge or an index build is published. Otherwise all searches of the
+    /// shard would wait for that, and the files might have left the page cache by then. Blocks.
+    pub fn verify_searched_files(&self, publish: &Publish) -> Result<()> {
+        let searched: Vec<&ObjectRef> = match &publish.change {
+            Change::Merge { add, .. } => add
+                .iter()
+                .filter(|meta| !meta.graphs.is_empty())
+                .flat_map(SegmentMeta::vector_search_objects)
+                .collect(),
+            Change::Graphs { add, vectors, .. } => {
+                add.iter().chain(vectors).map(|(_, object)| object).collect()
+            }
+            // These free memory, and must not be delayed.
+            Change::Flush { .. } | Change::Spill { .. } | Change::Deletes { .. } => Vec::new(),
+        };
+        let objects = &self.env.objects;
+        let mut slow =
+            searched.into_iter().filter(|it| objects.is_local() && it.bytes >= SLOW_TO_VERIFY_BYTES);
+        slow.try_for_each(|object| objects.map(object).map(drop))
+    }
+
     /// Downloads all objects, or those that one index needs. `loaded` counts the bytes that the same request has in the cache
     /// already. An object that would displace them is skipped. Blocks.
     pub fn prewarm(&self, index: Option<IndexId>, loaded: &mut u64) -> Result<()> {

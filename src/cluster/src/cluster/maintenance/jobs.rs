@@ -300,7 +300,11 @@ async fn run(
         return yielding(move || shard.link(&layout, &control)).await;
     }
     let term = group.leader_term()?;
-    let work = move || shard.run_job(&job, &layout, oldest, &control);
+    let work = move || {
+        let publish = shard.run_job(&job, &layout, oldest, &control)?;
+        shard.verify_searched_files(&publish).inspect_err(|_| shard.discard(&publish))?;
+        Ok(publish)
+    };
     super::note_releases(&cluster.replica);
     // Another node does not know that a replica needs the earlier form of a grouped segment.
     let elsewhere = match place.layout.partition_key.is_some() && group.env.has_mixed_releases() {
