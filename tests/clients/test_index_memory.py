@@ -19,30 +19,46 @@ def db(tmp_path_factory):
             yield connection
 
 
+def one_segment(db, kind, value, rows):
+    db.execute(f"DROP TABLE IF EXISTS t; CREATE TABLE t (id int, x {kind}) WITH (shards = 1)")
+    db.execute(f"INSERT INTO t SELECT n, {value} FROM generate_series(1, {rows}) n")
+    db.execute("VACUUM FULL t")
+
+
+SEGMENTS = "SELECT count(*), sum(live_rows) FROM quiver.segments WHERE table_name = 't'"
+
+
+@pytest.mark.long
+def test_a_segment_is_split_for_a_sparse_index_whose_entries_exceed_the_limit(db):
+    usual = "{" + ",".join(f"{at}:1" for at in range(1, 61)) + "}/100"
+    one_segment(db, "sparsevec(100)", f"CASE n WHEN 7 THEN '{{99:1}}/100'::sparsevec ELSE '{usual}' END", 60_000)
+    db.execute("CREATE INDEX ON t USING hnsw (x sparsevec_ip_ops)")
+    assert db.execute(SEGMENTS).fetchone() == (4, 60_000)
+    assert db.execute("SELECT id FROM t ORDER BY x <#> '{99:1}/100' LIMIT 1").fetchall() == [(7,)]
+
+
 @pytest.mark.long
 @pytest.mark.parametrize(
-    ("kind", "usual", "rare", "index", "search"),
+    ("kind", "value", "condition"),
     [
-        ("int[]", str(set(range(80))), "{99}", "gin (x)", "WHERE x @> '{99}'"),
+        ("int[]", "ARRAY(SELECT generate_series(n, n + 999))", "x @> '{4999, 4001}'"),
         (
-            "sparsevec(100)",
-            "{" + ",".join(f"{at}:1" for at in range(1, 61)) + "}/100",
-            "{99:1}/100",
-            "hnsw (x sparsevec_ip_ops)",
-            "ORDER BY x <#> '{99:1}/100' LIMIT 1",
+            "tsvector",
+            "(SELECT string_agg('w' || n || 'x' || i || ':1 all' || n + i || ':2,3', ' ') FROM generate_series(0, 99) i)::tsvector",
+            "x @@ 'w4000x7:* & all4099 | w4001x0 <-> all4050'",
         ),
     ],
-    ids=["gin", "sparse"],
+    ids=["items", "lexemes"],
 )
-def test_a_segment_is_split_for_an_index_whose_entries_exceed_the_limit(db, kind, usual, rare, index, search):
-    db.execute(f"DROP TABLE IF EXISTS t; CREATE TABLE t (id int, x {kind}) WITH (shards = 1)")
-    db.execute(f"INSERT INTO t SELECT n, '{usual}' FROM generate_series(1, 60000) n")
-    db.execute(f"INSERT INTO t VALUES (0, '{rare}')")
-    db.execute("VACUUM FULL t")
-    db.execute(f"CREATE INDEX ON t USING {index}")
-    segments = "SELECT count(*), sum(live_rows) FROM quiver.segments WHERE table_name = 't'"
-    assert db.execute(segments).fetchone() == (4, 60_001)
-    assert db.execute(f"SELECT id FROM t {search}").fetchall() == [(0,)]
+def test_a_gin_index_whose_entries_exceed_the_limit_is_built_in_runs(db, kind, value, condition):
+    one_segment(db, kind, value, 6_000)
+    db.execute("CREATE INDEX by_items ON t USING gin (x)")
+    search = f"SELECT id FROM t WHERE {condition} ORDER BY id"
+    for _ in ("built from the segment", "built while the segment is rewritten"):
+        assert db.execute(SEGMENTS).fetchone() == (1, 6_000)
+        assert "by_items" in str(db.execute(f"EXPLAIN {search}").fetchall())
+        assert db.execute(search).fetchall() == [(4000,), (4001,)]
+        db.execute("VACUUM FULL t")
 
 
 def test_a_repeated_selective_filter_follows_deletes_and_a_new_index(db):

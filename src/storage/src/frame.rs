@@ -1,6 +1,7 @@
 //! The frame around every byte string that storage writes outside segment files: magic, version, body, crc32c.
 //! Knows nothing of what is inside.
 
+use crate::objects::ObjectWriter;
 use quiver_base::{Error, Result};
 
 /// What a frame holds, and in which version.
@@ -16,6 +17,8 @@ pub(crate) struct Format {
 
 const HEADER_BYTES: usize = 8;
 const CHECKSUM_BYTES: usize = 4;
+/// A [`FrameWriter`] writes pieces of this size.
+const PIECE_BYTES: usize = 256 << 10;
 
 impl Format {
     /// Starts a frame; append the body, then [`Format::finish`].
@@ -33,6 +36,11 @@ impl Format {
         frame
     }
 
+    /// Starts a frame that may be too large for memory.
+    pub(crate) fn writer<'a>(&self, out: &'a mut ObjectWriter) -> FrameWriter<'a> {
+        FrameWriter { piece: self.start(), checksum: 0, out }
+    }
+
     /// Checks a frame and returns its body.
     pub(crate) fn open<'a>(&self, frame: &'a [u8]) -> Result<Reader<'a>> {
         if frame.len() < HEADER_BYTES + CHECKSUM_BYTES || frame[..4] != self.magic {
@@ -48,6 +56,36 @@ impl Format {
             return Err(Error::unsupported(format!("{} format {version}", self.name)));
         }
         Ok(reader)
+    }
+}
+
+/// Writes a frame to an object piece by piece.
+pub(crate) struct FrameWriter<'a> {
+    piece: Vec<u8>,
+    /// The checksum of the pieces that have been written.
+    checksum: u32,
+    out: &'a mut ObjectWriter,
+}
+
+impl FrameWriter<'_> {
+    /// Appends bytes to the body.
+    pub(crate) fn put(&mut self, bytes: &[u8]) -> Result<()> {
+        for part in bytes.chunks(PIECE_BYTES) {
+            self.piece.extend_from_slice(part);
+            if self.piece.len() >= PIECE_BYTES {
+                self.checksum = crc32c::crc32c_append(self.checksum, &self.piece);
+                self.out.append(&self.piece)?;
+                self.piece.clear();
+            }
+        }
+        Ok(())
+    }
+
+    /// Seals the frame.
+    pub(crate) fn finish(mut self) -> Result<()> {
+        let checksum = crc32c::crc32c_append(self.checksum, &self.piece);
+        self.piece.extend(checksum.to_le_bytes());
+        self.out.append(&self.piece)
     }
 }
 

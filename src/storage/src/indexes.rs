@@ -3,4 +3,6 @@
 pub(crate) mod lookup;
 pub(crate) mod ordered;
 pub(crate) mod ranged;
+mod scratch;
+mod sorted_runs;
 pub(crate) mod text_index;

@@ -270,7 +270,7 @@ impl Objects {
     }
 
     /// A full disk, before it is, for an object that has so many bytes and is to get some more.
-    fn check_room(&self, written: u64, more: usize) -> std::io::Result<()> {
+    pub(crate) fn check_room(&self, written: u64, more: usize) -> std::io::Result<()> {
         match self.disk.get().is_none_or(|disk| disk.takes_object_bytes(written, more as u64)) {
             true => Ok(()),
             false => Err(std::io::ErrorKind::StorageFull.into()),

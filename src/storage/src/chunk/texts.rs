@@ -63,7 +63,15 @@ impl Chunk {
         let rows = self.len() as u32;
         let read =
             |column, rows: Range<u32>| self.column(layout, column, rows.start as usize..rows.end as usize);
-        let build = TextBuild { def, rows, read: &read, memory: self.budget(), scratch: None, control: None };
+        let build = TextBuild {
+            def,
+            rows,
+            read_rows: rows,
+            read: &read,
+            memory: self.budget(),
+            scratch: None,
+            control: None,
+        };
         let file = build.temporary(self.text_pieces(def.id))?;
         let mut pieces = self.texts.pieces.lock();
         pieces.retain(|piece| piece.index != def.id);

@@ -23,6 +23,7 @@ mod found;
 mod items;
 pub(crate) mod key_index;
 mod lexemes;
+mod term_builder;
 mod term_index;
 mod term_query;
 mod trigrams;

@@ -4,7 +4,6 @@
 //! |---|---|
 //! | `key.rs` | values as bytes that compare as the values do |
 //! | `file.rs` | a sorted run: built, stored, searched |
-//! | `runs.rs` | the external sort of a large run |
 //! | `ranges.rs` | the ranges of keys that a filter leaves |
 //! | `choice.rs` | the index that serves an order best |
 //! | `cursor.rs` | the runs of a snapshot, merged |
@@ -14,7 +13,6 @@ pub(crate) mod cursor;
 mod file;
 mod key;
 mod ranges;
-mod runs;
 
 pub use choice::{FirstRows, IndexScan};
 pub(crate) use file::{ORDERED, OrderBuilder, OrderIndex, Orders};

@@ -1,12 +1,12 @@
 //! The largest segment that is written. Its indexes must be built within the memory limit, also those that are only created later.
 
-use super::run::{wanted_graphs, wanted_lookups};
+use super::run::wanted_graphs;
 use crate::version::sealed::Sealed;
-use crate::{Indexed, LookupDef, LookupKind, StorageEnv, TableLayout, VectorForm};
+use crate::{Indexed, StorageEnv, TableLayout, VectorForm};
 use arrow::datatypes::DataType;
 use quiver_index::{Element, HnswParams, VectorIndexKind};
 
-/// The build of one vector index or gin index may take this percentage of the memory limit.
+/// The build of one vector index may take this percentage of the memory limit.
 const BUILD_PERCENT: usize = 40;
 /// A merge or the build of a btree index may take this share.
 const KEY_BUILD_SHARE: usize = 3;
@@ -15,10 +15,9 @@ const KEY_BUILD_BYTES: usize = 64;
 /// The bytes for each row that the build of a graph needs besides its code, and those for each unit of the parameter `m`.
 const GRAPH_BUILD_BYTES: usize = 96;
 const LINK_BUILD_BYTES: usize = 14;
-/// The builds of some indexes grow with the values. A row is assumed to have 170 elements in a sparse vector, 128 items or a few
-/// kilobytes of text for a gin index, and this many vectors for MaxSim. Rows of twice that size still fit in the limit.
+/// The builds of some indexes grow with the values. A row is assumed to have 170 elements in a sparse vector, and this many vectors
+/// for MaxSim. Rows of twice that size still fit in the limit.
 const SPARSE_BUILD_BYTES: usize = 4096;
-const GIN_BUILD_BYTES: usize = 2048;
 const MAXSIM_VECTORS: usize = 64;
 /// Smaller segments would cost searches more than they save.
 const ROWS_MIN: usize = 16_384;
@@ -54,13 +53,7 @@ pub(crate) fn build_row_bytes(layout: &TableLayout) -> usize {
             VectorForm::Sparse => SPARSE_BUILD_BYTES,
         })
     });
-    let gin = layout.lookups.iter().any(is_gin).then_some(GIN_BUILD_BYTES);
-    vector_dimensions(layout).map(graph).chain(computed).chain(gin).max().unwrap_or(KEY_BUILD_BYTES)
-}
-
-/// Whether an index has many entries for each row.
-fn is_gin(index: &LookupDef) -> bool {
-    index.kind != LookupKind::Values
+    vector_dimensions(layout).map(graph).chain(computed).max().unwrap_or(KEY_BUILD_BYTES)
 }
 
 /// The most rows of a new segment.
@@ -71,12 +64,11 @@ pub(crate) fn segment_rows_max(env: &StorageEnv, layout: &TableLayout) -> usize 
         .min(env.options.segment_rows_max)
 }
 
-/// Whether a segment needs a graph or a gin index, and is over a quarter too large for the build. It may be older than the index, or an
+/// Whether a segment needs a vector index, and is over a quarter too large for the build. It may be older than the index, or an
 /// earlier release or a node with more memory may have made it.
 pub(crate) fn needs_split(env: &StorageEnv, layout: &TableLayout, sealed: &Sealed) -> bool {
     sealed.meta().rows as usize > segment_rows_max(env, layout) / 4 * 5
-        && (!wanted_graphs(env, layout, sealed).is_empty()
-            || wanted_lookups(env, layout, sealed).iter().any(|(index, _)| is_gin(index)))
+        && !wanted_graphs(env, layout, sealed).is_empty()
 }
 
 /// The most rows that a job puts in order at once.

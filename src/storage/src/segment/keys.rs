@@ -1,7 +1,7 @@
 //! Finds the rows of a segment by the values of a unique key. `cold_keys.rs` does so for key files that stay in a remote store.
 
 use super::Segment;
-use super::parts::{KEY_BATCH_ROWS, named};
+use super::parts::named;
 use crate::indexes::lookup::key_index::{KeyIndex, KeyIndexBuilder};
 use crate::objects::ObjectRef;
 use crate::{KeyDef, TableLayout};
@@ -91,15 +91,14 @@ impl Segment {
     fn build_key_index(&self, layout: &TableLayout, key: &KeyDef) -> Result<KeyIndex> {
         let mut builder = KeyIndexBuilder::new(&self.parts.env.memory);
         let mut bytes = Vec::new();
-        for start in (0..self.meta.rows).step_by(KEY_BATCH_ROWS as usize) {
-            let end = self.meta.rows.min(start.saturating_add(KEY_BATCH_ROWS));
-            let values = self.read(layout, &key.columns, start..end)?;
+        for rows in self.index_batches(layout, &key.columns) {
+            let values = self.read(layout, &key.columns, rows.clone())?;
             let encoder = KeyEncoder::new(values.columns())?;
             builder.reserve(values.num_rows())?;
             for row in 0..values.num_rows() {
                 bytes.clear();
                 if encoder.encode(row, &mut bytes) {
-                    builder.add(key_hash(&bytes), start + row as u32);
+                    builder.add(key_hash(&bytes), rows.start + row as u32);
                 }
             }
         }

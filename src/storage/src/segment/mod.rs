@@ -14,6 +14,7 @@ mod encodings;
 mod extend;
 mod fields;
 mod group_graphs;
+mod index_batches;
 mod integrity;
 mod key_groups;
 mod keys;

@@ -28,9 +28,6 @@ use roaring::RoaringBitmap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The rows that are read at once to build an index of keys or values.
-pub(super) const KEY_BATCH_ROWS: u32 = 16 * 1024;
-
 /// The objects of a vector index that was just built.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BuiltIndex {
@@ -166,7 +163,8 @@ impl Segment {
             |index| index.is_whole(),
             || {
                 let Some(object) = self.meta.lookup(def.id, def.column, code) else {
-                    return Ok(Arc::new(self.lookup_codes(layout, def, code)?.build(self.meta.rows)?));
+                    let builder = LookupBuilder::new(&self.parts.env.memory, code);
+                    return Ok(Arc::new(self.lookup_codes(layout, def, builder)?.build(self.meta.rows)?));
                 };
                 self.open_lookup(object, code).map(Arc::new)
             },
@@ -190,19 +188,23 @@ impl Segment {
         def: LookupDef,
         code: LookupCode,
     ) -> Result<ObjectRef> {
-        let codes = self.lookup_codes(layout, def, code)?;
+        let env = &self.parts.env;
+        let codes =
+            self.lookup_codes(layout, def, LookupBuilder::for_file(&env.memory, code, &env.objects))?;
         let path = unique_path(shard, self.meta.id, &def.id.to_string(), "lookup");
         let mut object = self.parts.env.objects.create(&path)?;
         codes.write(self.meta.rows, &mut object)?;
         object.finish()
     }
 
-    fn lookup_codes(&self, layout: &TableLayout, def: LookupDef, code: LookupCode) -> Result<LookupBuilder> {
-        let mut builder = LookupBuilder::new(&self.parts.env.memory, code);
-        for start in (0..self.meta.rows).step_by(KEY_BATCH_ROWS as usize) {
-            let end = self.meta.rows.min(start.saturating_add(KEY_BATCH_ROWS));
-            let values = self.read(layout, &[def.column], start..end)?;
-            builder.add(values.column(0), start)?;
+    fn lookup_codes(
+        &self,
+        layout: &TableLayout,
+        def: LookupDef,
+        mut builder: LookupBuilder,
+    ) -> Result<LookupBuilder> {
+        for rows in self.index_batches(layout, &[def.column]) {
+            builder.add(self.read(layout, &[def.column], rows.clone())?.column(0), rows.start)?;
         }
         Ok(builder)
     }
@@ -245,9 +247,8 @@ impl Segment {
         mut builder: OrderBuilder,
     ) -> Result<OrderBuilder> {
         let columns: Vec<ColumnId> = def.columns().collect();
-        for start in (0..self.meta.rows).step_by(KEY_BATCH_ROWS as usize) {
-            let end = self.meta.rows.min(start.saturating_add(KEY_BATCH_ROWS));
-            builder.add(def, self.read(layout, &columns, start..end)?.columns())?;
+        for rows in self.index_batches(layout, &columns) {
+            builder.add(def, self.read(layout, &columns, rows)?.columns())?;
         }
         Ok(builder)
     }

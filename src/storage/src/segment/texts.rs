@@ -114,6 +114,15 @@ impl Segment {
         let env = &self.parts.env;
         let read = |column, rows: Range<u32>| Ok(self.read(layout, &[column], rows)?.column(0).clone());
         let scratch = self.is_worth_text_files().then_some(&*env.objects);
-        work(&TextBuild { def, rows: self.meta.rows, read: &read, memory: &env.memory, scratch, control })
+        let read_rows = self.index_batch_rows(layout, &[def.column]);
+        work(&TextBuild {
+            def,
+            rows: self.meta.rows,
+            read_rows,
+            read: &read,
+            memory: &env.memory,
+            scratch,
+            control,
+        })
     }
 }

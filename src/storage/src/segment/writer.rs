@@ -105,7 +105,7 @@ impl SegmentWriter {
             let at = place(def.column)?;
             let column = crate::columns::definition(layout, def.column)?;
             for code in LookupCode::of(def.kind, column.field.data_type()) {
-                lookups.push((*def, *code, at, LookupBuilder::new(memory, *code)));
+                lookups.push((*def, *code, at, LookupBuilder::for_file(memory, *code, &env.objects)));
             }
         }
         let mut orders = Vec::new();

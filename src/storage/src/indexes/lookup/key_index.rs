@@ -7,7 +7,9 @@
 use super::{Coder, ItemCoder};
 use crate::LookupCode;
 use crate::frame::Format;
-use crate::objects::{ObjectMap, ObjectWriter};
+use crate::indexes::scratch::{run_bytes_max, unreadable};
+use crate::indexes::sorted_runs::SortedRuns;
+use crate::objects::{ObjectMap, ObjectWriter, Objects};
 use arrow::array::{Array, ArrayRef};
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -37,16 +39,44 @@ pub(crate) fn entry_ranges(file_bytes: u64, entries: Range<u64>) -> [Range<u64>;
 pub(crate) struct KeyIndexBuilder {
     entries: Vec<(u64, u32)>,
     memory: Reservation,
+    /// Provides the scratch file, if the builder is for the file of a segment.
+    objects: Option<Arc<Objects>>,
+    /// The entries that have left memory. Their hashes are big-endian, so that they sort as bytes.
+    runs: Option<SortedRuns>,
 }
 
 impl KeyIndexBuilder {
     pub(crate) fn new(memory: &Arc<MemoryBudget>) -> KeyIndexBuilder {
-        KeyIndexBuilder { entries: Vec::new(), memory: memory.empty() }
+        KeyIndexBuilder { entries: Vec::new(), memory: memory.empty(), objects: None, runs: None }
     }
 
-    /// Makes room for more rows.
-    pub(crate) fn reserve(&mut self, rows: usize) -> Result<()> {
-        self.memory.try_grow("a key index", rows * size_of::<(u64, u32)>())
+    /// Bounds the builder's memory with a scratch file. Only [`KeyIndexBuilder::write`] can finish it then.
+    pub(super) fn spill_to(&mut self, objects: &Arc<Objects>) {
+        self.objects = Some(objects.clone());
+    }
+
+    /// Makes room for more entries.
+    pub(crate) fn reserve(&mut self, entries: usize) -> Result<()> {
+        let bytes = entries * size_of::<(u64, u32)>();
+        if self.objects.is_some() {
+            let fits = self.memory.bytes() + bytes <= run_bytes_max(self.memory.budget());
+            if fits && self.memory.try_grow("a key index", bytes).is_ok() {
+                return Ok(());
+            }
+            self.spill()?;
+        }
+        self.memory.try_grow("a key index", bytes)
+    }
+
+    /// Moves the entries from memory to a run in the scratch file.
+    fn spill(&mut self) -> Result<()> {
+        let Some(objects) = self.objects.as_ref().filter(|_| !self.entries.is_empty()) else { return Ok(()) };
+        let mut runs = self.runs.take().map_or_else(|| SortedRuns::new(objects), Ok)?;
+        self.entries.sort_unstable();
+        runs.append(self.entries.iter().map(|(hash, position)| (hash.to_be_bytes(), *position)))?;
+        (self.entries, self.runs) = (Vec::new(), Some(runs));
+        self.memory.resize_unchecked(0);
+        Ok(())
     }
 
     pub(crate) fn add(&mut self, hash: u64, position: u32) {
@@ -97,7 +127,18 @@ impl KeyIndexBuilder {
 
     /// Writes the file of a segment of `rows` rows.
     pub(crate) fn write(mut self, rows: u32, out: &mut ObjectWriter) -> Result<()> {
-        out.append(&self.frame(rows))
+        if self.runs.is_some() {
+            self.spill()?;
+        }
+        let Some(runs) = &mut self.runs else { return out.append(&self.frame(rows)) };
+        let mut frame = FORMAT.writer(out);
+        frame.put(&(runs.entries as u64).to_le_bytes())?;
+        frame.put(&u64::from(rows).to_le_bytes())?;
+        runs.merge(|(hash, _)| {
+            frame.put(&u64::from_be_bytes(hash.try_into().map_err(|_| unreadable())?).to_le_bytes())
+        })?;
+        runs.merge(|(_, position)| frame.put(&position.to_le_bytes()))?;
+        frame.finish()
     }
 
     /// An index that lives in memory only, of a segment of `rows` rows.

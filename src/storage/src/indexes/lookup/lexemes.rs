@@ -1,7 +1,8 @@
 //! The gin index of a tsvector. It has the positions and weights of each lexeme, so that it can restore the part of a tsvector that a
 //! query looks at. Such an *excerpt* matches and ranks as the whole value does, which makes the index exact for every query.
 
-use super::term_index::{Cursor, Positions, TermIndex, TermIndexBuilder};
+use super::term_builder::TermIndexBuilder;
+use super::term_index::{Cursor, Positions, TermIndex};
 use super::term_query::{PRESENT, TermQuery};
 use arrow::array::{BinaryArray, BinaryBuilder};
 use hashbrown::HashMap;

@@ -11,118 +11,22 @@ use crate::frame::Format;
 use crate::indexes::ranged::{SortedArrays, SortedPages};
 use crate::objects::ObjectMap;
 use bytes::Bytes;
-use hashbrown::HashMap;
-use quiver_base::{Error, MemoryBudget, Reservation, Result, SqlState};
+use quiver_base::{Error, MemoryBudget, Reservation, Result};
 use std::ops::Range;
 use std::sync::Arc;
 
-const FORMAT: Format = Format { magic: *b"QVTI", version: 1, name: "term index" };
+pub(super) const FORMAT: Format = Format { magic: *b"QVTI", version: 1, name: "term index" };
 /// The bytes of a file before its offsets.
 const HEAD_BYTES: usize = 24;
-const BLOCK_POSTINGS: u32 = 64;
+pub(super) const BLOCK_POSTINGS: u32 = 64;
 /// The count bits of a file with positions, and the count that says that the real one follows.
-const COUNT_BITS: u32 = 2;
-const COUNT_FOLLOWS: u64 = 3;
+pub(super) const COUNT_BITS: u32 = 2;
+pub(super) const COUNT_FOLLOWS: u64 = 3;
 /// The row of a cursor that has passed its last posting.
-const END: u32 = u32::MAX;
+pub(super) const END: u32 = u32::MAX;
 
 /// The positions of a term in one row.
 pub(super) type Positions<'a> = &'a [[u8; 2]];
-
-/// Collects the postings of ascending rows, already in their stored form.
-#[derive(Debug)]
-pub(crate) struct TermIndexBuilder {
-    lists: HashMap<Box<[u8]>, GrowingList>,
-    count_bits: u32,
-    /// Bytes that have been allocated since the last call of `reserve`.
-    unreserved: usize,
-    memory: Reservation,
-}
-
-#[derive(Debug, Default)]
-struct GrowingList {
-    postings: Vec<u8>,
-    skips: Vec<[u32; 2]>,
-    len: u32,
-    /// The least row that can come next.
-    next: u32,
-}
-
-impl TermIndexBuilder {
-    pub(super) fn new(memory: &Arc<MemoryBudget>, has_positions: bool) -> TermIndexBuilder {
-        let count_bits = if has_positions { COUNT_BITS } else { 0 };
-        TermIndexBuilder { lists: HashMap::new(), count_bits, unreserved: 0, memory: memory.empty() }
-    }
-
-    /// Adds a term of a row. Rows must ascend, and a row has each term once.
-    pub(super) fn add(&mut self, term: &[u8], row: u32, positions: Positions<'_>) -> Result<()> {
-        let list = self.lists.entry_ref(term).or_default();
-        if list.len == 0 {
-            // The hash table is about half full.
-            self.unreserved += term.len() + 2 * size_of::<(Box<[u8]>, GrowingList)>();
-        } else if list.len.is_multiple_of(BLOCK_POSTINGS) {
-            let too_long = |_| Error::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "a posting list exceeds 4 GiB");
-            list.skips.push([list.next, u32::try_from(list.postings.len()).map_err(too_long)?]);
-            self.unreserved += 2 * size_of::<[u32; 2]>();
-        }
-        let gap = row.checked_sub(list.next).ok_or_else(|| Error::internal("postings do not ascend"))?;
-        let (capacity, count) = (list.postings.capacity(), positions.len() as u64);
-        put_varint(&mut list.postings, u64::from(gap) << self.count_bits | count.min(COUNT_FOLLOWS));
-        if count >= COUNT_FOLLOWS {
-            put_varint(&mut list.postings, count);
-        }
-        list.postings.extend_from_slice(positions.as_flattened());
-        (list.len, list.next) = (list.len + 1, row + 1);
-        self.unreserved += list.postings.capacity() - capacity;
-        Ok(())
-    }
-
-    /// Charges the memory of the postings that have been added.
-    pub(super) fn reserve(&mut self) -> Result<()> {
-        self.memory.try_grow("a gin index", std::mem::take(&mut self.unreserved))
-    }
-
-    /// The file of a segment of `rows` rows.
-    pub(super) fn frame(&mut self, rows: u32) -> Vec<u8> {
-        /// The most that a record's offset and its two lengths take.
-        const RECORD_BYTES: usize = 16;
-        let mut lists: Vec<_> = std::mem::take(&mut self.lists).into_iter().collect();
-        lists.sort_unstable_by(|a, b| a.0.cmp(&b.0));
-        let sizes = lists.iter().map(|(term, list)| term.len() + list.skips.len() * 8 + list.postings.len());
-        let mut frame = FORMAT.start();
-        frame.reserve_exact(sizes.sum::<usize>() + (lists.len() + 2) * RECORD_BYTES);
-        frame.extend(rows.to_le_bytes());
-        frame.extend(self.count_bits.to_le_bytes());
-        frame.extend((lists.len() as u64).to_le_bytes());
-        let (offsets, records) = (frame.len(), frame.len() + (lists.len() + 1) * 8);
-        frame.resize(records, 0);
-        for (at, (term, list)) in lists.into_iter().enumerate() {
-            put_varint(&mut frame, term.len() as u64);
-            frame.extend_from_slice(&term);
-            put_varint(&mut frame, list.len.into());
-            frame.extend(list.skips.iter().flatten().flat_map(|number| number.to_le_bytes()));
-            frame.extend(list.postings);
-            let end = (frame.len() - records) as u64;
-            frame[offsets + (at + 1) * 8..][..8].copy_from_slice(&end.to_le_bytes());
-        }
-        FORMAT.finish(frame)
-    }
-
-    /// An index that lives in memory only.
-    pub(super) fn build(mut self, rows: u32) -> Result<TermIndex> {
-        let frame = Bytes::from(self.frame(rows));
-        self.memory.shrink(self.memory.bytes().saturating_sub(frame.len()));
-        TermIndex::decode(&frame, rows, self.memory)
-    }
-}
-
-fn put_varint(out: &mut Vec<u8>, mut value: u64) {
-    while value >= 0x80 {
-        out.push(value as u8 | 0x80);
-        value >>= 7;
-    }
-    out.push(value as u8);
-}
 
 #[inline]
 fn take_varint(bytes: &mut &[u8]) -> Option<u64> {
@@ -198,7 +102,7 @@ impl TermIndex {
         }
     }
 
-    fn decode(frame: &Bytes, rows: u32, memory: Reservation) -> Result<TermIndex> {
+    pub(super) fn decode(frame: &Bytes, rows: u32, memory: Reservation) -> Result<TermIndex> {
         let mut reader = FORMAT.open(frame)?;
         let (stored_rows, count_bits, terms) = (reader.u32()?, reader.u32()?, reader.u64()?);
         if stored_rows != rows || count_bits > COUNT_BITS {
@@ -298,6 +202,12 @@ impl<'a> Cursor<'a> {
         self.list.term
     }
 
+    /// Takes the current row with its positions.
+    pub(super) fn next_posting(&mut self) -> Option<(u32, Positions<'a>)> {
+        let positions = self.positions;
+        self.next().map(|row| (row, positions))
+    }
+
     /// Calls `found` for each of some ascending rows that the list has, with its place among them. Each side skips to the other.
     pub(super) fn intersect(&mut self, rows: &[u32], mut found: impl FnMut(usize, Positions<'a>)) {
         /// So many rows are tried one by one before a binary search.
@@ -362,59 +272,5 @@ impl Iterator for Cursor<'_> {
         let row = Some(self.row).filter(|row| *row != END)?;
         self.read(row + 1);
         Some(row)
-    }
-}
-
-#[cfg(test)]
-#[allow(clippy::unwrap_used)] // tests
-mod tests {
-    use super::*;
-    use proptest::collection::btree_set;
-    use proptest::prelude::*;
-
-    fn positions(row: u32) -> Vec<[u8; 2]> {
-        (0..row % 5).map(|at| [at as u8, row as u8]).collect()
-    }
-
-    proptest! {
-        #[test]
-        fn a_list_returns_its_rows_and_positions(
-            rows in btree_set(0u32..3000, 1..600),
-            wanted in btree_set(0u32..3000, 0..300),
-        ) {
-            let mut builder = TermIndexBuilder::new(&MemoryBudget::unlimited(), true);
-            for row in &rows {
-                builder.add(b"ab", *row, &positions(*row)).unwrap();
-            }
-            for term in [&b"a"[..], b"abc", b"b"] {
-                builder.add(term, 7, &[]).unwrap();
-            }
-            let index = builder.build(3000).unwrap();
-            prop_assert_eq!(index.lists(b"ab", true).count(), 2);
-            prop_assert_eq!(index.lists(b"aa", false).count(), 0);
-            let list = index.lists(b"ab", false).next().unwrap();
-            prop_assert!(list.cursor().eq(rows.iter().copied()));
-            let expected: Vec<_> = rows.intersection(&wanted).map(|row| (*row, positions(*row))).collect();
-            let (wanted, mut found, mut cursor) = (Vec::from_iter(wanted), Vec::new(), list.cursor());
-            for wanted in wanted.chunks(50) {
-                cursor.intersect(wanted, |at, positions| found.push((wanted[at], positions.to_vec())));
-            }
-            prop_assert_eq!(found, expected);
-        }
-    }
-
-    #[test]
-    fn a_damaged_file_is_refused() {
-        let memory = MemoryBudget::unlimited();
-        let mut builder = TermIndexBuilder::new(&memory, false);
-        builder.add(b"abc", 3, &[]).unwrap();
-        let frame = builder.frame(10);
-        let open = |frame: Vec<u8>, rows| TermIndex::decode(&frame.into(), rows, memory.empty());
-        assert!(open(frame.clone(), 10).is_ok() && open(frame.clone(), 11).is_err());
-        for at in 0..frame.len() {
-            let mut damaged = frame.clone();
-            damaged[at] ^= 1;
-            assert!(open(damaged, 10).is_err(), "byte {at}");
-        }
     }
 }

@@ -1,6 +1,6 @@
 //! The gin index of a text's trigrams: its terms, and the terms that a pattern or a similarity requires.
 
-use super::term_index::TermIndexBuilder;
+use super::term_builder::TermIndexBuilder;
 use super::term_query::TermQuery;
 use super::{Allowed, Formula};
 use arrow::array::{AsArray, StringArray};

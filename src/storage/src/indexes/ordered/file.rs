@@ -5,10 +5,11 @@
 
 use super::OrderDef;
 use super::key::{KEY_BYTES_MAX, encode};
-use super::runs::SortedRuns;
 use crate::LookupCode;
 use crate::frame::Format;
 use crate::indexes::ranged::{RangedFile, SortedArrays, SortedPages};
+use crate::indexes::scratch::run_bytes_max;
+use crate::indexes::sorted_runs::SortedRuns;
 use crate::lazy::Lazy;
 use crate::objects::{ObjectMap, ObjectWriter, Objects};
 use arrow::array::ArrayRef;
@@ -24,10 +25,6 @@ const END_BYTES: usize = 8;
 const POSITION_BYTES: usize = 4;
 /// So much of a key is sorted as one integer with the entry's number.
 const HEAD_BYTES: usize = 12;
-/// The entries of an index's file are sorted in runs that take up to this share of the memory limit.
-const RUN_SHARE: usize = 16;
-/// The file of merged runs is written in pieces of this size.
-const PIECE_BYTES: usize = 256 << 10;
 
 /// The names of the files in manifests. Releases that know no such files keep them, as an index whose kind has no others of this code.
 pub(crate) const ORDERED: (ColumnId, LookupCode) = (ColumnId(0), LookupCode::Order);
@@ -86,9 +83,7 @@ impl OrderBuilder {
         // What is collected, the integers that are sorted, and the frame.
         let entry_bytes = END_BYTES + 2 * POSITION_BYTES + size_of::<u128>();
         let bytes = 2 * self.keys.len() + self.positions.len() * entry_bytes;
-        let is_full = self.objects.is_some()
-            && bytes > self.memory.budget().spill_limit_bytes().max(RUN_SHARE << 16) / RUN_SHARE;
-        if is_full {
+        if self.objects.is_some() && bytes > run_bytes_max(self.memory.budget()) {
             return self.spill();
         }
         match self.memory.try_grow("an ordered index", bytes - self.memory.bytes()) {
@@ -170,7 +165,7 @@ impl OrderBuilder {
         if self.runs.is_some() {
             self.spill()?;
         }
-        match &self.runs {
+        match &mut self.runs {
             Some(runs) => write_merged(runs, out),
             None => out.append(&self.frame()),
         }
@@ -185,31 +180,20 @@ impl OrderBuilder {
 }
 
 /// Writes the frame of [`OrderBuilder::frame`] in pieces, with one merge of the runs for each of its arrays.
-fn write_merged(runs: &SortedRuns, out: &mut ObjectWriter) -> Result<()> {
-    let (mut piece, mut checksum) = (FORMAT.start(), 0);
-    let mut put = |bytes: &[u8]| -> Result<()> {
-        piece.extend_from_slice(bytes);
-        if piece.len() >= PIECE_BYTES {
-            checksum = crc32c::crc32c_append(checksum, &piece);
-            out.append(&piece)?;
-            piece.clear();
-        }
-        Ok(())
-    };
-    put(&(runs.entries as u64).to_le_bytes())?;
-    put(&(runs.width().unwrap_or(0) as u64).to_le_bytes())?;
-    runs.merge(|(_, position)| put(&position.to_le_bytes()))?;
+fn write_merged(runs: &mut SortedRuns, out: &mut ObjectWriter) -> Result<()> {
+    let mut frame = FORMAT.writer(out);
+    frame.put(&(runs.entries as u64).to_le_bytes())?;
+    frame.put(&(runs.width().unwrap_or(0) as u64).to_le_bytes())?;
+    runs.merge(|(_, position)| frame.put(&position.to_le_bytes()))?;
     if runs.width().is_none() {
         let mut end = 0;
         runs.merge(|(key, _)| {
             end += key.len() as u64;
-            put(&end.to_le_bytes())
+            frame.put(&end.to_le_bytes())
         })?;
     }
-    runs.merge(|(key, _)| put(key))?;
-    checksum = crc32c::crc32c_append(checksum, &piece);
-    piece.extend(checksum.to_le_bytes());
-    out.append(&piece)
+    runs.merge(|(key, _)| frame.put(key))?;
+    frame.finish()
 }
 
 /// Keeps what an index reads.

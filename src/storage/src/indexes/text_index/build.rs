@@ -13,7 +13,7 @@ use std::ops::Range;
 use std::panic::resume_unwind;
 use std::sync::Arc;
 
-/// The rows whose texts are read at once.
+/// The most rows whose texts are read at once.
 const BATCH_ROWS: u32 = if cfg!(test) { 16 } else { 2048 };
 /// The fewest batches for which a job starts another thread.
 const THREAD_BATCHES_MIN: usize = 8;
@@ -36,6 +36,8 @@ pub(crate) struct Reused {
 pub(crate) struct TextBuild<'a> {
     pub(crate) def: &'a TextIndexDef,
     pub(crate) rows: u32,
+    /// The most rows that `read` may be asked for, given the length of their texts.
+    pub(crate) read_rows: u32,
     pub(crate) read: &'a ReadColumn<'a>,
     pub(crate) memory: &'a Arc<MemoryBudget>,
     /// Provides the scratch files of a large build. Without it, files stay in memory.
@@ -76,8 +78,9 @@ impl TextBuild<'_> {
         for position in reused.iter().flat_map(|it| &it.positions) {
             missing.remove(*position);
         }
-        let batch = |start: u32| start..self.rows.min(start.saturating_add(BATCH_ROWS));
-        let batches = (0..self.rows).step_by(BATCH_ROWS as usize).map(batch);
+        let step = self.read_rows.clamp(1, BATCH_ROWS);
+        let batch = |start: u32| start..self.rows.min(start.saturating_add(step));
+        let batches = (0..self.rows).step_by(step as usize).map(batch);
         let batches: Vec<_> = batches.filter(|rows| rows.clone().any(|row| missing.contains(row))).collect();
         let threads =
             self.control.map_or(1, |control| control.threads).min(batches.len() / THREAD_BATCHES_MIN).max(1);
