@@ -173,12 +173,14 @@ def test_an_index_on_a_function_is_used_and_follows_its_changes(tmp_path) -> Non
 
 def test_memory_is_bounded() -> None:
     with servers.quiver(os.environ["QUIVER_BIN"], options=["--memory-limit", "256MB"]) as node, connect(node) as db:
-        db.execute("SET client_min_messages = error")
+        db.execute("SET client_min_messages = error; SET temp_file_limit = '50MB'")
         for step in ["RETURN NEXT s", "s := s || s", "RAISE NOTICE '%', s"]:
             db.execute(f"""CREATE OR REPLACE FUNCTION grow(s text) RETURNS SETOF text LANGUAGE plpgsql
                 AS $$ BEGIN LOOP {step}; END LOOP; END $$""")
-            with pytest.raises(psycopg.errors.OutOfMemory):
+            with pytest.raises(psycopg.OperationalError) as refused:
                 db.execute("SELECT grow(repeat('x', 1000000))")
+            # The rows of a set go to a temporary file.
+            assert refused.value.sqlstate == ("53400" if "NEXT" in step else "53200")
 
 
 def test_hundreds_of_waiting_calls_leave_the_server_responsive(server, db) -> None:

@@ -43,10 +43,16 @@ impl TemporaryFiles {
 }
 
 impl TemporaryFile {
-    /// Appends bytes, and returns where they are. Fails with 53400 beyond the session's limit, and with 53100 at the disk's reserve.
+    /// Appends bytes, and returns where they are. Fails as [`TemporaryFile::extend`] does.
     pub fn append(&self, bytes: &[u8]) -> Result<Range<u64>> {
-        let (TemporaryFiles { disk, session_bytes, limit_bytes }, count) =
-            (&self.bytes.owner, bytes.len() as u64);
+        let place = self.extend(bytes.len() as u64)?;
+        self.write_at(place.start, bytes).map(|()| place)
+    }
+
+    /// Counts more bytes at the end of the file, which the caller then writes. Fails with 53400 beyond the session's limit, and with
+    /// 53100 at the disk's reserve.
+    pub fn extend(&self, count: u64) -> Result<Range<u64>> {
+        let TemporaryFiles { disk, session_bytes, limit_bytes } = &self.bytes.owner;
         if let Some(limit) = limit_bytes.filter(|it| session_bytes.load(Ordering::Relaxed) + count > *it) {
             let message = format!("temporary file size exceeds temp_file_limit ({}kB)", limit >> 10);
             return Err(Error::new(SqlState::CONFIGURATION_LIMIT_EXCEEDED, message));
@@ -56,10 +62,14 @@ impl TemporaryFile {
         for counter in [session_bytes, &disk.temporary.written_bytes, &disk.temporary.present_bytes] {
             counter.fetch_add(count, Ordering::Relaxed);
         }
+        Ok(start..start + count)
+    }
+
+    /// Writes bytes within a range that [`TemporaryFile::extend`] has returned.
+    pub fn write_at(&self, start: u64, bytes: &[u8]) -> Result<()> {
         self.file
             .write_all_at(bytes, start)
-            .map_err(|cause| Error::io("could not write to a temporary file", cause))?;
-        Ok(start..start + count)
+            .map_err(|cause| Error::io("could not write to a temporary file", cause))
     }
 
     /// Reads bytes that have been appended.

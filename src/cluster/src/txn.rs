@@ -169,6 +169,8 @@ pub struct Txn {
     kept: Vec<Box<dyn Any + Send + Sync>>,
     /// The session's temporary objects.
     temporary: Option<Arc<temporary::TemporarySpace>>,
+    /// The mapped files of its session, which a [reader](Txn::reader) has too.
+    mapped: Option<Arc<quiver_storage::MappedRows>>,
     /// The ascending positions in `edits` of those that concern temporary objects.
     temporary_edits: Vec<usize>,
     duplicates: deferred_keys::Duplicates,
@@ -253,6 +255,7 @@ impl Txn {
             undoable: None,
             kept: Vec::new(),
             temporary: None,
+            mapped: None,
             temporary_edits: Vec::new(),
             duplicates: Default::default(),
             cloned_indexes: Default::default(),

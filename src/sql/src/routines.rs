@@ -8,6 +8,7 @@
 //! | `cell.rs` | The contents of variables, in the form that the scalar evaluator reads |
 //! | `cursors.rs` | OPEN, FETCH, MOVE and CLOSE |
 //! | `messages.rs` | RAISE, ASSERT and GET DIAGNOSTICS |
+//! | `results.rs` | The results of calls, in memory or in a file |
 //! | `value.rs` | Values, records and their casts |
 //! | `validate.rs` | The checks of CREATE FUNCTION |
 
@@ -16,11 +17,14 @@ mod control;
 mod cursors;
 mod frame;
 mod messages;
+mod results;
 mod sql;
 mod validate;
 mod value;
 
-use arrow::array::ArrayRef;
+use arrow::array::{ArrayRef, ListArray};
+use arrow::buffer::OffsetBuffer;
+use arrow::datatypes::DataType;
 use frame::{Compiled, Frame};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
@@ -30,9 +34,9 @@ use quiver_catalog::{Definitions, Privileges, Routine, Securable};
 use quiver_parser::plpgsql::{self, Program};
 use quiver_pg_catalog::built_in_routines;
 use quiver_settings::NestedSettings;
+use results::Results;
 use std::cell::Cell;
 use std::sync::Arc;
-use value::Collected;
 
 /// The most calls within each other. Each may block a thread.
 const DEPTH_MAX: usize = 100;
@@ -176,8 +180,13 @@ impl Instance {
         })
     }
 
-    /// Begins a call.
-    fn frame<'a>(&'a mut self, caller: &'a mut StatementContext<'_>, calls: &'a Calls) -> Result<Frame<'a>> {
+    /// Begins a call, which adds its value or its rows to `results`.
+    fn frame<'a>(
+        &'a mut self,
+        caller: &'a mut StatementContext<'_>,
+        calls: &'a Calls,
+        results: &'a mut Results,
+    ) -> Result<Frame<'a>> {
         let (routine, catalog) = (&self.callee.routine, caller.txn.catalog());
         let owner = || {
             catalog
@@ -195,7 +204,7 @@ impl Instance {
         }
         let mut ctx = caller.nested(&self.settings.settings, calls);
         ctx.in_block |= self.callee.kind != CallKind::Block;
-        Ok(Frame::new(ctx, &self.callee, &self.program, &mut self.compiled))
+        Ok(Frame::new(ctx, &self.callee, &self.program, &mut self.compiled, results))
     }
 
     async fn run(
@@ -205,7 +214,7 @@ impl Instance {
         rows: usize,
     ) -> Result<ArrayRef> {
         let (mut calls, mut results) =
-            (ctx.calls.nested(self.site.clone(), Some(&self.callee)), Collected::new(ctx.memory));
+            (ctx.calls.nested(self.site.clone(), Some(&self.callee)), Results::new(ctx));
         calls.control =
             ctx.calls.control.as_ref().and_then(|it| it.within(&self.callee, &self.settings.settings));
         let mut all = self.compiled.arguments(args)?;
@@ -213,16 +222,27 @@ impl Instance {
         for (_, value) in all.iter_mut().filter(|(_, it)| it.array.len() > 1 && it.is_null()) {
             *value = value.row(0);
         }
-        let mut arguments = all.clone();
+        let (mut arguments, mut ends) = (all.clone(), vec![0]);
         for row in 0..rows {
             for ((_, one), (_, all)) in arguments.iter_mut().zip(&all) {
                 if all.array.len() > 1 {
                     *one = all.row(row);
                 }
             }
-            results.push(self.frame(ctx, &calls)?.call(&arguments).await?)?;
+            self.frame(ctx, &calls, &mut results)?.call(&arguments).await?;
+            if self.callee.kind == CallKind::Rows {
+                let too_many =
+                    |_| Error::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "a function returns too many rows");
+                ends.push(i32::try_from(results.len()).map_err(too_many)?);
+            }
             self.settings.leave(ctx.settings, &self.callee.routine.settings);
         }
-        crate::conform::joined(&self.compiled.value_type, &results.parts)
+        match &self.compiled.value_type {
+            DataType::List(row) if self.callee.kind == CallKind::Rows => {
+                let rows = results.finish(row.data_type(), ctx)?;
+                Ok(Arc::new(ListArray::try_new(row.clone(), OffsetBuffer::new(ends.into()), rows, None)?))
+            }
+            ty => results.finish(ty, ctx),
+        }
     }
 }

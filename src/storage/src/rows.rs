@@ -1,6 +1,7 @@
 //! Rows on their way into a shard, and the bytes they travel as.
 
 pub(crate) mod format;
+mod joined_array;
 pub(crate) mod logged;
 pub(crate) mod mapped_rows;
 

@@ -4,8 +4,9 @@ use super::Txn;
 use super::buffer::split_write;
 use crate::data::is_temporary;
 use crate::layout::unique_indexes;
-use arrow::array::RecordBatch;
-use quiver_base::{Error, Result, RowId, Term, TxnId};
+use arrow::array::{ArrayRef, RecordBatch};
+use arrow::datatypes::DataType;
+use quiver_base::{Error, Result, RowId, RowStore, Term, TxnId};
 use quiver_storage::{MappedRows, ShardWrite};
 
 /// The memory of one entry of [`OwnKeys`](super::own_keys::OwnKeys), in bytes.
@@ -14,18 +15,31 @@ const OWN_KEY_BYTES: usize = 112;
 impl Txn {
     /// Returns the same rows in a [mapped file](MappedRows), where they take no memory. The session fails if the file cannot be read.
     pub fn map_rows(&self, rows: impl IntoIterator<Item = Result<RecordBatch>>) -> Result<Vec<RecordBatch>> {
-        let space = self.temporary.as_ref().ok_or_else(|| Error::internal("only a session can map rows"))?;
-        space.mapped.map(self.cluster.disk(), rows)
+        self.mapped()?.map(self.cluster.disk(), rows)
+    }
+
+    /// Returns the values of a store as [one array](MappedRows::join) in such a file.
+    pub fn map_values(&self, ty: &DataType, values: &RowStore) -> Result<ArrayRef> {
+        self.mapped()?.join(self.cluster.disk(), ty, values)
+    }
+
+    /// Whether the transaction belongs to a session, which can map rows.
+    pub fn can_map(&self) -> bool {
+        self.mapped.is_some()
+    }
+
+    fn mapped(&self) -> Result<&MappedRows> {
+        self.mapped.as_deref().ok_or_else(|| Error::internal("only a session can map rows"))
     }
 
     /// Maps the buffered rows of temporary tables if they are many, and those of the other tables too unless these `can_be_staged`.
     pub(super) fn map_if_large(&mut self, can_be_staged: bool) {
         let threshold = MappedRows::threshold_bytes(self.memory.budget());
-        let Some(space) = self.temporary.as_ref().filter(|_| self.buffer.bytes() > threshold) else { return };
+        let Some(mapped) = self.mapped.as_ref().filter(|_| self.buffer.bytes() > threshold) else { return };
         let keys = |shard| self.catalog.owner_of(shard).map_or(0, |(_, table)| unique_indexes(table).count());
         let row_bytes = |shard| size_of::<RowId>() + keys(shard) * OWN_KEY_BYTES;
         let is_wanted = |shard| !can_be_staged || is_temporary(shard);
-        let map = |rows: Vec<RecordBatch>| space.mapped.map(self.cluster.disk(), rows.into_iter().map(Ok));
+        let map = |rows: Vec<RecordBatch>| mapped.map(self.cluster.disk(), rows.into_iter().map(Ok));
         // Rows for which the disk has no room stay in memory, whose limit then applies.
         if self.buffer.map_rows(is_wanted, threshold, row_bytes, map).is_ok() {
             self.release_buffer_memory();
@@ -39,7 +53,7 @@ impl Txn {
 
     /// Fails with XX001 if mapped rows of the session could not be read.
     pub(super) fn check_mapped_rows(&self) -> Result<()> {
-        self.temporary.as_ref().map_or(Ok(()), |space| space.mapped.check())
+        self.mapped.as_ref().map_or(Ok(()), |mapped| mapped.check())
     }
 
     /// Sends the mapped rows of permanent tables to the log, one entry at a time so that flushes can keep up.

@@ -17,6 +17,7 @@ impl Txn {
         (reader.locks, reader.snapshot_term) = (self.locks.clone(), self.snapshot_term);
         reader.snapshot_catalog.clone_from(&self.snapshot_catalog);
         reader.footprint.clone_from(&self.footprint);
+        reader.mapped.clone_from(&self.mapped);
         reader
     }
 

@@ -21,7 +21,7 @@ const MEMORY_DIVISOR: usize = 4;
 pub struct TemporarySpace {
     objects: Mutex<Option<Objects>>,
     /// The files of its temporary tables, and of the other rows that its transactions cannot keep in memory.
-    pub(super) mapped: MappedRows,
+    mapped: Arc<MappedRows>,
 }
 
 quiver_base::opaque_debug!(TemporarySpace);
@@ -145,7 +145,7 @@ impl Txn {
     /// Lets a new transaction see and change the temporary objects of its session.
     pub fn with_temporary_space(mut self, space: Arc<TemporarySpace>) -> Txn {
         let is_used = space.objects.lock().is_some();
-        self.temporary = Some(space);
+        (self.mapped, self.temporary) = (Some(space.mapped.clone()), Some(space));
         if is_used {
             self.redo_edits();
         }

@@ -2,9 +2,9 @@
 
 use super::cell::{Cell, Cells};
 use super::control::Flow;
+use super::results::Results;
 use super::sql::{Prepared, ResultRows};
-use super::value::{Collected, Value, fields_of, mismatch};
-use crate::conform::list_of;
+use super::value::{Value, fields_of, mismatch};
 use arrow::array::ArrayRef;
 use arrow::datatypes::DataType;
 use quiver_analyzer::bind::{Binder, DomainChecks, catalog_context, result_columns};
@@ -131,8 +131,8 @@ pub(super) struct Frame<'a> {
     pub is_in_writing_loop: bool,
     /// The last statement of EXECUTE in a built-in routine, with its text.
     pub last_executed: Option<(String, Arc<Prepared>)>,
-    /// The rows of a set so far.
-    rows: Collected,
+    /// The results of this call and of the earlier ones of its batch.
+    results: &'a mut Results,
     memory: BTreeMap<Slot, Reservation>,
 }
 
@@ -142,6 +142,7 @@ impl<'a> Frame<'a> {
         callee: &'a Callee,
         program: &'a Arc<Program>,
         compiled: &'a mut Compiled,
+        results: &'a mut Results,
     ) -> Frame<'a> {
         let values = compiled
             .declared
@@ -149,7 +150,7 @@ impl<'a> Frame<'a> {
             .map(|it| it.as_ref().map_or(Cell::Unassigned, |it| Cell::Array(it.null.clone())))
             .collect();
         Frame {
-            rows: Collected::new(ctx.memory),
+            results,
             ctx,
             callee,
             program,
@@ -165,8 +166,8 @@ impl<'a> Frame<'a> {
         }
     }
 
-    /// Runs the body, and returns one value of the [callee's type](Callee::value_type).
-    pub(super) async fn call(&mut self, arguments: &[(Slot, Value)]) -> Result<ArrayRef> {
+    /// Runs the body, and adds its value or its rows to the results.
+    pub(super) async fn call(&mut self, arguments: &[(Slot, Value)]) -> Result<()> {
         let routine = &self.callee.routine;
         let is_skipped = routine.is_strict
             && self.callee.kind != CallKind::Trigger
@@ -175,13 +176,11 @@ impl<'a> Frame<'a> {
             true => self.compiled.result.null.clone(),
             false => self.run(arguments).await.map_err(|error| error.raised_in(&self.whereabouts()))?,
         };
-        if self.callee.kind != CallKind::Rows {
-            return Ok(result.array);
+        match self.callee.kind {
+            CallKind::Rows if routine.returns_set => Ok(()),
+            CallKind::Rows => self.add_rows(result),
+            _ => self.results.push(result.array, &self.ctx),
         }
-        if !routine.returns_set {
-            self.add_rows(result)?;
-        }
-        list_of(&self.callee.value_type(), &self.rows.parts)
     }
 
     async fn run(&mut self, arguments: &[(Slot, Value)]) -> Result<Value> {
@@ -248,14 +247,11 @@ impl<'a> Frame<'a> {
     /// Adds values of the result's type to the rows that the call returns.
     pub(super) fn add_rows(&mut self, values: Value) -> Result<()> {
         let count = values.array.len();
-        self.rows.push(
-            if values.is_record() {
-                values
-            } else {
-                Value::records(&self.compiled.row_type, vec![values.array], None, count)?
-            }
-            .array,
-        )
+        let rows = match values.is_record() {
+            true => values,
+            false => Value::records(&self.compiled.row_type, vec![values.array], None, count)?,
+        };
+        self.results.push(rows.array, &self.ctx)
     }
 
     /// Returns the rows of RETURN QUERY, or of the last statement of an SQL function.

@@ -32,7 +32,8 @@ pub(super) async fn validate(ctx: &mut StatementContext<'_>, routine: &Arc<Routi
         instance.program.clone(),
         ctx.txn.reader(),
     );
-    let mut frame = instance.frame(ctx, &calls)?;
+    let mut results = super::results::Results::new(ctx);
+    let mut frame = instance.frame(ctx, &calls, &mut results)?;
     // The statements of the body must not begin in the transaction, which is in the middle of CREATE FUNCTION.
     frame.ctx.txn = &mut reader;
     check_block(&mut frame, &program.block)?;

@@ -1,6 +1,6 @@
 //! The values that the interpreter works with, and the casts of PL/pgSQL's assignments.
 
-use crate::conform::{joined, list_of};
+use crate::conform::list_of;
 use arrow::array::{
     Array, ArrayRef, AsArray, BinaryArray, RecordBatch, StringArray, StructArray, UInt32Array, new_null_array,
 };
@@ -10,9 +10,7 @@ use arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use quiver_analyzer::bind::{can_assign, cast_style};
 use quiver_analyzer::context::StatementContext;
-use quiver_base::{
-    Error, Hstore, MemoryBudget, MultiArrays, Reservation, Result, SqlState, SqlType, array_bytes,
-};
+use quiver_base::{Error, Hstore, MultiArrays, Result, SqlState, SqlType};
 use quiver_types::{CastContext, cast_array, from_datafusion, only_value, to_text_array};
 use std::sync::Arc;
 
@@ -222,33 +220,4 @@ pub(super) fn detached(array: &ArrayRef) -> Result<ArrayRef> {
 pub(super) fn scalar(array: &ArrayRef) -> Result<ScalarValue> {
     if array.data_type().is_nested() { only_value(&detached(array)?) } else { only_value(array) }
         .map_err(from_datafusion)
-}
-
-/// Results that are gathered under the memory limit.
-pub(super) struct Collected {
-    pub parts: Vec<ArrayRef>,
-    /// The number of parts that have been merged already.
-    merged: usize,
-    memory: Reservation,
-}
-
-impl Collected {
-    /// An array of one row takes far more memory than its value, so this many are merged into one.
-    const LOOSE_MAX: usize = 256;
-
-    pub(super) fn new(memory: &Arc<MemoryBudget>) -> Collected {
-        Collected { parts: Vec::new(), merged: 0, memory: memory.empty() }
-    }
-
-    pub(super) fn push(&mut self, part: ArrayRef) -> Result<()> {
-        // The parts are copied once more when they are joined.
-        self.memory.try_grow("the results of a function", 2 * array_bytes(&part))?;
-        self.parts.push(part);
-        if self.parts.len() == self.merged + Self::LOOSE_MAX {
-            let loose = self.parts.split_off(self.merged);
-            self.parts.push(joined(loose[0].data_type(), &loose)?);
-            self.merged += 1;
-        }
-        Ok(())
-    }
 }

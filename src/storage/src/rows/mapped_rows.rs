@@ -3,13 +3,18 @@
 //! The result is an ordinary batch whose buffers lie in the operating system's page cache, so its readers need no change. The file is
 //! removed when the last slice of its rows is dropped.
 
-use arrow::array::{Array, ArrayData, RecordBatch, RecordBatchOptions};
+use super::joined_array::JoinedArray;
+use arrow::array::{Array, ArrayData, ArrayRef, RecordBatch, RecordBatchOptions};
 use arrow::buffer::Buffer;
+use arrow::datatypes::DataType;
 use arrow::ipc::reader::StreamDecoder;
 use arrow::ipc::writer::StreamWriter;
 use bytes::Bytes;
 use parking_lot::Mutex;
-use quiver_base::{DiskSpace, Error, MemoryBudget, Result, SqlState, TemporaryBytes, TemporaryFiles};
+use quiver_base::{
+    DiskSpace, Error, MemoryBudget, Result, RowStore, SqlState, TemporaryBytes, TemporaryFile,
+    TemporaryFiles, check_interrupts,
+};
 use quiver_index::Mapped;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -64,13 +69,7 @@ impl MappedRows {
         disk: &Arc<DiskSpace>,
         batches: impl IntoIterator<Item = Result<RecordBatch>>,
     ) -> Result<Vec<RecordBatch>> {
-        if MAPPINGS.load(Ordering::Relaxed) >= MAPPINGS_MAX {
-            let message = format!("the server cannot map more than {MAPPINGS_MAX} temporary files");
-            return Err(Error::new(SqlState::OUT_OF_MEMORY, message));
-        }
-        // As in PostgreSQL, `temp_file_limit` does not apply to the rows of tables.
-        let files = TemporaryFiles { disk: disk.clone(), session_bytes: Arc::default(), limit_bytes: None };
-        let (file, mut places) = (files.create()?, Vec::new());
+        let (file, mut places) = (new_file(disk)?, Vec::new());
         for batch in batches {
             let batch = batch?;
             let mut writer = StreamWriter::try_new(Vec::new(), batch.schema_ref())?;
@@ -82,6 +81,33 @@ impl MappedRows {
         if places.is_empty() {
             return Ok(Vec::new());
         }
+        let whole = self.mapped(file)?;
+        let decoded = places.into_iter().map(|(schema, place)| {
+            // Each batch gets a buffer of its own size, because a sort counts the whole buffer of every batch that it holds.
+            let mut part = Buffer::from(whole.slice(place.start as usize..place.end as usize));
+            let rows = StreamDecoder::new().decode(&mut part)?.ok_or_else(unreadable)?;
+            let options = RecordBatchOptions::new().with_row_count(Some(rows.num_rows()));
+            Ok(RecordBatch::try_new_with_options(schema, rows.columns().to_vec(), &options)?)
+        });
+        decoded.collect()
+    }
+
+    /// Returns the values of a store, whose batches have one column of type `ty`, as a single array in a mapped file.
+    pub fn join(&self, disk: &Arc<DiskSpace>, ty: &DataType, values: &RowStore) -> Result<ArrayRef> {
+        let (file, mut array) = (new_file(disk)?, JoinedArray::new(ty));
+        for batch in values.batches() {
+            check_interrupts()?;
+            array.append(batch?.column(0), None)?;
+        }
+        array.place_in(&file)?;
+        for batch in values.batches() {
+            check_interrupts()?;
+            array.append(batch?.column(0), Some(&file))?;
+        }
+        array.finish(&self.mapped(file)?)
+    }
+
+    fn mapped(&self, file: TemporaryFile) -> Result<Bytes> {
         let (file, counted) = file.into_parts();
         let bytes =
             Mapped::from_open_file(&file).map_err(|it| Error::io("could not map a temporary file", it))?;
@@ -91,15 +117,7 @@ impl MappedRows {
         all.retain(|_, it| it.strong_count() > 0);
         all.insert(mapping.bytes.as_ptr() as usize, Arc::downgrade(&mapping));
         drop(all);
-        let whole = Bytes::from_owner(Owner(mapping));
-        let decoded = places.into_iter().map(|(schema, place)| {
-            // Each batch gets a buffer of its own size, because a sort counts the whole buffer of every batch that it holds.
-            let mut part = Buffer::from(whole.slice(place.start as usize..place.end as usize));
-            let rows = StreamDecoder::new().decode(&mut part)?.ok_or_else(unreadable)?;
-            let options = RecordBatchOptions::new().with_row_count(Some(rows.num_rows()));
-            Ok(RecordBatch::try_new_with_options(schema, rows.columns().to_vec(), &options)?)
-        });
-        decoded.collect()
+        Ok(Bytes::from_owner(Owner(mapping)))
     }
 
     /// Whether all values of a batch lie in these files.
@@ -114,6 +132,15 @@ impl MappedRows {
             self.by_address.lock().values().filter_map(Weak::upgrade).all(|it| it.bytes.is_whole());
         if is_whole && !self.has_failed.load(Ordering::SeqCst) { Ok(()) } else { Err(unreadable()) }
     }
+}
+
+fn new_file(disk: &Arc<DiskSpace>) -> Result<TemporaryFile> {
+    if MAPPINGS.load(Ordering::Relaxed) >= MAPPINGS_MAX {
+        let message = format!("the server cannot map more than {MAPPINGS_MAX} temporary files");
+        return Err(Error::new(SqlState::OUT_OF_MEMORY, message));
+    }
+    // As in PostgreSQL, `temp_file_limit` does not apply to the rows of tables.
+    TemporaryFiles { disk: disk.clone(), session_bytes: Arc::default(), limit_bytes: None }.create()
 }
 
 fn lies_in(all: &BTreeMap<usize, Weak<Mapping>>, data: &ArrayData) -> bool {
@@ -157,6 +184,41 @@ mod tests {
         drop((slice, mapping));
         assert!(mapped.by_address.lock().values().all(|it| it.strong_count() == 0));
         assert!(mapped.check().is_err());
+    }
+
+    #[test]
+    fn the_slices_of_any_array_are_joined_in_a_file() {
+        use arrow::array::*;
+        use arrow::datatypes::{Field, Int32Type};
+        let folder = tempfile::tempdir().unwrap();
+        let (disk, mapped) = (DiskSpace::open(folder.path(), None, Some(0)).unwrap(), MappedRows::default());
+        let rows = || (0..100_i32).map(|row| (row % 7 != 3).then_some(row));
+        let texts = || rows().map(|row| row.map(|row| "é".repeat(row as usize % 5)));
+        let lists = rows().map(|row| row.map(|row| (0..row % 4).map(move |at| (at != 1).then_some(row))));
+        let vectors = rows().map(|row| row.map(|row| [Some(row as f32), Some(0.5)]));
+        let uuids = rows().map(|row| row.map(|row| [row as u8; 16]));
+        let columns: Vec<ArrayRef> = vec![
+            Arc::new(Int32Array::from_iter(rows())),
+            Arc::new(BooleanArray::from_iter(rows().map(|row| row.map(|row| row % 3 == 0)))),
+            Arc::new(StringArray::from_iter(texts())),
+            Arc::new(LargeBinaryArray::from_iter(texts())),
+            Arc::new(ListArray::from_iter_primitive::<Int32Type, _, _>(lists)),
+            Arc::new(FixedSizeListArray::from_iter_primitive::<Float32Type, _, _>(vectors, 2)),
+            Arc::new(FixedSizeBinaryArray::try_from_sparse_iter_with_size(uuids, 16).unwrap()),
+            Arc::new(StringArray::new_null(100)),
+        ];
+        let fields = columns.iter().map(|it| Field::new("field", it.data_type().clone(), true)).collect();
+        let nulls = Some((0..100).map(|row| row % 10 != 0).collect());
+        let records: ArrayRef = Arc::new(StructArray::new(fields, columns.clone(), nulls));
+        for array in columns.into_iter().chain([records]) {
+            let mut store = RowStore::new(&MemoryBudget::unlimited(), "values", None);
+            for (start, len) in [(1, 0), (1, 12), (13, 1), (14, 86)] {
+                store
+                    .push(RecordBatch::try_from_iter([("value", array.slice(start, len))]).unwrap())
+                    .unwrap();
+            }
+            assert_eq!(&mapped.join(&disk, array.data_type(), &store).unwrap(), &array.slice(1, 99));
+        }
     }
 
     #[test]
