@@ -89,6 +89,8 @@ fn in_one_form(lists: &ListArray, item: &SqlType) -> Result<ListArray> {
         | SqlType::Range(_)
         | SqlType::Multirange(_)
         | SqlType::Record(_) => comparable(items, item)?,
+        // Some of DataFusion's functions return views of strings.
+        _ if *items.data_type() == DataType::Utf8View => cast(&items, &DataType::Utf8)?,
         _ => unsigned_zeros(&items),
     };
     let field = Arc::new(Field::new_list_field(items.data_type().clone(), true));
