@@ -2,13 +2,13 @@
 //! it, so that it neither overtakes them nor moves where they cannot follow.
 
 use super::barrier::split_at_barrier;
-use super::failure::{Columns, Failure, failure};
+use super::failure::{Columns, Failure, failure, failure_on_row};
 use super::order_mark::{is_marked, marked};
 use crate::expressions::effects::may_change;
 use crate::plan_nodes::SHARED_QUERY;
 use crate::workarounds::merged_bounds::with_comparable_bounds;
 use datafusion::common::Column;
-use datafusion::common::tree_node::Transformed;
+use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::error::Result;
 use datafusion::logical_expr::expr::Case;
 use datafusion::logical_expr::utils::{conjunction, split_conjunction, split_conjunction_owned};
@@ -49,7 +49,8 @@ impl OptimizerRule for PushDownFiltersInOrder {
             other => return self.0.rewrite(other, config),
         };
         if let LogicalPlan::Filter(filter) = &plan
-            && let Some([Some(above), below]) = split_at_barrier(filter)
+            && let Some([Some(above), below]) =
+                split_at_barrier(filter).or_else(|| split_behind_subquery(filter))
         {
             let Some(below) = below else { return Ok(Transformed::no(plan)) };
             let below =
@@ -70,6 +71,30 @@ impl OptimizerRule for PushDownFiltersInOrder {
         let pushed = self.0.rewrite(plan, config)?;
         Ok(if own.is_empty() { pushed } else { pushed.update_data(|plan| without_inferred(plan, &own)) })
     }
+}
+
+/// If the filter stands on a scan: its conditions that have to stay above for now, and those that may be pushed into it. A scan takes a
+/// condition on the value of a subquery only in the physical plan, so a later condition that can fail must wait with it.
+fn split_behind_subquery(filter: &Filter) -> Option<[Option<Expr>; 2]> {
+    if !matches!(*filter.input, LogicalPlan::TableScan(_)) {
+        return None;
+    }
+    let is_value =
+        |part: &Expr| Ok(matches!(part, Expr::ScalarSubquery(it) if it.outer_ref_columns.is_empty()));
+    let (mut above, mut below, mut guards) = (Vec::new(), Vec::new(), 0);
+    for condition in split_conjunction(&filter.predicate) {
+        let is_guard = condition.exists(is_value).ok()?;
+        let can_fail = || match condition {
+            Expr::ScalarFunction(mark) if is_marked(condition) => {
+                failure_on_row(&mark.args[0], filter.input.schema()) == Failure::Common
+            }
+            _ => false,
+        };
+        guards += usize::from(is_guard);
+        if is_guard || guards > 0 && can_fail() { above.push(condition) } else { below.push(condition) }
+    }
+    (above.len() > guards && !filter.predicate.is_volatile())
+        .then(|| [above, below].map(|it| conjunction(it.into_iter().cloned())))
 }
 
 /// Whether an aggregate has a row where it had none to read: a condition on groups without a column of them (`HAVING $1 > 1`) would
