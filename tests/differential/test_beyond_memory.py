@@ -68,6 +68,47 @@ STATEMENTS = {
         "SET LOCAL work_mem = '256MB'",
         "SELECT count(*) FROM event WHERE id IN (SELECT owner + 1 FROM event) OR owner = 5",
     ],
+    "in with long values": [
+        "SET LOCAL work_mem = '1GB'",
+        """SELECT body IN (SELECT body FROM event WHERE id % 5 > 0), owner NOT IN (SELECT owner * 2 FROM event), count(*)
+        FROM event GROUP BY 1, 2 ORDER BY 1, 2""",
+    ],
+    "delete with in under a policy": [
+        "SET LOCAL work_mem = '1GB'",
+        "CREATE ROLE cleaner",
+        "GRANT ALL ON event TO cleaner",
+        "ALTER TABLE event ENABLE ROW LEVEL SECURITY",
+        "CREATE POLICY later ON event USING (id > 5)",
+        "SET LOCAL ROLE cleaner",
+        "DELETE FROM event WHERE owner = 3 OR body NOT IN (SELECT body FROM event WHERE id > 10)",
+        EVENT_SUMS,
+    ],
+    "all and any": [
+        """SELECT id, body < ALL (SELECT body || 'x' FROM event), owner + 1e9 > ALL (SELECT owner FROM event),
+        body <> ANY (SELECT body FROM event) FROM event WHERE id < 3 ORDER BY id"""
+    ],
+    "recursion with large steps": [
+        """WITH RECURSIVE r AS (SELECT id, body, 0 step FROM event
+            UNION ALL SELECT e.id, r.body, step + 1 FROM r JOIN event e ON e.id = r.id + 7 WHERE step < 1)
+        SELECT step, count(*), sum(id), max(body) FROM r GROUP BY 1 ORDER BY 1"""
+    ],
+    "lateral join with large results": [
+        f"""SELECT n, count(id), sum(id), max(body) FROM (VALUES (0), ({EVENTS - 5}), (0), (3)) v (n)
+        LEFT JOIN LATERAL (SELECT * FROM event WHERE id < n ORDER BY body LIMIT n) s ON true GROUP BY 1 ORDER BY 1"""
+    ],
+    "results of a function": [
+        """CREATE FUNCTION chunks(least_id int) RETURNS SETOF chunk LANGUAGE plpgsql AS
+        'BEGIN RETURN QUERY SELECT * FROM chunk WHERE id >= least_id; RETURN QUERY SELECT * FROM chunk WHERE id < 9; END'""",
+        CHUNK_SUMS.replace("chunk", "chunks(3)"),
+    ],
+    "unnest beside a long value": [
+        f"""SELECT count(*), sum(ascii(substr(long, n % 32 + 1, 1))) FROM (SELECT repeat(body, 20) long,
+        unnest(ARRAY(SELECT generate_series(1, {CHUNKS}))) n FROM event WHERE id < 3) s"""
+    ],
+    "totals of long values": [
+        """SELECT count(*) FILTER (WHERE body = last), count(*) FILTER (WHERE body = first) FROM (SELECT body,
+        max(body) OVER () last, min(body) OVER (PARTITION BY id % 2) first FROM event) s"""
+    ],
     "several distinct counts": [
         """SELECT count(DISTINCT body), count(DISTINCT owner) FILTER (WHERE id > 9), count(*), avg(id), min(body)
         FROM event"""
@@ -143,6 +184,9 @@ STATEMENTS = {
 # Another entry covers the operator of each of these, so only a long run has them.
 VARIANTS = {
     "sort of vectors",
+    "in with long values",
+    "delete with in under a policy",
+    "totals of long values",
     "distinct counts of groups",
     "windows of large and small partitions",
     "join with one frequent key",

@@ -2,6 +2,7 @@
 
 import concurrent.futures
 import os
+import pathlib
 
 import psycopg
 import pytest
@@ -154,3 +155,35 @@ def test_a_window_over_few_but_long_rows_spills(both):
     before = temporary_bytes(both[0])
     assert results(both[0], [], [query]) == results(both[1], [], [query])
     assert temporary_bytes(both[0]) > before
+
+
+def test_a_filter_on_long_values_skips_deleted_rows_in_each_step(both):
+    query = "SELECT id FROM page WHERE body > '8' AND 1 / (id % 3) >= 0 ORDER BY id"
+    delete = "DELETE FROM page WHERE id % 3 = 0 OR id BETWEEN 200 AND 700"
+    assert results(both[0], [delete], [query]) == results(both[1], [delete], [query])
+
+
+@pytest.mark.long
+def test_filters_hold_few_long_values_at_once():
+    counted = {
+        "SELECT id, 'x' body FROM t WHERE body <> ''": 1500,
+        "SELECT * FROM (SELECT body, row_number() OVER () n FROM t) s WHERE n % 9 > 0": 1334,
+        "WITH RECURSIVE r AS (SELECT body, 0 n FROM t UNION ALL SELECT body, n + 1 FROM r WHERE n < 1) TABLE r": 3000,
+    }
+    with (
+        servers.quiver(os.environ["QUIVER_BIN"], options=["--memory-limit", "64MB"]) as server,
+        psycopg.connect(server.url(), autocommit=True) as connection,
+        concurrent.futures.ThreadPoolExecutor(1) as pool,
+    ):
+        connection.execute(
+            "CREATE TABLE t AS SELECT id, repeat(md5(id::text), 3200) body FROM generate_series(1, 1500) id"
+        )
+        connection.execute("VACUUM t")
+        status = pathlib.Path(f"/proc/{server.pid}/status")
+        for query, rows in counted.items():
+            running, peak_kb = pool.submit(connection.execute, f"SELECT count(ascii(body)) FROM ({query}) q"), 0
+            while not concurrent.futures.wait([running], timeout=0.01).done:
+                peak_kb = max(peak_kb, int(status.read_text().partition("RssAnon:")[2].split()[0]))
+            assert running.result().fetchone() == (rows,)
+            # All values and one copy of them take 300 MB.
+            assert peak_kb < 240 << 10, query

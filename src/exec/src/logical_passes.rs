@@ -1,6 +1,8 @@
 //! Runs the logical rules. DataFusion repeats all rules until a pass changes nothing. Most statements read one table, and for
 //! them a single pass over a few rules gives the same plan.
 
+use crate::optimizer::distinct_counts;
+use crate::optimizer::large_in::large_in_as_joins;
 use crate::plan_nodes::{is_lock_rows, locks_rows};
 use datafusion::common::tree_node::TreeNode;
 use datafusion::error::Result;
@@ -26,7 +28,7 @@ pub(crate) const ONE_TABLE_RULES: [&str; 11] = [
 /// Analyses and optimises a plan.
 pub(crate) fn optimize(state: &SessionState, plan: &LogicalPlan) -> Result<LogicalPlan> {
     if !reads_one_table(plan) {
-        return state.optimize(plan);
+        return with_all_rules(state, plan);
     }
     let mut plan = state.analyzer().execute_and_check(plan.clone(), state.config_options(), |_, _| {})?;
     for name in ONE_TABLE_RULES {
@@ -41,6 +43,15 @@ pub(crate) fn optimize(state: &SessionState, plan: &LogicalPlan) -> Result<Logic
         plan = rewritten?.data;
     }
     Ok(plan)
+}
+
+/// Runs all rules, and the two rewrites that depend on the sizes of tables.
+fn with_all_rules(state: &SessionState, plan: &LogicalPlan) -> Result<LogicalPlan> {
+    let plan = large_in_as_joins(state, plan)?;
+    let plan = state.analyzer().execute_and_check(plan, state.config_options(), |_, _| {})?;
+    let optimize = |plan| state.optimizer().optimize(plan, state, |_, _| {});
+    let plan = distinct_counts::for_large_inputs(state, optimize(plan)?)?;
+    if plan.transformed { optimize(plan.data) } else { Ok(plan.data) }
 }
 
 /// Whether a plan is a select list, with perhaps WHERE, ORDER BY and LIMIT, over one table or none, and has no subquery.

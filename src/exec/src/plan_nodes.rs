@@ -50,6 +50,8 @@ pub(crate) struct Node {
     pub(crate) is_reusable: bool,
     /// Whether it runs each input once, and as it is. Others run an input for each row or round, or look inside it.
     pub(crate) runs_inputs_once: bool,
+    /// Whether that holds at least for its first input.
+    runs_first_input_once: bool,
 }
 
 /// What an operator does with the rows of its inputs. Apart from that, it may have a limit.
@@ -80,8 +82,14 @@ pub(crate) enum Role {
 impl Node {
     /// The properties of the top operator of a plan. Quiver's own operators are known by name, so that this module imports none.
     pub(crate) fn of(plan: &Plan) -> Node {
-        let plain = |role| Node { role, is_reusable: true, runs_inputs_once: true };
-        let unknown = Node { role: Role::Other, is_reusable: false, runs_inputs_once: false };
+        let plain =
+            |role| Node { role, is_reusable: true, runs_inputs_once: true, runs_first_input_once: true };
+        let unknown = Node {
+            role: Role::Other,
+            is_reusable: false,
+            runs_inputs_once: false,
+            runs_first_input_once: false,
+        };
         if let Some(role) = role_in_datafusion(plan) {
             return plain(role);
         }
@@ -93,18 +101,24 @@ impl Node {
             SPILLING_JOIN => Node { is_reusable: false, ..plain(Role::Joins) },
             SPILLING_AGGREGATE | SPILLING_WINDOW => Node { is_reusable: false, ..plain(Role::Other) },
             LOCK_ROWS | SHARED_QUERY | "RowByRowExec" => plain(Role::Other),
+            "LateralApplyExec" | "RecursionExec" => {
+                Node { is_reusable: true, runs_first_input_once: true, ..unknown }
+            }
             "Bm25TopKExec"
             | "CollectionScanExec"
             | "FusionCandidatesExec"
-            | "LateralApplyExec"
             | "RankFusionExec"
-            | "RecursionExec"
             | "TopKRoundsExec"
             | "SystemScanExec"
             | "VectorTopKExec"
             | "WorkTableExec" => Node { is_reusable: true, ..unknown },
             _ => unknown,
         }
+    }
+
+    /// Whether the operator runs the input at a position once, and as it is.
+    pub(crate) fn runs_once(self, input: usize) -> bool {
+        if input == 0 { self.runs_first_input_once } else { self.runs_inputs_once }
     }
 }
 

@@ -1,6 +1,8 @@
 //! WITH RECURSIVE. The recursive term reads the rows of the previous step until it produces no new ones. Every step runs the same
 //! plan, and uses look-ups while the rows are few, so that the cost of a path through a tree depends only on its length.
 
+mod kept_rows;
+
 use crate::QueryContext;
 use crate::context::running_statement;
 use crate::index_plans::sort_bounds::with_sort_bounds;
@@ -28,10 +30,11 @@ use datafusion::physical_plan::recursive_query::RecursiveQueryExec;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, Distribution, ExecutionPlan, InputDistributionRequirements, Partitioning,
-    PlanProperties, execute_stream,
+    PlanProperties,
 };
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
+use kept_rows::KeptRows;
 use quiver_base::{SqlType, batch_bytes};
 use quiver_functions::in_one_form;
 use quiver_types::to_datafusion;
@@ -211,9 +214,7 @@ struct Steps {
     /// How many steps run before their rows are returned. It doubles, so that a LIMIT wastes no more steps than it needs.
     steps_together: usize,
     loops: OpenLoops,
-    /// The current step's rows so far, which the next step reads.
-    kept: Vec<RecordBatch>,
-    memory: MemoryReservation,
+    kept: KeptRows,
     seen: Option<Seen>,
     metrics: BaselineMetrics,
 }
@@ -225,7 +226,7 @@ impl Steps {
                 return Ok(Some((batch, self)));
             } else if let Some(batch) = self.made.next().await {
                 self.ready = Vec::from_iter(self.keep(batch?)?).into_iter();
-            } else if self.kept.is_empty() {
+            } else if self.kept.count == 0 {
                 self.exec.rows.forget();
                 return Ok(None);
             } else {
@@ -243,9 +244,8 @@ impl Steps {
         if batch.num_rows() == 0 {
             return Ok(None);
         }
-        self.memory.try_grow(batch_bytes(&batch))?;
         self.metrics.record_output(batch.num_rows());
-        self.kept.push(batch.clone());
+        self.kept.push(batch.clone(), &self.task)?;
         Ok(Some(batch))
     }
 
@@ -257,13 +257,12 @@ impl Steps {
         self.steps_together = TOGETHER_STEPS_MAX.min(steps * 2);
         self.made = stream::empty().boxed();
         for _ in 0..steps {
-            let rows = std::mem::take(&mut self.kept);
-            self.memory.try_resize(rows.iter().map(batch_bytes).sum())?;
-            self.exec.rows.set(rows)?;
+            self.kept.pass_to(&self.exec.rows)?;
             let inline = || rows_in_task(&self.exec.next, &self.task, Some(&self.loops)).transpose();
             let Some(found) = (!self.exec.has_effects).then(inline).flatten() else {
                 let (next, task) = (self.exec.next.clone(), self.task.clone());
-                let rows = async move { execute_stream(with_sort_bounds(reset_plan_states(next)?)?, task) };
+                let rows =
+                    async move { crate::spill::execute(with_sort_bounds(reset_plan_states(next)?)?, task) };
                 self.made = stream::once(rows).try_flatten().boxed();
                 break;
             };
@@ -276,7 +275,7 @@ impl Steps {
                 }
                 Err(error) => self.made = stream::iter([Err(error)]).boxed(),
             }
-            if self.kept.is_empty() || bytes > TOGETHER_BYTES_MAX || began.elapsed() > AT_ONCE_TIME_MAX {
+            if self.kept.count == 0 || bytes > TOGETHER_BYTES_MAX || began.elapsed() > AT_ONCE_TIME_MAX {
                 break;
             }
         }
@@ -371,8 +370,7 @@ impl ExecutionPlan for RecursionExec {
             made: self.first.execute(partition, task.clone())?.boxed(),
             steps_together: 1,
             loops: OpenLoops::default(),
-            kept: Vec::new(),
-            memory: MemoryConsumer::new("a step of a recursive query").register(task.memory_pool()),
+            kept: KeptRows::new(&task),
             seen: self.is_distinct.then(|| Seen::new(self.schema(), &task)).transpose()?,
             metrics: BaselineMetrics::new(&self.metrics, partition),
             exec: self.clone(),

@@ -4,6 +4,7 @@ pub(crate) mod bit_aggregate;
 pub(crate) mod checked_sum;
 pub(crate) mod collect;
 pub(crate) mod each_group;
+pub(crate) mod extreme_items;
 pub(crate) mod float_extreme;
 pub(crate) mod float_sum;
 pub(crate) mod group_value;

@@ -38,6 +38,7 @@ mod vectors;
 pub use aggregates::bit_aggregate::bit_aggregate;
 pub use aggregates::collect::{aggregate, array_agg, bytes_collected, is_collected, on_lines};
 pub use aggregates::each_group::{for_each_group, for_one_group};
+pub use aggregates::extreme_items::extreme_items;
 pub use aggregates::group_value::group_value;
 pub use aggregates::interval_extreme::interval_extreme_aggregate;
 pub use aggregates::item_labels::keeping_item_labels;

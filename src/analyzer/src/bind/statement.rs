@@ -192,7 +192,7 @@ impl Binder {
             (ty, Some(wanted)) if without_modifier(ty) != without_modifier(wanted) => {
                 cast_expr(literal(value.clone(), ty), ty, wanted, CastContext::Explicit, &self.style)?
             }
-            (ty, _) => literal(value.clone(), ty),
+            (ty, _) => quiver_exec::hide_if_large(literal(value.clone(), ty)),
         };
         Ok((filled, true))
     }

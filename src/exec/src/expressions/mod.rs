@@ -5,6 +5,7 @@ pub(crate) mod columns;
 pub(crate) mod distances;
 pub(crate) mod effects;
 pub(crate) mod implication;
+pub(crate) mod large_constant;
 pub(crate) mod lists;
 pub(crate) mod params;
 pub(crate) mod resolve;

@@ -18,6 +18,7 @@ use crate::scalar::one_row::projected;
 use crate::scan::CollectionScanExec;
 use crate::scan::filter::passes;
 use crate::search::SearchExec;
+use crate::spill::long_lists::unnested_bytes;
 use crate::system::SystemScanExec;
 use crate::workarounds::one_group_aggregates::over_raw_rows;
 use arrow::compute::{concat_batches, filter_record_batch};
@@ -117,6 +118,9 @@ fn of_other(plan: &Plan, run: &Run<'_>) -> Result<Option<Vec<RecordBatch>>> {
         return shared.rows_inline(context, &crate::memory::budget_of(run.memory), |input| rows(input, run));
     }
     if let Some(work_table) = plan.downcast_ref::<WorkTableExec>() {
+        if work_table.rows.stored().is_some() {
+            return Ok(None);
+        }
         let found = work_table.read(Some(context))?;
         let is_small = || {
             found.iter().map(RecordBatch::num_rows).sum::<usize>() <= SOURCE_ROWS_MAX
@@ -150,6 +154,9 @@ fn of_other(plan: &Plan, run: &Run<'_>) -> Result<Option<Vec<RecordBatch>>> {
     }
     if let Some(unnest) = plan.downcast_ref::<UnnestExec>() {
         let Some(found) = rows(unnest.input(), run)? else { return Ok(None) };
+        if found.iter().any(|batch| unnested_bytes(unnest, batch) > JOINED_BYTES_MAX) {
+            return Ok(None);
+        }
         return over(found, plan, run);
     }
     if plan.is::<LazyMemoryExec>() {

@@ -13,7 +13,7 @@ use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use async_trait::async_trait;
 use datafusion::common::internal_err;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
-use datafusion::error::{DataFusionError, Result};
+use datafusion::error::Result;
 use datafusion::execution::session_state::SessionState;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::logical_expr::{Expr, LogicalPlan, Sort};
@@ -25,9 +25,11 @@ use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, Distribution, ExecutionPlan, ExecutionPlanProperties,
     InputDistributionRequirements, PlanProperties,
 };
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::stream::{self, BoxStream};
+use futures::{Stream, StreamExt, TryStreamExt, future};
 use quiver_base::batch_bytes;
 use std::fmt;
+use std::pin::Pin;
 use std::sync::Arc;
 
 /// Outer rows whose inner ones are put together in one batch.
@@ -47,19 +49,29 @@ pub(crate) trait InnerQuery: fmt::Debug + Send + Sync {
 }
 
 /// Finds the inner rows of so many outer ones, which give the placeholders these values. One call at a time.
-#[async_trait]
 pub(crate) trait InnerRuns: Send + Sync {
-    /// By whatever it takes.
-    async fn inner_rows(&self, bindings: &[ArrayRef], rows: usize) -> Result<InnerRows>;
+    /// Returns them in pieces of bounded size, in the order of their outer rows.
+    fn inner_rows(self: Arc<Self>, bindings: Vec<ArrayRef>, rows: usize) -> Pieces;
     /// `None` unless there is a plan that finds them quickly on this thread.
     fn without_tasks(&self, bindings: &[ArrayRef], rows: usize) -> Result<Option<InnerRows>>;
 }
 
+pub(crate) type Pieces = BoxStream<'static, Result<InnerRows>>;
+
 /// Inner rows of some outer ones.
+#[derive(Default)]
 pub(crate) struct InnerRows {
     /// The outer row of each, in ascending order.
     pub(crate) of: Vec<u32>,
     pub(crate) columns: Vec<ArrayRef>,
+}
+
+impl InnerRows {
+    /// Numbers the outer rows by their places in a batch, of which the query has run for the `chosen` rows.
+    fn among(mut self, chosen: &[u32]) -> InnerRows {
+        self.of.iter_mut().for_each(|row| *row = chosen[*row as usize]);
+        self
+    }
 }
 
 /// Runs the inner query for each outer row and pairs the rows.
@@ -133,14 +145,50 @@ impl LateralApplyExec {
             room = left.unwrap_or(0);
             Ok(left.map(|_| batch))
         };
-        self.beside(outer, &bindings.rows, inner)?.batches(self.schema.clone()).map(fits).collect()
+        self.beside(outer, inner.among(&bindings.rows))?.batches(self.schema.clone()).map(fits).collect()
     }
 
     /// The pairs for every row of a batch, in order.
-    async fn pairs(&self, outer: RecordBatch, runs: &dyn InnerRuns) -> Result<Pairs> {
-        let bindings = self.bindings(&outer)?;
-        let inner = runs.inner_rows(&bindings.values, bindings.rows.len()).await?;
-        self.beside(outer, &bindings.rows, inner)
+    fn pairs(
+        self: Arc<Self>,
+        outer: RecordBatch,
+        runs: Arc<dyn InnerRuns>,
+    ) -> Result<impl Stream<Item = Result<Pairs>>> {
+        let Bindings { rows: chosen, values } = self.bindings(&outer)?;
+        let pieces =
+            runs.inner_rows(values, chosen.len()).try_filter(|inner| future::ready(!inner.of.is_empty()));
+        let pieces = pieces.map_ok(move |inner| inner.among(&chosen)).boxed().peekable();
+        Ok(stream::try_unfold((pieces, Some(0)), move |(mut pieces, paired)| {
+            let (apply, outer) = (self.clone(), outer.clone());
+            async move {
+                let Some(paired) = paired else { return Ok(None) };
+                let inner = pieces.try_next().await?.unwrap_or_default();
+                let is_last = Pin::new(&mut pieces).peek().await.is_none();
+                let (pairs, paired) = apply.beside_piece(&outer, inner, paired, is_last)?;
+                Ok(Some((pairs, (pieces, (!is_last).then_some(paired)))))
+            }
+        }))
+    }
+
+    /// Pairs a piece of inner rows with the outer rows that it reaches. Earlier pieces have reached the first `paired` outer rows, the
+    /// last of which may continue in this one. Also returns that number for the next piece.
+    fn beside_piece(
+        &self,
+        outer: &RecordBatch,
+        mut inner: InnerRows,
+        paired: u32,
+        is_last: bool,
+    ) -> Result<(Pairs, u32)> {
+        match self.gives {
+            Gives::Value if inner.of.first().is_some_and(|row| *row < paired) => return Err(several_rows()),
+            Gives::Existence => inner.of.retain(|row| *row >= paired),
+            _ => {}
+        }
+        let start = inner.of.first().map_or(paired, |row| paired.min(*row));
+        let end =
+            if is_last { outer.num_rows() as u32 } else { inner.of.last().map_or(paired, |row| row + 1) };
+        inner.of.iter_mut().for_each(|row| *row -= start);
+        Ok((self.beside(outer.slice(start as usize, (end - start) as usize), inner)?, end))
     }
 
     fn bindings(&self, outer: &RecordBatch) -> Result<Bindings> {
@@ -164,9 +212,8 @@ impl LateralApplyExec {
         Ok(Bindings { rows: chosen, values: bindings })
     }
 
-    /// The outer rows with what was found for the `chosen` ones.
-    fn beside(&self, outer: RecordBatch, chosen: &[u32], mut inner: InnerRows) -> Result<Pairs> {
-        inner.of.iter_mut().for_each(|row| *row = chosen[*row as usize]);
+    /// The outer rows with what was found for them.
+    fn beside(&self, outer: RecordBatch, mut inner: InnerRows) -> Result<Pairs> {
         if inner.of.is_empty() {
             let given = &self.schema.fields()[outer.num_columns()..];
             inner.columns = given.iter().map(|field| new_empty_array(field.data_type())).collect();
@@ -362,13 +409,8 @@ impl ExecutionPlan for LateralApplyExec {
             stream::iter(starts.map(part).map(Ok).collect::<Vec<Result<RecordBatch>>>())
         });
         let schema = self.schema.clone();
-        let pairs = parts.try_flatten().then(move |part| {
-            let (apply, runs, schema) = (apply.clone(), runs.clone(), schema.clone());
-            async move {
-                let pairs = Box::pin(apply.pairs(part?, runs.as_ref())).await?;
-                Ok::<_, DataFusionError>(stream::iter(pairs.batches(schema)))
-            }
-        });
+        let pairs = parts.try_flatten().map(move |part| apply.clone().pairs(part?, runs.clone()));
+        let pairs = pairs.try_flatten().map_ok(move |pairs| stream::iter(pairs.batches(schema.clone())));
         let pairs = pairs.try_flatten().inspect_ok(move |pairs| metrics.record_output(pairs.num_rows()));
         Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema.clone(), pairs)))
     }

@@ -18,17 +18,18 @@ use datafusion::error::Result;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::logical_expr::{Expr, TableScan, TableType};
 use datafusion::physical_expr::{EquivalenceProperties, PhysicalExpr};
+use datafusion::physical_plan::coop::make_cooperative;
 use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType};
 use datafusion::physical_plan::statistics::StatisticsArgs;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties};
 use futures::future::{BoxFuture, ready};
-use futures::stream;
+use futures::{StreamExt, stream};
 use parking_lot::Mutex;
-use quiver_base::{Error, SqlState, array_bytes, batch_bytes};
+use quiver_base::{Error, RowStore, SqlState, array_bytes, batch_bytes};
 use quiver_types::to_datafusion;
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 /// How many rows a step is expected to have: a join begins with them.
 const ROWS_EXPECTED: usize = 10;
@@ -142,7 +143,12 @@ impl TableProvider for WorkTable {
 
 /// Rows on their way from one step to the next.
 #[derive(Debug, Default)]
-pub(crate) struct StepRows(Mutex<Option<Vec<RecordBatch>>>);
+pub(crate) struct StepRows {
+    in_memory: Mutex<Option<Vec<RecordBatch>>>,
+    /// The rows of a step that are too many for memory, with their number. The running query owns them, so that a cached plan keeps no
+    /// file of a query that has ended early.
+    stored: Mutex<Option<(Weak<RowStore>, usize)>>,
+}
 
 /// The same rows, as one batch if they are few.
 pub(crate) fn coalesced(rows: Vec<RecordBatch>) -> Result<Vec<RecordBatch>> {
@@ -156,13 +162,32 @@ pub(crate) fn coalesced(rows: Vec<RecordBatch>) -> Result<Vec<RecordBatch>> {
 impl StepRows {
     /// What the next step reads.
     pub(crate) fn set(&self, rows: Vec<RecordBatch>) -> Result<()> {
-        *self.0.lock() = Some(coalesced(rows)?);
+        self.forget();
+        *self.in_memory.lock() = Some(coalesced(rows)?);
         Ok(())
+    }
+
+    /// The same for `count` rows in temporary files.
+    pub(crate) fn set_stored(&self, rows: &Arc<RowStore>, count: usize) {
+        self.forget();
+        *self.stored.lock() = Some((Arc::downgrade(rows), count));
+    }
+
+    /// The rows of the current step, if they are in temporary files.
+    pub(crate) fn stored(&self) -> Option<Arc<RowStore>> {
+        self.stored.lock().as_ref().and_then(|(rows, _)| rows.upgrade())
+    }
+
+    /// The number of rows, if a step is running.
+    pub(crate) fn count(&self) -> Option<usize> {
+        let in_memory =
+            self.in_memory.lock().as_ref().map(|rows| rows.iter().map(RecordBatch::num_rows).sum());
+        in_memory.or_else(|| self.stored.lock().as_ref().map(|(_, count)| *count))
     }
 
     /// No step is on.
     pub(crate) fn forget(&self) {
-        *self.0.lock() = None;
+        (*self.in_memory.lock(), *self.stored.lock()) = (None, None);
     }
 }
 
@@ -213,7 +238,7 @@ impl WorkTableExec {
 
     /// The rows, as the plan above calls them.
     pub(crate) fn read(&self, context: Option<&QueryContext>) -> Result<Vec<RecordBatch>> {
-        let of_step = self.rows.0.lock();
+        let of_step = self.rows.in_memory.lock();
         let rows = match &self.supply {
             Supply::Step => of_step.as_ref(),
             Supply::Given(place) => context.and_then(|context| context.given.get(*place)),
@@ -227,12 +252,13 @@ impl WorkTableExec {
                 format!("recursive reference to query \"{query}\" must not appear within a subquery");
             return Err(to_datafusion(Error::new(SqlState::INVALID_RECURSION, message)));
         };
-        let wanted = |batch: &RecordBatch| {
-            let columns: Vec<ArrayRef> = self.columns.iter().map(|at| batch.column(*at).clone()).collect();
-            let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
-            Ok(RecordBatch::try_new_with_options(self.schema(), columns, &options)?)
-        };
-        rows.iter().map(wanted).collect()
+        rows.iter().map(|batch| self.wanted_columns(batch)).collect()
+    }
+
+    fn wanted_columns(&self, batch: &RecordBatch) -> Result<RecordBatch> {
+        let columns: Vec<ArrayRef> = self.columns.iter().map(|at| batch.column(*at).clone()).collect();
+        let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
+        Ok(RecordBatch::try_new_with_options(self.schema(), columns, &options)?)
     }
 }
 
@@ -283,6 +309,12 @@ impl ExecutionPlan for WorkTableExec {
     }
 
     fn execute(&self, _partition: usize, task: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+        if let Some(store) = self.rows.stored() {
+            let (table, positions) = (self.clone(), stream::iter(0..store.len()));
+            let rows = positions.map(move |at| table.wanted_columns(&store.get(at).map_err(to_datafusion)?));
+            // Files are always ready, so nothing else would let other tasks run.
+            return Ok(make_cooperative(Box::pin(RecordBatchStreamAdapter::new(self.schema(), rows))));
+        }
         let context = task.session_config().get_extension::<QueryContext>();
         let (rows, size) = (self.read(context.as_deref())?.into_iter(), task.session_config().batch_size());
         if matches!(self.supply, Supply::Fixed(_)) || self.long_value_bytes > 0 {

@@ -1,17 +1,20 @@
-//! Computes `count(DISTINCT text)` beside other aggregates by grouping twice. DataFusion would keep a hash set for each group, which
-//! takes kilobytes even for one value, and cannot spill. Its own rule serves only one distinct argument beside `sum`, `min` and `max`.
+//! Computes `count(DISTINCT x)` beside other aggregates by grouping twice. DataFusion would keep a hash set for each group, which
+//! cannot spill, and for texts takes kilobytes even for one value. Its own rule serves only one distinct argument beside `sum`, `min` and
+//! `max`. The hash set is faster, so it stays if its values fit in memory, unless there are groups of texts.
 //!
 //! `SELECT g, count(DISTINCT a), count(DISTINCT b), avg(x) … GROUP BY g` first groups by the sets `(g, a)`, `(g, b)` and `(g)`. A second
 //! aggregate counts the values of `a` and of `b`, which are NULL outside of their own sets, and takes the average from the last set.
 //! Each set costs a look-up for each row, so one distinct argument beside counts and extremes is grouped by `(g, a)` alone, and the second
 //! aggregate combines the results of those groups.
 
+use super::input_sizes::exceeds_memory;
 use crate::expressions::subqueries::has_subquery;
 use arrow::datatypes::DataType;
 use datafusion::common::metadata::FieldMetadata;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, DFSchema};
 use datafusion::error::Result;
+use datafusion::execution::session_state::SessionState;
 use datafusion::functions_aggregate::count::count_udaf;
 use datafusion::functions_aggregate::first_last::first_value_udaf;
 use datafusion::functions_aggregate::sum::sum_udaf;
@@ -29,7 +32,7 @@ const KEYS_MAX: usize = 32;
 /// The names of the columns between the steps begin with this.
 const PREFIX: &str = "__distinct_";
 
-/// The rule.
+/// The rule for groups of texts. [`for_large_inputs`] handles the other cases, because a rule does not know the sizes of tables.
 #[derive(Debug)]
 pub(crate) struct DistinctCounts;
 
@@ -43,16 +46,37 @@ impl OptimizerRule for DistinctCounts {
     }
 
     fn rewrite(&self, plan: LogicalPlan, _config: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
-        let LogicalPlan::Aggregate(aggregate) = &plan else { return Ok(Transformed::no(plan)) };
-        match calls_to_rewrite(aggregate) {
-            Some(calls) => in_two_steps(aggregate, &calls).map(Transformed::yes),
-            None => Ok(Transformed::no(plan)),
-        }
+        rewritten(plan, |aggregate, _, ty| !aggregate.group_expr.is_empty() && is_long(ty))
     }
 }
 
-/// The calls of an aggregate, if the rule applies to it.
-fn calls_to_rewrite(aggregate: &Aggregate) -> Option<Vec<&AggregateFunction>> {
+/// Rewrites the aggregates of an optimised plan whose distinct values may not fit in memory.
+pub(crate) fn for_large_inputs(state: &SessionState, plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+    let is_large = |aggregate: &Aggregate, value: &Expr, ty: &DataType| {
+        (is_long(ty) || ty.is_primitive() && !ty.is_floating())
+            && exceeds_memory(state, &aggregate.input, value, ty).unwrap_or(is_long(ty))
+    };
+    plan.transform_up_with_subqueries(|node| rewritten(node, is_large))
+}
+
+/// Rewrites an aggregate if the argument of one of its distinct counts, with its type, `is_wanted`.
+fn rewritten(
+    plan: LogicalPlan,
+    is_wanted: impl Fn(&Aggregate, &Expr, &DataType) -> bool,
+) -> Result<Transformed<LogicalPlan>> {
+    let LogicalPlan::Aggregate(aggregate) = &plan else { return Ok(Transformed::no(plan)) };
+    let is_wanted = |call: &&AggregateFunction| {
+        let (value, schema) = (&call.params.args[0], aggregate.input.schema());
+        call.params.distinct && value.get_type(schema).is_ok_and(|ty| is_wanted(aggregate, value, &ty))
+    };
+    match supported_calls(aggregate).filter(|calls| calls.iter().any(is_wanted)) {
+        Some(calls) => in_two_steps(aggregate, &calls).map(Transformed::yes),
+        None => Ok(Transformed::no(plan)),
+    }
+}
+
+/// The calls of an aggregate, if it can be rewritten.
+fn supported_calls(aggregate: &Aggregate) -> Option<Vec<&AggregateFunction>> {
     let (keys, schema) = (&aggregate.group_expr, aggregate.input.schema());
     let calls = aggregate.aggr_expr.iter().map(as_call).collect::<Option<Vec<_>>>()?;
     let is_supported = |call: &&AggregateFunction| {
@@ -60,13 +84,10 @@ fn calls_to_rewrite(aggregate: &Aggregate) -> Option<Vec<&AggregateFunction>> {
         let is_known = if call.params.distinct { name == "count" } else { SMALL_AGGREGATES.contains(&name) };
         is_known && call.params.args.len() == 1 && call.params.order_by.is_empty()
     };
-    let counts_long_values = |call: &&AggregateFunction| {
-        call.params.distinct && call.params.args[0].get_type(schema).is_ok_and(|ty| is_long(&ty))
-    };
     let is_plain =
         |expr: &Expr| !expr.is_volatile() && !has_subquery(expr) && !matches!(expr, Expr::GroupingSet(_));
     let applies = calls.iter().all(is_supported)
-        && calls.iter().any(counts_long_values)
+        && calls.iter().any(|call| call.params.distinct)
         && keys.len() + calls.len() <= KEYS_MAX
         && keys.iter().chain(&aggregate.aggr_expr).all(is_plain)
         && !schema.fields().iter().any(|field| field.name().starts_with(PREFIX));

@@ -41,8 +41,8 @@ pub struct GenericPlan {
     pub(super) scanned: Vec<Scanned>,
     /// The numbers of [intermediate rows](QueryContext::intermediate) for which it was planned.
     pub(super) intermediate: Vec<usize>,
-    /// Which side of a join is kept in memory was chosen by the tables' sizes.
-    pub(super) joins: bool,
+    /// Whether the tables' sizes have shaped the plan, as they choose the side of a join that is kept in memory.
+    pub(super) depends_on_sizes: bool,
     /// When the session that planned it wanted merge joins.
     pub(super) merge_joins: MergeJoins,
     /// Of which a scan may have as many.
@@ -72,7 +72,7 @@ pub(super) struct Scanned {
 impl GenericPlan {
     /// Whether the plan is still the one that would be made now, for all that is in the tables.
     pub fn fits(&self, context: &QueryContext) -> Result<bool> {
-        if self.joins && context.merge_joins() != self.merge_joins {
+        if self.depends_on_sizes && context.merge_joins() != self.merge_joins {
             return Ok(false);
         }
         let mut intermediate = context.intermediate_counts().zip(&self.intermediate);
@@ -81,7 +81,7 @@ impl GenericPlan {
         }
         for scanned in &self.scanned {
             let rows = rough_rows(context, &scanned.table)?;
-            let is_other_size = self.joins && !is_like(rows, scanned.rows);
+            let is_other_size = self.depends_on_sizes && !is_like(rows, scanned.rows);
             let in_parallel = self.tasks > 1 && rows >= PARALLEL_SCAN_ROWS_MIN;
             if is_other_size || scanned.in_parallel != in_parallel {
                 return Ok(false);

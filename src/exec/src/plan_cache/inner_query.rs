@@ -1,19 +1,20 @@
 //! The query that runs for each outer row. It is planned once if it has a generic plan, and its results are reused for equal
 //! values.
 
+use super::inner_rows::{Found, Known, PIECE_SHARE, in_pieces, joined, of_batched};
 use super::slots::with_values;
 use super::{ReusablePlan, can_run_again};
-use crate::context::running_statement;
+use crate::context::{row_store, running_statement};
 use crate::correlated::{BatchedQuery, LateralApply, OuterRows, is_volatile};
-use crate::operators::apply::{InnerQuery, InnerRows, InnerRuns};
+use crate::memory::budget_of;
+use crate::operators::apply::{InnerQuery, InnerRows, InnerRuns, Pieces};
 use crate::operators::rounds::has_effects;
 use crate::recursion::rows_in_task;
 use crate::scan::parameterized::IndexLoop;
 use crate::search::SearchExec;
 use crate::simplify::{has_count, with_first_row_only};
-use arrow::array::{ArrayRef, AsArray, UInt32Array, new_empty_array};
-use arrow::compute::{concat, concat_batches, take};
-use arrow::datatypes::{DataType, UInt32Type};
+use crate::spill;
+use arrow::array::ArrayRef;
 use arrow::record_batch::RecordBatch;
 use async_trait::async_trait;
 use datafusion::common::ScalarValue;
@@ -22,12 +23,12 @@ use datafusion::error::Result;
 use datafusion::execution::TaskContext;
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::{Expr, LogicalPlan};
-use datafusion::physical_plan::{ExecutionPlan, collect};
+use datafusion::physical_plan::ExecutionPlan;
+use futures::future::try_join_all;
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
-use quiver_base::{SqlState, batch_bytes};
+use quiver_base::{RowStore, SqlState, batch_bytes};
 use quiver_types::{from_datafusion, only_value, to_datafusion};
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -37,8 +38,16 @@ const RUNS_AT_ONCE: usize = 4;
 /// Beside more runs than these, a stream of the outer rows costs little.
 const RUNS_WITHOUT_TASKS_MAX: usize = 64;
 
-/// How much of what was found is kept for values that come again, in bytes.
-const KEPT_BYTES_MAX: usize = 1 << 20;
+/// The most bytes that those runs may find.
+const WITHOUT_TASKS_BYTES_MAX: usize = 1 << 20;
+
+/// The errors of a run for many outer rows that runs for single ones may not have.
+const TOO_MUCH_AT_ONCE: [SqlState; 4] = [
+    SqlState::PROGRAM_LIMIT_EXCEEDED,
+    SqlState::OUT_OF_MEMORY,
+    SqlState::DISK_FULL,
+    SqlState::CONFIGURATION_LIMIT_EXCEEDED,
+];
 
 /// The query, optimised, with placeholders; and what it takes to plan it.
 #[derive(Debug)]
@@ -111,8 +120,9 @@ impl InnerQuery for Template {
     fn runs(self: Arc<Self>, task: Arc<TaskContext>) -> Arc<dyn InnerRuns> {
         Arc::new(Runs {
             template: self,
+            piece_bytes: budget_of(task.memory_pool()).spill_limit_bytes() / PIECE_SHARE,
             task,
-            kept: Mutex::default(),
+            known: Mutex::default(),
             is_too_much_at_once: AtomicBool::new(false),
         })
     }
@@ -120,22 +130,6 @@ impl InnerQuery for Template {
 
 /// The values of the placeholders.
 type Values = Vec<ScalarValue>;
-/// What was found for them.
-type Found = Arc<Vec<RecordBatch>>;
-
-impl InnerRows {
-    /// Of what was found for each outer row. Has no columns if there are no rows.
-    fn of_each(found: &[Found]) -> Result<InnerRows> {
-        let mut of = Vec::new();
-        for (row, found) in found.iter().enumerate() {
-            of.extend(std::iter::repeat_n(row as u32, found.iter().map(RecordBatch::num_rows).sum()));
-        }
-        let batches = || found.iter().flat_map(|batches| batches.iter());
-        let column = |at| Ok(concat(&batches().map(|batch| batch.column(at).as_ref()).collect::<Vec<_>>())?);
-        let columns = (0..batches().next().map_or(0, RecordBatch::num_columns)).map(column);
-        Ok(InnerRows { of, columns: columns.collect::<Result<_>>()? })
-    }
-}
 
 fn values_of(bindings: &[ArrayRef], row: usize) -> Result<Values> {
     bindings.iter().map(|values| only_value(&values.slice(row, 1))).collect()
@@ -149,35 +143,16 @@ type PlanAtOnce = (ReusablePlan, Arc<OuterRows>);
 struct Runs {
     template: Arc<Template>,
     task: Arc<TaskContext>,
-    kept: Mutex<Kept>,
+    /// The size up to which inner rows are returned together.
+    piece_bytes: usize,
+    known: Mutex<Known>,
     /// Many outer rows have made more inner ones than there is room for.
     is_too_much_at_once: AtomicBool,
 }
 
-#[derive(Default)]
-struct Kept {
-    found: HashMap<Values, Found>,
-    bytes: usize,
-}
-
-#[async_trait]
 impl InnerRuns for Runs {
-    async fn inner_rows(&self, bindings: &[ArrayRef], rows: usize) -> Result<InnerRows> {
-        if let Some(inner) = self.run_batched(bindings, rows).await? {
-            return Ok(inner);
-        }
-        if rows > 0
-            && !self.template.is_volatile
-            && let Some(plan) = self.plan().await?
-        {
-            let inner = self.by_index(&plan, bindings);
-            self.give_back(plan);
-            if let Some(inner) = inner? {
-                return Ok(inner);
-            }
-        }
-        let values = (0..rows).map(|row| values_of(bindings, row)).collect::<Result<_>>()?;
-        InnerRows::of_each(&self.rows(values).await?)
+    fn inner_rows(self: Arc<Self>, bindings: Vec<ArrayRef>, rows: usize) -> Pieces {
+        stream::once(self.pieces(bindings, rows)).try_flatten().boxed()
     }
 
     fn without_tasks(&self, bindings: &[ArrayRef], rows: usize) -> Result<Option<InnerRows>> {
@@ -186,7 +161,9 @@ impl InnerRuns for Runs {
         }
         if self.template.batched.is_some() {
             // It reads no table and has one partition: it pauses only if it makes many rows.
-            return self.run_batched(bindings, rows).now_or_never().unwrap_or(Ok(None));
+            let mut pieces = self.run_batched(bindings, rows).now_or_never().transpose()?.flatten();
+            let mut next = || pieces.as_mut()?.next().now_or_never()?;
+            return next().filter(|_| next().is_none()).transpose();
         }
         let Some(plan) = self.template.plans.lock().as_mut().and_then(Vec::pop) else { return Ok(None) };
         let inner = self.by_index(&plan, bindings).transpose();
@@ -197,6 +174,36 @@ impl InnerRuns for Runs {
 }
 
 impl Runs {
+    async fn pieces(self: Arc<Self>, bindings: Vec<ArrayRef>, rows: usize) -> Result<Pieces> {
+        if let Some(pieces) = self.run_batched(&bindings, rows).await? {
+            return Ok(pieces);
+        }
+        if rows > 0
+            && !self.template.is_volatile
+            && let Some(plan) = self.plan().await?
+        {
+            let inner = self.by_index(&plan, &bindings);
+            self.give_back(plan);
+            if let Some(inner) = inner? {
+                return Ok(stream::iter([Ok(inner)]).boxed());
+            }
+        }
+        let values: Arc<[Values]> = (0..rows).map(|row| values_of(&bindings, row)).collect::<Result<_>>()?;
+        self.known.lock().begin_batch();
+        // Effects must come in the order of the outer rows.
+        let has_effects = self.template.is_volatile && crate::correlated::has_effects(&self.template.inner);
+        let (at_once, piece_bytes) = (if has_effects { 1 } else { RUNS_AT_ONCE }, self.piece_bytes);
+        let found = stream::try_unfold(0, move |first| {
+            let (runs, values) = (self.clone(), values.clone());
+            async move {
+                let found = runs.run_next(&values[first..], at_once).await?;
+                let next = first + found.len();
+                Result::<_>::Ok((next > first).then(|| (stream::iter(found.into_iter().map(Ok)), next)))
+            }
+        });
+        Ok(in_pieces(found.try_flatten().boxed(), piece_bytes))
+    }
+
     /// What the running statement plans with.
     fn state(&self) -> SessionState {
         let mut state = self.template.state.clone();
@@ -224,15 +231,15 @@ impl Runs {
     ) -> Result<Option<InnerRows>> {
         let (mut found, mut bytes) = (Vec::new(), 0);
         for row in 0..rows {
-            if rows > RUNS_WITHOUT_TASKS_MAX || bytes > KEPT_BYTES_MAX {
+            if rows > RUNS_WITHOUT_TASKS_MAX || bytes > WITHOUT_TASKS_BYTES_MAX {
                 return Ok(None);
             }
             plan.bind(&self.template.names, &values_of(bindings, row)?);
             let Some(batches) = rows_in_task(&plan.plan, &self.task, None)? else { return Ok(None) };
             bytes += batches.iter().map(batch_bytes).sum::<usize>();
-            found.push(Arc::new(batches));
+            found.extend(batches.into_iter().map(|batch| (row as u32, batch)));
         }
-        InnerRows::of_each(&found).map(Some)
+        joined(&found).map(Some)
     }
 
     fn give_back(&self, plan: RowPlan) {
@@ -242,38 +249,30 @@ impl Runs {
         }
     }
 
-    /// The rows for each of some outer rows, by the values that they give the placeholders.
-    async fn rows(&self, rows: Vec<Values>) -> Result<Vec<Found>> {
-        if self.template.is_volatile {
-            // Effects must come in the order of the outer rows.
-            let at_once = if crate::correlated::has_effects(&self.template.inner) { 1 } else { RUNS_AT_ONCE };
-            let found = stream::iter(rows).map(|values| self.run(values)).buffered(at_once);
-            return found.map_ok(Arc::new).try_collect().await;
+    /// The results for the first of some outer rows: as many as take `at_once` runs. Each run has ended afterwards, or pauses
+    /// between two batches. One that paused elsewhere might hold a lock that the reader of these results needs.
+    async fn run_next(self: &Arc<Self>, rows: &[Values], at_once: usize) -> Result<Vec<Found>> {
+        let (is_volatile, mut missing, mut results) = (self.template.is_volatile, Vec::new(), Vec::new());
+        for values in rows {
+            let known = self.known.lock().get(values);
+            if known.is_none() {
+                if missing.len() == at_once || !is_volatile && missing.contains(&values) {
+                    break;
+                }
+                missing.push(values);
+            }
+            results.push(known);
         }
-        let missing: Vec<Values> = {
-            let kept = self.kept.lock();
-            let mut missing: Vec<&Values> = Vec::new();
-            let mut seen = std::collections::HashSet::new();
-            missing.extend(rows.iter().filter(|row| !kept.found.contains_key(*row) && seen.insert(*row)));
-            missing.into_iter().cloned().collect()
-        };
-        let found = stream::iter(missing.clone()).map(|values| self.run(values)).buffered(RUNS_AT_ONCE);
-        let found: Vec<Found> = found.map_ok(Arc::new).try_collect().await?;
-        let mut kept = self.kept.lock();
-        for (values, found) in missing.into_iter().zip(found) {
-            kept.bytes += found.iter().map(RecordBatch::get_array_memory_size).sum::<usize>();
-            kept.bytes += values.iter().map(ScalarValue::size).sum::<usize>();
-            kept.found.insert(values, found);
+        let found = try_join_all(missing.iter().map(|values| self.run(values)).collect::<Vec<_>>()).await?;
+        for (values, found) in missing.into_iter().zip(&found).filter(|_| !is_volatile) {
+            self.known.lock().insert(values, found, self.piece_bytes);
         }
-        let found = rows.iter().map(|row| kept.found.get(row).cloned().unwrap_or_default()).collect();
-        if kept.bytes > KEPT_BYTES_MAX {
-            *kept = Kept::default();
-        }
-        Ok(found)
+        let mut found = found.into_iter();
+        Ok(results.into_iter().filter_map(|known| known.or_else(|| found.next())).collect())
     }
 
     /// The inner rows of so many outer ones with these values; `None` if the query has to run for each. One call at a time.
-    async fn run_batched(&self, values: &[ArrayRef], rows: usize) -> Result<Option<InnerRows>> {
+    async fn run_batched(&self, values: &[ArrayRef], rows: usize) -> Result<Option<Pieces>> {
         let is_worth_trying = !self.is_too_much_at_once.load(Ordering::Relaxed);
         let Some(template) = self.template.batched.as_ref().filter(|_| is_worth_trying) else {
             return Ok(None);
@@ -296,50 +295,52 @@ impl Runs {
         };
         plan.bind(&[], &[]);
         outer.set(values.to_vec(), rows)?;
-        let found = match collect(plan.restarted()?, self.task.clone()).await.map_err(from_datafusion) {
+        let found = self.stored(plan.restarted()?).await;
+        let found = found.and_then(|rows| of_batched(rows, &plan.plan.schema(), self.piece_bytes));
+        let pieces = match found.map_err(from_datafusion) {
             // The rows of a single outer one may fit.
-            Err(error)
-                if [SqlState::PROGRAM_LIMIT_EXCEEDED, SqlState::OUT_OF_MEMORY].contains(&error.state()) =>
-            {
+            Err(error) if TOO_MUCH_AT_ONCE.contains(&error.state()) => {
                 self.is_too_much_at_once.store(true, Ordering::Relaxed);
                 return Ok(None);
             }
-            found => found.map_err(to_datafusion)?,
+            pieces => pieces.map_err(to_datafusion)?,
         };
-        let found = concat_batches(&plan.plan.schema(), &found)?;
         outer.forget();
         plan.fill(Vec::new());
         self.template.plans_at_once.lock().push((plan, outer));
-        let mut columns = found.columns().to_vec();
-        let of = columns.pop().unwrap_or_else(|| new_empty_array(&DataType::UInt32));
-        let mut of = of.as_primitive::<UInt32Type>().values().to_vec();
-        if !of.is_sorted() {
-            let mut order: Vec<u32> = (0..of.len() as u32).collect();
-            order.sort_by_key(|at| of[*at as usize]);
-            let order = UInt32Array::from(order);
-            columns = columns.iter().map(|column| Ok(take(column, &order, None)?)).collect::<Result<_>>()?;
-            of.sort_unstable();
-        }
-        Ok(Some(InnerRows { of, columns }))
+        Ok(Some(pieces))
     }
 
-    async fn run(&self, values: Values) -> Result<Vec<RecordBatch>> {
-        running_statement(&self.task)?.check_cancel().map_err(to_datafusion)?;
-        if let Some(plan) = self.plan().await? {
-            plan.0.bind(&self.template.names, &values);
-            let needs_stream = self.template.is_volatile && has_effects(&plan.0.plan);
-            let inline = if needs_stream { None } else { rows_in_task(&plan.0.plan, &self.task, None)? };
-            let rows = match inline {
-                Some(rows) => rows,
-                None => collect(plan.0.restarted()?, self.task.clone()).await?,
-            };
-            self.give_back(plan);
-            return Ok(rows);
+    async fn stored(&self, plan: Arc<dyn ExecutionPlan>) -> Result<RowStore> {
+        let mut store = row_store(&self.task, "the rows of a lateral join");
+        let mut rows = spill::execute(plan, self.task.clone())?;
+        while let Some(batch) = rows.try_next().await? {
+            store.push(batch).map_err(to_datafusion)?;
         }
-        let (inner, state) =
-            (with_values(self.template.inner.as_ref().clone(), &self.template.names, &values)?, self.state());
-        let plan = state.query_planner().create_physical_plan(&inner, &state).await?;
-        collect(plan, self.task.clone()).await
+        Ok(store)
+    }
+
+    /// Runs the query for one outer row, until it has ended or has found a piece of rows.
+    async fn run(self: &Arc<Self>, values: &Values) -> Result<Found> {
+        running_statement(&self.task)?.check_cancel().map_err(to_datafusion)?;
+        let Some(plan) = self.plan().await? else {
+            let (inner, state) = (
+                with_values(self.template.inner.as_ref().clone(), &self.template.names, values)?,
+                self.state(),
+            );
+            let plan = state.query_planner().create_physical_plan(&inner, &state).await?;
+            return Found::begun(spill::execute(plan, self.task.clone())?.boxed(), self.piece_bytes).await;
+        };
+        plan.0.bind(&self.template.names, values);
+        let needs_stream = self.template.is_volatile && has_effects(&plan.0.plan);
+        if !needs_stream && let Some(rows) = rows_in_task(&plan.0.plan, &self.task, None)? {
+            self.give_back(plan);
+            return Ok(Found::all(rows));
+        }
+        let (rows, runs) = (spill::execute(plan.0.restarted()?, self.task.clone())?, self.clone());
+        // The plan's slots are in use until its rows have ended.
+        let end = stream::once(async move { runs.give_back(plan) }).filter_map(|()| std::future::ready(None));
+        Found::begun(rows.chain(end).boxed(), self.piece_bytes).await
     }
 
     /// A plan that runs again, if there can be one.

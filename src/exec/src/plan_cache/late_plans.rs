@@ -16,7 +16,6 @@ use datafusion::execution::memory_pool::MemoryConsumer;
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::logical_expr::expr::Placeholder;
-use datafusion::physical_plan::execute_stream;
 use futures::TryStreamExt;
 use parking_lot::Mutex;
 use quiver_base::batch_bytes;
@@ -88,7 +87,7 @@ impl LatePlans for CachedLatePlans {
 /// All rows of a plan, unless they exceed the memory limit.
 async fn collected(plan: Plan, task: Arc<TaskContext>) -> Result<Vec<RecordBatch>> {
     let memory = MemoryConsumer::new("rows to lock").register(task.memory_pool());
-    let (mut stream, mut rows) = (execute_stream(plan, task)?, Vec::new());
+    let (mut stream, mut rows) = (crate::spill::execute(plan, task)?, Vec::new());
     while let Some(batch) = stream.try_next().await? {
         memory.try_grow(batch_bytes(&batch))?;
         rows.push(batch);

@@ -4,6 +4,7 @@
 
 mod generic;
 pub(crate) mod inner_query;
+mod inner_rows;
 pub(crate) mod late_plans;
 pub(crate) mod read_ahead;
 mod reusable;
@@ -44,8 +45,10 @@ use datafusion::physical_expr::ScalarFunctionExpr;
 use datafusion::physical_expr::utils::collect_columns;
 use datafusion::physical_expr_common::physical_expr::is_volatile;
 use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::replace_children_if_necessary;
+use datafusion::physical_plan::scalar_subquery::ScalarSubqueryExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use futures::StreamExt;
@@ -93,7 +96,7 @@ impl Engine {
             Ok(Scanned { rows, table, in_parallel })
         };
         let scanned = scans.into_iter().map(scanned).collect::<Result<_>>()?;
-        let joins = plan.exists(|node| Ok(role(node) == Role::Joins)).map_err(from_datafusion)?;
+        let depends_on_sizes = plan.exists(|node| Ok(depends_on_sizes(node))).map_err(from_datafusion)?;
         let is_constant = reusable.parameters.is_empty() && !has_expression(&plan, is_volatile);
         let wide = wide_projections(&plan);
         let projection = plan.downcast_ref::<ProjectionExec>().filter(|_| !waits).cloned().map(Arc::new);
@@ -113,7 +116,7 @@ impl Engine {
             scorers,
             scanned,
             intermediate: context.intermediate_counts().collect(),
-            joins,
+            depends_on_sizes,
             merge_joins: context.merge_joins(),
             tasks: state.config().target_partitions(),
         };
@@ -158,6 +161,14 @@ impl Engine {
         let (schema, rows) = (projection.schema(), rows.map(move |batch| projected(&projection, &batch?)));
         Ok(Rows::Stream(Box::pin(RecordBatchStreamAdapter::new(schema, rows))))
     }
+}
+
+/// Whether a plan for larger tables could have other operators in place of this one.
+fn depends_on_sizes(node: &Plan) -> bool {
+    let has_distinct = |it: &AggregateExec| it.aggr_expr().iter().any(|call| call.is_distinct());
+    role(node) == Role::Joins
+        || node.is::<ScalarSubqueryExec>()
+        || node.downcast_ref().is_some_and(has_distinct)
 }
 
 /// Whether an analysed query has a part that cannot serve several executions.

@@ -201,6 +201,19 @@ impl CollectionTable {
         Some(columns.iter().filter(varies).filter_map(long).collect())
     }
 
+    /// The table's approximate rows, and the average bytes of a row's long values in the columns whose names pass a test.
+    pub(crate) fn size(
+        &self,
+        statement: &dyn Statement,
+        is_read: impl Fn(&str) -> bool,
+    ) -> Option<(usize, usize)> {
+        let Estimate { rows, tables, .. } = self.estimate(statement, None, false).ok()?;
+        let columns: Vec<usize> =
+            (0..self.columns.len()).filter(|at| is_read(self.schema.field(*at).name())).collect();
+        let long = tables.first().and_then(|stored| self.long_columns(statement, stored, &columns));
+        Some((rows as usize, long.into_iter().flatten().map(|(_, bytes)| bytes).sum()))
+    }
+
     /// A scan of some columns of all rows.
     pub(crate) fn plain_scan(&self, projection: Vec<usize>, partitions: usize) -> Result<CollectionScanExec> {
         CollectionScanExec::new(

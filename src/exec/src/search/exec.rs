@@ -33,9 +33,7 @@ use datafusion::physical_plan::metrics::{MetricsSet, RecordOutput};
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::statistics::StatisticsArgs;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
-use datafusion::physical_plan::{
-    DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties, execute_stream,
-};
+use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties};
 use futures::{Stream, StreamExt, TryStreamExt, stream};
 use quiver_storage::TableLayout;
 use quiver_types::to_datafusion;
@@ -191,7 +189,7 @@ impl SearchExec {
         let members_memory = MemoryConsumer::new("VectorTopK members").register(task.memory_pool());
         let mut values = Vec::new();
         if let Some((members, _)) = &self.search.members {
-            let mut batches = execute_stream(members.plan.clone(), task.clone())?;
+            let mut batches = crate::spill::execute(members.plan.clone(), task.clone())?;
             while let Some(batch) = batches.try_next().await? {
                 values.push(members.values(&batch, &members_memory)?);
             }

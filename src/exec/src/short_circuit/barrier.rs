@@ -73,7 +73,8 @@ fn call(args: Vec<Expr>) -> Expr {
     Expr::ScalarFunction(ScalarFunction::new_udf(fence_function(), args))
 }
 
-fn is_mark(expr: &Expr) -> bool {
+/// Whether a condition of a scan only says that the table has a policy.
+pub(crate) fn is_policy_mark(expr: &Expr) -> bool {
     matches!(expr, Expr::ScalarFunction(call) if call.func.inner().is::<Barrier>() && !call.args.is_empty())
 }
 
@@ -134,7 +135,9 @@ pub(crate) fn with_fences(plan: &LogicalPlan) -> Result<Option<LogicalPlan>> {
     let found = plan.apply_with_subqueries(|node| {
         Ok(match node {
             LogicalPlan::SubqueryAlias(alias) if is_barrier(alias) => TreeNodeRecursion::Stop,
-            LogicalPlan::TableScan(scan) if scan.filters.iter().any(is_mark) => TreeNodeRecursion::Stop,
+            LogicalPlan::TableScan(scan) if scan.filters.iter().any(is_policy_mark) => {
+                TreeNodeRecursion::Stop
+            }
             _ => TreeNodeRecursion::Continue,
         })
     })?;
@@ -216,7 +219,7 @@ fn fence(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
 /// Orders the filters of a scan with a mark: the policy, the leakproof conditions, and behind a fence all others.
 fn without_mark(node: LogicalPlan, expects_more: bool) -> Transformed<LogicalPlan> {
     let LogicalPlan::TableScan(scan) = &node else { return Transformed::no(node) };
-    let Some(mark) = scan.filters.iter().position(is_mark) else { return Transformed::no(node) };
+    let Some(mark) = scan.filters.iter().position(is_policy_mark) else { return Transformed::no(node) };
     let columns = Columns::of(&node);
     let (safe, leaky): (Vec<&Expr>, Vec<&Expr>) =
         scan.filters[mark + 1..].iter().partition(|it| is_leakproof_on_row(it, &columns));

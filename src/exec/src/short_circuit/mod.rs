@@ -24,7 +24,7 @@ mod projection;
 mod pushdown;
 
 pub(crate) use aggregate_filters::FiltersBeforeArguments;
-pub(crate) use barrier::{BelowFences, fence_function, has_fence, with_fences};
+pub(crate) use barrier::{BelowFences, fence_function, has_fence, is_policy_mark, with_fences};
 pub use barrier::{behind_barrier, with_policy};
 pub(crate) use failure::{Columns, Failure, failure, failure_on_row, may_fail_on_ordinary_values};
 pub(crate) use in_order::InOrder;

@@ -1,6 +1,7 @@
 //! Constant folding.
 
 use super::Simplifier;
+use crate::expressions::large_constant::{LargeConstant, hide_if_large};
 use arrow::datatypes::Schema;
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use datafusion::common::DFSchema;
@@ -17,7 +18,9 @@ use std::sync::{Arc, LazyLock};
 /// may keep it from being evaluated.
 pub(super) fn fold(expr: &Expr, simplifier: &Simplifier) -> Option<Expr> {
     let is_computable = match expr {
-        Expr::ScalarFunction(call) => simplifier.may_call(&call.func),
+        Expr::ScalarFunction(call) => {
+            simplifier.may_call(&call.func) && !call.func.inner().is::<LargeConstant>()
+        }
         Expr::Alias(_)
         | Expr::Between(_)
         | Expr::BinaryExpr(_)
@@ -46,7 +49,7 @@ pub(super) fn fold(expr: &Expr, simplifier: &Simplifier) -> Option<Expr> {
     if !is_computable || expr.apply_children(stop_at_variable).ok()? == TreeNodeRecursion::Stop {
         return None;
     }
-    value_of(expr, &simplifier.props).ok()
+    value_of(expr, &simplifier.props).ok().map(hide_if_large)
 }
 
 /// Evaluates an expression that reads no column, and returns a literal that keeps the label of its SQL type.

@@ -6,46 +6,53 @@
 //! | `aggregate.rs` | computes collecting aggregates over a large input in parts |
 //! | `files.rs` | gives DataFusion's operators the session's temporary files |
 //! | `join.rs` | is the join that looks at the size of its build side first |
+//! | `long_lists.rs` | cuts the lists that are unnested |
 //! | `not_in.rs` | makes an ordinary join of a large NOT IN |
 //! | `partitioned_join.rs` | joins two large inputs in parts |
 //! | `parts.rs` | divides rows into files by their keys |
+//! | `row_counts.rs` | estimates how many rows a plan reads |
 //! | `small_batches.rs` | cuts the input of a projection that makes long values |
 //! | `stand_in.rs` | is the operator that replaces an aggregate or a window |
 //! | `widths.rs` | estimates the size of an operator's rows |
 //! | `window.rs` | computes window functions one partition at a time |
 //! | `window_inputs.rs` | reduces rows to what those functions read |
 //! | `window_peers.rs` | computes running window functions without holding the rows of peers |
+//! | `window_totals.rs` | aggregates whole partitions without holding their values |
 
 mod aggregate;
 pub(crate) mod files;
 pub(crate) mod join;
+pub(crate) mod long_lists;
 mod not_in;
 mod partitioned_join;
 mod parts;
+mod row_counts;
 mod small_batches;
 mod stand_in;
 pub(crate) mod widths;
 mod window;
 mod window_inputs;
 mod window_peers;
+mod window_totals;
 
-use crate::context::BATCH_ROWS;
-use crate::memory::SMALL_SHARE;
+use crate::context::{BATCH_ROWS, with_config};
+use crate::memory::{SMALL_SHARE, budget_of};
 use crate::plan_nodes::{LOCK_ROWS, Node, Plan, Role, SHARED_QUERY, SMALL_BATCHES, SPILLING_AGGREGATE, role};
-use crate::scan::CollectionScanExec;
 use arrow::datatypes::DataType;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::error::Result;
-use datafusion::functions_table::generate_series::GenericSeriesState;
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_plan::aggregates::AggregateExec;
+use datafusion::physical_plan::execute_stream;
+use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec};
 use datafusion::physical_plan::limit::LocalLimitExec;
 use datafusion::physical_plan::memory::LazyMemoryExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
-use datafusion::physical_plan::statistics::{StatisticsArgs, StatisticsContext};
 use datafusion::physical_plan::windows::WindowAggExec;
 use datafusion::prelude::SessionConfig;
 use join::{SpillingJoinExec, build_bytes_max};
+use row_counts::{expected_rows, rows_read};
 use stand_in::{StandInExec, window_functions};
 use std::sync::Arc;
 use widths::{computed_bytes, output_bytes};
@@ -67,10 +74,12 @@ const HASH_TABLE_MARGIN: usize = 16;
 
 /// The plan with operators that can spill in place of those that may need too much memory. The result runs once.
 pub(crate) fn within_memory(plan: Plan, limit_bytes: usize) -> Result<Transformed<Plan>> {
-    if !Node::of(&plan).runs_inputs_once {
-        return Ok(Transformed::no(plan));
-    }
-    plan.map_children(|input| within_memory(input, limit_bytes))?.transform_data(|plan| {
+    let (node, mut positions) = (Node::of(&plan), 0..);
+    let fitted = plan.map_children(|input| match positions.next().is_some_and(|at| node.runs_once(at)) {
+        true => within_memory(input, limit_bytes),
+        false => Ok(Transformed::no(input)),
+    });
+    fitted?.transform_data(|plan| {
         let bytes = |rows: usize, of: &Plan| rows.saturating_mul(output_bytes(of));
         let input_bytes = |of: &Plan| bytes(rows_read(of.children()[0]), of.children()[0]);
         let may_not_fit = |of: &Plan| input_bytes(of) > build_bytes_max(limit_bytes) / HASH_TABLE_MARGIN;
@@ -100,6 +109,18 @@ pub(crate) fn within_memory(plan: Plan, limit_bytes: usize) -> Result<Transforme
                 .with_preserve_partitioning(sort.preserve_partitioning());
             return Ok(Transformed::yes(Arc::new(LocalLimitExec::new(Arc::new(whole), rows)) as Plan));
         }
+        // A filter gathers its rows into batches of a size that is fixed when it is planned.
+        if let Some(filter) = plan.downcast_ref::<FilterExec>()
+            && let rows = (limit_bytes / BATCH_SHARE * STREAMED_FACTOR).max(BATCH_BYTES_MIN)
+                / output_bytes(&plan).max(1)
+            && rows < filter.batch_size()
+            && rows < rows_read(&plan)
+        {
+            return Ok(Transformed::yes(Arc::new(filter.with_batch_size(rows.max(1))?) as Plan));
+        }
+        if let Some(cut) = plan.downcast_ref().and_then(long_lists::cut_input) {
+            return plan.map_children(|_| Ok(Transformed::yes(cut.clone())));
+        }
         if computed_bytes(&plan) * BATCH_ROWS > limit_bytes / BATCH_SHARE * STREAMED_FACTOR {
             return plan.map_children(|input| Ok(Transformed::yes(small_batches::of(input))));
         }
@@ -107,29 +128,16 @@ pub(crate) fn within_memory(plan: Plan, limit_bytes: usize) -> Result<Transforme
     })
 }
 
-/// The rows of all tables and series that a plan reads, whatever its filters leave of them.
-fn rows_read(plan: &Plan) -> usize {
-    match (plan.downcast_ref::<CollectionScanExec>(), plan.children().as_slice()) {
-        (Some(scan), _) => scan.table_rows().unwrap_or(0) as usize,
-        (None, []) => series_rows(plan).or_else(|| expected_rows(plan)).unwrap_or(0),
-        (None, inputs) => inputs.iter().map(|input| rows_read(input)).fold(0, usize::saturating_add),
+/// Runs a plan that an operator starts by itself, as for an outer row or a step of a recursion. Such a plan is fitted only now.
+pub(crate) fn execute(plan: Plan, task: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+    let (config, limit_bytes) = (task.session_config(), budget_of(task.memory_pool()).spill_limit_bytes());
+    let plan = within_memory(plan, limit_bytes)?.data;
+    match batch_rows(&plan, limit_bytes, config.target_partitions()) {
+        rows if rows < config.batch_size() => {
+            execute_stream(plan, with_config(&task, config.clone().with_batch_size(rows)))
+        }
+        _ => execute_stream(plan, task),
     }
-}
-
-/// The length of a series of integers, for which DataFusion has no statistics.
-fn series_rows(plan: &Plan) -> Option<usize> {
-    let generator = plan.downcast_ref::<LazyMemoryExec>()?.generators().first()?.read();
-    let series = generator.as_any().downcast_ref::<GenericSeriesState<i64>>()?;
-    usize::try_from(series.end().saturating_sub(*series.start()).checked_div(*series.step())?).ok()
-}
-
-fn expected_rows(plan: &Plan) -> Option<usize> {
-    StatisticsContext::new()
-        .compute(plan.as_ref(), &StatisticsArgs::new())
-        .ok()?
-        .num_rows
-        .get_value()
-        .copied()
 }
 
 /// The configuration for one run of a plan, if the memory limit calls for another than the given one.

@@ -32,16 +32,21 @@ pub(super) struct Partition {
 }
 
 /// The operator. The planned one must have a single input.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(super) struct StandInExec {
     planned: Plan,
-    method: fn(Partition) -> Result<Batches>,
+    method: Arc<dyn Fn(Partition) -> Result<Batches> + Send + Sync>,
     metrics: ExecutionPlanMetricsSet,
 }
 
+quiver_base::opaque_debug!(StandInExec);
+
 impl StandInExec {
-    pub(super) fn over(planned: Plan, method: fn(Partition) -> Result<Batches>) -> Plan {
-        Arc::new(StandInExec { planned, method, metrics: ExecutionPlanMetricsSet::new() })
+    pub(super) fn over(
+        planned: Plan,
+        method: impl Fn(Partition) -> Result<Batches> + Send + Sync + 'static,
+    ) -> Plan {
+        Arc::new(StandInExec { planned, method: Arc::new(method), metrics: ExecutionPlanMetricsSet::new() })
     }
 }
 
@@ -80,7 +85,12 @@ impl ExecutionPlan for StandInExec {
     }
 
     fn with_new_children(self: Arc<Self>, children: Vec<Plan>) -> Result<Plan> {
-        Ok(StandInExec::over(replace_children_if_necessary(self.planned.clone(), children)?, self.method))
+        let planned = replace_children_if_necessary(self.planned.clone(), children)?;
+        Ok(Arc::new(StandInExec {
+            planned,
+            method: self.method.clone(),
+            metrics: ExecutionPlanMetricsSet::new(),
+        }))
     }
 
     fn apply_expressions(

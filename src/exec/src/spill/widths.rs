@@ -36,7 +36,8 @@ pub(crate) fn long_value_bytes(plan: &Plan) -> usize {
         return scan.long_value_bytes();
     }
     if let Some(table) = plan.downcast_ref::<WorkTableExec>() {
-        return table.long_value_bytes;
+        let stored = table.rows.stored().and_then(|rows| rows.bytes().checked_div(table.rows.count()?));
+        return stored.filter(|bytes| *bytes > VARYING_BYTES).unwrap_or(table.long_value_bytes);
     }
     if plan.schema().fields().iter().all(|field| fixed_width(field.data_type()).is_some()) {
         return 0;

@@ -112,13 +112,17 @@ fn has_distances(frame: &WindowFrame) -> bool {
     frame.units == WindowFrameUnits::Range && (is_offset(&frame.start_bound) || is_offset(&frame.end_bound))
 }
 
-/// The columns that the FILTER of a function may read. DataFusion shows the FILTER only in its debug output. If that has an unknown
-/// form, all columns count.
+/// Whether a function may have a FILTER. DataFusion shows it only in its debug output.
+pub(super) fn has_filter(function: &Arc<dyn WindowExpr>) -> bool {
+    !function.as_any().is::<StandardWindowExpr>() && !format!("{function:?}").ends_with("filter: None }")
+}
+
+/// The columns that the FILTER of a function may read. If the debug output has an unknown form, all columns count.
 pub(super) fn filter_columns(function: &Arc<dyn WindowExpr>, columns: usize) -> Vec<usize> {
-    let text = format!("{function:?}");
-    if function.as_any().is::<StandardWindowExpr>() || text.ends_with("filter: None }") {
+    if !has_filter(function) {
         return Vec::new();
     }
+    let text = format!("{function:?}");
     let shown = |at: &usize| format!("{:?}", Column::new("", *at)).rsplit('"').next().map(str::to_owned);
     let filter = text.split_once("filter: Some(").map(|(_, filter)| filter);
     (0..columns)

@@ -130,6 +130,8 @@ impl Snapshot {
 /// A batch takes about this share of the memory limit, and at most this size, however long its rows are.
 const BATCH_SHARE: usize = 64;
 const BATCH_BYTES_MAX: usize = 16 << 20;
+/// The values that a filter tests at once take up to this share.
+const FILTERED_SHARE: usize = 32;
 /// The most rows of the first batch, whose size rests on an estimate. Each later one is sized by the batch before it.
 const FIRST_ROWS_MAX: usize = 1_024;
 /// A read of this few rows is not worth an estimate.
@@ -321,8 +323,40 @@ fn choose(
     };
     let filter = piece.matched.as_ref().map_or(filter, |matched| matched.rest.as_deref());
     let Some(filter) = filter else { return Ok(seen) };
-    let rows = evaluate(container, layout, filter, range.clone(), seen.as_deref())?;
+    let rows = evaluate_in_steps(container, layout, filter, range.clone(), seen.as_deref())?;
     Ok((rows.len() < range.len()).then_some(rows))
+}
+
+/// [`evaluate`] for any number of rows. A row group is bounded by its compressed size, so its values may be too large to decode at once.
+fn evaluate_in_steps(
+    container: &Part,
+    layout: &TableLayout,
+    filter: &dyn RowFilter,
+    range: Range<u32>,
+    seen: Option<&[u32]>,
+) -> Result<Vec<u32>> {
+    let count = seen.map_or(range.len(), <[u32]>::len);
+    let step = match container {
+        Part::Segment(sealed) if count > UNMEASURED_ROWS_MAX => {
+            let row_bytes: usize = filter.columns().iter().map(|id| container.value_bytes(*id)).sum();
+            (sealed.segment.env().memory.limit_bytes() / FILTERED_SHARE / row_bytes.max(1)).max(1)
+        }
+        _ => count,
+    };
+    if count <= step {
+        return evaluate(container, layout, filter, range, seen);
+    }
+    let mut passing = Vec::new();
+    for start in range.clone().step_by(step) {
+        let end = range.end.min(start.saturating_add(step as u32));
+        let seen = seen.map(|rows| {
+            &rows[rows.partition_point(|row| *row < start)..rows.partition_point(|row| *row < end)]
+        });
+        if seen.is_none_or(|rows| !rows.is_empty()) {
+            passing.extend(evaluate(container, layout, filter, start..end, seen)?);
+        }
+    }
+    Ok(passing)
 }
 
 /// Calls back with each row of a container that passes a filter: of those alive, or of all if `alive` is not given. Returns

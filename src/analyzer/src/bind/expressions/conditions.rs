@@ -159,7 +159,11 @@ impl Analyzer<'_> {
             (ast::Expr::Subquery(query), "=", false) | (ast::Expr::Subquery(query), "<>", true) => {
                 return self.in_subquery(left, query, all);
             }
-            (ast::Expr::Subquery(query), ..) => (self.expr(left)?, self.array_subquery(query)?),
+            (ast::Expr::Subquery(query), ..) => {
+                let left = self.expr(left)?;
+                let items = self.compared_items(&left, symbol, query)?;
+                (left, items)
+            }
             _ => (self.expr(left)?, self.expr(right)?),
         };
         quantified(left, symbol, if all { Quantifier::All } else { Quantifier::Any }, array, &self.typing())

@@ -15,9 +15,23 @@ use datafusion::logical_expr::expr::{AggregateFunctionParams, Case, Exists};
 use datafusion::logical_expr::{Distinct, DistinctOn, Expr, LogicalPlan, lit};
 use datafusion::sql::sqlparser::ast::{self, BinaryOperator};
 use quiver_base::{Error, Result, SqlState, SqlType};
-use quiver_functions::{array_agg, array_of_nothing};
-use quiver_types::from_datafusion;
+use quiver_functions::{array_agg, array_of_nothing, extreme_items, typed_as};
+use quiver_types::{from_datafusion, is_number, without_modifier};
 use std::sync::Arc;
+
+/// Whether the values of type `item` keep their order when they are converted for a comparison with an `operand`.
+fn keeps_order(operand: &SqlType, item: &SqlType) -> bool {
+    use SqlType::{Bool, Bytea, Date, Interval, Text, Time, Timestamp, Timestamptz, Unknown, Uuid, Varchar};
+    match item {
+        Text | Varchar(_) => matches!(operand, Text | Varchar(_) | Unknown),
+        Date | Timestamptz(_) => matches!(operand, Date | Timestamp(_) | Timestamptz(_) | Unknown),
+        Timestamp(_) => matches!(operand, Date | Timestamp(_) | Unknown),
+        Bool | Bytea | Interval(_) | Time(_) | Uuid => {
+            *operand == Unknown || without_modifier(operand) == without_modifier(item)
+        }
+        _ => is_number(item) && (is_number(operand) || *operand == Unknown),
+    }
+}
 
 impl Analyzer<'_> {
     /// The rows of a subquery. One that is written twice among the targets of a level has the same plan twice, so that GROUP BY, ORDER BY
@@ -103,9 +117,35 @@ impl Analyzer<'_> {
         }
     }
 
-    /// `ARRAY(SELECT x … ORDER BY y)` is `(SELECT array_agg(x ORDER BY y) …)`, with an empty array for NULL.
+    /// The array for `operand operator ANY (query)` or for ALL. It has only the extremes of the subquery's values if they decide the result.
+    pub(super) fn compared_items(
+        &mut self,
+        operand: &Expr,
+        operator: &str,
+        query: &ast::Query,
+    ) -> Result<Expr> {
+        let (plan, typing) = (self.one_column(query)?, self.typing());
+        let item = SqlType::of_field(plan.schema().field(0)).unwrap_or(SqlType::Unknown);
+        // `= ANY` and `<> ALL` are IN and NOT IN, and do not come here.
+        let is_comparison = matches!(operator, "=" | "<>" | "!=" | "<" | "<=" | ">" | ">=");
+        if !is_comparison
+            || quiver_exec::is_correlated(&plan)
+            || !keeps_order(&typing.of(operand)?, &item)
+            || typing.is_collated(operator, &item)?
+        {
+            return self.array_of(plan);
+        }
+        let items = extreme_items().call(vec![column(&plan, 0)]);
+        Ok(subquery_forms::value(total(plan, call(typed_as(&SqlType::Array(Box::new(item))), vec![items]))?))
+    }
+
     pub(super) fn array_subquery(&mut self, query: &ast::Query) -> Result<Expr> {
         let plan = self.one_column(query)?;
+        self.array_of(plan)
+    }
+
+    /// `ARRAY(SELECT x … ORDER BY y)` is `(SELECT array_agg(x ORDER BY y) …)`, with an empty array for NULL.
+    fn array_of(&self, plan: LogicalPlan) -> Result<Expr> {
         let item = column(&plan, 0);
         // With the order in the aggregate, a correlated subquery can become a join.
         let sorted = match &plan {

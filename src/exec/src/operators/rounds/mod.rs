@@ -183,7 +183,7 @@ impl TopKRoundsExec {
             round = Some((reset_plan_states(plan)?, candidates));
         }
         self.tried.lock().push("complete plan".to_owned());
-        Ok(execute_stream(self.complete, task)?.boxed())
+        Ok(crate::spill::execute(self.complete, task)?.boxed())
     }
 
     fn first_round(&self) -> (Plan, usize) {

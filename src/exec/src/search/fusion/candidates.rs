@@ -55,7 +55,7 @@ impl FusionCandidatesExec {
             found.push(filter_record_batch(&rows, &is_new)?);
         }
         if found.iter().map(RecordBatch::num_rows).sum::<usize>() < self.k {
-            return Ok(execute_stream(self.inputs[self.keys.len()].clone(), task)?.boxed());
+            return Ok(crate::spill::execute(self.inputs[self.keys.len()].clone(), task)?.boxed());
         }
         Ok(stream::iter(found.into_iter().map(Ok)).boxed())
     }

@@ -1,0 +1,66 @@
+//! Estimates how many rows a plan reads. The estimates err upwards, because an operator that can spill costs little if its rows fit.
+
+use crate::expressions::large_constant::LargeConstant;
+use crate::expressions::params::Param;
+use crate::operators::work_table::WorkTableExec;
+use crate::plan_nodes::{Expression, Plan};
+use crate::scan::CollectionScanExec;
+use arrow::array::Array;
+use arrow::datatypes::DataType;
+use datafusion::common::ScalarValue;
+use datafusion::functions_table::generate_series::GenericSeriesState;
+use datafusion::physical_expr::ScalarFunctionExpr;
+use datafusion::physical_plan::memory::LazyMemoryExec;
+use datafusion::physical_plan::projection::ProjectionExec;
+use datafusion::physical_plan::statistics::{StatisticsArgs, StatisticsContext};
+use quiver_functions::Properties;
+
+/// The rows of a source whose size is known only once it has run.
+const MANY_ROWS: usize = 1 << 32;
+
+/// The rows of all tables, series and functions that a plan reads, whatever its filters leave of them.
+pub(super) fn rows_read(plan: &Plan) -> usize {
+    if let Some(scan) = plan.downcast_ref::<CollectionScanExec>() {
+        return scan.table_rows().unwrap_or(0) as usize;
+    }
+    if let Some(rows) = plan.downcast_ref::<WorkTableExec>().and_then(|table| table.rows.count()) {
+        return rows;
+    }
+    let own = match plan.downcast_ref::<ProjectionExec>() {
+        Some(projection) => projection.expr().iter().map(|it| set_rows(&it.expr)).max().unwrap_or(0),
+        None if plan.name() == "RecursionExec" => MANY_ROWS,
+        None if plan.children().is_empty() => series_rows(plan).or_else(|| expected_rows(plan)).unwrap_or(0),
+        None => 0,
+    };
+    plan.children().into_iter().map(rows_read).fold(own, usize::saturating_add)
+}
+
+/// The rows of a value that is the result of a user-defined function which returns a set. Any other value has none.
+fn set_rows(value: &Expression) -> usize {
+    let is_set =
+        |ty: &DataType| matches!(ty, DataType::List(row) if matches!(row.data_type(), DataType::Struct(_)));
+    let Some(call) = value.downcast_ref::<ScalarFunctionExpr>().filter(|it| is_set(it.return_type())) else {
+        return 0;
+    };
+    match Param::of(value).map(|param| param.value()) {
+        Some(Ok(ScalarValue::List(rows))) => rows.values().len(),
+        _ if Properties::is_user_defined(call.fun()) || call.fun().inner().is::<LargeConstant>() => MANY_ROWS,
+        _ => 0,
+    }
+}
+
+/// The length of a series of integers, for which DataFusion has no statistics.
+fn series_rows(plan: &Plan) -> Option<usize> {
+    let generator = plan.downcast_ref::<LazyMemoryExec>()?.generators().first()?.read();
+    let series = generator.as_any().downcast_ref::<GenericSeriesState<i64>>()?;
+    usize::try_from(series.end().saturating_sub(*series.start()).checked_div(*series.step())?).ok()
+}
+
+pub(super) fn expected_rows(plan: &Plan) -> Option<usize> {
+    StatisticsContext::new()
+        .compute(plan.as_ref(), &StatisticsArgs::new())
+        .ok()?
+        .num_rows
+        .get_value()
+        .copied()
+}
