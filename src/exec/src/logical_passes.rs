@@ -1,14 +1,19 @@
 //! Runs the logical rules. DataFusion repeats all rules until a pass changes nothing. Most statements read one table, and for
 //! them a single pass over a few rules gives the same plan.
 
-use crate::optimizer::distinct_counts;
-use crate::optimizer::large_in::large_in_as_joins;
+pub(crate) mod distinct_counts;
+mod input_sizes;
+mod large_in;
+
+use crate::correlated::applied;
 use crate::plan_nodes::{is_lock_rows, locks_rows};
-use datafusion::common::tree_node::TreeNode;
+use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::error::Result;
 use datafusion::execution::session_state::SessionState;
-use datafusion::logical_expr::{Expr, LogicalPlan};
+use datafusion::logical_expr::{Expr, Extension, LogicalPlan};
 use datafusion::optimizer::ApplyOrder;
+use large_in::large_in_as_joins;
+use std::sync::Arc;
 
 /// The rules for a query of one table. A limit reaches the scan only after the filter has; the second time it merges with a sort.
 pub(crate) const ONE_TABLE_RULES: [&str; 11] = [
@@ -43,6 +48,18 @@ pub(crate) fn optimize(state: &SessionState, plan: &LogicalPlan) -> Result<Logic
         plan = rewritten?.data;
     }
     Ok(plan)
+}
+
+/// Optimises a query, and those that run for its rows.
+pub(crate) fn optimized(state: &SessionState, plan: &LogicalPlan) -> Result<LogicalPlan> {
+    let changed = optimize(state, plan)?.transform_up_with_subqueries(|node| match applied(&node) {
+        Some(apply) => {
+            let node = Arc::new(apply.optimized(|inner| optimized(state, inner))?);
+            Ok(Transformed::yes(LogicalPlan::Extension(Extension { node })))
+        }
+        None => Ok(Transformed::no(node)),
+    })?;
+    Ok(changed.data)
 }
 
 /// Runs all rules, and the two rewrites that depend on the sizes of tables.

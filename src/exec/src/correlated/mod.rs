@@ -36,10 +36,9 @@ pub fn is_correlated(subquery: &LogicalPlan) -> bool {
 
 use crate::plan_nodes::{LOCK_ROWS, SHARED_QUERY};
 use arrow::datatypes::{DataType, Field};
-use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{Column, DFSchema, DFSchemaRef};
 use datafusion::error::{DataFusionError, Result};
-use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::expr::Placeholder;
 use datafusion::logical_expr::{
     Expr, Extension, Limit, LogicalPlan, Projection, Sort, SortExpr, UserDefinedLogicalNodeCore, lit,
@@ -156,31 +155,20 @@ impl LateralApply {
     }
 
     /// With the queries for outer rows optimised.
-    pub(crate) fn optimized(&self, state: &SessionState) -> Result<LateralApply> {
+    pub(crate) fn optimized(
+        &self,
+        optimize: impl Fn(&LogicalPlan) -> Result<LogicalPlan>,
+    ) -> Result<LateralApply> {
         if self.is_optimized {
             return Ok(self.clone());
         }
         let batched = match BatchedQuery::of(self)? {
-            Some(batched) => Some(BatchedQuery { plan: optimized(state, &batched.plan)? }),
+            Some(batched) => Some(BatchedQuery { plan: optimize(&batched.plan)? }),
             None => None,
         };
-        let inner = Arc::new(optimized(state, &self.inner)?);
+        let inner = Arc::new(optimize(&self.inner)?);
         Ok(LateralApply { inner, batched, is_optimized: true, ..self.clone() })
     }
-}
-
-/// Optimises a query, and those that run for its rows.
-pub(crate) fn optimized(state: &SessionState, plan: &LogicalPlan) -> Result<LogicalPlan> {
-    let changed = crate::logical_passes::optimize(state, plan)?.transform_up_with_subqueries(|node| {
-        match applied(&node) {
-            Some(apply) => {
-                let node = Arc::new(apply.optimized(state)?);
-                Ok(Transformed::yes(LogicalPlan::Extension(Extension { node })))
-            }
-            None => Ok(Transformed::no(node)),
-        }
-    })?;
-    Ok(changed.data)
 }
 
 /// Whether a query may give other rows when it runs again in the same statement.

@@ -107,6 +107,7 @@ fn in_rounds(page: &Plan) -> Result<Option<Plan>> {
                 k,
                 limit,
                 widened,
+                crate::spill::execute,
             )));
         }
     }

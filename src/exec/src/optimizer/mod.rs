@@ -2,10 +2,7 @@
 //! directory.
 
 pub(crate) mod constant_row;
-pub(crate) mod distinct_counts;
-mod input_sizes;
 pub(crate) mod interruptible;
-pub(crate) mod large_in;
 mod one_row_joins;
 pub(crate) mod physical_passes;
 pub(crate) mod query_planner;

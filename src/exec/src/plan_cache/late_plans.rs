@@ -2,8 +2,8 @@
 
 use super::slots::with_values;
 use super::{ReusablePlan, Slot, can_run_again};
-use crate::correlated::optimized;
 use crate::effects::locking_run::LatePlans;
+use crate::logical_passes::optimized;
 use crate::operators::rounds::has_effects;
 use crate::plan_nodes::Plan;
 use crate::recursion::rows_in_task;

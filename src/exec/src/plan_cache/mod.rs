@@ -19,12 +19,12 @@ pub use slots::Slot;
 use slots::has_volatile_values;
 
 use crate::context::Statement;
-use crate::correlated::optimized;
 use crate::effects::shared_query::may_outlive_its_plan;
 use crate::effects::waiting::{in_task_of_its_own, may_wait};
 use crate::expressions::distances::is_distance_function;
 use crate::expressions::lists::OneOf;
 use crate::inline::{self, Run};
+use crate::logical_passes::optimized;
 use crate::operators::apply::LateralApplyExec;
 use crate::recursion::short_recursion;
 use crate::scalar::one_row::projected;

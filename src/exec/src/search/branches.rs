@@ -115,8 +115,13 @@ pub(super) fn searched(plan: &Plan, key: &Expression, goal: Goal) -> Result<Opti
         let plan = match rounds {
             Some((candidates, rows)) => {
                 let limit = (rows / ROWS_PER_CANDIDATE).max(CANDIDATES_MIN).max(page.saturating_mul(16));
-                let rounds =
-                    TopKRoundsExec::new([candidates, complete], k, limit.min(CANDIDATES_MAX), widened);
+                let rounds = TopKRoundsExec::new(
+                    [candidates, complete],
+                    k,
+                    limit.min(CANDIDATES_MAX),
+                    widened,
+                    crate::spill::execute,
+                );
                 Arc::new(rounds.resuming(page, resumption.map(|it| it as _)))
             }
             None => complete,

@@ -54,6 +54,9 @@ pub(crate) fn next_round(k: usize, passed: usize, tested: usize) -> usize {
 /// inputs, and the candidates of the first round and of the new one.
 pub(crate) type Widen = fn([&Plan; 2], [usize; 2]) -> Result<Option<Plan>>;
 
+/// Runs a plan within the memory limit.
+pub(crate) type Execute = fn(Plan, Arc<TaskContext>) -> Result<SendableRecordBatchStream>;
+
 /// A source of candidates that continues where the round before has stopped.
 pub(crate) trait Resumable: fmt::Debug + Send + Sync {
     /// Whether the last round had all rows as its candidates.
@@ -83,6 +86,7 @@ pub(crate) struct TopKRoundsExec {
     /// The most candidates that cost less than the complete plan.
     limit: usize,
     widen: Widen,
+    execute_complete: Execute,
     /// The executions that are still to begin with the complete plan.
     skips: Arc<AtomicU32>,
     /// Set if this execution's rounds have failed inline, so that its stream need not repeat them.
@@ -98,6 +102,7 @@ impl TopKRoundsExec {
         k: usize,
         limit: usize,
         widen: Widen,
+        execute_complete: Execute,
     ) -> TopKRoundsExec {
         let properties = Arc::new(PlanProperties::new(
             EquivalenceProperties::new(complete.schema()),
@@ -115,6 +120,7 @@ impl TopKRoundsExec {
             search,
             limit,
             widen,
+            execute_complete,
             skips,
             has_failed,
             properties,
@@ -183,7 +189,7 @@ impl TopKRoundsExec {
             round = Some((reset_plan_states(plan)?, candidates));
         }
         self.tried.lock().push("complete plan".to_owned());
-        Ok(crate::spill::execute(self.complete, task)?.boxed())
+        Ok((self.execute_complete)(self.complete, task)?.boxed())
     }
 
     fn first_round(&self) -> (Plan, usize) {
@@ -240,7 +246,7 @@ impl ExecutionPlan for TopKRoundsExec {
         Ok(Arc::new(TopKRoundsExec {
             skips,
             has_failed,
-            ..TopKRoundsExec::new(children, self.k, self.limit, self.widen)
+            ..TopKRoundsExec::new(children, self.k, self.limit, self.widen, self.execute_complete)
                 .resuming(self.page, self.search.clone())
         }))
     }
