@@ -154,6 +154,24 @@ fn without_memory_there_are_no_candidates_and_no_error() {
 #[test]
 fn a_segment_is_written_without_an_index_that_there_is_no_memory_for() {
     let fixture = fixture();
+    let mut layout = layout(vec![column(1, "a", &SqlType::Array(Box::new(SqlType::Int4)))]);
+    layout.lookups = vec![LookupDef { kind: LookupKind::Items, ..lookup(50, 1) }];
+    // The entries of one row cannot be divided into runs, and these take 11 MB.
+    let mut lists = ListBuilder::new(Int32Builder::new());
+    lists.append_value((0..700_000).map(Some));
+    (1..ROWS).for_each(|row| lists.append_value([Some(row)]));
+    let a = arrow::compute::cast(&lists.finish(), layout.columns[0].field.data_type()).unwrap();
+    let batch = batch(&layout, vec![a]);
+    let small =
+        StorageEnv::new(fixture.env.objects.clone(), MemoryBudget::new(10 << 20), StorageOptions::default());
+    let meta = write(&small, &layout, &batch, 100);
+    assert_eq!((meta.rows, meta.lookups.len()), (ROWS as u32, 0));
+    assert_eq!(write(&fixture.env, &layout, &batch, 100).lookups.len(), 1);
+}
+
+#[test]
+fn a_segment_gets_an_index_whose_entries_exceed_the_memory() {
+    let fixture = fixture();
     let mut layout = layout(vec![column(1, "b", &SqlType::Jsonb)]);
     layout.lookups = vec![LookupDef { kind: LookupKind::Items, ..lookup(50, 1) }];
     let leaves: Vec<String> = (0..300).map(|leaf| format!("\"k{leaf}\": {leaf}")).collect();
@@ -164,5 +182,5 @@ fn a_segment_is_written_without_an_index_that_there_is_no_memory_for() {
     let small =
         StorageEnv::new(fixture.env.objects.clone(), MemoryBudget::new(10 << 20), StorageOptions::default());
     let meta = write(&small, &layout, &batch, 100);
-    assert_eq!((meta.rows, meta.lookups.len()), (ROWS as u32, 0));
+    assert_eq!((meta.rows, meta.lookups.len()), (ROWS as u32, 1));
 }
