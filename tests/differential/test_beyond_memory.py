@@ -250,6 +250,12 @@ def test_rows_under_a_savepoint_and_for_triggers_outgrow_the_memory(small, refer
     assert found[0] == found[1]
 
 
+def test_in_with_many_rows_is_a_join_in_a_select_list(small):
+    with connect(small) as connection:
+        plan = str(connection.execute("EXPLAIN SELECT id IN (SELECT owner FROM event) FROM event").fetchall())
+        assert "Mark" in plan and "array_agg" not in plan, plan
+
+
 def test_a_held_cursor_outgrows_the_memory(small, reference_server):
     moves = ["LAST", "BACKWARD 3", f"ABSOLUTE {EVENTS // 2}", "FORWARD 9000", "RELATIVE -20000", "NEXT", "FIRST"]
     found = []

@@ -1,7 +1,7 @@
 //! Estimates whether the values of a logical plan fit in memory, for the choice between a quick form of a query and one that can spill.
 //! It has only the sizes of whole tables, so it gives no answer for a large table behind a filter that may leave few rows.
 
-use crate::context::{Statement, statement};
+use crate::context::{BATCH_ROWS, Statement, statement};
 use crate::memory::budget_of;
 use crate::scan::table::CollectionTable;
 use crate::scan::value_widths::{VARYING_BYTES, fixed_width};
@@ -46,6 +46,12 @@ pub(super) fn exceeds_memory(
         return Some(true);
     }
     (size.most_rows <= rows_max && (is_stored || fixed_width(ty).is_some())).then_some(false)
+}
+
+/// Whether a plan probably has more rows than one batch.
+pub(super) fn has_many_rows(state: &SessionState, plan: &LogicalPlan) -> bool {
+    let size = statement(state.config()).and_then(|it| size(it.as_ref(), plan, &HashSet::new()));
+    size.is_some_and(|size| size.likely_rows > BATCH_ROWS)
 }
 
 /// What is known about the result of a plan.

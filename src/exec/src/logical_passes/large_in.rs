@@ -1,10 +1,10 @@
-//! Turns `x IN (subquery)` into a join if the subquery may be too large for memory. The analyser has made the subquery an array wherever
+//! Turns `x IN (subquery)` into a join if the subquery is large. The analyser has made the subquery an array wherever
 //! IN is not a whole condition of a filter, as under OR or in a select list.
 //!
 //! The join tells whether a value equals `x`. Otherwise the result is NULL or false, which depends only on whether the subquery has a row
 //! and whether it has a NULL. An array of its extremes has the same properties, so `x IN (s)` is `EXISTS (…) OR x = ANY (extremes)`.
 
-use super::input_sizes::exceeds_memory;
+use super::input_sizes::{exceeds_memory, has_many_rows};
 use crate::correlated::{calls_volatile, is_correlated, is_volatile};
 use crate::expressions::lists::OneOf;
 use crate::expressions::subqueries::has_subquery;
@@ -37,6 +37,7 @@ pub(crate) fn large_in_as_joins(state: &SessionState, plan: &LogicalPlan) -> Res
         let Some(row) = input.map(|it| it.schema().clone()) else {
             return Ok(Transformed::no(node));
         };
+        let is_filter = matches!(node, P::Filter(_));
         let names = NamePreserver::new(&node);
         node.map_expressions(|expr| {
             // A join is computed after the other conditions of its filter and for all rows, so it would not guard them.
@@ -45,7 +46,7 @@ pub(crate) fn large_in_as_joins(state: &SessionState, plan: &LogicalPlan) -> Res
                 return Ok(Transformed::no(expr));
             }
             let name = names.save(&expr);
-            let changed = expr.transform_up(|part| match LargeIn::of(state, &part, &row) {
+            let changed = expr.transform_up(|part| match LargeIn::of(state, &part, &row, is_filter) {
                 Some(large) if !calls_volatile(plan) && !is_volatile(&large.rows) => {
                     large.into_join(&row).map(Transformed::yes)
                 }
@@ -67,7 +68,7 @@ struct LargeIn {
 }
 
 impl LargeIn {
-    fn of(state: &SessionState, expr: &Expr, row: &DFSchema) -> Option<LargeIn> {
+    fn of(state: &SessionState, expr: &Expr, row: &DFSchema, is_filter: bool) -> Option<LargeIn> {
         let Expr::ScalarFunction(test) = expr else { return None };
         let is_negated = test.func.inner().downcast_ref::<OneOf>()?.negated;
         let [operand, Expr::ScalarFunction(or_empty)] = test.args.as_slice() else { return None };
@@ -85,7 +86,11 @@ impl LargeIn {
         // A join computes its key for all rows, also for those that an earlier condition would have kept from it.
         let is_key =
             !operand.contains_outer() && !has_subquery(operand) && failure(operand, row) == Failure::Never;
-        let is_large = || exceeds_memory(state, rows, item, &item.get_type(rows.schema()).ok()?);
+        // A scan turns the array of its filter into a set once, but other operators do so for each batch.
+        let is_large = || match !is_filter && has_many_rows(state, rows) {
+            true => Some(true),
+            false => exceeds_memory(state, rows, item, &item.get_type(rows.schema()).ok()?),
+        };
         (is_array && call.params.filter.is_none() && is_key && !is_correlated(rows) && is_large()?).then(
             || LargeIn {
                 test: test.clone(),
