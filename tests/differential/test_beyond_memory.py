@@ -250,9 +250,10 @@ def test_rows_under_a_savepoint_and_for_triggers_outgrow_the_memory(small, refer
     assert found[0] == found[1]
 
 
-def test_in_with_many_rows_is_a_join_in_a_select_list(small):
+def test_in_with_many_values_of_unknown_size_is_a_join_in_a_select_list(small):
     with connect(small) as connection:
-        plan = str(connection.execute("EXPLAIN SELECT id IN (SELECT owner FROM event) FROM event").fetchall())
+        query = "EXPLAIN SELECT id::text IN (SELECT repeat(owner::text, 200) FROM event) FROM event"
+        plan = str(connection.execute(query).fetchall())
         assert "Mark" in plan and "array_agg" not in plan, plan
 
 

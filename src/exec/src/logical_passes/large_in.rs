@@ -86,10 +86,10 @@ impl LargeIn {
         // A join computes its key for all rows, also for those that an earlier condition would have kept from it.
         let is_key =
             !operand.contains_outer() && !has_subquery(operand) && failure(operand, row) == Failure::Never;
-        // A scan turns the array of its filter into a set once, but other operators do so for each batch.
-        let is_large = || match !is_filter && has_many_rows(state, rows) {
-            true => Some(true),
-            false => exceeds_memory(state, rows, item, &item.get_type(rows.schema()).ok()?),
+        // If the size is unknown, a filter keeps the array, which a scan can use for its indexes and statistics.
+        let is_large = || {
+            exceeds_memory(state, rows, item, &item.get_type(rows.schema()).ok()?)
+                .or_else(|| Some(!is_filter && has_many_rows(state, rows)))
         };
         (is_array && call.params.filter.is_none() && is_key && !is_correlated(rows) && is_large()?).then(
             || LargeIn {

@@ -229,6 +229,7 @@ fn sorts_distances(plan: &Arc<dyn ExecutionPlan>) -> bool {
 }
 
 /// Whether an operator compares rows with a list that a run gives: planned for the run, it makes a set of it once. Scans do so by themselves.
+/// A cached plan would also keep the set of a subquery in memory.
 fn asks_lists(plan: &Plan) -> bool {
     let asks = |expr: &Expression| OneOf::of(expr).is_some_and(|(_, list)| collect_columns(list).is_empty());
     has_expression(plan, |expr| expr.exists(|part| Ok(asks(part))).unwrap_or(true))

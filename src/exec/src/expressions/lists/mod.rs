@@ -1,6 +1,7 @@
 //! `x = ANY (list)` and `x <> ALL (list)`. A list that is the same for all rows is turned into a set once. Indexes, keys and
 //! statistics use its values as they use those of IN.
 
+mod last_list;
 mod members;
 mod set;
 
@@ -10,6 +11,7 @@ use arrow::array::{Array, ArrayRef, AsArray, ListArray};
 use arrow::datatypes::{DataType, Field, FieldRef, Schema};
 use datafusion::common::ScalarValue;
 use datafusion::common::config::ConfigOptions;
+use datafusion::common::tree_node::TreeNode;
 use datafusion::error::Result;
 use datafusion::logical_expr::expr::{Cast, InList, ScalarFunction};
 use datafusion::logical_expr::simplify::{ExprSimplifyResult, SimplifyContext};
@@ -18,6 +20,7 @@ use datafusion::logical_expr::{
 };
 use datafusion::physical_expr::expressions::{CastExpr, Literal, lit};
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
+use last_list::LastList;
 use std::sync::{Arc, LazyLock};
 
 /// Lists of so few values become IN, of which the engine knows more.
@@ -26,7 +29,7 @@ const SHORT_MAX: usize = 20;
 /// `x = ANY (list)`, or `x <> ALL (list)` if negated, as a function of both. `each` does it where every row has a list of its own, and says what the
 /// function is called.
 pub fn one_of(each: Arc<ScalarUDF>, negated: bool) -> Arc<ScalarUDF> {
-    Arc::new(ScalarUDF::new_from_impl(OneOf { each, negated }))
+    Arc::new(ScalarUDF::new_from_impl(OneOf { each, negated, subquery: None }))
 }
 
 /// See [`one_of`].
@@ -34,6 +37,8 @@ pub fn one_of(each: Arc<ScalarUDF>, negated: bool) -> Arc<ScalarUDF> {
 pub(crate) struct OneOf {
     pub(crate) each: Arc<ScalarUDF>,
     pub(crate) negated: bool,
+    /// Set by the optimizer if the list comes from a subquery. An analysed statement outlives its executions, and must not keep their lists.
+    subquery: Option<LastList>,
 }
 
 impl OneOf {
@@ -103,6 +108,11 @@ impl ScalarUDFImpl for OneOf {
     }
 
     fn simplify(&self, args: Vec<Expr>, info: &SimplifyContext) -> Result<ExprSimplifyResult> {
+        if self.subquery.is_none() && args[1].exists(|part| Ok(matches!(part, Expr::ScalarSubquery(_))))? {
+            let own =
+                OneOf { each: self.each.clone(), negated: self.negated, subquery: Some(LastList::default()) };
+            return Ok(ExprSimplifyResult::Simplified(ScalarUDF::new_from_impl(own).call(args)));
+        }
         let [value, Expr::Literal(ScalarValue::List(list), _)] = args.as_slice() else {
             return Ok(ExprSimplifyResult::Original(args));
         };
@@ -119,7 +129,12 @@ impl ScalarUDFImpl for OneOf {
         if list.is_null(0) {
             return Ok(ColumnarValue::Scalar(ScalarValue::Boolean(None)));
         }
-        match Members::of(list, &args.args[0].data_type())? {
+        match self
+            .subquery
+            .as_ref()
+            .unwrap_or(&LastList::default())
+            .members(list, args.args[0].data_type())?
+        {
             Some(members) => members.look_up(&args.args[0], self.negated),
             None => self.each.invoke_with_args(args),
         }
