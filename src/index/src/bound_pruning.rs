@@ -1,6 +1,7 @@
 //! Exact answers that compare few vectors: bounds of scores, told by codes, leave out what cannot belong to the answer, and
 //! only the rest is compared in full. Knows neither how codes look nor where they lie.
 
+use crate::read_ahead::ReadAhead;
 use crate::rowset::positions;
 use crate::scorer::RowScorer;
 use crate::{Metric, Neighbor, RowSet, SearchOutcome, Strategy, TopK, VectorColumn};
@@ -103,9 +104,13 @@ pub(crate) fn pruned_outcome(
     kept.sort_unstable_by(|a, b| a.0.total_cmp(&b.0));
     let mut top = TopK::new(k);
     let asked = RowScorer::new(vectors, metric, query);
+    let reads = ReadAhead::new(vectors);
     for (at, (lower, row)) in kept.iter().enumerate() {
         if top.bound().is_some_and(|bound| *lower > f64::from(bound)) {
             break;
+        }
+        if at % BLOCK == 0 {
+            reads.request(kept[at..].iter().take(BLOCK).map(|(_, row)| *row));
         }
         if let Some((_, ahead)) = kept.get(at + 2) {
             asked.prefetch(*ahead);

@@ -251,6 +251,11 @@ impl VectorColumn {
         self.bytes.get(start..start + self.layout.row_bytes).unwrap_or_default()
     }
 
+    /// The file that holds the vectors.
+    pub(crate) fn mapped(&self) -> &Mapped {
+        &self.bytes
+    }
+
     /// The presence bitmap, 64 rows a word.
     #[inline]
     pub(crate) fn presence_words(&self) -> &[u64] {

@@ -14,6 +14,7 @@ mod mapped;
 mod maxsim;
 mod metric;
 pub mod rabitq;
+mod read_ahead;
 mod row_codes;
 mod row_places;
 mod rowset;
@@ -28,7 +29,7 @@ pub use column_parts::{ColumnHead, ColumnParts};
 pub use element::Element;
 pub use hnsw::{
     BuildControl, BuildStats, Earlier, EarlierGraph, GatheredCodes, HnswGraph, HnswParams, MemtableGraph,
-    MemtableLinks, Quantization, Wanted, follow_vectors,
+    MemtableLinks, PausedTraversal, Quantization, Wanted, follow_vectors,
 };
 pub use ivf::{
     Breadth, ColdLayout, IvfIndex, IvfParams, ListHead, ListOwners, ListSource, WantedList, WantedVector,

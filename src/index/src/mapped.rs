@@ -2,7 +2,8 @@
 //! Knows no format.
 
 use crate::bus_errors::Watched;
-use memmap2::Mmap;
+use crate::read_ahead::RecentMisses;
+use memmap2::{Advice, Mmap};
 use quiver_base::{Error, Result};
 use std::fmt;
 use std::fs::File;
@@ -49,6 +50,7 @@ struct MappedFile {
     last: Option<(usize, u8)>,
     /// Whether a check has found other bytes than were written.
     is_marked: AtomicBool,
+    misses: RecentMisses,
 }
 
 impl MappedFile {
@@ -94,7 +96,8 @@ impl Mapped {
         let map = unsafe { Mmap::map(file) }?;
         let watched = Watched::new(map.as_ptr() as usize, map.len());
         let last = map.iter().rposition(|byte| *byte != 0).map(|at| (at, map[at]));
-        Ok(Mapped::of(Bytes::File(MappedFile { watched, map, last, is_marked: AtomicBool::new(false) })))
+        let (is_marked, misses) = Default::default();
+        Ok(Mapped::of(Bytes::File(MappedFile { watched, map, last, is_marked, misses })))
     }
 
     /// Whether all of what was read of it until now was there. If not, what was made of it is wrong.
@@ -109,6 +112,25 @@ impl Mapped {
     pub fn mark_damaged(&self) {
         if let Bytes::File(file) = &*self.owner {
             file.is_marked.store(true, Ordering::Relaxed);
+        }
+    }
+
+    /// The recent misses of the page cache, if the bytes are those of a file.
+    pub(crate) fn recent_misses(&self) -> Option<&RecentMisses> {
+        match &*self.owner {
+            Bytes::File(file) => Some(&file.misses),
+            Bytes::Memory(_) => None,
+        }
+    }
+
+    /// Starts to read the pages of some of the bytes from the disk, and does not wait for them.
+    pub(crate) fn will_need(&self, piece: &[u8]) {
+        if let Bytes::File(MappedFile { map, .. }) = &*self.owner
+            && map.as_ptr_range().contains(&piece.as_ptr())
+        {
+            // If the advice fails, a page fault reads the pages.
+            let _ =
+                map.advise_range(Advice::WillNeed, piece.as_ptr().addr() - map.as_ptr().addr(), piece.len());
         }
     }
 

@@ -143,9 +143,9 @@ impl RowSet {
     }
 
     fn combine(&mut self, other: &RowSet, merge: impl Fn(u64, u64) -> u64) {
-        for (at, word) in self.words.iter_mut().enumerate() {
-            *word = merge(*word, other.words.get(at).copied().unwrap_or(0));
-        }
+        // Loops without an index check are vectorised.
+        self.words.iter_mut().zip(&other.words).for_each(|(word, other)| *word = merge(*word, *other));
+        self.words.iter_mut().skip(other.words.len()).for_each(|word| *word = merge(*word, 0));
         self.clear_beyond();
         self.len = self.words.iter().map(|word| word.count_ones()).sum();
     }

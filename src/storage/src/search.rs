@@ -9,6 +9,7 @@ mod memory;
 mod memtable_index;
 mod parallel;
 mod partitions;
+mod paused;
 mod remote;
 mod segment;
 mod segment_cache;
@@ -34,6 +35,7 @@ use allowed::{allowed_rows, filter_key};
 use cold::concurrently;
 use parallel::{Searching, is_helper};
 pub use parallel::{search_without_helpers, side_by_side};
+use paused::PausedSegment;
 use quiver_base::{ColumnId, Error, IndexId, Result, RowId, SqlState};
 use quiver_index::{AskedCodes, Effort, Metric, SparseVector, Strategy, VectorIndexKind};
 use serde::{Deserialize, Serialize};
@@ -168,7 +170,7 @@ const COMPARED_PER_CANDIDATE: u64 = 20;
 /// this many times as long, or twice that with a filter. Measured with 580,000 rows of 384 dimensions.
 const LARGE_GRAPH_NUMBERS: u64 = 100 << 20;
 const LARGE_GRAPH_COST: u64 = 10;
-/// The parts in the first wave of a concurrent search, and the factor by which each further wave is larger.
+/// The parts in the first wave of a concurrent search besides those that resume, and the factor by which each further wave is larger.
 const FIRST_WAVE_PARTS: usize = 2;
 const WAVE_GROWTH: usize = 4;
 
@@ -218,10 +220,12 @@ pub(crate) struct Search<'a> {
     searched_to: u64,
     /// Rows that may be an answer, by part, as far as that is known before a part's turn comes.
     known: Vec<Option<Alive>>,
-    /// The bound of the parts that were searched before this search of one part began.
+    /// The bound from the paused traversals, or from the parts that were searched before this search of one part began.
     earlier_bound: Option<f64>,
     /// The allowed rows of the parts from which the bound comes.
     rows_passed: u64,
+    /// The traversal that this search of one part resumes.
+    paused: Option<&'a PausedSegment>,
 }
 
 /// The k nearest rows of each of several shards, side by side as far as processors are idle. Blocking.
@@ -285,6 +289,7 @@ impl<'a> Search<'a> {
             known: Vec::new(),
             earlier_bound: None,
             rows_passed: 0,
+            paused: None,
         }
     }
 
@@ -308,23 +313,25 @@ impl<'a> Search<'a> {
         self.in_memtable_indexes()?;
         // The parts of a wave get the bound of the waves before it. A bound that threads shared would make the answer depend on
         // their timing. Remote segments form one wave, because each wave would wait for its round trips.
-        let order = largest_first(parts);
+        let mut order = largest_first(parts);
         let index = self.query.index.and_then(|index| self.layout.vector_index(index));
         let is_graph = index.is_some_and(|index| matches!(index.kind, VectorIndexKind::Hnsw(_)));
         let uses_bounds =
             is_graph && self.source.form() == VectorForm::Dense && !self.query.exact && cold < 2;
-        let (mut rest, mut size) =
-            (order.as_slice(), if uses_bounds { FIRST_WAVE_PARTS } else { order.len() });
+        let paused = if uses_bounds { self.begin_traversals()? } else { Vec::new() };
+        order.sort_by_key(|part| paused.get(*part).is_none_or(Option::is_none));
+        let first_wave = paused.iter().flatten().count() + FIRST_WAVE_PARTS;
+        let (mut rest, mut size) = (order.as_slice(), if uses_bounds { first_wave } else { order.len() });
         while !rest.is_empty() {
             let (wave, later) = rest.split_at(size.min(rest.len()));
-            self.wave(wave, cold)?;
+            self.wave(wave, cold, &paused)?;
             (rest, size) = (later, size * WAVE_GROWTH);
         }
         Ok(())
     }
 
     /// Searches some parts concurrently.
-    fn wave(&mut self, parts: &[usize], cold: usize) -> Result<()> {
+    fn wave(&mut self, parts: &[usize], cold: usize, paused: &[Option<PausedSegment>]) -> Result<()> {
         let (snapshot, layout, query, source) = (self.snapshot, self.layout, self.query, self.source);
         let (whole, searched_to, known, bound) = (self.whole, self.searched_to, &self.known, self.bound());
         let rows_passed = self.rows_passed;
@@ -332,8 +339,9 @@ impl<'a> Search<'a> {
             let (part, mut search) = (parts[at], Search::new(snapshot, layout, query, source, whole));
             (search.searched_to, search.earlier_bound, search.rows_passed) =
                 (searched_to, bound, rows_passed);
-            search.known =
-                known.iter().enumerate().map(|(at, known)| known.clone().filter(|_| at == part)).collect();
+            search.known.resize(part, None);
+            search.known.push(known.get(part).cloned().flatten());
+            search.paused = paused.get(part).and_then(Option::as_ref);
             search.part(part)?;
             Ok((search.hits, search.qualified, search.stats, search.remote.get()))
         })?;
@@ -415,7 +423,8 @@ impl<'a> Search<'a> {
     fn bound(&self) -> Option<f64> {
         let distances = self.hits.iter().map(|hit| hit.distance.unwrap_or(f64::NAN));
         let farthest = |a: f64, b: f64| if a > b || a.is_nan() { a } else { b };
-        (self.hits.len() >= self.query.k).then(|| distances.reduce(farthest)).flatten().or(self.earlier_bound)
+        let own = (self.hits.len() >= self.query.k).then(|| distances.reduce(farthest)).flatten();
+        own.into_iter().chain(self.earlier_bound).reduce(f64::min)
     }
 
     /// Keeps the best k.

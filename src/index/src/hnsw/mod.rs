@@ -15,6 +15,7 @@ mod kept;
 mod memtable_graph;
 mod nodes;
 mod pages;
+mod paused;
 mod plan;
 mod quantization;
 mod rabitq_codes;
@@ -45,6 +46,7 @@ use sketch::Certainty;
 pub use gathered::GatheredCodes;
 pub use kept::{Earlier, EarlierGraph, MemtableLinks, follow_vectors};
 pub use memtable_graph::{MemtableGraph, Wanted};
+pub use paused::PausedTraversal;
 pub use quantization::Quantization;
 
 use crate::bound_pruning::Sketch;

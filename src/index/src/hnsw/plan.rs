@@ -5,7 +5,7 @@ use super::calibrate::widened;
 use super::format::{CodeKind, Header};
 use super::two_hop::{holds_together, width};
 use super::within_rival::{self, Reach};
-use crate::{Element, Expected, Rival};
+use crate::{Effort, Element, Expected, Rival};
 
 /// Beyond this many candidates a heap is cheaper than a sorted array.
 pub(super) const SORTED_BEAM_MAX: usize = 1024;
@@ -34,6 +34,9 @@ const TWO_HOP_SHARE_MAX: f64 = 0.2;
 const TWO_HOP_NODES: f64 = 4.2;
 /// The share of the candidates it wants after which a walk through rows at random is asked how many it has.
 const ASKED_AFTER: f64 = 0.5;
+
+/// Above this many nodes, the candidates may grow with the fourth root of their number.
+const LARGE_GRAPH_NODES: u32 = 1 << 18;
 
 /// From this share of allowed rows on, the others are few enough to be sorted among them.
 pub(super) const MOST_ROWS: f64 = 0.5;
@@ -138,7 +141,7 @@ impl Plan {
         let wider = (2 * k).max((ef as f64 * width) as usize);
         let two_hop =
             share < TWO_HOP_SHARE_MAX && holds_together(header.degree(), share) && wider <= SORTED_BEAM_MAX;
-        let (unfiltered_ef, ef) = (ef, if two_hop { wider } else { ef });
+        let (unfiltered_ef, ef) = (ef, if two_hop { wider } else { ef_for_size(header, ef, share) });
         let looked_from = rival.map_or(ef, |rival| k.max((ef as f64 * rival.looked_from) as usize).min(ef));
         let expanded = ef.min(EXPECTED_LOOKED_FROM * looked_from);
         let walked = match two_hop {
@@ -193,7 +196,25 @@ fn reach(header: &Header, (k, ef): (usize, usize), rival: Rival, otherwise: f64)
     let is_possible =
         header.growth > 0.0 && ef < header.nodes as usize && (1..=SORTED_BEAM_MAX).contains(&most);
     let compared = walked(header.params.m, expected, 1.0);
-    (is_possible && compared < otherwise).then_some((Reach { least, most }, compared))
+    (is_possible && compared < otherwise).then_some((Reach { least, nearer, most }, compared))
+}
+
+/// Sizes a traversal that pauses for the other graphs, unless `plan` has a cheaper way.
+pub(super) fn paused_reach(header: &Header, plan: &Plan, k: usize, asked: Effort) -> Option<Reach> {
+    if plan.exact || plan.share < MOST_ROWS {
+        return plan.within_rival;
+    }
+    reach(header, (k, effort(header, k, asked.ef)), asked.rival?, f64::INFINITY).map(|(reach, _)| reach)
+}
+
+/// More candidates for a large graph whose build has measured misses of its links or its codes, because those grow with its size. A filter
+/// that passes fewer than half of the rows widens the traversal by itself.
+fn ef_for_size(header: &Header, ef: usize, share: f64) -> usize {
+    if header.nodes <= LARGE_GRAPH_NODES || header.widths[0] <= 1.0 {
+        return ef;
+    }
+    let width = (f64::from(header.nodes) / f64::from(LARGE_GRAPH_NODES)).powf(0.25);
+    ((ef as f64 * width * (share / MOST_ROWS).min(1.0)) as usize).min(SORTED_BEAM_MAX).max(ef)
 }
 
 /// Candidates that a walk keeps.

@@ -6,6 +6,7 @@ use super::scorers::Scorer;
 use super::search::Question;
 use super::walk::Candidate;
 use crate::bound_pruning::BLOCK;
+use crate::read_ahead::ReadAhead;
 use crate::scorer::RowScorer;
 use crate::{Metric, Neighbor, TopK};
 
@@ -31,6 +32,11 @@ pub(super) fn rerank(
     let mut known = [f64::NEG_INFINITY; BLOCK];
     // No bound can exclude the first k candidates, unless other segments supply one.
     let unlimited = if rival.is_some() { 0 } else { question.k.min(found.len()) };
+    let reads = ReadAhead::new(vectors);
+    let is_allowed =
+        |row: &u32| question.allowed.is_none_or(|allowed| allowed.contains(*row)) && vectors.is_present(*row);
+    let row_of = |candidate: &Candidate| rows.of_node(candidate.point()).iter().find(is_allowed);
+    reads.request(found[..if lowers.is_some() { unlimited } else { found.len() }].iter().filter_map(row_of));
     for (at, candidate) in found.iter().enumerate() {
         let bound = top.bound().into_iter().chain(rival).reduce(f32::min);
         let is_excluded = |lower: &f64| bound.is_some_and(|bound| *lower > f64::from(bound));
@@ -38,6 +44,8 @@ pub(super) fn rerank(
         if let (Some(lowers), Some(turn)) = (lowers, turn) {
             if turn == 0 {
                 lowers(&found[at..found.len().min(at + BLOCK)], &mut known);
+                let remaining = found[at..].iter().zip(&known).filter(|(_, lower)| !is_excluded(lower));
+                reads.request(remaining.filter_map(|(candidate, _)| row_of(candidate)));
             }
             if is_excluded(&known[turn]) {
                 continue;
@@ -50,10 +58,8 @@ pub(super) fn rerank(
         }
         // All rows of a node have the same vector.
         let mut score = None;
-        for row in rows.of_node(candidate.point()).iter() {
-            if question.allowed.is_none_or(|allowed| allowed.contains(row)) && vectors.is_present(row) {
-                top.push(*score.get_or_insert_with(|| asked.score(row)), row);
-            }
+        for row in rows.of_node(candidate.point()).iter().filter(is_allowed) {
+            top.push(*score.get_or_insert_with(|| asked.score(row)), row);
         }
         if let Some(score) = score {
             errors.add(candidate.score(), scorer.limit(score));

@@ -44,6 +44,21 @@ pub(super) struct Scratch {
     pub(super) query_f32: Vec<f32>,
 }
 
+/// The state of a traversal by a sorted beam, from which it can go on in any scratch.
+#[derive(Debug)]
+pub(super) struct SavedWalk {
+    visited: Vec<u32>,
+    beam: Vec<Candidate>,
+    compared_before: u64,
+}
+
+impl SavedWalk {
+    /// See [`Scratch::compared_in_all`].
+    pub(super) fn compared_in_all(&self) -> u64 {
+        self.compared_before + self.visited.len() as u64
+    }
+}
+
 /// A scratch that is kept for the next search when this one is done with it.
 pub(super) struct Lease(Scratch);
 
@@ -94,6 +109,20 @@ impl Scratch {
     pub(super) fn forget_comparisons(&mut self) {
         self.compared_before = 0;
         self.forget_walk();
+    }
+
+    /// Copies the state of a traversal that has scored all its visited points.
+    pub(super) fn save(&self) -> SavedWalk {
+        let visited = self.touched[..self.compared].to_vec();
+        SavedWalk { visited, beam: self.beam.clone(), compared_before: self.compared_before }
+    }
+
+    /// Replaces the current search with a saved one over the same links.
+    pub(super) fn restore(&mut self, links: &impl Links, saved: &SavedWalk) {
+        self.start(links);
+        self.visit_all(&saved.visited);
+        (self.scored, self.compared_before) = (self.compared, saved.compared_before);
+        self.beam.extend_from_slice(&saved.beam);
     }
 
     fn forget_walk(&mut self) {

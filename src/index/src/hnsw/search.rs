@@ -26,9 +26,9 @@ use crate::{
 };
 
 /// The share of the results that one-byte codes may be expected to hide. Beyond it, the full vectors decide.
-const HIDDEN_MAX: f32 = 0.01;
+pub(super) const HIDDEN_MAX: f32 = 0.01;
 /// The same for high nibbles and RaBitQ codes, whose usual error the build has checked or made up for with a wider beam.
-const HIDDEN_BY_NIBBLES_MAX: f32 = 0.05;
+pub(super) const HIDDEN_BY_NIBBLES_MAX: f32 = 0.05;
 const HIDDEN_BY_RABITQ_MAX: f32 = 0.1;
 /// The same for a scan of high nibbles, which stands in for an exact scan.
 const HIDDEN_FROM_SCAN_MAX: f32 = 0.002;
@@ -52,7 +52,7 @@ impl Question<'_> {
     }
 
     /// Whether all rows can: then a walk keeps all nodes.
-    fn is_everything(&self) -> bool {
+    pub(super) fn is_everything(&self) -> bool {
         self.allowed.is_none_or(|allowed| allowed.len() == self.vectors.rows())
     }
 
@@ -214,22 +214,33 @@ fn with_scalar_scorer(
         return outcome;
     }
     let mut query = std::mem::take(&mut scratch.query_i8);
-    query.clear();
-    query.resize(codes.stride, 0);
-    let unit = quantizer.round(prepared, &mut query);
-    let (form, left_out) = quantizer.search_form(prepared, &query, unit);
-    let scorer = ProductScorer { codes, query: &query, form, left_out, error: None };
+    let (scorer, unit) = whole_code_scorer(graph, quantizer, prepared, &mut query);
     let errors = graph.file.code_errors();
     let outcome = if errors.is_empty() {
         walk(graph, question, &scorer, None, scratch, plan)
     } else {
-        let rounded = (query.as_slice().into(), unit);
+        let rounded = (scorer.query.into(), unit);
         let pruner =
             ScalarPruner::new(graph.metric(), quantizer, codes, errors, prepared, rounded, only_nodes);
         walk(graph, question, &scorer, Some(&|found, to| lowers_of(&pruner, found, to)), scratch, plan)
     };
     scratch.query_i8 = query;
     outcome
+}
+
+/// Rounds a prepared query into `query`. Returns its scorer over whole codes, and the unit of the rounding.
+pub(super) fn whole_code_scorer<'a>(
+    graph: &'a HnswGraph,
+    quantizer: &Quantizer,
+    prepared: &[f32],
+    query: &'a mut Vec<i8>,
+) -> (ProductScorer<'a>, f32) {
+    let codes = scalar_codes(&graph.file);
+    query.clear();
+    query.resize(codes.stride, 0);
+    let unit = quantizer.round(prepared, query);
+    let (form, left_out) = quantizer.search_form(prepared, query, unit);
+    (ProductScorer { codes, query, form, left_out, error: None }, unit)
 }
 
 /// Traverses by the high nibbles of the codes. Their known error tells which candidates are not worth reranking.
@@ -250,7 +261,7 @@ fn with_upper_halves(
 }
 
 /// Rounds a prepared query into `query`. Returns its scorer over high nibbles, and the error of those scores.
-fn high_nibble_scorer<'a>(
+pub(super) fn high_nibble_scorer<'a>(
     graph: &'a HnswGraph,
     upper: &Quantizer,
     prepared: &[f32],
@@ -322,10 +333,13 @@ pub(super) fn outliers<'g>(graph: &'g HnswGraph, whole: &Quantizer) -> &'g RowSe
 }
 
 /// Compares the allowed outliers in full, as a scan would have done.
-fn nearest_outliers(graph: &HnswGraph, question: &Question<'_>) -> Vec<Neighbor> {
+pub(super) fn nearest_outliers(graph: &HnswGraph, question: &Question<'_>) -> Vec<Neighbor> {
     let (NodesCoder::Scalar(whole, _), Some(allowed)) = (&graph.coder, question.allowed) else {
         return Vec::new();
     };
+    if outliers(graph, whole).is_empty() {
+        return Vec::new();
+    }
     let full = RowScorer::new(question.vectors, graph.metric(), question.query);
     let mut top = TopK::new(question.k);
     for row in
@@ -337,7 +351,7 @@ fn nearest_outliers(graph: &HnswGraph, question: &Question<'_>) -> Vec<Neighbor>
 }
 
 /// Keeps the best `k` rows of two results.
-fn merge(neighbors: &mut Vec<Neighbor>, others: Vec<Neighbor>, k: usize) {
+pub(super) fn merge(neighbors: &mut Vec<Neighbor>, others: Vec<Neighbor>, k: usize) {
     neighbors.extend(others);
     neighbors.sort_unstable_by(|a, b| compare_scores(a.score, b.score).then(a.row.cmp(&b.row)));
     neighbors.dedup_by_key(|neighbor| neighbor.row);
@@ -345,12 +359,12 @@ fn merge(neighbors: &mut Vec<Neighbor>, others: Vec<Neighbor>, k: usize) {
 }
 
 /// For a pruner that is asked for nodes.
-fn only_nodes(_row: u32) -> Option<u32> {
+pub(super) fn only_nodes(_row: u32) -> Option<u32> {
     None
 }
 
 /// What codes say of candidates: see [`Sketch::lowers`].
-fn lowers_of(pruner: &impl Sketch, found: &[Candidate], lowers: &mut [f64; BLOCK]) {
+pub(super) fn lowers_of(pruner: &impl Sketch, found: &[Candidate], lowers: &mut [f64; BLOCK]) {
     let mut nodes = [0; BLOCK];
     nodes.iter_mut().zip(found).for_each(|(node, candidate)| *node = candidate.point());
     pruner.lowers(&nodes[..found.len()], lowers);
@@ -369,8 +383,7 @@ fn walk(
     let header = &file.header;
     let rows = NodeRows::of(file);
     let start = descend(file, scorer, &mut scratch.compared_before)?;
-    let links =
-        FrozenLinks { links: file.numbers(Section::Links), degree: header.degree(), points: header.nodes };
+    let links = lowest_level(graph);
     let ef = question.effort.ef;
     let left_out = left_out(header, question.query) - scorer.limit(0.0);
     let stopping_rule = StoppingRule::new(header.growth, question.k, ef, left_out, scorer.blurred());
@@ -390,12 +403,10 @@ fn walk(
         Some(allowed) if let Some(reach) = plan.within_rival => {
             let allowed = AllowedNodes::new(allowed, rows);
             let keep = |node| allowed.contains(node);
-            let found = beam_within_rival(&links, scorer, start, (rival, reach), keep, scratch)?;
-            // Among near-duplicates, the codes cannot tell that the nodes beyond the last candidate are farther than the rival.
-            let mut edge = [0.0; BLOCK];
-            lowers?(&found[found.len() - 1..], &mut edge);
-            question.effort.rival.filter(|rival| edge[0] > f64::from(rival.score))?;
-            (found, Strategy::FilteredGraph)
+            scratch.start(&links);
+            scratch.visit(start);
+            let limits = (question.effort.rival?.score, reach);
+            (beam_within_rival(&links, (scorer, lowers?), limits, keep, scratch)?, Strategy::FilteredGraph)
         }
         Some(allowed) => {
             let allowed = AllowedNodes::new(allowed, rows);
@@ -430,7 +441,7 @@ fn walk(
 }
 
 /// The best rows of some candidates, and the expected share of the results that the error of their scores has hidden.
-fn reranked(
+pub(super) fn reranked(
     graph: &HnswGraph,
     question: &Question<'_>,
     (found, scorer): (&[Candidate], &impl Scorer),
@@ -453,8 +464,13 @@ fn left_out(header: &Header, query: &[f32]) -> f32 {
     if header.length > 0.0 { (distance::dot(query, query) * header.length).sqrt() } else { 0.0 }
 }
 
+pub(super) fn lowest_level(graph: &HnswGraph) -> FrozenLinks<'_> {
+    let header = &graph.file.header;
+    FrozenLinks { links: graph.file.numbers(Section::Links), degree: header.degree(), points: header.nodes }
+}
+
 /// From the top to the node where the walk at the lowest level starts. `None` in a damaged file.
-fn descend(file: &GraphFile, scorer: &impl Scorer, visited: &mut u64) -> Option<u32> {
+pub(super) fn descend(file: &GraphFile, scorer: &impl Scorer, visited: &mut u64) -> Option<u32> {
     let header = &file.header;
     let (nodes, upper) = (file.numbers(Section::UpperNodes), file.numbers(Section::UpperLinks));
     if header.level_counts.is_empty() {

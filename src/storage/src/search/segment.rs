@@ -51,18 +51,22 @@ impl Search<'_> {
         if self.source.form() != VectorForm::Dense {
             return self.in_index_file(part, sealed, allowed);
         }
-        if let Some(hits) = self.in_cold_segment(part, sealed, allowed)? {
-            return Ok(hits);
-        }
-        if let Some(hits) = self.in_group_of(part, sealed, allowed)? {
-            return Ok(hits);
+        // The bound of the other segments rests on the rows of a paused traversal, so they have to be added below.
+        if self.paused.is_none() {
+            if let Some(hits) = self.in_cold_segment(part, sealed, allowed)? {
+                return Ok(hits);
+            }
+            if let Some(hits) = self.in_group_of(part, sealed, allowed)? {
+                return Ok(hits);
+            }
         }
         let Some(vectors) = self.source.flat_file(segment)? else {
             return self.in_rows(part, sealed, allowed);
         };
         let graph = if self.query.exact { None } else { self.graph(segment)? };
         let allowed = allowed.as_filter();
-        let outcome = match graph.as_ref().map(|graph| &***graph) {
+        let mut outcome = match graph.as_ref().map(|graph| &***graph) {
+            _ if let Some(outcome) = self.resume_traversal(allowed)? => outcome,
             None => match self.segment_codes(segment, &vectors) {
                 Some((codes, asked)) => self.sifted(&vectors, &codes, asked, allowed),
                 None => self.exact_outcome(&vectors, allowed)?,
@@ -72,6 +76,9 @@ impl Search<'_> {
                 self.through_index(&vectors, (graph, gathered.as_deref()), allowed)?
             }
         };
+        if let Some(paused) = self.paused {
+            paused.traversal.add_to(&mut outcome, self.query.k);
+        }
         self.count_outcome(&outcome);
         let hits = self.hits_of(part, sealed, &vectors, &outcome);
         graph.map_or(Ok(()), |graph| graph.intact())?;
@@ -176,11 +183,15 @@ impl Search<'_> {
         let effort = self.query.effort;
         // A filter may leave all results in one part. Its traversal then goes on, because they are nearer than the rival.
         let ef = if self.whole.is_filtered { effort.ef } else { ef_among(effort.ef, rows, self.whole.rows) };
-        let largest = self.snapshot.parts().iter().map(Part::rows).max().unwrap_or(0);
-        let looked_from =
-            if is_minor(rows, self.whole.rows, largest) { LOOKED_FROM_IN_FEW } else { LOOKED_FROM };
-        let rival = |score| Rival { score, looked_from, rows_passed: self.rows_passed };
+        let rival =
+            |score| Rival { score, looked_from: self.looked_from(rows), rows_passed: self.rows_passed };
         Effort { ef, rival: self.rival_score().map(rival), ..effort }
+    }
+
+    /// See [`Rival::looked_from`].
+    pub(super) fn looked_from(&self, rows: u32) -> f64 {
+        let largest = self.snapshot.parts().iter().map(Part::rows).max().unwrap_or(0);
+        if is_minor(rows, self.whole.rows, largest) { LOOKED_FROM_IN_FEW } else { LOOKED_FROM }
     }
 
     /// Looks at all rows in so many pieces, or as many as there are processors for them: each begins anew to look for a bound.
@@ -296,7 +307,7 @@ impl Search<'_> {
         self.query.index.or_else(|| Some(self.layout.vector_indexes.iter().find(built)?.id))
     }
 
-    fn graph(&self, segment: &Segment) -> Result<Option<Arc<Opened<VectorIndex>>>> {
+    pub(super) fn graph(&self, segment: &Segment) -> Result<Option<Arc<Opened<VectorIndex>>>> {
         self.index_for(segment).map_or(Ok(None), |index| segment.graph(index))
     }
 

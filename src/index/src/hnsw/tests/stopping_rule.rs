@@ -150,3 +150,14 @@ fn rows_that_are_no_nodes_are_allowed_too() {
         }
     }
 }
+
+#[test]
+fn only_a_large_graph_with_measured_misses_gets_more_candidates() {
+    let vectors = column(24, &clustered(&mut StdRng::seed_from_u64(1), 100, 24, 2));
+    let mut header = build(&vectors, Metric::L2).file.header;
+    let mut candidates = |nodes: u32, width: f32| {
+        (header.rows, header.linked_rows, header.nodes, header.widths) = (nodes, nodes, nodes, [width; 3]);
+        plan::Plan::new(&header, vectors.element(), 10, 40, nodes, None).ef
+    };
+    assert_eq!([candidates(1 << 22, 1.0), candidates(1 << 17, 1.5), candidates(1 << 22, 1.5)], [40, 60, 120]);
+}
