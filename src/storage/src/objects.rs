@@ -397,7 +397,7 @@ impl Objects {
         }
         let _flight = self.maps.enter(&object.path);
         if !self.maps.is_verified(&object.path) {
-            check_crc(object, map.mapped().crc32c())?;
+            check_mapped(object, &map.mapped())?;
             self.maps.set_verified(&object.path);
         }
         Ok(map)
@@ -437,7 +437,7 @@ impl Objects {
     fn map_checked(&self, object: &ObjectRef, file: &Path) -> Result<Mapped> {
         let mapped = map_file(object, file)?;
         if !self.maps.is_verified(&object.path) {
-            check_crc(object, mapped.crc32c())?;
+            check_mapped(object, &mapped)?;
             self.maps.set_verified(&object.path);
         }
         Ok(mapped)
@@ -534,6 +534,18 @@ fn check_len(object: &ObjectRef, bytes: &[u8]) -> Result<()> {
         return Err(damaged(object, &format!("it has {} bytes, not {}", bytes.len(), object.bytes)));
     }
     Ok(())
+}
+
+/// Verifies a mapped file. Its rows or full vectors then become the first pages that the kernel evicts. A pass over a table that exceeds
+/// the page cache would otherwise displace its indexes, of which a search reads a hundred times as many pages.
+fn check_mapped(object: &ObjectRef, mapped: &Mapped) -> Result<()> {
+    let crc = mapped.crc32c();
+    #[cfg(target_os = "linux")]
+    if object.path.ends_with(".parquet") || object.path.ends_with(".vectors") {
+        // SAFETY: the range is mapped, and the advice changes no contents. A kernel that refuses it does no harm.
+        unsafe { libc::madvise(mapped.as_ptr().cast_mut().cast(), mapped.len(), libc::MADV_COLD) };
+    }
+    check_crc(object, crc)
 }
 
 fn check_crc(object: &ObjectRef, crc: u32) -> Result<()> {

@@ -2,7 +2,7 @@
 //!
 //! A query trusts a file that was verified when it was first mapped, but a disk can damage the file later.
 
-use super::{ObjectRef, Objects, Store, check_crc};
+use super::{ObjectRef, Objects, Store, check_mapped};
 use quiver_base::{Error, Result, SqlState};
 
 /// What a check has found.
@@ -22,9 +22,9 @@ impl Objects {
         if !self.is_at_hand(&object.path) {
             return Ok(CopyState::Intact);
         }
-        let checked = self.map_unchecked(object).and_then(|map| {
-            check_crc(object, map.mapped().crc32c()).inspect_err(|_| map.mapped().mark_damaged())
-        });
+        let checked = self
+            .map_unchecked(object)
+            .and_then(|map| check_mapped(object, &map.mapped()).inspect_err(|_| map.mapped().mark_damaged()));
         let damage = match checked {
             Ok(()) => return Ok(CopyState::Intact),
             Err(error) if is_damage(&error) => error,
