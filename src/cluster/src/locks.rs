@@ -386,7 +386,10 @@ impl LockSet {
 
 impl Drop for LockSet {
     fn drop(&mut self) {
-        self.rollback_to(LockSavepoint { listed: 0, packs: 0 }, |_, _| false);
+        let held = self.held.get_mut();
+        if !held.list.is_empty() || !held.packs.is_empty() {
+            self.rollback_to(LockSavepoint { listed: 0, packs: 0 }, |_, _| false);
+        }
     }
 }
 

@@ -53,8 +53,11 @@ pub(crate) fn conform_stream(
 pub(crate) fn conform_rows(rows: Rows, schema: &SchemaRef) -> Result<Rows> {
     Ok(match rows {
         Rows::Stream(stream) => Rows::Stream(conform_stream(stream, schema)),
-        Rows::Batches(batches) => {
-            Rows::Batches(batches.iter().map(|batch| conform(batch, schema)).collect::<Result<_>>()?)
+        Rows::Batches(mut batches) => {
+            for batch in &mut batches {
+                *batch = conform(batch, schema)?;
+            }
+            Rows::Batches(batches)
         }
     })
 }

@@ -233,10 +233,20 @@ pub(crate) fn narrowed(value: &ScalarValue, ty: &DataType) -> Result<ScalarValue
     if from == *ty {
         return Ok(value.clone());
     }
-    if widens(ty, &from) {
-        return value.cast_to_with_options(ty, &CastOptions { safe: true, ..CastOptions::default() });
+    // A cast of integers through an array would be a tenth of the work of a key lookup.
+    let integer = match *value {
+        ScalarValue::Int16(integer) => integer.map(i64::from),
+        ScalarValue::Int32(integer) => integer.map(i64::from),
+        ScalarValue::Int64(integer) => integer,
+        _ => return value.cast_to(ty),
+    };
+    match ty {
+        DataType::Int8 => Ok(ScalarValue::Int8(integer.and_then(|it| it.try_into().ok()))),
+        DataType::Int16 => Ok(ScalarValue::Int16(integer.and_then(|it| it.try_into().ok()))),
+        DataType::Int32 => Ok(ScalarValue::Int32(integer.and_then(|it| it.try_into().ok()))),
+        DataType::Int64 => Ok(ScalarValue::Int64(integer)),
+        _ => value.cast_to(ty),
     }
-    value.cast_to(ty)
 }
 
 /// An array's values cast to `ty`, without NULLs and without the values that a narrower integer type cannot hold.

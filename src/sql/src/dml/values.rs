@@ -113,9 +113,11 @@ fn has_fields(ty: &ast::DataType) -> bool {
     matches!(ty, ast::DataType::Interval { fields: Some(_), .. })
 }
 
-/// A parameter of the column's type. One that was declared as another is cast like any expression.
+/// A parameter of the column's type, or of a narrower integer type, as psycopg declares small numbers. Any other is cast like an expression.
 fn param(binder: &Binder, id: &str, ty: &SqlType) -> Option<Cell> {
-    if binder.params.infer(id, &without_modifier(ty)) != without_modifier(ty) {
+    use SqlType::{Int2, Int4, Int8};
+    let declared = binder.params.infer(id, &without_modifier(ty));
+    if declared != without_modifier(ty) && !matches!((&declared, ty), (Int2, Int4 | Int8) | (Int4, Int8)) {
         return None;
     }
     id.strip_prefix('$')?.parse::<usize>().ok()?.checked_sub(1).map(Cell::Param)

@@ -17,6 +17,8 @@ pub(crate) type Watch = Running;
 
 /// Runs `step` to its end or until something stops it; it is dropped then. A cancel that comes after it, while the statement has more
 /// steps to go, stops the next one: only `Interrupt::finish` ends that.
+///
+/// A step is moved several times, so frequent callers pin theirs first.
 pub(super) async fn guarded<T>(
     input: &mut Input,
     info: &SessionInfo,

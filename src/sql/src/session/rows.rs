@@ -87,7 +87,7 @@ impl RowSource {
             return Ok(at_hand);
         }
         let watch = self.watch.clone();
-        guarded(input, info, &watch, self.next(limit)).await
+        guarded(input, info, &watch, std::pin::pin!(self.next(limit))).await
     }
 }
 

@@ -19,6 +19,7 @@ use quiver_pg_catalog::{CatalogContext, CatalogNames};
 use quiver_wire::backend;
 use quiver_wire::backend::CopyFormat;
 use quiver_wire::connection::Connection;
+use std::pin::pin;
 use std::sync::Arc;
 
 /// Where a statement stands in its query string.
@@ -204,18 +205,20 @@ impl Session {
         }
         let info = self.info.clone();
         let mut ctx = StatementContext { cursor: cursor.cloned(), ..self.context(&watch, in_block)? };
-        let execute = async {
-            ctx.begin_statement().await?;
-            match statement::execute_kept(&ctx, analyzed, params)? {
-                Some(outcome) => Ok(outcome),
-                // Apart: room for all that it holds would be made for those with a plan otherwise.
-                None => {
-                    let outcome = Box::pin(statement::execute(&mut ctx, analyzed, params)).await;
-                    outcome.map_err(|error| statement::without_hidden_values(&ctx, error))
+        let outcome = {
+            let execute = pin!(async {
+                ctx.begin_statement().await?;
+                match statement::execute_kept(&ctx, analyzed, params)? {
+                    Some(outcome) => Ok(outcome),
+                    // Apart: room for all that it holds would be made for those with a plan otherwise.
+                    None => {
+                        let outcome = Box::pin(statement::execute(&mut ctx, analyzed, params)).await;
+                        outcome.map_err(|error| statement::without_hidden_values(&ctx, error))
+                    }
                 }
-            }
+            });
+            guarded(&mut conn.input, &info, &watch, execute).await
         };
-        let outcome = guarded(&mut conn.input, &info, &watch, execute).await;
         self.adopt_cursors(outcome.is_ok());
         let outcome =
             outcome.map_err(|error| placed(located(error, &analyzed.parsed), &analyzed.parsed.sql))?;
