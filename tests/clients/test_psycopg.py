@@ -297,6 +297,17 @@ def test_columns_say_their_table(connection):
     assert connection.execute("SELECT id FROM t", prepare=True).fetchall() == []
 
 
+def test_integer_parameters_of_another_width(connection):
+    connection.execute("CREATE TABLE t (id int PRIMARY KEY, n bigint)")
+    rows = [(-7, -70_000), (7, None), (70_000, 3)]
+    connection.cursor().executemany("INSERT INTO t VALUES (%s, %s)", rows)
+    for key in [-7, 7, 70_000, 2**32 + 7] * 8:
+        found = connection.execute("SELECT * FROM t WHERE id = %s", [key], prepare=True).fetchall()
+        assert found == [row for row in rows if row[0] == key]
+    with pytest.raises(errors.NumericValueOutOfRange):
+        connection.execute("INSERT INTO t VALUES (%s, 0)", [2**32 + 8])
+
+
 def test_executemany(connection):
     cursor = connection.cursor()
     cursor.execute("CREATE TABLE t (id int PRIMARY KEY, body text)")

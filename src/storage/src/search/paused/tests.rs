@@ -33,7 +33,7 @@ fn point(seed: u64, topic: u64) -> Vec<f32> {
 }
 
 struct Table {
-    snapshot: Snapshot,
+    snapshot: Arc<Snapshot>,
     layout: TableLayout,
     _directory: TempDir,
 }
@@ -140,6 +140,6 @@ fn the_results_or_the_passing_rows_may_lie_in_one_segment() {
 #[test]
 fn a_filter_may_reject_the_rows_around_the_query() {
     let table = Table::new(Metric::L2, |row| (row as i64 % 3 * 10, point(row, row % 3)));
-    assert_eq!(table.paused((10, 20)), SEGMENTS);
-    table.assert_searches((10, 20));
+    assert_eq!(table.paused((10, 30)), SEGMENTS);
+    table.assert_searches((10, 30));
 }
