@@ -12,13 +12,15 @@ The program prints the time, the server's CPU time and its peak anonymous memory
 - the recall of a filter is below 0.95 at default settings,
 - the time of a step grows 1.3 times as fast as the rows, or that of a search 0.3 times as fast.
 
-It also prints the recall with `hnsw.ef_search = 100`, from searches that are not timed.
+The searches of a step are the first after a change, so they also build the filters' bitmaps and fill the page cache. The
+program then prints the time of later searches, and the recall with `hnsw.ef_search = 100`.
 
 The larger table needs about three times its vectors' size on the disk of the temporary directory.
 """
 
 import argparse
 import contextlib
+import itertools
 import pathlib
 import sys
 import tempfile
@@ -39,6 +41,7 @@ TENANT_BOUNDS = (50, 10, 1)
 MEMORY_FACTOR, RECALL_MIN, STEP_GROWTH_MAX, SEARCH_GROWTH_MAX = 1.2, 0.95, 1.3, 0.3
 SAMPLE_SECONDS = 0.02
 WIDE_EF_SEARCH = 100
+LATER_QUERIES = 300
 BASIS = np.random.default_rng(0).standard_normal((DIRECTIONS, DIM), dtype=np.float32)
 # A row of `docs` in COPY's binary format. Each value follows its length.
 COPIED_ROW = np.dtype(
@@ -150,6 +153,15 @@ class Table:
             self.connection.execute(f"SET LOCAL hnsw.ef_search = {WIDE_EF_SEARCH}")
             return self.search(truth, is_deleted)
 
+    def warm_milliseconds(self) -> float:
+        """The mean time of a search over all filters, in the second of two rounds."""
+        queries = vectors(LATER_QUERIES, 77)
+        for _ in range(2):
+            begun = time.perf_counter()
+            for bound, query in itertools.product(TENANT_BOUNDS, queries):
+                self.nearest(bound, query)
+        return (time.perf_counter() - begun) * 1000 / (len(TENANT_BOUNDS) * LATER_QUERIES)
+
     def dump(self) -> None:
         with self.connection.cursor().copy("COPY docs TO STDOUT") as copy:
             dumped = sum(1 for _ in copy)
@@ -164,6 +176,7 @@ def life(program: str, rows: int, limit_megabytes: int) -> tuple[dict[str, Step]
         steps[name] = step
         print(f"{rows:,} rows, {name}: {step}", file=sys.stderr, flush=True)
         if step.recall is not None:
+            print(f"{rows:,} rows, {name}: later searches take {table.warm_milliseconds():.2f} ms", flush=True)
             recall = table.wide_search(truth, is_deleted="delete" in steps)
             print(f"{rows:,} rows, {name}: recall {recall:.3f} with ef_search = {WIDE_EF_SEARCH}", flush=True)
 
