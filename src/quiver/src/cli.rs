@@ -93,6 +93,8 @@ pub(crate) fn run(cli: Cli) -> Result<()> {
     }
     let set_filter = reload::install_logging(&config.log, config.log_format)?;
     allocator::trim_in_background(config.memory_limit_bytes)?;
+    #[cfg(target_os = "linux")]
+    crate::code_pages::request_in_background();
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .thread_name("quiver")

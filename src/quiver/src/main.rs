@@ -4,6 +4,8 @@ mod allocator;
 mod backup;
 mod cli;
 mod client;
+#[cfg(target_os = "linux")]
+mod code_pages;
 mod config;
 mod console;
 mod demo;
