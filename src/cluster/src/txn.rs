@@ -278,7 +278,7 @@ impl Txn {
         self.check_temporary_space()?;
         self.begin_footprint();
         if self.follows() {
-            return self.begin_statement_here().await;
+            return Box::pin(self.begin_statement_here()).await;
         }
         self.cluster.leadership.wait_readable(&self.group).await?;
         self.installs = self.group.installs();
@@ -466,6 +466,9 @@ impl Txn {
 
     fn end_rows(&mut self, rows: &[RowRef]) -> Result<usize> {
         self.bookkeeping.try_grow("a transaction's deletes", rows.len() * DELETE_BYTES)?;
+        if let [only] = rows {
+            return Ok(self.buffer.delete(only.shard, vec![only.row]));
+        }
         let mut by_shard: BTreeMap<ShardId, Vec<RowId>> = BTreeMap::new();
         for row in rows {
             by_shard.entry(row.shard).or_default().push(row.row);

@@ -6,6 +6,7 @@ mod input_sizes;
 mod large_in;
 
 use crate::correlated::applied;
+use crate::expressions::subqueries::has_subquery;
 use crate::plan_nodes::{is_lock_rows, locks_rows};
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::error::Result;
@@ -30,13 +31,27 @@ pub(crate) const ONE_TABLE_RULES: [&str; 11] = [
     "optimize_projections",
 ];
 
+/// The analyzer rules for subqueries and groups, which such a query does not have.
+pub(crate) const IDLE_FOR_ONE_TABLE: [&str; 2] = ["subqueries_on_demand", "resolve_grouping_function"];
+/// The rules that only change a sort or a limit. Even an idle rule rebuilds every node.
+pub(crate) const IDLE_WITHOUT_SORT_OR_LIMIT: [&str; 4] =
+    ["sorts_before_volatile", "eliminate_duplicated_expr", "eliminate_limit", "push_down_limit"];
+
 /// Analyses and optimises a plan.
 pub(crate) fn optimize(state: &SessionState, plan: &LogicalPlan) -> Result<LogicalPlan> {
     if !reads_one_table(plan) {
         return with_all_rules(state, plan);
     }
-    let mut plan = state.analyzer().execute_and_check(plan.clone(), state.config_options(), |_, _| {})?;
-    for name in ONE_TABLE_RULES {
+    let sorts_or_limits =
+        plan.exists(|node| Ok(matches!(node, LogicalPlan::Sort(_) | LogicalPlan::Limit(_))))?;
+    let applies = |name: &str| {
+        !IDLE_FOR_ONE_TABLE.contains(&name)
+            && (sorts_or_limits || !IDLE_WITHOUT_SORT_OR_LIMIT.contains(&name))
+    };
+    let mut analyzer = state.analyzer().clone();
+    analyzer.rules.retain(|rule| applies(rule.name()));
+    let mut plan = analyzer.execute_and_check(plan.clone(), state.config_options(), |_, _| {})?;
+    for name in ONE_TABLE_RULES.into_iter().filter(|name| applies(name)) {
         // The session may have turned an optional rule off.
         let Some(rule) = state.optimizers().iter().find(|rule| rule.name() == name) else { continue };
         let rewrite = |node| rule.rewrite(node, state);
@@ -73,11 +88,7 @@ fn with_all_rules(state: &SessionState, plan: &LogicalPlan) -> Result<LogicalPla
 
 /// Whether a plan is a select list, with perhaps WHERE, ORDER BY and LIMIT, over one table or none, and has no subquery.
 fn reads_one_table(plan: &LogicalPlan) -> bool {
-    let is_plain = |expr: &Expr| {
-        let is_subquery =
-            |part: &Expr| Ok(matches!(part, Expr::ScalarSubquery(_) | Expr::Exists(_) | Expr::InSubquery(_)));
-        matches!(expr.exists(is_subquery), Ok(false))
-    };
+    let is_plain = |expr: &Expr| !has_subquery(expr);
     match plan {
         LogicalPlan::Limit(limit) => {
             // A limit needs several passes to get below locks.

@@ -432,22 +432,22 @@ pub(crate) async fn execute(
         }
         Statement::Ddl(_) | Statement::Admin(_) => {
             Box::pin(ddl::begin_truncate(ctx, &analyzed.parsed.statement)).await?;
-            let outcome = change_catalog(ctx, &analyzed.parsed.statement).await?;
+            let outcome = Box::pin(change_catalog(ctx, &analyzed.parsed.statement)).await?;
             Box::pin(dml::settle(ctx)).await?;
             audit::change(ctx, &analyzed.parsed, &outcome);
             Ok(outcome)
         }
         Statement::Historical(query) => Box::pin(historical::execute(ctx, analyzed, query, params)).await,
-        Statement::Copy(copy) => copy::execute(ctx, copy).await,
+        Statement::Copy(copy) => Box::pin(copy::execute(ctx, copy)).await,
         Statement::Channel(command) => notifications::execute(ctx, command),
-        Statement::Lock(statement) => lock_tables::execute(ctx, statement).await,
-        Statement::Maintenance(command) => maintenance::execute(ctx, command).await,
+        Statement::Lock(statement) => Box::pin(lock_tables::execute(ctx, statement)).await,
+        Statement::Maintenance(command) => Box::pin(maintenance::execute(ctx, command)).await,
         Statement::Backup(command) => {
-            let outcome = backup::execute(ctx, command).await?;
+            let outcome = Box::pin(backup::execute(ctx, command)).await?;
             audit::change(ctx, &analyzed.parsed, &outcome);
             Ok(outcome)
         }
-        Statement::Do(body) => calls::run_block(ctx, body).await,
+        Statement::Do(body) => Box::pin(calls::run_block(ctx, body)).await,
         Statement::Session(_) | Statement::Empty => Err(Error::internal("a statement of the session")),
     }
 }
@@ -537,11 +537,13 @@ pub(crate) async fn run_bound(
             Ok(rows_of(query, rows.into_rows(&query.schema)))
         }
         Bound::Query(query) => Ok(rows_of(query, query.rows(Caller::Statement(ctx), (params, types)).await?)),
-        Bound::Insert(insert) => dml::run_insert(ctx, insert, params, types).await,
+        Bound::Insert(insert) => Box::pin(dml::run_insert(ctx, insert, params, types)).await,
         Bound::Change(change) => dml::run_change(ctx, change, params, types).await,
         Bound::Merge(merge) => Box::pin(merge.run(ctx, params, types)).await,
-        Bound::With(with) => modifying_cte::run_with(ctx, with, params, types).await,
-        Bound::Explain(options, bound) => explain::execute(ctx, options, bound, params, types).await,
+        Bound::With(with) => Box::pin(modifying_cte::run_with(ctx, with, params, types)).await,
+        Bound::Explain(options, bound) => {
+            Box::pin(explain::execute(ctx, options, bound, params, types)).await
+        }
     }
 }
 

@@ -47,7 +47,7 @@ impl Leadership {
         if self.is_serving() && raft.holds_lease(GroupId::META) && raft.holds_lease(group.id) {
             return Ok(());
         }
-        self.read_index(group).await
+        Box::pin(self.read_index(group)).await
     }
 
     /// Returns if a quorum says that this node leads, whatever its clock does.

@@ -198,14 +198,14 @@ impl Txn {
         let keeps_keys = self.keeps_keys(table, &incoming, rows, kept)?;
         if keeps_keys.contains(&false) {
             let rekeyed = rows.iter().zip(&keeps_keys).filter(|(_, keeps)| !**keeps).map(|(row, _)| *row);
-            self.lock_for_removal(table, &rekeyed.collect::<Vec<_>>()).await?;
+            Box::pin(self.lock_for_removal(table, &rekeyed.collect::<Vec<_>>())).await?;
         }
         self.note_ended(table, rows)?;
         self.end_rows(rows)?;
         let accepted = if incoming.has_keys_over(kept) {
             (0..incoming.rows() as u32).collect()
         } else {
-            self.check_keys(table, &incoming, &ConflictMode::Error).await?.accepted
+            Box::pin(self.check_keys(table, &incoming, &ConflictMode::Error)).await?.accepted
         };
         let inserted = self.add(&incoming, &accepted)?;
         self.note_replaced(inserted.iter().map(|(at, new)| (rows[*at], *new, keeps_keys[*at])));

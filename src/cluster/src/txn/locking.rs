@@ -34,7 +34,7 @@ impl Txn {
         if is_moved && self.options.isolation != Isolation::ReadCommitted || self.is_reader {
             return Err(outdated(table));
         }
-        self.begin_statement().await?;
+        Box::pin(self.begin_statement()).await?;
         Ok(true)
     }
 

@@ -36,8 +36,10 @@ impl Txn {
 
     /// Brings the statement's catalog up to date if the partitions that store some locked rows have changed before they were locked.
     pub async fn refresh_partitions(&mut self, table: &Table, rows: &[RowRef]) -> Result<()> {
-        let shards = rows.iter().filter(|_| table.is_partitioned()).map(|row| row.shard);
-        for shard in shards.collect::<BTreeSet<ShardId>>() {
+        if !table.is_partitioned() {
+            return Ok(());
+        }
+        for shard in rows.iter().map(|row| row.shard).collect::<BTreeSet<ShardId>>() {
             loop {
                 let partition = self.catalog.owner_of(shard).ok_or_else(|| outdated(table))?.1.clone();
                 if !self.lock_for_write(&partition).await? {

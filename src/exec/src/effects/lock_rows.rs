@@ -145,7 +145,16 @@ impl UserDefinedLogicalNodeCore for LockRows {
         };
         let parameters =
             self.parameters.iter().zip(exprs).map(|((name, _), value)| (name.clone(), value.unalias()));
-        Ok(LockRows { input, parameters: parameters.collect(), ..self.clone() })
+        // Every rule calls this, so it does not copy the input that it replaces.
+        Ok(LockRows {
+            input,
+            parameters: parameters.collect(),
+            scans: self.scans.clone(),
+            recheck: self.recheck.clone(),
+            reads: self.reads.clone(),
+            rounds: self.rounds.clone(),
+            ..*self
+        })
     }
 
     fn necessary_children_exprs(&self, output_columns: &[usize]) -> Option<Vec<Vec<usize>>> {

@@ -180,6 +180,7 @@ pub(crate) fn ensure_requirements() -> Physical {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::logical_passes::{IDLE_FOR_ONE_TABLE, IDLE_WITHOUT_SORT_OR_LIMIT, ONE_TABLE_RULES};
     use datafusion::optimizer::{Analyzer, Optimizer};
     use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
 
@@ -237,8 +238,9 @@ mod tests {
     #[test]
     fn the_rules_that_are_chosen_by_name_exist() {
         let (logical, physical) = (logical(RuleSet::All), physical(RuleSet::All, 0));
-        for name in crate::logical_passes::ONE_TABLE_RULES {
-            assert!(logical.iter().any(|rule| rule.name() == name), "there is no rule {name}");
+        for name in ONE_TABLE_RULES.into_iter().chain(IDLE_FOR_ONE_TABLE).chain(IDLE_WITHOUT_SORT_OR_LIMIT) {
+            let is_analysis = analysis().iter().any(|rule| rule.name() == name);
+            assert!(is_analysis || logical.iter().any(|rule| rule.name() == name), "there is no rule {name}");
         }
         for name in crate::optimizer::physical_passes::SKIPPED_WHERE_IDLE {
             assert!(physical.iter().any(|rule| rule.name() == name), "there is no rule {name}");

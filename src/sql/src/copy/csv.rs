@@ -39,7 +39,18 @@ pub(super) fn record(
     let mut was_quoted = false;
     let mut quoted = false;
     let mut at = 0;
+    let is_special = |byte: u8| {
+        byte == options.delimiter
+            || byte == options.quote
+            || byte == options.escape
+            || matches!(byte, b'\n' | b'\r')
+    };
     loop {
+        // Ordinary bytes are copied together, so that most fields are allocated once.
+        let rest = &buffer[at..];
+        let ordinary = rest.iter().position(|byte| is_special(*byte)).unwrap_or(rest.len());
+        field.extend_from_slice(&rest[..ordinary]);
+        at += ordinary;
         let Some(&byte) = buffer.get(at) else {
             if !last {
                 return Ok(None);

@@ -240,7 +240,7 @@ pub(crate) async fn run_change(
         let (written, columns) = change.write(ctx, &rows, &batch).await?;
         count += written.len();
         if let Some((binder, _)) = &before {
-            change.check_options.check(binder, &columns, written.len()).await?;
+            Box::pin(change.check_options.check(binder, &columns, written.len())).await?;
         }
         if let Some((returning, returned)) = &mut returned {
             let binder = match &before {
@@ -249,7 +249,8 @@ pub(crate) async fn run_change(
             };
             let visible =
                 change.visible_rows(&rows_at(&batch, &written)?, columns, returning.input.fields().len())?;
-            returned.push(returning.evaluate(ctx, Run { binder, params, types }, &visible).await?)?;
+            returned
+                .push(Box::pin(returning.evaluate(ctx, Run { binder, params, types }, &visible)).await?)?;
         }
     }
     before.into_iter().for_each(|(_, savepoint)| ctx.txn.release(savepoint));
@@ -333,6 +334,7 @@ impl BoundChange {
                 checks,
                 rows: checks.rows(columns(new)?, rows.len())?,
                 kept: &self.kept_columns,
+                is_returned: self.returning.is_some() || !self.check_options.is_empty(),
             }),
             None => None,
         };

@@ -372,6 +372,7 @@ impl BoundMerge {
             return Ok(count);
         }
         let update = (event == TriggerEvent::Update).then_some(Update {
+            is_returned: false,
             checks: &self.checks,
             rows: new,
             kept: &self.kept_columns,

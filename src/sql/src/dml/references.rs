@@ -153,7 +153,7 @@ impl References {
             if referring.true_count() == 0 || is_replica(ctx) {
                 continue;
             }
-            let missing = own.missing(ctx, &some_of(&values, &referring)?, KeyCheck::Early).await?;
+            let missing = Box::pin(own.missing(ctx, &some_of(&values, &referring)?, KeyCheck::Early)).await?;
             if missing.first().is_some_and(|keys| !keys.is_empty()) {
                 let referrer = Referrer { table: own.table.id, constraint: own.constraint.id };
                 let deferred = ctx.pending.is_deferred(own.constraint.id, &own.key);

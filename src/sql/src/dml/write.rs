@@ -35,6 +35,8 @@ pub(super) struct Update<'a> {
     pub rows: RecordBatch,
     /// The columns that the statement does not set.
     pub kept: &'a [ColumnId],
+    /// Whether the caller reads the columns of the written rows.
+    pub is_returned: bool,
 }
 
 /// The columns that keep their values when an UPDATE sets those at some positions.
@@ -187,7 +189,7 @@ impl Destination<'_> {
         ctx.modifying_cte.iter_mut().for_each(|modifying_cte| modifying_cte.ended.extend(rows));
         let needs_old = !references.is_empty() || router.is_some();
         let old_rows = needs_old.then(|| batch_with_unread(table, old.clone(), rows.len())).transpose()?;
-        let Some(Update { checks, rows: mut new, kept }) = update else {
+        let Some(Update { checks, rows: mut new, kept, is_returned }) = update else {
             if let Some(old_rows) = &old_rows {
                 references.ending(ctx, old_rows, None)?;
             }
@@ -202,7 +204,7 @@ impl Destination<'_> {
             new = Box::pin(checks.with_embedded(ctx, new, &[&old])).await?;
         }
         if checks.policies.is_some() {
-            checks.check_policies(&LateBinder::new(ctx), Written::Updated, &new).await?;
+            Box::pin(checks.check_policies(&LateBinder::new(ctx), Written::Updated, &new)).await?;
         }
         let new = checks.completed_in_part(new, |at| !kept.contains(&live_columns(table)[at].id))?;
         if let Some(old_rows) = &old_rows {
@@ -221,6 +223,6 @@ impl Destination<'_> {
             }
         };
         ctx.modifying_cte.iter_mut().for_each(|modifying_cte| modifying_cte.made.extend(&made));
-        Ok([new.columns(), &place_columns(&made)].concat())
+        Ok(if is_returned { [new.columns(), &place_columns(&made)].concat() } else { Vec::new() })
     }
 }

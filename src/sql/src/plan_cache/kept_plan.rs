@@ -143,7 +143,9 @@ impl KeptPlan {
             }
             self.made.fetch_add(1, Ordering::Relaxed);
         }
-        Ok(Rows::Stream(caller.binder().start_query(plan, (values, types), caller.explained()).await?))
+        Ok(Rows::Stream(
+            Box::pin(caller.binder().start_query(plan, (values, types), caller.explained())).await?,
+        ))
     }
 
     pub(crate) fn counts(&self) -> PlanCounts {

@@ -16,7 +16,8 @@ use std::sync::Arc;
 
 /// The column id that a stored field carries.
 pub(crate) fn column_id(field: &Field) -> Option<ColumnId> {
-    field.metadata().get(FIELD_ID_KEY)?.parse().ok().map(ColumnId)
+    // A field has so few entries that comparing them is faster than hashing the key.
+    field.metadata().iter().find(|(key, _)| *key == FIELD_ID_KEY)?.1.parse().ok().map(ColumnId)
 }
 
 /// Columns by id, with their places.

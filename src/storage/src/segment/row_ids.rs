@@ -173,8 +173,8 @@ pub(super) struct RowIdsBuilder {
 impl RowIdsBuilder {
     /// Adds an id; false if it is not above all before it.
     pub(super) fn push(&mut self, id: RowId) -> bool {
-        // The treemap compares an id only with those that share its upper 32 bits.
-        let ascends = self.last < Some(id) && self.ids.try_push(id.0).is_ok();
+        // `try_push` would scan a bitmap for its highest id each time.
+        let ascends = self.last < Some(id) && self.ids.insert(id.0);
         self.last = self.last.max(Some(id));
         ascends
     }

@@ -35,6 +35,9 @@ impl Snapshot {
                 answers[asked] = container.row_id(row)?.map(|id| (id, locator(row)));
                 keys.forget(asked);
             }
+            if answers.iter().all(Option::is_some) {
+                break;
+            }
         }
         Ok(answers)
     }

@@ -303,7 +303,8 @@ impl Fields {
             let inside = |c: char| if part == 1 { c.is_ascii_alphanumeric() } else { c.is_ascii_digit() };
             let end = rest.find(|c| !inside(c)).unwrap_or(rest.len());
             let field = &rest[..end];
-            match month_by_name(&field.to_ascii_lowercase()) {
+            let is_word = field.starts_with(|c: char| c.is_ascii_alphabetic());
+            match is_word.then(|| month_by_name(&field.to_ascii_lowercase())).flatten() {
                 Some(month) => self.month = Some(month),
                 None if field.is_empty() || field.len() > 9 => return Err(error()),
                 None => self.numbers.push((field.parse().map_err(|_| error())?, field.len())),

@@ -34,7 +34,7 @@ pub(crate) async fn settle(ctx: &mut StatementContext<'_>) -> Result<()> {
     let mut due: VecDeque<_> = due_events(ctx).into_iter().collect();
     while let Some(mut of_write) = due.pop_front() {
         while let Some(event) = next_merged(&mut of_write, ctx.memory)? {
-            act(ctx, event).await?;
+            Box::pin(act(ctx, event)).await?;
             due.extend(due_events(ctx));
         }
     }
@@ -290,7 +290,7 @@ impl Subject {
                 None => None,
             };
             let new = values.map(|values| self.with_values(&old, columns, values)).transpose()?;
-            let update = new.map(|rows| Update { checks: &checks, rows, kept: &kept });
+            let update = new.map(|rows| Update { checks: &checks, rows, kept: &kept, is_returned: false });
             Box::pin(destination.change(ctx, &found.rows, old, update)).await?;
         }
         if is_import {
