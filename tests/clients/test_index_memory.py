@@ -37,6 +37,29 @@ def test_a_segment_is_split_for_a_sparse_index_whose_entries_exceed_the_limit(db
     assert db.execute("SELECT id FROM t ORDER BY x <#> '{99:1}/100' LIMIT 1").fetchall() == [(7,)]
 
 
+LONG_SPARSE = "{" + ",".join(f"{at}:1" for at in range(1, 901)) + "}/1000"
+TOKENS = "ARRAY(SELECT ARRAY[sin(n + i), cos(n * i), sin(n - 2.5 * i)]::vector FROM generate_series(1, 500) i)"
+
+
+@pytest.mark.parametrize(
+    ("kind", "value", "best", "rows", "index", "operator"),
+    [
+        ("sparsevec(1000)", f"'{LONG_SPARSE}'", "'{999:1}/1000'::sparsevec", 4_500, "sparsevec_ip_ops", "<#>"),
+        pytest.param(
+            "vector(3)[]", TOKENS, "ARRAY['[9,9,9]']::vector[]", 600, "vector_maxsim_ops", "@#", marks=pytest.mark.long
+        ),
+    ],
+    ids=["sparse", "maxsim"],
+)
+def test_a_few_long_rows_are_split_by_their_bytes_and_stay_split(db, kind, value, best, rows, index, operator):
+    one_segment(db, kind, f"CASE n WHEN 7 THEN {best} ELSE {value} END", rows)
+    for statement in (f"CREATE INDEX ON t USING hnsw (x {index})", "VACUUM t", "VACUUM FULL t"):
+        db.execute(statement)
+        segments, live_rows = db.execute(SEGMENTS).fetchone()
+        assert (3 <= segments <= 8, live_rows) == (True, rows)
+        assert db.execute(f"SELECT id FROM t ORDER BY x {operator} {best} LIMIT 1").fetchall() == [(7,)]
+
+
 @pytest.mark.long
 @pytest.mark.parametrize(
     ("kind", "value", "condition"),
@@ -59,6 +82,21 @@ def test_a_gin_index_whose_entries_exceed_the_limit_is_built_in_runs(db, kind, v
         assert "by_items" in str(db.execute(f"EXPLAIN {search}").fetchall())
         assert db.execute(search).fetchall() == [(4000,), (4001,)]
         db.execute("VACUUM FULL t")
+
+
+@pytest.mark.long
+def test_a_piece_that_gets_all_long_rows_is_split_again(db):
+    value = f"CASE WHEN n <= 4000 THEN '{LONG_SPARSE}' ELSE ('{{999:' || n || '}}/1000')::sparsevec END"
+    one_segment(db, "sparsevec(1000)", value, 16_000)
+    for statement in ("CREATE INDEX ON t USING hnsw (x sparsevec_ip_ops)", "VACUUM FULL t"):
+        db.execute(statement)
+        assert db.execute("SELECT id FROM t ORDER BY x <#> '{999:1}/1000' LIMIT 1").fetchall() == [(16_000,)]
+
+
+def test_an_ivfflat_build_fits_its_sample_and_batches_to_the_limit(db):
+    one_segment(db, "vector(1536)", "array_fill(n::real, ARRAY[1536])::vector", 4_000)
+    db.execute("CREATE INDEX ON t USING ivfflat (x vector_l2_ops) WITH (lists = 10)")
+    assert db.execute(f"SELECT id FROM t ORDER BY x <-> '{[7] * 1536}' LIMIT 1").fetchall() == [(7,)]
 
 
 def test_a_repeated_selective_filter_follows_deletes_and_a_new_index(db):

@@ -21,6 +21,7 @@ use crate::jobs::lineage::Lineage;
 use crate::jobs::policy::{OVERFULL, Pace, Policy, STREAM_FACTOR};
 use crate::jobs::publish::Change;
 use crate::jobs::run::{Run, wanted_graphs};
+use crate::jobs::segment_size::Sizing;
 use crate::objects::ObjectRef;
 use crate::objects::until_cancelled;
 use crate::rows::logged::InheritedValue;
@@ -325,7 +326,8 @@ impl Shard {
     ) -> Result<Publish> {
         self.with_job(job, oldest_read_ts, control, |version, as_of| {
             let parents = self.lineage.lock().parents_for(job.kind);
-            Run { env: &self.env, shard: self.id, version, layout, as_of, control, parents }.run(job)
+            let sizing = Sizing::of(&self.env);
+            Run { env: &self.env, shard: self.id, version, layout, as_of, control, parents, sizing }.run(job)
         })
     }
 
@@ -341,7 +343,8 @@ impl Shard {
         work: impl FnOnce(JobInputs) -> Result<Publish>,
     ) -> Result<Publish> {
         self.with_job(job, oldest_read_ts, control, |version, as_of| {
-            let (publish, objects) = (work(JobInputs::of(job, version, as_of)?)?, &self.env.objects);
+            let (publish, objects) =
+                (work(JobInputs::of(job, version, as_of, Sizing::of(&self.env))?)?, &self.env.objects);
             publish.objects().into_iter().try_for_each(|object| objects.fetch_missing(object))?;
             // A job that runs here leaves its objects in the cache. Writers look keys up in them, and must not wait for the store.
             match searches && self.has_cached_most_of(job, version) {

@@ -16,6 +16,9 @@ const SAMPLE_PER_LIST: usize = 50;
 const SAMPLE_MIN: usize = 10_000;
 /// Rows that are assigned, or encoded, between two looks at the outside.
 const ASSIGN_ROWS: usize = 16 * 1024;
+/// The sample and a batch take at most these shares of the memory limit.
+const SAMPLE_SHARE: usize = 4;
+const BATCH_SHARE: usize = 32;
 /// Rounds after which centres hardly move any more.
 const ROUNDS_MAX: usize = 12;
 
@@ -49,6 +52,13 @@ impl Plan {
             batch_rows: ASSIGN_ROWS,
             bits_max: u8::MAX,
         }
+    }
+
+    /// The plan with smaller batches and a smaller sample, if a memory limit calls for them.
+    pub(super) fn within(self, limit_bytes: usize, dim: usize) -> Plan {
+        let vectors = |share: usize| (limit_bytes / share / (dim * 4).max(1)).max(1);
+        let sample = self.sample.min(vectors(SAMPLE_SHARE).max(self.lists));
+        Plan { sample, seeds: sample, batch_rows: self.batch_rows.min(vectors(BATCH_SHARE)), ..self }
     }
 
     pub(super) fn memory_bytes(self, rows: usize, dim: usize) -> usize {

@@ -54,7 +54,8 @@ impl IvfIndex {
         control: &BuildControl,
         out: &mut dyn Write,
     ) -> Result<BuildStats> {
-        build::build(vectors, metric, build::Plan::of_index(params), only, control, out)
+        let plan = build::Plan::of_index(params).within(control.memory.limit_bytes(), vectors.dim().into());
+        build::build(vectors, metric, plan, only, control, out)
     }
 
     /// Opens a file. Reads its head only; see [`verify`](Self::verify).

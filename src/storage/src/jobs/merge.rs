@@ -4,7 +4,7 @@
 mod grouping;
 
 use super::run::Run;
-use super::segment_size::{read_rows_max, segment_rows_max};
+use super::segment_size::read_rows_max;
 use crate::snapshot::interleave_batches;
 use crate::snapshot::part::Part;
 use crate::visibility::Alive;
@@ -25,7 +25,8 @@ const RUN_ROWS_MIN: usize = 128;
 
 /// Writes the rows of `parts` that were not deleted by `as_of`, as several segments of equal size if they are too many for one. The new
 /// versions of an update are [divided by the segment that they have left](super::lineage::Parents::group).
-pub(crate) fn write_rows(run: &Run<'_>, parts: &[Part]) -> Result<Vec<SegmentMeta>> {
+/// `is_sized` says that the leader has chosen the parts to fit one segment by their bytes, and would merge any pieces again.
+pub(crate) fn write_rows(run: &Run<'_>, parts: &[Part], is_sized: bool) -> Result<Vec<SegmentMeta>> {
     let Run { env, shard, layout, as_of, control, .. } = *run;
     let mut order = surviving_rows(parts, as_of)?;
     let _memory = env.memory.reserve_unchecked(size_of_val(order.as_slice()));
@@ -58,7 +59,8 @@ pub(crate) fn write_rows(run: &Run<'_>, parts: &[Part]) -> Result<Vec<SegmentMet
     };
     let mut rest = order.as_slice();
     let families = families.into_iter().filter_map(|rows| rest.split_off(..rows));
-    let rows_max = segment_rows_max(env, &layout);
+    let by_bytes = if is_sized { usize::MAX } else { run.sizing.list_rows_max(&layout, parts) };
+    let rows_max = run.sizing.segment_rows_max(env, &layout).min(by_bytes);
     families
         .flat_map(|rows| rows.chunks(rows.len().div_ceil(rows.len().div_ceil(rows_max))))
         .map(write)

@@ -8,7 +8,7 @@ use super::run::{
     outdated_graphs, undeclared, wanted_cold_lists, wanted_graphs, wanted_lookups, wanted_orders,
     wanted_texts,
 };
-use super::segment_size::{SEGMENT_BYTES_MAX, needs_split, segment_rows_max};
+use super::segment_size::{SEGMENT_BYTES_MAX, Sizing, lists_build_bytes};
 use crate::snapshot::part::Part;
 use crate::version::Version;
 use crate::version::sealed::Sealed;
@@ -252,7 +252,7 @@ impl Policy<'_> {
         for list in alike.values_mut().chain(batches.values_mut()) {
             list.sort_by_key(|sealed| self.written_rows(sealed));
         }
-        let rows_max = segment_rows_max(self.env, self.layout) as u64;
+        let rows_max = Sizing::of(self.env).segment_rows_max(self.env, self.layout) as u64;
         let small =
             Wanted { rows_min: 0, rows_max: SMALL_MERGE_ROWS.min(rows_max), ratio: None, count: FAN_IN_MIN };
         let any = Wanted { rows_max, ..small };
@@ -291,13 +291,14 @@ impl Policy<'_> {
 
     /// As many of the first segments as are of similar size and fit one; ascending by size.
     fn similar(&self, segments: &[&Sealed], wanted: &Wanted) -> Vec<SegmentId> {
-        let (mut rows, mut bytes, mut written_bytes) = (0u64, 0u64, 0u64);
+        let (mut rows, mut bytes, mut written_bytes, mut build_bytes) = (0u64, 0u64, 0u64, 0);
         let fits = segments.iter().enumerate().take_while(|(at, sealed)| {
             let own = self.written_rows(sealed);
             let similar =
                 *at == 0 || own as f64 <= rows as f64 * wanted.ratio.unwrap_or(self.size_ratio(own));
             (rows, bytes) = (rows + own, bytes + sealed.meta().object_bytes());
             written_bytes += self.written_bytes(sealed);
+            build_bytes += lists_build_bytes(self.layout, sealed, own);
             let is_tiny = self.pace == Pace::Trickle
                 && rows <= TINY_ROWS
                 && bytes <= self.env.options.memtable_bytes_max as u64;
@@ -306,7 +307,11 @@ impl Policy<'_> {
                 Pace::Awaited => self.env.objects.has_room_for_merge(written_bytes),
                 _ => self.env.objects.has_room_beside_reserve(written_bytes),
             };
-            (similar || is_tiny) && rows <= wanted.rows_max && written_bytes <= SEGMENT_BYTES_MAX && has_room
+            (similar || is_tiny)
+                && rows <= wanted.rows_max
+                && written_bytes <= SEGMENT_BYTES_MAX
+                && build_bytes <= Sizing::of(self.env).build_bytes_max()
+                && has_room
         });
         fits.map(|(_, sealed)| sealed.meta().id).collect()
     }
@@ -381,7 +386,7 @@ impl Policy<'_> {
 
     fn split(&self) -> Option<Job> {
         let sealed = self.free_segments().find(|sealed| {
-            needs_split(self.env, self.layout, sealed)
+            Sizing::of(self.env).needs_split(self.env, self.layout, sealed)
                 && self.env.objects.has_room_for_merge(self.written_bytes(sealed))
         })?;
         self.job(JobKind::Compact, JobInput::Segments(vec![sealed.meta().id]))

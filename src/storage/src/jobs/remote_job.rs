@@ -5,6 +5,7 @@ use super::job::{Job, JobControl, JobInput, JobKind};
 use super::lineage::Parents;
 use super::publish::Change;
 use super::run::{Run, gone};
+use super::segment_size::Sizing;
 use crate::chunk::{Born, Chunk};
 use crate::objects::{listing_written, until_cancelled};
 use crate::version::sealed::Sealed;
@@ -24,6 +25,9 @@ pub struct JobInputs {
     as_of: Timestamp,
     /// Each segment with the deletes that its published bitmap lacks, by position.
     segments: Vec<(SegmentMeta, Vec<(u32, Timestamp)>)>,
+    /// A leader of the same version number may be too old to send it.
+    #[serde(default)]
+    sizing: Option<Sizing>,
 }
 
 /// The result of a job, and the objects that it has written. They are deleted when this is dropped, which blocks, unless they were
@@ -37,7 +41,7 @@ pub struct JobOutput {
 }
 
 impl JobInputs {
-    pub(crate) fn of(job: &Job, version: &Version, as_of: Timestamp) -> Result<JobInputs> {
+    pub(crate) fn of(job: &Job, version: &Version, as_of: Timestamp, sizing: Sizing) -> Result<JobInputs> {
         let JobInput::Segments(ids) = &job.input else {
             return Err(Error::internal("rows in memory cannot be written by another node"));
         };
@@ -46,17 +50,17 @@ impl JobInputs {
             Ok((sealed.meta().clone(), sealed.deletes.iter().take_while(|(_, ts)| *ts <= as_of).collect()))
         };
         let segments = ids.iter().map(input).collect::<Result<_>>()?;
-        Ok(JobInputs { shard: job.shard, kind: job.kind, as_of, segments })
+        Ok(JobInputs { shard: job.shard, kind: job.kind, as_of, segments, sizing: Some(sizing) })
     }
 
     /// Does the job and makes its objects durable. Blocks.
     pub fn run(self, env: &Arc<StorageEnv>, layout: &TableLayout, control: &JobControl) -> JobOutput {
-        let JobInputs { shard, kind, as_of, segments } = self;
+        let JobInputs { shard, kind, as_of, segments, sizing } = self;
         let job = Job { kind, shard, input: JobInput::Segments(segments.iter().map(|it| it.0.id).collect()) };
         let open = |(meta, deletes)| Sealed::new(env, meta, Deletes::from_unordered(deletes));
         let version = Version { segments: segments.into_iter().map(open).collect(), ..Version::default() };
-        let parents = Parents::default();
-        JobOutput::of(&Run { env, shard, version: &version, layout, as_of, control, parents }, &job)
+        let (parents, sizing) = (Parents::default(), sizing.unwrap_or_else(|| Sizing::of(env)));
+        JobOutput::of(&Run { env, shard, version: &version, layout, as_of, control, parents, sizing }, &job)
     }
 }
 
@@ -83,7 +87,8 @@ impl JobOutput {
         let staged = Staged { chunks: chunks.map(Arc::new).collect(), ..Staged::default() };
         let version = Version { staged: [(txn, staged)].into(), ..Version::default() };
         let (as_of, parents) = (Timestamp::ZERO, Parents::default());
-        let run = Run { env, shard, version: &version, layout, as_of, control, parents };
+        let run =
+            Run { env, shard, version: &version, layout, as_of, control, parents, sizing: Sizing::of(env) };
         let mut output = JobOutput::of(&run, &Job { kind: JobKind::Spill, shard, input: JobInput::Txn(txn) });
         if let Ok(Publish { change: Change::Spill { to, .. }, .. }) = &mut output.publish {
             // No replica has received these batches.

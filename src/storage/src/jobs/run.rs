@@ -10,7 +10,7 @@ use super::job::{Job, JobControl, JobInput, JobKind};
 use super::lineage::Parents;
 use super::merge::{unknown_columns, write_rows};
 use super::publish::{Change, Publish, bitmap_age};
-use super::segment_size::sorted_rows_max;
+use super::segment_size::Sizing;
 use crate::indexes::ordered::ORDERED;
 use crate::memtable::index::LeftLinks;
 use crate::segment::{cold_lists_id, index_of_graph};
@@ -47,6 +47,7 @@ pub(crate) struct Run<'a> {
     pub(crate) control: &'a JobControl,
     /// Rows from different parents are written to different segments.
     pub(crate) parents: Parents,
+    pub(crate) sizing: Sizing,
 }
 
 impl Run<'_> {
@@ -106,7 +107,8 @@ impl Run<'_> {
         }
         let mut written = Vec::new();
         for parts in groups.values() {
-            for mut meta in write_rows(self, parts)? {
+            let is_merge = reuse == Reuse::Indexes && matches!(parts[..], [Part::Segment(_), _, ..]);
+            for mut meta in write_rows(self, parts, is_merge)? {
                 self.add_text_indexes(&mut meta, if reuse == Reuse::Indexes { parts } else { &[] })?;
                 written.push(meta);
             }
@@ -123,7 +125,7 @@ impl Run<'_> {
             read.try_for_each(|object| self.env.objects.prefetch(object))?;
         }
         // Only the rewrite of a whole shard can have more rows than a job can put in order at once.
-        let rows_max = if anew { sorted_rows_max(self.env) } else { usize::MAX };
+        let rows_max = if anew { Sizing::of(self.env).sorted_rows_max() } else { usize::MAX };
         let (mut add, mut parts, mut rows) = (Vec::new(), Vec::new(), 0);
         let reuse = if anew { Reuse::Nothing } else { Reuse::Indexes };
         for sealed in inputs {
@@ -146,6 +148,10 @@ impl Run<'_> {
     /// The graphs that its rows had go on in the new one, the largest as it is.
     fn add_graphs(&self, meta: &mut SegmentMeta, origin: Origin<'_>) -> Result<()> {
         let sealed = Sealed::new(self.env, meta.clone(), Default::default());
+        // A piece that has got most of the long rows is split again first.
+        if self.sizing.needs_split(self.env, self.layout, &sealed) {
+            return Ok(());
+        }
         for index in wanted_graphs(self.env, self.layout, &sealed) {
             let built = match origin {
                 Origin::Segments(inputs) => {

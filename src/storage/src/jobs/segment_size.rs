@@ -1,10 +1,13 @@
 //! The largest segment that is written. Its indexes must be built within the memory limit, also those that are only created later.
 
 use super::run::wanted_graphs;
+use crate::snapshot::part::Part;
 use crate::version::sealed::Sealed;
-use crate::{Indexed, StorageEnv, TableLayout, VectorForm};
+use crate::{Indexed, StorageEnv, TableLayout, VectorForm, VectorIndexDef};
 use arrow::datatypes::DataType;
+use quiver_base::ColumnId;
 use quiver_index::{Element, HnswParams, VectorIndexKind};
+use serde::{Deserialize, Serialize};
 
 /// The build of one vector index may take this percentage of the memory limit.
 const BUILD_PERCENT: usize = 40;
@@ -15,10 +18,16 @@ const KEY_BUILD_BYTES: usize = 64;
 /// The bytes for each row that the build of a graph needs besides its code, and those for each unit of the parameter `m`.
 const GRAPH_BUILD_BYTES: usize = 96;
 const LINK_BUILD_BYTES: usize = 14;
-/// The builds of some indexes grow with the values. A row is assumed to have 170 elements in a sparse vector, and this many vectors
-/// for MaxSim. Rows of twice that size still fit in the limit.
+/// The builds of sparse and MaxSim indexes grow with the values, whose size is unknown while a segment is only in a remote store. A row
+/// therefore counts as at least 170 elements of a sparse vector, and as this many vectors for MaxSim.
 const SPARSE_BUILD_BYTES: usize = 4096;
 const MAXSIM_VECTORS: usize = 64;
+/// The build of a sparse index takes this many times the bytes of the vectors.
+const SPARSE_BUILD_FACTOR: usize = 3;
+/// The values of a segment that is only in a remote store count as this many times its compressed rows.
+const COMPRESSION: usize = 4;
+/// The bytes for each vector in the file of a graph, besides its code.
+const STORED_LINK_BYTES: usize = 150;
 /// Smaller segments would cost searches more than they save.
 const ROWS_MIN: usize = 16_384;
 /// The rows that a job reads at once take up to this share of the memory limit.
@@ -36,14 +45,19 @@ fn vector_dimensions(layout: &TableLayout) -> impl Iterator<Item = usize> + '_ {
     })
 }
 
-/// The bytes for each row that the largest build of an index over such rows needs.
-pub(crate) fn build_row_bytes(layout: &TableLayout) -> usize {
+/// The bytes for each vector that the build of one of the table's graphs needs.
+fn node_build_bytes(layout: &TableLayout, dim: usize) -> usize {
     let declared = layout.vector_indexes.iter().filter_map(|index| match index.kind {
         VectorIndexKind::Hnsw(params) => Some(params.m),
         VectorIndexKind::IvfFlat(_) => None,
     });
     let links = usize::from(declared.fold(HnswParams::default().m, u16::max)) * LINK_BUILD_BYTES;
-    let graph = |dim: usize| dim.next_multiple_of(64) + links + GRAPH_BUILD_BYTES;
+    dim.next_multiple_of(64) + links + GRAPH_BUILD_BYTES
+}
+
+/// The bytes for each row that the largest build of an index over such rows needs.
+pub(crate) fn build_row_bytes(layout: &TableLayout) -> usize {
+    let graph = |dim| node_build_bytes(layout, dim);
     let computed = layout.vector_indexes.iter().filter_map(|index| {
         let Indexed::Computed(vectors) = &index.of else { return None };
         Some(match vectors.form() {
@@ -56,24 +70,108 @@ pub(crate) fn build_row_bytes(layout: &TableLayout) -> usize {
     vector_dimensions(layout).map(graph).chain(computed).max().unwrap_or(KEY_BUILD_BYTES)
 }
 
-/// The most rows of a new segment.
-pub(crate) fn segment_rows_max(env: &StorageEnv, layout: &TableLayout) -> usize {
-    (env.memory.limit_bytes() / 100 * BUILD_PERCENT / build_row_bytes(layout))
-        .min(sorted_rows_max(env))
-        .max(ROWS_MIN)
-        .min(env.options.segment_rows_max)
+/// The memory for the build of a sparse or MaxSim index, from the bytes of the columns that it reads. It is 0 for other indexes.
+fn list_build_bytes(
+    layout: &TableLayout,
+    index: &VectorIndexDef,
+    bytes_of: impl FnOnce(&[ColumnId]) -> usize,
+) -> usize {
+    let Indexed::Computed(lists) = &index.of else { return 0 };
+    match lists.form() {
+        VectorForm::Dense => 0,
+        VectorForm::Sparse => bytes_of(lists.columns()) * SPARSE_BUILD_FACTOR,
+        VectorForm::Several => {
+            let vectors = bytes_of(lists.columns()) / lists.element().row_bytes(lists.dim() as u16).max(1);
+            vectors * node_build_bytes(layout, lists.dim() as usize)
+        }
+    }
 }
 
-/// Whether a segment needs a vector index, and is over a quarter too large for the build. It may be older than the index, or an
-/// earlier release or a node with more memory may have made it.
-pub(crate) fn needs_split(env: &StorageEnv, layout: &TableLayout, sealed: &Sealed) -> bool {
-    sealed.meta().rows as usize > segment_rows_max(env, layout) / 4 * 5
-        && !wanted_graphs(env, layout, sealed).is_empty()
+/// `None` if the segment is only in a remote store.
+fn column_bytes(sealed: &Sealed, columns: &[ColumnId]) -> Option<usize> {
+    let stored = columns.iter().filter(|id| sealed.meta().columns.contains(id));
+    stored.map(|id| Some(sealed.segment.value_bytes(*id)? * sealed.meta().rows as usize)).sum()
 }
 
-/// The most rows that a job puts in order at once.
-pub(crate) fn sorted_rows_max(env: &StorageEnv) -> usize {
-    (env.memory.limit_bytes() / KEY_BUILD_SHARE / KEY_BUILD_BYTES).max(ROWS_MIN)
+/// About the bytes of the values in the file of a sparse or MaxSim index.
+fn indexed_bytes(index: &VectorIndexDef, file_bytes: usize) -> usize {
+    match &index.of {
+        Indexed::Computed(lists) if lists.form() == VectorForm::Several => {
+            let vector = lists.element().row_bytes(lists.dim() as u16);
+            let graph = match index.kind {
+                VectorIndexKind::Hnsw(_) => lists.dim() as usize + STORED_LINK_BYTES,
+                VectorIndexKind::IvfFlat(_) => 0,
+            };
+            file_bytes / (vector + graph).max(1) * vector
+        }
+        _ => file_bytes,
+    }
+}
+
+/// The memory that `rows` rows of a segment add to the largest build of a sparse or MaxSim index.
+pub(crate) fn lists_build_bytes(layout: &TableLayout, sealed: &Sealed, rows: u64) -> usize {
+    let meta = sealed.meta();
+    let of_index = |index: &VectorIndexDef| {
+        list_build_bytes(layout, index, |columns| match meta.graph(index.id) {
+            Some(file) => indexed_bytes(index, file.bytes as usize),
+            None => column_bytes(sealed, columns).unwrap_or(meta.data.bytes as usize * COMPRESSION),
+        })
+    };
+    layout.vector_indexes.iter().map(of_index).max().unwrap_or(0) / meta.rows.max(1) as usize * rows as usize
+}
+
+/// The memory limit by which segments are sized. A job uses the leader's wherever it runs, because the leader would otherwise split or
+/// merge its output again and again.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Sizing {
+    limit_bytes: usize,
+}
+
+impl Sizing {
+    pub(crate) fn of(env: &StorageEnv) -> Sizing {
+        Sizing { limit_bytes: env.memory.limit_bytes() }
+    }
+
+    /// The memory for the build of one vector index.
+    pub(crate) fn build_bytes_max(self) -> usize {
+        (self.limit_bytes / 100 * BUILD_PERCENT).max(1)
+    }
+
+    /// The most rows of a new segment.
+    pub(crate) fn segment_rows_max(self, env: &StorageEnv, layout: &TableLayout) -> usize {
+        (self.build_bytes_max() / build_row_bytes(layout))
+            .min(self.sorted_rows_max())
+            .max(ROWS_MIN)
+            .min(env.options.segment_rows_max)
+    }
+
+    /// The most rows that a job puts in order at once.
+    pub(crate) fn sorted_rows_max(self) -> usize {
+        (self.limit_bytes / KEY_BUILD_SHARE / KEY_BUILD_BYTES).max(ROWS_MIN)
+    }
+
+    /// The most rows of some parts for which the sparse and MaxSim indexes can be built, judged by their average size.
+    pub(crate) fn list_rows_max(self, layout: &TableLayout, parts: &[Part]) -> usize {
+        let bytes_of = |columns: &[ColumnId]| {
+            let row_bytes = |part: &Part| columns.iter().map(|id| part.value_bytes(*id)).sum::<usize>();
+            parts.iter().map(|part| row_bytes(part) * part.rows() as usize).sum()
+        };
+        let bytes = layout.vector_indexes.iter().map(|index| list_build_bytes(layout, index, bytes_of)).max();
+        let rows: usize = parts.iter().map(|part| part.rows() as usize).sum();
+        rows.div_ceil(bytes.unwrap_or(0).div_ceil(self.build_bytes_max()).max(1))
+    }
+
+    /// Whether a segment needs a vector index, and is over a quarter too large for the build. It may be older than the index, or an
+    /// earlier release or a node with more memory may have made it.
+    pub(crate) fn needs_split(self, env: &StorageEnv, layout: &TableLayout, sealed: &Sealed) -> bool {
+        let rows = sealed.meta().rows as usize;
+        wanted_graphs(env, layout, sealed).into_iter().any(|index| {
+            let list_bytes =
+                list_build_bytes(layout, index, |columns| column_bytes(sealed, columns).unwrap_or(0));
+            rows > self.segment_rows_max(env, layout) / 4 * 5
+                || rows > 1 && list_bytes > self.build_bytes_max() / 4 * 5
+        })
+    }
 }
 
 /// The most rows that a job reads at once, if they have `stored_bytes` on average. A vector takes its full width even if it is NULL.

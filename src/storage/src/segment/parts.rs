@@ -350,8 +350,9 @@ impl Segment {
         layout: &TableLayout,
         computed: &dyn ComputedVectors,
     ) -> impl Iterator<Item = Result<ArrayRef>> {
-        (0..self.meta.rows).step_by(computed.batch_rows() as usize).map(move |start| {
-            let end = self.meta.rows.min(start.saturating_add(computed.batch_rows()));
+        let step = computed.batch_rows().min(self.index_batch_rows(layout, computed.columns()));
+        (0..self.meta.rows).step_by(step as usize).map(move |start| {
+            let end = self.meta.rows.min(start.saturating_add(step));
             computed.evaluate(&self.read(layout, computed.columns(), start..end)?)
         })
     }

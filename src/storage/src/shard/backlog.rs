@@ -3,7 +3,7 @@
 use super::Shard;
 use crate::jobs::job::{Job, JobInput, JobKind};
 use crate::jobs::policy::{OVERFULL, Pace};
-use crate::jobs::segment_size::build_row_bytes;
+use crate::jobs::segment_size::{build_row_bytes, lists_build_bytes};
 use crate::{StorageEnv, TableLayout};
 use quiver_base::{Timestamp, TxnId};
 use std::time::{Duration, Instant};
@@ -47,6 +47,19 @@ impl Shard {
         self.version().staged.get(&txn).is_some_and(|staged| staged.bytes() >= bytes_max)
     }
 
+    /// The spill of the transaction with the most staged rows in memory, unless that spill is running. A single row is left alone,
+    /// because an import or an upload is about to replace it with a segment.
+    pub fn largest_spill(&self, running: &[Job]) -> Option<Job> {
+        let version = self.version();
+        let several = version
+            .staged
+            .iter()
+            .filter(|(_, it)| it.chunks.iter().map(|chunk| chunk.len()).sum::<usize>() > 1);
+        let txn = *several.max_by_key(|(_, staged)| staged.bytes())?.0;
+        let job = Job { kind: JobKind::Spill, shard: self.id, input: JobInput::Txn(txn) };
+        (!running.iter().any(|other| other.conflicts(&job))).then_some(job)
+    }
+
     /// An estimate of the memory that a job needs to build graphs for segments.
     pub fn graph_build_bytes(&self, job: &Job, layout: &TableLayout) -> usize {
         let JobInput::Segments(segments) = &job.input else { return 0 };
@@ -55,8 +68,11 @@ impl Shard {
         }
         let version = self.version();
         let inputs = segments.iter().filter_map(|id| version.segment(*id));
-        let rows = inputs.map(|it| (it.meta().live_rows() as usize).saturating_sub(it.deletes.len()));
-        let bytes = rows.sum::<usize>() * build_row_bytes(layout);
+        let needed = inputs.map(|sealed| {
+            let rows = (sealed.meta().live_rows() as usize).saturating_sub(sealed.deletes.len());
+            (rows * build_row_bytes(layout)).max(lists_build_bytes(layout, sealed, rows as u64))
+        });
+        let bytes: usize = needed.sum();
         // Within a third of the limit, a build may hold a second code of each row.
         bytes.max((2 * bytes).min(self.env.memory.limit_bytes() / 3))
     }

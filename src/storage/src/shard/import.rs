@@ -5,6 +5,7 @@ use crate::chunk::{Born, Chunk};
 use crate::jobs::job::{Job, JobControl, JobInput, JobKind};
 use crate::jobs::publish::Change;
 use crate::jobs::run::Run;
+use crate::jobs::segment_size::Sizing;
 use crate::version::{Staged, Version};
 use crate::{Publish, ShardWrite, TableLayout};
 use quiver_base::{Error, Result, SqlState, Timestamp, TxnId};
@@ -99,7 +100,8 @@ impl Shard {
             }
             version.staged.insert(txn, staged);
             let (env, parents) = (&self.env, self.lineage.lock().parents_for(job.kind));
-            let run = Run { env, shard: self.id, version: &version, layout, as_of, control, parents };
+            let sizing = Sizing::of(env);
+            let run = Run { env, shard: self.id, version: &version, layout, as_of, control, parents, sizing };
             let mut publish = run.run(&job)?;
             if let Change::Spill { to, .. } = &mut publish.change {
                 // Replicas count only the batches that they have received.

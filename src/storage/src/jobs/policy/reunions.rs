@@ -3,7 +3,7 @@
 use super::{Pace, Policy};
 use crate::jobs::lineage::Lineage;
 use crate::jobs::run::wanted_graphs;
-use crate::jobs::segment_size::{SEGMENT_BYTES_MAX, segment_rows_max};
+use crate::jobs::segment_size::{SEGMENT_BYTES_MAX, Sizing, lists_build_bytes};
 use crate::version::sealed::Sealed;
 use quiver_base::SegmentId;
 
@@ -66,10 +66,13 @@ impl Policy<'_> {
             || self.pace == Pace::Awaited
             || lineage.waited(parent.meta().id) >= self.env.options.settle_after * READERS_PATIENCE;
         let (mut rows, mut bytes) = (self.written_rows(parent), self.written_bytes(parent));
+        let (sizing, mut build_bytes) = (Sizing::of(self.env), lists_build_bytes(self.layout, parent, rows));
         let fits = |child: &&&Sealed| {
+            build_bytes += lists_build_bytes(self.layout, child, self.written_rows(child));
             (rows, bytes) = (rows + self.written_rows(child), bytes + self.written_bytes(child));
             !is_ready
-                || rows <= segment_rows_max(self.env, self.layout) as u64
+                || rows <= sizing.segment_rows_max(self.env, self.layout) as u64
+                    && build_bytes <= sizing.build_bytes_max()
                     && bytes <= SEGMENT_BYTES_MAX
                     && has_room(bytes)
         };
