@@ -310,6 +310,10 @@ pub struct Reservation {
 impl Reservation {
     /// Reserves `bytes` more, or fails with 53200 and keeps what it had.
     pub fn try_grow(&mut self, what: &str, bytes: usize) -> Result<()> {
+        // Unchecked reservations may have passed the limit, which is no reason to refuse work that needs nothing.
+        if bytes == 0 {
+            return Ok(());
+        }
         self.budget.try_add(what, bytes)?;
         self.bytes += bytes;
         Ok(())
@@ -374,6 +378,13 @@ mod tests {
         drop(held);
         assert_eq!(budget.used_bytes(), 0);
         assert_eq!(budget.try_reserve("test", 100).expect("fits again").bytes(), 100);
+    }
+
+    #[test]
+    fn an_empty_reservation_succeeds_beyond_the_limit() {
+        let budget = MemoryBudget::new(100);
+        let _unchecked = budget.reserve_unchecked(120);
+        assert!(budget.try_reserve("test", 0).is_ok() && budget.try_reserve("test", 1).is_err());
     }
 
     #[test]

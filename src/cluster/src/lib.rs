@@ -27,6 +27,7 @@ mod intercepted;
 mod keys;
 mod layout;
 mod leases;
+mod link_list;
 mod locks;
 mod log;
 mod membership;

@@ -53,15 +53,8 @@ fn after(row: RowRef, count: u64) -> RowRef {
 }
 
 impl LinkRun {
-    /// Adds a link at the end of a list.
-    pub(crate) fn push(runs: &mut Vec<LinkRun>, from: RowRef, to: Link) {
-        match runs.last_mut() {
-            Some(last) if last.at(last.count) == (from, to) => last.count += 1,
-            _ => runs.push(LinkRun { from, to, count: 1 }),
-        }
-    }
-
-    fn at(&self, offset: u64) -> (RowRef, Link) {
+    /// The link at an offset, which may lie beyond the run.
+    pub(crate) fn at(&self, offset: u64) -> (RowRef, Link) {
         (after(self.from, offset), Link { row: after(self.to.row, offset), ..self.to })
     }
 

@@ -42,6 +42,10 @@ const AFTER_FAILURE: Duration = Duration::from_secs(1);
 const ADMISSION_POLL: Duration = Duration::from_millis(10);
 /// The longest that a writer waits for a spill before it stages its next rows.
 const SPILL_WAIT_MAX: Duration = Duration::from_secs(2);
+/// It stops waiting sooner if it finds no flush or spill running this many times in a row.
+const IDLE_POLLS_MAX: usize = 5;
+/// The committed and staged rows of all shards may take this share of the memory limit before the largest shards give theirs up.
+const UNFLUSHED_SHARE: usize = 3;
 
 /// A job that is running now, for pg_stat_progress_create_index.
 #[derive(Clone, Debug)]
@@ -106,7 +110,7 @@ pub(crate) struct Scheduler {
     wake: Notify,
     /// Counts jobs that ended.
     ended: watch::Sender<u64>,
-    /// A writer is waiting for memory: flush the largest shard.
+    /// A writer is waiting for memory: flush or spill the largest shard.
     pressure: AtomicBool,
     stopping: AtomicBool,
     task: Mutex<Option<JoinHandle<()>>>,
@@ -120,8 +124,8 @@ struct State {
     next_id: u64,
     /// Shards that need a job, and since when they have not finished one.
     waiting: HashMap<ShardId, Instant>,
-    /// Shards whose last job failed, and when they may try again.
-    backing_off: HashMap<ShardId, Instant>,
+    /// Shards whose last job failed, with the time at which they may try again and the kind of that job.
+    backing_off: HashMap<ShardId, (Instant, JobKind)>,
     /// Shards that no table names, with the reads that may still want them.
     orphans: HashMap<ShardId, u64>,
     /// When objects of dropped shards are looked for again.
@@ -259,6 +263,25 @@ impl Scheduler {
         self.schedule(cluster).await;
         cluster.history.renew_record_if_due();
         self.sweep_again(cluster);
+    }
+
+    fn has_many_unflushed(&self, cluster: &Cluster) -> bool {
+        let mut agenda = self.agenda.lock();
+        agenda.catch_up(cluster);
+        agenda.unflushed.total() as usize > cluster.memory().limit_bytes() / UNFLUSHED_SHARE
+    }
+
+    /// Waits while all shards together have many rows in memory, and flushes or spills are making them fewer.
+    pub(crate) async fn keep_pace_with_flushes(&self, cluster: &Cluster) {
+        let frees_memory = |it: &RunningJob| matches!(it.job.kind, JobKind::Flush | JobKind::Spill);
+        let (deadline, mut idle_polls) = (Instant::now() + SPILL_WAIT_MAX, 0);
+        while self.has_many_unflushed(cluster) && idle_polls < IDLE_POLLS_MAX && Instant::now() < deadline {
+            idle_polls = if self.state.lock().running.iter().any(frees_memory) { 0 } else { idle_polls + 1 };
+            if idle_polls == 1 {
+                self.wake();
+            }
+            tokio::time::sleep(ADMISSION_POLL).await;
+        }
     }
 
     /// Waits while a transaction has many staged rows in a shard's memory and a spill of that shard is running. A checkpoint copies

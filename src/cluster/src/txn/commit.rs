@@ -3,11 +3,11 @@
 use super::Txn;
 use super::buffer::split_write;
 use crate::command::{Command, Kind};
+use crate::link_list::LinkList;
 use crate::meta::{Stored, encode_content};
 use crate::proposer::Stamp;
 use crate::recovery::OwnTables;
 use crate::requests::{Outcome, is_outcome_unknown};
-use crate::row_refs::LinkRun;
 use bytes::Bytes;
 use futures::FutureExt;
 use quiver_base::{Error, Result, ShardId, SqlState, Term, TxnId};
@@ -15,6 +15,7 @@ use quiver_catalog::CatalogEdit;
 use quiver_storage::ShardWrite;
 use std::panic::AssertUnwindSafe;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use tokio::runtime::Handle;
 
@@ -100,14 +101,13 @@ impl Txn {
     }
 
     /// Lets other transactions follow the rows that this one has updated, with the locks that they hold or wait for.
-    fn announce_successors(&self) -> Result<Vec<LinkRun>> {
-        let links =
-            self.locks.replaced(|row| self.is_own(&row) && !self.buffer.is_deleted(row.shard, row.row));
+    fn announce_successors(&self) -> Result<Arc<LinkList>> {
+        let links = Arc::new(
+            self.locks.replaced(|row| self.is_own(&row) && !self.buffer.is_deleted(row.shard, row.row)),
+        );
         if !links.is_empty() {
             self.group.successors.announce(self.pin_term()?, &links);
-            self.cluster
-                .locks
-                .pass_on(links.iter().flat_map(|run| run.links()).map(|(old, new)| (old, new.row)));
+            self.cluster.locks.pass_on(links.links().map(|(old, new)| (old, new.row)));
         }
         Ok(links)
     }
@@ -195,7 +195,7 @@ impl Txn {
         if self.has_placeholders
             || can_be_staged && self.is_buffer_large() && !Box::pin(self.write_early()).await?
         {
-            self.stage().await?;
+            Box::pin(self.stage()).await?;
         }
         self.map_if_large(can_be_staged);
         Ok(())
@@ -219,6 +219,10 @@ impl Txn {
         let shards: Vec<_> = writes.iter().filter_map(|(shard, _)| self.group.shard(*shard)).collect();
         for shard in shards {
             self.cluster.scheduler.keep_pace_with_spills(&shard, txn).await;
+        }
+        // The rows of an upload do not come into this node's memory.
+        if !self.has_placeholders {
+            self.cluster.scheduler.keep_pace_with_flushes(&self.cluster).await;
         }
         let imported = self.take_imported(&mut writes);
         let bypassed = match self.has_placeholders {

@@ -7,8 +7,9 @@ use super::read::SnapshotSource;
 use super::{RowRef, TxnOptions, concurrent_update, outdated, read_only};
 use crate::Cluster;
 use crate::data::DataGroup;
+use crate::link_list::LinkList;
 use crate::locks::{Grant, LockSet, Mode, Resource};
-use crate::row_refs::{Link, LinkRun};
+use crate::row_refs::Link;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 use quiver_base::{
@@ -66,7 +67,7 @@ pub(crate) struct TxnLocks {
     term: OnceLock<Term>,
     /// For each version that the transaction has made by an update, the committed version that it stems from. The ids ascend, and
     /// include those that a savepoint has taken back.
-    origins: Mutex<HashMap<ShardId, Vec<LinkRun>>>,
+    origins: Mutex<HashMap<ShardId, LinkList>>,
 }
 
 impl TxnLocks {
@@ -109,33 +110,32 @@ impl TxnLocks {
 
     /// The committed version from which one of the transaction's own versions stems. A row that it has inserted has none.
     pub(super) fn origin(&self, own: RowRef) -> Option<Link> {
-        let origins = self.origins.lock();
-        let of_shard = origins.get(&own.shard)?;
-        of_shard.get(of_shard.partition_point(|run| run.end() <= own))?.get(own)
+        self.origins.lock().get(&own.shard)?.get(own)
     }
 
     pub(super) fn add_origins(&self, versions: Vec<(RowRef, Link)>) {
         let mut origins = self.origins.lock();
         for (own, origin) in versions {
-            LinkRun::push(origins.entry(own.shard).or_default(), own, origin);
+            origins.entry(own.shard).or_default().push(own, origin);
         }
     }
 
     /// The committed versions that the transaction has replaced, each with its own version that `is_current`.
-    pub(super) fn replaced(&self, is_current: impl Fn(RowRef) -> bool) -> Vec<LinkRun> {
-        let mut replaced = Vec::new();
-        for (own, origin) in self.origins.lock().values().flatten().flat_map(|run| run.links()) {
+    pub(super) fn replaced(&self, is_current: impl Fn(RowRef) -> bool) -> LinkList {
+        let mut replaced = LinkList::default();
+        for (own, origin) in self.origins.lock().values().flat_map(LinkList::links) {
             if is_current(own) {
-                LinkRun::push(&mut replaced, origin.row, Link { row: own, ..origin });
+                replaced.push(origin.row, Link { row: own, ..origin });
             }
         }
+        replaced.sort();
         replaced
     }
 
     /// The transaction's own version of a committed one, if it has one that `is_current`. The search begins with its latest updates.
     fn own_version(&self, origin: RowRef, is_current: impl Fn(RowRef) -> bool) -> Option<RowRef> {
-        self.origins.lock().values().find_map(|runs| {
-            runs.iter().rev().filter_map(|run| run.source_of(origin)).find(|own| is_current(*own))
+        self.origins.lock().values().find_map(|list| {
+            list.runs().rev().filter_map(|run| run.source_of(origin)).find(|own| is_current(*own))
         })
     }
 }

@@ -160,6 +160,20 @@ impl Unflushed {
         self.shards.values().map(|bytes| bytes.staged).max().unwrap_or(0)
     }
 
+    /// Staged rows of all shards.
+    pub(super) fn all_staged(&self) -> u64 {
+        self.total - self.committed.values().sum::<u64>()
+    }
+
+    /// The shards with the most staged rows in descending order, down to an eighth of the first.
+    pub(super) fn largest_staged(&self) -> Vec<ShardId> {
+        let mut staged: Vec<_> =
+            self.shards.iter().map(|(id, it)| (it.staged, *id)).filter(|it| it.0 > 0).collect();
+        staged.sort_unstable();
+        let least = staged.last().map_or(0, |(most, _)| most / 8);
+        staged.into_iter().rev().take_while(|(bytes, _)| *bytes >= least).map(|(_, id)| id).collect()
+    }
+
     /// The shards that have committed rows in memory, the one with the most first.
     pub(super) fn largest(&self) -> impl Iterator<Item = ShardId> + use<'_> {
         self.by_size.iter().rev().take_while(|(bytes, _)| *bytes > 0).map(|(_, id)| *id)

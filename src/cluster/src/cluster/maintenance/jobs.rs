@@ -147,7 +147,7 @@ impl Scheduler {
         place: TableShard,
     ) -> bool {
         let until = self.state.lock().backing_off.get(&place.shard.id()).copied();
-        if until.is_some_and(|until| until > Instant::now()) {
+        if until.is_some_and(|(until, _)| until > Instant::now()) {
             return true;
         }
         let oldest = oldest_needed(&cluster.replica, group, place.database);
@@ -224,7 +224,7 @@ impl Scheduler {
             );
         }
         let rest = if error.state() == SqlState::DISK_FULL { FULL_BACK_OFF } else { BACK_OFF };
-        self.state.lock().backing_off.insert(job.shard, Instant::now() + rest);
+        self.state.lock().backing_off.insert(job.shard, (Instant::now() + rest, job.kind));
     }
 
     /// Fails with the reason if no further job of a shard can succeed on this node. A job may also have been [hurried](Self::hurry),

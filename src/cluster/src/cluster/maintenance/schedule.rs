@@ -10,12 +10,17 @@ use crate::replica::Located;
 use quiver_base::ShardId;
 use quiver_catalog::Catalog;
 use quiver_storage::{Job, JobKind, Shard};
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 /// Rows in memory of one group, at most, in shards that are full: a checkpoint holds them all.
 const UNFLUSHED_SHARDS: usize = 16;
+/// Committed or staged rows that take less than this share of the memory limit are not worth the small segments that they would make.
+const WORTHWHILE_SHARE: usize = 16;
+/// A shortage of memory starts no further spill while this many run.
+const SPILLS_MAX: usize = 2;
 
 impl Scheduler {
     /// One round of a node that leads: starts what shards need, as far as there are threads, and removes what nobody needs.
@@ -36,8 +41,18 @@ impl Scheduler {
         let unflushed = self.agenda.lock().unflushed.of_fullest_group();
         let is_full =
             unflushed as usize > UNFLUSHED_SHARDS * cluster.replica.config.storage.memtable_bytes_max;
-        if self.pressure.swap(false, Ordering::AcqRel) || is_full {
+        let is_urgent = self.pressure.swap(false, Ordering::AcqRel);
+        let is_short = is_urgent || self.has_many_unflushed(cluster);
+        let (staged, total) = {
+            let unflushed = &self.agenda.lock().unflushed;
+            (unflushed.all_staged(), unflushed.total())
+        };
+        let worthwhile = (cluster.memory().limit_bytes() / WORTHWHILE_SHARE) as u64;
+        if is_urgent || is_full || is_short && total - staged >= worthwhile {
             self.flush_largest(cluster);
+        }
+        if is_short && staged >= worthwhile {
+            self.spill_largest(cluster);
         }
     }
 
@@ -119,14 +134,44 @@ impl Scheduler {
         }));
     }
 
-    /// The shard with the most rows in memory gives them up, unless its last job has just failed.
+    /// The shards whose flush or spill has just failed. A failed merge does not count, because it may have lacked the memory that they free.
+    fn unable_to_flush(&self) -> HashSet<ShardId> {
+        let (state, now) = (self.state.lock(), Instant::now());
+        let failed = state
+            .backing_off
+            .iter()
+            .filter(|(_, (until, kind))| *until > now && matches!(kind, JobKind::Flush | JobKind::Spill));
+        failed.map(|(id, _)| *id).collect()
+    }
+
+    /// The shards with the most staged rows give them up. A load into many partitions fills memory before any of them is due for a spill.
+    fn spill_largest(self: &Arc<Self>, cluster: &Arc<Cluster>) {
+        let (catalog, uncommitted, unable) =
+            (cluster.catalog(), cluster.recovery.uncommitted_tables(), self.unable_to_flush());
+        let largest = self.agenda.lock().unflushed.largest_staged();
+        for id in largest.into_iter().filter(|id| !unable.contains(id)).take(SPILLS_MAX) {
+            if self.state.lock().running.iter().filter(|it| it.job.kind == JobKind::Spill).count()
+                >= SPILLS_MAX
+            {
+                return;
+            }
+            let Some((group, shard)) = cluster.replica.locate(id) else { continue };
+            let place = table_shard(cluster, &catalog, shard).or_else(|| {
+                let (database, table) = uncommitted.iter().find(|(_, table)| table.shards.contains(&id))?;
+                written_shards(cluster, *database, &group, table).into_iter().find(|it| it.shard.id() == id)
+            });
+            if let Some(place) = place
+                && let Some(job) = self.claim(&place, |running, _| place.shard.largest_spill(running))
+            {
+                drop(self.spawn(cluster, &group, place, job, None));
+            }
+        }
+    }
+
+    /// The shard with the most committed rows in memory gives them up.
     fn flush_largest(self: &Arc<Self>, cluster: &Arc<Cluster>) {
-        let catalog = cluster.catalog();
-        let backing_off = self.state.lock().backing_off.clone();
-        let may_run = |id: &ShardId| {
-            catalog.keeper_of(*id).is_some()
-                && backing_off.get(id).is_none_or(|until| *until <= Instant::now())
-        };
+        let (catalog, unable) = (cluster.catalog(), self.unable_to_flush());
+        let may_run = |id: &ShardId| catalog.keeper_of(*id).is_some() && !unable.contains(id);
         let largest = self.agenda.lock().unflushed.largest().find(may_run);
         let Some((group, shard)) = largest.and_then(|id| cluster.replica.locate(id)) else { return };
         let Some(place) = table_shard(cluster, &catalog, shard) else { return };

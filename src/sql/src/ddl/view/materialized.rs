@@ -18,12 +18,11 @@ use quiver_cluster::{ConflictMode, RowRef};
 use quiver_parser::ddl::{CreateTable, TableSource};
 use quiver_settings::NestedSettings;
 use quiver_types::from_datafusion;
-use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
-/// The memory that a concurrent refresh takes for each old row.
-const DIGEST_BYTES: usize = 128;
+/// The lowest bit of an old row's digest is set until a new row matches it. Clearing it in the first such row keeps a list sorted.
+const UNMATCHED: u128 = 1;
 
 pub(in crate::ddl) async fn create(ctx: &mut StatementContext<'_>, create: &CreateTable) -> Result<Outcome> {
     const TAG: &str = "CREATE MATERIALIZED VIEW";
@@ -125,29 +124,40 @@ async fn replace(ctx: &mut StatementContext<'_>, table: &Table, with_data: bool)
     if with_data { fill(ctx, table.id, query_of(ctx, table)?).await } else { done("SELECT 0") }
 }
 
+/// Marks one of the sorted old rows that has a digest and no match yet. Returns whether there was one.
+fn mark_match(old: &mut [(u128, RowRef)], digest: u128) -> bool {
+    let at = old.partition_point(|(own, _)| *own < digest);
+    let Some((own, _)) = old.get_mut(at).filter(|(own, _)| *own == digest) else { return false };
+    *own &= !UNMATCHED;
+    true
+}
+
 /// Writes only the rows that differ, so that the segments and indexes of the others stay.
 async fn apply_differences(ctx: &mut StatementContext<'_>, table: &Arc<Table>) -> Result<()> {
     let (width, keys) = (table.columns.len(), [RandomState::new(), RandomState::new()]);
     let converter =
         RowConverter::new(table.columns.iter().map(|it| SortField::new(it.ty.arrow_type())).collect())?;
-    // Rows are compared by 128 bits of a hash with a secret key, so that their values need not stay in memory.
-    let digests = |columns: &[ArrayRef]| -> Result<Vec<[u64; 2]>> {
+    // Rows are compared by 127 bits of a hash with a secret key, so that their values need not stay in memory.
+    let digests = |columns: &[ArrayRef]| -> Result<Vec<u128>> {
         Ok(converter
             .convert_columns(&columns[..width])?
             .iter()
-            .map(|row| keys.each_ref().map(|key| key.hash_one(row)))
+            .map(|row| {
+                (u128::from(keys[0].hash_one(row)) << 64) | u128::from(keys[1].hash_one(row)) | UNMATCHED
+            })
             .collect())
     };
-    let mut old: HashMap<[u64; 2], Vec<RowRef>> = HashMap::new();
+    let mut old: Vec<(u128, RowRef)> = Vec::new();
     let (newest, mut added) = (Binder::of_newest(ctx), ctx.row_store("rows of a concurrent refresh"));
     let mut memory = ctx.memory.empty();
     let mut rows = newest.start(&newest.scan_with_places(table)?).await?;
     while let Some(batch) = rows.try_next().await.map_err(from_datafusion)? {
-        memory.try_grow("rows of a concurrent refresh", batch.num_rows() * DIGEST_BYTES)?;
+        memory.try_grow("rows of a concurrent refresh", batch.num_rows() * size_of::<(u128, RowRef)>())?;
         for (at, digest) in digests(batch.columns())?.into_iter().enumerate() {
-            old.entry(digest).or_default().extend(row_at(&batch, [width, width + 1], at));
+            old.extend(row_at(&batch, [width, width + 1], at).map(|row| (digest, row)));
         }
     }
+    old.sort_unstable();
     let (binder, query) = (Binder::new(ctx, &[]), query_of(ctx, table)?);
     let mut rows = binder.start(&query.plan).await?;
     while let Some(batch) = rows.try_next().await.map_err(from_datafusion)? {
@@ -155,10 +165,14 @@ async fn apply_differences(ctx: &mut StatementContext<'_>, table: &Arc<Table>) -
         let new = digests(batch.columns())?
             .into_iter()
             .enumerate()
-            .filter(|(_, digest)| old.get_mut(digest).and_then(Vec::pop).is_none());
+            .filter(|(_, digest)| !mark_match(&mut old, *digest));
         added.push(take_rows(&batch, &new.map(|(at, _)| at).collect::<Vec<_>>())?)?;
     }
-    let gone: Vec<RowRef> = old.into_values().flatten().collect();
+    let mut gone: Vec<RowRef> =
+        old.into_iter().filter(|(digest, _)| digest & UNMATCHED != 0).map(|(_, row)| row).collect();
+    gone.shrink_to_fit();
+    gone.sort_unstable();
+    memory.resize_unchecked(size_of_val(&gone[..]));
     ctx.txn.refuse_unseen_rows(&gone)?;
     ctx.txn.delete(table, &gone).await?;
     for batch in added.into_batches().filter(|it| !it.as_ref().is_ok_and(|it| it.num_rows() == 0)) {
