@@ -137,10 +137,13 @@ pub(super) fn take_all_but_last_row(write: &mut ShardWrite) -> Option<Vec<Arc<Ro
 impl Txn {
     /// Lets the rows that are inserted from now on bypass the log. An archived log must hold every row, because a restore may have to
     /// do without the newest segments, so this has no effect on a node with an archive. Nor has it any after a savepoint.
-    pub fn begin_import(&mut self) {
+    /// Returns whether this call has begun an import. A statement in a trigger may find one running.
+    pub fn begin_import(&mut self) -> bool {
+        let was_off = self.import == Import::Off;
         if self.cluster.archive().is_none() && self.savepoints.is_empty() {
             self.import = Import::Running;
         }
+        was_off && self.import == Import::Running
     }
 
     /// Begins an import for a statement that is about to replace rows of `bytes` in all, if that keeps many vectors out of the log.
@@ -149,11 +152,7 @@ impl Txn {
         let is_vector = |ty: &SqlType| matches!(ty, SqlType::Vector(_) | SqlType::Halfvec(_));
         let pays = bytes > self.cluster.replica.config.txn_stage_bytes
             && table.columns.iter().any(|column| !column.dropped && is_vector(&column.ty));
-        if !pays || self.import != Import::Off {
-            return false;
-        }
-        self.begin_import();
-        self.import != Import::Off
+        pays && self.begin_import()
     }
 
     /// Writes the last segments of an import.

@@ -177,9 +177,13 @@ pub(in crate::ddl) async fn fill(
     let binder = Binder::new(ctx, &[]);
     let mut stream = binder.start(&bound.plan).await?;
     let mut rows = 0;
+    let is_import = ctx.txn.begin_import();
     while let Some(batch) = stream.next().await {
         let batch = as_stored(&binder, &table, &bound, &batch.map_err(from_datafusion)?)?;
         rows += ctx.txn.insert(&table, &batch, ConflictMode::Error).await?.inserted.len();
+    }
+    if is_import {
+        Box::pin(ctx.txn.end_import()).await?;
     }
     Ok(Outcome::Done(format!("SELECT {rows}")))
 }
