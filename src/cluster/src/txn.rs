@@ -161,8 +161,10 @@ pub struct Txn {
     installs: u64,
     savepoints: Vec<Mark>,
     memory: Reservation,
-    /// For what it remembers of ended rows and deferred keys.
+    /// For deferred keys, and for the rows that it removes from its clones.
     bookkeeping: Reservation,
+    /// The most that its deletes and the links between its versions have taken.
+    deletes_memory: Reservation,
     /// The session's own transactional state.
     undoable: Option<Arc<dyn Undoable>>,
     /// Dropped with the transaction.
@@ -197,8 +199,6 @@ pub trait Undoable: Send + Sync + std::fmt::Debug {
     fn truncate(&self, position: usize);
 }
 
-/// The memory of one row in the set of those that the transaction has ended, in bytes.
-const DELETE_BYTES: usize = 20;
 /// How long a rollback waits for the bucket to take the entry that discards its staged rows.
 const ABORT_WAIT_MAX: Duration = Duration::from_millis(250);
 
@@ -251,6 +251,7 @@ impl Txn {
             installs,
             savepoints: Vec::new(),
             memory,
+            deletes_memory: bookkeeping.budget().empty(),
             bookkeeping,
             undoable: None,
             kept: Vec::new(),
@@ -265,7 +266,8 @@ impl Txn {
 
     /// Reserves its rows and locks from `memory` in place of the node's. Call it before the first statement.
     pub fn reserve_from(&mut self, memory: &Arc<MemoryBudget>) {
-        (self.memory, self.bookkeeping) = (memory.empty(), memory.empty());
+        (self.memory, self.bookkeeping, self.deletes_memory) =
+            (memory.empty(), memory.empty(), memory.empty());
         self.locks.set.count_in(memory.empty());
     }
 
@@ -465,16 +467,19 @@ impl Txn {
     }
 
     fn end_rows(&mut self, rows: &[RowRef]) -> Result<usize> {
-        self.bookkeeping.try_grow("a transaction's deletes", rows.len() * DELETE_BYTES)?;
-        if let [only] = rows {
-            return Ok(self.buffer.delete(only.shard, vec![only.row]));
-        }
-        let mut by_shard: BTreeMap<ShardId, Vec<RowId>> = BTreeMap::new();
-        for row in rows {
-            by_shard.entry(row.shard).or_default().push(row.row);
-        }
-        let buffer = &mut self.buffer;
-        Ok(by_shard.into_iter().map(|(shard, rows)| buffer.delete(shard, rows)).sum())
+        let ended = if let [only] = rows {
+            self.buffer.delete(only.shard, vec![only.row])
+        } else {
+            let mut by_shard: BTreeMap<ShardId, Vec<RowId>> = BTreeMap::new();
+            for row in rows {
+                by_shard.entry(row.shard).or_default().push(row.row);
+            }
+            by_shard.into_iter().map(|(shard, rows)| self.buffer.delete(shard, rows)).sum()
+        };
+        let more = (self.buffer.delete_bytes() + self.locks.origin_bytes())
+            .saturating_sub(self.deletes_memory.bytes());
+        self.deletes_memory.try_grow("a transaction's deletes", more)?;
+        Ok(ended)
     }
 
     /// Fresh oids.

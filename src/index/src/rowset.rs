@@ -183,15 +183,16 @@ pub(crate) fn window(words: &[u64], bits: Range<u32>) -> Vec<u64> {
 
 /// The positions of the set bits, ascending.
 pub(crate) fn positions(words: impl Iterator<Item = u64>) -> impl Iterator<Item = u32> {
-    words.enumerate().flat_map(|(at, mut word)| {
-        std::iter::from_fn(move || {
-            if word == 0 {
-                return None;
-            }
-            let bit = word.trailing_zeros();
-            word &= word - 1;
-            Some(at as u32 * 64 + bit)
-        })
+    words.enumerate().flat_map(|(at, word)| set_bits(word).map(move |bit| at as u32 * 64 + bit))
+}
+
+/// The positions of the bits that are set, from the lowest up.
+#[inline]
+pub fn set_bits(mut mask: u64) -> impl Iterator<Item = u32> {
+    std::iter::from_fn(move || {
+        let lowest = mask.trailing_zeros();
+        mask &= mask.checked_sub(1)?;
+        Some(lowest)
     })
 }
 

@@ -19,6 +19,7 @@ mod lazy;
 mod memtable;
 pub mod objects;
 mod random;
+mod row_id_set;
 mod rows;
 mod search;
 mod segment;
@@ -55,6 +56,7 @@ pub use quiver_base::ComputedValues;
 pub use quiver_base::key::{KeyEncoder, encode_key, key_hash};
 #[cfg(feature = "testing")]
 pub use random::repeat_ids;
+pub use row_id_set::RowIdSet;
 pub use rows::logged::LoggedWrite;
 pub use rows::mapped_rows::MappedRows;
 pub use rows::{RowBatch, ShardWrite};

@@ -23,13 +23,13 @@ pub(crate) use scan::passing;
 use crate::chunk::{Born, Chunk};
 use crate::filter::Matched;
 use crate::memtable::index::MemtableIndex;
+use crate::row_id_set::RowIdSet;
 use crate::version::Version;
 use crate::version::tombstones::Tombstones;
 use crate::visibility::Alive;
 use crate::{RowBatch, RowFilter};
 use arrow::record_batch::RecordBatch;
 use expired::ExpiredRows;
-use hashbrown::HashSet;
 use own_deletes::OwnDeletes;
 use part::Part;
 use quiver_base::{ColumnId, Error, MemoryBudget, Result, RowId, Timestamp, TxnId};
@@ -180,7 +180,7 @@ impl Snapshot {
     pub fn with_overlay(
         &self,
         inserts: &[Arc<OwnRows>],
-        deletes: Arc<HashSet<RowId>>,
+        deletes: Arc<RowIdSet>,
         memory: &Arc<MemoryBudget>,
     ) -> Arc<Snapshot> {
         let own = inserts.iter().filter(|rows| !rows.row_ids.is_empty()).map(|rows| rows.part(memory));

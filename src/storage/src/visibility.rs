@@ -4,7 +4,7 @@
 use imbl::Vector;
 use parking_lot::Mutex;
 use quiver_base::{Result, Timestamp};
-use quiver_index::RowSet;
+use quiver_index::{RowSet, set_bits};
 use roaring::RoaringBitmap;
 use std::cmp::Ordering;
 use std::ops::Range;
@@ -36,11 +36,12 @@ pub(crate) struct InMemory;
 
 impl Stored for InMemory {}
 
-/// Neighbouring rows that one commit has deleted.
+/// Those of 64 neighbouring rows that one commit has deleted.
 #[derive(Clone, Copy, Debug)]
 struct Run {
     first: u32,
-    count: u32,
+    /// The lowest bit stands for `first`.
+    rows: u64,
     /// The number of deletes in the earlier runs.
     before: u32,
     ts: Timestamp,
@@ -49,7 +50,16 @@ struct Run {
 impl Run {
     /// The number of deletes up to its end.
     fn end(&self) -> usize {
-        (self.before + self.count) as usize
+        (self.before + self.rows.count_ones()) as usize
+    }
+
+    fn slots(self) -> impl Iterator<Item = u32> {
+        set_bits(self.rows).map(move |offset| self.first + offset)
+    }
+
+    /// Whether a row fits in the mask after all others, so that the earlier deletes keep their numbers.
+    fn can_append(&self, row: u32) -> bool {
+        row.checked_sub(self.first).and_then(|offset| self.rows.checked_shr(offset)) == Some(0)
     }
 }
 
@@ -123,14 +133,14 @@ impl Deletes {
     pub(crate) fn push(&mut self, row: u32, ts: Timestamp) {
         let before = self.len() as u32;
         match self.runs.back_mut() {
-            Some(last) if (last.first + last.count, last.ts) == (row, ts) => last.count += 1,
-            _ => self.runs.push_back(Run { first: row, count: 1, before, ts }),
+            Some(last) if last.ts == ts && last.can_append(row) => last.rows |= 1 << (row - last.first),
+            _ => self.runs.push_back(Run { first: row, rows: 1, before, ts }),
         }
     }
 
     /// Deletes in commit order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (u32, Timestamp)> + '_ {
-        self.runs.iter().flat_map(|run| (run.first..run.first + run.count).map(|row| (row, run.ts)))
+        self.runs.iter().flat_map(|run| run.slots().map(|row| (row, run.ts)))
     }
 
     /// How many there are.
@@ -224,8 +234,8 @@ impl Deletes {
         let runs =
             self.runs_while(|run| run.end() <= from)..self.runs_while(|run| (run.before as usize) < to);
         for run in self.runs.focus().narrow(runs) {
-            let numbers = from.max(run.before as usize)..to.min(run.end());
-            slots.extend(numbers.map(|number| run.first + (number as u32 - run.before)));
+            let before = run.before as usize;
+            slots.extend(run.slots().take(to - before).skip(from.saturating_sub(before)));
         }
         stored.positions_of(slots)
     }
@@ -257,6 +267,18 @@ mod tests {
     fn alive(deletes: &Deletes, read_ts: u64) -> Vec<u32> {
         let alive = deletes.alive(10, Timestamp(read_ts), |_| true, true, &LastIsDead).unwrap();
         (0..10).filter(|row| alive.contains(*row)).collect()
+    }
+
+    #[test]
+    fn scattered_deletes_share_runs_and_keep_their_order() {
+        let rows: Vec<u32> = (0..200).step_by(3).chain([263, 262, 326, 1]).collect();
+        let mut deletes = Deletes::default();
+        rows.iter().for_each(|row| deletes.push(*row, Timestamp(1)));
+        assert_eq!((deletes.len(), deletes.runs.len()), (rows.len(), 8));
+        assert!(deletes.iter().map(|(row, _)| row).eq(rows.iter().copied()));
+        for numbers in [0..rows.len(), 5..6, 21..45, 22..44] {
+            assert_eq!(deletes.positions(numbers.clone(), &InMemory).unwrap(), rows[numbers]);
+        }
     }
 
     #[test]

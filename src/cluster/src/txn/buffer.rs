@@ -4,9 +4,8 @@ use crate::data::is_temporary;
 use arrow::array::BooleanArray;
 use arrow::compute::{concat_batches, filter_record_batch};
 use arrow::record_batch::RecordBatch;
-use hashbrown::HashSet;
 use quiver_base::{Result, RowId, ShardId, batch_bytes};
-use quiver_storage::{OwnRows, RowBatch, ShardWrite};
+use quiver_storage::{OwnRows, RowBatch, RowIdSet, ShardWrite};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
@@ -36,7 +35,7 @@ pub(crate) struct ShardBuffer {
     /// Rows, each batch with ids above those of the batches before.
     pub(crate) inserts: Vec<Arc<OwnRows>>,
     /// All row versions that this transaction ended, staged ones included.
-    pub(crate) deletes: Arc<HashSet<RowId>>,
+    pub(crate) deletes: Arc<RowIdSet>,
     /// First id and one past the last of runs of rows that it inserted, staged ones included; ascending.
     own_rows: Vec<(u64, u64)>,
     /// The first of `inserts` lie in mapped files. For each of these, this has the bytes of memory that it saves.
@@ -136,6 +135,8 @@ impl ShardBuffer {
         }
         let is_written = |row: &&RowId| Some(*row) <= last_whole || self.find(**row).is_none();
         write.deletes = pending_deletes.iter().filter(is_written).copied().collect();
+        // A shard keeps the deletes of a commit compact if they arrive in order.
+        write.deletes.sort_unstable();
         Ok(write)
     }
 }
@@ -157,7 +158,7 @@ fn merged(older: &RowBatch, newer: &RowBatch) -> Option<RowBatch> {
 }
 
 /// The rows of a batch that are not in `gone`; `None` if that is none.
-fn without(batch: &Arc<RowBatch>, gone: &HashSet<RowId>) -> Result<Option<Arc<RowBatch>>> {
+fn without(batch: &Arc<RowBatch>, gone: &RowIdSet) -> Result<Option<Arc<RowBatch>>> {
     let keep: Vec<bool> = match gone.is_empty() {
         true => return Ok(Some(batch.clone())),
         false => batch.row_ids.iter().map(|row| !gone.contains(row)).collect(),
@@ -316,6 +317,12 @@ impl Buffer {
             self.ops.push(Op::Delete { shard, count });
         }
         count
+    }
+
+    /// The memory of the sets of ended rows and of the deletes that the log has not been told of.
+    pub(crate) fn delete_bytes(&self) -> usize {
+        let pending: usize = self.pending_deletes.values().map(|rows| size_of_val(&rows[..])).sum();
+        pending + self.written.shards.values().map(|part| part.deletes.memory_bytes()).sum::<usize>()
     }
 
     /// Whether this transaction ended the row.

@@ -3,7 +3,7 @@
 
 use super::buffer::split_write;
 use super::commit::ENTRY_BYTES;
-use super::{DELETE_BYTES, Txn, outdated};
+use super::{Txn, outdated};
 use crate::command::{Command, Kind};
 use crate::proposer::Stamp;
 use crate::threads::blocking;
@@ -142,7 +142,7 @@ impl Txn {
         for segment in shard.later_segments(as_of) {
             let shard = shard.clone();
             let deletes = blocking(move || shard.later_rows(segment, as_of)).await?;
-            self.bookkeeping.try_grow("a transaction's deletes", deletes.len() * DELETE_BYTES)?;
+            self.bookkeeping.try_grow("a transaction's deletes", size_of_val(&deletes[..]))?;
             self.amend(clone, ShardWrite { deletes, ..ShardWrite::default() }, as_of).await?;
         }
         Ok(())

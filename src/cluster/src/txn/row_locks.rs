@@ -113,6 +113,10 @@ impl TxnLocks {
         self.origins.lock().get(&own.shard)?.get(own)
     }
 
+    pub(super) fn origin_bytes(&self) -> usize {
+        self.origins.lock().values().map(LinkList::memory_bytes).sum()
+    }
+
     pub(super) fn add_origins(&self, versions: Vec<(RowRef, Link)>) {
         let mut origins = self.origins.lock();
         for (own, origin) in versions {

@@ -210,7 +210,6 @@ impl Version {
         let deleted = taken.iter().flat_map(|entry| {
             entry.deletes.iter().map(|(row, ts)| (entry.chunk.row_ids()[row as usize], ts))
         });
-        let deleted = deleted.collect();
         let newer = self.settle(deleted, as_of);
         self.add_segments(add, &newer, env);
         Some(Vec::new())
@@ -253,7 +252,7 @@ impl Version {
         let (removed, kept) = std::mem::take(&mut self.segments).into_iter().partition(is_removed);
         self.segments = kept;
         let removed: Vec<Sealed> = removed;
-        let newer = self.settle(removed.iter().flat_map(deleted_rows).collect(), as_of);
+        let newer = self.settle(removed.iter().flat_map(deleted_rows), as_of);
         self.add_segments(add, &newer, env);
         Some(removed)
     }
@@ -294,7 +293,7 @@ impl Version {
         if bitmap_age(&old) != previous {
             return None;
         }
-        let newer = self.settle(deleted_rows(&old).collect(), deletes.as_of);
+        let newer = self.settle(deleted_rows(&old), deletes.as_of);
         let mut meta = old.meta().clone();
         meta.deletes = Some(deletes.clone());
         let mut new = old.with_meta(meta);
@@ -304,11 +303,18 @@ impl Version {
     }
 
     /// Forgets deletes that a job dealt with; returns those newer than `as_of`.
-    fn settle(&mut self, deleted: Vec<(RowId, Timestamp)>, as_of: Timestamp) -> Vec<(RowId, Timestamp)> {
+    fn settle(
+        &mut self,
+        deleted: impl Iterator<Item = (RowId, Timestamp)>,
+        as_of: Timestamp,
+    ) -> Vec<(RowId, Timestamp)> {
         self.horizon = self.horizon.max(as_of);
-        let (old, newer): (Vec<_>, Vec<_>) = deleted.into_iter().partition(|(_, ts)| *ts <= as_of);
-        for (row, _) in old {
-            self.tombstones.remove(row);
+        let mut newer = Vec::new();
+        for (row, ts) in deleted {
+            match ts <= as_of {
+                true => self.tombstones.remove(row),
+                false => newer.push((row, ts)),
+            }
         }
         newer
     }

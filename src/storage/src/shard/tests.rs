@@ -86,7 +86,7 @@ fn a_transaction_sees_what_it_staged_and_others_do_not() {
     let own = shard.snapshot(Timestamp(1), Some(TxnId(9)));
     let overlaid = own.with_overlay(
         &[crate::OwnRows::new(rows(&[Row::new(5, 5)]))],
-        Arc::new([RowId(3)].into()),
+        Arc::new([RowId(3)].into_iter().collect()),
         &MemoryBudget::unlimited(),
     );
     assert_eq!(keys(&overlaid), [2, 5]);

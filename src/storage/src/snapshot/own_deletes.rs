@@ -1,6 +1,6 @@
 //! The rows that the reading transaction has deleted itself, and that its snapshots therefore hide.
 
-use hashbrown::HashSet;
+use crate::row_id_set::RowIdSet;
 use quiver_base::RowId;
 use roaring::RoaringTreemap;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ pub(super) struct OwnDeletes {
     /// The deletes that the transaction has sent through the log.
     pub(super) staged: Arc<RoaringTreemap>,
     /// The deletes in the session's buffer, some of which may be staged too.
-    pub(super) buffered: Arc<HashSet<RowId>>,
+    pub(super) buffered: Arc<RowIdSet>,
 }
 
 impl OwnDeletes {
@@ -30,6 +30,6 @@ impl OwnDeletes {
 
     /// A row that is in both sets comes twice.
     pub(super) fn iter(&self) -> impl Iterator<Item = RowId> {
-        self.staged.iter().map(RowId).chain(self.buffered.iter().copied())
+        self.staged.iter().map(RowId).chain(self.buffered.iter())
     }
 }

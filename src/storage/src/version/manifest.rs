@@ -7,12 +7,13 @@
 
 use super::inheritance::InheritingCommits;
 use super::sealed::Sealed;
-use super::tombstones::Tombstones;
+use super::tombstones::{LISTED_ROWS_MAX, Tombstones};
 use super::{Staged, Version};
 use crate::chunk::{Born, Chunk, gather};
 use crate::columns::numerics::{with_companions, without_companions};
 use crate::frame::{Format, Reader, put_block, put_u64s};
 use crate::objects::ObjectRef;
+use crate::row_id_set::{place_of, rows_in};
 use crate::rows::logged::InheritedValue;
 use crate::rows::{RowBatch, put_batch, take_batch};
 use crate::{SegmentMeta, StorageEnv};
@@ -86,17 +87,39 @@ struct StagedFacts {
     spilled_batches: u64,
     batches: u64,
     deletes: Vec<RowId>,
+    /// Many deletes are stored here instead, as the first id and the mask of each block. Earlier releases refuse this field.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    delete_masks: Vec<(u64, u64)>,
+}
+
+/// The two stored forms of a transaction's deletes, of which one is empty.
+fn stored_deletes(staged: &Staged) -> (Vec<RowId>, Vec<(u64, u64)>) {
+    let (rows, mut masks) = (staged.deletes.iter().map(RowId), Vec::<(u64, u64)>::new());
+    if staged.deletes.len() <= LISTED_ROWS_MAX as u64 {
+        return (rows.collect(), masks);
+    }
+    for (first, bit) in rows.map(place_of) {
+        match masks.last_mut() {
+            Some((block, mask)) if *block == first => *mask |= bit,
+            _ => masks.push((first, bit)),
+        }
+    }
+    (Vec::new(), masks)
 }
 
 /// The bytes of a version.
 pub(crate) fn encode(shard: ShardId, version: &Version) -> Result<Vec<u8>> {
     let metas = |segments: &[Sealed]| segments.iter().map(|sealed| sealed.meta().clone()).collect();
-    let staged_facts = |(txn, staged): (&TxnId, &Staged)| StagedFacts {
-        txn: *txn,
-        segments: metas(&staged.segments),
-        spilled_batches: staged.spilled_batches,
-        batches: staged.chunks.len() as u64,
-        deletes: staged.deletes.iter().map(RowId).collect(),
+    let staged_facts = |(txn, staged): (&TxnId, &Staged)| {
+        let (deletes, delete_masks) = stored_deletes(staged);
+        StagedFacts {
+            txn: *txn,
+            segments: metas(&staged.segments),
+            spilled_batches: staged.spilled_batches,
+            batches: staged.chunks.len() as u64,
+            deletes,
+            delete_masks,
+        }
     };
     let inheritance = InheritanceFacts::of(version);
     let facts = Facts {
@@ -174,12 +197,13 @@ pub(crate) fn decode(env: &Arc<StorageEnv>, bytes: &[u8]) -> Result<(ShardId, Ve
     for staged in facts.staged {
         let chunks = (0..staged.batches)
             .map(|_| Ok(Arc::new(inheritance.restore(take_rows(&mut reader, env)?, &version)?)));
+        let masked = staged.delete_masks.iter().flat_map(|(first, mask)| rows_in(*first, *mask));
         let restored = Staged {
             chunks: chunks.collect::<Result<_>>()?,
             inherits: inheritance.staged.contains(&staged.txn),
             segments: sealed(staged.segments),
             spilled_batches: staged.spilled_batches,
-            deletes: Arc::new(staged.deletes.iter().map(|row| row.0).collect()),
+            deletes: Arc::new(staged.deletes.iter().copied().chain(masked).map(|row| row.0).collect()),
         };
         version.staged.insert(staged.txn, restored);
     }

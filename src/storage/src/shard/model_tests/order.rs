@@ -22,7 +22,11 @@ pub(super) fn orders() -> Vec<OrderDef> {
 
 /// A snapshot with a transaction's own writes.
 pub(super) fn overlaid(snapshot: &Snapshot, own: &[Row], deletes: HashSet<RowId>) -> Arc<Snapshot> {
-    snapshot.with_overlay(&[OwnRows::new(rows(own))], Arc::new(deletes), &MemoryBudget::unlimited())
+    snapshot.with_overlay(
+        &[OwnRows::new(rows(own))],
+        Arc::new(deletes.into_iter().collect()),
+        &MemoryBudget::unlimited(),
+    )
 }
 
 fn compare(keys: &[OrderKey], a: &Row, b: &Row) -> Ordering {

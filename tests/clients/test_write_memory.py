@@ -1,0 +1,84 @@
+"""Writes into many shards and updates of scattered rows stay within a small memory limit."""
+
+import concurrent.futures
+import contextlib
+import os
+
+import psycopg
+import pytest
+from harness import nodes, servers, waiting
+
+
+@pytest.fixture
+def small_server():
+    if "QUIVER_BIN" not in os.environ:
+        pytest.skip("it needs a server of its own")
+    with servers.quiver(os.environ["QUIVER_BIN"], options=["--memory-limit", "64MB"]) as started:
+        yield started
+
+
+@pytest.fixture
+def db(small_server):
+    with psycopg.connect(small_server.url(), autocommit=True) as connection:
+        yield connection
+
+
+@pytest.mark.parametrize("before", ["COMMIT; BEGIN", pytest.param("", marks=pytest.mark.long)], ids=["old", "new"])
+def test_a_load_into_many_partitions_outgrows_the_memory(db, before):
+    db.execute("BEGIN; CREATE TABLE p (id int PRIMARY KEY, pad text) PARTITION BY HASH (id)")
+    for at in range(24):
+        db.execute(f"CREATE TABLE p{at} PARTITION OF p FOR VALUES WITH (MODULUS 24, REMAINDER {at})")
+    db.execute(f"{before}; INSERT INTO p SELECT n, repeat(md5(n::text), 128) FROM generate_series(1, 20000) n; COMMIT")
+    totals = "SELECT count(*), min(id), sum(octet_length(pad)) FROM p"
+    assert db.execute(totals).fetchone() == (20_000, 1, 20_000 * 4096)
+    db.execute("UPDATE p SET id = id + 20000")
+    assert db.execute(totals).fetchone() == (20_000, 20_001, 20_000 * 4096)
+
+
+def test_a_waiter_follows_its_row_through_an_update_of_many_scattered_rows(small_server, db):
+    db.execute("CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t SELECT generate_series(1, 40000), 0")
+    with (
+        psycopg.connect(small_server.url(), autocommit=True) as other,
+        concurrent.futures.ThreadPoolExecutor(1) as pool,
+    ):
+        blockers = f"SELECT pg_blocking_pids({other.info.backend_pid})"
+        db.execute("BEGIN; UPDATE t SET n = id WHERE id % 2 = 1")
+        waiter = pool.submit(other.execute, "UPDATE t SET n = n + 1 WHERE id IN (77, 78, 39999) RETURNING id, n")
+        waiting.until("the second update waits", lambda: db.execute(blockers).fetchone()[0])
+        db.execute("COMMIT")
+        assert sorted(waiter.result()) == [(77, 78), (78, 1), (39_999, 40_000)]
+
+
+@pytest.mark.parametrize("rows", [1_000, pytest.param(600_000, marks=pytest.mark.long)])
+def test_a_concurrent_refresh_matches_each_equal_row_once(db, rows):
+    db.execute("CREATE TABLE nulls AS SELECT 5 AS n")
+    query = (
+        f"SELECT generate_series(n, {rows}) AS id FROM nulls UNION ALL SELECT NULL FROM nulls, generate_series(1, n)"
+    )
+    db.execute(f"CREATE MATERIALIZED VIEW m AS {query}; CREATE UNIQUE INDEX ON m (id)")
+    for nulls in (2, 9):
+        db.execute(f"UPDATE nulls SET n = {nulls}; REFRESH MATERIALIZED VIEW CONCURRENTLY m")
+        assert db.execute("SELECT count(*), count(*) - count(id), min(id) FROM m").fetchone() == (
+            rows + 1,
+            nulls,
+            nulls,
+        )
+
+
+@pytest.mark.long
+def test_millions_of_scattered_deletes_fit_and_survive_checkpoints(tmp_path):
+    totals = "SELECT count(*), sum(id % 3) FROM t"
+    with nodes.cluster(nodes.binary(), str(tmp_path), 1, options=["--memory-limit", "64MB"]) as cluster:
+        node = cluster.leader()
+        with cluster.connect(node) as db, contextlib.closing(cluster.connect(node)) as reader:
+            db.execute("CREATE TABLE t WITH (shards = 1) AS SELECT generate_series(1, 9000000) AS id")
+            # Its snapshot keeps the deletes in memory.
+            reader.execute(f"BEGIN ISOLATION LEVEL REPEATABLE READ; {totals}")
+            db.execute("DELETE FROM t WHERE id % 3 = 0")
+            db.execute("BEGIN; DELETE FROM t WHERE id % 3 = 1")
+            cluster.execute("CHECKPOINT")
+            db.execute("COMMIT")
+            assert reader.execute(totals).fetchone() == (9_000_000, 9_000_000)
+            cluster.kill(node)
+        cluster.start(node)
+        assert cluster.execute(totals) == [(3_000_000, 6_000_000)]
