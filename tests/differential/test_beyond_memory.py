@@ -132,6 +132,16 @@ STATEMENTS = {
         UNION ALL SELECT count(*), max(body) FROM event WHERE id NOT IN (SELECT owner FROM event WHERE owner IS NULL)
         UNION ALL SELECT count(*), max(body) FROM event WHERE owner NOT IN (SELECT id FROM event WHERE id < 0) ORDER BY 1"""
     ],
+    "row not in": [
+        "SET LOCAL work_mem = '1GB'",
+        """SELECT count(*), sum(id), max(body) FROM event
+        WHERE (owner, body) NOT IN (SELECT owner, body FROM event WHERE id % 3 > 0)""",
+    ],
+    "join without keys": [
+        "CREATE TABLE page AS SELECT n, repeat(md5(n::text), 1500) pad FROM generate_series(1, 1600) n",
+        """SELECT count(*), count(b.n), sum(ascii(a.pad) * ascii(b.pad)) FROM page a
+        LEFT JOIN page b ON b.n - a.n BETWEEN 7 AND 7.5""",
+    ],
     "first rows of a join": [
         "CREATE TABLE wide AS SELECT 1 id, body || body pad FROM event WHERE id < 20000",
         "CREATE TABLE sorted AS SELECT CASE WHEN n <= 10 THEN 1 ELSE n END id, n FROM generate_series(1, 60000) n",

@@ -42,6 +42,8 @@ STATEMENTS = [
     """SELECT id, count(i) OVER w, max(s) OVER w, max(f) OVER (), sum(d) OVER w, cardinality(array_agg(s) OVER w),
     sum(id) FILTER (WHERE f > 0) OVER w FROM t WINDOW w AS (PARTITION BY i) ORDER BY id""",
     "SELECT count(*) OVER () FROM t WHERE id < 0",
+    """SELECT a.id, tags, b.id FROM (SELECT id, ARRAY[s]::varchar[] tags FROM t) a
+    LEFT JOIN (SELECT id FROM t WHERE id < 50) b ON b.id > a.id + 45 ORDER BY 1, 3""",
     """WITH RECURSIVE r AS (SELECT id, s FROM t UNION ALL SELECT t.id, r.s FROM r JOIN t ON t.id = r.id * 2)
     SELECT * FROM r ORDER BY 1, 2""",
     "WITH RECURSIVE r AS (SELECT id, s FROM t UNION SELECT id / 2, s FROM r) SELECT count(*), sum(id) FROM r",
@@ -98,6 +100,28 @@ def test_comparisons_with_all_rows_of_a_subquery(both, column):
         subquery = f"(SELECT {column} FROM t WHERE {condition})"
         tests = [f"{column} {test} {subquery}" for test in ["IN", "NOT IN", "= ALL", "<> ANY", ">= ALL", "< ANY"]]
         compare(both, f"SELECT id, {', '.join(tests)} FROM t WHERE id < 13 ORDER BY id")
+
+
+@pytest.mark.parametrize("sides", [(120, 9), (9, 120), (120, 0), (0, 120)], ids=str)
+def test_joins_without_keys(both, sides):
+    a, b = (f"(SELECT * FROM t WHERE id <= {rows} UNION ALL SELECT * FROM t WHERE id < {rows} / 2)" for rows in sides)
+    near = "a.i > b.i + 2 AND a.s < b.s"
+    for kind in ["INNER", "LEFT", "RIGHT"]:
+        compare(both, f"SELECT b.s, a.id, b.id FROM {a} a {kind} JOIN {b} b ON {near} ORDER BY 2, 3")
+    for test in ["EXISTS", "NOT EXISTS", "id = 2 OR EXISTS"]:
+        compare(both, f"SELECT id, s FROM {a} a WHERE {test} (SELECT FROM {b} b WHERE {near}) ORDER BY 1")
+    # PostgreSQL has no full join on such a condition.
+    left, right, full = (f"SELECT a.id, b.id FROM {a} a {it} JOIN {b} b ON {near}" for it in ["LEFT", "RIGHT", "FULL"])
+    expected = answer(both[1], f"{left} UNION ALL {right} WHERE a.id IS NULL ORDER BY 1, 2")
+    assert answer(both[0], f"{full} ORDER BY 1, 2") == expected
+
+
+@pytest.mark.parametrize("row", ["i, s", "d, id / 2, s", "f, i", "v, day, i"])
+def test_a_row_with_nulls_in_a_subquery(both, row):
+    for condition in ["id < 0", "id < 3", "id % 9 = 4", "i < 2 OR i IS NULL"]:
+        subquery = f"(SELECT {row} FROM t WHERE {condition})"
+        compare(both, f"SELECT id FROM t WHERE ({row}) NOT IN {subquery} ORDER BY id")
+        compare(both, f"SELECT id, ({row}) IN {subquery} FROM t ORDER BY id")
 
 
 def test_an_update_with_a_large_in_checks_changed_rows_again(both):

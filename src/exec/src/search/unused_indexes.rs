@@ -6,6 +6,7 @@ use crate::expressions::distances::is_distance_function;
 use crate::operators::rounds::Step;
 use crate::plan_nodes::{Expression, Plan};
 use crate::scan::CollectionScanExec;
+use crate::spill::join::SpillingJoinExec;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::physical_expr::ScalarFunctionExpr;
 use datafusion::physical_plan::aggregates::AggregateExec;
@@ -86,7 +87,8 @@ fn why_all_rows(node: &Plan) -> Option<String> {
             false => return None,
         }
     } else {
-        let filter = node.downcast_ref::<NestedLoopJoinExec>()?.filter()?;
+        let join = node.downcast_ref::<SpillingJoinExec>().map_or(node, |it| &it.join);
+        let filter = join.downcast_ref::<NestedLoopJoinExec>()?.filter()?;
         has_distance(filter.expression())
             .then_some("the join compares all pairs of rows; a LATERAL subquery with ORDER BY and LIMIT searches for each row")?
     };

@@ -1,20 +1,23 @@
 //! A hash join that reads its build side before it chooses its method. If the rows fit in memory, DataFusion's join runs as it was
 //! planned. Otherwise both sides are joined in parts, and the order and the partitioning that the plan has promised are restored.
-//! A cross join has no keys to divide its rows by, and keeps its other side in memory instead.
+//! A cross join has no keys to divide its rows by, and keeps its other side in memory instead. A nested loop runs in blocks.
 
+use super::nested_loop::{BlockLoop, outer_side};
 use super::partitioned_join::PartitionedJoin;
 use super::parts::Divider;
+use super::row_in::RowIn;
 use super::stand_in::Batches;
 use crate::memory::budget_of;
 use crate::operators::found_rows::{of_stream, without_promises};
 use crate::plan_nodes::{Expression, Plan, SPILLING_JOIN};
+use crate::workarounds::item_labels::joins_keeping_labels;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::common::{Statistics, internal_datafusion_err};
 use datafusion::error::{DataFusionError, Result};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_expr::expressions::UnKnownColumn;
 use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
-use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec, PartitionMode};
+use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec, NestedLoopJoinExec, PartitionMode};
 use datafusion::physical_plan::limit::LimitStream;
 use datafusion::physical_plan::metrics::{
     BaselineMetrics, ExecutionPlanMetricsSet, MetricsSet, SpillMetrics,
@@ -34,6 +37,8 @@ use std::sync::{Arc, OnceLock};
 
 /// The rows of a build side take at most this share of the memory limit. The join copies them once, and adds its hash table.
 const BUILD_SHARE: usize = 8;
+/// With up to this many left rows, the planned loop is quicker than [`RowIn`], and returns its first rows sooner.
+pub(super) const LOOPED_ROWS_MAX: usize = 64;
 
 /// The largest build side that is joined in memory, in bytes.
 pub(crate) fn build_bytes_max(limit_bytes: usize) -> usize {
@@ -47,7 +52,7 @@ type Choice = OnceLock<Shared<BoxFuture<'static, Result<Plan, Arc<DataFusionErro
 #[derive(Clone, Debug)]
 pub(crate) struct SpillingJoinExec {
     /// The join that it stands in for.
-    join: Plan,
+    pub(crate) join: Plan,
     /// The plans that run instead: one for all partitions, or one for each if both sides are partitioned by their keys.
     chosen: Arc<[Choice]>,
     metrics: ExecutionPlanMetricsSet,
@@ -57,7 +62,7 @@ impl SpillingJoinExec {
     /// Other joins stay as they are. So does a correlated NOT IN, for which the NULLs that count differ from row to row.
     pub(crate) fn over(join: Plan) -> Plan {
         let hash = join.downcast_ref::<HashJoinExec>().filter(|it| !it.null_aware || it.filter().is_none());
-        if hash.is_none() && !join.is::<CrossJoinExec>() {
+        if hash.is_none() && !join.is::<CrossJoinExec>() && !join.is::<NestedLoopJoinExec>() {
             return join;
         }
         let is_partitioned = hash.is_some_and(|it| *it.partition_mode() == PartitionMode::Partitioned);
@@ -96,6 +101,9 @@ impl SpillingJoinExec {
                 false => self.large_cross_join(cross, build, &divider).await,
             };
         }
+        if let Some(looped) = self.join.downcast_ref::<NestedLoopJoinExec>() {
+            return self.nested_loop(looped, build, fits, divider).await;
+        }
         let hash: &HashJoinExec =
             self.join.downcast_ref().ok_or_else(|| internal_datafusion_err!("only hash joins spill"))?;
         let probe = match self.chosen.len() {
@@ -118,6 +126,38 @@ impl SpillingJoinExec {
         self.with_promises_kept(rows, partitioning)
     }
 
+    async fn nested_loop(
+        &self,
+        planned: &NestedLoopJoinExec,
+        mut left: Batches,
+        fits: bool,
+        divider: Divider,
+    ) -> Result<Plan> {
+        let mut row_in = RowIn::of(planned);
+        if fits && row_in.is_some() {
+            let batches: Vec<_> = left.try_collect().await?;
+            row_in = row_in
+                .filter(|_| batches.iter().map(|rows| rows.num_rows()).sum::<usize>() > LOOPED_ROWS_MAX);
+            left = stream::iter(batches).map(Ok).boxed();
+        }
+        if fits && row_in.is_none() {
+            let sides = vec![of_stream(left, planned.left()), planned.right().clone()];
+            return replace_children_if_necessary(self.join.clone().reset_state()?, sides);
+        }
+        let right =
+            CoalescePartitionsExec::new(planned.right().clone()).execute(0, divider.task.clone())?.boxed();
+        let join = BlockLoop::of(planned, divider);
+        let (outer, inner) = if outer_side(join.kind) == 0 { (left, right) } else { (right, left) };
+        let rows = match row_in {
+            Some(row_in) => row_in.rows(join, outer, inner).await?,
+            None => join.rows(outer, inner).await?,
+        };
+        self.with_promises_kept(
+            without_promises(rows, self.schema()),
+            planned.right().output_partitioning().partition_count(),
+        )
+    }
+
     /// Swaps the sides if the right one fits in memory. If neither does, only a limit can end the join in any reasonable time.
     async fn large_cross_join(
         &self,
@@ -131,7 +171,7 @@ impl SpillingJoinExec {
             without_promises(left, cross.left().schema()),
             without_promises(right, cross.right().schema()),
         );
-        let join = if fits { join.swap_inputs()? } else { Arc::new(join) };
+        let join = if fits { joins_keeping_labels(join.swap_inputs()?)? } else { Arc::new(join) };
         self.with_promises_kept(join, cross.right().output_partitioning().partition_count())
     }
 

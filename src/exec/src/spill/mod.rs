@@ -1,5 +1,5 @@
 //! Fits a plan to the memory limit just before it runs. DataFusion's sorts and aggregates spill by themselves, if their batches are small
-//! enough. Hash joins, windows, sorts with a limit and aggregates that collect their values do not, so large ones are replaced.
+//! enough. Joins, windows, sorts with a limit and aggregates that collect their values do not, so large ones are replaced.
 //!
 //! | file | job |
 //! |---|---|
@@ -7,10 +7,12 @@
 //! | `files.rs` | gives DataFusion's operators the session's temporary files |
 //! | `join.rs` | is the join that looks at the size of its build side first |
 //! | `long_lists.rs` | cuts the lists that are unnested |
+//! | `nested_loop.rs` | joins two large inputs without keys in blocks |
 //! | `not_in.rs` | makes an ordinary join of a large NOT IN |
 //! | `partitioned_join.rs` | joins two large inputs in parts |
 //! | `parts.rs` | divides rows into files by their keys |
 //! | `row_counts.rs` | estimates how many rows a plan reads |
+//! | `row_in.rs` | finds the equal rows of IN and NOT IN over several columns by a hash join |
 //! | `small_batches.rs` | cuts the input of a projection that makes long values |
 //! | `stand_in.rs` | is the operator that replaces an aggregate or a window |
 //! | `widths.rs` | estimates the size of an operator's rows |
@@ -23,10 +25,12 @@ mod aggregate;
 pub(crate) mod files;
 pub(crate) mod join;
 pub(crate) mod long_lists;
+mod nested_loop;
 mod not_in;
 mod partitioned_join;
 mod parts;
 mod row_counts;
+mod row_in;
 mod small_batches;
 mod stand_in;
 pub(crate) mod widths;
@@ -45,14 +49,15 @@ use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::execute_stream;
 use datafusion::physical_plan::filter::FilterExec;
-use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec};
+use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec, NestedLoopJoinExec};
 use datafusion::physical_plan::limit::LocalLimitExec;
 use datafusion::physical_plan::memory::LazyMemoryExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::windows::WindowAggExec;
 use datafusion::prelude::SessionConfig;
-use join::{SpillingJoinExec, build_bytes_max};
+use join::{LOOPED_ROWS_MAX, SpillingJoinExec, build_bytes_max};
 use row_counts::{expected_rows, rows_read};
+use row_in::RowIn;
 use stand_in::{StandInExec, window_functions};
 use std::sync::Arc;
 use widths::{computed_bytes, output_bytes};
@@ -87,7 +92,11 @@ pub(crate) fn within_memory(plan: Plan, limit_bytes: usize) -> Result<Transforme
         let is_large_cross_join = plan.is::<CrossJoinExec>()
             && input_bytes(&plan) > build_bytes_max(limit_bytes)
             && expected_rows(plan.children()[0]) != Some(1);
-        if plan.is::<HashJoinExec>() && may_not_fit(&plan) || is_large_cross_join {
+        let is_large_loop = plan.downcast_ref::<NestedLoopJoinExec>().is_some_and(|join| {
+            may_not_fit(&plan) && expected_rows(join.left()) != Some(1)
+                || RowIn::of(join).is_some() && rows_read(join.left()) > LOOPED_ROWS_MAX
+        });
+        if plan.is::<HashJoinExec>() && may_not_fit(&plan) || is_large_cross_join || is_large_loop {
             return Ok(Transformed::yes(SpillingJoinExec::over(plan)));
         }
         if let Some(whole) = aggregate::in_one_stage(&plan).filter(may_not_fit) {

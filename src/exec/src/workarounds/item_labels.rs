@@ -70,34 +70,37 @@ impl OptimizerRule for KeepItemLabels {
 }
 
 /// A hash join by a constant pairs the same rows as a join without keys, and copies them as they are.
+pub(crate) fn joins_keeping_labels(plan: Plan) -> Result<Plan> {
+    let by_constant = |node: Plan| {
+        let (left, right, filter, kind, columns) = if let Some(join) = node.downcast_ref::<CrossJoinExec>() {
+            (join.left(), join.right(), None, JoinType::Inner, &None)
+        } else if let Some(join) = node.downcast_ref::<NestedLoopJoinExec>() {
+            (join.left(), join.right(), join.filter(), *join.join_type(), join.projection())
+        } else {
+            return Ok(Transformed::no(node));
+        };
+        if !left.schema().fields().iter().any(|field| has_labels(field.data_type())) {
+            return Ok(Transformed::no(node));
+        }
+        let join = HashJoinExec::try_new(
+            left.clone(),
+            right.clone(),
+            vec![(lit(0), lit(0))],
+            filter.cloned(),
+            &kind,
+            columns.as_deref().map(<[usize]>::to_vec),
+            PartitionMode::CollectLeft,
+            NullEquality::NullEqualsNothing,
+            false,
+        )?;
+        Ok(Transformed::yes(Arc::new(join) as Plan))
+    };
+    plan.transform_up(by_constant).data()
+}
+
 impl PhysicalOptimizerRule for KeepItemLabels {
     fn optimize(&self, plan: Plan, _config: &ConfigOptions) -> Result<Plan> {
-        let by_constant = |node: Plan| {
-            let (left, right, filter, kind, columns) =
-                if let Some(join) = node.downcast_ref::<CrossJoinExec>() {
-                    (join.left(), join.right(), None, JoinType::Inner, &None)
-                } else if let Some(join) = node.downcast_ref::<NestedLoopJoinExec>() {
-                    (join.left(), join.right(), join.filter(), *join.join_type(), join.projection())
-                } else {
-                    return Ok(Transformed::no(node));
-                };
-            if !left.schema().fields().iter().any(|field| has_labels(field.data_type())) {
-                return Ok(Transformed::no(node));
-            }
-            let join = HashJoinExec::try_new(
-                left.clone(),
-                right.clone(),
-                vec![(lit(0), lit(0))],
-                filter.cloned(),
-                &kind,
-                columns.as_deref().map(<[usize]>::to_vec),
-                PartitionMode::CollectLeft,
-                NullEquality::NullEqualsNothing,
-                false,
-            )?;
-            Ok(Transformed::yes(Arc::new(join) as Plan))
-        };
-        plan.transform_up(by_constant).data()
+        joins_keeping_labels(plan)
     }
 
     fn name(&self) -> &str {

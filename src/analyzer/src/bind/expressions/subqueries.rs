@@ -252,7 +252,8 @@ impl Analyzer<'_> {
         let (plan, equal) = self.equal_rows(items, query)?;
         let some_row = |test| self.for_clause(subquery_forms::existence(filter(plan.clone(), test)?, false));
         let unknown = self.typing().adapt(null(), &SqlType::Bool)?;
-        let branches = [(some_row(equal.clone())?, lit(!negated)), (some_row(equal.is_null())?, unknown)];
+        let branches =
+            [(some_row(equal.clone())?, lit(!negated)), (some_row(equal.is_not_false())?, unknown)];
         let branches = branches.map(|(when, then)| (Box::new(when), Box::new(then)));
         Ok(Expr::Case(Case::new(None, branches.into(), Some(Box::new(lit(negated))))))
     }
