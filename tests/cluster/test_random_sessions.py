@@ -89,3 +89,11 @@ def test_a_follower_answers_as_the_leader(cluster: nodes.Cluster) -> None:
         steps = [random_step(dice) for _ in range(STEPS)]
         expected = observed(cluster, cluster.connect(cluster.leader()), steps)
         assert observed(cluster, on_follower(cluster), steps) == expected, f"seed {seed}"
+
+
+@pytest.mark.parametrize("ending", [b"ROLLBACK", b"ROLLBACK TO a; RELEASE a", b"/* \xe9 */ COMMIT AND CHAIN", b"end"])
+def test_a_string_leaves_a_failed_transaction_and_writes(cluster: nodes.Cluster, ending: bytes) -> None:
+    begin = [b"BEGIN", b"SAVEPOINT a", b"SET TIME ZONE 'Asia/Tokyo'", b"SET client_encoding = 'LATIN1'"]
+    steps = [("string", sent) for sent in [begin, [b"SELECT 1 / 0"], [ending, INSERT.encode()], [SHOW.encode()]]]
+    expected = observed(cluster, cluster.connect(cluster.leader()), steps)
+    assert observed(cluster, on_follower(cluster), steps) == expected

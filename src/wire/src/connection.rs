@@ -497,6 +497,12 @@ pub struct Output {
 }
 
 impl Output {
+    /// Discards what was written after the buffer had this length.
+    pub fn truncate(&mut self, length: usize) {
+        self.buffer.truncate(length);
+        self.converted = self.converted.min(length);
+    }
+
     /// Sends what has been written.
     pub async fn flush(&mut self) -> Result<()> {
         if !self.buffer.is_empty() {

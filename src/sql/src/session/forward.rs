@@ -5,11 +5,11 @@
 
 use super::carried::{Carried, CarriedBlock, encode};
 use super::guard::{Watch, ends_session, shut_down};
-use super::placement::{Placement, names_volatile_routine, placement};
+use super::placement::{Placement, first_word, leaves_failed_block, names_volatile_routine, placement};
 use super::portal::PortalState;
 use super::prepared::Announced;
 use super::transaction::Block;
-use super::upstream::{Relayed, Upstream};
+use super::upstream::{HEAD_BYTES, Relayed, Upstream};
 use super::{Flow, Session};
 use bytes::Bytes;
 use quiver_backends::SessionInfo;
@@ -57,7 +57,8 @@ impl Follower {
 impl Session {
     /// Whether a message is for the leader.
     pub(super) fn belongs_to_leader(&self, message: &Message) -> bool {
-        if self.follower.is_none() || self.transaction.failed {
+        let recovers = || matches!(message, Message::Query(text) if leaves_failed_block(text));
+        if self.follower.is_none() || self.transaction.failed && !recovers() {
             return false;
         }
         let in_block = self.transaction.block == Block::Explicit;
@@ -110,14 +111,17 @@ impl Session {
             && conn.output.flushes == told.0
             && !self.shared.cluster.leadership().is_serving();
         if may {
-            conn.output.buffer.truncate(told.1);
+            conn.output.truncate(told.1);
         }
         may
     }
 
     /// Has the leader go on with a message that has not begun here. If this node is elected meanwhile, it handles the message itself.
     pub(super) async fn forward_new(&mut self, conn: &mut Connection) -> Flow {
-        let message = conn.input.last_message();
+        let mut message = conn.input.last_message();
+        if self.transaction.failed {
+            message = with_abort_for_commit(&message).unwrap_or(message);
+        }
         let forwarded = self.forward_message(conn, &message).await;
         let forwarded = forwarded.map(|is_forwarded| {
             if !is_forwarded {
@@ -227,4 +231,21 @@ impl Session {
         let settings = self.settings.carried();
         Carried { settings, block, prepared: self.statements.changes(), binds, ..Carried::default() }
     }
+}
+
+/// A Query message with ABORT in place of its leading COMMIT or END, if it has one. A failed transaction reaches the leader as a sound one,
+/// because leaders of earlier releases know no other. Both kinds roll back alike.
+fn with_abort_for_commit(message: &[u8]) -> Option<Bytes> {
+    let body = message.get(HEAD_BYTES..)?;
+    // The text is in the client's encoding. One character for each byte keeps the offsets.
+    let text: String =
+        body.iter().map(|byte| if byte.is_ascii() { char::from(*byte) } else { '_' }).collect();
+    let word =
+        first_word(&text).filter(|it| it.eq_ignore_ascii_case("commit") || it.eq_ignore_ascii_case("end"))?;
+    let start = word.as_ptr().addr() - text.as_ptr().addr();
+    let abort = format!("{:width$}", "ABORT", width = word.len());
+    let body = [&body[..start], abort.as_bytes(), &body[start + word.len()..]].concat();
+    let mut changed = Vec::new();
+    backend::message(&mut changed, b'Q', |out| out.extend_from_slice(&body));
+    Some(changed.into())
 }

@@ -176,6 +176,16 @@ pub(super) fn first_word(text: &str) -> Option<&str> {
     })
 }
 
+/// Whether a string begins with COMMIT or ROLLBACK in a form that a failed transaction accepts.
+pub(super) fn leaves_failed_block(text: &str) -> bool {
+    let mut tokens = Tokens(text).skip_while(|token| matches!(token, Token::Semicolon));
+    let mut next_is = |words: &[&str]| match tokens.next() {
+        Some(Token::Word(word)) => words.iter().any(|it| it.eq_ignore_ascii_case(word)),
+        _ => false,
+    };
+    next_is(&["abort", "commit", "end", "rollback"]) && !next_is(&["prepared"])
+}
+
 /// Words of a query string, without those in string constants and comments.
 struct Tokens<'a>(&'a str);
 

@@ -21,13 +21,21 @@ impl Session {
         self.statements.remove("");
         self.portals.remove("");
         let told = (conn.output.flushes, conn.output.buffer.len());
-        let begun = self.since;
+        let (begun, told_version) = (self.since, self.told_version);
         let is_known = self.log_begun(Asked::Query, &query);
         let ran = self.run_string(conn, &query).await;
         self.log_ended(Asked::Query, &query, begun, is_known);
         match ran {
             Err(error) if ends_session(&error) => return Err(error),
-            Err(error) if self.may_forward(conn, &error, told) => return Box::pin(self.forward(conn)).await,
+            Err(error) if self.may_forward(conn, &error, told) => {
+                // The discarded output may have reported settings, and the leader assumes that the client knows them.
+                if self.told_version != told_version {
+                    self.told.clear();
+                    self.told_version = u64::MAX;
+                    self.tell_settings(conn);
+                }
+                return Box::pin(self.forward(conn)).await;
+            }
             Err(error) => {
                 self.fail().await;
                 self.tell_error(conn, &error, false);

@@ -23,7 +23,7 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf};
 
 /// A message's type and length.
-const HEAD_BYTES: usize = 5;
+pub(super) const HEAD_BYTES: usize = 5;
 const PIECE_BYTES: usize = 64 << 10;
 /// A leader that serves no more tells its sessions so; one that has vanished is not waited for.
 const FAREWELL: Duration = Duration::from_secs(1);
