@@ -118,7 +118,12 @@ fn width_bucket() -> Function {
                 (true, value) if value >= high => count + 1,
                 (false, value) if value > low => 0,
                 (false, value) if value <= high => count + 1,
-                _ => ((value - low) / (high - low) * count as f64).floor() as i64 + 1,
+                _ => {
+                    // Halves keep the width finite. The share may round up to 1, although the value is within the bounds.
+                    let scale = if (high - low).is_finite() { 1.0 } else { 0.5 };
+                    let share = (value * scale - low * scale) / (high * scale - low * scale);
+                    ((share * count as f64) as i64).min(count - 1) + 1
+                }
             };
             out.append_value(i32::try_from(bucket).unwrap_or(i32::MAX));
         }

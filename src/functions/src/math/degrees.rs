@@ -6,6 +6,9 @@ use datafusion::logical_expr::Volatility;
 use quiver_base::{Error, Result, SqlState, SqlType};
 use std::sync::Arc;
 
+/// 2^28, beside whose square 1 vanishes. The inverse hyperbolic functions use the C library's ranges and formulas, to round as it does.
+const HUGE: f64 = 268_435_456.0;
+
 pub(crate) fn functions() -> Vec<Function> {
     vec![
         one("sin", |x| finite(x, f64::sin)),
@@ -16,18 +19,27 @@ pub(crate) fn functions() -> Vec<Function> {
         one("acos", |x| within_one(x, f64::acos)),
         one("acosh", |x| match x {
             x if x < 1.0 => Err(out_of_range()),
-            // Its square has no place in a double.
-            x if x > 1e9 => Ok(x.ln() + std::f64::consts::LN_2),
-            x => Ok(x.acosh()),
+            x if x >= HUGE => Ok(x.ln() + std::f64::consts::LN_2),
+            x if x > 2.0 => Ok((2.0 * x - 1.0 / (x + (x * x - 1.0).sqrt())).ln()),
+            x => {
+                let t = x - 1.0;
+                Ok((t + (2.0 * t + t * t).sqrt()).ln_1p())
+            }
         }),
-        // Twice its magnitude has no place in a double.
         one("asinh", |x| {
-            Ok(if x.abs() > 1e9 { (x.abs().ln() + std::f64::consts::LN_2).copysign(x) } else { x.asinh() })
+            let magnitude = match x.abs() {
+                a if a < 1.0 / HUGE => a,
+                a if a > HUGE => a.ln() + std::f64::consts::LN_2,
+                a if a > 2.0 => (2.0 * a + 1.0 / (a + (a * a + 1.0).sqrt())).ln(),
+                a => (a + a * a / (1.0 + (1.0 + a * a).sqrt())).ln_1p(),
+            };
+            Ok(magnitude.copysign(x))
         }),
         one("atanh", |x| match x {
             // What the limit is, without what the C library may report of it.
             1.0 => Ok(f64::INFINITY),
             -1.0 => Ok(f64::NEG_INFINITY),
+            x if x.abs() < 1.0 / HUGE => Ok(x),
             // As the C library does: by the magnitude, so that both signs are alike.
             x => within_one(x, |x| {
                 let a = x.abs();

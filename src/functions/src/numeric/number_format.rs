@@ -145,6 +145,13 @@ fn quoted(template: &str) -> (usize, String) {
 fn number_to_char(number: &str, format: &str, digits: Option<usize>) -> Result<String> {
     let template = template(format)?;
     if let Some(upper) = template.roman {
+        if digits.is_none() && matches!(number, "NaN" | "Infinity" | "-Infinity") {
+            let name = if number == "NaN" { "NaN" } else { "infinity" };
+            return Err(Error::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                format!("cannot convert {name} to integer"),
+            ));
+        }
         return Ok(roman(number, upper, template.unpadded));
     }
     let (before, after) = (template.whole_places(), template.fraction_places());
