@@ -112,6 +112,7 @@ mod tests {
         assert_eq!(terms("<script>alert</b> List<Customer>"), "script alert b list customer");
         assert_eq!(terms("ERR-4711: /etc/app/main.rs."), "err-4711 err 4711 etc app main.rs main rs");
         assert_eq!(terms("HTTPServerError URLs C++ C#"), "httpservererror http server error urls c++ c c# c");
+        assert_eq!(terms(".orgວ"), "org ວ");
         assert_eq!(terms("ภาษา"), "ภ า ษ า ภา าษ ษา");
     }
 

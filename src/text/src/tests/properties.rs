@@ -40,8 +40,9 @@ proptest! {
 
     #[test]
     fn terms_are_the_lexemes_of_the_vector(text in TEXT, language in 0..Configuration::builtins().len()) {
-        let text = text.replace(characters::is_cjk, " ");
-        let mut analyzer = Analyzer::new(&Configuration::builtins()[language].configuration);
+        let configuration = &Configuration::builtins()[language].configuration;
+        let text = text.replace(|letter: char| configuration.is_unspaced(letter), " ");
+        let mut analyzer = Analyzer::new(configuration);
         let bytes = written(|out| analyzer.to_tsvector(&text, out));
         let mut terms = std::collections::BTreeMap::new();
         analyzer.terms(&text, |term| *terms.entry(term.to_owned()).or_default() += 1)?;
