@@ -127,6 +127,17 @@ pub fn text_of<T: Clone + ast::VisitMut + std::fmt::Display>(tree: &T) -> String
             ControlFlow::Continue(())
         }
 
+        /// Puts the count of WITH TIES back, which was parsed as a LIMIT.
+        fn post_visit_query(&mut self, query: &mut ast::Query) -> ControlFlow<()> {
+            if let Some(ast::Fetch { with_ties: true, quantity, .. }) = &mut query.fetch
+                && quantity.is_none()
+                && let Some(ast::LimitClause::LimitOffset { limit, .. }) = &mut query.limit_clause
+            {
+                *quantity = limit.take();
+            }
+            ControlFlow::Continue(())
+        }
+
         fn post_visit_table_factor(&mut self, factor: &mut ast::TableFactor) -> ControlFlow<()> {
             only::spell_out(factor);
             ControlFlow::Continue(())

@@ -32,6 +32,15 @@ const AFTER_OUTPUTS: [&str; 18] = [
 /// The most items of a ROLLUP or CUBE that is spelled out. The text of a CUBE doubles with each.
 const NESTED_PARTS_MAX: usize = 5;
 
+/// How a query limits its rows.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Limit {
+    Absent,
+    Plain,
+    /// Respelled as LIMIT with the count, and after any OFFSET a FETCH without one.
+    WithTies,
+}
+
 impl Cursor<'_> {
     /// Whether the first keyword of a query comes next.
     pub(super) fn begins_select(&self) -> bool {
@@ -214,13 +223,14 @@ impl Cursor<'_> {
         }
         self.skip_order_by()?;
         let has_locks = self.skip_locks()?;
-        let has_limit = self.skip_limit()?;
+        let limit = self.skip_limit()?;
         if self.take("offset") {
             self.skip_expression()?;
             self.take_any(&["row", "rows"]);
         }
-        if !has_limit {
-            self.skip_limit()?;
+        let limit = if limit == Limit::Absent { self.skip_limit()? } else { limit };
+        if limit == Limit::WithTies {
+            self.respell(self.at, words("FETCH FIRST ROWS WITH TIES"));
         }
         if !has_locks {
             self.skip_locks()?;
@@ -250,14 +260,18 @@ impl Cursor<'_> {
         self.list(key).map(drop)
     }
 
-    /// LIMIT or FETCH. Returns false if neither comes next.
-    fn skip_limit(&mut self) -> Result<bool> {
+    /// LIMIT or FETCH, if one comes next.
+    fn skip_limit(&mut self) -> Result<Limit> {
         let start = self.at;
         if self.take("limit") {
-            return if self.take("all") { Ok(true) } else { self.skip_expression().map(|()| true) };
+            return if self.take("all") {
+                Ok(Limit::Plain)
+            } else {
+                self.skip_expression().map(|()| Limit::Plain)
+            };
         }
         if !self.take("fetch") {
-            return Ok(false);
+            return Ok(Limit::Absent);
         }
         self.expect_any(&["first", "next"])?;
         let (keywords, count) = (self.token_range(start..self.at), self.at);
@@ -269,16 +283,16 @@ impl Cursor<'_> {
         }
         let end = self.at;
         self.expect_any(&["row", "rows"])?;
-        if self.take_lacking("with", "WITH TIES after a count that is an expression") {
-            return self.expect("ties").map(|()| true);
-        }
-        self.expect("only")?;
+        let has_ties = self.take("with");
+        self.expect(if has_ties { "ties" } else { "only" })?;
         // sqlparser reads only a constant after FETCH FIRST, but any expression after LIMIT.
         if end > count {
             self.findings.respellings.push((keywords, words("LIMIT")));
             self.respell(end, Vec::new());
+        } else if has_ties {
+            self.respell(start, Vec::new());
         }
-        Ok(true)
+        Ok(if has_ties { Limit::WithTies } else { Limit::Plain })
     }
 
     /// FOR UPDATE and its kin. Returns false if none comes next.

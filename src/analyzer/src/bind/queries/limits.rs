@@ -47,9 +47,11 @@ impl Analyzer<'_> {
         let fetch = match &query.fetch {
             None => limit.map(|limit| self.row_count(limit, Clause::Limit)).transpose()?,
             Some(fetch) if fetch.percent => return Err(Error::unsupported("FETCH FIRST … PERCENT")),
-            Some(fetch) => Some(
-                fetch.quantity.as_ref().map_or(Ok(lit(1_i64)), |rows| self.row_count(rows, Clause::Limit))?,
-            ),
+            Some(fetch) => {
+                // The parser passes an expression before WITH TIES as a LIMIT.
+                let rows = fetch.quantity.as_ref().or(limit.filter(|_| fetch.with_ties));
+                Some(rows.map_or(Ok(lit(1_i64)), |rows| self.row_count(rows, Clause::Limit))?)
+            }
         };
         if skip.is_none() && fetch.is_none() {
             return Ok(input);
@@ -88,6 +90,10 @@ impl Analyzer<'_> {
         else {
             return Err(Error::unsupported("WITH TIES in this query"));
         };
+        // The count becomes part of a filter, which evaluates it for each row.
+        if has_subquery(count) || count.is_volatile() {
+            return Err(Error::unsupported("WITH TIES with a subquery or a volatile function in the count"));
+        }
         if matches!(count, Expr::Literal(value, _) if value.is_null()) {
             let message = "row count cannot be null in FETCH FIRST ... WITH TIES clause";
             return Err(Error::new(SqlState::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE, message));
@@ -104,7 +110,8 @@ impl Analyzer<'_> {
             case.when(count.clone().is_not_null(), count).otherwise(lit(if_null)).map_err(from_datafusion)
         };
         let is_within = rank.lt_eq(clamped(count.clone(), ROWS_MAX)? + clamped(skip, 0)?);
-        let kept = filter(ranked, is_within.and(count.clone().gt(lit(0_i64)).is_not_false()))?;
+        let wants_rows = cast(count.clone(), SqlType::Int8.arrow_type()).gt(lit(0_i64));
+        let kept = filter(ranked, is_within.and(wants_rows.is_not_false()))?;
         let rows = project(LogicalPlan::Sort(Sort { input: Arc::new(kept), ..sort.clone() }), outputs)?;
         Ok(match limit.skip {
             None => rows,
