@@ -1,5 +1,7 @@
 //! The allocator of the process, and giving back to the system what is no longer used. Knows nothing of who allocates.
 
+mod thread_cache;
+
 use mimalloc::MiMalloc;
 use quiver_base::{Error, MemoryBudget, Result, resident_bytes};
 use std::alloc::{GlobalAlloc, Layout};
@@ -8,6 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::thread;
 use std::time::{Duration, Instant};
+use thread_cache::block_size;
 
 #[global_allocator]
 static ALLOCATOR: Allocator = Allocator;
@@ -36,6 +39,7 @@ fn collect_if_requested() {
 #[cold]
 fn collect_once(requested: u64) {
     if COLLECTED.replace(requested) != requested {
+        thread_cache::release();
         // SAFETY: this may be called at any time from any thread, and does not allocate.
         unsafe { libmimalloc_sys::mi_collect(true) }
     }
@@ -48,11 +52,14 @@ struct Allocator;
 unsafe impl GlobalAlloc for Allocator {
     #[inline]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+        if let Some(block) = thread_cache::take(layout) {
+            return block;
+        }
         collect_if_requested();
         // SAFETY: the caller's promises are passed on, here and below.
         unsafe {
             match layout.align() <= size_of::<usize>() {
-                true => libmimalloc_sys::mi_malloc(layout.size()).cast(),
+                true => libmimalloc_sys::mi_malloc(block_size(layout.size())).cast(),
                 false => MiMalloc.alloc(layout),
             }
         }
@@ -61,19 +68,23 @@ unsafe impl GlobalAlloc for Allocator {
     #[inline]
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
         // SAFETY: see `alloc`.
-        unsafe { MiMalloc.alloc_zeroed(layout) }
+        unsafe { libmimalloc_sys::mi_zalloc_aligned(block_size(layout.size()), layout.align()).cast() }
     }
 
     #[inline]
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
         // SAFETY: see `alloc`.
-        unsafe { MiMalloc.dealloc(block, layout) }
+        unsafe {
+            if !thread_cache::keep(block, layout) {
+                MiMalloc.dealloc(block, layout);
+            }
+        }
     }
 
     #[inline]
     unsafe fn realloc(&self, block: *mut u8, layout: Layout, size: usize) -> *mut u8 {
         // SAFETY: see `alloc`.
-        unsafe { MiMalloc.realloc(block, layout, size) }
+        unsafe { MiMalloc.realloc(block, layout, block_size(size)) }
     }
 }
 
@@ -88,7 +99,8 @@ const WATCH_CLOSELY_EVERY: Duration = Duration::from_millis(10);
 const GROWTH_BYTES: u64 = 128 << 20;
 /// Memory that was held without a reservation is still allowed for after this long, by a share of 1/e.
 const UNRESERVED_FADES: Duration = Duration::from_secs(5);
-/// Under a lower limit, the partly used huge pages of all threads would be a large share of it.
+/// Under a lower limit, the partly used huge pages of all threads would be a large share of it, and so would the pages that
+/// their cached blocks keep in use.
 const HUGE_PAGES_LIMIT_MIN: usize = 1 << 30;
 
 /// mimalloc's `mi_option_purge_delay`, in milliseconds, for which its crate has no name.
@@ -102,6 +114,8 @@ const PURGE_DELAY: libmimalloc_sys::mi_option_t = 15;
 pub(crate) fn trim_in_background(memory_limit_bytes: usize) -> Result<()> {
     if memory_limit_bytes < HUGE_PAGES_LIMIT_MIN {
         avoid_huge_pages();
+    } else {
+        thread_cache::enable();
     }
     let every =
         Duration::from_millis((memory_limit_bytes / LIMIT_BYTES_PER_MS).min(TRIM_EVERY_MS_MAX) as u64);
