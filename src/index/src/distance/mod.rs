@@ -48,6 +48,7 @@ struct Kernels {
     l1_u8: unsafe fn(&[u8], &[u8]) -> i32,
     score_tile: unsafe fn(&TileRows<'_>, &[u8], &ColumnTerms, &mut TileScores) -> u64,
     dot4_short: ShortKernel,
+    insert_sorted: unsafe fn(&mut [u64], u64) -> usize,
 }
 
 const PORTABLE: Kernels = Kernels {
@@ -72,6 +73,7 @@ const PORTABLE: Kernels = Kernels {
     l1_u8: portable::l1_u8,
     score_tile: tile::score_tile,
     dot4_short: tile::dot4_short,
+    insert_sorted: portable::insert_sorted,
 };
 
 fn kernels() -> &'static Kernels {
@@ -291,6 +293,13 @@ pub(crate) fn dot4_short(codes: [&[u8]; 4], other: &[u8]) -> [i16; 4] {
     unsafe { (kernels().dot4_short)(codes, other) }
 }
 
+/// Inserts a number among ascending ones, and drops the greatest of all. Returns how many are smaller than the new one.
+#[inline]
+pub(crate) fn insert_sorted(sorted: &mut [u64], number: u64) -> usize {
+    // SAFETY: the CPU features were detected.
+    unsafe { (kernels().insert_sorted)(sorted, number) }
+}
+
 /// To the nearest whole number, ties to even, for numbers up to four million: beyond that an f32 has no place for a fraction. Without SSE
 /// 4.1, which not every x86 has, the function of the standard library is a call.
 #[inline(always)]
@@ -310,10 +319,17 @@ const WHOLE: f32 = 12_582_912.0;
 /// Asks the CPU to fetch the first 2 KiB of `data` into its second cache: more lines can be on their way there than to the first.
 #[inline(always)]
 pub(crate) fn prefetch<T>(data: &[T]) {
+    prefetch_at(data, 0, data.len());
+}
+
+/// As [`prefetch`], for `len` items from `start` on. They need not exist, which spares a traversal the bounds checks.
+#[inline(always)]
+pub(crate) fn prefetch_at<T>(data: &[T], start: usize, len: usize) {
     #[cfg(target_arch = "x86_64")]
     {
         use std::arch::x86_64::{_MM_HINT_T1, _mm_prefetch};
-        let (mut line, lines) = (data.as_ptr().cast::<i8>(), size_of_val(data).div_ceil(64).min(32));
+        let mut line = data.as_ptr().wrapping_add(start).cast::<i8>();
+        let lines = (len * size_of::<T>()).div_ceil(64).min(32);
         // A chain of tests is cheaper for a few lines than the unrolled loop with a remainder that the compiler would make.
         for number in 0..8 {
             if number == lines {
@@ -329,7 +345,7 @@ pub(crate) fn prefetch<T>(data: &[T]) {
         }
     }
     #[cfg(not(target_arch = "x86_64"))]
-    let _ = data;
+    let _ = (data, start, len);
 }
 
 #[cfg(test)]

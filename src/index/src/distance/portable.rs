@@ -135,3 +135,12 @@ pub(crate) fn dot_packed_from<const WIDTH: i32>(plane: &[u8], query: &[i8], star
     };
     stretches.enumerate().map(stretch).sum()
 }
+
+pub(super) fn insert_sorted(sorted: &mut [u64], number: u64) -> usize {
+    let place = sorted.partition_point(|other| *other < number);
+    if place < sorted.len() {
+        sorted.copy_within(place..sorted.len() - 1, place + 1);
+        sorted[place] = number;
+    }
+    place
+}

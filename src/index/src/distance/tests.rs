@@ -261,3 +261,19 @@ fn derived_numbers() {
     assert_eq!(dot4_u8_i8([&[1; 9], &[2; 9], &[3; 7], &[4; 9]], &[1; 8]), [7, 14, 21, 28]);
     assert!(available().iter().any(|k| k.name == kernel_name()));
 }
+
+#[test]
+fn an_insertion_keeps_the_smallest_numbers_in_order() {
+    let mut rng = StdRng::seed_from_u64(11);
+    for (kernels, len) in available().into_iter().flat_map(|it| (0..200).map(move |len| (it, len))) {
+        let mut sorted: Vec<u64> = (0..len).map(|_| rng.random_range(0..256_u64) << 56).collect();
+        sorted.sort_unstable();
+        for number in [u64::MAX, rng.random_range(0..256_u64) << 56, rng.random(), 0] {
+            let (mut expected, place) = (sorted.clone(), sorted.partition_point(|it| *it < number));
+            expected.insert(place, number);
+            // SAFETY: `available` lists only what this CPU has.
+            assert_eq!(unsafe { (kernels.insert_sorted)(&mut sorted, number) }, place);
+            assert_eq!(sorted, expected[..len], "{}", kernels.name);
+        }
+    }
+}

@@ -30,6 +30,7 @@ const AVX2: Kernels = Kernels {
     dot4_u4_i8: avx2::dot4_u4_i8,
     dot4_nibbles_i8: avx2::dot4_nibbles_i8,
     l1_u8: avx2::l1_u8,
+    insert_sorted: super::portable::insert_sorted,
     score_tile: avx2_tile::score_tile,
     dot4_short: avx2_tile::dot4_short,
 };
@@ -51,9 +52,10 @@ const AVX512: Kernels = Kernels {
     dot_u1_i8: avx512::dot_packed::<1>,
     dot_u2_i8: avx512::dot_packed::<2>,
     dot_u4_i8: avx512::dot_packed::<4>,
-    dot4_u4_i8: avx2::dot4_u4_i8,
+    dot4_u4_i8: avx512::dot4_u4_i8,
     dot4_nibbles_i8: avx2::dot4_nibbles_i8,
     l1_u8: avx512::l1_u8,
+    insert_sorted: avx512::insert_sorted,
     score_tile: avx2_tile::score_tile,
     dot4_short: avx2_tile::dot4_short,
 };

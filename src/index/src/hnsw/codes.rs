@@ -5,7 +5,7 @@
 //! one step for all dimensions. For L2 vectors and queries are first moved to the middle of the ranges, which changes no distance: far from there
 //! rounding and sums would take what tells near rows apart.
 
-use crate::distance::{self, prefetch};
+use crate::distance::{self, prefetch_at};
 use crate::{Metric, VectorColumn};
 
 /// Rows looked at to find the range of each dimension.
@@ -283,8 +283,12 @@ impl Codes<'_> {
     #[inline(always)]
     pub(super) fn get(&self, node: u32) -> &[u8] {
         let start = node as usize * self.stride;
-        let len = if self.layout == Layout::UpperHalves { self.stride / 2 } else { self.stride };
-        self.bytes.get(start..start + len).unwrap_or_default()
+        self.bytes.get(start..start + self.bytes_read()).unwrap_or_default()
+    }
+
+    #[inline(always)]
+    fn bytes_read(&self) -> usize {
+        if self.layout == Layout::UpperHalves { self.stride / 2 } else { self.stride }
     }
 
     #[inline(always)]
@@ -294,16 +298,22 @@ impl Codes<'_> {
 
     #[inline(always)]
     pub(super) fn prefetch(&self, node: u32) {
-        prefetch(self.get(node));
-        if let Some(term) = self.terms.get(node as usize..node as usize + 1) {
-            prefetch(term);
+        prefetch_at(self.bytes, node as usize * self.stride, self.bytes_read());
+        if !self.terms.is_empty() {
+            prefetch_at(self.terms, node as usize, 1);
         }
     }
 
     /// The inner products of four codes and a rounded query.
     #[inline(always)]
     pub(super) fn products(&self, nodes: [u32; 4], query: &[i8]) -> [i32; 4] {
-        let codes = nodes.map(|node| self.get(node));
+        // One bounds check serves all four codes.
+        let (starts, len) = (nodes.map(|node| node as usize * self.stride), self.bytes_read());
+        if starts.into_iter().fold(0, usize::max) + len > self.bytes.len() {
+            return [0; 4];
+        }
+        // SAFETY: the last of the codes ends within the bytes.
+        let codes = starts.map(|start| unsafe { self.bytes.get_unchecked(start..start + len) });
         match self.layout {
             Layout::Bytes => distance::dot4_u8_i8(codes, query),
             Layout::NibblesApart => distance::dot4_nibbles_i8(codes, query),

@@ -37,6 +37,7 @@ pub(super) fn rerank(
         |row: &u32| question.allowed.is_none_or(|allowed| allowed.contains(*row)) && vectors.is_present(*row);
     let row_of = |candidate: &Candidate| rows.of_node(candidate.point()).iter().find(is_allowed);
     reads.request(found[..if lowers.is_some() { unlimited } else { found.len() }].iter().filter_map(row_of));
+    found[..unlimited.min(AHEAD)].iter().filter_map(row_of).for_each(|row| asked.prefetch(row));
     for (at, candidate) in found.iter().enumerate() {
         let bound = top.bound().into_iter().chain(rival).reduce(f32::min);
         let is_excluded = |lower: &f64| bound.is_some_and(|bound| *lower > f64::from(bound));

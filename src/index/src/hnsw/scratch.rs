@@ -14,6 +14,9 @@ const SCRATCHES_MAX: usize = 64;
 /// Codes are prefetched this many points ahead of the comparisons.
 const PREFETCH_DISTANCE: usize = 12;
 
+/// Clearing this many adjacent words takes as long as clearing the word of one visited point.
+const FILLED_WORDS_PER_POINT: usize = 8;
+
 /// Memory of one walk, kept from search to search.
 #[derive(Default)]
 pub(super) struct Scratch {
@@ -93,8 +96,7 @@ impl Scratch {
         Lease(SCRATCHES.lock().pop().unwrap_or_default())
     }
 
-    /// Forgets the last walk. One bit a point keeps the marks of a hundred thousand points in the L1 cache; only the words that were
-    /// touched are cleared.
+    /// Forgets the last walk. One bit a point keeps the marks of a hundred thousand points in the L1 cache.
     pub(super) fn start(&mut self, links: &impl Links) {
         self.compared_before += self.compared as u64;
         self.forget_walk();
@@ -126,8 +128,12 @@ impl Scratch {
     }
 
     fn forget_walk(&mut self) {
-        for point in self.touched[..self.compared].iter().chain(&self.passed) {
-            self.visited[*point as usize / 64] = 0;
+        if self.visited.len() <= FILLED_WORDS_PER_POINT * self.compared {
+            self.visited.fill(0);
+        } else {
+            for point in self.touched[..self.compared].iter().chain(&self.passed) {
+                self.visited[*point as usize / 64] = 0;
+            }
         }
         (self.compared, self.scored, self.prefetched) = (0, 0, 0);
         self.passed.clear();

@@ -57,14 +57,13 @@ impl Links for FrozenLinks<'_> {
 
     #[inline(always)]
     fn prefetch(&self, point: u32) {
-        let start = point as usize * self.degree;
-        let links = self.links.get(start..start + self.degree).unwrap_or_default();
-        crate::distance::prefetch(links);
+        crate::distance::prefetch_at(self.links, point as usize * self.degree, self.degree);
     }
 }
 
 /// A score and a point in one number that sorts by score, then by point. The lowest bit is free for a mark.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+#[repr(transparent)]
 pub(super) struct Candidate(u64);
 
 impl Candidate {
@@ -77,13 +76,8 @@ impl Candidate {
         debug_assert!(point < NO_LINK / 2);
         let bits = score.to_bits();
         // Makes unsigned order the order of floats; NaN of either sign is turned into the largest.
-        let order = if score.is_nan() {
-            u32::MAX
-        } else if bits >> 31 == 1 {
-            !bits
-        } else {
-            bits | 1 << 31
-        };
+        let flipped = (bits.cast_signed() >> 31).cast_unsigned() | 1 << 31;
+        let order = (bits ^ flipped) | u32::from(score.is_nan()).wrapping_neg();
         Candidate(u64::from(order) << 32 | u64::from(point) << 1)
     }
 
@@ -128,6 +122,7 @@ pub(super) fn greedy(links: &impl Links, scorer: &impl Scorer, start: u32, compa
         links.each(from, |linked| scorer.prefetch(linked));
         let mut nearer = |point: u32, score: f32| {
             if score < best_score {
+                links.prefetch(point);
                 (best, best_score) = (point, score);
             }
         };
@@ -327,14 +322,14 @@ fn insert(
 ) -> usize {
     let mut first = usize::MAX;
     for found in candidates {
-        if beam.len() >= most {
-            if beam.last().is_some_and(|worst| found >= worst) {
-                continue;
-            }
-            beam.pop();
+        if beam.len() < most {
+            beam.push(Candidate::LAST);
+        } else if beam.last().is_some_and(|worst| found >= worst) {
+            continue;
         }
-        let place = beam.partition_point(|other| other < found);
-        beam.insert(place, *found);
+        // SAFETY: a candidate is a transparent u64, and sorts like it.
+        let numbers = unsafe { std::slice::from_raw_parts_mut(beam.as_mut_ptr().cast(), beam.len()) };
+        let place = crate::distance::insert_sorted(numbers, found.0);
         taken(place, found.point());
         first = first.min(place);
     }

@@ -223,8 +223,8 @@ pub(super) fn dot4_u8_i8_vnni(codes: [&[u8]; 4], query: &[i8]) -> [i32; 4] {
 
 /// Whole registers first, then what is left of each plane.
 macro_rules! planes_kernel {
-    ($name:ident, $planes:literal, |$sum:ident, $plane:ident, $y:ident, $z:ident| $step:expr) => {
-        #[target_feature(enable = "avx2,fma,avx512f,avx512bw,avx512vnni")]
+    ($name:ident, $feature:literal, $planes:literal, |$sum:ident, $plane:ident, $y:ident, $z:ident| $step:expr) => {
+        #[target_feature(enable = "avx2,fma,avx512f,avx512bw", enable = $feature)]
         pub(super) fn $name(codes: [&[u8]; 4], query: &[i8]) -> [i32; 4] {
             let len = codes.iter().fold(query.len() / 2, |len, codes| len.min(codes.len() / $planes));
             let mut sums = [_mm512_setzero_si512(); 4];
@@ -253,14 +253,22 @@ macro_rules! planes_kernel {
     };
 }
 
-planes_kernel!(dot4_u4_i8_vnni, 1, |sum, plane, y, z| {
+// Four products of a nibble and an i8 fit in 16 bits.
+planes_kernel!(dot4_u4_i8, "avx512bw", 1, |sum, plane, y, z| {
+    let (both, mask) = (plane(0), _mm512_set1_epi8(15));
+    let lower = _mm512_maddubs_epi16(_mm512_and_si512(both, mask), y);
+    let upper = _mm512_maddubs_epi16(_mm512_and_si512(_mm512_srli_epi16::<4>(both), mask), z);
+    _mm512_add_epi32(*sum, _mm512_madd_epi16(_mm512_add_epi16(lower, upper), _mm512_set1_epi16(1)))
+});
+
+planes_kernel!(dot4_u4_i8_vnni, "avx512vnni", 1, |sum, plane, y, z| {
     let (both, mask) = (plane(0), _mm512_set1_epi8(15));
     let upper = _mm512_and_si512(_mm512_srli_epi16::<4>(both), mask);
     _mm512_dpbusd_epi32(_mm512_dpbusd_epi32(*sum, _mm512_and_si512(both, mask), y), upper, z)
 });
 
 // Puts the bytes together again, half of them from either plane's lower and high nibbles.
-planes_kernel!(dot4_nibbles_i8_vnni, 2, |sum, plane, y, z| {
+planes_kernel!(dot4_nibbles_i8_vnni, "avx512vnni", 2, |sum, plane, y, z| {
     /// Where a bit of the first is set that of the second, otherwise that of the third.
     const CHOOSE: i32 = 0xca;
     let (upper, lower, mask) = (plane(0), plane(1), _mm512_set1_epi8(15));
@@ -304,4 +312,26 @@ pub(super) fn l1_u8(a: &[u8], b: &[u8]) -> i32 {
         sum = _mm512_add_epi64(sum, _mm512_sad_epu8(load_bytes(a, at), load_bytes(b, at)));
     }
     _mm512_reduce_add_epi64(sum) as i32
+}
+
+/// Each place gets the median of its number, the one before it and the new one, which needs no search and no unpredictable branch.
+#[target_feature(enable = "avx512f,popcnt")]
+pub(super) fn insert_sorted(sorted: &mut [u64], number: u64) -> usize {
+    const SHORT_MAX: usize = 192;
+    if sorted.len() > SHORT_MAX {
+        return super::super::portable::insert_sorted(sorted, number);
+    }
+    let (new, mut before, mut place) = (_mm512_set1_epi64(number as i64), _mm512_setzero_si512(), 0);
+    for chunk in sorted.chunks_mut(8) {
+        let lanes = ((1u32 << chunk.len()) - 1) as __mmask8;
+        // SAFETY: a masked load or store touches only the selected lanes, which are those of the chunk.
+        unsafe {
+            let own = _mm512_mask_loadu_epi64(new, lanes, chunk.as_ptr().cast());
+            let shifted = _mm512_max_epu64(_mm512_alignr_epi64::<7>(own, before), new);
+            _mm512_mask_storeu_epi64(chunk.as_mut_ptr().cast(), lanes, _mm512_min_epu64(shifted, own));
+            place += _mm512_cmplt_epu64_mask(own, new).count_ones() as usize;
+            before = own;
+        }
+    }
+    place
 }
