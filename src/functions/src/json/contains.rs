@@ -85,10 +85,11 @@ fn is_inside(whole: &str, part: &Json) -> Result<bool> {
 
 /// Whether a string that is written with its quotes is this text.
 pub(crate) fn is_text(written: &str, text: &str) -> bool {
-    match written.strip_prefix('"').and_then(|it| it.strip_suffix('"')) {
+    match (written.as_bytes(), text.as_bytes()) {
+        ([b'"', first, ..], [wanted, ..]) if first != wanted && *first != b'\\' => false,
         // An escape is longer than the character that it stands for.
-        Some(inner) if inner.len() < text.len() => false,
-        Some(inner) if !inner.bytes().any(|byte| byte == b'\\') => inner == text,
+        ([b'"', inner @ .., b'"'], text) if inner.len() < text.len() => false,
+        ([b'"', inner @ .., b'"'], text) if !inner.contains(&b'\\') => inner == text,
         _ => as_text(written).is_ok_and(|found| found.as_deref() == Some(text)),
     }
 }

@@ -44,13 +44,18 @@ impl Floats {
         out.extend_from_slice(&(row.len() as u16).to_be_bytes());
         out.extend_from_slice(&[0, 0]);
         match self {
-            Floats::Single(values) => values.values()[row].iter().for_each(|value: &f32| {
-                out.extend_from_slice(&value.to_be_bytes());
-            }),
-            Floats::Half(values) => values.values()[row].iter().for_each(|value: &f16| {
-                out.extend_from_slice(&value.to_be_bytes());
-            }),
+            Floats::Single(values) => put_each(&values.values()[row], f32::to_be_bytes, out),
+            Floats::Half(values) => put_each(&values.values()[row], f16::to_be_bytes, out),
         }
+    }
+}
+
+/// Grows the buffer once, so that the compiler can vectorise the loop.
+fn put_each<T: Copy, const N: usize>(values: &[T], bytes: impl Fn(T) -> [u8; N], out: &mut Vec<u8>) {
+    let start = out.len();
+    out.resize(start + values.len() * N, 0);
+    for (place, value) in out[start..].as_chunks_mut::<N>().0.iter_mut().zip(values) {
+        *place = bytes(*value);
     }
 }
 

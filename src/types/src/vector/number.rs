@@ -21,11 +21,22 @@ pub(super) fn skip_space(bytes: &[u8], mut at: usize) -> usize {
 }
 
 /// The longest number that begins here; `None` if none does.
+#[inline]
 pub(super) fn read_number(text: &str, start: usize) -> Option<Number> {
     let bytes = text.as_bytes();
     let negative = bytes.get(start) == Some(&b'-');
+    // Signs are unpredictable, so they are applied without a branch.
+    let Some((end, value)) = plain_decimal(bytes, start + usize::from(negative)) else {
+        return read_unusual(text, start, negative);
+    };
+    let value = f32::from_bits(value.to_bits() | u32::from(negative) << 31);
+    Some(Number { end, value, overflow: false, underflow: false })
+}
+
+fn read_unusual(text: &str, start: usize, negative: bool) -> Option<Number> {
+    let bytes = text.as_bytes();
     let at = start + usize::from(matches!(bytes.get(start), Some(b'+' | b'-')));
-    if let Some((end, value)) = plain_decimal(bytes, at).or_else(|| named(bytes, at)) {
+    if let Some((end, value)) = named(bytes, at) {
         let value = if negative { -value } else { value };
         return Some(Number { end, value, overflow: false, underflow: false });
     }
@@ -42,47 +53,49 @@ pub(super) fn read_number(text: &str, start: usize) -> Option<Number> {
     Some(finished(end, value, nonzero))
 }
 
-/// The powers of ten that an f64 holds exactly.
-const POWERS_OF_TEN: [f64; 23] = [
-    1e0, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10, 1e11, 1e12, 1e13, 1e14, 1e15, 1e16, 1e17, 1e18,
-    1e19, 1e20, 1e21, 1e22,
-];
 /// The bits of an f64 that an f32 lacks.
 const EXTRA_BITS: u32 = f64::MANTISSA_DIGITS - f32::MANTISSA_DIGITS;
 
-/// Reads the usual elements of embeddings in one pass: digits with a point, and no exponent. Returns `None` for all other numbers.
+/// Reads the usual elements of embeddings: up to 3 digits, a point, up to 23 digits, and no exponent. Returns `None` for all other
+/// numbers. No branch depends on the length of the fraction, which differs unpredictably from one element to the next.
+#[inline]
 fn plain_decimal(bytes: &[u8], start: usize) -> Option<(usize, f32)> {
-    let mut digits = 0_u64;
-    let mut read = |mut at: usize| {
-        while let Some(value) = bytes.get(at..).and_then(<[u8]>::first_chunk).and_then(eight_digits) {
-            digits = digits.checked_mul(100_000_000)?.checked_add(value)?;
-            at += 8;
-        }
-        while let Some(digit) = bytes.get(at).filter(|byte| byte.is_ascii_digit()) {
-            digits = digits.checked_mul(10)?.checked_add(u64::from(digit - b'0'))?;
-            at += 1;
-        }
-        Some(at)
-    };
-    let point = read(start).filter(|point| *point > start && bytes.get(*point) == Some(&b'.'))?;
-    let end = read(point + 1).filter(|end| !matches!(bytes.get(*end), Some(b'e' | b'E')))?;
-    let wide = digits as f64 / POWERS_OF_TEN.get(end - point - 1)?;
-    // The quotient is within two units of its last place. That decides the rounding unless it lies halfway between two f32 values.
-    let from_halfway = (wide.to_bits() % (1 << EXTRA_BITS)).abs_diff(1 << (EXTRA_BITS - 1));
-    (from_halfway > 4).then_some((end, wide as f32))
-}
-
-/// The value of eight characters, if all are digits. They are processed together in one word.
-fn eight_digits(characters: &[u8; 8]) -> Option<u64> {
-    const EACH_BYTE: u64 = 0x0101_0101_0101_0101;
-    let word = u64::from_le_bytes(*characters) ^ (0x30 * EACH_BYTE);
-    // Adding 6 carries into the upper half of a byte that is greater than 9.
-    if (word | word.wrapping_add(6 * EACH_BYTE)) & (0xf0 * EACH_BYTE) != 0 {
+    let (mut point, mut whole) = (start, 0);
+    while let Some(digit @ b'0'..=b'9') = bytes.get(point).filter(|_| point < start + 3) {
+        (point, whole) = (point + 1, whole * 10 + u64::from(digit - b'0'));
+    }
+    let [b'.', rest @ ..] = bytes.get(point..).filter(|_| point > start)? else { return None };
+    let fraction: [u8; 24] = rest.first_chunk().copied().unwrap_or_else(|| {
+        let mut padded = [0; 24];
+        padded[..rest.len()].copy_from_slice(rest);
+        padded
+    });
+    let words = fraction.as_chunks().0;
+    let (first, first_digits) = leading_digits(words[0], true);
+    let (second, second_digits) = leading_digits(words[1], first_digits == 8);
+    let (third, third_digits) = leading_digits(words[2], second_digits == 8);
+    let digits = first_digits + second_digits + third_digits;
+    if matches!(fraction.get(digits), None | Some(b'e' | b'E')) {
         return None;
     }
+    let wide = (((whole * 100_000_000 + first) * 100_000_000 + second) as f64 + third as f64 * 1e-8) * 1e-16;
+    // The product is within five units of its last place. That decides the rounding unless it lies halfway between two f32 values.
+    let from_halfway = (wide.to_bits() % (1 << EXTRA_BITS)).abs_diff(1 << (EXTRA_BITS - 1));
+    (from_halfway > 8).then_some((point + 1 + digits, wide as f32))
+}
+
+/// The value of the digits at the start of eight characters, as if zeros followed them, and their number. There are none unless the
+/// number `goes_on` here.
+#[inline(always)]
+fn leading_digits(characters: [u8; 8], goes_on: bool) -> (u64, usize) {
+    const EACH_BYTE: u64 = 0x0101_0101_0101_0101;
+    let word = u64::from_le_bytes(characters) ^ (0x30 * EACH_BYTE);
+    // Adding 0x76 sets the top bit of a byte that is greater than 9. The lowest bit of each such byte is set here.
+    let others = (((word | word.wrapping_add(0x76 * EACH_BYTE)) >> 7) & EACH_BYTE) | u64::from(!goes_on);
+    let word = word & others.wrapping_sub(1) & !others;
     let pairs = (word * 10 + (word >> 8)) & 0x00ff_00ff_00ff_00ff;
     let fours = (pairs * 100 + (pairs >> 16)) & 0x0000_ffff_0000_ffff;
-    Some((fours & 0xffff) * 10_000 + (fours >> 32))
+    ((fours & 0xffff) * 10_000 + (fours >> 32), others.trailing_zeros() as usize / 8)
 }
 
 fn finished(end: usize, value: f32, nonzero: bool) -> Number {
@@ -185,8 +198,10 @@ mod tests {
     use super::*;
 
     fn agrees(text: &str) -> bool {
-        let read = read_number(text, 0).map(|it| (it.end, it.value.to_bits()));
-        read == text.parse::<f32>().ok().map(|it| (text.len(), it.to_bits()))
+        ["", ",12345678901234567890123456", "é9", ":1", "/1"].iter().all(|rest| {
+            let read = read_number(&format!("{text}{rest}"), 0).map(|it| (it.end, it.value.to_bits()));
+            read == text.parse::<f32>().ok().map(|it| (text.len(), it.to_bits()))
+        })
     }
 
     #[test]
@@ -198,7 +213,7 @@ mod tests {
                 format!("{low:?}"),
                 format!("-{:?}", low as f32),
                 format!("{halfway:?}"),
-                format!("{halfway:.19}"),
+                format!("{halfway:.*}", bits as usize % 28),
             ] {
                 assert!(agrees(&text), "{text}");
             }
