@@ -52,23 +52,20 @@ fn keeps_rows(plan: &LogicalPlan) -> bool {
     matches!(plan, LogicalPlan::Projection(_) | LogicalPlan::Sort(_) | LogicalPlan::SubqueryAlias(_))
 }
 
-/// Whether the rows of a plan come in the order of a fusion's score, with the best first.
+/// Whether the rows of a plan come in the order of a fusion's score.
 fn is_sorted_by_fusion(plan: &LogicalPlan) -> bool {
     match plan {
         LogicalPlan::Sort(sort) => {
-            sort.expr.first().is_some_and(|key| !key.asc && is_fused_score(&key.expr, &sort.input))
+            sort.expr.first().is_some_and(|key| is_fused_score(&key.expr, &sort.input))
         }
         _ => keeps_rows(plan) && is_sorted_by_fusion(plan.inputs()[0]),
     }
 }
 
-/// Whether an expression over the columns of a plan is the unchanged result of `rrf`.
+/// Whether an expression over the columns of a plan depends only on the result of `rrf`.
 fn is_fused_score(expr: &Expr, plan: &LogicalPlan) -> bool {
-    let column = match expr {
-        Expr::Alias(alias) => return is_fused_score(&alias.expr, plan),
-        Expr::Column(column) => column,
-        _ => return false,
-    };
+    let read: Vec<_> = expr.column_refs().into_iter().collect();
+    let (&[column], false) = (read.as_slice(), expr.is_volatile()) else { return false };
     let (Some(at), &[input]) = (plan.schema().maybe_index_of_column(column), plan.inputs().as_slice()) else {
         return false;
     };
