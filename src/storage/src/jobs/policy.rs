@@ -19,6 +19,8 @@ use std::collections::BTreeMap;
 
 /// Segments are of similar size if none is larger than this many times all smaller ones together.
 const SIZE_RATIO: f64 = 4.0;
+/// The ratio for a segment that is about to get its first graph. Its merge discards no graph, and spares every search a traversal.
+const UNINDEXED_SIZE_RATIO: f64 = 24.0;
 /// The ratio up to which segments are of similar size while rows trickle in: a segment is not rewritten again and again for a few
 /// rows, in competition with searches.
 const TRICKLE_SIZE_RATIO: f64 = 2.5;
@@ -295,7 +297,7 @@ impl Policy<'_> {
         let fits = segments.iter().enumerate().take_while(|(at, sealed)| {
             let own = self.written_rows(sealed);
             let similar =
-                *at == 0 || own as f64 <= rows as f64 * wanted.ratio.unwrap_or(self.size_ratio(own));
+                *at == 0 || own as f64 <= rows as f64 * wanted.ratio.unwrap_or(self.size_ratio(sealed, own));
             (rows, bytes) = (rows + own, bytes + sealed.meta().object_bytes());
             written_bytes += self.written_bytes(sealed);
             build_bytes += lists_build_bytes(self.layout, sealed, own);
@@ -316,8 +318,11 @@ impl Policy<'_> {
         fits.map(|(_, sealed)| sealed.meta().id).collect()
     }
 
-    fn size_ratio(&self, rows: u64) -> f64 {
+    fn size_ratio(&self, sealed: &Sealed, rows: u64) -> f64 {
+        let awaits_first_graph =
+            || sealed.meta().graphs.is_empty() && !wanted_graphs(self.env, self.layout, sealed).is_empty();
         match self.pace {
+            Pace::Awaited if awaits_first_graph() => UNINDEXED_SIZE_RATIO,
             Pace::Trickle if rows > LARGE_ROWS => LARGE_SIZE_RATIO,
             Pace::Trickle => TRICKLE_SIZE_RATIO,
             Pace::Load | Pace::Stream | Pace::Settled | Pace::Awaited => SIZE_RATIO,
