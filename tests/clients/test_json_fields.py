@@ -82,3 +82,40 @@ def test_only_a_visible_document_raises_an_error(docs):
         docs.execute(count)
     docs.execute("DELETE FROM docs WHERE id = -1")
     assert docs.execute(count).fetchone()[0] > 0
+
+
+@pytest.mark.parametrize(
+    "condition",
+    [
+        "meta->>'kind' = 'number' AND (meta->>'x')::int > 2",
+        "id % 10 <> 0 AND (meta->>'x')::int > 2",
+        "meta->>'x' = 'many' OR 12 / (meta->>'x')::int > id % 5",
+        "CASE meta->>'kind' WHEN 'number' THEN (meta->>'x')::int END IN (1, 2)",
+        "coalesce(meta->>'none', meta->>'x') = ANY ('{many,3}')",
+        "to_jsonb(coalesce(meta->'x', (meta->>'kind')::jsonb)) = '1'",
+        "meta->'x' = to_jsonb(id) OR meta->'x' > '8'",
+    ],
+)
+def test_a_condition_on_distinct_values_fails_only_for_the_rows_that_reach_it(docs, condition):
+    docs.execute("""UPDATE docs SET meta = CASE id % 10 WHEN 0 THEN '{"kind": "word", "x": "many"}'
+        ELSE jsonb_build_object('kind', 'number', 'x', id % 10) END""")
+    docs.execute("VACUUM FULL docs")
+    # The LIMIT keeps the condition away from the segment.
+    expected = docs.execute(f"SELECT id FROM (SELECT * FROM docs LIMIT 9999) d WHERE {condition} ORDER BY 1").fetchall()
+    assert expected
+    for order in ("id", "v <-> '[0,0]' LIMIT 9999"):
+        assert docs.execute(f"SELECT id FROM docs WHERE {condition} ORDER BY {order}").fetchall() == expected
+    with pytest.raises(psycopg.errors.InvalidTextRepresentation):
+        docs.execute("SELECT count(*) FROM docs WHERE (meta->>'x')::int > 2")
+
+
+def test_a_user_function_sees_no_value_of_an_excluded_row(docs):
+    seen = set()
+    docs.add_notice_handler(lambda notice: seen.add(notice.message_primary))
+    docs.execute(
+        "CREATE FUNCTION told(text) RETURNS bool IMMUTABLE LANGUAGE plpgsql "
+        "AS $$BEGIN RAISE NOTICE '%', $1; RETURN true; END$$"
+    )
+    docs.execute("SELECT count(*) FROM docs WHERE id % 7 = 3 AND told(meta->>'source')")
+    docs.execute("DROP FUNCTION told")
+    assert seen == {"file3", "<NULL>"}

@@ -64,6 +64,16 @@ def test_a_repeated_filter_gets_a_bitmap_and_keeps_it(docs):
     assert found == ["candidates"] * first + ["bitmap"] * (12 - first)
 
 
+def test_filters_with_changing_constants_get_bitmaps_from_a_field_with_few_values(docs):
+    docs.execute("UPDATE docs SET meta = jsonb_build_object('year', id % 20)")
+    docs.execute("VACUUM FULL docs")
+    query = "SELECT id FROM docs WHERE (meta->>'year')::int <> {}"
+    found = [reported(docs, query.format(year))[0] for year in range(15)]
+    assert found[0] == "candidates"
+    assert found[-3:] == ["bitmap"] * 3
+    assert strategies(docs, query.format(0)) == ["candidates"]
+
+
 def test_joins_are_tried_on_candidates(docs):
     join = "SELECT d.id, name FROM docs d JOIN owners o ON o.id = d.owner"
     assert strategies(docs, join) == ["candidates"]

@@ -137,6 +137,39 @@ def test_a_cursor_reads_all_rows_in_the_exact_order(db):
         raise psycopg.Rollback
 
 
+@pytest.mark.parametrize("words", ["'t3'", "'none'", "(SELECT NULL::text)"])
+def test_a_cursor_reads_texts_by_their_scores(db, words):
+    sql = f"SELECT id, title <@> {words} FROM chunks ORDER BY 2"
+    expected = db.execute(sql).fetchall()
+    assert "on demand" in plan(db, f"DECLARE best CURSOR FOR {sql}")
+    with db.transaction(force_rollback=True):
+        db.execute(f"DECLARE best CURSOR FOR {sql}")
+        rows = db.execute("FETCH 10 FROM best").fetchall()
+        db.execute("DELETE FROM chunks WHERE id < 1000")
+        rows += db.execute("FETCH ALL FROM best").fetchall()
+    assert [score for _, score in rows] == [score for _, score in expected]
+    assert dict(rows) == dict(expected)
+
+
+def test_a_volatile_filter_pulls_rows_from_a_text_search(db):
+    sql = "SELECT body <@> 'w3' FROM chunks WHERE {} ORDER BY 1 LIMIT 40"
+    assert "on demand" in plan(db, sql.format("is_odd(id)"))
+    assert ids(db, sql.format("is_odd(id)")) == ids(db, sql.format("id % 2 = 1"))
+
+
+@pytest.mark.parametrize(
+    ("extra", "condition", "carries"),
+    [("name", "true", True), ("vector_dims(v)", "true", False), ("name", "vector_norm(v) > d.id - 9999", False)],
+)
+def test_a_join_carries_the_distance_unless_it_needs_the_vector(db, extra, condition, carries):
+    sql = f"SELECT c.id, {near(1)}, {extra} FROM docs d JOIN chunks c ON d.id = doc AND {condition} ORDER BY 2 LIMIT 8"
+    assert ("l2_distance(v" not in plan(db, f"VERBOSE {sql}")) == carries
+    for _ in range(3):
+        found, distances, _ = zip(*db.execute(sql, prepare=True))
+        assert len(found) == 8
+        assert distances == pytest.approx(np.linalg.norm(VECTORS[list(found)] - VECTORS[1], axis=1), abs=1e-5)
+
+
 def test_a_volatile_filter_runs_once_for_each_row_that_is_needed(db):
     db.execute("CREATE SEQUENCE calls")
     assert len(ids(db, f"SELECT id FROM chunks WHERE nextval('calls') % 9 = 0 ORDER BY {near(2)} LIMIT 5")) == 5
@@ -151,6 +184,9 @@ def test_a_volatile_filter_runs_once_for_each_row_that_is_needed(db):
         "SELECT id FROM chunks ORDER BY coalesce(title <@> 't3', 0) + 0.5 * coalesce(body <@> 'w3', 0), id LIMIT 25",
         "SELECT id FROM chunks WHERE title <@> 't3' < -1 OR body <@> 'w3' < -2 ORDER BY id",
         "SELECT id FROM chunks WHERE -(body <@> 'w3') >= 1.5 AND doc < 300 ORDER BY id",
+        "SELECT id FROM chunks WHERE title <@> 't3' < -1 OR doc = 3 ORDER BY id",
+        "SELECT id FROM chunks WHERE id % 2 = 1 AND (title IS NULL OR body <@> 'w3' < 0 OR doc < 9) ORDER BY id",
+        "SELECT id FROM chunks WHERE body <@> 'w0' < 0 OR doc = 0 OR 500 / (id % 11 * doc) > 1 ORDER BY id",
     ],
 )
 def test_scores_from_several_indexes_equal_those_of_the_texts(db, sql):
@@ -180,8 +216,11 @@ def test_explain_says_why_no_index_is_used(db, order, reason):
         (f"SELECT DISTINCT doc, {near(0)} FROM chunks ORDER BY 2 LIMIT 5", "DISTINCT or GROUP BY"),
         ("SELECT a.id, b.id FROM chunks a JOIN chunks b ON a.v <-> b.v < 0.1", "the join compares all pairs"),
         (f"SELECT id FROM chunks ORDER BY far(v, '{VECTORS[0].tolist()}') LIMIT 5", "the sort key calls a function"),
+        (f"SELECT id, count(*) OVER () FROM chunks ORDER BY {near(0)} LIMIT 5", "a window function"),
+        (f"SELECT id FROM chunks WHERE is_odd(id) ORDER BY rrf({near(0)}) LIMIT 5", "rrf ranks all rows that pass"),
+        (f"SELECT id FROM chunks ORDER BY rrf({near(0)})", "rrf ranks all rows unless"),
     ],
-    ids=["aggregate", "distinct", "join", "function"],
+    ids=["aggregate", "distinct", "join", "function", "window", "volatile fusion", "unlimited fusion"],
 )
 def test_explain_names_the_operator_that_needs_all_rows(db, query, reason):
     db.execute(
@@ -190,13 +229,19 @@ def test_explain_names_the_operator_that_needs_all_rows(db, query, reason):
     assert f"No index searches chunks: {reason}" in plan(db, query)
 
 
-def test_a_limit_around_a_fusion_ranks_as_one_beside_it(db):
-    scored = f"SELECT id, rrf({near(0)}, body <@> 'w3 w5') AS score FROM chunks"
-    page = "ORDER BY score DESC, id LIMIT 10"
-    beside = db.execute(f"{scored} {page}").fetchall()
-    for query in (f"SELECT * FROM ({scored}) s {page}", f"WITH s AS ({scored}) SELECT id, score FROM s {page}"):
-        assert db.execute(query).fetchall() == beside
-        assert "No index searches" not in plan(db, query)
+@pytest.mark.parametrize(("sign", "order"), [("", "score"), ("-", "score DESC"), ("", "-score DESC")])
+def test_a_limit_around_a_fusion_ranks_as_one_beside_it(db, sign, order):
+    fusion = f"rrf({near(0)}, body <@> 'w3 w5')"
+    scored, page = f"SELECT id, {sign}{fusion} AS score FROM chunks", f"ORDER BY {order}, id LIMIT 10"
+    beside = db.execute(f"{scored} ORDER BY {fusion}, id LIMIT 10").fetchall()
+    assert all(score for _, score in beside)
+    for query in (
+        f"SELECT * FROM ({scored}) s {page}",
+        f"WITH s AS ({scored}) SELECT id, score FROM s {page}",
+        f"SELECT * FROM ({scored} ORDER BY {fusion}, id) s LIMIT 10",
+    ):
+        assert db.execute(query).fetchall() == beside, query
+        assert "RankFusion" in plan(db, query), query
     every = sorted(db.execute(scored).fetchall())
     assert db.execute(f"SELECT * FROM ({scored}) s ORDER BY id LIMIT 10").fetchall() == every[:10]
 

@@ -28,8 +28,8 @@ pub use column::VectorColumn;
 pub use column_parts::{ColumnHead, ColumnParts};
 pub use element::Element;
 pub use hnsw::{
-    BuildControl, BuildStats, Earlier, EarlierGraph, GatheredCodes, HnswGraph, HnswParams, MemtableGraph,
-    MemtableLinks, PausedTraversal, Quantization, Wanted, follow_vectors,
+    BuildControl, BuildStats, Earlier, EarlierGraph, GatheredCodes, GatheredSource, HnswGraph, HnswParams,
+    MemtableGraph, MemtableLinks, PausedTraversal, Quantization, Wanted, follow_vectors,
 };
 pub use ivf::{
     Breadth, ColdLayout, IvfIndex, IvfParams, ListHead, ListOwners, ListSource, WantedList, WantedVector,

@@ -48,6 +48,17 @@ impl RowSet {
         true
     }
 
+    /// Adds row `first + i` for each bit `i` that is set. Rows that are not below `rows()` are ignored.
+    pub fn insert_bits(&mut self, first: u32, bits: u64) {
+        let within = (1u128 << self.rows.saturating_sub(first).min(64)) - 1;
+        let shifted = (u128::from(bits) & within) << (first % 64);
+        let words = self.words.iter_mut().skip(first as usize / 64);
+        for (word, added) in words.zip([shifted as u64, (shifted >> 64) as u64]) {
+            self.len += (added & !*word).count_ones();
+            *word |= added;
+        }
+    }
+
     /// Takes a row out. Returns whether it was in.
     pub fn remove(&mut self, row: u32) -> bool {
         if !self.contains(row) {
@@ -256,5 +267,17 @@ mod tests {
         large.and(&RowSet::full(10));
         assert_eq!(large.len(), 10);
         assert!(RowSet::new(0).is_empty());
+    }
+
+    #[test]
+    fn bits_are_inserted_at_any_offset() {
+        const BITS: u64 = 0xf0f0_1234_5678_9abd;
+        for first in 0..200 {
+            let mut by_row = RowSet::from_fn(150, |row| row % 3 == 0);
+            let mut by_word = by_row.clone();
+            by_row.extend(set_bits(BITS).map(|bit| first + bit));
+            by_word.insert_bits(first, BITS);
+            assert_eq!(by_word, by_row);
+        }
     }
 }

@@ -4,8 +4,8 @@ use crate::{Constraint, LexemeQuery, LookupDef, TableLayout};
 use arrow::array::{ArrayRef, BooleanArray, Float64Array};
 use arrow::record_batch::RecordBatch;
 use quiver_base::{ColumnId, ComputedValues, IndexId, Result};
-use quiver_index::Element;
 use quiver_index::bm25::Scorer;
+use quiver_index::{Element, RowSet};
 use std::any::Any;
 use std::borrow::Cow;
 use std::fmt::Debug;
@@ -66,7 +66,7 @@ pub trait RowFilter: Any + Send + Sync + Debug {
 pub struct FieldFilter {
     /// The fields.
     pub fields: Vec<DocumentField>,
-    /// The predicate. Its batches have the fields behind the columns that it asks for.
+    /// The predicate. Its batches have the fields behind the columns that it asks for, as dictionaries with `UInt32` keys.
     pub test: Arc<dyn RowFilter>,
 }
 
@@ -76,7 +76,7 @@ pub struct DocumentField {
     pub column: ColumnId,
     /// Equal names mean equal values.
     pub name: String,
-    /// Computes the field from values of the column.
+    /// Computes the text of the field from values of the column.
     pub extract: Box<dyn Fn(ArrayRef) -> Result<ArrayRef> + Send + Sync>,
 }
 
@@ -96,12 +96,16 @@ pub struct LexemeFilter {
 pub struct Matched {
     /// The filter's other conditions.
     pub(crate) rest: Option<Arc<dyn RowFilter>>,
+    /// Set if only these rows of the part meet those conditions, with the filter for all others.
+    pub(crate) only: Option<(Arc<RowSet>, Arc<dyn RowFilter>)>,
 }
 
 /// A filter with a condition on BM25 scores that only texts with a query word can meet.
 pub struct ScoreFilter {
     /// The sides of that condition, of which a row must meet one.
     pub any_of: Vec<ScoreCondition>,
+    /// The whole filter for the rows that meet none of them, if the condition has further sides that no BM25 index answers.
+    pub otherwise: Option<Arc<dyn RowFilter>>,
     /// The filter's other conditions.
     pub rest: Option<Arc<dyn RowFilter>>,
 }

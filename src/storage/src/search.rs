@@ -163,7 +163,7 @@ const CODED_NUMBERS: u64 = 8;
 /// By how much less a row takes that is looked at by a code of its own (24 ns of 68).
 const ROW_CODED: u64 = 2;
 /// Nanoseconds of work that are worth a thread which waits for work already.
-const PIECE_NS: f64 = if cfg!(test) { 100.0 } else { 60_000.0 };
+const PIECE_NS: f64 = if cfg!(test) { 100.0 } else { 150_000.0 };
 /// Vectors that the walk of a graph compares for each candidate that it keeps, or fewer.
 const COMPARED_PER_CANDIDATE: u64 = 20;
 /// A graph of more than this many numbers is far larger than the processor's caches. Its traversal is also longer, and takes about

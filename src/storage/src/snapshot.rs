@@ -2,6 +2,7 @@
 
 mod candidates;
 mod cold_indexes;
+mod evaluate;
 mod expired;
 mod in_order;
 mod narrowed;

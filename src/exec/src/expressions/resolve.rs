@@ -73,8 +73,19 @@ fn has_unknowns(expr: &Arc<dyn PhysicalExpr>) -> Result<bool> {
     expr.exists(|expr| Ok(is_unknown(expr)))
 }
 
+/// An integer parameter under a cast to a wider integer, with that type. Drivers send small numbers in the narrowest type.
+fn widened_param(expr: &Arc<dyn PhysicalExpr>) -> Option<(&Param, &DataType)> {
+    let cast = expr.downcast_ref::<CastExpr>()?;
+    let param = Param::of(cast.expr())?;
+    let is_plain = param.field().metadata().is_empty() && cast.target_field().metadata().is_empty();
+    (is_plain && widens(param.field().data_type(), cast.cast_type())).then_some((param, cast.cast_type()))
+}
+
 /// Casts, expressions over unknowns alone, and AND and OR with one at a side.
 fn may_fold(expr: &Arc<dyn PhysicalExpr>) -> Result<bool> {
+    if widened_param(expr).is_some() {
+        return Ok(false);
+    }
     let children = expr.children();
     let decides = |binary: &BinaryExpr| matches!(binary.op(), Operator::And | Operator::Or);
     let is_decided = (expr.downcast_ref::<BinaryExpr>().is_some_and(decides) || expr.is::<CaseExpr>())
@@ -96,7 +107,10 @@ fn has_unknown_items(expr: &Arc<dyn PhysicalExpr>) -> Result<bool> {
 /// subqueries, which have run by now.
 pub(crate) fn with_values(expr: Arc<dyn PhysicalExpr>) -> Result<Arc<dyn PhysicalExpr>> {
     let nothing = RecordBatch::new_empty(Arc::new(Schema::empty()));
-    let resolved = expr.transform(|expr| {
+    let resolved = expr.transform_down(|expr| {
+        if let Some((param, ty)) = widened_param(&expr) {
+            return Ok(Transformed::yes(lit(narrowed(&param.value()?, ty)?)));
+        }
         if let Some(param) = Param::of(&expr) {
             return Ok(Transformed::yes(param.literal()?));
         }

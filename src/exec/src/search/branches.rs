@@ -11,6 +11,7 @@
 //! ```
 
 use super::candidates::CANDIDATES_MAX;
+use super::carried_distance::with_carried_distances;
 use super::groups::Grouped;
 use super::members::{Members, expected_rows};
 use super::sequence::Resumption;
@@ -127,7 +128,7 @@ pub(super) fn searched(plan: &Plan, key: &Expression, goal: Goal) -> Result<Opti
             None => complete,
         };
         // The copies of an operator must not share its state.
-        reset_plan_states(plan)
+        reset_plan_states(with_carried_distances(plan)?)
     };
     UnionExec::try_new(branches.into_iter().map(best).collect::<Result<_>>()?).map(Some)
 }

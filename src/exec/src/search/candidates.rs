@@ -5,6 +5,7 @@ use super::shards::{Nearest, TableView};
 use crate::operators::rounds::{candidates_for, next_round};
 use crate::scan::filter::Predicate;
 use crate::scan::filter::fields::document_of;
+use crate::short_circuit::all_inlined;
 use arrow::array::Array;
 use arrow::datatypes::Schema;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
@@ -19,6 +20,8 @@ use std::sync::Arc;
 
 /// The estimated time to evaluate a simple filter for one row of a bitmap, in nanoseconds.
 const ROW_NANOS: u64 = 10;
+/// The part of that which remains if the filter is evaluated only for the distinct values of fields.
+const DICTIONARY_ROW_NANOS: u64 = 3;
 /// The time that each function call or look-up in a set adds to that.
 const CALL_NANOS: u64 = 15;
 /// The same for a call on a text, an array or a JSON document.
@@ -47,6 +50,12 @@ pub(super) fn widened(effort: Effort, k: usize, candidates: usize) -> Effort {
     let factor = (candidates as f64 + 4.0) / (k as f64 + 4.0);
     let scaled = |value: usize, factor: f64| (value as f64 * factor).ceil() as usize;
     Effort::new(scaled(effort.ef, factor).max(candidates), scaled(effort.probes, factor.sqrt()))
+}
+
+/// The effort of a search for `candidates` rows, of which the first k that pass are wanted. The last third of them is only a margin.
+pub(super) fn for_candidates(effort: Effort, k: usize, candidates: usize) -> Effort {
+    let expected = (candidates - candidates / 3).saturating_sub(2).max(k);
+    Effort { ef: widened(effort, k, expected).ef.max(candidates), ..widened(effort, k, candidates) }
 }
 
 /// A search with a filter that an index over all rows serves.
@@ -118,11 +127,14 @@ impl FilteredSearch<'_> {
             || self.is_spread && !is_repeated && snapshots().take(1).any(|first| first.has_sent(filter))
             || filter.columns().is_empty()
             || is_volatile(self.predicate.0.expr())
-            || filter.scores(layout).is_some()
+            || filter.scores(layout).is_some_and(|scores| scores.otherwise.is_none())
         {
             return None;
         }
-        let row_nanos = row_nanos(self.predicate.0.expr(), self.predicate.1);
+        // A repeated search must decide as it did before the fields were cached.
+        let share = snapshots().next().filter(|_| !is_repeated).map_or(1.0, |it| it.tested_share(filter));
+        let row_nanos =
+            row_nanos(&all_inlined(self.predicate.0.expr().clone()).ok()?, self.predicate.1, share);
         let pays = |rows: &u64| rows * row_nanos > ROUND_NANOS;
         let by_index =
             || self.view.snapshots().map(|(it, own)| it.passing_rows(own, filter).ok()?).sum::<Option<u64>>();
@@ -158,13 +170,17 @@ fn candidate_nanos(dimensions: usize, segments: impl Iterator<Item = u64>) -> u6
     (rows / CANDIDATE_ROWS).max(1) * CANDIDATE_NANOS * dimensions / CANDIDATE_DIMENSIONS
 }
 
-/// The estimated time to evaluate a predicate for one row.
-fn row_nanos(predicate: &Arc<dyn PhysicalExpr>, table: &Schema) -> u64 {
+/// The estimated time to evaluate a predicate for one row, if its conditions on fields are evaluated for a `share` of the rows.
+fn row_nanos(predicate: &Arc<dyn PhysicalExpr>, table: &Schema, share: f64) -> u64 {
     let call_nanos = |column: &Column| match table.field(column.index()).data_type().is_primitive() {
         true => CALL_NANOS,
         false => LONG_CALL_NANOS,
     };
-    let mut nanos = ROW_NANOS;
+    let scaled = |expr: &Arc<dyn PhysicalExpr>, nanos: u64| match reads_only_fields(expr) {
+        true => (nanos as f64 * share) as u64,
+        false => nanos,
+    };
+    let mut nanos = DICTIONARY_ROW_NANOS + scaled(predicate, ROW_NANOS - DICTIONARY_ROW_NANOS);
     // The closure never fails.
     let _ = predicate.apply(|expr| {
         // Segments cache the fields of documents, which then cost as much as columns.
@@ -172,11 +188,15 @@ fn row_nanos(predicate: &Arc<dyn PhysicalExpr>, table: &Schema) -> u64 {
             return Ok(TreeNodeRecursion::Jump);
         }
         if expr.is::<ScalarFunctionExpr>() || expr.is::<LikeExpr>() || expr.is::<InListExpr>() {
-            nanos += collect_columns(expr).iter().map(call_nanos).max().unwrap_or(0);
+            nanos += scaled(expr, collect_columns(expr).iter().map(call_nanos).max().unwrap_or(0));
         }
         Ok(TreeNodeRecursion::Continue)
     });
     nanos
+}
+
+fn reads_only_fields(expr: &Arc<dyn PhysicalExpr>) -> bool {
+    document_of(expr).is_some() || !expr.is::<Column>() && expr.children().into_iter().all(reads_only_fields)
 }
 
 #[cfg(test)]

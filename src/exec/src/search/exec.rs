@@ -13,11 +13,11 @@ use super::vectors::VectorRanking;
 use crate::QueryContext;
 use crate::SearchSettings;
 use crate::context::{BATCH_ROWS, Statement, running_statement};
-use crate::expressions::columns::{Output, substitute};
+use crate::expressions::columns::{Output, same, substitute};
 use crate::operators::rounds::candidates_for;
 use crate::scan::CollectionScanExec;
 use crate::scan::partitions::{PrunedNames, Selected};
-use arrow::datatypes::SchemaRef;
+use arrow::datatypes::{Schema, SchemaRef};
 use arrow::record_batch::RecordBatch;
 use datafusion::common::runtime::SpawnedTask;
 use datafusion::common::stats::Precision;
@@ -83,6 +83,30 @@ impl SearchExec {
     pub(super) fn in_order(&self, order: LexOrdering) -> SearchExec {
         let properties = properties(EquivalenceProperties::new_with_orderings(self.schema(), [order]));
         SearchExec { properties, ..self.clone() }
+    }
+
+    /// The search with a distance over its outputs in the place of one of them. Returns `None` unless it is the distance that the
+    /// search computes anyway.
+    pub(super) fn with_distance_at(
+        &self,
+        at: usize,
+        distance: &Arc<dyn PhysicalExpr>,
+    ) -> Result<Option<Arc<dyn ExecutionPlan>>> {
+        let (source, schema) = (&self.search.source, self.schema());
+        let (mut outputs, score) =
+            (self.outputs.over_table(&source.row_schema)?, score_column(&source.table_schema));
+        let computed = self.search.ranking.with_score(substitute(distance.clone(), &outputs)?, &score)?;
+        if !same(&computed, &score) || self.properties.output_ordering().is_some() {
+            return Ok(None);
+        }
+        let mut fields = schema.fields().to_vec();
+        fields[at] =
+            Arc::new(distance.return_field(&schema)?.as_ref().clone().with_name(schema.field(at).name()));
+        outputs[at].0 = score;
+        let schema = Arc::new(Schema::new_with_metadata(fields, schema.metadata().clone()));
+        let (outputs, properties) =
+            (self.search.outputs(outputs)?, properties(EquivalenceProperties::new(schema)));
+        Ok(Some(Arc::new(SearchExec { outputs, properties, ..self.clone() })))
     }
 
     /// The table at planning time, as storage wants it described.

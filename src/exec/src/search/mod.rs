@@ -16,10 +16,11 @@
 //! |---|---|
 //! | `rule.rs` | finds the sorts and ranks that need only their first rows |
 //! | `branches.rs` | finds the tables to search below joins and UNION ALL |
+//! | `carried_distance.rs` | passes distances instead of vectors through those joins |
 //! | `groups.rs` | traces a search through `DISTINCT ON`, aggregates and windows |
 //! | `pattern.rs`, `ranking.rs`, `index_choice.rs`, `members.rs` | describe the search of one table |
 //! | `exec.rs`, `run.rs`, `shards.rs`, `hits.rs` | run that search |
-//! | `sequence.rs` | extends a vector search on demand, for pages, rounds and cursors |
+//! | `sequence.rs` | extends a search on demand, for pages, rounds and cursors |
 //! | `vectors.rs`, `words`, `fusion` | find the first rows by a distance, by BM25 and by `rrf` |
 //! | `partitions.rs` | groups the partitions that the search has to read |
 //! | `candidates.rs` | tests its filter on candidates, unless a bitmap is cheaper |
@@ -28,6 +29,7 @@
 
 mod branches;
 mod candidates;
+mod carried_distance;
 mod cpu_time;
 mod exec;
 mod fusion;

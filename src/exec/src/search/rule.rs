@@ -1,6 +1,6 @@
 //! The optimizer rule that finds the operators which need only the first rows by a distance, and plans searches below them.
 
-use super::pattern::{NearestOrder, Pipeline};
+use super::pattern::Pipeline;
 use super::shards::Wanted;
 use super::tie_breakers::{RepeatedSorts, with_total_order};
 use super::{Goal, SearchExec, branches, fusion, words};
@@ -206,7 +206,7 @@ fn for_cursor(sort: &SortExec) -> Result<Option<Plan>> {
     Ok(search.map(|search| Arc::new(search.in_order(sort.expr().clone())) as Plan))
 }
 
-/// A search through a vector index that goes on for as long as its rows are read. `plan` is the one that `pipeline` describes.
+/// A search through an index that goes on for as long as its rows are read. `plan` is the one that `pipeline` describes.
 fn on_demand(
     pipeline: Pipeline,
     plan: &Plan,
@@ -214,8 +214,7 @@ fn on_demand(
     options: SortOptions,
     wanted: Wanted,
 ) -> Result<Option<SearchExec>> {
-    let order = NearestOrder::of(&pipeline.over_table(key.clone())?, options.descending);
-    if options.nulls_first || order.is_none_or(|order| order.is_score()) {
+    if options.nulls_first {
         return Ok(None);
     }
     let search = Goal { options, wanted, matches_only: false }.search(pipeline, key, plan.schema())?;

@@ -6,7 +6,7 @@ use super::metrics::SearchMetrics;
 use super::output::Outputs;
 use super::partitions::ShardGroup;
 use super::ranking::Ranking;
-use super::sequence::{Resumption, Sequence};
+use super::sequence::{Resumption, Sequence, Stage};
 use super::shards::{Nearest, ShardHit, Source, Wanted};
 use super::vectors::{QueryVector, VectorRanking};
 use crate::context::{BATCH_ROWS, Statement};
@@ -100,8 +100,7 @@ impl Execution<'_> {
         let search = self.search;
         self.statement.check_cancel()?;
         // How many rows a bound accepts is known only afterwards.
-        let k = search.wanted.limit().unwrap_or(0);
-        self.reserve(self.groups.iter().map(|group| k.min(group.view.row_count() as usize)).sum())?;
+        self.reserve_first(search.wanted.limit().unwrap_or(0))?;
         let vector = match &search.ranking {
             Ranking::Vectors(vectors) => vectors.query()?,
             _ => None,
@@ -122,7 +121,11 @@ impl Execution<'_> {
         };
         let nulls = match (&search.ranking, &search.null_predicate) {
             (Ranking::Vectors(_), _) if vector.is_none() => return any_rows(),
-            (Ranking::Words(words), Some(_)) if words.resolved()?.is_none() => return any_rows(),
+            (Ranking::Words(words), nulls)
+                if (nulls.is_some() || wanted.is_on_demand) && words.resolved()?.is_none() =>
+            {
+                return any_rows();
+            }
             (_, Some(_)) => Some(self.any_rows(|group| group.null_predicate.as_ref())?),
             (_, None) => None,
         };
@@ -135,7 +138,7 @@ impl Execution<'_> {
             None => {}
         }
         let (rows, remaining) = match (&search.ranking, &vector) {
-            (Ranking::Vectors(_), _) if wanted.is_on_demand => {
+            _ if wanted.is_on_demand => {
                 self.next_rows(Remaining { sequence: Sequence::default(), next: 0 })?
             }
             (Ranking::Vectors(vectors), Some(query)) => (self.nearest_rows(vectors, query, wanted)?, None),
@@ -159,6 +162,13 @@ impl Execution<'_> {
         {
             let search = |stage| vectors.hits(self, &query, wanted.page, stage);
             sequence.reach(Wanted { k: *next + 1, ..wanted }, &search)?;
+        } else if let Ranking::Words(words) = &self.search.ranking {
+            let search = |stage: Stage| {
+                self.reserve_first(stage.rows)?;
+                Ok(words.hits(self, Wanted::first(stage.rows, false))?.unwrap_or_default())
+            };
+            // Every stage is exact, so none has to be exhaustive.
+            sequence.reach(Wanted { k: *next + 1, is_exhaustive: false, ..wanted }, &search)?;
         }
         let end = sequence.hits.len().min(*next + FETCHED_ROWS);
         let rows = sequence.hits.fetch(source, *next..end, self.outputs.fetched())?;
@@ -198,6 +208,11 @@ impl Execution<'_> {
         }
         sequence.sort_page(wanted);
         sequence.hits.fetch(source, 0..sequence.count(wanted), fetched)
+    }
+
+    /// Reserves the memory for the first k hits of each group.
+    pub(super) fn reserve_first(&self, k: usize) -> Result<()> {
+        self.reserve(self.groups.iter().map(|group| k.min(group.view.row_count() as usize)).sum())
     }
 
     /// Makes sure that the memory for this many hits is reserved.

@@ -1,4 +1,4 @@
-//! The rows of a vector search as one sequence, which is extended on demand.
+//! The rows of a search as one sequence, which is extended on demand.
 //!
 //! An approximate search for more rows may find a nearer row that a search for fewer has missed. If a page were cut from such a
 //! search, that row would push a row of the page before onto this one. The sequence is therefore found in stages whose sizes depend

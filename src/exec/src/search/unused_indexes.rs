@@ -1,10 +1,12 @@
 //! Explains why the rows of a table with a search index are sorted or compared one by one.
 
 use super::SearchExec;
+use super::fusion::computes_fusion;
 use super::pattern::{NearestOrder, is_constant, under_order};
 use crate::expressions::distances::is_distance_function;
-use crate::operators::rounds::Step;
-use crate::plan_nodes::{Expression, Plan};
+use crate::index_plans::first_rows::windows_of;
+use crate::operators::rounds::{Step, has_volatile};
+use crate::plan_nodes::{Expression, Plan, Role, role};
 use crate::scan::CollectionScanExec;
 use crate::spill::join::SpillingJoinExec;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
@@ -69,7 +71,7 @@ fn has_distance(expr: &Expression) -> bool {
     expr.exists(|part| Ok(as_distance(part).is_some())).unwrap_or(false)
 }
 
-/// Why an aggregate or a join computes the distances of all rows.
+/// Why an aggregate, a fusion or a join computes the distances of all rows.
 fn why_all_rows(node: &Plan) -> Option<String> {
     let reason = if let Some(aggregate) = node.downcast_ref::<AggregateExec>() {
         let reads_distance = |expr: &Expression| has_distance(&computed(expr, aggregate.input()));
@@ -85,6 +87,13 @@ fn why_all_rows(node: &Plan) -> Option<String> {
                 "an aggregate other than a lone min of the distance needs all rows"
             }
             false => return None,
+        }
+    } else if computes_fusion(node) {
+        match has_volatile(node) {
+            true => "rrf ranks all rows that pass a volatile filter",
+            false => {
+                "rrf ranks all rows unless it is the first sort key of a query with a LIMIT, and has an indexed key"
+            }
         }
     } else {
         let join = node.downcast_ref::<SpillingJoinExec>().map_or(node, |it| &it.join);
@@ -115,9 +124,26 @@ fn why_sorted(sort: &SortExec) -> Option<String> {
         }
         Some(_) if NearestOrder::of_call(inner, descending).is_none() => "the farthest rows are sorted first",
         Some(_) if sort.fetch().is_none() => "the sort has no LIMIT",
-        Some(_) => "no index is on this expression, or an operator below the sort needs all rows",
+        // That line names the aggregate or the join.
+        Some(_) if has_node(sort.input(), |node| why_all_rows(node).is_some()) => return None,
+        Some(_) if has_volatile(sort.input()) => "a volatile function or a row lock must see all rows",
+        Some(_) if has_node(sort.input(), |node| windows_of(node).is_some()) => {
+            "a window function needs all rows"
+        }
+        Some(_)
+            if has_node(sort.input(), |node| {
+                matches!(role(node), Role::Joins) || node.is::<AggregateExec>()
+            }) =>
+        {
+            "a join or an aggregate below the sort needs all rows, or no index is on this expression"
+        }
+        Some(_) => "no index on this expression and distance covers the rows of the query",
     };
     Some(unused(&table, reason))
+}
+
+fn has_node(plan: &Plan, test: impl Fn(&Plan) -> bool) -> bool {
+    plan.exists(|node| Ok(test(node))).unwrap_or(false)
 }
 
 /// Whether an expression calls a user-defined function with a constant vector.

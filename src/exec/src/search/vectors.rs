@@ -1,6 +1,6 @@
 //! Ranks rows by their distance from a query vector, through an index or exactly.
 
-use super::candidates::{FilteredSearch, widened};
+use super::candidates::{FilteredSearch, for_candidates, widened};
 use super::hits::Hits;
 use super::index_choice::{LateChoice, choose};
 use super::partitions::ShardGroup;
@@ -180,7 +180,7 @@ impl VectorRanking {
         page: usize,
         stage: Stage,
     ) -> Result<Hits> {
-        run.reserve(run.groups.iter().map(|group| stage.rows.min(group.view.row_count() as usize)).sum())?;
+        run.reserve_first(stage.rows)?;
         let mut hits = Hits::default();
         for group in run.groups {
             let index = group.index.as_ref().filter(|_| run.statement.search().use_index);
@@ -228,7 +228,9 @@ impl VectorRanking {
         };
         let (k, results) = (stage.rows.min(rows), (stage.rows - stage.spare).min(rows));
         let page = page.min(results);
-        let effort = widened(Effort::new(settings.ef_search.max(page), settings.probes), page, results);
+        // A first stage is longer than a page if operators above may reject its rows.
+        let widen = if stage.is_first { for_candidates } else { widened };
+        let effort = widen(Effort::new(settings.ef_search.max(page), settings.probes), page, results);
         let column = source.stored(self.column.as_slice()).first().copied().unwrap_or_default();
         // The codes of a remote segment give estimates and no bounds, which would break the order of a cursor.
         let is_remote =
@@ -274,7 +276,7 @@ impl VectorRanking {
             Some((predicate, filter)) if has_candidates => {
                 let search = |candidates: Option<usize>| match candidates {
                     Some(k) => {
-                        let effort = widened(query.effort, query.k, k);
+                        let effort = for_candidates(query.effort, query.k, k);
                         all_shards(&VectorQuery { k, effort, filter: None, ..query.clone() })
                     }
                     None => all_shards(query),

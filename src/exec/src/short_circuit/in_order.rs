@@ -30,7 +30,7 @@ pub(crate) struct InOrder {
 }
 
 /// The expression with all of its ANDs and ORs in order. `filters`: it is a filter's condition.
-pub(super) fn in_order(expr: Arc<dyn PhysicalExpr>, filters: bool) -> Result<Arc<dyn PhysicalExpr>> {
+pub(crate) fn in_order(expr: Arc<dyn PhysicalExpr>, filters: bool) -> Result<Arc<dyn PhysicalExpr>> {
     if let Some(binary) = expr.downcast_ref::<BinaryExpr>().filter(|binary| is_logical(binary)) {
         let either = *binary.op() == Operator::Or;
         let part = |part: &Arc<dyn PhysicalExpr>| in_order(part.clone(), filters);

@@ -103,6 +103,18 @@ pub(crate) fn inlined(expr: &Arc<dyn PhysicalExpr>) -> Result<Option<Arc<dyn Phy
     substitute(lazy.program.clone(), &args).map(Some)
 }
 
+/// An expression with such calls [`inlined`], unless they label their result with a type. It is evaluated in the same order.
+pub(crate) fn all_inlined(expr: Arc<dyn PhysicalExpr>) -> Result<Arc<dyn PhysicalExpr>> {
+    let inline = |part: Arc<dyn PhysicalExpr>| {
+        let lazy =
+            part.downcast_ref().and_then(|it: &ScalarFunctionExpr| it.fun().inner().downcast_ref::<Lazy>());
+        let inner =
+            if lazy.is_some_and(|it| it.field.metadata().is_empty()) { inlined(&part)? } else { None };
+        Ok(inner.map_or(Transformed::no(part), Transformed::yes))
+    };
+    Ok(expr.transform_down(inline)?.data)
+}
+
 /// A condition whose outermost ANDs and ORs are plain ones, even if lazy functions had them. It shows what indexes can answer. It must
 /// not be evaluated, because it may fail on rows that the condition decides earlier.
 pub(crate) fn with_plain_logic(

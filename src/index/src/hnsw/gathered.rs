@@ -13,6 +13,9 @@ use super::{HnswGraph, NodesCoder};
 use crate::{RowSet, distance};
 use std::sync::{Arc, OnceLock, Weak};
 
+/// Supplies the codes of a filter's rows, if they are cached. It is called for each scan, also after a traversal that has given up.
+pub type GatheredSource<'a> = &'a (dyn Fn() -> Option<Arc<GatheredCodes>> + Sync);
+
 /// The codes of some rows of one opened graph.
 #[derive(Debug)]
 pub struct GatheredCodes {

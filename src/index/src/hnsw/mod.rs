@@ -43,7 +43,7 @@ use rabitq_codes::NodeCoder;
 use search::Question;
 use sketch::Certainty;
 
-pub use gathered::GatheredCodes;
+pub use gathered::{GatheredCodes, GatheredSource};
 pub use kept::{Earlier, EarlierGraph, MemtableLinks, follow_vectors};
 pub use memtable_graph::{MemtableGraph, Wanted};
 pub use paused::PausedTraversal;
@@ -243,19 +243,6 @@ impl HnswGraph {
         search::search(self, &Question { vectors, query, k, effort, allowed, gathered: None })
     }
 
-    /// Whether a search of these rows is a scan that [`GatheredCodes`] would speed up.
-    pub fn scans_high_nibbles(
-        &self,
-        vectors: &VectorColumn,
-        k: usize,
-        effort: Effort,
-        allowed: &RowSet,
-    ) -> bool {
-        let plan =
-            Question { vectors, query: &[], k, effort, allowed: Some(allowed), gathered: None }.plan(self);
-        plan.exact && plan.within_rival.is_none() && plan.scan_candidates.is_some()
-    }
-
     /// Gives the answer of [`search`](Self::search). A scan reads the gathered codes, if they include all allowed rows.
     pub fn search_gathered(
         &self,
@@ -263,7 +250,7 @@ impl HnswGraph {
         query: &[f32],
         k: usize,
         effort: Effort,
-        (allowed, gathered): (&RowSet, &GatheredCodes),
+        (allowed, gathered): (&RowSet, GatheredSource<'_>),
     ) -> SearchOutcome {
         search::search(
             self,

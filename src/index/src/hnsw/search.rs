@@ -17,7 +17,7 @@ use super::stopping_rule::StoppingRule;
 use super::two_hop::two_hop_beam;
 use super::walk::{Candidate, Ending, FrozenLinks, beam, beam_of_some, filtered_beam, greedy};
 use super::within_rival::beam_within_rival;
-use super::{GatheredCodes, HnswGraph, NodesCoder};
+use super::{GatheredSource, HnswGraph, NodesCoder};
 use crate::bound_pruning::{BLOCK, Sketch, allowed_rows, pruned_outcome};
 use crate::scorer::RowScorer;
 use crate::segment::exact_outcome;
@@ -42,7 +42,7 @@ pub(super) struct Question<'a> {
     pub(super) k: usize,
     pub(super) effort: Effort,
     pub(super) allowed: Option<&'a RowSet>,
-    pub(super) gathered: Option<&'a GatheredCodes>,
+    pub(super) gathered: Option<GatheredSource<'a>>,
 }
 
 impl Question<'_> {
@@ -286,7 +286,8 @@ fn scan_high_nibbles(graph: &HnswGraph, question: &Question<'_>, count: usize) -
     let outliers = outliers(graph, whole);
     let full = RowScorer::new(question.vectors, graph.metric(), question.query);
     let mut top = TopK::new(question.k);
-    let gathered = question.gathered.filter(|it| it.is_of(graph)).zip(question.allowed);
+    let gathered =
+        question.gathered.and_then(|source| source()).filter(|it| it.is_of(graph)).zip(question.allowed);
     let found = if let Some((found, outliers)) =
         gathered.and_then(|(it, allowed)| it.scan(&scorer, allowed, count))
     {

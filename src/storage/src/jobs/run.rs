@@ -230,11 +230,7 @@ impl Run<'_> {
     fn indexed_rows(&self, sealed: &Sealed, index: &VectorIndexDef) -> Result<Option<RowSet>> {
         let Indexed::Column { rows: Some(filter), .. } = &index.of else { return Ok(None) };
         let part = Part::Segment(sealed.clone());
-        let mut rows = RowSet::new(part.rows());
-        passing(&part, self.layout, filter.as_ref(), None, |row| {
-            rows.insert(row);
-        })?;
-        Ok(Some(rows))
+        Ok(Some(passing(&part, self.layout, filter.as_ref(), None)?.0))
     }
 
     fn write_deletes(&self, segment: SegmentId) -> Result<Change> {

@@ -68,10 +68,7 @@ impl Filtering<'_> {
 
     /// Rows that pass the filter, of those alive or of all, and how many pieces were looked at.
     fn passing(&mut self, alive: Option<&Alive>) -> Result<(Arc<RowSet>, usize)> {
-        let mut rows = RowSet::new(self.container.rows());
-        let (pieces, index) = passing(self.container, self.layout, self.filter, alive, |row| {
-            rows.insert(row);
-        })?;
+        let (rows, pieces, index) = passing(self.container, self.layout, self.filter, alive)?;
         self.stats.filtered_by = self.stats.filtered_by.or(index);
         Ok((Arc::new(rows), pieces))
     }

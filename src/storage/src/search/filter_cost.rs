@@ -78,6 +78,22 @@ impl Snapshot {
             .sum()
     }
 
+    /// Estimates the share of the rows for which a bitmap has to evaluate the conditions on fields of documents. It is below one where
+    /// segments have cached the fields, because each distinct value is tested once.
+    pub fn tested_share(&self, filter: &dyn RowFilter) -> f64 {
+        let Some(over) = filter.over_fields() else { return 1.0 };
+        let (mut tested, mut all) = (1.0, 1.0);
+        for part in self.parts() {
+            let share = |field| match part {
+                Part::Segment(sealed) => sealed.segment.distinct_share(field).unwrap_or(1.0),
+                Part::Memory(_) => 1.0,
+            };
+            tested += f64::from(part.rows()) * over.fields.iter().map(share).fold(0.0, f64::max);
+            all += f64::from(part.rows());
+        }
+        tested / all
+    }
+
     /// Tests a filter on up to `run` adjacent visible rows at each of 32 places. Returns how many rows passed and how many were
     /// tested. Blocking.
     pub fn sample(&self, layout: &TableLayout, filter: &dyn RowFilter, run: u32) -> Result<(usize, usize)> {
@@ -89,8 +105,20 @@ impl Snapshot {
     /// Adds `cost` to the work that searches have spent on a filter without building its bitmaps, and returns whether the sum is
     /// still within `limit`. If it is not, the caller builds the bitmaps, and the sum starts again from zero.
     pub fn charge_filter(&self, filter: &dyn RowFilter, cost: u64, limit: u64) -> bool {
+        // The first bitmap extracts a field for all filters on it, so they also share an account until then. A bitmap that an
+        // index narrows may extract nothing.
+        let largest = self.parts().iter().max_by_key(|part| part.rows());
+        let missing = match (largest, filter.over_fields()) {
+            (Some(Part::Segment(sealed)), Some(over)) if filter.constraints().is_empty() => {
+                over.fields.iter().find(|field| sealed.segment.awaits_extraction(field))
+            }
+            _ => None,
+        };
         match self.accounts().zip(filter_key(filter)) {
-            Some((cache, key)) => cache.charge(&key, cost, limit),
+            Some((cache, key)) => {
+                let is_within = |key: &str| cache.charge(key, cost, limit);
+                is_within(&key) && missing.is_none_or(|field| is_within(&field.name))
+            }
             None => cost <= limit,
         }
     }

@@ -13,10 +13,10 @@ use crate::{Opened, Segment, VectorForm, VectorIndexDef};
 use arrow::array::Array;
 use quiver_base::{Error, IndexId, Result};
 use quiver_index::{
-    AskedCodes, Effort, GatheredCodes, MaxSimIndex, Neighbor, Rival, RowSet, SearchOutcome, SparseIndex,
-    Strategy, VectorColumn, VectorIndex, compare_scores, search_segment, sifted_search,
+    AskedCodes, Effort, GatheredCodes, GatheredSource, MaxSimIndex, Neighbor, Rival, RowSet, SearchOutcome,
+    SparseIndex, Strategy, VectorColumn, VectorIndex, compare_scores, search_segment, sifted_search,
 };
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 /// A segment's share of all rows up to which it hardly has any of the nearest.
 const FEW_OF_ALL: u64 = 16;
@@ -25,7 +25,7 @@ const LOOKED_FROM_IN_FEW: f64 = 0.25;
 const LOOKED_FROM: f64 = 0.5;
 
 /// An index, and the codes of the filter's rows if they are cached.
-type IndexWithCodes<'a> = (&'a VectorIndex, Option<&'a GatheredCodes>);
+type IndexWithCodes<'a> = (&'a VectorIndex, Option<GatheredSource<'a>>);
 
 /// The hits for some neighbours in a segment.
 pub(super) fn identified(
@@ -72,8 +72,10 @@ impl Search<'_> {
                 None => self.exact_outcome(&vectors, allowed)?,
             },
             Some(graph) => {
-                let gathered = self.gathered_codes(sealed, &vectors, graph, allowed);
-                self.through_index(&vectors, (graph, gathered.as_deref()), allowed)?
+                // The pieces of a parallel scan count as one scan.
+                let (query, codes) = (self.query, OnceLock::new());
+                let gathered = || codes.get_or_init(|| gathered_codes(query, sealed, graph)).clone();
+                self.through_index(&vectors, (graph, Some(&gathered)), allowed)?
             }
         };
         if let Some(paused) = self.paused {
@@ -138,24 +140,6 @@ impl Search<'_> {
         // As many f32 would be as long.
         let numbers = u64::from(rows) * vectors.element().row_bytes(vectors.dim()) as u64 / 4;
         self.in_pieces(numbers / THREAD_WORTH, self.query.effort, vectors, None, allowed)
-    }
-
-    /// The cached codes of the filter's rows, if the search is going to scan them.
-    fn gathered_codes(
-        &self,
-        sealed: &Sealed,
-        vectors: &VectorColumn,
-        index: &VectorIndex,
-        allowed: Option<&RowSet>,
-    ) -> Option<Arc<GatheredCodes>> {
-        let (VectorIndex::Hnsw(graph), filter) = (index, self.query.filter.as_deref()?) else { return None };
-        let effort = self.effort_among(vectors.rows());
-        if graph.metric() != self.query.metric
-            || !graph.scans_high_nibbles(vectors, self.query.k, effort, allowed?)
-        {
-            return None;
-        }
-        sealed.filters.gathered(&filter_key(filter)?, graph)
     }
 
     /// Searches through an index. If the index would compare all rows that a filter leaves, that runs in parallel pieces;
@@ -375,6 +359,12 @@ fn is_minor(rows: u32, all: u64, largest: u32) -> bool {
     rows <= largest / 4 && u64::from(rows) * FEW_OF_ALL <= all
 }
 
+/// Counts a scan of the filter's rows, and returns their codes if they are cached.
+fn gathered_codes(query: &VectorQuery, sealed: &Sealed, index: &VectorIndex) -> Option<Arc<GatheredCodes>> {
+    let VectorIndex::Hnsw(graph) = index else { return None };
+    sealed.filters.gathered(&filter_key(query.filter.as_deref()?)?, graph)
+}
+
 fn outcome(
     query: &VectorQuery,
     effort: Effort,
@@ -383,7 +373,9 @@ fn outcome(
     allowed: Option<&RowSet>,
 ) -> SearchOutcome {
     let VectorQuery { metric, query, k, exact, .. } = query;
-    if let (Some((VectorIndex::Hnsw(graph), Some(codes))), Some(allowed)) = (index, allowed) {
+    if let (Some((VectorIndex::Hnsw(graph), Some(codes))), Some(allowed)) = (index, allowed)
+        && (graph.metric(), graph.rows()) == (*metric, vectors.rows())
+    {
         return graph.search_gathered(vectors, query, *k, effort, (allowed, codes));
     }
     search_segment(vectors, index.map(|(index, _)| index), *metric, query, *k, effort, allowed, *exact)

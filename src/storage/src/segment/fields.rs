@@ -4,10 +4,13 @@
 use super::Segment;
 use crate::caches::column_cache::BlockKey;
 use crate::{DocumentField, TableLayout};
-use arrow::array::{Array, ArrayRef};
+use arrow::array::{Array, ArrayRef, AsArray, DictionaryArray, UInt32Array};
+use arrow::compute::take;
+use hashbrown::HashMap;
 use parking_lot::Mutex;
-use quiver_base::Result;
+use quiver_base::{Error, Result};
 use std::ops::Range;
+use std::sync::Arc;
 
 /// A segment forgets its fields when filters have asked for more than this many.
 const FIELDS_MAX: usize = 64;
@@ -21,16 +24,27 @@ struct Numbered {
     /// The names that were forgotten. No number is used twice, because the cache may still have its values.
     forgotten: u32,
     names: Vec<String>,
+    /// The first and the latest range of rows from which each field was extracted, by its number.
+    extracted: HashMap<u32, [Range<u32>; 2]>,
 }
 
 impl FieldNumbers {
+    /// The number of a field that has been extracted, and two of its ranges.
+    fn extracted(&self, name: &str) -> Option<(u32, [Range<u32>; 2])> {
+        let Numbered { forgotten, names, extracted } = &*self.0.lock();
+        let number =
+            (u32::MAX - forgotten).checked_sub(names.iter().position(|known| known == name)? as u32)?;
+        Some((number, extracted.get(&number)?.clone()))
+    }
+
     /// Returns `None` if the numbers are used up.
     fn of(&self, name: &str) -> Option<u32> {
-        let Numbered { forgotten, names } = &mut *self.0.lock();
+        let Numbered { forgotten, names, extracted } = &mut *self.0.lock();
         let at = names.iter().position(|known| known == name).unwrap_or_else(|| {
             if names.len() == FIELDS_MAX {
                 *forgotten = forgotten.saturating_add(FIELDS_MAX as u32);
                 names.clear();
+                extracted.clear();
             }
             names.push(name.to_owned());
             names.len() - 1
@@ -40,7 +54,7 @@ impl FieldNumbers {
 }
 
 impl Segment {
-    /// The values of a field in a range of rows, dead ones included.
+    /// The values of a field in a range of rows, dead ones included, as a dictionary.
     pub(crate) fn field(
         &self,
         layout: &TableLayout,
@@ -49,11 +63,35 @@ impl Segment {
     ) -> Result<ArrayRef> {
         let extract = || {
             let documents = self.read_arrays(layout, &[field.column], rows.clone())?.remove(0);
-            let mut values = (field.extract)(documents)?;
-            values.shrink_to_fit();
+            let values = dictionary(&(field.extract)(documents)?)?;
+            if let Some(number) = self.parts.fields.of(&field.name) {
+                let extracted = &mut self.parts.fields.0.lock().extracted;
+                extracted.entry(number).or_insert([rows.clone(), rows.clone()])[1] = rows.clone();
+            }
             Ok(values)
         };
         self.derived(&field.name, rows.clone(), extract)
+    }
+
+    /// Whether no filter has extracted a field yet.
+    pub(crate) fn awaits_extraction(&self, field: &DocumentField) -> bool {
+        self.parts.fields.extracted(&field.name).is_none()
+    }
+
+    /// Estimates the distinct values of a field as a share of the rows. Returns `None` unless the cache has the field.
+    pub(crate) fn distinct_share(&self, field: &DocumentField) -> Option<f64> {
+        let (number, ranges) = self.parts.fields.extracted(&field.name)?;
+        let (mut distinct, mut all) = (0, 0);
+        for rows in ranges {
+            let cached = self.parts.env.columns.get(&self.derived_key(number, &rows))?;
+            distinct += cached.as_any_dictionary_opt()?.values().len();
+            all += rows.len();
+        }
+        Some(distinct as f64 / all.max(1) as f64)
+    }
+
+    fn derived_key(&self, column: u32, rows: &Range<u32>) -> BlockKey {
+        BlockKey { segment: self.parts.number, column, row_group: rows.start, block: rows.end }
     }
 
     /// The values that `compute` returns for a range of rows, from the cache if it has them under this name.
@@ -64,9 +102,21 @@ impl Segment {
         compute: impl FnOnce() -> Result<ArrayRef>,
     ) -> Result<ArrayRef> {
         let Some(column) = self.parts.fields.of(name) else { return compute() };
-        let key = BlockKey { segment: self.parts.number, column, row_group: rows.start, block: rows.end };
-        self.parts.env.columns.get_or_decode(&key, compute)
+        self.parts.env.columns.get_or_decode(&self.derived_key(column, &rows), compute)
     }
+}
+
+/// Encodes texts as a dictionary. NULL is one of its values, so that a condition on the values decides every row.
+fn dictionary(values: &ArrayRef) -> Result<ArrayRef> {
+    let texts = values.as_string_opt::<i32>().ok_or_else(|| Error::internal("a field is not a text"))?;
+    let (mut known, mut first_rows) = (HashMap::new(), Vec::new());
+    let keys = UInt32Array::from_iter_values(texts.iter().enumerate().map(|(row, text)| {
+        *known.entry(text).or_insert_with(|| {
+            first_rows.push(row as u32);
+            first_rows.len() as u32 - 1
+        })
+    }));
+    Ok(Arc::new(DictionaryArray::try_new(keys, take(texts, &UInt32Array::from(first_rows), None)?)?))
 }
 
 #[cfg(test)]

@@ -2,7 +2,8 @@
 
 use super::candidates::{IndexedFilter, coded};
 use super::cold_indexes::prefetch_candidates;
-use super::scan::{evaluate, passing};
+use super::evaluate::evaluate;
+use super::scan::passing;
 use super::{Locator, Snapshot};
 use crate::indexes::lookup::{map_excerpts, of_float, term_index};
 use crate::{LookupDef, RowFilter, TableLayout};
@@ -62,7 +63,8 @@ impl Snapshot {
             }
             let index = term_index(coded(container), layout, wanted.index)?;
             let Some((index, mut rows)) = index.zip(indexed.matches(container)?) else {
-                passing(container, layout, filter, Some(alive), |row| found.push((part, row)))?;
+                found
+                    .extend(passing(container, layout, filter, Some(alive))?.0.iter().map(|row| (part, row)));
                 continue;
             };
             rows.retain(|row| alive.contains(*row));
@@ -93,7 +95,10 @@ impl Snapshot {
         for rows in rows.chunk_by(|a, b| a.part == b.part).flat_map(|rows| rows.chunks(TESTED_ROWS_MAX)) {
             check_interrupts()?;
             let positions: Vec<u32> = rows.iter().map(|it| it.row).collect();
-            let passing = evaluate(self.part(rows[0].part)?, layout, filter, 0..0, Some(&positions))?;
+            let (part, mut passing) = (self.part(rows[0].part)?, Vec::new());
+            evaluate(part, layout, filter, 0..part.rows(), Some(&positions), |it| {
+                it.append_to(&mut passing)
+            })?;
             passed.extend(rows.iter().filter(|it| passing.binary_search(&it.row).is_ok()));
         }
         Ok(passed)

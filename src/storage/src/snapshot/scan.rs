@@ -2,17 +2,15 @@
 
 use super::candidates::IndexedFilter;
 use super::cold_indexes::prefetch_candidates;
+use super::evaluate::{UNMEASURED_ROWS_MAX, evaluate};
 use super::part::Part;
 use super::{Locator, ScanBatch, ScanPart, ScanRequest, Snapshot};
 use crate::filter::Matched;
 use crate::indexes::lookup::{near_candidates, partition_key_candidates};
 use crate::visibility::Alive;
-use crate::{FieldFilter, RowFilter, Segment, TableLayout, batch_of};
-use arrow::array::{Array, UInt32Array};
-use arrow::compute::take;
-use arrow::datatypes::{Field, Schema};
-use arrow::record_batch::RecordBatch;
-use quiver_base::{ColumnId, Error, IndexId, Result, batch_bytes};
+use crate::{RowFilter, TableLayout};
+use quiver_base::{ColumnId, IndexId, Result, batch_bytes};
+use quiver_index::RowSet;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -130,12 +128,8 @@ impl Snapshot {
 /// A batch takes about this share of the memory limit, and at most this size, however long its rows are.
 const BATCH_SHARE: usize = 64;
 const BATCH_BYTES_MAX: usize = 16 << 20;
-/// The values that a filter tests at once take up to this share.
-const FILTERED_SHARE: usize = 32;
 /// The most rows of the first batch, whose size rests on an estimate. Each later one is sized by the batch before it.
 const FIRST_ROWS_MAX: usize = 1_024;
-/// A read of this few rows is not worth an estimate.
-const UNMEASURED_ROWS_MAX: usize = 32;
 
 /// Batches of a scanned piece.
 #[derive(Debug)]
@@ -214,6 +208,8 @@ impl Piece {
 
 /// So few rows are filtered sooner than a filter is made ready for statistics.
 const UNPRUNED_ROWS_MAX: usize = 1_024;
+/// Parsing one text takes about as long as reading the postings of a word for this many rows.
+const POSTINGS_PER_TEXT: usize = 1_024;
 
 /// The rows of a container that may pass: those that an index names, by row group, and that index; else the row groups whose statistics do not
 /// rule it out.
@@ -227,13 +223,14 @@ fn may_pass(
             Part::Segment(sealed) => sealed.segment.row_groups()?,
             Part::Memory(_) => std::iter::once(0..container.rows()).collect(),
         };
-        let matched = Some(Matched { rest: rest.clone() });
+        let matched = Some(Matched { rest: rest.clone(), only: None });
         Ok(by_group(rows, groups)
             .into_iter()
             .map(|piece| Piece { matched: matched.clone(), ..piece })
             .collect())
     };
-    if let Some(IndexedFilter { scores: Some(scores), .. }) = filter {
+    let scores = filter.and_then(|filter| filter.scores.as_ref());
+    if let Some(scores) = scores.filter(|scores| scores.otherwise.is_none()) {
         let rows = container.scored_rows(layout, &scores.any_of)?;
         return Ok((matched(&rows, &scores.rest)?, scores.any_of.first().map(|condition| condition.index)));
     }
@@ -242,6 +239,26 @@ fn may_pass(
     {
         return Ok((matched(&rows, &lexemes.rest)?, lexemes.matches.first().map(|(def, _)| def.id)));
     }
+    let (mut pieces, index) = may_pass_by_values(container, layout, filter)?;
+    let count = |piece: &Piece| piece.candidates.as_ref().map_or(piece.rows.len(), |rows| rows.len());
+    if let Some(scores) = scores
+        && let Some(otherwise) = &scores.otherwise
+        && pieces.iter().map(count).sum::<usize>() > container.rows() as usize / POSTINGS_PER_TEXT
+    {
+        let mut rows = RowSet::new(container.rows());
+        rows.extend(container.scored_rows(layout, &scores.any_of)?);
+        let matched = Matched { rest: scores.rest.clone(), only: Some((Arc::new(rows), otherwise.clone())) };
+        pieces.iter_mut().for_each(|piece| piece.matched = Some(matched.clone()));
+    }
+    Ok((pieces, index))
+}
+
+/// As [`may_pass`], without the indexes of texts.
+fn may_pass_by_values(
+    container: &Part,
+    layout: &TableLayout,
+    filter: Option<&IndexedFilter<'_>>,
+) -> Result<(Vec<Piece>, Option<IndexId>)> {
     let sealed = match container {
         Part::Segment(sealed) => sealed,
         Part::Memory(rows) => {
@@ -272,6 +289,8 @@ fn may_pass(
     }
     let may_match = match groups.as_slice() {
         [only] if only.len() <= UNPRUNED_ROWS_MAX => Vec::new(),
+        // Statistics say nothing about the fields of documents.
+        _ if filter.over_fields().is_some_and(|over| over.test.columns().is_empty()) => Vec::new(),
         _ => filter.may_match(&sealed.segment.statistics(layout)?),
     };
     let groups = groups.into_iter().enumerate().filter(|(at, _)| may_match.get(*at) != Some(&false));
@@ -322,52 +341,34 @@ fn choose(
         }
     };
     let filter = piece.matched.as_ref().map_or(filter, |matched| matched.rest.as_deref());
-    let Some(filter) = filter else { return Ok(seen) };
-    let rows = evaluate_in_steps(container, layout, filter, range.clone(), seen.as_deref())?;
-    Ok((rows.len() < range.len()).then_some(rows))
-}
-
-/// [`evaluate`] for any number of rows. A row group is bounded by its compressed size, so its values may be too large to decode at once.
-fn evaluate_in_steps(
-    container: &Part,
-    layout: &TableLayout,
-    filter: &dyn RowFilter,
-    range: Range<u32>,
-    seen: Option<&[u32]>,
-) -> Result<Vec<u32>> {
-    let count = seen.map_or(range.len(), <[u32]>::len);
-    let step = match container {
-        Part::Segment(sealed) if count > UNMEASURED_ROWS_MAX => {
-            let row_bytes: usize = filter.columns().iter().map(|id| container.value_bytes(*id)).sum();
-            (sealed.segment.env().memory.limit_bytes() / FILTERED_SHARE / row_bytes.max(1)).max(1)
-        }
-        _ => count,
+    let passing_among = |filter: Option<&dyn RowFilter>, seen: Option<Vec<u32>>| -> Result<_> {
+        let Some(filter) = filter else { return Ok(seen) };
+        let mut rows = Vec::new();
+        evaluate(container, layout, filter, range.clone(), seen.as_deref(), |it| it.append_to(&mut rows))?;
+        Ok(Some(rows))
     };
-    if count <= step {
-        return evaluate(container, layout, filter, range, seen);
-    }
-    let mut passing = Vec::new();
-    for start in range.clone().step_by(step) {
-        let end = range.end.min(start.saturating_add(step as u32));
-        let seen = seen.map(|rows| {
-            &rows[rows.partition_point(|row| *row < start)..rows.partition_point(|row| *row < end)]
-        });
-        if seen.is_none_or(|rows| !rows.is_empty()) {
-            passing.extend(evaluate(container, layout, filter, start..end, seen)?);
+    let rows = match piece.matched.as_ref().and_then(|matched| matched.only.as_ref()) {
+        None => passing_among(filter, seen)?,
+        Some((matching, otherwise)) => {
+            let seen = seen.unwrap_or_else(|| range.clone().collect());
+            let (matching, others): (Vec<_>, _) = seen.into_iter().partition(|row| matching.contains(*row));
+            let mut rows = passing_among(filter, Some(matching))?.unwrap_or_default();
+            rows.extend(passing_among(Some(otherwise.as_ref()), Some(others))?.unwrap_or_default());
+            rows.sort();
+            Some(rows)
         }
-    }
-    Ok(passing)
+    };
+    Ok(rows.filter(|rows| rows.len() < range.len()))
 }
 
-/// Calls back with each row of a container that passes a filter: of those alive, or of all if `alive` is not given. Returns
-/// how many pieces indexes and statistics left to look at, and the index that named rows.
+/// The rows of a container that pass a filter: of those alive, or of all if `alive` is not given. Also returns how many pieces indexes
+/// and statistics left to look at, and the index that named rows.
 pub(crate) fn passing(
     container: &Part,
     layout: &TableLayout,
     filter: &dyn RowFilter,
     alive: Option<&Alive>,
-    mut found: impl FnMut(u32),
-) -> Result<(usize, Option<IndexId>)> {
+) -> Result<(RowSet, usize, Option<IndexId>)> {
     let (pieces, index) = may_pass(container, layout, Some(&IndexedFilter::new(filter, layout)))?;
     if let Part::Segment(sealed) = container
         && sealed.segment.has_cold_rows()
@@ -381,73 +382,16 @@ pub(crate) fn passing(
         }
         sealed.segment.prefetch_rows(filter.columns(), &rows)?;
     }
+    let (all, mut found) = (Alive::All(container.rows()), RowSet::new(container.rows()));
     for piece in &pieces {
-        let all = Alive::All(container.rows());
+        if alive.is_none() && piece.candidates.is_none() && piece.matched.is_none() {
+            evaluate(container, layout, filter, piece.rows.clone(), None, |it| it.add_to(&mut found))?;
+            continue;
+        }
         match choose(container, layout, alive.unwrap_or(&all), Some(filter), piece)? {
-            Some(rows) => rows.into_iter().for_each(&mut found),
-            None => piece.rows.clone().for_each(&mut found),
+            Some(rows) => found.extend(rows),
+            None => found.extend(piece.rows.clone()),
         }
     }
-    Ok((pieces.len(), index))
-}
-
-/// The fields of fewer rows are not worth a place in the cache.
-const FIELD_ROWS_MIN: usize = 256;
-
-/// Appends the fields of a filter to the stored columns of a range of rows, or of `seen` in it.
-fn with_fields(
-    stored: RecordBatch,
-    (segment, layout): (&Segment, &TableLayout),
-    filter: &FieldFilter,
-    range: &Range<u32>,
-    seen: Option<&[u32]>,
-) -> Result<RecordBatch> {
-    let seen = seen.map(|rows| UInt32Array::from_iter_values(rows.iter().map(|row| row - range.start)));
-    let (schema, mut columns, rows) = stored.into_parts();
-    let mut fields = schema.fields().to_vec();
-    for field in &filter.fields {
-        let all = segment.field(layout, field, range.clone())?;
-        fields.push(Arc::new(Field::new("field", all.data_type().clone(), true)));
-        columns.push(seen.as_ref().map_or(Ok(all.clone()), |seen| take(&all, seen, None))?);
-    }
-    batch_of(Arc::new(Schema::new(fields)), columns, rows)
-}
-
-/// The rows out of a range, or out of `seen` in it, that pass. A row that the reader cannot see is not looked at: the filter
-/// might fail on it.
-pub(super) fn evaluate(
-    container: &Part,
-    layout: &TableLayout,
-    filter: &dyn RowFilter,
-    range: Range<u32>,
-    seen: Option<&[u32]>,
-) -> Result<Vec<u32>> {
-    let read = |filter: &dyn RowFilter| match seen {
-        Some(rows) => container.take(layout, filter.columns(), rows),
-        None => container.read(layout, filter.columns(), range.clone()),
-    };
-    let reads_most = range.len() >= FIELD_ROWS_MIN && seen.is_none_or(|rows| 2 * rows.len() >= range.len());
-    let (filter, batch) = match container {
-        // A document from which a field cannot be extracted may be one that the filter never gets to see.
-        Part::Segment(sealed)
-            if reads_most
-                && let Some(over) = filter.over_fields()
-                && let Ok(batch) = read(over.test.as_ref()).and_then(|stored| {
-                    with_fields(stored, (&sealed.segment, layout), over, &range, seen)
-                }) =>
-        {
-            (over.test.as_ref(), batch)
-        }
-        _ => (filter, read(filter)?),
-    };
-    let mask = filter.evaluate(&batch)?;
-    if mask.len() != batch.num_rows() {
-        return Err(Error::internal("a row filter returned another number of rows"));
-    }
-    let mask = mask.nulls().map_or_else(|| mask.values().clone(), |nulls| mask.values() & nulls.inner());
-    let passes = mask.set_indices();
-    Ok(match seen {
-        Some(rows) => passes.map(|at| rows[at]).collect(),
-        None => passes.map(|at| range.start + at as u32).collect(),
-    })
+    Ok((found, pieces.len(), index))
 }

@@ -81,7 +81,7 @@ impl Write for Capped<'_> {
 }
 
 /// Whether an expression depends on other rows than the one that it is evaluated for, as a BM25 score does.
-fn reads_snapshot(expr: &Arc<dyn PhysicalExpr>) -> bool {
+pub(super) fn reads_snapshot(expr: &Arc<dyn PhysicalExpr>) -> bool {
     let reads = |part: &Arc<dyn PhysicalExpr>| {
         let call = part.downcast_ref::<ScalarFunctionExpr>();
         Ok(call.is_some_and(|call| {

@@ -1,12 +1,17 @@
 //! Rewrites a filter so that it reads fields of JSON documents, such as `meta->>'source'`, as columns that storage can cache.
 
+use super::over_dictionary::OverDictionary;
 use super::{ExprFilter, Narrow, cache_key, renumber};
 use crate::expressions::columns::same;
-use arrow::datatypes::Schema;
+use crate::plan_nodes::Expression;
+use crate::short_circuit::all_inlined;
+use arrow::datatypes::{DataType, Field, FieldRef, Schema};
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::error::Result;
 use datafusion::physical_expr::expressions::{Column, Literal};
-use datafusion::physical_expr::utils::collect_columns;
+use datafusion::physical_expr::utils::{collect_columns, split_conjunction};
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
+use datafusion::physical_expr_common::physical_expr::is_volatile;
 use quiver_storage::{DocumentField, FieldFilter, batch_of};
 use quiver_types::from_datafusion;
 use std::sync::Arc;
@@ -29,6 +34,36 @@ fn has_literal_keys(expr: &Arc<dyn PhysicalExpr>) -> bool {
     }
 }
 
+/// Has each largest part of a predicate that reads only one field evaluated over that field's dictionary. The fields follow the
+/// `stored` columns. Under a policy, no function may see the value of a hidden row, so the dictionaries are only decoded.
+fn over_dictionaries(
+    predicate: Expression,
+    (columns, stored): (&[FieldRef], usize),
+    is_fenced: bool,
+) -> Result<Expression> {
+    let wrap = |part: Expression| {
+        let read: Vec<Column> = collect_columns(&part).into_iter().collect();
+        let [column] = read.as_slice() else { return Ok(Transformed::no(part)) };
+        // The conditions of an AND stay apart, because they are evaluated in turn after an error.
+        let is_movable = || {
+            !is_fenced
+                && split_conjunction(&part).len() == 1
+                && !is_volatile(&part)
+                && !cache_key::reads_snapshot(&part)
+        };
+        if column.index() < stored || !(part.is::<Column>() || is_movable()) {
+            return Ok(Transformed::no(part));
+        }
+        let wrapped: Expression = Arc::new(OverDictionary {
+            column: Arc::new(column.clone()),
+            of_value: renumber(part, &[column.index()])?,
+            value_schema: Arc::new(Schema::new([columns[column.index()].clone()])),
+        });
+        Ok(Transformed::new(wrapped, true, TreeNodeRecursion::Jump))
+    };
+    Ok(predicate.transform_down(wrap)?.data)
+}
+
 impl ExprFilter {
     pub(super) fn split_at_fields(&self) -> Option<FieldFilter> {
         let Narrow { columns, schema, predicate, is_fenced } = &self.of;
@@ -44,12 +79,18 @@ impl ExprFilter {
             let column: Arc<dyn PhysicalExpr> = Arc::new(Column::new("field", columns.len() + at));
             Ok(Transformed::new(column, true, TreeNodeRecursion::Jump))
         };
-        let predicate = predicate.clone().transform_down(replace).ok().filter(|it| it.transformed)?.data;
+        let predicate = all_inlined(predicate.clone()).ok()?;
+        let predicate = predicate.transform_down(replace).ok().filter(|it| it.transformed)?.data;
         let mut all = schema.fields().to_vec();
         for expr in &found {
             all.push(Arc::new(
                 expr.return_field(schema).ok()?.as_ref().clone().with_name("field").with_nullable(true),
             ));
+        }
+        let predicate = over_dictionaries(predicate, (&all, columns.len()), *is_fenced).ok()?;
+        for field in &mut all[columns.len()..] {
+            *field =
+                Arc::new(Field::new_dictionary("field", DataType::UInt32, field.data_type().clone(), true));
         }
         let mut used: Vec<usize> = collect_columns(&predicate).iter().map(Column::index).collect();
         used.sort_unstable();

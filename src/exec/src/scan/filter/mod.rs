@@ -5,6 +5,7 @@ pub(crate) mod fields;
 mod for_indexes;
 mod gin;
 pub(crate) mod indexed_values;
+mod over_dictionary;
 mod partitions;
 mod scores;
 

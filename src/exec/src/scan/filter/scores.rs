@@ -4,7 +4,7 @@ use super::{ExprFilter, Narrow, passes};
 use crate::bm25::Score;
 use crate::expressions::resolve::without_rows;
 use crate::plan_nodes::Expression;
-use crate::short_circuit::{may_fail_on_ordinary_values, with_plain_logic};
+use crate::short_circuit::{in_order, may_fail_on_ordinary_values, with_plain_logic};
 use arrow::array::{ArrayRef, BooleanArray, Float64Array};
 use arrow::datatypes::{DataType, Field, Schema};
 use arrow::record_batch::RecordBatch;
@@ -34,38 +34,63 @@ impl ExprFilter {
             split_conjunction(&self.of.predicate).into_iter().cloned().collect();
         let plain = conditions.iter().map(|it| with_plain_logic(it.clone()));
         let plain = plain.collect::<DfResult<Vec<_>>>().ok()?;
-        let exact = |(at, it): (usize, &Transformed<Expression>)| {
-            Some((at, sides(&it.data, it.transformed, layout)?))
+        let mut split: Vec<Sides> = plain.iter().map(|it| Sides::of(it, layout)).collect();
+        let filter_of = |conditions: Vec<Expression>| {
+            let ids: Vec<_> = self.of.columns.iter().copied().map(Some).collect();
+            let all = conjunction_opt(conditions).map(|all| Narrow::new(&all, &self.of.schema, &ids));
+            Some(all.transpose().ok()?.map(|all| Arc::new(ExprFilter::of(all, None)) as Arc<dyn RowFilter>))
         };
-        let any_of = match plain.iter().enumerate().find_map(exact) {
-            Some((at, exact)) => {
-                conditions.remove(at);
-                exact
-            }
-            None => plain.iter().find_map(|condition| on_several_scores(&condition.data, layout))?,
-        };
-        let ids: Vec<_> = self.of.columns.iter().copied().map(Some).collect();
-        let rest = conjunction_opt(conditions).map(|rest| Narrow::new(&rest, &self.of.schema, &ids));
-        let rest =
-            rest.transpose().ok()?.map(|rest| Arc::new(ExprFilter::of(rest, None)) as Arc<dyn RowFilter>);
-        Some(ScoreFilter { any_of, rest })
+        let exact = split.iter().position(|sides| sides.others.is_empty());
+        if exact.is_none()
+            && let Some(any_of) = plain.iter().find_map(|it| on_several_scores(&it.data, layout))
+        {
+            return Some(ScoreFilter { any_of, otherwise: None, rest: filter_of(conditions)? });
+        }
+        let at = exact.or_else(|| split.iter().position(|sides| !sides.answered.is_empty()))?;
+        let Sides { answered, others } = split.swap_remove(at);
+        let either = |left, right| Arc::new(BinaryExpr::new(left, Operator::Or, right)) as Expression;
+        let mut otherwise = None;
+        if let Some(others) = others.into_iter().reduce(either) {
+            conditions[at] = if plain[at].transformed { in_order(others, true).ok()? } else { others };
+            otherwise = filter_of(conditions.clone())?;
+        }
+        conditions.remove(at);
+        Some(ScoreFilter { any_of: answered, otherwise, rest: filter_of(conditions)? })
     }
 }
 
-/// The sides of an OR, if an index can answer each of them. If the OR `was_lazy`, one side may protect another from a failure.
-fn sides(condition: &Expression, was_lazy: bool, layout: &TableLayout) -> Option<Vec<ScoreCondition>> {
-    if let Some(either) = condition.downcast_ref::<BinaryExpr>().filter(|it| *it.op() == Operator::Or) {
-        let [left, right] = [either.left(), either.right()].map(|side| sides(side, was_lazy, layout));
-        return Some(left?.into_iter().chain(right?).collect());
+/// The sides of an OR, divided by whether an index can answer them. Any other condition has one side.
+#[derive(Default)]
+struct Sides {
+    answered: Vec<ScoreCondition>,
+    others: Vec<Expression>,
+}
+
+impl Sides {
+    fn of(plain: &Transformed<Expression>, layout: &TableLayout) -> Sides {
+        let (mut sides, mut waiting) = (Sides::default(), vec![&plain.data]);
+        while let Some(side) = waiting.pop() {
+            if let Some(either) = side.downcast_ref::<BinaryExpr>().filter(|it| *it.op() == Operator::Or) {
+                waiting.extend([either.right(), either.left()]);
+            } else if let Some(answered) = on_one_score(side, plain.transformed, layout) {
+                sides.answered.push(answered);
+            } else {
+                sides.others.push(side.clone());
+            }
+        }
+        sides
     }
+}
+
+/// A side of an OR as a condition on its index. If the OR `was_lazy`, one side may protect another from a failure.
+fn on_one_score(condition: &Expression, was_lazy: bool, layout: &TableLayout) -> Option<ScoreCondition> {
     let OverScores { condition, scores } = OverScores::of(condition)?;
     let schema = Schema::new(vec![Field::new("score", DataType::Float64, true)]);
     let [score] = scores.as_slice() else { return None };
     if was_lazy && may_fail_on_ordinary_values(&condition, &schema) {
         return None;
     }
-    let test = move |scores| evaluate(&condition, vec![scores]);
-    Some(vec![answered(score, Box::new(test), layout)?])
+    answered(score, Box::new(move |scores| evaluate(&condition, vec![scores])), layout)
 }
 
 /// The rows with a query word in any of the scores that a condition reads, as for `2 * (title <@> $1) + (body <@> $1) < 0`. The

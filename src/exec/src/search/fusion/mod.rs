@@ -20,6 +20,7 @@ use super::shards::Wanted;
 use super::{Goal, branches};
 use crate::expressions::columns::{Output, outputs_of, substitute};
 use crate::expressions::resolve::{Unknowns, without_rows};
+use crate::index_plans::first_rows::windows_of;
 use crate::operators::rounds::{Step, has_volatile};
 use crate::plan_nodes::{Expression, Plan};
 use arrow::compute::SortOptions;
@@ -27,7 +28,7 @@ use arrow::row::{RowConverter, SortField};
 use candidates::FusionCandidatesExec;
 use datafusion::error::Result;
 use datafusion::physical_expr::expressions::{Column, Literal};
-use datafusion::physical_expr::window::StandardWindowExpr;
+use datafusion::physical_expr::window::{StandardWindowExpr, WindowExpr};
 use datafusion::physical_plan::execution_plan::reset_plan_states;
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::replace_children_if_necessary;
@@ -60,6 +61,16 @@ fn fused_below(plan: &Plan, key: &Expression, goal: Goal) -> Result<Option<Plan>
     fused(step.input(), &step.keys[0], goal)?.map(|input| step.over(input)).transpose()
 }
 
+fn as_fusion(call: &Arc<dyn WindowExpr>) -> Option<&Rrf> {
+    let function = call.as_any().downcast_ref::<StandardWindowExpr>()?.get_standard_func_expr();
+    Rrf::of(function.as_any().downcast_ref::<WindowUDFExpr>()?.fun())
+}
+
+/// Whether an operator is a window with a call of `rrf`.
+pub(super) fn computes_fusion(plan: &Plan) -> bool {
+    windows_of(plan).is_some_and(|calls| calls.iter().any(|call| as_fusion(call).is_some()))
+}
+
 /// Whether a key is the constant NULL, as the distance from a NULL vector is.
 fn is_null(key: &Expression) -> bool {
     key.downcast_ref::<Literal>().is_some_and(|constant| constant.value().is_null())
@@ -85,10 +96,7 @@ impl<'a> Call<'a> {
         }
         let Some(window) = plan.downcast_ref::<WindowAggExec>() else { return Ok(None) };
         let [call] = window.window_expr() else { return Ok(None) };
-        let function =
-            call.as_any().downcast_ref::<StandardWindowExpr>().map(|it| it.get_standard_func_expr());
-        let function = function.and_then(|function| function.as_any().downcast_ref::<WindowUDFExpr>());
-        let Some(function) = function.and_then(|function| Rrf::of(function.fun())) else { return Ok(None) };
+        let Some(function) = as_fusion(call) else { return Ok(None) };
         let projections: Vec<_> = above.into_iter().map(|(plan, it)| (plan, outputs_of(it))).collect();
         let key = projections.iter().try_fold(key.clone(), |key, (_, outputs)| substitute(key, outputs))?;
         let (key, descending) = under_order(&key, goal.options.descending);
