@@ -163,7 +163,10 @@ def test_a_volatile_filter_pulls_rows_from_a_text_search(db):
 )
 def test_a_join_carries_the_distance_unless_it_needs_the_vector(db, extra, condition, carries):
     sql = f"SELECT c.id, {near(1)}, {extra} FROM docs d JOIN chunks c ON d.id = doc AND {condition} ORDER BY 2 LIMIT 8"
-    assert ("l2_distance(v" not in plan(db, f"VERBOSE {sql}")) == carries
+    hidden = sql.replace(f"{near(1)},", "").replace("BY 2", f"BY {near(1)}")
+    assert ids(db, hidden) == ids(db, sql)
+    for query in (sql, hidden):
+        assert ("l2_distance(v" not in plan(db, f"VERBOSE {query}")) == carries
     for _ in range(3):
         found, distances, _ = zip(*db.execute(sql, prepare=True))
         assert len(found) == 8

@@ -133,7 +133,8 @@ mod tests {
             grown.reserve_exact(size);
             for freed in [vec![1; size], vec![0; size], grown] {
                 release();
-                let address = black_box(freed).as_ptr().addr();
+                let address = freed.as_ptr().addr();
+                drop(black_box(freed));
                 let reused = black_box(Vec::<u8>::with_capacity(block_size(size)));
                 assert_eq!(reused.as_ptr().addr(), address);
                 // SAFETY: the block is one of mimalloc, and in use.

@@ -1,4 +1,4 @@
-//! The steps of a SELECT that BM25 scores and `rrf` add to its plan.
+//! The steps of a SELECT that distances, BM25 scores and `rrf` add to its plan.
 
 use super::set_returning::has_set;
 use crate::bind::build::{UniqueNames, collect, column, columns, contains, has_subquery, project, replace};
@@ -7,6 +7,7 @@ use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{Expr, Limit, LogicalPlan};
 use quiver_base::Result;
 use quiver_exec::{is_bm25_score, is_lock_rows, is_rank_fusion, with_fusion_limit};
+use quiver_functions::pgvector::Distance;
 use quiver_types::from_datafusion;
 use std::sync::Arc;
 
@@ -30,6 +31,14 @@ pub(super) fn lift_scores(plan: LogicalPlan, exprs: &mut [Expr]) -> Result<Logic
         replace(expr, |part| scores.iter().position(|it| it == part).map(|at| column(&plan, width + at)))?;
     }
     Ok(plan)
+}
+
+/// Whether a sort key is a distance of one column of a join. As a column of its own it can come from a search, so that neither the join
+/// nor the sort copies vectors.
+pub(super) fn is_distance_over_join(key: &Expr, input: &LogicalPlan) -> bool {
+    contains(key, |part| matches!(part, Expr::ScalarFunction(call) if call.func.inner().is::<Distance>()))
+        && key.column_refs().len() == 1
+        && input.exists(|node| Ok(matches!(node, LogicalPlan::Join(_)))).unwrap_or(false)
 }
 
 /// Tells the calls of `rrf` in a query its LIMIT and OFFSET, so that their default depth covers the rows that it returns. A query that

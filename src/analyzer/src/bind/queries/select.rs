@@ -2,7 +2,7 @@
 //! windows, set-returning functions, the output columns, DISTINCT, ORDER BY. A query that locks rows sorts them, locks them, and then
 //! computes its output columns.
 
-use super::scores::lift_scores;
+use super::scores::{is_distance_over_join, lift_scores};
 use super::set_operations::distinct;
 use super::set_returning::{has_set, lift_sets, lift_sets_in_order};
 use super::sorting::{SortKey, distinct_on, sorted};
@@ -294,7 +294,7 @@ impl Analyzer<'_> {
             let expr = &targets.exprs[key.target];
             keys.push(key.sort(if key.target < width {
                 reference(&outputs[key.target])
-            } else if has_subquery(expr) || expr.is_volatile() {
+            } else if has_subquery(expr) || expr.is_volatile() || is_distance_over_join(expr, &input) {
                 let is_below = |name: &str| input.schema().has_column_with_unqualified_name(name);
                 outputs.push(expr.clone().alias(taken.claim_unless("sort key", is_below)));
                 reference(&outputs[outputs.len() - 1])

@@ -238,12 +238,11 @@ fn gathered_codes_change_no_answer() {
     let after_deletes = RowSet::from_fn(12_000, |row| row % 10 == 0 && row % 110 != 30);
     let with_others = RowSet::from_fn(12_000, |row| row % 10 == 0 || row == 5);
     let graphs = [Metric::L2, Metric::Cosine].map(|metric| graph(&vectors, metric));
-    let copies =
-        graphs.each_ref().map(|graph| std::sync::Arc::new(GatheredCodes::new(graph, &tenth).unwrap()));
+    let copies = graphs.each_ref().map(|graph| Arc::new(GatheredCodes::new(graph, &tenth).unwrap()));
     assert!(copies[0].is_of(&graphs[0]) && !copies[0].is_of(&graphs[1]));
     for (graph, copy) in graphs.iter().flat_map(|graph| copies.iter().map(move |copy| (graph, copy))) {
         for allowed in [&tenth, &after_deletes, &with_others] {
-            let was_asked = std::sync::OnceLock::new();
+            let was_asked = OnceLock::new();
             let source = || Some(was_asked.get_or_init(|| copy.clone()).clone());
             for query in rows[..50].iter().flatten() {
                 let usual = graph.search(&vectors, query, 10, effort, Some(allowed));
