@@ -9,6 +9,7 @@ from page.sections import (
     cold_reads,
     contention,
     databases,
+    equal_recall,
     failover,
     filters,
     imports,
@@ -27,6 +28,7 @@ from page.sections import (
 SECTIONS: list[Section[Any]] = [
     # Sections that share the loaded servers stay together, and `ingest` is their last because it changes the table.
     searches.SECTION,
+    equal_recall.SECTION,
     filters.SECTION,
     databases.SECTION,
     loading.SECTION,

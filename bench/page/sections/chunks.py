@@ -48,7 +48,10 @@ def key(row: int) -> uuid.UUID:
 
 def load(connection: Connection, vectors: np.ndarray, glosses: list[str]) -> None:
     register_vector(connection)
-    connection.execute(f"""CREATE TABLE document AS SELECT g id, g % 100 AS owner, 'title ' || g title FROM generate_series(0, 9999) g;
+    # pgvector builds its graph many times more slowly once it outgrows this setting.
+    connection.execute(f"SET maintenance_work_mem = '{max(2048, len(vectors) // 120)}MB'")
+    connection.execute(f"""CREATE TABLE document AS SELECT g id, g % 100 AS owner, 'title ' || g title
+            FROM generate_series(0, {max(9999, len(vectors) // PER_DOCUMENT)}) g;
         ALTER TABLE document ADD PRIMARY KEY (id); SET hnsw.iterative_scan = strict_order;
         CREATE TABLE chunk (id uuid PRIMARY KEY, doc int, collection int, body text, meta jsonb, v vector({DIMENSIONS}), hits int)""")
     with connection.cursor().copy("COPY chunk FROM STDIN (FORMAT binary)") as copy:
@@ -76,10 +79,20 @@ def milliseconds(both: list[Connection], sql: str, values: Callable[[int], Any],
     return [statistics.median(own) for own in times]
 
 
-def measure(context: Context) -> Result:
-    rows, dice, data = context.size(25_000, smoke=500), np.random.default_rng(1), context.words
-    chosen = data.base[dice.permutation(len(data.base))[: rows + 2 * RUNS]]
-    vectors = np.tanh(chosen @ dice.standard_normal((chosen.shape[1], DIMENSIONS), dtype=np.float32))
+def widened(base: np.ndarray, count: int) -> np.ndarray:
+    dice = np.random.default_rng(1)
+    chosen = base[np.resize(dice.permutation(len(base)), count)]
+    layer = dice.standard_normal((base.shape[1], DIMENSIONS), dtype=np.float32)
+    repeated = chosen[len(base) :]
+    repeated[:] = 0.8 * repeated + 0.6 * base[dice.integers(len(base), size=len(repeated))]
+    vectors: np.ndarray = chosen @ layer
+    np.tanh(vectors, out=vectors)
+    return vectors
+
+
+def measure(context: Context, size: int = 25_000) -> Result:
+    rows, data = context.size(size, smoke=500), context.words
+    vectors = widened(data.base, rows + 2 * RUNS)
 
     def values(run: int) -> dict[str, object]:
         doc = run * 7 % (rows // PER_DOCUMENT)
