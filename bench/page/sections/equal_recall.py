@@ -90,4 +90,4 @@ def headline(result: Result) -> str:
         {span(map(speedup, result.values()))} times as many searches as pgvector."""
 
 
-SECTION = Section("equal_recall", "Throughput at equal recall", measure, render, headline, shares_servers=True)
+SECTION = Section("equal-recall", "Throughput at equal recall", measure, render, headline, shares_servers=True)
