@@ -113,9 +113,13 @@ impl Analyzer<'_> {
         let wants_rows = cast(count.clone(), SqlType::Int8.arrow_type()).gt(lit(0_i64));
         let kept = filter(ranked, is_within.and(wants_rows.is_not_false()))?;
         let rows = project(LogicalPlan::Sort(Sort { input: Arc::new(kept), ..sort.clone() }), outputs)?;
-        Ok(match limit.skip {
-            None => rows,
-            skip => LogicalPlan::Limit(Limit { skip, fetch: None, input: Arc::new(rows) }),
+        // A count that turns out to be negative raises its error as a LIMIT. Any other count becomes NULL, which is no limit.
+        let whole = cast(count.clone(), SqlType::Int8.arrow_type());
+        let negative = when(whole.clone().lt(lit(0_i64)), whole).end().map_err(from_datafusion)?;
+        let fetch = (!matches!(count, Expr::Literal(..))).then(|| boxed(negative));
+        Ok(match (limit.skip, fetch) {
+            (None, None) => rows,
+            (skip, fetch) => LogicalPlan::Limit(Limit { skip, fetch, input: Arc::new(rows) }),
         })
     }
 
