@@ -14,7 +14,7 @@ use crate::workers::{
     Executor, Failure, Heartbeat, MESSAGE_BYTES_MAX, PLANS_VERSION, Participant, Replicas, SearchReply,
     SearchRequest, ShardRequest, TaskDecoder, WorkerRole,
 };
-use async_trait::async_trait;
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use quiver_base::{DiskSpace, Error, InterruptFlag, Result, SqlState};
 use quiver_rpc::{Endpoint, Hello, Host, LogThrottle, Stream};
@@ -304,7 +304,6 @@ impl StatelessNode {
     }
 }
 
-#[async_trait]
 impl Host for StatelessNode {
     fn admit(&self, hello: &Hello) -> Result<()> {
         let own: &[Purpose] = match self.role {
@@ -323,15 +322,19 @@ impl Host for StatelessNode {
         Err(Error::new(SqlState::CONFIG_FILE_ERROR, format!("node {} {refusal}", self.address())))
     }
 
-    async fn serve(self: Arc<Self>, hello: Hello, mut stream: Stream) {
-        let served = match self.role {
-            _ if hello.purpose == Purpose::Metrics as u8 => write(&mut stream, &self.metrics()).await,
-            WorkerRole::Query if hello.purpose == Purpose::Scan as u8 => self.participant.serve(stream).await,
-            WorkerRole::Query => self.serve_searches(stream).await,
-            WorkerRole::Data => self.executor.serve(&self.env, &self.layouts, self.threads, stream).await,
-        };
-        if let Err(error) = served {
-            tracing::debug!(address = hello.address, %error, "a call failed");
-        }
+    fn serve(self: Arc<Self>, hello: Hello, mut stream: Stream) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let served = match self.role {
+                _ if hello.purpose == Purpose::Metrics as u8 => write(&mut stream, &self.metrics()).await,
+                WorkerRole::Query if hello.purpose == Purpose::Scan as u8 => {
+                    self.participant.serve(stream).await
+                }
+                WorkerRole::Query => self.serve_searches(stream).await,
+                WorkerRole::Data => self.executor.serve(&self.env, &self.layouts, self.threads, stream).await,
+            };
+            if let Err(error) = served {
+                tracing::debug!(address = hello.address, %error, "a call failed");
+            }
+        })
     }
 }

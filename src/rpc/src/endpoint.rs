@@ -6,12 +6,12 @@ use crate::renewed::{Renewed, WATCH};
 use crate::socket_owner;
 use crate::stream::Stream;
 use crate::tls::{Tls, TlsConfig};
-use async_trait::async_trait;
 use parking_lot::RwLock;
 use quiver_base::{Error, NodeId, Result, SqlState};
 use socket2::{SockRef, TcpKeepalive};
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::AsRawFd;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::net::{TcpListener, TcpStream};
@@ -43,12 +43,11 @@ pub struct RpcConfig {
 }
 
 /// Who decides about callers and serves them.
-#[async_trait]
 pub trait Host: Send + Sync + 'static {
     /// Whether a caller may come in. 57P03: it may try again later.
     fn admit(&self, hello: &Hello) -> Result<()>;
     /// Serves a connection to its end.
-    async fn serve(self: Arc<Self>, hello: Hello, stream: Stream);
+    fn serve(self: Arc<Self>, hello: Hello, stream: Stream) -> Pin<Box<dyn Future<Output = ()> + Send>>;
 }
 
 /// Who calls.
@@ -351,7 +350,6 @@ mod tests {
 
     struct Echo;
 
-    #[async_trait]
     impl Host for Echo {
         fn admit(&self, hello: &Hello) -> Result<()> {
             match hello.purpose {
@@ -360,9 +358,15 @@ mod tests {
             }
         }
 
-        async fn serve(self: Arc<Self>, hello: Hello, mut stream: Stream) {
-            stream.write_all(&hello.head).await.unwrap();
-            stream.shutdown().await.unwrap();
+        fn serve(
+            self: Arc<Self>,
+            hello: Hello,
+            mut stream: Stream,
+        ) -> Pin<Box<dyn Future<Output = ()> + Send>> {
+            Box::pin(async move {
+                stream.write_all(&hello.head).await.unwrap();
+                stream.shutdown().await.unwrap();
+            })
         }
     }
 

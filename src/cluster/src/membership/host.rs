@@ -8,7 +8,7 @@ use crate::bypass::Bypass;
 use crate::nodes::ask::{Answer, Question, read, write};
 use crate::nodes::{Nodes, PassedSession, Purpose, wire};
 use crate::workers::Workers;
-use async_trait::async_trait;
+use futures::future::BoxFuture;
 use parking_lot::RwLock;
 use quiver_base::{Error, Result, SqlState};
 use quiver_rpc::{Hello, Host, Stream};
@@ -119,7 +119,6 @@ impl NodeHost {
     }
 }
 
-#[async_trait]
 impl Host for NodeHost {
     fn admit(&self, hello: &Hello) -> Result<()> {
         let (own, endpoint) = (self.nodes.endpoint.cluster(), &self.nodes.endpoint);
@@ -179,71 +178,75 @@ impl Host for NodeHost {
         Ok(())
     }
 
-    async fn serve(self: Arc<Self>, hello: Hello, mut stream: Stream) {
-        let served = async {
-            match hello.purpose {
-                purpose if purpose == Purpose::Ask as u8 => {
-                    let (mut stream, mut reported_at) = (BufReader::new(stream), None);
-                    let asked = async {
-                        while let Some(question) = read(&mut stream).await? {
-                            let is_report = matches!(question, Question::Report(_));
-                            let answer = self.answer(&hello, question).await;
-                            if is_report {
-                                reported_at = self.nodes.reported_at(hello.node);
+    fn serve(self: Arc<Self>, hello: Hello, mut stream: Stream) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let served = async {
+                match hello.purpose {
+                    purpose if purpose == Purpose::Ask as u8 => {
+                        let (mut stream, mut reported_at) = (BufReader::new(stream), None);
+                        let asked = async {
+                            while let Some(question) = read(&mut stream).await? {
+                                let is_report = matches!(question, Question::Report(_));
+                                let answer = self.answer(&hello, question).await;
+                                if is_report {
+                                    reported_at = self.nodes.reported_at(hello.node);
+                                }
+                                write(&mut stream, &answer).await?;
                             }
-                            write(&mut stream, &answer).await?;
-                        }
+                            Ok(())
+                        };
+                        let ended = asked.await;
+                        self.nodes.note_silence(hello.node, reported_at);
+                        ended
+                    }
+                    purpose if purpose == Purpose::Frames as u8 => {
+                        let raft = self.cluster()?.replica.proposer.raft()?;
+                        // The other side opens a new connection when it has something to say again.
+                        drop(wire::receive(stream, &raft, || self.nodes.standing.is_last(&hello)).await);
                         Ok(())
-                    };
-                    let ended = asked.await;
-                    self.nodes.note_silence(hello.node, reported_at);
-                    ended
-                }
-                purpose if purpose == Purpose::Frames as u8 => {
-                    let raft = self.cluster()?.replica.proposer.raft()?;
-                    // The other side opens a new connection when it has something to say again.
-                    drop(wire::receive(stream, &raft, || self.nodes.standing.is_last(&hello)).await);
-                    Ok(())
-                }
-                purpose if purpose == Purpose::Session as u8 => {
-                    stream.wait_for_reader();
-                    let passed = PassedSession { head: hello.head.clone(), stream };
-                    self.nodes.passed.try_send(passed).map_err(|_| {
-                        Error::new(
-                            SqlState::TOO_MANY_CONNECTIONS,
-                            "too many forwarded sessions are waiting to be served",
+                    }
+                    purpose if purpose == Purpose::Session as u8 => {
+                        stream.wait_for_reader();
+                        let passed = PassedSession { head: hello.head.clone(), stream };
+                        self.nodes.passed.try_send(passed).map_err(|_| {
+                            Error::new(
+                                SqlState::TOO_MANY_CONNECTIONS,
+                                "too many forwarded sessions are waiting to be served",
+                            )
+                        })
+                    }
+                    purpose if purpose == Purpose::PutObject as u8 => {
+                        copies::receive(&self.cluster()?, &hello.head, stream).await
+                    }
+                    purpose if purpose == Purpose::GetObject as u8 => {
+                        copies::give(self.cluster()?.replica.objects(), &hello.head, stream).await
+                    }
+                    purpose if purpose == Purpose::Heartbeats as u8 => {
+                        Workers::serve_worker(
+                            Arc::downgrade(&self.cluster()?.workers),
+                            &self.nodes,
+                            &hello,
+                            stream,
                         )
-                    })
+                        .await
+                    }
+                    purpose if purpose == Purpose::Job as u8 => {
+                        self.cluster()?.workers.serve_job(stream).await
+                    }
+                    purpose if purpose == Purpose::Bypass as u8 => {
+                        let bypass = Arc::downgrade(&self.cluster()?.bypass);
+                        Bypass::serve(bypass, hello.node, stream).await
+                    }
+                    purpose if purpose == Purpose::Metrics as u8 => {
+                        let metrics = self.cluster()?.monitoring().metrics();
+                        write(&mut stream, &metrics).await
+                    }
+                    purpose => Err(Error::internal(format!("unknown RPC connection type {purpose}"))),
                 }
-                purpose if purpose == Purpose::PutObject as u8 => {
-                    copies::receive(&self.cluster()?, &hello.head, stream).await
-                }
-                purpose if purpose == Purpose::GetObject as u8 => {
-                    copies::give(self.cluster()?.replica.objects(), &hello.head, stream).await
-                }
-                purpose if purpose == Purpose::Heartbeats as u8 => {
-                    Workers::serve_worker(
-                        Arc::downgrade(&self.cluster()?.workers),
-                        &self.nodes,
-                        &hello,
-                        stream,
-                    )
-                    .await
-                }
-                purpose if purpose == Purpose::Job as u8 => self.cluster()?.workers.serve_job(stream).await,
-                purpose if purpose == Purpose::Bypass as u8 => {
-                    let bypass = Arc::downgrade(&self.cluster()?.bypass);
-                    Bypass::serve(bypass, hello.node, stream).await
-                }
-                purpose if purpose == Purpose::Metrics as u8 => {
-                    let metrics = self.cluster()?.monitoring().metrics();
-                    write(&mut stream, &metrics).await
-                }
-                purpose => Err(Error::internal(format!("unknown RPC connection type {purpose}"))),
+            };
+            if let Err(error) = served.await {
+                tracing::debug!(address = hello.address, purpose = hello.purpose, %error, "a call failed");
             }
-        };
-        if let Err(error) = served.await {
-            tracing::debug!(address = hello.address, purpose = hello.purpose, %error, "a call failed");
-        }
+        })
     }
 }

@@ -14,7 +14,6 @@ use crate::spill::join::SpillingJoinExec;
 use crate::workarounds::one_group_aggregates::AggregatesForEachGroup;
 use crate::{Engine, QueryContext};
 use arrow::record_batch::RecordBatch;
-use async_trait::async_trait;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
 use datafusion::common::{internal_datafusion_err, internal_err};
 use datafusion::error::Result;
@@ -29,6 +28,7 @@ use datafusion_distributed::{
     ExecuteTaskRequest, GetWorkerInfoRequest, GetWorkerInfoResponse, MaybeEncoded, RouteTasksEvent,
     RouteTasksEventResponse, SetPlanRequest, TaskKey, WorkerChannel, WorkerToCoordinatorMsg,
 };
+use futures::future::{BoxFuture, ready};
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
 use quiver_base::Error;
@@ -102,24 +102,55 @@ fn route(event: RouteTasksEvent<'_>) -> Option<Result<RouteTasksEventResponse>> 
     Some(url.map(|url| RouteTasksEventResponse::new(vec![url; event.task_count])))
 }
 
-#[async_trait]
+// These methods have the signatures that `async_trait` writes, and leave their work to plain functions. Under such lifetime bounds, the
+// compiler cannot use its cached proofs that the catalog and the cluster are `Send`, and needs many seconds for each method.
 impl ChannelResolver for Channel {
-    async fn get_worker_client_for_url(&self, _url: &Url) -> Result<Box<dyn WorkerChannel>> {
-        Ok(Box::new(self.clone()))
+    fn get_worker_client_for_url<'s: 'f, 'u: 'f, 'f>(
+        &'s self,
+        _url: &'u Url,
+    ) -> BoxFuture<'f, Result<Box<dyn WorkerChannel>>> {
+        Box::pin(ready(Ok(self.client())))
     }
 }
 
-#[async_trait]
 impl WorkerChannel for Channel {
     /// Plans have no work unit feeds and tasks report no metrics, so no message follows the plan.
-    async fn coordinator_channel(
-        &mut self,
+    fn coordinator_channel<'s: 'f, 't: 'f, 'f>(
+        &'s mut self,
         _headers: HeaderMap,
         request: SetPlanRequest,
         _messages: BoxStream<'static, CoordinatorToWorkerMsg>,
         _metrics: ExecutionPlanMetricsSet,
-        _task: &Arc<TaskContext>,
-    ) -> Result<BoxStream<'static, Result<WorkerToCoordinatorMsg>>> {
+        _task: &'t Arc<TaskContext>,
+    ) -> BoxFuture<'f, Result<BoxStream<'static, Result<WorkerToCoordinatorMsg>>>> {
+        Box::pin(ready(self.send_plan(request).map(|()| stream::empty().boxed())))
+    }
+
+    fn execute_task<'s: 'f, 't: 'f, 'f>(
+        &'s mut self,
+        _headers: HeaderMap,
+        request: ExecuteTaskRequest,
+        _metrics: ExecutionPlanMetricsSet,
+        _task: &'t Arc<TaskContext>,
+    ) -> BoxFuture<'f, Result<Vec<BoxStream<'static, Result<RecordBatch>>>>> {
+        Box::pin(ready(self.read_task(&request)))
+    }
+
+    fn get_worker_info<'s: 'f, 'f>(
+        &'s mut self,
+        _request: GetWorkerInfoRequest,
+    ) -> BoxFuture<'f, Result<GetWorkerInfoResponse>> {
+        // A run has only nodes of the gateway's release.
+        Box::pin(ready(Ok(GetWorkerInfoResponse { version: env!("CARGO_PKG_VERSION").to_owned() })))
+    }
+}
+
+impl Channel {
+    fn client(&self) -> Box<dyn WorkerChannel> {
+        Box::new(self.clone())
+    }
+
+    fn send_plan(&self, request: SetPlanRequest) -> Result<()> {
         let Some(gateway) = &self.gateway else { return internal_err!("only a gateway sends tasks") };
         // The library would report an error only after the last row, for which the readers of this task would wait forever.
         match catch_unwind(AssertUnwindSafe(|| gateway.hand_out(request))) {
@@ -127,26 +158,18 @@ impl WorkerChannel for Channel {
             Ok(Err(error)) => gateway.coordinator.fail(from_datafusion(error)),
             Err(_) => gateway.coordinator.fail(Error::internal("encoding a task panicked")),
         }
-        Ok(stream::empty().boxed())
+        Ok(())
     }
 
     /// Each stage already ends with the operator that its readers ask for.
-    async fn execute_task(
-        &mut self,
-        _headers: HeaderMap,
-        request: ExecuteTaskRequest,
-        _metrics: ExecutionPlanMetricsSet,
-        _task: &Arc<TaskContext>,
+    fn read_task(
+        &self,
+        request: &ExecuteTaskRequest,
     ) -> Result<Vec<BoxStream<'static, Result<RecordBatch>>>> {
         let (key, partitions) =
-            (request.task_key, request.target_partition_start..request.target_partition_end);
+            (&request.task_key, request.target_partition_start..request.target_partition_end);
         let partitions = self.run.read(key.stage_id, key.task_number, partitions).map_err(to_datafusion)?;
         Ok(partitions.into_iter().map(|batches| batches.map_err(to_datafusion).boxed()).collect())
-    }
-
-    async fn get_worker_info(&mut self, _request: GetWorkerInfoRequest) -> Result<GetWorkerInfoResponse> {
-        // A run has only nodes of the gateway's release.
-        Ok(GetWorkerInfoResponse { version: env!("CARGO_PKG_VERSION").to_owned() })
     }
 }
 

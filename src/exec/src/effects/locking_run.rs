@@ -11,12 +11,12 @@ use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Int64Array, UInt32Arr
 use arrow::compute::{cast, concat_batches, filter_record_batch, interleave, take, take_record_batch};
 use arrow::datatypes::{Int64Type, SchemaRef, UInt32Type};
 use arrow::record_batch::RecordBatch;
-use async_trait::async_trait;
 use datafusion::common::{DFSchemaRef, ScalarValue};
 use datafusion::error::Result;
 use datafusion::execution::TaskContext;
 use datafusion::logical_expr::expr::Placeholder;
 use datafusion::logical_expr::{LogicalPlan, LogicalPlanBuilder};
+use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
 use quiver_base::{RowId, ShardId};
@@ -31,16 +31,15 @@ use std::sync::{Arc, OnceLock};
 const ROUND_GROWTH: usize = 8;
 
 /// Plans and runs the queries that most executions do not need. It keeps their plans for later ones.
-#[async_trait]
 pub(crate) trait LatePlans: fmt::Debug + Send + Sync {
     /// All rows of a query, which is always the same for one key. Its plan has not been optimized.
-    async fn rows(
-        &self,
+    fn rows<'a>(
+        &'a self,
         key: usize,
-        query: &LogicalPlan,
+        query: &'a LogicalPlan,
         parameters: Vec<(Placeholder, ScalarValue)>,
         task: Arc<TaskContext>,
-    ) -> Result<Vec<RecordBatch>>;
+    ) -> BoxFuture<'a, Result<Vec<RecordBatch>>>;
 }
 
 /// What all executions of an operator share.

@@ -10,7 +10,6 @@ use arrow::array::{Array, ArrayRef, BooleanArray, UInt32Array, new_empty_array, 
 use arrow::compute::{concat_batches, take};
 use arrow::datatypes::SchemaRef;
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
-use async_trait::async_trait;
 use datafusion::common::internal_err;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::error::Result;
@@ -25,6 +24,7 @@ use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, Distribution, ExecutionPlan, ExecutionPlanProperties,
     InputDistributionRequirements, PlanProperties,
 };
+use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream};
 use futures::{Stream, StreamExt, TryStreamExt, future};
 use quiver_base::batch_bytes;
@@ -36,14 +36,16 @@ use std::sync::Arc;
 const ROWS_AT_ONCE: usize = 512;
 
 /// The query that runs for each outer row. Its plans may hold this operator in turn.
-#[async_trait]
 pub(crate) trait InnerQuery: fmt::Debug + Send + Sync {
     /// The query for one outer row.
     fn for_one(&self) -> &LogicalPlan;
     /// The query for many outer rows at once, if it has such a form.
     fn for_many(&self) -> Option<&LogicalPlan>;
     /// The plan that a statement with this state would run for an outer row; `None` if it runs for many at once, or needs their values.
-    async fn plan_for_row(&self, state: &SessionState) -> Result<Option<Arc<dyn ExecutionPlan>>>;
+    fn plan_for_row<'a>(
+        &'a self,
+        state: &'a SessionState,
+    ) -> BoxFuture<'a, Result<Option<Arc<dyn ExecutionPlan>>>>;
     /// Begins the runs for one partition of the outer side.
     fn runs(self: Arc<Self>, task: Arc<TaskContext>) -> Arc<dyn InnerRuns>;
 }

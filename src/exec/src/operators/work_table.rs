@@ -126,9 +126,19 @@ impl TableProvider for WorkTable {
         'life2: 'async_trait,
         'life3: 'async_trait,
     {
+        Box::pin(ready(self.plan_scan(state, projection)))
+    }
+}
+
+impl WorkTable {
+    fn plan_scan(
+        &self,
+        state: &dyn Session,
+        projection: Option<&Vec<usize>>,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
         let columns = projection.cloned().unwrap_or_else(|| (0..self.schema.fields().len()).collect());
         if let Some(relation) = &self.system {
-            return Box::pin(ready(whole_scan(relation.clone(), columns)));
+            return whole_scan(relation.clone(), columns);
         }
         let context = state.config().get_extension::<QueryContext>();
         let known = match (&self.supply, &context) {
@@ -136,8 +146,7 @@ impl TableProvider for WorkTable {
             (Supply::Fixed(rows), _) => Some(rows.as_ref()),
             _ => None,
         };
-        let exec = WorkTableExec::new(self, columns, known.map(Vec::as_slice));
-        Box::pin(ready(exec.map(|exec| Arc::new(exec) as Arc<dyn ExecutionPlan>)))
+        Ok(Arc::new(WorkTableExec::new(self, columns, known.map(Vec::as_slice))?))
     }
 }
 

@@ -16,7 +16,6 @@ use crate::simplify::{has_count, with_first_row_only};
 use crate::spill;
 use arrow::array::ArrayRef;
 use arrow::record_batch::RecordBatch;
-use async_trait::async_trait;
 use datafusion::common::ScalarValue;
 use datafusion::common::tree_node::TreeNode;
 use datafusion::error::Result;
@@ -24,6 +23,7 @@ use datafusion::execution::TaskContext;
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::physical_plan::ExecutionPlan;
+use futures::future::BoxFuture;
 use futures::future::try_join_all;
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
@@ -94,7 +94,6 @@ impl Template {
     }
 }
 
-#[async_trait]
 impl InnerQuery for Template {
     fn for_one(&self) -> &LogicalPlan {
         &self.inner
@@ -104,17 +103,22 @@ impl InnerQuery for Template {
         self.batched.as_ref().map(|batched| &batched.plan)
     }
 
-    async fn plan_for_row(&self, state: &SessionState) -> Result<Option<Arc<dyn ExecutionPlan>>> {
-        if self.batched.is_some() {
-            return Ok(None);
-        }
-        if let Some((reusable, _)) = self.plan(state).await? {
-            return Ok(Some(reusable.plan));
-        }
-        // The counts of a row are unknown, but they do not change the kind of a search.
-        let Some(first_row) = with_first_row_only(&self.inner)? else { return Ok(None) };
-        let plan = ReusablePlan::of(state, first_row, &|_| None).await.ok().map(|reusable| reusable.plan);
-        Ok(plan.filter(|plan| plan.exists(|node| Ok(node.is::<SearchExec>())).unwrap_or(false)))
+    fn plan_for_row<'a>(
+        &'a self,
+        state: &'a SessionState,
+    ) -> BoxFuture<'a, Result<Option<Arc<dyn ExecutionPlan>>>> {
+        Box::pin(async move {
+            if self.batched.is_some() {
+                return Ok(None);
+            }
+            if let Some((reusable, _)) = self.plan(state).await? {
+                return Ok(Some(reusable.plan));
+            }
+            // The counts of a row are unknown, but they do not change the kind of a search.
+            let Some(first_row) = with_first_row_only(&self.inner)? else { return Ok(None) };
+            let plan = ReusablePlan::of(state, first_row, &|_| None).await.ok().map(|reusable| reusable.plan);
+            Ok(plan.filter(|plan| plan.exists(|node| Ok(node.is::<SearchExec>())).unwrap_or(false)))
+        })
     }
 
     fn runs(self: Arc<Self>, task: Arc<TaskContext>) -> Arc<dyn InnerRuns> {

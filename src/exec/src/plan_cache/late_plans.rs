@@ -8,7 +8,6 @@ use crate::operators::rounds::has_effects;
 use crate::plan_nodes::Plan;
 use crate::recursion::rows_in_task;
 use arrow::record_batch::RecordBatch;
-use async_trait::async_trait;
 use datafusion::common::ScalarValue;
 use datafusion::error::Result;
 use datafusion::execution::TaskContext;
@@ -17,6 +16,7 @@ use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::logical_expr::expr::Placeholder;
 use futures::TryStreamExt;
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use quiver_base::batch_bytes;
 use std::collections::HashMap;
@@ -37,50 +37,51 @@ impl CachedLatePlans {
     }
 }
 
-#[async_trait]
 impl LatePlans for CachedLatePlans {
-    async fn rows(
-        &self,
+    fn rows<'a>(
+        &'a self,
         key: usize,
-        query: &LogicalPlan,
+        query: &'a LogicalPlan,
         parameters: Vec<(Placeholder, ScalarValue)>,
         task: Arc<TaskContext>,
-    ) -> Result<Vec<RecordBatch>> {
-        let value = |slot: &Slot| {
-            let is_it = |it: &Placeholder| it.id == slot.id && it.field.as_ref() == Some(&slot.field);
-            parameters.iter().find(|(it, _)| is_it(it)).map(|(_, value)| value.clone())
-        };
-        let idle = self.idle.lock().remove(&key);
-        let plan = match idle {
-            Some(idle) => idle,
-            None => {
-                let mut state = self.state.clone();
-                *state.config_mut() = task.session_config().clone();
-                let query = optimized(&state, query)?;
-                let Ok(plan) = ReusablePlan::of(&state, query.clone(), &value).await else {
-                    // A LIMIT needs the value of its parameter to be planned.
-                    let (names, values): (Vec<_>, Vec<_>) =
-                        parameters.into_iter().map(|(it, value)| (it.id, value)).unzip();
-                    let plan = state
-                        .query_planner()
-                        .create_physical_plan(&with_values(query, &names, &values)?, &state)
-                        .await?;
-                    return collected(plan, task).await;
-                };
-                plan
+    ) -> BoxFuture<'a, Result<Vec<RecordBatch>>> {
+        Box::pin(async move {
+            let value = |slot: &Slot| {
+                let is_it = |it: &Placeholder| it.id == slot.id && it.field.as_ref() == Some(&slot.field);
+                parameters.iter().find(|(it, _)| is_it(it)).map(|(_, value)| value.clone())
+            };
+            let idle = self.idle.lock().remove(&key);
+            let plan = match idle {
+                Some(idle) => idle,
+                None => {
+                    let mut state = self.state.clone();
+                    *state.config_mut() = task.session_config().clone();
+                    let query = optimized(&state, query)?;
+                    let Ok(plan) = ReusablePlan::of(&state, query.clone(), &value).await else {
+                        // A LIMIT needs the value of its parameter to be planned.
+                        let (names, values): (Vec<_>, Vec<_>) =
+                            parameters.into_iter().map(|(it, value)| (it.id, value)).unzip();
+                        let plan = state
+                            .query_planner()
+                            .create_physical_plan(&with_values(query, &names, &values)?, &state)
+                            .await?;
+                        return collected(plan, task).await;
+                    };
+                    plan
+                }
+            };
+            plan.fill(plan.parameters.iter().map(|slot| value(slot).unwrap_or(ScalarValue::Null)).collect());
+            let inline = if has_effects(&plan.plan) { None } else { rows_in_task(&plan.plan, &task, None)? };
+            let rows = match inline {
+                Some(rows) => rows,
+                None => collected(plan.restarted()?, task).await?,
+            };
+            plan.fill(Vec::new());
+            if can_run_again(&plan.plan, &mut Vec::new()) {
+                self.idle.lock().insert(key, plan);
             }
-        };
-        plan.fill(plan.parameters.iter().map(|slot| value(slot).unwrap_or(ScalarValue::Null)).collect());
-        let inline = if has_effects(&plan.plan) { None } else { rows_in_task(&plan.plan, &task, None)? };
-        let rows = match inline {
-            Some(rows) => rows,
-            None => collected(plan.restarted()?, task).await?,
-        };
-        plan.fill(Vec::new());
-        if can_run_again(&plan.plan, &mut Vec::new()) {
-            self.idle.lock().insert(key, plan);
-        }
-        Ok(rows)
+            Ok(rows)
+        })
     }
 }
 
