@@ -8,7 +8,8 @@ in one database, so one refused statement can make many later ones fail. The rep
 follows names and aborted transactions to do so, which makes its counts estimates.
 
 Statements that run programs, load libraries, use the server's files, connect elsewhere or need psql's variables are neither sent
-nor counted. The tests' data files are sent through COPY FROM STDIN.
+nor counted. The tests' data files are sent through COPY FROM STDIN. PostgreSQL needs the UTF-8 locales en_US, de_DE, sv_SE
+and tr_TR to run the tests of collations.
 """
 
 import argparse
@@ -55,7 +56,7 @@ TARGET = re.compile(
 )
 # A statement hangs if it runs this much longer than its timeout.
 GRACE_SECONDS = 15
-CRASH, HANG = "crash", "hang"
+CRASH, HANG, PLAN = "crash", "hang", "the output of EXPLAIN"
 WRONG_ROWS, ACCEPTED = "different rows", "accepted although PostgreSQL refuses it"
 
 
@@ -256,7 +257,7 @@ def own_cause(difference: Difference) -> str:
     if not actual.sqlstate:
         if expected.sqlstate:
             return ACCEPTED
-        return "the output of EXPLAIN" if statement.text.lower().startswith("explain") else WRONG_ROWS
+        return PLAN if statement.text.lower().startswith("explain") else WRONG_ROWS
     message = re.sub(r"\(.*\)", "(…)", actual.summary)
     if not re.match(r"type |syntax error|unrecognized|language ", message):
         message = re.sub(r'"[^"]*"|\b\d+\b', "…", message)
@@ -344,6 +345,11 @@ def main() -> None:
 
     alike = len(statements) - len(differences)
     share = f"{alike:,} of {len(statements):,} statements ({alike / len(statements):.1%}) are answered alike."
+    causes = by_root_cause(differences)
+    share += (
+        f" Of the others, {len(causes[PLAN]):,} show another plan, {len(causes[WRONG_ROWS]):,} give other rows,"
+        f" and {len(causes[ACCEPTED]):,} are wrongly accepted."
+    )
     (arguments.output / "differences.jsonl").write_text("".join(f"{json.dumps(each)}\n" for each in differences))
     (arguments.output / "report.md").write_text("\n".join([share, "", *report(statements, differences)]))
     print(f"\n{share} See {arguments.output / 'report.md'}.")
