@@ -51,6 +51,14 @@ def contents(connection, names):
     return found
 
 
+def printed_views(connection, names, pretty):
+    """The rows of the queries that pg_get_viewdef prints for a session with a search path."""
+    connection.execute("SET search_path = north, public")
+    printed = "SELECT pg_get_viewdef(%s::regclass, %s)"
+    texts = {name: connection.execute(printed, [name, pretty]).fetchone()[0] for kind, name in names if kind == "v"}
+    return {name: outcome(connection, sql) for name, sql in texts.items()}
+
+
 def differences(expected, found):
     for key, wanted in expected.items():
         got = found.get(key, wanted)
@@ -106,6 +114,7 @@ def sequence(ours, theirs, draw, reload):
     names = [(kind, name) for kind, name in theirs.execute(relations) if kind in "rvm"]
     expected = contents(theirs, names)
     wrong = list(differences(expected, contents(ours, names)))
+    wrong += [f"as printed, {line}" for line in differences(expected, printed_views(ours, names, draw.random() < 0.5))]
     if reload and not wrong:
         wrong = [f"after a dump, {line}" for line in differences(expected, reload(names))]
     return done, wrong

@@ -61,7 +61,7 @@ pub use routines::{BoundCall, callee_of, declared_callee, has_call, result_colum
 pub use statement::BoundQuery;
 pub use types::casts::literal;
 pub use types::casts::{about_literal, can_assign, cast_scalar, names_time};
-pub use types::collations::{collation_of_field, find_collation, orders_by_language};
+pub use types::collations::{collation_of_field, orders_by_language};
 pub use types::domains::DomainChecks;
 pub use types::modifiers::of_expression;
 pub use types::params::index as param_index;

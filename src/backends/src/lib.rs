@@ -19,10 +19,11 @@ pub use info::{
 };
 pub use inputs::StatementInputs;
 pub use notifications::{Channels, Mailbox, Notification, NotifyingCommit};
+pub use quiver_base::{parse_lsn, show_lsn};
 pub use remote::{LocalSessions, Status, is_remote, remote_statuses, statements_of_all_nodes};
 pub(crate) use remote::{reset_statements_everywhere, stop_anywhere};
 pub use roles::{NO_ROLE, current_role, is_superuser, set_authorization, set_role};
-pub use workers::{EmbeddingStatus, SubscriptionStatus, Workers, parse_lsn, show_lsn};
+pub use workers::{EmbeddingStatus, SubscriptionStatus, Workers};
 
 use parking_lot::{Mutex, RwLock};
 use quiver_base::{DatabaseId, Error, Reservation, Result, SqlState};

@@ -2,7 +2,7 @@
 //! All of it is in the memory of the leader.
 
 use parking_lot::Mutex;
-use quiver_base::{ColumnId, DatabaseId, Error, Result, SqlState, TableId};
+use quiver_base::{ColumnId, DatabaseId, Error, TableId};
 use std::collections::{BTreeSet, HashMap};
 
 /// The state of all workers.
@@ -66,20 +66,4 @@ pub struct EmbeddingStatus {
     pub failures: Vec<(String, String)>,
     /// Why the worker makes no progress.
     pub error: Option<Error>,
-}
-
-/// Reads a position in a publisher's log, such as `16/B374D848`.
-pub fn parse_lsn(text: &str) -> Result<u64> {
-    let half = |text: &str| u32::from_str_radix(text, 16).ok().map(u64::from);
-    text.split_once('/').and_then(|(high, low)| Some(half(high)? << 32 | half(low)?)).ok_or_else(|| {
-        Error::new(
-            SqlState::INVALID_TEXT_REPRESENTATION,
-            format!("invalid input syntax for type pg_lsn: \"{text}\""),
-        )
-    })
-}
-
-/// The text of such a position.
-pub fn show_lsn(lsn: u64) -> String {
-    format!("{:X}/{:X}", lsn >> 32, lsn & 0xffff_ffff)
 }

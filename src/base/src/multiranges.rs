@@ -1,4 +1,4 @@
-//! Values of the built-in multirange types: sorted lists of ranges that neither overlap nor touch.
+//! Values of multirange types: sorted lists of ranges that neither overlap nor touch.
 //!
 //! The stored bytes are the keys of the ranges and a terminator, which sort as the multiranges do. A `nummultirange` is followed by the
 //! scales of its bounds.
@@ -65,7 +65,7 @@ impl Multirange {
     }
 
     /// Reads the stored bytes, or a key.
-    pub fn decode(kind: RangeKind, mut bytes: &[u8]) -> Result<Multirange> {
+    pub fn decode(kind: &RangeKind, mut bytes: &[u8]) -> Result<Multirange> {
         let mut ranges = Vec::new();
         while bytes.first() != Some(&END) {
             let mut cut =
@@ -101,7 +101,7 @@ mod tests {
     /// The multirange of the positions of the set bits.
     fn of_bits(bits: u8) -> Multirange {
         let single =
-            |at: i64| Range::new(RangeKind::Int4, [at, at].map(|it| Some(Element::Integer(it))), [true; 2]);
+            |at: i64| Range::new(&RangeKind::Int4, [at, at].map(|it| Some(Element::Integer(it))), [true; 2]);
         (0..8).filter(|at| bits >> at & 1 == 1).map(|at| single(at).unwrap()).collect()
     }
 
@@ -113,7 +113,7 @@ mod tests {
             assert_eq!(one.difference(&other), of_bits(a & !b));
             assert_eq!(one.ranges().chain(other.ranges()).collect::<Multirange>(), of_bits(a | b));
             assert_eq!(one.encode().cmp(&other.encode()), one.0.cmp(&other.0));
-            assert_eq!(Multirange::decode(RangeKind::Int4, &one.encode()).unwrap(), one);
+            assert_eq!(Multirange::decode(&RangeKind::Int4, &one.encode()).unwrap(), one);
         }
     }
 }

@@ -1,15 +1,15 @@
-//! Values of the built-in range types.
+//! Values of range types.
 //!
 //! A bound is a cut between elements: just before a value, just after it, or beyond all values. A range holds everything between two
 //! cuts, so every operator only compares cuts. The stored bytes are the two cuts, which sort as the ranges do. A `numrange` is
 //! followed by the scales of its bounds.
 
 use crate::numeric::bytes as numeric;
+pub use crate::range_kinds::{DefinedRange, RangeKind};
 use crate::{Error, Result, SqlState, SqlType};
-use arrow::array::{ArrayRef, AsArray, Int64Array, LargeBinaryArray};
+use arrow::array::{ArrayRef, AsArray, BinaryArray, Float64Array, Int64Array, LargeBinaryArray};
 use arrow::compute::cast;
-use arrow::datatypes::{DataType, Int64Type};
-use serde::{Deserialize, Serialize};
+use arrow::datatypes::{DataType, Float64Type, Int64Type};
 use std::sync::Arc;
 
 // The first byte of a stored range or cut.
@@ -18,25 +18,15 @@ const BELOW_ALL: u8 = 1;
 const FINITE: u8 = 2;
 const ABOVE_ALL: u8 = 3;
 
-/// A built-in range type.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[allow(missing_docs)] // the variants are named after the element types
-pub enum RangeKind {
-    Int4,
-    Int8,
-    Numeric,
-    Date,
-    Timestamp,
-    Timestamptz,
-}
-
 /// A value of a range's element type.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Element {
-    /// An integer, a day or a microsecond.
+    /// An integer, a day, a microsecond, or the bits of a float in the order of the values.
     Integer(i64),
     /// The key of a numeric, and its scale.
     Numeric(Vec<u8>, Scale),
+    /// A value that sorts by its bytes.
+    Bytes(Vec<u8>),
 }
 
 /// The stored scale of a numeric. All scales are equal, because they do not affect comparisons.
@@ -59,48 +49,8 @@ pub enum Cut {
 pub struct Range(pub Option<[Cut; 2]>);
 
 impl RangeKind {
-    /// All range types.
-    pub const ALL: [RangeKind; 6] =
-        [Self::Int4, Self::Int8, Self::Numeric, Self::Date, Self::Timestamp, Self::Timestamptz];
-
-    /// The name of the type.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Int4 => "int4range",
-            Self::Int8 => "int8range",
-            Self::Numeric => "numrange",
-            Self::Date => "daterange",
-            Self::Timestamp => "tsrange",
-            Self::Timestamptz => "tstzrange",
-        }
-    }
-
-    /// The name of the type of its multiranges.
-    pub fn multirange_name(self) -> &'static str {
-        match self {
-            Self::Int4 => "int4multirange",
-            Self::Int8 => "int8multirange",
-            Self::Numeric => "nummultirange",
-            Self::Date => "datemultirange",
-            Self::Timestamp => "tsmultirange",
-            Self::Timestamptz => "tstzmultirange",
-        }
-    }
-
-    /// The type of the bounds.
-    pub fn element(self) -> SqlType {
-        match self {
-            Self::Int4 => SqlType::Int4,
-            Self::Int8 => SqlType::Int8,
-            Self::Numeric => SqlType::Numeric(None),
-            Self::Date => SqlType::Date,
-            Self::Timestamp => SqlType::Timestamp(None),
-            Self::Timestamptz => SqlType::Timestamptz(None),
-        }
-    }
-
     /// A cut in its canonical form. For a discrete type, that is before the next element instead of after this one.
-    fn canonical(self, cut: Cut) -> Result<Cut> {
+    fn canonical(&self, cut: Cut) -> Result<Cut> {
         /// 5874897-12-31.
         const LAST_DAY: i64 = 2_145_042_905;
         let Cut::At(Element::Integer(value), true) = cut else { return Ok(cut) };
@@ -117,9 +67,35 @@ impl RangeKind {
     }
 }
 
+fn has_bytes(ty: &SqlType) -> bool {
+    matches!(ty, SqlType::Text | SqlType::Varchar(_) | SqlType::Bytea | SqlType::Uuid | SqlType::Inet)
+}
+
+/// Converts between the bits of a float and an integer of the same order. Both zeros become 0.
+fn ordered_bits(bits: i64) -> i64 {
+    if bits < 0 { i64::MIN - bits } else { bits }
+}
+
 impl Element {
     /// Reads a column of an element type.
     pub fn from_array(values: &ArrayRef, ty: &SqlType) -> Result<Vec<Option<Element>>> {
+        if has_bytes(ty) {
+            let values = cast(values, &DataType::Binary)?;
+            return Ok(values
+                .as_binary::<i32>()
+                .iter()
+                .map(|it| Some(Element::Bytes(it?.to_vec())))
+                .collect());
+        }
+        if matches!(ty, SqlType::Float4 | SqlType::Float8) {
+            let bits = |it: f64| if it.is_nan() { f64::NAN } else { it }.to_bits().cast_signed();
+            let element = |it: Option<f64>| Some(Element::Integer(ordered_bits(bits(it?))));
+            return Ok(cast(values, &DataType::Float64)?
+                .as_primitive::<Float64Type>()
+                .iter()
+                .map(element)
+                .collect());
+        }
         if !ty.is_variable_numeric() {
             let integers = cast(values, &DataType::Int64)?;
             return Ok(integers
@@ -147,14 +123,22 @@ impl Element {
         if ty.is_variable_numeric() {
             let stored = elements.map(|element| match element? {
                 Element::Numeric(key, scale) => Some([&key[..], &scale.0[..]].concat()),
-                Element::Integer(_) => None,
+                _ => None,
             });
             return Ok(Arc::new(stored.collect::<LargeBinaryArray>()));
         }
+        if has_bytes(ty) {
+            let bytes = elements.map(|it| if let Element::Bytes(bytes) = it? { Some(bytes) } else { None });
+            return Ok(cast(&bytes.collect::<BinaryArray>(), &ty.arrow_type())?);
+        }
         let integers = elements.map(|element| match element? {
             Element::Integer(value) => Some(*value),
-            Element::Numeric(..) => None,
+            _ => None,
         });
+        if matches!(ty, SqlType::Float4 | SqlType::Float8) {
+            let floats = integers.map(|it| Some(f64::from_bits(ordered_bits(it?).cast_unsigned())));
+            return Ok(cast(&floats.collect::<Float64Array>(), &ty.arrow_type())?);
+        }
         Ok(cast(&integers.collect::<Int64Array>(), &ty.arrow_type())?)
     }
 }
@@ -199,6 +183,14 @@ impl Cut {
                 match element {
                     Element::Integer(value) => bytes.extend((value ^ i64::MIN).to_be_bytes()),
                     Element::Numeric(key, _) => bytes.extend(key),
+                    // Two zeros end the value, so each zero in it is followed by a one.
+                    Element::Bytes(value) => {
+                        for byte in value {
+                            bytes.push(*byte);
+                            bytes.extend((*byte == 0).then_some(1));
+                        }
+                        bytes.extend([0, 0]);
+                    }
                 }
                 bytes.push(u8::from(*is_after));
             }
@@ -226,11 +218,21 @@ impl Cut {
         }
     }
 
-    pub(crate) fn take(kind: RangeKind, bytes: &mut &[u8]) -> Option<Cut> {
+    pub(crate) fn take(kind: &RangeKind, bytes: &mut &[u8]) -> Option<Cut> {
         let element = match *bytes.split_off_first()? {
             BELOW_ALL => return Some(Cut::BelowAll),
             ABOVE_ALL => return Some(Cut::AboveAll),
-            FINITE if kind == RangeKind::Numeric => {
+            FINITE if has_bytes(&kind.element()) => {
+                let mut value = Vec::new();
+                loop {
+                    let byte = *bytes.split_off_first()?;
+                    if byte == 0 && *bytes.split_off_first()? == 0 {
+                        break Element::Bytes(value);
+                    }
+                    value.push(byte);
+                }
+            }
+            FINITE if kind.has_scales() => {
                 let length = numeric::key_length(bytes)?;
                 Element::Numeric(bytes.split_off(..length)?.to_vec(), Scale(numeric::ABOVE_ALL_SCALES))
             }
@@ -244,7 +246,7 @@ impl Cut {
 impl Range {
     /// The range with a lower and an upper bound, of which `None` is unbounded; 22000 if they are in the wrong order.
     pub fn new(
-        kind: RangeKind,
+        kind: &RangeKind,
         [lower, upper]: [Option<Element>; 2],
         is_inclusive: [bool; 2],
     ) -> Result<Range> {
@@ -282,7 +284,9 @@ impl Range {
         }
         let [lower, upper] = [0, 1].map(|side| match bounds[side] {
             _ if self.bounds()[side].is_none() => String::new(),
-            text if text.contains(' ') => format!("\"{text}\""),
+            text if text.is_empty() || text.contains(|it| "\"\\()[], \t\n\x0b\x0c\r".contains(it)) => {
+                format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\"\""))
+            }
             text => text.to_owned(),
         });
         let [has_lower, has_upper] = self.is_inclusive();
@@ -290,7 +294,7 @@ impl Range {
     }
 
     /// Reads the stored bytes, or a key.
-    pub fn decode(kind: RangeKind, mut bytes: &[u8]) -> Result<Range> {
+    pub fn decode(kind: &RangeKind, mut bytes: &[u8]) -> Result<Range> {
         if bytes == [EMPTY] {
             return Ok(Range(None));
         }

@@ -5,7 +5,7 @@ use crate::enums::EnumType;
 use crate::intervals::{IntervalFields, IntervalModifier};
 use crate::multi_arrays;
 use crate::numeric::Fixed;
-use crate::ranges::RangeKind;
+use crate::range_kinds::{DefinedRange, RangeKind};
 use crate::records::RecordType;
 use crate::shape::Shape;
 use arrow::datatypes::{DataType, Field, IntervalUnit, TimeUnit};
@@ -118,6 +118,12 @@ pub enum SqlType {
     Macaddr8,
     /// Carried by its binary form.
     Geometry(Shape),
+    /// `pg_lsn`, carried by its binary form: eight bytes in big-endian order.
+    Lsn,
+    /// `pg_snapshot`, carried by its binary form.
+    Snapshot,
+    /// The older name of [`SqlType::Snapshot`], which is a type of its own.
+    TxidSnapshot,
 }
 
 impl SqlType {
@@ -161,6 +167,9 @@ impl SqlType {
             | SqlType::Macaddr
             | SqlType::Macaddr8
             | SqlType::Geometry(_)
+            | SqlType::Lsn
+            | SqlType::Snapshot
+            | SqlType::TxidSnapshot
             | SqlType::Hstore
             | SqlType::Tsvector
             | SqlType::Tsquery => DataType::Binary,
@@ -232,34 +241,38 @@ impl SqlType {
                 SqlType::Int8 | SqlType::Oid | SqlType::Tid | SqlType::Timetz(_) | SqlType::Money
             );
         let has_none = matches!(item, Vector(_) | Halfvec(_) | Sparsevec(_) | Bit(_) | Varbit(_))
-            || matches!(item, Enum(_) | Record(_) | Int2Vector | OidVector | Unknown);
+            || matches!(item, Enum(_) | Record(_) | Int2Vector | OidVector | Unknown)
+            || item.defined_range().is_some();
         (self.is_array() && !is_name && !has_none).then(|| SqlType::MultiArray(Box::new(item.clone())))
     }
 
     /// Whether indexes hold a canonical form of the values, because equal values can be stored differently.
     pub fn has_canonical_form(&self) -> bool {
         matches!(self.leaf(), SqlType::Citext | SqlType::Record(_))
-            || self.leaf().range_kind() == Some(RangeKind::Numeric)
+            || self.leaf().range_kind().is_some_and(RangeKind::has_scales)
             || matches!(self, SqlType::MultiArray(_))
     }
 
     /// The kind of the ranges, if this is a range type or a multirange type.
-    pub fn range_kind(&self) -> Option<RangeKind> {
-        if let SqlType::Range(kind) | SqlType::Multirange(kind) = self { Some(*kind) } else { None }
+    pub fn range_kind(&self) -> Option<&RangeKind> {
+        if let SqlType::Range(kind) | SqlType::Multirange(kind) = self { Some(kind) } else { None }
     }
 
     /// The built-in types that SQL has no keyword for, and that version 0.1.0 lacked.
     pub fn specialized() -> impl Iterator<Item = SqlType> {
-        let ranges =
-            RangeKind::ALL.into_iter().flat_map(|kind| [SqlType::Range(kind), SqlType::Multirange(kind)]);
+        let ranges = RangeKind::ALL
+            .into_iter()
+            .flat_map(|kind| [SqlType::Range(kind.clone()), SqlType::Multirange(kind)]);
         let others = [SqlType::Inet, SqlType::Cidr, SqlType::Money, SqlType::Macaddr, SqlType::Macaddr8];
-        ranges.chain(Shape::ALL.map(SqlType::Geometry)).chain(others)
+        let positions = [SqlType::Lsn, SqlType::Snapshot, SqlType::TxidSnapshot];
+        ranges.chain(Shape::ALL.map(SqlType::Geometry)).chain(others).chain(positions)
     }
 
-    /// Whether this is one of [`SqlType::specialized`].
+    /// Whether this is one of [`SqlType::specialized`], or a user-defined range or multirange type.
     pub fn is_specialized(&self) -> bool {
         use SqlType::{Cidr, Geometry, Inet, Macaddr, Macaddr8, Money, Multirange, Range};
         matches!(self, Range(_) | Multirange(_) | Geometry(_) | Inet | Cidr | Money | Macaddr | Macaddr8)
+            || matches!(self, SqlType::Lsn | SqlType::Snapshot | SqlType::TxidSnapshot)
     }
 
     /// The digits of its seconds that a type of times keeps, if it says so.
@@ -306,6 +319,7 @@ impl SqlType {
             SqlType::Enum(it) => it.metadata(),
             SqlType::Array(item) => format!("{}[]", item.metadata()),
             SqlType::MultiArray(item) => format!("{}[*]", item.metadata()),
+            _ if let Some((oid, range)) = self.defined_range() => range.metadata(oid),
             other => other.to_string(),
         }
     }
@@ -373,6 +387,9 @@ impl SqlType {
         }
         if let Some(it) = EnumType::from_metadata(text) {
             return Some(SqlType::Enum(Box::new(it)));
+        }
+        if let Some(range) = DefinedRange::from_metadata(text) {
+            return Some(range);
         }
         if let Some((name, zone)) = text.split_once(") ") {
             let (name, precision) = name.split_once('(')?;
@@ -545,6 +562,9 @@ impl fmt::Display for SqlType {
             SqlType::Money => "money",
             SqlType::Macaddr => "macaddr",
             SqlType::Macaddr8 => "macaddr8",
+            SqlType::Lsn => "pg_lsn",
+            SqlType::Snapshot => "pg_snapshot",
+            SqlType::TxidSnapshot => "txid_snapshot",
             SqlType::Geometry(shape) => shape.name(),
             SqlType::Record(_) => "record",
             SqlType::Enum(it) => &it.name,

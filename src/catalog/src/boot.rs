@@ -47,6 +47,7 @@ impl Database {
             routines: super::Routines::default(),
             extensions: OrdMap::unit("vector".to_owned(), PUBLIC_SCHEMA),
             externals: OrdMap::new(),
+            objects: OrdMap::new(),
             comments: OrdMap::new(),
             acls: OrdMap::new(),
             open_access: true,

@@ -3,6 +3,7 @@
 use super::Database;
 use quiver_base::{RecordType, SqlType};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// A type made by CREATE TYPE … AS (…).
@@ -20,6 +21,9 @@ pub struct Composite {
     pub owner: u32,
     /// The attributes.
     pub row: RecordType,
+    /// The type oids of the attributes that are of a domain or an array of a domain, by name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub domains: BTreeMap<String, u32>,
 }
 
 impl Composite {
@@ -53,7 +57,10 @@ impl Database {
                     row.fields.iter().map(|(name, ty)| (name.clone(), self.current_type(ty))).collect();
                 SqlType::Record(Box::new(RecordType { oid: old.oid, fields }))
             }
-            other => other.clone(),
+            other => other
+                .defined_range()
+                .and_then(|(oid, _)| self.user_type(oid))
+                .unwrap_or_else(|| other.clone()),
         }
     }
 }

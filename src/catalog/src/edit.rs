@@ -2,8 +2,8 @@
 //! edits is applied on every replica: an edit whose database is gone does nothing.
 
 use super::{
-    Acl, Catalog, Composite, Database, Definitions, Domain, External, Role, Routine, Schema, Securable,
-    Sequence, Table, TextSearchObject, UserType, View,
+    Acl, Catalog, Composite, Database, Definitions, Domain, External, Role, Routine, Schema, SchemaObject,
+    Securable, Sequence, Table, TextSearchObject, UserType, View,
 };
 use crate::shared_serde::arc;
 use quiver_base::{DatabaseId, ShardId, TableId};
@@ -50,6 +50,8 @@ pub enum CatalogEdit {
     PutComposite(DatabaseId, Arc<Composite>),
     PutExternal(DatabaseId, Arc<External>),
     DropExternal(DatabaseId, u32),
+    PutSchemaObject(DatabaseId, Arc<SchemaObject>),
+    DropSchemaObject(DatabaseId, u32),
 }
 
 /// A sequence that is there keeps its position: values may have been given out since the edit was made.
@@ -176,6 +178,12 @@ impl Catalog {
             }),
             CatalogEdit::DropExternal(database, id) => self.change(*database, |database| {
                 database.externals.remove(id);
+            }),
+            CatalogEdit::PutSchemaObject(database, object) => self.change(*database, |database| {
+                database.objects.insert(object.oid, object.clone());
+            }),
+            CatalogEdit::DropSchemaObject(database, id) => self.change(*database, |database| {
+                database.objects.remove(id);
             }),
             CatalogEdit::PutExtension(database, name, schema) => self.change(*database, |database| {
                 database.extensions.insert(name.clone(), *schema);

@@ -1,7 +1,7 @@
 //! The keys of indexes: their types, the order in which an index holds them, and the operators of exclusion constraints.
 
 use crate::{Constraint, ConstraintKind, Index, IndexMethod, KeyColumn, Table};
-use quiver_base::{IndexId, SqlType};
+use quiver_base::{ColumnId, IndexId, SqlType};
 use serde::{Deserialize, Serialize};
 
 /// The operator by which an exclusion constraint compares a key. Two rows conflict if all operators of the constraint return true.
@@ -32,6 +32,37 @@ impl ExclusionOperator {
             Self::NotEqual => "<>",
             Self::Overlaps => "&&",
             Self::Adjacent => "-|-",
+        }
+    }
+}
+
+impl KeyColumn {
+    /// The internal operator class of a `jsonb` key that is indexed by the bytes in whose order documents are compared.
+    pub const DOCUMENT_CLASS: &str = "jsonb_key_ops";
+
+    /// Whether it has that class.
+    pub fn has_document_class(&self) -> bool {
+        self.class.as_deref() == Some(KeyColumn::DOCUMENT_CLASS)
+    }
+
+    /// The operator class as PostgreSQL knows it, unless it is the default one without parameters.
+    pub fn declared_class(&self) -> Option<&str> {
+        let with_parameters = self.class_parameters.as_ref().map(|(name, _)| name.as_str());
+        self.class.as_deref().filter(|_| !self.has_document_class()).or(with_parameters)
+    }
+
+    /// A column in ascending order, NULLs last, in the default operator class.
+    pub fn ascending(column: ColumnId) -> KeyColumn {
+        KeyColumn {
+            column,
+            descending: false,
+            nulls_first: false,
+            expression: None,
+            class: None,
+            exclusion: None,
+            class_parameters: None,
+            statistics: None,
+            collation: None,
         }
     }
 }

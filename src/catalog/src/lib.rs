@@ -17,10 +17,12 @@ mod past;
 mod past_access;
 mod predefined_roles;
 mod privileges;
+mod resolution;
 mod roles;
 mod routine;
 mod routine_copy;
 mod row_security;
+mod schema_object;
 mod sequence;
 mod shared_serde;
 mod table_options;
@@ -38,7 +40,7 @@ pub use boot::first_edits;
 pub use boot::{BOOTSTRAP_ROLE, PG_CATALOG_SCHEMA, PUBLIC_SCHEMA};
 pub use composite::{Composite, row_within};
 pub use definitions::Definitions;
-pub use domain::{Domain, DomainCheck};
+pub use domain::{Domain, DomainCheck, domain_of};
 pub use edit::CatalogEdit;
 pub use external::{External, ExternalKind, Model, SubscribedTable, Subscription};
 pub use foreign_key::{ForeignKey, ReferentialAction, Referrer};
@@ -48,7 +50,7 @@ pub use lookup::{Keys, ShardOwners};
 pub use object::{Basis, CatalogObject};
 pub use partitions::{
     BoundValue, KeyValues, PartitionBound, PartitionDirectory, PartitionOf, PartitionStrategy, Partitioning,
-    RangeEdge, is_partition_key_type,
+    RangeEdge, is_partition_key_type, is_scalar_key_type, seeded_hashes,
 };
 pub use past::RETENTION_SETTING;
 pub use past::{Change, Past, RowsVisible};
@@ -56,6 +58,7 @@ pub use predefined_roles::PredefinedRole;
 pub use privileges::{Access, Acl, AclItem, ObjectKind, PUBLIC_ROLE, Privileges, Protected, Securable};
 use quiver_base::{ColumnId, DatabaseId, GroupId, IndexId, ShardId, SqlType, TableId};
 use quiver_index::{Metric, VectorIndexKind};
+pub use resolution::{Resolution, Resolutions};
 pub use roles::{DefaultSetting, Membership, Role};
 pub use routine::{
     Aggregate, Language, ParameterMode, Routine, RoutineCall, RoutineParameter, RoutineVolatility, Routines,
@@ -63,20 +66,23 @@ pub use routine::{
 };
 pub use routine_copy::RoutineCopy;
 pub use row_security::{Policy, PolicyCommand, PolicyCondition, RowSecurity};
+pub use schema_object::{
+    ExtendedStatistics, ObjectDefinition, SchemaObject, SchemaObjectKey, SchemaObjectKind, UserCollation,
+    UserOperator,
+};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 pub use table_options::{
-    EXPIRATION_OPTION, MATERIALIZED_OPTION, ON_COMMIT_OPTION, PARTITION_KEY_OPTION, SUSPENDED_OPTION,
-    UNLOGGED_OPTION,
+    CLUSTERED_OPTION, EXPIRATION_OPTION, MATERIALIZED_OPTION, OF_TYPE_OPTION, ON_COMMIT_OPTION,
+    PARTITION_KEY_OPTION, SUSPENDED_OPTION, UNLOGGED_OPTION,
 };
 pub use temporary::{TEMPORARY_ALIAS, TEMPORARY_SCHEMA, TEMPORARY_SCHEMA_NAME};
 pub use text_index::TextIndex;
 pub use text_search::{
     TextSearchCopy, TextSearchDefinition, TextSearchObject, TextSearchObjects, TokenMappings,
-    may_name_text_search,
 };
 pub use trigger::{Trigger, TriggerEvent, TriggerFiring};
-pub use user_type::{UserType, enum_within};
+pub use user_type::{RangeOptions, UserType, enum_within};
 pub use view::{CheckOption, ViewOptions};
 
 /// Oids below are PostgreSQL's own (pg_type, pg_proc, …) and those of the vector extension.
@@ -171,6 +177,9 @@ pub struct Database {
     /// Functions and procedures.
     #[serde(default, skip_serializing_if = "Routines::is_empty")]
     pub routines: Routines,
+    /// Collations, statistics objects and operators, by oid.
+    #[serde(default, with = "arc_map", skip_serializing_if = "OrdMap::is_empty")]
+    pub objects: OrdMap<u32, Arc<SchemaObject>>,
     /// Models and subscriptions, by oid.
     #[serde(default, with = "arc_map", skip_serializing_if = "OrdMap::is_empty")]
     pub externals: OrdMap<u32, Arc<External>>,
@@ -246,6 +255,9 @@ pub struct Table {
     /// The routines that its stored expressions call.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub calls: Vec<RoutineCall>,
+    /// The objects that its definitions use.
+    #[serde(default)]
+    pub resolved: Resolutions,
     /// PARTITION BY. Such a table has no shards.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub partitioning: Option<Box<Partitioning>>,
@@ -277,10 +289,10 @@ pub struct Column {
     /// GENERATED ALWAYS AS (…) STORED: SQL text that the binder parses again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub generated: Option<String>,
-    /// The domain that its values are of.
+    /// The oid of its type, if that is a domain or an array of a domain.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub domain: Option<u32>,
-    /// COLLATE, or the collation of its domain: a name in pg_collation other than `default`.
+    /// COLLATE, or the collation of its domain, unless it is the default: `Collation::stored_form` of `quiver_types`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub collation: Option<String>,
 }
@@ -336,6 +348,9 @@ pub enum ConstraintKind {
         /// Rows that were there before it may break it.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         not_valid: bool,
+        /// NO INHERIT, with which it cannot stand for a constraint of a partitioned table.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        no_inherit: bool,
     },
     /// FOREIGN KEY.
     ForeignKey(ForeignKey),
@@ -409,6 +424,15 @@ pub struct KeyColumn {
     /// The operator after WITH, in the index of an exclusion constraint.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub exclusion: Option<ExclusionOperator>,
+    /// The name and the parameters of an operator class that was given some. They are only shown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub class_parameters: Option<(String, Vec<(String, String)>)>,
+    /// SET STATISTICS of an expression, which is only shown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub statistics: Option<String>,
+    /// COLLATE in a partition key, which is only shown. An index has it in its expression.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub collation: Option<String>,
 }
 
 /// An expression over a row that the catalog keeps for an index.
@@ -426,33 +450,6 @@ pub struct IndexText {
     /// The user-defined functions that it calls.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub routines: Option<Box<RoutineCopy>>,
-}
-
-impl KeyColumn {
-    /// The internal operator class of a `jsonb` key that is indexed by the bytes in whose order documents are compared.
-    pub const DOCUMENT_CLASS: &str = "jsonb_key_ops";
-
-    /// Whether it has that class.
-    pub fn has_document_class(&self) -> bool {
-        self.class.as_deref() == Some(KeyColumn::DOCUMENT_CLASS)
-    }
-
-    /// The operator class as PostgreSQL knows it, unless it is the default one.
-    pub fn declared_class(&self) -> Option<&str> {
-        self.class.as_deref().filter(|_| !self.has_document_class())
-    }
-
-    /// A column in ascending order, NULLs last, in the default operator class.
-    pub fn ascending(column: ColumnId) -> KeyColumn {
-        KeyColumn {
-            column,
-            descending: false,
-            nulls_first: false,
-            expression: None,
-            class: None,
-            exclusion: None,
-        }
-    }
 }
 
 impl Index {
@@ -535,6 +532,9 @@ pub struct Sequence {
     pub max: i64,
     /// CYCLE.
     pub cycle: bool,
+    /// CACHE, which is only kept and shown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cache: Option<i64>,
     /// The first value that nobody has been given; durable.
     pub next: i64,
     /// All values are used up.
@@ -560,6 +560,9 @@ pub struct View {
     /// The positions of the computed columns. The modifiers of their types only say how the values are represented.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub computed: Vec<usize>,
+    /// The defaults of columns, as SQL text.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub defaults: Vec<(ColumnId, String)>,
     /// SQL text that the binder parses again; no `*` in its select list.
     pub sql: String,
     /// Where its unqualified names are looked up, whatever the session's search_path.
@@ -575,4 +578,7 @@ pub struct View {
     /// The routines that its stored expressions call.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub calls: Vec<RoutineCall>,
+    /// The objects that its definitions use.
+    #[serde(default)]
+    pub resolved: Resolutions,
 }

@@ -295,6 +295,7 @@ mod tests {
             row_security: Default::default(),
             triggers: Vec::new(),
             calls: Vec::new(),
+            resolved: Default::default(),
             partitioning: None,
             partition_of: None,
         };

@@ -28,6 +28,8 @@ pub enum CatalogObject {
     Routine(DatabaseId, u32),
     /// A model or a subscription.
     External(DatabaseId, u32),
+    /// A collation, a statistics object or an operator.
+    SchemaObject(DatabaseId, u32),
 }
 
 /// An object, and the version that somebody knew; `None`: there was none.
@@ -45,6 +47,7 @@ impl CatalogObject {
             | CatalogObject::Acl(database, _)
             | CatalogObject::Routine(database, _)
             | CatalogObject::External(database, _)
+            | CatalogObject::SchemaObject(database, _)
             | CatalogObject::Type(database, _) => Some(database),
         }
     }
@@ -62,6 +65,7 @@ impl std::fmt::Display for CatalogObject {
             CatalogObject::TextSearch(_) => (0, 3602),
             CatalogObject::Routine(_, id) => (*id, 1255),
             CatalogObject::External(_, id) => (*id, 6100),
+            CatalogObject::SchemaObject(_, id) => (*id, 3456),
             CatalogObject::Type(_, id) => (*id, 1247),
             CatalogObject::Acl(database, securable) => match securable {
                 Securable::Database => (database.0, 1262),
@@ -113,6 +117,8 @@ impl CatalogEdit {
             CatalogEdit::DropRoutine(database, id) => CatalogObject::Routine(*database, *id),
             CatalogEdit::PutExternal(database, object) => CatalogObject::External(*database, object.oid),
             CatalogEdit::DropExternal(database, id) => CatalogObject::External(*database, *id),
+            CatalogEdit::PutSchemaObject(database, it) => CatalogObject::SchemaObject(*database, it.oid),
+            CatalogEdit::DropSchemaObject(database, id) => CatalogObject::SchemaObject(*database, *id),
             CatalogEdit::PutAcl(database, securable, _) => CatalogObject::Acl(*database, *securable),
             CatalogEdit::PutComment(..) | CatalogEdit::RaiseCounters { .. } => return None,
         })
@@ -141,6 +147,7 @@ impl Catalog {
             (CatalogObject::Acl(_, securable), Some(database)) => database.acls.contains_key(&securable),
             (CatalogObject::Routine(_, id), Some(database)) => database.routines.get(id).is_some(),
             (CatalogObject::External(_, id), Some(database)) => database.externals.contains_key(&id),
+            (CatalogObject::SchemaObject(_, id), Some(database)) => database.objects.contains_key(&id),
             (_, None) => false,
         }
     }

@@ -10,9 +10,10 @@ mod tree;
 mod values;
 
 pub use directory::PartitionDirectory;
+pub use hash::seeded_hashes;
 pub use pruning::KeyValues;
 pub(super) use tree::PartitionTrees;
-pub use values::is_partition_key_type;
+pub use values::{is_partition_key_type, is_scalar_key_type};
 
 use super::{Column, KeyColumn, Table};
 use quiver_base::{ColumnId, IndexId, SqlType, TableId};

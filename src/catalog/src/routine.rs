@@ -59,6 +59,9 @@ pub struct Routine {
     /// The oids of the routines that such a body calls.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub calls: Vec<u32>,
+    /// The objects that its definitions use.
+    #[serde(default)]
+    pub resolved: super::Resolutions,
     /// Whether the body was written after RETURN or BEGIN ATOMIC. Release 5e06989 did not record that: see [`Self::has_standard_body`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_standard: bool,

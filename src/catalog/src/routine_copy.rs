@@ -37,13 +37,14 @@ impl RoutineCopy {
 }
 
 impl Database {
-    /// This database with the functions of some copies in place of its own, and without user-defined types, which are not copied.
+    /// This database with the functions of some copies in place of its own, and without user-defined types, collations and operators,
+    /// which are not copied.
     #[must_use]
     pub fn with_routines(&self, copies: &[&RoutineCopy]) -> Database {
         let mut database = self.clone();
         database.routines = copies.iter().flat_map(|it| it.routines.clone()).collect::<Vec<_>>().into();
         copies.iter().flat_map(|it| &it.schemas).for_each(|schema| database.replace_schema(schema));
-        (database.types, database.domains) = Default::default();
+        (database.types, database.domains, database.objects) = Default::default();
         database
     }
 

@@ -1,6 +1,6 @@
 //! Reads the table options that change how rows are stored and which rows are visible.
 
-use crate::Table;
+use crate::{Index, Table};
 use quiver_base::ColumnId;
 
 /// The option that names the column by which flushes and merges group a table's rows.
@@ -16,8 +16,23 @@ pub const MATERIALIZED_OPTION: &str = "materialized view";
 pub const UNLOGGED_OPTION: &str = "unlogged table";
 /// The option of a temporary table that holds `drop` or `delete rows`.
 pub const ON_COMMIT_OPTION: &str = "on commit";
+/// The option that holds the oid of the index by which CLUSTER sorts the table. It means nothing once that index is dropped.
+pub const CLUSTERED_OPTION: &str = "clustered index";
+/// The option of a typed table that holds the oid of its composite type.
+pub const OF_TYPE_OPTION: &str = "of type";
 
 impl Table {
+    /// The index by which CLUSTER sorts the table unless it names another.
+    pub fn clustered_index(&self) -> Option<&Index> {
+        let oid: u32 = self.option(CLUSTERED_OPTION)?.parse().ok()?;
+        self.indexes.iter().find(|index| index.id.0 == oid)
+    }
+
+    /// The oid of the composite type whose attributes are the columns of a typed table.
+    pub fn of_type(&self) -> Option<u32> {
+        self.option(OF_TYPE_OPTION)?.parse().ok()
+    }
+
     /// Whether it holds the rows of a materialized view.
     pub fn is_materialized(&self) -> bool {
         self.option(MATERIALIZED_OPTION).is_some()

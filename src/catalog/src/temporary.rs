@@ -110,6 +110,9 @@ fn extends(new: &SqlType, old: &SqlType) -> bool {
                     .zip(&old.fields)
                     .all(|(new, old)| new.0 == old.0 && extends(&new.1, &old.1))
         }
+        _ if let Some((oid, _)) = new.defined_range() => {
+            super::enum_within(old) == Some(oid) && !old.is_array()
+        }
         _ => new == old,
     }
 }

@@ -1,7 +1,7 @@
 //! The text search configurations and dictionaries that statements have created, and how oids and names lead to these or to the built-in
 //! ones.
 
-use super::{ConstraintKind, Database, Domain, Schema, Table};
+use super::{Database, Schema, Table};
 use crate::shared_serde::arc_map;
 use imbl::OrdMap;
 use quiver_base::{Error, Result, SqlState, TextSearchKind, split_name};
@@ -282,32 +282,10 @@ impl Database {
     }
 }
 
-/// Whether a stored expression may name a text search object. Such names are always stored with a cast.
-pub fn may_name_text_search(sql: &str) -> bool {
-    let sql = sql.to_ascii_lowercase();
-    sql.contains("regconfig") || sql.contains("regdictionary")
-}
-
 impl Table {
-    /// Whether the definition of the table may depend on text search objects. An index may also take its configuration from a column.
+    /// Whether an index of the table may depend on text search objects. It may also take its configuration from a column.
     pub fn may_use_text_search(&self) -> bool {
-        let of_columns = self.columns.iter().flat_map(|column| {
-            column.generated.iter().chain(column.default.as_ref().map(|default| &default.sql))
-        });
-        let checks = self.constraints.iter().filter_map(|constraint| match &constraint.kind {
-            ConstraintKind::Check { sql, .. } => Some(sql),
-            _ => None,
-        });
-        let policies = self.row_security.policies.iter().flat_map(|it| it.conditions()).map(|it| &it.sql);
         let is_computed = |index: &super::Index| index.texts().any(|text| text.text_search.is_some());
-        of_columns.chain(checks).chain(policies).any(|sql| may_name_text_search(sql))
-            || self.indexes.iter().any(|index| is_computed(index) || index.text_index().is_some())
-    }
-}
-
-impl Domain {
-    /// The default and the conditions.
-    pub fn texts(&self) -> impl Iterator<Item = &String> {
-        self.default.iter().chain(self.checks.iter().map(|check| &check.sql))
+        self.indexes.iter().any(|index| is_computed(index) || index.text_index().is_some())
     }
 }

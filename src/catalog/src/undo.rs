@@ -30,6 +30,11 @@ impl CatalogEdit {
         let routine = |oid| {
             old.routines.get(oid).map_or(Edit::DropRoutine(id, oid), |it| Edit::PutRoutine(id, it.clone()))
         };
+        let object = |oid| {
+            old.objects
+                .get(&oid)
+                .map_or(Edit::DropSchemaObject(id, oid), |it| Edit::PutSchemaObject(id, it.clone()))
+        };
         let text_search = |oid| {
             old.text_search
                 .0
@@ -57,6 +62,8 @@ impl CatalogEdit {
             Edit::DropDomain(_, oid) => domain(*oid),
             Edit::PutRoutine(_, it) => routine(it.oid),
             Edit::DropRoutine(_, oid) => routine(*oid),
+            Edit::PutSchemaObject(_, it) => object(it.oid),
+            Edit::DropSchemaObject(_, oid) => object(*oid),
             Edit::PutTextSearch(_, it) => text_search(it.oid),
             Edit::DropTextSearch(_, oid) => text_search(*oid),
             Edit::PutType(_, it) => user_type(it.ty.oid),

@@ -1,6 +1,6 @@
 //! The options of views, and the two ways in which a view is also a table: for its triggers, and as a materialized view.
 
-use super::{CatalogEdit, Column, Database, Table, TriggerEvent, View};
+use super::{CatalogEdit, Column, ColumnDefault, Database, Table, TriggerEvent, View};
 use quiver_base::{ColumnId, SqlType, TableId};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -73,14 +73,24 @@ impl Column {
 }
 
 impl View {
+    /// The view's columns with their defaults. `fields` has their names and types.
+    pub fn with_defaults(&self, fields: &[(String, SqlType)]) -> Vec<Column> {
+        let mut columns = Column::of_fields(fields);
+        for (id, sql) in &self.defaults {
+            columns[usize::from(id.0) - 1].default = Some(ColumnDefault { sql: sql.clone(), sequence: None });
+        }
+        columns
+    }
+
     /// A table without storage that has the view's columns and triggers.
     pub fn as_table(&self) -> Table {
         Table {
+            resolved: Default::default(),
             id: self.id,
             schema: self.schema,
             name: self.name.clone(),
             owner: self.owner,
-            columns: Column::of_fields(&self.columns),
+            columns: self.with_defaults(&self.columns),
             constraints: Vec::new(),
             indexes: Vec::new(),
             shards: Vec::new(),

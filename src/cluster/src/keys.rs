@@ -204,7 +204,7 @@ fn shown_value(array: &ArrayRef, ty: Option<&SqlType>, row: usize) -> String {
         .map_or_else(|_| "?".to_owned(), |formatter| formatter.value(row).to_string())
 }
 
-fn shown_range(kind: quiver_base::ranges::RangeKind, range: &Range) -> Option<String> {
+fn shown_range(kind: &quiver_base::ranges::RangeKind, range: &Range) -> Option<String> {
     let bounds = Element::to_array(range.bounds().into_iter(), &kind.element()).ok()?;
     let [lower, upper] = [0, 1].map(|side| shown_value(&bounds, Some(&kind.element()), side));
     Some(range.text([&lower, &upper]))
@@ -247,15 +247,17 @@ fn shown_encoded(array: &ArrayRef, ty: &SqlType, row: usize) -> Option<String> {
             Some(whole.pop().unwrap_or_else(|| "{}".to_owned()))
         }
         SqlType::Range(kind) => {
-            shown_range(*kind, &Range::decode(*kind, array.as_binary_opt::<i32>()?.value(row)).ok()?)
+            shown_range(kind, &Range::decode(kind, array.as_binary_opt::<i32>()?.value(row)).ok()?)
         }
         SqlType::Multirange(kind) => {
-            let set =
-                quiver_base::Multirange::decode(*kind, array.as_binary_opt::<i32>()?.value(row)).ok()?;
-            let ranges = set.ranges().map(|range| shown_range(*kind, &range)).collect::<Option<Vec<_>>>()?;
+            let set = quiver_base::Multirange::decode(kind, array.as_binary_opt::<i32>()?.value(row)).ok()?;
+            let ranges = set.ranges().map(|range| shown_range(kind, &range)).collect::<Option<Vec<_>>>()?;
             Some(format!("{{{}}}", ranges.join(",")))
         }
         SqlType::Money => Some(quiver_base::money_text(array.as_primitive_opt::<Int64Type>()?.value(row))),
+        SqlType::Lsn => {
+            Some(quiver_base::show_lsn(quiver_base::lsn_of_bytes(array.as_binary_opt::<i32>()?.value(row))))
+        }
         SqlType::Macaddr | SqlType::Macaddr8 => {
             Some(quiver_base::mac_address_text(array.as_binary_opt::<i32>()?.value(row)))
         }

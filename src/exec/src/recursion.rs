@@ -102,13 +102,14 @@ impl RecursionExec {
             EmissionType::Incremental,
             Boundedness::Bounded,
         );
+        let rows = Arc::default();
         Ok(RecursionExec {
             query: query.name().to_owned(),
             is_distinct: query.is_distinct(),
             has_effects: query.children().into_iter().any(has_effects),
             first: query.static_term().clone(),
-            next: query.recursive_term().clone(),
-            rows: rows_read(query.recursive_term(), query.name())?,
+            next: reading(query.recursive_term().clone(), query.name(), &rows)?,
+            rows,
             streamed_runs: Arc::default(),
             properties: Arc::new(properties),
             metrics: ExecutionPlanMetricsSet::new(),
@@ -187,20 +188,25 @@ pub(crate) fn short_recursion(plan: &Arc<dyn ExecutionPlan>, run: &Run<'_>) -> O
     plan.downcast_ref::<RecursionExec>()?.rows_inline(run)
 }
 
-/// Where a term reads its query's rows. An inner query of the same name has its own.
-fn rows_read(term: &Arc<dyn ExecutionPlan>, query: &str) -> Result<Arc<StepRows>> {
-    let (mut read, mut of_others) = (Vec::new(), Vec::new());
-    term.apply(|node| {
-        if let Some(inner) = node.downcast_ref::<RecursionExec>() {
-            of_others.push(inner.rows.clone());
-        }
-        if let Some(table) = node.downcast_ref::<WorkTableExec>().filter(|table| table.query == query) {
-            read.push(table.rows.clone());
-        }
-        Ok(TreeNodeRecursion::Continue)
-    })?;
-    read.retain(|rows| !of_others.iter().any(|other| Arc::ptr_eq(rows, other)));
-    Ok(read.pop().unwrap_or_default())
+/// Makes all references of a term to its query read the same rows. An inner query of the same name has its own.
+fn reading(
+    term: Arc<dyn ExecutionPlan>,
+    query: &str,
+    rows: &Arc<StepRows>,
+) -> Result<Arc<dyn ExecutionPlan>> {
+    let mut of_others = Vec::new();
+    let changed = term.transform_down(|node| {
+        of_others.extend(node.downcast_ref::<RecursionExec>().map(|inner| inner.rows.clone()));
+        let is_own = |table: &&WorkTableExec| {
+            table.query == query && !of_others.iter().any(|it| Arc::ptr_eq(it, &table.rows))
+        };
+        let Some(mut table) = node.downcast_ref::<WorkTableExec>().filter(is_own).cloned() else {
+            return Ok(Transformed::no(node));
+        };
+        table.rows = rows.clone();
+        Ok(Transformed::yes(Arc::new(table) as Arc<dyn ExecutionPlan>))
+    });
+    Ok(changed?.data)
 }
 
 /// A query that runs.

@@ -177,6 +177,7 @@ impl Fixture {
             row_security: Default::default(),
             triggers: Vec::new(),
             calls: Vec::new(),
+            resolved: Default::default(),
             partitioning: None,
             partition_of: None,
         }

@@ -61,6 +61,7 @@ fn is_portable(ty: &SqlType) -> bool {
         // Without a length, these names mean a length of one in SQL.
         SqlType::Bpchar(length) => length.is_some_and(|length| (1..=10_000).contains(&length)),
         SqlType::Bit(length) => length.is_some(),
+        _ if ty.defined_range().is_some() => false,
         SqlType::Enum(_)
         | SqlType::Record(_)
         | SqlType::MultiArray(_)

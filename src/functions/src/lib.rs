@@ -62,11 +62,12 @@ pub use numeric::{
     NUMERIC_KEY, Neighbour, is_numeric_neighbour, numeric_aggregate, numeric_function, numeric_neighbour,
     numeric_result_type, under_numeric_key,
 };
+pub use ordering::locale::language_tag;
 pub use ordering::{
     canonical_form, extreme, frame_key, grouping_key, has_key, has_several_forms, in_one_form, is_key, key,
     one_zero,
 };
-pub use overloads::{has_overloads, hstore_signatures, overload};
+pub use overloads::{has_overloads, hstore_signatures, overload, range_constructors};
 pub use portable::{PortableAggregate, PortableFunction, PortableWindow};
 pub use properties::{Effect, Fails, Properties, Reads};
 pub use records::{make_row, row_field, row_is_null, row_values};

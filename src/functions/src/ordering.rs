@@ -2,6 +2,7 @@
 //! and numerics in the variable-length form.
 
 pub(crate) mod collation;
+pub(crate) mod locale;
 
 use super::numeric::{NUMERIC_KEY, numeric_key, numeric_keys};
 use super::{Args, Function};
@@ -18,7 +19,7 @@ use arrow::row::{RowConverter, SortField};
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{Expr, ScalarUDF, Volatility};
 use quiver_base::numeric::trimmed_documents;
-use quiver_base::ranges::{Range, RangeKind};
+use quiver_base::ranges::Range;
 use quiver_base::{MultiArrays, Result, SqlType};
 use quiver_types::nan::{canonical_float4, canonical_float8};
 use quiver_types::{CastContext, CastStyle, cast_array};
@@ -75,7 +76,7 @@ pub(crate) fn key_function(ty: &SqlType) -> Option<Function> {
         SqlType::Interval(_) => interval_key(),
         SqlType::Jsonb => jsonb_key(),
         SqlType::Citext => canonical(CITEXT_KEY, ty, SqlType::Text),
-        SqlType::Range(RangeKind::Numeric) | SqlType::Multirange(RangeKind::Numeric) => {
+        SqlType::Range(kind) | SqlType::Multirange(kind) if kind.has_scales() => {
             canonical(RANGE_KEY, ty, SqlType::Bytea)
         }
         SqlType::Tsquery => {
@@ -168,12 +169,18 @@ pub fn in_one_form(values: &ArrayRef, ty: &SqlType) -> Result<ArrayRef> {
             let texts = arrow::compute::cast(values, &ty.arrow_type())?;
             Arc::new(texts.as_string::<i32>().iter().map(|it| it.map(folded)).collect::<StringArray>())
         }
-        SqlType::Range(kind @ RangeKind::Numeric) if let Some(ranges) = values.as_binary_opt::<i32>() => {
-            let key = |bytes| Range::decode(*kind, bytes).map(|range| range.key());
+        SqlType::Range(kind)
+            if kind.has_scales()
+                && let Some(ranges) = values.as_binary_opt::<i32>() =>
+        {
+            let key = |bytes| Range::decode(kind, bytes).map(|range| range.key());
             Arc::new(ranges.iter().map(|it| it.map(key).transpose()).collect::<Result<BinaryArray>>()?)
         }
-        SqlType::Multirange(kind @ RangeKind::Numeric) if let Some(sets) = values.as_binary_opt::<i32>() => {
-            let key = |bytes| quiver_base::Multirange::decode(*kind, bytes).map(|set| set.key());
+        SqlType::Multirange(kind)
+            if kind.has_scales()
+                && let Some(sets) = values.as_binary_opt::<i32>() =>
+        {
+            let key = |bytes| quiver_base::Multirange::decode(kind, bytes).map(|set| set.key());
             Arc::new(sets.iter().map(|it| it.map(key).transpose()).collect::<Result<BinaryArray>>()?)
         }
         SqlType::Jsonb if let Some(documents) = values.as_string_opt() => {

@@ -2,6 +2,7 @@
 
 mod geometry;
 mod hstore;
+mod log_positions;
 mod mac_addresses;
 mod money;
 mod multiranges;
@@ -14,12 +15,19 @@ use crate::Function;
 use crate::exact;
 use datafusion::logical_expr::ScalarUDF;
 use quiver_base::SqlType;
+use quiver_base::ranges::RangeKind;
+pub use ranges::range_constructors;
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, LazyLock};
 
 /// The implementation of a function or an operator for exactly these types.
 pub fn overload(name: &str, types: &[SqlType]) -> Option<Arc<ScalarUDF>> {
-    exact(&values::signature(name, types))
+    let signature = values::signature(name, types);
+    let Some(kind @ RangeKind::Defined(_)) = types.iter().find_map(|ty| ty.leaf().range_kind()) else {
+        return exact(&signature);
+    };
+    let mut all = [ranges::of_kind, multiranges::of_kind].into_iter().flat_map(|functions| functions(kind));
+    all.find(|it| it.name == signature).map(Function::udf)
 }
 
 /// Whether [`overload`] finds anything under this name.
@@ -48,6 +56,7 @@ pub(crate) fn functions() -> Vec<Function> {
         networks::functions(),
         zoned_times::functions(),
         money::functions(),
+        log_positions::functions(),
         mac_addresses::functions(),
         geometry::functions(),
     ];

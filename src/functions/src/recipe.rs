@@ -3,7 +3,7 @@
 use quiver_base::{IntervalFields, IntervalModifier, SqlType};
 use quiver_types::calendar::Zone;
 use quiver_types::decode::{DateOrder, InputStyle};
-use quiver_types::encode::OutputStyle;
+use quiver_types::encode::{DateStyle, IntervalStyle, OutputStyle};
 use quiver_types::{CastStyle, Clock};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -112,7 +112,11 @@ struct StyleValues {
     zones: [ZoneName; 2],
     /// A position in [`DATE_ORDERS`].
     date_order: usize,
-    iso_intervals: bool,
+    /// A position in [`DateStyle::ALL`].
+    dates: usize,
+    /// A position in [`IntervalStyle::ALL`].
+    intervals: usize,
+    spreads_sign: bool,
     escape_bytea: bool,
     fewer_float_digits: Option<u32>,
     transaction_start_us: i64,
@@ -138,7 +142,9 @@ impl Serialize for Style {
         let values = StyleValues {
             zones: [ZoneName(input.time_zone), ZoneName(output.time_zone)],
             date_order: DATE_ORDERS.iter().position(|order| *order == input.date_order).unwrap_or_default(),
-            iso_intervals: output.iso_intervals,
+            dates: output.dates as usize,
+            intervals: output.intervals as usize,
+            spreads_sign: input.spreads_sign,
             escape_bytea: output.escape_bytea,
             fewer_float_digits: output.fewer_float_digits,
             transaction_start_us: input.now_us,
@@ -151,15 +157,21 @@ impl Serialize for Style {
 impl<'de> Deserialize<'de> for Style {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Style, D::Error> {
         let values = StyleValues::deserialize(deserializer)?;
-        let StyleValues { zones: [input, output], iso_intervals, escape_bytea, fewer_float_digits, .. } =
+        let StyleValues { zones: [input, output], spreads_sign, escape_bytea, fewer_float_digits, .. } =
             values;
-        let date_order =
-            *DATE_ORDERS.get(values.date_order).ok_or_else(|| D::Error::custom("unknown date order"))?;
+        let unknown = || D::Error::custom("unknown style");
+        let date_order = *DATE_ORDERS.get(values.date_order).ok_or_else(unknown)?;
         Ok(Style(Arc::new(CastStyle {
-            input: InputStyle { time_zone: input.0, now_us: values.transaction_start_us, date_order },
+            input: InputStyle {
+                time_zone: input.0,
+                now_us: values.transaction_start_us,
+                date_order,
+                spreads_sign,
+            },
             output: OutputStyle {
                 time_zone: output.0,
-                iso_intervals,
+                dates: *DateStyle::ALL.get(values.dates).ok_or_else(unknown)?,
+                intervals: *IntervalStyle::ALL.get(values.intervals).ok_or_else(unknown)?,
                 escape_bytea,
                 fewer_float_digits,
                 names: None,

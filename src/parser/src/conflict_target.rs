@@ -1,7 +1,9 @@
 //! Finds the parts of `ON CONFLICT (lower(a)) WHERE b` among tokens: sqlparser reads names of columns only.
 
-use super::{at_word, solid};
+use super::{at_word, folded, solid};
+use datafusion::sql::sqlparser::ast::Expr;
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
+use quiver_base::{Error, Result, SqlState};
 use std::ops::Range;
 
 /// The tokens of a target and of its parts.
@@ -9,6 +11,31 @@ pub(super) struct TargetTokens {
     pub whole: Range<usize>,
     pub keys: Vec<Range<usize>>,
     pub condition: Option<Range<usize>>,
+}
+
+/// The expression of a key, which `read` parses, and the operator class after it.
+pub(super) fn key(
+    tokens: &[TokenWithSpan],
+    key: Range<usize>,
+    read: impl Fn(Range<usize>) -> Result<Expr>,
+) -> Result<(Expr, Option<String>)> {
+    let error = match read(key.clone()) {
+        Ok(expr) => return Ok((expr, None)),
+        Err(error) => error,
+    };
+    let (end, last) = match solid(&tokens[..key.end], key.start).collect::<Vec<_>>()[..] {
+        [_, .., schema, dot, last] if tokens[dot].token == Token::Period => (schema, &tokens[last]),
+        [_, .., last] => (last, &tokens[last]),
+        _ => return Err(error),
+    };
+    if ["asc", "desc", "first", "last"].iter().any(|word| at_word(last, word)) {
+        let message = "a sort order is not allowed in ON CONFLICT clause";
+        return Err(Error::new(SqlState::INVALID_COLUMN_REFERENCE, message));
+    }
+    match (read(key.start..end), &last.token) {
+        (Ok(expr), Token::Word(class)) => Ok((expr, Some(folded(&class.clone().into_ident(last.span))))),
+        _ => Err(error),
+    }
 }
 
 /// The target that begins at a position, if it has more than names of columns.

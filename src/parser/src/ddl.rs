@@ -4,6 +4,7 @@ mod access;
 mod alter;
 mod objects;
 mod routines;
+mod schema_objects;
 mod table;
 mod text_search;
 
@@ -13,19 +14,20 @@ pub use access::{
 };
 pub use alter::{AlterRelation, ColumnAction, DetachMode, RelationKind, TableAction, TriggerChoice};
 pub use objects::{
-    AlterSequence, AttributeChange, CommentTarget, CreateDomain, CreateExtension, CreateIndex, CreateSchema,
-    CreateSequence, CreateView, DomainChange, DropObjects, ExtensionChange, LabelPosition, ObjectKind,
-    SchemaChange, SequenceOption, Truncate, TypeChange,
+    AbsentObject, AlterSequence, AttributeChange, CommentTarget, CreateDomain, CreateExtension, CreateIndex,
+    CreateRange, CreateSchema, CreateSequence, CreateView, DomainChange, DropObjects, ExtensionChange,
+    LabelPosition, ObjectKind, SchemaChange, SequenceOption, Truncate, TypeChange,
 };
 pub use routines::{
     AggregateClauses, CreateRoutine, CreateTrigger, ParameterDefinition, RoutineOption, RoutineStatement,
     TriggerAction, TriggerStatement, TypeReference,
 };
+pub use schema_objects::{CreateStatistics, ObjectChange, ObjectOption, ObjectReference, ObjectStatement};
 pub use table::{
     CloneTable, ColumnConstraint, ColumnDefinition, ConstraintDefinition, CreateTable, ExclusionDefinition,
     ForeignKeyDefinition, KeyDefinition, Like, LikeOptions, PartitionBound, PartitionBy, PartitionKey,
     PartitionOf, PartitionStrategy, RangeBound, TableConstraint, TableElement, TableKind, TableQuery,
-    TableSource,
+    TableSource, TypedTable,
 };
 pub use text_search::{DefinitionOption, MappingChange, OptionValue, TextSearchChange};
 
@@ -54,6 +56,7 @@ pub enum Ddl {
         attributes: Vec<(Ident, DataType)>,
     },
     CreateDomain(CreateDomain),
+    CreateRange(CreateRange),
     CreateExtension(CreateExtension),
     CreateTextSearch {
         kind: TextSearchKind,
@@ -73,12 +76,17 @@ pub enum Ddl {
         change: TextSearchChange,
     },
     Drop(DropObjects),
-    /// DROP … IF EXISTS of objects of a kind that Quiver does not have.
+    /// DROP of objects of a kind that Quiver does not have.
     DropAbsent {
         kind: &'static str,
-        objects: Vec<(ObjectName, Vec<DataType>)>,
+        objects: Vec<AbsentObject>,
+        if_exists: bool,
     },
     Truncate(Truncate),
+    Cluster {
+        table: Option<ObjectName>,
+        index: Option<Ident>,
+    },
     /// REFRESH MATERIALIZED VIEW.
     Refresh {
         name: ObjectName,
@@ -104,6 +112,8 @@ pub enum Ddl {
     DropPolicy(DropPolicy),
     /// CREATE, ALTER and DROP of functions and procedures.
     Routine(RoutineStatement),
+    /// The statements about collations, statistics objects and operators.
+    SchemaObject(ObjectStatement),
     /// CREATE, ALTER and DROP TRIGGER.
     Trigger(TriggerStatement),
 }

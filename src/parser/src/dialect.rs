@@ -48,6 +48,13 @@ const NO_COLUMNS: [Keyword; 12] = [
 /// Whether sqlparser would read the operand that comes next differently from PostgreSQL.
 fn is_misread(parser: &Parser<'_>) -> bool {
     let first = parser.peek_token_ref();
+    // sqlparser takes every string in the bound of a frame for an interval, even a number.
+    if let Token::SingleQuotedString(text) = &first.token {
+        let is_any = |token, words: &[&str]| words.iter().any(|word| super::at_word(token, word));
+        return is_any(parser.peek_nth_token_ref(1), &["preceding", "following"])
+            && is_any(parser.get_current_token(), &["between", "and", "range", "rows", "groups"])
+            && text.parse::<f64>().is_ok();
+    }
     let Token::Word(word) = &first.token else { return false };
     match parser.peek_nth_token_ref(1).token {
         _ if NO_COLUMNS.contains(&word.keyword) => true,
@@ -206,8 +213,10 @@ impl Dialect for Bounded {
     }
 
     fn is_column_alias(&self, kw: &Keyword, parser: &mut Parser<'_>) -> bool {
-        // ON CONFLICT can follow a select list.
-        *kw != Keyword::ON && (ALIASES.contains(kw) || POSTGRESQL.is_column_alias(kw, parser))
+        // ON CONFLICT and a locking clause can follow a select list.
+        let is_lock = *kw == Keyword::FOR
+            && ["update", "no", "share", "key"].iter().any(|it| super::at_word(parser.peek_token_ref(), it));
+        *kw != Keyword::ON && !is_lock && (ALIASES.contains(kw) || POSTGRESQL.is_column_alias(kw, parser))
     }
 
     fn is_custom_operator_part(&self, ch: char) -> bool {

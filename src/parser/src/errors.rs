@@ -32,8 +32,9 @@ pub(super) fn from_tokenizer(text: &Text<'_>, error: &TokenizerError) -> Error {
     let rest = &text.sql[text.byte(error.location)..];
     let position = text.character(error.location);
     let message = error.message.to_ascii_lowercase();
-    if let Some(feature) = missing_token(text, &message, rest) {
-        return Error::unsupported(feature).with_position(position);
+    if let Some(operator) = message.strip_prefix("expected a valid binary operator after ") {
+        return Error::unsupported(format!("the operator {}", operator.trim_matches('\'')))
+            .with_position(position);
     }
     let what = if message.contains("multi-line comment") || message.contains("comment") {
         "unterminated /* comment"
@@ -49,35 +50,6 @@ pub(super) fn from_tokenizer(text: &Text<'_>, error: &TokenizerError) -> Error {
             .with_position(position);
     };
     Error::new(SqlState::SYNTAX_ERROR, format!("{what} at or near \"{rest}\"")).with_position(position)
-}
-
-/// The name of a token that PostgreSQL's lexer accepts, and on which sqlparser's has failed with `message` before the text `rest`.
-fn missing_token(text: &Text<'_>, message: &str, rest: &str) -> Option<String> {
-    if let Some(operator) = message.strip_prefix("expected a valid binary operator after ") {
-        return Some(format!("the operator {}", operator.trim_matches('\'')));
-    }
-    let is_unicode = message.contains("unicode");
-    if is_unicode && text.sql.to_ascii_lowercase().contains("uescape") {
-        return Some("UESCAPE".to_owned());
-    }
-    let is_escaped = message == "unterminated encoded string literal" && has_closing_quote(rest);
-    (is_escaped || message.starts_with("invalid unicode character: d"))
-        .then(|| "an escape sequence for a zero byte, a byte above 127 or a surrogate".to_owned())
-}
-
-/// Whether the string with escapes at the start of a text ends.
-fn has_closing_quote(text: &str) -> bool {
-    let mut rest = text.chars().skip_while(|c| *c != '\'').skip(1).peekable();
-    while let Some(c) = rest.next() {
-        match c {
-            '\\' => {
-                rest.next();
-            }
-            '\'' if rest.next_if_eq(&'\'').is_none() => return true,
-            _ => {}
-        }
-    }
-    false
 }
 
 /// Finds the token that the parser did not expect. Its message ends with the token's location; where it has none, the

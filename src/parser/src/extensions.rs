@@ -26,8 +26,8 @@ pub enum Overriding {
 /// The target of an ON CONFLICT that has more than names of columns: `(lower(a), b) WHERE c`.
 #[derive(Debug)]
 pub struct IndexTarget {
-    /// The columns and expressions of the index.
-    pub keys: Vec<Expr>,
+    /// The columns and expressions of the index, each with its operator class if one is named.
+    pub keys: Vec<(Expr, Option<String>)>,
     /// The predicate of a partial index.
     pub condition: Option<Expr>,
 }
@@ -43,6 +43,8 @@ pub struct Extensions {
     pub names_row_place: bool,
     /// Whether the statement is the query of a cursor, which is planned to return its first rows soon.
     pub is_cursor: bool,
+    /// Whether the query also returns where its rows are stored, if it can.
+    pub returns_places: bool,
 }
 
 impl Extensions {
@@ -76,7 +78,11 @@ impl Extensions {
             let read = |part: Range<usize>| {
                 expression(Source { text, next: tokens.get(part.end), tokens: &tokens[part] })
             };
-            let keys = target.keys.into_iter().map(read).collect::<Result<_>>()?;
+            let keys = target
+                .keys
+                .into_iter()
+                .map(|key| conflict_target::key(tokens, key, read))
+                .collect::<Result<_>>()?;
             let condition = target.condition.map(read).transpose()?;
             taken.index_targets.push((insert, IndexTarget { keys, condition }));
             tokens.drain(target.whole);

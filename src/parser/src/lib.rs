@@ -12,11 +12,14 @@ mod depth;
 mod dialect;
 mod dump_comments;
 mod errors;
+mod escapes;
+mod explain;
 mod extensions;
 mod findings;
 mod foreign;
 mod literals;
 mod locking;
+mod markers;
 mod named_constants;
 mod names;
 mod only;
@@ -41,6 +44,7 @@ mod text;
 mod tree;
 mod types;
 mod utility;
+mod with_order;
 
 #[cfg(test)]
 mod tests;
@@ -52,12 +56,14 @@ pub use commands::{
 pub use dump_comments::for_quiver_only;
 pub use extensions::{DO_NOTHING, Extensions, FRAME_EXCLUDES, IndexTarget, Overriding};
 pub use locking::{LockingClause, current_of};
+pub use markers::{is_distinct_marker, using_clause};
 pub use named_constants::{
     NamedConstant, visit_named_constants, visit_relation_constants, visit_text_search_names,
 };
 pub use names::{NAME_BYTES_MAX, assigned_path, column_name, cut, folded};
 pub use only::is_only;
 pub use place::{first_parameter, located, placed, with_parameters_replaced};
+pub use row_expansion::expanded_row;
 pub use rows_from::ROWS_FROM;
 pub use sql_json::JsonTest;
 pub use statement::{Parsed, Statement, is_write, refuse_writes, writes};
@@ -68,11 +74,12 @@ pub use tree::{
     table_factor,
 };
 pub use types::{is_lost_in_choice, is_type_of_postgresql, needs_label, serial, sql_type, sql_type_or};
+pub use with_order::{in_dependency_order, relations_read};
 
 use datafusion::sql::sqlparser::ast;
 use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use datafusion::sql::sqlparser::keywords::Keyword;
-use datafusion::sql::sqlparser::tokenizer::{Span, Token, TokenWithSpan, Tokenizer};
+use datafusion::sql::sqlparser::tokenizer::{Span, Token, TokenWithSpan};
 use quiver_base::Result;
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -82,8 +89,7 @@ const DIALECT: PostgreSqlDialect = PostgreSqlDialect {};
 
 /// The lexer: sqlparser's, with operators and literals as PostgreSQL reads them.
 fn tokenize(text: &Text<'_>) -> Result<Vec<TokenWithSpan>> {
-    let tokens = Tokenizer::new(&DIALECT, text.sql).tokenize_with_location();
-    literals::read(text, join_operators(tokens.map_err(|error| errors::from_tokenizer(text, &error))?))
+    literals::read(text, join_operators(escapes::tokens(text)?))
 }
 
 /// Splits a query string into statements and parses each. Positions in errors count characters of the whole string.
@@ -138,6 +144,24 @@ pub fn text_of<T: Clone + ast::VisitMut + std::fmt::Display>(tree: &T) -> String
             ControlFlow::Continue(())
         }
 
+        fn post_visit_expr(&mut self, expr: &mut ast::Expr) -> ControlFlow<()> {
+            if let ast::Expr::Function(call) = expr
+                && let Some(ast::WindowType::WindowSpec(window)) = &mut call.over
+            {
+                markers::spell_out_exclusion(window);
+            }
+            ControlFlow::Continue(())
+        }
+
+        fn post_visit_select(&mut self, select: &mut ast::Select) -> ControlFlow<()> {
+            for definition in &mut select.named_window {
+                if let ast::NamedWindowExpr::WindowSpec(window) = &mut definition.1 {
+                    markers::spell_out_exclusion(window);
+                }
+            }
+            ControlFlow::Continue(())
+        }
+
         fn post_visit_table_factor(&mut self, factor: &mut ast::TableFactor) -> ControlFlow<()> {
             only::spell_out(factor);
             ControlFlow::Continue(())
@@ -145,7 +169,7 @@ pub fn text_of<T: Clone + ast::VisitMut + std::fmt::Display>(tree: &T) -> String
     }
     let mut tree = tree.clone();
     let _ = tree.visit(&mut Printable);
-    locking::as_written(tree.to_string())
+    locking::as_written(markers::as_written(&tree.to_string()))
 }
 
 /// Parses an expression that the catalog keeps as text: a default or a check.
@@ -206,6 +230,11 @@ fn parse_one(source: Source<'_>) -> Result<Parsed> {
     };
     let (statement, extensions) = match utility::parse(source, &first_word)? {
         Some(parsed) => parsed,
+        None if first_word == "explain"
+            && let Some(statement) = explain::of_utility(source)? =>
+        {
+            (statement, Extensions::default())
+        }
         None if system_time_words::is_in(source) => {
             (system_time::historical_query(source)?, Extensions::default())
         }

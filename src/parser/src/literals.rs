@@ -20,7 +20,7 @@ pub(super) fn read(text: &Text<'_>, tokens: Vec<TokenWithSpan>) -> Result<Vec<To
             out.push(token);
             continue;
         }
-        refuse_misread(&out, &token)?;
+        refuse_misread(&token)?;
         let form = as_plain(&mut token.token);
         // In `DO LANGUAGE 'plpgsql' '…'`, the two strings are separate.
         let is_language = |at: &usize| {
@@ -80,17 +80,10 @@ pub(super) fn read(text: &Text<'_>, tokens: Vec<TokenWithSpan>) -> Result<Vec<To
     Ok(out)
 }
 
-/// 0A000 for the tokens of PostgreSQL that sqlparser's lexer takes for others. `before` holds the tokens before this one.
-fn refuse_misread(before: &[TokenWithSpan], token: &TokenWithSpan) -> Result<()> {
-    match (before, &token.token) {
-        ([.., prefix, sign], Token::Word(name))
-            if name.quote_style.is_some()
-                && sign.token == Token::Ampersand
-                && super::at_word(prefix, "u") =>
-        {
-            Err(Error::unsupported("an identifier with Unicode escapes"))
-        }
-        (_, Token::CustomBinaryOperator(operator)) if operator.contains("/*") || operator.contains("--") => {
+/// 0A000 for the tokens of PostgreSQL that sqlparser's lexer takes for others.
+fn refuse_misread(token: &TokenWithSpan) -> Result<()> {
+    match &token.token {
+        Token::CustomBinaryOperator(operator) if operator.contains("/*") || operator.contains("--") => {
             Err(Error::unsupported("a comment directly after an operator")
                 .with_hint("Put a space before the comment."))
         }

@@ -94,6 +94,7 @@ fn figure(expr: &Expr) -> Option<(String, u8)> {
         }),
         Expr::AtTimeZone { .. } => strong("timezone"),
         Expr::Tuple(_) => strong("row"),
+        Expr::QualifiedWildcard(name, _) => Some((folded(name.0.last()?.as_ident()?), 2)),
         _ => None,
     }
 }

@@ -32,8 +32,14 @@ fn named(parser: &mut Parser<'_>) -> Parse<Vec<String>> {
         let token = parser.next_token();
         let is_last = is_symbol(&token.token);
         match token.token {
-            token if is_last => parts.push(token.to_string()),
-            Token::Word(word) => parts.push(word.value),
+            token if is_last => {
+                let mut symbol = token.to_string();
+                while is_symbol(&parser.peek_token_ref().token) {
+                    symbol.push_str(&parser.next_token().token.to_string());
+                }
+                parts.push(symbol);
+            }
+            Token::Word(word) => parts.push(word.to_string()),
             _ => return parser.expected("an operator", token),
         }
         if is_last {
@@ -64,6 +70,17 @@ fn quantifier(parser: &Parser<'_>, at: usize) -> Option<Keyword> {
 pub(super) fn infix(parser: &mut Parser<'_>, left: &Expr, precedence: u8) -> Option<Parse<Expr>> {
     if is_named(parser) {
         return Some(named_infix(parser, left, precedence));
+    }
+    // sqlparser splits `*=` and its relatives into two tokens.
+    let (star, next) = (parser.peek_token_ref(), parser.peek_nth_token_ref(1));
+    if star.token == Token::Mul
+        && star.span.end == next.span.start
+        && matches!(next.token, Token::Eq | Token::Neq | Token::Lt | Token::LtEq | Token::Gt | Token::GtEq)
+    {
+        let op = BinaryOperator::Custom(format!("*{}", next.token));
+        (0..2).for_each(|_| parser.advance_token());
+        let right = parser.parse_subexpr(precedence).map(Box::new);
+        return Some(right.map(|right| Expr::BinaryOp { left: Box::new(left.clone()), op, right }));
     }
     // sqlparser lets the right operand reach over AND and OR.
     for (words, is_distinct) in [
@@ -243,7 +260,7 @@ pub(super) fn prefix(parser: &mut Parser<'_>, dialect: &dyn Dialect) -> Option<P
         let parts = named(parser)?;
         let expr = Box::new(parser.parse_subexpr(dialect.prec_value(Precedence::PgOther))?);
         if let Some(function) = parts.last().and_then(|symbol| behind_hstore_prefix(symbol)) {
-            let schema = parts[..parts.len() - 1].iter().map(Ident::new);
+            let schema = parts[..parts.len() - 1].iter().map(|it| Ident::new(it.trim_matches('"')));
             return Ok(called(schema.chain([Ident::new(function)]).collect(), *expr));
         }
         let op = match parts.last().map(String::as_str) {

@@ -33,6 +33,8 @@ pub struct Program {
     pub cursors: Vec<Slot>,
     /// The variables that are declared with COLLATE.
     pub collations: Vec<(Slot, ObjectName)>,
+    /// The declared names that hide a variable of an outer block or a parameter.
+    pub shadowing: Vec<String>,
 }
 
 /// The position of a fragment in its program.
@@ -220,9 +222,16 @@ pub enum Action {
 #[derive(Debug)]
 pub enum Iteration {
     While(Option<Sql>),
-    Range { slot: Slot, is_reverse: bool, from: Sql, to: Sql, by: Option<Sql> },
+    Range {
+        slot: Slot,
+        is_reverse: bool,
+        from: Sql,
+        to: Sql,
+        by: Option<Sql>,
+    },
     Rows(Vec<Target>, Query),
-    Items(Vec<Target>, Sql),
+    /// FOREACH, with the number after SLICE or 0.
+    Items(Vec<Target>, Sql, usize),
 }
 
 #[derive(Debug)]

@@ -116,7 +116,7 @@ pub(crate) fn attempt<T: VisitMut>(
     };
     only::mark(&mut tree, &only_tables);
     if expands_rows {
-        row_expansion::restore_stars(&mut tree)?;
+        row_expansion::restore_stars(&mut tree);
     }
     *extensions = taken;
     Ok(tree)

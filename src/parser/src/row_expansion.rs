@@ -6,7 +6,6 @@ use datafusion::sql::sqlparser::ast::{
     WildcardAdditionalOptions,
 };
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
-use quiver_base::{Error, Result};
 use std::ops::ControlFlow;
 
 /// Turns the star of each `).*` into a word, and returns whether there was one.
@@ -27,16 +26,22 @@ fn is_star(step: &AccessExpr) -> bool {
     matches!(step, AccessExpr::Dot(Expr::Identifier(name)) if name.quote_style.is_none() && name.value == "*")
 }
 
-/// Turns the disguised stars into items of their select lists; 0A000 for one that stands anywhere else.
-pub(super) fn restore_stars(tree: &mut impl VisitMut) -> Result<()> {
+/// The row, if an expression is `(row).*`.
+pub fn expanded_row(expr: &Expr) -> Option<&Expr> {
+    let Expr::CompoundFieldAccess { root, access_chain } = expr else { return None };
+    matches!(access_chain.as_slice(), [step] if is_star(step)).then_some(root)
+}
+
+/// Turns the disguised stars of select lists into items. Any other star stays the name of a field.
+pub(super) fn restore_stars(tree: &mut impl VisitMut) {
     struct Restorer;
     impl VisitorMut for Restorer {
         type Break = ();
 
         fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<()> {
             for item in &mut select.projection {
-                if let SelectItem::UnnamedExpr(Expr::CompoundFieldAccess { root, access_chain }) = item
-                    && matches!(access_chain.as_slice(), [step] if is_star(step))
+                if let SelectItem::UnnamedExpr(expr) = item
+                    && let Some(root) = expanded_row(expr)
                 {
                     let row = SelectItemQualifiedWildcardKind::Expr(Expr::clone(root));
                     *item = SelectItem::QualifiedWildcard(row, WildcardAdditionalOptions::default());
@@ -44,18 +49,6 @@ pub(super) fn restore_stars(tree: &mut impl VisitMut) -> Result<()> {
             }
             ControlFlow::Continue(())
         }
-
-        fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
-            match expr {
-                Expr::CompoundFieldAccess { access_chain, .. } if access_chain.iter().any(is_star) => {
-                    ControlFlow::Break(())
-                }
-                _ => ControlFlow::Continue(()),
-            }
-        }
     }
-    match tree.visit(&mut Restorer) {
-        ControlFlow::Continue(()) => Ok(()),
-        ControlFlow::Break(()) => Err(Error::unsupported("(…).* outside a select list")),
-    }
+    let _ = tree.visit(&mut Restorer);
 }

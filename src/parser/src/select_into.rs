@@ -21,6 +21,7 @@ pub(crate) fn classified(statement: ast::Statement) -> Result<Statement> {
         if_not_exists: false,
         elements: Vec::new(),
         partition_of: None,
+        of_type: None,
         partition_by: None,
         parameters: Vec::new(),
         query: Some(TableQuery {

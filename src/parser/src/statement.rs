@@ -39,6 +39,22 @@ impl Parsed {
         }
     }
 
+    /// Prepares the freshly parsed query of a cursor for `WHERE CURRENT OF`, if it reads one relation and locks no rows.
+    pub fn with_row_places(mut self) -> Parsed {
+        if let Statement::Plannable(statement) = &self.statement
+            && let ast::Statement::Query(query) = statement.as_ref()
+            && query.locks.is_empty()
+            && query
+                .body
+                .as_select()
+                .is_some_and(|it| matches!(&it.from[..], [only] if only.joins.is_empty()))
+            && let Some(extensions) = Arc::get_mut(&mut self.extensions)
+        {
+            (extensions.names_row_place, extensions.returns_places) = (true, true);
+        }
+        self
+    }
+
     /// Whether it is a query whose WITH writes.
     pub fn writes_in_with(&self) -> bool {
         let Statement::Plannable(statement) = &self.statement else { return false };
@@ -55,6 +71,8 @@ pub enum Statement {
     Plannable(Box<ast::Statement>),
     /// A query with AS OF SYSTEM TIME, or its EXPLAIN.
     Historical(Box<crate::HistoricalQuery>),
+    /// EXPLAIN of EXECUTE or CREATE TABLE AS: an EXPLAIN of which only the options count, and the statement.
+    ExplainUtility(Box<ast::Statement>, Arc<Parsed>),
     /// CREATE, ALTER, DROP, TRUNCATE, COMMENT, and GRANT and REVOKE on objects.
     Ddl(Box<Ddl>),
     /// COPY.

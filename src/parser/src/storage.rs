@@ -49,6 +49,10 @@ pub enum StorageChange {
     Table(ParameterChange),
     /// ALTER COLUMN.
     Column(Ident, ColumnSetting),
+    /// SET STATISTICS of an index: the number of a column, from 1, and the target.
+    KeyStatistics(usize, i32),
+    /// CLUSTER ON an index, or SET WITHOUT CLUSTER.
+    Cluster(Option<Ident>),
 }
 
 impl StorageChange {
@@ -57,6 +61,9 @@ impl StorageChange {
         match self {
             StorageChange::Table(ParameterChange { resets: false, .. }) => "SET",
             StorageChange::Table(_) => "RESET",
+            StorageChange::KeyStatistics(..) => "ALTER COLUMN ... SET STATISTICS",
+            StorageChange::Cluster(Some(_)) => "CLUSTER ON",
+            StorageChange::Cluster(None) => "SET WITHOUT CLUSTER",
             StorageChange::Column(_, setting) => match setting {
                 ColumnSetting::Storage(_) => "ALTER COLUMN ... SET STORAGE",
                 ColumnSetting::Compression(_) => "ALTER COLUMN ... SET COMPRESSION",

@@ -1,7 +1,8 @@
 //! Inspects the string literals of a query as the client wrote them: enforces `backslash_quote`, and hides passwords before a query is shown.
 
-use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
-use datafusion::sql::sqlparser::tokenizer::{Location, Token, Tokenizer};
+use super::escapes;
+use super::text::Text;
+use datafusion::sql::sqlparser::tokenizer::Token;
 use quiver_base::{Error, Result, SqlState};
 use quiver_settings::Settings;
 use quiver_types::encoding::Encoding;
@@ -30,19 +31,8 @@ struct Literal {
 
 /// Returns the string literals of `sql`, or `None` if it has a lexical error.
 fn literals(sql: &str, is_within_code: bool) -> Option<Vec<Literal>> {
-    let tokens = Tokenizer::new(&PostgreSqlDialect {}, sql).tokenize_with_location().ok()?;
-    // Tokens come in order, so one pass over the text converts all their locations to byte offsets.
-    let (mut characters, mut at) = (sql.chars(), Location { line: 1, column: 1 });
-    let mut offset_of = |wanted: Location| {
-        while at < wanted {
-            at = match characters.next() {
-                Some('\n') => Location { line: at.line + 1, column: 1 },
-                Some(_) => Location { line: at.line, column: at.column + 1 },
-                None => break,
-            };
-        }
-        sql.len() - characters.as_str().len()
-    };
+    let text = Text::new(sql);
+    let (tokens, mut offset_of) = (escapes::tokens(&text).ok()?, text.ascending_offsets());
     let (mut found, mut is_password, mut is_in_do) = (Vec::new(), false, None);
     let (mut follows_key, mut is_key_value) = (false, false);
     for token in tokens {

@@ -34,6 +34,21 @@ impl<'a> Text<'a> {
         self.sql[start..].char_indices().nth(column).map_or(self.sql.len(), |(byte, _)| start + byte)
     }
 
+    /// Converts locations in ascending order to byte offsets, in one pass over the text.
+    pub(super) fn ascending_offsets(&self) -> impl FnMut(Location) -> usize {
+        let (mut characters, mut at) = (self.sql.chars(), Location { line: 1, column: 1 });
+        move |wanted: Location| {
+            while at < wanted {
+                at = match characters.next() {
+                    Some('\n') => Location { line: at.line + 1, column: 1 },
+                    Some(_) => Location { line: at.line, column: at.column + 1 },
+                    None => break,
+                };
+            }
+            self.sql.len() - characters.as_str().len()
+        }
+    }
+
     /// The 1-based character at which a location is.
     pub(super) fn character(&self, location: Location) -> u32 {
         let Some((_, start)) = self.line(location) else { return self.end() };

@@ -204,8 +204,10 @@ fn array_named(name: &ObjectName, last: &str, made: Made<'_>) -> Option<SqlType>
         .ok()
         .filter(|it| !matches!(it, SqlType::Array(_) | SqlType::Unknown | SqlType::Void))?;
     // A domain comes as its base type, and an array of that would lose the constraints.
-    (made(&name).is_none() || matches!(item, SqlType::Enum(_) | SqlType::Record(_)))
-        .then(|| SqlType::Array(Box::new(item)))
+    (made(&name).is_none()
+        || matches!(item, SqlType::Enum(_) | SqlType::Record(_))
+        || item.defined_range().is_some())
+    .then(|| SqlType::Array(Box::new(item)))
 }
 
 /// A built-in type that has modifiers and is named as in pg_type, such as `bpchar(3)` or `pg_catalog.numeric(8, 2)`.

@@ -19,6 +19,7 @@ mod objects;
 mod other_dialects;
 mod roles;
 mod routines;
+mod schema_objects;
 mod sequences;
 mod session;
 mod storage;
@@ -82,7 +83,7 @@ fn rule(word: &str) -> Option<Rule> {
         "unlisten" => |cursor| cursor.unlisten().map(Statement::Channel),
         "notify" => |cursor| cursor.notify().map(Statement::Channel),
         "call" => |cursor| cursor.call_statement(),
-        "cluster" => |_| Err(Error::unsupported("CLUSTER")),
+        "cluster" => |cursor| cursor.cluster().map(Into::into),
         "load" => |_| Err(Error::unsupported("LOAD")),
         "lock" => |cursor| cursor.lock_tables().map(Statement::Lock),
         "import" => |cursor| cursor.missing_statement("import", "foreign schema"),
@@ -148,6 +149,9 @@ const ROLE: [&str; 3] = ["role", "user", "group"];
 
 impl Cursor<'_> {
     fn create(&mut self) -> Result<Statement> {
+        if let Some(statement) = self.schema_object("create")? {
+            return Ok(statement.into());
+        }
         self.refuse_missing_kind("CREATE")?;
         if let Some(command) = self.external("create")? {
             return Ok(command.into());
@@ -215,6 +219,9 @@ impl Cursor<'_> {
 
     fn alter(&mut self) -> Result<Statement> {
         use crate::ddl::RelationKind::{Index, MaterializedView, Table, View};
+        if let Some(statement) = self.schema_object("alter")? {
+            return Ok(statement.into());
+        }
         self.refuse_missing_kind("ALTER")?;
         if let Some(command) = self.external("alter")? {
             return Ok(command.into());
@@ -263,6 +270,9 @@ impl Cursor<'_> {
     }
 
     fn drop_statement(&mut self) -> Result<Statement> {
+        if let Some(statement) = self.schema_object("drop")? {
+            return Ok(statement.into());
+        }
         if let Some(statement) = self.drop_absent()? {
             return Ok(statement.into());
         }

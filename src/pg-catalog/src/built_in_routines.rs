@@ -11,16 +11,8 @@ use std::sync::{Arc, LazyLock};
 
 static OF_QUIVER: LazyLock<[Arc<Routine>; 1]> = LazyLock::new(|| [Arc::new(measure_recall())]);
 
-static OF_PG_CATALOG: LazyLock<[Arc<Routine>; 6]> = LazyLock::new(|| {
-    [
-        about_wal_positions(2849, "pg_current_wal_lsn", 0, &Text),
-        about_wal_positions(6103, "pg_lsn", 1, &Text),
-        about_wal_positions(3165, "pg_wal_lsn_diff", 2, &Numeric(None)),
-        identify_object_as_address(),
-        get_object_address(),
-        stat_get_activity(),
-    ]
-    .map(Arc::new)
+static OF_PG_CATALOG: LazyLock<[Arc<Routine>; 4]> = LazyLock::new(|| {
+    [current_wal_lsn(), identify_object_as_address(), get_object_address(), stat_get_activity()].map(Arc::new)
 });
 
 static OF_INFORMATION_SCHEMA: LazyLock<Vec<Arc<Routine>>> =
@@ -153,17 +145,15 @@ fn stat_get_activity() -> Routine {
 }
 
 /// Quiver has no WAL positions. Monitoring tools compute them for the rows of `pg_stat_replication` and `pg_replication_slots`, which
-/// are empty, so these functions are refused when they are evaluated rather than when they are named.
-fn about_wal_positions(oid: u32, name: &str, arguments: usize, result: &SqlType) -> Routine {
+/// are empty, so this function is refused when it is evaluated rather than when it is named.
+fn current_wal_lsn() -> Routine {
+    let body = "BEGIN RAISE feature_not_supported USING MESSAGE = 'function pg_current_wal_lsn is not supported'; END";
     Routine {
-        oid,
+        oid: 2849,
         schema: PG_CATALOG_SCHEMA,
-        name: name.to_owned(),
-        parameters: vec![input("", &Text, None); arguments],
-        result: type_oid(result),
-        body: format!(
-            "BEGIN RAISE feature_not_supported USING MESSAGE = 'function {name} is not supported'; END"
-        ),
+        name: "pg_current_wal_lsn".to_owned(),
+        result: type_oid(&SqlType::Lsn),
+        body: body.to_owned(),
         ..Routine::default()
     }
 }

@@ -10,19 +10,23 @@ pub(crate) mod templates;
 pub(crate) mod type_names;
 pub(crate) mod vector_schema;
 
-use crate::dependencies::{Object, Site};
+use crate::dependencies::Site;
 use quiver_backends::SessionInfo;
 use quiver_catalog::{Access, Catalog, Database, Schema, Table};
 use quiver_cluster::Cluster;
 use quiver_functions::quote_ident;
 use quiver_settings::Settings;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The analyser, which alone knows what the names of a definition stand for.
 pub trait Resolver: std::fmt::Debug + Send + Sync {
     /// The objects that a stored definition needs, or `None` if an earlier release has left it without some of them.
-    fn needs(&self, context: &CatalogContext, site: &Site, sql: &str) -> Option<BTreeSet<Object>>;
+    fn resolution(
+        &self,
+        context: &CatalogContext,
+        site: &Site,
+        sql: &str,
+    ) -> Option<quiver_catalog::Resolution>;
 }
 
 /// One statement's view of what exists, and its session.

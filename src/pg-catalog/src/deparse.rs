@@ -8,6 +8,7 @@ use super::context::CatalogContext;
 use crate::context::names::quote_ident;
 use index_text::expression_text;
 
+use datafusion::sql::sqlparser::ast::Expr;
 use quiver_base::ColumnId;
 use quiver_catalog::{
     Constraint, ConstraintKind, Deferral, ForeignKey, Index, IndexMethod, KeyColumn, ReferentialAction, Table,
@@ -78,12 +79,15 @@ fn exclusion_definition(context: &CatalogContext, table: &Table, index: &Index, 
     )
 }
 
-fn with_clause(context: &CatalogContext, index: &Index) -> String {
-    // A value that reads as a name stays as it is, as in PostgreSQL.
-    let option = |(name, value): &(String, String)| match quote_ident(value) == *value {
+/// A value that reads as a name stays as it is, as in PostgreSQL.
+fn option((name, value): &(String, String)) -> String {
+    match quote_ident(value) == *value {
         true => format!("{name}={value}"),
         false => format!("{name}='{}'", value.replace('\'', "''")),
-    };
+    }
+}
+
+fn with_clause(context: &CatalogContext, index: &Index) -> String {
     let (commented, options): (Vec<_>, Vec<_>) =
         index.options.iter().partition(|(name, _)| super::table_options::is_commented(context, name));
     let options: Vec<String> = options.into_iter().map(option).collect();
@@ -115,7 +119,7 @@ fn key_column(
 ) -> String {
     let expression = key.expression.as_ref().filter(|_| qualified::is_wanted(context));
     let expression = expression.and_then(|it| qualified::expression(context, Some(table), &it.sql));
-    let mut text = expression.map_or_else(|| key_name(table, key, pretty), |it| format!("({it})"));
+    let mut text = expression.map_or_else(|| collated_key(table, key, pretty), |it| format!("({it})"));
     if let Some(class) = key.declared_class() {
         text.push(' ');
         let schema = crate::extensions::operator_classes::extension_schema(context, class);
@@ -123,6 +127,9 @@ fn key_column(
             text.push_str(&format!("{}.", quote_ident(&context.schema_name(schema))));
         }
         text.push_str(&quote_ident(class));
+    }
+    if let Some((_, parameters)) = &key.class_parameters {
+        text.push_str(&format!(" ({})", parameters.iter().map(option).collect::<Vec<_>>().join(", ")));
     }
     if index.method == IndexMethod::BTree {
         if key.descending {
@@ -135,12 +142,28 @@ fn key_column(
     text
 }
 
+/// As [`key_name`], but a collation of the whole key stands after the parentheses.
+fn collated_key(table: &Table, key: &KeyColumn, pretty: bool) -> String {
+    let Some(Ok(Expr::Collate { mut expr, collation })) =
+        key.expression.as_ref().map(|it| parse_expression(&it.sql))
+    else {
+        return key_name(table, key, pretty);
+    };
+    while let Expr::Nested(inner) = *expr {
+        expr = inner;
+    }
+    let text = expression_text(table, &quiver_parser::text_of(&expr), pretty);
+    match *expr {
+        Expr::Identifier(_) | Expr::Function(_) => format!("{text} COLLATE {collation}"),
+        _ => format!("({text}) COLLATE {collation}"),
+    }
+}
+
 /// A column's name, or an expression: in parentheses, unless it is a call.
 pub fn key_name(table: &Table, key: &KeyColumn, pretty: bool) -> String {
     let Some(expression) = &key.expression else { return quote_ident(column_name(table, key.column)) };
     let text = expression_text(table, &expression.sql, pretty);
-    let is_call = parse_expression(&expression.sql)
-        .is_ok_and(|expr| matches!(expr, datafusion::sql::sqlparser::ast::Expr::Function(_)));
+    let is_call = parse_expression(&expression.sql).is_ok_and(|expr| matches!(expr, Expr::Function(_)));
     if is_call { text } else { format!("({text})") }
 }
 
@@ -237,10 +260,11 @@ pub(super) fn constraint_definition(
                 included(*index)
             )
         }
-        ConstraintKind::Check { sql, not_valid, .. } => {
+        ConstraintKind::Check { sql, not_valid, no_inherit, .. } => {
+            let own = if *no_inherit { " NO INHERIT" } else { "" };
             let left = if *not_valid { " NOT VALID" } else { "" };
             let usual = |sql: &str| expression_text(table, sql, pretty);
-            format!("CHECK ({}){left}", qualified::text_or(context, Some(table), sql, usual))
+            format!("CHECK ({}){own}{left}", qualified::text_or(context, Some(table), sql, usual))
         }
         ConstraintKind::Exclusion { index } => {
             own(*index).map(|it| exclusion_definition(context, table, it, pretty)).unwrap_or_default()

@@ -4,17 +4,20 @@ pub(crate) mod pg_depend;
 pub(crate) mod usage;
 
 use crate::context::CatalogContext;
-use crate::dependencies::{Dependent, Holder, Object};
+use crate::dependencies::{Dependent, Holder, Object, Site};
+use quiver_catalog::Resolution;
 use std::collections::BTreeSet;
 
 /// The objects that each definition of a catalog entry needs.
 fn needs_of(context: &CatalogContext, holder: Holder<'_>) -> Vec<(Dependent, BTreeSet<Object>)> {
+    let resolve = |site: &Site, sql: &str| context.resolver.resolution(context, site, sql);
+    let resolutions = holder.resolutions(&context.database, resolve);
     let needs = |(at, (dependent, sql)): (usize, (Dependent, &String))| {
-        // A default can name an object only in a call or with a schema.
-        let is_constant = matches!(dependent, Dependent::Default(..)) && !sql.contains(['(', '.']);
-        let resolved =
-            || context.resolver.needs(context, &holder.site(&context.database, dependent, at), sql);
-        let mut needs = (!is_constant).then(resolved).flatten().unwrap_or_default();
+        let objects = |it: &Resolution| Object::of_resolution(it).collect::<BTreeSet<_>>();
+        // An interrupted statement may have left a definition unresolved.
+        let again = || Some(objects(&resolve(&holder.site(&context.database, dependent, at), sql)?));
+        let mut needs =
+            resolutions.get(at).and_then(Option::as_ref).map(objects).or_else(again).unwrap_or_default();
         // These records also cover a definition that does not resolve.
         match (holder, dependent) {
             (Holder::View(view), Dependent::View(_)) => {

@@ -2,6 +2,7 @@
 //! output. Each is made for one statement and holds what that statement sees.
 
 pub(crate) mod describe;
+mod index_maintenance;
 pub(crate) mod index_properties;
 pub(crate) mod oid_names;
 pub(crate) mod references;
@@ -37,6 +38,8 @@ pub fn function(name: &str, context: &Arc<CatalogContext>) -> Option<Arc<ScalarU
     let known = known.chain(super::privileges::INQUIRY_FUNCTIONS).chain(super::privileges::ACL_FUNCTIONS);
     let mut known = known
         .chain(crate::definitions::partitions::FUNCTIONS)
+        .chain(index_maintenance::FUNCTIONS)
+        .chain(crate::definitions::schema_objects::FUNCTIONS)
         .chain(crate::definitions::sizes::FUNCTIONS)
         .chain(crate::definitions::text_search::FUNCTIONS)
         .chain(crate::monitoring::statistics::FUNCTIONS);
@@ -58,6 +61,8 @@ impl Returns {
         match self {
             Returns::Bool => SqlType::Bool,
             Returns::Int8 => SqlType::Int8,
+            Returns::Void => SqlType::Void,
+            Returns::Int4 => SqlType::Int4,
             Returns::Text => SqlType::Text,
             Returns::Name => SqlType::Name,
             Returns::Regclass => SqlType::Regclass,
@@ -106,22 +111,18 @@ const FUNCTIONS: &[(&str, Returns, Body)] = &[
         }
     }),
     ("pg_function_is_visible", Returns::Bool, |_, args| is_visible(args, "pg_proc", "pronamespace")),
-    ("pg_operator_is_visible", Returns::Bool, |_, args| is_visible(args, "pg_operator", "oprnamespace")),
     ("pg_opclass_is_visible", Returns::Bool, |_, args| match oid(args, 0) {
         Some(class) if crate::extensions::operator_classes::is_listed(class) => Ok(Value::Bool(true)),
         _ => is_visible(args, "pg_opclass", "opcnamespace"),
     }),
     ("pg_opfamily_is_visible", Returns::Bool, |_, args| is_visible(args, "pg_opfamily", "opfnamespace")),
-    ("pg_collation_is_visible", Returns::Bool, |_, args| is_visible(args, "pg_collation", "collnamespace")),
     ("pg_conversion_is_visible", Returns::Bool, |_, args| is_visible(args, "pg_conversion", "connamespace")),
-    ("pg_statistics_obj_is_visible", Returns::Bool, |_, _| Ok(Value::Null)),
     ("pg_get_function_result", Returns::Text, pg_get_function_result),
     ("pg_get_function_arguments", Returns::Text, pg_get_function_arguments),
     ("pg_get_function_identity_arguments", Returns::Text, pg_get_function_arguments),
     ("pg_relation_is_publishable", Returns::Bool, |context, args| {
         Ok(on_oid(args, |oid| Value::Bool(user_table(context, oid).is_some())))
     }),
-    ("pg_get_statisticsobjdef_columns", Returns::Text, |_, _| Ok(Value::Null)),
     ("pg_get_triggerdef", Returns::Text, crate::definitions::triggers::definition),
     ("pg_get_viewdef", Returns::Text, |context, args| {
         let oid = match (oid(args, 0), text(args, 0)) {
@@ -130,7 +131,10 @@ const FUNCTIONS: &[(&str, Returns, Body)] = &[
             (None, None) => None,
         };
         let view = oid.and_then(|oid| context.database.views.get(&TableId(oid)));
-        Ok(view.map_or(Value::Null, |view| Value::Text(crate::definitions::views::definition(context, view))))
+        let pretty = is_pretty(args) || int(args, 1).is_some();
+        Ok(view.map_or(Value::Null, |view| {
+            Value::Text(crate::definitions::views::definition(context, view, pretty))
+        }))
     }),
     ("pg_get_ruledef", Returns::Text, pg_get_ruledef),
     ("pg_get_serial_sequence", Returns::Text, pg_get_serial_sequence),
@@ -185,7 +189,7 @@ fn find_constraint(context: &CatalogContext, oid: u32) -> Option<(&Table, &Const
 
 fn pg_get_constraintdef(context: &CatalogContext, args: Arguments<'_>) -> Result<Value> {
     let found = oid(args, 0).and_then(|oid| find_constraint(context, oid));
-    let pretty = matches!(args.get(1), Some(ScalarValue::Boolean(Some(true))));
+    let pretty = is_pretty(args);
     let text = match found {
         Some((table, constraint)) => Some(constraint_definition(context, table, constraint, pretty)),
         None => oid(args, 0)
@@ -333,13 +337,17 @@ fn shobj_description(context: &CatalogContext, args: Arguments<'_>) -> Result<Va
     Ok(comment.cloned().map_or(Value::Null, Value::Text))
 }
 
+fn is_pretty(args: Arguments<'_>) -> bool {
+    matches!(args.get(1), Some(ScalarValue::Boolean(Some(true))))
+}
+
 /// The only rules are those of views, and each has the oid of its view.
 fn pg_get_ruledef(context: &CatalogContext, args: Arguments<'_>) -> Result<Value> {
     let view = oid(args, 0).and_then(|oid| context.database.views.get(&TableId(oid)));
     Ok(view.map_or(Value::Null, |view| {
         let (schema, name) =
             (names::quote_ident(&context.schema_name(view.schema)), names::quote_ident(&view.name));
-        let query = crate::definitions::views::definition(context, view);
+        let query = crate::definitions::views::definition(context, view, is_pretty(args));
         Value::Text(format!(
             "CREATE RULE \"_RETURN\" AS\n    ON SELECT TO {schema}.{name} DO INSTEAD {query}"
         ))
@@ -401,6 +409,7 @@ impl CatalogFunction {
         Ok(match value {
             Value::Null => ScalarValue::try_from(&self.returns.arrow_type())?,
             Value::Bool(it) => ScalarValue::Boolean(Some(it)),
+            Value::Int(it) if self.returns == SqlType::Int4 => ScalarValue::Int32(it.try_into().ok()),
             Value::Int(it) => ScalarValue::Int64(Some(it)),
             Value::Text(it) => ScalarValue::Utf8(Some(it)),
             Value::Time(us) => ScalarValue::TimestampMicrosecond(Some(us), Some("+00:00".into())),

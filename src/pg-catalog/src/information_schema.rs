@@ -79,7 +79,8 @@ pub(super) fn columns(context: &CatalogContext, rows: &mut Rows<'_>) {
         }
     }
     for view in rows.selection().views(context) {
-        for (column, is_updatable) in Column::of_fields(&super::declared_columns(view))
+        for (column, is_updatable) in view
+            .with_defaults(&super::declared_columns(view))
             .into_iter()
             .zip(updatable_columns(&context.database, view))
         {
@@ -163,6 +164,8 @@ fn type_cells(context: &CatalogContext, ty: &SqlType, collation: Option<&str>) -
             | SqlType::Timestamptz(_)
             | SqlType::Interval(_)
     );
+    let (schema, name) =
+        collation.map(|it| crate::definitions::schema_objects::collation_name(context, it)).unzip();
     let datetime = match ty {
         SqlType::Date => Cell::Int(0),
         _ if is_time => Cell::Int(ty.precision().map_or(6, i64::from)),
@@ -178,8 +181,8 @@ fn type_cells(context: &CatalogContext, ty: &SqlType, collation: Option<&str>) -
         ("datetime_precision", datetime),
         ("interval_type", interval_type(ty).into()),
         ("collation_catalog", collation.map(|_| context.database.name.clone()).into()),
-        ("collation_schema", collation.map(|_| "pg_catalog").into()),
-        ("collation_name", collation.into()),
+        ("collation_schema", schema.into()),
+        ("collation_name", name.into()),
     ]
 }
 

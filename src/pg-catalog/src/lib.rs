@@ -22,6 +22,7 @@ pub use context::vector_schema::vector_function;
 pub use context::{CatalogContext, Resolver};
 pub use definitions::built_in_triggers;
 pub use definitions::partitions::{bound_values_text, partition_key_names};
+pub use definitions::schema_objects;
 pub use definitions::simple_views;
 pub use definitions::text_search::templates;
 pub use definitions::user_routines::{routine_signature, variadic_item};

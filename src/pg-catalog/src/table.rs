@@ -7,7 +7,7 @@ use super::context::CatalogContext;
 use super::{information_schema as standard, privileges};
 use crate::context::fixed_rows::FixedRows;
 use crate::context::rows::Rows;
-use crate::definitions::{enum_types, table_views, text_search};
+use crate::definitions::{enum_types, schema_objects, table_views, text_search};
 use crate::definitions::{objects, relations, row_types, shared, views};
 use crate::dependency_views::usage;
 use crate::extensions;
@@ -249,9 +249,13 @@ fn source(is_pg_catalog: bool, name: &str) -> Option<Source> {
         "pg_subscription_rel" => Source::Made(subscriptions::pg_subscription_rel),
         "pg_stat_subscription" => Source::Made(subscriptions::pg_stat_subscription),
         "pg_stat_subscription_stats" => Source::Made(subscriptions::pg_stat_subscription_stats),
+        "pg_range" => Source::Extended(enum_types::pg_range),
         "pg_trigger" => Source::Made(crate::definitions::triggers::pg_trigger),
-        "pg_operator" | "pg_cast" | "pg_opfamily"
-        | "pg_amop" | "pg_amproc" | "pg_collation" | "pg_language" | "pg_range"
+        "pg_collation" => Source::Extended(schema_objects::pg_collation),
+        "pg_operator" => Source::Extended(schema_objects::pg_operator),
+        "pg_statistic_ext" => Source::Made(schema_objects::pg_statistic_ext),
+        "pg_cast" | "pg_opfamily"
+        | "pg_amop" | "pg_amproc" | "pg_language"
         | "pg_tablespace" | "pg_conversion" => FixedRows::of(name).map(|_| Source::Fixed)?,
         // Things that cannot be made here, or of which there are none.
         "pg_rules"
@@ -265,7 +269,6 @@ fn source(is_pg_catalog: bool, name: &str) -> Option<Source> {
         | "pg_publication_rel"
         | "pg_publication_namespace"
         | "pg_publication_tables"
-        | "pg_statistic_ext"
         | "pg_statistic_ext_data"
         | "pg_stats_ext"
         | "pg_seclabel"
@@ -420,6 +423,16 @@ impl TableProvider for SystemTable {
         'life2: 'async_trait,
         'life3: 'async_trait,
     {
+        self.plan_scan(state, projection)
+    }
+}
+
+impl SystemTable {
+    fn plan_scan<'a>(
+        &'a self,
+        state: &'a dyn Session,
+        projection: Option<&'a Vec<usize>>,
+    ) -> BoxFuture<'a, DataFusionResult<Arc<dyn ExecutionPlan>>> {
         Box::pin(async move {
             let batch = self.batch().await.map_err(|error| DataFusionError::External(Box::new(error)))?;
             let rows = MemorySourceConfig::try_new(&[vec![batch]], self.schema.clone(), projection.cloned())?;

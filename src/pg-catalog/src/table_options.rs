@@ -6,7 +6,7 @@
 use super::context::CatalogContext;
 use crate::context::rows::Cell;
 use quiver_base::{ColumnId, SqlType};
-use quiver_catalog::{EXPIRATION_OPTION, Index, PARTITION_KEY_OPTION, Table};
+use quiver_catalog::{EXPIRATION_OPTION, Index, KeyColumn, PARTITION_KEY_OPTION, Table};
 use quiver_types::catalog::fixed;
 use quiver_types::oids;
 
@@ -83,7 +83,7 @@ fn value_of<'a>(options: &'a [(String, String)], key: &str) -> Option<&'a str> {
     options.iter().find(|(name, _)| name == key).map(|(_, value)| value.as_str())
 }
 
-/// The storage settings and parameters of one column, by their names. Columns of views and indexes have none.
+/// The storage settings and parameters of one column, by their names. Columns of views have none.
 #[derive(Debug, Default)]
 pub(super) struct ColumnSettings {
     options: Vec<(String, String)>,
@@ -114,6 +114,12 @@ impl ColumnSettings {
             }
         }
         ColumnSettings { options, is_inherited: table.partition_of.is_some() }
+    }
+
+    pub(super) fn of_key(key: &KeyColumn) -> ColumnSettings {
+        let parameters = key.class_parameters.iter().flat_map(|(_, parameters)| parameters.clone());
+        let target = key.statistics.clone().map(|target| (STATISTICS.to_owned(), target));
+        ColumnSettings { options: parameters.chain(target).collect(), is_inherited: false }
     }
 
     /// `attstorage`.

@@ -5,6 +5,7 @@ mod kind;
 mod login;
 mod nested;
 mod quotas;
+mod style;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -23,13 +24,13 @@ pub use table::{DEFINITIONS, definition};
 use hashbrown::HashMap;
 use parking_lot::RwLock;
 use quiver_base::{Error, Result, SqlState};
-use quiver_types::calendar::Zone;
-use quiver_types::decode::{DateOrder, InputStyle, bool_word};
+use quiver_types::decode::{InputStyle, bool_word};
 use quiver_types::encode::OutputStyle;
 use quiver_types::encoding::Encoding;
 use quiver_wire::keepalive::{self, Limits};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
+use style::Style;
 use table::RESERVED_PREFIXES;
 
 /// How long a SET lasts.
@@ -89,16 +90,6 @@ struct Read {
     words: [String; WORDS.len()],
     search_path: Vec<String>,
     forces_custom_plans: bool,
-}
-
-/// How text is read and written.
-#[derive(Clone, Copy, Debug, PartialEq)]
-struct Style {
-    time_zone: Zone,
-    date_order: DateOrder,
-    iso_intervals: bool,
-    escape_bytea: bool,
-    fewer_float_digits: Option<u32>,
 }
 
 /// Values that differ from the defaults, by lower-case name. Copied when it changes, so that a savepoint costs nothing.
@@ -331,6 +322,11 @@ impl Settings {
             Some(Definition { effect: Effect::Fixed, name, .. }) => Err(cannot_change(name)),
             // SET ROLE and set_config know who may.
             Some(Definition { name: name @ "role", .. }) => Err(cannot_change(name)),
+            Some(Definition { name: "DateStyle", default, .. }) => {
+                let state = self.state.read();
+                let initial = state.initial.get("datestyle").map_or(*default, String::as_str);
+                value::date_style(value, state.kept("datestyle"), initial)
+            }
             Some(definition) => value::canonical(definition, value),
             None if matches!(name, "is_superuser" | "session_authorization") => Err(cannot_change(name)),
             None => {
@@ -444,15 +440,12 @@ impl Settings {
 
     /// How text from this session is read; `now_us` is the transaction's start.
     pub fn input_style(&self, now_us: i64) -> InputStyle {
-        let Style { time_zone, date_order, .. } = self.read(|read| read.style);
-        InputStyle { time_zone, now_us, date_order }
+        self.read(|read| read.style.input(now_us))
     }
 
     /// How values are printed for this session, except for names behind oids.
     pub fn output_style(&self) -> OutputStyle {
-        let Style { time_zone, iso_intervals, escape_bytea, fewer_float_digits, .. } =
-            self.read(|read| read.style);
-        OutputStyle { time_zone, iso_intervals, escape_bytea, fewer_float_digits, names: None }
+        self.read(|read| read.style.output())
     }
 
     /// How text is read and written now.
@@ -497,17 +490,7 @@ impl Read {
         let names = value::split_identifiers(state.kept("search_path")).unwrap_or_default();
         let schema = |name: String| if name == "$user" { state.current_user().to_owned() } else { name };
         Read {
-            style: Style {
-                time_zone: value::zone("TimeZone", state.kept("timezone")).unwrap_or(Zone::UTC),
-                date_order: value::date_order(state.kept("datestyle")),
-                iso_intervals: state.kept("intervalstyle") == "iso_8601",
-                escape_bytea: state.kept("bytea_output") == "escape",
-                fewer_float_digits: state
-                    .kept("extra_float_digits")
-                    .parse()
-                    .ok()
-                    .and_then(|it: i32| (-it).try_into().ok()),
-            },
+            style: Style::of(|name| state.kept(name)),
             search_path: state.usable_schemas(names.into_iter().map(schema).collect()),
             timeouts: TIMEOUTS.map(|name| milliseconds(state.kept(name))),
             switches: SWITCHES.map(|name| is_on(state.kept(name))),

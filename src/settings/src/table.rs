@@ -113,7 +113,7 @@ const WITH_EFFECT: &[Definition] = &[
     told(fixed("integer_datetimes", "on", "Shows whether datetimes are integer based.")),
     told(works(
         "IntervalStyle",
-        Kind::Enum(&["postgres", "iso_8601"]),
+        Kind::Enum(&["postgres", "postgres_verbose", "sql_standard", "iso_8601"]),
         "postgres",
         "Sets the display format for interval values.",
     )),

@@ -5,7 +5,7 @@ use quiver_base::Cut;
 use quiver_base::{Error, Result, SqlState};
 use quiver_types::calendar::Zone;
 use quiver_types::calendar::posix_offset_s;
-use quiver_types::decode::{DateOrder, bool_word};
+use quiver_types::decode::bool_word;
 use quiver_types::encoding::Encoding;
 
 /// Checks a value and brings it to the form that is kept: numbers in base units, words in their usual case.
@@ -24,8 +24,11 @@ pub(super) fn canonical(definition: &Definition, value: &str) -> Result<String> 
         }
         Kind::Text => Ok(value.to_owned()),
         Kind::Special(special) => match special {
-            Special::TimeZone => zone(name, value).map(|zone| zone.name()),
-            Special::DateStyle => date_style(name, value),
+            Special::TimeZone => zone(name, value).map(|zone| match zone {
+                Zone::Posix(_) => value.trim().to_ascii_uppercase(),
+                zone => zone.name(),
+            }),
+            Special::DateStyle => date_style(value, definition.default, definition.default),
             Special::ClientEncoding => encoding(name, value),
             Special::SessionToken if value.is_empty() || Cut::of_token(value).is_some() => {
                 Ok(value.to_owned())
@@ -170,7 +173,7 @@ pub(super) fn zone(name: &str, value: &str) -> Result<Zone> {
         return Ok(zone);
     }
     // A number counts hours to the east; with minutes it is POSIX's, and counts to the west.
-    let east_s = match trimmed.strip_prefix("UTC").unwrap_or(trimmed).parse::<f64>() {
+    let east_s = match trimmed.parse::<f64>() {
         Ok(hours) if hours.abs() < 168.0 => (hours * 3_600.0) as i32,
         _ => -posix_offset_s(trimmed)
             .and_then(|west_s| i32::try_from(west_s).ok())
@@ -181,34 +184,28 @@ pub(super) fn zone(name: &str, value: &str) -> Result<Zone> {
     Ok(if east_s == 0 { Zone::UTC } else { whole().unwrap_or(Zone::Fixed(east_s)) })
 }
 
-fn date_style(name: &str, value: &str) -> Result<String> {
-    let mut order = "MDY";
-    for part in value.split(',') {
-        match part.trim().to_ascii_lowercase().as_str() {
-            "iso" | "default" => {}
-            "mdy" | "us" | "noneuro" | "noneuropean" => order = "MDY",
-            "dmy" | "euro" | "european" => order = "DMY",
-            "ymd" => order = "YMD",
-            "sql" | "postgres" | "german" => {
-                return Err(Error::unsupported(format!("DateStyle \"{}\"", part.trim())));
-            }
+/// A format or an order that the value leaves out stays as in `current`, or after the word `default` as in `initial`.
+pub(super) fn date_style(value: &str, current: &str, initial: &str) -> Result<String> {
+    let (mut format, mut order, mut others) = (None, None, current);
+    for part in value.split(',').map(str::trim) {
+        match part.to_ascii_lowercase().as_str() {
+            "default" => others = initial,
+            "iso" => format = Some("ISO"),
+            "sql" => format = Some("SQL"),
+            "postgres" | "postgresql" => format = Some("Postgres"),
+            "german" => (format, order) = (Some("German"), order.or(Some("DMY"))),
+            "mdy" | "us" | "noneuro" | "noneuropean" => order = Some("MDY"),
+            "dmy" | "euro" | "european" => order = Some("DMY"),
+            "ymd" => order = Some("YMD"),
             _ => {
                 return Err(
-                    refused(name, value).with_detail(format!("Unrecognized key word: \"{}\".", part.trim()))
+                    refused("DateStyle", value).with_detail(format!("Unrecognized key word: \"{part}\"."))
                 );
             }
         }
     }
-    Ok(format!("ISO, {order}"))
-}
-
-/// The order of a kept DateStyle.
-pub(super) fn date_order(kept: &str) -> DateOrder {
-    match kept.rsplit(' ').next() {
-        Some("DMY") => DateOrder::Dmy,
-        Some("YMD") => DateOrder::Ymd,
-        _ => DateOrder::Mdy,
-    }
+    let others = others.split_once(", ").unwrap_or_default();
+    Ok(format!("{}, {}", format.unwrap_or(others.0), order.unwrap_or(others.1)))
 }
 
 fn encoding(name: &str, value: &str) -> Result<String> {

@@ -65,6 +65,12 @@ pub(super) const WITHOUT_EFFECT: &[Definition] = &[
         "The compression of large values.",
     ),
     ignored(
+        "default_with_oids",
+        Kind::Enum(&["off"]),
+        "off",
+        "Dumps of PostgreSQL 11 and older turn it off.",
+    ),
+    ignored(
         "effective_cache_size",
         blocks(1, INT_MAX),
         "524288",
@@ -289,6 +295,7 @@ pub(super) const WITHOUT_EFFECT: &[Definition] = &[
         "1024",
         "Sets the maximum number of temporary buffers used by each session.",
     ),
+    ignored("track_io_timing", Kind::Bool, "off", "Collects the times of reads and writes."),
     ignored("transform_null_equals", Kind::Bool, "off", "Treats \"expr=NULL\" as \"expr IS NULL\"."),
     ignored(
         "vacuum_cost_delay",

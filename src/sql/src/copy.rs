@@ -22,6 +22,7 @@ pub(crate) use sink::CopyIn;
 use crate::dml::target_columns;
 use crate::dml::{Held, all_rows, triggers};
 use crate::outcome::Outcome;
+use datafusion::execution::SendableRecordBatchStream;
 use datafusion::sql::sqlparser::ast::{self, Expr, Ident, SelectItem, TableWithJoins};
 use file_options::Layout;
 use options::Format;
@@ -38,10 +39,7 @@ use writer::TableWriter;
 
 /// Starts a COPY.
 pub(crate) async fn execute(ctx: &mut StatementContext<'_>, copy: &CopyStatement) -> Result<Outcome> {
-    if copy.target == CopyTarget::Program {
-        return Err(Error::unsupported("COPY to or from a program")
-            .with_hint("Use STDIN and STDOUT, as psql's \\copy does."));
-    }
+    refuse_program(copy)?;
     match (&copy.source, copy.to) {
         (CopySource::Table(name, columns), false) => copy_in(ctx, copy, name, columns).await,
         (CopySource::Table(name, columns), true) => {
@@ -50,9 +48,17 @@ pub(crate) async fn execute(ctx: &mut StatementContext<'_>, copy: &CopyStatement
         }
         (CopySource::Query(statement), _) => match statement.as_ref() {
             ast::Statement::Query(query) => copy_out(ctx, copy, query).await,
-            _ => Err(Error::unsupported("COPY of a statement that writes")),
+            _ => Err(Error::new(SqlState::SYNTAX_ERROR, "syntax error at or near \"EXPLAIN\"")),
         },
     }
+}
+
+fn refuse_program(copy: &CopyStatement) -> Result<()> {
+    if copy.target == CopyTarget::Program {
+        return Err(Error::unsupported("COPY to or from a program")
+            .with_hint("Use STDIN and STDOUT, as psql's \\copy does."));
+    }
+    Ok(())
 }
 
 async fn copy_in(
@@ -71,14 +77,16 @@ async fn copy_in(
     };
     let relation = relation_name(name, &ctx.session.database)?;
     let table = loop {
-        let target = Binder::new(ctx, &[]).write_target(&relation, quiver_catalog::TriggerEvent::Insert)?;
-        if target.is_indirect() {
+        let target = Binder::new(ctx, &[]).write_target(&relation, quiver_catalog::TriggerEvent::Insert);
+        let is_not_updatable = |error: &Error| error.state() == SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE;
+        if target.as_ref().map_or_else(is_not_updatable, |it| it.is_indirect()) {
             return Err(Error::new(
                 SqlState::WRONG_OBJECT_TYPE,
                 format!("cannot copy to view \"{}\"", relation.name),
             )
             .with_hint("To enable copying to a view, provide an INSTEAD OF INSERT trigger."));
         }
+        let target = target?;
         let table = target.table.clone();
         target.check_copy(&copied_columns(&table, columns)?, matches!(layout, Layout::File(_)))?;
         if !ctx.txn.lock_for_write(&table).await? {
@@ -168,15 +176,7 @@ async fn copy_out(
     copy: &CopyStatement,
     query: &ast::Query,
 ) -> Result<Outcome> {
-    let layout = Layout::of(copy, ctx.settings.client_encoding())?;
-    let output = match copy.target.clone() {
-        CopyTarget::Location(name) => {
-            let files = ServerFiles::for_writing(ctx.cluster, &ctx.txn.access(ctx.current_role()))?;
-            let compression = layout.outer_compression(&name);
-            Some(quiver_files::blocking(move || files.create(&name, compression)).await?)
-        }
-        _ => None,
-    };
+    let output = CopyOut::begin(ctx, copy).await?;
     let binder = Binder::new(ctx, &[]);
     let bound = binder.bind_alone(query)?;
     let _calls = ctx.open_any_calls(binder.reads.calls(|_| true));
@@ -184,26 +184,56 @@ async fn copy_out(
         true => Box::pin(all_rows(ctx, &bound.clone().into(), &[], &[])).await?.into_stream(&bound.schema),
         false => binder.start(&bound.plan).await?,
     };
-    let stream = crate::conform::conform_stream(stream, &bound.schema);
-    let binary = !matches!(&layout, Layout::Postgres(options) if options.format != Format::Binary);
-    let format = CopyFormat { binary, columns: bound.schema.fields().len() };
-    let stream = match layout {
-        Layout::Postgres(options) => {
-            source::encode(stream, bound.schema, options, binder.style.output.clone())?
+    output.send(ctx, crate::conform::conform_stream(stream, &bound.schema)).await
+}
+
+/// The format and the destination of a COPY TO.
+pub(crate) struct CopyOut {
+    layout: Layout,
+    /// The file, unless the rows go to the client.
+    output: Option<quiver_files::Output>,
+}
+
+impl CopyOut {
+    pub(crate) async fn begin(ctx: &StatementContext<'_>, copy: &CopyStatement) -> Result<CopyOut> {
+        refuse_program(copy)?;
+        let layout = Layout::of(copy, ctx.settings.client_encoding())?;
+        let output = match copy.target.clone() {
+            CopyTarget::Location(name) => {
+                let files = ServerFiles::for_writing(ctx.cluster, &ctx.txn.access(ctx.current_role()))?;
+                let compression = layout.outer_compression(&name);
+                Some(quiver_files::blocking(move || files.create(&name, compression)).await?)
+            }
+            _ => None,
+        };
+        Ok(CopyOut { layout, output })
+    }
+
+    pub(crate) async fn send(
+        self,
+        ctx: &StatementContext<'_>,
+        stream: SendableRecordBatchStream,
+    ) -> Result<Outcome> {
+        let (CopyOut { layout, output }, schema, style) =
+            (self, stream.schema(), Binder::new(ctx, &[]).style);
+        let binary = !matches!(&layout, Layout::Postgres(options) if options.format != Format::Binary);
+        let format = CopyFormat { binary, columns: schema.fields().len() };
+        let stream = match layout {
+            Layout::Postgres(options) => source::encode(stream, schema, options, style.output.clone())?,
+            Layout::File(options) => {
+                let encoder = quiver_files::Encoder::new(
+                    options.format,
+                    &schema,
+                    &options.write,
+                    std::sync::Arc::new(style.portable()),
+                    ctx.memory,
+                )?;
+                export::encode(stream, encoder)
+            }
+        };
+        match output {
+            Some(output) => Ok(Outcome::Done(format!("COPY {}", export::save(stream, output).await?))),
+            None => Ok(Outcome::CopyOut { format, stream }),
         }
-        Layout::File(options) => {
-            let encoder = quiver_files::Encoder::new(
-                options.format,
-                &bound.schema,
-                &options.write,
-                binder.style.clone(),
-                ctx.memory,
-            )?;
-            export::encode(stream, encoder)
-        }
-    };
-    match output {
-        Some(output) => Ok(Outcome::Done(format!("COPY {}", export::save(stream, output).await?))),
-        None => Ok(Outcome::CopyOut { format, stream }),
     }
 }

@@ -1,5 +1,6 @@
 //! CREATE, ALTER, DROP, TRUNCATE, COMMENT: checked here, then edits of the catalog inside the session's transaction.
 
+mod absent;
 mod comment;
 mod constraint;
 mod dependencies;
@@ -12,6 +13,7 @@ mod partitions;
 mod policy;
 mod relation;
 mod routine;
+mod schema_objects;
 mod sequence;
 mod tables;
 pub(crate) mod temporary;
@@ -21,6 +23,8 @@ mod types;
 mod view;
 
 pub(crate) use names::qualified_name;
+pub(crate) use schema_objects::collations::adopt_collation;
+pub(crate) use tables::create::is_skipped;
 pub(crate) use tables::restored::create_restored;
 pub(crate) use tables::storage_parameters::suspends_expiry;
 pub(crate) use tables::table_options::report_expired;
@@ -75,6 +79,7 @@ async fn dispatch(ctx: &mut StatementContext<'_>, statement: &Ddl) -> Result<Out
         Ddl::CreateSequence(create) => sequence::create_sequence(ctx, create).await,
         Ddl::CreateEnum { name, labels } => types::create_type(ctx, name, labels).await,
         Ddl::CreateComposite { name, attributes } => types::composites::create(ctx, name, attributes).await,
+        Ddl::CreateRange(create) => types::ranges::create(ctx, create).await,
         Ddl::CreateDomain(create) => types::domains::create_domain(ctx, create).await,
         Ddl::CreateExtension(create) => extension::create_extension(ctx, create).await,
         Ddl::CreateTextSearch { kind, name, options } => text_search::create(ctx, *kind, name, options).await,
@@ -86,9 +91,12 @@ async fn dispatch(ctx: &mut StatementContext<'_>, statement: &Ddl) -> Result<Out
         Ddl::AlterExtension(name, change) => extension::alter_extension(ctx, name, change).await,
         Ddl::AlterTextSearch { kind, name, change } => text_search::alter(ctx, *kind, name, change).await,
         Ddl::Drop(objects) => drop_statement(ctx, objects).await,
-        Ddl::DropAbsent { kind, objects } => drop::drop_absent(ctx, kind, objects),
+        Ddl::DropAbsent { kind, objects, if_exists } => absent::drop_absent(ctx, kind, objects, *if_exists),
         Ddl::Refresh { name, concurrently, with_data } => {
             Box::pin(view::materialized::refresh(ctx, name, *concurrently, *with_data)).await
+        }
+        Ddl::Cluster { table, index } => {
+            Box::pin(tables::cluster::cluster(ctx, table.as_ref(), index.as_ref())).await
         }
         Ddl::Truncate(truncate) => tables::truncate::truncate(ctx, truncate).await,
         Ddl::Comment(target, text) => comment::comment(ctx, target, text.as_deref()).await,
@@ -97,6 +105,7 @@ async fn dispatch(ctx: &mut StatementContext<'_>, statement: &Ddl) -> Result<Out
         Ddl::ReassignOwned { roles, to } => privileges::reassign_owned(ctx, roles, to).await,
         Ddl::DropOwned { roles, cascade } => drop_owned(ctx, roles, *cascade).await,
         Ddl::Routine(statement) => Box::pin(routine::execute(ctx, statement)).await,
+        Ddl::SchemaObject(statement) => Box::pin(schema_objects::execute(ctx, statement)).await,
         Ddl::Trigger(statement) => Box::pin(trigger::execute(ctx, statement)).await,
         Ddl::CreatePolicy(create) => policy::create_policy(ctx, create).await,
         Ddl::AlterPolicy(alter) => policy::alter_policy(ctx, alter).await,

@@ -3,7 +3,7 @@
 use crate::outcome::Outcome;
 use crate::privileges::{authorize_maintenance, may_maintain};
 use datafusion::sql::sqlparser::ast::ObjectName;
-use quiver_analyzer::bind::{find_table, relation_name};
+use quiver_analyzer::bind::{catalog_context, find_table, relation_name};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState};
 use quiver_catalog::Table;
@@ -45,6 +45,19 @@ pub(crate) async fn execute(ctx: &mut StatementContext<'_>, command: &Maintenanc
                     "REINDEX CONCURRENTLY cannot run inside a transaction block",
                 ));
             }
+            if let Some(name) = name.as_ref().filter(|name| kind == "TABLE" && is_system(ctx, name)) {
+                if !crate::privileges::access(ctx).is_superuser() {
+                    return Err(Error::new(
+                        SqlState::INSUFFICIENT_PRIVILEGE,
+                        format!("must be owner of table {name}"),
+                    ));
+                }
+                if *concurrently {
+                    let message = "cannot reindex system catalogs concurrently";
+                    return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+                }
+                return Ok(Outcome::Done("REINDEX".to_owned()));
+            }
             let database = ctx.session.database_id;
             for table in reindexed(ctx, kind, name.as_ref())? {
                 if !has_committed_shards(ctx, &table) {
@@ -74,8 +87,23 @@ fn named(ctx: &StatementContext<'_>, names: &[ObjectName]) -> Result<Vec<Arc<Tab
     if names.is_empty() {
         return Ok(database.tables.values().cloned().collect());
     }
-    let tables = names.iter().map(|name| one(ctx, name)).collect::<Result<Vec<_>>>()?;
+    let tables = names
+        .iter()
+        .filter(|name| !is_system(ctx, name))
+        .map(|name| one(ctx, name))
+        .collect::<Result<Vec<_>>>()?;
     Ok(tables.iter().flat_map(|table| database.with_descendants(table)).collect())
+}
+
+/// Whether a name is that of a system catalog. Its rows are computed, so it has nothing to maintain.
+fn is_system(ctx: &StatementContext<'_>, name: &ObjectName) -> bool {
+    one(ctx, name).is_err()
+        && relation_name(name, &ctx.session.database).is_ok_and(|it| {
+            matches!(
+                quiver_pg_catalog::table(it.schema.as_deref(), &it.name, &catalog_context(ctx)),
+                Ok(Some(_))
+            )
+        })
 }
 
 fn one(ctx: &StatementContext<'_>, name: &ObjectName) -> Result<Arc<Table>> {

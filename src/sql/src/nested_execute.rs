@@ -1,4 +1,4 @@
-//! `EXECUTE name` as a part of something else: in `CREATE TABLE AS`, and in a query string of PL/pgSQL. It stands for the prepared
+//! `EXECUTE name` as a part of something else: in `CREATE TABLE AS`, in EXPLAIN, and in a query string of PL/pgSQL. It stands for the prepared
 //! statement with the arguments in place of its parameters.
 
 use datafusion::sql::sqlparser::ast::{self, Expr};
@@ -68,7 +68,7 @@ pub(crate) fn check_argument_count(name: &str, expected: usize, given: usize) ->
 fn type_name(ty: &SqlType) -> Result<String> {
     let brackets = if ty.leaf() == ty { "" } else { "[]" };
     match ty.leaf() {
-        SqlType::Enum(_) | SqlType::Record(_) => {
+        it if matches!(it, SqlType::Enum(_) | SqlType::Record(_)) || it.defined_range().is_some() => {
             Err(Error::unsupported("a parameter of a user-defined type in a nested EXECUTE"))
         }
         // The usual names would mean one character and one bit.

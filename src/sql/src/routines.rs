@@ -49,13 +49,7 @@ const INSTANCES_MAX: usize = 128;
 
 /// The interpreter of a new session.
 pub(crate) fn of_session() -> Calls {
-    Calls {
-        interpreter: Arc::new(Instances::default()),
-        site: Arc::default(),
-        depth: 0,
-        cursors: Arc::default(),
-        control: None,
-    }
+    Calls::new(Arc::new(Instances::default()))
 }
 
 /// The compiled routines of a session that are not running, the most recently used last. Each level of a recursion has its own.

@@ -2,6 +2,8 @@
 //! Parsed once; never rewritten as text.
 
 mod calls;
+mod copy_returning;
+mod cursor_places;
 mod error_details;
 mod explain;
 mod historical;
@@ -307,6 +309,7 @@ pub(crate) async fn analyze(
             let params = declared.iter().map(|ty| ty.clone().unwrap_or(SqlType::Text)).collect();
             let columns = match &parsed.statement {
                 Statement::Backup(command) => backup::columns(command),
+                Statement::ExplainUtility(options, _) => Some(explain::options(options)?.0.schema()),
                 _ => None,
             };
             Ok(Analyzed::new(parsed, params, columns, None))
@@ -351,6 +354,9 @@ fn bind_reading(
 fn bind_by(binder: &Binder, statement: &ast::Statement) -> Result<Bound> {
     Ok(match statement {
         ast::Statement::Query(query) if writes(query) => with::bind_with(binder, query)?,
+        ast::Statement::Query(query) if binder.extensions.returns_places => {
+            Bound::Query(cursor_places::with_places(binder.bind(query)?).into())
+        }
         ast::Statement::Query(query) => Bound::Query(binder.bind(query)?.into()),
         ast::Statement::Insert(insert) => Bound::Insert(dml::bind_insert(binder, insert)?),
         ast::Statement::Update(update) => Bound::Change(dml::bind_update(binder, update, None)?),
@@ -409,15 +415,16 @@ pub(crate) async fn execute(
     analyzed: &Analyzed,
     params: &[ParamValue],
 ) -> Result<Outcome> {
+    ctx.extensions = analyzed.parsed.extensions.clone();
     if ctx.settings.is_on("transaction_read_only")
         && let Some(command) = writing_command(&analyzed.parsed)
+        && !writing::is_only_temporary(ctx, analyzed)
     {
         let message = format!("cannot execute {command} in a read-only transaction");
         return Err(Error::new(SqlState::READ_ONLY_SQL_TRANSACTION, message));
     }
     // What a statement that failed has left.
     ctx.pending.suspend();
-    ctx.extensions = analyzed.parsed.extensions.clone();
     match &analyzed.parsed.statement {
         Statement::Plannable(statement) => {
             let types = &analyzed.params;
@@ -438,7 +445,11 @@ pub(crate) async fn execute(
             Ok(outcome)
         }
         Statement::Historical(query) => Box::pin(historical::execute(ctx, analyzed, query, params)).await,
+        Statement::Copy(copy) if let Some(write) = writing::copied_write(copy) => {
+            Box::pin(copy_returning::execute(ctx, &analyzed.parsed, copy, write)).await
+        }
         Statement::Copy(copy) => Box::pin(copy::execute(ctx, copy)).await,
+        Statement::ExplainUtility(options, of) => explain::utility::execute(ctx, options, of).await,
         Statement::Channel(command) => notifications::execute(ctx, command),
         Statement::Lock(statement) => Box::pin(lock_tables::execute(ctx, statement)).await,
         Statement::Maintenance(command) => Box::pin(maintenance::execute(ctx, command)).await,

@@ -127,7 +127,9 @@ fn runs_untrusted_code(catalog: &Catalog, database: &Database, table: &Arc<Table
     let has_code = |table: &Arc<Table>| {
         !table.calls.is_empty()
             || table.triggers.iter().any(|it| keys::fires_in_replica(it))
-            || table.columns.iter().any(|it| it.domain.is_some() && !it.dropped)
+            || table.columns.iter().any(|it| {
+                !it.dropped && (it.domain.is_some() || !database.inner_domains(&it.ty, None).is_empty())
+            })
     };
     database.routines.iter().any(|routine| !is_trusted(routine.owner))
         && std::iter::once(table).chain(&database.descendants(table.id)).any(has_code)

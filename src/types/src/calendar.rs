@@ -1,7 +1,14 @@
 //! Days, years and zones: what dates mean, not how they are written.
 
+mod days;
+mod posix;
+
+pub use days::{civil_from_days, days_from_civil, days_in_month};
+pub use posix::{PosixZone, posix_offset_s};
+
 use chrono::{DateTime, MappedLocalTime, NaiveDateTime, Offset, TimeZone};
 use chrono_tz::{OffsetName, Tz};
+use posix::offset_text;
 
 /// Microseconds of a day.
 pub const DAY_US: i64 = 86_400_000_000;
@@ -24,111 +31,54 @@ pub fn is_instant(us: i64) -> bool {
     us != i64::MAX && us != i64::MIN
 }
 
-/// (year, month, day) of a day since 1970 in the proleptic Gregorian calendar; year 0 is 1 BC.
-pub fn civil_from_days(days: i64) -> (i64, u32, u32) {
-    // Counted from 0000-03-01, so that the leap day ends a year.
-    let shifted = days + 719_468;
-    let era = shifted.div_euclid(146_097);
-    let day_of_era = shifted.rem_euclid(146_097);
-    let year_of_era = (day_of_era - day_of_era / 1_460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let month_from_march = (5 * day_of_year + 2) / 153;
-    let day = day_of_year - (153 * month_from_march + 2) / 5 + 1;
-    let month = if month_from_march < 10 { month_from_march + 3 } else { month_from_march - 9 };
-    let year = year_of_era + era * 400 + i64::from(month <= 2);
-    (year, month as u32, day as u32)
-}
-
-/// The day since 1970 of a date that exists.
-pub fn days_from_civil(year: i64, month: u32, day: u32) -> i64 {
-    let year = if month <= 2 { year - 1 } else { year };
-    let era = year.div_euclid(400);
-    let year_of_era = year.rem_euclid(400);
-    let month_from_march = i64::from((month + 9) % 12);
-    let day_of_year = (153 * month_from_march + 2) / 5 + i64::from(day) - 1;
-    let day_of_era = year_of_era * 365 + year_of_era / 4 - year_of_era / 100 + day_of_year;
-    era * 146_097 + day_of_era - 719_468
-}
-
-/// How many days a month has.
-pub fn days_in_month(year: i64, month: u32) -> u32 {
-    match month {
-        2 if year.rem_euclid(4) == 0 && (year.rem_euclid(100) != 0 || year.rem_euclid(400) == 0) => 29,
-        2 => 28,
-        4 | 6 | 9 | 11 => 30,
-        _ => 31,
-    }
-}
-
-/// A time zone: one of the IANA database, or an offset that never changes.
+/// A time zone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Zone {
     /// With the rules of a place.
     Named(Tz),
     /// Seconds east of Greenwich.
     Fixed(i32),
+    /// With rules in the notation of POSIX.
+    Posix(PosixZone),
 }
 
 impl Zone {
     /// Coordinated universal time.
     pub const UTC: Zone = Zone::Named(Tz::UTC);
 
-    /// The zone by its IANA name in any case, or by the name that [`Zone::name`] gives an offset.
+    /// The zone by its IANA name in any case, or in the notation of POSIX.
     pub fn named(name: &str) -> Option<Zone> {
         if let Some((_, west)) = name.strip_prefix('<').and_then(|rest| rest.split_once('>')) {
             return Some(Zone::Fixed(-i32::try_from(posix_offset_s(west)?).ok()?));
         }
         let in_any_case =
             || chrono_tz::TZ_VARIANTS.iter().copied().find(|zone| zone.name().eq_ignore_ascii_case(name));
-        name.parse().ok().or_else(in_any_case).map(Zone::Named)
+        name.parse()
+            .ok()
+            .or_else(in_any_case)
+            .map(Zone::Named)
+            .or_else(|| PosixZone::parse(name).map(Zone::Posix))
     }
 
     /// The IANA name, or an offset as POSIX and PostgreSQL write it: `<-01:30>+01:30`.
     pub fn name(self) -> String {
         match self {
             Zone::Named(zone) => zone.name().to_owned(),
+            Zone::Posix(zone) => zone.to_string(),
             Zone::Fixed(east_s) => format!("<{}>{}", offset_text(east_s), offset_text(-east_s)),
         }
     }
 
-    /// What the zone's time is called at an instant, such as `CEST`.
-    pub fn abbreviation_at(self, instant_us: i64) -> Option<String> {
+    /// What the zone's time is called at an instant, such as `CEST`. The time zone database calls many zones by their offset, as in `+0545`.
+    pub fn abbreviation_at(self, instant_us: i64) -> String {
         match self {
-            Zone::Named(zone) => {
-                let instant = DateTime::from_timestamp_micros(instant_us)?.naive_utc();
-                zone.offset_from_utc_datetime(&instant).abbreviation().map(str::to_owned)
-            }
-            Zone::Fixed(east_s) => Some(offset_text(east_s)),
+            Zone::Named(zone) => tabulated_offset(zone, instant_us)
+                .and_then(|offset| offset.abbreviation().map(str::to_owned))
+                .unwrap_or_else(|| offset_text(offset_at_s(self, instant_us)).replace(':', "")),
+            Zone::Fixed(east_s) => offset_text(east_s),
+            Zone::Posix(zone) => zone.at(instant_us).abbreviation(),
         }
     }
-}
-
-fn offset_text(offset_s: i32) -> String {
-    let (sign, seconds) = (if offset_s < 0 { '-' } else { '+' }, offset_s.abs());
-    let text = format!("{sign}{:02}:{:02}:{:02}", seconds / 3_600, seconds / 60 % 60, seconds % 60);
-    text.trim_end_matches(":00").to_owned()
-}
-
-/// The seconds west of Greenwich of a zone that is named as POSIX has it: `+05:30`, `-8`, `UTC+3`.
-pub fn posix_offset_s(name: &str) -> Option<i64> {
-    let digits = name.trim_start_matches(|c: char| c.is_ascii_alphabetic());
-    if name.len() - digits.len() == 1 || name.contains('/') {
-        return None;
-    }
-    let (sign, digits) = match (digits.strip_prefix('-'), digits.strip_prefix('+')) {
-        (Some(digits), _) => (-1, digits),
-        (_, Some(digits)) => (1, digits),
-        _ => (1, digits),
-    };
-    let parts = digits.split(':').map(|part| part.parse::<u8>().ok().map(i64::from));
-    let parts = parts.collect::<Option<Vec<i64>>>()?;
-    let seconds = match parts.as_slice() {
-        [hours] => hours * 3_600,
-        [hours, minutes] => hours * 3_600 + minutes * 60,
-        [hours, minutes, seconds] => hours * 3_600 + minutes * 60 + seconds,
-        _ => return None,
-    };
-    (seconds <= 167 * 3_600).then_some(sign * seconds)
 }
 
 /// The tables of zones end with this year.
@@ -150,23 +100,30 @@ fn tabulated_us(us: i64) -> i64 {
 
 /// The zone's offset east of Greenwich, in seconds, at an instant. Instants that chrono cannot hold count as UTC.
 pub fn offset_at_s(zone: Zone, instant_us: i64) -> i32 {
-    let zone = match zone {
-        Zone::Named(zone) => zone,
-        Zone::Fixed(east_s) => return east_s,
-    };
-    match DateTime::from_timestamp_micros(tabulated_us(instant_us)) {
-        Some(instant) => zone.offset_from_utc_datetime(&instant.naive_utc()).fix().local_minus_utc(),
-        None => 0,
+    match zone {
+        Zone::Named(zone) => tabulated_offset(zone, instant_us).map_or(0, |it| it.fix().local_minus_utc()),
+        Zone::Fixed(east_s) => east_s,
+        Zone::Posix(zone) => zone.at(instant_us).east_s,
     }
+}
+
+fn tabulated_offset(zone: Tz, instant_us: i64) -> Option<<Tz as TimeZone>::Offset> {
+    Some(
+        zone.offset_from_utc_datetime(
+            &DateTime::from_timestamp_micros(tabulated_us(instant_us))?.naive_utc(),
+        ),
+    )
 }
 
 /// The instant of a wall-clock time in a zone. A time that a clock change skips is read with the offset before it, one that
 /// comes twice with standard time, as in PostgreSQL.
 pub fn instant_of_local_us(zone: Zone, local_us: i64) -> i64 {
+    let with_offset = |east_s: i32| local_us.saturating_sub(i64::from(east_s) * 1_000_000);
     let zone = match zone {
         Zone::Named(zone) => zone,
-        Zone::Fixed(_) if !is_instant(local_us) => return local_us,
-        Zone::Fixed(east_s) => return local_us.saturating_sub(i64::from(east_s) * 1_000_000),
+        _ if !is_instant(local_us) => return local_us,
+        Zone::Fixed(east_s) => return with_offset(east_s),
+        Zone::Posix(zone) => return with_offset(zone.local_offset_s(local_us)),
     };
     let Some(local) = DateTime::from_timestamp_micros(tabulated_us(local_us)).map(|local| local.naive_utc())
     else {
@@ -179,7 +136,7 @@ pub fn instant_of_local_us(zone: Zone, local_us: i64) -> i64 {
         }
         MappedLocalTime::None => offset_before(zone, local),
     };
-    local_us.saturating_sub(i64::from(offset_s) * 1_000_000)
+    with_offset(offset_s)
 }
 
 fn offset_before(zone: Tz, local: NaiveDateTime) -> i32 {

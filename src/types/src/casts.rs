@@ -58,12 +58,12 @@ pub struct CastStyle {
 impl CastStyle {
     /// For functions whose arguments do not depend on the session.
     pub fn utc() -> CastStyle {
-        CastStyle {
-            input: InputStyle { time_zone: Zone::UTC, now_us: 0, date_order: Default::default() },
-            output: OutputStyle::default(),
-            oids: None,
-            session: None,
-        }
+        CastStyle { input: InputStyle::default(), output: OutputStyle::default(), oids: None, session: None }
+    }
+
+    /// This style with [`OutputStyle::portable`].
+    pub fn portable(&self) -> CastStyle {
+        CastStyle { output: self.output.clone().portable(), ..self.clone() }
     }
 
     /// The style for a cast that happens now.
@@ -136,7 +136,7 @@ pub fn cast_array(
         (SqlType::Timestamptz(_), SqlType::Timetz(_)) => zoned_time::from_instants(array, &style.input),
         (SqlType::Timetz(_), SqlType::Time(_)) => Ok(zoned_time::to_times(array)),
         (SqlType::Range(kind), SqlType::Multirange(_)) => {
-            map_bytes(array, |bytes| Ok(Multirange::from_iter([Range::decode(*kind, bytes)?]).encode()))
+            map_bytes(array, |bytes| Ok(Multirange::from_iter([Range::decode(kind, bytes)?]).encode()))
         }
         (SqlType::Geometry(from), SqlType::Geometry(to)) => {
             map_bytes(array, |bytes| geometry::converted(*from, *to, bytes))

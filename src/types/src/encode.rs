@@ -7,9 +7,11 @@ mod list;
 pub(crate) mod range;
 mod record;
 pub mod scalar;
+mod styles;
 #[cfg(test)]
 mod tests;
 mod vector;
 
 pub use column::{ColumnEncoder, ObjectNames, OutputStyle};
 pub use list::put_sized;
+pub use styles::{DateStyle, IntervalStyle};

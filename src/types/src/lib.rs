@@ -19,6 +19,7 @@ mod network;
 mod numeric_casts;
 pub mod oids;
 pub mod regexp;
+pub mod snapshot;
 pub mod vector;
 mod zoned_time;
 

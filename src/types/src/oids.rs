@@ -1,6 +1,6 @@
 //! SQL types as PostgreSQL numbers them: type oids, lengths and modifiers. pg_type shows the same.
 
-use quiver_base::ranges::RangeKind;
+use quiver_base::ranges::{DefinedRange, RangeKind};
 use quiver_base::{Shape, SqlType};
 
 /// `vector` of the vector extension. Extensions get oids from 16384 on in PostgreSQL; clients look this one up by name.
@@ -33,9 +33,9 @@ pub fn enum_type(number: u32) -> u32 {
     ENUM_TYPES + 2 * (number % ((ROW_TYPES - ENUM_TYPES) / 2))
 }
 
-/// The enum type that an oid is of, or is the type of arrays of.
+/// The enum, domain or user-defined range or multirange type behind an oid, and whether the oid is that of its arrays.
 pub fn enum_of(ty: u32) -> Option<(u32, bool)> {
-    (ENUM_TYPES..ROW_TYPES).contains(&ty).then_some((ty & !1, ty % 2 == 1))
+    (DefinedRange::OIDS.start..ROW_TYPES).contains(&ty).then_some((ty & !1, ty % 2 == 1))
 }
 
 /// The type of a table's or view's rows: each relation brings one, of an oid that follows from its own.
@@ -121,9 +121,14 @@ fn base(ty: &SqlType) -> (u32, u32, i16) {
         SqlType::Multirange(RangeKind::Timestamptz) => (4534, 6153, -1),
         SqlType::Multirange(RangeKind::Date) => (4535, 6155, -1),
         SqlType::Multirange(RangeKind::Int8) => (4536, 6157, -1),
+        SqlType::Range(RangeKind::Defined(it)) => (it.oid, it.oid + 1, -1),
+        SqlType::Multirange(RangeKind::Defined(it)) => (it.oid + 2, it.oid + 3, -1),
         SqlType::Money => (790, 791, 8),
         SqlType::Macaddr => (829, 1040, 6),
         SqlType::Macaddr8 => (774, 775, 8),
+        SqlType::Lsn => (3220, 3221, 8),
+        SqlType::Snapshot => (5038, 5039, -1),
+        SqlType::TxidSnapshot => (2970, 2949, -1),
         SqlType::Geometry(Shape::Point) => (600, 1017, 16),
         SqlType::Geometry(Shape::Lseg) => (601, 1018, 32),
         SqlType::Geometry(Shape::Path) => (602, 1019, -1),
@@ -283,9 +288,13 @@ pub fn type_among(oid: u32, types: &[SqlType]) -> Option<SqlType> {
         SqlType::Enum(_) | SqlType::Record(_) if base(ty).1 == oid => {
             Some(SqlType::Array(Box::new(ty.clone())))
         }
-        _ => None,
+        _ => {
+            let (_, range) = ty.leaf().defined_range().filter(|(_, it)| it.oid == oid & !3)?;
+            let item = DefinedRange::sql_type(oid & !1, range.names.clone())?;
+            Some(if oid % 2 == 1 { SqlType::Array(Box::new(item)) } else { item })
+        }
     };
-    let is_named = |ty: &&SqlType| told_oid(ty) >= ENUM_TYPES;
+    let is_named = |ty: &&SqlType| told_oid(ty) >= DefinedRange::OIDS.start;
     type_of_oid(oid).or_else(|| types.iter().filter(is_named).find_map(of))
 }
 

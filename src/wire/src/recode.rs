@@ -81,6 +81,8 @@ fn convert(ty: &SqlType, bytes: &[u8], text: &dyn Fn(&[u8]) -> Result<Vec<u8>>) 
             let dimensions = bytes.first_chunk().map_or(0, |count| u32::from_be_bytes(*count) as usize);
             items(12 + 8 * dimensions.min(6), Some(element))
         }
+        SqlType::Range(kind) => items(1, Some(&kind.element())),
+        SqlType::Multirange(kind) => items(4, Some(&SqlType::Range(kind.clone()))),
         SqlType::Record(_) => items(4, None),
         SqlType::Hstore => items(4, Some(&SqlType::Text)),
         // Each lexeme is followed by the number of its positions, and these.

@@ -28,7 +28,7 @@ use notes::{Notes, Target, Use};
 use parking_lot::Mutex;
 use printer::Form;
 use quiver_base::{Error, Result, SqlType, TableId};
-use quiver_catalog::{Database, Routine, Table};
+use quiver_catalog::{Database, Resolution, Routine, Table, enum_within};
 use quiver_exec::Engine;
 use quiver_parser::{Extensions, Statement, parse_expression, text_of};
 use quiver_pg_catalog::Resolver;
@@ -103,6 +103,10 @@ impl Binder {
     pub fn with_fixed_constants(&self, routine: Arc<Routine>) -> Option<String> {
         let (binder, site) = (self.clone().for_definition(), &Site::Body(routine.clone()));
         let written = binder.resolve_written(site, &routine.body).ok()?;
+        // Only the printer can give an operator its schema.
+        if !written.notes.operators.is_empty() {
+            return self.define(site, &routine.body).ok().map(|it| it.sql);
+        }
         // The tree has the schemas of the objects that its constants name.
         let mut tree = written.tree.clone();
         constants::replace(&mut tree, &constants::without_session(&binder, site, &written));
@@ -117,6 +121,16 @@ impl Binder {
     /// Resolves a definition that the catalog stores.
     pub fn resolve(&self, site: &Site, sql: &str) -> Result<Resolved> {
         self.for_site(site).resolve_text(site, sql, true)
+    }
+
+    /// What the catalog records of a stored definition, or `None` if it does not resolve.
+    pub fn resolution(&self, site: &Site, sql: &str) -> Option<Resolution> {
+        let resolved = self.resolve(site, sql).ok()?;
+        let mut objects = resolved.needs();
+        objects
+            .extend(resolved.notes.constants.iter().filter_map(|(_, ty)| enum_within(ty)).map(Object::Type));
+        let names = mentions::function_and_type_names(&resolved.tree);
+        Some(Resolution { objects: objects.into_iter().map(Object::stored).collect(), names })
     }
 
     /// A stored expression with casts on the constants that are read as values of a column's type, so that they keep that type when the
@@ -224,10 +238,10 @@ struct OfCatalogs(Arc<Engine>);
 quiver_base::opaque_debug!(OfCatalogs);
 
 impl Resolver for OfCatalogs {
-    fn needs(&self, context: &CatalogContext, site: &Site, sql: &str) -> Option<BTreeSet<Object>> {
+    fn resolution(&self, context: &CatalogContext, site: &Site, sql: &str) -> Option<Resolution> {
         let mut binder = Binder::without_rows(Arc::new(context.clone()), &self.0);
         binder.site = Some(Arc::default());
-        Some(binder.resolve(site, sql).ok()?.needs())
+        binder.resolution(site, sql)
     }
 }
 

@@ -9,6 +9,7 @@ mod conditions;
 mod fusion;
 mod json_constructors;
 pub(super) mod literals;
+mod outer_aggregates;
 pub(super) mod rows;
 pub(super) mod set_returning;
 mod subqueries;
@@ -180,7 +181,16 @@ impl Analyzer<'_> {
             }
             _ if rows::items(left).is_some() => self.row_operator(left, op, right),
             _ => {
-                let operands = (self.expr(left)?, self.expr(right)?);
+                use BinaryOperator::{Eq, Gt, GtEq, Lt, LtEq, NotEq};
+                let read = if matches!(op, Eq | NotEq | Lt | LtEq | Gt | GtEq) {
+                    Self::compared_value
+                } else {
+                    Self::expr
+                };
+                let operands = (read(self, left)?, read(self, right)?);
+                if let Some(value) = self.defined_operator(op, [left, right], [&operands.0, &operands.1])? {
+                    return Ok(value);
+                }
                 // `~<~` and its relatives compare bytes under any collation.
                 if !self.scope.collation.is_default() && op.to_string().contains('~') {
                     self.scope.collation = Derivation::Default;

@@ -16,6 +16,7 @@ pub(super) mod overloads;
 mod populate;
 pub(super) mod resolve;
 mod send;
+mod support;
 pub(super) mod text_search;
 pub(super) mod trigram;
 pub(super) mod vectors;

@@ -7,6 +7,7 @@ pub(super) mod comparison;
 pub(super) mod conditions;
 mod date_bounds;
 mod hooks;
+mod images;
 mod numbers;
 pub(super) mod numeric_comparison;
 pub(super) mod pairwise;

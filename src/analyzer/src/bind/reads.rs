@@ -11,6 +11,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 /// Shared by all binders of a statement.
 #[derive(Debug, Default)]
 pub struct Reads {
+    /// How many conditions of domains are being compiled within each other.
+    pub(super) domain_depth: Mutex<u8>,
     names: Mutex<Vec<(RelationName, Vec<String>, Relation)>>,
     /// Tables that foreign keys lead to.
     linked: Mutex<Vec<(TableId, Option<Arc<Table>>)>>,
@@ -112,6 +114,7 @@ impl Reads {
             && now.domains.ptr_eq(&before.domains)
             && now.composites.ptr_eq(&before.composites)
             && now.routines.ptr_eq(&before.routines)
+            && now.objects.ptr_eq(&before.objects)
             && now.text_search.ptr_eq(&before.text_search)
             && now.extensions.ptr_eq(&before.extensions)
             && self.linked.lock().iter().all(|(id, linked)| is_same(id, linked))

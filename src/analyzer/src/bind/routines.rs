@@ -6,6 +6,7 @@ mod aggregates;
 mod compiled;
 mod inline;
 mod invocation;
+mod operators;
 mod resolve;
 mod types;
 mod variables;
@@ -86,6 +87,11 @@ impl Binder {
             _ => &[],
         };
         let Some(mut call) = analyzer.routine_call(&node.name, args, true)? else {
+            if Analyzer::new(self).expression(&ast::Expr::Function(node.clone()), Clause::Select).is_ok() {
+                let message = format!("{} is not a procedure", node.name);
+                return Err(Error::new(SqlState::WRONG_OBJECT_TYPE, message)
+                    .with_hint("To call a function, use SELECT."));
+            }
             let values: Vec<Expr> = analyzer.given_arguments(args)?.into_iter().map(|it| it.value).collect();
             let error = undefined_function(&node.name.to_string(), &analyzer.typing().all_of(&values)?);
             return Err(Error::new(error.state(), error.message().replacen("function", "procedure", 1)));
@@ -135,14 +141,13 @@ impl Analyzer<'_> {
         if gives_rows { Ok(row) } else { Ok(records::fields(row, &typing)?.swap_remove(0).1) }
     }
 
-    /// A call in FROM, which the query knows as `relation`.
-    pub(super) fn routine_rows(
-        &mut self,
-        mut call: RoutineCall,
+    /// Gives a call in FROM its column definitions. Returns the name of its only column, unless it returns records.
+    fn define_columns(
+        &self,
+        call: &mut RoutineCall,
         definitions: &[(&Ident, &DataType)],
         relation: String,
-        ordinality: bool,
-    ) -> Result<AnalyzedQuery> {
+    ) -> Result<Option<String>> {
         if call.is_aggregate() {
             return Err(Error::new(
                 SqlState::GROUPING_ERROR,
@@ -163,7 +168,29 @@ impl Analyzer<'_> {
                 SqlType::Record(Box::new(RecordType { oid: None, fields: fields.collect::<Result<_>>()? }));
         }
         let output = call.callee.routine.outputs().map(|it| it.name.clone()).find(|name| !name.is_empty());
-        let only_name = (!call.gives_records()).then(|| output.unwrap_or(relation));
+        Ok((!call.gives_records()).then(|| output.unwrap_or(relation)))
+    }
+
+    /// A call beside others in ROWS FROM: the array of its rows, and the name of its only column.
+    pub(super) fn routine_array(
+        &self,
+        mut call: RoutineCall,
+        definitions: &[(&Ident, &DataType)],
+    ) -> Result<(Expr, Option<String>)> {
+        let name = call.callee.routine.name.clone();
+        let only_name = self.define_columns(&mut call, definitions, name)?;
+        Ok((self.invocation(call, CallKind::Rows), only_name))
+    }
+
+    /// A call in FROM, which the query knows as `relation`.
+    pub(super) fn routine_rows(
+        &mut self,
+        mut call: RoutineCall,
+        definitions: &[(&Ident, &DataType)],
+        relation: String,
+        ordinality: bool,
+    ) -> Result<AnalyzedQuery> {
+        let only_name = self.define_columns(&mut call, definitions, relation)?;
         let mut rows =
             match (!ordinality && !self.binder.is_resolving()).then(|| self.inlined_rows(&call)).flatten() {
                 Some(rows) => rows,

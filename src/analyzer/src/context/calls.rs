@@ -22,7 +22,7 @@ use quiver_settings::Settings;
 use quiver_wire::notice::Notice;
 use std::mem::swap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI32, Ordering};
+use std::sync::atomic::{AtomicI32, AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc, oneshot};
@@ -125,11 +125,39 @@ pub struct Calls {
     pub cursors: Arc<Mutex<Cursors>>,
     /// Present if a routine that the statement runs may end the transaction.
     pub control: Option<TransactionControl>,
+    /// The innermost routine around the statement.
+    running: Option<Arc<Running>>,
+}
+
+/// A routine that has been called and has not returned.
+struct Running {
+    routine: Arc<Routine>,
+    kind: CallKind,
+    site: Arc<CallSite>,
+    caller: Option<Arc<Running>>,
 }
 
 quiver_base::opaque_debug!(Calls);
 
 impl Calls {
+    /// The calls of a new session.
+    pub fn new(interpreter: Arc<dyn Interpreter>) -> Calls {
+        Calls {
+            interpreter,
+            site: Arc::default(),
+            depth: 0,
+            cursors: Arc::default(),
+            control: None,
+            running: None,
+        }
+    }
+
+    /// The routines around the statement with their current lines, the innermost first.
+    pub fn stack(&self) -> impl Iterator<Item = (&Routine, CallKind, u64)> {
+        std::iter::successors(self.running.as_deref(), |it| it.caller.as_deref())
+            .map(|it| (it.routine.as_ref(), it.kind, it.site.line.load(Ordering::Relaxed)))
+    }
+
     /// What the statements of a callee need, or those that run as another role on behalf of this statement.
     pub fn nested(&self, site: Arc<CallSite>, callee: Option<&Callee>) -> Calls {
         let is_trigger = callee.is_some_and(|it| it.kind == CallKind::Trigger);
@@ -139,7 +167,18 @@ impl Calls {
         callers.clone_from(&self.site.callers.lock());
         callers.extend(callee.map(|it| it.routine.oid));
         drop(callers);
+        let caller = self.running.clone();
+        let running = match callee {
+            Some(it) => Some(Arc::new(Running {
+                routine: it.routine.clone(),
+                kind: it.kind,
+                site: site.clone(),
+                caller,
+            })),
+            None => caller,
+        };
         Calls {
+            running,
             interpreter: self.interpreter.clone(),
             site,
             depth: self.depth + 1,
@@ -207,6 +246,8 @@ pub struct CallSite {
     pub trigger_depth: AtomicI32,
     /// The oids of the routines that are running around the site's statements.
     pub(crate) callers: Mutex<Vec<u32>>,
+    /// The line of the statement that the site's routine is running.
+    pub line: AtomicU64,
 }
 
 quiver_base::opaque_debug!(CallSite);

@@ -1,9 +1,10 @@
 //! The cursors that the routines of the current statement have opened. The session takes over those that are open when the statement ends.
 
-use arrow::array::RecordBatch;
-use arrow::datatypes::SchemaRef;
+use arrow::array::{AsArray, RecordBatch};
+use arrow::datatypes::{FieldRef, Int64Type, Schema, SchemaRef};
 use datafusion::execution::SendableRecordBatchStream;
-use quiver_base::{Reservation, SqlType};
+use quiver_base::{Reservation, RowId, ShardId, SqlType};
+use quiver_cluster::RowRef;
 use quiver_exec::CursorRows;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,15 +29,35 @@ pub struct CursorPlace {
     pub locked: Option<Arc<CursorRows>>,
     /// Counted from 0. `None` before the first row and after the last.
     pub position: Option<usize>,
+    /// The stored row, if the cursor scans one table without locks.
+    pub scanned: Option<RowRef>,
+}
+
+impl CursorPlace {
+    /// The columns that say where the rows of a cursor are stored. No statement can contain these names.
+    pub const COLUMNS: [&str; 2] = ["\0shard", "\0row"];
+
+    /// The columns of a cursor's query, without the two that may follow with the shard and the id of each row.
+    pub fn visible_columns(schema: &Schema) -> &[FieldRef] {
+        match &schema.fields()[..] {
+            [visible @ .., _, last] if last.name() == CursorPlace::COLUMNS[1] => visible,
+            all => all,
+        }
+    }
+
+    /// Where the last of some rows of a cursor is stored, if they have these two columns.
+    pub fn of_last_row(rows: &RecordBatch) -> Option<RowRef> {
+        let mut hidden = rows.columns()[CursorPlace::visible_columns(rows.schema_ref()).len()..].iter();
+        let mut next =
+            || Some(hidden.next()?.as_primitive_opt::<Int64Type>()?.values().last()?.cast_unsigned());
+        Some(RowRef { shard: ShardId(next()?), row: RowId(next()?) })
+    }
 }
 
 impl Cursors {
     /// The place of an open cursor.
     pub fn place(&self, name: &str) -> Option<CursorPlace> {
-        let of_routine = self.open.get(name).map(|it| CursorPlace {
-            locked: it.locked.clone(),
-            position: it.position.checked_sub(1).filter(|at| *at < it.count()),
-        });
+        let of_routine = self.open.get(name).map(OpenCursor::place);
         of_routine.or_else(|| Some(self.of_session.iter().find(|(it, _)| it == name)?.1.clone()))
     }
 }
@@ -68,6 +89,13 @@ pub struct OpenCursor {
 }
 
 impl OpenCursor {
+    /// The row on which it stands.
+    pub fn place(&self) -> CursorPlace {
+        let position = self.position.checked_sub(1).filter(|at| *at < self.count());
+        let scanned = position.and_then(|at| CursorPlace::of_last_row(&self.row(at)));
+        CursorPlace { locked: self.locked.clone(), position, scanned }
+    }
+
     /// The number of rows that have been read.
     pub fn count(&self) -> usize {
         self.rows.last().map_or(0, |(_, end)| *end)

@@ -181,7 +181,7 @@ impl PartitionDirectory {
         // Constraints on these types are about one stored form of a value, and bounds are about all of its forms.
         let has_one_form = |ty: &&SqlType| {
             use SqlType::{Bpchar, Float4, Float8, Interval, Numeric};
-            !matches!(ty, Bpchar(_) | Float4 | Float8 | Interval(_) | Numeric(_))
+            !matches!(ty.leaf(), Bpchar(_) | Float4 | Float8 | Interval(_) | Numeric(_))
         };
         let ty = self.types.first().filter(has_one_form).filter(|_| self.strategy != PartitionStrategy::Hash);
         let Some(key) = ty.and_then(|ty| Possible::of(allowed, self.strategy, ty)) else { return false };

@@ -12,7 +12,18 @@ pub(super) type Encoded = Option<Vec<u8>>;
 const SIGN_BIT: u64 = 1 << 63;
 
 /// Whether a table can be partitioned by values of this type.
-pub fn is_partition_key_type(ty: &SqlType) -> bool {
+pub fn is_partition_key_type(ty: &SqlType, strategy: PartitionStrategy) -> bool {
+    match ty {
+        // The text of such a bound would not follow a renamed label.
+        SqlType::Array(item) if matches!(**item, SqlType::Enum(_)) => false,
+        SqlType::Array(item) => is_scalar_key_type(item) && !matches!(**item, SqlType::Bpchar(_)),
+        SqlType::Money | SqlType::Range(_) => strategy != PartitionStrategy::Hash && !ty.has_canonical_form(),
+        _ => is_scalar_key_type(ty),
+    }
+}
+
+/// Whether this is one of the types by which every strategy, and every release with partitions, can place rows.
+pub fn is_scalar_key_type(ty: &SqlType) -> bool {
     use SqlType::*;
     matches!(ty, Bool | Int2 | Int4 | Int8 | Float4 | Float8 | Numeric(_) | Oid | Enum(_) | Uuid | Bytea)
         || matches!(ty, Text | Varchar(_) | Bpchar(_) | Name)
@@ -77,6 +88,14 @@ pub(super) fn sort_keys(values: &ArrayRef, ty: &SqlType) -> Result<Vec<Encoded>>
         DataType::Float64 => {
             values.as_primitive::<Float64Type>().iter().map(|value| value.map(of_float)).collect()
         }
+        DataType::List(_) => {
+            let of_items = |items: ArrayRef| sort_keys(&items, ty.leaf()).map(array_key);
+            values
+                .as_list::<i32>()
+                .iter()
+                .map(|items| items.map(of_items).transpose())
+                .collect::<Result<_>>()?
+        }
         // The encoding of unique keys preserves the order of all other types.
         _ => {
             let encoder = KeyEncoder::new(std::slice::from_ref(values))?;
@@ -87,4 +106,11 @@ pub(super) fn sort_keys(values: &ArrayRef, ty: &SqlType) -> Result<Vec<Encoded>>
             (0..values.len()).map(encode).collect()
         }
     })
+}
+
+/// Joins the keys of an array's items. Each byte of an item follows a 1 and the item ends with a 0, so that it sorts before a longer
+/// one. NULL is a 2, which sorts last.
+fn array_key(items: Vec<Encoded>) -> Vec<u8> {
+    let framed = |item: Vec<u8>| item.into_iter().flat_map(|byte| [1, byte]).chain([0]).collect();
+    items.into_iter().flat_map(|item| item.map_or(vec![2], framed)).collect()
 }

@@ -20,6 +20,7 @@ impl CatalogObject {
             | CatalogObject::Extensions(_)
             | CatalogObject::TextSearch(_)
             | CatalogObject::External(..)
+            | CatalogObject::SchemaObject(..)
             | CatalogObject::Acl(..) => None,
         }
     }

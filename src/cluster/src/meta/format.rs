@@ -38,6 +38,7 @@ pub(crate) enum Version {
     /// BM25 indexes of technical text. A suspended time to live. BRIN indexes, btree indexes over `jsonb`, and `fuzzystrmatch`. Models and
     /// subscriptions. Exclusion constraints, `btree_gist`, and gist and spgist indexes over ranges and scalars. Multiranges, `money`, MAC
     /// addresses and geometric types. Aggregates, domains over user-defined types, and disabled foreign keys.
+    /// User-defined collations and operators, and statistics objects.
     Ninth,
 }
 
@@ -117,7 +118,10 @@ impl Stored for CatalogEdit {
             CatalogEdit::DropTextSearch(_, _) => Version::Seventh,
             CatalogEdit::PutRoutine(_, routine) => routine.format(),
             CatalogEdit::DropRoutine(_, _) => Version::Eighth,
-            CatalogEdit::PutExternal(_, _) | CatalogEdit::DropExternal(_, _) => Version::Ninth,
+            CatalogEdit::PutExternal(_, _)
+            | CatalogEdit::DropExternal(_, _)
+            | CatalogEdit::PutSchemaObject(_, _)
+            | CatalogEdit::DropSchemaObject(_, _) => Version::Ninth,
             CatalogEdit::PutExtension(_, name, _) => of_extension(name),
             CatalogEdit::DropDatabase(_)
             | CatalogEdit::DropRole(_)
@@ -168,7 +172,7 @@ impl Stored for CatalogObject {
             CatalogObject::Acl(_, _) => Version::Sixth,
             CatalogObject::TextSearch(_) => Version::Seventh,
             CatalogObject::Routine(_, _) => Version::Eighth,
-            CatalogObject::External(_, _) => Version::Ninth,
+            CatalogObject::External(_, _) | CatalogObject::SchemaObject(_, _) => Version::Ninth,
         }
     }
 }
@@ -230,6 +234,7 @@ impl Stored for Database {
             domains,
             text_search,
             routines,
+            objects,
             externals,
             extensions,
             comments: _,
@@ -249,7 +254,7 @@ impl Stored for Database {
             .max(newest(domains.values()))
             .max(newest(text_search.iter()))
             .max(newest(routines.iter()))
-            .max(Version::Ninth.when(!externals.is_empty()))
+            .max(Version::Ninth.when(!externals.is_empty() || !objects.is_empty()))
             .max(extensions.keys().map(|name| of_extension(name)).max().unwrap_or(Version::First))
     }
 }
@@ -280,6 +285,7 @@ impl Stored for Table {
             row_security,
             triggers,
             calls,
+            resolved: _,
             partitioning,
             partition_of,
         } = self;
@@ -297,9 +303,17 @@ impl Stored for Table {
             .max(Version::Ninth.when(indexes.iter().any(is_sorted_gist)))
             .max(newest(referrers))
             .max(Version::Ninth.when(!disabled_foreign_keys.is_empty()))
+            .max(Version::Ninth.when(self.of_type().is_some()))
+            .max(
+                Version::Ninth
+                    .when(!self.partition_key_types().iter().all(quiver_catalog::is_scalar_key_type)),
+            )
             .max(row_security.format())
             .max(Version::Eighth.when(self.is_materialized()))
             .max(newest(triggers))
+            .max(Version::Ninth.when(
+                partitioning.is_some() && triggers.iter().any(|it| it.transition_tables != [None, None]),
+            ))
             .max(Version::Eighth.when(!calls.is_empty()))
             .max(Version::Sixth.when(partitioning.is_some() || partition_of.is_some()))
     }
@@ -321,6 +335,7 @@ impl Stored for Column {
             collation,
         } = self;
         let own = Version::Second.when(generated.is_some() || domain.is_some());
+        let own = own.max(Version::Ninth.when(domain.map(quiver_catalog::domain_of) != *domain));
         let own = own.max(Version::Seventh.when(collation.is_some()));
         own.max(ty.format()).max(newest(default)).max(newest(identity))
     }
@@ -345,7 +360,9 @@ impl Stored for Constraint {
         let Constraint { id: _, name: _, kind } = self;
         match kind {
             ConstraintKind::PrimaryKey { index: _ } | ConstraintKind::Unique { index: _ } => Version::First,
-            ConstraintKind::Check { sql: _, columns: _, not_valid } => Version::Second.when(*not_valid),
+            ConstraintKind::Check { sql: _, columns: _, not_valid, no_inherit } => {
+                Version::Second.when(*not_valid).max(Version::Ninth.when(*no_inherit))
+            }
             ConstraintKind::ForeignKey(key) => key.format(),
             ConstraintKind::Exclusion { index: _ } => Version::Ninth,
         }
@@ -452,7 +469,17 @@ impl Stored for VectorIndexKind {
 
 impl Stored for KeyColumn {
     fn format(&self) -> Version {
-        let KeyColumn { column: _, descending: _, nulls_first: _, expression, class, exclusion } = self;
+        let KeyColumn {
+            column: _,
+            descending: _,
+            nulls_first: _,
+            expression,
+            class,
+            exclusion,
+            class_parameters: _,
+            statistics: _,
+            collation: _,
+        } = self;
         let is_maxsim = class.as_ref().is_some_and(|class| class.ends_with("_maxsim_ops"));
         newest(expression).max(Version::Seventh.when(is_maxsim)).max(Version::Ninth.when(exclusion.is_some()))
     }
@@ -480,6 +507,7 @@ impl Stored for Sequence {
             min: _,
             max: _,
             cycle: _,
+            cache: _,
             next: _,
             exhausted: _,
             owned_by: _,
@@ -516,9 +544,10 @@ mod tests {
 
         let ty = EnumType { oid: 20_001, name: "mood".to_owned(), labels: Vec::new() };
         assert_eq!(SqlType::Array(Box::new(SqlType::Enum(Box::new(ty.clone())))).format(), Version::Second);
-        database
-            .types
-            .insert(ty.oid, Arc::new(UserType { schema: 2_200, name: ty.name.clone(), owner: 10, ty }));
+        database.types.insert(
+            ty.oid,
+            Arc::new(UserType { schema: 2_200, name: ty.name.clone(), owner: 10, ty, range: None }),
+        );
         assert_eq!(Version::of_edits(&put(&database)), Version::Second);
 
         let numerics = [None, Some((76, 76)), Some((77, 0)), Some((5, -1))].map(SqlType::Numeric);

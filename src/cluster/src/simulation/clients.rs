@@ -303,6 +303,7 @@ fn sequence(id: TableId) -> Sequence {
         min: 1,
         max: i64::MAX,
         cycle: false,
+        cache: None,
         next: 1,
         exhausted: false,
         owned_by: None,

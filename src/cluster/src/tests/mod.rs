@@ -146,6 +146,7 @@ pub(crate) async fn create(txn: &mut Txn, name: &str, shards: usize) -> Arc<Tabl
         row_security: Default::default(),
         triggers: Vec::new(),
         calls: Vec::new(),
+        resolved: Default::default(),
         partitioning: None,
         partition_of: None,
     });

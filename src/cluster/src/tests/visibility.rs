@@ -121,6 +121,7 @@ pub(super) async fn sequence(txn: &mut Txn, max: i64, cycle: bool) -> Arc<Sequen
         min: 1,
         max,
         cycle,
+        cache: None,
         next: 1,
         exhausted: false,
         owned_by: None,

@@ -6,8 +6,7 @@ use quiver_base::TableLock;
 use quiver_base::{DatabaseId, IndexId, TableId};
 use quiver_catalog::CatalogObject;
 use quiver_catalog::{
-    Catalog, CatalogEdit, Database, External, RoutineCall, Securable, enum_within, may_name_text_search,
-    row_within,
+    Catalog, CatalogEdit, Database, External, RoutineCall, Securable, domain_of, enum_within, row_within,
 };
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -53,11 +52,25 @@ impl EditLocks {
             }
             let (old, new) = (Claims::of(before, object), Claims::of(after, object));
             locks.exclusive.extend(new.names.difference(&old.names));
+            // The uncommitted definitions of other transactions cannot be rewritten, so a change of what their names mean waits.
+            let is_in_definitions = matches!(
+                object,
+                CatalogObject::Schema(..)
+                    | CatalogObject::Type(..)
+                    | CatalogObject::Routine(..)
+                    | CatalogObject::SchemaObject(..)
+            );
+            if is_in_definitions && (old.names != new.names || loses_members(before, after, object)) {
+                let concerned = overloads(after, object).into_iter().chain([object]);
+                locks.exclusive.extend(concerned.filter(|it| before.has(*it)).map(existence));
+            }
             needs.extend(new.needs.difference(&old.needs).copied());
         }
         for edit in edits {
-            needs.extend(text_search_of(edit));
             match edit {
+                CatalogEdit::PutTable(database, table) if table.may_use_text_search() => {
+                    needs.insert(CatalogObject::TextSearch(*database));
+                }
                 // It was bound to the columns that they have.
                 CatalogEdit::PutView(database, view) => {
                     needs.extend(view.reads.iter().map(|read| CatalogObject::Relation(*database, *read)));
@@ -109,22 +122,30 @@ fn itself(object: CatalogObject) -> Resource {
     }
 }
 
-/// The text search objects of a database, if the object that an edit puts may depend on them.
-fn text_search_of(edit: &CatalogEdit) -> Option<CatalogObject> {
-    let (database, may_use) = match edit {
-        CatalogEdit::PutTable(database, table) => (database, table.may_use_text_search()),
-        CatalogEdit::PutView(database, view) => (database, may_name_text_search(&view.sql)),
-        CatalogEdit::PutDomain(database, domain) => {
-            (database, domain.texts().any(|sql| may_name_text_search(sql)))
-        }
-        _ => return None,
-    };
-    may_use.then_some(CatalogObject::TextSearch(*database))
+/// The routines or operators that have the schema and the name of one.
+pub(super) fn overloads(catalog: &Catalog, object: CatalogObject) -> Vec<CatalogObject> {
+    if let CatalogObject::SchemaObject(database, oid) = object
+        && let Some(all) = catalog.databases.get(&database).map(|it| &it.objects)
+        && let Some(own) = all.get(&oid)
+    {
+        let named = all.values().filter(|it| (it.schema, &it.name) == (own.schema, &own.name));
+        return named.map(|it| CatalogObject::SchemaObject(database, it.oid)).collect();
+    }
+    let CatalogObject::Routine(database, oid) = object else { return Vec::new() };
+    let routines = catalog.databases.get(&database).map(|it| &it.routines);
+    let found = routines.and_then(|all| all.get(oid).map(|it| all.along(&[it.schema], &it.name)));
+    found.into_iter().flatten().map(|it| CatalogObject::Routine(database, it.oid)).collect()
+}
+
+fn loses_members(before: &Catalog, after: &Catalog, object: CatalogObject) -> bool {
+    let CatalogObject::Type(database, oid) = object else { return false };
+    let versions = before.databases.get(&database).zip(after.databases.get(&database));
+    versions.is_some_and(|(before, after)| after.has_other_members(oid, before))
 }
 
 /// Whoever refers to a relation counts on its columns and bounds, too. Likewise, the names and definitions of text search objects and
 /// models count.
-fn existence(object: CatalogObject) -> Resource {
+pub(super) fn existence(object: CatalogObject) -> Resource {
     match object {
         CatalogObject::TextSearch(_) | CatalogObject::External(..) => itself(object),
         CatalogObject::Relation(database, id) => Resource::Table(database, id),
@@ -187,18 +208,24 @@ impl Claims {
             CatalogObject::Type(database, id) => {
                 let Some(found) = catalog.databases.get(&database) else { return claims };
                 if let Some(found) = found.types.get(&id) {
+                    let difference = found.range.as_ref().and_then(|it| it.difference);
+                    let difference = difference.filter(|oid| *oid >= quiver_catalog::FIRST_USER_OID);
+                    claims.needs.extend(difference.map(|oid| CatalogObject::Routine(database, oid)));
                     claims.add_named(database, found.schema, found.owner, &found.name);
                 }
                 if let Some(found) = found.composites.get(&id) {
                     claims.add_named(database, found.schema, found.owner, &found.name);
                     let types =
                         found.row.fields.iter().filter_map(|(_, ty)| enum_within(ty).or(row_within(ty)));
+                    let types = types.chain(found.domains.values().copied().map(domain_of));
                     claims.needs.extend(types.map(|ty| CatalogObject::Type(database, ty)));
                 }
                 if let Some(found) = found.domains.get(&id) {
                     claims.needs_routines(database, &found.calls);
-                    let types =
-                        enum_within(&found.base).or(row_within(&found.base)).into_iter().chain(found.parent);
+                    let types = enum_within(&found.base)
+                        .or(row_within(&found.base))
+                        .into_iter()
+                        .chain(found.parent.map(domain_of));
                     claims.needs.extend(types.map(|ty| CatalogObject::Type(database, ty)));
                     claims.add_named(database, found.schema, found.owner, &found.name);
                 }
@@ -245,6 +272,17 @@ impl Claims {
                     users.chain([&it.owner]).for_each(|role| claims.needs_role(*role));
                 }
             }
+            CatalogObject::SchemaObject(database, id) => {
+                if let Some(it) = catalog.databases.get(&database).and_then(|found| found.objects.get(&id)) {
+                    claims.add_named(database, it.schema, it.owner, &format!("{:?}", it.key()));
+                    claims
+                        .needs
+                        .extend(it.statistics().map(|it| CatalogObject::Relation(database, it.table)));
+                    claims
+                        .needs
+                        .extend(it.operator().map(|it| CatalogObject::Routine(database, it.function)));
+                }
+            }
             CatalogObject::Extensions(_) => {}
         }
         claims
@@ -280,7 +318,9 @@ impl Claims {
                 let ty =
                     if column.dropped { None } else { enum_within(&column.ty).or(row_within(&column.ty)) };
                 self.needs.extend(
-                    ty.into_iter().chain(column.domain).map(|ty| CatalogObject::Type(database.id, ty)),
+                    ty.into_iter()
+                        .chain(column.domain.map(domain_of))
+                        .map(|ty| CatalogObject::Type(database.id, ty)),
                 );
             }
         }

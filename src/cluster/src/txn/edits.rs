@@ -3,11 +3,11 @@
 //! Each change goes to the log with the versions of the objects that it was made from, and the meta group refuses it if they are others.
 
 use super::Txn;
-use super::edit_locks::{EditLocks, exclusive_mode};
+use super::edit_locks::{EditLocks, exclusive_mode, existence, overloads};
 use crate::locks::{Mode, Resource};
 use crate::meta::CatalogChange;
 use quiver_base::{Error, Result, SqlState, TableId, TableLock};
-use quiver_catalog::{Basis, Catalog, CatalogEdit};
+use quiver_catalog::{Basis, Catalog, CatalogEdit, CatalogObject};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -48,6 +48,29 @@ impl Txn {
         self.edits.extend(edits);
         self.see(own_version(next));
         Ok(())
+    }
+
+    /// Keeps other transactions from dropping, renaming or overloading the objects that new definitions use. The statement may already
+    /// have rewritten a table, so it starts again only if one of these objects has changed.
+    pub async fn lock_used_objects(&mut self, mut objects: BTreeSet<CatalogObject>) -> Result<()> {
+        objects.retain(|it| self.base.has(*it));
+        if objects.is_empty() {
+            return Ok(());
+        }
+        self.pin_term()?;
+        self.pin_meta_term()?;
+        let gained = self.locks.set.gained();
+        self.acquire(objects.iter().copied().map(existence).collect::<BTreeSet<_>>(), Mode::SHARED).await?;
+        let newest = self.cluster.replica.meta.catalog();
+        let is_unchanged = |object: &CatalogObject| {
+            newest.version_of(*object) == self.base.version_of(*object)
+                && overloads(&newest, *object) == overloads(&self.base, *object)
+        };
+        if self.locks.set.gained() == gained || objects.iter().all(is_unchanged) {
+            return Ok(());
+        }
+        self.catalog_changed_meanwhile = true;
+        Err(outrun())
     }
 
     /// Takes locks that keep what the statement was bound to as it is. One that was not held when the statement began says nothing of the time

@@ -78,7 +78,9 @@ impl Txn {
 
     /// What every write begins with: allowed, admitted, the table locked and still as the caller knows it.
     pub(super) async fn begin_write(&mut self, table: &Table) -> Result<()> {
-        self.refuse_read_only()?;
+        if !table.is_temporary() || self.is_reader() {
+            self.refuse_read_only()?;
+        }
         self.cluster.replica.refuse_stopping()?;
         self.pin_term()?;
         self.acquire([Resource::Table(self.database_id, table.id)], TableLock::RowExclusive.into()).await?;
@@ -132,12 +134,13 @@ impl Txn {
     /// Records that new versions have replaced old ones, and whether each keeps its keys. A statement that meets an old version after
     /// the commit continues with the new one.
     pub fn note_replaced(&self, versions: impl Iterator<Item = (RowRef, RowRef, bool)>) {
-        let origins = versions.filter(|(old, ..)| !crate::data::is_temporary(old.shard)).filter_map(
-            |(old, new, keeps_keys)| {
-                let origin = self.committed_version(old)?;
-                Some((new, Link { keeps_keys: origin.keeps_keys && keeps_keys, ..origin }))
-            },
-        );
-        self.locks.add_origins(origins.collect());
+        let (mut origins, mut private) = (Vec::new(), Vec::new());
+        for (old, new, keeps_keys) in versions {
+            match self.committed_version(old).filter(|_| !crate::data::is_temporary(old.shard)) {
+                Some(it) => origins.push((new, Link { keeps_keys: it.keeps_keys && keeps_keys, ..it })),
+                None => private.push((old, new)),
+            }
+        }
+        self.locks.add_origins(origins, &private);
     }
 }

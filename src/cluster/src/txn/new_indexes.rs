@@ -83,6 +83,7 @@ fn differs_only_by_new_indexes(before: &Table, after: &Table) -> bool {
         row_security,
         triggers,
         calls: _,
+        resolved: _,
         partitioning,
         partition_of,
     } = before;

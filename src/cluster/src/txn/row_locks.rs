@@ -68,6 +68,8 @@ pub(crate) struct TxnLocks {
     /// For each version that the transaction has made by an update, the committed version that it stems from. The ids ascend, and
     /// include those that a savepoint has taken back.
     origins: Mutex<HashMap<ShardId, LinkList>>,
+    /// The same for the rows that no other transaction sees, which are temporary or newly inserted. Only cursors follow these.
+    private_origins: Mutex<HashMap<ShardId, LinkList>>,
 }
 
 impl TxnLocks {
@@ -82,6 +84,7 @@ impl TxnLocks {
             timeout: Mutex::new(options.lock_timeout),
             term: OnceLock::new(),
             origins: Mutex::default(),
+            private_origins: Mutex::default(),
         })
     }
 
@@ -114,10 +117,21 @@ impl TxnLocks {
     }
 
     pub(super) fn origin_bytes(&self) -> usize {
-        self.origins.lock().values().map(LinkList::memory_bytes).sum()
+        self.origins
+            .lock()
+            .values()
+            .chain(self.private_origins.lock().values())
+            .map(LinkList::memory_bytes)
+            .sum()
     }
 
-    pub(super) fn add_origins(&self, versions: Vec<(RowRef, Link)>) {
+    /// `private` has the old and the new versions of the rows that no other transaction sees.
+    pub(super) fn add_origins(&self, versions: Vec<(RowRef, Link)>, private: &[(RowRef, RowRef)]) {
+        for (old, new) in private {
+            let mut origins = self.private_origins.lock();
+            let row = first_version(&origins, *old);
+            origins.entry(new.shard).or_default().push(*new, Link { row, keeps_keys: true });
+        }
         let mut origins = self.origins.lock();
         for (own, origin) in versions {
             origins.entry(own.shard).or_default().push(own, origin);
@@ -136,12 +150,20 @@ impl TxnLocks {
         replaced
     }
 
-    /// The transaction's own version of a committed one, if it has one that `is_current`. The search begins with its latest updates.
-    fn own_version(&self, origin: RowRef, is_current: impl Fn(RowRef) -> bool) -> Option<RowRef> {
-        self.origins.lock().values().find_map(|list| {
-            list.runs().rev().filter_map(|run| run.source_of(origin)).find(|own| is_current(*own))
+    /// The transaction's own version of a row, if it has one that `is_current`. The search begins with its latest updates.
+    fn own_version(&self, row: RowRef, is_current: impl Fn(RowRef) -> bool) -> Option<RowRef> {
+        [&self.origins, &self.private_origins].into_iter().find_map(|origins| {
+            let origins = origins.lock();
+            let origin = first_version(&origins, row);
+            origins.values().find_map(|list| {
+                list.runs().rev().filter_map(|run| run.source_of(origin)).find(|own| is_current(*own))
+            })
         })
     }
+}
+
+fn first_version(origins: &HashMap<ShardId, LinkList>, row: RowRef) -> RowRef {
+    origins.get(&row.shard).and_then(|list| list.get(row)).map_or(row, |it| it.row)
 }
 
 /// Locks the rows that one snapshot shows.
@@ -370,8 +392,12 @@ impl RowLocker<'_> {
         if is_left(row) {
             return Some(row);
         }
-        let origin = self.locks.origin(row).map_or(row, |it| it.row);
-        self.locks.own_version(origin, |own| self.source.is_own(own) && is_left(own))
+        self.locks.own_version(row, |own| self.source.is_own(own) && is_left(own))
+    }
+
+    /// Whether the snapshot shows a row version.
+    pub fn is_visible(&self, row: RowRef) -> Result<bool> {
+        Ok(self.source.snapshot(row.shard, self.read_ts).find(&[row.row])?.iter().all(Option::is_some))
     }
 
     /// The position of the transaction's next lock, for [`RowLocker::release_rows_since`].

@@ -14,7 +14,7 @@ use std::cmp::Ordering;
 use std::sync::Arc;
 
 /// Whether every row that passes `filters` passes `wanted`. Only what is plain to see counts: in doubt it is not implied.
-pub(crate) fn implies(filters: &[Arc<dyn PhysicalExpr>], wanted: &[Arc<dyn PhysicalExpr>]) -> bool {
+pub fn implies(filters: &[Arc<dyn PhysicalExpr>], wanted: &[Arc<dyn PhysicalExpr>]) -> bool {
     wanted.iter().all(|wanted| filters.iter().any(|filter| follows(filter, wanted)))
 }
 

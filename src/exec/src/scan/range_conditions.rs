@@ -4,7 +4,7 @@ use super::index_conditions::literal;
 use datafusion::common::ScalarValue;
 use datafusion::physical_expr::expressions::Column;
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
-use quiver_base::ranges::{Cut, Element, Range, RangeKind};
+use quiver_base::ranges::{Cut, DefinedRange, Element, Range, RangeKind};
 use std::ops::Bound::{self, Excluded, Included, Unbounded};
 use std::sync::Arc;
 
@@ -19,10 +19,15 @@ pub(super) fn bounds(expr: &Arc<dyn PhysicalExpr>) -> Option<(usize, [Bound<Scal
         Some(column) => (column, operator, left_type, literal(right)?, right_type),
         None => (right.downcast_ref::<Column>()?, commuted(operator)?, right_type, literal(left)?, left_type),
     };
-    let kind = RangeKind::ALL.into_iter().find(|kind| kind.name() == own_type)?;
+    let kind = &match own_type.parse() {
+        Ok(oid) if DefinedRange::pair(oid)?[0] == oid => {
+            RangeKind::Defined(Box::new(DefinedRange { oid, names: Default::default() }))
+        }
+        _ => RangeKind::ALL.into_iter().find(|kind| kind.name() == own_type)?,
+    };
     let [lower, upper] = match value {
         ScalarValue::Binary(Some(bytes)) if value_type == own_type => Range::decode(kind, &bytes).ok()?.0?,
-        _ if value_type == own_type => return None,
+        _ if value_type != kind.element().metadata() => return None,
         element => {
             let element = Element::from_array(&element.to_array().ok()?, &kind.element()).ok()?.pop()??;
             [Cut::At(element.clone(), false), Cut::At(element, true)]

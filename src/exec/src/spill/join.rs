@@ -2,6 +2,7 @@
 //! planned. Otherwise both sides are joined in parts, and the order and the partitioning that the plan has promised are restored.
 //! A cross join has no keys to divide its rows by, and keeps its other side in memory instead. A nested loop runs in blocks.
 
+use super::first_match::{self, FirstMatch};
 use super::nested_loop::{BlockLoop, outer_side};
 use super::partitioned_join::PartitionedJoin;
 use super::parts::Divider;
@@ -140,7 +141,15 @@ impl SpillingJoinExec {
                 .filter(|_| batches.iter().map(|rows| rows.num_rows()).sum::<usize>() > LOOPED_ROWS_MAX);
             left = stream::iter(batches).map(Ok).boxed();
         }
+        let partitions = planned.right().output_partitioning().partition_count();
         if fits && row_in.is_none() {
+            if let Some(condition) = first_match::condition(planned) {
+                let join = FirstMatch::new(planned, condition.clone(), left, divider.task).await?;
+                return match outer_side(*planned.join_type()) {
+                    0 => self.with_promises_kept(join.left_rows().await?, partitions),
+                    _ => join.right_rows(),
+                };
+            }
             let sides = vec![of_stream(left, planned.left()), planned.right().clone()];
             return replace_children_if_necessary(self.join.clone().reset_state()?, sides);
         }
@@ -152,10 +161,7 @@ impl SpillingJoinExec {
             Some(row_in) => row_in.rows(join, outer, inner).await?,
             None => join.rows(outer, inner).await?,
         };
-        self.with_promises_kept(
-            without_promises(rows, self.schema()),
-            planned.right().output_partitioning().partition_count(),
-        )
+        self.with_promises_kept(without_promises(rows, self.schema()), partitions)
     }
 
     /// Swaps the sides if the right one fits in memory. If neither does, only a limit can end the join in any reasonable time.

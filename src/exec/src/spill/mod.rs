@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `aggregate.rs` | computes collecting aggregates over a large input in parts |
 //! | `files.rs` | gives DataFusion's operators the session's temporary files |
+//! | `first_match.rs` | ends the nested loop of EXISTS at the first match of each row |
 //! | `join.rs` | is the join that looks at the size of its build side first |
 //! | `long_lists.rs` | cuts the lists that are unnested |
 //! | `nested_loop.rs` | joins two large inputs without keys in blocks |
@@ -23,6 +24,7 @@
 
 mod aggregate;
 pub(crate) mod files;
+mod first_match;
 pub(crate) mod join;
 pub(crate) mod long_lists;
 mod nested_loop;
@@ -93,7 +95,9 @@ pub(crate) fn within_memory(plan: Plan, limit_bytes: usize) -> Result<Transforme
             && input_bytes(&plan) > build_bytes_max(limit_bytes)
             && expected_rows(plan.children()[0]) != Some(1);
         let is_large_loop = plan.downcast_ref::<NestedLoopJoinExec>().is_some_and(|join| {
-            may_not_fit(&plan) && expected_rows(join.left()) != Some(1)
+            let can_stop_early = first_match::condition(join).is_some()
+                && rows_read(join.left()).saturating_mul(rows_read(join.right())) > first_match::PAIRS_MAX;
+            (can_stop_early || may_not_fit(&plan)) && expected_rows(join.left()) != Some(1)
                 || RowIn::of(join).is_some() && rows_read(join.left()) > LOOPED_ROWS_MAX
         });
         if plan.is::<HashJoinExec>() && may_not_fit(&plan) || is_large_cross_join || is_large_loop {

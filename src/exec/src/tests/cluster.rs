@@ -164,6 +164,7 @@ async fn create(txn: &mut Txn, shards: usize) -> Arc<Table> {
         row_security: Default::default(),
         triggers: Vec::new(),
         calls: Vec::new(),
+        resolved: Default::default(),
         partitioning: None,
         partition_of: None,
     });

@@ -7,11 +7,12 @@ use arrow::array::{
 };
 use arrow::buffer::OffsetBuffer;
 use arrow::compute::concat;
-use arrow::datatypes::Int32Type;
+use arrow::datatypes::{Float64Type, Int32Type};
 use datafusion::logical_expr::Volatility;
 use quiver_base::{Error, Hstore, Result, SqlState, SqlType, check_interrupts};
 use quiver_types::decode::Json;
 use quiver_types::from_datafusion;
+use quiver_types::geometry::{Figure, Point};
 use std::sync::Arc;
 
 /// The most memory that one call may fill with the NULLs between the ends of arrays and their new items.
@@ -30,6 +31,8 @@ pub enum Step {
     Path(usize),
     /// The value of a key in an hstore. No step follows it.
     Key(usize),
+    /// A coordinate of a point. No step follows it.
+    Coordinate(usize),
 }
 
 /// The function of an old value, a new part and subscripts that returns the changed value.
@@ -38,7 +41,7 @@ pub fn assign_part(ty: SqlType, steps: Vec<Step>) -> Function {
     let path = steps.iter().map(|step| match step {
         Step::Field(at) => format!(".{at}"),
         Step::Slice(lower, upper) => format!("[{}:{}]", lower.map_or("", |_| "i"), upper.map_or("", |_| "j")),
-        Step::Item(_) | Step::Path(_) | Step::Key(_) => "[i]".to_owned(),
+        Step::Item(_) | Step::Path(_) | Step::Key(_) | Step::Coordinate(_) => "[i]".to_owned(),
     });
     Function::new(
         &format!("assign {ty}{}", path.collect::<String>()),
@@ -85,6 +88,7 @@ impl Assignment<'_> {
             [Step::Slice(lower, upper), ..] => self.with_slice(old, *lower, *upper)?,
             [Step::Path(first), ..] => self.with_path(old, *first)?,
             [Step::Key(key), ..] => self.with_key(old, *key)?,
+            [Step::Coordinate(at), ..] => self.with_coordinate(old, self.subscript(*at)?)?,
         };
         relabelled(new, old.data_type()).map_err(from_datafusion)
     }
@@ -136,6 +140,20 @@ impl Assignment<'_> {
             ));
         }
         Ok(())
+    }
+
+    fn with_coordinate(&self, old: &ArrayRef, at: i64) -> Result<ArrayRef> {
+        let values = self.args.array(1).as_primitive::<Float64Type>();
+        if old.is_null(0) || values.is_null(self.row) {
+            return Ok(old.clone());
+        }
+        let mut point = Point::decode(old.as_binary::<i32>().value(0))?;
+        match at {
+            0 => point.x = values.value(self.row),
+            1 => point.y = values.value(self.row),
+            _ => return Err(Error::new(SqlState::ARRAY_SUBSCRIPT_ERROR, "array subscript out of range")),
+        }
+        Ok(Arc::new(BinaryArray::from_iter_values([point.encode()])))
     }
 
     fn with_key(&self, old: &ArrayRef, key: usize) -> Result<ArrayRef> {

@@ -22,6 +22,8 @@ pub enum ArrayOperation {
     Slice,
     /// An array with its second argument in place of the item at the subscripts that follow.
     SetItem,
+    /// An array with the items of its second argument in place of a slice. A bound beyond the range of `integer` counts as omitted.
+    SetSlice,
     /// `array_cat`.
     Concat,
     /// `array_fill`, with an item and an `integer[]`.
@@ -41,6 +43,7 @@ impl ArrayOperation {
             ArrayOperation::Item => "item(anyarray)",
             ArrayOperation::Slice => "slice(anyarray)",
             ArrayOperation::SetItem => "set_item(anyarray)",
+            ArrayOperation::SetSlice => "set_slice(anyarray)",
             ArrayOperation::Concat => "concat(anyarray)",
             ArrayOperation::Fill => "fill(anyelement)",
         }
@@ -62,6 +65,7 @@ pub(crate) fn functions() -> Vec<Function> {
         function(ArrayOperation::Item, |ty| ty.leaf().clone(), item),
         function(ArrayOperation::Slice, SqlType::clone, slice),
         function(ArrayOperation::SetItem, SqlType::clone, set_item),
+        function(ArrayOperation::SetSlice, SqlType::clone, set_slice),
         function(ArrayOperation::Concat, SqlType::clone, concatenated),
         function(ArrayOperation::Fill, |ty| SqlType::MultiArray(Box::new(ty.clone())), fill),
     ]
@@ -151,6 +155,56 @@ fn set_item(args: &Args<'_>) -> Result<ArrayRef> {
         Ok(Some(ArrayPicks { dimensions, places }))
     };
     let values = concat(&[arrays.values().as_ref(), args.array(1).as_ref()])?;
+    MultiArrays::gather(&values, (0..args.rows()).map(changed))?.into_array(args.ty(0).leaf())
+}
+
+fn set_slice(args: &Args<'_>) -> Result<ArrayRef> {
+    let (old, source, bounds) = (arrays(args, 0)?, arrays(args, 1)?, Subscripts::from(args, 2)?);
+    let changed = |row: usize| {
+        let bounds = bounds.at(row).ok_or_else(|| super::assign::null_subscript("array"))?;
+        let bound = |at: usize| bounds.get(at).and_then(|it| i32::try_from(*it).ok());
+        let mut picks =
+            ArrayPicks { dimensions: old.dimensions(row).to_vec(), places: old.places(row).collect() };
+        let mut new = source.places(row).map(|place| old.values().len() + place);
+        let mut next = || new.next().ok_or_else(|| invalid("source array too small"));
+        if !source.is_valid(row) {
+            return Ok(Some(picks));
+        }
+        if picks.dimensions.is_empty() {
+            for at in (0..bounds.len()).step_by(2) {
+                picks.dimensions.push(match bound(at).zip(bound(at + 1)) {
+                    Some((1, last)) => last.max(0),
+                    Some(_) => return Err(Error::unsupported("an array whose first subscript is not 1")),
+                    None => return Err(invalid("array slice subscript must provide both boundaries")),
+                });
+            }
+            let count = picks.dimensions.iter().fold(1_i32, |count, length| count.saturating_mul(*length));
+            picks.places = (0..count).map(|_| next()).collect::<Result<_>>()?;
+            return Ok(Some(picks));
+        }
+        if bounds.len() > 2 * picks.dimensions.len() {
+            return Err(invalid("wrong number of array subscripts"));
+        }
+        let mut offsets = vec![0];
+        for (at, &length) in picks.dimensions.iter().enumerate() {
+            let (first, last) = (bound(2 * at).unwrap_or(1), bound(2 * at + 1).unwrap_or(length));
+            if first > last {
+                return Err(invalid("upper bound cannot be less than lower bound"));
+            }
+            if first < 1 || last > length {
+                return Err(invalid("array subscript out of range"));
+            }
+            offsets = offsets
+                .into_iter()
+                .flat_map(|outer: i32| (first..=last).map(move |it| outer * length + it - 1))
+                .collect();
+        }
+        for offset in offsets {
+            picks.places[offset as usize] = next()?;
+        }
+        Ok(Some(picks))
+    };
+    let values = concat(&[old.values().as_ref(), source.values().as_ref()])?;
     MultiArrays::gather(&values, (0..args.rows()).map(changed))?.into_array(args.ty(0).leaf())
 }
 

@@ -6,7 +6,7 @@ use crate::Args;
 use arrow::array::*;
 use arrow::datatypes::{IntervalMonthDayNano, IntervalMonthDayNanoType, TimestampMicrosecondType};
 use quiver_base::{Error, Result, SqlState, SqlType};
-use quiver_types::calendar::{DAY_US, days_from_civil, is_instant};
+use quiver_types::calendar::{DAY_US, FIRST_DAY, days_from_civil, is_instant};
 use quiver_types::{CastContext, CastStyle, cast_array};
 use std::sync::Arc;
 
@@ -53,7 +53,10 @@ fn bin(stride: IntervalMonthDayNano, source_us: i64, origin_us: i64) -> Result<i
     }
     let since = source_us.checked_sub(origin_us).ok_or_else(|| out_of_range("interval"))?;
     let whole = since.checked_sub(since.rem_euclid(stride_us));
-    whole.and_then(|whole| origin_us.checked_add(whole)).ok_or_else(|| out_of_range("timestamp"))
+    whole
+        .and_then(|whole| origin_us.checked_add(whole))
+        .filter(|us| *us >= FIRST_DAY * DAY_US)
+        .ok_or_else(|| out_of_range("timestamp"))
 }
 
 /// `date_trunc(unit, source)` and `date_trunc(unit, source, zone)`.

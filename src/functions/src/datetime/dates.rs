@@ -254,9 +254,9 @@ pub(crate) fn unit(name: &str) -> &'static str {
         ("isoyear", &["isoyear"]),
         ("julian", &["julian", "j", "jd"]),
         ("timezone", &["timezone"]),
-        ("timezone_hour", &["timezone_hour"]),
+        ("timezone_hour", &["timezone_hour", "timezone_h"]),
     ];
-    if name == "timezone_minute" {
+    if name == "timezone_minute" || name == "timezone_m" {
         return "timezone_minute";
     }
     UNITS.iter().find(|(_, names)| names.contains(&name.as_str())).map_or("", |(unit, _)| unit)

@@ -56,6 +56,10 @@ fn in_zone(local_us: i64, name: &str) -> Result<i64> {
     let zone = |zone: Zone| instant_of_local_us(zone, local_us);
     match offset_s(name) {
         Some(offset) => Ok(local_us - offset * 1_000_000),
+        None if name.starts_with(['+', '-']) && name.ends_with(|c: char| c.is_ascii_digit()) => {
+            let message = format!("numeric time zone \"{name}\" out of range");
+            Err(Error::new(SqlState::INVALID_PARAMETER_VALUE, message))
+        }
         None => super::zones::zone_named(name).map(zone),
     }
 }
@@ -63,8 +67,15 @@ fn in_zone(local_us: i64, name: &str) -> Result<i64> {
 /// `+05:30` in seconds.
 fn offset_s(text: &str) -> Option<i64> {
     let sign = if text.starts_with('-') { -1 } else { 1 };
-    let mut parts = text.strip_prefix(['+', '-'])?.splitn(3, ':');
-    let mut part = |limit: i64| match parts.next() {
+    let digits = text.strip_prefix(['+', '-'])?;
+    if let Ok(packed) = digits.parse::<u16>().map(i64::from)
+        && digits.len() > 2
+    {
+        return (packed < 1600 && packed % 100 < 60)
+            .then_some(sign * (packed / 100 * 3600 + packed % 100 * 60));
+    }
+    let mut parts = digits.splitn(3, ':');
+    let mut part = |limit: i64| match parts.next().filter(|text| !text.is_empty() || digits.is_empty()) {
         Some(text) => text.parse::<i64>().ok().filter(|it| (0..=limit).contains(it)),
         None => Some(0),
     };

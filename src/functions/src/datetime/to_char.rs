@@ -111,11 +111,8 @@ impl Moment {
 
     fn zoned(instant_us: i64, zone: Zone) -> Moment {
         let offset_s = offset_at_s(zone, instant_us);
-        // The time zone database abbreviates many zones by their offset, as `+04` or `+0545`.
-        let numeric = || Some(Zone::Fixed(offset_s).abbreviation_at(instant_us)?.replace(':', ""));
-        let name = zone.abbreviation_at(instant_us).or_else(numeric);
         let local = Moment::local(instant_us + i64::from(offset_s) * 1_000_000);
-        Moment { zone: Some((name.unwrap_or_default(), offset_s)), ..local }
+        Moment { zone: Some((zone.abbreviation_at(instant_us), offset_s)), ..local }
     }
 
     fn span(span: IntervalMonthDayNano) -> Moment {

@@ -32,7 +32,7 @@ pub(crate) fn instant_in(zone: Zone, local_us: i64) -> Option<i64> {
     match zone {
         _ if !is_instant(local_us) => Some(local_us),
         Zone::Fixed(east_s) => local_us.checked_sub(i64::from(east_s) * 1_000_000),
-        Zone::Named(_) => Some(instant_of_local_us(zone, local_us)),
+        _ => Some(instant_of_local_us(zone, local_us)),
     }
 }
 

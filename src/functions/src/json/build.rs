@@ -50,7 +50,13 @@ fn separated(
         let objects = cast_array(array, ty, &SqlType::Json, CastContext::Explicit, style)?;
         return json_texts(&objects, &SqlType::Json, style);
     }
-    let texts = to_text_array(array, ty, style)?;
+    let texts = match ty {
+        // JSON has ISO dates under every DateStyle.
+        SqlType::Date | SqlType::Timestamp(_) | SqlType::Timestamptz(_) => {
+            to_text_array(array, ty, &style.portable())?
+        }
+        _ => to_text_array(array, ty, style)?,
+    };
     Ok(texts.iter().map(|text| text.map(|text| scalar(text, ty))).collect())
 }
 
@@ -147,7 +153,10 @@ fn build_object<const SKIPS_NULLS: bool>(
     for row in 0..args.rows() {
         let mut pairs = Vec::with_capacity(columns.len() / 2);
         for pair in columns.chunks_exact(2) {
-            let key = pair[0][row].as_deref().ok_or_else(null_key)?;
+            let key = pair[0][row].as_deref().ok_or_else(|| match ty {
+                SqlType::Jsonb => Error::new(SqlState::INVALID_PARAMETER_VALUE, "key must not be null"),
+                _ => null_key(),
+            })?;
             if key.starts_with(['[', '{']) {
                 let message = "key value must be scalar, not array, composite, or json";
                 return Err(Error::new(SqlState::INVALID_PARAMETER_VALUE, message));
@@ -191,16 +200,26 @@ fn build_array<const SKIPS_NULLS: bool>(
 
 /// `json_object('{k, v}')`, `json_object(keys, values)`.
 fn object_of_arrays(args: &Args<'_>, ty: &SqlType, _style: &CastStyle) -> Result<ArrayRef> {
-    let list = SqlType::Array(Box::new(SqlType::Text));
-    let lists = (0..args.count()).map(|index| args.cast(index, &list)).collect::<Result<Vec<_>>>()?;
+    let list = SqlType::MultiArray(Box::new(SqlType::Text));
+    let lists = (0..args.count())
+        .map(|index| MultiArrays::of(&args.cast(index, &list)?, &list))
+        .collect::<Result<Vec<_>>>()?;
     let mut out = Vec::with_capacity(args.rows());
     for row in 0..args.rows() {
-        if lists.iter().any(|list| list.is_null(row)) {
+        if lists.iter().any(|list| !list.is_valid(row)) {
             out.push(None);
             continue;
         }
+        for list in &lists {
+            let message = match (list.dimensions(row), lists.len()) {
+                ([] | [_], _) | ([_, 2], 1) => continue,
+                ([_, _], 1) => "array must have two columns",
+                _ => "wrong number of array subscripts",
+            };
+            return Err(Error::new(SqlState::ARRAY_SUBSCRIPT_ERROR, message));
+        }
         let items: Vec<StringArray> =
-            lists.iter().map(|list| list.as_list::<i32>().value(row).as_string::<i32>().clone()).collect();
+            lists.iter().map(|list| list.items().value(row).as_string::<i32>().clone()).collect();
         let texts = |items: &StringArray| items.iter().map(|it| it.map(str::to_owned)).collect::<Vec<_>>();
         let pairs: Vec<(Option<String>, Option<String>)> = match items.as_slice() {
             [all] if all.len() % 2 == 0 => {

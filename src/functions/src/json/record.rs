@@ -47,7 +47,9 @@ fn array_literal<'a>(value: &'a str, show: ShowItem<'_>) -> Result<Option<Cow<'a
     MultiArrays::check_dimensions(dimensions)?;
     let mut literal = String::with_capacity(value.len());
     write_items(value, dimensions, show, &mut literal)?;
-    Ok(Some(Cow::Owned(literal)))
+    // An array without items has no dimensions.
+    let is_empty = literal.bytes().all(|byte| b"{},".contains(&byte));
+    Ok(Some(if is_empty { Cow::Borrowed("{}") } else { Cow::Owned(literal) }))
 }
 
 fn write_items(array: &str, dimensions: usize, show: ShowItem<'_>, out: &mut String) -> Result<()> {
@@ -79,6 +81,11 @@ fn quoted(text: &str) -> String {
 /// `json_populate_record(base, document)` for a row type, or for an array of one.
 pub fn populate(ty: &SqlType, style: &Arc<CastStyle>) -> Function {
     let (ty, style) = (ty.clone(), style.clone());
+    // Only a row type with an oid can be read from text.
+    let mut named = ty.clone();
+    if let SqlType::Record(row) = &mut named {
+        row.oid.get_or_insert(quiver_types::oids::type_oid(&ty));
+    }
     Function::new("populate_record", Volatility::Stable, ty.clone(), move |args| {
         let (documents, style) = (args.text(1)?, style.at_run());
         let literals = documents
@@ -86,7 +93,7 @@ pub fn populate(ty: &SqlType, style: &Arc<CastStyle>) -> Function {
             .enumerate()
             .map(|(row, value)| literal(value, Some(&args.array(0).slice(row, 1)), &ty, &style));
         let literals: ArrayRef = Arc::new(literals.collect::<Result<StringArray>>()?);
-        from_text(&literals, &ty, &style)
+        from_text(&literals, &named, &style)
     })
 }
 
@@ -99,7 +106,9 @@ fn literal(
 ) -> Result<Option<String>> {
     let base = base.filter(|base| base.is_valid(0));
     let Some(value) = value.map(str::trim) else {
-        return base.map(|base| Ok(to_text_array(base, ty, style)?.value(0).to_owned())).transpose();
+        return base
+            .map(|base| Ok(to_text_array(base, ty, &style.portable())?.value(0).to_owned()))
+            .transpose();
     };
     Ok(match ty {
         _ if value == "null" => None,

@@ -16,6 +16,8 @@ pub(crate) enum Part {
     },
     Point,
     Group,
+    /// L: the currency symbol, which is a blank in the locale `C`.
+    Currency,
     /// S: the sign beside the digits, or after them.
     Sign,
     /// MI: a minus or a blank.
@@ -112,9 +114,7 @@ pub(crate) fn template(text: &str) -> Result<Template> {
             }
             // PostgreSQL accepts it, and prints the same without it.
             ('B' | 'b', _) => (1, None),
-            ('L' | 'l', _) => {
-                return Err(Error::unsupported(format!("\"{first}\" in a template of to_char for numbers")));
-            }
+            ('L' | 'l', _) => (1, Some(Part::Currency)),
             ('\\', "\\\"") => (2, Some(Part::Text('"'.to_string()))),
             ('"', _) => {
                 let (length, text) = quoted(rest);
@@ -383,6 +383,7 @@ impl<'a> Writer<'a> {
                 Part::Plus => self.put_sign('+', !self.negative),
                 Part::PlusMinus => self.out.push(if self.negative { '-' } else { '+' }),
                 Part::Ordinal { upper } => self.put_ordinal(upper),
+                Part::Currency => self.out.push(' '),
                 Part::Text(text) => self.out.push_str(&text),
             }
         }

@@ -63,6 +63,7 @@ impl<'a> Reader<'a> {
                 Part::Plus => self.placed_sign(&['+']),
                 Part::PlusMinus => self.placed_sign(&['-', '+']),
                 Part::Ordinal { .. } => self.other(2),
+                Part::Currency => self.other(1),
                 Part::Sign => {}
                 // Whatever stands there.
                 Part::Text(text) => self.at += text.chars().count(),

@@ -1,4 +1,5 @@
-//! Orders texts by the rules of a language, with ICU4X. Texts that the language takes for equal are ordered by their bytes.
+//! Orders texts by the rules of a language, with ICU4X. Texts that the language takes for equal are ordered by their bytes, unless
+//! the collation is nondeterministic.
 //!
 //! A plan sorts by a key that is itself a text and ends with the original. Everything that orders texts by their bytes, such as `min`
 //! or the frame of a window, therefore works on keys, and the original can be taken from the key that it chooses.
@@ -10,9 +11,7 @@ use arrow::array::{
 };
 use arrow::datatypes::Fields;
 use datafusion::logical_expr::Volatility;
-use icu_collator::options::CollatorOptions;
-use icu_collator::{Collator, CollatorBorrowed};
-use icu_locale_core::Locale;
+use icu_collator::CollatorBorrowed;
 use quiver_base::{Error, RecordType, Result, SqlState, SqlType};
 use quiver_types::catalog::Collation;
 use quiver_types::{CastContext, CastStyle, cast_array, is_text};
@@ -29,14 +28,19 @@ pub(crate) fn functions() -> Vec<Function> {
     ]
 }
 
+struct Collator {
+    language: CollatorBorrowed<'static>,
+    is_deterministic: bool,
+}
+
 /// The collator that an argument names. Returns `None` for a collation that compares bytes.
-fn collator(args: &Args<'_>, at: usize) -> Result<Option<CollatorBorrowed<'static>>> {
+fn collator(args: &Args<'_>, at: usize) -> Result<Option<Collator>> {
     let names = (at < args.count()).then(|| args.text(at)).transpose()?;
     let name = names.as_ref().and_then(|names| names.iter().next().flatten()).unwrap_or("default");
     let missing = || Error::new(SqlState::UNDEFINED_OBJECT, format!("collation \"{name}\" does not exist"));
-    let Some(tag) = Collation::named(name).ok_or_else(missing)?.language_tag() else { return Ok(None) };
-    let locale = Locale::try_from_str(tag).map_err(|_| missing())?;
-    Collator::try_new(locale.into(), CollatorOptions::default()).map(Some).map_err(|_| missing())
+    let collation = Collation::stored(name).ok_or_else(missing)?;
+    let language = collation.language_tag().map(super::locale::collator_of).transpose()?;
+    Ok(language.map(|language| Collator { language, is_deterministic: collation.is_deterministic() }))
 }
 
 fn check_count(args: &Args<'_>, least: usize) -> Result<()> {
@@ -53,7 +57,7 @@ fn compare(args: &Args<'_>) -> Result<ArrayRef> {
     let pairs = left.iter().cycle().zip(right.iter().cycle()).take(args.rows());
     let order = |(left, right): (Option<&str>, Option<&str>)| {
         let (left, right) = left.zip(right)?;
-        let by_language = collator.as_ref().map(|collator| collator.compare(left, right));
+        let by_language = collator.as_ref().map(|collator| collator.language.compare(left, right));
         Some(by_language.filter(|order| order.is_ne()).unwrap_or_else(|| left.cmp(right)) as i32)
     };
     Ok(Arc::new(pairs.map(order).collect::<Int32Array>()))
@@ -111,11 +115,7 @@ fn with_keyed_fields(
 }
 
 /// Values with keys in place of their texts, and their type.
-fn with_keys(
-    values: &ArrayRef,
-    ty: &SqlType,
-    collator: Option<&CollatorBorrowed<'_>>,
-) -> Result<(ArrayRef, SqlType)> {
+fn with_keys(values: &ArrayRef, ty: &SqlType, collator: Option<&Collator>) -> Result<(ArrayRef, SqlType)> {
     match (ty, collator) {
         (SqlType::Array(item), Some(_)) if let Some(lists) = values.as_list_opt::<i32>() => {
             let (items, item) = with_keys(lists.values(), item, collator)?;
@@ -138,7 +138,7 @@ fn with_keys(
     }
 }
 
-fn keys_of_texts(texts: &StringArray, collator: &CollatorBorrowed<'_>) -> StringArray {
+fn keys_of_texts(texts: &StringArray, collator: &Collator) -> StringArray {
     let (mut keys, mut sort_key, mut key) = (StringBuilder::new(), Vec::new(), String::new());
     for text in texts {
         let Some(text) = text else {
@@ -146,10 +146,12 @@ fn keys_of_texts(texts: &StringArray, collator: &CollatorBorrowed<'_>) -> String
             continue;
         };
         sort_key.clear();
-        let Ok(()) = collator.write_sort_key_to(text, &mut sort_key);
+        let Ok(()) = collator.language.write_sort_key_to(text, &mut sort_key);
         key.clear();
         key.extend(characters(&sort_key).chain([SEPARATOR]));
-        key.push_str(text);
+        if collator.is_deterministic {
+            key.push_str(text);
+        }
         keys.append_value(&key);
     }
     keys.finish()

@@ -25,17 +25,17 @@ impl Operand for Multirange {
 }
 
 pub(super) fn functions() -> impl Iterator<Item = Function> {
-    RangeKind::ALL.into_iter().flat_map(of_kind)
+    RangeKind::ALL.into_iter().flat_map(|kind| of_kind(&kind))
 }
 
-fn of_kind(kind: RangeKind) -> Vec<Function> {
-    let (multi, range, element) = (&SqlType::Multirange(kind), &SqlType::Range(kind), &kind.element());
+pub(super) fn of_kind(kind: &RangeKind) -> Vec<Function> {
+    let (multi, range, element) =
+        (&SqlType::Multirange(kind.clone()), &SqlType::Range(kind.clone()), &kind.element());
     let [multis, ranges] = &[multi, range].map(|item| SqlType::Array(Box::new(item.clone())));
     let has = |set: &Multirange, item: &Element| Ok(set.ranges().any(|range| has_element(&range, item)));
     let mut all = vec![
         unary("multirange", [range, multi], |a: &Range| Ok(a.set())),
-        unary(kind.multirange_name(), [range, multi], |a: &Range| Ok(a.set())),
-        unary(kind.multirange_name(), [ranges, multi], |Items(all): &Items<Range>| {
+        unary("multirange", [ranges, multi], |Items(all): &Items<Range>| {
             all.iter().cloned().collect::<Option<Multirange>>().ok_or_else(|| {
                 Error::new(SqlState::NULL_VALUE_NOT_ALLOWED, "multirange values cannot contain null members")
             })

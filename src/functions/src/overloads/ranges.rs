@@ -1,6 +1,6 @@
 //! The constructors, operators and functions of ranges.
 
-use super::values::{binary, ternary, unary};
+use super::values::{binary, signature, ternary, unary};
 use crate::Function;
 use quiver_base::SqlType::{self, Bool, Text};
 use quiver_base::ranges::{Cut, Element, Range, RangeKind};
@@ -30,18 +30,29 @@ pub(super) const POSITIONS: [(&str, Position); 5] = [
 ];
 
 pub(super) fn functions() -> impl Iterator<Item = Function> {
-    RangeKind::ALL.into_iter().flat_map(of_kind)
+    RangeKind::ALL.into_iter().flat_map(|kind| of_kind(&kind).into_iter().chain(range_constructors(&kind)))
 }
 
-fn of_kind(kind: RangeKind) -> Vec<Function> {
-    let (range, element) = (&SqlType::Range(kind), &kind.element());
+/// The functions that make a range of two bounds, without and with a third argument that says which bounds it includes.
+pub fn range_constructors(kind: &RangeKind) -> [Function; 2] {
+    let (range, element, own) = (&SqlType::Range(kind.clone()), &kind.element(), kind.clone());
     let new =
-        move |lower: &Bound, upper: &Bound, flags| Range::new(kind, [lower.clone(), upper.clone()], flags);
-    let mut all = vec![
-        binary(kind.name(), [element, element, range], move |a, b| new(a, b, [true, false])),
-        ternary(kind.name(), [element, element, &Text, range], move |a, b, text: &Option<String>| {
+        move |lower: &Bound, upper: &Bound, flags| Range::new(&own, [lower.clone(), upper.clone()], flags);
+    let plain = new.clone();
+    let name =
+        if let RangeKind::Defined(it) = kind { format!("range {}", it.oid) } else { kind.name().to_owned() };
+    let half_open = binary("range", [element, element, range], move |a, b| plain(a, b, [true, false]));
+    [
+        Function { name: signature(&name, &[element.clone(), element.clone()]), ..half_open },
+        ternary(&name, [element, element, &Text, range], move |a, b, text: &Option<String>| {
             new(a, b, flags(text.as_deref())?)
         }),
+    ]
+}
+
+pub(super) fn of_kind(kind: &RangeKind) -> Vec<Function> {
+    let (range, element) = (&SqlType::Range(kind.clone()), &kind.element());
+    let mut all = vec![
         unary("lower", [range, element], |a: &Range| Ok(a.bounds()[0].cloned())),
         unary("upper", [range, element], |a: &Range| Ok(a.bounds()[1].cloned())),
         binary("@>", [range, range, &Bool], |a, b| Ok(contains(a, b))),

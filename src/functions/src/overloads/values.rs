@@ -9,6 +9,7 @@ use arrow::buffer::{NullBuffer, OffsetBuffer};
 use arrow::compute::cast;
 use arrow::datatypes::{DataType, Float64Type, Int64Type, IntervalMonthDayNano, IntervalMonthDayNanoType};
 use datafusion::logical_expr::Volatility;
+use quiver_base::numeric::{Numeric, NumericBuilder, Numerics};
 use quiver_base::ranges::{Element, Range};
 use quiver_base::{
     Error, Hstore, MultiArrays, Multirange, Network, Result, SqlType, ZonedTime, check_interrupts,
@@ -24,7 +25,12 @@ pub(super) trait Value: Sized {
 }
 
 pub(super) fn signature(name: &str, types: &[SqlType]) -> String {
-    format!("{name}({})", types.iter().map(SqlType::metadata).collect::<Vec<_>>().join(","))
+    // A user-defined type goes by its oid, because it may have the name of a built-in one.
+    let shown = |ty: &SqlType| match ty.leaf().defined_range() {
+        Some(_) => quiver_types::oids::type_oid(ty).to_string(),
+        None => ty.metadata(),
+    };
+    format!("{name}({})", types.iter().map(shown).collect::<Vec<_>>().join(","))
 }
 
 /// The name and the types that [`signature`] has put together.
@@ -35,7 +41,7 @@ pub(super) fn parameters(signature: &str) -> Option<(&str, Vec<SqlType>)> {
 
 /// A function of one argument. Here and below, the last of `types` is that of the result.
 pub(super) fn unary<A: Value, R: Value>(
-    name: &'static str,
+    name: &str,
     types: [&SqlType; 2],
     body: impl Fn(&A) -> Result<R> + Send + Sync + 'static,
 ) -> Function {
@@ -58,7 +64,7 @@ pub(super) fn binary<A: Value, B: Value, R: Value>(
 }
 
 pub(super) fn ternary<A: Value, B: Value, R: Value>(
-    name: &'static str,
+    name: &str,
     types: [&SqlType; 4],
     body: impl Fn(&A, &A, &B) -> Result<R> + Send + Sync + 'static,
 ) -> Function {
@@ -127,6 +133,17 @@ impl Value for i64 {
 
     fn write(values: Vec<Option<Self>>, ty: &SqlType) -> Result<ArrayRef> {
         Ok(cast(&Int64Array::from(values), &ty.arrow_type())?)
+    }
+}
+
+impl Value for Numeric {
+    fn read(values: &ArrayRef, _: &SqlType) -> Result<Vec<Option<Self>>> {
+        let numerics = Numerics::new(values)?;
+        Ok((0..values.len()).map(|row| numerics.get(row)).collect())
+    }
+
+    fn write(mut values: Vec<Option<Self>>, ty: &SqlType) -> Result<ArrayRef> {
+        NumericBuilder::collect(ty, values.len(), |row| Ok(values[row].take()))
     }
 }
 
@@ -203,7 +220,7 @@ impl Value for IntervalMonthDayNano {
 impl Value for Range {
     fn read(values: &ArrayRef, ty: &SqlType) -> Result<Vec<Option<Self>>> {
         let SqlType::Range(kind) = ty else { return Err(Error::internal("expected a range type")) };
-        decoded(values, |bytes| Range::decode(*kind, bytes))
+        decoded(values, |bytes| Range::decode(kind, bytes))
     }
 
     fn write(values: Vec<Option<Self>>, _: &SqlType) -> Result<ArrayRef> {

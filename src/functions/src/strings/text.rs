@@ -235,17 +235,19 @@ fn format(text: &str, values: &[Option<&str>]) -> Result<String> {
             rest.chars().next().ok_or_else(|| invalid("unterminated format() type specifier".to_owned()))?;
         rest = &rest[kind.len_utf8()..];
         let value = argument(position)?;
-        let shown =
-            match kind {
-                's' => value.unwrap_or_default().to_owned(),
-                'I' => quote_ident(value.ok_or_else(|| {
-                    invalid("null values cannot be formatted as an SQL identifier".to_owned())
-                })?),
-                'L' => value.map_or_else(|| "NULL".to_owned(), quote_literal),
-                other => {
-                    return Err(invalid(format!("unrecognized format() type specifier \"{other}\"")));
-                }
-            };
+        let shown = match kind {
+            's' => value.unwrap_or_default().to_owned(),
+            'I' => quote_ident(value.ok_or_else(|| {
+                Error::new(
+                    SqlState::NULL_VALUE_NOT_ALLOWED,
+                    "null values cannot be formatted as an SQL identifier",
+                )
+            })?),
+            'L' => value.map_or_else(|| "NULL".to_owned(), quote_literal),
+            other => {
+                return Err(invalid(format!("unrecognized format() type specifier \"{other}\"")));
+            }
+        };
         let padding = " ".repeat(width.saturating_sub(shown.chars().count()));
         out.extend(if flush_left { [shown, padding] } else { [padding, shown] });
     }

@@ -353,7 +353,8 @@ fn ranges(frame: &Frame, args: &[ArrayRef], rows: usize) -> Result<Vec<Range<usi
                 // Infinity less infinity is as far as there is.
                 Ok(Float(match moved.is_nan() && !key.is_nan() {
                     true if to_low => f64::NEG_INFINITY,
-                    _ => moved,
+                    true => f64::INFINITY,
+                    false => moved,
                 }))
             })
         }

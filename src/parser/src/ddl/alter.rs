@@ -88,6 +88,8 @@ pub enum TableAction {
     AlreadySo(&'static str),
     /// SET LOGGED, or SET UNLOGGED.
     SetLogged(bool),
+    /// `OF type`, or NOT OF.
+    Of(Option<ObjectName>),
     /// ENABLE or DISABLE TRIGGER, of the named trigger or of all.
     TriggerFiring(TriggerChoice, quiver_catalog::TriggerFiring),
 }
@@ -176,6 +178,8 @@ impl TableAction {
             TableAction::AttachPartition { .. } | TableAction::AttachIndex(_) => "ATTACH PARTITION",
             TableAction::DetachPartition { .. } => "DETACH PARTITION",
             TableAction::AlreadySo(name) => name,
+            TableAction::Of(Some(_)) => "OF",
+            TableAction::Of(None) => "NOT OF",
             TableAction::SetLogged(true) => "SET LOGGED",
             TableAction::SetLogged(false) => "SET UNLOGGED",
             TableAction::TriggerFiring(_, quiver_catalog::TriggerFiring::Disabled) => "DISABLE TRIGGER",

@@ -25,6 +25,8 @@ pub struct CreateIndex {
     pub method: String,
     /// The keys.
     pub columns: Vec<IndexColumn>,
+    /// The parameters of each key's operator class.
+    pub class_parameters: Vec<Vec<Parameter>>,
     /// INCLUDE.
     pub include: Vec<Ident>,
     /// NULLS NOT DISTINCT.
@@ -133,10 +135,15 @@ pub enum TypeChange {
 #[derive(Clone, Debug)]
 #[allow(missing_docs)] // the variants and fields are named after the clauses
 pub enum AttributeChange {
-    Add(Ident, DataType),
-    Drop { name: Ident, if_exists: bool, cascade: bool },
-    Type(Ident, DataType),
-    Rename(Ident, Ident),
+    /// The flag of this and the other variants is CASCADE.
+    Add(Ident, DataType, bool),
+    Drop {
+        name: Ident,
+        if_exists: bool,
+        cascade: bool,
+    },
+    Type(Ident, DataType, bool),
+    Rename(Ident, Ident, bool),
 }
 
 /// The position of a new enum label.
@@ -145,6 +152,21 @@ pub enum AttributeChange {
 pub enum LabelPosition {
     Before(String),
     After(String),
+}
+
+/// CREATE TYPE … AS RANGE.
+#[derive(Clone, Debug)]
+pub struct CreateRange {
+    /// The name of the range type.
+    pub name: ObjectName,
+    /// The type of the bounds.
+    pub subtype: DataType,
+    /// The collation of the bounds.
+    pub collation: Option<ObjectName>,
+    /// `subtype_diff`.
+    pub difference: Option<ObjectName>,
+    /// `multirange_type_name`.
+    pub multirange: Option<ObjectName>,
 }
 
 /// CREATE DOMAIN.
@@ -257,6 +279,19 @@ pub struct DropObjects {
     pub cascade: bool,
     /// DROP INDEX CONCURRENTLY.
     pub concurrently: bool,
+}
+
+/// An object of a kind that cannot be created, as DROP names it.
+#[derive(Clone, Debug)]
+pub struct AbsentObject {
+    /// Its name, or that of its server or language.
+    pub name: ObjectName,
+    /// The types of a cast or a transform.
+    pub types: Vec<DataType>,
+    /// The relation of a rule.
+    pub relation: Option<ObjectName>,
+    /// The access method of an operator class or family.
+    pub method: Option<String>,
 }
 
 /// TRUNCATE.

@@ -12,10 +12,12 @@ pub struct CreateTable {
     pub name: ObjectName,
     /// IF NOT EXISTS.
     pub if_not_exists: bool,
-    /// The list in parentheses, in its order. A partition has only constraints here.
+    /// The list in parentheses, in its order. A partition or a typed table has only constraints here.
     pub elements: Vec<TableElement>,
     /// PARTITION OF.
     pub partition_of: Option<PartitionOf>,
+    /// `OF type`.
+    pub of_type: Option<TypedTable>,
     /// PARTITION BY.
     pub partition_by: Option<PartitionBy>,
     /// `WITH (…)`.
@@ -112,6 +114,8 @@ pub struct TableConstraint {
     pub definition: ConstraintDefinition,
     /// NOT VALID.
     pub not_valid: bool,
+    /// NO INHERIT.
+    pub no_inherit: bool,
 }
 
 /// The rule of a constraint.
@@ -143,6 +147,8 @@ pub struct ExclusionDefinition {
     pub method: String,
     /// The keys, each with the operator after WITH.
     pub elements: Vec<(IndexColumn, String)>,
+    /// The parameters of each key's operator class.
+    pub class_parameters: Vec<Vec<Parameter>>,
     /// INCLUDE.
     pub include: Vec<Ident>,
     /// `WITH (…)` of the constraint's index.
@@ -213,6 +219,7 @@ pub struct LikeOptions {
     pub generated: bool,
     pub identity: bool,
     pub indexes: bool,
+    pub statistics: bool,
     pub storage: bool,
 }
 
@@ -254,6 +261,15 @@ pub struct PartitionOf {
     pub columns: Vec<(Ident, Vec<ColumnConstraint>)>,
     /// The rows that belong to the partition.
     pub bound: PartitionBound,
+}
+
+/// `OF type`.
+#[derive(Clone, Debug)]
+pub struct TypedTable {
+    /// The composite type.
+    pub name: ObjectName,
+    /// The items `column [WITH OPTIONS] constraints` of the list in parentheses.
+    pub columns: Vec<(Ident, Vec<ColumnConstraint>)>,
 }
 
 /// FOR VALUES or DEFAULT.

@@ -2,6 +2,7 @@
 
 use super::reader::{Reader, invalid};
 use super::{Action, Block, Conflict, Declaration, Handler, Iteration, Step};
+use crate::cursor::Kind;
 use crate::ddl::TypeReference;
 use crate::{folded, idents};
 use quiver_base::{Error, Result, SqlState, check_interrupts};
@@ -64,12 +65,16 @@ impl Reader<'_> {
 
     fn block(&mut self, label: Option<String>) -> Result<Block> {
         let (mut block, mut names) = (Block { label, ..Block::default() }, HashSet::new());
+        let outer = self.scope;
         while self.cursor.take("declare") {
             while !self.cursor.is_any(&["begin", "declare"]) {
                 check_interrupts()?;
                 let name = self.cursor.name()?;
                 if !names.insert(name.clone()) {
                     return invalid(format!("duplicate declaration at or near \"{name}\""));
+                }
+                if self.program.resolve(outer, std::slice::from_ref(&name)).is_some() {
+                    self.program.shadowing.push(name.clone());
                 }
                 match self.cursor_declaration(&name)? {
                     Some(variables) => block.declarations.extend(variables),
@@ -209,11 +214,14 @@ impl Reader<'_> {
             Some("for") => self.for_iteration()?,
             Some(_) => {
                 let targets = self.list(Self::target)?;
-                if self.cursor.is("slice") {
-                    return Err(Error::unsupported("FOREACH ... SLICE"));
-                }
+                let slice = self.cursor.clause("slice", |cursor| {
+                    cursor
+                        .take_kind(Kind::Number)
+                        .and_then(|it| it.parse().ok())
+                        .ok_or_else(|| cursor.syntax_error())
+                })?;
                 self.cursor.expect("in array")?;
-                Iteration::Items(targets, self.expression(&["loop"])?)
+                Iteration::Items(targets, self.expression(&["loop"])?, slice.unwrap_or(0))
             }
             None => Iteration::While(self.clause("while", &["loop"])?),
         };

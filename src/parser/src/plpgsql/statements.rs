@@ -6,7 +6,10 @@ use crate::cursor::Kind;
 use quiver_base::{Error, Result, SqlState};
 use quiver_catalog::Routine;
 
-const STACKED_ITEMS: [&str; 10] = [
+const CURRENT_ITEMS: [&str; 3] = ["row_count", "pg_context", "pg_routine_oid"];
+
+const STACKED_ITEMS: [&str; 11] = [
+    "pg_context",
     "returned_sqlstate",
     "message_text",
     "pg_exception_detail",
@@ -177,9 +180,6 @@ impl Reader<'_> {
         }
         if self.cursor.take("using") {
             raise.options = self.list(|it| {
-                if it.cursor.is("datatype") {
-                    return Err(Error::unsupported("RAISE ... USING DATATYPE"));
-                }
                 let name = it.cursor.expect_any(&RAISE_OPTIONS)?;
                 it.cursor.expect_any(&[":=", "="])?;
                 Ok((name, it.expression(&[","])?))
@@ -194,10 +194,7 @@ impl Reader<'_> {
         let items = self.list(|it| {
             let target = it.target()?;
             it.cursor.expect_any(&[":=", "="])?;
-            if let Some(item) = it.cursor.take_any(&["pg_context", "pg_routine_oid"]) {
-                return Err(Error::unsupported(format!("the diagnostics item {}", item.to_uppercase())));
-            }
-            Ok((target, it.cursor.expect_any(if is_stacked { &STACKED_ITEMS } else { &["row_count"] })?))
+            Ok((target, it.cursor.expect_any(if is_stacked { &STACKED_ITEMS } else { &CURRENT_ITEMS })?))
         });
         items.map(Action::Diagnostics)
     }

@@ -50,8 +50,9 @@ impl Cursor<'_> {
         if self.take_any(&["current_time", "current_timestamp", "localtime", "localtimestamp"]).is_some() {
             return self.skip_modifiers().map(|()| true);
         }
-        if self.take_lacking("collation for", "COLLATION FOR") {
-            return self.skip_group().map(|_| true);
+        if self.take("collation for") {
+            self.respell(start, vec![Token::make_word("pg_collation_for", None)]);
+            return self.parenthesized(Self::skip_expression).map(|_| true);
         }
         if !self.is_ahead(1, "(") && !self.is("cast") {
             return Ok(false);
@@ -197,13 +198,12 @@ impl Cursor<'_> {
             if self.take("exclude") {
                 match self.expect_any(&["current row", "group", "ties", "no others"])? {
                     "no others" => self.respell(start, Vec::new()),
-                    rows if self.findings.is_statement => {
+                    rows => {
                         let mut key = if is_partitioned { vec![Token::Comma] } else { words("PARTITION BY") };
                         key.push(Token::make_word(&format!("{FRAME_EXCLUDES}{rows}"), Some('"')));
                         self.findings.respellings.push((after_keys, key));
                         self.respell(start, Vec::new());
                     }
-                    _ => self.lacks(start, "EXCLUDE in a window frame of a view or another embedded query"),
                 }
             }
         }
@@ -214,10 +214,10 @@ impl Cursor<'_> {
         if self.take_any(&["current row", "unbounded preceding", "unbounded following"]).is_some() {
             return Ok(());
         }
-        // sqlparser takes a string here for the start of an interval constant.
-        let (start, is_cast) = (self.at, self.is_kind(0, Kind::String) && self.is_ahead(1, "::"));
+        // sqlparser takes a string here for the start of an interval constant, and the name `unbounded` for the keyword.
+        let (start, is_misread) = (self.at, self.is_kind(0, Kind::String) || self.is("unbounded"));
         self.skip_expression()?;
-        if is_cast {
+        if is_misread {
             self.enclose(start, Vec::new());
         }
         self.expect_any(&["preceding", "following"]).map(drop)

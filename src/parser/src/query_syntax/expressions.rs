@@ -66,7 +66,13 @@ impl Cursor<'_> {
             if found && self.is_split() {
                 self.lacks(self.at, format!("the operator {}", self.keyword(0)));
             }
+            // Any other last character may be a prefix operator, as released versions read `a=~b`.
+            let whole = (found && self.is_split() && self.keyword(0).ends_with(['=', '<', '>', '*']))
+                .then(|| Token::CustomBinaryOperator(self.keyword(0).to_owned()));
             self.at += usize::from(found);
+            if let Some(token) = whole {
+                self.respell(self.at - 1, vec![token]);
+            }
             return Ok(found);
         }
         while self.is_name(0) {
@@ -295,21 +301,22 @@ impl Cursor<'_> {
         }
         self.at = start;
         self.skip_label()?;
-        self.skip_indirection()
+        self.skip_indirection()?;
+        // In a select list and in a call, sqlparser takes `t.*` for the whole item.
+        if self.previous() == "*" && (self.is_any(&["::", "is", "in", "not"]) || is_operator(self.keyword(0)))
+        {
+            self.enclose(start, Vec::new());
+        }
+        Ok(())
     }
 
     /// Field selections and subscripts.
     pub(super) fn skip_indirection(&mut self) -> Result<()> {
         loop {
-            let (start, follows_group) = (self.at, self.previous() == ")");
-            if self.take(". *") {
-                if self.is("::") || is_operator(self.keyword(0)) || self.is("is") {
-                    self.lacks(start, "a cast or an operator after .*");
-                } else if follows_group {
-                    self.lacks(start, "(…).* in an expression");
+            if self.take(".") {
+                if !self.take("*") {
+                    self.skip_label()?;
                 }
-            } else if self.take(".") {
-                self.skip_label()?;
             } else if self.take("[") {
                 if !self.is(":") {
                     self.skip_expression()?;

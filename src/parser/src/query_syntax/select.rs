@@ -4,6 +4,7 @@ use super::expressions::Place;
 use super::keywords::is_bare_label;
 use super::words;
 use crate::cursor::{Cursor, Kind};
+use crate::markers::DISTINCT_SETS;
 use datafusion::sql::sqlparser::tokenizer::Token;
 use quiver_base::Result;
 
@@ -114,8 +115,10 @@ impl Cursor<'_> {
         }
         if is_distinct || !(self.at_end() || self.is_any(&AFTER_OUTPUTS)) {
             self.skip_outputs()?;
-        } else if !self.is("from") {
-            self.lacks(start, "SELECT with neither columns nor FROM");
+        } else if !self.is_any(&["from", "into"]) {
+            // sqlparser reads an empty select list only before FROM.
+            let one_row = [vec![Token::LParen], words("SELECT TRUE"), vec![Token::RParen]].concat();
+            self.respell(self.at, [words("FROM"), one_row].concat());
         }
         if self.take_lacking("into", "SELECT INTO") {
             if self.is_column_name(1) || self.is_ahead(1, "table") {
@@ -132,8 +135,9 @@ impl Cursor<'_> {
             let start = self.at;
             if self.take("all") {
                 self.respell(start, Vec::new());
+            } else if self.take("distinct") {
+                self.respell(start, vec![Token::make_word(DISTINCT_SETS, Some('"')), Token::Comma]);
             }
-            self.take_lacking("distinct", "GROUP BY DISTINCT");
             self.list(Self::skip_grouping)?;
         }
         self.clause("having", Self::skip_expression)?;
@@ -221,7 +225,7 @@ impl Cursor<'_> {
             self.take_any(&["all", "distinct"]);
             self.skip_select_operand()?;
         }
-        self.skip_order_by()?;
+        self.skip_sort_keys(true)?;
         let has_locks = self.skip_locks()?;
         let limit = self.skip_limit()?;
         if self.take("offset") {
@@ -238,16 +242,31 @@ impl Cursor<'_> {
         Ok(())
     }
 
-    /// ORDER BY, if it comes next.
+    /// The ORDER BY of a call or a window, if it comes next.
     pub(super) fn skip_order_by(&mut self) -> Result<()> {
+        self.skip_sort_keys(false)
+    }
+
+    /// ORDER BY, if it comes next. The key of a query may name an output column, which it could not do with COLLATE after it.
+    fn skip_sort_keys(&mut self, is_of_query: bool) -> Result<()> {
         if !self.take("order") {
             return Ok(());
         }
         self.expect("by")?;
         let key = |cursor: &mut Self| {
+            let key = cursor.at;
             cursor.skip_expression()?;
             let start = cursor.at;
-            if let Some(direction) = cursor.choose(&[("using <", "ASC"), ("using >", "DESC")]) {
+            if !is_of_query && cursor.is_any(&["using ~<~", "using ~>~"]) {
+                // These operators compare the bytes of strings.
+                let direction = words(if cursor.is("using ~<~") { "ASC" } else { "DESC" });
+                cursor.enclose(key, Vec::new());
+                cursor.at += 2;
+                cursor.respell(
+                    start,
+                    [words("COLLATE"), vec![Token::make_word("C", Some('"'))], direction].concat(),
+                );
+            } else if let Some(direction) = cursor.choose(&[("using <", "ASC"), ("using >", "DESC")]) {
                 cursor.respell(start, words(direction));
             } else if !cursor.take_lacking("using", "ORDER BY with USING and an operator other than < or >") {
                 cursor.take_any(&["asc", "desc"]);

@@ -1,6 +1,7 @@
 //! The syntax of FROM clauses.
 
 use crate::cursor::Cursor;
+use crate::markers::USING_ALIAS;
 use datafusion::sql::sqlparser::tokenizer::Token;
 use quiver_base::Result;
 
@@ -60,8 +61,11 @@ impl Cursor<'_> {
                 continue;
             }
             self.parenthesized(Self::skip_column_name)?;
-            if self.take_lacking("as", "an alias after JOIN … USING") {
+            if self.take("as") {
+                let marker = Token::make_word(USING_ALIAS, Some('"'));
+                self.respell(self.at - 2, vec![Token::Comma, marker.clone(), Token::Period]);
                 self.skip_column_name()?;
+                self.respell(self.at, vec![Token::Period, marker, Token::RParen]);
             }
         }
     }

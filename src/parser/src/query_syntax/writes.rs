@@ -155,14 +155,12 @@ impl Cursor<'_> {
         if self.is_column_name(0) && !self.is_any(&["nulls first", "nulls last"]) {
             self.skip_qualified_name()?;
             if self.is("(") {
+                self.lacks(start, "an operator class with parameters");
                 self.skip_parentheses()?;
             }
         }
         self.take_any(&["asc", "desc"]);
         self.take_any(&["nulls first", "nulls last"]);
-        if self.at > start {
-            self.lacks(start, "an operator class or a sort order in ON CONFLICT");
-        }
         Ok(())
     }
 

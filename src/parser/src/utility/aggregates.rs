@@ -33,6 +33,10 @@ impl Cursor<'_> {
         };
         let name = self.object_name()?;
         // The form of PostgreSQL 8.1 names its one input among the options.
+        if self.is_ahead(2, "=") && !(0..self.remaining()).any(|ahead| self.is_ahead(ahead, "basetype =")) {
+            let message = "aggregate input type must be specified";
+            return Err(Error::new(quiver_base::SqlState::INVALID_FUNCTION_DEFINITION, message));
+        }
         let mut parameters =
             if self.is_ahead(2, "=") || self.take("( * )") { Vec::new() } else { self.aggregate_inputs()? };
         let mut clauses = AggregateClauses::default();

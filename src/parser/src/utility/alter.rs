@@ -7,11 +7,10 @@ use crate::ddl::{
 };
 use crate::{ColumnSetting, StorageChange};
 use datafusion::sql::sqlparser::ast::{ObjectName, ReplicaIdentity};
-use quiver_base::{Error, Result};
+use quiver_base::{Error, Result, SqlState};
 
 /// The actions that need a feature which Quiver lacks, by their first words.
-const MISSING: [&str; 12] = [
-    "cluster on",
+const MISSING: [&str; 9] = [
     "depends on extension",
     "no depends on extension",
     "disable rule",
@@ -20,14 +19,8 @@ const MISSING: [&str; 12] = [
     "enable rule",
     "inherit",
     "no inherit",
-    "not of",
-    "of",
     "options (",
 ];
-
-/// The actions that ask for a state which every table has, with their names.
-const ALREADY_SO: [(&str, &str); 2] =
-    [("set without cluster", "SET WITHOUT CLUSTER"), ("set without oids", "SET WITHOUT OIDS")];
 
 const ROW_SECURITY: [(&str, RowSecurity); 4] = [
     ("enable", RowSecurity::Enable),
@@ -88,8 +81,17 @@ impl Cursor<'_> {
         if let Some(is_logged) = self.choose(&[("set logged", true), ("set unlogged", false)]) {
             return Ok(TableAction::SetLogged(is_logged));
         }
-        if let Some(name) = self.choose(&ALREADY_SO) {
-            return Ok(TableAction::AlreadySo(name));
+        if self.take("set without oids") {
+            return Ok(TableAction::AlreadySo("SET WITHOUT OIDS"));
+        }
+        if self.is("cluster on") {
+            return Ok(TableAction::Storage(StorageChange::Cluster(self.clause("cluster on", Self::ident)?)));
+        }
+        if self.take("set without cluster") {
+            return Ok(TableAction::Storage(StorageChange::Cluster(None)));
+        }
+        if let Some(has_type) = self.choose(&[("of", true), ("not of", false)]) {
+            return has_type.then(|| self.object_name()).transpose().map(TableAction::Of);
         }
         self.refuse_clauses("ALTER TABLE", &MISSING)?;
         if let Some(action) = self.trigger_firing()? {
@@ -120,7 +122,7 @@ impl Cursor<'_> {
             }
             "alter" if self.take("constraint") => {
                 let name = self.ident()?;
-                self.refuse_clauses("ALTER CONSTRAINT", &["inherit", "not valid"])?;
+                self.refuse_clauses("ALTER CONSTRAINT", &["inherit", "no inherit", "not valid"])?;
                 let Attributes { deferrable, deferred, .. } = self.constraint_attributes()?;
                 Ok(TableAction::AlterConstraint { name, deferrable, deferred })
             }
@@ -169,7 +171,13 @@ impl Cursor<'_> {
     fn alter_column(&mut self) -> Result<TableAction> {
         self.take("column");
         if self.is_kind(0, Kind::Number) && self.is_ahead(1, "set statistics") {
-            return Err(Error::unsupported("SET STATISTICS of a column of an index"));
+            let number = self.integer()?;
+            if !(1..=32_767).contains(&number) {
+                let message = "column number must be in range from 1 to 32767";
+                return Err(Error::new(SqlState::INVALID_PARAMETER_VALUE, message));
+            }
+            self.expect("set statistics")?;
+            return Ok(TableAction::Storage(StorageChange::KeyStatistics(number, self.integer()?)));
         }
         let column = self.ident()?;
         self.refuse_clauses("ALTER COLUMN", &["options (", "set expression"])?;

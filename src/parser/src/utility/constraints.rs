@@ -15,6 +15,7 @@ pub(super) struct Attributes {
     pub(super) deferrable: bool,
     pub(super) deferred: bool,
     pub(super) not_valid: bool,
+    pub(super) no_inherit: bool,
 }
 
 impl Attributes {
@@ -155,10 +156,11 @@ impl Cursor<'_> {
     fn exclusion_definition(&mut self) -> Result<ExclusionDefinition> {
         let method = self.clause("using", Self::name)?.unwrap_or_else(|| "btree".to_owned());
         let elements = self.parenthesized(|cursor| {
-            let key = cursor.index_column()?;
+            let (key, parameters) = cursor.index_column()?;
             cursor.expect("with")?;
-            Ok((key, cursor.exclusion_operator()?))
+            Ok(((key, cursor.exclusion_operator()?), parameters))
         })?;
+        let (elements, class_parameters) = elements.into_iter().unzip();
         let include = self.clause("include", |cursor| cursor.parenthesized(Self::ident))?.unwrap_or_default();
         let parameters = self.with_parameters()?;
         self.clause("using index tablespace", Self::tablespace)?;
@@ -166,6 +168,7 @@ impl Cursor<'_> {
         Ok(ExclusionDefinition {
             method,
             elements,
+            class_parameters,
             include,
             parameters,
             predicate,
@@ -269,49 +272,56 @@ impl Cursor<'_> {
         mut definition: ConstraintDefinition,
     ) -> Result<TableConstraint> {
         let attributes = self.constraint_attributes()?;
-        let Attributes { deferrable, deferred, not_valid } = attributes;
+        let Attributes { deferrable, deferred, not_valid, no_inherit } = attributes;
+        let uninherited = no_inherit.then_some("NO INHERIT");
+        let not_for_index = not_valid.then_some("NOT VALID").or(uninherited);
         let refused = match &mut definition {
             ConstraintDefinition::ForeignKey(key) => {
                 (key.deferrable, key.deferred) = (deferrable, deferred);
-                None
+                Some("FOREIGN KEY").zip(uninherited)
             }
             ConstraintDefinition::Exclusion(exclusion) => {
                 exclusion.deferral = attributes.deferral();
-                not_valid.then_some(("EXCLUDE", "NOT VALID"))
+                Some("EXCLUDE").zip(not_for_index)
             }
             ConstraintDefinition::Check(_) => deferrable.then_some(("CHECK", "DEFERRABLE")),
             ConstraintDefinition::Key(KeyDefinition { primary, deferral, .. })
             | ConstraintDefinition::KeyOfIndex { primary, deferral, .. } => {
                 *deferral = attributes.deferral();
-                not_valid.then_some((if *primary { "PRIMARY KEY" } else { "UNIQUE" }, "NOT VALID"))
+                Some(if *primary { "PRIMARY KEY" } else { "UNIQUE" }).zip(not_for_index)
             }
         };
         if let Some((kind, attribute)) = refused {
             let message = format!("{kind} constraints cannot be marked {attribute}");
             return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
-        Ok(TableConstraint { name, definition, not_valid })
+        Ok(TableConstraint { name, definition, not_valid, no_inherit })
     }
 
     pub(super) fn constraint_attributes(&mut self) -> Result<Attributes> {
-        let (mut deferrable, mut deferred, mut not_valid) = (None, None, false);
+        let (mut deferrable, mut deferred, mut not_valid, mut no_inherit) = (None, None, false, false);
         loop {
             let start = self.at;
-            let (option, value) = if let Some(value) =
-                self.choose(&[("deferrable", true), ("not deferrable", false)])
-            {
-                (&mut deferrable, value)
-            } else if self.take("initially") {
-                (&mut deferred, self.expect_any(&["deferred", "immediate"])? == "deferred")
-            } else if let Some(clause) = self.take_any(&["no inherit", "not enforced"]) {
-                return Err(Error::unsupported(format!("a constraint with {}", clause.to_uppercase())));
-            } else if let Some(clause) = self.take_any(&["not valid", "enforced"]) {
-                not_valid |= clause == "not valid";
-                continue;
-            } else {
-                let deferred = deferred == Some(true);
-                return Ok(Attributes { deferrable: deferrable.unwrap_or(deferred), deferred, not_valid });
-            };
+            let (option, value) =
+                if let Some(value) = self.choose(&[("deferrable", true), ("not deferrable", false)]) {
+                    (&mut deferrable, value)
+                } else if self.take("initially") {
+                    (&mut deferred, self.expect_any(&["deferred", "immediate"])? == "deferred")
+                } else if self.take("not enforced") {
+                    return Err(Error::unsupported("a constraint with NOT ENFORCED"));
+                } else if let Some(clause) = self.take_any(&["not valid", "no inherit", "enforced"]) {
+                    no_inherit |= clause == "no inherit";
+                    not_valid |= clause == "not valid";
+                    continue;
+                } else {
+                    let deferred = deferred == Some(true);
+                    return Ok(Attributes {
+                        deferrable: deferrable.unwrap_or(deferred),
+                        deferred,
+                        not_valid,
+                        no_inherit,
+                    });
+                };
             if option.replace(value) == Some(!value) {
                 return Err(self.invalid_at(start, "conflicting constraint properties"));
             }

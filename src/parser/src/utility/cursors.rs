@@ -92,7 +92,7 @@ impl Cursor<'_> {
         if !self.is_any(&["select", "values", "with", "table", "("]) {
             return Err(self.syntax_error());
         }
-        let mut query = Box::new(self.rest_as_statement()?);
+        let mut query = Box::new(self.rest_as_statement()?.with_row_places());
         if let Some(extensions) = std::sync::Arc::get_mut(&mut query.extensions) {
             extensions.is_cursor = true;
         }

@@ -67,6 +67,9 @@ impl Cursor<'_> {
 
     pub(super) fn comment(&mut self) -> Result<Ddl> {
         self.expect("on")?;
+        if let Some(statement) = self.schema_object("comment")? {
+            return Ok(statement);
+        }
         self.refuse_missing_kind("COMMENT ON")?;
         let target = match self.choose(&KINDS) {
             Some(kind) => CommentTarget::Object(kind, self.name_of(kind)?),

@@ -1,6 +1,7 @@
-//! Parses VACUUM, ANALYZE and REINDEX.
+//! Parses VACUUM, ANALYZE, CLUSTER and REINDEX.
 
 use crate::cursor::Cursor;
+use crate::ddl::Ddl;
 use crate::{CopyOption, MaintenanceCommand};
 use datafusion::sql::sqlparser::ast::ObjectName;
 use quiver_base::Result;
@@ -36,6 +37,20 @@ impl Cursor<'_> {
             cursor.optional_names().map(|_| name)
         };
         if self.at_end() { Ok(Vec::new()) } else { self.list(table) }
+    }
+
+    pub(super) fn cluster(&mut self) -> Result<Ddl> {
+        let start = self.at;
+        if let Some(option) = self.generic_options()?.iter().find(|it| it.name != "verbose") {
+            return Err(self.invalid_at(start, format!("unrecognized CLUSTER option \"{}\"", option.name)));
+        }
+        self.take("verbose");
+        if self.is_ahead(1, "on") {
+            let index = Some(self.ident()?);
+            return Ok(Ddl::Cluster { index, table: self.clause("on", Self::object_name)? });
+        }
+        let table = (!self.at_end()).then(|| self.object_name()).transpose()?;
+        Ok(Ddl::Cluster { table, index: self.clause("using", Self::ident)? })
     }
 
     pub(super) fn reindex(&mut self) -> Result<MaintenanceCommand> {

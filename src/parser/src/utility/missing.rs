@@ -2,16 +2,15 @@
 
 use crate::Statement;
 use crate::cursor::Cursor;
-use crate::ddl::Ddl;
-use datafusion::sql::sqlparser::ast::{DataType, Ident, ObjectName};
+use crate::ddl::{AbsentObject, Ddl};
+use datafusion::sql::sqlparser::ast::Ident;
 use quiver_base::{Error, Result};
 
 /// A kind comes before any other kind whose name begins its own.
-const KINDS: [&str; 22] = [
+const KINDS: [&str; 19] = [
     "access method",
     "assertion",
     "cast",
-    "collation",
     "conversion",
     "event trigger",
     "foreign data wrapper",
@@ -20,11 +19,9 @@ const KINDS: [&str; 22] = [
     "large object",
     "operator class",
     "operator family",
-    "operator",
     "publication",
     "rule",
     "server",
-    "statistics",
     "system",
     "tablespace",
     "text search parser",
@@ -36,64 +33,46 @@ const KINDS: [&str; 22] = [
 const MODIFIERS: [&str; 5] = ["or replace", "constraint", "default", "trusted", "procedural"];
 
 impl Cursor<'_> {
-    /// DROP … IF EXISTS of such a kind, which migrations use to clean up after their earlier versions.
+    /// DROP of such a kind, which migrations use to clean up after their earlier versions.
     pub(super) fn drop_absent(&mut self) -> Result<Option<Ddl>> {
         let start = self.at;
         self.take("procedural");
-        let kind = self.take_any(&KINDS).or_else(|| self.take_any(&["user mapping"]));
+        let is_mapping = self.is_any(&["user mapping for", "user mapping if"]);
+        let kind = self.take_any(if is_mapping { &["user mapping"] } else { &KINDS });
         let is_object = |kind: &&str| !["assertion", "large object", "system"].contains(kind);
-        let Some(kind) = kind.filter(is_object).filter(|_| self.take("if exists")) else {
+        let Some(kind) = kind.filter(is_object) else {
             self.at = start;
             return Ok(None);
         };
+        let if_exists = self.take("if exists");
         let objects = self.list(|cursor| cursor.absent_object(kind))?;
         self.cascade();
-        Ok(Some(Ddl::DropAbsent { kind, objects }))
+        Ok(Some(Ddl::DropAbsent { kind, objects, if_exists }))
     }
 
-    /// The name of an object, and the types that belong to it.
-    fn absent_object(&mut self, kind: &str) -> Result<(ObjectName, Vec<DataType>)> {
-        let word = |text: &str| ObjectName::from(vec![Ident::new(text)]);
+    fn absent_object(&mut self, kind: &str) -> Result<AbsentObject> {
+        let mut type_after = |word: &str| self.expect(word).and_then(|()| self.data_type());
+        let types = match kind {
+            "cast" => vec![type_after("(")?, type_after("as")?],
+            "transform" => vec![type_after("for")?],
+            _ => Vec::new(),
+        };
         match kind {
-            "cast" => {
-                let from = self.expect("(").and_then(|()| self.data_type())?;
-                let to = self.expect("as").and_then(|()| self.data_type())?;
-                self.expect(")").map(|()| (word(&format!("from type {from} to type {to}")), vec![from, to]))
-            }
-            "operator" => {
-                while self.is_ahead(1, ".") {
-                    self.at += 2;
-                }
-                let start = self.at;
-                while !self.at_end() && !self.is("(") {
-                    self.at += 1;
-                }
-                let symbol = word(self.since(start).sql().1.trim());
-                let operands =
-                    self.parenthesized(|it| (!it.take("none")).then(|| it.data_type()).transpose())?;
-                Ok((symbol, operands.into_iter().flatten().collect()))
-            }
-            "transform" => {
-                self.expect("for").and_then(|()| self.data_type())?;
-                Ok((self.expect("language").and_then(|()| self.object_name())?, Vec::new()))
-            }
+            "cast" => self.expect(")")?,
+            "transform" => self.expect("language")?,
             "user mapping" => {
-                self.expect("for")?;
-                self.at += 1;
-                Ok((self.expect("server").and_then(|()| self.object_name())?, Vec::new()))
+                self.expect("for").and_then(|()| self.name()).and_then(|_| self.expect("server"))?
             }
-            _ => {
-                let name = self.object_name()?;
-                match kind {
-                    "rule" => drop(self.expect("on").and_then(|()| self.object_name())?),
-                    "operator class" | "operator family" => {
-                        drop(self.expect("using").and_then(|()| self.name())?)
-                    }
-                    _ => {}
-                }
-                Ok((name, Vec::new()))
-            }
+            _ => {}
         }
+        let name = if kind == "cast" { vec![Ident::new(kind)].into() } else { self.object_name()? };
+        let relation =
+            (kind == "rule").then(|| self.expect("on").and_then(|()| self.object_name())).transpose()?;
+        let method = kind
+            .starts_with("operator")
+            .then(|| self.expect("using").and_then(|()| self.name()))
+            .transpose()?;
+        Ok(AbsentObject { name, types, relation, method })
     }
 
     /// Fails with 0A000 if a kind of object that Quiver lacks comes next.

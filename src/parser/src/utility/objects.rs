@@ -18,9 +18,9 @@ impl Cursor<'_> {
         self.expect("on")?;
         let (table, only) = self.relation()?;
         let method = self.clause("using", Self::name)?.unwrap_or_else(|| "btree".to_owned());
-        let columns = self.parenthesized(Self::index_column)?;
+        let (columns, class_parameters) = self.parenthesized(Self::index_column)?.into_iter().unzip();
         let included = self.clause("include", |cursor| cursor.parenthesized(Self::index_column))?;
-        let include = included.into_iter().flatten().map(|item| match item.column.expr {
+        let include = included.into_iter().flatten().map(|(item, _)| match item.column.expr {
             Expr::Identifier(name)
                 if item.operator_class.is_none() && item.column.options == OrderByOptions::default() =>
             {
@@ -41,6 +41,7 @@ impl Cursor<'_> {
             if_not_exists,
             method,
             columns,
+            class_parameters,
             include,
             nulls_equal,
             parameters,
@@ -48,21 +49,24 @@ impl Cursor<'_> {
         }))
     }
 
-    pub(super) fn index_column(&mut self) -> Result<IndexColumn> {
+    /// A key, and the parameters of its operator class.
+    pub(super) fn index_column(&mut self) -> Result<(IndexColumn, Vec<Parameter>)> {
         let (mut expr, collation) = self.key()?;
         if let Some(collation) = collation {
             expr = Expr::Collate { expr: Box::new(expr), collation };
         }
         let has_class = self.is_column_name(0) && !self.is_any(&["nulls first", "nulls last"]);
         let operator_class = has_class.then(|| self.object_name()).transpose()?;
-        if has_class && self.is("(") {
-            return Err(Error::unsupported("an operator class with parameters"));
-        }
+        let parameters =
+            if has_class && self.is("(") { self.parenthesized(Self::parameter)? } else { Vec::new() };
         let options = OrderByOptions {
             asc: self.choose(&[("asc", true), ("desc", false)]),
             nulls_first: self.choose(&[("nulls first", true), ("nulls last", false)]),
         };
-        Ok(IndexColumn { column: OrderByExpr { expr, options, with_fill: None }, operator_class })
+        Ok((
+            IndexColumn { column: OrderByExpr { expr, options, with_fill: None }, operator_class },
+            parameters,
+        ))
     }
 
     pub(super) fn create_view(&mut self, or_replace: bool, is_recursive: bool) -> Result<Ddl> {
@@ -98,7 +102,10 @@ impl Cursor<'_> {
             let verb_at = self.at - 1;
             if verb == "create" {
                 self.refuse_missing_kind("CREATE")?;
-                elements.push(self.create_relation()?);
+                elements.push(match self.create_trigger()? {
+                    Some(trigger) => Ddl::Trigger(trigger),
+                    None => self.create_relation()?,
+                });
             } else if let Statement::Ddl(grant) = self.grant(false)? {
                 elements.push(*grant);
             } else {

@@ -152,6 +152,7 @@ fn table(create: ast::CreateTable) -> Option<CreateTable> {
         if_not_exists: create.if_not_exists,
         elements,
         partition_of: None,
+        of_type: None,
         partition_by: None,
         kind: crate::ddl::TableKind::Ordinary,
         on_commit: None,
@@ -190,8 +191,9 @@ fn column(definition: ast::ColumnDef) -> Option<ColumnDefinition> {
     let mut constraints = Vec::new();
     for ast::ColumnOptionDef { name, option } in definition.options {
         let columns = vec![definition.name.clone()];
-        let of_table =
-            |definition| ColumnConstraint::Table(TableConstraint { name, definition, not_valid: false });
+        let of_table = |definition| {
+            ColumnConstraint::Table(TableConstraint { name, definition, not_valid: false, no_inherit: false })
+        };
         let key = |primary, nulls_equal| {
             ConstraintDefinition::Key(KeyDefinition {
                 primary,
@@ -280,7 +282,7 @@ fn constraint(constraint: ast::TableConstraint) -> Option<TableConstraint> {
         ),
         C::Index(_) | C::FulltextOrSpatial(_) => return None,
     };
-    Some(TableConstraint { name, definition, not_valid: false })
+    Some(TableConstraint { name, definition, not_valid: false, no_inherit: false })
 }
 
 fn foreign_key(key: ast::ForeignKeyConstraint) -> Option<ConstraintDefinition> {
@@ -388,6 +390,7 @@ fn index(source: Source<'_>, create: ast::CreateIndex) -> Option<CreateIndex> {
         if_not_exists: create.if_not_exists,
         method,
         columns: create.columns,
+        class_parameters: Vec::new(),
         include: create.include,
         nulls_equal: create.nulls_distinct == Some(false),
         parameters,

@@ -19,7 +19,7 @@ impl Cursor<'_> {
         Ok(Some(ParameterChange { resets, parameters: self.parenthesized(Self::parameter)? }))
     }
 
-    fn parameter(&mut self) -> Result<Parameter> {
+    pub(super) fn parameter(&mut self) -> Result<Parameter> {
         let first = self.name()?;
         let (namespace, name) = match self.clause(".", Self::name)? {
             Some(name) => (Some(first), name),

@@ -3,11 +3,11 @@
 use crate::ColumnSetting;
 use crate::cursor::Cursor;
 use crate::ddl::{
-    CloneTable, ColumnDefinition, CreateTable, Ddl, Like, LikeOptions, PartitionBound, PartitionBy,
-    PartitionKey, PartitionOf, PartitionStrategy, RangeBound, TableElement, TableKind, TableQuery,
-    TableSource,
+    CloneTable, ColumnConstraint, ColumnDefinition, CreateTable, Ddl, Like, LikeOptions, PartitionBound,
+    PartitionBy, PartitionKey, PartitionOf, PartitionStrategy, RangeBound, TableElement, TableKind,
+    TableQuery, TableSource, TypedTable,
 };
-use datafusion::sql::sqlparser::ast::Expr;
+use datafusion::sql::sqlparser::ast::{Expr, Ident};
 use quiver_base::{Error, Result, SqlState};
 
 impl Cursor<'_> {
@@ -24,7 +24,6 @@ impl Cursor<'_> {
     pub(super) fn create_table(&mut self, kind: TableKind) -> Result<Ddl> {
         let if_not_exists = self.take("if not exists");
         let name = self.object_name()?;
-        self.refuse_clauses("CREATE TABLE", &["of"])?;
         if kind != TableKind::MaterializedView && self.take("clone") {
             let (source, is_unlogged) = (self.object_name()?, kind == TableKind::Unlogged);
             let time = self.clause(crate::system_time_words::CLAUSE, Self::system_time)?;
@@ -38,11 +37,15 @@ impl Cursor<'_> {
                 parameters,
             }));
         }
-        let (mut elements, mut partition_of, mut column_names) = (Vec::new(), None, None);
+        let (mut elements, mut partition_of, mut of_type, mut column_names) = (Vec::new(), None, None, None);
         if kind == TableKind::MaterializedView {
             column_names = Some(self.optional_names()?);
+        } else if let Some(name) = self.clause("of", Self::object_name)? {
+            of_type = Some(TypedTable { name, columns: self.column_options(&mut elements)? });
         } else if self.take("partition") {
-            partition_of = Some(self.partition_of(&mut elements)?);
+            let parent = self.expect("of").and_then(|()| self.object_name())?;
+            let columns = self.column_options(&mut elements)?;
+            partition_of = Some(PartitionOf { parent, columns, bound: self.partition_bound()? });
         } else if !self.is("(") || (self.is_name(1) && matches!(self.keyword(2), "," | ")")) {
             column_names = Some(self.optional_names()?);
         } else if !self.take("( )") {
@@ -75,6 +78,7 @@ impl Cursor<'_> {
             if_not_exists,
             elements,
             partition_of,
+            of_type,
             partition_by,
             parameters,
             query,
@@ -119,6 +123,7 @@ impl Cursor<'_> {
                 generated,
                 identity,
                 indexes,
+                statistics,
                 storage,
             } = &mut including;
             let options = [
@@ -129,10 +134,10 @@ impl Cursor<'_> {
                 ("generated", generated),
                 ("identity", identity),
                 ("indexes", indexes),
+                ("statistics", statistics),
                 ("storage", storage),
             ];
-            // No table has extended statistics, so there are none to copy.
-            let mut is_known = self.is("statistics");
+            let mut is_known = false;
             for (_, option) in options.into_iter().filter(|(name, _)| self.is_any(&[*name, "all"])) {
                 (*option, is_known) = (is_included, true);
             }
@@ -164,10 +169,12 @@ impl Cursor<'_> {
         Ok(PartitionBy { strategy, keys })
     }
 
-    /// Adds the table constraints of the partition to `elements`.
-    fn partition_of(&mut self, elements: &mut Vec<TableElement>) -> Result<PartitionOf> {
-        self.expect("of")?;
-        let (parent, mut columns) = (self.object_name()?, Vec::new());
+    /// The list of a partition or a typed table, whose columns have no types. Adds its table constraints to `elements`.
+    fn column_options(
+        &mut self,
+        elements: &mut Vec<TableElement>,
+    ) -> Result<Vec<(Ident, Vec<ColumnConstraint>)>> {
+        let mut columns = Vec::new();
         if self.is("(") {
             self.parenthesized(|cursor| {
                 if cursor.begins_table_constraint() {
@@ -181,7 +188,7 @@ impl Cursor<'_> {
                 Ok(())
             })?;
         }
-        Ok(PartitionOf { parent, columns, bound: self.partition_bound()? })
+        Ok(columns)
     }
 
     pub(super) fn partition_bound(&mut self) -> Result<PartitionBound> {

@@ -1,11 +1,11 @@
-//! Parses the statements that create or alter enum types, composite types and domains.
+//! Parses the statements that create or alter enum types, composite types, range types and domains.
 
 use crate::cursor::Cursor;
 use crate::ddl::{
-    AttributeChange, ColumnConstraint, ConstraintDefinition, CreateDomain, Ddl, DomainChange, LabelPosition,
-    TableConstraint, TypeChange,
+    AttributeChange, ColumnConstraint, ConstraintDefinition, CreateDomain, CreateRange, Ddl, DomainChange,
+    LabelPosition, TableConstraint, TypeChange,
 };
-use datafusion::sql::sqlparser::ast::{DataType, Expr, Ident};
+use datafusion::sql::sqlparser::ast::{DataType, Expr, Ident, ObjectName};
 use quiver_base::{Error, Result, SqlState};
 
 impl Cursor<'_> {
@@ -17,13 +17,44 @@ impl Cursor<'_> {
             let attributes = if self.take("( )") { Vec::new() } else { self.parenthesized(attribute)? };
             return Ok(Ddl::CreateComposite { name, attributes });
         }
-        let missing = self.choose(&[("as range", "a range type"), ("(", "a base type")]);
+        if self.take("as range") {
+            return self.create_range(name);
+        }
+        let missing = self.is("(").then_some("a base type");
         if let Some(kind) = missing.or(self.at_end().then_some("a shell type")) {
             return Err(Error::unsupported(format!("CREATE TYPE of {kind}")));
         }
         self.expect("as enum")?;
         let labels = if self.take("( )") { Vec::new() } else { self.parenthesized(Self::string)? };
         Ok(Ddl::CreateEnum { name, labels })
+    }
+
+    fn create_range(&mut self, name: ObjectName) -> Result<Ddl> {
+        let invalid = |message: &str| Error::new(SqlState::SYNTAX_ERROR, message);
+        let (mut subtype, mut collation, mut difference, mut multirange) = (None, None, None, None);
+        self.parenthesized(|this| {
+            let option = if this.take("collation") { "collation".to_owned() } else { this.name()? };
+            this.expect("=")?;
+            let is_repeated = match option.as_str() {
+                "subtype" => subtype.replace(this.data_type()?).is_some(),
+                "collation" => collation.replace(this.object_name()?).is_some(),
+                "subtype_diff" => difference.replace(this.object_name()?).is_some(),
+                "multirange_type_name" => match this.data_type()? {
+                    DataType::Custom(name, _) => multirange.replace(name).is_some(),
+                    built_in => {
+                        let message = format!("type \"{}\" already exists", crate::sql_type(&built_in)?);
+                        return Err(Error::new(SqlState::DUPLICATE_OBJECT, message));
+                    }
+                },
+                "canonical" | "subtype_opclass" => {
+                    return Err(Error::unsupported(format!("{option} of a range type")));
+                }
+                _ => return Err(invalid(&format!("type attribute \"{option}\" not recognized"))),
+            };
+            if is_repeated { Err(invalid("conflicting or redundant options")) } else { Ok(()) }
+        })?;
+        let subtype = subtype.ok_or_else(|| invalid("type attribute \"subtype\" is required"))?;
+        Ok(Ddl::CreateRange(CreateRange { name, subtype, collation, difference, multirange }))
     }
 
     pub(super) fn alter_type(&mut self) -> Result<Ddl> {
@@ -59,17 +90,17 @@ impl Cursor<'_> {
         let verb = self.expect_any(&["add", "drop", "alter", "rename"])?;
         self.expect("attribute")?;
         let (if_exists, name) = (verb == "drop" && self.take("if exists"), self.ident()?);
-        let change = match verb {
-            "add" => AttributeChange::Add(name, self.attribute_type()?),
-            "drop" => return Ok(AttributeChange::Drop { name, if_exists, cascade: self.cascade() }),
+        Ok(match verb {
+            "add" => AttributeChange::Add(name, self.attribute_type()?, self.cascade()),
+            "drop" => AttributeChange::Drop { name, if_exists, cascade: self.cascade() },
             "alter" => {
                 self.expect_any(&["type", "set data type"])?;
-                AttributeChange::Type(name, self.attribute_type()?)
+                AttributeChange::Type(name, self.attribute_type()?, self.cascade())
             }
-            _ => AttributeChange::Rename(name, self.expect("to").and_then(|()| self.ident())?),
-        };
-        self.cascade();
-        Ok(change)
+            _ => {
+                AttributeChange::Rename(name, self.expect("to").and_then(|()| self.ident())?, self.cascade())
+            }
+        })
     }
 
     fn attribute_type(&mut self) -> Result<DataType> {
@@ -137,6 +168,10 @@ impl Cursor<'_> {
 /// The name and the condition of a domain's constraint, which must be a CHECK.
 fn domain_check(constraint: TableConstraint) -> Result<(Option<Ident>, Expr)> {
     let kind = match constraint.definition {
+        ConstraintDefinition::Check(_) if constraint.no_inherit => {
+            let message = "check constraints for domains cannot be marked NO INHERIT";
+            return Err(Error::new(SqlState::INVALID_OBJECT_DEFINITION, message));
+        }
         ConstraintDefinition::Check(condition) => return Ok((constraint.name, *condition)),
         ConstraintDefinition::ForeignKey(_) => "foreign key",
         ConstraintDefinition::Exclusion(_) => "exclusion",

@@ -36,6 +36,8 @@ pub(crate) enum Value {
 pub(crate) enum Returns {
     Bool,
     Int8,
+    Void,
+    Int4,
     Text,
     Name,
     Regclass,

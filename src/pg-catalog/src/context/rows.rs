@@ -281,6 +281,10 @@ fn array(ty: &SqlType, cells: Vec<Cell>) -> Result<ArrayRef> {
             collect!(StringBuilder::with_capacity(cells.len(), 0), cells, Cell::Text(it) => it)
         }
         SqlType::Bytea => collect!(arrow::array::BinaryBuilder::new(), cells, Cell::Text(it) => it),
+        SqlType::Lsn => {
+            let texts: ArrayRef = collect!(StringBuilder::new(), cells, Cell::Text(it) => it);
+            quiver_types::from_text(&texts, &SqlType::Lsn, &quiver_types::CastStyle::utc())?
+        }
         other => new_null_array(&other.arrow_type(), cells.len()),
     })
 }

@@ -46,8 +46,8 @@ pub(crate) enum Key {
 
 impl Key {
     /// The oids of the objects whose rows may have one of `keys`. `None` if any object's rows may.
-    pub(crate) fn objects(self, database: &Database, keys: &KeySet) -> Option<BTreeSet<u32>> {
-        let mut found = BTreeSet::new();
+    pub(crate) fn objects(self, context: &CatalogContext, keys: &KeySet) -> Option<BTreeSet<u32>> {
+        let (database, mut found) = (&*context.database, BTreeSet::new());
         for oid in keys.numbers.iter().filter_map(|key| u32::try_from(*key).ok()) {
             self.add_by_oid(database, oid, &mut found)?;
         }
@@ -55,14 +55,8 @@ impl Key {
             self.add_by_name(database, name, &mut found)?;
         }
         if self == Key::DependedOn {
-            let readers =
-                database.views.values().filter(|view| view.reads.iter().any(|id| found.contains(&id.0)));
             let partitions = found.iter().flat_map(|oid| database.partitions(TableId(*oid)));
-            // A policy may read any table.
-            let guarded = database.tables.values().filter(|table| !table.row_security.policies.is_empty());
-            let tables = partitions.map(|it| it.id.0).chain(guarded.map(|it| it.id.0));
-            let named =
-                readers.map(|view| view.id.0).chain(tables).chain(with_relation_constant(database, &found));
+            let named = partitions.map(|it| it.id.0).chain(with_definition_over(context, &found));
             found.extend(named.collect::<Vec<_>>());
         }
         if matches!(
@@ -94,9 +88,10 @@ impl Key {
             Key::OptionalOid | Key::ReferencedOid if oid == 0 => return None,
             // The oids of column defaults lie among those of row types, and do not lead back to a table.
             Key::Dependent if relation_of_row_type(oid).is_some() => return None,
-            // No index has the users of a type, a sequence, a function or a text search object, or the members of an extension.
+            // No index has the users of a type, a sequence, a function or a text search object, or the members of a schema or an extension.
             Key::DependedOn
                 if oid == crate::context::oids::STAT_STATEMENTS
+                    || database.schemas.contains_key(&oid)
                     || oid >= FIRST_USER_OID
                         && !database.tables.contains_key(&id)
                         && !database.views.contains_key(&id)
@@ -141,11 +136,11 @@ impl Key {
                 );
                 found.extend(relations_with_type_name(database, name)?);
                 let is_array = name.starts_with('_');
-                let types = types.filter(|ty| {
-                    ty.name == name || is_array && crate::context::type_names::array_name(ty) == name
-                });
-                found.extend(types.map(|ty| ty.ty.oid));
-                found.extend(domains.filter(|domain| domain.name == name).map(|domain| domain.oid));
+                let is_named = |own: &str| {
+                    own == name || is_array && crate::context::type_names::array_name(own) == name
+                };
+                found.extend(types.filter(|ty| is_named(&ty.name)).map(|ty| ty.ty.oid));
+                found.extend(domains.filter(|domain| is_named(&domain.name)).map(|domain| domain.oid));
             }
             Key::ConstraintName => {
                 found.extend(database.relations_using_name(name).map(|id| id.0));
@@ -163,23 +158,16 @@ impl Key {
     }
 }
 
-/// The objects with a definition that may name one of some relations in a `regclass` constant.
-fn with_relation_constant(database: &Database, relations: &BTreeSet<u32>) -> Vec<u32> {
-    // Constants double the quotes in a name, so only its first word is looked for.
-    let word = |oid: &u32| Object::Relation(TableId(*oid)).name(database)?.1.split(['"', '\'']).next();
-    let words: Vec<&str> = relations.iter().filter_map(word).collect();
-    let has_constant = |sql: &String| {
-        words.iter().any(|word| sql.contains(word)) && sql.to_ascii_lowercase().contains("regclass")
+/// The objects with a definition that uses one of some relations, or that does not resolve.
+fn with_definition_over(context: &CatalogContext, relations: &BTreeSet<u32>) -> Vec<u32> {
+    let is_wanted =
+        |object: Object| matches!(object.whole(), Object::Relation(id) if relations.contains(&id.0));
+    let uses_one = |holder: &Holder<'_>| {
+        let all = holder
+            .resolutions(&context.database, |site, sql| context.resolver.resolution(context, site, sql));
+        all.iter().any(|it| it.as_ref().is_none_or(|it| Object::of_resolution(it).any(is_wanted)))
     };
-    let holders =
-        Holder::all(database).filter(|holder| holder.texts().iter().any(|(_, sql)| has_constant(sql)));
-    let oid = |holder| match holder {
-        Holder::Table(table) => table.id.0,
-        Holder::View(view) => view.id.0,
-        Holder::Domain(domain) => domain.oid,
-        Holder::Routine(routine) => routine.oid,
-    };
-    holders.map(oid).collect()
+    Holder::all(&context.database).filter(uses_one).map(Holder::oid).collect()
 }
 
 /// The relations that use a name, including those of composite types.

@@ -2,7 +2,7 @@
 
 use super::CatalogContext;
 use super::selection::{CUT_NAME_BYTES_MIN, Selection, relations_with_type_name};
-use quiver_catalog::UserType;
+use quiver_catalog::domain_of;
 use quiver_types::oids::{
     EXTENSION_TYPES, enum_of, extension_of, relation_of_row_type, row_array_type, row_type,
 };
@@ -10,8 +10,8 @@ use std::collections::HashSet;
 
 /// The schema and name of an enum type, a domain or the type of an extension, and whether the oid is that of arrays of it; `None` for other types.
 pub(crate) fn enum_type_of(context: &CatalogContext, oid: u32) -> Option<(u32, String, bool)> {
-    if let Some(domain) = context.database.domains.get(&oid) {
-        return Some((domain.schema, domain.name.clone(), false));
+    if let Some(domain) = context.database.domains.get(&domain_of(oid)) {
+        return Some((domain.schema, domain.name.clone(), oid != domain.oid));
     }
     if let Some(name) = extension_of(oid) {
         return Some((*context.database.extensions.get(name)?, name.to_owned(), oid % 2 == 1));
@@ -28,22 +28,16 @@ pub(crate) fn enum_type_named(context: &CatalogContext, schema: u32, name: &str)
     {
         return Some(oid);
     }
-    let mut domains = context.database.domains.values();
-    if let Some(domain) = domains.find(|it| it.schema == schema && it.name == name) {
-        return Some(domain.oid);
-    }
-    let mut types = context.database.types.values().filter(|it| it.schema == schema);
-    types.find_map(|it| match () {
-        () if it.name == name => Some(it.ty.oid),
-        () if array_name(it) == name => Some(it.ty.oid + 1),
-        () => None,
-    })
+    let domains = context.database.domains.values().map(|it| (it.schema, &it.name, it.oid));
+    let all = domains.chain(context.database.types.values().map(|it| (it.schema, &it.name, it.ty.oid)));
+    let found = all.filter(|(own, item, _)| *own == schema && (*item == name || array_name(item) == name));
+    found.map(|(_, item, oid)| (item != name, oid)).min().map(|(is_array, oid)| oid + u32::from(is_array))
 }
 
 /// The name of the type of arrays, cut to what names may have.
-pub(crate) fn array_name(ty: &UserType) -> String {
+pub(crate) fn array_name(item: &str) -> String {
     const NAME_BYTES_MAX: usize = 63;
-    let mut name = format!("_{}", ty.name);
+    let mut name = format!("_{item}");
     while name.len() > NAME_BYTES_MAX {
         name.pop();
     }

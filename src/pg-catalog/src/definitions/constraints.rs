@@ -1,6 +1,7 @@
 //! pg_constraint: the keys, exclusion constraints, foreign keys and checks of tables.
 
-use super::relations::{class_type_oid, numbers};
+use super::class_types::class_type_oid;
+use super::relations::numbers;
 use crate::context::CatalogContext;
 use crate::context::fixed_rows::rows_with;
 use crate::context::rows::Rows;
@@ -35,6 +36,7 @@ fn push_constraint(context: &CatalogContext, rows: &mut Rows<'_>, table: &Table,
     if let ConstraintKind::ForeignKey(key) = &constraint.kind {
         return push_foreign_key(context, rows, table, constraint, key);
     }
+    let is_own = matches!(constraint.kind, ConstraintKind::Check { no_inherit: true, .. });
     let (parent, deferral) = (table.parent_constraint(constraint.id), key_deferral(table, constraint));
     rows.push([
         ("oid", constraint.id.into()),
@@ -52,7 +54,7 @@ fn push_constraint(context: &CatalogContext, rows: &mut Rows<'_>, table: &Table,
         ("conparentid", parent.filter(|_| kind != "c").unwrap_or(0).into()),
         ("conislocal", parent.is_none().into()),
         ("coninhcount", i32::from(parent.is_some()).into()),
-        ("connoinherit", (kind != "c" && parent.is_none()).into()),
+        ("connoinherit", (is_own || kind != "c" && parent.is_none()).into()),
         ("conkey", keys.into()),
         rows.if_wanted("conexclop", || exclusion_operators(table, index)),
         rows.if_wanted("conbin", expression),

@@ -7,7 +7,7 @@ use crate::deparse::index_text::{condition_of_value, default_text};
 use crate::deparse::qualified;
 use crate::privileges::acl_cell;
 use quiver_base::SqlType;
-use quiver_catalog::{Domain, DomainCheck, Securable};
+use quiver_catalog::{Domain, DomainCheck, Securable, enum_within, row_within};
 use quiver_types::catalog::fixed;
 use quiver_types::oids::type_oid;
 
@@ -24,8 +24,9 @@ pub(crate) fn pg_type(context: &CatalogContext, rows: &mut Rows<'_>) {
             SqlType::Citext => (type_oid(&SqlType::Text), None),
             SqlType::Enum(_) => (ANYENUM, Some("E")),
             SqlType::Record(_) => (type_oid(&it.base), Some("C")),
-            SqlType::Array(item) if matches!(**item, SqlType::Enum(_) | SqlType::Record(_)) => {
-                (ANYARRAY, Some("A"))
+            SqlType::Array(item) if enum_within(item).or(row_within(item)).is_some() => (ANYARRAY, Some("A")),
+            range if range.defined_range().is_some() => {
+                (super::class_types::class_type_oid(range), Some("R"))
             }
             other => (type_oid(other), None),
         };
@@ -36,6 +37,7 @@ pub(crate) fn pg_type(context: &CatalogContext, rows: &mut Rows<'_>) {
         let default = it.default.as_deref().map(|sql| qualified::text_or(context, None, sql, default_text));
         let collation =
             it.collation.as_deref().map(|name| quiver_types::catalog::Collation::oid_of(Some(name)));
+        let collation = collation.map_or_else(|| number("typcollation"), i64::from);
         rows.push([
             ("oid", it.oid.into()),
             ("typname", it.name.as_str().into()),
@@ -54,7 +56,8 @@ pub(crate) fn pg_type(context: &CatalogContext, rows: &mut Rows<'_>) {
             ("typsend", number("typsend").into()),
             ("typalign", of_base("typalign").into()),
             ("typstorage", of_base("typstorage").into()),
-            ("typcollation", collation.map_or_else(|| number("typcollation"), i64::from).into()),
+            ("typcollation", collation.into()),
+            ("typarray", (it.oid + 1).into()),
             ("typnotnull", it.not_null.into()),
             ("typbasetype", it.parent.unwrap_or_else(|| quiver_types::oids::told_oid(&it.base)).into()),
             (
@@ -66,6 +69,13 @@ pub(crate) fn pg_type(context: &CatalogContext, rows: &mut Rows<'_>) {
             ("typdefaultbin", default.clone().into()),
             ("typdefault", default.into()),
         ]);
+        super::enum_types::push_array(
+            rows,
+            [it.oid, it.schema, it.owner],
+            &it.name,
+            of_base("typalign"),
+            collation,
+        );
     }
 }
 

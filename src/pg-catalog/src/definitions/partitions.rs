@@ -5,6 +5,7 @@ mod text;
 pub(crate) use text::bound_text;
 pub use text::{bound_values_text, partition_key_names};
 
+use super::class_types::class_type_oid;
 use crate::context::CatalogContext;
 use crate::context::call::{Arguments, Body, Returns, Value, missing, oid, text, user_table};
 use crate::context::fixed_rows::rows_with;
@@ -15,7 +16,6 @@ use arrow::array::{BooleanArray, Int32Array, Int64Array};
 use quiver_base::{IndexId, Result, SqlState, SqlType, TableId};
 use quiver_catalog::{Database, PartitionStrategy, Table};
 use quiver_types::catalog::fixed;
-use quiver_types::oids::type_oid;
 use std::sync::Arc;
 
 /// The functions. Those whose names end in `_list` give the columns of set-returning functions.
@@ -163,14 +163,8 @@ pub(crate) fn pg_partitioned_table(context: &CatalogContext, rows: &mut Rows<'_>
 
 /// The oid of a type's default operator class for the access method with this oid.
 fn default_class(method: &str, ty: &SqlType) -> Option<i64> {
-    const ANYENUM: u32 = 3500;
-    let input = match ty {
-        SqlType::Varchar(_) => type_oid(&SqlType::Text),
-        SqlType::Enum(_) => ANYENUM,
-        other => type_oid(other),
-    };
     let classes = fixed().tables.get("pg_opclass")?;
-    let input = input.to_string();
+    let input = class_type_oid(ty).to_string();
     let found = rows_with("pg_opclass", "opcintype", &input).find(|row| {
         classes.value(row, "opcmethod") == Some(method) && classes.value(row, "opcdefault") == Some("t")
     })?;

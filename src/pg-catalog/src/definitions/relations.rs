@@ -1,5 +1,6 @@
 //! pg_class and what hangs on it: columns, defaults, indexes and sequences.
 
+use super::class_types::class_type_oid;
 use super::partitions::{Member, bound_text};
 use super::sizes::{index_pages, table_pages};
 use crate::context::CatalogContext;
@@ -13,6 +14,7 @@ use crate::extensions::btree_gist::ScalarClass;
 use crate::privileges::{acl_cell, acl_of};
 use crate::table_options;
 use crate::table_options::ColumnSettings;
+use datafusion::common::ScalarValue;
 use quiver_base::{ColumnId, SqlType, TableId};
 use quiver_catalog::{
     Column, ConstraintKind, Index, IndexMethod, KeyColumn, Securable, Sequence, TEMPORARY_SCHEMA, Table,
@@ -30,11 +32,6 @@ const BTREE: u32 = 403;
 const HASH: u32 = 405;
 const BRIN: u32 = 3580;
 const SPGIST: u32 = 4000;
-const ANYARRAY: u32 = 2277;
-const ANYMULTIRANGE: u32 = 4537;
-const ANYRANGE: u32 = 3831;
-/// Of any enum.
-const ANYENUM: u32 = 3500;
 
 /// pg_class.
 pub(crate) fn pg_class(context: &CatalogContext, rows: &mut Rows<'_>) {
@@ -104,6 +101,12 @@ fn live_rows(context: &CatalogContext, table: &Table) -> u64 {
     context.cluster().statistics().table_stats(table).live_rows()
 }
 
+/// A number for the storage of a table. It comes from the first shard, so tools can tell by it that the table has been rewritten.
+pub(crate) fn file_node(table: &Table) -> Option<u32> {
+    const FIRST: u32 = 1 << 30;
+    table.shards.first().map(|shard| FIRST + shard.0 as u32 % FIRST)
+}
+
 fn push_table(context: &CatalogContext, rows: &mut Rows<'_>, table: &Table) {
     let checks =
         table.constraints.iter().filter(|it| matches!(it.kind, ConstraintKind::Check { .. })).count();
@@ -120,13 +123,20 @@ fn push_table(context: &CatalogContext, rows: &mut Rows<'_>, table: &Table) {
         ("relowner", table.owner.into()),
         acl_cell(context, rows, "relacl", Securable::Relation(table.id)),
         ("relam", if stores_rows { HEAP } else { 0 }.into()),
-        ("relfilenode", if stores_rows { table.id.0 } else { 0 }.into()),
+        ("relfilenode", file_node(table).unwrap_or(0).into()),
+        ("reloftype", table.of_type().unwrap_or(0).into()),
         rows.if_wanted("relpages", || table_pages(context.cluster(), table)),
         rows.if_wanted("reltuples", || {
             Cell::Float(if stores_rows { live_rows(context, table) as f64 } else { -1.0 })
         }),
         ("relhasindex", (!table.indexes.is_empty()).into()),
-        ("relhastriggers", (has_references || !table.triggers.is_empty()).into()),
+        (
+            "relhastriggers",
+            (has_references
+                || !table.triggers.is_empty()
+                || !super::triggers::inherited(context, table).is_empty())
+            .into(),
+        ),
         ("relrowsecurity", table.row_security.enabled.into()),
         ("relforcerowsecurity", table.row_security.forced.into()),
         ("relpersistence", persistence(table.schema, Some(table))),
@@ -225,17 +235,26 @@ pub(crate) fn pg_attribute(context: &CatalogContext, rows: &mut Rows<'_>) {
                         index.id.0,
                         position as i64 + 1,
                         &column,
-                        &ColumnSettings::default(),
+                        &ColumnSettings::of_key(key),
                     );
                 }
             }
         }
     }
-    let views = rows.selection().views(context).into_iter().map(|it| (it.id.0, crate::declared_columns(it)));
-    let composites =
-        rows.selection().composites(context).into_iter().map(|it| (it.relation, it.row.fields.clone()));
-    for (relation, fields) in views.chain(composites).collect::<Vec<_>>() {
-        for column in Column::of_fields(&fields) {
+    let views = rows
+        .selection()
+        .views(context)
+        .into_iter()
+        .map(|it| (it.id.0, it.with_defaults(&crate::declared_columns(it))));
+    let composites = rows
+        .selection()
+        .composites(context)
+        .into_iter()
+        .map(|it| (it.relation, Column::of_fields(&it.row.fields)));
+    for (relation, columns) in views.chain(composites).collect::<Vec<_>>() {
+        let composite = context.database.composites.get(&oids::row_type(relation));
+        for mut column in columns {
+            column.domain = composite.and_then(|it| it.domains.get(&column.name).copied());
             push_column(context, rows, relation, column.id.0.into(), &column, &ColumnSettings::default());
         }
     }
@@ -325,6 +344,7 @@ fn push_column(
         ("attnotnull", column.not_null.into()),
         ("atthasdef", (column.default.is_some() || column.generated.is_some()).into()),
         ("atthasmissing", column.missing.is_some().into()),
+        rows.if_wanted("attmissingval", || missing_value(column)),
         ("attidentity", identity.into()),
         ("attgenerated", if column.generated.is_some() { "s" } else { "" }.into()),
         ("attisdropped", column.dropped.into()),
@@ -336,6 +356,19 @@ fn push_column(
     ]);
 }
 
+/// The value of the rows that are older than a column, as the text of an array with one item.
+fn missing_value(column: &Column) -> Option<String> {
+    let kept = column.missing.as_deref()?;
+    let text = match column.ty.leaf() {
+        SqlType::Enum(labels) => labels.label(kept.parse().ok()?)?,
+        _ => kept,
+    };
+    let array: arrow::array::ArrayRef =
+        ScalarValue::new_list_nullable(&[text.into()], &SqlType::Text.arrow_type());
+    let ty = SqlType::Array(Box::new(SqlType::Text));
+    Some(quiver_types::to_text_array(&array, &ty, &quiver_types::CastStyle::utc()).ok()?.value(0).to_owned())
+}
+
 /// The oid of a column's row in pg_attrdef: made from the table's and the column's, so that it is stable.
 pub(crate) fn default_oid(table: u32, column: u16) -> i64 {
     0x4000_0000 + (i64::from(table) << 8 ^ i64::from(column)) % 0x3fff_ffff
@@ -343,7 +376,9 @@ pub(crate) fn default_oid(table: u32, column: u16) -> i64 {
 
 /// pg_attrdef: adbin holds the expression's text, which pg_get_expr gives back.
 pub(crate) fn pg_attrdef(context: &CatalogContext, rows: &mut Rows<'_>) {
-    for table in rows.selection().tables(context) {
+    let views = rows.selection().views(context).into_iter().filter(|it| !it.defaults.is_empty());
+    let views: Vec<Table> = views.map(|it| it.as_table()).collect();
+    for table in rows.selection().tables(context).into_iter().map(|it| &**it).chain(&views) {
         for column in table.columns.iter().filter(|it| !it.dropped) {
             if let Some(sql) = column.generated.as_ref().or(column.default.as_ref().map(|it| &it.sql)) {
                 let text = crate::deparse::qualified::text_or(context, Some(table), sql, |sql| match column
@@ -360,20 +395,6 @@ pub(crate) fn pg_attrdef(context: &CatalogContext, rows: &mut Rows<'_>) {
                 ]);
             }
         }
-    }
-}
-
-/// The oid of the type for which the operator class of a key is declared.
-pub(super) fn class_type_oid(ty: &SqlType) -> u32 {
-    match ty {
-        // varchar has no class of its own in PostgreSQL: text's is taken.
-        SqlType::Varchar(_) | SqlType::Citext => oids::type_oid(&SqlType::Text),
-        SqlType::Array(_) | SqlType::MultiArray(_) => ANYARRAY,
-        SqlType::Enum(_) => ANYENUM,
-        SqlType::Range(_) => ANYRANGE,
-        SqlType::Multirange(_) => ANYMULTIRANGE,
-        SqlType::Cidr => oids::type_oid(&SqlType::Inet),
-        other => oids::type_oid(other),
     }
 }
 
@@ -430,6 +451,7 @@ pub(crate) fn pg_index(context: &CatalogContext, rows: &mut Rows<'_>) {
                 ("indisexclusion", index.is_exclusion().into()),
                 ("indimmediate", index.deferral.is_never().into()),
                 ("indisvalid", table.is_valid_index(index.id).into()),
+                ("indisclustered", table.clustered_index().is_some_and(|it| it.id == index.id).into()),
                 ("indisready", true.into()),
                 ("indislive", true.into()),
                 ("indisreplident", (replica_identity == Some(index.id)).into()),
@@ -459,7 +481,7 @@ pub(crate) fn pg_sequence(context: &CatalogContext, rows: &mut Rows<'_>) {
             ("seqincrement", sequence.increment.into()),
             ("seqmax", sequence.max.into()),
             ("seqmin", sequence.min.into()),
-            ("seqcache", 1.into()),
+            ("seqcache", sequence.cache.unwrap_or(1).into()),
             ("seqcycle", sequence.cycle.into()),
         ]);
     }

@@ -152,7 +152,8 @@ pub(crate) fn writable_events(database: &Database, id: TableId, with_triggers: b
                 .as_ref()
                 .map(|it| writable_events(database, it.base, with_triggers))
                 .unwrap_or_default();
-            let has_columns = simple.is_some_and(|it| it.columns.iter().any(Option::is_some));
+            let has_columns = simple.is_some_and(|it| it.columns.iter().any(Option::is_some))
+                && (with_triggers || updatable_columns(database, view).contains(&true));
             events.retain(|event| {
                 with_triggers && view.has_instead_trigger(*event)
                     || below.contains(event) && (has_columns || *event == TriggerEvent::Delete)

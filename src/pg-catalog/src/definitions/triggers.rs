@@ -10,7 +10,33 @@ use datafusion::common::ScalarValue;
 use quiver_base::Result;
 use quiver_catalog::{Deferral, Table, Trigger, TriggerEvent, TriggerFiring, View};
 use quiver_functions::quote_literal;
+use std::borrow::Cow;
 use std::sync::Arc;
+
+/// The triggers that a partition has from its ancestors, each with the oid of the parent's trigger. The catalog holds no copies, so
+/// their oids are computed.
+pub(super) fn inherited(context: &CatalogContext, table: &Table) -> Vec<(Trigger, u32)> {
+    let oid_in = |table: u32, trigger: u32| {
+        0x4000_0000 | (trigger.wrapping_mul(0x9e37_79b1).wrapping_add(table) & 0x3fff_ffff)
+    };
+    let Some(parent) = table.partition_of.as_ref().map(|it| it.parent) else { return Vec::new() };
+    let mut all = Vec::new();
+    for level in context.database.ancestors(table) {
+        for it in level.triggers.iter().filter(|it| it.is_per_row) {
+            let columns =
+                it.columns.iter().filter_map(|id| Some(table.counterpart(level, *id)?.id)).collect();
+            let copy = Trigger { oid: oid_in(table.id.0, it.oid), columns, ..Trigger::clone(it) };
+            all.push((copy, if level.id == parent { it.oid } else { oid_in(parent.0, it.oid) }));
+        }
+    }
+    all
+}
+
+/// The own and the inherited triggers of a table, each with the oid of its parent or 0.
+fn triggers_of<'a>(context: &CatalogContext, table: &'a Table) -> Vec<(Cow<'a, Trigger>, u32)> {
+    let own = table.triggers.iter().map(|it| (Cow::Borrowed(it.as_ref()), 0));
+    own.chain(inherited(context, table).into_iter().map(|(it, parent)| (Cow::Owned(it), parent))).collect()
+}
 
 /// Some tables, followed by those of some views that have triggers.
 fn with_views<'a>(
@@ -25,7 +51,7 @@ fn with_views<'a>(
 
 pub(crate) fn pg_trigger(context: &CatalogContext, rows: &mut Rows<'_>) {
     for table in with_views(rows.selection().tables(context), rows.selection().views(context)) {
-        for it in &table.triggers {
+        for (it, parent) in triggers_of(context, &table) {
             let events: u32 = it.events.iter().map(|event| 4 << *event as u32).sum();
             let enabled = match it.firing {
                 TriggerFiring::Origin => "O",
@@ -36,6 +62,7 @@ pub(crate) fn pg_trigger(context: &CatalogContext, rows: &mut Rows<'_>) {
             rows.push([
                 ("oid", it.oid.into()),
                 ("tgrelid", table.id.0.into()),
+                ("tgparentid", parent.into()),
                 ("tgname", it.name.as_str().into()),
                 ("tgfoid", it.function.into()),
                 (
@@ -73,8 +100,10 @@ fn column_names<'a>(table: &'a Table, trigger: &'a Trigger) -> impl Iterator<Ite
 
 pub(crate) fn definition(context: &CatalogContext, args: Arguments<'_>) -> Result<Value> {
     let wanted = oid(args, 0);
-    let found = with_views(context.tables(), context.database.views.values())
-        .find_map(|table| Some((table.triggers.iter().find(|it| Some(it.oid) == wanted)?.clone(), table)));
+    let found = with_views(context.tables(), context.database.views.values()).find_map(|table| {
+        let (it, _) = triggers_of(context, &table).into_iter().find(|(it, _)| Some(it.oid) == wanted)?;
+        Some((it.into_owned(), table.clone()))
+    });
     let Some((it, table)) = &found else { return Ok(Value::Null) };
     let is_pretty = matches!(args.get(1), Some(ScalarValue::Boolean(Some(true))));
     let columns: Vec<String> = column_names(table, it).map(quote_ident).collect();
@@ -136,9 +165,10 @@ pub(crate) fn triggers(context: &CatalogContext, rows: &mut Rows<'_>) {
     let visible = Visibility::of(context);
     let views = rows.selection().views(context).into_iter().filter(|it| visible.owns(it.id));
     for table in with_views(visible.owned_tables(context, rows.selection()), views) {
-        for it in &table.triggers {
+        let all = triggers_of(context, &table);
+        for (it, _) in &all {
             for event in it.events.iter().filter(|event| **event != TriggerEvent::Truncate) {
-                let alike = table.triggers.iter().filter(|other| {
+                let alike = all.iter().map(|(other, _)| other).filter(|other| {
                     (other.is_before, other.is_per_row) == (it.is_before, it.is_per_row)
                         && other.events.contains(event)
                 });
@@ -149,6 +179,8 @@ pub(crate) fn triggers(context: &CatalogContext, rows: &mut Rows<'_>) {
                     ("action_statement", action(context, it).into()),
                     ("action_orientation", it.level().into()),
                     ("action_timing", it.timing().into()),
+                    ("action_reference_old_table", it.transition_tables[0].clone().into()),
+                    ("action_reference_new_table", it.transition_tables[1].clone().into()),
                 ]));
             }
         }

@@ -2,11 +2,9 @@
 
 use crate::context::CatalogContext;
 use crate::context::rows::{Cell, Rows};
-use crate::deparse::qualified;
+use crate::deparse::index_text::view_text;
+use crate::deparse::{qualified, visible};
 use crate::privileges::Visibility;
-use datafusion::sql::sqlparser::ast::{GroupByExpr, SelectItem, SetExpr};
-use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
-use datafusion::sql::sqlparser::parser::Parser;
 use futures::future::BoxFuture;
 use quiver_base::{Result, SqlType};
 use quiver_catalog::{Privileges, Securable, TriggerEvent, View};
@@ -25,62 +23,14 @@ pub fn declared_columns(view: &View) -> Vec<(String, SqlType)> {
 }
 
 /// A view's query as pg_get_viewdef lays it out: a line for each column and clause.
-pub(crate) fn definition(context: &CatalogContext, view: &View) -> String {
-    if qualified::is_wanted(context)
-        && let Some(query) = qualified::view(context, view)
-    {
-        return format!(" {query};");
+pub(crate) fn definition(context: &CatalogContext, view: &View, pretty: bool) -> String {
+    let query = if qualified::is_wanted(context) { None } else { visible::query(context, &view.sql) };
+    if let Some(text) = query.as_ref().and_then(|query| view_text(context, view, query, pretty)) {
+        return format!("{text};");
     }
-    let sql = crate::deparse::visible::query(context, &view.sql);
-    let parsed = Parser::new(&PostgreSqlDialect {}).try_with_sql(&sql).and_then(|mut it| it.parse_query());
-    // sqlparser alone takes some operators apart, such as `@@@`.
-    let Some(query) = parsed.ok().filter(|query| query.to_string() == sql) else {
-        return format!("{sql};");
-    };
-    let SetExpr::Select(select) = query.body.as_ref() else { return format!(" {query};") };
-    let simple = query.with.is_none()
-        && query.limit_clause.is_none()
-        && query.fetch.is_none()
-        && select.projection.len() == view.columns.len()
-        && select.named_window.is_empty()
-        && matches!(&select.group_by, GroupByExpr::Expressions(_, modifiers) if modifiers.is_empty());
-    if !simple {
-        return format!(" {query};");
-    }
-    let list = |items: Vec<String>, separator: &str| items.join(separator);
-    let distinct = select.distinct.as_ref().map_or_else(String::new, |distinct| format!("{distinct} "));
-    let column = |(item, (name, _)): (&SelectItem, &(String, SqlType))| match item {
-        SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } => {
-            match quiver_parser::column_name(expr) == *name {
-                true => expr.to_string(),
-                false => format!("{expr} AS {}", crate::context::names::quote_ident(name)),
-            }
-        }
-        other => other.to_string(),
-    };
-    let columns = list(select.projection.iter().zip(&view.columns).map(column).collect(), ",\n    ");
-    let mut out = format!(" SELECT {distinct}{columns}");
-    if !select.from.is_empty() {
-        let from = list(select.from.iter().map(ToString::to_string).collect(), ",\n    ");
-        out.push_str(&format!("\n   FROM {from}"));
-    }
-    if let Some(condition) = &select.selection {
-        out.push_str(&format!("\n  WHERE ({condition})"));
-    }
-    if let GroupByExpr::Expressions(keys, _) = &select.group_by
-        && !keys.is_empty()
-    {
-        let keys = list(keys.iter().map(ToString::to_string).collect(), ", ");
-        out.push_str(&format!("\n  GROUP BY {keys}"));
-    }
-    if let Some(condition) = &select.having {
-        out.push_str(&format!("\n HAVING ({condition})"));
-    }
-    if let Some(order) = &query.order_by {
-        out.push_str(&format!("\n  {order}"));
-    }
-    out.push(';');
-    out
+    let text =
+        query.map(|query| qualified::with_names(view, *query)).or_else(|| qualified::view(context, view));
+    format!(" {};", text.as_ref().unwrap_or(&view.sql))
 }
 
 /// pg_views.
@@ -90,7 +40,7 @@ pub(crate) fn views(context: &CatalogContext, rows: &mut Rows<'_>) {
             ("schemaname", context.schema_name(view.schema).into()),
             ("viewname", view.name.as_str().into()),
             ("viewowner", context.role_name(view.owner).into()),
-            ("definition", definition(context, view).into()),
+            ("definition", definition(context, view, false).into()),
         ]);
     }
 }
@@ -105,7 +55,7 @@ pub(crate) fn materialized_views(context: &CatalogContext, rows: &mut Rows<'_>) 
             ("matviewowner", context.role_name(view.owner).into()),
             ("hasindexes", (!table.indexes.is_empty()).into()),
             ("ispopulated", table.is_populated().into()),
-            ("definition", definition(context, view).into()),
+            ("definition", definition(context, view, false).into()),
         ]);
     }
 }
@@ -120,7 +70,7 @@ pub(crate) fn standard_views(context: &CatalogContext, rows: &mut Rows<'_>) {
             ("table_catalog", context.database.name.as_str().into()),
             ("table_schema", context.schema_name(view.schema).into()),
             ("table_name", view.name.as_str().into()),
-            ("view_definition", visible.owns(view.id).then(|| definition(context, view)).into()),
+            ("view_definition", visible.owns(view.id).then(|| definition(context, view, false)).into()),
             ("check_option", view.options.check_option.map_or("none", |it| it.word()).to_uppercase().into()),
             ("is_updatable", word(is_updatable)),
             ("is_insertable_into", word(is_updatable)),
@@ -169,7 +119,7 @@ pub(crate) fn sequences<'a>(
                 ("max_value", sequence.max.into()),
                 ("increment_by", sequence.increment.into()),
                 ("cycle", sequence.cycle.into()),
-                ("cache_size", 1.into()),
+                ("cache_size", sequence.cache.unwrap_or(1).into()),
                 ("last_value", last.into()),
             ]);
         }

@@ -1,10 +1,15 @@
-//! Indexed expressions, checks, conditions and defaults as PostgreSQL prints them: casts as `(e)::type`, constants with their types, operators by their
+//! Stored expressions and queries as PostgreSQL prints them: casts as `(e)::type`, constants with their types, operators by their
 //! names, everything in parentheses. What is not known here is printed as it was written.
+
+mod queries;
+mod query_forms;
+
+pub(crate) use queries::view_text;
 
 use crate::context::names::quote_ident;
 use crate::live_columns;
 use datafusion::sql::sqlparser::ast::{
-    ArrayElemTypeDef, BinaryOperator, DataType, Expr, Function, FunctionArg, FunctionArgExpr,
+    ArrayElemTypeDef, BinaryOperator, CastKind, DataType, Expr, Function, FunctionArg, FunctionArgExpr,
     FunctionArguments, UnaryOperator, Value,
 };
 use quiver_base::SqlType;
@@ -16,17 +21,17 @@ use quiver_types::{is_text, without_modifier};
 
 /// The text of an expression over a row of the table.
 pub(crate) fn expression_text(table: &Table, sql: &str, pretty: bool) -> String {
-    Printer { table: Some(table), value: None, pretty }.text(sql)
+    Printer { table: Some(table), value: None, scope: None, pretty }.text(sql)
 }
 
 /// The text of a check of a domain over the type `base`.
 pub(crate) fn condition_of_value(sql: &str, base: &SqlType, pretty: bool) -> String {
-    Printer { table: None, value: Some(base), pretty }.text(sql)
+    Printer { table: None, value: Some(base), scope: None, pretty }.text(sql)
 }
 
 /// The text of a column's default, which reads no row.
 pub(crate) fn default_text(sql: &str) -> String {
-    Printer { table: None, value: None, pretty: false }.text(sql)
+    Printer { table: None, value: None, scope: None, pretty: false }.text(sql)
 }
 
 /// How tightly a text holds together: whether it needs parentheses inside of something else.
@@ -36,6 +41,10 @@ enum Shape {
     Simple,
     /// `a = b`.
     Operator,
+    /// `a + b` and `a - b`.
+    Sum,
+    /// `a * b`, `a / b` and `a % b`.
+    Product,
     /// `a AND b`, `NOT a`, `a IS NULL`.
     Boolean,
     /// `a = ANY (…)`.
@@ -55,6 +64,8 @@ struct Printer<'a> {
     table: Option<&'a Table>,
     /// The type of VALUE in a domain's check.
     value: Option<&'a SqlType>,
+    /// The query to which the expression belongs.
+    scope: Option<&'a queries::Scope<'a>>,
     pretty: bool,
 }
 
@@ -80,18 +91,22 @@ impl Printer<'_> {
             {
                 simple(word.value.to_uppercase(), None)
             }
-            // Only policies have subqueries.
+            _ if let Some(printed) = self.query_form(expr) => printed,
+            // The subqueries of a policy stay as they were written.
             Expr::InSubquery { .. } | Expr::Exists { .. } => self.boolean(quiver_parser::text_of(expr)),
             Expr::Identifier(name) => self.column(&folded(name)),
             Expr::CompoundIdentifier(parts) => self.column(&parts.last().map(folded).unwrap_or_default()),
             Expr::Value(value) => constant(&value.value),
-            Expr::Cast { expr, data_type, .. } => self.cast(expr, data_type),
+            Expr::Cast { kind: CastKind::Cast | CastKind::DoubleColon, expr, data_type, .. } => {
+                self.cast(expr, data_type)
+            }
             Expr::Function(call) => self.call(call),
             Expr::Array(array) => self.array(&array.elem, None),
             Expr::BinaryOp { left, op, right } => self.binary(left, op, right),
             Expr::UnaryOp { op: UnaryOperator::Not, expr } => {
                 let inner = self.print(expr);
-                self.boolean(format!("NOT {}", self.operand(&inner)))
+                let text = if inner.shape == Shape::Operator { inner.text } else { self.operand(&inner) };
+                self.boolean(format!("NOT {text}"))
             }
             Expr::UnaryOp { op: UnaryOperator::Minus, expr } => match self.print(expr) {
                 inner if inner.constant && inner.text.starts_with(|first: char| first.is_ascii_digit()) => {
@@ -114,13 +129,15 @@ impl Printer<'_> {
                 self.operator(expr, if *negated { "!~~*" } else { "~~*" }, pattern)
             }
             Expr::Between { expr, negated, low, high } => self.between(expr, *negated, low, high),
-            Expr::InList { expr, list, negated } => self.in_list(expr, list, *negated),
-            Expr::AnyOp { left, compare_op: BinaryOperator::Eq, right, .. } => match array_of(right) {
-                Some(list) => self.in_list(left, list, false),
-                None => self.as_written(expr),
-            },
+            Expr::InList { expr: left, list, negated } => {
+                self.in_list(left, list, *negated).unwrap_or_else(|| self.as_written(expr))
+            }
+            Expr::AnyOp { left, compare_op: BinaryOperator::Eq, right, .. } => array_of(right)
+                .and_then(|list| self.in_list(left, list, false))
+                .unwrap_or_else(|| self.as_written(expr)),
             Expr::IsDistinctFrom(left, right) => self.operator(left, "IS DISTINCT FROM", right),
             Expr::IsNotDistinctFrom(..)
+            | Expr::IsNormalized { .. }
             | Expr::IsUnknown(_)
             | Expr::IsNotUnknown(_)
             | Expr::AnyOp { .. }
@@ -129,8 +146,15 @@ impl Printer<'_> {
             | Expr::ILike { .. }
             | Expr::SimilarTo { .. }
             | Expr::UnaryOp { .. }
-            | Expr::AtTimeZone { .. }
-            | Expr::Collate { .. } => self.as_written(expr),
+            | Expr::AtTimeZone { .. } => self.as_written(expr),
+            Expr::Collate { expr, collation } => {
+                let inner = self.print(expr);
+                self.wrapped(
+                    format!("{} COLLATE {collation}", self.operand(&inner)),
+                    inner.ty,
+                    Shape::Operator,
+                )
+            }
             other => simple(quiver_parser::text_of(other), None),
         }
     }
@@ -179,6 +203,14 @@ impl Printer<'_> {
     fn cast(&self, inner: &Expr, data_type: &DataType) -> Printed {
         let ty = sql_type(data_type).ok();
         let name = match (&ty, data_type) {
+            // The bare names would mean one bit and one character.
+            (Some(SqlType::Bit(None)), _) => "\"bit\"".to_owned(),
+            (Some(SqlType::Bpchar(None)), _) => "bpchar".to_owned(),
+            // A query has only the schemas that the session needs.
+            (_, DataType::Custom(name, _)) if self.scope.is_some() && name.0.len() > 1 => {
+                data_type.to_string()
+            }
+            (None, _) if self.scope.is_some() => data_type.to_string(),
             (Some(ty), _) => ty.to_string(),
             // A type that a statement made.
             (None, DataType::Custom(..) | DataType::Array(_)) => type_text(data_type),
@@ -187,19 +219,22 @@ impl Printer<'_> {
         if let Expr::Value(value) = inner
             && let Some(text) = untyped(&value.value)
         {
-            // The bare names would mean one bit and one character.
-            let name = match &ty {
-                Some(SqlType::Bit(None)) => "\"bit\"".to_owned(),
-                Some(SqlType::Bpchar(None)) => "bpchar".to_owned(),
-                _ => name,
-            };
             return Printed { text: format!("{text}::{name}"), ty, shape: Shape::Simple, constant: true };
         }
-        if let (Expr::Array(array), Some(SqlType::Array(item))) = (inner, &ty) {
+        if let (Expr::Array(array), Some(SqlType::Array(item))) = (inner, &ty)
+            && array.elem.iter().all(|it| self.is_known_scalar(it))
+        {
             return self.array(&array.elem, Some(item));
         }
         let inner = self.print(inner);
         simple(self.cast_text(&inner, &name), ty)
+    }
+
+    fn is_known_scalar(&self, item: &Expr) -> bool {
+        // The items of nested arrays are not printed twice, which would take exponential time.
+        matches!(item, Expr::Value(_))
+            || matches!(item, Expr::Identifier(_) | Expr::CompoundIdentifier(_))
+                && self.print(item).ty.is_some_and(|ty| !ty.is_array())
     }
 
     /// `ARRAY[…]` with each item of the type that the array is cast to, or in which the items meet.
@@ -207,14 +242,21 @@ impl Printer<'_> {
         let items: Vec<Printed> = items.iter().map(|item| self.print(item)).collect();
         let known = || items.iter().filter_map(|item| item.ty.as_ref()).filter(|ty| **ty != SqlType::Unknown);
         let met = known().find(|ty| matches!(ty, SqlType::Numeric(_))).or_else(|| known().next());
-        if item_type.is_none() && items.iter().any(|item| item.ty.is_none() && item.text != "NULL") {
+        let widens = |ty: &SqlType| {
+            Some(ty) == met
+                || met == Some(&SqlType::Numeric(None))
+                    && matches!(ty, SqlType::Int2 | SqlType::Int4 | SqlType::Int8)
+        };
+        let is_uncertain =
+            !known().all(widens) || items.iter().any(|item| item.ty.is_none() && item.text != "NULL");
+        if item_type.is_none() && is_uncertain {
             let items: Vec<String> = items.into_iter().map(|item| item.text).collect();
             return simple(format!("ARRAY[{}]", items.join(", ")), None);
         }
-        let ty = item_type.or(met).cloned().unwrap_or(SqlType::Text);
+        let ty = item_type.cloned().or(met.map(without_modifier)).unwrap_or(SqlType::Text);
         let item = |item: &Printed| match &item.ty {
             _ if item.text == "NULL" || item.ty == Some(SqlType::Unknown) => format!("{}::{ty}", item.text),
-            Some(own) if *own != ty && !matches!(own, SqlType::Array(_)) => {
+            Some(own) if *own != ty && without_modifier(own) != ty && !matches!(own, SqlType::Array(_)) => {
                 self.cast_text(item, &ty.to_string())
             }
             _ => item.text.clone(),
@@ -229,35 +271,42 @@ impl Printer<'_> {
     fn cast_text(&self, inner: &Printed, ty: &str) -> String {
         match (self.pretty, inner.shape) {
             (true, Shape::Simple) => format!("{}::{ty}", inner.text),
-            (_, Shape::Simple) => format!("({})::{ty}", inner.text),
-            (true, _) => format!("({})::{ty}", inner.text),
-            // It has parentheses already.
-            (false, _) => format!("{}::{ty}", inner.text),
+            _ => format!("({})::{ty}", inner.text),
         }
     }
 
     fn call(&self, call: &Function) -> Printed {
-        // CURRENT_DATE and its kin.
-        let FunctionArguments::List(list) = &call.args else {
-            return simple(call.to_string().to_uppercase(), None);
+        let list = match &call.args {
+            FunctionArguments::List(list) => list,
+            // CURRENT_DATE and its kin.
+            FunctionArguments::None => return simple(call.to_string().to_uppercase(), None),
+            FunctionArguments::Subquery(_) => return simple(quiver_parser::text_of(call), None),
         };
         let name = call.name.0.last().and_then(|part| part.as_ident()).map(folded).unwrap_or_default();
         let argument = |arg: &FunctionArg| match arg {
             FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) => self.print(expr),
-            other => simple(other.to_string(), None),
+            other => simple(quiver_parser::text_of(other), None),
         };
         let args: Vec<Printed> = list.args.iter().map(argument).collect();
         let (name, (parameters, ty)) = match (name.as_str(), quiver_parser::idents(&call.name).as_slice()) {
-            (_, [.., schema, _]) if !matches!(folded(schema).as_str(), "public" | "pg_catalog") => (
-                format!("{}.{}", quote_ident(&folded(schema)), quote_ident(&name)),
-                resolved(&args, |_| None),
-            ),
+            (_, [.., schema, _])
+                if self.scope.is_some() || !matches!(folded(schema).as_str(), "public" | "pg_catalog") =>
+            {
+                (
+                    format!("{}.{}", quote_ident(&folded(schema)), quote_ident(&name)),
+                    resolved(&args, |_| None),
+                )
+            }
             // Grammar and no functions: in quotes PostgreSQL would not read them back.
             ("coalesce" | "greatest" | "least" | "nullif", _) => {
                 let ty = only_type(&args);
                 (name.to_uppercase(), (vec![ty.clone(); args.len()], ty))
             }
-            ("row", _) => (name.to_uppercase(), resolved(&args, |_| None)),
+            (
+                "row" | "grouping" | "normalize" | "localtime" | "localtimestamp" | "current_time"
+                | "current_timestamp" | "json_object" | "json_array" | "json_arrayagg" | "json_objectagg",
+                [word],
+            ) if word.quote_style.is_none() => (name.to_uppercase(), resolved(&args, |_| None)),
             _ => (quote_ident(&name), resolved(&args, |oids| chosen_function(&name, oids))),
         };
         let argument = |(arg, parameter): (&Printed, Option<SqlType>)| match (&arg.ty, parameter) {
@@ -266,7 +315,7 @@ impl Printer<'_> {
             _ => arg.text.clone(),
         };
         let args: Vec<String> = args.iter().zip(parameters).map(argument).collect();
-        simple(format!("{name}({})", args.join(", ")), ty)
+        simple(name + &self.call_clauses(call, list, &args.join(", ")), ty)
     }
 
     fn binary(&self, left: &Expr, op: &BinaryOperator, right: &Expr) -> Printed {
@@ -317,10 +366,19 @@ impl Printer<'_> {
 
     fn operator(&self, left: &Expr, op: &str, right: &Expr) -> Printed {
         let operands = [self.print(left), self.print(right)];
+        let shape = match op {
+            "+" | "-" => Shape::Sum,
+            "*" | "/" | "%" => Shape::Product,
+            _ => Shape::Operator,
+        };
         let (parameters, result) = resolved(&operands, |oids| chosen_operator(op, oids));
         let is_comparison = matches!(op, "=" | "<>" | "<" | "<=" | ">" | ">=" | "IS DISTINCT FROM");
         let side = |at: usize| match (&operands[at], &operands[1 - at]) {
-            (own, other) if own.ty != Some(SqlType::Unknown) => self.side(own, other),
+            (own, other) if own.ty != Some(SqlType::Unknown) => {
+                let binds_first = (own.shape, shape) == (Shape::Product, Shape::Sum)
+                    || at == 0 && own.shape == shape && shape != Shape::Operator;
+                self.side(own, other, binds_first)
+            }
             (own, Printed { ty: Some(ty), .. })
                 if is_comparison && !matches!(ty, SqlType::Varchar(_))
                     || matches!(ty, SqlType::Vector(_) | SqlType::Halfvec(_) | SqlType::Sparsevec(_)) =>
@@ -330,11 +388,11 @@ impl Printer<'_> {
             (own, _) => typed(own, parameters[at].as_ref(), self.pretty),
         };
         let result = if is_comparison { Some(SqlType::Bool) } else { result };
-        self.wrapped(format!("{} {op} {}", side(0), side(1)), result, Shape::Operator)
+        self.wrapped(format!("{} {op} {}", side(0), side(1)), result, shape)
     }
 
     /// One side of an operator, cast to what the other side makes of it.
-    fn side(&self, own: &Printed, other: &Printed) -> String {
+    fn side(&self, own: &Printed, other: &Printed, binds_first: bool) -> String {
         let own_type = own.ty.as_ref();
         if own.constant {
             return typed(own, other.ty.as_ref(), self.pretty);
@@ -347,6 +405,7 @@ impl Printer<'_> {
             {
                 self.cast_text(own, "numeric")
             }
+            _ if binds_first => own.text.clone(),
             _ => self.operand(own),
         }
     }
@@ -362,8 +421,12 @@ impl Printer<'_> {
         self.boolean(parts.join(word))
     }
 
-    fn in_list(&self, expr: &Expr, list: &[Expr], negated: bool) -> Printed {
+    /// A list as an array. Without the type of the left side, its strings would become `text`.
+    fn in_list(&self, expr: &Expr, list: &[Expr], negated: bool) -> Option<Printed> {
         let left = self.print(expr);
+        if list.is_empty() || matches!(left.ty, None | Some(SqlType::Array(_) | SqlType::Record(_))) {
+            return None;
+        }
         let item = |item: &Expr| {
             let printed = self.print(item);
             match (&left.ty, printed.constant) {
@@ -381,7 +444,7 @@ impl Printer<'_> {
             }
             _ => (self.operand(&left), format!("ARRAY[{}]", items.join(", "))),
         };
-        self.wrapped(format!("{side} {op} {word} ({array})"), Some(SqlType::Bool), Shape::Any)
+        Some(self.wrapped(format!("{side} {op} {word} ({array})"), Some(SqlType::Bool), Shape::Any))
     }
 }
 

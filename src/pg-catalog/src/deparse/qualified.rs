@@ -66,14 +66,19 @@ pub(crate) fn view(context: &CatalogContext, view: &View) -> Option<String> {
     };
     let ast::Statement::Query(mut query) = *statement else { return None };
     Names::new(context, &view.search_path, &view.reads).qualify(&mut query);
+    Some(with_names(view, *query))
+}
+
+/// The text of a query with the names of a view's columns.
+pub(crate) fn with_names(view: &View, mut query: Query) -> String {
     let names: Vec<&String> = view.columns.iter().map(|(name, _)| name).collect();
     if output_names(&query.body).iter().eq(names.iter().copied())
         || rename_outputs(&mut query, &names).is_some()
     {
-        return Some(text_of(&query));
+        return text_of(&query);
     }
     let list = names.iter().map(|name| quote_ident(name)).collect::<Vec<_>>().join(", ");
-    Some(format!("SELECT {list} FROM ({}) AS renamed ({list})", text_of(&query)))
+    format!("SELECT {list} FROM ({}) AS renamed ({list})", text_of(&query))
 }
 
 /// Gives the columns of a plain SELECT other names, unless that would change its meaning. A subquery around it would make the view

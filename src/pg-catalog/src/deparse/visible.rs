@@ -17,18 +17,17 @@ use std::ops::ControlFlow;
 /// A stored expression.
 pub(crate) fn expression<'s>(context: &CatalogContext, sql: &'s str) -> Cow<'s, str> {
     let tree = sql.contains('.').then(|| parse_expression(sql).ok()).flatten();
-    tree.map_or(Cow::Borrowed(sql), |tree| Cow::Owned(shortened(context, tree)))
+    tree.map_or(Cow::Borrowed(sql), |tree| Cow::Owned(text_of(&shortened(context, tree))))
 }
 
 /// The query of a view.
-pub(crate) fn query(context: &CatalogContext, sql: &str) -> String {
-    match quiver_parser::parse(sql).ok().and_then(|mut all| all.pop()).map(|it| it.statement) {
-        Some(Statement::Plannable(tree)) => shortened(context, *tree),
-        _ => sql.to_owned(),
-    }
+pub(crate) fn query(context: &CatalogContext, sql: &str) -> Option<Box<Query>> {
+    let Statement::Plannable(tree) = quiver_parser::parse(sql).ok()?.pop()?.statement else { return None };
+    let ast::Statement::Query(query) = *tree else { return None };
+    Some(shortened(context, query))
 }
 
-fn shortened<T: Clone + VisitMut + std::fmt::Display>(context: &CatalogContext, mut tree: T) -> String {
+fn shortened<T: VisitMut>(context: &CatalogContext, mut tree: T) -> T {
     let mut shortener = Shortener { context, with_names: Vec::new() };
     visit_relation_constants(&mut tree, |text| {
         if let Ok([schema, name]) = split_name(text).as_deref()
@@ -44,7 +43,7 @@ fn shortened<T: Clone + VisitMut + std::fmt::Display>(context: &CatalogContext, 
         }
     });
     let _ = tree.visit(&mut shortener);
-    text_of(&tree)
+    tree
 }
 
 /// Removes the schema from a name if `is_visible` accepts the two.

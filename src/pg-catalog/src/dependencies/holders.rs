@@ -2,7 +2,10 @@
 
 use super::objects::type_of_routine;
 use quiver_base::{ColumnId, IndexId, SqlType, TableId};
-use quiver_catalog::{ConstraintKind, Database, Domain, EXPIRATION_OPTION, Routine, Table, View};
+use quiver_catalog::{
+    CatalogEdit, ConstraintKind, Database, Domain, EXPIRATION_OPTION, Resolution, Resolutions, Routine,
+    SchemaObject, Table, View,
+};
 use std::sync::Arc;
 
 /// The place of a definition, which decides what its names can refer to.
@@ -44,10 +47,13 @@ pub enum Dependent {
     DomainCheck(u32, u32),
     /// A domain, through its base type or its default.
     Domain(u32),
+    /// A range type or a multirange type.
+    Range(u32),
     /// The attribute at a position of a composite type.
     Attribute(u32, usize),
     Routine(u32),
     TextSearch(u32),
+    InSchema(u32),
 }
 
 /// An entry of the catalog that has SQL texts.
@@ -58,6 +64,7 @@ pub enum Holder<'a> {
     View(&'a Arc<View>),
     Domain(&'a Arc<Domain>),
     Routine(&'a Arc<Routine>),
+    Object(&'a Arc<SchemaObject>),
 }
 
 impl<'a> Holder<'a> {
@@ -67,6 +74,56 @@ impl<'a> Holder<'a> {
             .chain(database.views.values().map(Holder::View))
             .chain(database.domains.values().map(Holder::Domain))
             .chain(database.routines.iter().map(Holder::Routine))
+            .chain(database.objects.values().map(Holder::Object))
+    }
+
+    /// The entry that an edit stores.
+    pub fn stored_by(edit: &'a CatalogEdit) -> Option<Holder<'a>> {
+        match edit {
+            CatalogEdit::PutTable(_, it) => Some(Holder::Table(it)),
+            CatalogEdit::PutView(_, it) => Some(Holder::View(it)),
+            CatalogEdit::PutDomain(_, it) => Some(Holder::Domain(it)),
+            CatalogEdit::PutRoutine(_, it) => Some(Holder::Routine(it)),
+            CatalogEdit::PutSchemaObject(_, it) => Some(Holder::Object(it)),
+            _ => None,
+        }
+    }
+
+    fn fields(self) -> (u32, u32, &'a Resolutions) {
+        match self {
+            Holder::Table(it) => (it.id.0, it.schema, &it.resolved),
+            Holder::View(it) => (it.id.0, it.schema, &it.resolved),
+            Holder::Domain(it) => (it.oid, it.schema, &it.resolved),
+            Holder::Routine(it) => (it.oid, it.schema, &it.resolved),
+            Holder::Object(it) => (it.oid, it.schema, &it.resolved),
+        }
+    }
+
+    /// The entry's oid.
+    pub fn oid(self) -> u32 {
+        self.fields().0
+    }
+
+    /// The oid of the entry's schema.
+    pub fn schema(self) -> u32 {
+        self.fields().1
+    }
+
+    /// Whether the entry has its resolutions.
+    pub fn is_resolved(self) -> bool {
+        self.fields().2.0.get().is_some()
+    }
+
+    /// The resolution of each of [`Self::texts`]. If the entry has none yet, `resolve` finds them in `database`.
+    pub fn resolutions(
+        self,
+        database: &Database,
+        resolve: impl Fn(&Site, &str) -> Option<Resolution>,
+    ) -> &'a [Option<Resolution>] {
+        self.fields().2.0.get_or_init(|| {
+            let texts = self.texts().into_iter().enumerate();
+            texts.map(|(at, (dependent, sql))| resolve(&self.site(database, dependent, at), sql)).collect()
+        })
     }
 
     /// The same entry in another version of the database.
@@ -76,6 +133,7 @@ impl<'a> Holder<'a> {
             Holder::View(it) => database.views.get(&it.id).map(Holder::View),
             Holder::Domain(it) => database.domains.get(&it.oid).map(Holder::Domain),
             Holder::Routine(it) => database.routines.get(it.oid).map(Holder::Routine),
+            Holder::Object(it) => database.objects.get(&it.oid).map(Holder::Object),
         }
     }
 
@@ -90,6 +148,10 @@ impl<'a> Holder<'a> {
                 );
                 return texts;
             }
+            Holder::Object(object) => {
+                let expressions = object.statistics().into_iter().flat_map(|it| &it.expressions);
+                return expressions.map(|sql| (Dependent::InSchema(object.oid), sql)).collect();
+            }
             Holder::Routine(routine) => {
                 let defaults = routine.parameters.iter().flat_map(|it| &it.default);
                 let body = routine.has_standard_body().then_some(&routine.body);
@@ -97,6 +159,7 @@ impl<'a> Holder<'a> {
             }
             Holder::View(view) => {
                 texts.push((Dependent::View(view.id), &view.sql));
+                texts.extend(view.defaults.iter().map(|(id, sql)| (Dependent::Default(view.id, *id), sql)));
                 (view.id, &view.triggers)
             }
             Holder::Table(table) => {
@@ -121,10 +184,17 @@ impl<'a> Holder<'a> {
             (Holder::Table(table), Dependent::Policy(..)) => Site::Policy(table.clone()),
             (Holder::Table(table), Dependent::Trigger(..)) => Site::Trigger(table.clone()),
             (Holder::Table(table), _) => Site::Row(table.clone(), None),
+            (Holder::View(view), Dependent::Default(_, id)) => {
+                Site::Default(column_type(&view.as_table(), id))
+            }
             (Holder::View(view), Dependent::Trigger(..)) => Site::Trigger(Arc::new(view.as_table())),
             (Holder::View(view), _) => Site::View(view.search_path.clone(), view.reads.clone()),
             (Holder::Domain(domain), Dependent::DomainCheck(..)) => Site::Domain(domain.base.clone()),
             (Holder::Domain(_), _) => Site::Default(None),
+            (Holder::Object(object), _) => {
+                let table = object.statistics().and_then(|it| database.tables.get(&it.table));
+                table.map_or(Site::Default(None), |table| Site::Row(table.clone(), None))
+            }
             (Holder::Routine(routine), _) => {
                 match routine.parameters.iter().filter(|it| it.default.is_some()).nth(at) {
                     Some(parameter) => Site::Default(type_of_routine(database, parameter.ty)),
@@ -186,7 +256,10 @@ pub fn table_texts(table: &mut Table) -> Vec<&mut String> {
 /// The texts of a view, in the order of [`Holder::texts`].
 pub fn view_texts(view: &mut View) -> Vec<&mut String> {
     let conditions = view.triggers.iter_mut().flat_map(|it| &mut Arc::make_mut(it).condition);
-    std::iter::once(&mut view.sql).chain(conditions).collect()
+    std::iter::once(&mut view.sql)
+        .chain(view.defaults.iter_mut().map(|(_, sql)| sql))
+        .chain(conditions)
+        .collect()
 }
 
 /// The texts of a domain, in the order of [`Holder::texts`].

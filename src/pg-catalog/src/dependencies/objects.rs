@@ -2,7 +2,7 @@
 
 use crate::live_columns;
 use quiver_base::{ColumnId, IndexId, RecordType, SqlType, TableId};
-use quiver_catalog::{Composite, Database, Routine, Table};
+use quiver_catalog::{Composite, Database, Resolution, Routine, Table};
 use quiver_types::oids::{self, enum_of, relation_of_row_type, type_of_oid};
 
 /// An object of a database.
@@ -18,11 +18,51 @@ pub enum Object {
     Routine(u32),
     /// A text search configuration or dictionary.
     TextSearch(u32),
+    /// A collation, a statistics object or an operator.
+    InSchema(u32),
     /// The primary key by which a query groups, so that it may also select the other columns of the table.
     Constraint(TableId, u32),
 }
 
 impl Object {
+    /// The form in which a [`Resolution`] stores the object.
+    pub fn stored(self) -> (u8, u32, u32) {
+        match self {
+            Object::Relation(id) => (0, id.0, 0),
+            Object::Type(oid) => (1, oid, 0),
+            Object::Column(id, column) => (2, id.0, column.0.into()),
+            Object::Routine(oid) => (3, oid, 0),
+            Object::TextSearch(oid) => (4, oid, 0),
+            Object::Constraint(id, oid) => (5, id.0, oid),
+            Object::InSchema(oid) => (6, oid, 0),
+        }
+    }
+
+    /// The objects that a definition uses.
+    pub fn of_resolution(resolution: &Resolution) -> impl Iterator<Item = Object> {
+        resolution.objects.iter().filter_map(|&(kind, oid, part)| {
+            Some(match kind {
+                0 => Object::Relation(TableId(oid)),
+                1 => Object::Type(oid),
+                2 => Object::Column(TableId(oid), ColumnId(part.try_into().ok()?)),
+                3 => Object::Routine(oid),
+                4 => Object::TextSearch(oid),
+                5 => Object::Constraint(TableId(oid), part),
+                6 => Object::InSchema(oid),
+                _ => return None,
+            })
+        })
+    }
+
+    /// The relation of a column or a constraint, and any other object itself.
+    #[must_use]
+    pub fn whole(self) -> Object {
+        match self {
+            Object::Column(id, _) | Object::Constraint(id, _) => Object::Relation(id),
+            other => other,
+        }
+    }
+
     /// The object behind the oid of a user-defined type, or of an array of one.
     pub fn of_type(database: &Database, oid: u32) -> Option<Object> {
         match relation_of_row_type(oid) {
@@ -55,6 +95,7 @@ impl Object {
             }
             Object::Routine(oid) => database.routines.get(oid).map(|it| (it.schema, &it.name))?,
             Object::TextSearch(oid) => database.text_search.get(oid).map(|it| (it.schema, &it.name))?,
+            Object::InSchema(oid) => database.objects.get(&oid).map(|it| (it.schema, &it.name))?,
         };
         Some((&database.schemas.get(&schema)?.name, name))
     }
@@ -135,6 +176,7 @@ pub fn is_same_type(one: &SqlType, other: &SqlType) -> bool {
             one.fields.len() == other.fields.len()
                 && one.fields.iter().zip(&other.fields).all(|((_, one), (_, other))| is_same_type(one, other))
         }
+        _ if one.defined_range().is_some() => oids::type_oid(one) == oids::type_oid(other),
         _ => one == other,
     }
 }
@@ -153,12 +195,12 @@ pub fn row_type(table: &Table) -> SqlType {
 
 /// The type of the values of a parameter or a result. `None` for a pseudo-type that has no values of its own, or a dropped type.
 pub fn type_of_routine(database: &Database, oid: u32) -> Option<SqlType> {
-    let (item, is_array) = if let Some(domain) = database.domains.get(&oid) {
-        (domain.base.clone(), false)
+    let (item, is_array) = if let Some(domain) = database.domains.get(&quiver_catalog::domain_of(oid)) {
+        (domain.base.clone(), oid != domain.oid)
     } else if oid == Routine::REFCURSOR {
         (SqlType::Text, false)
     } else if let Some((oid, is_array)) = enum_of(oid) {
-        (SqlType::Enum(Box::new(database.types.get(&oid)?.ty.clone())), is_array)
+        (database.user_type(oid)?, is_array)
     } else if let Some(composite) = database.composites.get(&(oid & !1)) {
         (composite.sql_type(), oid != composite.oid)
     } else if let Some((id, is_array)) = relation_of_row_type(oid) {

@@ -8,7 +8,8 @@ use crate::definitions::relations::default_oid;
 use crate::dependencies::{Dependent, Holder, Object};
 use crate::live_columns;
 use quiver_base::{ColumnId, SqlType, TableId};
-use quiver_catalog::{ConstraintKind, FIRST_USER_OID, Routine, Table, Trigger};
+use quiver_catalog::{ConstraintKind, FIRST_USER_OID, Routine, SchemaObjectKind, Table, Trigger};
+use quiver_types::catalog::Collation;
 use quiver_types::oids::told_oid;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,6 +25,7 @@ const NORMAL: &str = "n";
 const AUTOMATIC: &str = "a";
 const INTERNAL: &str = "i";
 const PARTITION: &str = "P";
+const PARTITION_TABLE: &str = "S";
 
 /// Adds the rows of one object.
 struct Entry<'r, 'a> {
@@ -61,6 +63,13 @@ impl<'r, 'a> Entry<'r, 'a> {
         columns.iter().for_each(|column| self.push(PG_CLASS, table.0, *column, kind));
     }
 
+    /// Adds a row for a user-defined collation or operator.
+    fn on_object(&mut self, context: &CatalogContext, oid: u32) {
+        if let Some(object) = context.database.objects.get(&oid) {
+            self.on(object.kind().class(), oid, NORMAL);
+        }
+    }
+
     /// Adds a row for a user-defined type.
     fn on_type(&mut self, ty: u32) {
         if ty >= FIRST_USER_OID {
@@ -87,8 +96,9 @@ fn of_definitions(context: &CatalogContext, rows: &mut Rows<'_>, holder: Holder<
             Dependent::Check(_, oid) | Dependent::DomainCheck(_, oid) => (PG_CONSTRAINT, oid.into()),
             Dependent::Index(_, index) => (PG_CLASS, index.0.into()),
             Dependent::Table(id) | Dependent::Expiry(id) => (PG_CLASS, id.0.into()),
-            Dependent::Domain(oid) => (PG_TYPE, oid.into()),
+            Dependent::Domain(oid) | Dependent::Range(oid) => (PG_TYPE, oid.into()),
             Dependent::Routine(oid) => (Routine::CLASS, oid.into()),
+            Dependent::InSchema(oid) => (SchemaObjectKind::Statistics.class(), oid.into()),
             Dependent::Attribute(..) | Dependent::TextSearch(_) => continue,
         };
         let mut entry = Entry::new(rows, class, oid);
@@ -113,6 +123,7 @@ fn of_definitions(context: &CatalogContext, rows: &mut Rows<'_>, holder: Holder<
                     entry.push(PG_CLASS, id.0, column, AUTOMATIC)
                 }
                 (Object::Column(id, column), _) => entry.push(PG_CLASS, id.0, column, NORMAL),
+                (Object::InSchema(oid), _) => entry.on_object(context, oid),
                 (Object::Type(oid), _) => entry.on_type(oid),
                 (Object::Routine(oid), _) => entry.on(Routine::CLASS, oid, NORMAL),
                 (Object::Constraint(_, oid), _) => entry.on(PG_CONSTRAINT, oid, NORMAL),
@@ -143,9 +154,28 @@ pub(crate) fn pg_depend(context: &CatalogContext, rows: &mut Rows<'_>) {
     crate::definitions::text_search::pg_depend(context, rows);
     crate::extensions::types::pg_depend(context, rows);
     for composite in context.database.composites.values() {
-        of_columns(rows, composite.relation, field_types(&composite.row.fields));
+        let declared =
+            |(name, ty): &(String, SqlType)| composite.domains.get(name).copied().unwrap_or(told_oid(ty));
+        of_columns(
+            rows,
+            composite.relation,
+            (1..).map(ColumnId).zip(composite.row.fields.iter().map(declared)),
+        );
+    }
+    for oid in context.database.types.keys().chain(context.database.domains.keys()) {
+        Entry::new(rows, PG_TYPE, oid + 1).on(PG_TYPE, *oid, INTERNAL);
+    }
+    for (oid, it) in &context.database.types {
+        let mut entry = Entry::new(rows, PG_TYPE, *oid);
+        match (quiver_base::ranges::DefinedRange::pair(*oid), it.range.as_ref().and_then(|it| it.difference))
+        {
+            (Some([range, _]), _) if range != *oid => entry.on(PG_TYPE, range, INTERNAL),
+            (_, Some(function)) if function >= FIRST_USER_OID => entry.on(Routine::CLASS, function, NORMAL),
+            _ => {}
+        }
     }
     for sequence in rows.selection().sequences(context) {
+        Entry::new(rows, PG_CLASS, sequence.id.0).on(PG_NAMESPACE, sequence.schema, NORMAL);
         let Some((table, column)) = sequence.owned_by else { continue };
         let mut columns = context.database.tables.get(&table).into_iter().flat_map(|it| &it.columns);
         let kind =
@@ -156,13 +186,29 @@ pub(crate) fn pg_depend(context: &CatalogContext, rows: &mut Rows<'_>) {
         let types =
             live_columns(table).into_iter().map(|it| (it.id, it.domain.unwrap_or_else(|| told_oid(&it.ty))));
         of_columns(rows, table.id.0, types);
+        for it in table.columns.iter().filter(|it| !it.dropped) {
+            Entry { column: it.id, ..Entry::new(rows, PG_CLASS, table.id.0) }
+                .on_object(context, Collation::oid_of(it.collation.as_deref()));
+        }
         of_definitions(context, rows, Holder::Table(table));
         of_defaults(rows, table);
+        if let Some(ty) = table.of_type() {
+            Entry::new(rows, PG_CLASS, table.id.0).on_type(ty);
+        }
         of_keys_and_checks(rows, table);
+        // pg_dump orders only the refreshes of those materialized views that have a dependency of their own.
+        Entry::new(rows, PG_CLASS, table.id.0).on(PG_NAMESPACE, table.schema, NORMAL);
+        let keys = table.partition_keys().iter();
+        for column in
+            keys.flat_map(|key| key.expression.as_ref().map_or(vec![key.column], |it| it.columns.clone()))
+        {
+            Entry { column, ..Entry::new(rows, PG_CLASS, table.id.0) }.on(PG_CLASS, table.id.0, INTERNAL);
+        }
         if let Some(link) = &table.partition_of {
             Entry::new(rows, PG_CLASS, table.id.0).on(PG_CLASS, link.parent.0, AUTOMATIC);
             for (parent, own) in &link.indexes {
                 Entry::new(rows, PG_CLASS, own.0).on(PG_CLASS, parent.0, PARTITION);
+                Entry::new(rows, PG_CLASS, own.0).on(PG_CLASS, table.id.0, PARTITION_TABLE);
             }
             for (parent, own) in &link.constraints {
                 let is_check = table
@@ -171,6 +217,7 @@ pub(crate) fn pg_depend(context: &CatalogContext, rows: &mut Rows<'_>) {
                     .any(|it| it.id == *own && matches!(it.kind, ConstraintKind::Check { .. }));
                 if !is_check {
                     Entry::new(rows, PG_CONSTRAINT, *own).on(PG_CONSTRAINT, *parent, PARTITION);
+                    Entry::new(rows, PG_CONSTRAINT, *own).on(PG_CLASS, table.id.0, PARTITION_TABLE);
                 }
             }
         }
@@ -181,10 +228,9 @@ pub(crate) fn pg_depend(context: &CatalogContext, rows: &mut Rows<'_>) {
     }
     for view in rows.selection().stored_queries(context) {
         of_triggers(rows, view.id, &view.triggers);
-        // pg_dump orders only the refreshes of those materialized views that have a dependency of their own.
-        if context.database.tables.contains_key(&view.id) {
+        of_defaults(rows, &view.as_table());
+        if !context.database.tables.contains_key(&view.id) {
             Entry::new(rows, PG_CLASS, view.id.0).on(PG_NAMESPACE, view.schema, NORMAL);
-        } else {
             of_columns(rows, view.id.0, field_types(&view.columns));
         }
         Entry::new(rows, PG_REWRITE, view.id.0).on(PG_CLASS, view.id.0, INTERNAL);
@@ -197,13 +243,30 @@ pub(crate) fn pg_depend(context: &CatalogContext, rows: &mut Rows<'_>) {
             .checks
             .iter()
             .for_each(|it| Entry::new(rows, PG_CONSTRAINT, it.id).on(PG_TYPE, domain.oid, AUTOMATIC));
+        Entry::new(rows, PG_TYPE, domain.oid)
+            .on_object(context, Collation::oid_of(domain.collation.as_deref()));
         of_definitions(context, rows, Holder::Domain(domain));
     }
+    of_schema_objects(context, rows);
     for routine in context.database.routines.iter() {
         let mut entry = Entry::new(rows, Routine::CLASS, routine.oid);
         routine.needed_types().collect::<BTreeSet<_>>().into_iter().for_each(|ty| entry.on_type(ty));
         routine.supports().for_each(|oid| entry.on(Routine::CLASS, oid, NORMAL));
         of_definitions(context, rows, Holder::Routine(routine));
+    }
+}
+
+fn of_schema_objects(context: &CatalogContext, rows: &mut Rows<'_>) {
+    for object in context.database.objects.values() {
+        let mut entry = Entry::new(rows, object.kind().class(), object.oid);
+        entry.on(PG_NAMESPACE, object.schema, NORMAL);
+        if let Some(it) = object.statistics() {
+            entry.on_columns(it.table, &it.columns, AUTOMATIC);
+        }
+        if let Some(it) = object.operator().filter(|it| it.function >= FIRST_USER_OID) {
+            entry.on(Routine::CLASS, it.function, NORMAL);
+        }
+        of_definitions(context, rows, Holder::Object(object));
     }
 }
 
@@ -230,7 +293,8 @@ fn of_defaults(rows: &mut Rows<'_>, table: &Table) {
 
 fn of_keys_and_checks(rows: &mut Rows<'_>, table: &Table) {
     for index in &table.indexes {
-        let columns: Vec<ColumnId> = index.columns.iter().map(|key| key.column).collect();
+        let keys = index.columns.iter().filter(|key| key.expression.is_none()).map(|key| &key.column);
+        let columns = Vec::from_iter(keys.chain(&index.include).copied().collect::<BTreeSet<_>>());
         let mut dependent = Entry::new(rows, PG_CLASS, index.id.0);
         // The functions that its functions call must exist before an index is built.
         let called = index

@@ -29,7 +29,7 @@ pub(crate) fn oid_of(name: &str, method: u32) -> Option<u32> {
 /// The schema of an operator class that belongs to an extension.
 pub(crate) fn extension_schema(context: &CatalogContext, name: &str) -> Option<u32> {
     let listed = CLASSES.iter().find(|class| class.0 == name).and_then(|class| class.2);
-    let extension = listed.or_else(|| {
+    let extension = listed.or(name.ends_with("_hstore_ops").then_some("hstore")).or_else(|| {
         let row = rows_with("pg_opclass", "opcname", name).next()?;
         let schema = fixed().tables.get("pg_opclass")?.value(row, "opcnamespace")?;
         (schema.parse() != Ok(PG_CATALOG)).then_some("vector")

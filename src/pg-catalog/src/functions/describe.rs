@@ -5,7 +5,7 @@ use crate::context::CatalogContext;
 use crate::context::call::{Arguments, Body, Returns, Value, int, oid, text, user_table};
 use crate::context::names;
 use crate::context::oids::{PG_ATTRDEF, PG_CLASS, PG_CONSTRAINT};
-use crate::definitions::relations::default_oid;
+use crate::definitions::relations::{default_oid, file_node};
 use crate::dependencies::Object;
 use crate::dependency_views::pg_depend::{PG_POLICY, PG_REWRITE, PG_TRIGGER};
 use datafusion::common::ScalarValue;
@@ -21,8 +21,6 @@ pub(crate) const FUNCTIONS: &[(&str, Returns, Body)] = &[
     ("pg_get_function_arg_default", Returns::Text, |_, args| {
         Ok(function_text(oid(args, 0), int(args, 1).filter(|argument| *argument > 0)))
     }),
-    ("pg_get_statisticsobjdef", Returns::Text, nothing),
-    ("pg_get_statisticsobjdef_expressions", Returns::Text, nothing),
     ("getdatabaseencoding", Returns::Name, |_, _| Ok(Value::Text("UTF8".to_owned()))),
     ("pg_client_encoding", Returns::Name, |context, _| {
         Ok(Value::Text(context.settings.show("client_encoding").unwrap_or_default()))
@@ -36,6 +34,7 @@ pub(crate) const FUNCTIONS: &[(&str, Returns, Body)] = &[
                 || classes.and_then(|table| table.value(row_of(table, oid)?, "relkind")) == Some("v")
         };
         let found = oid(args, 0).filter(|oid| names::relation(context, *oid).is_some() && !is_view(*oid));
+        let found = found.and_then(|oid| user_table(context, oid).map_or(Some(oid), |it| file_node(it)));
         Ok(found.map_or(Value::Null, |oid| Value::Int(oid.into())))
     }),
     ("pg_column_is_updatable", Returns::Bool, |context, args| {
@@ -104,11 +103,6 @@ fn function_text(function: Option<u32>, argument: Option<i64>) -> Value {
     find().unwrap_or(Value::Null)
 }
 
-/// For objects that cannot exist here. PostgreSQL also returns NULL for an oid that names none.
-fn nothing(_: &CatalogContext, _: Arguments<'_>) -> Result<Value> {
-    Ok(Value::Null)
-}
-
 fn row_of(table: &'static FixedTable, oid: u32) -> Option<&'static [Option<String>]> {
     let oid = oid.to_string();
     let row = table.rows.iter().find(|row| table.value(row, "oid") == Some(&oid))?;
@@ -168,6 +162,13 @@ fn describe_object(context: &CatalogContext, args: Arguments<'_>) -> Result<Valu
     let column = int(args, 2).unwrap_or(0);
     let described = match class {
         PG_CLASS => describe_relation(context, object, column),
+        _ if let Some(it) = context.database.objects.get(&object).filter(|it| it.kind().class() == class) => {
+            Some(format!(
+                "{} {}",
+                it.kind().noun(),
+                crate::definitions::schema_objects::shown_name(context, it)
+            ))
+        }
         PG_CONSTRAINT | PG_ATTRDEF | PG_POLICY | PG_REWRITE | PG_TRIGGER => {
             describe_part(context, class, object)
         }

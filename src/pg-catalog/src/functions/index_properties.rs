@@ -17,7 +17,7 @@ pub(crate) const FUNCTIONS: &[(&str, Returns, Body)] = &[
             index.method == IndexMethod::Gin,
         );
         Ok(match property.to_ascii_lowercase().as_str() {
-            "clusterable" => Value::Bool(is_btree),
+            "clusterable" => Value::Bool(is_btree || index.method == IndexMethod::Gist),
             "index_scan" => Value::Bool(!is_gin && index.method != IndexMethod::Brin),
             "bitmap_scan" => Value::Bool(
                 is_btree
@@ -40,11 +40,24 @@ fn index<'a>(context: &'a CatalogContext, args: Arguments<'_>) -> Option<&'a Ind
 fn column_has_property(context: &CatalogContext, args: Arguments<'_>) -> Result<Value> {
     let found = index(context, args).and_then(|index| {
         let place = usize::try_from(int(args, 1)?).ok()?.checked_sub(1)?;
-        Some((index, index.columns.get(place)?))
+        (place < index.columns.len() + index.include.len()).then(|| (index, index.columns.get(place)))
     });
     let (Some((index, key)), Some(property)) = (found, text(args, 2)) else { return Ok(Value::Null) };
     let ordered = index.method == IndexMethod::BTree;
-    Ok(match property.to_ascii_lowercase().as_str() {
+    let property = property.to_ascii_lowercase();
+    let Some(key) = key else {
+        return Ok(match property.as_str() {
+            "returnable" => Value::Bool(true),
+            "orderable" | "distance_orderable" => Value::Bool(false),
+            _ => Value::Null,
+        });
+    };
+    Ok(match property.as_str() {
+        "search_nulls"
+            if matches!(index.method, IndexMethod::Gist | IndexMethod::SpGist | IndexMethod::Brin) =>
+        {
+            Value::Bool(true)
+        }
         "asc" => Value::Bool(ordered && !key.descending),
         "desc" => Value::Bool(ordered && key.descending),
         "nulls_first" => Value::Bool(ordered && key.nulls_first),

@@ -6,6 +6,7 @@ use crate::context::names::{
     format_type, quote_ident, regclass, regclass_name, regproc, regproc_name, regtype, regtype_name,
     split_name,
 };
+use crate::definitions::schema_objects::shown_name;
 use crate::definitions::text_search;
 use quiver_base::TextSearchKind;
 use quiver_base::{Error, Result, SqlState, SqlType};
@@ -20,6 +21,9 @@ pub(crate) fn object_oid(context: &CatalogContext, ty: &SqlType, name: &str) -> 
         return Ok(oid.into());
     }
     let (state, kind) = match ty {
+        SqlType::Regnamespace | SqlType::Regrole if split_name(name)?.len() > 1 => {
+            return Err(Error::new(SqlState::INVALID_NAME, "invalid name syntax"));
+        }
         SqlType::Regclass => (SqlState::UNDEFINED_TABLE, "relation"),
         SqlType::Regtype => (SqlState::UNDEFINED_OBJECT, "type"),
         SqlType::Regnamespace => (SqlState::INVALID_SCHEMA_NAME, "schema"),
@@ -75,8 +79,12 @@ pub(crate) fn find(context: &CatalogContext, ty: &SqlType, name: &str) -> Result
         SqlType::Regconfig => text_search::oid(context, TextSearchKind::Configuration, name).map(Some),
         SqlType::Regdictionary => text_search::oid(context, TextSearchKind::Dictionary, name).map(Some),
         SqlType::Regprocedure => function_with_arguments(&|name| regtype(context, name), name),
-        SqlType::Regoper => operator_named(name),
-        SqlType::Regoperator => operator_with_arguments(&|name| regtype(context, name), name),
+        SqlType::Regoper => Ok(operator_named(name)?.or(defined_operator(context, name, None))),
+        SqlType::Regoperator => {
+            let type_named = |name: &str| regtype(context, name);
+            let (own, types) = signature(&type_named, name, "operator")?;
+            Ok(operator_with_arguments(&type_named, name)?.or(defined_operator(context, &own, Some(&types))))
+        }
         _ => regproc(name),
     }
 }
@@ -90,6 +98,10 @@ pub(crate) fn object_name(context: &CatalogContext, ty: &SqlType, oid: i64) -> O
         );
     }
     match ty {
+        SqlType::Regoper | SqlType::Regoperator if let Some(it) = context.database.objects.get(&oid) => {
+            let shown = shown_name(context, it);
+            Some(if *ty == SqlType::Regoper { shown.split_once('(')?.0.to_owned() } else { shown })
+        }
         SqlType::Regclass => Some(regclass_name(context, oid)),
         SqlType::Regtype => Some(regtype_name(context, oid)),
         SqlType::Regproc if let Some(it) = context.database.routines.get(oid) => {
@@ -184,6 +196,21 @@ fn function_with_arguments(types_named: Types<'_>, text: &str) -> Result<Option<
 /// The bare symbol of `pg_catalog.=`.
 fn symbol(name: &str) -> &str {
     name.rsplit_once('.').map_or(name, |(_, symbol)| symbol).trim()
+}
+
+/// The user-defined operator with a name that may have a schema, and with these operands if they are given.
+fn defined_operator(context: &CatalogContext, name: &str, operands: Option<&[Option<u32>]>) -> Option<u32> {
+    let path = match name.rsplit_once('.') {
+        Some((schema, _)) => split_name(schema).ok()?,
+        None => context.settings.search_path(),
+    };
+    let fits = |own: [u32; 2]| operands.is_none_or(|it| it == own.map(Some));
+    let mut named = context
+        .database
+        .objects
+        .values()
+        .filter(|it| it.name == symbol(name) && it.operator().is_some_and(|it| fits(it.operands)));
+    named.find_map(|it| Some(context.database.find_object(&path, it.key())?.oid))
 }
 
 fn operator_named(name: &str) -> Result<Option<u32>> {

@@ -69,6 +69,13 @@ pub(crate) fn pg_shdepend(context: &CatalogContext, rows: &mut Rows<'_>) {
                 Address { database: database.id.0, class: object.kind().class(), oid: object.oid, column: 0 };
             all.insert((address, object.owner, "o"));
         }
+        for it in database.objects.values() {
+            all.insert((
+                Address { database: database.id.0, class: it.kind().class(), oid: it.oid, column: 0 },
+                it.owner,
+                "o",
+            ));
+        }
         for policy in database.tables.values().flat_map(|table| &table.row_security.policies) {
             let address = Address { database: database.id.0, class: PG_POLICY, oid: policy.id, column: 0 };
             all.extend(policy.roles.iter().map(|role| (address, *role, "r")));

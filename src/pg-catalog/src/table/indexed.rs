@@ -63,7 +63,10 @@ pub(crate) fn keys_of(is_pg_catalog: bool, name: &str) -> Option<Keys> {
         (true, "pg_enum") => &[("enumtypid", Oid)],
         (true, "pg_namespace") => &[("oid", Oid), ("nspname", Key::SchemaName)],
         (true, "pg_description") => &[("objoid", Oid)],
-        (true, "pg_database" | "pg_roles" | "pg_user" | "pg_extension" | "pg_default_acl") => &[],
+        (
+            true,
+            "pg_database" | "pg_roles" | "pg_user" | "pg_extension" | "pg_default_acl" | "pg_statistic_ext",
+        ) => &[],
         (false, "schemata") => &[("schema_name", Key::SchemaName)],
         (
             false,
@@ -107,7 +110,7 @@ impl IndexedRelation {
 
     /// The objects whose rows a lookup needs; `None` for all.
     fn objects(&self, lookup: Lookup<'_>) -> Option<BTreeSet<u32>> {
-        self.key(lookup.column)?.objects(&self.context.database, lookup.keys)
+        self.key(lookup.column)?.objects(&self.context, lookup.keys)
     }
 
     /// Whether a column of the fixed rows names the schema of the extension `vector`, and that schema or the extension has been dropped.

@@ -33,6 +33,7 @@ impl Counterparts {
     pub(super) fn table(&self, source: &Table, notices: &mut Vec<Notice>) -> Result<Table> {
         let mut table = source.clone();
         for column in table.columns.iter_mut().filter(|column| !column.dropped) {
+            crate::ddl::adopt_collation(column, &self.databases[0], &self.databases[1])?;
             let problem = format!("the type of column \"{}\" does not exist", column.name);
             column.ty = self.ty(&column.ty).ok_or_else(|| refusal(SqlState::UNDEFINED_OBJECT, problem))?;
             let Some(old) = column.domain else { continue };
@@ -75,14 +76,16 @@ impl Counterparts {
         let [old, new] = &self.databases;
         Some(match ty {
             SqlType::Array(item) => SqlType::Array(Box::new(self.ty(item)?)),
-            SqlType::Enum(labels) => {
-                let was = old.types.get(&labels.oid)?;
-                let same = new.types.get(&labels.oid).filter(|_| self.is_same_cluster);
+            _ if let Some(oid) = quiver_catalog::enum_within(ty) => {
+                let was = old.types.get(&oid)?;
+                let same = new.types.get(&oid).filter(|_| self.is_same_cluster);
                 let mut all = new.types.values();
                 let found = same.or_else(|| {
                     all.find(|it| it.name == was.name && self.is_same_schema(was.schema, it.schema))
                 });
-                SqlType::Enum(Box::new(found?.ty.clone()))
+                let form =
+                    |ty: &SqlType| (std::mem::discriminant(ty), ty.range_kind().map(|it| it.element()));
+                new.user_type(found?.ty.oid).filter(|it| form(it) == form(ty))?
             }
             SqlType::Record(row) => {
                 let was = old.composites.get(&row.oid?)?;
@@ -90,6 +93,15 @@ impl Counterparts {
                 let mut all = new.composites.values();
                 same.or_else(|| {
                     all.find(|it| it.name == was.name && self.is_same_schema(was.schema, it.schema))
+                })
+                .filter(|it| {
+                    // The restored attributes must satisfy their present domains.
+                    let mut nested =
+                        was.row.fields.iter().filter(|(_, ty)| !old.inner_domains(ty, None).is_empty());
+                    nested.all(|(_, ty)| self.ty(ty).is_some())
+                        && it.domains.iter().all(|(name, oid)| {
+                            was.domains.get(name).and_then(|old| self.domain(*old)) == Some(*oid)
+                        })
                 })?
                 .sql_type()
             }
@@ -98,7 +110,8 @@ impl Counterparts {
     }
 
     /// The domain that demands what one of the backup did, so that the restored rows satisfy it.
-    fn domain(&self, oid: u32) -> Option<u32> {
+    fn domain(&self, declared: u32) -> Option<u32> {
+        let oid = quiver_catalog::domain_of(declared);
         let [old, new] = &self.databases;
         let was = old.domains.get(&oid)?;
         let same = new.domains.get(&oid).filter(|_| self.is_same_cluster);
@@ -109,7 +122,10 @@ impl Counterparts {
             (was.not_null || !domain.not_null)
                 && domain.checks.iter().all(|check| was.checks.iter().any(|it| it.sql == check.sql))
         };
-        (self.ty(&was.base)? == found.base && holds(found)).then_some(found.oid)
+        let has_parent =
+            found.parent.is_none_or(|it| was.parent.and_then(|old| self.domain(old)) == Some(it));
+        (self.ty(&was.base)? == found.base && has_parent && holds(found))
+            .then_some(found.oid + (declared - oid))
     }
 
     /// Translates values of the backup's type `old` to its counterpart `new`.
@@ -121,7 +137,8 @@ impl Counterparts {
                 Ok(Arc::new(numbers.try_unary::<_, Int64Type, _>(|number| self.label(number, old, new))?))
             }
             (SqlType::Array(old), SqlType::Array(new), DataType::List(item))
-                if matches!(**old, SqlType::Enum(_) | SqlType::Record(_)) =>
+                if matches!(**old, SqlType::Enum(_) | SqlType::Record(_))
+                    || old.defined_range().is_some() =>
             {
                 let list = values.as_list_opt::<i32>().ok_or_else(unexpected)?;
                 // The items of rows outside a sliced list may be deleted rows, with labels that no longer exist.

@@ -169,11 +169,11 @@ impl TableMaker {
         };
         let id = self.push_column(name.clone(), ty.clone())?;
         check_column(&name, &self.table.name, &ty, definition)?;
-        let domain = type_names(ctx).domain(&definition.data_type);
+        let domain = type_names(ctx).declared_domain(&definition.data_type);
         let column = self.column_mut(id);
-        (column.not_null, column.domain) = (serial_type.is_some(), domain.as_ref().map(|domain| domain.oid));
-        column.collation = domain.as_ref().and_then(|domain| domain.collation.clone());
-        self.new_domains |= domain.is_some();
+        (column.not_null, column.domain) = (serial_type.is_some(), domain);
+        column.collation = type_names(ctx).collation(&definition.data_type);
+        self.new_domains |= domain.is_some() || !ctx.txn.database().inner_domains(&ty, None).is_empty();
         if serial_type.is_some() {
             let (sequence, sql) = self.own_sequence(ctx, id, &name, &ty, &SequenceSpec::default())?;
             self.column_mut(id).default = Some(ColumnDefault { sql, sequence: Some(sequence) });
@@ -215,6 +215,22 @@ impl TableMaker {
         Ok((id, next_value(&self.schema_name, &sequence_name)))
     }
 
+    /// The clauses that a new partition or typed table gives to its columns.
+    pub(super) fn column_options<'a>(
+        &self,
+        written: &'a [(ast::Ident, Vec<ColumnConstraint>)],
+    ) -> Result<Vec<(ColumnId, &'a ColumnConstraint)>> {
+        let mut clauses = Vec::new();
+        for (name, constraints) in written {
+            let name = folded(name);
+            let column = self.column(&name).ok_or_else(|| {
+                Error::new(SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist"))
+            })?;
+            clauses.extend(constraints.iter().map(|constraint| (column.id, constraint)));
+        }
+        Ok(clauses)
+    }
+
     /// Applies a clause of a column's definition.
     pub(super) fn column_constraint(
         &mut self,
@@ -226,7 +242,7 @@ impl TableMaker {
             ColumnConstraint::Null => {}
             ColumnConstraint::Collate(name) => {
                 let column = self.column_mut(id);
-                column.collation = super::tables::collations::stored_name(name, &column.ty)?;
+                column.collation = super::tables::collations::stored_name(ctx, name, &column.ty)?;
             }
             ColumnConstraint::NotNull => {
                 self.column_mut(id).not_null = true;
@@ -394,7 +410,9 @@ impl TableMaker {
                 self.add_key_of_index(ctx, name, index, *primary, *deferral)
             }
             ConstraintDefinition::Exclusion(exclusion) => self.add_exclusion(ctx, name, exclusion),
-            ConstraintDefinition::Check(condition) => self.add_check(ctx, name, condition),
+            ConstraintDefinition::Check(condition) => {
+                self.add_check(ctx, name, condition, constraint.no_inherit)
+            }
             ConstraintDefinition::ForeignKey(key) => {
                 self.later_foreign_keys.push((name, key.clone()));
                 Ok(())
@@ -415,8 +433,15 @@ impl TableMaker {
         ctx: &mut StatementContext<'_>,
         name: Option<String>,
         expr: &ast::Expr,
+        no_inherit: bool,
     ) -> Result<()> {
         let columns = self.check_columns(ctx, expr)?;
+        let sql = stored_text(ctx, &row_site(&self.table), expr)?;
+        if let Some(name) = &name
+            && self.merges_check(ctx, name, &sql, no_inherit)?
+        {
+            return Ok(());
+        }
         let name = match name {
             Some(name) => self.check_constraint_name(&name).map(|()| name)?,
             None => {
@@ -427,8 +452,7 @@ impl TableMaker {
                 choose(&self.table.name, &second, "check", |name| self.has_constraint(name))
             }
         };
-        let sql = stored_text(ctx, &row_site(&self.table), expr)?;
-        let kind = ConstraintKind::Check { sql: sql.clone(), columns, not_valid: false };
+        let kind = ConstraintKind::Check { sql, columns, not_valid: false, no_inherit };
         self.table.constraints.push(Constraint { id: ctx.txn.new_oid(), name: name.clone(), kind });
         self.new_checks.push(name);
         Ok(())
@@ -480,10 +504,7 @@ impl TableMaker {
             edits.extend(super::comment::of_dropped_parts(ctx, before, Some(&self.table)));
         }
         edits.extend(self.others.edits(ctx, &[self.table.id]));
-        edits.push(CatalogEdit::PutTable(
-            ctx.session.database_id,
-            super::dependencies::with_calls(ctx, self.table),
-        ));
+        edits.push(CatalogEdit::PutTable(ctx.session.database_id, Arc::new(self.table)));
         edits
     }
 }

@@ -9,31 +9,26 @@
 //! | `definitions.rs` | Follows the change with each text |
 //! | `references.rs` | Finds the dependents that refer to a dropped object by its id |
 //! | `cascade.rs` | Refuses the statement, or drops the dependents |
-//! | `calls.rs` | Records the functions that definitions call |
+//! | `record.rs` | Resolves new definitions to ids, and locks their objects |
 //! | `indexes.rs` | Rebuilds the indexes whose functions have changed |
 
 mod altered;
-mod calls;
 mod cascade;
 mod definitions;
 mod descriptions;
 mod indexes;
+mod record;
 mod references;
 
-pub(super) use calls::{calls_of_view, with_calls};
+pub(super) use record::record;
 
 use altered::Altered;
 use quiver_analyzer::context::StatementContext;
 use quiver_base::Result;
-use quiver_catalog::{Database, Table};
-use quiver_parser::ddl::{AttributeChange, Ddl, RoutineStatement, TableAction, TypeChange};
+use quiver_catalog::Database;
+use quiver_parser::ddl::{AttributeChange, Ddl, ObjectStatement, RoutineStatement, TableAction, TypeChange};
 use quiver_pg_catalog::dependencies::Change;
 use std::sync::Arc;
-
-/// The SQL texts of a table.
-pub(super) fn texts_of(table: &Arc<Table>) -> impl Iterator<Item = &str> {
-    quiver_pg_catalog::dependencies::Holder::Table(table).texts().into_iter().map(|(_, sql)| sql.as_str())
-}
 
 /// What a statement means for the objects that depend on those that it changes.
 #[derive(Clone, Copy, Debug, Default)]
@@ -49,7 +44,9 @@ impl Intent {
     pub(super) fn of(statement: &Ddl) -> Intent {
         let cascade = match statement {
             Ddl::Drop(drop) => drop.cascade,
-            Ddl::DropOwned { cascade, .. } | Ddl::Routine(RoutineStatement::Drop { cascade, .. }) => *cascade,
+            Ddl::DropOwned { cascade, .. }
+            | Ddl::SchemaObject(ObjectStatement::Drop { cascade, .. })
+            | Ddl::Routine(RoutineStatement::Drop { cascade, .. }) => *cascade,
             Ddl::AlterRelation(alter) => alter.actions.iter().any(|it| {
                 matches!(
                     it,
@@ -80,6 +77,7 @@ pub(super) async fn follow(
     let mut dropped = Vec::new();
     // A dropped dependent can have dependents of its own. Texts are rewritten only once nothing more is dropped.
     loop {
+        super::schema_objects::statistics::drop_orphans(ctx).await?;
         let now = ctx.txn.database();
         let change = Change { before, now: &now, renames_attribute: intent.renames_attribute };
         let altered = Altered::by(ctx.txn.statement_edits(), &change);
@@ -101,7 +99,7 @@ pub(super) async fn follow(
     }
     super::text_search::renew_indexes(ctx, before).await?;
     indexes::renew(ctx, before).await?;
-    let mut edits = calls::renew(ctx);
-    edits.extend(cascade::orphaned_comments(ctx, before));
+    record(ctx, before).await?;
+    let edits = cascade::orphaned_comments(ctx, before);
     if edits.is_empty() { Ok(()) } else { ctx.txn.edit(edits).await }
 }

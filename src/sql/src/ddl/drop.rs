@@ -9,13 +9,12 @@ use super::done;
 use super::names::{index, is_missing, schema, sequence, split, table, table_of_kind, view};
 use crate::outcome::Outcome;
 use datafusion::sql::sqlparser::ast::{Expr, ObjectName, visit_expressions};
-use quiver_analyzer::bind::{RelationName, relation_name};
+use quiver_analyzer::bind::RelationName;
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, IndexId, Result, SqlState, TableId};
 use quiver_catalog::{CatalogEdit, Column, ConstraintKind, ForeignKey, Sequence, Table};
 use quiver_parser::ddl::ObjectKind;
 use quiver_parser::{folded, parse_expression};
-use quiver_types::catalog::Collation;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
@@ -49,69 +48,6 @@ pub(super) async fn drop_objects(
         }
     }
     done(&format!("DROP {}", kind.keyword()))
-}
-
-/// DROP … IF EXISTS of a kind that has only built-in objects, if any.
-pub(super) fn drop_absent(
-    ctx: &mut StatementContext<'_>,
-    kind: &str,
-    objects: &[(ObjectName, Vec<datafusion::sql::sqlparser::ast::DataType>)],
-) -> Result<Outcome> {
-    let tag = format!("DROP {}", kind.to_uppercase());
-    for (name, types) in objects {
-        let oid = |ty| {
-            super::names::type_names(ctx)
-                .sql_type(ty)
-                .map_or(u32::MAX, |it| quiver_types::oids::told_oid(&it))
-        };
-        let mut types: Vec<String> = types.iter().map(|ty| oid(ty).to_string()).collect();
-        // A prefix operator has no left operand.
-        if types.len() == 1 {
-            types.insert(0, "0".to_owned());
-        }
-        let name = relation_name(name, &ctx.session.database)?;
-        let may_be_built_in = name.schema.as_ref().is_none_or(|it| it == "pg_catalog");
-        let exists = match kind {
-            "cast" => has_fixed_row("pg_cast", &[("castsource", &types[0]), ("casttarget", &types[1])]),
-            "operator" if let [left, right] = &types[..] => has_fixed_row(
-                "pg_operator",
-                &[("oprname", &name.name), ("oprleft", left), ("oprright", right)],
-            ),
-            _ if let Some((_, table, column)) = NAMED_IN.iter().find(|(own, ..)| *own == kind) => {
-                may_be_built_in && has_fixed_row(table, &[(column, &name.name)])
-            }
-            "collation" => may_be_built_in && Collation::named(&name.name).is_some(),
-            "foreign table" => table(ctx, &name).is_ok() || view(ctx, &name).is_some(),
-            "rule" => name.name == "_RETURN",
-            _ => false,
-        };
-        if exists {
-            return Err(Error::unsupported(tag));
-        }
-        missing(ctx, true, kind, &name.to_string(), SqlState::UNDEFINED_OBJECT)?;
-    }
-    done(&tag)
-}
-
-/// The system catalog and the column that have the names of the built-in objects of a kind.
-const NAMED_IN: [(&str, &str, &str); 8] = [
-    ("access method", "pg_am", "amname"),
-    ("conversion", "pg_conversion", "conname"),
-    ("language", "pg_language", "lanname"),
-    ("operator class", "pg_opclass", "opcname"),
-    ("operator family", "pg_opfamily", "opfname"),
-    ("tablespace", "pg_tablespace", "spcname"),
-    ("text search parser", "pg_ts_parser", "prsname"),
-    ("text search template", "pg_ts_template", "tmplname"),
-];
-
-fn has_fixed_row(table: &str, values: &[(&str, &String)]) -> bool {
-    quiver_types::catalog::fixed().tables.get(table).is_some_and(|table| {
-        table
-            .rows
-            .iter()
-            .any(|row| values.iter().all(|(column, value)| table.value(row, column) == Some(value)))
-    })
 }
 
 fn missing(

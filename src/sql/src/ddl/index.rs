@@ -10,8 +10,8 @@ use super::constraint::{TableMaker, skipping};
 use super::done;
 use super::names::{choose, index, is_taken, no_relation, split, table};
 use super::tables::create::put;
-use super::tables::storage::refuse_values;
-use super::tables::storage_parameters::unrecognized_namespace;
+use super::tables::storage::{refuse_values, statistics_target};
+use super::tables::storage_parameters::{check_of_class, unrecognized_namespace};
 use crate::dml::{RowChecks, verify_exclusion};
 use crate::outcome::Outcome;
 use class::{Method, check_params, key_class, key_options, options_of, vector_class, vector_options};
@@ -53,26 +53,25 @@ pub(super) async fn create_index(ctx: &mut StatementContext<'_>, create: &Create
             skipping(ctx, SqlState::DUPLICATE_TABLE, format!("{message}, skipping"));
             return done("CREATE INDEX");
         }
+        // An error in the definition comes first.
+        declared(ctx, &found, create)?;
         return Err(Error::new(SqlState::DUPLICATE_TABLE, message));
     }
     ctx.txn.lock_table(found.id, TableLock::ShareRowExclusive).await?;
-    let (mut index, names) = declared(ctx, &found, create)?;
+    let mut index = declared(ctx, &found, create)?;
     super::tables::collations::check_index(ctx, &found, create)?;
     if index.name.is_empty() {
         let database = ctx.txn.database();
-        index.name =
-            choose(&found.name, &names.join("_"), "idx", |name| is_taken(&database, found.schema, name));
+        index.name = choose(&found.name, &key::key_names(&found, &index), "idx", |name| {
+            is_taken(&database, found.schema, name)
+        });
     }
     ivfflat_notices::notice(ctx, &found, &index)?;
     add(ctx, &found, index).await
 }
 
-/// The index that a statement declares, and the names of its keys. It has no name of its own yet if the statement gives none.
-pub(super) fn declared(
-    ctx: &mut StatementContext<'_>,
-    found: &Table,
-    create: &CreateIndex,
-) -> Result<(Index, Vec<String>)> {
+/// The index that a statement declares. It has no name yet if the statement gives none.
+pub(super) fn declared(ctx: &mut StatementContext<'_>, found: &Table, create: &CreateIndex) -> Result<Index> {
     let keys = create.columns.iter().map(|item| key(ctx, found, item)).collect::<Result<Vec<_>>>()?;
     let predicate = create.predicate.as_ref().map(|expr| predicate(ctx, found, expr)).transpose()?;
     let method = Method::named(&create.method)?;
@@ -86,8 +85,15 @@ pub(super) fn declared(
         key_index(create, method, keys)?
     };
     let name = create.name.as_ref().map(folded).unwrap_or_default();
-    let (columns, mut names): (Vec<_>, Vec<_>) = keys.into_iter().map(|key| (key.column, key.name)).unzip();
-    names.extend(create.include.iter().map(folded));
+    let mut columns: Vec<_> = keys.into_iter().map(|key| key.column).collect();
+    for ((key, item), parameters) in columns.iter_mut().zip(&create.columns).zip(&create.class_parameters) {
+        if let Some(class) =
+            item.operator_class.as_ref().filter(|_| !parameters.is_empty()).map(class::class_name)
+        {
+            check_of_class(Method::named(&create.method)?, &class, parameters)?;
+            key.class_parameters = Some((class, options_of(parameters)?));
+        }
+    }
     let included = |name: &Ident| {
         let name = folded(name);
         let column = live_columns(found).into_iter().find(|column| column.name == name);
@@ -95,7 +101,7 @@ pub(super) fn declared(
             Error::new(SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist"))
         })
     };
-    let index = Index {
+    Ok(Index {
         id: IndexId(ctx.txn.new_oid()),
         name,
         method,
@@ -106,8 +112,7 @@ pub(super) fn declared(
         include: create.include.iter().map(included).collect::<Result<_>>()?,
         nulls_equal: create.nulls_equal,
         deferral: Default::default(),
-    };
-    Ok((index, names))
+    })
 }
 
 type Declared = (IndexMethod, Vec<(String, String)>, Vec<Key>);
@@ -370,6 +375,34 @@ pub(super) async fn alter_parameters(
     }
     edits.push(put(ctx, changed));
     ctx.txn.edit(edits).await
+}
+
+/// SET STATISTICS of the column of an index that has this number.
+pub(super) async fn set_statistics(
+    ctx: &mut StatementContext<'_>,
+    name: &RelationName,
+    number: usize,
+    target: i32,
+) -> Result<()> {
+    let target = statistics_target(ctx, target)?;
+    let (found, position) = index(ctx, name).ok_or_else(|| no_relation(name))?;
+    let mut changed = Table::clone(&found);
+    let Index { name, columns, include, .. } = &mut changed.indexes[position];
+    let (kind, column) = match columns.get_mut(number - 1) {
+        Some(key) if key.expression.is_some() => {
+            key.statistics = target;
+            let edit = put(ctx, changed);
+            return ctx.txn.edit(vec![edit]).await;
+        }
+        Some(key) => ("non-expression", Some(key.column)),
+        None => ("included", include.get(number - 1 - columns.len()).copied()),
+    };
+    let Some(column) = column.map(|id| &found.columns[usize::from(id.0) - 1].name) else {
+        let message = format!("column number {number} of relation \"{name}\" does not exist");
+        return Err(Error::new(SqlState::UNDEFINED_COLUMN, message));
+    };
+    let message = format!("cannot alter statistics on {kind} column \"{column}\" of index \"{name}\"");
+    Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message))
 }
 
 /// ALTER INDEX … RENAME TO.

@@ -73,13 +73,18 @@ fn elements_in_order(elements: &[Ddl], schema: &str) -> Result<Vec<Ddl>> {
             Ddl::CloneTable(clone) => (1, Some(&mut clone.name)),
             Ddl::CreateView(create) => (2, Some(&mut create.name)),
             Ddl::CreateIndex(create) => (3, Some(&mut create.table)),
-            _ => (4, None),
+            Ddl::Trigger(create) => (4, Some(&mut create.table)),
+            _ => (5, None),
         };
         if let Some(name) = name {
             match idents(name).as_slice() {
                 [alone] => *name = ObjectName::from(vec![Ident::with_quote('"', schema), alone.clone()]),
                 [.., other, _] if folded(other) != schema => {
-                    return Err(Error::unsupported("an element of CREATE SCHEMA in another schema"));
+                    let message = format!(
+                        "CREATE specifies a schema ({}) different from the one being created ({schema})",
+                        folded(other)
+                    );
+                    return Err(Error::new(SqlState::INVALID_SCHEMA_DEFINITION, message));
                 }
                 _ => {}
             }

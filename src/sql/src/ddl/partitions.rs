@@ -100,20 +100,20 @@ impl Trees {
 
     /// Has the partitions of a table, at all levels, follow its indexes and constraints.
     async fn reconcile_partitions(&self, ctx: &mut StatementContext<'_>, id: TableId) -> Result<()> {
-        let mut waiting = VecDeque::from([id]);
+        let (mut waiting, mut parents) = (VecDeque::from([id]), Vec::new());
         while let Some(id) = waiting.pop_front() {
             let database = ctx.txn.database();
             let Some(parent) = database.tables.get(&id).filter(|it| it.is_partitioned()) else { continue };
-            key::check_unique_indexes(parent)?;
+            key::check_constraints(parent)?;
             self.check_referrers(ctx, parent).await?;
             let is_new = |oid: u32| self.before.table_with_part(oid).is_none();
             let partitions: Vec<TableId> = database.partitions(id).map(|it| it.id).collect();
-            self.note_invalid_indexes(ctx, parent, self.only && !partitions.is_empty()).await?;
+            parents.push(parent.clone());
             for id in partitions {
                 let Some(partition) = ctx.txn.database().tables.get(&id).cloned() else { continue };
                 let mut maker = TableMaker::new(ctx, Table::clone(&partition));
                 maker.follow(ctx, parent, self.cascade)?;
-                maker.inherit(ctx, parent, |oid| is_new(oid) && !self.only)?;
+                maker.inherit(ctx, parent, true, |oid| is_new(oid) && !self.only)?;
                 let (old, new) = (&partition, &maker.table);
                 if (&old.columns, &old.constraints, &old.indexes, &old.partition_of)
                     != (&new.columns, &new.constraints, &new.indexes, &new.partition_of)
@@ -123,19 +123,23 @@ impl Trees {
                 }
             }
         }
+        for parent in parents.iter().rev() {
+            self.note_invalid_indexes(ctx, parent).await?;
+        }
         Ok(())
     }
 
-    /// Forgets invalid indexes that were dropped, and adds the statement's new ones if they `are_incomplete`.
-    async fn note_invalid_indexes(
-        &self,
-        ctx: &mut StatementContext<'_>,
-        table: &Table,
-        are_incomplete: bool,
-    ) -> Result<()> {
+    /// Forgets invalid indexes that were dropped, and adds the statement's new ones for which some partition has no valid index.
+    async fn note_invalid_indexes(&self, ctx: &mut StatementContext<'_>, table: &Table) -> Result<()> {
+        let database = ctx.txn.database();
+        let is_complete = |id| {
+            database.partitions(table.id).all(|it| {
+                database.inherited_index(it, table.id, id).is_some_and(|own| it.is_valid_index(own))
+            })
+        };
         let ids = table.indexes.iter().map(|index| index.id);
         let invalid: Vec<_> = ids
-            .filter(|id| !table.is_valid_index(*id) || are_incomplete && self.before.index(*id).is_none())
+            .filter(|id| !table.is_valid_index(*id) || self.before.index(*id).is_none() && !is_complete(*id))
             .collect();
         if table.partitioning.as_ref().is_none_or(|it| it.invalid_indexes == invalid) {
             return Ok(());

@@ -40,7 +40,11 @@ pub(super) async fn alter_relation(ctx: &mut StatementContext<'_>, alter: &Alter
     {
         return Err(error);
     }
-    if matches!(alter.kind, RelationKind::Table | RelationKind::MaterializedView)
+    // PostgreSQL lets ALTER INDEX rename a table.
+    let renames_table = alter.kind == RelationKind::Index
+        && matches!(alter.actions[..], [TableAction::Rename(_)])
+        && index(ctx, &name).is_none();
+    if (renames_table || matches!(alter.kind, RelationKind::Table | RelationKind::MaterializedView))
         && let Ok(found) = table(ctx, &name)
     {
         use TableAction::{AlreadySo, Owner, Rename, RenameColumn, SetSchema, Storage};
@@ -53,6 +57,7 @@ pub(super) async fn alter_relation(ctx: &mut StatementContext<'_>, alter: &Alter
         if let Some(action) = alter.actions.iter().find(changes_rows).filter(|_| found.is_materialized()) {
             return Err(refused(action, &found.name, "materialized views"));
         }
+        alter.actions.iter().try_for_each(|action| super::tables::typed::check_action(&found, action))?;
         match alter.actions.as_slice() {
             [SetSchema(to)] => move_table(ctx, &name, to).await?,
             _ => super::partitions::alter_tree(ctx, &found, alter).await?,
@@ -178,6 +183,9 @@ async fn alter_index(
             }
             TableAction::Storage(StorageChange::Table(change)) => {
                 index_ddl::alter_parameters(ctx, name, change).await?
+            }
+            TableAction::Storage(StorageChange::KeyStatistics(number, target)) => {
+                index_ddl::set_statistics(ctx, name, *number, *target).await?
             }
             TableAction::AlreadySo("SET TABLESPACE") => {}
             TableAction::AttachIndex(partition) => {

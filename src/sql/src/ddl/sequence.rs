@@ -30,6 +30,7 @@ pub(super) struct SequenceSpec {
     min: Option<i64>,
     max: Option<i64>,
     cycle: bool,
+    cache: Option<i64>,
     restart: Option<i64>,
     /// SEQUENCE NAME of an identity column.
     pub(super) name: Option<String>,
@@ -50,7 +51,7 @@ impl SequenceSpec {
                 SequenceOption::Max(value) => spec.max = value,
                 SequenceOption::Start(value) => spec.start = Some(value),
                 SequenceOption::Restart(value) => spec.restart = value,
-                SequenceOption::Cache(value) => check_cache(value)?,
+                SequenceOption::Cache(value) => spec.cache = Some(check_cache(value)?),
                 SequenceOption::Cycle(cycle) => spec.cycle = cycle,
                 _ => {}
             }
@@ -82,6 +83,7 @@ impl SequenceSpec {
             min: Some(sequence.min),
             max: Some(sequence.max),
             cycle: sequence.cycle,
+            cache: sequence.cache,
             ..SequenceSpec::default()
         }
     }
@@ -134,6 +136,7 @@ impl SequenceSpec {
             min,
             max,
             cycle: self.cycle,
+            cache: self.cache,
             next: start,
             exhausted: false,
             owned_by: None,
@@ -149,8 +152,8 @@ fn limits(ty: &SqlType) -> (i64, i64) {
     }
 }
 
-fn check_cache(size: i64) -> Result<()> {
-    if size < 1 { Err(invalid(format!("CACHE ({size}) must be greater than zero"))) } else { Ok(()) }
+fn check_cache(size: i64) -> Result<i64> {
+    if size < 1 { Err(invalid(format!("CACHE ({size}) must be greater than zero"))) } else { Ok(size) }
 }
 
 fn misplaced_name() -> Error {
@@ -311,7 +314,7 @@ pub(super) fn altered(
                 changed.schema = schema(&ctx.txn.database(), &folded(ident))?.id;
             }
             SequenceOption::OwnerTo(owner) => changed.owner = super::names::new_owner(ctx, owner)?,
-            SequenceOption::Cache(size) => check_cache(*size)?,
+            SequenceOption::Cache(size) => changed.cache = Some(check_cache(*size)?),
             SequenceOption::Name(_) => return Err(misplaced_name()),
             SequenceOption::Restart(value) => restart = Some(*value),
             SequenceOption::Start(value) => changed.start = *value,
@@ -325,6 +328,12 @@ pub(super) fn altered(
                     Some(column) => owner(ctx, column)?,
                     None => None,
                 };
+                let table = found.owned_by.and_then(|(id, _)| ctx.txn.database().tables.get(&id).cloned());
+                let mut identities = table.iter().flat_map(|it| &it.columns).filter_map(|it| it.identity);
+                if changed.owned_by != found.owned_by && identities.any(|it| it.sequence == found.id) {
+                    let message = "cannot change ownership of identity sequence";
+                    return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+                }
             }
             SequenceOption::AsType(ty) => changed = with_type(&changed, &sequence_type(ty)?),
         }

@@ -23,6 +23,7 @@ pub(super) async fn prepare(ctx: &mut StatementContext<'_>, statement: &Ddl) -> 
         Ddl::CloneTable(clone) => &clone.name,
         Ddl::CreateView(create) => &create.name,
         Ddl::CreateSequence(create) => &create.name,
+        Ddl::CreateRange(create) => &create.name,
         Ddl::CreateDomain(create) => &create.name,
         Ddl::Routine(RoutineStatement::Create(create)) => &create.name,
         Ddl::CreateEnum { name, .. } | Ddl::CreateComposite { name, .. } => name,
@@ -54,7 +55,7 @@ pub(super) async fn prepare(ctx: &mut StatementContext<'_>, statement: &Ddl) -> 
     Ok(())
 }
 
-/// Refuses a statement after which a permanent object names a temporary one, or has copied an outdated type from one.
+/// Refuses a statement after which a permanent routine uses a temporary relation, or a permanent table has copied an outdated type from one.
 pub(super) fn refuse_permanent_dependents(ctx: &StatementContext<'_>) -> Result<()> {
     let database = ctx.txn.database();
     if !database.has_temporary_schema() {
@@ -70,16 +71,7 @@ pub(super) fn refuse_permanent_dependents(ctx: &StatementContext<'_>) -> Result<
             CatalogEdit::PutTable(_, it)
                 if let Some(table) = database.tables.get(&it.id).filter(|it| !it.is_temporary()) =>
             {
-                dependencies::texts_of(table).any(names_schema)
-                    || live_columns(table).iter().any(|it| is_outdated(&it.ty))
-            }
-            CatalogEdit::PutView(_, it)
-                if let Some(view) = database.views.get(&it.id).filter(|it| it.schema != TEMPORARY_SCHEMA) =>
-            {
-                names_schema(&view.sql)
-            }
-            CatalogEdit::PutDomain(_, it) if it.schema != TEMPORARY_SCHEMA => {
-                it.texts().any(|sql| names_schema(sql))
+                live_columns(table).iter().any(|it| is_outdated(&it.ty))
             }
             CatalogEdit::PutRoutine(_, it) if it.schema != TEMPORARY_SCHEMA => {
                 let rows = it.types().filter_map(relation_of_row_type).map(|(id, _)| TableId(id));
@@ -92,12 +84,6 @@ pub(super) fn refuse_permanent_dependents(ctx: &StatementContext<'_>) -> Result<
         }
     }
     Ok(())
-}
-
-/// Whether a stored text, in which functions and types are qualified, names the temporary schema.
-fn names_schema(sql: &str) -> bool {
-    let words = quiver_parser::plpgsql::words(sql).unwrap_or_default();
-    words.iter().any(|word| word == TEMPORARY_ALIAS || word == TEMPORARY_SCHEMA_NAME)
 }
 
 /// Drops the tables that the committing transaction has created with ON COMMIT DROP.

@@ -99,10 +99,30 @@ fn check_timing(table: &Table, create: &CreateTrigger) -> Result<()> {
     }
 }
 
+/// The error for dropping or renaming a trigger that a partition has from an ancestor.
+fn inherited(ctx: &StatementContext<'_>, table: &Table, statement: &TriggerStatement) -> Option<Error> {
+    let (database, name) = (ctx.txn.database(), &statement.name);
+    let owner = database
+        .ancestors(table)
+        .find(|it| it.triggers.iter().any(|it| it.is_per_row && it.name == *name))?;
+    let (state, verb) = match statement.action {
+        // Released versions skip the statement.
+        TriggerAction::Drop { if_exists: true } | TriggerAction::Create(_) => return None,
+        TriggerAction::Drop { .. } => (SqlState::DEPENDENT_OBJECTS_STILL_EXIST, "drop"),
+        TriggerAction::Rename(_) => (SqlState::FEATURE_NOT_SUPPORTED, "rename"),
+    };
+    let (table, owner) = (&table.name, &owner.name);
+    let message = format!(
+        "cannot {verb} trigger {name} on table {table} because trigger {name} on table {owner} requires it"
+    );
+    Some(Error::new(state, message))
+}
+
 fn changed_table(ctx: &mut StatementContext<'_>, statement: &TriggerStatement) -> Result<Table> {
     let found = table_or_view(ctx, &statement.table)?;
     let mut changed = Table::clone(&found);
-    let old = position(&found, &statement.name);
+    let old =
+        position(&found, &statement.name).map_err(|error| inherited(ctx, &found, statement).unwrap_or(error));
     let new = match &statement.action {
         TriggerAction::Create(create) => {
             let oid = match old {
@@ -196,7 +216,9 @@ fn check_transition_tables(table: &Table, create: &CreateTrigger) -> Result<()> 
     match (&create.transition_tables, create.events.as_slice()) {
         ([None, None], _) => Ok(()),
         _ if create.is_before => invalid("transition table name can only be specified for an AFTER trigger"),
-        _ if table.is_partitioned() => Err(Error::unsupported("a transition table of a partitioned table")),
+        _ if table.is_partitioned() && create.is_per_row => {
+            Err(Error::unsupported("a row trigger with a transition table on a partitioned table"))
+        }
         _ if !create.columns.is_empty() => {
             Err(Error::unsupported("a transition table of a trigger with a column list"))
         }

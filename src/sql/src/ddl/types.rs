@@ -1,7 +1,8 @@
-//! CREATE, ALTER and DROP TYPE: enums. Columns and views hold a type with its labels, so that a change of one is a change of them.
+//! CREATE, ALTER and DROP TYPE: enums and ranges. Columns and views hold a type with its labels, so that a change of one is a change of them.
 
 pub(in crate::ddl) mod composites;
 pub(in crate::ddl) mod domains;
+pub(in crate::ddl) mod ranges;
 
 use super::constraint::skipping;
 use super::done;
@@ -15,6 +16,7 @@ use domains::drop_domain;
 use quiver_analyzer::bind::find_domain;
 use quiver_analyzer::bind::{RelationName, find_composite, find_type};
 use quiver_analyzer::context::StatementContext;
+use quiver_base::ranges::DefinedRange;
 use quiver_base::{EnumType, Error, Result, SqlState, SqlType};
 use quiver_catalog::{CatalogEdit, Composite, Database, Table, UserType, View};
 use quiver_functions::quote_ident;
@@ -47,7 +49,7 @@ pub(super) async fn create_type(
         names.push(label);
     }
     let ty = EnumType::new(oid, spelled(&schema.name, &name.name), names);
-    let made = UserType { schema: schema.id, name: name.name, owner: ctx.current_role(), ty };
+    let made = UserType { schema: schema.id, name: name.name, owner: ctx.current_role(), ty, range: None };
     ctx.txn.edit(vec![CatalogEdit::PutType(ctx.session.database_id, Arc::new(made))]).await?;
     done("CREATE TYPE")
 }
@@ -126,7 +128,20 @@ pub(super) async fn alter_type(
                 check_free(&ctx.txn.database(), changed.schema, &changed.name)?;
             }
         }
-        TypeChange::Owner(owner) => changed.owner = new_owner(ctx, owner)?,
+        TypeChange::Owner(owner) => {
+            changed.owner = new_owner(ctx, owner)?;
+            // A range type and its multirange type are dropped together, so they have one owner.
+            let database = ctx.txn.database();
+            let partner =
+                DefinedRange::pair(found.ty.oid).into_iter().flatten().find(|oid| *oid != found.ty.oid);
+            if let Some(partner) = partner.and_then(|oid| database.types.get(&oid)) {
+                let partner = UserType { owner: changed.owner, ..UserType::clone(partner) };
+                ctx.txn.edit(vec![CatalogEdit::PutType(database.id, Arc::new(partner))]).await?;
+            }
+        }
+        TypeChange::AddValue { .. } | TypeChange::RenameValue { .. } if found.range.is_some() => {
+            return Err(Error::new(SqlState::WRONG_OBJECT_TYPE, format!("{} is not an enum", found.name)));
+        }
         TypeChange::AddValue { label, if_not_exists, position } => {
             if !add_label(ctx, &mut changed.ty, label, *if_not_exists, position.as_ref())? {
                 return done("ALTER TYPE");
@@ -250,6 +265,7 @@ pub(super) async fn drop_types(
     let rows: Vec<_> = names.iter().filter_map(|name| composites::find(ctx, name)).collect();
     let others: Vec<_> = names.iter().filter(|name| composites::find(ctx, name).is_none()).collect();
     composites::drop_types(ctx, &rows).await?;
+    let mut going = std::collections::BTreeSet::new();
     for name in others {
         let path = ctx.settings.search_path();
         let domain = split(ctx, name).ok();
@@ -266,9 +282,34 @@ pub(super) async fn drop_types(
             }
             Err(error) => return Err(error),
         };
-        let mut edits = drop_comments(ctx, found.ty.oid);
-        edits.push(CatalogEdit::DropType(ctx.session.database_id, found.ty.oid));
-        ctx.txn.edit(edits).await?;
+        going.insert(found.ty.oid);
+    }
+    let database = ctx.txn.database();
+    for oid in &going {
+        match DefinedRange::pair(*oid) {
+            Some(pair @ [range, _]) if !going.contains(&range) => {
+                let [range, own] = pair.map(|oid| database.types.get(&oid).map_or("", |it| &it.ty.name));
+                let message = format!("cannot drop type {own} because type {range} requires it");
+                return Err(Error::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+                    .with_hint(format!("You can drop type {range} instead.")));
+            }
+            Some([range, _]) if range != *oid => {}
+            _ => {
+                let edits = dropping_edits(ctx, *oid);
+                ctx.txn.edit(edits).await?;
+            }
+        }
     }
     done("DROP TYPE")
+}
+
+/// The edits that drop an enum type, or a range type together with its multirange type.
+pub(super) fn dropping_edits(ctx: &StatementContext<'_>, oid: u32) -> Vec<CatalogEdit> {
+    let database = ctx.txn.database();
+    let oids = DefinedRange::pair(oid)
+        .map_or(vec![oid], Vec::from)
+        .into_iter()
+        .filter(|oid| database.types.contains_key(oid));
+    oids.flat_map(|oid| drop_comments(ctx, oid).into_iter().chain([CatalogEdit::DropType(database.id, oid)]))
+        .collect()
 }

@@ -69,6 +69,7 @@ pub(super) async fn create_view(ctx: &mut StatementContext<'_>, create: &CreateV
     if let Some(before) = &before {
         check_replacement(before, &made)?;
         (made.owner, made.triggers) = (before.owner, before.triggers.clone());
+        made.defaults.clone_from(&before.defaults);
     }
     let reads = &made.reads;
     if readers(&ctx.txn.database(), &[id]).iter().any(|reader| reads.contains(&reader.id))
@@ -122,7 +123,7 @@ pub(super) fn define(
     let defined = binder.define(&Site::View(search_path.clone(), Vec::new()), &text_of(query))?;
     let is_computed =
         |at: &usize| !is_told(bound.schema.field(*at)) && without_modifier(&columns[*at].1) != columns[*at].1;
-    let view = View {
+    Ok(View {
         computed: (0..columns.len()).filter(is_computed).collect(),
         id,
         schema,
@@ -133,11 +134,11 @@ pub(super) fn define(
         sql: defined.sql,
         search_path,
         options: Default::default(),
+        defaults: Vec::new(),
         triggers: Vec::new(),
         calls: Vec::new(),
-    };
-    // A materialized view needs the locks on its functions before it is filled.
-    Ok(View { calls: super::dependencies::calls_of_view(ctx, &view), ..view })
+        resolved: Default::default(),
+    })
 }
 
 /// Whether a query names a temporary table or view.

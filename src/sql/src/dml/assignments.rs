@@ -3,21 +3,23 @@
 use super::defaults::default_of;
 use super::evaluate::RowExpr;
 use super::insert::fit_columns;
-use super::target::{assigned_part, column_position, target_columns};
+use super::target::{assigned_part, column_position, target_columns, with_stars_expanded};
 use super::values::{Cell, bind_cell, is_default};
+use arrow::datatypes::Schema;
 use datafusion::common::DFSchema;
-use datafusion::logical_expr::Expr;
+use datafusion::logical_expr::{Expr, LogicalPlan, Projection};
 use datafusion::sql::sqlparser::ast::{
     self, AccessExpr, AssignmentTarget, SelectItem, TableFactor, TableWithJoins,
 };
-use quiver_analyzer::bind::{Analyzer, Binder, Clause, WriteTarget, row_values};
+use quiver_analyzer::bind::{Analyzer, Binder, BoundQuery, Clause, WriteTarget, row_values};
 use quiver_base::{Error, Result, SqlState, TableId};
 use quiver_catalog::{Table, TriggerEvent};
 use quiver_functions::quote_ident;
 use quiver_parser::{bare_select, folded, parse_expression, query_of};
 use quiver_pg_catalog::live_columns;
-use quiver_types::CastContext;
+use quiver_types::{CastContext, from_datafusion};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// The most assignments to parts of columns in one statement. Each adds a level to an expression.
 const PARTS_MAX: usize = 200;
@@ -32,10 +34,16 @@ pub(super) fn bind_assignments(
     let (named, mut values) = (target.named(), Vec::new());
     let (mut partial, mut parts) = (BTreeMap::new(), 0);
     for assignment in assignments {
-        for (name, value) in pairs(assignment)? {
+        for (name, value) in pairs(analyzer, assignment)? {
             let (column, path) = assigned_part(&named, &name)?;
-            let position =
-                target.assigned(column_position(&named, &folded(&column))?, TriggerEvent::Update)?;
+            let at = column_position(&named, &folded(&column))?;
+            let position = target.assigned(at, TriggerEvent::Update)?;
+            let value = match named.columns.get(at).and_then(|it| it.default.as_ref()) {
+                Some(of_view) if target.is_indirect() && path.is_empty() && is_default(&value) => {
+                    parse_expression(&of_view.sql)?
+                }
+                _ => value,
+            };
             let column = live_columns(&target.table)[position];
             if path.is_empty() || column.generated.is_some() {
                 values.push((position, new_value(analyzer, &target.table, position, &value, schema)?));
@@ -64,14 +72,11 @@ fn check_part(value: &ast::Expr, parts: &mut usize) -> Result<()> {
     if is_default(value) { Err(Error::unsupported("DEFAULT for an element or a field")) } else { Ok(()) }
 }
 
-/// Binds `INSERT INTO t (a[1], a[2], c.field) VALUES …`. Returns the positions of the columns, and rows with one cell for each.
-pub(super) fn bind_partial_values(
-    binder: &Binder,
-    target: &WriteTarget,
-    parts: &[(ast::Ident, Vec<AccessExpr>)],
-    values: &ast::Values,
-) -> Result<(Vec<usize>, Vec<Vec<Cell>>)> {
-    // For each column, its places in the column list.
+/// A name in the column list of an INSERT, with the path to a part of that column.
+type Part = (ast::Ident, Vec<AccessExpr>);
+
+/// The positions of the columns that a list names, and for each column its places in the list.
+fn grouped(target: &WriteTarget, parts: &[Part]) -> Result<(Vec<usize>, Vec<Vec<usize>>)> {
     let mut groups: Vec<Vec<usize>> = Vec::new();
     for (at, (name, path)) in parts.iter().enumerate() {
         match groups
@@ -85,13 +90,58 @@ pub(super) fn bind_partial_values(
     let names: Vec<_> = groups.iter().map(|group| parts[group[0]].0.clone()).collect();
     let mut positions = target_columns(&target.named(), &names)?;
     fit_columns(target, &mut positions, groups.len(), true)?;
+    Ok((positions, groups))
+}
+
+/// Binds `INSERT INTO t (a[1], a[2], c.field) SELECT …`. Returns the positions of the columns, and a query with a value for each.
+pub(super) fn bind_partial_query(
+    binder: &Binder,
+    target: &WriteTarget,
+    parts: &[Part],
+    query: &ast::Query,
+) -> Result<(Vec<usize>, BoundQuery)> {
+    let ((positions, groups), mut analyzer) = (grouped(target, parts)?, Analyzer::new(binder));
+    if width(&query.body).is_some_and(|width| width != parts.len()) {
+        return Err(mismatch());
+    }
+    let rows = analyzer.rows_of(None, &[numbered(query, parts.len())], None)?;
+    if rows.schema().fields().len() != parts.len() {
+        return Err(mismatch());
+    }
+    let (mut outputs, mut fields, mut count) = (Vec::new(), Vec::new(), 0);
+    for (group, position) in groups.iter().zip(&positions) {
+        let (column, mut value) = (live_columns(&target.table)[*position], None);
+        for at in group {
+            let given = string_at(query, *at).unwrap_or_else(|| ast::Expr::Identifier(column_number(*at)));
+            let path = &parts[*at].1;
+            value = Some(if path.is_empty() {
+                let given = analyzer.expression(&given, Clause::Update)?;
+                binder.assigned(given, rows.schema(), &column.ty, &column.name, CastContext::Assignment)?
+            } else {
+                check_part(&given, &mut count)?;
+                analyzer.with_part(column, value, path, &given, Clause::Update, rows.schema())?
+            });
+        }
+        outputs.extend(value.map(|it| it.alias(format!("new value {position}"))));
+        fields.push(column.ty.field(&column.name, true));
+    }
+    let plan =
+        LogicalPlan::Projection(Projection::try_new(outputs, Arc::new(rows)).map_err(from_datafusion)?);
+    Ok((positions, BoundQuery { plan, schema: Arc::new(Schema::new(fields)) }))
+}
+
+/// Binds `INSERT INTO t (a[1], a[2], c.field) VALUES …`. Returns the positions of the columns, and rows with one cell for each.
+pub(super) fn bind_partial_values(
+    binder: &Binder,
+    target: &WriteTarget,
+    parts: &[Part],
+    values: &ast::Values,
+) -> Result<(Vec<usize>, Vec<Vec<Cell>>)> {
+    let (positions, groups) = grouped(target, parts)?;
     let (live, schema, mut rows) = (live_columns(&target.table), DFSchema::empty(), Vec::new());
     for row in values.rows.iter().map(|row| &row.content) {
         if row.len() != parts.len() {
-            return Err(Error::new(
-                SqlState::SYNTAX_ERROR,
-                "number of columns does not match number of values",
-            ));
+            return Err(mismatch());
         }
         let (mut cells, mut count) = (Vec::new(), 0);
         for (group, position) in groups.iter().zip(&positions) {
@@ -130,27 +180,50 @@ pub(super) fn refuse_repeated(table: &Table, positions: impl IntoIterator<Item =
 }
 
 /// Columns and their values: one, or a row of them.
-fn pairs(assignment: &ast::Assignment) -> Result<Vec<(ast::ObjectName, ast::Expr)>> {
+fn pairs(analyzer: &Analyzer<'_>, assignment: &ast::Assignment) -> Result<Vec<(ast::ObjectName, ast::Expr)>> {
     let names = match &assignment.target {
         AssignmentTarget::ColumnName(name) => {
             return Ok(vec![(name.clone(), assignment.value.clone())]);
         }
         AssignmentTarget::Tuple(names) => names.clone(),
     };
-    let mismatch = || Error::new(SqlState::SYNTAX_ERROR, "number of columns does not match number of values");
     let values: Vec<ast::Expr> = match &assignment.value {
         row if let Some(values) = row_values(row) => values.into_iter().cloned().collect(),
-        ast::Expr::Nested(value) => vec![(**value).clone()],
+        ast::Expr::Tuple(items) => with_stars_expanded(analyzer, items)?,
+        ast::Expr::Function(call) if let Some(items) = items_of_row(call) => {
+            with_stars_expanded(analyzer, &items)?
+        }
+        ast::Expr::Nested(value) if names.len() == 1 => vec![(**value).clone()],
         ast::Expr::Subquery(query) => {
             let width = width(&query.body).ok_or_else(|| Error::unsupported("a row assignment from *"))?;
             (0..width).map(|column| column_of(query, column, width)).collect()
         }
-        _ => return Err(mismatch()),
+        _ => {
+            let message = "source for a multiple-column UPDATE item must be a sub-SELECT or ROW() expression";
+            return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        }
     };
     if names.len() != values.len() {
         return Err(mismatch());
     }
     Ok(names.into_iter().zip(values).collect())
+}
+
+fn mismatch() -> Error {
+    Error::new(SqlState::SYNTAX_ERROR, "number of columns does not match number of values")
+}
+
+/// The items of `ROW(a, t.*)`.
+fn items_of_row(call: &ast::Function) -> Option<Vec<ast::Expr>> {
+    let ast::FunctionArguments::List(list) = &call.args else { return None };
+    let item = |arg: &ast::FunctionArg| match arg {
+        ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(value)) => Some(value.clone()),
+        ast::FunctionArg::Unnamed(ast::FunctionArgExpr::QualifiedWildcard(name)) => Some(
+            ast::Expr::QualifiedWildcard(name.clone(), ast::helpers::attached_token::AttachedToken::empty()),
+        ),
+        _ => None,
+    };
+    call.name.to_string().eq_ignore_ascii_case("row").then(|| list.args.iter().map(item).collect())?
 }
 
 /// How many columns a query has, unless `*` is among them.
@@ -169,10 +242,20 @@ fn width(body: &ast::SetExpr) -> Option<usize> {
     }
 }
 
-/// `(SELECT c1 FROM (query) AS row_value (c0, c1, …))`.
-fn column_of(query: &ast::Query, column: usize, width: usize) -> ast::Expr {
-    let name = |at: usize| ast::Ident::with_quote('"', format!("c{at}"));
-    let columns = (0..width).map(|at| ast::TableAliasColumnDef { name: name(at), data_type: None });
+/// The item at a position of a select list, if it is a string constant. As the column of a subquery, it would be text.
+fn string_at(query: &ast::Query, at: usize) -> Option<ast::Expr> {
+    let item = width(&query.body).and(query.body.as_select())?.projection.get(at)?;
+    let (SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. }) = item else { return None };
+    matches!(expr, ast::Expr::Value(it) if it.value.clone().into_string().is_some()).then(|| expr.clone())
+}
+
+fn column_number(at: usize) -> ast::Ident {
+    ast::Ident::with_quote('"', format!("column {at}"))
+}
+
+/// A query as an item of FROM, whose columns are named by their numbers.
+fn numbered(query: &ast::Query, width: usize) -> TableWithJoins {
+    let columns = (0..width).map(|at| ast::TableAliasColumnDef { name: column_number(at), data_type: None });
     let alias = ast::TableAlias {
         explicit: true,
         name: ast::Ident::with_quote('"', "row_value"),
@@ -185,9 +268,14 @@ fn column_of(query: &ast::Query, column: usize, width: usize) -> ast::Expr {
         alias: Some(alias),
         sample: None,
     };
+    TableWithJoins { relation, joins: Vec::new() }
+}
+
+/// One column of a query as a subquery.
+fn column_of(query: &ast::Query, column: usize, width: usize) -> ast::Expr {
     let mut select = bare_select();
-    select.projection = vec![SelectItem::UnnamedExpr(ast::Expr::Identifier(name(column)))];
-    select.from = vec![TableWithJoins { relation, joins: Vec::new() }];
+    select.projection = vec![SelectItem::UnnamedExpr(ast::Expr::Identifier(column_number(column)))];
+    select.from = vec![numbered(query, width)];
     ast::Expr::Subquery(Box::new(query_of(select)))
 }
 

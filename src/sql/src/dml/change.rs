@@ -286,6 +286,11 @@ impl BoundChange {
             .only_if(self.check_options.is_empty())
     }
 
+    /// The plan that EXPLAIN shows. It does not depend on the position of a cursor.
+    pub(crate) fn explained_plan(&self) -> Result<LogicalPlan> {
+        CurrentOf::for_row(&self.finder.plan, None)
+    }
+
     /// UPDATE, else DELETE.
     pub(crate) fn is_update(&self) -> bool {
         self.new.is_some()

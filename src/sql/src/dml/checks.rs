@@ -82,10 +82,7 @@ impl RowChecks {
         }
         let mut domains = Vec::new();
         for (place, column) in live_columns(table).into_iter().enumerate() {
-            let domain = column.domain.and_then(|domain| binder.database.domains.get(&domain));
-            if let Some(domain) = domain {
-                domains.push((place, DomainChecks::new(binder, domain)?));
-            }
+            domains.extend(DomainChecks::of(binder, &column.ty, column.domain)?.map(|it| (place, it)));
         }
         let schema = binder.database.schemas.get(&table.schema);
         Ok(RowChecks {

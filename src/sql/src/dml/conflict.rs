@@ -80,7 +80,7 @@ pub(super) fn bind_conflict(
         return Err(Error::new(SqlState::SYNTAX_ERROR, "syntax error at or near \"DUPLICATE\""));
     };
     let table = &target.table;
-    let keys = arbiters(binder, target, conflict_target.as_ref(), index_target)?;
+    let keys = arbiters(binder, target, alias, conflict_target.as_ref(), index_target)?;
     let update = match action {
         OnConflictAction::DoNothing => None,
         OnConflictAction::DoUpdate(_) if keys.is_empty() => {

@@ -73,6 +73,17 @@ impl CurrentOf {
         let name = name.as_string_opt::<i32>().filter(|it| it.is_valid(0)).map_or("", |it| it.value(0));
         let row =
             current_row(ctx, name, table)?.and_then(|row| ctx.txn.read_view().locker().current_version(row));
+        // Only a cursor without locks can lose its row, and the row's new version is not known here.
+        if row.map(|row| ctx.txn.read_view().locker().is_visible(row)).transpose()? == Some(false) {
+            let message = "could not serialize access due to concurrent update";
+            return Err(Error::new(SqlState::SERIALIZATION_FAILURE, message)
+                .with_hint("Add FOR UPDATE to the cursor's query."));
+        }
+        CurrentOf::for_row(plan, row)
+    }
+
+    /// The plan of the statement for one row, or for none.
+    pub(super) fn for_row(plan: &LogicalPlan, row: Option<RowRef>) -> Result<LogicalPlan> {
         // No row has the id 0.
         let place = row.map_or([0, 0], |it| [it.shard.0, it.row.0]).map(u64::cast_signed);
         let filled = |expr: Expr| match &expr {
@@ -96,11 +107,16 @@ fn current_row(ctx: &StatementContext<'_>, name: &str, table: &Table) -> Result<
     let place = place.ok_or_else(|| {
         Error::new(SqlState::INVALID_CURSOR_NAME, format!("cursor \"{name}\" does not exist"))
     })?;
-    let Some(locked) = place.locked else {
-        return Err(Error::unsupported("WHERE CURRENT OF a cursor that locks no rows")
-            .with_hint("Add FOR UPDATE to the cursor's query."));
-    };
     let position = place.position.ok_or_else(|| invalid("is not positioned on a row".to_owned()))?;
+    let Some(locked) = place.locked else {
+        let database = ctx.txn.database();
+        let is_of_table = |row: &RowRef| {
+            table.shards.contains(&row.shard)
+                || database.descendants(table.id).iter().any(|it| it.shards.contains(&row.shard))
+        };
+        let refused = || invalid(format!("is not a simply updatable scan of table \"{}\"", table.name));
+        return place.scanned.filter(is_of_table).map(Some).ok_or_else(refused);
+    };
     let rows = locked.get(position).unwrap_or_default();
     match rows.iter().filter(|(id, _)| *id == table.id).collect::<Vec<_>>()[..] {
         [(_, row)] => Ok(*row),

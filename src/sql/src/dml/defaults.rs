@@ -37,6 +37,18 @@ impl Defaults {
             .collect::<Result<Vec<_>>>()?;
         Ok(Defaults { sources })
     }
+
+    /// Gives the column at a position the default of a view instead of its own.
+    pub(super) fn replace(
+        &mut self,
+        binder: &Binder,
+        table: &Table,
+        position: usize,
+        sql: &str,
+    ) -> Result<()> {
+        self.sources[position].0 = compiled(binder, live_columns(table)[position], sql)?;
+        Ok(())
+    }
 }
 
 /// The expression of a column's default, or of that of its domain.
@@ -53,7 +65,10 @@ fn source(binder: &Binder, column: &Column) -> Result<Source> {
     if let Some(sequence) = column.default.as_ref().and_then(|default| default.sequence) {
         return Ok(Source::Sequence(sequence));
     }
-    let Some(default) = default_of(&binder.database, column) else { return Ok(Source::Null) };
+    default_of(&binder.database, column).map_or(Ok(Source::Null), |default| compiled(binder, column, default))
+}
+
+fn compiled(binder: &Binder, column: &Column, default: &str) -> Result<Source> {
     let schema = DFSchema::empty();
     let expr = binder.expression(&parse_expression(default)?, &schema, Clause::Default)?;
     let typed = binder.assigned(expr, &schema, &column.ty, &column.name, CastContext::Assignment)?;

@@ -5,7 +5,7 @@ mod writer;
 
 pub(crate) use placeholders::placeholder_params;
 
-use super::assignments::{bind_partial_values, refuse_repeated};
+use super::assignments::{bind_partial_query, bind_partial_values, refuse_repeated};
 use super::checks::RowChecks;
 use super::conflict::{BoundConflict, Target, bind_conflict};
 use super::defaults::{DefaultValues, Defaults};
@@ -15,7 +15,7 @@ use super::policies::CheckOptions;
 use super::references::References;
 use super::returning::Returning;
 use super::target::{assigned_part, row_schema, target_columns, with_stars_expanded};
-use super::values::{Cell, Evaluation, bind_cell, limit_kept_plans};
+use super::values::{Cell, Evaluation, bind_cell, is_default, limit_kept_plans};
 use super::{all_rows, triggers};
 use crate::dml::Held;
 use crate::dml::target::target;
@@ -29,7 +29,7 @@ use quiver_analyzer::bind::{Analyzer, Binder, Insertion, LateBinder, WriteTarget
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, RowStore, SqlState, SqlType};
 use quiver_catalog::{Column, Routine, Table, TriggerEvent};
-use quiver_parser::{Overriding, folded};
+use quiver_parser::{Overriding, bare_select, folded, query_of};
 use quiver_pg_catalog::live_columns;
 use quiver_types::{CastContext, cast_array, from_datafusion, without_modifier};
 use std::borrow::Cow;
@@ -48,6 +48,8 @@ pub(crate) struct BoundInsert {
     pub returning: Option<Returning>,
     /// Which live column each column of the source fills.
     positions: Vec<usize>,
+    /// The identity columns whose values in a query give way to OVERRIDING USER VALUE.
+    overridden: Vec<usize>,
     source: Source,
     conflict: Option<BoundConflict>,
     defaults: Defaults,
@@ -118,21 +120,54 @@ pub(crate) fn bind_insert(binder: &Binder, insert: &ast::Insert) -> Result<Bound
             positions.clear();
             Source::Values(vec![Vec::new()])
         }
-        Some(query) if names.len() < parts.len() => {
-            let values = plain_values(query)
-                .ok_or_else(|| Error::unsupported("INSERT of a query into an element or a field"))?;
+        Some(query)
+            if names.len() < parts.len()
+                && let Some(values) = plain_values(query) =>
+        {
             let rows;
             (positions, rows) = bind_partial_values(binder, &target, &parts, values)?;
             Source::Values(rows)
         }
-        Some(query) => bind_source(binder, query, &target, &mut positions, !names.is_empty())?,
+        Some(query) if names.len() < parts.len() => {
+            let rows;
+            (positions, rows) = bind_partial_query(binder, &target, &parts, query)?;
+            Source::Query(rows.into())
+        }
+        // Only the analyser knows for how many values `(row).*` stands.
+        Some(query)
+            if let Some([row]) = plain_values(query).map(|it| it.rows.as_slice())
+                && row.content.iter().any(|it| quiver_parser::expanded_row(it).is_some()) =>
+        {
+            if row.content.iter().any(is_default) {
+                return Err(Error::unsupported("DEFAULT beside (…).* in VALUES"));
+            }
+            let projection = row.content.iter().cloned().map(ast::SelectItem::UnnamedExpr).collect();
+            let query = query_of(ast::Select { projection, ..bare_select() });
+            bind_source(binder, &query, &target, &mut positions, !names.is_empty())?
+        }
+        Some(query) => match bind_source(binder, query, &target, &mut positions, !names.is_empty()) {
+            // Unlike any other VALUES, the only row of an INSERT may call set-returning functions.
+            Err(error)
+                if error.state() == SqlState::FEATURE_NOT_SUPPORTED
+                    && let Some([row]) = plain_values(query).map(|it| it.rows.as_slice()) =>
+            {
+                let (all, mut select) = (target_columns(&named, &names)?, bare_select());
+                let given = all.into_iter().zip(&row.content).filter(|(_, value)| !is_default(value));
+                (positions, select.projection) =
+                    given.map(|(at, value)| (at, ast::SelectItem::UnnamedExpr(value.clone()))).unzip();
+                // The error may have been about a column that has no value.
+                fit_columns(&target, &mut target_columns(&named, &names)?, row.content.len(), false)?;
+                bind_source(binder, &query_of(select), &target, &mut positions, true)?
+            }
+            source => source?,
+        },
     };
     if let Source::Values(rows) = &mut source {
         limit_kept_plans(rows);
     }
     let bound_positions = positions;
     let has_effects = binder.reads.calls(Routine::is_volatile) || binder.reads.locks_rows();
-    check_identity(
+    let overridden = check_identity(
         &table,
         &bound_positions,
         &mut source,
@@ -146,7 +181,7 @@ pub(crate) fn bind_insert(binder: &Binder, insert: &ast::Insert) -> Result<Bound
         &table,
         &alias,
         insert.on.is_some(),
-        binder.extensions.names_row_place && !table.is_view(),
+        (binder.extensions.names_row_place || target.shows_row_place()) && !table.is_view(),
     )?;
     let returning = match &insert.returning {
         Some(items) => {
@@ -159,13 +194,29 @@ pub(crate) fn bind_insert(binder: &Binder, insert: &ast::Insert) -> Result<Bound
         None => None,
     };
     let (arbiters, updated) = conflict.as_ref().map(BoundConflict::keys_and_columns).unwrap_or_default();
-    let insertion = Insertion { columns: &bound_positions, arbiters, updated };
-    let has_default = |at: usize| matches!(&source, Source::Values(rows) if rows.iter().any(|row| matches!(row[at], Cell::Default)));
-    let checks = RowChecks::of_insert(binder, &target, insertion, has_default)?;
-    let defaults = Defaults::new(binder, &table)?;
+    let (mut defaults, of_views) = (Defaults::new(binder, &table)?, target.view_defaults()?);
+    let mut written = bound_positions.clone();
+    for (position, sql) in of_views.iter().rev() {
+        if takes_value(live_columns(&table)[*position], binder.extensions.overriding(&insert.insert_token.0))?
+        {
+            defaults.replace(binder, &table, *position, sql)?;
+            written.push(*position);
+        }
+    }
+    let has_default = |at: usize| {
+        of_views.iter().all(|(position, _)| *position != written[at])
+            && matches!(&source, Source::Values(rows) if rows.iter().any(|row| matches!(row[at], Cell::Default)))
+    };
+    let checks = RowChecks::of_insert(
+        binder,
+        &target,
+        Insertion { columns: &written, arbiters, updated },
+        has_default,
+    )?;
     Ok(BoundInsert {
         returning,
         positions: bound_positions,
+        overridden,
         source,
         conflict,
         defaults,
@@ -284,24 +335,24 @@ pub(super) fn fit_columns(
     refuse_repeated(&target.table, positions.iter().copied())
 }
 
-/// GENERATED ALWAYS refuses values, unless OVERRIDING says what to do with them.
+/// GENERATED ALWAYS refuses values, unless OVERRIDING says what to do with them. Returns the columns that ignore a query's values.
 fn check_identity(
     table: &Table,
     positions: &[usize],
     source: &mut Source,
     overriding: Option<Overriding>,
-) -> Result<()> {
-    let live = live_columns(table);
+) -> Result<Vec<usize>> {
+    let (live, mut overridden) = (live_columns(table), Vec::new());
     for (index, position) in positions.iter().enumerate() {
         let is_given = !matches!(source, Source::Values(rows) if rows.iter().all(|row| matches!(row[index], Cell::Default)));
         if is_given && !takes_value(live[*position], overriding)? {
-            let Source::Values(rows) = source else {
-                return Err(Error::unsupported("OVERRIDING USER VALUE with a query"));
-            };
-            rows.iter_mut().for_each(|row| row[index] = Cell::Default);
+            match source {
+                Source::Values(rows) => rows.iter_mut().for_each(|row| row[index] = Cell::Default),
+                Source::Query(_) => overridden.push(*position),
+            }
         }
     }
-    Ok(())
+    Ok(overridden)
 }
 
 /// Whether a column takes the value that an INSERT gives it, or else its default; 428C9 if it must not be given one.
@@ -419,7 +470,7 @@ async fn query_batch(
     let mut columns = Vec::with_capacity(live.len());
     for (position, column) in live.iter().enumerate() {
         let given = insert.positions.iter().position(|target| *target == position);
-        columns.push(match given {
+        columns.push(match given.filter(|_| !insert.overridden.contains(&position)) {
             Some(index) => {
                 let from = SqlType::of_field(batch.schema_ref().field(index)).unwrap_or(SqlType::Text);
                 cast_array(

@@ -69,7 +69,13 @@ pub(crate) fn bind_merge(
     with: Option<&ast::With>,
 ) -> Result<BoundMerge> {
     check_clauses(merge)?;
-    let target = target_in(binder, &merge.table, TriggerEvent::Update)?;
+    let target =
+        target_in(binder, &merge.table, TriggerEvent::Update).map_err(|error| match error.state() {
+            SqlState::WRONG_OBJECT_TYPE | SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE => {
+                Error::unsupported("MERGE into a relation that is not a table")
+            }
+            _ => error,
+        })?;
     let table = target.table.clone();
     if target.is_indirect() || table.is_view() {
         return Err(Error::unsupported("MERGE into a view"));

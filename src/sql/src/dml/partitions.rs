@@ -11,7 +11,7 @@ pub(super) use leaf::Leaf;
 
 use super::insert::take_rows;
 use super::target::row_schema;
-use super::triggers::BeforeRows;
+use super::triggers::capture;
 use arrow::array::{ArrayRef, Int64Array, RecordBatch};
 use arrow::compute::concat_batches;
 use arrow::datatypes::Schema;
@@ -233,7 +233,7 @@ impl Router {
     ) -> Result<StoredRows> {
         let mut stored = StoredRows::default();
         for (leaf, positions) in self.route(ctx, rows).await? {
-            insert_into(ctx, &leaf, rows, positions, &mut stored).await?;
+            insert_into(ctx, &leaf, (None, rows), positions, &mut stored).await?;
         }
         Ok(stored)
     }
@@ -245,8 +245,31 @@ impl Router {
         rows: &[RowRef],
         old: &RecordBatch,
     ) -> Result<()> {
+        capture(ctx, &self.table, TriggerEvent::Delete, [Some(old), None])?;
+        self.remove(ctx, rows, old).await
+    }
+
+    async fn remove(&self, ctx: &mut StatementContext<'_>, rows: &[RowRef], old: &RecordBatch) -> Result<()> {
         for (leaf, positions) in self.holders(ctx, rows)? {
             leaf.delete(ctx, &picked(rows, &positions), &rows_at(old, &positions)?).await?;
+        }
+        Ok(())
+    }
+
+    /// 0A000 if a foreign key refers to a level between this table and a row that moves. That key would take the move for a deletion,
+    /// and cascade it, even if the row stays below that level.
+    fn check_leaving(&self, ctx: &StatementContext<'_>, rows: &[RowRef]) -> Result<()> {
+        let database = ctx.txn.database();
+        for (leaf, _) in by_partition(ctx, rows)? {
+            if database
+                .ancestors(&leaf)
+                .take_while(|it| it.id != self.table.id)
+                .any(|it| !it.referrers.is_empty())
+            {
+                let message = "cannot move tuple across partitions when a non-root ancestor of the source partition is directly referenced in a foreign key";
+                let hint = format!("Consider defining the foreign key on table \"{}\".", self.table.name);
+                return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_hint(hint));
+            }
         }
         Ok(())
     }
@@ -268,16 +291,9 @@ impl Router {
         }
         // Rows leave before others arrive, so that a key which one row gives up is free for another.
         if !moved.is_empty() {
-            if [TriggerEvent::Delete, TriggerEvent::Insert]
-                .iter()
-                .any(|event| BeforeRows::of(ctx, &self.table, *event, &[]).is_some())
-            {
-                return Err(Error::unsupported(
-                    "moving a row between partitions with BEFORE INSERT or DELETE triggers",
-                ));
-            }
-
-            self.delete(ctx, &picked(rows, &moved), &take_rows(old, &moved)?).await?;
+            let leaving = picked(rows, &moved);
+            self.check_leaving(ctx, &leaving)?;
+            self.remove(ctx, &leaving, &take_rows(old, &moved)?).await?;
         }
         let mut stored = StoredRows::default();
         for (leaf, staying, arriving) in destinations {
@@ -288,7 +304,7 @@ impl Router {
             }
             if !arriving.is_empty() {
                 let (left, first) = (picked(rows, &arriving), stored.made.len());
-                insert_into(ctx, &leaf, new, arriving, &mut stored).await?;
+                insert_into(ctx, &leaf, (Some(old), new), arriving, &mut stored).await?;
                 ctx.txn.note_replaced(
                     left.into_iter().zip(&stored.made[first..]).map(|(old, new)| (old, *new, false)),
                 );
@@ -298,11 +314,11 @@ impl Router {
     }
 }
 
-/// Inserts the rows at some positions into the partition to which they were routed.
+/// Inserts the rows at some positions into the partition to which they were routed. Rows that move there have `old` values.
 async fn insert_into(
     ctx: &mut StatementContext<'_>,
     leaf: &Leaf,
-    rows: &RecordBatch,
+    (old, rows): (Option<&RecordBatch>, &RecordBatch),
     positions: Vec<usize>,
     stored: &mut StoredRows,
 ) -> Result<()> {
@@ -311,7 +327,11 @@ async fn insert_into(
         None => error,
     };
     let rows = leaf.completed(&rows_at(rows, &positions)?).map_err(among_all)?;
-    let outcome = leaf.insert(ctx, &rows, ConflictMode::Error).await.map_err(among_all)?;
+    let outcome = match old {
+        Some(old) => leaf.move_in(ctx, &rows_at(old, &positions)?, &rows).await,
+        None => leaf.insert(ctx, &rows, ConflictMode::Error).await,
+    };
+    let outcome = outcome.map_err(among_all)?;
     stored.made.extend(outcome.inserted.iter().map(|(_, row)| *row));
     stored.push(leaf, positions, rows);
     Ok(())

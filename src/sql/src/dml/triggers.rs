@@ -134,6 +134,19 @@ impl AfterRows {
     }
 }
 
+/// Keeps rows that a statement has written to partitions for the transition tables of the table that it names.
+pub(super) fn capture(
+    ctx: &mut StatementContext<'_>,
+    named: &Arc<Table>,
+    event: TriggerEvent,
+    rows: Versions<'_>,
+) -> Result<()> {
+    match triggered(ctx, named, event, &[], |it| it.transition_tables != [None, None]) {
+        Some(found) => queue::push(ctx, Triggered { triggers: Vec::new(), ..found }, rows),
+        None => Ok(()),
+    }
+}
+
 /// The BEFORE ROW triggers of a write.
 pub(super) struct BeforeRows {
     own: Triggered,

@@ -87,7 +87,9 @@ fn simple(binder: &Binder, expr: &ast::Expr, ty: &SqlType) -> Option<Cell> {
             if !has_fields(data_type) && ty.interval_fields().is_none() =>
         {
             let names = binder.type_names();
-            if names.domain(data_type).is_some() || names.sql_type(data_type).ok()? != without_modifier(ty) {
+            if names.declared_domain(data_type).is_some()
+                || names.sql_type(data_type).ok()? != without_modifier(ty)
+            {
                 return None;
             }
             match expr.as_ref() {

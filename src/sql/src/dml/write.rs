@@ -1,6 +1,7 @@
 //! The steps between a statement's rows and their storage, in PostgreSQL's order: BEFORE triggers, policies, generated columns and checks,
 //! routing to partitions, and foreign keys. INSERT, UPDATE, DELETE, MERGE, COPY and the actions of foreign keys all write through here.
 
+mod row_movement;
 pub(super) mod unread_columns;
 
 use super::embedded::conflicting_rows;
@@ -54,6 +55,12 @@ pub(super) fn sets_keys(table: &Table, kept: &[ColumnId]) -> bool {
     let mut keys =
         table.indexes.iter().filter(|index| index.refuses_conflicts()).flat_map(|index| &index.columns);
     keys.any(|key| key.expression.is_some() || !kept.contains(&key.column))
+}
+
+/// The columns of several groups of rows as those of one.
+fn concatenated(groups: &[Vec<ArrayRef>]) -> Result<Vec<ArrayRef>> {
+    let column = |at: usize| Ok(concat(&groups.iter().map(|group| group[at].as_ref()).collect::<Vec<_>>())?);
+    (0..groups.first().map_or(0, Vec::len)).map(column).collect()
 }
 
 impl Destination<'_> {
@@ -137,7 +144,22 @@ impl Destination<'_> {
         match BeforeRows::of(ctx, self.table, event, kept) {
             _ if rows.is_empty() => Ok((Vec::new(), old)),
             Some(before) => Box::pin(self.change_with_triggers(ctx, &before, rows, old, update)).await,
-            None => Ok(((0..rows.len()).collect(), self.store_change(ctx, rows, old, update).await?)),
+            None => self.change_group(ctx, rows, old, update).await,
+        }
+    }
+
+    async fn change_group(
+        self,
+        ctx: &mut StatementContext<'_>,
+        rows: &[RowRef],
+        old: Vec<ArrayRef>,
+        update: Option<Update<'_>>,
+    ) -> Result<(Vec<usize>, Vec<ArrayRef>)> {
+        match (self.router, update) {
+            (Some(router), Some(update)) => {
+                Box::pin(self.update_or_move(ctx, router, rows, old, update)).await
+            }
+            (_, update) => Ok(((0..rows.len()).collect(), self.store_change(ctx, rows, old, update).await?)),
         }
     }
 
@@ -159,20 +181,12 @@ impl Destination<'_> {
             }
             update.iter().try_for_each(|it| it.checks.check_domains(&new))?;
             let update = update.as_ref().map(|it| Update { rows: new, ..*it });
-            groups.push(
-                self.store_change(
-                    ctx,
-                    &picked(rows, &left),
-                    rows_at(&old, &left)?.columns().to_vec(),
-                    update,
-                )
-                .await?,
-            );
-            positions.extend(left.iter().map(|at| first + at));
+            let old = rows_at(&old, &left)?.columns().to_vec();
+            let (written, columns) = self.change_group(ctx, &picked(rows, &left), old, update).await?;
+            positions.extend(written.iter().map(|at| first + left[*at]));
+            groups.extend((!written.is_empty()).then_some(columns));
         }
-        let column =
-            |at: usize| Ok(concat(&groups.iter().map(|group| group[at].as_ref()).collect::<Vec<_>>())?);
-        Ok((positions, (0..groups.first().map_or(0, Vec::len)).map(column).collect::<Result<_>>()?))
+        Ok((positions, concatenated(&groups)?))
     }
 
     async fn store_change(

@@ -78,6 +78,9 @@ impl<'a> Check<'a> {
             Ddl::CreateEnum { name, labels: _ }
             | Ddl::CreateComposite { name, attributes: _ }
             | Ddl::CreateTextSearch { name, kind: _, options: _ } => self.create(name),
+            Ddl::CreateRange(create) => {
+                [&create.name].into_iter().chain(&create.multirange).try_for_each(|name| self.create(name))
+            }
             Ddl::CreateDomain(create) => {
                 self.create(&create.name).and_then(|()| self.name_type(&create.base))
             }
@@ -86,7 +89,16 @@ impl<'a> Check<'a> {
             Ddl::AlterSequence(alter) => self.own_relation(Kind::Sequence, &alter.name).map(drop),
             Ddl::AlterSchema(name, _) => self.own_schema(&folded(name)),
             Ddl::AlterType(name, ddl::TypeChange::Attributes(_)) => {
-                self.names.composite(name)?.iter().try_for_each(|ty| self.own(ty))
+                let Some(ty) = self.names.composite(name)? else { return Ok(()) };
+                self.own(&ty)?;
+                let database = self.access.database();
+                let typed = database
+                    .tables
+                    .values()
+                    .filter(|it| it.of_type().map(Securable::Type) == Some(ty.securable));
+                typed
+                    .filter_map(|it| database.protected(Securable::Relation(it.id)))
+                    .try_for_each(|it| self.own(&it))
             }
             Ddl::AlterType(name, _) | Ddl::AlterDomain(name, _) => self.own_named(Kind::Type, name),
             Ddl::AlterExtension(name, _) => self.own_extension(&folded(name)),
@@ -98,6 +110,9 @@ impl<'a> Check<'a> {
                 tables.try_for_each(|it| self.access.require(it.object.securable, Privileges::TRUNCATE))
             }),
             Ddl::Refresh { name, concurrently: _, with_data: _ } => self.own_named(Kind::Table, name),
+            Ddl::Cluster { table, index: _ } => {
+                table.iter().try_for_each(|it| self.own_named(Kind::Table, it))
+            }
             Ddl::Comment(target, _) => self.comment(target),
             Ddl::CreatePolicy(policy) => self.own_named(Kind::Table, &policy.table),
             Ddl::AlterPolicy(policy) => self.own_named(Kind::Table, &policy.table),
@@ -114,6 +129,7 @@ impl<'a> Check<'a> {
             // These have rules of their own, which they apply as they run.
             Ddl::Routine(_)
             | Ddl::DropAbsent { .. }
+            | Ddl::SchemaObject(_)
             | Ddl::Grant(_)
             | Ddl::DefaultPrivileges(_)
             | Ddl::ReassignOwned { .. }
@@ -254,16 +270,28 @@ impl<'a> Check<'a> {
         }
     }
 
+    fn use_composite(&self, name: &ObjectName) -> Result<()> {
+        self.names
+            .composite(name)?
+            .iter()
+            .try_for_each(|it| self.access.require(it.securable, Privileges::USAGE))
+    }
+
     fn create_table(&mut self, create: &CreateTable) -> Result<()> {
         self.create(&create.name)?;
         if let Some(of) = &create.partition_of {
             self.own_named(ddl::ObjectKind::Table, &of.parent)?;
             self.column_constraints(of.columns.iter().flat_map(|(_, constraints)| constraints))?;
         }
+        if let Some(of) = &create.of_type {
+            self.use_composite(&of.name)?;
+            self.column_constraints(of.columns.iter().flat_map(|(_, constraints)| constraints))?;
+        }
         create.elements.iter().try_for_each(|element| match element {
             TableElement::Column(column) => self.column(column),
             TableElement::Constraint(constraint) => self.constraint(constraint),
             TableElement::Like(like) => {
+                self.use_composite(&like.source)?;
                 let sources = self.relations(ddl::ObjectKind::Table, &like.source)?;
                 sources.iter().try_for_each(|it| self.access.require(it.object.securable, Privileges::SELECT))
             }
@@ -338,6 +366,7 @@ impl<'a> Check<'a> {
             TableAction::AttachPartition { partition, bound: _ } => {
                 self.own_named(ddl::ObjectKind::Table, partition)
             }
+            TableAction::Of(ty) => ty.iter().try_for_each(|name| self.use_composite(name)),
             TableAction::AttachIndex(index) => self.own_named(ddl::ObjectKind::Index, index),
             TableAction::DetachPartition { partition, mode: _ } => self.names.usable(partition).map(drop),
             TableAction::DropColumn { .. }

@@ -151,17 +151,22 @@ fn types(database: &Database, object: Securable) -> BTreeSet<u32> {
     match object {
         Securable::Relation(id) => {
             let of_table = database.tables.get(&id).into_iter().flat_map(|table| &table.columns);
-            let of_table =
-                of_table.filter(|it| !it.dropped).map(|it| it.domain.unwrap_or_else(|| element(&it.ty)));
+            let of_table = of_table
+                .filter(|it| !it.dropped)
+                .map(|it| it.domain.map_or_else(|| element(&it.ty), quiver_catalog::domain_of));
             let of_view = database.views.get(&id).into_iter().flat_map(|view| &view.columns);
             of_table.chain(of_view.map(|(_, ty)| element(ty))).collect()
         }
         Securable::Type(id) => {
             let attributes = database.composites.get(&id).into_iter().flat_map(|it| &it.row.fields);
+            let domains =
+                database.composites.get(&id).into_iter().flat_map(|it| it.domains.values().copied());
+            let domains = domains.chain(database.domains.get(&id).and_then(|it| it.parent));
             attributes
                 .map(|(_, ty)| ty)
                 .chain(database.domains.get(&id).map(|it| &it.base))
                 .map(element)
+                .chain(domains.map(quiver_catalog::domain_of))
                 .collect()
         }
         Securable::Function(id) => database.routines.get(id).iter().flat_map(|it| it.types()).collect(),

@@ -8,8 +8,8 @@ use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState, TextSearchKind};
 use quiver_catalog::{
     Access, Acl, BOOTSTRAP_ROLE, CatalogEdit, Composite, Database, Domain, External, ExternalKind,
-    ObjectKind, PUBLIC_ROLE, PredefinedRole, Protected, Role, Routine, Schema, Securable, Sequence, Table,
-    TextSearchObject, UserType, View,
+    ObjectKind, PUBLIC_ROLE, PredefinedRole, Protected, Role, Routine, Schema, SchemaObject, Securable,
+    Sequence, Table, TextSearchObject, UserType, View,
 };
 use quiver_parser::admin::RoleSpec;
 use quiver_parser::ddl::{self, Ddl, DropObjects};
@@ -77,6 +77,12 @@ pub(crate) async fn reassign_owned(
             Arc::new(TextSearchObject { owner, ..TextSearchObject::clone(object) }),
         )
     }));
+    for object in database.objects.values().filter(|it| roles.contains(&it.owner)) {
+        edits.push(CatalogEdit::PutSchemaObject(
+            database.id,
+            Arc::new(SchemaObject { owner, ..SchemaObject::clone(object) }),
+        ));
+    }
     for object in database.externals.values().filter(|it| roles.contains(&it.owner)) {
         edits.push(CatalogEdit::PutExternal(
             database.id,
@@ -155,6 +161,8 @@ impl DropOwned {
                 .filter(|it| roles.contains(&it.owner))
                 .map(|it| CatalogEdit::DropRoutine(database.id, it.oid)),
         );
+        let objects = database.objects.values().filter(|it| roles.contains(&it.owner));
+        edits.extend(objects.map(|it| CatalogEdit::DropSchemaObject(database.id, it.oid)));
         edit(ctx, edits).await?;
         let database = ctx.txn.database();
         let count = owned_by(&database, &roles).len() + text_search_of(&database, &roles).count();
@@ -348,6 +356,8 @@ fn dependents_in(access: &Access, database: &Database, role: u32) -> Vec<String>
     lines.extend(
         text_search_of(database, &[role]).map(|it| format!("owner of {} {}", it.kind().noun(), it.name)),
     );
+    let objects = database.objects.values().filter(|it| it.owner == role);
+    lines.extend(objects.map(|it| format!("owner of {} {}", it.kind().noun(), it.name)));
     for object in database.externals.values() {
         if object.owner == role {
             lines.push(format!("owner of {} {}", object.noun(), object.name));

@@ -5,7 +5,7 @@ use super::cursors::Opening;
 use super::frame::Frame;
 use super::messages::is_caught;
 use super::sql::{ResultRows, Wanted};
-use super::value::Value;
+use super::value::{Value, mismatch};
 use arrow::array::AsArray;
 use arrow::datatypes::Int32Type;
 use futures::future::BoxFuture;
@@ -14,6 +14,7 @@ use quiver_base::{Error, Result, SqlState, SqlType, check_interrupts};
 use quiver_exec::scalar::{Kind, Scalar};
 use quiver_parser::plpgsql::{Action, Block, Iteration, Query, Sql, Step, Target};
 use std::ops::ControlFlow;
+use std::sync::atomic::Ordering;
 
 /// Where control goes after a statement.
 pub(super) enum Flow<'a> {
@@ -95,7 +96,7 @@ impl<'a> Frame<'a> {
                         step
                     }
                 };
-                self.line = step.line;
+                self.ctx.calls.site.line.store(step.line, Ordering::Relaxed);
                 match self.action(&step.action).await? {
                     Flow::Next => {}
                     flow => return Ok(flow),
@@ -342,8 +343,10 @@ impl<'a> Frame<'a> {
                 }
             }
             Iteration::Rows(targets, query) => {
-                let rows = self.query(query, Wanted::AsCursor).await?;
-                if rows.locked.is_some() || matches!(query, Query::OfCursor { .. }) {
+                let is_named = matches!(query, Query::OfCursor { .. });
+                let rows =
+                    self.query(query, if is_named { Wanted::AsCursor } else { Wanted::AsLoop }).await?;
+                if rows.locked.is_some() || is_named {
                     return Box::pin(self.repeat_over_cursor(label, (targets, query), rows, steps)).await;
                 }
                 self.is_in_writing_loop |= !rows.is_of_query();
@@ -352,14 +355,14 @@ impl<'a> Frame<'a> {
                 }
                 Box::new(rows.into_each().map(|row| row.map(Cell::Array)))
             }
-            Iteration::Items(_, array) => {
+            Iteration::Items(targets, array, slice) => {
                 let array = self.value(*array).await?;
                 if array.is_null() {
                     return Err(null_not_allowed("FOREACH expression"));
                 }
-                let items = array.items()?;
-                if matches!(*items.ty, SqlType::Array(_)) {
-                    return Err(Error::unsupported("FOREACH over an array of several dimensions"));
+                let items = array.slices(*slice)?;
+                if *slice > 0 && !self.read(&targets[0]).is_ok_and(|it| it.ty.is_array()) {
+                    return Err(mismatch("FOREACH ... SLICE loop variable must be of an array type"));
                 }
                 Box::new(items.each().map(Cell::Array).map(Ok))
             }
@@ -368,10 +371,10 @@ impl<'a> Frame<'a> {
         for value in values {
             match (over, value?) {
                 (Iteration::Range { slot, .. }, value) => self.values[*slot] = value,
-                (Iteration::Items(targets, _), Cell::Array(value)) if !value.is_record() => {
+                (Iteration::Items(targets, ..), Cell::Array(value)) if !value.is_record() => {
                     self.assign(&targets[0], &value)?
                 }
-                (Iteration::Rows(targets, _) | Iteration::Items(targets, _), Cell::Array(value)) => {
+                (Iteration::Rows(targets, _) | Iteration::Items(targets, ..), Cell::Array(value)) => {
                     self.assign_row(targets, &value)?
                 }
                 _ => {}

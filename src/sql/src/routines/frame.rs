@@ -18,6 +18,7 @@ use quiver_types::oids::type_oid;
 use quiver_types::without_modifier;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 /// A smaller value of a variable is not counted against the memory limit.
 const UNCOUNTED_BYTES: usize = TEXT_BYTES_MAX;
@@ -31,13 +32,12 @@ struct Declared {
 
 impl Declared {
     fn new(ctx: &StatementContext<'_>, ty: &SqlType, oid: u32) -> Result<Declared> {
-        let domain = ctx
-            .txn
-            .database()
-            .domains
-            .get(&oid)
-            .map(|it| DomainChecks::new(&Binder::new(ctx, &[]), it))
-            .transpose()?;
+        let database = ctx.txn.database();
+        let declared = database.domains.contains_key(&quiver_catalog::domain_of(oid)).then_some(oid);
+        let domain = match declared.is_some() || !database.inner_domains(ty, None).is_empty() {
+            true => DomainChecks::of(&Binder::new(ctx, &[]), ty, declared)?,
+            false => None,
+        };
         Ok(Declared { null: Value::null(&Arc::new(ty.clone())), domain: domain.map(Arc::new) })
     }
 
@@ -45,7 +45,7 @@ impl Declared {
         let array = value.cast(&self.null.ty, ctx)?;
         if let Some(domain) = &self.domain {
             let _calls = ctx.open_calls(true);
-            domain.check(&array)?;
+            domain.check_assigned(&array)?;
         }
         Ok(Value { ty: self.null.ty.clone(), array })
     }
@@ -123,8 +123,6 @@ pub(super) struct Frame<'a> {
     pub row_count: usize,
     /// The error that the current handler deals with.
     pub error: Option<Error>,
-    /// The line of the current statement.
-    pub line: u64,
     /// The number of turns of all loops, modulo 256.
     pub turns: u8,
     /// Whether a loop over the rows of a statement that writes is running.
@@ -149,6 +147,7 @@ impl<'a> Frame<'a> {
             .iter()
             .map(|it| it.as_ref().map_or(Cell::Unassigned, |it| Cell::Array(it.null.clone())))
             .collect();
+        ctx.calls.site.line.store(0, Ordering::Relaxed);
         Frame {
             results,
             ctx,
@@ -158,7 +157,6 @@ impl<'a> Frame<'a> {
             values,
             row_count: 0,
             error: None,
-            line: 0,
             turns: 0,
             is_in_writing_loop: false,
             last_executed: None,
@@ -204,8 +202,12 @@ impl<'a> Frame<'a> {
 
     /// The line of an error's context that stands for this call.
     pub(super) fn whereabouts(&self) -> String {
-        let (routine, line) = (&self.callee.routine, self.line);
-        match (self.callee.kind, routine.language) {
+        self.call_stack().next().unwrap_or_default()
+    }
+
+    /// Such a line for this call and for each call around it.
+    pub(super) fn call_stack(&self) -> impl Iterator<Item = String> {
+        self.ctx.calls.stack().map(|(routine, kind, line)| match (kind, routine.language) {
             (CallKind::Condition, _) => format!("WHEN condition of trigger \"{}\"", routine.name),
             (CallKind::Block, _) => format!("PL/pgSQL function {} line {line}", routine.name),
             (_, Language::Plpgsql) => format!(
@@ -213,7 +215,7 @@ impl<'a> Frame<'a> {
                 routine_signature(&catalog_context(&self.ctx), routine)
             ),
             (_, Language::Sql) => format!("SQL function \"{}\"", routine.name),
-        }
+        })
     }
 
     /// The value of RETURN as the type of the result.
@@ -259,6 +261,9 @@ impl<'a> Frame<'a> {
         let given: Vec<SqlType> = fields_of(&rows.ty).iter().map(|(_, ty)| ty.clone()).collect();
         let wanted = match self.callee.routine.language {
             Language::Sql => result_columns(self.callee, &given)?,
+            Language::Plpgsql if rows.columns().is_none() => {
+                return Err(Error::new(SqlState::SYNTAX_ERROR, "query does not return tuples"));
+            }
             Language::Plpgsql => self.exact_columns(&given)?,
         };
         let is_one_value = wanted == std::slice::from_ref(&self.callee.result);
@@ -405,13 +410,22 @@ impl<'a> Frame<'a> {
 
     /// Assigns a row to one record variable, or field by field to several targets.
     pub(super) fn assign_row(&mut self, targets: &[Target], row: &Value) -> Result<()> {
-        match targets {
-            [Target { slot, field: None }]
-                if self.compiled.declared[*slot].as_ref().is_none_or(|it| it.null.is_record()) =>
-            {
-                self.set(*slot, row)
+        let (record, wanted) = match targets {
+            [Target { slot, field: None }] => match &self.compiled.declared[*slot] {
+                Some(it) if !it.null.is_record() => (None, 1),
+                it => (Some(*slot), fields_of(it.as_ref().map_or(&row.ty, |it| &it.null.ty)).len()),
+            },
+            _ => (None, targets.len()),
+        };
+        if !targets.is_empty() && wanted != fields_of(&row.ty).len() {
+            let message = "number of source and target fields in assignment does not match";
+            self.extra_check("strict_multi_assignment", SqlState::DATATYPE_MISMATCH, message)?;
+        }
+        match record {
+            Some(slot) => self.set(slot, row),
+            None => {
+                targets.iter().enumerate().try_for_each(|(at, target)| self.assign(target, &row.field(at)?))
             }
-            _ => targets.iter().enumerate().try_for_each(|(at, target)| self.assign(target, &row.field(at)?)),
         }
     }
 }

@@ -132,6 +132,23 @@ impl Frame<'_> {
         Err(Error::new(SqlState::ASSERT_FAILURE, message.as_deref().unwrap_or("assertion failed")))
     }
 
+    /// Reports a doubtful use if `plpgsql.extra_errors` or `plpgsql.extra_warnings` names its check.
+    pub(super) fn extra_check(&mut self, check: &str, state: SqlState, message: &str) -> Result<()> {
+        let is_listed = |setting: &str| {
+            let list = self.ctx.settings.show(setting).unwrap_or_default().to_ascii_lowercase();
+            list.split(',').any(|it| [check, "all"].contains(&it.trim()))
+        };
+        if is_listed("plpgsql.extra_errors") {
+            return Err(Error::new(state, message));
+        }
+        if is_listed("plpgsql.extra_warnings") {
+            let bytes = 2 * (size_of::<Notice>() + message.len());
+            self.ctx.txn.keep(self.ctx.memory.try_reserve("the notices of a function", bytes)?);
+            self.ctx.notices.push(Notice::warning(state, message));
+        }
+        Ok(())
+    }
+
     /// The error of the current handler, which a statement needs.
     pub(super) fn handled_error(&self, statement: &str) -> Result<&Error> {
         self.error.as_ref().ok_or_else(|| {
@@ -148,6 +165,15 @@ impl Frame<'_> {
                 SqlType::Int8,
                 Arc::new(Int64Array::from(vec![i64::try_from(self.row_count).ok()])),
             ));
+        }
+        if item == "pg_routine_oid" {
+            return Ok(Value::new(
+                SqlType::Oid,
+                Arc::new(Int64Array::from(vec![i64::from(self.callee.routine.oid)])),
+            ));
+        }
+        if item == "pg_context" {
+            return Ok(Value::text(Some(&self.call_stack().collect::<Vec<_>>().join("\n"))));
         }
         let error = self.handled_error("GET STACKED DIAGNOSTICS")?.clone().raised_in(&self.whereabouts());
         let state = error.state();

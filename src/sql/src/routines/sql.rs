@@ -17,7 +17,9 @@ use futures::StreamExt;
 use futures::future::BoxFuture;
 use quiver_analyzer::bind::literal;
 use quiver_analyzer::bind::param_index;
-use quiver_analyzer::context::{CallKind, TransactionControl, VariableUse, Variables, transition_variable};
+use quiver_analyzer::context::{
+    CallKind, CursorPlace, TransactionControl, VariableUse, Variables, transition_variable,
+};
 use quiver_base::RowStore;
 use quiver_base::{Error, RecordType, Result, SqlState, SqlType};
 use quiver_catalog::{Database, Language, Routine};
@@ -113,7 +115,15 @@ pub(super) enum Wanted {
     Rows(usize),
     All,
     /// All, unless the query locks them. Each is then read and locked when it is fetched.
+    AsLoop,
+    /// The same for a cursor with a name, whose rows may end with their places.
     AsCursor,
+}
+
+impl Wanted {
+    fn marked(self, parsed: Parsed) -> Arc<Parsed> {
+        Arc::new(if self == Wanted::AsCursor { parsed.with_row_places() } else { parsed })
+    }
 }
 
 /// The rows of a statement, as far as they were wanted.
@@ -178,7 +188,7 @@ impl Frame<'_> {
     }
 
     /// Begins a statement of the body, and analyses it unless that was done for the same catalog, settings and types of variables.
-    pub(super) async fn prepare(&mut self, Sql(at): Sql) -> Result<Arc<Prepared>> {
+    pub(super) async fn prepare(&mut self, Sql(at): Sql, wanted: Wanted) -> Result<Arc<Prepared>> {
         let known = self.compiled.statements[at].clone();
         if !known.as_ref().is_some_and(|it| it.analyzed.needs_no_snapshot()) {
             self.begin_statement().await?;
@@ -193,7 +203,7 @@ impl Frame<'_> {
                 return Ok(known);
             }
             Some(known) => known.analyzed.parsed.clone(),
-            None => Arc::new(parse(&self.program.fragments[at].text)?.swap_remove(0)),
+            None => wanted.marked(parse(&self.program.fragments[at].text)?.swap_remove(0)),
         };
         let variables = self.variables(Sql(at), &parsed.statement)?;
         let mut prepared = Box::pin(self.analyze(parsed, variables.clone(), &[])).await?;
@@ -244,7 +254,7 @@ impl Frame<'_> {
         let analyzed = statement::analyze(&mut self.ctx, parsed, declared).await;
         let (variables, analyzed) = (self.ctx.variables.take(), analyzed?);
         let used = variables.as_ref().map(|it| it.used.lock().clone()).unwrap_or_default();
-        let columns = analyzed.columns.iter().flat_map(|it| it.fields());
+        let columns = analyzed.columns.iter().flat_map(|it| CursorPlace::visible_columns(it));
         let fields: Vec<_> =
             columns.map(|it| (it.name().clone(), SqlType::of_field(it).unwrap_or(SqlType::Text))).collect();
         let first_type = Arc::new(fields.first().map_or(SqlType::Text, |(_, ty)| ty.clone()));
@@ -294,7 +304,7 @@ impl Frame<'_> {
         {
             return Ok(value.clone());
         }
-        let prepared = self.prepare(sql).await?;
+        let prepared = self.prepare(sql, Wanted::All).await?;
         let params = self.parameters(&prepared)?;
         if let Some(array) = prepared.analyzed.evaluate(&mut self.ctx, &params)? {
             return Ok(Value { ty: prepared.first_type.clone(), array });
@@ -316,7 +326,7 @@ impl Frame<'_> {
         Box::pin(async move {
             let rows = match query {
                 Query::Static(sql) => {
-                    let prepared = self.prepare(*sql).await?;
+                    let prepared = self.prepare(*sql, wanted).await?;
                     let params = self.parameters(&prepared)?;
                     self.execute(prepared, &params, wanted).await?
                 }
@@ -387,7 +397,7 @@ impl Frame<'_> {
                 parsed = executed_statement(&self.ctx, name, arguments)?;
             }
             self.begin_statement().await?;
-            let prepared = self.analyze(Arc::new(parsed), tables.clone(), &types).await?;
+            let prepared = self.analyze(wanted.marked(parsed), tables.clone(), &types).await?;
             prepared.require_parameters(params.len())?;
             last = Some(self.execute(prepared, &params, wanted).await?);
         }
@@ -415,7 +425,9 @@ impl Frame<'_> {
         params: &[ArrayRef],
         wanted: Wanted,
     ) -> Result<ResultRows> {
-        let locked = (wanted == Wanted::AsCursor && prepared.analyzed.is_locking_query()).then(Arc::default);
+        let locked = (matches!(wanted, Wanted::AsLoop | Wanted::AsCursor)
+            && prepared.analyzed.is_locking_query())
+        .then(Arc::default);
         self.ctx.cursor = locked.clone();
         let outcome = self.outcome(&prepared, params).await;
         self.ctx.cursor = None;
@@ -534,6 +546,13 @@ impl Frame<'_> {
                 Err(Error::new(SqlState::TOO_MANY_ROWS, "query returned more than one row"))
             }
             count => {
+                if count > 1 && matches!(query, Query::Static(_)) {
+                    self.extra_check(
+                        "too_many_rows",
+                        SqlState::TOO_MANY_ROWS,
+                        "query returned more than one row",
+                    )?;
+                }
                 self.row_count = count.min(1);
                 self.assign_row(into, &if count == 0 { Value::without_row(&rows.ty)? } else { rows.first()? })
             }

@@ -3,6 +3,7 @@
 use super::Instance;
 use super::frame::Frame;
 use super::messages::{pieces, state_of};
+use super::sql::Wanted;
 use super::value::fields_of;
 use quiver_analyzer::bind::{declared_callee, result_columns};
 use quiver_analyzer::context::{CallKind, Callee, StatementContext};
@@ -37,11 +38,17 @@ pub(super) async fn validate(ctx: &mut StatementContext<'_>, routine: &Arc<Routi
     // The statements of the body must not begin in the transaction, which is in the middle of CREATE FUNCTION.
     frame.ctx.txn = &mut reader;
     check_block(&mut frame, &program.block)?;
+    for name in &program.shadowing {
+        let message = format!("variable \"{name}\" shadows a previously defined variable");
+        frame.extra_check("shadowed_variables", SqlState::DUPLICATE_ALIAS, &message)?;
+    }
     let mut last = Vec::new();
     for (at, fragment) in program.fragments.iter().enumerate() {
         if is_analyzed {
-            last =
-                fields_of(&frame.prepare(Sql(at)).await?.row_type).iter().map(|(_, ty)| ty.clone()).collect();
+            last = fields_of(&frame.prepare(Sql(at), Wanted::All).await?.row_type)
+                .iter()
+                .map(|(_, ty)| ty.clone())
+                .collect();
         } else if let Err(error) = quiver_parser::parse(&fragment.text)
             && error.state() == SqlState::SYNTAX_ERROR
         {

@@ -10,7 +10,7 @@ use arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use quiver_analyzer::bind::{can_assign, cast_style};
 use quiver_analyzer::context::StatementContext;
-use quiver_base::{Error, Hstore, MultiArrays, Result, SqlState, SqlType};
+use quiver_base::{ArrayPicks, Error, Hstore, MultiArrays, Result, SqlState, SqlType};
 use quiver_types::{CastContext, cast_array, from_datafusion, only_value, to_text_array};
 use std::sync::Arc;
 
@@ -71,7 +71,12 @@ impl Value {
     }
 
     pub(super) fn of_batch(ty: &Arc<SqlType>, rows: &RecordBatch) -> Result<Value> {
-        Value::records(ty, rows.columns().to_vec(), None, rows.num_rows())
+        Value::records(
+            ty,
+            rows.columns().iter().take(fields_of(ty).len()).cloned().collect(),
+            None,
+            rows.num_rows(),
+        )
     }
 
     pub(super) fn is_null(&self) -> bool {
@@ -114,18 +119,35 @@ impl Value {
         Ok(Value { ty: self.ty.clone(), array: Arc::new(StructArray::try_new(fields, columns, None)?) })
     }
 
-    /// The items of an array.
-    pub(super) fn items(&self) -> Result<Value> {
-        if let SqlType::MultiArray(item) = &*self.ty {
-            let arrays = MultiArrays::of(&self.array, &self.ty)?;
-            let places = arrays.places(0);
-            return Ok(Value::new(SqlType::clone(item), arrays.values().slice(places.start, places.len())));
-        }
+    /// The items of an array of one dimension.
+    fn items(&self) -> Result<Value> {
         let SqlType::Array(item) = &*self.ty else {
             return Err(mismatch(format!("an array is required, not type {}", self.ty)));
         };
         let items = self.array.as_list::<i32>().value(0);
         Ok(Value::new(SqlType::clone(item), if self.is_null() { items.slice(0, 0) } else { items }))
+    }
+
+    /// The parts of an array that have its last `depth` dimensions, or its items if that is 0.
+    pub(super) fn slices(&self, depth: usize) -> Result<Value> {
+        if !self.ty.is_array() {
+            return Err(mismatch(format!("FOREACH expression must yield an array, not type {}", self.ty)));
+        }
+        let (arrays, item) = (MultiArrays::of(&self.array, &self.ty)?, self.ty.leaf());
+        let (places, all) = (arrays.places(0), arrays.dimensions(0));
+        if depth == 0 {
+            return Ok(Value::new(item.clone(), arrays.values().slice(places.start, places.len())));
+        }
+        let outer = all.len().checked_sub(depth).ok_or_else(|| {
+            let message = format!("slice dimension ({depth}) is out of the valid range 0..{}", all.len());
+            Error::new(SqlState::ARRAY_SUBSCRIPT_ERROR, message)
+        })?;
+        let size: usize = all[outer..].iter().map(|length| *length as usize).product();
+        let picks =
+            |first| ArrayPicks { places: (first..first + size).collect(), dimensions: all[outer..].to_vec() };
+        let slices =
+            MultiArrays::gather(arrays.values(), places.step_by(size).map(|first| Ok(Some(picks(first)))))?;
+        Ok(Value::new(SqlType::MultiArray(Box::new(item.clone())), slices.into_array(item)?))
     }
 
     /// The hstore with another value for a key.

@@ -63,10 +63,10 @@ impl Session {
             Reply::Stream { name, count, moves } => {
                 let mut portal = self.take_portal(&name)?;
                 let sent =
-                    self.stream_cursor(conn, &mut portal, formats, describe && !moves, count, moves).await?;
-                self.portals.insert(name, portal);
+                    self.stream_cursor(conn, &mut portal, formats, describe && !moves, count, moves).await;
+                self.return_portal(name, portal, sent.is_ok());
                 let word = if moves { "MOVE" } else { "FETCH" };
-                self.complete(conn, &format!("{word} {sent}"), step.last).await
+                self.complete(conn, &format!("{word} {}", sent?), step.last).await
             }
             Reply::Executed(executed) => self.deliver(conn, executed, formats, describe, step.last).await,
         }
@@ -260,7 +260,7 @@ impl Session {
         Ok(Some(quiver_parser::session_command::TransactionModes {
             isolation: Some(self.settings.with("transaction_isolation", isolation_named)?),
             read_only: Some(self.settings.is_on("transaction_read_only")),
-            deferrable: None,
+            deferrable: self.settings.with("transaction_deferrable", quiver_types::decode::bool_word),
         }))
     }
 
@@ -392,17 +392,17 @@ impl Session {
         let Outcome::Rows { schema, rows, .. } = outcome else {
             return Err(Error::new(SqlState::SYNTAX_ERROR, "a cursor needs a query that returns rows"));
         };
-        let source = RowSource::new(schema.clone(), rows, watch);
+        let source = RowSource::new(schema, rows, watch);
         let keep = match cursor.scroll {
             Some(true) => Keep::All,
             None => Keep::Window,
             Some(false) => Keep::Nothing,
         };
         let read = self.cursor_batches(Vec::new(), self.memory().empty());
-        let state = PortalState::Scroll(ScrollRows::new(source, keep, locked, read));
+        let rows = ScrollRows::new(source, keep, locked, read);
         let portal = Portal {
-            state,
-            columns: Some(schema),
+            columns: Some(rows.schema()),
+            state: PortalState::Scroll(rows),
             formats: if cursor.binary { vec![1] } else { Vec::new() },
             depth: self.transaction.depth(),
             hold: cursor.hold,

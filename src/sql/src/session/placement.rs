@@ -108,6 +108,7 @@ pub(super) fn placement(text: &str) -> Placement {
         match word.as_str() {
             "stdout" => beginning = Some((known, true)),
             word if word.ends_with("isolation") && OF_SESSION.contains(&known) => sets_isolation = true,
+            "create" | "execute" if known == "explain" => return Placement::Leader,
             "snapshot" if known == "set" => return Placement::Leader,
             // SET quiver.consistency and its kin.
             "quiver" if ["set", "show", "reset"].contains(&known) => {}

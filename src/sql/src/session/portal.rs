@@ -8,12 +8,12 @@ use crate::outcome::Tag;
 use crate::session::prepared::Prepared;
 use arrow::array::{RecordBatch, UInt64Array};
 use arrow::compute::{concat_batches, take_record_batch};
-use arrow::datatypes::SchemaRef;
+use arrow::datatypes::{Schema, SchemaRef};
 use bytes::Bytes;
 use quiver_analyzer::context::{CursorPlace, ParamValue};
 use quiver_backends::ListedCursor;
 use quiver_base::{Error, Reservation, Result, SqlState};
-use quiver_cluster::Parcel;
+use quiver_cluster::{Parcel, RowRef};
 use quiver_exec::{CursorRows, Rows};
 use quiver_parser::session_command::Direction;
 use quiver_stat_statements::Run;
@@ -95,12 +95,16 @@ pub(crate) struct ScrollRows {
     ended: bool,
     /// The stored rows behind its rows, if it locks them.
     locked: Option<Arc<CursorRows>>,
+    /// The stored row that it has returned last, if it scans one table without locks.
+    scanned: Option<RowRef>,
+    /// The columns that the client gets.
+    schema: SchemaRef,
 }
 
 impl ScrollRows {
     /// The columns.
     pub(super) fn schema(&self) -> SchemaRef {
-        self.source.schema.clone()
+        self.schema.clone()
     }
 
     /// The rows of `read`, followed by those of `source`.
@@ -110,7 +114,17 @@ impl ScrollRows {
         locked: Option<Arc<CursorRows>>,
         read: CursorBatches,
     ) -> ScrollRows {
-        ScrollRows { source, keep, read: Box::new(read), position: 0, ended: false, locked }
+        let schema = Arc::new(Schema::new(CursorPlace::visible_columns(&source.schema)));
+        ScrollRows {
+            source,
+            keep,
+            read: Box::new(read),
+            position: 0,
+            ended: false,
+            locked,
+            scanned: None,
+            schema,
+        }
     }
 
     /// Reads until so many rows are there or the end has come.
@@ -135,6 +149,16 @@ impl ScrollRows {
 
     /// Moves, and gives the rows that a FETCH of this direction gives.
     async fn fetch(&mut self, direction: Direction) -> Result<Vec<RecordBatch>> {
+        let batches = self.advance(direction).await?;
+        if self.schema.fields().len() == self.source.schema.fields().len() {
+            return Ok(batches);
+        }
+        self.scanned = batches.last().and_then(CursorPlace::of_last_row);
+        let visible: Vec<usize> = (0..self.schema.fields().len()).collect();
+        batches.iter().map(|batch| Ok(batch.project(&visible)?)).collect()
+    }
+
+    async fn advance(&mut self, direction: Direction) -> Result<Vec<RecordBatch>> {
         self.forget();
         let here = self.position;
         match direction {
@@ -201,10 +225,9 @@ impl Session {
         let places = self.portals.iter().filter_map(|(name, portal)| {
             let PortalState::Scroll(rows) = &portal.state else { return None };
             let position = rows.position.checked_sub(1).filter(|at| *at < rows.read.rows);
-            Some((
-                name.clone(),
-                CursorPlace { locked: rows.locked.clone().filter(|_| !portal.is_held()), position },
-            ))
+            let (locked, scanned) =
+                if portal.is_held() { (None, None) } else { (rows.locked.clone(), rows.scanned) };
+            Some((name.clone(), CursorPlace { locked, position, scanned }))
         });
         self.calls.cursors.lock().of_session = places.collect();
         let mut cursors = self.info.cursors.lock();
@@ -226,17 +249,17 @@ impl Session {
     pub(super) fn adopt_cursors(&mut self, has_succeeded: bool) {
         let open = std::mem::take(&mut self.calls.cursors.lock().open);
         for (name, cursor) in open.into_iter().filter(|_| has_succeeded) {
-            let (columns, sql) = (cursor.columns.clone(), cursor.sql);
+            let (scanned, sql) = (cursor.place().scanned, cursor.sql);
             let keep = if cursor.scrolls { Keep::All } else { Keep::Nothing };
             let rest = cursor.rest.map_or(Rows::Batches(Vec::new()), Rows::Stream);
-            let rest = RowSource::new(columns.clone(), rest, Watch::default());
+            let rest = RowSource::new(cursor.columns, rest, Watch::default());
             let batches = cursor.rows.into_iter().map(|(batch, _)| batch).collect();
             let rows =
                 ScrollRows::new(rest, keep, cursor.locked, self.cursor_batches(batches, cursor.memory));
-            let rows = ScrollRows { position: cursor.position, ..rows };
+            let rows = ScrollRows { position: cursor.position, scanned, ..rows };
             let portal = Portal {
+                columns: Some(rows.schema()),
                 state: PortalState::Scroll(rows),
-                columns: Some(columns),
                 formats: Vec::new(),
                 depth: self.transaction.depth(),
                 hold: false,
@@ -274,11 +297,19 @@ impl Session {
     ) -> Result<(SchemaRef, Vec<RecordBatch>)> {
         let mut portal = self.take_portal(name)?;
         let fetched = self.fetch_from(conn, &mut portal, direction).await;
-        // A cursor whose query failed is gone with its transaction.
-        if fetched.is_ok() {
-            self.portals.insert(name.to_owned(), portal);
-        }
+        self.return_portal(name.to_owned(), portal, fetched.is_ok());
         fetched
+    }
+
+    /// Puts a portal back after a FETCH. One that has failed cannot be run again, and ends with its transaction.
+    pub(super) fn return_portal(&mut self, name: String, mut portal: Box<Portal>, has_succeeded: bool) {
+        if !has_succeeded {
+            if portal.is_held() {
+                return;
+            }
+            (portal.state, portal.hold) = (PortalState::Done(None), false);
+        }
+        self.portals.insert(name, portal);
     }
 
     async fn fetch_from(
@@ -288,10 +319,7 @@ impl Session {
         direction: Direction,
     ) -> Result<(SchemaRef, Vec<RecordBatch>)> {
         match &mut portal.state {
-            PortalState::Scroll(rows) => {
-                let schema = rows.source.schema.clone();
-                Ok((schema, self.scroll(conn, rows, direction).await?))
-            }
+            PortalState::Scroll(rows) => Ok((rows.schema(), self.scroll(conn, rows, direction).await?)),
             PortalState::Rows { source, .. } => {
                 let (skip, take) = match direction {
                     Direction::Forward(count) => (0, count),

@@ -8,6 +8,7 @@ use crate::nested_execute::check_argument_count;
 use crate::outcome::Outcome;
 use crate::statement::Analyzed;
 use datafusion::scalar::ScalarValue;
+use quiver_analyzer::bind::can_assign;
 use quiver_analyzer::context::ParamValue;
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_parser::Parsed;
@@ -104,8 +105,10 @@ impl Session {
         let row = source.next_guarded(&mut conn.input, &self.info, 1).await?;
         let row = row.ok_or_else(|| Error::internal("arguments gave no row"))?;
         let found = backend::column_types(&source.schema)?;
-        let (output, input) =
-            (self.settings.output_style(), self.settings.input_style(self.info.transaction_start_us()));
+        let (output, input) = (
+            self.settings.output_style().portable(),
+            self.settings.input_style(self.info.transaction_start_us()),
+        );
         let mut params = Vec::with_capacity(types.len());
         for ((array, found), ty) in row.columns().iter().zip(&found).zip(types) {
             let encoder = ColumnEncoder::new(found, array, &output)?;
@@ -117,11 +120,23 @@ impl Session {
             let mut text = Vec::new();
             encoder.text(0, &mut text)?;
             let (text, is_name) = (quiver_types::decode::utf8(&text)?, quiver_types::oids::shows_name(ty));
-            params.push(if is_name {
-                self.named_value(ty, text, &input)
-            } else {
-                parameter_value(&ty.clone(), |ty| value_from_text(ty, text, &input), |wider| *ty = wider)
-            }?);
+            params.push(
+                if is_name {
+                    self.named_value(ty, text, &input)
+                } else {
+                    parameter_value(&ty.clone(), |ty| value_from_text(ty, text, &input), |wider| *ty = wider)
+                }
+                .map_err(|error| match *found == SqlType::Text || can_assign(found, ty) {
+                    true => error,
+                    false => {
+                        let number = params.len() + 1;
+                        let message = format!(
+                            "parameter ${number} of type {found} cannot be coerced to the expected type {ty}"
+                        );
+                        Error::new(SqlState::DATATYPE_MISMATCH, message)
+                    }
+                })?,
+            );
         }
         Ok(params)
     }

@@ -1,5 +1,7 @@
 //! EXPLAIN: the physical plan as PostgreSQL clients expect it, one column "QUERY PLAN" of lines or one JSON document.
 
+pub(super) mod utility;
+
 use crate::outcome::{Outcome, Tag};
 use crate::statement::Bound;
 use crate::statement::long_lists::without_long_lists;
@@ -101,6 +103,7 @@ pub(crate) async fn execute(
     params: &[ParamValue],
     types: &[SqlType],
 ) -> Result<Outcome> {
+    let of_change;
     let (logical, head) = match bound {
         Bound::Query(query) => (Some(&query.plan), None),
         Bound::Insert(insert) => {
@@ -108,7 +111,8 @@ pub(crate) async fn execute(
         }
         Bound::Change(change) => {
             let word = if change.is_update() { "Update" } else { "Delete" };
-            (Some(&change.finder.plan), Some(format!("{word} on {}", change.table.name)))
+            of_change = change.explained_plan()?;
+            (Some(&of_change), Some(format!("{word} on {}", change.table.name)))
         }
         Bound::Merge(merge) => (Some(&merge.finder.plan), Some(format!("Merge on {}", merge.table.name))),
         Bound::Call(_) => return Err(Error::unsupported("EXPLAIN of CALL")),
@@ -119,12 +123,18 @@ pub(crate) async fn execute(
     let planned = ExplainOptions { analyze: options.analyze && head.is_none(), ..*options };
     let mut explained = explain(&ctx.lend(), &binder, &planned, logical, params, types).await?;
     if options.analyze && head.is_some() {
-        write(ctx, bound, (params, types), &mut explained).await?;
+        let start = explained.begin_write(ctx);
+        let outcome = Box::pin(super::run_bound(ctx, bound, params, types)).await;
+        end_write(ctx, outcome, start, &mut explained).await?;
     }
+    rendered(options, &explained, head.as_deref())
+}
+
+fn rendered(options: &ExplainOptions, explained: &Explained, head: Option<&str>) -> Result<Outcome> {
     let text: Vec<String> = if options.json {
-        vec![serde_json::to_string_pretty(&explained.json(head.as_deref())).unwrap_or_default()]
+        vec![serde_json::to_string_pretty(&explained.json(head)).unwrap_or_default()]
     } else {
-        explained.lines(head.as_deref())
+        explained.lines(head)
     };
     let schema = options.schema();
     let column: ArrayRef = Arc::new(StringArray::from(text));
@@ -206,17 +216,13 @@ async fn run(
     Ok(())
 }
 
-/// Runs a statement that writes, with its checks and triggers, and shows the plan that has found its rows.
-async fn write(
+/// Runs the checks and triggers of a statement that has written, and shows the plan that has found its rows.
+async fn end_write(
     ctx: &mut StatementContext<'_>,
-    bound: &Bound,
-    (params, types): (&[ParamValue], &[SqlType]),
+    outcome: Result<Outcome>,
+    start: Instant,
     explained: &mut Explained,
 ) -> Result<()> {
-    let start = Instant::now();
-    // Operators describe what they have seen, so a plan over hidden rows is shown as it was before it ran.
-    ctx.explained = (!explained.hides_counts).then(Default::default);
-    let outcome = Box::pin(super::run_bound(ctx, bound, params, types)).await;
     let finder = ctx.explained.take().and_then(|it| it.into_inner());
     let (Outcome::Done(tag) | Outcome::Rows { tag: Tag::Fixed(tag), .. }) = outcome? else {
         return Err(Error::internal("a write has no command tag"));
@@ -321,6 +327,13 @@ fn describe_briefly(node: &Arc<dyn ExecutionPlan>, how: &Explained, width: usize
 }
 
 impl Explained {
+    /// Asks the next write for its plan, and returns the time at which it begins.
+    fn begin_write(&self, ctx: &mut StatementContext<'_>) -> Instant {
+        // Operators describe what they have seen, so a plan over hidden rows is shown as it was before it ran.
+        ctx.explained = (!self.hides_counts).then(Default::default);
+        Instant::now()
+    }
+
     /// Makes a plan the one to show, together with the plans that its operators run for each row.
     async fn show(&mut self, state: Arc<SessionState>, plan: Arc<dyn ExecutionPlan>) -> Result<()> {
         (self.nodes, self.inner) = (Some(plan.clone()), Vec::new());

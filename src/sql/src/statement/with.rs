@@ -26,11 +26,16 @@ use std::sync::Arc;
 pub(crate) fn bind_with(binder: &Binder, query: &Query) -> Result<Bound> {
     let binder = &binder.for_parts_of(query);
     let mut query = query.clone();
-    let Some(with) = query.with.take() else { return bind_one(binder, &query, None) };
+    let Some(mut with) = query.with.take() else { return bind_one(binder, &query, None) };
     if !with.cte_tables.iter().any(|cte| is_write(&cte.query)) {
         return bind_one(binder, &query, Some(&with));
     }
     check_names(&with)?;
+    if with.recursive
+        && let Some(ordered) = quiver_parser::in_dependency_order(&with)
+    {
+        with.cte_tables = ordered.into_iter().cloned().collect();
+    }
     let mut binder = binder.clone();
     let mut parts = Vec::new();
     // What the WITH is to those that come after.

@@ -1,12 +1,16 @@
 //! Decides whether a statement writes.
 
+use super::Analyzed;
 use datafusion::sql::sqlparser::ast;
-use quiver_parser::{BackupCommand, LockingClause, Parsed, Statement, writes};
+use quiver_analyzer::context::StatementContext;
+use quiver_catalog::{Securable, Table};
+use quiver_parser::{BackupCommand, CopySource, CopyStatement, LockingClause, Parsed, Statement, writes};
 
 /// What a statement that writes is called in the refusal of a read-only transaction.
 pub(crate) fn writing_command(parsed: &Parsed) -> Option<String> {
     let fixed = match &parsed.statement {
         Statement::Plannable(statement) => return of_tree(statement),
+        Statement::Copy(copy) if let Some(write) = copied_write(copy) => return of_tree(write),
         Statement::Copy(copy) => (!copy.to).then_some("COPY FROM"),
         Statement::Ddl(_) | Statement::Admin(_) => {
             let words = parsed.sql.split_ascii_whitespace().map(str::to_ascii_uppercase);
@@ -20,6 +24,7 @@ pub(crate) fn writing_command(parsed: &Parsed) -> Option<String> {
         }
         Statement::Backup(BackupCommand::Table(_)) => Some("RESTORE TABLE"),
         Statement::Empty
+        | Statement::ExplainUtility(..)
         | Statement::Historical(_)
         | Statement::Session(_)
         | Statement::Channel(_)
@@ -29,6 +34,27 @@ pub(crate) fn writing_command(parsed: &Parsed) -> Option<String> {
         | Statement::Do(_) => None,
     };
     fixed.map(str::to_owned)
+}
+
+/// The statement within a COPY, if it writes.
+pub(super) fn copied_write(copy: &CopyStatement) -> Option<&ast::Statement> {
+    let CopySource::Query(statement) = &copy.source else { return None };
+    match statement.as_ref() {
+        ast::Statement::Query(query) if !writes(query) => None,
+        ast::Statement::Explain { .. } => None,
+        write => Some(write),
+    }
+}
+
+/// Whether a statement writes only to temporary tables and their temporary sequences, as a read-only transaction may.
+pub(super) fn is_only_temporary(ctx: &StatementContext<'_>, analyzed: &Analyzed) -> bool {
+    let Statement::Plannable(statement) = &analyzed.parsed.statement else { return false };
+    let is_temporary = |table: &Table| {
+        let mut sequences = table.columns.iter().filter_map(|it| it.default.as_ref()?.sequence);
+        table.is_temporary() && sequences.all(|id| ctx.txn.database().is_temporary(Securable::Relation(id)))
+    };
+    let targets = analyzed.current_plan(ctx, statement).map(|plan| plan.bound.targets()).unwrap_or_default();
+    !targets.is_empty() && targets.iter().all(|table| is_temporary(table))
 }
 
 fn of_tree(statement: &ast::Statement) -> Option<String> {

@@ -55,6 +55,14 @@ impl HeadlineOptions {
                 _ => return Err(invalid(format!("unrecognized headline parameter: \"{name}\""))),
             }
         }
+        let marks = [
+            ("StartSel", &options.start),
+            ("StopSel", &options.stop),
+            ("FragmentDelimiter", &options.fragment_delimiter),
+        ];
+        if let Some((name, _)) = marks.into_iter().find(|(_, mark)| i16::try_from(mark.len()).is_err()) {
+            return Err(invalid(format!("value for \"{name}\" is too long")));
+        }
         let faults = [
             (options.min_words >= options.max_words, "MinWords should be less than MaxWords"),
             (options.min_words <= 0, "MinWords should be positive"),

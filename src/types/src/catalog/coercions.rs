@@ -4,7 +4,7 @@
 use super::fixed::fixed;
 use crate::oids::{CITEXT, HSTORE, enum_of, relation_of_row_type, type_oid};
 use quiver_base::SqlType;
-use quiver_base::ranges::RangeKind;
+use quiver_base::ranges::{DefinedRange, RangeKind};
 use std::collections::HashMap;
 use std::sync::OnceLock;
 
@@ -108,14 +108,22 @@ fn is_any_range(ty: u32) -> bool {
     matches!(ty, ANYRANGE | ANYMULTIRANGE | ANYCOMPATIBLERANGE | ANYCOMPATIBLEMULTIRANGE)
 }
 
-/// Each type that `anyrange` or one of its relatives can stand for, with the type of its elements.
+/// Each built-in type that `anyrange` or one of its relatives can stand for, with the type of its elements.
 fn ranges(declared: u32) -> impl Iterator<Item = (u32, u32)> {
     let ty =
         if matches!(declared, ANYRANGE | ANYCOMPATIBLERANGE) { SqlType::Range } else { SqlType::Multirange };
-    RangeKind::ALL.into_iter().map(move |kind| (type_oid(&ty(kind)), type_oid(&kind.element())))
+    RangeKind::ALL.into_iter().map(move |kind| (type_oid(&ty(kind.clone())), type_oid(&kind.element())))
+}
+
+/// The range type or multirange type that a polymorphic one stands for beside a user-defined type of either kind.
+fn defined_range(declared: u32, given: u32) -> Option<u32> {
+    Some(DefinedRange::pair(given)?[usize::from(matches!(declared, ANYMULTIRANGE | ANYCOMPATIBLEMULTIRANGE))])
 }
 
 fn element_of(declared: u32, range: u32) -> Option<u32> {
+    if defined_range(declared, range) == Some(range) {
+        return Some(type_oid(&DefinedRange::subtype(range)));
+    }
     ranges(declared).find(|(own, _)| *own == range).map(|(_, element)| element)
 }
 
@@ -132,7 +140,13 @@ fn user_defined(ty: u32) -> Option<(u32, bool)> {
 /// typcategory.
 pub(super) fn category(ty: u32) -> char {
     if let Some((_, is_array)) = enum_of(ty) {
-        return if is_array { 'A' } else { 'E' };
+        return if is_array {
+            'A'
+        } else if DefinedRange::OIDS.contains(&ty) {
+            'R'
+        } else {
+            'E'
+        };
     }
     all().types.get(&ty).map_or('X', |ty| ty.category)
 }
@@ -172,6 +186,9 @@ pub fn can_coerce(from: u32, to: u32, reach: Reach) -> bool {
         && can_coerce(from, item, reach)
     {
         return true;
+    }
+    if DefinedRange::pair(from) == Some([from, to]) {
+        return reach == Reach::Explicit;
     }
     // By way of their text.
     reach >= Reach::Assignment && category(to) == 'S' || reach == Reach::Explicit && category(from) == 'S'
@@ -218,6 +235,15 @@ pub(super) fn real_types(declared: &[u32], args: &[u32]) -> Option<Vec<u32>> {
     }
     let element = element(declared, args)?;
     let compatible = compatible(declared, args)?;
+    // Several range types can have the same elements, so the arguments must agree on one of them.
+    let range = |ty: u32, arg: u32, family: [u32; 2], element: u32| {
+        let mut related = declared.iter().zip(args).filter(|(other, _)| family.contains(other));
+        match related.find_map(|(_, given)| defined_range(ty, *given)) {
+            Some(range) => (element_of(ty, range) == Some(element)).then_some(range),
+            None => Some(range_over(ty, element)),
+        }
+        .filter(|range| arg == UNKNOWN || *range == arg)
+    };
     declared
         .iter()
         .zip(args)
@@ -227,9 +253,9 @@ pub(super) fn real_types(declared: &[u32], args: &[u32]) -> Option<Vec<u32>> {
             ANYARRAY if element == UNKNOWN => Some(UNKNOWN),
             ANYARRAY => array_of(element),
             ANYELEMENT => Some(element),
-            ANYRANGE | ANYMULTIRANGE => Some(range_over(*ty, element)),
+            ANYRANGE | ANYMULTIRANGE => range(*ty, *arg, [ANYRANGE, ANYMULTIRANGE], element),
             ANYCOMPATIBLERANGE | ANYCOMPATIBLEMULTIRANGE => {
-                Some(range_over(*ty, compatible)).filter(|range| *arg == UNKNOWN || range == arg)
+                range(*ty, *arg, [ANYCOMPATIBLERANGE, ANYCOMPATIBLEMULTIRANGE], compatible)
             }
             ANYENUM => (category(element) == 'E').then_some(element),
             ANYNONARRAY => item_of(element).is_none().then_some(element),

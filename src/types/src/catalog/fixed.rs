@@ -180,6 +180,7 @@ fn type_named(name: &str) -> SqlType {
         "timestamptz" | "time_stamp" => SqlType::Timestamptz(None),
         "interval" => SqlType::Interval(None),
         "bytea" => SqlType::Bytea,
+        "pg_lsn" => SqlType::Lsn,
         _ => match name.strip_prefix('_') {
             Some(item) => SqlType::Array(Box::new(type_named(item))),
             None => SqlType::Text,

@@ -12,6 +12,7 @@ use crate::calendar::{
     DAY_US, FIRST_DAY, LAST_DAY, POSTGRES_EPOCH_DAYS, POSTGRES_EPOCH_US, is_day, is_instant,
 };
 use crate::nan::{canonical_float4, canonical_float8};
+use crate::snapshot::Snapshot;
 use crate::vector::{BitLength, parse_sparse, read_sparse};
 use crate::{geometry, mac_address, money, network};
 use arrow::array::*;
@@ -41,11 +42,13 @@ pub struct InputStyle {
     pub now_us: i64,
     /// DateStyle's order.
     pub date_order: DateOrder,
+    /// Whether an interval's only sign applies to all its fields, as under the IntervalStyle `sql_standard`.
+    pub spreads_sign: bool,
 }
 
 impl Default for InputStyle {
     fn default() -> Self {
-        InputStyle { time_zone: Zone::UTC, now_us: 0, date_order: DateOrder::Mdy }
+        InputStyle { time_zone: Zone::UTC, now_us: 0, date_order: DateOrder::Mdy, spreads_sign: false }
     }
 }
 
@@ -205,8 +208,8 @@ impl ColumnBuilder {
                 SqlType::Inet | SqlType::Cidr => {
                     values.append_value(network::parse(&self.ty, text)?.encode())
                 }
-                SqlType::Range(kind) => values.append_value(range::parse(kind, text, style)?.encode()),
-                SqlType::Multirange(kind) => {
+                SqlType::Range(ref kind) => values.append_value(range::parse(kind, text, style)?.encode()),
+                SqlType::Multirange(ref kind) => {
                     values.append_value(range::parse_several(kind, text, style)?.encode())
                 }
                 SqlType::Macaddr | SqlType::Macaddr8 => {
@@ -214,6 +217,10 @@ impl ColumnBuilder {
                 }
                 SqlType::Geometry(shape) => values.append_value(geometry::parse(shape, text, parse_float8)?),
                 SqlType::Hstore => values.append_value(hstore::parse(text)?.encode()),
+                SqlType::Lsn => values.append_value(quiver_base::parse_lsn(text)?.to_be_bytes()),
+                SqlType::Snapshot | SqlType::TxidSnapshot => {
+                    values.append_value(Snapshot::parse(text)?.encode())
+                }
                 _ => values.append_value(parse_bytea(text)?),
             },
             Values::Uuid(values) => values.append_value(parse_uuid(text)?)?,
@@ -223,14 +230,11 @@ impl ColumnBuilder {
                 SqlType::Timestamptz(_) => datetime::parse_timestamptz(text, style)?,
                 _ => datetime::parse_timestamp(text, style)?,
             }),
-            Values::Interval(values) => values.append_value(match self.ty.interval_fields() {
-                Some(fields) => interval::parse_interval(&interval::with_units(
-                    text,
-                    fields.first.name(),
-                    fields.last.name(),
-                ))?,
-                None => interval::parse_interval(text)?,
-            }),
+            Values::Interval(values) => values.append_value(interval::parse_interval(
+                text,
+                self.ty.interval_fields(),
+                style.spreads_sign,
+            )?),
             Values::Sparse(values, dim) => values.append_value(parse_sparse(text, *dim)?),
             Values::Bits(values, length) => values.append_value(length.parse(text)?),
             Values::Dense(values) => values.append_text(text)?,
@@ -274,8 +278,8 @@ impl ColumnBuilder {
                 SqlType::Inet | SqlType::Cidr => {
                     values.append_value(network::receive(&self.ty, bytes)?.encode())
                 }
-                SqlType::Range(kind) => values.append_value(range::receive(kind, bytes)?.encode()),
-                SqlType::Multirange(kind) => {
+                SqlType::Range(ref kind) => values.append_value(range::receive(kind, bytes)?.encode()),
+                SqlType::Multirange(ref kind) => {
                     values.append_value(range::receive_several(kind, bytes)?.encode())
                 }
                 SqlType::Macaddr | SqlType::Macaddr8 => {
@@ -283,6 +287,10 @@ impl ColumnBuilder {
                 }
                 SqlType::Geometry(shape) => values.append_value(geometry::receive(shape, bytes)?),
                 SqlType::Hstore => values.append_value(hstore::receive(bytes)?.encode()),
+                SqlType::Lsn => values.append_value(word::<8>(bytes)?),
+                SqlType::Snapshot | SqlType::TxidSnapshot => {
+                    values.append_value(Snapshot::decode(bytes)?.encode())
+                }
                 _ => values.append_value(bytes),
             },
             Values::Uuid(values) => values.append_value(word::<16>(bytes)?)?,

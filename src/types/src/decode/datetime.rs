@@ -1,7 +1,9 @@
 //! Dates, times and timestamps from text: the ISO forms, and the others that PostgreSQL reads.
 
+mod abbreviations;
 mod clock;
 
+pub use abbreviations::zone_by_name;
 pub(crate) use clock::{at_instant, on_day};
 pub(super) use clock::{parse_time, parse_timetz, read_timetz};
 
@@ -39,7 +41,7 @@ pub(super) fn parse_timestamp(text: &str, style: &InputStyle) -> Result<i64> {
     let fields = Fields::read(text, NAME, style)?;
     match fields.special {
         Some(special) => Ok(special.local_us(style)),
-        None => fields.local_us(text, NAME),
+        None => within_range(fields.local_us(text, NAME)?, text),
     }
 }
 
@@ -54,13 +56,11 @@ pub(super) fn parse_timestamptz(text: &str, style: &InputStyle) -> Result<i64> {
         return Ok(special.instant_us(style));
     }
     let local_us = fields.local_us(text, NAME)?;
-    match fields.zone {
-        Some(Zone::Fixed(offset_s)) => {
-            local_us.checked_sub(i64::from(offset_s) * 1_000_000).ok_or_else(|| overflow(text))
-        }
-        Some(zone) => Ok(instant_of_local_us(zone, local_us)),
-        None => Ok(instant_of_local_us(style.time_zone, local_us)),
-    }
+    within_range(instant_of_local_us(fields.zone.unwrap_or(style.time_zone), local_us), text)
+}
+
+fn within_range(us: i64, text: &str) -> Result<i64> {
+    if (FIRST_DAY * DAY_US..i64::MAX).contains(&us) { Ok(us) } else { Err(overflow(text)) }
 }
 
 /// Whether a text is `infinity`, or false for `-infinity`.
@@ -194,6 +194,9 @@ impl Fields {
         if lower == "j" && !self.has_date() {
             let (digits, after) = after.split_at(after.bytes().take_while(u8::is_ascii_digit).count());
             self.set_day(FIRST_DAY + i64::from(digits.parse::<i32>().ok()?));
+            let Some(digits) = after.strip_prefix('.') else { return Some(after) };
+            let (fraction, after) = after.split_at(1 + digits.bytes().take_while(u8::is_ascii_digit).count());
+            self.time_us = Some((fraction.parse::<f64>().ok()? * DAY_US as f64) as i64);
             return Some(after);
         }
         if let Some(month) = month_by_name(&lower) {
@@ -225,7 +228,8 @@ impl Fields {
         // `GMT-4` is four hours east of Greenwich, as POSIX has it. JavaScript's `GMT+0200` is no such name.
         let is_posix = whole[letters..].split(':').next().is_some_and(|hours| hours.len() <= 3);
         let posix = || Some(Zone::Fixed(-i32::try_from(posix_offset_s(whole).filter(|_| is_posix)?).ok()?));
-        let (zone, after) = match (whole.len() > letters).then(|| posix().or_else(|| Zone::named(whole))) {
+        let named = || Zone::named(whole).filter(|_| posix_offset_s(whole).is_none());
+        let (zone, after) = match (whole.len() > letters).then(|| posix().or_else(named)) {
             Some(Some(zone)) => (zone, after),
             _ => (zone_by_name(&rest[..letters])?, &rest[letters..]),
         };
@@ -270,22 +274,21 @@ impl Fields {
     }
 
     fn plain_number(&mut self, digits: &str) -> Option<()> {
+        // The year takes the digits that the month and the day leave.
+        if matches!(digits.len(), 6..=10)
+            && self.numbers.is_empty()
+            && self.month.is_none()
+            && !self.has_date()
+        {
+            self.order = DateOrder::Ymd;
+            let (year, rest) = digits.split_at(digits.len() - 4);
+            for part in [year, &rest[..2], &rest[2..]] {
+                self.numbers.push((part.parse().ok()?, part.len()));
+            }
+            return Some(());
+        }
         if digits.len() > 9 || self.has_date() {
             return None;
-        }
-        if digits.len() == 8 && self.numbers.is_empty() && self.month.is_none() {
-            self.order = DateOrder::Ymd;
-            for (part, length) in [(&digits[..4], 4), (&digits[4..6], 2), (&digits[6..], 2)] {
-                self.numbers.push((part.parse().ok()?, length));
-            }
-            return Some(());
-        }
-        if digits.len() == 6 && self.numbers.is_empty() && self.month.is_none() {
-            self.order = DateOrder::Ymd;
-            for part in [&digits[..2], &digits[2..4], &digits[4..]] {
-                self.numbers.push((part.parse().ok()?, 2));
-            }
-            return Some(());
         }
         self.numbers.push((digits.parse().ok()?, digits.len()));
         Some(())
@@ -463,7 +466,7 @@ impl Fields {
     fn parts(&self) -> Option<((i64, usize), i64, i64)> {
         if let Some(month) = self.month {
             let [first, second] = self.numbers[..] else { return None };
-            let year_first = first.1 > 2 || self.order == DateOrder::Ymd;
+            let year_first = first.1 > 2 || self.order == DateOrder::Ymd && second.1 <= 2;
             let (year, day) = if year_first { (first, second) } else { (second, first) };
             return Some((year, i64::from(month), day.0));
         }
@@ -479,9 +482,6 @@ impl Fields {
 
     fn local_us(&self, text: &str, type_name: &str) -> Result<i64> {
         let day = self.day(text, type_name)?;
-        if day < FIRST_DAY {
-            return Err(overflow(text));
-        }
         day.checked_mul(DAY_US)
             .and_then(|us| us.checked_add(self.time_us.unwrap_or(0)))
             .ok_or_else(|| overflow(text))
@@ -514,7 +514,10 @@ fn unknown_zone(name: &str) -> Error {
 }
 
 fn zone_out_of_range(text: &str) -> Error {
-    Error::new(SqlState::DATETIME_FIELD_OVERFLOW, format!("time zone displacement out of range: \"{text}\""))
+    Error::new(
+        SqlState::INVALID_TIME_ZONE_DISPLACEMENT_VALUE,
+        format!("time zone displacement out of range: \"{text}\""),
+    )
 }
 
 /// A fraction's digits as microseconds, rounded.
@@ -555,34 +558,4 @@ fn is_weekday(lower: &str) -> bool {
     const DAYS: [&str; 7] = ["monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday"];
     DAYS.iter().any(|day| lower == *day || lower == &day[..3])
         || matches!(lower, "tues" | "wednes" | "thurs" | "thur")
-}
-
-/// A zone by its IANA name or a usual abbreviation.
-pub fn zone_by_name(name: &str) -> Option<Zone> {
-    match abbreviated_offset_s(name) {
-        Some(offset_s) => i32::try_from(offset_s).ok().map(Zone::Fixed),
-        // Moscow's standard time has been three and four hours ahead.
-        None if name.eq_ignore_ascii_case("msk") => Zone::named("Europe/Moscow"),
-        None => Zone::named(name),
-    }
-}
-
-/// What a usual abbreviation of a zone is ahead of UTC.
-fn abbreviated_offset_s(name: &str) -> Option<i64> {
-    let hours = match name.to_ascii_lowercase().as_str() {
-        "z" | "utc" | "gmt" | "zulu" | "ut" => 0,
-        "wet" => 0,
-        "cet" | "met" | "west" | "bst" => 1,
-        "cest" | "mest" | "eet" | "sast" => 2,
-        "eest" => 3,
-        "jst" | "kst" => 9,
-        "aest" => 10,
-        "est" | "cdt" => -5,
-        "edt" => -4,
-        "cst" | "mdt" => -6,
-        "mst" | "pdt" => -7,
-        "pst" => -8,
-        _ => return None,
-    };
-    Some(hours * 3_600)
 }

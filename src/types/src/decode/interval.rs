@@ -3,14 +3,25 @@
 use super::datetime::{fraction_us, invalid};
 use super::number::trim;
 use arrow::datatypes::IntervalMonthDayNano;
-use quiver_base::{Error, Result, SqlState};
+use quiver_base::{Error, IntervalFields, Result, SqlState};
 
-/// interval.
-pub(super) fn parse_interval(text: &str) -> Result<IntervalMonthDayNano> {
-    let trimmed = trim(text);
+/// Reads an interval of a type with these fields. With `spreads_sign`, a leading minus applies to all fields unless another has a sign.
+pub(super) fn parse_interval(
+    text: &str,
+    fields: Option<IntervalFields>,
+    spreads_sign: bool,
+) -> Result<IntervalMonthDayNano> {
+    let completed = fields.map(|fields| with_units(text, fields.first.name(), fields.last.name()));
+    let trimmed = trim(completed.as_deref().unwrap_or(text));
     let mut sum = Sum::default();
     let understood = match trimmed.strip_prefix(['P', 'p']) {
         Some(iso) => sum.iso(iso),
+        None if spreads_sign
+            && let Some(rest) = trimmed.strip_prefix('-')
+            && !has_sign(rest) =>
+        {
+            sum.words(rest).map(|()| sum.negate())
+        }
         None => sum.words(trimmed),
     };
     match understood {
@@ -54,6 +65,8 @@ pub(super) fn interval_value(months: i64, days: i64, micros: i64) -> Option<Inte
 #[derive(Debug, Default)]
 struct Sum {
     months: f64,
+    /// The part of `months` that was given in whole years or larger units, counted in years.
+    years: f64,
     days: f64,
     /// Whole microseconds, apart from fractions of larger units.
     micros: f64,
@@ -74,6 +87,7 @@ impl Sum {
                 self.months += months.trunc();
                 // A fraction of years is rounded to months; one of months becomes days.
                 if each > 1.0 {
+                    self.years += count.trunc() * each / 12.0;
                     self.months += (months.fract()).round();
                 } else {
                     self.add_days(months.fract() * 30.0);
@@ -84,6 +98,11 @@ impl Sum {
         }
     }
 
+    fn negate(&mut self) {
+        (self.years, self.months, self.days, self.micros) =
+            (-self.years, -self.months, -self.days, -self.micros);
+    }
+
     fn add_days(&mut self, days: f64) {
         self.days += days.trunc();
         self.micros += (days.fract() * 86_400_000_000.0).round();
@@ -91,6 +110,10 @@ impl Sum {
 
     fn finish(self, text: &str) -> Result<IntervalMonthDayNano> {
         let error = || out_of_range(text);
+        let fits = |value: f64| i32::try_from(value as i64).is_ok();
+        if !fits(self.months) && fits(self.years) && fits(self.months - self.years * 12.0) {
+            return Err(Error::new(SqlState::DATETIME_FIELD_OVERFLOW, "interval out of range"));
+        }
         let limited = |value: f64| (value.abs() < 9.2e18).then_some(value as i64);
         let parts = limited(self.months).zip(limited(self.days)).zip(limited(self.micros));
         let ((months, days), micros) = parts.ok_or_else(error)?;
@@ -144,7 +167,7 @@ impl Sum {
             }
         }
         if ago {
-            (self.months, self.days, self.micros) = (-self.months, -self.days, -self.micros);
+            self.negate();
         }
         self.any.then_some(())
     }
@@ -284,6 +307,11 @@ impl Unit {
             _ => return None,
         })
     }
+}
+
+/// Whether any field has a sign. A hyphen after a digit separates years and months.
+fn has_sign(text: &str) -> bool {
+    text.match_indices(['+', '-']).any(|(at, _)| !text[..at].ends_with(|c: char| c.is_ascii_digit()))
 }
 
 /// Whether hours and minutes come next.

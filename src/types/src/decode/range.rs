@@ -7,7 +7,7 @@ use quiver_base::ranges::{Element, Range, RangeKind};
 use quiver_base::{Error, Multirange, Result, SqlState};
 
 /// Reads `[1,5)` or `empty`.
-pub(super) fn parse(kind: RangeKind, text: &str, style: &InputStyle) -> Result<Range> {
+pub(super) fn parse(kind: &RangeKind, text: &str, style: &InputStyle) -> Result<Range> {
     let malformed = |detail: &str| {
         Error::new(SqlState::INVALID_TEXT_REPRESENTATION, format!("malformed range literal: \"{text}\""))
             .with_detail(detail)
@@ -35,7 +35,7 @@ pub(super) fn parse(kind: RangeKind, text: &str, style: &InputStyle) -> Result<R
 }
 
 /// Reads `{[1,5), [7,9)}`.
-pub(super) fn parse_several(kind: RangeKind, text: &str, style: &InputStyle) -> Result<Multirange> {
+pub(super) fn parse_several(kind: &RangeKind, text: &str, style: &InputStyle) -> Result<Multirange> {
     let malformed = |detail: &str| {
         Error::new(SqlState::INVALID_TEXT_REPRESENTATION, format!("malformed multirange literal: \"{text}\""))
             .with_detail(detail)
@@ -66,7 +66,7 @@ pub(super) fn parse_several(kind: RangeKind, text: &str, style: &InputStyle) -> 
 }
 
 /// Reads a count, and each range with its length.
-pub(super) fn receive_several(kind: RangeKind, bytes: &[u8]) -> Result<Multirange> {
+pub(super) fn receive_several(kind: &RangeKind, bytes: &[u8]) -> Result<Multirange> {
     let mut reader = Reader::new(bytes);
     let ranges = (0..reader.i32()?.cast_unsigned()).map(|_| {
         let length = usize::try_from(reader.i32()?).map_err(|_| too_short())?;
@@ -95,7 +95,7 @@ fn bound(rest: &mut std::str::Chars<'_>) -> Option<(Option<String>, char)> {
 }
 
 /// Reads a byte of flags, and each finite bound with its length.
-pub(super) fn receive(kind: RangeKind, bytes: &[u8]) -> Result<Range> {
+pub(super) fn receive(kind: &RangeKind, bytes: &[u8]) -> Result<Range> {
     let mut reader = Reader::new(bytes);
     let flags = reader.take(1)?[0];
     if flags & EMPTY != 0 {
@@ -114,7 +114,7 @@ pub(super) fn receive(kind: RangeKind, bytes: &[u8]) -> Result<Range> {
     finish(kind, bounds, INCLUSIVE.map(|flag| flags & flag != 0))
 }
 
-fn finish(kind: RangeKind, mut bounds: ColumnBuilder, is_inclusive: [bool; 2]) -> Result<Range> {
+fn finish(kind: &RangeKind, mut bounds: ColumnBuilder, is_inclusive: [bool; 2]) -> Result<Range> {
     let mut bounds = Element::from_array(&bounds.finish(), &kind.element())?;
     Range::new(kind, [bounds[0].take(), bounds[1].take()], is_inclusive)
 }

@@ -2,15 +2,18 @@
 
 use super::float::put_rounded;
 use super::scalar::*;
+use super::styles::{DateStyle, IntervalStyle};
 use super::vector::Floats;
 use super::{binary, list, range, record, vector};
 use crate::calendar::Zone;
+use crate::snapshot::Snapshot;
 use crate::{geometry, network};
 use arrow::array::*;
 use arrow::datatypes::{DataType, TimeUnit};
 use quiver_base::numeric::{Numerics, convert};
 use quiver_base::{
-    Error, Hstore, MultiArrays, Network, Result, SqlType, ZonedTime, mac_address_text, money_text,
+    Error, Hstore, MultiArrays, Network, Result, SqlType, ZonedTime, lsn_of_bytes, mac_address_text,
+    money_text, show_lsn,
 };
 use quiver_text::{Query, Vector};
 use std::fmt;
@@ -28,8 +31,10 @@ pub trait ObjectNames: fmt::Debug + Send + Sync {
 pub struct OutputStyle {
     /// The zone that timestamptz is shown in.
     pub time_zone: Zone,
-    /// IntervalStyle is iso_8601, else postgres.
-    pub iso_intervals: bool,
+    /// The setting DateStyle.
+    pub dates: DateStyle,
+    /// The setting IntervalStyle.
+    pub intervals: IntervalStyle,
     /// bytea_output is escape, else hex.
     pub escape_bytea: bool,
     /// Floats are rounded to this many digits less than their type is sure of. `None` means the shortest exact form.
@@ -42,11 +47,19 @@ impl Default for OutputStyle {
     fn default() -> Self {
         OutputStyle {
             time_zone: Zone::UTC,
-            iso_intervals: false,
+            dates: DateStyle::Iso,
+            intervals: IntervalStyle::Postgres,
             escape_bytea: false,
             fewer_float_digits: None,
             names: None,
         }
+    }
+}
+
+impl OutputStyle {
+    /// This style with dates and intervals that every session reads back as the same values. A zone's abbreviation can be ambiguous.
+    pub fn portable(self) -> OutputStyle {
+        OutputStyle { dates: DateStyle::Iso, intervals: IntervalStyle::Postgres, ..self }
     }
 }
 
@@ -131,8 +144,8 @@ impl ColumnEncoder {
                 SqlType::Inet | SqlType::Cidr => {
                     out.extend(Network::decode(array.value(row))?.text(self.ty == SqlType::Cidr).bytes())
                 }
-                SqlType::Range(kind) => range::text(kind, array.value(row), &self.style, out)?,
-                SqlType::Multirange(kind) => {
+                SqlType::Range(ref kind) => range::text(kind, array.value(row), &self.style, out)?,
+                SqlType::Multirange(ref kind) => {
                     range::text_of_several(kind, array.value(row), &self.style, out)?
                 }
                 SqlType::Macaddr | SqlType::Macaddr8 => {
@@ -142,20 +155,23 @@ impl ColumnEncoder {
                     geometry::put_text(shape, array.value(row), |it, out| self.put_double(it, out), out)?
                 }
                 SqlType::Hstore => write!(out, "{}", Hstore::decode(array.value(row))?).expect(VEC_WRITES),
+                SqlType::Lsn => out.extend(show_lsn(lsn_of_bytes(array.value(row))).bytes()),
+                SqlType::Snapshot | SqlType::TxidSnapshot => {
+                    write!(out, "{}", Snapshot::decode(array.value(row))?).expect(VEC_WRITES)
+                }
                 _ => self.put_bytes(array.value(row), out),
             },
             Source::Fixed(array) if self.ty == SqlType::Uuid => put_uuid(array.value(row), out),
             Source::Fixed(array) => self.put_bytes(array.value(row), out),
-            Source::Date(array) => put_date(array.value(row), out),
+            Source::Date(array) => self.style.dates.put_date(array.value(row), out),
             Source::Time(array) => put_time(array.value(row), out),
-            Source::Timestamp(array) => match self.ty {
-                SqlType::Timestamptz(_) => put_timestamptz(array.value(row), self.style.time_zone, out),
-                _ => put_timestamp(array.value(row), out),
-            },
+            Source::Timestamp(array) => {
+                let zone = matches!(self.ty, SqlType::Timestamptz(_)).then_some(self.style.time_zone);
+                self.style.dates.put_timestamp(array.value(row), zone, out)
+            }
             Source::Interval(array) => {
                 let value = array.value(row);
-                let put = if self.style.iso_intervals { put_interval_iso } else { put_interval };
-                put(value.months, value.days, value.nanoseconds / 1_000, out);
+                self.style.intervals.put(value.months, value.days, value.nanoseconds / 1_000, out);
             }
             Source::Dense(floats, dim) => floats.text(row * dim..(row + 1) * dim, out),
             Source::DenseList(array, floats) => floats.text(list::range(array, row), out),
@@ -208,8 +224,8 @@ impl ColumnEncoder {
                 SqlType::Inet | SqlType::Cidr => {
                     network::send(&self.ty, Network::decode(array.value(row))?, out)
                 }
-                SqlType::Range(kind) => range::binary(kind, array.value(row), out)?,
-                SqlType::Multirange(kind) => range::binary_of_several(kind, array.value(row), out)?,
+                SqlType::Range(ref kind) => range::binary(kind, array.value(row), out)?,
+                SqlType::Multirange(ref kind) => range::binary_of_several(kind, array.value(row), out)?,
                 SqlType::Hstore => binary::put_hstore(&Hstore::decode(array.value(row))?, out),
                 _ => out.extend_from_slice(array.value(row)),
             },

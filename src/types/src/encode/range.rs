@@ -11,13 +11,13 @@ pub(crate) const INCLUSIVE: [u8; 2] = [2, 4];
 pub(crate) const UNBOUNDED: [u8; 2] = [8, 16];
 
 /// A range, and its two bounds as a column.
-fn decode(kind: RangeKind, stored: &[u8], style: &OutputStyle) -> Result<(Range, ColumnEncoder)> {
+fn decode(kind: &RangeKind, stored: &[u8], style: &OutputStyle) -> Result<(Range, ColumnEncoder)> {
     let (range, ty) = (Range::decode(kind, stored)?, kind.element());
     let bounds = Element::to_array(range.bounds().into_iter(), &ty)?;
     Ok((range, ColumnEncoder::new(&ty, &bounds, style)?))
 }
 
-pub(super) fn text(kind: RangeKind, stored: &[u8], style: &OutputStyle, out: &mut Vec<u8>) -> Result<()> {
+pub(super) fn text(kind: &RangeKind, stored: &[u8], style: &OutputStyle, out: &mut Vec<u8>) -> Result<()> {
     let (range, bounds) = decode(kind, stored, style)?;
     let mut texts = [Vec::new(), Vec::new()];
     for side in (0..2).filter(|side| !bounds.is_null(*side)) {
@@ -28,7 +28,7 @@ pub(super) fn text(kind: RangeKind, stored: &[u8], style: &OutputStyle, out: &mu
     Ok(())
 }
 
-pub(super) fn binary(kind: RangeKind, stored: &[u8], out: &mut Vec<u8>) -> Result<()> {
+pub(super) fn binary(kind: &RangeKind, stored: &[u8], out: &mut Vec<u8>) -> Result<()> {
     let (range, bounds) = decode(kind, stored, &OutputStyle::default())?;
     let flags = |side: usize| {
         if bounds.is_null(side) {
@@ -44,7 +44,7 @@ pub(super) fn binary(kind: RangeKind, stored: &[u8], out: &mut Vec<u8>) -> Resul
 }
 
 pub(super) fn text_of_several(
-    kind: RangeKind,
+    kind: &RangeKind,
     stored: &[u8],
     style: &OutputStyle,
     out: &mut Vec<u8>,
@@ -58,7 +58,7 @@ pub(super) fn text_of_several(
     Ok(())
 }
 
-pub(super) fn binary_of_several(kind: RangeKind, stored: &[u8], out: &mut Vec<u8>) -> Result<()> {
+pub(super) fn binary_of_several(kind: &RangeKind, stored: &[u8], out: &mut Vec<u8>) -> Result<()> {
     let all = Multirange::decode(kind, stored)?;
     out.extend((all.ranges().len() as u32).to_be_bytes());
     all.ranges().try_for_each(|range| put_sized(out, |out| binary(kind, &range.encode(), out)))

@@ -28,12 +28,17 @@ fn put_infinity(late: bool, out: &mut Vec<u8>) {
 
 fn put_day(days: i64, out: &mut Vec<u8>) -> bool {
     let (year, month, day) = civil_from_days(days);
-    let shown = if year <= 0 { 1 - year } else { year };
+    let shown = year_of_era(year);
     write!(out, "{shown:04}-{month:02}-{day:02}").expect(VEC_WRITES);
     year <= 0
 }
 
-fn put_era(before_christ: bool, out: &mut Vec<u8>) {
+/// The year 0 is 1 BC.
+pub(super) fn year_of_era(year: i64) -> i64 {
+    if year <= 0 { 1 - year } else { year }
+}
+
+pub(super) fn put_era(before_christ: bool, out: &mut Vec<u8>) {
     if before_christ {
         out.extend_from_slice(b" BC");
     }
@@ -46,7 +51,7 @@ pub fn put_time(time_us: i64, out: &mut Vec<u8>) {
     put_fraction(time_us % 1_000_000, out);
 }
 
-fn put_fraction(micros: i64, out: &mut Vec<u8>) {
+pub(super) fn put_fraction(micros: i64, out: &mut Vec<u8>) {
     if micros != 0 {
         write!(out, ".{micros:06}").expect(VEC_WRITES);
         while out.last() == Some(&b'0') {

@@ -6,7 +6,7 @@ mod vectors;
 
 use super::{ColumnEncoder, OutputStyle};
 use crate::calendar::Zone;
-use crate::decode::{ColumnBuilder, DateOrder, InputStyle};
+use crate::decode::{ColumnBuilder, InputStyle};
 use quiver_base::SqlType;
 
 /// (type, input, text form, binary form in hex)
@@ -157,7 +157,7 @@ fn hex(bytes: &[u8]) -> String {
 #[test]
 fn values_print_as_postgresql_prints_them() {
     let zone = Zone::named("Europe/Berlin").unwrap();
-    let input = InputStyle { time_zone: zone, now_us: 0, date_order: DateOrder::Mdy };
+    let input = InputStyle { time_zone: zone, ..InputStyle::default() };
     let output = OutputStyle { time_zone: zone, ..OutputStyle::default() };
     let mut wrong = Vec::new();
     for (name, text, expected, expected_hex) in REFERENCE {

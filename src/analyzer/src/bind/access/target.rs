@@ -112,13 +112,42 @@ impl WriteTarget {
     }
 
     /// The position in the table of a column of the [named](Self::named) relation, which the statement inserts or updates.
-    pub fn assigned(&self, mut position: usize, event: TriggerEvent) -> Result<usize> {
-        for Level { view, query, used, .. } in &self.levels {
-            self.binder.reads.requirements.with_use(*used, |it| {
-                if event == TriggerEvent::Insert { &mut it.inserted } else { &mut it.updated }
-                    .get_or_insert_default()
-                    .push(position);
-            });
+    pub fn assigned(&self, position: usize, event: TriggerEvent) -> Result<usize> {
+        self.descend(None, position, event)
+    }
+
+    /// The defaults of the views by the positions of the table's columns, those of outer views first.
+    pub fn view_defaults(&self) -> Result<Vec<(usize, &String)>> {
+        let mut all = Vec::new();
+        for (depth, level) in self.levels.iter().enumerate() {
+            for (id, sql) in &level.view.defaults {
+                all.push((self.descend(Some(depth), usize::from(id.0) - 1, TriggerEvent::Insert)?, sql));
+            }
+        }
+        Ok(all)
+    }
+
+    /// Whether one of the views may show `ctid` or `xmin`.
+    pub fn shows_row_place(&self) -> bool {
+        self.levels
+            .iter()
+            .map(|it| it.view.sql.to_ascii_lowercase())
+            .any(|it| it.contains("ctid") || it.contains("xmin"))
+    }
+
+    /// Follows a written column down to the table, from the named view or from the level whose default it gets. A default needs
+    /// privileges only below its own view.
+    fn descend(&self, of_default: Option<usize>, mut position: usize, event: TriggerEvent) -> Result<usize> {
+        for (depth, Level { view, query, used, .. }) in
+            self.levels.iter().enumerate().skip(of_default.unwrap_or(0))
+        {
+            if of_default != Some(depth) {
+                self.binder.reads.requirements.with_use(*used, |it| {
+                    if event == TriggerEvent::Insert { &mut it.inserted } else { &mut it.updated }
+                        .get_or_insert_default()
+                        .push(position);
+                });
+            }
             position = query.columns[position].ok_or_else(|| {
                 let message = format!(
                     "cannot {} column \"{}\" of view \"{}\"",

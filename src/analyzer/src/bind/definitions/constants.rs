@@ -47,23 +47,23 @@ pub(super) fn with_renamed_labels(binder: &Binder, site: &Site, old: &Resolved, 
     })
 }
 
-/// The constants of a new definition that depend on the session's time zone, clock or order of dates, as texts that do not.
+/// The constants of a new definition that depend on the session's time zone, clock, DateStyle or IntervalStyle, as texts that do not.
 pub(super) fn without_session(binder: &Binder, site: &Site, written: &Resolved) -> Texts {
-    let elsewhere = |time_zone, now_us, date_order| CastStyle {
-        input: InputStyle { time_zone, now_us, date_order },
+    let elsewhere = |time_zone, now_us, date_order, spreads_sign| CastStyle {
+        input: InputStyle { time_zone, now_us, date_order, spreads_sign },
         ..CastStyle::clone(&binder.style)
     };
     let others = [
-        elsewhere(Zone::UTC, 0, DateOrder::Dmy),
-        elsewhere(Zone::Fixed(60), 3 * DAY_US / 2, DateOrder::Mdy),
-        elsewhere(Zone::UTC, 0, DateOrder::Ymd),
+        elsewhere(Zone::UTC, 0, DateOrder::Dmy, false),
+        elsewhere(Zone::Fixed(60), 3 * DAY_US / 2, DateOrder::Mdy, false),
+        elsewhere(Zone::UTC, 0, DateOrder::Ymd, true),
     ];
     found(binder, (site, written, false), |text, ty| {
         let texts: ArrayRef = Arc::new(StringArray::from(vec![text]));
         let value = may_change(ty).then(|| from_text(&texts, ty, &binder.style).ok())??;
         let is_same = |style: &CastStyle| from_text(&texts, ty, style).is_ok_and(|it| *it == *value);
         (!others.iter().all(is_same))
-            .then(|| Some(to_text_array(&value, ty, &binder.style).ok()?.value(0).to_owned()))?
+            .then(|| Some(to_text_array(&value, ty, &binder.style.portable()).ok()?.value(0).to_owned()))?
     })
 }
 

@@ -1,9 +1,10 @@
-//! Finds the names in a definition that can be resolved without a scope: those of types, and those of any object in a string
-//! constant.
+//! Finds the names in a definition that can be resolved without a scope: those of types and collations, and those of any object in a
+//! string constant.
 
 use super::printer::qualified;
 use crate::bind::names::relations::relation_name;
-use crate::bind::names::types::{TypeNames, can_be_hidden};
+use crate::bind::names::types::{TypeNames, can_be_hidden, constructed_type};
+use crate::bind::types::collations::collation_named;
 use datafusion::sql::sqlparser::ast::{
     self, ArrayElemTypeDef, DataType, Expr, TableFactor, VisitMut, VisitorMut,
 };
@@ -16,6 +17,7 @@ use quiver_parser::{
 use quiver_pg_catalog::dependencies::{Object, type_of_routine};
 use quiver_types::catalog::is_function;
 use quiver_types::oids::told_oid;
+use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
 /// Calls `respell` with the object of each name, and writes the schema and the name that it returns.
@@ -53,6 +55,52 @@ pub(super) fn visit<'n>(
         }
     });
     let _ = tree.visit(&mut Types { is_in_constant: false, ..types });
+}
+
+/// The names of all functions and types in a definition, without their schemas.
+pub(super) fn function_and_type_names(tree: &Expr) -> Vec<String> {
+    struct Names(BTreeSet<String>);
+    impl ast::Visitor for Names {
+        type Break = ();
+
+        fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<()> {
+            self.0.extend(match expr {
+                Expr::Function(call) => idents(&call.name).last().map(folded),
+                Expr::BinaryOp { op: ast::BinaryOperator::PGCustomBinaryOperator(name), .. } => {
+                    name.last().cloned()
+                }
+                Expr::Ceil { .. } | Expr::Floor { .. } | Expr::Substring { .. } => {
+                    Some(quiver_parser::column_name(expr))
+                }
+                Expr::Cast { data_type, .. } | Expr::TypedString(ast::TypedString { data_type, .. }) => {
+                    type_name(data_type)
+                }
+                _ => None,
+            });
+            ControlFlow::Continue(())
+        }
+
+        fn pre_visit_table_factor(&mut self, factor: &TableFactor) -> ControlFlow<()> {
+            if let TableFactor::Table { name, args: Some(_), .. } | TableFactor::Function { name, .. } =
+                factor
+            {
+                self.0.extend(idents(name).last().map(folded));
+            }
+            ControlFlow::Continue(())
+        }
+    }
+    let mut names = Names(BTreeSet::new());
+    let _ = ast::Visit::visit(tree, &mut names);
+    names.0.into_iter().collect()
+}
+
+/// The name of a type or of its elements, unless it is a keyword of the grammar.
+fn type_name(ty: &DataType) -> Option<String> {
+    match ty {
+        DataType::Array(ArrayElemTypeDef::SquareBracket(item, _)) => type_name(item),
+        DataType::Custom(name, _) => idents(name).last().map(folded),
+        _ => None,
+    }
 }
 
 /// The user-defined routine that a `regproc` or `regprocedure` constant names, unless a built-in one may be meant.
@@ -138,8 +186,21 @@ impl<'n, F: FnMut(Object) -> Option<(&'n str, &'n str)>> VisitorMut for Types<'_
     type Break = ();
 
     fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
+        if let Expr::Collate { collation, .. } = expr
+            && let Some(object) =
+                collation_named(self.database, self.path, collation).map(|it| Object::InSchema(it.oid()))
+            && let Some(current) = object.name(self.database)
+        {
+            *collation = self.new_name(object).unwrap_or_else(|| qualified(current));
+        }
         if let Expr::Cast { data_type, .. } | Expr::TypedString(ast::TypedString { data_type, .. }) = expr {
             self.data_type(data_type);
+        }
+        if let Expr::Function(call) = expr
+            && let Some(oid) = constructed_type(self.database, self.path, call)
+            && let Some(new) = self.new_name(Object::Type(oid))
+        {
+            call.name = new;
         }
         ControlFlow::Continue(())
     }

@@ -31,6 +31,8 @@ pub(in crate::bind) struct Notes {
     /// The names that refer to parameters of a routine, each with its number, such as `$1`, and whether the name is that of a field.
     pub(super) parameters: HashMap<Span, (String, bool)>,
     pub(super) calls: HashMap<Span, NotedCall>,
+    /// The user-defined operators, by the positions of their operands.
+    pub(super) operators: HashMap<[Span; 2], Object>,
     /// The string constants with the types as which they were read.
     pub(super) constants: Vec<(String, SqlType)>,
     /// The relations to whose row types row constructors are cast, by the position of each constructor's first item.
@@ -198,6 +200,15 @@ impl Binder {
             let conversions = given.iter().zip(taken).map(conversion).collect();
             notes.calls.extend(place_of(name).map(|place| (place, NotedCall { routine, conversions })));
             notes.uses.push(Use { relation: None, target: Target::Object(Object::Routine(routine)) });
+        });
+    }
+
+    /// Notes a user-defined operator, and its function unless that is built in.
+    pub(in crate::bind) fn note_operator(&self, operands: [&Expr; 2], operator: u32, routine: Option<u32>) {
+        self.note(|notes| {
+            notes.operators.insert(operands.map(Spanned::span), Object::InSchema(operator));
+            let used = routine.map(Object::Routine).into_iter().chain([Object::InSchema(operator)]);
+            notes.uses.extend(used.map(|it| Use { relation: None, target: Target::Object(it) }));
         });
     }
 

@@ -311,6 +311,46 @@ impl Printer<'_> {
         Some(())
     }
 
+    /// Writes a user-defined operator with its schema. That form has one precedence for all symbols, so it needs parentheses.
+    fn operator(&self, expr: &mut Expr) -> Option<()> {
+        let Expr::BinaryOp { left, op, right } = expr else { return None };
+        let noted =
+            Some(&self.notes.operators).filter(|it| !it.is_empty())?.get(&[left.span(), right.span()])?;
+        let (Object::InSchema(oid), (schema, symbol)) = (noted, noted.name(self.change.now)?) else {
+            return None;
+        };
+        for (side, ty) in
+            [left, right].into_iter().zip(self.change.now.objects.get(oid)?.operator()?.operands)
+        {
+            if !matches!(
+                **side,
+                Expr::Identifier(_)
+                    | Expr::CompoundIdentifier(_)
+                    | Expr::Value(_)
+                    | Expr::Nested(_)
+                    | Expr::Cast { .. }
+            ) {
+                **side = Expr::Nested(side.clone());
+            }
+            if let Some(data_type) = self.data_type(ty).filter(|_| self.form == Form::Aliased)
+                && !matches!(&**side, Expr::Cast { data_type: own, .. } if *own == data_type)
+            {
+                **side = Expr::Cast {
+                    kind: CastKind::DoubleColon,
+                    expr: side.clone(),
+                    data_type,
+                    array: false,
+                    format: None,
+                };
+            }
+        }
+        let named = ast::BinaryOperator::PGCustomBinaryOperator(vec![quote_ident(schema), symbol.to_owned()]);
+        if !matches!(std::mem::replace(op, named), ast::BinaryOperator::PGCustomBinaryOperator(_)) {
+            *expr = Expr::Nested(Box::new(expr.clone()));
+        }
+        Some(())
+    }
+
     /// Writes the name and the arguments of a call.
     fn call(&self, name: &mut ObjectName, args: &mut Vec<FunctionArg>) {
         for mut arg in std::mem::take(args) {
@@ -434,6 +474,16 @@ impl VisitorMut for Printer<'_> {
         ControlFlow::Continue(())
     }
 
+    /// Puts each WITH query after those that it reads.
+    fn post_visit_query(&mut self, query: &mut Query) -> ControlFlow<()> {
+        if let Some(with) = query.with.as_mut().filter(|it| it.recursive)
+            && let Some(ordered) = quiver_parser::in_dependency_order(with)
+        {
+            with.cte_tables = ordered.into_iter().cloned().collect();
+        }
+        ControlFlow::Continue(())
+    }
+
     fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<()> {
         self.remember_outputs(&select.projection);
         ControlFlow::Continue(())
@@ -476,6 +526,7 @@ impl VisitorMut for Printer<'_> {
         if self.parameter(expr).is_some() {
             return ControlFlow::Continue(());
         }
+        self.operator(expr);
         self.pad_row(expr);
         // `relation.function` is written as the call that it is.
         if let Expr::CompoundIdentifier(path) = expr

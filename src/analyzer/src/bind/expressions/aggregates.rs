@@ -3,7 +3,7 @@
 
 use super::calls::Call;
 use crate::bind::analyzer::Analyzer;
-use crate::bind::build::{boxed, collect, subquery_of, untyped};
+use crate::bind::build::{boxed, untyped};
 use crate::bind::clause::Clause;
 use crate::bind::functions::resolve::{no_function, undefined_function};
 use crate::bind::functions::{aggregates, overloads};
@@ -82,24 +82,10 @@ impl Analyzer<'_> {
 
     pub(in crate::bind) fn aggregate_call(&mut self, call: &Call<'_>) -> Result<Expr> {
         let params = self.in_clause(Clause::AggregateArgument, |this| this.aggregate_params(call))?;
-        let read = || {
-            params
-                .args
-                .iter()
-                .chain(params.filter.as_deref())
-                .chain(params.order_by.iter().map(|key| &key.expr))
-        };
-        // PostgreSQL computes such an aggregate over the rows of the outer query.
-        let mut subqueries = Vec::new();
-        read().for_each(|expr| collect(expr, |part| subquery_of(part).is_some(), &mut subqueries));
-        let plans = subqueries.iter().filter_map(subquery_of);
-        let (own, outer): (Vec<_>, Vec<_>) = plans
-            .flat_map(|it| quiver_exec::outer_columns(&it.subquery))
-            .partition(|column| self.scope.owner(column).is_some());
-        let reads_own = !own.is_empty() || read().any(Expr::any_column_refs);
-        if !reads_own && (!outer.is_empty() || read().any(Expr::contains_outer)) {
-            return Err(Error::unsupported("an aggregate of columns of an outer query"));
-        }
+        // The direct arguments of an ordered-set aggregate do not decide its level.
+        let args = params.args.iter().filter(|_| call.node.within_group.is_empty());
+        let keys = params.order_by.iter().map(|key| &key.expr);
+        let distance = self.innermost_level(args.chain(params.filter.as_deref()).chain(keys));
         let aggregate = match (&call.node.within_group[..], self.aggregate_named(&call.name)) {
             ([], Some(function)) if let Some(ty) = self.collated_extreme(&call.name, &params.args)? => {
                 let choose = |args, typing: &Typing<'_>| {
@@ -113,9 +99,7 @@ impl Analyzer<'_> {
             _ if is_hypothetical(call) => self.hypothetical_set(&call.name, params)?,
             (_, function) => self.ordered_set(call, function, params)?,
         };
-        self.scope.clause.allow_aggregate()?;
-        self.scope.has.aggregates = true;
-        Ok(aggregate)
+        self.aggregate_of_level(aggregate, distance)
     }
 
     /// The type of the argument, if a call is `min` or `max` in the order of a language.
@@ -180,7 +164,10 @@ impl Analyzer<'_> {
             }
         }
         if let Some(collector) = collector {
-            if let [key, _] = args.as_mut_slice() {
+            if let [key, value] = args.as_mut_slice() {
+                if let Expr::Literal(..) = value {
+                    *value = typing.adapt(std::mem::take(value), &SqlType::Text)?;
+                }
                 *key = self.json_key(std::mem::take(key))?;
             }
             let to_json = if collector.starts_with("jsonb") { "to_jsonb" } else { "to_json" };
@@ -284,6 +271,12 @@ impl Analyzer<'_> {
         if call.node.within_group.is_empty() {
             let message = format!("WITHIN GROUP is required for ordered-set aggregate {name}");
             return Err(Error::new(SqlState::WRONG_OBJECT_TYPE, message));
+        }
+        if !call.order_by.is_empty() {
+            return Err(Error::new(
+                SqlState::SYNTAX_ERROR,
+                "cannot use multiple ORDER BY clauses with WITHIN GROUP",
+            ));
         }
         let [key] = params.order_by.as_mut_slice() else {
             return Err(Error::unsupported("WITHIN GROUP with several keys"));

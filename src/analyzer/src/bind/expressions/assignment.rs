@@ -6,9 +6,9 @@ use crate::bind::operators::subscripts::{hstore_subscript, jsonb_subscript, posi
 use crate::bind::types::casts::cast_expr;
 use crate::bind::{Clause, WriteTarget};
 use datafusion::common::DFSchema;
-use datafusion::logical_expr::Expr;
+use datafusion::logical_expr::{Expr, lit};
 use datafusion::sql::sqlparser::ast::{self, AccessExpr, Subscript};
-use quiver_base::{Error, MultiArrays, Result, SqlState, SqlType};
+use quiver_base::{Error, MultiArrays, Result, Shape, SqlState, SqlType};
 use quiver_catalog::Column;
 use quiver_functions::{ArrayOperation, Step, assign_part};
 use quiver_parser::folded;
@@ -50,15 +50,32 @@ impl Analyzer<'_> {
             return cast_expr(new, &list, &column.ty, CastContext::Assignment, &style);
         }
         let value = self.expression(value, clause)?;
+        let is_slice = path.iter().any(|it| matches!(it, AccessExpr::Subscript(Subscript::Slice { .. })));
+        let part = if is_slice { &column.ty } else { &**item };
         let mut args =
-            vec![old, self.binder.assigned(value, schema, item, &column.name, CastContext::Assignment)?];
+            vec![old, self.binder.assigned(value, schema, part, &column.name, CastContext::Assignment)?];
+        let mut bound = |written: Option<&ast::Expr>| {
+            let Some(written) = written else { return Ok(lit(i64::MAX)) };
+            let (value, typing) = (self.expression(written, clause)?, self.binder.typing(schema));
+            typing.cast(position(value, &typing)?, &SqlType::Int4)
+        };
         for access in path {
-            let AccessExpr::Subscript(Subscript::Index { index }) = access else {
-                return Err(Error::unsupported("an assignment to a slice of a multidimensional array"));
-            };
-            args.push(position(self.expression(index, clause)?, &self.binder.typing(schema))?);
+            match access {
+                AccessExpr::Subscript(Subscript::Index { index }) => {
+                    args.extend(is_slice.then(|| lit(1)).into_iter().chain([bound(Some(index))?]));
+                }
+                AccessExpr::Subscript(Subscript::Slice { lower_bound, upper_bound, .. }) => {
+                    args.extend([bound(lower_bound.as_ref())?, bound(upper_bound.as_ref())?]);
+                }
+                AccessExpr::Dot(_) => {
+                    return Err(Error::new(
+                        SqlState::DATATYPE_MISMATCH,
+                        format!("{item} is not a composite type"),
+                    ));
+                }
+            }
         }
-        Ok(ArrayOperation::SetItem.call(args))
+        Ok(if is_slice { ArrayOperation::SetSlice } else { ArrayOperation::SetItem }.call(args))
     }
 
     /// As [`Self::with_part`], for a column of this name and type in which each step leads to a part of the one before.
@@ -127,6 +144,9 @@ Error::new(SqlState::UNDEFINED_COLUMN, message) })?;
                 Ok((Step::Path(argument(index)?), SqlType::Jsonb))
             }
             (Subscript::Index { index }, SqlType::Hstore) => Ok((Step::Key(argument(index)?), SqlType::Text)),
+            (Subscript::Index { index }, SqlType::Geometry(Shape::Point)) => {
+                Ok((Step::Coordinate(argument(index)?), SqlType::Float8))
+            }
             (_, SqlType::Hstore) => {
                 Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, "hstore allows only one subscript"))
             }

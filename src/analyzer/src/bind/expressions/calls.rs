@@ -5,7 +5,7 @@ use crate::bind::analyzer::Analyzer;
 use crate::bind::build::untyped;
 use crate::bind::functions::current_time;
 use crate::bind::functions::resolve::no_function;
-use crate::bind::names::types::can_be_hidden;
+use crate::bind::names::types::{can_be_hidden, constructed_type};
 use crate::bind::operators::binary::binary;
 use crate::bind::operators::{choices, records};
 use datafusion::logical_expr::expr::Sort;
@@ -21,7 +21,7 @@ use quiver_types::catalog::operator_function;
 use quiver_types::oids::type_of_oid;
 
 /// Types whose names are called to cast: `date(at)`.
-const CALLED_TYPES: [&str; 33] = [
+const CALLED_TYPES: [&str; 35] = [
     "bool",
     "bpchar",
     "cidr",
@@ -42,6 +42,8 @@ const CALLED_TYPES: [&str; 33] = [
     "regclass",
     "regconfig",
     "regnamespace",
+    "regoper",
+    "regoperator",
     "regproc",
     "regprocedure",
     "regrole",
@@ -177,6 +179,11 @@ pub(in crate::bind) fn plain_argument(arg: &FunctionArg) -> Option<&ast::Expr> {
 fn parameter_names(function: &str) -> Option<(&'static [&'static str], usize)> {
     Some(match function {
         "make_interval" => (&["years", "months", "weeks", "days", "hours", "mins", "secs"], 0),
+        "jsonb_insert" => (&["jsonb_in", "path", "replacement", "insert_after"], 3),
+        "jsonb_set" => (&["jsonb_in", "path", "replacement", "create_if_missing"], 3),
+        "jsonb_set_lax" => {
+            (&["jsonb_in", "path", "replacement", "create_if_missing", "null_value_treatment"], 3)
+        }
         "make_date" => (&["year", "month", "day"], 3),
         "make_time" => (&["hour", "min", "sec"], 3),
         "make_timestamp" => (&["year", "month", "mday", "hour", "min", "sec"], 6),
@@ -191,7 +198,9 @@ fn parameter_names(function: &str) -> Option<(&'static [&'static str], usize)> {
 fn default_value(parameter: &str) -> Expr {
     match parameter {
         "vars" => untyped("{}"),
-        "silent" => lit(false),
+        "silent" | "insert_after" => lit(false),
+        "create_if_missing" => lit(true),
+        "null_value_treatment" => untyped("use_json_null"),
         _ => lit(0),
     }
 }
@@ -210,6 +219,11 @@ impl Analyzer<'_> {
         }
         let analyzed = match &node.args {
             FunctionArguments::Subquery(query) => return self.array_subquery(query),
+            _ if let Some(oid) = constructed_type(&self.binder.database, &self.binder.search_path, node)
+                && let Some(ty) = self.binder.database.user_type(oid) =>
+            {
+                call.check_plain().and_then(|()| self.construct_range(&ty, call.args))
+            }
             FunctionArguments::List(_)
                 if (!call.has_star() || self.has_defined_aggregate(&call.name))
                     && let Some(found) = self.routine_call(
@@ -240,6 +254,17 @@ impl Analyzer<'_> {
         };
         // Errors about operators, literals and clauses in the arguments have places of their own.
         analyzed.map_err(|error| match error.state() {
+            SqlState::UNDEFINED_FUNCTION
+                if let [schema, _] = &idents(&node.name)[..]
+                    && let schema = folded(schema)
+                    && !matches!(schema.as_str(), "quiver" | "pg_temp")
+                    && self.binder.database.schema_named(&schema).is_none() =>
+            {
+                at_name(
+                    Error::new(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{schema}\" does not exist")),
+                    &node.name,
+                )
+            }
             SqlState::GROUPING_ERROR
             | SqlState::WINDOWING_ERROR
             | SqlState::UNDEFINED_FUNCTION
@@ -281,6 +306,9 @@ impl Analyzer<'_> {
         }
         if let Err(error) = call.check_plain() {
             let args = if call.has_star() { Vec::new() } else { self.arguments(name, call.args)? };
+            if set_returning::returns_set(name) {
+                return Err(error);
+            }
             // A function that does not exist is the first fault.
             return Err(self.typing().call(name, args).err().unwrap_or(error));
         }
@@ -300,6 +328,17 @@ impl Analyzer<'_> {
         }
         if self.scope.has.sets && name == "coalesce" {
             args.iter().try_for_each(|arg| choices::refuse_sets(arg, "COALESCE"))?;
+        }
+        // `name(row)` is another way to write `(row).name`, unless a function of that name takes the row.
+        if let [row] = args.as_slice()
+            && let Ok(SqlType::Record(record)) = self.typing().of(row)
+            && let Some(at) = record.fields.iter().position(|(field, _)| field == name)
+            && let [written] = idents(&call.node.name).as_slice()
+            && self.named_call(name, args.clone()).is_err()
+        {
+            self.scope.collation = self.scope.collation.field(at).clone();
+            self.binder.note_attribute(written, &record, at);
+            return records::field(row.clone(), name, &self.typing());
         }
         self.named_call(name, args)
     }

@@ -2,12 +2,12 @@
 
 use super::{bare, literals, rows};
 use crate::bind::analyzer::Analyzer;
-use crate::bind::build::{boxed, call, untyped};
+use crate::bind::build::{boxed, untyped};
 use crate::bind::functions::current_time;
 use crate::bind::legacy::{as_released_decimal, of_released_decimal};
 use crate::bind::types::casts::labelled;
 use crate::bind::types::collations::Derivation;
-use crate::bind::types::domains::checking_function;
+use crate::bind::types::domains::checked;
 use crate::bind::types::intervals::Fields;
 use datafusion::logical_expr::{Expr, TryCast};
 use datafusion::sql::sqlparser::ast::{self, ArrayElemTypeDef, DataType};
@@ -42,15 +42,15 @@ impl Analyzer<'_> {
             return self.typing().call("make_array", items);
         }
         let value = self.cast_to(operand, &to)?;
-        Ok(match types.domain(written).filter(|_| !self.binder.is_resolving()) {
-            Some(domain) => {
-                if domain.collation.is_some() {
-                    self.scope.collation = Derivation::stored(domain.collation.as_deref());
-                }
-                call(checking_function(self.binder, &domain)?, vec![value])
-            }
-            None => value,
-        })
+        if self.binder.database.domains.is_empty() || self.binder.is_resolving() {
+            return Ok(value);
+        }
+        if let Some(collation) = types.collation(written) {
+            self.scope.collation = Derivation::stored(Some(&collation));
+        }
+        // A cast to an array type keeps the dimensions of its operand.
+        let ty = if let DataType::Array(_) = written { self.typing().of(&value)? } else { to };
+        checked(self.binder, value, &ty, types.declared_domain(written))
     }
 
     /// TRY_CAST, which gives NULL for what Arrow cannot convert. PostgreSQL has none; released versions had it.

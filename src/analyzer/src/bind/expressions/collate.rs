@@ -5,11 +5,11 @@
 
 use crate::bind::analyzer::Analyzer;
 use crate::bind::clause::Clause;
-use crate::bind::types::collations::{Derivation, find_collation, is_collatable};
+use crate::bind::types::collations::{Derivation, collation_named, is_collatable};
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast;
-use quiver_base::{Result, SqlType};
+use quiver_base::{Error, Result, SqlType};
 
 impl Analyzer<'_> {
     /// Runs `read` apart from the current node, and returns the collation of the expressions that it has analysed.
@@ -46,13 +46,39 @@ impl Analyzer<'_> {
         })
     }
 
+    /// An operand of a comparison, or a key of ORDER BY. Only these may have a nondeterministic collation, which goes no further.
+    pub(in crate::bind) fn compared_value(&mut self, operand: &ast::Expr) -> Result<Expr> {
+        let mut bare = operand;
+        while let ast::Expr::Nested(inner) = bare {
+            bare = inner;
+        }
+        if let ast::Expr::Collate { expr, collation } = bare
+            && let Some(found) = collation_named(&self.binder.database, &self.binder.search_path, collation)
+            && !found.is_deterministic()
+            && !matches!(
+                self.scope.clause,
+                Clause::IndexExpression | Clause::IndexPredicate | Clause::Expiration
+            )
+        {
+            let (value, _) = self.collated(expr)?;
+            if is_collatable(&self.typing().of(&value)?) {
+                return self.meet(Derivation::Explicit(found)).map(|()| value);
+            }
+        }
+        self.expr(operand)
+    }
+
     /// `operand COLLATE name`.
     pub(super) fn collate(&mut self, operand: &ast::Expr, name: &ast::ObjectName) -> Result<Expr> {
         let value = self.expr(operand)?;
-        match find_collation(name, &self.typing().of(&value)?) {
+        match self.binder.collation(name, &self.typing().of(&value)?) {
             // The entries of an index go by bytes, as those that released versions have stored do.
             _ if self.is_stored
                 && matches!(self.scope.clause, Clause::IndexExpression | Clause::IndexPredicate) => {}
+            // This expression is compiled without its database.
+            Ok(collation) if self.scope.clause == Clause::Expiration && !collation.is_built_in() => {
+                return Err(Error::unsupported("a user-defined collation in a time to live"));
+            }
             Ok(collation) => self.scope.collation = Derivation::Explicit(collation),
             // Released versions accepted any name on any type.
             Err(_) if self.is_stored => {}
@@ -65,7 +91,7 @@ impl Analyzer<'_> {
     pub(super) fn collated_column(&mut self, path: &[ast::Ident]) -> Result<Expr> {
         let reference = self.column_or_variable(path)?;
         self.scope.collation = match self.declared_collation(path, &reference) {
-            Some(name) => Derivation::Explicit(find_collation(name, &self.typing().of(&reference)?)?)
+            Some(name) => Derivation::Explicit(self.binder.collation(name, &self.typing().of(&reference)?)?)
                 .seen_from_outside(),
             None => self.collation_of(&reference),
         };

@@ -160,6 +160,9 @@ impl Analyzer<'_> {
                 return self.in_subquery(left, query, all);
             }
             (ast::Expr::Subquery(query), ..) => {
+                if let Some(test) = self.quantified_row(left, symbol, all, query)? {
+                    return Ok(test);
+                }
                 let left = self.expr(left)?;
                 let items = self.compared_items(&left, symbol, query)?;
                 (left, items)

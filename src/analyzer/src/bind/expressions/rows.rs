@@ -14,7 +14,7 @@ use datafusion::sql::sqlparser::ast::{
     self, AccessExpr, BinaryOperator, FunctionArg, FunctionArgExpr, Ident, Subscript,
 };
 use quiver_base::{Error, Result, SqlState, SqlType};
-use quiver_parser::{folded, idents};
+use quiver_parser::{expanded_row, folded, idents};
 
 /// The most items of a row, as in PostgreSQL.
 const ITEMS_MAX: usize = 1_664;
@@ -54,7 +54,7 @@ pub(super) fn items<'e>(expr: &'e ast::Expr) -> Option<Vec<Item<'e>>> {
 /// The values of a row constructor that has no `relation.*`.
 pub fn row_values(expr: &ast::Expr) -> Option<Vec<&ast::Expr>> {
     let value = |item| match item {
-        Item::Value(value) => Some(value),
+        Item::Value(value) => expanded_row(value).is_none().then_some(value),
         Item::Columns(_) => None,
     };
     items(expr)?.into_iter().map(value).collect()
@@ -112,6 +112,10 @@ impl Analyzer<'_> {
                     let collation = self.collation_of(&value);
                     (value, collation)
                 })),
+                Item::Value(item) if let Some(row) = expanded_row(item) => {
+                    let fields = self.expanded_fields(row, self.scope.clause)?;
+                    values.extend(fields.into_iter().map(|it| (it.value, it.collation)));
+                }
                 Item::Value(item) => values.push(self.collated(item)?),
             }
             if values.len() > ITEMS_MAX {
@@ -201,6 +205,10 @@ impl Analyzer<'_> {
             }
             steps = rest;
             value = match step {
+                AccessExpr::Dot(ast::Expr::Identifier(it)) if it.quote_style.is_none() && it.value == "*" => {
+                    let message = "row expansion via \"*\" is not supported here";
+                    return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+                }
                 AccessExpr::Dot(ast::Expr::Identifier(written)) => {
                     let name = folded(written);
                     if let SqlType::Record(record) = self.typing().of(&value)?

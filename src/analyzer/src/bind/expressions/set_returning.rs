@@ -26,6 +26,8 @@ fn definition(function: &str) -> Option<(&'static [&'static str], &'static [&'st
     }
     Some(match function {
         "generate_series" => (&["generate_series_list"], &[]),
+        "pg_snapshot_xip" => (&["pg_snapshot_xip"], &[]),
+        "txid_snapshot_xip" => (&["txid_snapshot_xip"], &[]),
         "chunk_text" => (&["chunk_text_list"], &[]),
         "generate_subscripts" => (&["generate_subscripts_list"], &[]),
         "regexp_split_to_table" => (&["regexp_split_to_array"], &[]),

@@ -250,10 +250,40 @@ impl Analyzer<'_> {
         negated: bool,
     ) -> Result<Expr> {
         let (plan, equal) = self.equal_rows(items, query)?;
+        self.holds_for_any(&plan, equal, negated)
+    }
+
+    /// `(a, b) < ANY (SELECT c, d …)`, or ALL. `None` if the operand is no row constructor or the operator no comparison.
+    pub(super) fn quantified_row(
+        &mut self,
+        operand: &ast::Expr,
+        symbol: &str,
+        all: bool,
+        query: &ast::Query,
+    ) -> Result<Option<Expr>> {
+        use BinaryOperator::{Eq, Gt, GtEq, Lt, LtEq, NotEq};
+        let Some(items) = rows::items(operand) else { return Ok(None) };
+        let Some(op) = [Eq, NotEq, Lt, LtEq, Gt, GtEq].into_iter().find(|it| it.to_string() == symbol) else {
+            return Ok(None);
+        };
+        // Released versions compare the row as one value with a single column of rows.
+        let rows = self.subquery_rows(query)?;
+        if rows.names.len() == 1
+            && matches!(SqlType::of_field(rows.plan.schema().field(0)), Some(SqlType::Record(_)))
+        {
+            return Ok(None);
+        }
+        let own = self.row_items(items)?;
+        self.meet(Derivation::of_row(rows.outer_collations()))?;
+        let (plan, test) = self.compared_with_rows(own, &op, rows.plan)?;
+        self.holds_for_any(&plan, if all { !test } else { test }, all).map(Some)
+    }
+
+    /// True if a test holds for a row of a plan, NULL if it may, and false otherwise.
+    fn holds_for_any(&self, plan: &LogicalPlan, test: Expr, negated: bool) -> Result<Expr> {
         let some_row = |test| self.for_clause(subquery_forms::existence(filter(plan.clone(), test)?, false));
         let unknown = self.typing().adapt(null(), &SqlType::Bool)?;
-        let branches =
-            [(some_row(equal.clone())?, lit(!negated)), (some_row(equal.is_not_false())?, unknown)];
+        let branches = [(some_row(test.clone())?, lit(!negated)), (some_row(test.is_not_false())?, unknown)];
         let branches = branches.map(|(when, then)| (Box::new(when), Box::new(then)));
         Ok(Expr::Case(Case::new(None, branches.into(), Some(Box::new(lit(negated))))))
     }

@@ -171,7 +171,8 @@ fn values_within(expr: Expr) -> Result<Expr> {
     Ok(replaced.map_err(from_datafusion)?.data)
 }
 
-fn joined(within: InSubquery, schema: &dyn ExprSchema) -> Result<Expr> {
+fn joined(mut within: InSubquery, schema: &dyn ExprSchema) -> Result<Expr> {
+    *within.expr = values_within(*within.expr)?;
     // The engine's join for NOT IN wants a column at its left.
     let has_column = !within.negated || within.expr.any_column_refs();
     if has_column && !is_correlated(&within.subquery.subquery) {

@@ -188,7 +188,16 @@ impl Analyzer<'_> {
         let offsets = || edges.iter().filter_map(|(_, offset)| *offset);
         let is_count =
             |offset| number_text(offset).is_some_and(|text| text.bytes().all(|byte| byte.is_ascii_digit()));
+        // The engine refuses a frame that is always empty.
+        let counts =
+            edges.map(|(_, offset)| offset.and_then(number_text).and_then(|it| it.parse::<u64>().ok()));
+        let is_empty = match (edges[0].0, edges[1].0) {
+            (Edge::Before, Edge::Before) => counts[0] < counts[1],
+            (Edge::After, Edge::After) => counts[0] > counts[1],
+            _ => false,
+        };
         if excluded.is_none()
+            && !is_empty
             && offsets().all(|offset| frame.units != WindowFrameUnits::Range && is_count(offset))
         {
             return Ok(None);

@@ -2,13 +2,14 @@
 //! argument as an ordinary array, and thereby refuses a value of several dimensions.
 
 use crate::bind::operators::binary::binary;
-use crate::bind::types::dimensions::{common_dimensions, is_multi};
+use crate::bind::operators::choices;
+use crate::bind::types::dimensions::{common_dimensions, is_literal_with_sub_arrays, is_multi, is_nested};
 use crate::bind::types::typing::Typing;
 use arrow::array::Array;
 use datafusion::common::ScalarValue;
-use datafusion::logical_expr::Expr;
+use datafusion::logical_expr::{Case, Expr};
 use datafusion::sql::sqlparser::ast::BinaryOperator;
-use quiver_base::{Result, SqlType};
+use quiver_base::{Error, Result, SqlType};
 use quiver_functions::ArrayOperation;
 use quiver_types::without_modifier;
 
@@ -17,7 +18,7 @@ use quiver_types::without_modifier;
 const WITH_ANY_DIMENSIONS: &[&str] = &[
     "array_dims", "array_length", "array_lower", "array_ndims", "array_to_json", "array_upper", "cardinality", "coalesce",
     "concat", "concat_ws", "format", "generate_subscripts_list", "greatest", "least", "make_array", "nullif", "num_nonnulls",
-    "num_nulls", "pg_typeof", "quote_literal", "quote_nullable", "to_json", "to_jsonb",
+    "num_nulls", "pg_typeof", "quote_literal", "quote_nullable", "to_json", "to_jsonb", "json_object", "jsonb_object",
 ];
 
 pub(super) fn function(name: &str, args: &[Expr], typing: &Typing<'_>) -> Result<Option<Expr>> {
@@ -28,6 +29,27 @@ pub(super) fn function(name: &str, args: &[Expr], typing: &Typing<'_>) -> Result
             if common_dimensions([left, right], &types).is_some() {
                 return binary(&BinaryOperator::StringConcat, left.clone(), right.clone(), typing).map(Some);
             }
+        }
+        ("array_position" | "array_positions", [array, item, ..])
+            if is_nested(&typing.of(array)?) && !typing.of(item)?.is_array() =>
+        {
+            return Err(Error::unsupported("searching for elements in multidimensional arrays"));
+        }
+        ("array_larger" | "array_smaller", [_, _]) => {
+            let args = super::resolve::arguments(name, args.to_vec(), typing)?.args;
+            let are_known = args[0].clone().is_not_null().and(args[1].clone().is_not_null());
+            let extreme = typing.call(if name == "array_larger" { "greatest" } else { "least" }, args)?;
+            return choices::case(
+                Case::new(None, vec![(Box::new(are_known), Box::new(extreme))], None),
+                typing,
+            )
+            .map(Some);
+        }
+        ("json_object" | "jsonb_object", _) if args.iter().any(is_literal_with_sub_arrays) => {
+            let texts = SqlType::MultiArray(Box::new(SqlType::Text));
+            let adapted =
+                args.iter().map(|it| typing.adapt(it.clone(), &texts)).collect::<Result<Vec<_>>>()?;
+            return (adapted != args).then(|| typing.call(name, adapted)).transpose();
         }
         _ => {}
     }

@@ -101,7 +101,8 @@ impl Typing<'_> {
         }
         let Some(func) = self.binder.function(name) else {
             let types: Vec<SqlType> = self.all_of(&args)?.iter().map(without_modifier).collect();
-            return Err(resolve::no_function(name, &types));
+            return super::support::function(name, &args, self)?
+                .ok_or_else(|| resolve::no_function(name, &types));
         };
         let func = self.binder.functions.stable_form(&func, &args).unwrap_or(func);
         let (func, args) = exact_form(func, args, self)?;

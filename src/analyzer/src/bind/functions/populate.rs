@@ -2,6 +2,7 @@
 
 use super::resolve;
 use crate::bind::build::call;
+use crate::bind::types::domains::{checked, checked_type};
 use crate::bind::types::typing::Typing;
 use datafusion::logical_expr::Expr;
 use quiver_base::{Error, Result, SqlState, SqlType};
@@ -12,10 +13,11 @@ pub(super) fn function(name: &str, args: &[Expr], typing: &Typing<'_>) -> Result
     }
     let args = resolve::arguments(name, args.to_vec(), typing)?.args;
     match typing.of(&args[0])? {
-        SqlType::Record(row) if row.oid.is_none() => {
-            Err(Error::unsupported(format!("{name} with an anonymous row")))
+        ty @ SqlType::Record(_) => {
+            let declared = checked_type(&args[0]);
+            checked(typing.binder, call(quiver_functions::populate(&ty, typing.style), args), &ty, declared)
+                .map(Some)
         }
-        ty @ SqlType::Record(_) => Ok(Some(call(quiver_functions::populate(&ty, typing.style), args))),
         _ => Err(Error::new(
             SqlState::DATATYPE_MISMATCH,
             format!("first argument of {name} must be a row type"),

@@ -68,7 +68,8 @@ pub(in crate::bind) struct Relation {
     pub has_alias: bool,
     /// Whether an outer join may have no row of it.
     pub is_nullable: bool,
-    /// By position, the values that stand for columns: NULLs and parameters without a type, and the select list of a view that is written to.
+    /// By position, the values that stand for columns: NULLs and parameters without a type, the select list of a view that is written to,
+    /// and the merged columns of `USING (…) AS alias`.
     pub untyped: Vec<(usize, Expr)>,
     /// Its position among the statement's requirements, if reading its columns needs a privilege.
     pub used: Option<usize>,
@@ -195,6 +196,8 @@ pub(in crate::bind) struct Scope {
     pub windows: Vec<(String, WindowSpec)>,
     /// Which kinds of calls its expressions have.
     pub has: Calls,
+    /// The aggregates of its rows that stand in subqueries, each with the column by which the subquery reads it.
+    pub passed_aggregates: Vec<(Column, Expr)>,
     /// The subqueries of its targets, as they are written and as they are planned.
     pub subqueries: Vec<(Query, AnalyzedQuery)>,
     /// The relations whose rows it locks.
@@ -222,6 +225,7 @@ impl Default for Scope {
             clause: Clause::Select,
             windows: Vec::new(),
             has: Calls::default(),
+            passed_aggregates: Vec::new(),
             subqueries: Vec::new(),
             locked: Locked::default(),
             locked_scans: Vec::new(),

@@ -1,7 +1,9 @@
 //! Names of types: those that everybody has, then those that statements made, along search_path.
 
 use super::relations::{RelationName, relation_name};
-use datafusion::sql::sqlparser::ast::{ArrayElemTypeDef, DataType, ObjectNamePart};
+use datafusion::sql::sqlparser::ast::{
+    ArrayElemTypeDef, DataType, Function, FunctionArguments, ObjectNamePart,
+};
 use quiver_base::{Error, RecordType, Result, SqlType};
 use quiver_catalog::{Composite, Database, Domain, UserType, row_within};
 use quiver_parser::{sql_type, sql_type_or};
@@ -25,16 +27,16 @@ impl TypeNames {
 
     /// The type that a name in a statement stands for; 42704 if there is none.
     pub fn sql_type(&self, ty: &DataType) -> Result<SqlType> {
-        if let DataType::Array(ArrayElemTypeDef::SquareBracket(item, _)) = ty
-            && self.domain(item).is_some()
+        if let DataType::Array(_) = ty
+            && let Some(domain) = self.domain(item_type(ty)).filter(|it| it.base.is_array())
         {
-            return Err(Error::unsupported(format!("an array of the domain {item}")));
+            return Err(Error::unsupported(format!("an array of the array domain {}", domain.name)));
         }
         let found = sql_type_or(ty, &|name| {
             let name = relation_name(name, &self.database.name).ok()?;
             let (database, path) = (&*self.database, &self.search_path);
             find_type(database, path, &name)
-                .map(|it| SqlType::Enum(Box::new(it.ty.clone())))
+                .and_then(|it| database.user_type(it.ty.oid))
                 .or_else(|| Some(find_domain(database, path, &name)?.base.clone()))
                 .or_else(|| added_type(database, path, &name))
                 .or_else(|| Some(SqlType::Record(Box::new(row_type(database, path, &name)?))))
@@ -94,6 +96,16 @@ impl TypeNames {
         self.database.composites.get(&row_type(&self.database, &self.search_path, name)?.oid?).cloned()
     }
 
+    /// The oid of a type that is a domain or an array of a domain.
+    pub fn declared_domain(&self, ty: &DataType) -> Option<u32> {
+        Some(self.domain(item_type(ty))?.oid + u32::from(matches!(ty, DataType::Array(_))))
+    }
+
+    /// The collation of such a type.
+    pub fn collation(&self, ty: &DataType) -> Option<String> {
+        self.domain(item_type(ty))?.collation.clone()
+    }
+
     /// The domain that a name in a statement stands for.
     pub fn domain(&self, ty: &DataType) -> Option<Arc<Domain>> {
         let DataType::Custom(name, _) = ty else { return None };
@@ -103,6 +115,29 @@ impl TypeNames {
         let name = relation_name(name, &self.database.name).ok()?;
         find_domain(&self.database, &self.search_path, &name).cloned()
     }
+}
+
+/// The name of a type without its brackets.
+fn item_type(ty: &DataType) -> &DataType {
+    if let DataType::Array(ArrayElemTypeDef::SquareBracket(item, _)) = ty { item_type(item) } else { ty }
+}
+
+/// The user-defined range type or multirange type that a call constructs. A built-in function hides a constructor, and so does a
+/// routine of the type's schema that has as many parameters as the call has arguments.
+pub(in crate::bind) fn constructed_type(
+    database: &Database,
+    path: &[String],
+    call: &Function,
+) -> Option<u32> {
+    // Range types have the lowest oids.
+    database.types.get_min()?.1.range.as_ref()?;
+    let FunctionArguments::List(list) = &call.args else { return None };
+    let name = relation_name(&call.name, &database.name).ok()?;
+    let found = find_type(database, path, &name).filter(|it| it.range.is_some())?;
+    let mut routines = database.routines.named(&name.name);
+    let is_hidden = name.schema.is_none() && quiver_types::catalog::is_function(&name.name)
+        || routines.any(|it| it.schema == found.schema && it.inputs().count() == list.args.len());
+    (!is_hidden).then_some(found.ty.oid)
 }
 
 /// A built-in type that earlier releases lacked. A database may have a domain in its place, which therefore takes precedence.
@@ -125,7 +160,9 @@ fn added_type(database: &Database, path: &[String], name: &RelationName) -> Opti
 
 /// The built-in types that came after composite types. `path` or `line` may well name one of those, or the rows of a table.
 pub(in crate::bind) fn can_be_hidden(ty: &SqlType) -> bool {
-    ty.is_specialized() && !matches!(ty, SqlType::Inet | SqlType::Cidr | SqlType::Range(_))
+    ty.is_specialized()
+        && !matches!(ty, SqlType::Inet | SqlType::Cidr | SqlType::Range(_))
+        && ty.defined_range().is_none()
 }
 
 /// A composite type or the row type of a relation.
@@ -141,7 +178,7 @@ fn row_type(database: &Database, path: &[String], name: &RelationName) -> Option
     Some(RecordType { oid: Some(oids::row_type(id.0)), fields })
 }
 
-/// An enum by name, along the search path.
+/// An enum, range or multirange type by name, along the search path.
 pub fn find_type<'a>(
     database: &'a Database,
     path: &[String],

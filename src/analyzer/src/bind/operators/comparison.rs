@@ -45,6 +45,9 @@ impl Typing<'_> {
             return Err(no_operator(operator, &a, &b));
         }
         records::check_alike(&a, &b)?;
+        if let SqlType::Record(_) = a {
+            keys::check_comparable(&a, "a comparison function")?;
+        }
         if a != b && [&a, &b].contains(&&SqlType::Citext) {
             return self.pair(self.cast(left, &SqlType::Text)?, self.cast(right, &SqlType::Text)?, operator);
         }

@@ -20,6 +20,7 @@ const RESOLVERS: &[Resolver] = &[
     functions::bm25::operator,
     functions::maxsim::operator,
     functions::overloads::operator,
+    super::images::operator,
 ];
 
 /// The call that the first resolver finds.

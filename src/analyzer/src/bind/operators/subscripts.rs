@@ -5,7 +5,7 @@ use crate::bind::types::dimensions::{is_multi, is_nested};
 use crate::bind::types::typing::Typing;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{Expr, lit};
-use quiver_base::{Error, MultiArrays, Result, SqlState, SqlType};
+use quiver_base::{Error, MultiArrays, Result, Shape, SqlState, SqlType};
 use quiver_functions::{ArrayOperation, json_operator, overload};
 use quiver_types::{is_integer, is_number, is_text, without_modifier};
 
@@ -54,6 +54,9 @@ pub(in crate::bind) fn slice(value: Expr, lower: Expr, upper: Expr, typing: &Typ
     }
     if typing.of(&value)? == SqlType::Hstore {
         return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, "hstore allows only one subscript"));
+    }
+    if let SqlType::Geometry(Shape::Point | Shape::Lseg | Shape::Box | Shape::Line) = typing.of(&value)? {
+        return Err(Error::unsupported("a slice of a geometric value"));
     }
     typing.call(
         "array_slice_pg",

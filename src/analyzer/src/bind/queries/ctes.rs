@@ -22,7 +22,7 @@ use datafusion::sql::sqlparser::ast::{self, Query, SetExpr, SetOperator, visit_r
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_exec::{WorkTable, is_volatile, locks_rows, shared_input, shared_query};
 use quiver_functions::typed_as;
-use quiver_parser::{at_span, folded};
+use quiver_parser::{at_span, folded, in_dependency_order, relations_read};
 use quiver_types::{from_datafusion, holds_numerics, to_datafusion, without_modifier};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::ops::ControlFlow;
@@ -31,16 +31,43 @@ use std::sync::Arc;
 impl Analyzer<'_> {
     /// Makes the queries of a WITH readable. `query` is the one that has the WITH, unless that is a statement that writes.
     pub(super) fn with(&mut self, with: &ast::With, query: Option<&Query>) -> Result<()> {
+        // A definition is stored in a valid order. In one of a released version, the name of a later query means a table.
+        if self.is_stored {
+            return self.with_queries(with.cte_tables.iter().collect(), with.recursive, query);
+        }
+        if let Some(ordered) = in_dependency_order(with) {
+            return self.with_queries(ordered, with.recursive, query);
+        }
+        // Released versions take the name of a later query for that of a table, which is valid if the table exists.
+        self.with_queries(with.cte_tables.iter().collect(), true, query).map_err(|error| {
+            match error.state() {
+                SqlState::UNDEFINED_TABLE | SqlState::UNDEFINED_COLUMN => Error::new(
+                    SqlState::FEATURE_NOT_SUPPORTED,
+                    "mutual recursion between WITH items is not implemented",
+                ),
+                _ => error,
+            }
+        })
+    }
+
+    fn with_queries(
+        &mut self,
+        ctes: Vec<&ast::Cte>,
+        is_recursive: bool,
+        query: Option<&Query>,
+    ) -> Result<()> {
         let first = self.ctes.len();
-        for cte in &with.cte_tables {
+        for cte in ctes {
             let name = folded(&cte.alias.name);
             if self.ctes[first..].iter().any(|known| known.name == name) {
                 let message = format!("WITH query name \"{name}\" specified more than once");
                 return Err(at_span(Error::new(SqlState::DUPLICATE_ALIAS, message), cte.alias.name.span));
             }
             let known = self.ctes.len();
-            let mut rows = match with.recursive {
-                true => self.recursive(cte, &name)?,
+            let mut rows = match is_recursive {
+                true => self
+                    .recursive(cte, &name)
+                    .map_err(|error| misplaced_reference(error, &cte.query, &name))?,
                 false => self.relation_query(&cte.query)?,
             };
             self.ctes.truncate(known);
@@ -90,7 +117,13 @@ impl Analyzer<'_> {
 
     /// A query of WITH RECURSIVE, which may read itself.
     fn recursive(&mut self, cte: &ast::Cte, name: &str) -> Result<AnalyzedQuery> {
-        let query = cte.query.as_ref();
+        let mut query = cte.query.as_ref();
+        while let Query { body, with: None, order_by: None, limit_clause: None, fetch: None, locks, .. } =
+            query
+            && let (SetExpr::Query(inner), []) = (body.as_ref(), locks.as_slice())
+        {
+            query = inner;
+        }
         let is_own = |relation: &ast::ObjectName| matches!(quiver_parser::idents(relation).as_slice(), [only] if folded(only) == name);
         let names_itself = |relation: &ast::ObjectName| {
             if is_own(relation) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
@@ -132,7 +165,7 @@ impl Analyzer<'_> {
         let rows = AnalyzedQuery { collations: first.collations.clone(), ..AnalyzedQuery::new(plan, names) };
         self.ctes.push(Cte { name: name.to_owned(), rows, is_step: true, once: None });
         let next = self.body(right, &[], Untyped::Kept)?;
-        if !check_term(&next.plan, &own, name).map_err(from_datafusion)? {
+        if !check_term(&next.plan, right, &own, name).map_err(from_datafusion)? {
             // The name meant a WITH query further in.
             let mut rows =
                 self.set_operation(SetOperator::Union, quantifier, first, next, Untyped::AsText)?;
@@ -176,6 +209,24 @@ impl Analyzer<'_> {
     }
 }
 
+/// Replaces the error for an unknown table with 42P19, if a query of WITH RECURSIVE reads itself outside of a recursive term.
+fn misplaced_reference(error: Error, query: &Query, name: &str) -> Error {
+    let is_among = |read: Vec<String>| read.iter().any(|it| it == name);
+    let within = |part| format!("recursive reference to query \"{name}\" must not appear within {part}");
+    let message = match query.body.as_ref() {
+        _ if error.state() != SqlState::UNDEFINED_TABLE || !is_among(relations_read(query)) => return error,
+        SetExpr::SetOperation { op: SetOperator::Union, left, .. } => match is_among(relations_read(left)) {
+            true => within("its non-recursive term"),
+            false if is_among(relations_read(&query.with)) => within("a subquery"),
+            false => return error,
+        },
+        _ => format!(
+            "recursive query \"{name}\" does not have the form non-recursive-term UNION [ALL] recursive-term"
+        ),
+    };
+    Error::new(SqlState::INVALID_RECURSION, message)
+}
+
 /// The fields of both terms must be alike in all that they say: each says its SQL type and nothing more. A term that may have a
 /// union is forced to, as the union's operator keeps what its logical fields have dropped.
 fn with_plain_fields(term: LogicalPlan, is_forced: bool) -> Result<LogicalPlan> {
@@ -193,7 +244,7 @@ fn with_plain_fields(term: LogicalPlan, is_forced: bool) -> Result<LogicalPlan> 
 
 /// Whether a term reads the work table of this name. 42P19 where PostgreSQL cannot say what the rows of one step are: each of them has to be used once, by itself.
 /// Released versions accept an outer join or an aggregate over these rows, so that stays valid where a step without rows can end the query.
-fn check_term(term: &LogicalPlan, name: &str, written: &str) -> DfResult<bool> {
+fn check_term(term: &LogicalPlan, tree: &SetExpr, name: &str, written: &str) -> DfResult<bool> {
     let refused = |what: &str| {
         let message = format!("recursive reference to query \"{written}\" must not appear {what}");
         Err(to_datafusion(Error::new(SqlState::INVALID_RECURSION, message)))
@@ -202,7 +253,8 @@ fn check_term(term: &LogicalPlan, name: &str, written: &str) -> DfResult<bool> {
     if all > outside {
         return refused("within a subquery");
     }
-    if all > 1 {
+    // A WITH query within the term may hold the one reference, and be read several times.
+    if all > 1 && relations_read(tree).iter().filter(|it| *it == written).count() != 1 {
         return refused("more than once");
     }
     let is_unfiltered = |side: &LogicalPlan| {

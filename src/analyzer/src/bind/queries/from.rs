@@ -2,6 +2,7 @@
 
 use crate::bind::analyzer::{AnalyzedQuery, Analyzer, Untyped};
 use crate::bind::build::{alias, join, one_row, subquery};
+use crate::bind::clause::Clause;
 use crate::bind::context::Stored;
 use crate::bind::names::relations::relation_name;
 use crate::bind::names::scope::{Relation, Source, Visible};
@@ -206,7 +207,7 @@ impl Analyzer<'_> {
                 self.scope.barred.extend(&earlier.visible.relations);
             }
         }
-        let mut rows = read(self)?;
+        let mut rows = self.in_clause(Clause::FromFunction, read)?;
         let has_left_side = !std::mem::take(&mut self.scope.visible).relations.is_empty();
         self.scope.barred.clear();
         // The engine knows the right side of a lateral join by this node.
@@ -234,7 +235,7 @@ impl Analyzer<'_> {
         if let Some(at) =
             self.ctes.iter().rposition(|cte| written.schema.is_none() && cte.name == written.name)
         {
-            self.scope.locked.refuse_with_query(&called)?;
+            self.scope.locked.refuse_named(&called, "a WITH query")?;
             return self.derived(self.with_query_rows(at), Some(called), given, Source::Query);
         }
         if written.schema.is_none()
@@ -318,7 +319,7 @@ impl Analyzer<'_> {
     }
 
     /// 42712: two relations of one FROM may not have one name, unless they are tables of two schemas.
-    fn check_names(&self, left: &Visible, right: &Visible) -> Result<()> {
+    pub(super) fn check_names(&self, left: &Visible, right: &Visible) -> Result<()> {
         for relation in right.relations.iter().map(|at| &self.scope.relations[*at]) {
             let clashes = |other: &Relation| {
                 let differ = match (&other.source, &relation.source) {

@@ -4,12 +4,13 @@ use super::from::scan;
 use super::read_parquet::READ_PARQUET;
 use super::set_returning::lift_sets;
 use crate::bind::analyzer::{AnalyzedQuery, Analyzer};
-use crate::bind::build::{UniqueNames, boxed, column, one_row, project, untyped};
+use crate::bind::build::{UniqueNames, boxed, column, computed_once, one_row, project, untyped};
 use crate::bind::clause::Clause;
 use crate::bind::expressions::calls::{function_name, plain_argument};
 use crate::bind::expressions::set_returning::{lists, populated, populated_kind, returns_set, unnested};
 use crate::bind::operators::{choices, records};
 use crate::bind::types::casts::cast_expr;
+use crate::bind::types::domains::checked;
 use datafusion::catalog::TableFunctionArgs;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::expr::Case;
@@ -21,6 +22,7 @@ use datafusion::sql::sqlparser::ast::{
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_functions::fixed_type;
 use quiver_parser::{ROWS_FROM, folded, idents};
+use quiver_types::oids::told_oid;
 use quiver_types::{CastContext, from_datafusion};
 use std::borrow::Cow;
 use std::cell::Cell;
@@ -175,10 +177,28 @@ impl Analyzer<'_> {
         self.scope.clause = Clause::FromFunction;
         let is_alone = functions.calls.len() == 1;
         let (mut names, mut values, mut all_lists) = (Vec::new(), Vec::new(), Vec::new());
+        let mut input = one_row();
         for call in &functions.calls {
             if let Some(found) = self.routine_call(&call.written, &call.args, false)? {
                 if !is_alone {
-                    return Err(Error::unsupported("a user-defined function beside others in ROWS FROM"));
+                    // A stored definition cannot follow changes of a row type here, because its aliases go by position.
+                    if self.binder.is_resolving()
+                        && let SqlType::Record(row) = found.result()
+                    {
+                        self.binder.note_row_cast(&[], row);
+                        for name in idents(&call.written).iter().take(1) {
+                            (0..row.fields.len()).for_each(|at| self.binder.note_attribute(name, row, at));
+                        }
+                    }
+                    let (mut list, mut only_name) = self.routine_array(found, &call.definitions)?;
+                    input = computed_once(input, &mut list, &format!("returned rows {}", all_lists.len()))?;
+                    let typing = self.binder.typing(input.schema().as_ref());
+                    for (name, value) in records::fields(unnested(list.clone(), &typing)?, &typing)? {
+                        names.push(only_name.take().unwrap_or(name));
+                        values.push(value);
+                    }
+                    all_lists.push(list);
+                    continue;
                 }
                 functions.has_record_routine.set(found.gives_records());
                 self.binder.note_returned(found.result());
@@ -237,11 +257,11 @@ impl Analyzer<'_> {
             all_lists.extend(lists);
         }
         if functions.ordinality {
-            let typing = self.typing();
+            let typing = self.binder.typing(input.schema().as_ref());
             names.push("ordinality".to_owned());
             values.push(unnested(typing.call("ordinals_list", all_lists)?, &typing)?);
         }
-        let input = lift_sets(one_row(), &mut values)?;
+        let input = lift_sets(input, &mut values)?;
         let mut taken = UniqueNames::beside(&input);
         let values =
             values.into_iter().zip(&names).map(|(value, name)| value.alias(taken.claim(name))).collect();
@@ -316,12 +336,29 @@ impl Analyzer<'_> {
                 Outputs { columns, lists: lists.into_iter().map(|(_, list)| list).collect() }
             }
         };
-        match call.definitions.is_empty() {
-            true => Ok(outputs),
-            false => {
-                syntax_error("a column definition list is only allowed for functions returning \"record\"")
+        match &outputs.columns[..] {
+            _ if call.definitions.is_empty() => Ok(outputs),
+            [(None, row)] if matches!(typing.of(row)?, SqlType::Record(it) if it.oid.is_none()) => {
+                Ok(Outputs { columns: self.defined_fields(call, row.clone())?, lists: outputs.lists })
+            }
+            _ => syntax_error("a column definition list is only allowed for functions returning \"record\""),
+        }
+    }
+
+    /// The fields of an anonymous row under the names of a column definition list; 42804 unless they have its types.
+    fn defined_fields(&self, call: &Call<'_>, row: Expr) -> Result<Vec<(Option<String>, Expr)>> {
+        let (typing, types) = (self.typing(), self.binder.type_names());
+        let (fields, mut columns) = (records::fields(row, &typing)?, Vec::new());
+        for ((name, written), (_, value)) in call.definitions.iter().zip(&fields) {
+            if told_oid(&types.sql_type(written)?) == told_oid(&typing.of(value)?) {
+                columns.push((Some(folded(name)), value.clone()));
             }
         }
+        if columns.len() < fields.len().max(call.definitions.len()) {
+            let message = "function return row and query-specified return row do not match";
+            return Err(Error::new(SqlState::DATATYPE_MISMATCH, message));
+        }
+        Ok(columns)
     }
 
     /// `json_to_recordset(x) AS t(a int)`: each column is a member of each item, cast.
@@ -341,15 +378,16 @@ impl Analyzer<'_> {
             item = unnested(lists[0].clone(), &typing)?;
         }
         let types = self.binder.type_names();
-        let column = |(name, ty): &(&Ident, &DataType)| {
-            let (name, ty) = (folded(name), types.sql_type(ty)?);
+        let column = |(name, written): &(&Ident, &DataType)| {
+            let (name, ty) = (folded(name), types.sql_type(written)?);
+            let checked = |value| checked(self.binder, value, &ty, types.declared_domain(written));
             if let SqlType::Record(_) = ty.leaf() {
                 self.binder.reads.note_all();
                 let member = typing.call("record_json", vec![item.clone(), untyped(name.clone())])?;
                 let base = typing.adapt(lit(ScalarValue::Null), &ty)?;
                 return Ok((
                     Some(name),
-                    quiver_functions::populate(&ty, typing.style).udf().call(vec![base, member]),
+                    checked(quiver_functions::populate(&ty, typing.style).udf().call(vec![base, member]))?,
                 ));
             }
             let function = match &ty {
@@ -361,7 +399,7 @@ impl Analyzer<'_> {
             let member = typing.call(function, vec![item.clone(), untyped(name.clone())])?;
             // A value that is too long for its column is an error, as it is in an INSERT.
             let value = cast_expr(member, &SqlType::Text, &ty, CastContext::Assignment, typing.style)?;
-            Ok((Some(name), value))
+            Ok((Some(name), checked(value)?))
         };
         Ok(Outputs { columns: call.definitions.iter().map(column).collect::<Result<_>>()?, lists })
     }

@@ -23,6 +23,7 @@ use quiver_base::{Error, Result, SqlState};
 use quiver_catalog::ConstraintKind;
 use quiver_functions::{group_value, grouping_key, typed_as};
 use quiver_types::from_datafusion;
+use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
 /// The most grouping sets, and the most parts of a CUBE, as in PostgreSQL.
@@ -59,12 +60,17 @@ impl Analyzer<'_> {
             other => return Err(Error::unsupported(other.to_string())),
         };
         let mut all: Sets = vec![Vec::new()];
-        for item in items {
+        let is_distinct = items.first().is_some_and(quiver_parser::is_distinct_marker);
+        for item in &items[usize::from(is_distinct)..] {
             let sets = self.sets_of(item, targets)?;
             if all.len() * sets.len() > SETS_MAX {
                 return Err(too_many_sets());
             }
             all = all.iter().flat_map(|one| sets.iter().map(|set| [one.as_slice(), set].concat())).collect();
+        }
+        if is_distinct {
+            let mut seen = HashSet::new();
+            all.retain(|set| seen.insert(set.iter().copied().collect::<BTreeSet<_>>()));
         }
         Ok((!items.is_empty()).then_some(all))
     }
@@ -106,7 +112,7 @@ impl Analyzer<'_> {
             let (at, _) = self.target_of(key, targets, Clause::GroupBy)?;
             let expr = &targets.exprs[at];
             // An output column was analysed as a part of the select list, which allows more.
-            if contains(expr, is_aggregate) {
+            if contains(expr, is_aggregate) || self.reads_passed_aggregate(expr, 0) {
                 Clause::GroupBy.allow_aggregate()?;
             }
             if contains(expr, |part| matches!(part, Expr::WindowFunction(_))) {
@@ -140,15 +146,20 @@ impl Analyzer<'_> {
         };
         let mut sets: Sets = sets.into_iter().map(|set| set.into_iter().map(&mut key_of).collect()).collect();
         for set in &mut sets {
-            let mut seen = std::collections::HashSet::new();
+            let mut seen = HashSet::new();
             set.retain(|key| seen.insert(*key));
         }
 
         // `calls` are the parts of the targets that the aggregates, in the same order, stand for.
         let mut calls = Vec::new();
-        targets.iter().chain(&having).for_each(|expr| collect(expr, is_aggregate, &mut calls));
+        let (results, mut passed): (Vec<Column>, Vec<Expr>) =
+            self.scope.passed_aggregates.iter().cloned().unzip();
+        targets.iter().chain(&having).chain(&passed).for_each(|expr| collect(expr, is_aggregate, &mut calls));
         let mut aggregates = calls.clone();
-        for (column, is_in_subquery) in self.ungrouped(targets.iter().chain(&having), &keys) {
+        for (column, is_in_subquery) in self.ungrouped(targets.iter().chain(&having).chain(&passed), &keys) {
+            if results.contains(&column) {
+                continue;
+            }
             let is_in_all_sets = |key: &Expr| sets.iter().all(|set| set.iter().any(|at| keys[*at] == *key));
             let (relation, at) =
                 self.scope.owner(&column).ok_or_else(|| Error::internal("a column is not in scope"))?;
@@ -165,7 +176,7 @@ impl Analyzer<'_> {
             }
         }
 
-        let (plan, key_values, call_values) = self.aggregation(input, &keys, sets, aggregates)?;
+        let (mut plan, key_values, call_values) = self.aggregation(input, &keys, sets, aggregates)?;
         let is_constant = |expr: &Expr| matches!(expr, Expr::Literal(..) | Expr::Placeholder(_));
         let key_value =
             |part: &Expr| keys.iter().position(|key| key == part).map(|at| key_values[at].clone());
@@ -175,13 +186,21 @@ impl Analyzer<'_> {
             None if is_constant(part) => None,
             None => key_value(part),
         };
-        for (at, expr) in targets.iter_mut().chain(&mut having).enumerate() {
+        for (at, expr) in targets.iter_mut().chain(&mut having).chain(&mut passed).enumerate() {
             let own = key_targets.iter().position(|target| *target == at).filter(|key| keys[*key] == *expr);
             let own = own.map(|key| key_values[key].clone());
             match own.or_else(|| key_value(expr).filter(|_| !is_constant(expr))) {
                 Some(key) => *expr = key,
                 None => replace(expr, &mut value)?,
             }
+        }
+        if !passed.is_empty() {
+            let named = passed
+                .into_iter()
+                .zip(results)
+                .map(|(value, it)| value.alias_qualified(it.relation, it.name));
+            let all = columns(&plan).into_iter().chain(named).collect();
+            plan = project(plan, all)?;
         }
         match having {
             Some(condition) => filter(plan, condition),

@@ -76,7 +76,6 @@ fn wants_order(expr: &Expr) -> bool {
             ["row_number", "ntile", "lag", "lead", "first_value", "last_value", "nth_value"]
                 .contains(&called(function.fun.name()))
                 && function.params.order_by.is_empty()
-                && function.params.partition_by.is_empty()
         }
         _ => false,
     }

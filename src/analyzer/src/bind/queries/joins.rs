@@ -5,13 +5,13 @@ use super::from::FromItem;
 use crate::bind::analyzer::Analyzer;
 use crate::bind::build::join;
 use crate::bind::clause::Clause;
-use crate::bind::names::scope::{Item, Match, Reference, Scope, Visible};
+use crate::bind::names::scope::{Item, Match, Reference, Relation, Scope, Source, Visible};
 use crate::bind::operators::binary::binary;
 use datafusion::common::JoinType;
 use datafusion::logical_expr::{Expr, lit};
 use datafusion::sql::sqlparser::ast::{BinaryOperator, Ident, JoinConstraint, JoinOperator};
 use quiver_base::{Error, Result, SqlState};
-use quiver_parser::{at_span, folded, idents};
+use quiver_parser::{at_span, folded, using_clause};
 
 pub(super) fn kind_of(operator: &JoinOperator) -> Result<(JoinType, &JoinConstraint)> {
     Ok(match operator {
@@ -41,17 +41,20 @@ impl Analyzer<'_> {
         if matches!(kind, JoinType::Right | JoinType::Full) {
             padded.extend_from_slice(&left.visible.relations);
         }
-        let merged = match constraint {
-            JoinConstraint::Using(names) => names.iter().filter_map(|name| idents(name).pop()).collect(),
-            JoinConstraint::Natural => common_names(&self.scope, &left.visible, &right.visible),
+        let (merged, alias) = match constraint {
+            JoinConstraint::Using(names) => using_clause(names),
+            JoinConstraint::Natural => (common_names(&self.scope, &left.visible, &right.visible), None),
             JoinConstraint::None if kind != JoinType::Inner => {
                 return Err(Error::new(SqlState::SYNTAX_ERROR, "an outer join needs ON, USING or NATURAL"));
             }
-            JoinConstraint::On(_) | JoinConstraint::None => Vec::new(),
+            JoinConstraint::On(_) | JoinConstraint::None => (Vec::new(), None),
         };
         let (visible, mut condition) = self.merge(left.visible, kind, right.visible, &merged)?;
         // The condition sees the two sides, and nothing else of the FROM clause.
         self.scope.visible = visible;
+        if let Some(alias) = alias {
+            self.name_merged_columns(folded(&alias), merged.len())?;
+        }
         if let JoinConstraint::On(on) = constraint {
             condition = Some(self.in_clause(Clause::Join, |this| this.boolean(on, "JOIN/ON"))?);
         }
@@ -61,6 +64,22 @@ impl Analyzer<'_> {
         let condition = condition.or_else(|| (kind != JoinType::Inner).then(|| lit(true)));
         let plan = join(left.plan, kind, right.plan, condition)?;
         Ok(FromItem { plan, visible: std::mem::take(&mut self.scope.visible) })
+    }
+
+    /// `USING (…) AS name`: adds a relation that has only the merged columns, which are the first `count` visible ones.
+    fn name_merged_columns(&mut self, name: String, count: usize) -> Result<()> {
+        self.scope.locked.refuse_named(&name, "a join")?;
+        let columns = self.named_values(0, &self.scope.visible.columns[..count])?;
+        let fields = columns.iter().map(|(name, value)| Ok(self.typing().of(value)?.field(name, true)));
+        let fields = fields.collect::<Result<Vec<_>>>()?;
+        let (qualifier, at) = (self.qualifier(&name), self.scope.relations.len());
+        self.scope.relations.push(Relation {
+            untyped: columns.into_iter().map(|(_, value)| value).enumerate().collect(),
+            ..Relation::new(Some(name), Some(qualifier), fields.into(), Source::Query)
+        });
+        self.check_names(&self.scope.visible, &Visible::of(at))?;
+        self.scope.visible.relations.push(at);
+        Ok(())
     }
 
     /// What is visible of two sides whose columns of these names are merged, and the condition that they are equal.

@@ -75,12 +75,12 @@ impl Locked {
         ))
     }
 
-    /// Fails if a clause names a WITH query, whose rows only a clause of its own can lock.
-    pub(super) fn refuse_with_query(&self, name: &str) -> Result<()> {
+    /// Fails if a clause names a relation of a kind whose rows it cannot lock.
+    pub(super) fn refuse_named(&self, name: &str, kind: &str) -> Result<()> {
         match self.clauses.iter().find(|it| it.of.as_ref().is_some_and(|of| folded(of) == name)) {
             Some(it) => Err(Error::new(
                 SqlState::FEATURE_NOT_SUPPORTED,
-                format!("{} cannot be applied to a WITH query", it.lock.clause()),
+                format!("{} cannot be applied to {kind}", it.lock.clause()),
             )),
             None => Ok(()),
         }

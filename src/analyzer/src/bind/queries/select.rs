@@ -26,7 +26,7 @@ use std::collections::HashSet;
 /// Refuses what the parser reads and PostgreSQL does not have, or what is not there.
 fn check_clauses(select: &Select) -> Result<()> {
     if select.into.is_some() {
-        return Err(Error::unsupported("SELECT INTO inside another statement"));
+        return Err(Error::new(SqlState::SYNTAX_ERROR, "SELECT ... INTO is not allowed here"));
     }
     let is_foreign = select.top.is_some()
         || select.prewhere.is_some()

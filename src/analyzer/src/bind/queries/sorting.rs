@@ -156,3 +156,10 @@ pub(super) fn distinct_on(
     let node = DistinctOn::try_new(on, outputs, Some(order), Arc::new(input)).map_err(from_datafusion)?;
     Ok(LogicalPlan::Distinct(Distinct::On(node)))
 }
+
+impl Binder {
+    /// Sorts a plan as ORDER BY would, except that texts are compared by their bytes.
+    pub fn sorted(&self, input: LogicalPlan, order: Vec<Sort>) -> Result<LogicalPlan> {
+        sorted(input, order, self)
+    }
+}

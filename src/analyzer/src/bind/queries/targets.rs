@@ -13,7 +13,7 @@ use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast::{self, SelectItem, SelectItemQualifiedWildcardKind, Value};
 use datafusion::sql::sqlparser::tokenizer::Span;
 use quiver_base::{Error, Result, SqlState, SqlType};
-use quiver_parser::{at_span, column_name, folded};
+use quiver_parser::{at_span, column_name, expanded_row, folded};
 
 /// The most output columns, as in PostgreSQL.
 const OUTPUTS_MAX: usize = 1_664;
@@ -33,7 +33,7 @@ pub struct Output {
     pub name: String,
     /// The column's value.
     pub value: Expr,
-    collation: Derivation,
+    pub(in crate::bind) collation: Derivation,
 }
 
 impl Output {
@@ -63,6 +63,9 @@ impl Analyzer<'_> {
                         Error::new(SqlState::INDETERMINATE_DATATYPE, "cannot determine type of empty array");
                     return Err(error
                         .with_hint("Explicitly cast to the desired type, for example ARRAY[]::integer[]."));
+                }
+                SelectItem::UnnamedExpr(expr) if let Some(row) = expanded_row(expr) => {
+                    outputs.extend(self.expanded_fields(row, clause)?);
                 }
                 SelectItem::UnnamedExpr(expr) => {
                     let (value, collation) = self.collated_expression(expr, clause)?;
@@ -94,13 +97,7 @@ impl Analyzer<'_> {
                     outputs.extend(self.as_outputs(self.fields_named(name)?));
                 }
                 SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::Expr(row), _) => {
-                    let (row, of_row) = self.collated_expression(row, clause)?;
-                    let fields = records::fields(row, &self.typing())?.into_iter().enumerate();
-                    outputs.extend(fields.map(|(at, (name, value))| Output {
-                        name,
-                        value,
-                        collation: of_row.field(at).clone(),
-                    }));
+                    outputs.extend(self.expanded_fields(row, clause)?);
                 }
                 other => return Err(Error::unsupported(format!("{other} in a select list"))),
             }
@@ -110,6 +107,19 @@ impl Analyzer<'_> {
             return Err(Error::new(SqlState::TOO_MANY_COLUMNS, message));
         }
         Ok(outputs)
+    }
+
+    /// The columns that `(row).*` stands for.
+    pub(in crate::bind) fn expanded_fields(
+        &mut self,
+        row: &ast::Expr,
+        clause: Clause,
+    ) -> Result<Vec<Output>> {
+        let (row, of_row) = self.collated_expression(row, clause)?;
+        let fields = records::fields(row, &self.typing())?.into_iter().enumerate();
+        Ok(fields
+            .map(|(at, (name, value))| Output { name, value, collation: of_row.field(at).clone() })
+            .collect())
     }
 
     fn as_outputs(&self, columns: Vec<(String, Expr)>) -> impl Iterator<Item = Output> {
@@ -135,7 +145,12 @@ impl Analyzer<'_> {
         let (at, collation) = match named {
             Some(at) => (at, targets.collations.get(at).cloned().unwrap_or_default()),
             None => {
-                let (expr, collation) = self.collated_expression(key, clause)?;
+                let (expr, collation) = match clause {
+                    Clause::OrderBy => {
+                        self.in_clause(clause, |this| this.with_collation(|it| it.compared_value(key)))?
+                    }
+                    _ => self.collated_expression(key, clause)?,
+                };
                 let at = targets.exprs.iter().position(|target| *target == expr).unwrap_or_else(|| {
                     targets.exprs.push(expr);
                     targets.exprs.len() - 1

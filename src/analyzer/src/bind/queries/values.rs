@@ -1,14 +1,16 @@
 //! VALUES: every column has the type in which its rows meet.
 
 use crate::bind::analyzer::{AnalyzedQuery, Analyzer, Untyped};
-use crate::bind::build::{has_subquery, null, one_row, project, union};
+use crate::bind::build::{call, has_subquery, null, one_row, project, union};
 use crate::bind::clause::Clause;
 use crate::bind::types::casts::{is_untold, labelled};
 use crate::bind::types::collations::Derivation;
 use datafusion::common::DFSchema;
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, Values};
 use datafusion::sql::sqlparser::ast;
-use quiver_base::{Error, Result, SqlState};
+use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_functions::typed_as;
+use quiver_parser::expanded_row;
 use quiver_types::{from_datafusion, without_modifier};
 use std::sync::Arc;
 
@@ -51,6 +53,10 @@ impl Analyzer<'_> {
             let field = ty.field(name, true);
             for (row, value) in rows.iter_mut().zip(column) {
                 row.push(match is_constant {
+                    // DataFusion's arrays lose the labels of their items when they are computed.
+                    true if matches!(&ty, SqlType::Array(item) if is_untold(item)) => {
+                        call(typed_as(&ty), vec![value])
+                    }
                     true => value.cast_to(field.data_type(), &self.scope).map_err(from_datafusion)?,
                     false if is_untold(&ty) => labelled(value, &ty).alias(name),
                     false => value.alias(name),
@@ -82,6 +88,10 @@ impl Analyzer<'_> {
                         let collation = self.collation_of(&value);
                         values.push((value, collation));
                     }
+                }
+                item if let Some(row) = expanded_row(item) => {
+                    let fields = self.expanded_fields(row, Clause::Values)?;
+                    values.extend(fields.into_iter().map(|it| (it.value, it.collation)));
                 }
                 value => values.push(self.collated_expression(value, Clause::Values)?),
             }

@@ -6,6 +6,7 @@ use super::RoutineCall;
 use crate::bind::analyzer::Analyzer;
 use crate::bind::build::{null, untyped};
 use crate::bind::clause::Clause;
+use crate::bind::expressions::bare;
 use crate::bind::expressions::calls::{Call, plain_argument};
 use crate::bind::operators::records;
 use crate::bind::types::casts::labelled;
@@ -19,6 +20,7 @@ use datafusion::logical_expr::function::AccumulatorArgs;
 use datafusion::logical_expr::{
     Accumulator, AggregateUDF, AggregateUDFImpl, Expr, Signature, Volatility, WindowFunctionDefinition, lit,
 };
+use datafusion::sql::sqlparser::ast;
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_catalog::{
     Aggregate, Database, Language, ParameterMode, Routine, RoutineParameter, RoutineVolatility, Support,
@@ -55,8 +57,12 @@ impl Generator<'_> {
             (Support::BuiltIn { name, .. }, None) => ("pg_catalog", name.as_str()),
             (Support::Defined(_), None) => ("pg_catalog", ""),
         };
-        let args = std::iter::once("state").chain(inputs.iter().map(String::as_str));
-        format!("{}.{}({})", quote_ident(schema), quote_ident(name), args.collect::<Vec<_>>().join(", "))
+        let mut args = [&["state".to_owned()], inputs].concat();
+        let is_variadic = |it: &Arc<Routine>| it.inputs().any(|it| it.mode == ParameterMode::Variadic);
+        if let Some(last) = args.last_mut().filter(|_| self.defined(support).is_some_and(is_variadic)) {
+            last.insert_str(0, "VARIADIC ");
+        }
+        format!("{}.{}({})", quote_ident(schema), quote_ident(name), args.join(", "))
     }
 
     /// A strict transition function skips rows with NULLs, and takes the first row's value for the state if there is none yet.
@@ -192,7 +198,9 @@ impl Analyzer<'_> {
 
 fn check_form(call: &Call<'_>) -> Result<()> {
     let name = &call.name;
-    let is_argument = |key| call.args.iter().any(|arg| plain_argument(arg) == Some(key));
+    let is_given = |key| call.args.iter().any(|arg| plain_argument(arg).map(bare) == Some(bare(key)));
+    // The parser writes `USING ~<~` as a collation.
+    let is_argument = |key| is_given(key) || matches!(key, ast::Expr::Collate { expr, .. } if is_given(expr));
     let (state, message) = match call {
         _ if call.args.is_empty() => (
             SqlState::WRONG_OBJECT_TYPE,

@@ -72,11 +72,14 @@ impl Analyzer<'_> {
     /// The only query of a function that may be inlined, and a binder in which `args` stand for its parameters.
     fn inlined_body(&self, call: &RoutineCall, args: Vec<Expr>) -> Option<(Binder, Box<Query>)> {
         let routine = &call.callee.routine;
+        let database = &self.binder.database;
         let needs_call = routine.language != Language::Sql
             || routine.is_definer
             || !routine.settings.is_empty()
             || routine.result == Routine::VOID
-            || routine.types().any(|ty| self.binder.database.domains.contains_key(&ty));
+            || routine.types().any(|ty| database.domains.contains_key(&quiver_catalog::domain_of(ty)))
+            || (call.callee.parameters.iter().chain([&call.callee.result]))
+                .any(|ty| !database.inner_domains(ty, None).is_empty());
         if needs_call
             || self.binder.nesting >= NESTING_MAX
             || self.binder.is_for_definition()

@@ -134,6 +134,28 @@ impl Analyzer<'_> {
         self.arranged(&chosen, &args, &types).map(Some)
     }
 
+    /// The call of the function behind an operator.
+    pub(super) fn call_with_operands(
+        &self,
+        routine: &Arc<Routine>,
+        written: [&ast::Expr; 2],
+        values: [&Expr; 2],
+    ) -> Result<RoutineCall> {
+        let args = [0, 1].map(|at| Argument {
+            name: None,
+            written: written[at].clone(),
+            value: values[at].clone(),
+            is_array: at == 1,
+        });
+        let types = values
+            .iter()
+            .map(|it| Ok(without_modifier(&self.typing().of(it)?)))
+            .collect::<Result<Vec<_>>>()?;
+        self.check_use(routine, &RelationName { schema: None, name: routine.name.clone() }, false)?;
+        let chosen = candidate(routine, &args).ok_or_else(|| undefined_function(&routine.name, &types))?;
+        self.arranged(&chosen, &args, &types)
+    }
+
     pub(super) fn given_arguments(&mut self, args: &[FunctionArg]) -> Result<Vec<Argument>> {
         let mut given: Vec<Argument> = Vec::new();
         for arg in args {
@@ -194,17 +216,26 @@ impl Analyzer<'_> {
 
     /// The types that a candidate takes for arguments of the `given` types.
     fn signature(&self, (routine, positions): &Candidate, given: &[SqlType]) -> Signature {
+        let database = &self.binder.database;
+        let base = |oid: u32| {
+            let domain = database.domains.get(&quiver_catalog::domain_of(oid));
+            domain.and_then(|_| type_of_routine(database, oid)).map_or(oid, |ty| told_oid(&ty))
+        };
+        // The row of a typed table is also a value of its composite type.
+        let of_type =
+            |row: u32| database.tables.get(&quiver_base::TableId(relation_of_row_type(row)?.0))?.of_type();
         let taken =
             positions.iter().map(|at| &routine.parameters[*at]).zip(given).map(|(it, given)| match given {
-                _ if it.mode == ParameterMode::Variadic => variadic_item(it.ty).unwrap_or(it.ty),
+                _ if it.mode == ParameterMode::Variadic => base(variadic_item(it.ty).unwrap_or(it.ty)),
                 _ if it.ty == Routine::REFCURSOR => type_oid(&SqlType::Text),
                 SqlType::Record(row)
                     if it.ty == Routine::RECORD
+                        || row.oid.and_then(of_type) == Some(it.ty)
                         || (row.oid.is_none() && relation_of_row_type(it.ty).is_some()) =>
                 {
                     told_oid(given)
                 }
-                _ => self.binder.database.domains.get(&it.ty).map_or(it.ty, |domain| told_oid(&domain.base)),
+                _ => base(it.ty),
             });
         Signature { args: taken.collect(), result: Routine::VOID, strict: false }
     }

@@ -57,7 +57,9 @@ pub(super) fn callee_with(routine: &Arc<Routine>, mut types: Vec<Option<SqlType>
 
 /// The types to which the columns of an SQL function's last statement are cast; 42P13 if they do not suit its result.
 pub fn result_columns(callee: &Callee, given: &[SqlType]) -> Result<Vec<SqlType>> {
-    if let ([SqlType::Record(_)], SqlType::Record(_)) = (given, &callee.result) {
+    if let ([SqlType::Record(_)], SqlType::Record(_)) = (given, &callee.result)
+        && !(callee.routine.is_procedure && callee.routine.outputs().count() == 1)
+    {
         return Ok(vec![callee.result.clone()]);
     }
     let wanted: Vec<SqlType> = callee.row_type().fields.into_iter().map(|(_, ty)| ty).collect();
@@ -94,7 +96,7 @@ impl Binder {
         }
         let names = self.type_names();
         match names.sql_type(written) {
-            Ok(ty) => Ok((names.domain(written).map_or_else(|| told_oid(&ty), |it| it.oid), Some(ty))),
+            Ok(ty) => Ok((names.declared_domain(written).unwrap_or_else(|| told_oid(&ty)), Some(ty))),
             Err(error) => {
                 let oid = self.row_type_oid(written).ok_or(error)?;
                 Ok((oid, type_of_routine(&self.database, oid)))

@@ -2,6 +2,7 @@
 
 use crate::bind::analyzer::Analyzer;
 use crate::bind::build::untyped;
+use crate::bind::functions::overloads;
 use crate::bind::operators::binary::binary;
 use arrow::array::{Array, AsArray, new_null_array};
 use datafusion::common::config::ConfigOptions;
@@ -55,6 +56,16 @@ fn spread(function: Arc<ScalarUDF>, item: &SqlType, returns: SqlType) -> Functio
 }
 
 impl Analyzer<'_> {
+    /// A call of the constructor of a range type or a multirange type. The latter is variadic.
+    pub(in crate::bind) fn construct_range(&mut self, ty: &SqlType, args: &[FunctionArg]) -> Result<Expr> {
+        if let (SqlType::Multirange(kind), [only]) = (ty, args)
+            && let Some(array) = variadic_array(only)
+        {
+            return overloads::multirange_of(kind, self.expr(array)?, &self.typing());
+        }
+        overloads::construct(ty, &self.arguments(&ty.to_string(), args)?, &self.typing())
+    }
+
     /// The value of a call whose last argument is marked as VARIADIC. `None` for any other call.
     pub(in crate::bind) fn variadic_call(
         &mut self,
@@ -62,6 +73,9 @@ impl Analyzer<'_> {
         args: &[FunctionArg],
     ) -> Result<Option<Expr>> {
         let Some(written) = args.last().and_then(variadic_array) else { return Ok(None) };
+        if let Some(ty @ SqlType::Multirange(_)) = SqlType::parse(name) {
+            return self.construct_range(&ty, args).map(Some);
+        }
         let (mut values, array) = (self.arguments(name, &args[..args.len() - 1])?, self.expr(written)?);
         let typing = self.typing();
         let array = typing.flattened(array)?;

@@ -5,13 +5,16 @@
 
 use super::casts::literal;
 use super::typing::Typing;
+use crate::bind::context::Binder;
 use arrow::datatypes::Field;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{Expr, lit};
 use datafusion::sql::sqlparser::ast::ObjectName;
 use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_catalog::{Database, SchemaObjectKind};
 use quiver_functions::{exact, quote_ident};
 use quiver_parser::{at_name, folded, idents};
+use quiver_pg_catalog::schema_objects::collation_of;
 use quiver_types::catalog::Collation;
 use quiver_types::{is_text, without_modifier};
 use std::sync::Arc;
@@ -43,7 +46,7 @@ pub(crate) enum Derivation {
 impl Derivation {
     /// Of a column or a domain that has stored this name.
     pub(in crate::bind) fn stored(name: Option<&str>) -> Derivation {
-        name.and_then(Collation::named).map_or(Derivation::Default, Derivation::Implicit)
+        name.and_then(Collation::stored).map_or(Derivation::Default, Derivation::Implicit)
     }
 
     /// Of a column that [`Derivation::mark`] has seen.
@@ -77,7 +80,7 @@ impl Derivation {
     pub(in crate::bind) fn seen_from_outside(&self) -> Derivation {
         match self {
             Derivation::Explicit(collation) if collation.is_default() => Derivation::Default,
-            Derivation::Explicit(collation) => Derivation::Implicit(*collation),
+            Derivation::Explicit(collation) => Derivation::Implicit(collation.clone()),
             Derivation::Conflict(..) => Derivation::Unknown,
             Derivation::Fields(fields) => {
                 Derivation::of_row(fields.iter().map(Derivation::seen_from_outside))
@@ -96,7 +99,7 @@ impl Derivation {
                 let fields = a.iter().zip(b.iter()).map(|(a, b)| a.clone().merge(b.clone(), is_stored));
                 Fields(fields.collect::<Result<_>>()?)
             }
-            (Explicit(a), Explicit(b)) if a != b && !is_stored => return Err(mismatch("explicit", a, b)),
+            (Explicit(a), Explicit(b)) if a != b && !is_stored => return Err(mismatch("explicit", &a, &b)),
             (Implicit(a), Implicit(b)) if a != b && !is_stored => Conflict(a, b),
             (one @ Explicit(_), _) | (_, one @ Explicit(_)) => one,
             (one @ Conflict(..), _) | (_, one @ Conflict(..)) => one,
@@ -108,7 +111,7 @@ impl Derivation {
     /// 42P21 for a conflict, where PostgreSQL refuses one even if no value is ever compared.
     pub(in crate::bind) fn check_conflict(&self) -> Result<()> {
         let Derivation::Conflict(a, b) = self else { return Ok(()) };
-        Err(mismatch("implicit", *a, *b).with_hint(
+        Err(mismatch("implicit", a, b).with_hint(
             "You can choose the collation by applying the COLLATE clause to one or both expressions.",
         ))
     }
@@ -116,16 +119,20 @@ impl Derivation {
     /// The field of a result column, with the collation that a table or a relation made from it is to have.
     pub(in crate::bind) fn mark(&self, mut field: Field) -> Field {
         if let Derivation::Implicit(collation) = self.seen_from_outside() {
-            field.metadata_mut().insert(METADATA_KEY.to_owned(), collation.name().to_owned());
+            field.metadata_mut().insert(METADATA_KEY.to_owned(), collation.stored_form());
         }
         field
     }
 
-    /// The collation, unless it compares bytes; 42P22 if it is not determined.
-    fn language(&self) -> Result<Option<Collation>> {
+    fn is_nondeterministic(&self) -> bool {
+        matches!(self, Derivation::Explicit(collation) if !collation.is_deterministic())
+    }
+
+    /// The stored form of the collation, unless it compares bytes; 42P22 if it is not determined.
+    fn language(&self) -> Result<Option<String>> {
         match self {
             Derivation::Implicit(collation) | Derivation::Explicit(collation) => {
-                Ok(collation.language_tag().map(|_| *collation))
+                Ok(collation.language_tag().map(|_| collation.stored_form()))
             }
             Derivation::Conflict(..) | Derivation::Unknown => {
                 let message = "could not determine which collation to use for string comparison";
@@ -145,12 +152,12 @@ impl Derivation {
         if languages.iter().all(Option::is_none) {
             return Ok(value);
         }
-        let names = languages.into_iter().map(|language| text(Some(language.map_or("C", Collation::name))));
+        let names = languages.into_iter().map(|language| text(Some(language.as_deref().unwrap_or("C"))));
         own_call(KEY, std::iter::once(value).chain(names).collect())
     }
 }
 
-fn mismatch(strength: &str, a: Collation, b: Collation) -> Error {
+fn mismatch(strength: &str, a: &Collation, b: &Collation) -> Error {
     let message =
         format!("collation mismatch between {strength} collations \"{}\" and \"{}\"", a.name(), b.name());
     Error::new(SqlState::COLLATION_MISMATCH, message)
@@ -174,22 +181,47 @@ pub(in crate::bind) fn is_collatable(ty: &SqlType) -> bool {
     }
 }
 
-/// The collation that a COLLATE clause names for a value of a type; 42804 if the type has none, and 42704 if there is no such collation.
-pub fn find_collation(name: &ObjectName, ty: &SqlType) -> Result<Collation> {
-    if !is_collatable(ty) {
-        let message = format!("collations are not supported by type {}", without_modifier(ty));
-        return Err(Error::new(SqlState::DATATYPE_MISMATCH, message));
-    }
+/// The collation that a name means along a search path.
+pub(in crate::bind) fn collation_named(
+    database: &Database,
+    path: &[String],
+    name: &ObjectName,
+) -> Option<Collation> {
     let parts: Vec<String> = idents(name).iter().map(folded).collect();
-    let found = match parts.as_slice() {
-        [own] => Collation::named(own),
-        [.., schema, own] if schema == "pg_catalog" => Collation::named(own),
-        _ => None,
-    };
-    found.ok_or_else(|| {
-        let message = format!("collation \"{}\" for encoding \"UTF8\" does not exist", parts.join("."));
-        at_name(Error::new(SqlState::UNDEFINED_OBJECT, message), name)
+    let (own, schema) = parts.split_last().map(|(own, others)| (own, others.last()))?;
+    Collation::named(own).filter(|_| schema.is_none_or(|it| it == "pg_catalog")).or_else(|| {
+        collation_of(database.find_object(
+            schema.map_or(path, std::slice::from_ref),
+            (SchemaObjectKind::Collation, own, None),
+        )?)
     })
+}
+
+impl Binder {
+    /// The collation that a COLLATE clause names for a value of a type; 42804 if the type has none, and 42704 if there is no such collation.
+    /// A nondeterministic one is refused, because groups, keys and the bodies of functions would compare such a value by its bytes.
+    pub fn collation(&self, name: &ObjectName, ty: &SqlType) -> Result<Collation> {
+        if !is_collatable(ty) {
+            let message = format!("collations are not supported by type {}", without_modifier(ty));
+            return Err(Error::new(SqlState::DATATYPE_MISMATCH, message));
+        }
+        if let Ok(name) = crate::bind::names::relations::relation_name(name, &self.database.name) {
+            self.use_schema_of(&name)?;
+        }
+        let error = match collation_named(&self.database, &self.search_path, name) {
+            Some(found) if found.is_deterministic() => return Ok(found),
+            Some(_) => Error::unsupported("a nondeterministic collation outside of a comparison or ORDER BY")
+                .with_hint("Use the type citext for a column that ignores case."),
+            None => {
+                let name = idents(name).iter().map(folded).collect::<Vec<_>>().join(".");
+                Error::new(
+                    SqlState::UNDEFINED_OBJECT,
+                    format!("collation \"{name}\" for encoding \"UTF8\" does not exist"),
+                )
+            }
+        };
+        Err(at_name(error, name))
+    }
 }
 
 /// The name of the collation of a query's result column, unless it is the default.
@@ -231,7 +263,7 @@ impl Typing<'_> {
     /// Whether an operator compares values of a type in the order of a language.
     pub(in crate::bind) fn is_collated(&self, operator: &str, ty: &SqlType) -> Result<bool> {
         Ok(match (self.collation, ty) {
-            _ if !matches!(operator, "<" | "<=" | ">" | ">=") => false,
+            _ if !matches!(operator, "<" | "<=" | ">" | ">=") => self.collation.is_nondeterministic(),
             (Derivation::Fields(_), SqlType::Record(_)) => true,
             (collation, ty) => is_collatable(ty) && collation.language()?.is_some(),
         })
@@ -239,7 +271,11 @@ impl Typing<'_> {
 
     /// Two operands that compare as two texts do under the collation.
     pub(in crate::bind) fn collated_texts(&self, left: Expr, right: Expr) -> Result<(Expr, Expr)> {
-        let name = text(self.collation.language()?.map(Collation::name));
+        // Keys can be hashed, so a join by equality stays fast.
+        if self.collation.is_nondeterministic() {
+            return Ok((self.collation.key(left)?, self.collation.key(right)?));
+        }
+        let name = text(self.collation.language()?.as_deref());
         Ok((own_call(COMPARE, vec![left, right, name])?, lit(0_i32)))
     }
 
@@ -263,9 +299,13 @@ impl Typing<'_> {
 /// The calls whose result depends on the collation of their arguments. Returns `None` if the usual function gives the same.
 pub(in crate::bind) fn function(name: &str, args: &[Expr], typing: &Typing<'_>) -> Result<Option<Expr>> {
     match (name, typing.collation, args) {
+        ("pg_collation_for", Derivation::Default, [value]) if typing.of(value)? == SqlType::Unknown => {
+            Ok(Some(text(None)))
+        }
         (_, Derivation::Default | Derivation::Fields(_), _) => Ok(None),
         ("pg_collation_for", Derivation::Implicit(collation) | Derivation::Explicit(collation), [_]) => {
-            Ok(Some(text(Some(&quote_ident(collation.name())))))
+            let defined = typing.binder.database.objects.get(&collation.oid());
+            Ok(Some(text(Some(&quote_ident(defined.map_or(collation.name(), |it| &it.name))))))
         }
         ("pg_collation_for", _, [_]) => Ok(Some(text(None))),
         ("greatest" | "least", _, [_, ..]) => {

@@ -29,7 +29,7 @@ pub(in crate::bind) fn differ_in_dimensions(types: &[SqlType]) -> bool {
     types.iter().any(is_multi) || depths.next().is_some_and(|first| depths.any(|other| other != first))
 }
 
-fn is_literal_with_sub_arrays(value: &Expr) -> bool {
+pub(in crate::bind) fn is_literal_with_sub_arrays(value: &Expr) -> bool {
     matches!(value, Expr::Literal(ScalarValue::Utf8(Some(text)), _) if has_sub_arrays(text))
 }
 

@@ -3,21 +3,95 @@
 use crate::bind::analyzer::Analyzer;
 use crate::bind::clause::Clause;
 use crate::bind::context::Binder;
-use arrow::array::{Array, ArrayRef, AsArray, RecordBatch};
+use arrow::array::{Array, ArrayRef, AsArray, RecordBatch, UInt32Array};
+use arrow::compute::{filter, is_not_null, take};
 use arrow::datatypes::{Schema, SchemaRef};
 use datafusion::common::DFSchema;
-use datafusion::logical_expr::Volatility;
+use datafusion::logical_expr::{Expr, Volatility};
 use datafusion::physical_plan::PhysicalExpr;
-use quiver_base::{Error, Result, SqlState};
+use quiver_base::{Error, MultiArrays, Result, SqlState, SqlType};
 use quiver_catalog::Domain;
 use quiver_functions::Function;
 use quiver_parser::parse_expression;
 use quiver_types::from_datafusion;
 use std::sync::Arc;
 
-/// A domain's conditions, ready to evaluate.
+/// The conditions of all domains in a type, ready to evaluate.
 #[derive(Debug)]
 pub struct DomainChecks {
+    ty: SqlType,
+    own: Option<Conditions>,
+    /// The checks of an array's items, or those of attributes with their positions.
+    parts: Vec<(usize, DomainChecks)>,
+}
+
+impl DomainChecks {
+    /// Compiles the conditions of a domain, without those of its items and attributes.
+    pub fn new(binder: &Binder, domain: &Arc<Domain>) -> Result<DomainChecks> {
+        Ok(DomainChecks {
+            ty: domain.base.clone(),
+            own: Some(Conditions::new(binder, domain)?),
+            parts: Vec::new(),
+        })
+    }
+
+    /// Compiles the conditions of a type, if it has domains. `declared` is its oid if it is a domain or an array of one.
+    pub fn of(binder: &Binder, ty: &SqlType, declared: Option<u32>) -> Result<Option<DomainChecks>> {
+        let (database, mut parts) = (&binder.database, Vec::new());
+        match ty {
+            _ if database.domains.is_empty() => {}
+            _ if ty.is_array() => {
+                parts.extend(Self::of(binder, ty.leaf(), database.item_domain(declared))?.map(|it| (0, it)));
+            }
+            SqlType::Record(row)
+                if let Some(composite) = row.oid.and_then(|oid| database.composites.get(&oid)) =>
+            {
+                for (at, (name, ty)) in row.fields.iter().enumerate() {
+                    parts.extend(
+                        Self::of(binder, ty, composite.domains.get(name).copied())?.map(|it| (at, it)),
+                    );
+                }
+            }
+            _ => {}
+        }
+        let own = database.domain_chain(declared).next().map(|it| Conditions::new(binder, it)).transpose()?;
+        Ok((own.is_some() || !parts.is_empty()).then(|| DomainChecks { ty: ty.clone(), own, parts }))
+    }
+
+    /// Fails unless a new condition for a domain can be evaluated.
+    pub fn validate(binder: &Binder, domain: &Domain, sql: &str) -> Result<()> {
+        compiled(binder, domain, sql, false).map(drop)
+    }
+
+    /// 23502 and 23514 for values that are not of the type.
+    pub fn check(&self, values: &ArrayRef) -> Result<()> {
+        self.check_with(values, Self::check)
+    }
+
+    /// As [`Self::check`], for a variable. Its attributes and items are assigned one by one, and are NULL until then.
+    pub fn check_assigned(&self, values: &ArrayRef) -> Result<()> {
+        self.check_with(values, |checks, part| checks.check_assigned(&filter(part, &is_not_null(part)?)?))
+    }
+
+    fn check_with(&self, values: &ArrayRef, check_part: fn(&Self, &ArrayRef) -> Result<()>) -> Result<()> {
+        for (at, checks) in &self.parts {
+            let part = match values.as_struct_opt() {
+                Some(rows) if !self.ty.is_array() => filter(rows.column(*at), &is_not_null(rows)?)?,
+                _ => {
+                    let arrays = MultiArrays::of(values, &self.ty)?;
+                    let places = (0..values.len()).flat_map(|row| arrays.places(row)).map(|it| it as u32);
+                    take(arrays.values(), &places.collect::<UInt32Array>(), None)?
+                }
+            };
+            check_part(checks, &quiver_base::numeric::convert(&part, &checks.ty.arrow_type())?)?;
+        }
+        self.own.iter().try_for_each(|own| own.check(values))
+    }
+}
+
+/// The conditions of one domain and of those over which it is defined.
+#[derive(Debug)]
+struct Conditions {
     domain: Arc<Domain>,
     not_null: bool,
     /// Of one column, which conditions call VALUE.
@@ -25,9 +99,8 @@ pub struct DomainChecks {
     checks: Vec<(String, Arc<dyn PhysicalExpr>)>,
 }
 
-impl DomainChecks {
-    /// Compiles the conditions.
-    pub fn new(binder: &Binder, domain: &Arc<Domain>) -> Result<DomainChecks> {
+impl Conditions {
+    fn new(binder: &Binder, domain: &Arc<Domain>) -> Result<Conditions> {
         let chain: Vec<_> =
             std::iter::once(domain).chain(binder.database.domain_chain(domain.parent)).collect();
         let mut checks = Vec::new();
@@ -40,16 +113,10 @@ impl DomainChecks {
             checks[first..].sort_by(|a, b| a.0.cmp(&b.0));
         }
         let not_null = chain.iter().any(|it| it.not_null);
-        Ok(DomainChecks { domain: domain.clone(), not_null, schema: Arc::new(value_schema(domain)), checks })
+        Ok(Conditions { domain: domain.clone(), not_null, schema: Arc::new(value_schema(domain)), checks })
     }
 
-    /// Fails unless a new condition for a domain can be evaluated.
-    pub fn validate(binder: &Binder, domain: &Domain, sql: &str) -> Result<()> {
-        compiled(binder, domain, sql, false).map(drop)
-    }
-
-    /// 23502 and 23514 for values that are not of the domain.
-    pub fn check(&self, values: &ArrayRef) -> Result<()> {
+    fn check(&self, values: &ArrayRef) -> Result<()> {
         let name = &self.domain.name;
         if self.not_null && values.null_count() > 0 {
             let message = format!("domain {name} does not allow null values");
@@ -80,20 +147,46 @@ fn compiled(binder: &Binder, domain: &Domain, sql: &str, is_stored: bool) -> Res
     let schema = DFSchema::try_from(value_schema(domain)).map_err(from_datafusion)?;
     // As in PostgreSQL, VALUE has the collation of the base type, not that of the domain.
     let mut analyzer = Analyzer { is_stored, ..Analyzer::over(binder, &schema) };
-    let expr = analyzer.expression(&parse_expression(sql)?, Clause::Check)?;
-    binder.engine.bind_expr(&binder.state, binder.boolean(expr, &schema, "CHECK")?, &schema)
+    // A condition can cast to its own domain, or to a type that contains it.
+    const DEPTH_MAX: u8 = 16;
+    let (condition, depth) = (parse_expression(sql)?, &binder.reads.domain_depth);
+    if *depth.lock() >= DEPTH_MAX {
+        return Err(Error::new(SqlState::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded"));
+    }
+    *depth.lock() += 1;
+    let expr = analyzer.expression(&condition, Clause::Check);
+    *depth.lock() -= 1;
+    binder.engine.bind_expr(&binder.state, binder.boolean(expr?, &schema, "CHECK")?, &schema)
 }
 
-/// The function that checks the values of a cast to a domain, and passes them on.
-pub(in crate::bind) fn checking_function(binder: &Binder, domain: &Arc<Domain>) -> Result<Function> {
+/// The first word in the names of the functions that [`checked`] calls.
+const CHECK_PREFIX: &str = "domain ";
+
+/// A value that has been cast to a type, with the checks of the type's domains. See [`DomainChecks::of`] for `declared`.
+pub(in crate::bind) fn checked(
+    binder: &Binder,
+    value: Expr,
+    ty: &SqlType,
+    declared: Option<u32>,
+) -> Result<Expr> {
+    if binder.database.domains.is_empty() || binder.is_resolving() {
+        return Ok(value);
+    }
     let calls = binder.reads.calls.lock().len();
-    let checks = DomainChecks::new(binder, domain)?;
+    let Some(checks) = DomainChecks::of(binder, ty, declared)? else { return Ok(value) };
     // A check that calls the interpreter must stay out of the filter cache and of storage's threads.
     let has_call = binder.reads.calls.lock().len() > calls;
     let volatility = if has_call { Volatility::Volatile } else { Volatility::Immutable };
-    let name = format!("domain {} {}", domain.name, domain.oid);
-    Ok(Function::new(&name, volatility, domain.base.clone(), move |args| {
+    let name = format!("{CHECK_PREFIX}{}", declared.unwrap_or_else(|| quiver_types::oids::told_oid(ty)));
+    let function = Function::new(&name, volatility, ty.clone(), move |args| {
         let values = args.array(0).clone();
         checks.check(&values).map(|()| values)
-    }))
+    });
+    Ok(function.udf().call(vec![value]))
+}
+
+/// The oid of the type whose domains an expression checks, if it is a result of [`checked`].
+pub(in crate::bind) fn checked_type(value: &Expr) -> Option<u32> {
+    let Expr::ScalarFunction(call) = value else { return None };
+    call.name().strip_prefix(CHECK_PREFIX)?.parse().ok()
 }

@@ -37,6 +37,17 @@ impl Fields {
 
     /// Reads a text as an interval with these fields.
     pub(in crate::bind) fn literal(&self, text: &str, typing: &Typing<'_>) -> Result<Expr> {
+        // A leading minus depends on IntervalStyle, so a stored definition must learn of the constant as it was written.
+        let name = || {
+            if self.first == self.last {
+                format!("interval {}", self.last)
+            } else {
+                format!("interval {} to {}", self.first, self.last)
+            }
+        };
+        let ty = text.trim_start().starts_with('-').then(|| SqlType::parse(&name())).flatten();
+        let noted = ty.map(|ty| typing.binder.note_constant(text.to_owned(), &ty));
+        let text = noted.as_deref().unwrap_or(text);
         self.cut(
             untyped(with_units(text, &self.first, &self.last)),
             text.trim().parse::<i64>().is_ok(),

@@ -189,10 +189,16 @@ pub(in crate::bind) fn is_lost(ty: &SqlType) -> bool {
     matches!(ty, SqlType::Bpchar(_)) || needs_label(ty)
 }
 
-/// 42883 in PostgreSQL's words, for json, jsonpath and the geometric types, which have no order and no equality.
+/// 42883 in PostgreSQL's words, for json, jsonpath, snapshots and the geometric types, which have no order and no equality.
 pub(in crate::bind) fn check_comparable(ty: &SqlType, operator: &str) -> Result<()> {
     match ty {
-        _ if matches!(ty, SqlType::Json | SqlType::Jsonpath) || matches!(ty.leaf(), SqlType::Geometry(_)) => {
+        // Released versions compare rows with `json` fields by their text, so only figures are refused.
+        SqlType::Record(row) => (row.fields.iter().map(|(_, ty)| ty.leaf()))
+            .filter(|ty| matches!(ty, SqlType::Geometry(_) | SqlType::Record(_)))
+            .try_for_each(|ty| check_comparable(ty, operator)),
+        _ if matches!(ty, SqlType::Json | SqlType::Jsonpath)
+            || matches!(ty.leaf(), SqlType::Geometry(_) | SqlType::Snapshot | SqlType::TxidSnapshot) =>
+        {
             let message = format!("could not identify {operator} for type {ty}");
             Err(Error::new(SqlState::UNDEFINED_FUNCTION, message))
         }

@@ -26,6 +26,7 @@ impl Stored for Routine {
             rows: _,
             reads: _,
             calls: _,
+            resolved: _,
             is_standard: _,
             aggregate,
         } = self;

@@ -6,15 +6,18 @@ use quiver_catalog::{Domain, DomainCheck, UserType};
 
 impl Stored for UserType {
     fn format(&self) -> Version {
-        let UserType { schema: _, name: _, owner: _, ty } = self;
-        ty.format()
+        let UserType { schema: _, name: _, owner: _, ty, range } = self;
+        ty.format().max(Version::Ninth.when(range.is_some()))
     }
 }
 
 impl Stored for quiver_catalog::Composite {
     fn format(&self) -> Version {
-        let quiver_catalog::Composite { oid: _, relation: _, schema: _, name: _, owner: _, row: _ } = self;
+        let quiver_catalog::Composite { oid: _, relation: _, schema: _, name: _, owner: _, row, domains } =
+            self;
         Version::Eighth
+            .max(Version::Ninth.when(!domains.is_empty()))
+            .max(newest(row.fields.iter().map(|(_, ty)| ty)))
     }
 }
 
@@ -46,6 +49,7 @@ impl Stored for Domain {
             checks,
             collation,
             calls,
+            resolved: _,
         } = self;
         Version::Second
             .max(Version::Seventh.when(collation.is_some()))
@@ -74,10 +78,14 @@ impl Stored for SqlType {
             SqlType::Timetz(_)
             | SqlType::Hstore
             | SqlType::MultiArray(_)
+            | SqlType::Range(quiver_base::ranges::RangeKind::Defined(_))
             | SqlType::Multirange(_)
             | SqlType::Money
             | SqlType::Macaddr
             | SqlType::Macaddr8
+            | SqlType::Lsn
+            | SqlType::Snapshot
+            | SqlType::TxidSnapshot
             | SqlType::Geometry(_) => Version::Ninth,
             SqlType::Record(row) => newest(row.fields.iter().map(|(_, ty)| ty)).max(
                 Version::Eighth.when(row.fields.iter().any(|(_, ty)| *ty != ty.clone().with_precision(None))),

@@ -12,16 +12,19 @@ impl Stored for View {
             owner: _,
             columns,
             computed: _,
+            defaults,
             sql: _,
             search_path: _,
             reads: _,
             options,
             triggers,
             calls,
+            resolved: _,
         } = self;
         newest(columns.iter().map(|(_, ty)| ty))
             .max(options.format())
             .max(newest(triggers))
+            .max(Version::Ninth.when(!defaults.is_empty()))
             .max(Version::Eighth.when(!calls.is_empty()))
     }
 }

@@ -135,7 +135,7 @@ fn span(operator: ExclusionOperator, ty: &SqlType, values: &ArrayRef, row: usize
             encode_key(std::slice::from_ref(values), row)?.map(|bytes| [bytes, Vec::new()])
         }
         (_, SqlType::Range(kind), Some(ranges)) => {
-            Range::decode(*kind, ranges.value(row))?.0.map(|cuts| cuts.map(|cut| cut.key()))
+            Range::decode(kind, ranges.value(row))?.0.map(|cuts| cuts.map(|cut| cut.key()))
         }
         (_, SqlType::Inet | SqlType::Cidr, Some(networks)) => {
             let network = Network::decode(networks.value(row))?.masked();

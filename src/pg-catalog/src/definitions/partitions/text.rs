@@ -26,12 +26,18 @@ pub(super) fn key_definition(table: &Table) -> Option<String> {
     let has_language = |id: &ColumnId| {
         let collation =
             table.columns.iter().find(|column| column.id == *id).and_then(|it| it.collation.as_deref());
-        collation.and_then(Collation::named).is_some_and(|it| it.language_tag().is_some())
+        collation.and_then(Collation::stored).is_some_and(|it| it.language_tag().is_some())
     };
     let shown = |(key, ty): (&KeyColumn, SqlType)| {
         let read = key.expression.as_ref().map_or(std::slice::from_ref(&key.column), |text| &text.columns);
         let is_collated = strategy == "RANGE" && is_text(&ty) && read.iter().any(has_language);
-        key_name(table, key, false) + if is_collated { " COLLATE \"C\"" } else { "" }
+        let collation = key.collation.as_deref().or(is_collated.then_some("C"));
+        let collation = collation.map(|name| format!("COLLATE {}", quote_ident(name)));
+        [Some(key_name(table, key, false)), collation, key.class.clone()]
+            .into_iter()
+            .flatten()
+            .collect::<Vec<_>>()
+            .join(" ")
     };
     let keys: Vec<String> =
         table.partition_keys().iter().zip(table.partition_key_types()).map(shown).collect();
@@ -198,6 +204,9 @@ impl Level<'_> {
         let equals = match values.as_slice() {
             [] => None,
             [only] => Some(self.comparison(0, "=", only)),
+            _ if self.types[0].is_array() => {
+                joined(values.iter().map(|it| self.comparison(0, "=", it)).collect(), "OR")
+            }
             _ => {
                 let items: Vec<String> =
                     values.iter().map(|it| constant(it, &self.types[0], self.style, true)).collect();

@@ -32,7 +32,7 @@ impl TableMaker {
                 format!("access method \"{}\" does not support exclusion constraints", definition.method);
             return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
-        let (mut index, key_names) = declared(ctx, &self.table, &index_statement(definition))?;
+        let mut index = declared(ctx, &self.table, &index_statement(definition))?;
         for (at, (_, symbol)) in definition.elements.iter().enumerate() {
             index.columns[at].exclusion =
                 Some(operator(ctx, &self.table, &index, &index.columns[at], symbol)?);
@@ -49,7 +49,7 @@ impl TableMaker {
                 ));
             }
             Some(name) => self.check_constraint_name(&name).map(|()| name)?,
-            None => choose(&self.table.name, &key_names.join("_"), "excl", |name| {
+            None => choose(&self.table.name, &key::key_names(&self.table, &index), "excl", |name| {
                 self.is_taken(name) || self.has_constraint(name)
             }),
         };
@@ -72,6 +72,7 @@ fn index_statement(definition: &ExclusionDefinition) -> CreateIndex {
         if_not_exists: false,
         method: definition.method.clone(),
         columns: definition.elements.iter().map(|(key, _)| key.clone()).collect(),
+        class_parameters: definition.class_parameters.clone(),
         include: definition.include.clone(),
         nulls_equal: false,
         parameters: definition.parameters.clone(),

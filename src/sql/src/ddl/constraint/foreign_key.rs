@@ -117,7 +117,9 @@ impl TableMaker {
             }
             Ok(id)
         });
-        named.collect()
+        let (mut named, mut seen) = (named.collect::<Result<Vec<_>>>()?, std::collections::BTreeSet::new());
+        named.retain(|id| seen.insert(*id));
+        Ok(named)
     }
 }
 
@@ -125,6 +127,12 @@ fn column_named(table: &Table, name: &Ident) -> Result<ColumnId> {
     let name = cut(&folded(name));
     let found = live_columns(table).into_iter().find(|column| column.name == name);
     found.map(|column| column.id).ok_or_else(|| {
+        if crate::ddl::tables::column_checks::is_system_column(&name) {
+            return Error::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                "system columns cannot be used in foreign keys",
+            );
+        }
         let message = format!("column \"{name}\" referenced in foreign key constraint does not exist");
         Error::new(SqlState::UNDEFINED_COLUMN, message)
     })

@@ -36,15 +36,17 @@ impl TableMaker {
             return Ok(());
         }
         let name = match name {
-            Some(name) if self.is_taken(&name) || self.has_constraint(&name) => {
+            Some(name) if self.is_taken(&name) => {
                 return Err(Error::new(
                     SqlState::DUPLICATE_TABLE,
                     format!("relation \"{name}\" already exists"),
                 ));
             }
-            Some(name) => name,
+            Some(name) => self.check_constraint_name(&name).map(|()| name)?,
             None if primary => choose(&self.table.name, "", "pkey", |name| self.is_taken(name)),
-            None => choose(&self.table.name, &columns.join("_"), "key", |name| self.is_taken(name)),
+            None => choose(&self.table.name, &columns.join("_"), "key", |name| {
+                self.is_taken(name) || self.has_constraint(name)
+            }),
         };
         let index = IndexId(ctx.txn.new_oid());
         if primary {
@@ -177,18 +179,19 @@ impl TableMaker {
     }
 
     /// REPLICA IDENTITY, which the catalog shows and nothing else reads.
-    pub(in crate::ddl) fn set_replica_identity(&mut self, identity: &ReplicaIdentity) -> Result<()> {
+    pub(in crate::ddl) fn set_replica_identity(
+        &mut self,
+        ctx: &StatementContext<'_>,
+        identity: &ReplicaIdentity,
+    ) -> Result<()> {
         let mut key = None;
         let letter = match identity {
             ReplicaIdentity::Default => None,
             ReplicaIdentity::Nothing => Some("n"),
             ReplicaIdentity::Full => Some("f"),
             ReplicaIdentity::Index(name) => {
-                let (name, table) = (folded(name), &self.table);
-                let index = table.indexes.iter().find(|index| index.name == name).ok_or_else(|| {
-                    let message = format!("index \"{name}\" for table \"{}\" does not exist", table.name);
-                    Error::new(SqlState::UNDEFINED_OBJECT, message)
-                })?;
+                let name = folded(name);
+                let index = crate::ddl::tables::cluster::own_index(ctx, &self.table, &name)?;
                 if !index.unique {
                     let message = format!("cannot use non-unique index \"{name}\" as replica identity");
                     return Err(Error::new(SqlState::WRONG_OBJECT_TYPE, message));

@@ -1,7 +1,7 @@
 //! Sums up the edits of a statement, so that only the definitions which they may concern have to be resolved.
 
 use quiver_base::{SqlType, TableId};
-use quiver_catalog::{CatalogEdit, Database, Table, row_within};
+use quiver_catalog::{CatalogEdit, Database, Resolution, Table, row_within};
 use quiver_pg_catalog::dependencies::{Change, Object};
 use quiver_types::oids::row_type;
 use std::collections::{BTreeSet, HashSet};
@@ -9,9 +9,12 @@ use std::collections::{BTreeSet, HashSet};
 /// What a statement has changed.
 #[derive(Debug, Default)]
 pub(super) struct Altered {
-    /// A word of the name of each changed object. A definition that has none of these words keeps its meaning.
-    words: HashSet<String>,
-    /// Whether a definition may be concerned whatever its words are.
+    /// The objects that have changed.
+    objects: BTreeSet<Object>,
+    /// The names that objects have taken, which may hide or overload others. The names that they have given up count too, because a
+    /// leader of an earlier release can make a text mean another object of the same name without updating its edges.
+    names: HashSet<String>,
+    /// Whether a definition may be concerned whatever it uses.
     concerns_all: bool,
     /// The tables whose own names or columns have changed.
     pub tables: BTreeSet<TableId>,
@@ -19,11 +22,6 @@ pub(super) struct Altered {
     pub has_drops: bool,
     /// The extension that has been dropped, as messages name it.
     pub extension: Option<String>,
-}
-
-/// The words of a name or of a definition.
-pub(super) fn words(text: &str) -> impl Iterator<Item = &str> {
-    text.split(|it: char| !it.is_alphanumeric() && it != '_').filter(|it| !it.is_empty())
 }
 
 impl Altered {
@@ -45,6 +43,8 @@ impl Altered {
                 CatalogEdit::DropRoutine(_, oid) => Some(Object::Routine(*oid)),
                 CatalogEdit::PutTextSearch(_, it) => Some(Object::TextSearch(it.oid)),
                 CatalogEdit::DropTextSearch(_, oid) => Some(Object::TextSearch(*oid)),
+                CatalogEdit::PutSchemaObject(_, it) => Some(Object::InSchema(it.oid)),
+                CatalogEdit::DropSchemaObject(_, oid) => Some(Object::InSchema(*oid)),
                 other => {
                     altered.add_container(other, change);
                     None
@@ -58,19 +58,18 @@ impl Altered {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.words.is_empty() && !self.concerns_all && !self.has_drops
+        self.objects.is_empty() && !self.concerns_all && !self.has_drops
     }
 
-    /// Whether the meaning of a text may have changed.
-    pub(super) fn concerns(&self, sql: &str) -> bool {
-        self.concerns_all || words(&sql.to_lowercase()).any(|word| self.words.contains(word))
-    }
-
-    fn add_name(&mut self, name: &str) {
-        match words(&name.to_lowercase()).next() {
-            Some(word) => drop(self.words.insert(word.to_owned())),
-            None => self.concerns_all = true,
-        }
+    /// Whether the meaning of a definition may have changed.
+    pub(super) fn concerns(&self, resolution: &Resolution, before: &Database) -> bool {
+        let may_be_hidden = |object: Object| {
+            object == object.whole() && object.name(before).is_none_or(|(_, name)| self.names.contains(name))
+        };
+        self.concerns_all
+            || resolution.names.iter().any(|name| self.names.contains(name))
+            || Object::of_resolution(resolution)
+                .any(|it| self.objects.contains(&it.whole()) || may_be_hidden(it))
     }
 
     /// Adds the edit of a schema or an extension.
@@ -99,13 +98,15 @@ impl Altered {
             Object::Relation(_) if old.is_none() => return,
             Object::Relation(id) => self.has_relation_changed(id, change),
             Object::Type(oid) => {
-                self.concerns_all |= has_other_members(oid, change);
+                self.concerns_all |= change.now.has_other_members(oid, change.before);
                 false
             }
             _ => false,
         };
         if has_changed || old != new {
-            old.into_iter().chain(new).for_each(|(_, name)| self.add_name(name));
+            self.objects.insert(object);
+            self.names
+                .extend(old.into_iter().chain(new).filter(|_| old != new).map(|(_, name)| name.to_owned()));
             if let Object::Relation(id) = object {
                 self.tables.insert(id);
             }
@@ -121,7 +122,7 @@ impl Altered {
         for index in &old.indexes {
             let object = Object::Relation(TableId(index.id.0));
             if object.name(before) != object.name(now) {
-                self.add_name(&index.name);
+                self.objects.insert(object);
             }
         }
         let Some(new) = now.tables.get(&id) else { return true };
@@ -142,23 +143,15 @@ impl Altered {
             return;
         }
         for routine in database.routines.iter().filter(|it| it.types().any(|ty| rows.contains(&(ty & !1)))) {
-            self.add_name(&routine.name);
+            self.objects.insert(Object::Routine(routine.oid));
         }
         let has_row = |(_, ty): &(String, SqlType)| row_within(ty).is_some_and(|oid| rows.contains(&oid));
         for view in database.views.values().filter(|it| it.columns.iter().any(has_row)) {
-            self.add_name(&view.name);
+            self.objects.insert(Object::Relation(view.id));
         }
     }
 }
 
 fn shape(table: &Table) -> impl Iterator<Item = (&String, &SqlType, &Option<String>)> {
     table.columns.iter().map(|it| (&it.name, &it.ty, &it.collation))
-}
-
-/// Whether a type has lost a label or has other attributes. A definition can use these without naming the type.
-fn has_other_members(oid: u32, Change { before, now, .. }: &Change<'_>) -> bool {
-    let enums = before.types.get(&oid).zip(now.types.get(&oid));
-    let composites = before.composites.get(&oid).zip(now.composites.get(&oid));
-    enums.is_some_and(|(old, new)| old.ty.labels.iter().any(|it| new.ty.value(&it.name).is_none()))
-        || composites.is_some_and(|(old, new)| old.row != new.row)
 }

@@ -131,6 +131,11 @@ fn edits(ctx: &StatementContext<'_>, database: &Database, dependent: Dependent) 
         }
         Dependent::Expiry(id) => table(id, &|it| *it = table_options::without_expiration(it.clone())),
         Dependent::Policy(id, oid) => table(id, &|it| it.row_security.policies.retain(|it| it.id != oid)),
+        Dependent::Default(id, column) if let Some(view) = database.views.get(&id) => {
+            let mut view = View::clone(view);
+            view.defaults.retain(|(it, _)| *it != column);
+            vec![CatalogEdit::PutView(database.id, Arc::new(view))]
+        }
         Dependent::Default(id, column) => {
             table(id, &|it| it.columns[usize::from(column.0) - 1].default = None)
         }
@@ -145,14 +150,16 @@ fn edits(ctx: &StatementContext<'_>, database: &Database, dependent: Dependent) 
             domain.checks.retain(|it| it.id != oid);
             vec![CatalogEdit::PutDomain(database.id, Arc::new(domain))]
         }
+        Dependent::Range(oid) => crate::ddl::types::dropping_edits(ctx, oid),
         Dependent::Domain(oid) => whole(oid, CatalogEdit::DropDomain(database.id, oid)),
         Dependent::Routine(oid) => vec![CatalogEdit::DropRoutine(database.id, oid)],
+        Dependent::InSchema(oid) => vec![CatalogEdit::DropSchemaObject(database.id, oid)],
         Dependent::TextSearch(oid) => whole(oid, CatalogEdit::DropTextSearch(database.id, oid)),
         _ => Vec::new(),
     }
 }
 
-/// The edits that remove the comments on the routines, triggers, policies and domain constraints that the statement has dropped.
+/// The edits that remove the comments on the schema objects, routines, triggers, policies and domain constraints that the statement has dropped.
 pub(super) fn orphaned_comments(ctx: &StatementContext<'_>, before: &Database) -> Vec<CatalogEdit> {
     let now = ctx.txn.database();
     let parts = |database: &Database, edit: &CatalogEdit| -> BTreeSet<u32> {
@@ -171,6 +178,9 @@ pub(super) fn orphaned_comments(ctx: &StatementContext<'_>, before: &Database) -
             CatalogEdit::DropTable(_, id) | CatalogEdit::DropView(_, id) => relation(id),
             CatalogEdit::PutDomain(_, it) => domain(&it.oid),
             CatalogEdit::DropDomain(_, oid) => domain(oid),
+            CatalogEdit::DropSchemaObject(_, oid) => {
+                database.objects.get(oid).map(|it| it.oid).into_iter().collect()
+            }
             CatalogEdit::DropRoutine(_, oid) => {
                 database.routines.get(*oid).map(|it| it.oid).into_iter().collect()
             }

@@ -7,7 +7,9 @@ use crate::ddl::tables::create::put;
 use quiver_analyzer::bind::{Binder, Resolved};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState, SqlType, TableId, check_interrupts};
-use quiver_catalog::{CatalogEdit, Database, Domain, Routine, Table, View};
+use quiver_catalog::{
+    CatalogEdit, Database, Domain, ObjectDefinition, Resolution, Routine, SchemaObject, Table, View,
+};
 use quiver_pg_catalog::dependencies::{Change, Object, Site};
 use quiver_pg_catalog::dependencies::{
     Dependent, Holder, domain_texts, routine_texts, table_texts, view_texts,
@@ -35,18 +37,23 @@ pub(super) fn follow(
     let (mut edits, mut gone) = (Vec::new(), lost.iter().map(|(it, _)| *it).collect::<BTreeSet<_>>());
     for holder in Holder::all(change.now) {
         let Some(old_holder) = holder.within(before) else { continue };
-        let (mut texts, mut types) = (Vec::new(), None);
-        let old_texts = LazyCell::new(|| old_holder.texts());
+        let resolutions = old_holder.resolutions(before, |site, sql| follower.earlier.resolution(site, sql));
+        check_interrupts()?;
+        let has_other_row =
+            altered.tables.contains(&TableId(holder.oid())) || takes_altered_row(holder, altered);
+        let is_concerned = |it: &Option<Resolution>| {
+            has_other_row || it.as_ref().is_none_or(|it| altered.concerns(it, before))
+        };
+        if !resolutions.iter().any(is_concerned) {
+            continue;
+        }
+        let (mut texts, mut types, old_texts) = (Vec::new(), None, old_holder.texts());
         for (at, (dependent, sql)) in holder.texts().into_iter().enumerate() {
-            if !(altered.concerns(sql)
-                || reads_altered_row(dependent, altered)
-                || takes_altered_row(holder, altered))
-                || gone.contains(&dependent)
-            {
-                continue;
-            }
             // A text that the statement has written itself is right.
             let Some(old_at) = old_texts.iter().position(|old| *old == (dependent, sql)) else { continue };
+            if gone.contains(&dependent) || !resolutions.get(old_at).is_none_or(is_concerned) {
+                continue;
+            }
             check_interrupts()?;
             let sites = [old_holder.site(before, dependent, old_at), holder.site(change.now, dependent, at)];
             match follower.text(dependent, sql, &sites)? {
@@ -55,26 +62,17 @@ pub(super) fn follow(
                     gone.insert(dependent);
                     lost.extend((!dependent.is_inherited(change.now)).then_some((dependent, object)));
                 }
-                Followed::Kept(new) => {
+                Followed::Kept { new, has_other_ids } => {
                     let Resolved { sql: new_sql, types: new_types, .. } = *new;
                     types = types.or(matches!(dependent, Dependent::View(_)).then_some(new_types));
-                    texts.extend((new_sql != *sql).then_some((at, new_sql)));
+                    let is_outdated = new_sql != *sql || has_other_ids && holder.is_resolved();
+                    texts.extend(is_outdated.then_some((at, new_sql)));
                 }
             }
         }
         edits.extend(edit(ctx, holder, texts, types));
     }
     Ok(edits)
-}
-
-/// Whether a text reads the row of its own table, which has changed.
-fn reads_altered_row(dependent: Dependent, altered: &Altered) -> bool {
-    use Dependent::{Check, Column, Expiry, Index, Policy, Table, Trigger};
-    matches!(
-        dependent,
-        Table(id) | Expiry(id) | Policy(id, _) | Trigger(id, _) | Check(id, _) | Index(id, _) | Column(id, _)
-            if altered.tables.contains(&id)
-    )
 }
 
 /// Whether a routine has a parameter of the row type of a table that has changed.
@@ -94,7 +92,7 @@ fn edit(
     if texts.is_empty() && types.is_none() {
         return None;
     }
-    let database = ctx.session.database_id;
+    let (database, has_texts) = (ctx.session.database_id, !texts.is_empty());
     let store = |mut places: Vec<&mut String>| texts.into_iter().for_each(|(at, sql)| *places[at] = sql);
     match holder {
         Holder::Table(old) => {
@@ -111,12 +109,19 @@ fn edit(
                     *ty = new;
                 }
             }
-            (view != **old).then(|| CatalogEdit::PutView(database, Arc::new(view)))
+            (has_texts || view != **old).then(|| CatalogEdit::PutView(database, Arc::new(view)))
         }
         Holder::Domain(old) => {
             let mut domain = Domain::clone(old);
             store(domain_texts(&mut domain));
             Some(CatalogEdit::PutDomain(database, Arc::new(domain)))
+        }
+        Holder::Object(old) => {
+            let mut object = SchemaObject::clone(old);
+            if let ObjectDefinition::Statistics(it) = &mut object.definition {
+                store(it.expressions.iter_mut().collect());
+            }
+            Some(CatalogEdit::PutSchemaObject(database, Arc::new(object)))
         }
         Holder::Routine(old) => {
             let mut routine = Routine::clone(old);
@@ -128,7 +133,11 @@ fn edit(
 
 enum Followed {
     Unchanged,
-    Kept(Box<Resolved>),
+    Kept {
+        new: Box<Resolved>,
+        /// The id of an attribute is its position, which changes when an earlier one is dropped.
+        has_other_ids: bool,
+    },
     /// The object that the text needs, as messages name it.
     Lost(String),
 }
@@ -172,7 +181,7 @@ impl Follower<'_, '_> {
             _ => {}
         }
         if let Some(new) = self.binder.follow(site, &old, (&self.earlier, old_site), self.change) {
-            return Ok(Followed::Kept(Box::new(new)));
+            return Ok(Followed::Kept { has_other_ids: new.needs() != needs, new: Box::new(new) });
         }
         check_interrupts()?;
         match (retyped, &self.altered.extension) {

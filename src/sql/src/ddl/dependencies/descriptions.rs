@@ -6,6 +6,7 @@ use quiver_base::{IndexId, TableId};
 use quiver_catalog::Database;
 use quiver_pg_catalog::dependencies::{Dependent, Object};
 use quiver_pg_catalog::routine_signature;
+use quiver_pg_catalog::schema_objects::shown_name;
 use std::sync::Arc;
 
 /// A dependent, and the object that it has lost as messages name it.
@@ -45,6 +46,14 @@ impl Descriptions<'_, '_> {
                 let signature = database.routines.get(oid).map(|it| routine_signature(&context, it));
                 format!("function {}", signature.unwrap_or_default())
             }
+            Object::InSchema(oid) => {
+                let mut context = catalog_context(self.ctx);
+                Arc::make_mut(&mut context).database = database.clone();
+                let found = database.objects.get(&oid);
+                found
+                    .map(|it| format!("{} {}", it.kind().noun(), shown_name(&context, it)))
+                    .unwrap_or_default()
+            }
             Object::TextSearch(oid) => {
                 let noun = database.text_search.get(oid).map_or("", |it| it.kind().noun());
                 format!("{noun} {}", crate::ddl::types::spelled(schema, name))
@@ -73,13 +82,14 @@ impl Descriptions<'_, '_> {
             Dependent::DomainCheck(..) => {
                 format!("constraint {}", dependent.part_name(database).unwrap_or_default())
             }
-            Dependent::Domain(oid) => self.object(Object::Type(oid)),
+            Dependent::Domain(oid) | Dependent::Range(oid) => self.object(Object::Type(oid)),
             Dependent::Attribute(oid, _) => {
                 let [name, of] =
                     [dependent.part_name(database), Object::Type(oid).name(database).map(|it| it.1)];
                 format!("column {} of composite type {}", name.unwrap_or_default(), of.unwrap_or_default())
             }
             Dependent::Routine(oid) => self.object(Object::Routine(oid)),
+            Dependent::InSchema(oid) => self.object(Object::InSchema(oid)),
             Dependent::TextSearch(oid) => self.object(Object::TextSearch(oid)),
         }
     }

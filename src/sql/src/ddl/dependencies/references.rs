@@ -14,6 +14,7 @@ use quiver_pg_catalog::dependencies::Dependent;
 use quiver_pg_catalog::dependencies::{Change, Object, Site, type_of_routine};
 use quiver_pg_catalog::live_columns;
 use quiver_text::Template;
+use quiver_types::catalog::Collation;
 use quiver_types::oids::{told_oid, type_oid};
 use std::sync::Arc;
 
@@ -26,9 +27,7 @@ pub(super) fn lost(
     let now = change.now;
     let mut finder =
         Finder { descriptions: Descriptions { ctx, database: before }, change, lost: Vec::new() };
-    for routine in
-        now.routines.iter().filter(|it| altered.has_drops || it.is_standard && altered.concerns(&it.body))
-    {
+    for routine in now.routines.iter().filter(|it| altered.has_drops || it.is_standard) {
         finder.routine(routine)?;
     }
     if !altered.has_drops {
@@ -42,13 +41,29 @@ pub(super) fn lost(
         }
     }
     for composite in now.composites.values() {
-        for (at, (_, ty)) in composite.row.fields.iter().enumerate() {
-            finder.add(Dependent::Attribute(composite.oid, at), finder.of_type(ty));
+        for (at, (name, ty)) in composite.row.fields.iter().enumerate() {
+            finder.add(
+                Dependent::Attribute(composite.oid, at),
+                finder.of_declared(composite.domains.get(name).copied(), ty),
+            );
         }
     }
     for domain in now.domains.values() {
-        let parent = domain.parent.and_then(|oid| finder.gone(Object::Type(oid)));
-        finder.add(Dependent::Domain(domain.oid), parent.or_else(|| finder.of_type(&domain.base)));
+        finder.add(
+            Dependent::Domain(domain.oid),
+            finder
+                .of_declared(domain.parent, &domain.base)
+                .or_else(|| finder.of_collation(domain.collation.as_deref())),
+        );
+    }
+    for (oid, it) in &now.types {
+        let pair = quiver_base::ranges::DefinedRange::pair(*oid).into_iter().flatten().map(Object::Type);
+        let difference = it.range.as_ref().and_then(|it| it.difference).map(Object::Routine);
+        finder.add(Dependent::Range(*oid), pair.chain(difference).find_map(|it| finder.gone(it)));
+    }
+    for object in now.objects.values() {
+        let function = object.operator().and_then(|it| finder.gone(Object::Routine(it.function)));
+        finder.add(Dependent::InSchema(object.oid), finder.gone(Object::InSchema(object.oid)).or(function));
     }
     for object in now.text_search.iter() {
         let of_template = match object.definition {
@@ -74,7 +89,9 @@ pub(super) fn lost(
 /// A dropped object as messages name it. A function of a dropped schema has not been dropped itself yet, so the schema is named.
 pub(super) fn cause(descriptions: &Descriptions<'_, '_>, object: Object, now: &Database) -> String {
     match (object, object.name(descriptions.database)) {
-        (Object::Routine(_), Some((schema, _))) if now.schema_named(schema).is_none() => {
+        (Object::Routine(_) | Object::InSchema(_), Some((schema, _)))
+            if now.schema_named(schema).is_none() =>
+        {
             format!("schema {schema}")
         }
         _ => descriptions.object(object),
@@ -109,7 +126,7 @@ impl Finder<'_, '_> {
         match ty.leaf() {
             SqlType::Citext => self.extension("citext"),
             SqlType::Hstore => self.extension("hstore"),
-            leaf @ (SqlType::Enum(_) | SqlType::Record(_)) => {
+            leaf @ (SqlType::Enum(_) | SqlType::Record(_) | SqlType::Range(_) | SqlType::Multirange(_)) => {
                 let name = self.gone(Object::of_type(self.change.before, told_oid(leaf))?)?;
                 Some(if leaf != ty && name.starts_with("type ") { name + "[]" } else { name })
             }
@@ -117,14 +134,28 @@ impl Finder<'_, '_> {
         }
     }
 
+    fn of_collation(&self, stored: Option<&str>) -> Option<String> {
+        self.gone(Object::InSchema(Collation::stored(stored?)?.oid()))
+    }
+
     fn of_column(&self, column: &Column) -> Option<String> {
-        column.domain.and_then(|oid| self.gone(Object::Type(oid))).or_else(|| self.of_type(&column.ty))
+        self.of_declared(column.domain, &column.ty).or_else(|| self.of_collation(column.collation.as_deref()))
+    }
+
+    fn of_declared(&self, domain: Option<u32>, ty: &SqlType) -> Option<String> {
+        domain
+            .and_then(|oid| self.gone(Object::Type(quiver_catalog::domain_of(oid))))
+            .or_else(|| self.of_type(ty))
     }
 
     fn columns(&mut self, table: &Table) {
         let mut keys = crate::ddl::partitions::key_columns(table);
         if let Some(object) = keys.find_map(|id| self.of_column(&table.columns[usize::from(id.0) - 1])) {
             return self.add(Dependent::Table(table.id), Some(object));
+        }
+        // A typed table loses a column together with the attribute of its type.
+        if let Some(oid) = table.of_type() {
+            return self.add(Dependent::Table(table.id), self.gone(Object::Type(oid)));
         }
         for column in table.columns.iter().filter(|it| !it.dropped) {
             self.add(Dependent::Column(table.id, column.id), self.of_column(column));

@@ -38,7 +38,7 @@ impl Method {
             "hash" => Ok(Method::Hash),
             "brin" => Ok(Method::Brin),
             "gin" => Ok(Method::Gin),
-            "gist" => Ok(Method::Gist),
+            "gist" | "rtree" => Ok(Method::Gist),
             "bm25" => Ok(Method::Bm25),
             "hnsw" => Ok(Method::Hnsw),
             "ivfflat" => Ok(Method::IvfFlat),
@@ -216,6 +216,7 @@ pub(in crate::ddl) fn key_class(
     }
     let Some(class) = class else {
         return if matches!(ty, SqlType::Json | SqlType::Jsonpath | SqlType::Bm25query | SqlType::Geometry(_))
+            || matches!(ty, SqlType::Snapshot | SqlType::TxidSnapshot)
         {
             Err(no_default(ty, method))
         } else {
@@ -223,6 +224,16 @@ pub(in crate::ddl) fn key_class(
         };
     };
     let name = class_name(class);
+    // PostgreSQL would compare these values as those of the class's type.
+    if matches!(
+        (name.as_str(), ty),
+        ("oid_ops", SqlType::Int4) | ("bpchar_ops", SqlType::Text | SqlType::Varchar(_))
+    ) {
+        return Err(Error::unsupported(format!(
+            "operator class \"{name}\" for type {}",
+            without_modifier(ty)
+        )));
+    }
     match name.as_str() {
         "text_pattern_ops" | "varchar_pattern_ops" | "text_ops" | "varchar_ops" => {
             if !is_text(ty) || matches!(ty, SqlType::Bpchar(_)) {
@@ -245,11 +256,14 @@ pub(in crate::ddl) fn key_class(
 fn brin_class(class: Option<&ObjectName>, ty: &SqlType) -> Result<Option<String>> {
     let of_btree = match ty {
         SqlType::Geometry(quiver_base::Shape::Box) => Some("box_ops"),
-        _ if is_text(ty) => Some("text_ops"),
+        SqlType::Text | SqlType::Varchar(_) | SqlType::Citext => Some("text_ops"),
+        SqlType::Bpchar(_) => Some("bpchar_ops"),
+        SqlType::Bit(_) => Some("bit_ops"),
+        SqlType::Varbit(_) => Some("varbit_ops"),
         _ => default_key_class(ty),
     };
     let stem = of_btree.and_then(|it| it.strip_suffix("ops"));
-    let stem = stem.filter(|it| !["bool_", "jsonb_", "vector_", "array_", "enum_", "citext_"].contains(it));
+    let stem = stem.filter(|it| !["bool_", "jsonb_", "vector_", "array_", "enum_"].contains(it));
     let Some(name) = class.map(class_name) else {
         return stem.map(|_| None).ok_or_else(|| no_default(ty, Method::Brin));
     };
@@ -268,7 +282,12 @@ pub(in crate::ddl) fn is_key_class(name: &str) -> bool {
     KEY_CLASSES.contains(&name)
 }
 
-const KEY_CLASSES: [&str; 25] = [
+const KEY_CLASSES: [&str; 31] = [
+    "name_ops",
+    "char_ops",
+    "oid_ops",
+    "tid_ops",
+    "timetz_ops",
     "bool_ops",
     "int2_ops",
     "int4_ops",
@@ -294,6 +313,7 @@ const KEY_CLASSES: [&str; 25] = [
     "money_ops",
     "macaddr_ops",
     "macaddr8_ops",
+    "pg_lsn_ops",
 ];
 
 pub(in crate::ddl) fn default_key_class(ty: &SqlType) -> Option<&'static str> {
@@ -321,9 +341,14 @@ pub(in crate::ddl) fn default_key_class(ty: &SqlType) -> Option<&'static str> {
         SqlType::Inet | SqlType::Cidr => "inet_ops",
         SqlType::Range(_) => "range_ops",
         SqlType::Multirange(_) => "multirange_ops",
+        SqlType::Name => "name_ops",
+        SqlType::Char => "char_ops",
+        SqlType::Oid => "oid_ops",
+        SqlType::Tid => "tid_ops",
         SqlType::Money => "money_ops",
         SqlType::Macaddr => "macaddr_ops",
         SqlType::Macaddr8 => "macaddr8_ops",
+        SqlType::Lsn => "pg_lsn_ops",
         _ => return None,
     })
 }

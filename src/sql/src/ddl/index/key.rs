@@ -1,6 +1,7 @@
 //! What CREATE INDEX is over: columns and expressions, and the condition of a partial index; named, typed and found fit to be kept.
 
 use crate::ddl::names::{row_site, type_names};
+use crate::ddl::tables::column_checks::is_system_column;
 use crate::index_compiler::{as_written, server_binder};
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::common::{DFSchema, DFSchemaRef, TableReference};
@@ -9,7 +10,7 @@ use datafusion::sql::sqlparser::ast;
 use quiver_analyzer::bind::{Binder, Clause, callee_of};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, Result, SqlState, SqlType};
-use quiver_catalog::{Column, IndexText, KeyColumn, Privileges, RoutineVolatility, Securable, Table};
+use quiver_catalog::{Column, Index, IndexText, KeyColumn, Privileges, RoutineVolatility, Securable, Table};
 use quiver_parser::{column_name, folded};
 use quiver_pg_catalog::dependencies::Object;
 use quiver_pg_catalog::live_columns;
@@ -22,8 +23,6 @@ use std::sync::Arc;
 pub(in crate::ddl) struct Key {
     /// As the catalog keeps it; the operator class is not yet in it.
     pub(in crate::ddl) column: KeyColumn,
-    /// What it adds to the index's name.
-    pub(in crate::ddl) name: String,
     /// The key's type.
     pub(in crate::ddl) ty: SqlType,
 }
@@ -34,6 +33,7 @@ pub(in crate::ddl) fn key(ctx: &StatementContext<'_>, table: &Table, item: &ast:
     let descending = options.asc == Some(false);
     let nulls_first = options.nulls_first.unwrap_or(descending);
     let expr = without_parentheses(&item.column.expr);
+    refuse_system_columns(table, expr, Clause::IndexExpression)?;
     // In parentheses, the name may also be that of the table, whose whole row is meant then.
     if let ast::Expr::Identifier(ident) = expr
         && (*expr == item.column.expr || find(table, &folded(ident)).is_some())
@@ -43,7 +43,7 @@ pub(in crate::ddl) fn key(ctx: &StatementContext<'_>, table: &Table, item: &ast:
             Error::new(SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist"))
         })?;
         let key = KeyColumn { descending, nulls_first, ..KeyColumn::ascending(column.id) };
-        return Ok(Key { column: key, name, ty: column.ty.clone() });
+        return Ok(Key { column: key, ty: column.ty.clone() });
     }
     let bound = Bound::of(ctx, table, expr, Clause::IndexExpression)?;
     // Only a cast says how many dimensions its result has.
@@ -51,11 +51,47 @@ pub(in crate::ddl) fn key(ctx: &StatementContext<'_>, table: &Table, item: &ast:
     let text = stored(ctx, table, expr, ty.clone(), bound.columns)?;
     let key =
         KeyColumn { descending, nulls_first, expression: Some(text), ..KeyColumn::ascending(ColumnId(0)) };
-    let name = match column_name(expr).as_str() {
-        "?column?" => "expr".to_owned(),
-        name => name.to_owned(),
+    Ok(Key { column: key, ty })
+}
+
+/// The part of an index's default name that its columns give. A name that is repeated gets a number.
+pub(in crate::ddl) fn key_names(table: &Table, index: &Index) -> String {
+    let of_column = |id: &ColumnId| table.columns[usize::from(id.0) - 1].name.clone();
+    let of_key = |key: &KeyColumn| match &key.expression {
+        Some(text) => {
+            let name = quiver_parser::parse_expression(&text.sql).ok().map(|expr| column_name(&expr));
+            name.filter(|name| name != "?column?").unwrap_or_else(|| "expr".to_owned())
+        }
+        None => of_column(&key.column),
     };
-    Ok(Key { column: key, name, ty })
+    let mut names: Vec<String> = Vec::new();
+    for name in index.columns.iter().map(of_key).chain(index.include.iter().map(of_column)) {
+        let numbered = (1..=names.len()).map(|number| format!("{name}{number}"));
+        let free = std::iter::once(name.clone()).chain(numbered).find(|it| !names.contains(it));
+        names.extend(free);
+    }
+    names.join("_")
+}
+
+/// PostgreSQL's error for a system column in an index or a generation expression.
+fn refuse_system_columns(table: &Table, expr: &ast::Expr, place: Clause) -> Result<()> {
+    let found = ast::visit_expressions(expr, |expr| match expr {
+        ast::Expr::Identifier(it) if is_system_column(&folded(it)) && find(table, &folded(it)).is_none() => {
+            ControlFlow::Break(folded(it))
+        }
+        _ => ControlFlow::Continue(()),
+    });
+    let ControlFlow::Break(name) = found else { return Ok(()) };
+    Err(match place {
+        Clause::IndexExpression | Clause::IndexPredicate => {
+            Error::unsupported("index creation on system columns")
+        }
+        _ if name == "tableoid" => Error::unsupported("tableoid in a generation expression"),
+        _ => {
+            let message = format!("cannot use system column \"{name}\" in column generation expression");
+            Error::new(SqlState::INVALID_COLUMN_REFERENCE, message)
+        }
+    })
 }
 
 /// Binds the condition of a partial index.
@@ -65,6 +101,7 @@ pub(in crate::ddl) fn predicate(
     expr: &ast::Expr,
 ) -> Result<IndexText> {
     let expr = without_parentheses(expr);
+    refuse_system_columns(table, expr, Clause::IndexPredicate)?;
     let bound = Bound::of(ctx, table, expr, Clause::IndexPredicate)?;
     stored(ctx, table, expr, bound.ty, bound.columns)
 }
@@ -81,7 +118,8 @@ pub(in crate::ddl) fn stored(
     let (names, is_row) = (type_names(ctx), |ty: &SqlType| quiver_catalog::row_within(ty).is_some());
     let cast = ast::visit_expressions(expr, |expr| match expr {
         ast::Expr::Cast { data_type, .. }
-            if names.sql_type(data_type).is_ok_and(|ty| is_row(&ty)) || names.domain(data_type).is_some() =>
+            if names.sql_type(data_type).is_ok_and(|ty| is_row(&ty))
+                || names.declared_domain(data_type).is_some() =>
         {
             ControlFlow::Break(())
         }
@@ -93,6 +131,16 @@ pub(in crate::ddl) fn stored(
         ));
     }
     let defined = Binder::new(ctx, &[]).define(&row_site(table), &quiver_parser::text_of(expr))?;
+    if defined
+        .needs()
+        .iter()
+        .any(|it| matches!(it, Object::Type(oid) if quiver_base::ranges::DefinedRange::OIDS.contains(oid)))
+    {
+        return Err(Error::unsupported(
+            "an index expression that builds a value of a user-defined range type",
+        )
+        .with_hint("Store the range in a generated column."));
+    }
     let (has_call, sql) = (defined.needs().iter().any(|it| matches!(it, Object::Routine(_))), defined.sql);
     let text_search = crate::ddl::text_search::copy_for(&ctx.txn.database(), &table.columns, &sql, &columns)?;
     let mut text = IndexText { sql, ty, columns, text_search, routines: None };
@@ -204,6 +252,7 @@ pub(in crate::ddl) fn generation(
     expr: &ast::Expr,
 ) -> Result<(Expr, DFSchemaRef)> {
     let schema = row(table)?;
+    refuse_system_columns(table, expr, Clause::Generation)?;
     let whole = Binder::new(ctx, &[]).row_expression(expr, table, &schema, Clause::Generation)?;
     let is_model = matches!(&whole, Expr::ScalarFunction(call) if call.func.name().starts_with("embed"));
     let Some(embedding) =

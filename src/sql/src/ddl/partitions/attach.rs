@@ -6,7 +6,7 @@ use super::touch;
 use crate::ddl::constraint::TableMaker;
 use crate::ddl::names::{index, no_relation, split, table};
 use crate::ddl::relation::refused;
-use crate::ddl::tables::alter::{column_id, refuse_pending};
+use crate::ddl::tables::alter::refuse_pending;
 use crate::ddl::tables::create::put;
 use crate::dml::verify;
 use datafusion::sql::sqlparser::ast::ObjectName;
@@ -60,31 +60,28 @@ pub(in crate::ddl) async fn partition_of(
     // The partition keeps the parent's value for older rows, though it has none, so that it stores its columns as its siblings do.
     let own = |(id, column): (u16, &Column)| Column { id: ColumnId(id), identity: None, ..column.clone() };
     maker.table.columns = (1..).zip(live_columns(&parent)).map(own).collect();
-    maker.inherit(ctx, &parent, |_| true)?;
-    for (name, constraints) in &written.columns {
-        let id = column_id(maker, name)?;
-        for constraint in constraints {
-            let column = maker.column_mut(id);
-            match (constraint, column.generated.is_some()) {
-                (ColumnConstraint::Identity { .. }, _) => {
-                    return Err(Error::new(
-                        SqlState::FEATURE_NOT_SUPPORTED,
-                        "identity columns are not supported on partitions",
-                    ));
-                }
-                (ColumnConstraint::Generated(_), false) => {
-                    let message = format!("child column \"{}\" specifies generation expression", column.name);
-                    return Err(Error::new(SqlState::INVALID_TABLE_DEFINITION, message));
-                }
-                (ColumnConstraint::Default(_), true) => {
-                    let message = format!(
-                        "column \"{}\" inherits from generated column but specifies default",
-                        column.name
-                    );
-                    return Err(Error::new(SqlState::INVALID_TABLE_DEFINITION, message));
-                }
-                _ => maker.column_constraint(ctx, id, constraint)?,
+    maker.inherit(ctx, &parent, false, |_| true)?;
+    for (id, constraint) in maker.column_options(&written.columns)? {
+        let column = maker.column_mut(id);
+        match (constraint, column.generated.is_some()) {
+            (ColumnConstraint::Identity { .. }, _) => {
+                return Err(Error::new(
+                    SqlState::FEATURE_NOT_SUPPORTED,
+                    "identity columns are not supported on partitions",
+                ));
             }
+            (ColumnConstraint::Generated(_), false) => {
+                let message = format!("child column \"{}\" specifies generation expression", column.name);
+                return Err(Error::new(SqlState::INVALID_TABLE_DEFINITION, message));
+            }
+            (ColumnConstraint::Default(_), true) => {
+                let message = format!(
+                    "column \"{}\" inherits from generated column but specifies default",
+                    column.name
+                );
+                return Err(Error::new(SqlState::INVALID_TABLE_DEFINITION, message));
+            }
+            _ => maker.column_constraint(ctx, id, constraint)?,
         }
     }
     Ok(())
@@ -107,6 +104,9 @@ pub(super) async fn attach(
             format!("\"{}\" is already a partition", partition.name),
         ));
     }
+    if partition.of_type().is_some() {
+        return Err(Error::new(SqlState::WRONG_OBJECT_TYPE, "cannot attach a typed table as partition"));
+    }
     if partition.id == parent.id || ctx.txn.database().ancestors(parent).any(|it| it.id == partition.id) {
         return Err(Error::new(SqlState::DUPLICATE_TABLE, "circular inheritance not allowed")
             .with_detail(format!("\"{}\" is already a child of \"{}\".", parent.name, partition.name)));
@@ -117,7 +117,7 @@ pub(super) async fn attach(
     check_columns(parent, &partition)?;
     check_conditions(ctx, parent, &partition)?;
     let mut maker = TableMaker::new(ctx, Table { partition_of: Some(place), ..Table::clone(&partition) });
-    maker.inherit(ctx, parent, |_| true)?;
+    maker.inherit(ctx, parent, false, |_| true)?;
     maker.store_partition(ctx).await
 }
 

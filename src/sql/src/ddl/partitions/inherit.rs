@@ -4,7 +4,7 @@
 use crate::ddl::constraint::TableMaker;
 use crate::ddl::constraint::foreign_key::forget;
 use crate::ddl::drop::drop_referrers_of_index;
-use crate::ddl::index::key;
+use crate::ddl::index::key::{self, key_names};
 use crate::ddl::names::choose;
 use crate::dml::verify;
 use quiver_analyzer::bind::{Binder, Clause};
@@ -13,7 +13,8 @@ use quiver_base::{ColumnId, Error, IndexId, Result, SqlState};
 use quiver_catalog::{
     Constraint, ConstraintKind, ForeignKey, Index, IndexMethod, IndexText, KeyColumn, PartitionOf, Table,
 };
-use quiver_parser::{column_name, parse_expression};
+use quiver_parser::parse_expression;
+use quiver_wire::notice::Notice;
 use std::mem::discriminant;
 
 pub(super) fn place_of(partition: &mut Table) -> Result<&mut PartitionOf> {
@@ -96,12 +97,45 @@ pub(super) fn link_index(partition: &mut Table, own: IndexId, parent: &Table, in
     Ok(())
 }
 
+fn conflict(name: &str, kind: &str, table: &Table) -> Error {
+    let message =
+        format!("constraint \"{name}\" conflicts with {kind} constraint on relation \"{}\"", table.name);
+    Error::new(SqlState::INVALID_OBJECT_DEFINITION, message)
+}
+
 impl TableMaker {
-    /// Inherits the indexes and constraints of `parent` that the partition lacks and whose oids `is_wanted` accepts.
+    /// Whether a CHECK of a new partition repeats one that it has inherited, and so adds nothing.
+    pub(in crate::ddl) fn merges_check(
+        &self,
+        ctx: &mut StatementContext<'_>,
+        name: &str,
+        sql: &str,
+        no_inherit: bool,
+    ) -> Result<bool> {
+        let table = &self.table;
+        let inherited =
+            table.constraints.iter().find(|it| it.name == name && table.parent_constraint(it.id).is_some());
+        let Some(ConstraintKind::Check { sql: theirs, .. }) = inherited.map(|it| &it.kind) else {
+            return Ok(false);
+        };
+        if table.version > 0 || !is_same_expression(ctx, table, theirs, sql) {
+            return Ok(false);
+        }
+        if no_inherit {
+            return Err(conflict(name, "inherited", table));
+        }
+        let message = format!("merging constraint \"{name}\" with inherited definition");
+        ctx.notices.push(Notice::new(SqlState::SUCCESSFUL_COMPLETION, message));
+        Ok(true)
+    }
+
+    /// Inherits the indexes and constraints of `parent` that the partition lacks and whose oids `is_wanted` accepts. Only a new index of the
+    /// parent adopts an invalid one, as `adopts_invalid` says, because it can become invalid itself.
     pub(super) fn inherit(
         &mut self,
         ctx: &mut StatementContext<'_>,
         parent: &Table,
+        adopts_invalid: bool,
         is_wanted: impl Fn(u32) -> bool,
     ) -> Result<()> {
         for column in parent.columns.iter().filter(|column| column.not_null) {
@@ -115,7 +149,7 @@ impl TableMaker {
         let linked = place_of(&mut self.table)?.clone();
         for index in parent.indexes.iter().filter(|index| is_wanted(index.id.0)) {
             if linked.indexes.iter().all(|(theirs, _)| *theirs != index.id) {
-                self.inherit_index(ctx, parent, index)?;
+                self.inherit_index(ctx, parent, index, adopts_invalid)?;
             }
         }
         for constraint in parent.constraints.iter().filter(|constraint| is_wanted(constraint.id)) {
@@ -124,7 +158,7 @@ impl TableMaker {
                 ConstraintKind::PrimaryKey { .. }
                 | ConstraintKind::Unique { .. }
                 | ConstraintKind::Exclusion { .. } => continue,
-                ConstraintKind::Check { sql, columns, not_valid } => {
+                ConstraintKind::Check { sql, columns, not_valid, .. } => {
                     let columns = own_columns(&self.table, parent, columns);
                     self.inherit_check(ctx, &constraint.name, sql, columns, *not_valid)?
                 }
@@ -137,11 +171,17 @@ impl TableMaker {
         Ok(())
     }
 
-    fn inherit_index(&mut self, ctx: &mut StatementContext<'_>, parent: &Table, index: &Index) -> Result<()> {
+    fn inherit_index(
+        &mut self,
+        ctx: &mut StatementContext<'_>,
+        parent: &Table,
+        index: &Index,
+        adopts_invalid: bool,
+    ) -> Result<()> {
         let (table, constraint) = (&self.table, parent.constraint_of(index.id));
         let existing = table.indexes.iter().find(|own| {
             table.parent_index(own.id).is_none()
-                && table.is_valid_index(own.id)
+                && (adopts_invalid || table.is_valid_index(own.id))
                 && (constraint.is_none() || table.constraint_of(own.id).is_some())
                 && is_equivalent(ctx, table, own, parent, index)
         });
@@ -182,14 +222,21 @@ impl TableMaker {
         if let Some(own) = self.table.constraints.iter().find(|own| own.name == name) {
             if matches!(&own.kind, ConstraintKind::Check { sql: ours, .. } if is_same_expression(ctx, &self.table, ours, sql))
             {
-                return Ok(own.id);
+                return match own.kind {
+                    ConstraintKind::Check { no_inherit: true, .. } => {
+                        Err(conflict(name, "non-inherited", &self.table))
+                    }
+                    _ => Ok(own.id),
+                };
             }
             let message =
                 format!("constraint \"{name}\" for relation \"{}\" already exists", self.table.name);
             return Err(Error::new(SqlState::DUPLICATE_OBJECT, message));
         }
-        let (id, kind) =
-            (ctx.txn.new_oid(), ConstraintKind::Check { sql: sql.to_owned(), columns, not_valid });
+        let (id, kind) = (
+            ctx.txn.new_oid(),
+            ConstraintKind::Check { sql: sql.to_owned(), columns, not_valid, no_inherit: false },
+        );
         self.table.constraints.push(Constraint { id, name: name.to_owned(), kind });
         self.new_checks.extend((!not_valid).then(|| name.to_owned()));
         Ok(id)
@@ -308,17 +355,4 @@ impl TableMaker {
         }
         Ok(())
     }
-}
-
-/// What the keys of an index add to the name of its copy.
-fn key_names(table: &Table, index: &Index) -> String {
-    let of_column = |id: &ColumnId| table.columns[usize::from(id.0) - 1].name.clone();
-    let of_key = |key: &KeyColumn| match &key.expression {
-        Some(text) => {
-            let name = parse_expression(&text.sql).ok().map(|expr| column_name(&expr));
-            name.filter(|name| name != "?column?").unwrap_or_else(|| "expr".to_owned())
-        }
-        None => of_column(&key.column),
-    };
-    index.columns.iter().map(of_key).chain(index.include.iter().map(of_column)).collect::<Vec<_>>().join("_")
 }

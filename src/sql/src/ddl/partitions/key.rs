@@ -1,18 +1,20 @@
 //! PARTITION BY: binds the partition key of a new table, and checks that unique indexes include it.
 
 use crate::ddl::constraint::TableMaker;
-use crate::ddl::index::class::{class_name, default_key_class};
+use crate::ddl::index::class::{Method, key_class};
 use crate::ddl::index::key;
+use crate::ddl::tables::collations::{check_partition_key, stored_name};
 use crate::ddl::tables::column_checks::is_system_column;
 use datafusion::sql::sqlparser::ast::Expr;
 use quiver_analyzer::bind::{Binder, Clause};
 use quiver_analyzer::context::StatementContext;
-use quiver_base::{ColumnId, Error, Result, SqlState, SqlType};
+use quiver_base::{ColumnId, Error, Result, SqlState};
 use quiver_catalog::{
     Column, ConstraintKind, KeyColumn, PartitionStrategy, Partitioning, Table, is_partition_key_type,
 };
 use quiver_parser::ddl::{self, CreateTable, PartitionKey};
-use quiver_parser::{folded, idents};
+use quiver_parser::folded;
+use quiver_types::catalog::Collation;
 use quiver_types::without_modifier;
 
 const KEYS_MAX: usize = 32;
@@ -43,13 +45,10 @@ pub(in crate::ddl) fn partition_by(
     if strategy == PartitionStrategy::List && by.keys.len() > 1 {
         return Err(invalid("cannot use \"list\" partition strategy with more than one column"));
     }
-    let keys = by.keys.iter().map(|key| bind_key(ctx, maker, key)).collect::<Result<_>>()?;
+    let keys = by.keys.iter().map(|key| bind_key(ctx, maker, key, strategy)).collect::<Result<_>>()?;
     maker.table.partitioning = Some(Box::new(Partitioning { strategy, keys, invalid_indexes: Vec::new() }));
     maker.table.shards.clear();
-    maker.table.partition_key_types().iter().try_for_each(|ty| check_type(ty, strategy))?;
-    let check_collation =
-        |key| crate::ddl::tables::collations::check_partition_key(ctx, &maker.table, key, strategy);
-    by.keys.iter().try_for_each(check_collation)
+    Ok(())
 }
 
 pub(super) fn no_storage_parameters() -> Error {
@@ -57,21 +56,36 @@ pub(super) fn no_storage_parameters() -> Error {
         .with_hint("Specify storage parameters for its leaf partitions instead.")
 }
 
-fn bind_key(ctx: &StatementContext<'_>, maker: &TableMaker, key: &PartitionKey) -> Result<KeyColumn> {
-    let collation = key.collation.as_ref().and_then(|name| idents(name).last().map(folded));
-    let is_default = |class: &str| match &key.expr {
-        Expr::Identifier(name) if let Some(column) = maker.column(&folded(name)) => match column.ty {
-            SqlType::Text | SqlType::Varchar(_) => matches!(class, "text_ops" | "varchar_ops"),
-            _ => default_key_class(&column.ty) == Some(class),
-        },
-        _ => false,
-    };
-    if key.class.as_ref().is_some_and(|class| !is_default(&class_name(class)))
-        || collation.is_some_and(|name| !matches!(name.as_str(), "C" | "POSIX" | "default"))
-    {
-        return Err(Error::unsupported("a collation or an operator class in a partition key"));
+fn bind_key(
+    ctx: &StatementContext<'_>,
+    maker: &TableMaker,
+    written: &PartitionKey,
+    strategy: PartitionStrategy,
+) -> Result<KeyColumn> {
+    let mut key = bind_value(ctx, maker, &written.expr)?;
+    let ty = maker.table.type_of_key(&key);
+    let method = if strategy == PartitionStrategy::Hash { Method::Hash } else { Method::BTree };
+    key.class = key_class(method, written.class.as_ref(), &ty)?;
+    if !is_partition_key_type(&ty, strategy) || ty.defined_range().is_some() {
+        return Err(Error::unsupported(format!("partitioning by values of type {}", without_modifier(&ty))));
     }
-    let mut expr = &key.expr;
+    check_partition_key(ctx, &maker.table, written, strategy)?;
+    if let Some(name) = &written.collation {
+        let own =
+            maker.table.columns.iter().find(|it| it.id == key.column).and_then(|it| it.collation.as_ref());
+        key.collation = stored_name(ctx, name, &ty)?.filter(|name| Some(name) != own);
+        if key.collation.as_deref().is_some_and(|it| Collation::named(it).is_none()) {
+            return Err(Error::unsupported("a user-defined collation in a partition key"));
+        }
+        // The stored name would not follow a rename.
+        if Collation::oid_of(key.collation.as_deref()) >= quiver_catalog::FIRST_USER_OID {
+            return Err(Error::unsupported("a user-defined collation in a partition key"));
+        }
+    }
+    Ok(key)
+}
+
+fn bind_value(ctx: &StatementContext<'_>, maker: &TableMaker, mut expr: &Expr) -> Result<KeyColumn> {
     while let Expr::Nested(inner) = expr {
         expr = inner;
     }
@@ -117,18 +131,6 @@ fn key_column<'a>(maker: &'a TableMaker, name: &str) -> Result<&'a Column> {
     }
 }
 
-fn check_type(ty: &SqlType, strategy: PartitionStrategy) -> Result<()> {
-    if *ty == SqlType::Json {
-        let method = if strategy == PartitionStrategy::Hash { "hash" } else { "btree" };
-        let message = format!("data type json has no default operator class for access method \"{method}\"");
-        return Err(Error::new(SqlState::UNDEFINED_OBJECT, message));
-    }
-    match is_partition_key_type(ty) {
-        true => Ok(()),
-        false => Err(Error::unsupported(format!("partitioning by values of type {}", without_modifier(ty)))),
-    }
-}
-
 /// The columns that a table's partition key reads.
 pub(in crate::ddl) fn key_columns(table: &Table) -> impl Iterator<Item = ColumnId> {
     let of_key =
@@ -137,8 +139,12 @@ pub(in crate::ddl) fn key_columns(table: &Table) -> impl Iterator<Item = ColumnI
 }
 
 /// 0A000 for a unique index that lacks a column of the partition key. Each partition checks only its own rows, so equal keys must meet in one.
-/// Exclusion constraints are refused, as in PostgreSQL 16.
-pub(super) fn check_unique_indexes(table: &Table) -> Result<()> {
+/// Exclusion constraints and NO INHERIT are refused, as in PostgreSQL 16.
+pub(super) fn check_constraints(table: &Table) -> Result<()> {
+    if table.constraints.iter().any(|it| matches!(it.kind, ConstraintKind::Check { no_inherit: true, .. })) {
+        let message = format!("cannot add NO INHERIT constraint to partitioned table \"{}\"", table.name);
+        return Err(Error::new(SqlState::INVALID_TABLE_DEFINITION, message));
+    }
     if table.exclusions().next().is_some() {
         let message = "exclusion constraints are not supported on partitioned tables";
         return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message));

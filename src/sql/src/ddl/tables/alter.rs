@@ -36,7 +36,7 @@ pub(in crate::ddl) async fn alter_found(
     let mut maker = TableMaker::new(ctx, found.clone());
     maker.table.version = maker.table.version.max(1);
     // As in PostgreSQL, what is dropped goes first, wherever it is written.
-    // Storage settings come last, so they see added columns and new types.
+    // Storage settings come last, so they see added columns and new types. So does OF.
     let mut ordered: Vec<&TableAction> = actions.iter().collect();
     ordered.sort_by_key(|action| match action {
         TableAction::DropConstraint { .. }
@@ -45,7 +45,7 @@ pub(in crate::ddl) async fn alter_found(
             _,
             ColumnAction::DropIdentity { .. } | ColumnAction::DropExpression { .. },
         ) => 0,
-        TableAction::Storage(_) => 2,
+        TableAction::Storage(_) | TableAction::Of(_) => 2,
         _ => 1,
     });
     for action in ordered {
@@ -62,7 +62,7 @@ pub(in crate::ddl) async fn alter_found(
     let new_domains = maker.new_domains;
     let id = maker.table.id;
     let conversions = std::mem::take(&mut maker.conversions);
-    let before = move_rows(ctx, &mut maker, &conversions);
+    let before = (!conversions.is_empty()).then(|| move_rows(ctx, &mut maker, &conversions));
     let edits = maker.finish(ctx);
     ctx.txn.edit(edits).await?;
     let database = ctx.txn.database();
@@ -71,17 +71,7 @@ pub(in crate::ddl) async fn alter_found(
         return done("ALTER TABLE");
     }
     if let Some(before) = before {
-        // The rows get new checksums, so their files are verified before and after they are read.
-        let shards = before.shards.clone();
-        ctx.cluster.maintenance().check_files(&shards).await?;
-        rewrite(ctx, before, &table, &conversions).await?;
-        if ctx.cluster.maintenance().check_files(&shards).await?.replaced > 0 {
-            return Err(Error::corrupt(format!(
-                "a file of table \"{}\" was damaged during the rewrite",
-                table.name
-            ))
-            .with_hint("The file has been fetched again. Repeat the statement."));
-        }
+        rewrite(ctx, before, &table, &conversions, None).await?;
     }
     check_rows(ctx, &table, &not_null, &checks, new_domains).await?;
     for key in keys {
@@ -114,6 +104,12 @@ pub(in crate::ddl) fn refuse_pending(ctx: &StatementContext<'_>, table: &Table, 
 pub(in crate::ddl) fn column_id(maker: &TableMaker, name: &Ident) -> Result<ColumnId> {
     let name = folded(name);
     maker.column(&name).map(|column| column.id).ok_or_else(|| {
+        if super::column_checks::is_system_column(&name) {
+            return Error::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                format!("cannot alter system column \"{name}\""),
+            );
+        }
         Error::new(
             SqlState::UNDEFINED_COLUMN,
             format!("column \"{name}\" of relation \"{}\" does not exist", maker.table.name),
@@ -187,6 +183,7 @@ async fn apply(ctx: &mut StatementContext<'_>, maker: &mut TableMaker, action: &
             name,
             definition: ConstraintDefinition::ForeignKey(key),
             not_valid,
+            ..
         }) => maker.add_foreign_key(ctx, name.as_ref().map(folded), key, !not_valid),
         Op::AddConstraint(constraint) => {
             maker.add_constraint(ctx, constraint)?;
@@ -210,8 +207,9 @@ async fn apply(ctx: &mut StatementContext<'_>, maker: &mut TableMaker, action: &
             maker.table.owner = crate::ddl::names::new_owner(ctx, owner)?;
             Ok(())
         }
-        Op::ReplicaIdentity(identity) => maker.set_replica_identity(identity),
+        Op::ReplicaIdentity(identity) => maker.set_replica_identity(ctx, identity),
         Op::Storage(change) => super::storage::alter(ctx, maker, change),
+        Op::Of(name) => super::typed::alter(ctx, maker, name.as_ref()),
         Op::AlreadySo(_) => Ok(()),
         Op::SetLogged(_) if maker.table.is_temporary() => {
             let message = format!(
@@ -271,10 +269,9 @@ async fn add_missing(
         return Ok(());
     }
     let binder = Binder::new(ctx, &[]);
-    if let Some(default) = &column.default {
+    if let Some(default) = default_of(&binder.database, &column) {
         let schema = DFSchema::empty();
-        let expr =
-            binder.expression(&quiver_parser::parse_expression(&default.sql)?, &schema, Clause::Default)?;
+        let expr = binder.expression(&quiver_parser::parse_expression(default)?, &schema, Clause::Default)?;
         if expr.is_volatile() {
             let value = binder.assigned(expr, &schema, &column.ty, &column.name, CastContext::Assignment)?;
             if has_rows {

@@ -64,7 +64,9 @@ pub(in crate::ddl) fn alter_column(
             super::collations::set_with_type(ctx, maker, id, data_type, collation.as_ref())
         }
         ColumnAction::AddIdentity { always, options } => {
-            if !maker.table.columns[place].not_null {
+            if !maker.table.columns[place].not_null
+                && quiver_types::is_integer(&maker.table.columns[place].ty)
+            {
                 return Err(Error::new(
                     SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
                     format!(

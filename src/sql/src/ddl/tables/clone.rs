@@ -89,7 +89,7 @@ pub(in crate::ddl) async fn clone_table(
                 })
             }
         };
-        let source = if past.is_some() { cloning.without_outdated_parts(ctx, &source) } else { source };
+        let source = if past.is_some() { cloning.without_outdated_parts(ctx, &source)? } else { source };
         let clone = cloning.create(ctx, &source, own_name).await?;
         tables.push((source, clone));
     }
@@ -120,7 +120,7 @@ fn readable_table(ctx: &StatementContext<'_>, name: &ObjectName) -> Result<Arc<T
 
 impl Cloning<'_> {
     /// A table of the past without the indexes and domains whose definitions have changed since, and which its data might contradict.
-    fn without_outdated_parts(&self, ctx: &mut StatementContext<'_>, source: &Table) -> Arc<Table> {
+    fn without_outdated_parts(&self, ctx: &mut StatementContext<'_>, source: &Table) -> Result<Arc<Table>> {
         let (now, mut table) = (ctx.txn.database(), source.clone());
         let mut warn = |part: String| {
             let message = format!("{part} is not cloned, because a definition that it needs has changed");
@@ -135,12 +135,22 @@ impl Cloning<'_> {
         };
         table.indexes.extract_if(.., is_outdated).for_each(|index| warn(format!("index \"{}\"", index.name)));
         for column in table.columns.iter_mut().filter(|column| !column.dropped) {
-            if column.domain.take_if(|oid| self.origin.domains.get(&*oid) != now.domains.get(&*oid)).is_some()
-            {
+            let has_changed = |oid: u32| self.origin.domains.get(&oid) != now.domains.get(&oid);
+            if now.inner_domains(&column.ty, None).into_iter().any(has_changed) {
+                return Err(Error::unsupported(format!(
+                    "cloning column \"{}\" after a domain within its type has changed",
+                    column.name
+                )));
+            }
+            let is_outdated = |oid: &mut u32| {
+                let own = self.origin.domain_chain(Some(*oid)).map(|it| it.oid);
+                own.chain(self.origin.inner_domains(&column.ty, Some(*oid))).any(has_changed)
+            };
+            if column.domain.take_if(is_outdated).is_some() {
                 warn(format!("the domain of column \"{}\"", column.name));
             }
         }
-        Arc::new(table)
+        Ok(Arc::new(table))
     }
 
     /// Creates the copy of one table, still without rows. The copy of its parent exists already.
@@ -163,6 +173,9 @@ impl Cloning<'_> {
             ..source.clone()
         };
         let mut table = own_parts(ctx, table, &source.name)?;
+        for column in table.columns.iter_mut().filter(|column| !column.dropped) {
+            crate::ddl::adopt_collation(column, &self.origin, &ctx.txn.database())?;
+        }
         table.options.retain(|(name, _)| name != UNLOGGED_OPTION);
         table
             .options
@@ -177,7 +190,7 @@ impl Cloning<'_> {
         edits.extend(comments.map(|((.., column), text)| {
             CatalogEdit::PutComment(self.origin.id, (PG_CLASS, table.id.0, *column), Some(text.clone()))
         }));
-        let table = crate::ddl::dependencies::with_calls(ctx, table);
+        let table = Arc::new(table);
         edits.push(CatalogEdit::PutTable(self.origin.id, table.clone()));
         ctx.txn.edit(edits).await?;
         Ok(table)

@@ -4,7 +4,7 @@ use crate::ddl::constraint::TableMaker;
 use crate::ddl::index::key;
 use crate::ddl::names::type_names;
 use datafusion::sql::sqlparser::ast::{self, DataType, ObjectName};
-use quiver_analyzer::bind::{Clause, find_collation, orders_by_language};
+use quiver_analyzer::bind::{Binder, Clause, orders_by_language};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, Result, SqlType};
 use quiver_catalog::{ConstraintKind, PartitionStrategy, Table};
@@ -12,9 +12,13 @@ use quiver_parser::ddl::{CreateIndex, PartitionKey};
 use quiver_parser::parse_expression;
 
 /// The name that the catalog stores for a COLLATE clause on a type. The default collation has none.
-pub(in crate::ddl) fn stored_name(name: &ObjectName, ty: &SqlType) -> Result<Option<String>> {
-    let collation = find_collation(name, ty)?;
-    Ok((!collation.is_default()).then(|| collation.name().to_owned()))
+pub(in crate::ddl) fn stored_name(
+    ctx: &StatementContext<'_>,
+    name: &ObjectName,
+    ty: &SqlType,
+) -> Result<Option<String>> {
+    let collation = Binder::new(ctx, &[]).collation(name, ty)?;
+    Ok((!collation.is_default()).then(|| collation.stored_form()))
 }
 
 /// The collation of a column whose type has been changed: that of the clause, or else that of the new type.
@@ -27,8 +31,8 @@ pub(in crate::ddl) fn set_with_type(
 ) -> Result<()> {
     let column = maker.column_mut(id);
     let collation = match clause {
-        Some(name) => stored_name(name, &column.ty)?,
-        None => type_names(ctx).domain(data_type).and_then(|domain| domain.collation.clone()),
+        Some(name) => stored_name(ctx, name, &column.ty)?,
+        None => type_names(ctx).collation(data_type),
     };
     if std::mem::replace(&mut column.collation, collation) == column.collation {
         return Ok(());

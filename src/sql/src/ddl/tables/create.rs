@@ -24,6 +24,7 @@ use quiver_parser::ddl::{
 use quiver_parser::folded;
 use quiver_types::{CastContext, cast_array, from_datafusion, without_modifier};
 use quiver_wire::backend::is_told;
+use std::sync::Arc;
 
 /// CREATE TABLE.
 pub(in crate::ddl) async fn create_table(
@@ -33,16 +34,8 @@ pub(in crate::ddl) async fn create_table(
     let tag = if create.query.is_some() { "CREATE TABLE AS" } else { "CREATE TABLE" };
     let name = split(ctx, &create.name)?;
     let schema = creation_schema(ctx, &name)?;
-    if is_taken(&ctx.txn.database(), schema.id, &name.name) {
-        if create.if_not_exists {
-            let message = format!("relation \"{}\" already exists, skipping", name.name);
-            skipping(ctx, SqlState::DUPLICATE_TABLE, message);
-            return done(tag);
-        }
-        return Err(Error::new(
-            SqlState::DUPLICATE_TABLE,
-            format!("relation \"{}\" already exists", name.name),
-        ));
+    if is_skipped(ctx, create)? {
+        return done(tag);
     }
     check_row_type(&ctx.txn.database(), schema.id, &name.name)?;
     let (shards, mut options) = super::storage::of_new_table(&create.parameters)?;
@@ -64,11 +57,13 @@ pub(in crate::ddl) async fn create_table(
         row_security: Default::default(),
         triggers: Vec::new(),
         calls: Vec::new(),
+        resolved: Default::default(),
         partitioning: None,
         partition_of: None,
     };
     let mut maker = TableMaker::new(ctx, table);
     crate::ddl::partitions::partition_of(ctx, &mut maker, create).await?;
+    create.of_type.iter().try_for_each(|of| super::typed::create(ctx, &mut maker, of))?;
     let query = create.query.as_ref().map(|it| query_columns(ctx, &mut maker, it)).transpose()?;
     let mut constraints = Vec::new();
     for element in &create.elements {
@@ -106,6 +101,20 @@ pub(in crate::ddl) async fn create_table(
         Some(bound) => fill(ctx, id, bound).await,
         None => done(tag),
     }
+}
+
+/// Whether IF NOT EXISTS finds a relation with the table's name; 42P07 without that clause.
+pub(crate) fn is_skipped(ctx: &mut StatementContext<'_>, create: &CreateTable) -> Result<bool> {
+    let name = split(ctx, &create.name)?;
+    if !is_taken(&ctx.txn.database(), creation_schema(ctx, &name)?.id, &name.name) {
+        return Ok(false);
+    }
+    let message = format!("relation \"{}\" already exists", name.name);
+    if !create.if_not_exists {
+        return Err(Error::new(SqlState::DUPLICATE_TABLE, message));
+    }
+    skipping(ctx, SqlState::DUPLICATE_TABLE, format!("{message}, skipping"));
+    Ok(true)
 }
 
 /// The option that says what kind of table it is, unless it is an ordinary one.
@@ -175,7 +184,7 @@ pub(in crate::ddl) async fn fill(
         .cloned()
         .ok_or_else(|| Error::internal("a table that was just created is gone"))?;
     let binder = Binder::new(ctx, &[]);
-    let mut stream = binder.start(&bound.plan).await?;
+    let mut stream = binder.start_query(&bound.plan, (&[], &[]), ctx.explained.as_ref()).await?;
     let mut rows = 0;
     let is_import = ctx.txn.begin_import();
     while let Some(batch) = stream.next().await {
@@ -213,5 +222,5 @@ pub(in crate::ddl) fn as_stored(
 /// Puts a changed table.
 pub(in crate::ddl) fn put(ctx: &StatementContext<'_>, mut table: Table) -> CatalogEdit {
     table.version += 1;
-    CatalogEdit::PutTable(ctx.session.database_id, crate::ddl::dependencies::with_calls(ctx, table))
+    CatalogEdit::PutTable(ctx.session.database_id, Arc::new(table))
 }

@@ -24,16 +24,14 @@ impl TableMaker {
             return Ok(());
         }
         let (database, sequence) = (ctx.txn.database(), identity.sequence);
-        let is_edited = self
-            .edits
-            .iter()
-            .any(|edit| matches!(edit, CatalogEdit::PutSequence(_, it) if it.id == sequence));
-        let Some(sequence) = database.sequences.get(&sequence).filter(|_| !is_edited) else {
-            return Err(Error::unsupported(
-                "changing the sequence of an identity column twice in one statement",
-            ));
-        };
-        self.edits.extend(altered(ctx, sequence, options)?);
+        let edited = self.edits.iter().rev().find_map(|edit| match edit {
+            CatalogEdit::PutSequence(_, it) if it.id == sequence => Some(it),
+            _ => None,
+        });
+        let found = edited.or_else(|| database.sequences.get(&sequence));
+        let edits =
+            altered(ctx, found.ok_or_else(|| Error::internal("an identity has no sequence"))?, options)?;
+        self.edits.extend(edits);
         Ok(())
     }
 

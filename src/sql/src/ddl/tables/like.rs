@@ -1,14 +1,15 @@
-//! LIKE in CREATE TABLE: copies the columns of a table or a view, and the other parts that INCLUDING names.
+//! LIKE in CREATE TABLE: copies the columns of a table, a view or a composite type, and the other parts that INCLUDING names.
 
 use crate::ddl::comment::{PG_CLASS, PG_CONSTRAINT};
 use crate::ddl::constraint::TableMaker;
+use crate::ddl::index::key::key_names;
 use crate::ddl::names::{choose, split, table, view};
 use crate::ddl::sequence::SequenceSpec;
+use quiver_analyzer::bind::find_composite;
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, IndexId, Result};
 use quiver_catalog::{CatalogEdit, Column, Constraint, ConstraintKind, Identity, Index, Table};
 use quiver_parser::ddl::{Like, LikeOptions};
-use quiver_parser::{column_name, parse_expression};
 use quiver_pg_catalog::{COMPRESSION, STORAGE, column_key, live_columns};
 use std::collections::BTreeMap;
 
@@ -32,19 +33,33 @@ pub(in crate::ddl) fn copy(
     like: &Like,
 ) -> Result<()> {
     let name = split(ctx, &like.source)?;
+    let database = ctx.txn.database();
     let mut copying =
         Copying { maker, including: like.including, columns: BTreeMap::new(), copies: Vec::new() };
     match (table(ctx, &name), view(ctx, &name)) {
-        (Ok(source), _) => copying.table(ctx, &source)?,
+        (Ok(source), _) => {
+            copying.table(ctx, &source)?;
+            let statistics =
+                crate::ddl::schema_objects::statistics::copies(ctx, like, &source, &copying.maker.table);
+            copying.maker.edits.extend(statistics);
+        }
         (Err(_), Some(source)) => {
             for (position, (name, ty)) in (1..).zip(&quiver_pg_catalog::declared_columns(&source)) {
                 let id = copying.maker.push_column(name.clone(), ty.clone())?;
                 copying.copies.push(((PG_CLASS, source.id.0, position), copying.column_comment(id)));
             }
         }
-        (Err(error), None) => return Err(error),
+        (Err(error), None) => {
+            let source = find_composite(&database, &ctx.settings.search_path(), &name).ok_or(error)?;
+            let first = copying.maker.table.columns.len();
+            super::typed::add_columns(ctx, copying.maker, source)?;
+            for (position, column) in (1..).zip(&copying.maker.table.columns[first..]) {
+                copying
+                    .copies
+                    .push(((PG_CLASS, source.relation, position), copying.column_comment(column.id)));
+            }
+        }
     }
-    let database = ctx.txn.database();
     for (source, copy) in copying.copies.into_iter().filter(|_| like.including.comments) {
         if let Some(text) = database.comments.get(&source) {
             maker.edits.push(CatalogEdit::PutComment(database.id, copy, Some(text.clone())));
@@ -109,11 +124,12 @@ impl Copying<'_> {
     }
 
     fn check(&mut self, ctx: &mut StatementContext<'_>, source: &Constraint) -> Result<()> {
-        let ConstraintKind::Check { sql, columns, .. } = &source.kind else { return Ok(()) };
+        let ConstraintKind::Check { sql, columns, no_inherit, .. } = &source.kind else { return Ok(()) };
         self.maker.check_constraint_name(&source.name)?;
         let mut columns = columns.clone();
         self.renumber(&mut columns);
-        let kind = ConstraintKind::Check { sql: sql.clone(), columns, not_valid: false };
+        let kind =
+            ConstraintKind::Check { sql: sql.clone(), columns, not_valid: false, no_inherit: *no_inherit };
         self.constraint(ctx, source, source.name.clone(), kind);
         Ok(())
     }
@@ -133,6 +149,7 @@ impl Copying<'_> {
     /// Copies an index and the constraint that it belongs to. Both get the name that they would get if none was given.
     fn index(&mut self, ctx: &mut StatementContext<'_>, table: &Table, source: &Index) -> Result<()> {
         let mut index = Index { id: IndexId(ctx.txn.new_oid()), ..source.clone() };
+        index.columns.iter_mut().for_each(|key| key.statistics = None);
         let texts =
             index.columns.iter_mut().filter_map(|key| key.expression.as_mut()).chain(&mut index.predicate);
         self.renumber(texts.flat_map(|text| &mut text.columns));
@@ -147,9 +164,9 @@ impl Copying<'_> {
                 self.maker.check_one_primary(true)?;
                 (String::new(), "pkey")
             }
-            Some((_, ConstraintKind::Exclusion { .. })) => (key_names(table, source)?, "excl"),
-            Some(_) => (key_names(table, source)?, "key"),
-            None => (key_names(table, source)?, "idx"),
+            Some((_, ConstraintKind::Exclusion { .. })) => (key_names(table, source), "excl"),
+            Some(_) => (key_names(table, source), "key"),
+            None => (key_names(table, source), "idx"),
         };
         index.name = choose(&self.maker.table.name, &keys, suffix, |name| self.maker.is_taken(name));
         if let Some((source, kind)) = constraint {
@@ -159,18 +176,4 @@ impl Copying<'_> {
         self.maker.table.indexes.push(index);
         Ok(())
     }
-}
-
-/// The part of an index's default name that its keys give.
-fn key_names(table: &Table, index: &Index) -> Result<String> {
-    let name_of = |column: ColumnId| table.columns[usize::from(column.0) - 1].name.clone();
-    let mut names = Vec::new();
-    for key in &index.columns {
-        names.push(match &key.expression {
-            Some(text) => column_name(&parse_expression(&text.sql)?).replace("?column?", "expr"),
-            None => name_of(key.column),
-        });
-    }
-    names.extend(index.include.iter().copied().map(name_of));
-    Ok(names.join("_"))
 }

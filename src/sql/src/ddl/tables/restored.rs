@@ -41,10 +41,14 @@ pub(crate) async fn create_restored(
             (column.identity, column.missing) = (None, None);
         }
         let table = own_parts(ctx, table, &source.name)?;
-        let table = crate::ddl::dependencies::with_calls(ctx, table);
-        ctx.txn.edit(vec![CatalogEdit::PutTable(ctx.session.database_id, table.clone())]).await?;
+        let table = Arc::new(table);
+        let before = ctx.txn.database();
+        let mut outcome = ctx.txn.edit(vec![CatalogEdit::PutTable(before.id, table.clone())]).await;
+        if outcome.is_ok() {
+            outcome = crate::ddl::dependencies::record(ctx, &before).await;
+        }
         if !ctx.txn.restart_if_catalog_changed().await? {
-            return Ok(table);
+            return outcome.map(|()| ctx.txn.database().tables.get(&table.id).cloned().unwrap_or(table));
         }
     }
 }
@@ -76,9 +80,11 @@ pub(in crate::ddl) fn own_parts(
         if let Some(renewed) = database.renewed_type(&column.ty) {
             column.ty = renewed;
         }
-        column.domain = column.domain.filter(|oid| database.domains.contains_key(oid));
+        column.domain =
+            column.domain.filter(|oid| database.domains.contains_key(&quiver_catalog::domain_of(*oid)));
     }
     crate::ddl::text_search::renew_copies(&database, &mut table)?;
+    let clustered = table.clustered_index().map(|index| index.id);
     let mut ids: BTreeMap<IndexId, IndexId> = BTreeMap::new();
     let mut names: BTreeMap<IndexId, String> = BTreeMap::new();
     for index in &mut table.indexes {
@@ -92,7 +98,11 @@ pub(in crate::ddl) fn own_parts(
         names.insert(id, index.name.clone());
     }
     crate::ddl::policy::adopt_restored(ctx, &mut table);
-    table.options.retain(|(name, _)| name != quiver_catalog::MATERIALIZED_OPTION);
+    table.options.retain(|(name, _)| {
+        name != quiver_catalog::MATERIALIZED_OPTION && name != quiver_catalog::OF_TYPE_OPTION
+    });
+    let clustered = clustered.and_then(|old| ids.get(&old)).map(|id| id.0.to_string());
+    super::storage::put(&mut table, quiver_catalog::CLUSTERED_OPTION.to_owned(), clustered.as_deref());
     table.constraints.retain(|constraint| !matches!(constraint.kind, ConstraintKind::ForeignKey(_)));
     for constraint in &mut table.constraints {
         constraint.id = ctx.txn.new_oid();

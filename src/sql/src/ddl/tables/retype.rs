@@ -11,9 +11,10 @@ use crate::ddl::index::{check_dimensions, check_used};
 use crate::ddl::names::type_names;
 use crate::ddl::sequence::retyped;
 use crate::dml::{DefaultValues, Defaults, row_schema};
+use crate::index_compiler::as_written;
 use arrow::array::{Array, RecordBatch};
 use datafusion::common::{Column as ColumnName, DFSchema, ScalarValue, TableReference};
-use datafusion::logical_expr::{Expr, LogicalPlanBuilder, lit};
+use datafusion::logical_expr::{Expr, LogicalPlanBuilder, SortExpr, lit};
 use datafusion::sql::sqlparser::ast::{self, DataType, Ident, ObjectName};
 use futures::StreamExt;
 use quiver_analyzer::bind::Clause;
@@ -67,9 +68,9 @@ pub(in crate::ddl) fn change_type(
 ) -> Result<()> {
     let new = type_names(ctx).stored_type(data_type)?;
     let place = usize::from(id.0) - 1;
-    let domain = type_names(ctx).domain(data_type).map(|domain| domain.oid);
+    let domain = type_names(ctx).declared_domain(data_type);
     maker.table.columns[place].domain = domain;
-    maker.new_domains |= domain.is_some();
+    maker.new_domains |= domain.is_some() || !ctx.txn.database().inner_domains(&new, None).is_empty();
     super::storage::reset_for_new_type(&mut maker.table, id);
     let column = maker.table.columns[place].clone();
     if let Some(generated) = generated_from(&maker.table, id)?.first() {
@@ -86,7 +87,7 @@ pub(in crate::ddl) fn change_type(
         let message = format!("cannot alter type of column \"{}\" twice", column.name);
         return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message));
     }
-    let before = as_it_was(&maker.table, &maker.conversions);
+    let before = as_it_was(ctx, &maker.table, &maker.conversions);
     let value = value(ctx, &before, &column.name, &new, using)?;
     check_default(ctx, &column, &new)?;
     if let Some(identity) = column.identity {
@@ -176,8 +177,15 @@ fn is_widening(old: &SqlType, new: &SqlType) -> bool {
 }
 
 /// The table with the types that its stored rows have.
-fn as_it_was(table: &Table, conversions: &[Conversion]) -> Table {
+fn as_it_was(ctx: &StatementContext<'_>, table: &Table, conversions: &[Conversion]) -> Table {
     let mut before = table.clone();
+    // USING may read a column that the same statement drops.
+    for old in ctx.txn.database().tables.get(&table.id).into_iter().flat_map(|it| live_columns(it)) {
+        let column = &mut before.columns[usize::from(old.id.0) - 1];
+        if column.dropped && table.columns.iter().all(|it| it.name != old.name) {
+            *column = old.clone();
+        }
+    }
     for conversion in conversions {
         before.columns[usize::from(conversion.column.0) - 1].ty = conversion.old.clone();
     }
@@ -292,42 +300,45 @@ fn check_index(ctx: &StatementContext<'_>, table: &Table, index: &Index) -> Resu
     Ok(())
 }
 
-/// Gives the table new shards if rows must change. Call it once all actions are known, and [`rewrite`] after the edit.
+/// Gives the table new shards, and returns it as it was. Call it once all actions are known, and [`rewrite`] after the edit.
 pub(in crate::ddl) fn move_rows(
     ctx: &mut StatementContext<'_>,
     maker: &mut TableMaker,
     conversions: &[Conversion],
-) -> Option<Table> {
-    if conversions.is_empty() {
-        return None;
-    }
-    let before = super::table_options::without_expiration(as_it_was(&maker.table, conversions));
+) -> Table {
+    let before = super::table_options::without_expiration(as_it_was(ctx, &maker.table, conversions));
     maker.table.shards = ctx.txn.new_shards(before.schema, before.shards.len());
     // No row is older than any column now.
     maker.table.columns.iter_mut().for_each(|column| column.missing = None);
-    Some(before)
+    before
 }
 
-/// Writes every row of the table as it was to the table as it is.
+/// Writes every row of the table as it was to the table as it is, in the order of an index if one is given.
 pub(in crate::ddl) async fn rewrite(
     ctx: &mut StatementContext<'_>,
     before: Table,
     table: &Arc<Table>,
     conversions: &[Conversion],
+    order: Option<&Index>,
 ) -> Result<()> {
+    // The rows get new checksums, so their files are verified before and after they are read.
+    let shards = before.shards.clone();
+    ctx.cluster.maintenance().check_files(&shards).await?;
     // Conditions must still make sense, whether there are rows or not.
     crate::dml::RowChecks::new(&Binder::new(ctx, &[]), table)?;
     let binder = Binder::of_newest(ctx);
-    let values = live_columns(&before).into_iter().map(|column| {
+    let values = live_columns(table).into_iter().map(|column| {
         let conversion = conversions.iter().find(|conversion| conversion.column == column.id);
         let value = conversion.map_or_else(|| column_of(&before, &column.name), |found| found.value.clone());
         value.alias(column.name.as_str())
     });
     let values: Vec<Expr> = values.collect();
     let name = TableReference::bare(before.name.as_str());
-    let plan = LogicalPlanBuilder::from(binder.scan(&Arc::new(before))?)
-        .alias(name)
-        .and_then(|plan| plan.project(values))
+    let order = order.map_or(Ok(Vec::new()), |index| sort_keys(&binder, &before, index))?;
+    let rows = LogicalPlanBuilder::from(binder.scan(&Arc::new(before))?).alias(name);
+    let rows = rows.and_then(LogicalPlanBuilder::build).map_err(from_datafusion)?;
+    let plan = LogicalPlanBuilder::from(binder.sorted(rows, order)?)
+        .project(values)
         .and_then(LogicalPlanBuilder::build)
         .map_err(from_datafusion)?;
     let is_numbered = |id: ColumnId| conversions.iter().any(|it| it.from_sequence && it.column == id);
@@ -351,7 +362,28 @@ pub(in crate::ddl) async fn rewrite(
         let written = ctx.txn.insert(table, &batch, ConflictMode::Error).await;
         written.map_err(|error| not_unique(ctx, table, error))?;
     }
+    if ctx.cluster.maintenance().check_files(&shards).await?.replaced > 0 {
+        let message = format!("a file of table \"{}\" was damaged during the rewrite", table.name);
+        return Err(
+            Error::corrupt(message).with_hint("The file has been fetched again. Repeat the statement.")
+        );
+    }
     Ok(())
+}
+
+fn sort_keys(binder: &Binder, table: &Table, index: &Index) -> Result<Vec<SortExpr>> {
+    let schema = key::row(table)?;
+    let keys = table.sort_keys(index).into_iter().map(|at| {
+        let key = &index.columns[at];
+        let value = match &key.expression {
+            Some(text) => {
+                binder.expression(&as_written(table, &text.sql)?, &schema, Clause::IndexExpression)?
+            }
+            None => column_of(table, &table.columns[usize::from(key.column.0) - 1].name),
+        };
+        Ok(value.sort(!key.descending, key.nulls_first))
+    });
+    keys.collect()
 }
 
 fn refuse_nulls(table: &Table, batch: &RecordBatch) -> Result<()> {

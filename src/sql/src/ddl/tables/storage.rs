@@ -7,7 +7,7 @@ use crate::ddl::constraint::TableMaker;
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, Result, SqlState, SqlType};
 use quiver_catalog::Table;
-use quiver_parser::{ColumnSetting, Parameter, ParameterChange, StorageChange, folded};
+use quiver_parser::{ColumnSetting, Parameter, ParameterChange, StorageChange};
 use quiver_pg_catalog::{COMPRESSION, STATISTICS, STORAGE, column_key, type_storage};
 use quiver_types::decode::bool_word;
 use quiver_types::without_modifier;
@@ -39,9 +39,9 @@ pub(in crate::ddl) fn alter(
 ) -> Result<()> {
     match change {
         StorageChange::Table(change) => alter_table(ctx, &mut maker.table, change),
-        StorageChange::Column(name, _) if super::column_checks::is_system_column(&folded(name)) => {
-            let message = format!("cannot alter system column \"{}\"", folded(name));
-            Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message))
+        StorageChange::Cluster(index) => super::cluster::mark(ctx, &mut maker.table, index.as_ref()),
+        StorageChange::KeyStatistics(..) => {
+            Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, "cannot refer to non-index column by number"))
         }
         StorageChange::Column(name, setting) => {
             let column = column_id(maker, name)?;
@@ -174,7 +174,10 @@ fn not_for_type(ty: &SqlType, problem: &str) -> Error {
 }
 
 /// The target to keep; `None` for the default, which is written as -1.
-fn statistics_target(ctx: &mut StatementContext<'_>, target: i32) -> Result<Option<String>> {
+pub(in crate::ddl) fn statistics_target(
+    ctx: &mut StatementContext<'_>,
+    target: i32,
+) -> Result<Option<String>> {
     if target < -1 {
         let message = format!("statistics target {target} is too low");
         return Err(Error::new(SqlState::INVALID_PARAMETER_VALUE, message));

@@ -1,6 +1,6 @@
-//! The storage parameters that tables and columns accept, with PostgreSQL's bounds and error messages.
+//! The storage parameters that tables, columns and operator classes accept, with PostgreSQL's bounds and error messages.
 
-use crate::ddl::index::class::{bounded, unrecognized};
+use crate::ddl::index::class::{Method, bounded, unrecognized};
 use quiver_base::{Error, Result, SqlState};
 use quiver_catalog::{EXPIRATION_OPTION, PARTITION_KEY_OPTION, SUSPENDED_OPTION};
 use quiver_parser::Parameter;
@@ -79,6 +79,22 @@ pub(crate) fn suspends_expiry(parameters: &[Parameter]) -> Result<bool> {
 /// Checks the parameters that a statement sets on a column.
 pub(in crate::ddl) fn check_of_column(parameters: &[Parameter]) -> Result<()> {
     check(parameters, |namespace| namespace.is_none().then(|| COLUMN.to_vec()))
+}
+
+/// Checks the parameters of an operator class.
+pub(in crate::ddl) fn check_of_class(method: Method, class: &str, parameters: &[Parameter]) -> Result<()> {
+    let known = match class {
+        "tsvector_ops" | "gist_trgm_ops" | "gist_hstore_ops" if method == Method::Gist => {
+            vec![("siglen", Values::Integer(1, 2024))]
+        }
+        _ if class.ends_with("_minmax_multi_ops") => vec![("values_per_range", Values::Integer(8, 256))],
+        _ if class.ends_with("_bloom_ops") => vec![
+            ("n_distinct_per_range", Values::Real(-1.0, i32::MAX.into())),
+            ("false_positive_rate", Values::Real(0.0001, 0.25)),
+        ],
+        _ => return Err(invalid(format!("operator class {class} has no options"))),
+    };
+    check(parameters, |namespace| namespace.is_none().then(|| known.clone()))
 }
 
 /// Whether a column has a parameter of this name.

@@ -132,8 +132,9 @@ fn checked_expiration(ctx: &StatementContext<'_>, table: &Table, text: &str) -> 
     }
     // The table could not be read after such a type had been dropped.
     let names = type_names(ctx);
-    let is_user_type =
-        |ty: &ast::DataType| names.domain(ty).is_some() || matches!(names.sql_type(ty), Ok(SqlType::Enum(_)));
+    let is_user_type = |ty: &ast::DataType| {
+        names.declared_domain(ty).is_some() || matches!(names.sql_type(ty), Ok(SqlType::Enum(_)))
+    };
     if contains(&expr, |expr| matches!(expr, ast::Expr::Cast { data_type, .. } if is_user_type(data_type))) {
         return Err(Error::unsupported(format!("a cast to a user-defined type in {EXPIRATION_OPTION}")));
     }

@@ -35,6 +35,7 @@ pub(in crate::ddl) async fn create(
     let relation = ctx.txn.new_oid();
     let oid = oids::row_type(relation);
     let mut row = RecordType { oid: Some(oid), fields: Vec::new() };
+    let mut domains = std::collections::BTreeMap::new();
     for (name, ty) in attributes {
         let name = cut(&folded(name));
         if row.fields.iter().any(|(other, _)| *other == name) {
@@ -43,10 +44,11 @@ pub(in crate::ddl) async fn create(
                 format!("column \"{name}\" specified more than once"),
             ));
         }
+        domains.extend(type_names(ctx).declared_domain(ty).map(|oid| (name.clone(), oid)));
         row.fields.push((name, attribute_type(ctx, oid, ty)?));
         check_size(&row)?;
     }
-    let made = Composite { oid, relation, schema, name: name.name, owner: ctx.current_role(), row };
+    let made = Composite { oid, relation, schema, name: name.name, owner: ctx.current_role(), row, domains };
     ctx.txn.edit(vec![CatalogEdit::PutComposite(ctx.session.database_id, Arc::new(made))]).await?;
     done("CREATE TYPE")
 }
@@ -87,8 +89,8 @@ pub(in crate::ddl) fn check_size(row: &RecordType) -> Result<()> {
 
 fn attribute_type(ctx: &StatementContext<'_>, composite: u32, written: &DataType) -> Result<SqlType> {
     let names = type_names(ctx);
-    if names.domain(written).is_some() {
-        return Err(Error::unsupported("a domain as an attribute of a composite type"));
+    if names.collation(written).is_some() {
+        return Err(Error::unsupported("a domain with a collation as an attribute of a composite type"));
     }
     let message = match names.stored_type(written)? {
         SqlType::Unknown => "an attribute cannot have pseudo-type unknown".to_owned(),
@@ -126,6 +128,7 @@ pub(in crate::ddl) async fn alter(
         TypeChange::Attributes(changes) => {
             for change in changes {
                 change_attribute(ctx, &mut changed, change).await?;
+                crate::ddl::tables::typed::follow(ctx, found, change).await?;
             }
         }
         TypeChange::AddValue { .. } | TypeChange::RenameValue { .. } => {
@@ -157,19 +160,35 @@ async fn change_attribute(
     };
     // Storage matches attributes by position, and reads those that were added later as NULL.
     match change {
-        AttributeChange::Add(name, written) => {
+        AttributeChange::Add(name, written, _) => {
             let field = (unused(name)?, attribute_type(ctx, ty.oid, written)?);
             refuse_columns(ctx, ty, |column| column.default.is_some() || column.generated.is_some())?;
+            if let Some(domain) = type_names(ctx).declared_domain(written) {
+                if ctx
+                    .txn
+                    .database()
+                    .domain_chain(Some(domain))
+                    .any(|it| it.not_null || !it.checks.is_empty())
+                {
+                    refuse_columns(ctx, ty, |_| true)?;
+                }
+                ty.domains.insert(field.0.clone(), domain);
+            }
             ty.row.fields.push(field);
         }
-        AttributeChange::Rename(old, new) => {
+        AttributeChange::Rename(old, new, _) => {
             let (at, new) = (position(old)?, unused(new)?);
+            let domain = ty.domains.remove(&ty.row.fields[at].0);
+            ty.domains.extend(domain.map(|oid| (new.clone(), oid)));
             ty.row.fields[at].0 = new;
         }
-        AttributeChange::Type(name, written) => {
+        AttributeChange::Type(name, written, _) => {
             let at = position(name)?;
             refuse_columns(ctx, ty, |_| true)?;
             ty.row.fields[at].1 = attribute_type(ctx, ty.oid, written)?;
+            let name = &ty.row.fields[at].0;
+            ty.domains.remove(name);
+            ty.domains.extend(type_names(ctx).declared_domain(written).map(|oid| (name.clone(), oid)));
         }
         AttributeChange::Drop { name, if_exists: true, .. } if position(name).is_err() => {
             skipping(ctx, SqlState::UNDEFINED_COLUMN, format!("{} does not exist, skipping", describe(name)));
@@ -183,7 +202,7 @@ async fn change_attribute(
             };
             let comments = (at..ty.row.fields.len()).map(moved).collect();
             ctx.txn.edit(comments).await?;
-            ty.row.fields.remove(at);
+            ty.domains.remove(&ty.row.fields.remove(at).0);
         }
     }
     check_size(&ty.row)

@@ -57,16 +57,17 @@ pub(in crate::ddl) async fn create_domain(
     let (parent, base) = (names.domain(&create.base), names.stored_type(&create.base)?);
     let own_default = create.default.as_ref().map(|it| default_text(ctx, it, &base)).transpose()?;
     let own_collation =
-        create.collation.as_ref().map(|name| crate::ddl::tables::collations::stored_name(name, &base));
+        create.collation.as_ref().map(|name| crate::ddl::tables::collations::stored_name(ctx, name, &base));
     let mut made = Domain {
         calls: Vec::new(),
+        resolved: Default::default(),
         oid: oids::enum_type(ctx.txn.new_oid()),
         schema: schema.id,
         name: name.name,
         owner: ctx.current_role(),
         default: own_default.unwrap_or_else(|| parent.as_ref()?.default.clone()),
-        collation: own_collation.transpose()?.unwrap_or_else(|| parent.as_ref()?.collation.clone()),
-        parent: parent.as_ref().map(|it| it.oid),
+        collation: own_collation.transpose()?.unwrap_or_else(|| names.collation(&create.base)),
+        parent: names.declared_domain(&create.base),
         base,
         not_null: create.not_null,
         checks: Vec::new(),
@@ -178,7 +179,18 @@ pub(in crate::ddl) async fn alter_domain(
     let database = ctx.txn.database();
     // The plans of statements that write these tables hold the domain's conditions.
     let mut edits = Vec::new();
-    for table in database.tables.values().filter(|table| has_domain(&database, table, found.oid)) {
+    for table in database.tables.values() {
+        let holds =
+            |it: &&Column| !it.dropped && database.inner_domains(&it.ty, it.domain).contains(&found.oid);
+        match table.columns.iter().find(holds) {
+            Some(column) if validate => {
+                let user = format!("column \"{}.{}\"", table.name, column.name);
+                let message = format!("cannot alter type \"{}\" because {user} uses it", found.name);
+                return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+            }
+            None if !has_domain(&database, table, found.oid) => continue,
+            _ => {}
+        }
         ctx.txn.lock_table(table.id, TableLock::AccessExclusive).await?;
         edits.push(put(ctx, Table::clone(table)));
     }

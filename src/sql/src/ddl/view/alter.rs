@@ -1,6 +1,7 @@
 //! ALTER VIEW.
 
 use super::options::changed_options;
+use crate::ddl::constraint::TableMaker;
 use crate::ddl::names::{check_row_type, cut, is_taken, new_owner};
 use crate::ddl::relation::{new_schema, refused};
 use crate::ddl::tables::storage::refuse_values;
@@ -35,15 +36,22 @@ pub(in crate::ddl) async fn alter_view(
             TableAction::RenameColumn { old, new } => {
                 rename_column(&mut made, &folded(old), &cut(&folded(new)))?
             }
-            TableAction::AlterColumn(column, ColumnAction::DropDefault) => {
-                column_place(&made, &folded(column)).ok_or_else(|| {
+            TableAction::AlterColumn(
+                column,
+                change @ (ColumnAction::SetDefault(_) | ColumnAction::DropDefault),
+            ) => {
+                let at = column_place(&made, &folded(column)).ok_or_else(|| {
                     let (column, view) = (folded(column), &made.name);
                     let message = format!("column \"{column}\" of relation \"{view}\" does not exist");
                     Error::new(SqlState::UNDEFINED_COLUMN, message)
                 })?;
-            }
-            TableAction::AlterColumn(_, ColumnAction::SetDefault(_)) => {
-                return Err(Error::unsupported("a default of a view's column"));
+                let mut maker = TableMaker::new(ctx, made.as_table());
+                let id = maker.table.columns[at].id;
+                made.defaults.retain(|(column, _)| *column != id);
+                if let ColumnAction::SetDefault(value) = change {
+                    maker.set_default(ctx, id, value)?;
+                    made.defaults.extend(maker.table.columns[at].default.take().map(|it| (id, it.sql)));
+                }
             }
             TableAction::Rename(new) => {
                 let new = folded(new);

@@ -50,7 +50,10 @@ pub(in crate::ddl) async fn create(ctx: &mut StatementContext<'_>, create: &Crea
         return done(TAG);
     };
     defined.id = table.id;
+    let before = ctx.txn.database();
     ctx.txn.edit(vec![CatalogEdit::PutView(ctx.session.database_id, Arc::new(defined))]).await?;
+    // The view needs the locks on its objects before it is filled.
+    crate::ddl::dependencies::record(ctx, &before).await?;
     if query.with_data { replace(ctx, &table, true).await } else { done(TAG) }
 }
 

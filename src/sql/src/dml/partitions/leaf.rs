@@ -2,14 +2,14 @@
 
 use crate::dml::insert::take_rows;
 use crate::dml::target::{column_position, row_schema};
-
+use crate::dml::triggers::capture;
 use crate::dml::{References, RowChecks, store};
 use arrow::array::{RecordBatch, RecordBatchOptions};
 use arrow::datatypes::SchemaRef;
 use quiver_analyzer::bind::Binder;
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, IndexId, Result};
-use quiver_catalog::Table;
+use quiver_catalog::{Table, TriggerEvent};
 use quiver_cluster::{ConflictMode, InsertOutcome, RowRef};
 use quiver_pg_catalog::live_columns;
 use std::sync::Arc;
@@ -91,8 +91,32 @@ impl Leaf {
         rows: &RecordBatch,
         mode: ConflictMode,
     ) -> Result<InsertOutcome> {
-        let mut rows = self.in_own_order(rows)?;
+        let outcome = self.store(ctx, rows, mode).await?;
+        if !self.named.triggers.is_empty() {
+            let rows = take_rows(rows, &outcome.inserted.iter().map(|(at, _)| *at).collect::<Vec<_>>())?;
+            capture(ctx, &self.named, TriggerEvent::Insert, [None, Some(&rows)])?;
+        }
+        Ok(outcome)
+    }
 
+    /// Inserts completed rows that have left other partitions. For the named table, that is an update.
+    pub(super) async fn move_in(
+        &self,
+        ctx: &mut StatementContext<'_>,
+        old: &RecordBatch,
+        new: &RecordBatch,
+    ) -> Result<InsertOutcome> {
+        capture(ctx, &self.named, TriggerEvent::Update, [Some(old), Some(new)])?;
+        self.store(ctx, new, ConflictMode::Error).await
+    }
+
+    async fn store(
+        &self,
+        ctx: &mut StatementContext<'_>,
+        rows: &RecordBatch,
+        mode: ConflictMode,
+    ) -> Result<InsertOutcome> {
+        let mut rows = self.in_own_order(rows)?;
         let outcome = store::insert(ctx, &self.table, &rows, mode).await?;
         if outcome.inserted.len() < rows.num_rows() {
             rows = take_rows(&rows, &outcome.inserted.iter().map(|(at, _)| *at).collect::<Vec<_>>())?;
@@ -115,6 +139,7 @@ impl Leaf {
         (old, new): (&RecordBatch, &RecordBatch),
         kept: &[ColumnId],
     ) -> Result<Vec<RowRef>> {
+        capture(ctx, &self.named, TriggerEvent::Update, [Some(old), Some(new)])?;
         let (old, new, references) =
             (self.in_own_order(old)?, self.in_own_order(new)?, self.references(ctx)?);
         let kept: Vec<ColumnId> =

@@ -1,0 +1,45 @@
+-- User-defined collations: their options, their use, and the objects that depend on them.
+-- The answers are those of PostgreSQL 15 with ICU.
+CREATE SCHEMA sorts;
+CREATE COLLATION numbers (provider = icu, locale = 'en-u-kn');
+CREATE COLLATION sorts.phone (provider = 'icu', locale = 'de@collation=phonebook');
+CREATE COLLATION bytes FROM "POSIX";
+CREATE COLLATION caseless (provider = icu, locale = 'und-u-ks-level2', deterministic = false);
+CREATE COLLATION plain (provider = icu, locale = 'en-US-u-va-posix');
+CREATE COLLATION IF NOT EXISTS numbers FROM sorts.phone;
+CREATE COLLATION numbers FROM sorts.phone;
+CREATE COLLATION broken (provider = icu);
+CREATE COLLATION broken (locale = 'xx_YY');
+CREATE COLLATION broken (locale = 'C', deterministic = false);
+CREATE COLLATION broken (locale = 'C', lc_ctype = 'C');
+COMMENT ON COLLATION numbers IS 'digits by value';
+SELECT collname, collprovider, collisdeterministic, collcollate, left(colliculocale, 2), pg_collation_is_visible(oid), obj_description(oid, 'pg_collation')
+FROM pg_collation WHERE oid >= 16384 ORDER BY 1;
+CREATE DOMAIN label AS text COLLATE numbers;
+CREATE TABLE files (name text COLLATE numbers PRIMARY KEY, author text, tag label);
+INSERT INTO files VALUES ('f10', 'Müller', 'v20'), ('f9', 'Muffin', 'v3'), ('F9', 'MUFFIN', 'v100');
+CREATE INDEX by_author ON files (author COLLATE sorts.phone);
+CREATE VIEW authors AS SELECT author FROM files ORDER BY author COLLATE sorts.phone;
+SELECT name FROM files ORDER BY name;
+SELECT name FROM files ORDER BY name COLLATE bytes;
+SELECT max(tag), 'a' < 'B' COLLATE plain FROM files;
+SELECT name FROM files WHERE name = 'f9' COLLATE caseless ORDER BY name COLLATE caseless, tag DESC;
+SELECT count(*) FROM files a JOIN files b ON a.author COLLATE caseless = b.author;
+SELECT ARRAY['a'] <> ARRAY['A'] COLLATE caseless, 'a'::char(3) >= 'A' COLLATE caseless;
+SELECT name LIKE 'f%' COLLATE caseless FROM files;
+ALTER COLLATION sorts.phone RENAME TO directory;
+ALTER COLLATION numbers RENAME TO digits;
+SELECT COLLATION FOR (name) FROM files LIMIT 1;
+ALTER COLLATION digits SET SCHEMA sorts;
+ALTER SCHEMA sorts RENAME TO orders;
+TABLE authors;
+SELECT column_name, collation_schema, collation_name FROM information_schema.columns WHERE table_name = 'files' ORDER BY 1;
+DROP COLLATION orders.digits;
+DROP COLLATION orders.directory;
+DROP COLLATION "C";
+DROP SCHEMA orders;
+DROP SCHEMA orders CASCADE;
+SELECT *, to_regclass('authors'), to_regclass('by_author'), to_regtype('label') FROM files ORDER BY author COLLATE "C";
+DROP COLLATION bytes, caseless;
+DROP COLLATION bytes;
+SELECT count(*) FROM pg_description WHERE description = 'digits by value';

@@ -1,0 +1,20 @@
+-- pg_lsn, pg_snapshot and txid_snapshot as values.
+CREATE TABLE checkpoints (at pg_lsn PRIMARY KEY, seen pg_snapshot, old txid_snapshot, history pg_lsn[]);
+INSERT INTO checkpoints VALUES ('a/ff', '5:9:6,6,8', '3:3:', '{0/1,NULL}'), ('F0000000/0', '7:7:', '3:8:4', '{}'), ('0/20', NULL, NULL, NULL);
+INSERT INTO checkpoints VALUES ('0A/00FF');
+VACUUM checkpoints;
+SELECT *, at + 1, 2.5 + at, at - 32, at - '1/0'::pg_lsn, pg_wal_lsn_diff(at, '0/0'), to_json(at) FROM checkpoints ORDER BY at;
+SELECT min(at), max(at), pg_typeof(max(at)), count(DISTINCT at) FROM checkpoints WHERE at > '0/20';
+SELECT pg_lsn(4294967297), pg_lsn('1/1'), pg_lsn '1/2', pg_lsn_send('1/2'), pg_snapshot_send('1:3:2');
+SELECT '0/5'::pg_lsn - 6;
+SELECT '0/5'::pg_lsn + 'NaN'::numeric;
+SELECT '123456789/0'::pg_lsn;
+SELECT sent_lsn - replay_lsn, pg_wal_lsn_diff(pg_current_wal_lsn(), pg_lsn('0/0'))::float FROM pg_stat_replication WHERE pid = 0;
+SELECT pg_snapshot_xmin(seen), pg_snapshot_xmax(seen), pg_snapshot_xip(seen) FROM checkpoints ORDER BY 3;
+SELECT txid_snapshot_xmin(old), txid_snapshot_xmax(old), x FROM checkpoints, txid_snapshot_xip(old) x;
+SELECT n, pg_visible_in_snapshot(n::text::xid8, '5:8:6'), txid_visible_in_snapshot(n, '5:8:7') FROM generate_series(4, 8) n;
+SELECT '9:5:'::pg_snapshot;
+SELECT '5:9:8,6'::txid_snapshot;
+SELECT seen = seen FROM checkpoints;
+SELECT seen FROM checkpoints ORDER BY 1;
+CREATE INDEX ON checkpoints (seen);

@@ -1,0 +1,26 @@
+-- Rows compared by their images, assignments to slices and coordinates, and less common forms of the JSON functions.
+CREATE TYPE stop AS (fare numeric, place point);
+CREATE TABLE trips (a stop, b stop);
+INSERT INTO trips VALUES ('(1.0,)', '(1.00,)'), ('(2,"(3,4)")', '(2,"(3,4)")'), ('(3,)', NULL);
+CREATE VIEW loops AS SELECT (a).fare, a *= b AS same, a *<> b AS other, a *<= a AS ordered FROM trips;
+SELECT * FROM loops ORDER BY 1;
+SELECT a FROM trips ORDER BY a;
+SELECT 1 *= 1;
+CREATE TABLE maps (cells integer[][], pin point);
+INSERT INTO maps (cells[1:2][1:3], pin) VALUES ('{1,2,3,4,5,6,7}', '(5,6)');
+UPDATE maps SET cells[:][2:] = '{{20,30},{50,60}}', pin[1] = 7.5 RETURNING *;
+UPDATE maps SET cells[2][1:1] = ARRAY[8, 9], pin[0] = NULL RETURNING *;
+UPDATE maps SET cells[1:2][1:2] = NULL RETURNING *;
+UPDATE maps SET cells[1:2][1:2] = '{1}';
+UPDATE maps SET cells[2:3][1:1] = '{1,2}';
+UPDATE maps SET pin[2] = 0;
+SELECT array_larger(ARRAY[4, 1], '{3,9}'), array_smaller(ARRAY[4], NULL);
+SELECT array_position(ARRAY[['x'], ['y']], 'y');
+SELECT json_object('{{k,v},{l,NULL}}'), jsonb_object(ARRAY[['k', 'v']]), jsonb_object_agg('k', 'v');
+SELECT json_object('{{k},{v}}');
+SELECT jsonb_build_object(NULL::text, 0);
+SELECT jsonb_set('{}', '{k}', '1', create_if_missing => false), jsonb_insert('[0]', '{0}', '1', insert_after => true);
+SELECT jsonb_populate_record(ROW(7, false), '{"f2": true}');
+SELECT * FROM unnest(ARRAY[ROW(7, false)]) AS t (n integer, flag boolean);
+SELECT * FROM unnest(ARRAY[ROW(7, false)]) AS t (n integer, flag text);
+SELECT * FROM jsonb_to_record('{"cells": [[]]}') AS t (cells text[][]);

@@ -1,0 +1,20 @@
+-- Escapes for bytes and surrogate pairs, names with Unicode escapes, and UESCAPE.
+SELECT E'\xc3\xa9\303\274 \ud83d\ude00 \x it''s \'\\x', '\x41 u&', $$\101 U&'a'$$ AS "\u" /* \x */;
+SELECT U&'\D83D\DE00 \\ \+01F600', u&'é#00e9##\' /* c */ UESCAPE '#';
+CREATE TABLE U&"caf\00e9" (U&"!0041" UESCAPE '!' text DEFAULT E'\xc3\xa9', menu int, "B" int);
+INSERT INTO café (menu, "B") VALUES (6, 3) RETURNING "A", menu&"B", menu&'2';
+INSERT INTO café VALUES (U&'!0061' UESCAPE '!') RETURNING "A";
+INSERT INTO café VALUES (U&'!0062' UESCAPE '!') RETURNING "A";
+INSERT INTO café VALUES (U&'!0063' UESCAPE '!') RETURNING "A";
+INSERT INTO café VALUES (U&'!0063' UESCAPE '?') RETURNING "A";
+SELECT E'\xff';
+SELECT E'a\0';
+SELECT E'\u12';
+SELECT E'\ud83d!';
+SELECT U&'\DE00';
+SELECT U&'\0000';
+SELECT U&'\12';
+SELECT U&'a' UESCAPE 'a';
+SELECT U&'a' UESCAPE;
+SET backslash_quote = off;
+SELECT E'\xc3\xa9\'';

@@ -1,0 +1,95 @@
+-- NO INHERIT, and checks that a partition repeats.
+CREATE TABLE own (n int CONSTRAINT positive CHECK (n > 0) NO INHERIT);
+INSERT INTO own VALUES (0);
+CREATE TABLE alike (LIKE own INCLUDING ALL);
+ALTER TABLE alike ADD CHECK (n < 9) NOT VALID NO INHERIT;
+SELECT pg_get_constraintdef(oid), connoinherit FROM pg_constraint WHERE conrelid = 'alike'::regclass ORDER BY conname;
+ALTER TABLE own ADD UNIQUE (n) NO INHERIT;
+ALTER TABLE own ADD CONSTRAINT positive UNIQUE (n);
+CREATE TABLE tree (n int CONSTRAINT positive CHECK (n > 0)) PARTITION BY RANGE (n);
+ALTER TABLE tree ADD CHECK (n < 9) NO INHERIT;
+ALTER TABLE tree ATTACH PARTITION own DEFAULT;
+CREATE TABLE branch PARTITION OF tree (CONSTRAINT positive CHECK (n > 1)) DEFAULT;
+CREATE TABLE branch PARTITION OF tree (CONSTRAINT positive CHECK (n > 0)) DEFAULT PARTITION BY LIST (n);
+CREATE TABLE leaf PARTITION OF branch FOR VALUES IN (1);
+-- A new index adopts an invalid one, and is valid once that one is.
+CREATE UNIQUE INDEX of_branch ON ONLY branch (n);
+CREATE UNIQUE INDEX of_tree ON tree (n);
+SELECT relid, indisvalid FROM pg_partition_tree('of_tree') JOIN pg_index ON indexrelid = relid ORDER BY level;
+CREATE UNIQUE INDEX of_leaf ON leaf (n);
+ALTER INDEX of_branch ATTACH PARTITION of_leaf;
+SELECT relid, indisvalid FROM pg_partition_tree('of_tree') JOIN pg_index ON indexrelid = relid ORDER BY level;
+SELECT objsubid, pg_describe_object(refclassid, refobjid, refobjsubid), deptype FROM pg_depend
+WHERE objid IN ('branch'::regclass, 'of_leaf'::regclass) ORDER BY 1, 2;
+-- A row that moves must not delete the rows that refer to a middle level.
+CREATE TABLE other_leaf PARTITION OF branch DEFAULT;
+CREATE TABLE birds (n int REFERENCES branch (n) ON UPDATE CASCADE ON DELETE CASCADE);
+INSERT INTO tree VALUES (1);
+INSERT INTO birds VALUES (1);
+UPDATE tree SET n = 2;
+UPDATE branch SET n = 3;
+TABLE birds;
+-- Partition keys.
+CREATE TABLE paths (p text[]) PARTITION BY RANGE (p);
+CREATE TABLE paths_1 PARTITION OF paths FOR VALUES FROM (MINVALUE) TO ('{a,b}');
+CREATE TABLE paths_2 PARTITION OF paths FOR VALUES FROM ('{a,b}') TO ('{ab}');
+CREATE TABLE paths_3 PARTITION OF paths DEFAULT;
+INSERT INTO paths VALUES ('{}'), ('{""}'), ('{a}'), ('{a,a,z}'), ('{a,b}'), ('{a,NULL}'), ('{aa}'), ('{ab}'), ('{NULL}'), (NULL);
+SELECT tableoid::regclass, p FROM paths ORDER BY p;
+SELECT p FROM paths WHERE p = '{aa}';
+SELECT p FROM paths WHERE p > '{a,c}' ORDER BY p;
+SELECT p FROM paths WHERE p @> '{a}' ORDER BY p;
+CREATE TABLE pairs (p int[]) PARTITION BY HASH (p);
+CREATE TABLE pairs_0 PARTITION OF pairs FOR VALUES WITH (MODULUS 2, REMAINDER 0);
+CREATE TABLE pairs_1 PARTITION OF pairs FOR VALUES WITH (MODULUS 4, REMAINDER 1);
+CREATE TABLE pairs_3 PARTITION OF pairs FOR VALUES WITH (MODULUS 4, REMAINDER 3);
+INSERT INTO pairs SELECT ARRAY[n, nullif(n % 3, 0)] FROM generate_series(1, 12) n;
+SELECT string_agg(tableoid::regclass::text, ' ' ORDER BY p) FROM pairs;
+CREATE TABLE fees (ages int4range, fee money) PARTITION BY LIST (ages);
+CREATE TABLE young PARTITION OF fees FOR VALUES IN ('[0,17]', 'empty') PARTITION BY RANGE (fee);
+CREATE TABLE cheap PARTITION OF young FOR VALUES FROM ('-1') TO ('5');
+INSERT INTO fees VALUES ('[0,18)', '4.99'), ('empty', '0');
+INSERT INTO fees VALUES ('[0,18)', '5');
+SELECT ages FROM fees WHERE ages @> 3 AND fee > '1';
+SELECT ages FROM fees WHERE ages && '[18,20)';
+CREATE TABLE words (a text, b text) PARTITION BY RANGE (a COLLATE "C", b text_pattern_ops);
+SELECT pg_get_partkeydef('words'::regclass);
+CREATE TABLE refused (a text) PARTITION BY LIST (a int4_ops);
+CREATE TABLE refused (a point) PARTITION BY LIST (a);
+-- Indexes.
+CREATE TABLE notes (id int, author name, body text, words tsvector);
+CREATE INDEX ON notes (author name_ops, (id + 1), (id * 2), body COLLATE "C") INCLUDE (author);
+CREATE INDEX signed ON notes USING gist (words tsvector_ops (siglen = 64));
+CREATE INDEX blocks ON notes USING brin (id int4_bloom_ops (false_positive_rate = 0.1), author name_bloom_ops);
+CREATE INDEX lowered ON notes (lower(body) COLLATE "C", id) WHERE body COLLATE "C" > 'a';
+CREATE INDEX ON notes USING gist (words tsvector_ops (siglen = 0));
+CREATE INDEX ON notes USING gin (words tsvector_ops (siglen = 8));
+CREATE INDEX ON notes (ctid);
+SELECT indexdef FROM pg_indexes WHERE tablename = 'notes' ORDER BY indexname;
+ALTER INDEX lowered ALTER 1 SET STATISTICS 250;
+ALTER INDEX lowered ALTER 2 SET STATISTICS 250;
+ALTER INDEX lowered ALTER 3 SET STATISTICS 250;
+ALTER TABLE notes ALTER 1 SET STATISTICS 250;
+SELECT attstattarget FROM pg_attribute WHERE attrelid = 'lowered'::regclass ORDER BY attnum;
+SELECT brin_summarize_new_values('blocks'), brin_summarize_range('blocks', 0), brin_desummarize_range('blocks', 0);
+SELECT brin_summarize_range('blocks', -5);
+SELECT brin_summarize_new_values('signed');
+SELECT gin_clean_pending_list('notes');
+-- Several actions in one statement.
+CREATE TABLE people (first text, last text);
+INSERT INTO people VALUES ('Ada', 'King');
+VACUUM people;
+INSERT INTO people VALUES ('Alan', 'Kay');
+BEGIN;
+INSERT INTO people VALUES ('Jim', 'Gray');
+ALTER TABLE people DROP last, ALTER first TYPE text USING first || ' ' || last;
+COMMIT;
+ALTER TABLE people ADD id int GENERATED ALWAYS AS IDENTITY;
+ALTER TABLE people ALTER id RESTART 50, ALTER id SET INCREMENT 5;
+INSERT INTO people VALUES ('a'), ('b');
+SELECT * FROM people ORDER BY id;
+ALTER SEQUENCE people_id_seq OWNED BY NONE;
+-- The volatile default of a domain is evaluated for each row.
+CREATE DOMAIN token AS uuid DEFAULT gen_random_uuid();
+ALTER TABLE people ADD token token;
+SELECT count(DISTINCT token) FROM people;

@@ -1,0 +1,20 @@
+CREATE TABLE posts (id int DEFAULT 0, state text DEFAULT 'published', score int DEFAULT 1);
+CREATE VIEW drafts AS SELECT score, state AS stage, id, ctid AS place, -score AS cost FROM posts;
+CREATE VIEW ideas AS SELECT id, stage FROM drafts;
+CREATE FUNCTION start() RETURNS int LANGUAGE sql AS 'SELECT 5'; CREATE SEQUENCE numbers;
+ALTER VIEW drafts ALTER stage SET DEFAULT 'draft', ALTER score SET DEFAULT start();
+ALTER TABLE ideas ALTER COLUMN stage SET DEFAULT 'idea'; ALTER VIEW ideas ALTER id SET DEFAULT nextval('numbers');
+ALTER VIEW drafts ALTER id SET DEFAULT true; ALTER VIEW drafts ALTER missing SET DEFAULT 1;
+INSERT INTO drafts (score, stage) VALUES (DEFAULT, 'x'), (2, DEFAULT) RETURNING id, stage, cost, place IS NULL;
+ALTER FUNCTION start RENAME TO first_score; ALTER SEQUENCE numbers RENAME TO idea_numbers; ALTER VIEW ideas RENAME stage TO phase;
+CREATE OR REPLACE VIEW ideas AS SELECT id, stage AS phase, 1 AS one FROM drafts;
+INSERT INTO ideas DEFAULT VALUES; INSERT INTO ideas SELECT 8; UPDATE drafts SET stage = DEFAULT WHERE stage = 'x';
+SELECT * FROM posts ORDER BY id, score;
+\d ideas
+DROP FUNCTION first_score; DROP SEQUENCE idea_numbers; DROP FUNCTION first_score CASCADE; DROP SEQUENCE idea_numbers CASCADE;
+ALTER VIEW ideas ALTER phase DROP DEFAULT; INSERT INTO ideas DEFAULT VALUES RETURNING *;
+SELECT table_name, column_name, column_default FROM information_schema.columns WHERE table_name IN ('drafts', 'ideas') ORDER BY 1, 2;
+ALTER VIEW ideas ALTER one SET DEFAULT 4; INSERT INTO ideas (id) VALUES (3);
+CREATE FUNCTION accept() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NEW; END';
+CREATE TRIGGER accept INSTEAD OF INSERT ON ideas FOR EACH ROW EXECUTE FUNCTION accept();
+INSERT INTO ideas (id) VALUES (3) RETURNING *;
