@@ -144,14 +144,14 @@ def test_rows_of_many_types_are_copied_and_changed(pair: Pair) -> None:
         CREATE SCHEMA "Shop"; CREATE TYPE "Shop".mood AS ENUM ('sad', 'glad'); CREATE DOMAIN positive AS int;
         CREATE TABLE "Shop"."All" (id bigint, "order" text, c char(3), n numeric(5, 2), f float8, t timestamptz,
             i interval, b bytea, j jsonb, a text[], m "Shop".mood, ms "Shop".mood[], d positive, s varchar(2),
-            v vector(2), h halfvec(2), sv sparsevec(3), bits bit(3), p point, l xml, u uuid, PRIMARY KEY (s, id));
+            v vector(2), h halfvec(2), sv sparsevec(3), bits bit(3), p point, l refcursor, u uuid, PRIMARY KEY (s, id));
         CREATE TABLE moods (m "Shop".mood PRIMARY KEY);
         INSERT INTO "Shop"."All" SELECT g, {values} FROM generate_series(1, 3) g""")
     notices = []
     pair.local.add_notice_handler(lambda notice: notices.append(notice.message_primary))
     pair.subscribe()
     assert notices == [
-        'column "l" of table "All" has type xml, which is stored as text',
+        'column "l" of table "All" has type refcursor, which is stored as text',
         'created replication slot "sub" on publisher',
     ]
     pair.assert_equal('"Shop"."All"')

@@ -203,6 +203,7 @@ async fn copy_rows(
     let is_own = opened.is_of(ctx.cluster);
     let counterparts = Counterparts::new([catalog, ctx.txn.catalog()], [database.clone(), own], is_own);
     let mut adapted = counterparts.table(&source, ctx.notices)?;
+    ddl::adopt_definitions(ctx, (&database, &source), &mut adapted, is_own)?;
     if suspends_expiry {
         adapted.suspend_expiry();
     }

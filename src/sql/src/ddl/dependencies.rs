@@ -10,16 +10,19 @@
 //! | `references.rs` | Finds the dependents that refer to a dropped object by its id |
 //! | `cascade.rs` | Refuses the statement, or drops the dependents |
 //! | `record.rs` | Resolves new definitions to ids, and locks their objects |
+//! | `earlier.rs` | Follows the changes since a backup or a moment of the past |
 //! | `indexes.rs` | Rebuilds the indexes whose functions have changed |
 
 mod altered;
 mod cascade;
 mod definitions;
 mod descriptions;
+mod earlier;
 mod indexes;
 mod record;
 mod references;
 
+pub(crate) use earlier::adopt_definitions;
 pub(super) use record::record;
 
 use altered::Altered;

@@ -108,17 +108,20 @@ fn current_row(ctx: &StatementContext<'_>, name: &str, table: &Table) -> Result<
         Error::new(SqlState::INVALID_CURSOR_NAME, format!("cursor \"{name}\" does not exist"))
     })?;
     let position = place.position.ok_or_else(|| invalid("is not positioned on a row".to_owned()))?;
+    let database = ctx.txn.database();
+    let is_of_table = |row: &RowRef| {
+        table.shards.contains(&row.shard)
+            || database.descendants(table.id).iter().any(|it| it.shards.contains(&row.shard))
+    };
     let Some(locked) = place.locked else {
-        let database = ctx.txn.database();
-        let is_of_table = |row: &RowRef| {
-            table.shards.contains(&row.shard)
-                || database.descendants(table.id).iter().any(|it| it.shards.contains(&row.shard))
-        };
         let refused = || invalid(format!("is not a simply updatable scan of table \"{}\"", table.name));
         return place.scanned.filter(is_of_table).map(Some).ok_or_else(refused);
     };
     let rows = locked.get(position).unwrap_or_default();
     match rows.iter().filter(|(id, _)| *id == table.id).collect::<Vec<_>>()[..] {
+        [(_, Some(row))] if !is_of_table(row) => {
+            Err(invalid(format!("was opened before table \"{}\" was rewritten", table.name)))
+        }
         [(_, row)] => Ok(*row),
         [] => Err(invalid(format!("does not have a FOR UPDATE/SHARE reference to table \"{}\"", table.name))),
         _ => Err(invalid(format!("has multiple FOR UPDATE/SHARE references to table \"{}\"", table.name))),

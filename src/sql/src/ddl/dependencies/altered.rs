@@ -10,7 +10,7 @@ use std::collections::{BTreeSet, HashSet};
 #[derive(Debug, Default)]
 pub(super) struct Altered {
     /// The objects that have changed.
-    objects: BTreeSet<Object>,
+    pub objects: BTreeSet<Object>,
     /// The names that objects have taken, which may hide or overload others. The names that they have given up count too, because a
     /// leader of an earlier release can make a text mean another object of the same name without updating its edges.
     names: HashSet<String>,

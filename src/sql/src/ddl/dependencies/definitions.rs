@@ -39,10 +39,12 @@ pub(super) fn follow(
         let Some(old_holder) = holder.within(before) else { continue };
         let resolutions = old_holder.resolutions(before, |site, sql| follower.earlier.resolution(site, sql));
         check_interrupts()?;
-        let has_other_row =
-            altered.tables.contains(&TableId(holder.oid())) || takes_altered_row(holder, altered);
+        // A definition can name the columns of its own table, and qualify a parameter with the name of its own routine.
+        let has_other_scope = altered.objects.contains(&Object::Routine(holder.oid()))
+            || altered.tables.contains(&TableId(holder.oid()))
+            || takes_altered_row(holder, altered);
         let is_concerned = |it: &Option<Resolution>| {
-            has_other_row || it.as_ref().is_none_or(|it| altered.concerns(it, before))
+            has_other_scope || it.as_ref().is_none_or(|it| altered.concerns(it, before))
         };
         if !resolutions.iter().any(is_concerned) {
             continue;

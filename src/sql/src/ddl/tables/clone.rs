@@ -120,14 +120,19 @@ fn readable_table(ctx: &StatementContext<'_>, name: &ObjectName) -> Result<Arc<T
 
 impl Cloning<'_> {
     /// A table of the past without the indexes and domains whose definitions have changed since, and which its data might contradict.
-    fn without_outdated_parts(&self, ctx: &mut StatementContext<'_>, source: &Table) -> Result<Arc<Table>> {
-        let (now, mut table) = (ctx.txn.database(), source.clone());
+    fn without_outdated_parts(
+        &self,
+        ctx: &mut StatementContext<'_>,
+        source: &Arc<Table>,
+    ) -> Result<Arc<Table>> {
+        let (now, mut table) = (ctx.txn.database(), Table::clone(source));
+        crate::ddl::adopt_definitions(ctx, (&self.origin, source), &mut table, true)?;
         let mut warn = |part: String| {
             let message = format!("{part} is not cloned, because a definition that it needs has changed");
             ctx.notices.push(Notice::warning(SqlState::WARNING, message));
         };
         let is_outdated = |index: &mut Index| {
-            let mut alone = Table { indexes: vec![index.clone()], ..source.clone() };
+            let mut alone = Table { indexes: vec![index.clone()], ..Table::clone(source) };
             let mut called = index.texts().filter_map(|it| it.routines.as_ref()).flat_map(|it| &it.routines);
             called.any(|it| self.origin.routines.get(it.oid) != now.routines.get(it.oid))
                 || !crate::ddl::text_search::renew_copies(&now, &mut alone)

@@ -1,0 +1,71 @@
+//! Brings the definitions of a table from a backup or from the past into the present database.
+
+use quiver_analyzer::bind::{Binder, Resolved};
+use quiver_analyzer::context::StatementContext;
+use quiver_base::{Error, Result, SqlState, check_interrupts};
+use quiver_catalog::{Database, Table};
+use quiver_pg_catalog::dependencies::{Change, Dependent, Holder, Object, table_texts};
+use quiver_wire::notice::Notice;
+use std::sync::Arc;
+
+/// Gives the definitions of `copy` the present names of their objects. It has the texts of `source`, which is a table of `origin`. Ids
+/// identify objects only within one cluster. Otherwise, and if an object has been dropped, a definition goes by its names.
+pub(crate) fn adopt_definitions(
+    ctx: &mut StatementContext<'_>,
+    (origin, source): (&Arc<Database>, &Arc<Table>),
+    copy: &mut Table,
+    is_same_cluster: bool,
+) -> Result<()> {
+    let (mut now, mut typed) = (Database::clone(&ctx.txn.database()), copy.clone());
+    for column in &mut typed.columns {
+        if let Some(ty) = now.renewed_type(&column.ty) {
+            column.ty = ty;
+        }
+    }
+    // The copy keeps the columns that the source had.
+    let typed = Arc::new(typed);
+    now.tables.insert(source.id, typed.clone());
+    let change = Change { before: origin, now: &now, renames_attribute: false };
+    let (earlier, binder) = (Binder::new(ctx, &[]).with_database(origin.clone()), Binder::new(ctx, &[]));
+    let texts = Holder::Table(source).texts().into_iter().zip(table_texts(copy));
+    for (at, ((dependent, _), sql)) in texts.enumerate() {
+        check_interrupts()?;
+        // An index has its own copies of its functions, and a serial column gets another sequence or none.
+        let is_serial = |id| {
+            source
+                .columns
+                .iter()
+                .any(|it| it.id == id && it.default.as_ref().is_some_and(|it| it.sequence.is_some()))
+        };
+        if matches!(dependent, Dependent::Index(..) | Dependent::Trigger(..))
+            || matches!(dependent, Dependent::Default(_, id) if is_serial(id))
+        {
+            continue;
+        }
+        let old_site = Holder::Table(source).site(origin, dependent, at);
+        let site = Holder::Table(&typed).site(&now, dependent, at);
+        // A policy with a subquery is not copied.
+        let Some(old) = earlier.resolve(&old_site, sql).ok().filter(|it| it.relations(origin).is_empty())
+        else {
+            continue;
+        };
+        if is_same_cluster && let Some(new) = binder.follow(&site, &old, (&earlier, &old_site), &change) {
+            *sql = new.sql;
+            continue;
+        }
+        let problem =
+            format!("the expression {sql} of table \"{}\" needs an object that does not exist", source.name);
+        let collations =
+            |it: &Resolved| it.needs().iter().filter(|it| matches!(it, Object::InSchema(_))).count();
+        match binder.resolve(&site, sql) {
+            // A stored text with an unknown collation would compare bytes.
+            Ok(new) if collations(&new) < collations(&old) => {
+                return Err(Error::new(SqlState::UNDEFINED_OBJECT, problem));
+            }
+            Ok(_) => {}
+            // The rows are still recovered, and statements that need the expression fail until the object is created.
+            Err(_) => ctx.notices.push(Notice::warning(SqlState::WARNING, problem)),
+        }
+    }
+    check_interrupts()
+}
