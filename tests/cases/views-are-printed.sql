@@ -19,3 +19,12 @@ SELECT pg_get_viewdef(oid, true) || E'\n' || pg_get_viewdef(oid) FROM pg_class W
 INSERT INTO book (id, price) VALUES (1, 1.5);
 CREATE VIEW mixed AS SELECT ARRAY[id, price::float8] AS a, ARRAY[abs(id)]::text[] || 'x'::text AS b FROM book;
 SELECT pg_get_viewdef('mixed') \gexec
+-- Another type of the same name comes first in the search path.
+CREATE TYPE state AS ENUM ('new');
+CREATE TABLE task AS SELECT 'new'::state AS s;
+CREATE VIEW fresh AS SELECT s FROM task WHERE s = 'new';
+SELECT pg_get_viewdef('fresh');
+CREATE SCHEMA other;
+CREATE TYPE other.state AS ENUM ('new');
+SET search_path = other, public;
+SELECT pg_get_viewdef('fresh') \gexec

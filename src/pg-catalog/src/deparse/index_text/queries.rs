@@ -2,7 +2,7 @@
 
 use super::{Printed, Printer, Shape, simple, typed};
 use crate::context::CatalogContext;
-use crate::context::names::{quote_ident, regclass};
+use crate::context::names::{quote_ident, regclass, regtype};
 use crate::live_columns;
 use datafusion::sql::sqlparser::ast::{
     Distinct, Expr, GroupByExpr, JoinConstraint, JoinOperator, LimitClause, NamedWindowExpr, OrderByExpr,
@@ -10,7 +10,7 @@ use datafusion::sql::sqlparser::ast::{
     Value, Values,
 };
 use quiver_base::{SqlType, TableId};
-use quiver_catalog::View;
+use quiver_catalog::{View, enum_within};
 use quiver_parser::{column_name, folded, idents, text_of};
 
 /// The indentation of a subquery.
@@ -30,7 +30,8 @@ pub(crate) fn view_text(
     if text_of(query).replace('\'', "") != query.to_string().replace('\'', "") {
         return None;
     }
-    let columns: Columns = view.columns.iter().map(|(name, ty)| (name.clone(), Some(ty.clone()))).collect();
+    let columns: Columns =
+        view.columns.iter().map(|(name, ty)| (name.clone(), nameable(context, ty))).collect();
     let (relations, with_queries) = (Vec::new(), Vec::new());
     let scope = Scope {
         context,
@@ -72,6 +73,12 @@ struct Output<'q> {
 
 pub(super) fn listed<T>(items: impl IntoIterator<Item = T>, text: impl FnMut(T) -> String) -> String {
     items.into_iter().map(text).collect::<Vec<_>>().join(", ")
+}
+
+/// A type, unless the session would find another one under its name. Constants then get no cast, and take their type from the column.
+fn nameable(context: &CatalogContext, ty: &SqlType) -> Option<SqlType> {
+    let is_found = |oid| regtype(context, &ty.leaf().to_string()).is_ok_and(|found| found == Some(oid));
+    enum_within(ty).is_none_or(is_found).then(|| ty.clone())
 }
 
 fn is_column(expr: &Expr) -> bool {
@@ -465,17 +472,18 @@ impl Scope<'_> {
     }
 
     fn stored_columns(&self, name: &str) -> Option<Columns> {
-        let (database, id) = (&self.context.database, TableId(regclass(self.context, name).ok()??));
+        let context = self.context;
+        let (database, id) = (&context.database, TableId(regclass(context, name).ok()??));
         Some(match database.tables.get(&id) {
             Some(table) => {
-                live_columns(table).iter().map(|it| (it.name.clone(), Some(it.ty.clone()))).collect()
+                live_columns(table).iter().map(|it| (it.name.clone(), nameable(context, &it.ty))).collect()
             }
             None => database
                 .views
                 .get(&id)?
                 .columns
                 .iter()
-                .map(|(name, ty)| (name.clone(), Some(ty.clone())))
+                .map(|(name, ty)| (name.clone(), nameable(context, ty)))
                 .collect(),
         })
     }
