@@ -84,3 +84,10 @@ def test_a_rewrite_that_starts_again_stores_each_row_once(admin, race):
     overload = "CREATE FUNCTION used.f(int) RETURNS boolean RETURN false"
     assert race(overload, "ALTER TABLE defined.d ALTER a TYPE text, ADD c boolean DEFAULT used.f(1)") is None
     assert last_rows(admin, "SELECT c, count(*) FROM defined.d GROUP BY c") == [(False, 100)]
+
+
+def test_a_reference_by_id_does_not_delay_a_rename(server, admin, race):
+    with psycopg.connect(server.url()) as other:
+        other.execute("CREATE TABLE used.plain (a int)")
+        admin.execute("SET LOCAL lock_timeout = '1s'; ALTER SCHEMA used RENAME TO moved")
+    assert last_rows(admin, "SELECT count(*) FROM moved.plain") == [(0,)]

@@ -62,7 +62,7 @@ impl EditLocks {
             );
             if is_in_definitions && (old.names != new.names || loses_members(before, after, object)) {
                 let concerned = overloads(after, object).into_iter().chain([object]);
-                locks.exclusive.extend(concerned.filter(|it| before.has(*it)).map(existence));
+                locks.exclusive.extend(concerned.filter(|it| before.has(*it)).map(meaning));
             }
             needs.extend(new.needs.difference(&old.needs).copied());
         }
@@ -151,6 +151,11 @@ pub(super) fn existence(object: CatalogObject) -> Resource {
         CatalogObject::Relation(database, id) => Resource::Table(database, id),
         other => Resource::Existence(other),
     }
+}
+
+/// What the name of an object means to a definition. A reference by id needs only the object's existence, and does not delay a rename.
+pub(super) fn meaning(object: CatalogObject) -> Resource {
+    shared_name("meaning", &format!("{object:?}"))
 }
 
 fn shared_name(kind: &str, name: &str) -> Resource {

@@ -3,7 +3,7 @@
 //! Each change goes to the log with the versions of the objects that it was made from, and the meta group refuses it if they are others.
 
 use super::Txn;
-use super::edit_locks::{EditLocks, exclusive_mode, existence, overloads};
+use super::edit_locks::{EditLocks, exclusive_mode, existence, meaning, overloads};
 use crate::locks::{Mode, Resource};
 use crate::meta::CatalogChange;
 use quiver_base::{Error, Result, SqlState, TableId, TableLock};
@@ -60,7 +60,11 @@ impl Txn {
         self.pin_term()?;
         self.pin_meta_term()?;
         let gained = self.locks.set.gained();
-        self.acquire(objects.iter().copied().map(existence).collect::<BTreeSet<_>>(), Mode::SHARED).await?;
+        self.acquire(
+            objects.iter().flat_map(|it| [existence(*it), meaning(*it)]).collect::<BTreeSet<_>>(),
+            Mode::SHARED,
+        )
+        .await?;
         let newest = self.cluster.replica.meta.catalog();
         let is_unchanged = |object: &CatalogObject| {
             newest.version_of(*object) == self.base.version_of(*object)
