@@ -2,6 +2,7 @@
 //! place, or with no more at hand than the head of the file and somebody who fetches the rest.
 
 mod build;
+mod candidates;
 mod codes;
 mod cold;
 mod format;

@@ -1,6 +1,7 @@
 //! One search: the lists whose centres are nearest, their codes, then the full vectors of the rows that may be among the best. Goes
 //! on through other lists until there is enough.
 
+use super::candidates::{Candidate, Candidates, may_be_within};
 use super::codes::{Between, Question};
 use super::cold::Breadth;
 use super::format::Head;
@@ -14,24 +15,20 @@ use quiver_base::Result;
 /// The usual bound of the rows that are reranked, for each wanted row and in addition.
 const CANDIDATES_PER_K: usize = 8;
 const CANDIDATES_MORE: usize = 256;
-/// Beyond that bound, a search in a remote store reads the rows whose codes cannot be told from that of the k-th, up to this many.
-const INDISTINCT_MAX: usize = 4096;
-/// Two codes cannot be told apart if their estimates differ by less than this share of the distance to a bound, which is 1.5
-/// standard deviations.
-const INDISTINCT_SHARE: f32 = 0.5;
+/// A search in a remote store doubles the rows of its lists at most this often, while the farther lists still yield candidates.
+const WIDENINGS_MAX: usize = 2;
+/// It does the same while the centre of the next list is nearer than the k-th candidate, by this share of its lag behind the nearest centre.
+/// The rows of a tight list are about as near as its centre, and may all be results although the centres of many wide lists come first.
+const NEAR_CENTRE_MARGIN: f32 = 0.5;
+/// Towards the rows that such a search reads, a list counts as at most this many lists of average size. Vectors of different lengths
+/// gather in a few huge lists around the origin, and the nearest rows are spread over all of those.
+const COUNTED_LISTS_MAX: f64 = 4.0;
 /// How many times as many rows as are wanted the lists of a filtered search are expected to hold.
 const SPARE: f64 = 2.0;
 /// If the nearest lists hold less than this share of the allowed rows that were expected, those rows lie elsewhere, and more lists are read.
 const FOUND_SHARE_MIN: f64 = 0.8;
 /// The chance that an allowed row is among the nearest falls with this power of the allowed rows in nearer lists, as measured on WordNet.
 const RANK_EXPONENT: f64 = 1.5;
-
-/// A row that may be among the best.
-#[derive(Clone, Copy, Debug)]
-struct Candidate {
-    between: Between,
-    wanted: WantedVector,
-}
 
 /// The k nearest of the allowed rows, or nothing if all of those have to be compared instead.
 pub(super) fn search(
@@ -66,7 +63,8 @@ pub(super) fn search(
     Ok((search.top.len() == k).then(|| search.outcome()))
 }
 
-/// As [`search`], but the lists are chosen by the allowed rows that they hold, and vectors are read only once, at the end.
+/// As [`search`], but the lists are chosen by the allowed rows that they hold, and vectors are read only at the end. The search
+/// reads more lists than `breadth` says if it is likely to be missing results.
 pub(super) fn search_share(
     head: &Head,
     source: &dyn ListSource,
@@ -83,24 +81,40 @@ pub(super) fn search_share(
     }
     let (mut search, mut candidates) = (Search::new(head, source, query, k, allowed), Candidates::new(k));
     let nearest = search.nearest_lists();
+    let first = nearest[0];
     let (order, enough) = match owners.zip(allowed) {
         Some((owners, allowed)) => (by_yield(head, &nearest, &owners.counts(allowed), k), k as f64),
         None => (nearest, (breadth.share * f64::from(survivors) * FOUND_SHARE_MIN).max(k as f64)),
     };
     let mut order = order.into_iter().peekable();
     let (mut rows_wanted, mut rows_read, mut compared) = (breadth.share * f64::from(linked), 0.0, 0);
-    while (compared as f64) < enough && order.peek().is_some() {
+    let (mut rows_before, mut widenings) = (vec![0.0; head.header.lists as usize], 0);
+    let counted_max = COUNTED_LISTS_MAX * f64::from(linked) / f64::from(head.header.lists);
+    while order.peek().is_some() {
         let mut lists = Vec::new();
         while let Some(list) = order.next_if(|_| rows_read <= rows_wanted) {
-            rows_read += f64::from(head.list_len(list));
+            rows_before[list as usize] = rows_read;
+            rows_read += f64::from(head.list_len(list)).min(counted_max);
             lists.push(list);
         }
         // Neighbours in the file are fetched with one request.
         lists.sort_unstable();
         compared += search.look_through(&lists, &mut candidates)?;
         rows_wanted = 2.0 * rows_read;
+        if compared as f64 >= enough {
+            let is_far = |list: u32| 2.0 * rows_before[list as usize] > rows_read;
+            // Only lists in the order of their centres tell by the next one whether a near centre is left.
+            let next = order.peek().filter(|_| owners.zip(allowed).is_none());
+            let is_near = next
+                .zip(candidates.kth_estimate())
+                .is_some_and(|(list, kth)| search.is_near(*list, first, kth));
+            if widenings == WIDENINGS_MAX || !(is_near || candidates.reach_far(is_far)) {
+                break;
+            }
+            widenings += 1;
+        }
     }
-    search.rerank(&candidates.likely(k, breadth.reranked))?;
+    search.rerank(&candidates.likely(breadth.reranked))?;
     Ok((search.top.len() == k).then(|| search.outcome()))
 }
 
@@ -193,6 +207,14 @@ impl<'a> Search<'a> {
         centres.into_sorted().into_iter().map(|(_, list)| list).collect()
     }
 
+    /// Whether the centre of a list is well within a distance, given the list with the nearest centre. An inner product is no distance.
+    fn is_near(&self, list: u32, nearest: u32, distance: f32) -> bool {
+        let (metric, dim) = (self.head.header.metric, self.query.len());
+        let [own, least] = [list, nearest]
+            .map(|list| metric.score(self.query, &self.head.centres()[list as usize * dim..][..dim]));
+        metric != Metric::InnerProduct && distance - own > NEAR_CENTRE_MARGIN * (own - least)
+    }
+
     /// Offers the allowed rows of some lists, and returns how many codes were compared.
     fn look_through(&mut self, lists: &[u32], candidates: &mut Candidates) -> Result<u64> {
         let place = |list: &u32| WantedList { list: *list, place: self.head.list_place(*list) };
@@ -243,8 +265,8 @@ impl<'a> Search<'a> {
             };
             if may_be_within(between.least, bound) {
                 let wanted = WantedVector { row: rows.rows[at], crc32c: rows.checksums[at] };
-                candidates.offer(Candidate { between, wanted });
-                bound = candidates.most.bound().unwrap_or(bound);
+                candidates.offer(Candidate { between, wanted, list });
+                bound = candidates.bound().unwrap_or(bound);
             }
             looked += 1;
         }
@@ -259,72 +281,5 @@ impl<'a> Search<'a> {
             strategy,
             expected: None,
         }
-    }
-}
-
-/// Where a bound is no number, nothing is known.
-#[inline]
-fn may_be_within(least: f32, bound: f32) -> bool {
-    least <= bound || least.is_nan() || bound.is_nan()
-}
-
-/// Rows that may be among the best k of those offered.
-struct Candidates {
-    /// The k least of the greatest scores that rows may have: what may be less than the last of them may be among the best.
-    most: TopK,
-    kept: Vec<Candidate>,
-    coded: bool,
-}
-
-impl Candidates {
-    fn new(k: usize) -> Candidates {
-        Candidates { most: TopK::new(k), kept: Vec::new(), coded: false }
-    }
-
-    #[inline]
-    fn offer(&mut self, candidate: Candidate) {
-        let Between { least, most } = candidate.between;
-        if self.most.bound().is_none_or(|bound| may_be_within(least, bound)) {
-            self.coded |= most < f32::INFINITY;
-            self.most.push(most, candidate.wanted.row);
-            self.kept.push(candidate);
-        }
-    }
-
-    /// The candidates that may beat the k-th estimate, by ascending estimate. This allows for the error of only one of the two
-    /// codes, because each candidate costs a request.
-    fn likely(mut self, k: usize, count: usize) -> Vec<Candidate> {
-        let estimate = |it: &Candidate| it.between.least.midpoint(it.between.most);
-        self.kept.sort_unstable_by(|a, b| {
-            estimate(a).total_cmp(&estimate(b)).then(a.wanted.row.cmp(&b.wanted.row))
-        });
-        let Some(bound) = self.kept.get(k - 1).map(estimate) else { return self.kept };
-        let is_indistinct =
-            |it: &Candidate| estimate(it) - INDISTINCT_SHARE * (estimate(it) - it.between.least) <= bound;
-        let mut taken = 0;
-        self.kept.retain(|candidate| {
-            let is_wanted = match taken < count {
-                true => may_be_within(candidate.between.least, bound),
-                false => taken - count < INDISTINCT_MAX && is_indistinct(candidate),
-            };
-            taken += usize::from(is_wanted);
-            is_wanted
-        });
-        self.kept
-    }
-
-    /// The candidates that are left, the most hopeful first.
-    fn best(mut self) -> Vec<Candidate> {
-        if !self.coded {
-            return self.kept;
-        }
-        if let Some(bound) = self.most.bound() {
-            self.kept.retain(|candidate| may_be_within(candidate.between.least, bound));
-        }
-        let order = |a: &Candidate, b: &Candidate| {
-            a.between.least.total_cmp(&b.between.least).then(a.wanted.row.cmp(&b.wanted.row))
-        };
-        self.kept.sort_unstable_by(order);
-        self.kept
     }
 }

@@ -301,3 +301,44 @@ fn a_training_sample_has_all_kinds_of_rows_that_recur_periodically() {
         assert_eq!(sampled.len(), period);
     }
 }
+
+/// The recall of searches through cold lists over all vectors but the last 50, which are the queries, and the rounds of each search.
+fn cold_searches(all: &[Option<Vec<f32>>], ef: usize) -> (f64, Vec<usize>) {
+    let (rows, queries) = all.split_at(all.len() - 50);
+    let (vectors, mut file) = (column(rows), Vec::new());
+    let layout = ColdLayout::new(vectors.rows(), vectors.dim());
+    layout.build(&vectors, Metric::L2, None, &BuildControl::unlimited(), &mut file).unwrap();
+    let (index, head_bytes) = (open(&file), ListHead::bytes_of(&file[..64]).unwrap() as usize);
+    let head = ListHead::open(Mapped::from_bytes(&file[..head_bytes]), file.len() as u64).unwrap();
+    let breadth = Breadth::like_graph(vectors.rows(), vectors.rows(), 0, 10, ef);
+    let (mut found, mut rounds) = (0, Vec::new());
+    for query in queries.iter().flatten() {
+        let source = Fetched { file: &index, vectors: &vectors, rounds: Cell::new(0), fails_in: 0 };
+        let outcome = head.search_share(&source, query, 10, breadth, None, None).unwrap().unwrap();
+        let exact = exact_search(&vectors, Metric::L2, query, 10, None);
+        found += outcome.neighbors.iter().filter(|neighbor| exact.contains(neighbor)).count();
+        rounds.push(source.rounds.get());
+    }
+    (found as f64 / (10 * rounds.len()) as f64, rounds)
+}
+
+#[test]
+fn a_cold_search_reads_more_only_if_it_is_missing_results() {
+    let (recall, rounds) = cold_searches(&clustered(10_000, 64, 3), 10);
+    assert!(recall >= 0.99 && rounds.iter().all(|rounds| *rounds == 2), "{recall}, {rounds:?}");
+
+    let mut rng = StdRng::seed_from_u64(4);
+    let mut uniform = |dim: usize, length: f32| {
+        Some((0..dim).map(|_| length * rng.random_range(-1.0..1.0)).collect::<Vec<f32>>())
+    };
+    // Without clusters, the neighbours are spread over all lists.
+    let unclustered: Vec<_> = (0..10_000).map(|_| uniform(64, 1.0)).collect();
+    // The short vectors are the neighbours of all, and lie in several huge lists.
+    let of_all_lengths: Vec<_> = (0..10_000)
+        .map(|row| uniform(256, if row % 8 == 0 { 0.1 } else { 0.3 + (row % 7) as f32 * 0.2 }))
+        .collect();
+    for vectors in [unclustered, of_all_lengths] {
+        let (recall, rounds) = cold_searches(&vectors, 10);
+        assert!(recall >= 0.9 && rounds.iter().all(|rounds| *rounds <= 4), "{recall}, {rounds:?}");
+    }
+}
