@@ -33,6 +33,9 @@ def db(server) -> Iterator[psycopg.Connection]:
         "INSERT INTO literals VALUES (1, {}) ON CONFLICT (id) DO UPDATE SET n = excluded.n RETURNING n + 0",
         "INSERT INTO literals VALUES (10{0}, (SELECT n FROM literals WHERE id = {0})) RETURNING n",
         "INSERT INTO literals SELECT * FROM unnest('{{10{0}}}'::int[], ARRAY[{0}]) RETURNING n",
+        "INSERT INTO literals SELECT id + 10{0}, {0} FROM literals WHERE id = 20 RETURNING n",
+        "INSERT INTO literals SELECT 10{0}, {0} WHERE NOT EXISTS (SELECT FROM literals WHERE id = 10{0}) RETURNING n",
+        "WITH w AS (SELECT 10{0} AS id, '{0}' AS n) INSERT INTO literals SELECT id, n::int FROM w RETURNING n",
         "WITH gone AS (DELETE FROM literals WHERE id = {} RETURNING n) SELECT n FROM gone",
         "SELECT n FROM literals WHERE n || chr(39) || 's' = '{}''s'",
         "SELECT n FROM literals WHERE to_tsvector('simple', n::text) @@ plainto_tsquery('simple', '{}')",
@@ -103,6 +106,31 @@ def test_a_literal_must_fit_its_column_even_if_no_row_matches(notes, row, column
             notes.execute(f"UPDATE notes SET {column} = {too_large} WHERE id = {row}")
         assert refusal.value.sqlstate == sqlstate
         assert notes.execute(f"UPDATE notes SET {column} = {fits} WHERE id = {row}").rowcount == row
+
+
+@pytest.mark.parametrize(
+    ("source", "sqlstate"),
+    [
+        ("SELECT {id}, 70000, 'a'", "22003"),
+        ("SELECT {id}, 'x', 'a'", "22P02"),
+        ("SELECT {id}, 1, 'abcde'", "22001"),
+        ("SELECT * FROM (SELECT {id}, '1', 'a') s", "42804"),
+        ("SELECT {id}, '1', 'a' UNION SELECT {id}, '01', 'a'", "42804"),
+    ],
+)
+def test_the_literals_of_an_inserted_select_list_keep_their_errors(notes, source, sqlstate) -> None:
+    for id in range(100, 104):
+        notes.execute(f"INSERT INTO notes SELECT {id}, 1, 'a'")
+        with pytest.raises(psycopg.Error) as refusal:
+            notes.execute("INSERT INTO notes " + source.format(id=id + 100))
+        assert refusal.value.sqlstate == sqlstate
+
+
+@pytest.mark.parametrize("write", ["INSERT INTO notes (id, body) SELECT 99, ", "UPDATE notes SET body = "])
+def test_the_least_integer_is_no_bigint(notes: psycopg.Connection, write: str) -> None:
+    for _ in range(3):
+        with pytest.raises(psycopg.errors.NumericValueOutOfRange):
+            notes.execute(write + "-2147483648 * 2 * 0")
 
 
 @pytest.mark.parametrize("write", ["INSERT INTO notes VALUES (99, '007')", "UPDATE notes SET s = '007' WHERE id = 1"])

@@ -10,7 +10,7 @@ use quiver_base::SqlType;
 use quiver_types::is_integer;
 use quiver_types::oids::{shows_name, type_oid};
 use std::borrow::Cow;
-use tentative::{argument_at, array_at, array_text, fraction_at, long_vector_at};
+use tentative::{argument_at, array_at, array_text, fraction_at, long_vector_at, selected_at};
 
 /// Longer statements are not looked at, in bytes.
 const TEXT_BYTES_MAX: usize = 512 << 10;
@@ -32,6 +32,8 @@ pub(crate) enum Constant<'a> {
     Value(&'a str),
     /// A number that is one.
     ValueNumber(&'a str),
+    /// `'…'` that is a column of a subquery, and therefore of type `text`.
+    String(&'a str),
     /// A number with a fraction or an exponent, in the places of [`Constant::Number`].
     Fraction(&'a str),
     /// The items of an `ARRAY[…]` that is compared, which are of type `int`, `bigint` or `text`.
@@ -44,7 +46,7 @@ impl<'a> Constant<'a> {
     /// The text of the parameter's value.
     pub(crate) fn text(self) -> Cow<'a, str> {
         match self {
-            Constant::Text(text) | Constant::Value(text) if text.contains('\'') => {
+            Constant::Text(text) | Constant::Value(text) | Constant::String(text) if text.contains('\'') => {
                 Cow::Owned(text.replace("''", "'"))
             }
             Constant::Vector(text)
@@ -52,6 +54,7 @@ impl<'a> Constant<'a> {
             | Constant::Number(text)
             | Constant::Value(text)
             | Constant::ValueNumber(text)
+            | Constant::String(text)
             | Constant::Fraction(text) => Cow::Borrowed(text),
             Constant::Integers(items) | Constant::Bigints(items) | Constant::Strings(items) => {
                 Cow::Owned(array_text(items))
@@ -64,13 +67,11 @@ impl<'a> Constant<'a> {
         match self {
             Constant::Vector(_) | Constant::Text(_) | Constant::Value(_) | Constant::ValueNumber(_) => None,
             Constant::Fraction(_) => None,
+            Constant::String(_) => Some(SqlType::Text),
             Constant::Integers(_) => Some(SqlType::Array(Box::new(SqlType::Int4))),
             Constant::Bigints(_) => Some(SqlType::Array(Box::new(SqlType::Int8))),
             Constant::Strings(_) => Some(SqlType::Array(Box::new(SqlType::Text))),
-            // The sign is applied to a number that has its type.
-            Constant::Number(text) if text.trim_start_matches('-').parse::<i32>().is_ok() => {
-                Some(SqlType::Int4)
-            }
+            Constant::Number(text) if text.parse::<i32>().is_ok() => Some(SqlType::Int4),
             Constant::Number(_) => Some(SqlType::Int8),
         }
     }
@@ -97,7 +98,7 @@ impl<'a> Constant<'a> {
             Constant::Number(_) => matches!(ty, SqlType::Int4 | SqlType::Int8),
             // Beside a `real` or an integer, the other operand is converted instead.
             Constant::Fraction(_) => *ty == SqlType::Float8,
-            Constant::Integers(_) | Constant::Bigints(_) | Constant::Strings(_) => true,
+            Constant::Integers(_) | Constant::Bigints(_) | Constant::Strings(_) | Constant::String(_) => true,
             Constant::Value(_) => !shows_name(ty),
             Constant::ValueNumber(_) => {
                 is_integer(ty) || matches!(ty, SqlType::Float4 | SqlType::Float8 | SqlType::Numeric(_))
@@ -277,7 +278,7 @@ fn take_out(query: &str, is_tentative: bool) -> Option<Lifted<'_>> {
     let (bytes, mut clauses) = (query.as_bytes(), Clauses::of(query)?);
     let (mut at, mut kept, mut lifted) = (0, 0, Lifted::default());
     // The operator before, if nothing but blanks came since.
-    let mut after = After::Other;
+    let (mut after, mut has_selected) = (After::Other, false);
     while let Some(byte) = bytes.get(at) {
         if byte.is_ascii_whitespace() {
             at += 1;
@@ -285,7 +286,9 @@ fn take_out(query: &str, is_tentative: bool) -> Option<Lifted<'_>> {
         }
         let mut found = constant_at(query, at, &clauses, after);
         if found.is_none() && is_tentative {
-            found = tentative_at(query, at, &clauses, after);
+            found = in_select_list(query, at, &clauses, after);
+            has_selected |= found.is_some();
+            found = found.or_else(|| tentative_at(query, at, &clauses, after));
             lifted.is_tentative |= found.is_some();
         }
         if let Some((constant, end)) = found {
@@ -311,6 +314,9 @@ fn take_out(query: &str, is_tentative: bool) -> Option<Lifted<'_>> {
                 after = After::Other;
             }
         }
+    }
+    if has_selected && clauses.has_set_operation {
+        return lift(query);
     }
     lifted.push(query.get(kept..)?);
     (!lifted.constants.is_empty()).then_some(lifted)
@@ -397,6 +403,24 @@ fn tentative_at<'a>(
     }
 }
 
+/// As [`tentative_at`], for the items of a select list of an INSERT, and the integers in their arithmetic.
+fn in_select_list<'a>(
+    query: &'a str,
+    at: usize,
+    clauses: &Clauses<'_>,
+    after: After,
+) -> Option<(Constant<'a>, usize)> {
+    let list = clauses.select_list().filter(|_| clauses.current == Clause::Query)?;
+    match query.as_bytes()[at] {
+        b'\'' | b'-' | b'0'..=b'9' if clauses.begins_item() => selected_at(query, at, list),
+        // The operator may be a sign, which changes the type of 2147483648.
+        b'0'..=b'9' if after == After::Arithmetic => {
+            integer_at(query, at).filter(|(number, _)| number.declared() == Some(SqlType::Int4))
+        }
+        _ => None,
+    }
+}
+
 /// The content of the string that starts at `at`, with its quotes still doubled, and where the string ends.
 fn string_at(query: &str, at: usize) -> Option<(&str, usize)> {
     let mut end = at;
@@ -454,8 +478,8 @@ fn value_at(query: &str, at: usize) -> Option<(Constant<'_>, usize)> {
     let next = query.get(end..)?.trim_ascii_start();
     let is_cast = next.starts_with("::") && matches!(constant, Constant::Value(_)) && !casts_to_fields(next);
     let next_word = next.get(..word(next.as_bytes()))?;
-    let is_last =
-        next.is_empty() || ["where", "from", "returning"].iter().any(|it| next_word.eq_ignore_ascii_case(it));
+    let is_last = next.is_empty()
+        || ["where", "from", "returning", "as", "on"].iter().any(|it| next_word.eq_ignore_ascii_case(it));
     (is_cast || is_last || next.starts_with([',', ')', ';'])).then_some((constant, end))
 }
 

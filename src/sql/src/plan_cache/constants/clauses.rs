@@ -25,6 +25,32 @@ pub(super) enum Clause {
     Conflict,
 }
 
+/// The select lists of an INSERT, whose constants usually differ from one execution to the next.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum SelectList {
+    /// That of the inserted rows, in which a string gets the type of its column.
+    Inserted,
+    /// That of a subquery or a WITH query.
+    Inner,
+}
+
+const SET_OPERATIONS: [&str; 3] = ["union", "intersect", "except"];
+/// The other words that can end a select list.
+const LIST_ENDS: [&str; 12] = [
+    "from",
+    "where",
+    "group",
+    "having",
+    "window",
+    "order",
+    "limit",
+    "offset",
+    "fetch",
+    "for",
+    "on",
+    "returning",
+];
+
 /// The current clause and those around its parentheses.
 pub(super) struct Clauses<'a> {
     pub(super) current: Clause,
@@ -32,6 +58,13 @@ pub(super) struct Clauses<'a> {
     previous_word: &'a str,
     /// Whether the current assignment is to an element, a field or several columns.
     assigns_parts: bool,
+    /// Whether the statement seems to be or to contain an INSERT, and whether it has turned out to be one.
+    may_insert: bool,
+    is_insert: bool,
+    /// For each open select list of such a statement, the number of parentheses around it.
+    lists: Vec<usize>,
+    /// Whether such a statement has a set operation, whose constants take their types from the other branches.
+    pub(super) has_set_operation: bool,
 }
 
 impl<'a> Clauses<'a> {
@@ -44,6 +77,11 @@ impl<'a> Clauses<'a> {
             outer: Vec::new(),
             previous_word: "",
             assigns_parts: false,
+            may_insert: begins("insert")
+                || begins("with") && ["insert into", "INSERT INTO"].iter().any(|it| statement.contains(it)),
+            is_insert: false,
+            lists: Vec::new(),
+            has_set_operation: false,
         })
     }
 
@@ -54,6 +92,10 @@ impl<'a> Clauses<'a> {
         // The names of the commands are not reserved, so they count only where a statement can begin.
         let begins = |command: &str| is(command) && matches!(previous, "" | "(" | ")");
         self.assigns_parts |= self.current == Clause::AssignedColumn && matches!(word, "(" | "[" | ".");
+        if self.may_insert {
+            self.is_insert |= begins("insert") && self.outer.is_empty();
+            self.follow_lists(word);
+        }
         self.current = match self.current {
             current if matches!(word, "(" | "[") => {
                 self.outer.push(current);
@@ -82,6 +124,23 @@ impl<'a> Clauses<'a> {
         Some(())
     }
 
+    fn follow_lists(&mut self, word: &str) {
+        let is_one_of = |words: &[&str]| words.iter().any(|it| word.eq_ignore_ascii_case(it));
+        self.has_set_operation |= is_one_of(&SET_OPERATIONS);
+        if is_one_of(&["select"]) {
+            self.lists.push(self.outer.len());
+        } else if self.select_list().is_some() && (word == ")" || is_one_of(&LIST_ENDS)) {
+            self.lists.pop();
+        }
+    }
+
+    /// The select list of an INSERT that is being passed, unless the position is within parentheses in it.
+    pub(super) fn select_list(&self) -> Option<SelectList> {
+        let is_inserted = self.is_insert && self.outer.is_empty();
+        let list = if is_inserted { SelectList::Inserted } else { SelectList::Inner };
+        (self.lists.last() == Some(&self.outer.len())).then_some(list)
+    }
+
     /// Moves past a constant or a quoted name.
     pub(super) fn pass_operand(&mut self) {
         self.previous_word = "'";
@@ -99,7 +158,7 @@ impl<'a> Clauses<'a> {
 
     /// Whether an argument or an item of a list begins here.
     pub(super) fn begins_item(&self) -> bool {
-        matches!(self.previous_word, "(" | ",")
+        matches!(self.previous_word, "(" | ",") || self.previous_word.eq_ignore_ascii_case("select")
     }
 }
 

@@ -1,8 +1,8 @@
 //! Recognises the constants that are taken out of a statement tentatively. If one of them cannot be a parameter, the statement is
 //! tried again with its other constants alone.
 
-use super::clauses::Clause;
-use super::{Constant, is_operator, is_vector, string_at};
+use super::clauses::{Clause, SelectList};
+use super::{Constant, integer_at, is_operator, is_vector, string_at, value_at};
 
 /// The analyser turns `ANY` or `ALL` over this many written items into an `IN` list, which partial indexes and joins handle better
 /// than an array.
@@ -17,6 +17,21 @@ pub(super) fn long_vector_at(query: &str, at: usize) -> Option<(Constant<'_>, us
     let has_prefix = query.get(..at)?.ends_with(|it: char| it.is_alphanumeric() || matches!(it, '_' | '&'));
     (inner.len() >= VECTOR_BYTES_MIN && !has_prefix && is_vector(inner))
         .then_some((Constant::Vector(inner), end))
+}
+
+/// The constant with which an item of a select list begins at `at`, and where it ends.
+pub(super) fn selected_at(query: &str, at: usize, list: SelectList) -> Option<(Constant<'_>, usize)> {
+    // The 1 of `1 - distance` stays, because the planner has to know it to use an index.
+    let is_item =
+        |(_, end): &(_, usize)| !query[*end..].trim_ascii_start().bytes().next().is_some_and(is_operator);
+    integer_at(query, at).filter(is_item).or_else(|| match (value_at(query, at)?, list) {
+        (found, SelectList::Inserted) => Some(found),
+        ((Constant::Value(text), end), SelectList::Inner) => {
+            let is_cast = query.get(end..)?.trim_ascii_start().starts_with("::");
+            Some((if is_cast { Constant::Value(text) } else { Constant::String(text) }, end))
+        }
+        _ => None,
+    })
 }
 
 /// An array of `unnest` or the words of a text search that start at `at`, and where they end.

@@ -112,7 +112,7 @@ fn compound_queries_compared_rows_and_returned_columns_share_a_text() {
     }
     for kept in [
         "with w as (select 1 where a = 1) merge into t using w on true when matched then update set b = 'x'",
-        "with w as (select 1) insert into t values (1), (2)",
+        "with w as (select a) insert into t values (1), (2)",
         "update t set (a, b) = ('x', 'y'), e[1] = 'w', c = d is distinct from 'z'",
         r"select E'a\' = 1 or \'' from t",
         "select a = ('1')::interval day from t",
@@ -200,4 +200,28 @@ fn positions_of_errors_refer_to_the_original_statement() {
     for (shared, original) in [("from", "from"), ("$1", "'"), ("b", "b"), ("$2", "1"), ("x", "x")] {
         assert_eq!(lifted.position_in(query, position(&lifted.text, shared)), position(query, original));
     }
+}
+
+#[test]
+fn the_select_lists_of_an_insert_are_taken_out() {
+    let text = |query: &str| lift_tentatively(query).map_or(query.to_owned(), |lifted| lifted.text);
+    for (query, lifted) in [
+        (
+            "insert into t select 1, 'a' as b, 2.5, x + 7, f(8) from u order by 1, 2 on conflict do nothing",
+            "insert into t select $1, $2 as b, $3, x + $4, f(8) from u order by 1, 2 on conflict do nothing",
+        ),
+        (
+            "with w as (select 1, 'a', 2.5) insert into t select (select 3), 'b', 6 order by 1, 2 returning 4, 5",
+            "with w as (select $1, $2, 2.5) insert into t select (select $3), $4, $5 order by 1, 2 returning 4, 5",
+        ),
+        (
+            "insert into t select 1 union select 2 where a = 3",
+            "insert into t select 1 union select 2 where a = $1",
+        ),
+        ("select 1, 'a' where a = 3", "select 1, 'a' where a = $1"),
+    ] {
+        assert_eq!(text(query), lifted);
+    }
+    let lifted = lift_tentatively("with w as (select 'a', 'b'::uuid) insert into t select 'c'").unwrap();
+    assert_eq!(lifted.constants, [Constant::String("a"), Value("b"), Value("c")]);
 }
