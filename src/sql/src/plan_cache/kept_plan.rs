@@ -352,7 +352,9 @@ fn with_one_for_equal(plan: LogicalPlan, equal: &[(usize, usize)]) -> DfResult<L
         let first = equal.iter().find(|(other, _)| Some(*other) == param).map(|(_, first)| first + 1);
         let Some(first) = first else { return Ok(Transformed::no(expr)) };
         let id = format!("${first}");
-        Ok(Transformed::yes(Expr::Placeholder(Placeholder { id, field: placeholder.field.clone() })))
+        // A field has the name of its parameter, and only equal fields share a slot.
+        let field = placeholder.field.as_ref().map(|field| Arc::new(field.as_ref().clone().with_name(&id)));
+        Ok(Transformed::yes(Expr::Placeholder(Placeholder { id, field })))
     };
     let changed = plan.transform_up_with_subqueries(|node| {
         let names = NamePreserver::new(&node);
