@@ -1,6 +1,7 @@
 """What an operator does with a cluster, and what clients see of it: nodes that come, go, die and are replaced, one database throughout."""
 
 import contextlib
+import socket
 import subprocess
 import time
 
@@ -34,6 +35,15 @@ def test_any_node_is_the_whole_database(three):
                 cursor = connection.cursor("named")
                 cursor.execute("SELECT id FROM t ORDER BY id")
                 assert len(cursor.fetchmany(10)) == 10
+
+
+def test_a_node_that_cannot_listen_does_not_join(three):
+    node = three.node(4)
+    with socket.create_server((node.host, node.http)):
+        three.start(4)
+        assert three.wait_ended(4) != 0
+    assert "cannot listen on" in (node.folder / "log").read_text()
+    assert three.execute("SELECT count(*) FROM quiver.nodes") == [(3,)]
 
 
 def test_locks_and_cancel_requests_reach_across_nodes(three):

@@ -54,8 +54,10 @@ impl Server {
             let listener = TcpListener::bind(config.http).await;
             listener.map_err(|cause| Error::io(format!("cannot listen on {}", config.http), cause))
         };
-        // This start fences the server that uses the bucket, so a mistake in the configuration has to stop it before that.
-        if config.durability == Durability::Bucket {
+        // This start fences the server that uses the bucket, or registers a learner, so a mistake in the configuration has to stop it
+        // before that.
+        let may_join = config.nodes.as_ref().is_some_and(|nodes| !nodes.join.is_empty());
+        if config.durability == Durability::Bucket || may_join {
             SqlServer::check(&sql_config).await?;
             bind_http().await?;
         }
