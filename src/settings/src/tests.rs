@@ -53,6 +53,7 @@ fn units_are_read_and_shown_as_postgresql_does() {
         ("TimeZone", "europe/berlin", "Europe/Berlin"),
         ("TimeZone", "2", "Etc/GMT-2"),
         ("datestyle", "dmy", "ISO, DMY"),
+        ("datestyle", "iso, mdy, iso, dmy", "ISO, DMY"),
         ("client_encoding", "utf-8", "UTF8"),
         ("enable_seqscan", "FALSE", "off"),
         ("my.own", "x", "x"),
@@ -76,6 +77,7 @@ fn wrong_names_and_values_are_refused_in_postgresql_s_words() {
         ("hnsw.ef_search", "x", "22023", "invalid value for parameter \"hnsw.ef_search\": \"x\""),
         ("enable_seqscan", "x", "22023", "parameter \"enable_seqscan\" requires a Boolean value"),
         ("server_version", "17", "55P02", "parameter \"server_version\" cannot be changed"),
+        ("datestyle", "iso, sql", "22023", "invalid value for parameter \"DateStyle\": \"iso, sql\""),
         ("TimeZone", "Mars", "22023", "invalid value for parameter \"TimeZone\": \"Mars\""),
         (
             "client_encoding",

@@ -188,6 +188,7 @@ pub(super) fn zone(name: &str, value: &str) -> Result<Zone> {
 pub(super) fn date_style(value: &str, current: &str, initial: &str) -> Result<String> {
     let (mut format, mut order, mut others) = (None, None, current);
     for part in value.split(',').map(str::trim) {
+        let earlier_format = format;
         match part.to_ascii_lowercase().as_str() {
             "default" => others = initial,
             "iso" => format = Some("ISO"),
@@ -202,6 +203,10 @@ pub(super) fn date_style(value: &str, current: &str, initial: &str) -> Result<St
                     refused("DateStyle", value).with_detail(format!("Unrecognized key word: \"{part}\"."))
                 );
             }
+        }
+        // PostgreSQL also refuses two orders, but released versions take the last of them.
+        if earlier_format.is_some_and(|earlier| Some(earlier) != format) {
+            return Err(refused("DateStyle", value).with_detail("Conflicting \"datestyle\" specifications."));
         }
     }
     let others = others.split_once(", ").unwrap_or_default();
