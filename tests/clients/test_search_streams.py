@@ -1,5 +1,7 @@
 """Pages, cursors, bounds and volatile filters over an approximate index that misses many rows."""
 
+import re
+
 import numpy as np
 import psycopg
 import pytest
@@ -59,6 +61,8 @@ PAGED = {
     "volatile filter": "SELECT id FROM chunks WHERE is_odd(id) ORDER BY {near}",
     "joined": "SELECT c.id FROM chunks c JOIN docs d ON d.id = doc WHERE name NOT LIKE '%1' ORDER BY {near}",
     "grouped": "SELECT doc FROM chunks GROUP BY doc ORDER BY min({near})",
+    "distinct": "SELECT DISTINCT id, {near} FROM chunks ORDER BY 2",
+    "selectively joined": "SELECT c.id FROM chunks c JOIN docs d ON d.id = doc WHERE name LIKE '%1' ORDER BY {near}",
     "like another row": "SELECT c.id FROM chunks c, chunks o WHERE o.id = {number} ORDER BY c.v <-> o.v",
     "fused": "SELECT id FROM chunks ORDER BY rrf(body <@> 'w3 w5', {near})",
     "fused and joined": "SELECT c.id FROM chunks c JOIN docs d ON d.id = doc ORDER BY rrf(body <@> 'w3', {near})",
@@ -114,6 +118,50 @@ def test_pages_are_in_order_and_reach_every_row(db):
     distances = [row[1] for page in range(8) for row in db.execute(f"{sql} LIMIT 7 OFFSET {7 * page}")]
     assert distances == sorted(distances)
     assert len(ids(db, f"{sql} LIMIT 10 OFFSET {ROWS - 10}")) == 10
+
+
+def visited(db, sql):
+    """The vectors that the searches of a statement compare."""
+    counts = re.findall(r"rows_visited=([\d.]+)( K)?", plan(db, f"ANALYZE {sql}"))
+    assert counts
+    return sum(float(count) * (1000 if thousands else 1) for count, thousands in counts)
+
+
+def test_a_later_page_continues_the_traversal(db):
+    sql = f"SELECT id FROM chunks ORDER BY {near(0)} LIMIT"
+    # This page needs the stages of 10 to 320 rows, which together compare no more vectors than the last one would alone.
+    assert visited(db, f"{sql} 10 OFFSET 170") < 1.15 * visited(db, f"{sql} 320")
+
+
+@pytest.mark.parametrize("vector", [f"'{VECTORS[2].tolist()}'", "(SELECT NULL::vector)"], ids=["vector", "null"])
+@pytest.mark.parametrize("digit", ["'%%1'", "'%%11'", "'%%111'"])
+def test_the_rounds_of_a_join_neither_repeat_nor_lose_rows(db, vector, digit):
+    sql = f"SELECT c.id, name FROM chunks c JOIN docs d ON d.id = doc WHERE name LIKE {digit} AND c.id <> %s"
+    passing = set(db.execute(sql, [-1]))
+    for _ in range(4):
+        rows = db.execute(f"{sql} ORDER BY v <-> {vector} LIMIT 12", [-1], prepare=True).fetchall()
+        assert len(rows) == len(set(rows) & passing) == min(12, len(passing))
+
+
+def test_distinct_finds_the_nearest_groups(db):
+    with db.transaction(force_rollback=True):
+        db.execute("CREATE TABLE twins (doc int, v vector(2))")
+        db.execute("CREATE INDEX ON twins USING hnsw (v vector_l2_ops)")
+        db.execute("INSERT INTO twins SELECT g % 2, ARRAY[g / 30, 0]::vector FROM generate_series(0, 2999) g")
+        sql = "SELECT DISTINCT v <-> '[0,0]', doc FROM twins ORDER BY 1, 2 LIMIT 7"
+        assert "index=twins_v_idx" in plan(db, sql)
+        assert db.execute(sql).fetchall() == [(at // 2, at % 2) for at in range(7)]
+
+
+def test_a_vector_that_is_sent_twice_belongs_to_one_search(db):
+    # On this graph, a search with the bound as its filter would often find other rows.
+    sql = "SELECT id FROM chunks WHERE v <-> %b < 1.3 ORDER BY v <-> %b LIMIT 5"
+    once = "SELECT id FROM chunks WHERE v <-> %(v)b < 1.3 ORDER BY v <-> %(v)b LIMIT 5"
+    for vector in VECTORS[:20]:
+        expected = db.execute(once, {"v": vector}, prepare=True).fetchall()
+        assert db.execute(sql, [vector, vector], prepare=True).fetchall() == expected
+    within = set(ids(db, f"SELECT id FROM chunks WHERE {near(0)} < 1.3"))
+    assert {id for (id,) in db.execute(sql, [VECTORS[0], VECTORS[1]], prepare=True)} <= within
 
 
 def test_a_bound_returns_every_row_within_it_up_to_the_limit(db):
@@ -216,14 +264,14 @@ def test_explain_says_why_no_index_is_used(db, order, reason):
     ("query", "reason"),
     [
         (f"SELECT max(1 - ({near(0)})) FROM chunks", "an aggregate other than a lone min"),
-        (f"SELECT DISTINCT doc, {near(0)} FROM chunks ORDER BY 2 LIMIT 5", "DISTINCT or GROUP BY"),
+        (f"SELECT count(*), {near(0)} FROM chunks GROUP BY 2 ORDER BY 2 LIMIT 5", "GROUP BY the distance"),
         ("SELECT a.id, b.id FROM chunks a JOIN chunks b ON a.v <-> b.v < 0.1", "the join compares all pairs"),
         (f"SELECT id FROM chunks ORDER BY far(v, '{VECTORS[0].tolist()}') LIMIT 5", "the sort key calls a function"),
         (f"SELECT id, count(*) OVER () FROM chunks ORDER BY {near(0)} LIMIT 5", "a window function"),
         (f"SELECT id FROM chunks WHERE is_odd(id) ORDER BY rrf({near(0)}) LIMIT 5", "rrf ranks all rows that pass"),
         (f"SELECT id FROM chunks ORDER BY rrf({near(0)})", "rrf ranks all rows unless"),
     ],
-    ids=["aggregate", "distinct", "join", "function", "window", "volatile fusion", "unlimited fusion"],
+    ids=["aggregate", "groups", "join", "function", "window", "volatile fusion", "unlimited fusion"],
 )
 def test_explain_names_the_operator_that_needs_all_rows(db, query, reason):
     db.execute(

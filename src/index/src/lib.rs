@@ -29,7 +29,8 @@ pub use column_parts::{ColumnHead, ColumnParts};
 pub use element::Element;
 pub use hnsw::{
     BuildControl, BuildStats, Earlier, EarlierGraph, GatheredCodes, GatheredSource, HnswGraph, HnswParams,
-    MemtableGraph, MemtableLinks, PausedTraversal, Quantization, Wanted, follow_vectors,
+    MemtableGraph, MemtableLinks, PausedTraversal, Quantization, SavedTraversals, SearchAids, Wanted,
+    follow_vectors,
 };
 pub use ivf::{
     Breadth, ColdLayout, IvfIndex, IvfParams, ListHead, ListOwners, ListSource, WantedList, WantedVector,

@@ -61,9 +61,9 @@ pub use rows::logged::LoggedWrite;
 pub use rows::mapped_rows::MappedRows;
 pub use rows::{RowBatch, ShardWrite};
 pub use search::{
-    Blob, Hit, RemoteAnswer, RemoteQuery, RemoteSegment, RequestedShard, ScanSegment, SearchResult,
-    SearchStats, SegmentCache, SegmentRequest, SegmentSize, SharedQuery, SharedShard, Strategies,
-    TestedSearch, VectorQuery, remote_segments, search_each,
+    Blob, FilterMethod, FilteredQuery, Hit, RemoteAnswer, RemoteQuery, RemoteSegment, RequestedShard,
+    ScanSegment, SearchResult, SearchStats, SegmentCache, SegmentRequest, SegmentSize, SharedQuery,
+    SharedShard, Strategies, Traversals, VectorQuery, remote_segments, search_each,
 };
 pub use search::{PartitionLayout, search_partitions, search_without_helpers, side_by_side};
 pub use search::{TextQuery, search_text_each, search_text_partitions};

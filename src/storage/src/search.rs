@@ -15,8 +15,9 @@ mod segment;
 mod segment_cache;
 mod source;
 mod text;
+mod traversals;
 
-pub use filter_cost::TestedSearch;
+pub use filter_cost::{FilterMethod, FilteredQuery};
 pub use partitions::{PartitionLayout, search_partitions};
 pub use remote::{
     Blob, RemoteAnswer, RemoteQuery, RemoteSegment, ScanSegment, SegmentRequest, SegmentSize, SharedQuery,
@@ -24,6 +25,7 @@ pub use remote::{
 };
 pub use segment_cache::{RequestedShard, SegmentCache};
 pub use text::{TextQuery, search_text_each, search_text_partitions};
+pub use traversals::Traversals;
 
 use crate::damage::surviving;
 use crate::objects::RemoteReads;
@@ -70,6 +72,8 @@ pub struct VectorQuery {
     pub filter: Option<Arc<dyn RowFilter>>,
     /// The columns that the caller will fetch for the hits. A filtered search of a remote segment reads them ahead.
     pub fetched: Vec<ColumnId>,
+    /// Set if searches for more rows may follow, or have come before.
+    pub traversals: Option<Arc<Traversals>>,
 }
 
 /// A row that a search found.

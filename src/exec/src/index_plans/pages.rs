@@ -13,7 +13,7 @@
 use super::first_rows::{Needed, with_first_rows};
 use crate::expressions::columns::shifted;
 use crate::joins::is_cheap_for_few_rows;
-use crate::operators::rounds::{Step, TopKRoundsExec, candidates_for, has_volatile};
+use crate::operators::rounds::{Round, Step, TopKRoundsExec, candidates_for, has_volatile};
 use crate::plan_nodes::{Expression, Plan, Role, role};
 use crate::scan::CollectionScanExec;
 use crate::scan::parameterized::uncast;
@@ -182,7 +182,8 @@ fn partner_of(plan: &Plan, key: &Expression) -> Result<Option<Expression>> {
 }
 
 /// The plan of a later round. Later rules have moved the limit on the candidates, so it is found by its value.
-fn widened([first_round, complete]: [&Plan; 2], [first, rows]: [usize; 2]) -> Result<Option<Plan>> {
+fn widened([first_round, complete]: [&Plan; 2], round: Round) -> Result<Option<Plan>> {
+    let Round { first, candidates: rows, .. } = round;
     let others = complete.downcast_ref::<TopKRoundsExec>().map_or(complete, |_| complete.children()[1]);
     let mut is_widened = !others.exists(|node| Ok(node.fetch() == Some(first)))?;
     let wider = first_round.clone().transform_up(|node| {

@@ -18,15 +18,18 @@ use super::sequence::Resumption;
 use super::shards::Wanted;
 use super::words::WeightedWords;
 use super::{Goal, Pipeline, SearchExec};
-use crate::operators::rounds::{Step, TopKRoundsExec, has_volatile};
+use crate::index_plans::first_rows::windows_of;
+use crate::operators::rounds::{Round, Step, TopKRoundsExec, has_volatile};
 use crate::plan_nodes::{Expression, Plan};
 use datafusion::common::JoinType;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::error::Result;
 use datafusion::physical_expr::expressions::{CastExpr, is_not_null};
+use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::execution_plan::reset_plan_states;
 use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::joins::HashJoinExec;
+use datafusion::physical_plan::limit::GlobalLimitExec;
 use datafusion::physical_plan::union::UnionExec;
 use std::sync::Arc;
 
@@ -152,10 +155,13 @@ fn branches(plan: &Plan, key: &Expression, goal: Goal) -> Result<Vec<Branch>> {
     if !below.iter().any(Branch::has_search) {
         return Ok(vec![whole]);
     }
-    // The copies of a recursion would share its work table while they run at the same time.
+    // The copies of a recursion would share its work table while they run at the same time, and those of rounds their search.
     let may_copy = inputs.get(1 - step.side).is_none_or(|other| {
-        let recurses = other.exists(|node| Ok(node.name() == "RecursionExec")).unwrap_or(true);
-        !recurses && !has_volatile(other) && below.len() <= JOINED_BRANCHES_MAX
+        let is_shared =
+            |node: &Plan| node.name() == "RecursionExec" || below.len() > 1 && node.is::<TopKRoundsExec>();
+        !other.exists(|node| Ok(is_shared(node))).unwrap_or(true)
+            && !has_volatile(other)
+            && below.len() <= JOINED_BRANCHES_MAX
     });
     if below.len() > 1 && !may_copy {
         return Ok(vec![whole]);
@@ -172,6 +178,7 @@ impl Grouped<'_> {
         if !self.keeps_rows {
             branch.loses_rows();
         }
+        branch.resumption.iter().for_each(|search| search.repeat_earlier_rows());
         branch.below(|input| self.over(input)).map(Some)
     }
 }
@@ -179,6 +186,9 @@ impl Grouped<'_> {
 impl Step<'_> {
     /// A branch of the input with this operator on top.
     fn above(&self, mut branch: Branch, goal: Goal, may_copy: bool) -> Result<Branch> {
+        if self.plan.children().get(1 - self.side).is_some_and(|other| may_choose_rows(other)) {
+            branch.resumption.iter().for_each(|search| search.repeat_earlier_rows());
+        }
         if !self.keeps_rows {
             branch.loses_rows();
             if may_copy && let Some((search, members)) = self.among_partners(&branch.all, goal)? {
@@ -201,6 +211,15 @@ impl Step<'_> {
     }
 }
 
+/// Whether a plan may choose among its rows, and so return other ones in the next round, as a LIMIT without an order does.
+fn may_choose_rows(plan: &Plan) -> bool {
+    let chooses = |node: &Plan| {
+        let has_limit = node.fetch().is_some() || node.is::<GlobalLimitExec>();
+        Ok(has_limit || node.is::<AggregateExec>() || windows_of(node).is_some())
+    };
+    plan.exists(chooses).unwrap_or(true)
+}
+
 /// Whether a join may find the partners of a few candidates without reading a whole table in each round.
 fn finds_by_index(members: &Members) -> bool {
     let Ok(Some(table)) = Pipeline::below(&members.plan) else { return true };
@@ -211,9 +230,9 @@ fn finds_by_index(members: &Members) -> bool {
 }
 
 /// The plan of a later round.
-fn widened([first_round, _]: [&Plan; 2], [_, candidates]: [usize; 2]) -> Result<Option<Plan>> {
+fn widened([first_round, _]: [&Plan; 2], round: Round) -> Result<Option<Plan>> {
     let widen = |node: Plan| {
-        Ok(match node.downcast_ref().and_then(|search: &SearchExec| search.for_round(candidates)) {
+        Ok(match node.downcast_ref().and_then(|search: &SearchExec| search.for_round(round)) {
             Some(search) => Transformed::yes(Arc::new(search) as Plan),
             // The other side of a join may have rounds of its own.
             None if node.is::<TopKRoundsExec>() => Transformed::new(node, false, TreeNodeRecursion::Jump),

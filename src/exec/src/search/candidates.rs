@@ -15,7 +15,7 @@ use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use datafusion::physical_expr_common::physical_expr::is_volatile;
 use quiver_base::Result;
 use quiver_index::Effort;
-use quiver_storage::{RowFilter, SearchStats, TestedSearch};
+use quiver_storage::{FilterMethod, FilteredQuery, RowFilter, SearchStats};
 use std::sync::Arc;
 
 /// The estimated time to evaluate a simple filter for one row of a bitmap, in nanoseconds.
@@ -44,12 +44,18 @@ pub(super) const CANDIDATES_MAX: usize = 8_192;
 /// Candidates are tested in batches of this size, until enough have passed.
 const TESTED_ROWS: usize = 256;
 
+/// The same recall of more rows needs an `ef` that grows with this power of their number. On WordNet, 0.75 holds it from 10 to 320 rows.
+const EF_EXPONENT: f64 = 0.8;
+
 /// The effort with which a search for `candidates` rows finds them as reliably as `effort` finds `k` rows.
 pub(super) fn widened(effort: Effort, k: usize, candidates: usize) -> Effort {
     // The constant damps the factor for a small k, for which the default effort is ample.
     let factor = (candidates as f64 + 4.0) / (k as f64 + 4.0);
     let scaled = |value: usize, factor: f64| (value as f64 * factor).ceil() as usize;
-    Effort::new(scaled(effort.ef, factor).max(candidates), scaled(effort.probes, factor.sqrt()))
+    Effort::new(
+        scaled(effort.ef, factor.powf(EF_EXPONENT)).max(candidates),
+        scaled(effort.probes, factor.sqrt()),
+    )
 }
 
 /// The effort of a search for `candidates` rows, of which the first k that pass are wanted. The last third of them is only a margin.
@@ -75,11 +81,26 @@ pub(super) struct FilteredSearch<'a> {
 impl FilteredSearch<'_> {
     /// The nearest rows that pass `filter`, which is the query's own.
     pub(super) fn run(&self, filter: &dyn RowFilter) -> Result<Nearest> {
+        // The next page repeats this search, and needs the same answer even if a bitmap has been cached or evicted by then.
+        let query = self.vector.and_then(|vector| FilteredQuery::new(filter, vector, self.k));
+        let Some((query, (_, first))) = query.zip(self.view.shards.first()) else {
+            return self.by_cheaper_method(filter, false);
+        };
+        match first.filter_method(query) {
+            Some(FilterMethod::Bitmap) => (self.search)(None),
+            Some(FilterMethod::Candidates) => self.by_cheaper_method(filter, true),
+            None => {
+                let nearest = self.by_cheaper_method(filter, false)?;
+                let method = if nearest.by_bitmap { FilterMethod::Bitmap } else { FilterMethod::Candidates };
+                first.note_filter_method(query, method);
+                Ok(nearest)
+            }
+        }
+    }
+
+    /// `is_repeated` tells that candidates have answered the same search before, and so have to answer it again.
+    fn by_cheaper_method(&self, filter: &dyn RowFilter, is_repeated: bool) -> Result<Nearest> {
         let (k, shards) = (self.k, &self.view.shards);
-        // The next page repeats this search, and needs the same answer even if the filter has a bitmap by then.
-        let tested = self.vector.and_then(|vector| TestedSearch::new(filter, vector, k));
-        let is_repeated =
-            tested.is_some_and(|tested| shards.iter().take(1).any(|(_, it)| it.has_tested(tested)));
         let Some((mut wanted, budget)) = self.first_round(filter, is_repeated) else {
             return (self.search)(None);
         };
@@ -102,10 +123,6 @@ impl FilteredSearch<'_> {
                 break;
             }
             if nearest.hits.len() == k || is_all {
-                tested
-                    .filter(|_| !is_repeated)
-                    .into_iter()
-                    .for_each(|tested| shards[0].1.note_tested(tested));
                 found = Some(Nearest { by_bitmap: false, ..nearest });
             } else {
                 stats.add(&nearest.stats);

@@ -14,7 +14,7 @@ use crate::QueryContext;
 use crate::SearchSettings;
 use crate::context::{BATCH_ROWS, Statement, running_statement};
 use crate::expressions::columns::{Output, same, substitute};
-use crate::operators::rounds::candidates_for;
+use crate::operators::rounds::{Round, candidates_for};
 use crate::scan::CollectionScanExec;
 use crate::scan::partitions::{PrunedNames, Selected};
 use arrow::datatypes::{Schema, SchemaRef};
@@ -126,16 +126,21 @@ impl SearchExec {
 
     /// The search for the candidates of a first round, and the state that it shares with the later rounds.
     pub(super) fn for_first_round(&self) -> (SearchExec, Arc<Resumption>) {
+        let Search { ranking, wanted, null_predicate, .. } = &self.search;
+        // Other rankings, and NULLs that come first, are not part of a sequence.
+        let is_incremental = matches!(ranking, Ranking::Vectors(_)) && null_predicate.is_none();
         let (candidates, resumption) =
-            (candidates_for(self.search.wanted.page, 1, 1), Arc::<Resumption>::default());
+            (candidates_for(wanted.page, 1, 1), Arc::new(Resumption::new(is_incremental)));
         let mut first = SearchExec { pace: Pace::default(), ..self.with_k(candidates) };
         (first.search.wanted.first_stage, first.search.resumption) = (candidates, Some(resumption.clone()));
         (first, resumption)
     }
 
     /// The search for the candidates of a later round; `None` unless this is the search of a first round.
-    pub(super) fn for_round(&self, candidates: usize) -> Option<SearchExec> {
-        self.is_for_rounds().then(|| self.with_k(candidates))
+    pub(super) fn for_round(&self, round: Round) -> Option<SearchExec> {
+        let mut later = self.is_for_rounds().then(|| self.with_k(round.candidates))?;
+        later.search.wanted.earlier_round = round.previous;
+        Some(later)
     }
 
     fn is_for_rounds(&self) -> bool {

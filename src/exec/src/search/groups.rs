@@ -1,5 +1,5 @@
-//! Traces the key of a search through the operators that keep the best rows of each group: `DISTINCT ON`, `min` and `max` of
-//! groups, and ranking windows.
+//! Traces the key of a search through the operators that keep the best rows of each group: `DISTINCT`, `DISTINCT ON`, `min` and
+//! `max` of groups, and ranking windows.
 //!
 //! What such an operator computes for a row depends only on the nearer rows of its group. Over the nearest rows of a table, it
 //! therefore returns the nearest rows of its whole result, and the search can look for more rows until it has enough groups.
@@ -60,9 +60,14 @@ impl<'a> Grouped<'a> {
         let is_plain = first.group_expr().is_single() && first.limit_options().is_none();
         let Some(order) = deciding_order(first).filter(|_| is_plain) else { return Ok(None) };
         let Some(best_row) = best_row(first) else { return Ok(None) };
+        let groups = first.group_expr().input_exprs();
+        // All rows of a group have the same distance if that is one of the group's keys.
+        let is_distinct = order.is_empty()
+            && NearestOrder::of(key, goal.options.descending).is_none()
+            && collect_columns(key).iter().all(|it| it.index() < groups.len());
         let (input, key) = (first.input(), substitute(key.clone(), &best_row)?);
-        Grouped { stages, input, key, goal, keeps_rows: false }
-            .ordered_by(&order, &first.group_expr().input_exprs())
+        let grouped = Grouped { stages, input, key, goal, keeps_rows: false };
+        if is_distinct { Ok(Some(grouped)) } else { grouped.ordered_by(&order, &groups) }
     }
 
     /// Checks that `order` puts the nearest rows of each group first. `groups` are the keys that the rows of a group share.

@@ -10,6 +10,7 @@ use super::sequence::{Resumption, Sequence, Stage};
 use super::shards::{Nearest, ShardHit, Source, Wanted};
 use super::vectors::{QueryVector, VectorRanking};
 use crate::context::{BATCH_ROWS, Statement};
+use crate::operators::rounds::Resumable;
 use crate::scan::filter::Predicate;
 use arrow::array::ArrayRef;
 use arrow::compute::concat_batches;
@@ -112,12 +113,14 @@ impl Execution<'_> {
         };
         // With a NULL query all distances are NULL, so any rows are the nearest.
         let any_rows = || {
+            if let Some(resumption) = search.resumption.as_ref().filter(|it| it.is_incremental()) {
+                let hits = resumption.round(search.wanted, &|stage| self.any_hits(stage.rows))?;
+                return in_batches(hits);
+            }
             if !search.wanted.is_on_demand {
                 return Ok((self.any_rows(|group| group.predicate.as_ref())?, None));
             }
-            let mut hits = Hits::default();
-            self.scan(&mut hits, &[], &|rows| Ok(vec![None; rows.num_rows()]), |_| true)?;
-            in_batches(hits)
+            in_batches(self.any_hits(usize::MAX)?)
         };
         let nulls = match (&search.ranking, &search.null_predicate) {
             (Ranking::Vectors(_), _) if vector.is_none() => return any_rows(),
@@ -212,7 +215,13 @@ impl Execution<'_> {
 
     /// Reserves the memory for the first k hits of each group.
     pub(super) fn reserve_first(&self, k: usize) -> Result<()> {
-        self.reserve(self.groups.iter().map(|group| k.min(group.view.row_count() as usize)).sum())
+        self.reserve_stage(k, 0)
+    }
+
+    /// As [`Self::reserve_first`], and so many bytes more for the traversals that a stage keeps.
+    pub(super) fn reserve_stage(&self, k: usize, traversal_bytes: usize) -> Result<()> {
+        let hits: usize = self.groups.iter().map(|group| k.min(group.view.row_count() as usize)).sum();
+        self.reserve(hits + traversal_bytes / HIT_BYTES)
     }
 
     /// Makes sure that the memory for this many hits is reserved.
@@ -269,6 +278,14 @@ impl Execution<'_> {
             }
         }
         Ok(())
+    }
+
+    /// The first rows of a scan that pass the filter, without a distance.
+    fn any_hits(&self, count: usize) -> Result<Hits> {
+        let mut hits = Hits::default();
+        self.scan(&mut hits, &[], &|rows| Ok(vec![None; rows.num_rows()]), |hits| hits.len() < count)?;
+        hits.truncate(count);
+        Ok(hits)
     }
 
     /// As many rows that pass a predicate as the search wants.

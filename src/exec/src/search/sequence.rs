@@ -3,24 +3,29 @@
 //! An approximate search for more rows may find a nearer row that a search for fewer has missed. If a page were cut from such a
 //! search, that row would push a row of the page before onto this one. The sequence is therefore found in stages whose sizes depend
 //! on the LIMIT but not on the OFFSET, and a stage adds only the rows that are not nearer than those before it. The rows that were
-//! found too late follow at the very end, so that no row is lost.
+//! found too late follow at the very end, so that no row is lost. Each stage continues the graph traversals of the one before.
 
 use super::hits::Hits;
 use super::shards::{Wanted, compare_distances};
 use crate::operators::rounds::Resumable;
 use parking_lot::Mutex;
 use quiver_base::Result;
+use quiver_storage::Traversals;
 use std::collections::HashSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Each stage searches for this many times the rows of the one before.
 const GROWTH: usize = 4;
+/// The same for a stage that continues a traversal, and so repeats little work.
+const CONTINUED_GROWTH: usize = 2;
 /// The same for exhaustive stages, whose time hardly depends on the number of rows.
 const EXHAUSTIVE_GROWTH: usize = 32;
 /// The rows beyond k that the first stage searches for, if those that tie with the k-th are wanted.
 const SPARE_FOR_TIES: usize = 4;
 
 /// One search of a sequence.
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 pub(super) struct Stage {
     pub(super) rows: usize,
     /// The part of `rows` that only shows whether the last row has ties.
@@ -28,6 +33,8 @@ pub(super) struct Stage {
     pub(super) is_first: bool,
     /// Whether every row is considered, so that none is missed.
     pub(super) is_exhaustive: bool,
+    /// Set unless this is known to be the only stage.
+    pub(super) traversals: Option<Arc<Traversals>>,
 }
 
 /// Finds the nearest rows of a stage, in order.
@@ -41,12 +48,13 @@ pub(super) struct Sequence {
     searched: usize,
     /// Whether there are no further rows.
     pub(super) is_complete: bool,
+    traversals: Option<Arc<Traversals>>,
 }
 
 impl Sequence {
     /// A sequence that has no other rows than these.
     pub(super) fn of(hits: Hits) -> Sequence {
-        Sequence { hits, searched: 0, is_complete: true }
+        Sequence { hits, is_complete: true, ..Sequence::default() }
     }
 
     /// Runs stages until the sequence has the wanted rows, or all rows.
@@ -69,16 +77,26 @@ impl Sequence {
     }
 
     /// Runs the next stage.
-    pub(super) fn advance(&mut self, wanted: Wanted, search: StageSearch<'_>) -> Result<()> {
+    fn advance(&mut self, wanted: Wanted, search: StageSearch<'_>) -> Result<()> {
         let Wanted { is_exhaustive, .. } = wanted;
-        let (is_first, growth) = (self.searched == 0, if is_exhaustive { EXHAUSTIVE_GROWTH } else { GROWTH });
+        let (is_first, continues) =
+            (self.searched == 0, self.traversals.as_ref().is_some_and(|it| it.bytes() > 0));
+        let growth = match (is_exhaustive, continues) {
+            (true, _) => EXHAUSTIVE_GROWTH,
+            (false, true) => CONTINUED_GROWTH,
+            (false, false) => GROWTH,
+        };
         let spare = if is_first && wanted.ties { SPARE_FOR_TIES } else { 0 };
         let rows = if is_first {
             wanted.first_stage.saturating_add(spare)
         } else {
             self.searched.saturating_mul(growth)
         };
-        let mut found = search(Stage { rows, spare, is_first, is_exhaustive })?;
+        if is_first && !is_exhaustive && (wanted.k > rows || wanted.ties || wanted.is_on_demand) {
+            self.traversals.get_or_insert_default();
+        }
+        let traversals = self.traversals.clone();
+        let mut found = search(Stage { rows, spare, is_first, is_exhaustive, traversals })?;
         (self.searched, self.is_complete) = (rows, found.len() < rows);
         if is_exhaustive && !self.is_complete {
             // Rows are selected by single-precision scores, which cannot order the last ones among those that were left out.
@@ -140,8 +158,12 @@ impl Sequence {
 }
 
 /// Keeps the sequence of a search from one round to the next.
-#[derive(Debug, Default)]
-pub(super) struct Resumption(Mutex<Kept>);
+#[derive(Debug)]
+pub(super) struct Resumption {
+    /// Whether a round returns only the rows that follow those of the round before.
+    is_incremental: AtomicBool,
+    kept: Mutex<Kept>,
+}
 
 #[derive(Debug, Default)]
 struct Kept {
@@ -152,19 +174,32 @@ struct Kept {
 }
 
 impl Resumption {
-    /// Runs a round, which returns the wanted rows.
+    pub(super) fn new(is_incremental: bool) -> Resumption {
+        Resumption { is_incremental: is_incremental.into(), kept: Mutex::default() }
+    }
+
+    /// Makes each round return the earlier rows too. The planner calls this if the results of two rounds cannot be combined.
+    pub(super) fn repeat_earlier_rows(&self) {
+        self.is_incremental.store(false, Ordering::Relaxed);
+    }
+
+    /// Runs a round, and returns its rows.
     pub(super) fn round(&self, wanted: Wanted, search: StageSearch<'_>) -> Result<Hits> {
         let (execution, sequence) = {
-            let mut kept = self.0.lock();
+            let mut kept = self.kept.lock();
             (kept.execution, kept.sequence.take())
         };
-        let mut sequence = sequence.filter(|_| wanted.k > wanted.first_stage).unwrap_or_default();
+        let new = || Sequence { traversals: Some(Arc::default()), ..Sequence::default() };
+        let mut sequence = sequence.filter(|_| wanted.k > wanted.first_stage).unwrap_or_else(new);
         sequence.reach(wanted, search)?;
+        let earlier = Some(wanted.earlier_round).filter(|k| *k > 0 && self.is_incremental());
+        let (start, end) =
+            (earlier.map_or(0, |k| sequence.count(Wanted { k, ..wanted })), sequence.count(wanted));
         let mut hits = Hits::default();
-        hits.append(&sequence.hits, 0..sequence.count(wanted));
-        let mut kept = self.0.lock();
+        hits.append(&sequence.hits, start..end);
+        let mut kept = self.kept.lock();
         if kept.execution == execution {
-            kept.is_exhausted = sequence.is_complete && hits.len() == sequence.hits.len();
+            kept.is_exhausted = sequence.is_complete && end == sequence.hits.len();
             kept.sequence = Some(sequence);
         }
         Ok(hits)
@@ -173,11 +208,15 @@ impl Resumption {
 
 impl Resumable for Resumption {
     fn is_exhausted(&self) -> bool {
-        self.0.lock().is_exhausted
+        self.kept.lock().is_exhausted
+    }
+
+    fn is_incremental(&self) -> bool {
+        self.is_incremental.load(Ordering::Relaxed)
     }
 
     fn forget(&self) {
-        let mut kept = self.0.lock();
+        let mut kept = self.kept.lock();
         *kept = Kept { execution: kept.execution + 1, ..Kept::default() };
     }
 }

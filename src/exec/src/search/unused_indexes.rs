@@ -76,7 +76,9 @@ fn why_all_rows(node: &Plan) -> Option<String> {
     let reason = if let Some(aggregate) = node.downcast_ref::<AggregateExec>() {
         let reads_distance = |expr: &Expression| has_distance(&computed(expr, aggregate.input()));
         match aggregate.group_expr().expr().iter().any(|(key, _)| reads_distance(key)) {
-            true => "DISTINCT or GROUP BY over the distance needs all rows",
+            true => {
+                "GROUP BY the distance needs all rows, as does DISTINCT unless the distance is the first sort key"
+            }
             false
                 if aggregate
                     .aggr_expr()

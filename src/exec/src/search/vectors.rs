@@ -21,10 +21,12 @@ use datafusion::physical_expr::expressions::Column;
 use quiver_base::{Error, IndexId, Result, SqlState};
 use quiver_functions::VectorItems;
 use quiver_index::{Effort, Element, Metric, SparseVector, VectorIndexKind};
-use quiver_storage::{SharedQuery, Snapshot, VectorQuery, search_each, search_partitions};
+use quiver_storage::{SharedQuery, Snapshot, Traversals, VectorQuery, search_each, search_partitions};
 use quiver_types::from_datafusion;
 use quiver_types::vector::Vectors;
+use std::cell::OnceCell;
 use std::fmt;
+use std::sync::Arc;
 
 /// The index that a search goes through.
 #[derive(Clone, Debug)]
@@ -187,9 +189,12 @@ impl VectorRanking {
             run.add(
                 &mut hits,
                 group,
-                self.nearest(run, group, query, page, stage)?,
+                self.nearest(run, group, query, page, &stage)?,
                 index.map(|index| index.id),
             );
+        }
+        if let Some(traversals) = &stage.traversals {
+            run.reserve_stage(stage.rows, traversals.bytes())?;
         }
         if run.groups.len() > 1 {
             hits.keep_first(stage.rows, false);
@@ -212,7 +217,7 @@ impl VectorRanking {
         group: &ShardGroup<'_>,
         query: &QueryVector,
         page: usize,
-        stage: Stage,
+        stage: &Stage,
     ) -> Result<Nearest> {
         let (ShardGroup { source, view, index, .. }, statement) = (group, run.statement);
         let filter = group.filter(statement)?;
@@ -235,6 +240,8 @@ impl VectorRanking {
         // The codes of a remote segment give estimates and no bounds, which would break the order of a cursor.
         let is_remote =
             |index: &ChosenIndex| !view.snapshots().all(|(it, _)| it.has_vectors_at_hand(column, index.id));
+        // Which node searches a segment depends on timing, and must not change the answer.
+        let is_spread = group.is_spread(statement);
         let query = VectorQuery {
             column,
             index: index.as_ref().map(|index| index.id),
@@ -251,6 +258,7 @@ impl VectorRanking {
                 || run.search.wanted.is_exhaustive && index.as_ref().is_some_and(is_remote),
             fetched: if filter.is_some() { source.stored(run.outputs.fetched()) } else { Vec::new() },
             filter,
+            traversals: stage.traversals.clone().filter(|_| !is_spread),
         };
         // Candidates from query nodes come with the columns that the filter reads.
         let tested = query.filter.clone();
@@ -274,17 +282,20 @@ impl VectorRanking {
             && index.as_ref().is_some_and(|index| !index.is_partial);
         let search = |query: &VectorQuery| match group.predicate.as_deref().zip(query.filter.as_deref()) {
             Some((predicate, filter)) if has_candidates => {
+                let own = OnceCell::<Arc<Traversals>>::new();
                 let search = |candidates: Option<usize>| match candidates {
                     Some(k) => {
                         let effort = for_candidates(query.effort, query.k, k);
-                        all_shards(&VectorQuery { k, effort, filter: None, ..query.clone() })
+                        let of_rounds = || (!is_spread).then(|| own.get_or_init(Arc::default).clone());
+                        let traversals = query.traversals.clone().or_else(of_rounds);
+                        all_shards(&VectorQuery { k, effort, filter: None, traversals, ..query.clone() })
                     }
                     None => all_shards(query),
                 };
                 let predicate = (predicate, source.table_schema.as_ref());
                 FilteredSearch {
                     view,
-                    is_spread: group.is_spread(statement),
+                    is_spread,
                     predicate,
                     k: query.k,
                     vector: Some(&query.query),
@@ -295,13 +306,17 @@ impl VectorRanking {
             _ => all_shards(query),
         };
         let found = search(&query)?;
+        // A repetition of this stage will not try candidates first, and has to leave the same traversals to the next one.
+        if let Some(traversals) = query.traversals.as_ref().filter(|_| found.by_bitmap) {
+            traversals.forget_unfiltered();
+        }
         let planned = self.index.as_ref().filter(|_| self.late_choice.is_none());
         if let Some(index) = planned.or(index.as_ref()).filter(|_| stage.is_first && !stage.is_exhaustive) {
             recheck::sample(
                 statement,
                 group,
                 index.id,
-                &VectorQuery { k: k.min(stage.rows - stage.spare), ..query },
+                &VectorQuery { k: k.min(stage.rows - stage.spare), traversals: None, ..query },
                 &found,
             );
         }

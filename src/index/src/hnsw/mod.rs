@@ -24,6 +24,7 @@ mod refine;
 mod repair;
 mod rerank;
 mod rows;
+mod saved;
 mod scalar_pruner;
 mod scan;
 mod scorers;
@@ -48,6 +49,7 @@ pub use kept::{Earlier, EarlierGraph, MemtableLinks, follow_vectors};
 pub use memtable_graph::{MemtableGraph, Wanted};
 pub use paused::PausedTraversal;
 pub use quantization::Quantization;
+pub use saved::SavedTraversals;
 
 use crate::bound_pruning::Sketch;
 use crate::{Effort, Expected, Mapped, Metric, RowSet, SearchOutcome, VectorColumn};
@@ -109,6 +111,15 @@ pub struct BuildStats {
     pub nodes: u32,
     /// Bytes written.
     pub file_bytes: u64,
+}
+
+/// What earlier searches have left that spares a search some of its work.
+#[derive(Clone, Copy, Default)]
+pub struct SearchAids<'a> {
+    /// A scan reads these codes if they include all allowed rows. It finds the same rows without them.
+    pub gathered: Option<GatheredSource<'a>>,
+    /// A traversal continues the one that is saved here, and takes its place.
+    pub saved: Option<&'a SavedTraversals>,
 }
 
 /// A graph file, opened.
@@ -227,7 +238,8 @@ impl HnswGraph {
         effort: Effort,
         allowed: Option<&RowSet>,
     ) -> Option<(f64, Expected)> {
-        let plan = Question { vectors, query: &[], k, effort, allowed, gathered: None }.plan(self);
+        let plan =
+            Question { vectors, query: &[], k, effort, allowed, aids: SearchAids::default() }.plan(self);
         (plan.exact && plan.within_rival.is_none()).then_some((plan.rows_ns, plan.expected))
     }
 
@@ -240,22 +252,20 @@ impl HnswGraph {
         effort: Effort,
         allowed: Option<&RowSet>,
     ) -> SearchOutcome {
-        search::search(self, &Question { vectors, query, k, effort, allowed, gathered: None })
+        self.search_with(vectors, query, k, effort, allowed, SearchAids::default())
     }
 
-    /// Gives the answer of [`search`](Self::search). A scan reads the gathered codes, if they include all allowed rows.
-    pub fn search_gathered(
+    /// As [`search`](Self::search), with the help of earlier searches.
+    pub fn search_with(
         &self,
         vectors: &VectorColumn,
         query: &[f32],
         k: usize,
         effort: Effort,
-        (allowed, gathered): (&RowSet, GatheredSource<'_>),
+        allowed: Option<&RowSet>,
+        aids: SearchAids<'_>,
     ) -> SearchOutcome {
-        search::search(
-            self,
-            &Question { vectors, query, k, effort, allowed: Some(allowed), gathered: Some(gathered) },
-        )
+        search::search(self, &Question { vectors, query, k, effort, allowed, aids })
     }
 }
 

@@ -7,17 +7,18 @@
 use super::plan::paused_reach;
 use super::rerank::Lowers;
 use super::rows::{AllowedNodes, NodeRows};
+use super::saved::{Kind, SavedTraversals};
 use super::scalar_pruner::ScalarPruner;
-use super::scorers::ProductScorer;
-use super::scratch::{SavedWalk, Scratch};
+use super::scorers::{ProductScorer, Scorer};
+use super::scratch::{Origin, SavedWalk, Scratch};
 use super::search::{
-    HIDDEN_BY_NIBBLES_MAX, HIDDEN_MAX, Question, descend, high_nibble_scorer, lowers_of, lowest_level, merge,
-    nearest_outliers, only_nodes, reranked, whole_code_scorer,
+    HIDDEN_BY_NIBBLES_MAX, HIDDEN_MAX, Question, high_nibble_scorer, lowers_of, lowest_level, merge,
+    nearest_outliers, only_nodes, origin, reranked, whole_code_scorer,
 };
 use super::sketch::answers;
-use super::walk::{Candidate, Ending, beam};
+use super::walk::{Candidate, Ending, beam_onward};
 use super::within_rival::{Reach, beam_within_rival};
-use super::{HnswGraph, NodesCoder};
+use super::{HnswGraph, NodesCoder, SearchAids};
 use crate::read_ahead::ReadAhead;
 use crate::scorer::RowScorer;
 use crate::{Effort, Expected, Metric, Neighbor, RowSet, SearchOutcome, Strategy, TopK, VectorColumn};
@@ -26,6 +27,8 @@ use crate::{Effort, Expected, Metric, Neighbor, RowSet, SearchOutcome, Strategy,
 #[derive(Debug)]
 pub struct PausedTraversal {
     walk: SavedWalk,
+    /// The nodes that were compared before the pause.
+    visited: u64,
     reach: Reach,
     expected: Expected,
     replaces_scan: bool,
@@ -48,19 +51,23 @@ impl PausedTraversal {
         query: &[f32],
         k: usize,
         effort: Effort,
-        allowed: Option<&RowSet>,
+        (allowed, saved): (Option<&RowSet>, Option<&SavedTraversals>),
     ) -> Option<PausedTraversal> {
-        let plan = Question { vectors, query, k, effort, allowed, gathered: None }.plan(graph);
+        let aids = SearchAids { saved, gathered: None };
+        let question = Question { vectors, query, k, effort, allowed, aids };
+        let plan = question.plan(graph);
         let reach =
             paused_reach(&graph.file.header, &plan, k, effort).filter(|_| answers(graph, vectors, query))?;
         with_coarsest_codes(graph, query, |scorer, _, _| {
-            let (mut scratch, rows) = (Scratch::take(), NodeRows::of(&graph.file));
+            let (mut scratch, rows) = (Scratch::recording_if(true), NodeRows::of(&graph.file));
             scratch.forget_comparisons();
-            let start = descend(&graph.file, scorer, &mut scratch.compared_before)?;
+            let (links, earlier) = (lowest_level(graph), question.earlier(kind(scorer)));
+            let start = origin(&graph.file, scorer, earlier.as_deref(), &mut scratch)?;
+            scratch.begin(&links, start);
             // No node beats this rival, so the traversal stops after `looked_from` candidates.
             let ending =
                 Ending { rival: f32::NEG_INFINITY, looked_from: reach.least + reach.nearer, ..Ending::LAST };
-            let found = beam(&lowest_level(graph), scorer, &[start], reach.most, ending, &mut scratch);
+            let found = beam_onward(&links, scorer, reach.most, ending, &mut scratch);
             let rows_of = |found: &Candidate| {
                 let score = found.score() + scorer.left_out;
                 rows.of_node(found.point()).iter().map(move |row| Neighbor { row, score })
@@ -69,8 +76,17 @@ impl PausedTraversal {
                 allowed.is_none_or(|allowed| allowed.contains(it.row)) && vectors.is_present(it.row)
             };
             let estimated = found.iter().flat_map(rows_of).filter(passes).take(rows_for_rival(k)).collect();
-            let (walk, expected, replaces_scan) = (scratch.save(), plan.expected, plan.exact);
-            Some(PausedTraversal { walk, reach, expected, replaces_scan, estimated, compared: Vec::new() })
+            let (walk, visited) = (scratch.save(), scratch.compared_in_all());
+            let (expected, replaces_scan) = (plan.expected, plan.exact);
+            Some(PausedTraversal {
+                walk,
+                visited,
+                reach,
+                expected,
+                replaces_scan,
+                estimated,
+                compared: Vec::new(),
+            })
         })
     }
 
@@ -117,13 +133,14 @@ impl PausedTraversal {
         query: &[f32],
         k: usize,
         effort: Effort,
-        allowed: Option<&RowSet>,
+        (allowed, saved): (Option<&RowSet>, Option<&SavedTraversals>),
     ) -> Option<SearchOutcome> {
-        let (question, rival) =
-            (Question { vectors, query, k, effort, allowed, gathered: None }, effort.rival?.score);
+        let aids = SearchAids { saved, gathered: None };
+        let (question, rival) = (Question { vectors, query, k, effort, allowed, aids }, effort.rival?.score);
         with_coarsest_codes(graph, query, |scorer, lowers, hidden_max| {
-            let (mut scratch, links) = (Scratch::take(), lowest_level(graph));
-            scratch.restore(&links, &self.walk);
+            let (mut scratch, links) = (question.scratch(), lowest_level(graph));
+            scratch.forget_comparisons();
+            scratch.begin(&links, Origin::Earlier(&self.walk));
             let nodes = allowed.map(|allowed| AllowedNodes::new(allowed, NodeRows::of(&graph.file)));
             let keep = |node| nodes.as_ref().is_none_or(|nodes| nodes.contains(node));
             let found = beam_within_rival(&links, (scorer, lowers), (rival, self.reach), keep, &mut scratch)?;
@@ -133,7 +150,8 @@ impl PausedTraversal {
             }
             let strategy = if question.is_everything() { Strategy::Graph } else { Strategy::FilteredGraph };
             let expected = (!question.is_everything()).then_some(self.expected);
-            let visited = scratch.compared_in_all() - self.walk.compared_in_all();
+            question.save(kind(scorer), &scratch);
+            let visited = scratch.compared_in_all();
             (hidden <= hidden_max).then_some(SearchOutcome { neighbors, visited, strategy, expected })
         })
     }
@@ -141,9 +159,13 @@ impl PausedTraversal {
     /// Adds the work before the pause to the graph's outcome. The rows from which the rival comes must be among the results,
     /// because the other graphs leave out what is farther.
     pub fn add_to(&self, outcome: &mut SearchOutcome, k: usize) {
-        outcome.visited += self.walk.compared_in_all();
+        outcome.visited += self.visited;
         merge(&mut outcome.neighbors, self.compared.clone(), k);
     }
+}
+
+fn kind(scorer: &impl Scorer) -> Kind {
+    Kind { precision: scorer.precision(), is_two_hop: false }
 }
 
 /// Calls `traverse` with the scorer of the graph's high nibbles or one-byte codes, its lower bounds, and the share of the results that it may hide.

@@ -7,6 +7,14 @@ use crate::bound_pruning::BLOCK;
 use crate::distance;
 use crate::scorer::RowScorer;
 
+/// The forms of a graph's vectors from which scores are computed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Precision {
+    HighNibbles,
+    Codes,
+    FullVectors,
+}
+
 /// Compares one fixed thing with points by their number.
 pub(super) trait Scorer {
     /// Less is nearer. The point exists.
@@ -22,6 +30,10 @@ pub(super) trait Scorer {
     /// A distance below which scores hardly tell who is nearer.
     fn blurred(&self) -> f32 {
         0.0
+    }
+    /// The scores of one query are comparable if their precision is the same.
+    fn precision(&self) -> Precision {
+        Precision::Codes
     }
     /// Asks for the memory that `score` will read.
     fn prefetch(&self, point: u32);
@@ -60,6 +72,10 @@ impl Scorer for ProductScorer<'_> {
     fn limit(&self, score: f32) -> f32 {
         // What is left out may be large, and then the difference of what both have lost of their digits.
         score - self.left_out + (score.abs() + self.left_out.abs()) * 1e-6
+    }
+
+    fn precision(&self) -> Precision {
+        if self.error.is_some() { Precision::HighNibbles } else { Precision::Codes }
     }
 
     fn blurred(&self) -> f32 {
@@ -105,6 +121,10 @@ impl<R: Fn(u32) -> u32> Scorer for FullScorer<'_, R> {
     #[inline(always)]
     fn score(&self, node: u32) -> f32 {
         self.asked.score((self.row)(node))
+    }
+
+    fn precision(&self) -> Precision {
+        Precision::FullVectors
     }
 
     #[inline(always)]

@@ -29,6 +29,11 @@ pub(super) struct Scratch {
     prefetched: usize,
     /// What the same search compared before its last start.
     pub(super) compared_before: u64,
+    /// How many of the compared points an earlier traversal has scored.
+    restored: usize,
+    /// Whether the traversal can be [saved](Self::save). It then keeps every scored point in `recorded`.
+    is_recording: bool,
+    recorded: Vec<Candidate>,
     /// Visited, but only to be looked through.
     passed: Vec<u32>,
     /// The first `nearer` are what the last point led to; what is behind them is room, too.
@@ -47,19 +52,26 @@ pub(super) struct Scratch {
     pub(super) query_f32: Vec<f32>,
 }
 
-/// The state of a traversal by a sorted beam, from which it can go on in any scratch.
+/// The state of a traversal, from which a wider one can go on in any scratch.
 #[derive(Debug)]
 pub(super) struct SavedWalk {
-    visited: Vec<u32>,
-    beam: Vec<Candidate>,
-    compared_before: u64,
+    scored: Vec<Candidate>,
+    /// Some of the points that were expanded, with their mark. Expanding one of the others again reads its links, but compares nothing.
+    expanded: Vec<Candidate>,
 }
 
 impl SavedWalk {
-    /// See [`Scratch::compared_in_all`].
-    pub(super) fn compared_in_all(&self) -> u64 {
-        self.compared_before + self.visited.len() as u64
+    pub(super) fn bytes(&self) -> usize {
+        (self.scored.len() + self.expanded.len()) * size_of::<Candidate>()
     }
+}
+
+/// Where a traversal begins.
+#[derive(Clone, Copy)]
+pub(super) enum Origin<'a> {
+    Point(u32),
+    /// After an earlier traversal of the same links with the same scores.
+    Earlier(&'a SavedWalk),
 }
 
 /// A scratch that is kept for the next search when this one is done with it.
@@ -93,12 +105,19 @@ static SCRATCHES: Mutex<Vec<Scratch>> = Mutex::new(Vec::new());
 impl Scratch {
     /// One that was used before, or a new one.
     pub(super) fn take() -> Lease {
-        Lease(SCRATCHES.lock().pop().unwrap_or_default())
+        Scratch::recording_if(false)
+    }
+
+    /// A scratch whose traversals can be saved if a condition holds.
+    pub(super) fn recording_if(is_recording: bool) -> Lease {
+        let mut scratch = SCRATCHES.lock().pop().unwrap_or_default();
+        scratch.is_recording = is_recording;
+        Lease(scratch)
     }
 
     /// Forgets the last walk. One bit a point keeps the marks of a hundred thousand points in the L1 cache.
     pub(super) fn start(&mut self, links: &impl Links) {
-        self.compared_before += self.compared as u64;
+        self.compared_before = self.compared_in_all();
         self.forget_walk();
         let words = (links.points() as usize).div_ceil(64);
         if self.visited.len() < words {
@@ -113,18 +132,40 @@ impl Scratch {
         self.forget_walk();
     }
 
-    /// Copies the state of a traversal that has scored all its visited points.
+    /// Copies the state of a recorded traversal that has scored all its visited points.
     pub(super) fn save(&self) -> SavedWalk {
-        let visited = self.touched[..self.compared].to_vec();
-        SavedWalk { visited, beam: self.beam.clone(), compared_before: self.compared_before }
+        debug_assert_eq!(self.recorded.len(), self.compared);
+        let expanded = self.beam.iter().copied().filter(|candidate| candidate.is_expanded()).collect();
+        SavedWalk { scored: self.recorded.clone(), expanded }
     }
 
-    /// Replaces the current search with a saved one over the same links.
-    pub(super) fn restore(&mut self, links: &impl Links, saved: &SavedWalk) {
+    /// Begins a traversal. After an earlier one, the beam has all points that it has scored, in no order.
+    pub(super) fn begin(&mut self, links: &impl Links, origin: Origin<'_>) {
         self.start(links);
-        self.visit_all(&saved.visited);
-        (self.scored, self.compared_before) = (self.compared, saved.compared_before);
-        self.beam.extend_from_slice(&saved.beam);
+        let saved = match origin {
+            Origin::Point(point) => return self.visit(point),
+            Origin::Earlier(saved) => saved,
+        };
+        self.make_room(saved.scored.len() + 1);
+        for candidate in saved.expanded.iter().chain(&saved.scored) {
+            self.visit(candidate.point());
+            if self.compared > self.beam.len() {
+                self.beam.push(*candidate);
+            }
+        }
+        (self.scored, self.restored) = (self.compared, self.compared);
+        if self.is_recording {
+            self.recorded.extend_from_slice(&saved.scored);
+        }
+    }
+
+    /// Reduces the beam to its nearest candidates, and sorts them.
+    pub(super) fn sort_beam(&mut self, most: usize) {
+        if self.beam.len() > most {
+            self.beam.select_nth_unstable(most);
+            self.beam.truncate(most);
+        }
+        self.beam.sort_unstable();
     }
 
     fn forget_walk(&mut self) {
@@ -135,7 +176,8 @@ impl Scratch {
                 self.visited[*point as usize / 64] = 0;
             }
         }
-        (self.compared, self.scored, self.prefetched) = (0, 0, 0);
+        (self.compared, self.scored, self.prefetched, self.restored) = (0, 0, 0, 0);
+        self.recorded.clear();
         self.passed.clear();
         self.beam.clear();
         self.frontier.clear();
@@ -166,9 +208,9 @@ impl Scratch {
         self.compared
     }
 
-    /// Points that were to be compared in the whole search.
+    /// Points that were to be compared in the whole search, without those of a traversal that it has continued.
     pub(super) fn compared_in_all(&self) -> u64 {
-        self.compared_before + self.compared as u64
+        self.compared_before + (self.compared - self.restored) as u64
     }
 
     /// Visits the points linked from `point`.
@@ -238,10 +280,11 @@ impl Scratch {
                 prefetched += 1;
             }
         };
+        let noted = if self.is_recording { Candidate::LAST } else { limit };
         let mut note = |point: u32, score: f32| {
             let candidate = Candidate::new(score, point);
             found[nearer] = candidate;
-            nearer += usize::from(candidate < limit);
+            nearer += usize::from(candidate < noted);
         };
         let (fours, rest) = waiting[..count].as_chunks::<4>();
         for (number, points) in fours.iter().enumerate() {
@@ -252,6 +295,20 @@ impl Scratch {
         rest.iter().for_each(|point| note(*point, scorer.score(*point)));
         (self.nearer, self.prefetched) = (nearer, waiting.len() - count);
         self.scored += count;
+        if self.is_recording {
+            self.record(limit);
+        }
+    }
+
+    /// Records all points of the last comparison, and then keeps those that are nearer than `limit`.
+    fn record(&mut self, limit: Candidate) {
+        let found = &mut self.found[..self.nearer];
+        self.recorded.extend_from_slice(found);
+        self.nearer = 0;
+        for at in 0..found.len() {
+            found[self.nearer] = found[at];
+            self.nearer += usize::from(found[at] < limit);
+        }
     }
 
     /// Whether some visited points have no score yet.

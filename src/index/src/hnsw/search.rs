@@ -8,22 +8,24 @@ use super::plan::{MOST_ROWS, Patience, Plan, SORTED_BEAM_MAX};
 use super::rabitq_codes::RabitqPruner;
 use super::rerank::{Lowers, rerank};
 use super::rows::{AllowedNodes, NodeRows, RowNodes};
+use super::saved::Kind;
 use super::scalar_pruner::ScalarPruner;
 use super::scan::nearest_nodes;
 use super::scorers::{FullScorer, L1Scorer, ProductScorer, Scorer};
-use super::scratch::Scratch;
+use super::scratch::{Lease, Origin, SavedWalk, Scratch};
 use super::sketch::{Certainty, answers, likely, scalar_codes, sketch, upper_halves};
 use super::stopping_rule::StoppingRule;
 use super::two_hop::two_hop_beam;
-use super::walk::{Candidate, Ending, FrozenLinks, beam, beam_of_some, filtered_beam, greedy};
+use super::walk::{Candidate, Ending, FrozenLinks, beam_of_some, beam_onward, filtered_beam, greedy};
 use super::within_rival::beam_within_rival;
-use super::{GatheredSource, HnswGraph, NodesCoder};
+use super::{HnswGraph, NodesCoder, SearchAids};
 use crate::bound_pruning::{BLOCK, Sketch, allowed_rows, pruned_outcome};
 use crate::scorer::RowScorer;
 use crate::segment::exact_outcome;
 use crate::{
     Effort, Metric, Neighbor, RowSet, SearchOutcome, Strategy, TopK, VectorColumn, compare_scores, distance,
 };
+use std::sync::Arc;
 
 /// The share of the results that one-byte codes may be expected to hide. Beyond it, the full vectors decide.
 pub(super) const HIDDEN_MAX: f32 = 0.01;
@@ -42,7 +44,7 @@ pub(super) struct Question<'a> {
     pub(super) k: usize,
     pub(super) effort: Effort,
     pub(super) allowed: Option<&'a RowSet>,
-    pub(super) gathered: Option<GatheredSource<'a>>,
+    pub(super) aids: SearchAids<'a>,
 }
 
 impl Question<'_> {
@@ -54,6 +56,23 @@ impl Question<'_> {
     /// Whether all rows can: then a walk keeps all nodes.
     pub(super) fn is_everything(&self) -> bool {
         self.allowed.is_none_or(|allowed| allowed.len() == self.vectors.rows())
+    }
+
+    /// A scratch for its traversals.
+    pub(super) fn scratch(&self) -> Lease {
+        Scratch::recording_if(self.aids.saved.is_some())
+    }
+
+    /// The traversal that one of this kind continues.
+    pub(super) fn earlier(&self, kind: Kind) -> Option<Arc<SavedWalk>> {
+        self.aids.saved?.earlier(kind, self.k)
+    }
+
+    /// Saves a finished traversal, if a later search may continue it.
+    pub(super) fn save(&self, kind: Kind, scratch: &Scratch) {
+        if let Some(saved) = self.aids.saved {
+            saved.save(kind, self.k, scratch.save());
+        }
     }
 
     /// The way to answer it.
@@ -73,7 +92,7 @@ pub(super) fn search(graph: &HnswGraph, question: &Question<'_>) -> SearchOutcom
     if plan.within_rival.is_none() || question.is_everything() {
         return as_planned(graph, question, Plan { within_rival: None, ..plan });
     }
-    let mut scratch = Scratch::take();
+    let mut scratch = question.scratch();
     if let Some(mut outcome) = with_scorer(graph, question, &mut scratch, &plan) {
         if plan.exact {
             merge(&mut outcome.neighbors, nearest_outliers(graph, question), k);
@@ -107,7 +126,7 @@ fn as_planned(graph: &HnswGraph, question: &Question<'_>, plan: Plan) -> SearchO
         effort: Effort { ef: plan.ef, ..question.effort },
         ..*question
     };
-    let mut scratch = Scratch::take();
+    let mut scratch = question.scratch();
     let outcome = with_scorer(graph, &question, &mut scratch, &plan);
     let compared = scratch.compared_in_all();
     drop(scratch);
@@ -287,7 +306,7 @@ fn scan_high_nibbles(graph: &HnswGraph, question: &Question<'_>, count: usize) -
     let full = RowScorer::new(question.vectors, graph.metric(), question.query);
     let mut top = TopK::new(question.k);
     let gathered =
-        question.gathered.and_then(|source| source()).filter(|it| it.is_of(graph)).zip(question.allowed);
+        question.aids.gathered.and_then(|source| source()).filter(|it| it.is_of(graph)).zip(question.allowed);
     let found = if let Some((found, outliers)) =
         gathered.and_then(|(it, allowed)| it.scan(&scorer, allowed, count))
     {
@@ -371,7 +390,7 @@ pub(super) fn lowers_of(pruner: &impl Sketch, found: &[Candidate], lowers: &mut 
     pruner.lowers(&nodes[..found.len()], lowers);
 }
 
-/// Descends to the lowest level, walks there and compares what was found in full.
+/// Descends to the lowest level or continues an earlier traversal, walks there and compares what was found in full.
 fn walk(
     graph: &HnswGraph,
     question: &Question<'_>,
@@ -383,7 +402,10 @@ fn walk(
     let file = &graph.file;
     let header = &file.header;
     let rows = NodeRows::of(file);
-    let start = descend(file, scorer, &mut scratch.compared_before)?;
+    let is_two_hop = plan.two_hop && plan.within_rival.is_none() && question.allowed.is_some();
+    let kind = Kind { precision: scorer.precision(), is_two_hop };
+    let earlier = question.earlier(kind);
+    let start = origin(file, scorer, earlier.as_deref(), scratch)?;
     let links = lowest_level(graph);
     let ef = question.effort.ef;
     let left_out = left_out(header, question.query) - scorer.limit(0.0);
@@ -394,7 +416,8 @@ fn walk(
     let found_by_heap;
     let (found, strategy): (&[Candidate], Strategy) = match question.allowed {
         None if ef <= SORTED_BEAM_MAX => {
-            (beam(&links, scorer, &[start], ef, ending, scratch), Strategy::Graph)
+            scratch.begin(&links, start);
+            (beam_onward(&links, scorer, ef, ending, scratch), Strategy::Graph)
         }
         None => {
             let limits = (ending, Patience::ENDLESS);
@@ -404,8 +427,7 @@ fn walk(
         Some(allowed) if let Some(reach) = plan.within_rival => {
             let allowed = AllowedNodes::new(allowed, rows);
             let keep = |node| allowed.contains(node);
-            scratch.start(&links);
-            scratch.visit(start);
+            scratch.begin(&links, start);
             let limits = (question.effort.rival?.score, reach);
             (beam_within_rival(&links, (scorer, lowers?), limits, keep, scratch)?, Strategy::FilteredGraph)
         }
@@ -437,6 +459,7 @@ fn walk(
         }
     };
     let (neighbors, hidden) = reranked(graph, question, (found, scorer), lowers);
+    question.save(kind, scratch);
     let outcome = SearchOutcome { neighbors, visited: scratch.compared_in_all(), strategy, expected: None };
     Some(Walked { outcome, hidden })
 }
@@ -470,8 +493,21 @@ pub(super) fn lowest_level(graph: &HnswGraph) -> FrozenLinks<'_> {
     FrozenLinks { links: graph.file.numbers(Section::Links), degree: header.degree(), points: header.nodes }
 }
 
+/// Where a traversal of the lowest level begins. `None` in a damaged file.
+pub(super) fn origin<'a>(
+    file: &GraphFile,
+    scorer: &impl Scorer,
+    earlier: Option<&'a SavedWalk>,
+    scratch: &mut Scratch,
+) -> Option<Origin<'a>> {
+    match earlier {
+        Some(earlier) => Some(Origin::Earlier(earlier)),
+        None => descend(file, scorer, &mut scratch.compared_before).map(Origin::Point),
+    }
+}
+
 /// From the top to the node where the walk at the lowest level starts. `None` in a damaged file.
-pub(super) fn descend(file: &GraphFile, scorer: &impl Scorer, visited: &mut u64) -> Option<u32> {
+fn descend(file: &GraphFile, scorer: &impl Scorer, visited: &mut u64) -> Option<u32> {
     let header = &file.header;
     let (nodes, upper) = (file.numbers(Section::UpperNodes), file.numbers(Section::UpperLinks));
     if header.level_counts.is_empty() {

@@ -16,6 +16,7 @@ mod extend;
 mod high_nibbles;
 mod packed;
 mod rival;
+mod saved;
 mod stopping_rule;
 mod two_hop;
 
@@ -167,7 +168,7 @@ fn the_graph_is_really_walked() {
         k: 850,
         effort: Effort::new(1100, 1),
         allowed: None,
-        gathered: None,
+        aids: SearchAids::default(),
     };
     let outcome =
         search::with_scorer(&graph, &question, &mut scratch::Scratch::take(), &question.plan(&graph))
@@ -458,7 +459,7 @@ fn coarser_codes_find_as_much() {
                         k,
                         effort: Effort::new(ef, 1),
                         allowed: None,
-                        gathered: None,
+                        aids: SearchAids::default(),
                     };
                     let scratch = &mut scratch::Scratch::take();
                     let found =

@@ -4,7 +4,7 @@
 
 use super::rows::AllowedNodes;
 use super::scorers::Scorer;
-use super::scratch::Scratch;
+use super::scratch::{Origin, Scratch};
 use super::walk::{Candidate, Ending, FrozenLinks, nth, sorted_walk};
 
 /// Points two links away that a point must have for each that is allowed, or the allowed ones hardly hold together.
@@ -37,7 +37,7 @@ pub(super) fn holds_together(degree: usize, share: f64) -> bool {
 pub(super) fn two_hop_beam<'s>(
     links: &FrozenLinks<'_>,
     scorer: &impl Scorer,
-    start: u32,
+    origin: Origin<'_>,
     ef: usize,
     ending: Ending,
     allowed: &AllowedNodes<'_>,
@@ -45,11 +45,15 @@ pub(super) fn two_hop_beam<'s>(
 ) -> Option<&'s [Candidate]> {
     let enough = GATHERED_PER_LINK * links.degree;
     let gather = |scratch: &mut Scratch, point| scratch.gather_through(links, point, enough, allowed);
-    scratch.start(links);
-    if allowed.contains(start) {
-        scratch.visit(start);
+    if let Origin::Point(start) = origin {
+        scratch.start(links);
+        if allowed.contains(start) {
+            scratch.visit(start);
+        }
+        gather(scratch, start);
+    } else {
+        scratch.begin(links, origin);
     }
-    gather(scratch, start);
     if scratch.compared() < NEAR_MIN {
         return None;
     }

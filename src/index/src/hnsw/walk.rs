@@ -4,7 +4,7 @@
 use super::format::NO_LINK;
 use super::plan::Patience;
 use super::scorers::Scorer;
-use super::scratch::Scratch;
+use super::scratch::{Origin, Scratch};
 use super::stopping_rule::StoppingRule;
 use std::cell::Cell;
 use std::cmp::Reverse;
@@ -93,7 +93,7 @@ impl Candidate {
     }
 
     #[inline(always)]
-    fn is_expanded(self) -> bool {
+    pub(super) fn is_expanded(self) -> bool {
         self.0 & 1 == 1
     }
 
@@ -194,6 +194,17 @@ pub(super) fn beam<'s>(
 ) -> &'s [Candidate] {
     scratch.start(links);
     scratch.visit_all(starts);
+    beam_onward(links, scorer, ef, ending, scratch)
+}
+
+/// As [`beam`], for a traversal that has [begun](Scratch::begin).
+pub(super) fn beam_onward<'s>(
+    links: &impl Links,
+    scorer: &impl Scorer,
+    ef: usize,
+    ending: Ending,
+    scratch: &'s mut Scratch,
+) -> &'s [Candidate] {
     let gather = |scratch: &mut Scratch, point| scratch.gather(links, point);
     sorted_walk(links, scorer, ef, ending, scratch, gather, nth)
 }
@@ -203,14 +214,13 @@ pub(super) fn beam<'s>(
 pub(super) fn beam_of_some<'s>(
     links: &impl Links,
     scorer: &impl Scorer,
-    start: u32,
+    origin: Origin<'_>,
     ef: usize,
     ending: Ending,
     keep: impl Fn(u32) -> bool,
     scratch: &'s mut Scratch,
 ) -> &'s [Candidate] {
-    scratch.start(links);
-    scratch.visit(start);
+    scratch.begin(links, origin);
     let gather = |scratch: &mut Scratch, point| scratch.gather(links, point);
     // While there are too few: after how many steps they are counted again. The more were looked at, the later.
     let pause = Cell::new(0);
@@ -251,6 +261,9 @@ pub(super) fn sorted_walk<'s>(
     kth: impl Fn(&[Candidate], usize) -> Option<usize>,
 ) -> &'s [Candidate] {
     let mut stopping_rule = ending.stopping_rule.unwrap_or(StoppingRule::none(ef));
+    if !scratch.beam.is_empty() {
+        scratch.sort_beam(stopping_rule.most);
+    }
     let (mut deferred, mut next) = (0, 0);
     // Behind it nothing is looked from; and the place that says so. Until the k-th is known nothing is too far.
     let mut beyond = if stopping_rule.ends_early() { Candidate::LAST } else { Candidate::FIRST };
@@ -341,21 +354,15 @@ fn insert(
 pub(super) fn filtered_beam(
     links: &impl Links,
     scorer: &impl Scorer,
-    start: u32,
+    origin: Origin<'_>,
     ef: usize,
     (ending, patience): (Ending, Patience),
     keep: impl Fn(u32) -> bool,
     scratch: &mut Scratch,
 ) -> Option<Vec<Candidate>> {
-    scratch.start(links);
-    scratch.visit(start);
+    scratch.begin(links, origin);
     scratch.compare(scorer, 0, Candidate::LAST);
-    let first = *scratch.nearer().first()?;
-    scratch.frontier.push(Reverse(first));
-    if keep(start) {
-        scratch.nearest.push(first);
-    }
-    let (mut asked_at, mut expanded) = (patience.asked_at, 0);
+    let (mut asked_at, mut expanded) = (patience.asked_at, fill_heaps(scratch, ef, &keep));
     while let Some(Reverse(candidate)) = scratch.frontier.pop() {
         let is_behind_all = scratch.nearest.peek().is_some_and(|worst| candidate > *worst);
         if scratch.nearest.len() >= ef && is_behind_all
@@ -364,6 +371,7 @@ pub(super) fn filtered_beam(
             break;
         }
         expanded += usize::from(keep(candidate.point()));
+        scratch.beam.push(candidate.expanded());
         let compared = scratch.compared() as u64;
         if compared > patience.compared_max {
             return None;
@@ -401,4 +409,19 @@ pub(super) fn filtered_beam(
     let mut nearest = std::mem::take(&mut scratch.nearest).into_vec();
     nearest.sort_unstable();
     Some(nearest)
+}
+
+/// Moves the first candidates of a filtered traversal into its heaps. The beam keeps those that are expanded, and the result counts the
+/// ones among them that pass `keep`.
+fn fill_heaps(scratch: &mut Scratch, ef: usize, keep: impl Fn(u32) -> bool) -> usize {
+    let (beam, nearer) = scratch.beam_and_nearer();
+    beam.extend_from_slice(nearer);
+    let Scratch { beam, frontier, nearest, .. } = scratch;
+    frontier.extend(beam.iter().copied().filter(|candidate| !candidate.is_expanded()).map(Reverse));
+    nearest.extend(beam.iter().filter(|candidate| keep(candidate.point())).map(|it| it.unmarked()));
+    while nearest.len() > ef {
+        nearest.pop();
+    }
+    beam.retain(|candidate| candidate.is_expanded());
+    beam.iter().filter(|candidate| keep(candidate.point())).count()
 }

@@ -1,6 +1,7 @@
 //! Which rows of a segment pass a predicate, kept for the predicates asked for last. A predicate whose rows are scanned again
 //! and again also keeps a copy of their codes.
 
+use crate::FilterMethod;
 use parking_lot::Mutex;
 use quiver_base::{MemoryBudget, MemoryCache, Reservation};
 use quiver_index::{GatheredCodes, HnswGraph, RowSet};
@@ -13,8 +14,8 @@ use xxhash_rust::xxh3::xxh3_64;
 const ENTRIES_MAX: usize = 32;
 /// Predicates without a bitmap whose cost is remembered.
 const CHARGES_MAX: usize = 128;
-/// Searches that are remembered to have tested their filter on candidates.
-const TESTED_MAX: usize = 1_024;
+/// The searches that are remembered for each method of applying a filter.
+const SEARCHES_MAX: usize = 1_024;
 /// The codes of a predicate's rows are gathered at this scan. Gathering them takes as long as a few scans.
 const GATHERED_AT_SCAN: u32 = 8;
 /// Codes are gathered while the caches of all segments stay within this share of the memory limit. They displace no other codes, because
@@ -76,8 +77,8 @@ pub(crate) struct FilterCache {
     entries: Mutex<Vec<Entry>>,
     /// The hash of each predicate that searches have tested row by row, and what that has cost. Least recently used first.
     charges: Mutex<Vec<(u64, u64)>>,
-    /// The hashes of those searches, the oldest first.
-    tested: Mutex<VecDeque<u64>>,
+    /// The hashes of recent searches by their method, the oldest first. The many searches with a bitmap do not displace the others.
+    methods: Mutex<[VecDeque<u64>; 2]>,
 }
 
 #[derive(Debug)]
@@ -119,8 +120,8 @@ impl FilterCache {
     }
 
     fn of(memory: &Arc<MemoryBudget>, group: Option<(Arc<FilterCaches>, Weak<FilterCache>)>) -> FilterCache {
-        let (is_listed, entries, charges, tested) = Default::default();
-        FilterCache { memory: memory.clone(), group, is_listed, entries, charges, tested }
+        let (is_listed, entries, charges, methods) = Default::default();
+        FilterCache { memory: memory.clone(), group, is_listed, entries, charges, methods }
     }
 
     /// The rows that pass, if known.
@@ -198,16 +199,19 @@ impl FilterCache {
         Some(codes)
     }
 
-    pub(crate) fn has_tested(&self, search: u64) -> bool {
-        self.tested.lock().contains(&search)
+    pub(crate) fn method(&self, search: u64) -> Option<FilterMethod> {
+        let methods = self.methods.lock();
+        [FilterMethod::Candidates, FilterMethod::Bitmap]
+            .into_iter()
+            .find(|method| methods[*method as usize].contains(&search))
     }
 
-    pub(crate) fn note_tested(&self, search: u64) {
-        let mut tested = self.tested.lock();
-        if tested.len() == TESTED_MAX {
-            tested.pop_front();
+    pub(crate) fn note_method(&self, search: u64, method: FilterMethod) {
+        let searches = &mut self.methods.lock()[method as usize];
+        if searches.len() == SEARCHES_MAX {
+            searches.pop_front();
         }
-        tested.push_back(search);
+        searches.push_back(search);
     }
 
     /// Adds to the cost of a predicate, and returns whether the sum is within `limit`. A larger sum is forgotten.

@@ -6,6 +6,7 @@ use crate::caches::filter_cache::FilterCache;
 use crate::snapshot::Snapshot;
 use crate::snapshot::part::Part;
 use crate::{Allowed, Constraint, RowFilter, TableLayout};
+use arrow::datatypes::ToByteSlice;
 use quiver_base::Result;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -14,38 +15,47 @@ const SAMPLE_PLACES: usize = 32;
 
 /// Identifies a search by its filter, its query vector and its number of rows.
 #[derive(Clone, Copy, Debug)]
-pub struct TestedSearch(u64);
+pub struct FilteredQuery(u64);
 
-impl TestedSearch {
+impl FilteredQuery {
     /// Returns `None` for a filter that gets no cached bitmap.
-    pub fn new(filter: &dyn RowFilter, query: &[f32], k: usize) -> Option<TestedSearch> {
-        let query: Vec<u8> = query.iter().flat_map(|value| value.to_le_bytes()).collect();
-        Some(TestedSearch(xxh3_64_with_seed(
-            filter.cache_key()?.as_bytes(),
-            xxh3_64_with_seed(&query, k as u64),
-        )))
+    pub fn new(filter: &dyn RowFilter, query: &[f32], k: usize) -> Option<FilteredQuery> {
+        let vector = xxh3_64_with_seed(query.to_byte_slice(), k as u64);
+        Some(FilteredQuery(xxh3_64_with_seed(filter.cache_key()?.as_bytes(), vector)))
     }
 }
 
+/// How a search has applied its filter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FilterMethod {
+    /// It has tested the nearest rows of all.
+    Candidates,
+    /// It has searched within a bitmap of the rows that pass.
+    Bitmap,
+}
+
 impl Snapshot {
-    /// Whether a recent search like this one has tested its filter on candidates.
-    pub fn has_tested(&self, search: TestedSearch) -> bool {
-        self.accounts().is_some_and(|cache| cache.has_tested(search.0))
+    /// The method of the same search, if that has run recently.
+    pub fn filter_method(&self, search: FilteredQuery) -> Option<FilterMethod> {
+        self.accounts()?.method(search.0)
     }
 
-    /// Remembers that a search has tested its filter on candidates.
-    pub fn note_tested(&self, search: TestedSearch) {
-        self.accounts().into_iter().for_each(|cache| cache.note_tested(search.0));
+    /// Remembers the method of a search.
+    pub fn note_filter_method(&self, search: FilteredQuery, method: FilterMethod) {
+        self.accounts().into_iter().for_each(|cache| cache.note_method(search.0, method));
     }
 
     /// Whether query nodes have evaluated a filter for a recent search, and so have its bitmaps.
     pub fn has_sent(&self, filter: &dyn RowFilter) -> bool {
-        TestedSearch::new(filter, &[], 0).is_some_and(|sent| self.has_tested(sent))
+        FilteredQuery::new(filter, &[], 0).is_some_and(|sent| self.filter_method(sent).is_some())
     }
 
     /// Remembers that query nodes have evaluated a filter.
     pub fn note_sent(&self, filter: &dyn RowFilter) {
-        TestedSearch::new(filter, &[], 0).into_iter().for_each(|sent| self.note_tested(sent));
+        if let Some(sent) = FilteredQuery::new(filter, &[], 0) {
+            // The entry would not last long among the searches with a bitmap.
+            self.note_filter_method(sent, FilterMethod::Candidates);
+        }
     }
 
     /// The largest part keeps the accounts of the whole shard.

@@ -7,7 +7,7 @@ use crate::indexes::lookup::listed_keys;
 use crate::version::sealed::Sealed;
 use crate::visibility::Alive;
 use quiver_base::Result;
-use quiver_index::{RowSet, VectorIndex, VectorIndexKind};
+use quiver_index::{RowSet, SearchAids, VectorIndex, VectorIndexKind};
 use std::ops::Range;
 
 impl Search<'_> {
@@ -93,7 +93,11 @@ impl Search<'_> {
         let window = vectors.window(group.clone());
         let allowed = allowed.filter(|allowed| allowed.len() < window.rows());
         let mut outcome = match graph {
-            Some(graph) => self.through_index(&window, (graph, None), allowed)?,
+            Some(graph) => {
+                let saved = self.saved_traversals(sealed, Some(group.start));
+                let aids = SearchAids { gathered: None, saved: saved.as_deref() };
+                self.through_index(&window, (graph, aids), allowed)?
+            }
             None => self.exact_outcome(&window, allowed)?,
         };
         outcome.neighbors.iter_mut().for_each(|neighbor| neighbor.row += group.start);

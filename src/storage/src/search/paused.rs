@@ -6,7 +6,9 @@ use crate::Opened;
 use crate::snapshot::part::Part;
 use crate::visibility::Alive;
 use quiver_base::Result;
-use quiver_index::{Effort, PausedTraversal, Rival, RowSet, SearchOutcome, VectorColumn, VectorIndex};
+use quiver_index::{
+    Effort, PausedTraversal, Rival, RowSet, SavedTraversals, SearchOutcome, VectorColumn, VectorIndex,
+};
 use std::sync::Arc;
 
 /// Whether one part has over a third of some rows. Its search then gives a close bound by itself.
@@ -90,16 +92,20 @@ impl Search<'_> {
             let rival =
                 Rival { score: f32::INFINITY, looked_from: self.looked_from(rows) * width, rows_passed };
             let effort = Effort { rival: Some(rival), ..self.effort_among(rows) };
-            let begin = || {
-                PausedTraversal::begin((graph, &vectors), &query.query, query.k, effort, allowed.as_filter())
-            };
+            let saved = self.saved_traversals(sealed, None);
+            let rows = (allowed.as_filter(), saved.as_deref());
+            let begin = || PausedTraversal::begin((graph, &vectors), &query.query, query.k, effort, rows);
             let traversal = (graph.metric() == query.metric).then(begin)??;
             Some(PausedSegment { traversal, index, vectors })
         }))
     }
 
     /// Resumes the traversal of this search's segment. Returns `None` if there is none, or if the segment has to be searched anew.
-    pub(super) fn resume_traversal(&mut self, allowed: Option<&RowSet>) -> Result<Option<SearchOutcome>> {
+    pub(super) fn resume_traversal(
+        &mut self,
+        allowed: Option<&RowSet>,
+        saved: Option<&SavedTraversals>,
+    ) -> Result<Option<SearchOutcome>> {
         let Some(PausedSegment { traversal, index, vectors }) = self.paused else { return Ok(None) };
         let VectorIndex::Hnsw(graph) = &***index else { return Ok(None) };
         if traversal.has_most_results(self.query.k) {
@@ -108,7 +114,8 @@ impl Search<'_> {
             return Ok(None);
         }
         let effort = self.effort_among(vectors.rows());
-        let outcome = traversal.resume((graph, vectors), &self.query.query, self.query.k, effort, allowed);
+        let outcome =
+            traversal.resume((graph, vectors), &self.query.query, self.query.k, effort, (allowed, saved));
         index.intact().and(vectors.intact()).map(|()| outcome)
     }
 }

@@ -13,7 +13,7 @@ use crate::{Opened, Segment, VectorForm, VectorIndexDef};
 use arrow::array::Array;
 use quiver_base::{Error, IndexId, Result};
 use quiver_index::{
-    AskedCodes, Effort, GatheredCodes, GatheredSource, MaxSimIndex, Neighbor, Rival, RowSet, SearchOutcome,
+    AskedCodes, Effort, GatheredCodes, MaxSimIndex, Neighbor, Rival, RowSet, SearchAids, SearchOutcome,
     SparseIndex, Strategy, VectorColumn, VectorIndex, compare_scores, search_segment, sifted_search,
 };
 use std::sync::{Arc, OnceLock};
@@ -24,8 +24,7 @@ const FEW_OF_ALL: u64 = 16;
 const LOOKED_FROM_IN_FEW: f64 = 0.25;
 const LOOKED_FROM: f64 = 0.5;
 
-/// An index, and the codes of the filter's rows if they are cached.
-type IndexWithCodes<'a> = (&'a VectorIndex, Option<GatheredSource<'a>>);
+type AidedIndex<'a> = (&'a VectorIndex, SearchAids<'a>);
 
 /// The hits for some neighbours in a segment.
 pub(super) fn identified(
@@ -65,8 +64,9 @@ impl Search<'_> {
         };
         let graph = if self.query.exact { None } else { self.graph(segment)? };
         let allowed = allowed.as_filter();
+        let saved = graph.as_ref().and_then(|_| self.saved_traversals(sealed, None));
         let mut outcome = match graph.as_ref().map(|graph| &***graph) {
-            _ if let Some(outcome) = self.resume_traversal(allowed)? => outcome,
+            _ if let Some(outcome) = self.resume_traversal(allowed, saved.as_deref())? => outcome,
             None => match self.segment_codes(segment, &vectors) {
                 Some((codes, asked)) => self.sifted(&vectors, &codes, asked, allowed),
                 None => self.exact_outcome(&vectors, allowed)?,
@@ -75,7 +75,8 @@ impl Search<'_> {
                 // The pieces of a parallel scan count as one scan.
                 let (query, codes) = (self.query, OnceLock::new());
                 let gathered = || codes.get_or_init(|| gathered_codes(query, sealed, graph)).clone();
-                self.through_index(&vectors, (graph, Some(&gathered)), allowed)?
+                let aids = SearchAids { gathered: Some(&gathered), saved: saved.as_deref() };
+                self.through_index(&vectors, (graph, aids), allowed)?
             }
         };
         if let Some(paused) = self.paused {
@@ -147,7 +148,7 @@ impl Search<'_> {
     pub(super) fn through_index(
         &self,
         vectors: &VectorColumn,
-        index: IndexWithCodes<'_>,
+        index: AidedIndex<'_>,
         allowed: Option<&RowSet>,
     ) -> Result<SearchOutcome> {
         let effort = self.effort_among(vectors.rows());
@@ -184,7 +185,7 @@ impl Search<'_> {
         pieces: u64,
         effort: Effort,
         vectors: &VectorColumn,
-        index: Option<IndexWithCodes<'_>>,
+        index: Option<AidedIndex<'_>>,
         allowed: Option<&RowSet>,
     ) -> Result<SearchOutcome> {
         let query = self.query;
@@ -369,14 +370,14 @@ fn outcome(
     query: &VectorQuery,
     effort: Effort,
     vectors: &VectorColumn,
-    index: Option<IndexWithCodes<'_>>,
+    index: Option<AidedIndex<'_>>,
     allowed: Option<&RowSet>,
 ) -> SearchOutcome {
     let VectorQuery { metric, query, k, exact, .. } = query;
-    if let (Some((VectorIndex::Hnsw(graph), Some(codes))), Some(allowed)) = (index, allowed)
+    if let Some((VectorIndex::Hnsw(graph), aids)) = index.filter(|_| !exact)
         && (graph.metric(), graph.rows()) == (*metric, vectors.rows())
     {
-        return graph.search_gathered(vectors, query, *k, effort, (allowed, codes));
+        return graph.search_with(vectors, query, *k, effort, allowed, aids);
     }
     search_segment(vectors, index.map(|(index, _)| index), *metric, query, *k, effort, allowed, *exact)
 }

@@ -97,6 +97,7 @@ impl SegmentCache {
                     exact,
                     filter,
                     fetched: ahead.unwrap_or_default(),
+                    traversals: None,
                 };
                 let search = |snapshot: &Snapshot, shard: &RequestedShard| {
                     let query = VectorQuery { index: shard.index, ..query.clone() };

@@ -488,6 +488,7 @@ impl World {
             exact,
             filter,
             fetched: Vec::new(),
+            traversals: None,
         };
         let found = snapshot.search(&self.layout, &ask).unwrap().hits;
         let distance = |row: &Row| match row.vector {

@@ -50,6 +50,7 @@ fn l2(query: &[f32], k: usize) -> VectorQuery {
         exact: false,
         filter: None,
         fetched: Vec::new(),
+        traversals: None,
     }
 }
 

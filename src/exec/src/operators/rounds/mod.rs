@@ -1,6 +1,6 @@
 //! Finds the first k rows of a table that pass through joins or subqueries, which may reject them. The operator runs these over the
 //! table's first rows, in growing rounds, until a round yields k rows. If too few candidates pass, it runs a complete plan instead.
-//! The sort or limit above it picks the first k rows.
+//! The sort or limit above it picks the first k rows. If the source is incremental, each candidate passes through the operators only once.
 //!
 //! The first rows are the nearest ones of a vector search (`search/branches.rs`), or those of an ordered index (`index_plans/pages.rs`).
 
@@ -50,9 +50,16 @@ pub(crate) fn next_round(k: usize, passed: usize, tested: usize) -> usize {
     }
 }
 
-/// Makes the plan of a round with more candidates from that of the first round; `None` if it cannot. It receives the operator's two
-/// inputs, and the candidates of the first round and of the new one.
-pub(crate) type Widen = fn([&Plan; 2], [usize; 2]) -> Result<Option<Plan>>;
+/// The numbers of candidates of a later round, of the one before it and of the first.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Round {
+    pub(crate) candidates: usize,
+    pub(crate) previous: usize,
+    pub(crate) first: usize,
+}
+
+/// Makes the plan of a later round from the operator's two inputs; `None` if it cannot.
+pub(crate) type Widen = fn([&Plan; 2], Round) -> Result<Option<Plan>>;
 
 /// Runs a plan within the memory limit.
 pub(crate) type Execute = fn(Plan, Arc<TaskContext>) -> Result<SendableRecordBatchStream>;
@@ -61,6 +68,8 @@ pub(crate) type Execute = fn(Plan, Arc<TaskContext>) -> Result<SendableRecordBat
 pub(crate) trait Resumable: fmt::Debug + Send + Sync {
     /// Whether the last round had all rows as its candidates.
     fn is_exhausted(&self) -> bool;
+    /// Whether the candidates of a round are only those that the earlier rounds lacked.
+    fn is_incremental(&self) -> bool;
     /// Ends an execution, and releases its snapshots.
     fn forget(&self);
 }
@@ -152,8 +161,13 @@ impl TopKRoundsExec {
             self.skips.store(0, Ordering::Relaxed);
         }
         let (_forgets, mut round) = (Forgets(self.search.clone()), Some(self.first_round()));
+        let mut rows = Vec::new();
         while let Some((plan, candidates)) = round {
-            let Some(rows) = run(&plan)? else { return Ok(None) };
+            if !self.is_incremental() {
+                rows.clear();
+            }
+            let Some(new) = run(&plan)? else { return Ok(None) };
+            rows.extend(new);
             let found = rows.iter().map(RecordBatch::num_rows).sum();
             if found >= self.k || self.is_exhausted() {
                 return Ok(Some(rows));
@@ -170,10 +184,15 @@ impl TopKRoundsExec {
     async fn rows(self, task: Arc<TaskContext>) -> Result<BoxStream<'static, Result<RecordBatch>>> {
         let _forgets = Forgets(self.search.clone());
         let mut round = (!self.has_failed.swap(false, Ordering::Relaxed)).then(|| self.first_round());
+        let memory = MemoryConsumer::new("TopKRounds").register(task.memory_pool());
+        let (mut rows, mut found) = (Vec::new(), 0);
         while let Some((plan, candidates)) = round {
             self.tried.lock().push(format!("{candidates} candidates"));
-            let memory = MemoryConsumer::new("TopKRounds").register(task.memory_pool());
-            let (mut rest, mut rows, mut found) = (execute_stream(plan, task.clone())?, Vec::new(), 0);
+            if !self.is_incremental() {
+                (rows, found) = (Vec::new(), 0);
+                memory.free();
+            }
+            let mut rest = execute_stream(plan, task.clone())?;
             while let Some(batch) = rest.try_next().await? {
                 memory.try_grow(batch.get_array_memory_size())?;
                 found += batch.num_rows();
@@ -188,6 +207,7 @@ impl TopKRoundsExec {
             let Some((plan, candidates)) = self.next(found, candidates)? else { break };
             round = Some((reset_plan_states(plan)?, candidates));
         }
+        drop((rows, memory));
         self.tried.lock().push("complete plan".to_owned());
         Ok((self.execute_complete)(self.complete, task)?.boxed())
     }
@@ -200,19 +220,23 @@ impl TopKRoundsExec {
         self.search.as_ref().is_some_and(|search| search.is_exhausted())
     }
 
+    fn is_incremental(&self) -> bool {
+        self.search.as_ref().is_some_and(|search| search.is_incremental())
+    }
+
     /// The plan and the number of candidates of the round after one that has `found` too few rows; `None` if the complete plan is
     /// cheaper.
-    fn next(&self, found: usize, candidates: usize) -> Result<Option<(Plan, usize)>> {
+    fn next(&self, found: usize, previous: usize) -> Result<Option<(Plan, usize)>> {
         // A later page first does what the first page did. If that has come from candidates, so must this one, because the complete
         // plan may find a row that they have missed.
         let (wanted, limit) =
             if found < self.page { (self.page, self.limit) } else { (self.k, PAGED_CANDIDATES_MAX) };
-        let candidates = next_round(wanted, found, candidates);
+        let candidates = next_round(wanted, found, previous);
         if candidates > limit {
             return Ok(None);
         }
-        let counts = [candidates_for(self.page, 1, 1), candidates];
-        Ok((self.widen)([&self.candidates, &self.complete], counts)?.map(|plan| (plan, candidates)))
+        let round = Round { candidates, previous, first: candidates_for(self.page, 1, 1) };
+        Ok((self.widen)([&self.candidates, &self.complete], round)?.map(|plan| (plan, candidates)))
     }
 }
 

@@ -37,8 +37,14 @@ fn walks_by_upper_halves_find_as_much_and_filters_are_exact() {
             let found = queries.iter().flatten().map(|query| {
                 let truth = exact_search(&vectors, metric, query, k, None);
                 let effort = Effort::new(ef, 1);
-                let question =
-                    Question { vectors: &vectors, query, k, effort, allowed: None, gathered: None };
+                let question = Question {
+                    vectors: &vectors,
+                    query,
+                    k,
+                    effort,
+                    allowed: None,
+                    aids: SearchAids::default(),
+                };
                 let scratch = &mut scratch::Scratch::take();
                 recall(
                     &search::with_scorer(graph, &question, scratch, &question.plan(graph)).unwrap().neighbors,
@@ -246,7 +252,14 @@ fn gathered_codes_change_no_answer() {
             let source = || Some(was_asked.get_or_init(|| copy.clone()).clone());
             for query in rows[..50].iter().flatten() {
                 let usual = graph.search(&vectors, query, 10, effort, Some(allowed));
-                let found = graph.search_gathered(&vectors, query, 10, effort, (allowed, &source));
+                let found = graph.search_with(
+                    &vectors,
+                    query,
+                    10,
+                    effort,
+                    Some(allowed),
+                    SearchAids { gathered: Some(&source), saved: None },
+                );
                 assert!(was_asked.get().is_some());
                 assert_eq!((found.neighbors, found.strategy), (usual.neighbors, usual.strategy));
             }

@@ -142,7 +142,7 @@ fn rows_that_are_no_nodes_are_allowed_too() {
                 k,
                 effort: Effort::new(ef, 1),
                 allowed: Some(&alive),
-                gathered: None,
+                aids: SearchAids::default(),
             };
             let plan = question.plan(&graph);
             let found = search::with_scorer(&graph, &question, &mut scratch::Scratch::take(), &plan).unwrap();

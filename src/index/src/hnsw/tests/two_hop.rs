@@ -16,7 +16,7 @@ fn walked(
         k: 10,
         effort: Effort::new(60, 1),
         allowed: Some(allowed),
-        gathered: None,
+        aids: SearchAids::default(),
     };
     let plan = question.plan(graph);
     assert!(plan.two_hop);

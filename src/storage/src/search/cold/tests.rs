@@ -185,6 +185,7 @@ impl Table {
             effort: Effort::new(40, 4),
             exact: false,
             fetched: Vec::new(),
+            traversals: None,
             filter: filter.map(|(low, high)| -> Arc<dyn RowFilter> { KeyBetween::filter(low, high) }),
         }
     }

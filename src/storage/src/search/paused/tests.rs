@@ -86,6 +86,7 @@ impl Table {
             exact: false,
             filter: Some(KeyBetween::filter(keys.0, keys.1)),
             fetched: Vec::new(),
+            traversals: None,
         }
     }
 
@@ -126,6 +127,28 @@ fn graphs_that_share_the_results_pause_for_each_other() {
             table.assert_searches(keys);
         }
     }
+}
+
+#[test]
+fn a_search_for_more_rows_continues_the_paused_traversals() {
+    let table = Table::new(Metric::L2, |row| (row as i64 % 100, point(row, 0)));
+    let search = |query: VectorQuery| table.snapshot.search(&table.layout, &query).unwrap();
+    let (mut continued, mut separate, mut right) = (0, 0, 0);
+    for number in 0..QUERIES {
+        let (few, more) = (table.query(number, 10, (0, 99)), table.query(number, 30, (0, 99)));
+        let traversals = Some(Arc::default());
+        assert_eq!(
+            search(VectorQuery { traversals: traversals.clone(), ..few.clone() }).hits,
+            search(few).hits
+        );
+        let found = search(VectorQuery { traversals, ..more.clone() });
+        continued += found.stats.rows_visited;
+        separate += search(more.clone()).stats.rows_visited;
+        let truth = search(VectorQuery { exact: true, ..more }).hits;
+        right += found.hits.iter().filter(|hit| truth.contains(hit)).count() as u64;
+    }
+    assert!(2 * continued < separate, "{continued} against {separate}");
+    assert!(right * 100 >= 96 * 30 * QUERIES, "{right}");
 }
 
 #[test]
