@@ -62,6 +62,7 @@ PAGED = {
     "joined": "SELECT c.id FROM chunks c JOIN docs d ON d.id = doc WHERE name NOT LIKE '%1' ORDER BY {near}",
     "grouped": "SELECT doc FROM chunks GROUP BY doc ORDER BY min({near})",
     "distinct": "SELECT DISTINCT id, {near} FROM chunks ORDER BY 2",
+    "selectively joined": "SELECT c.id FROM chunks c JOIN docs d ON d.id = doc WHERE name LIKE '%1' ORDER BY {near}",
     "half joined": "SELECT c.id FROM chunks c JOIN docs d ON d.id = doc WHERE name ~ '[13579]$' ORDER BY {near}",
     "like another row": "SELECT c.id FROM chunks c, chunks o WHERE o.id = {number} ORDER BY c.v <-> o.v",
     "fused": "SELECT id FROM chunks ORDER BY rrf(body <@> 'w3 w5', {near})",

@@ -32,7 +32,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 /// A round in which no candidate passes is followed by one with this many times its candidates.
 const GROWTH_MAX: usize = 12;
-/// After rounds that have failed, this many executions begin with the complete plan, as long as that runs inline.
+/// After rounds over an ordered index have failed, this many executions begin with the complete plan, as long as that runs inline.
 const SKIPS_AFTER_FAILURE: u32 = 16;
 /// The most candidates for a page after the first.
 const PAGED_CANDIDATES_MAX: usize = 1 << 16;
@@ -147,8 +147,9 @@ impl TopKRoundsExec {
         &self,
         run: impl Fn(&Plan) -> Result<Option<Vec<RecordBatch>>>,
     ) -> Result<Option<Vec<RecordBatch>>> {
-        // A later page must come from the rounds if its first page could have.
-        if self.k == self.page
+        // The complete plan may find other rows than the rounds of an approximate search, so earlier executions must not decide which
+        // of them a page comes from.
+        if self.search.is_none()
             && self
                 .skips
                 .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1))
