@@ -274,9 +274,11 @@ fn array_dims(args: &Args<'_>) -> Result<ArrayRef> {
     Ok(Arc::new(dims.collect::<StringArray>()))
 }
 
-/// What is made of the places at which each row's array has an item; an item that is NULL is found where one is.
+/// What is made of the places at which each row's array has an item; an item that is NULL is found where one is. The first
+/// place has the number `lowest`.
 fn places<T>(
     args: &Args<'_>,
+    lowest: i64,
     of: impl Fn(&mut dyn Iterator<Item = i32>) -> Result<T>,
 ) -> Result<Vec<Option<T>>> {
     let Some(list) = list(args, 0)? else { return Ok((0..args.rows()).map(|_| None).collect()) };
@@ -308,13 +310,13 @@ fn places<T>(
                 let message = "initial position must not be null";
                 return Err(Error::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));
             }
-            Some(starts) => usize::try_from(starts.value(row) - 1).unwrap_or(0),
+            Some(starts) => usize::try_from(starts.value(row) - lowest).unwrap_or(0),
             None => 0,
         };
         let start = usize::try_from(list.value_offsets()[row]).unwrap_or(0);
         let length = usize::try_from(list.value_length(row)).unwrap_or(0);
         let found = (first..length).filter(|at| equal(start + at, row).is_eq());
-        of(&mut found.filter_map(|at| i32::try_from(at + 1).ok())).map(Some)
+        of(&mut found.filter_map(|at| i32::try_from(at as i64 + lowest).ok())).map(Some)
     };
     (0..args.rows()).map(row).collect()
 }
@@ -327,7 +329,7 @@ fn remove(args: &Args<'_>) -> Result<ArrayRef> {
         return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message));
     }
     let (mut kept, mut lengths) = (Vec::new(), Vec::with_capacity(args.rows()));
-    for (row, found) in places(args, |places| Ok(places.collect::<Vec<i32>>()))?.into_iter().enumerate() {
+    for (row, found) in places(args, 1, |places| Ok(places.collect::<Vec<i32>>()))?.into_iter().enumerate() {
         let (start, before) = (list.value_offsets()[row], kept.len());
         if let Some(found) = found {
             kept.extend(
@@ -354,7 +356,8 @@ fn replace(args: &Args<'_>) -> Result<ArrayRef> {
     let items = convert(list.values(), replacements.data_type())?;
     let mut sources: Vec<(usize, usize)> = (0..list.values().len()).map(|at| (0, at)).collect();
     let search = Args { arrays: &args.arrays[..2], types: &args.types[..2], rows: args.rows() };
-    for (row, found) in places(&search, |places| Ok(places.collect::<Vec<i32>>()))?.into_iter().enumerate() {
+    for (row, found) in places(&search, 1, |places| Ok(places.collect::<Vec<i32>>()))?.into_iter().enumerate()
+    {
         for place in found.into_iter().flatten() {
             sources[(list.value_offsets()[row] + place - 1) as usize] = (1, row);
         }
@@ -388,7 +391,7 @@ fn slice(args: &Args<'_>) -> Result<ArrayRef> {
     let Some(list) = list(args, 0)? else {
         return Ok(args.array(0).clone());
     };
-    let (from, to) = (args.int8(1)?, args.int8(2)?);
+    let (from, to, shift) = (args.int8(1)?, args.int8(2)?, 1 - first_subscript(args.ty(0)));
     let mut indices = UInt32Builder::new();
     let mut lengths = Vec::with_capacity(list.len());
     let nulls = NullBuffer::union(list.nulls(), NullBuffer::union(from.nulls(), to.nulls()).as_ref());
@@ -396,8 +399,8 @@ fn slice(args: &Args<'_>) -> Result<ArrayRef> {
         let count = i64::from(list.value_length(row));
         let mut length = 0;
         if list.is_valid(row) && from.is_valid(row) && to.is_valid(row) {
-            let start = from.value(row).max(1);
-            let end = to.value(row).min(count);
+            let start = from.value(row).saturating_add(shift).max(1);
+            let end = to.value(row).saturating_add(shift).min(count);
             for position in start..=end {
                 let index = i64::from(list.value_offsets()[row]) + position - 1;
                 indices.append_value(u32::try_from(index).unwrap_or(0));
@@ -460,7 +463,7 @@ pub(super) fn functions() -> Vec<Function> {
         ),
         Function::new("array_dims", Volatility::Immutable, SqlType::Text, array_dims),
         Function::new("array_position", Volatility::Immutable, SqlType::Int4, |args| {
-            let found = places(args, |places| Ok(places.next()))?;
+            let found = places(args, first_subscript(args.ty(0)), |places| Ok(places.next()))?;
             Ok(Arc::new(found.into_iter().map(Option::flatten).collect::<Int32Array>()))
         }),
         Function::new(
@@ -470,7 +473,9 @@ pub(super) fn functions() -> Vec<Function> {
             |args| {
                 let item = Arc::new(SqlType::Int4.field("item", true));
                 let mut out = ListBuilder::new(PrimitiveBuilder::<Int32Type>::new()).with_field(item);
-                for found in places(args, |places| Ok(places.collect::<Vec<i32>>()))? {
+                for found in
+                    places(args, first_subscript(args.ty(0)), |places| Ok(places.collect::<Vec<i32>>()))?
+                {
                     found.iter().flatten().for_each(|place| out.values().append_value(*place));
                     out.append(found.is_some());
                 }
@@ -486,7 +491,10 @@ pub(super) fn functions() -> Vec<Function> {
         Function::typed(
             "array_slice_pg",
             Volatility::Immutable,
-            |types| check_subscriptable(&types[0]).map(|()| types[0].clone()),
+            |types| match first_subscript(&types[0]) {
+                0 => Ok(SqlType::Array(Box::new(item_type(&types[0])))),
+                _ => check_subscriptable(&types[0]).map(|()| types[0].clone()),
+            },
             slice,
         ),
         Function::new(

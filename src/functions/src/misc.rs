@@ -186,7 +186,7 @@ fn array_fill() -> Function {
                 {
                     return null("dimension values cannot be null");
                 }
-                if bounds.is_some_and(|bounds| bounds.len() != dimensions.len()) {
+                if bounds.as_ref().is_some_and(|bounds| bounds.len() != dimensions.len()) {
                     return Err(Error::new(
                         SqlState::ARRAY_SUBSCRIPT_ERROR,
                         "wrong number of array subscripts",
@@ -198,6 +198,9 @@ fn array_fill() -> Function {
                     1 => item_count(dimensions.value(0))?,
                     _ => return Err(quiver_base::MultiArrays::refusal()),
                 };
+                if count > 0 && bounds.is_some_and(|it| it.as_primitive::<Int32Type>().value(0) != 1) {
+                    return Err(Error::unsupported("an array whose first subscript is not 1"));
+                }
                 indices.extend(std::iter::repeat_n(u32::try_from(row).unwrap_or(u32::MAX), count));
                 counts.push(count);
             }

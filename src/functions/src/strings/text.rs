@@ -151,15 +151,17 @@ fn length(name: &str, count: fn(&str) -> usize) -> Function {
 }
 
 fn texts(args: &Args<'_>, from: usize, style: &CastStyle) -> Result<Vec<StringArray>> {
-    let one = |index: usize| match args.ty(index) {
-        // By the output function, where a cast to text says true and false.
-        SqlType::Bool => {
-            let values = args.bool(index)?;
+    (from..args.count()).map(|index| output_texts(args.array(index), args.ty(index), style)).collect()
+}
+
+/// Values as their type's output function writes them. It differs from a cast to text for booleans, which that spells out.
+fn output_texts(values: &ArrayRef, ty: &SqlType, style: &CastStyle) -> Result<StringArray> {
+    match values.as_any().downcast_ref::<arrow::array::BooleanArray>() {
+        Some(values) => {
             Ok(values.iter().map(|value| value.map(|value| if value { "t" } else { "f" })).collect())
         }
-        ty => to_text_array(args.array(index), ty, style),
-    };
-    (from..args.count()).map(one).collect()
+        None => to_text_array(values, ty, style),
+    }
 }
 
 /// NULLs are left out; a NULL separator gives NULL.
@@ -301,7 +303,7 @@ fn array_to_string(args: &Args<'_>, style: &CastStyle) -> Result<ArrayRef> {
     };
     let separators = args.text(1)?;
     let nulls = if args.count() > 2 { Some(args.text(2)?) } else { None };
-    let items = to_text_array(list.values(), &item, style)?;
+    let items = output_texts(list.values(), &item, style)?;
     let mut out = StringBuilder::new();
     for row in 0..args.rows() {
         if list.is_null(row) || separators.is_null(row) {

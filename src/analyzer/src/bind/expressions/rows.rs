@@ -243,7 +243,7 @@ impl Analyzer<'_> {
         match step {
             AccessExpr::Subscript(Subscript::Index { index }) => Ok((None, self.expr(index)?)),
             AccessExpr::Subscript(Subscript::Slice { lower_bound, upper_bound, stride: None }) => {
-                let lower = lower_bound.as_ref().map_or(Ok(lit(1)), |bound| self.expr(bound))?;
+                let lower = lower_bound.as_ref().map_or(Ok(lit(0)), |bound| self.expr(bound))?;
                 Ok((Some(lower), upper_bound.as_ref().map_or(Ok(lit(i32::MAX)), |bound| self.expr(bound))?))
             }
             other => Err(Error::unsupported(format!("the access {other}"))),

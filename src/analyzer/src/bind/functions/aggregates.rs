@@ -99,6 +99,15 @@ pub(super) fn overloaded(
 ) -> Result<Arc<AggregateUDF>> {
     vectors::check_aggregate(called(func.name()), args, typing)?;
     vectors::check_signature(called(func.name()), args, typing)?;
+    if let ("string_agg", [value, delimiter]) = (called(func.name()), &mut *args) {
+        if typing.of(value)? == SqlType::Bytea {
+            *delimiter = typing.adapt(std::mem::take(delimiter), &SqlType::Bytea)?;
+        }
+        for arg in [value, delimiter] {
+            let ty = typing.of(arg)?;
+            *arg = typing.without_padding(std::mem::take(arg), ty)?.0;
+        }
+    }
     let is_extreme = matches!(func.name(), "min" | "max");
     for arg in args.iter_mut() {
         if matches!(arg, Expr::Placeholder(_))

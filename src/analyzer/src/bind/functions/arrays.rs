@@ -35,6 +35,32 @@ pub(super) fn function(name: &str, args: &[Expr], typing: &Typing<'_>) -> Result
         {
             return Err(Error::unsupported("searching for elements in multidimensional arrays"));
         }
+        // A cast of the vector to an array would lose its first subscript.
+        ("array_position" | "array_positions", [array, item, ..])
+            if matches!(typing.of(array)?, SqlType::Int2Vector | SqlType::OidVector)
+                && args.len() <= 2 + usize::from(name == "array_position")
+                && let Some(function) = typing.binder.function(name) =>
+        {
+            let item = typing.adapt(item.clone(), &SqlType::Int4)?;
+            let start = args.get(2).map(|start| typing.adapt(start.clone(), &SqlType::Int4)).transpose()?;
+            return Ok(Some(function.call([array.clone(), item].into_iter().chain(start).collect())));
+        }
+        (
+            "array_dims"
+            | "array_lower"
+            | "array_position"
+            | "array_positions"
+            | "array_upper"
+            | "generate_subscripts_list",
+            [array, rest @ ..],
+        ) if let Some(vector) = typing.cast_vector(array)? => {
+            return typing.call(name, [&[vector], rest].concat()).map(Some);
+        }
+        ("array_to_string", [array, rest @ ..])
+            if is_nested(&typing.of(array)?) && typing.of(array)?.with_any_dimensions().is_some() =>
+        {
+            return typing.call(name, [&[typing.flattened(array.clone())?], rest].concat()).map(Some);
+        }
         ("array_larger" | "array_smaller", [_, _]) => {
             let args = super::resolve::arguments(name, args.to_vec(), typing)?.args;
             let are_known = args[0].clone().is_not_null().and(args[1].clone().is_not_null());

@@ -60,6 +60,8 @@ pub(in crate::bind) fn of_bytes_or_pattern(
         ("substring", [SqlType::Bytea, ..]) => exact("bytea_substr"),
         ("length", [SqlType::Tsvector]) => exact("tsvector_length"),
         ("width_bucket", [_, SqlType::Array(item)]) if is_text(item) => exact("width_bucket_text"),
+        // `concat` joins the texts of any values. `bytea_concat` is the operator `||`.
+        ("concat", _) => None,
         (name, [SqlType::Bytea, ..]) => exact(&format!("bytea_{name}")),
         ("substring", [_, pattern]) if is_text(pattern) => exact("substring_pattern"),
         ("substring", [_, pattern, _]) if is_text(pattern) => exact("substring_similar"),

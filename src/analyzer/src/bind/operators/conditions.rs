@@ -159,7 +159,9 @@ fn like_pattern(like: Like, typing: &Typing<'_>) -> Result<Like> {
     };
     let (expr, pattern, ignores_case) = typing.pattern_operands(*like.expr, *like.pattern)?;
     let case_insensitive = like.case_insensitive || ignores_case;
-    let (expr, mut pattern) = (text(expr)?, text(pattern)?);
+    let (expr, pattern) = (text(expr)?, text(pattern)?);
+    let ty = typing.of(&pattern)?;
+    let mut pattern = without_text_label(typing.without_padding(pattern, ty)?.0);
     // The engine knows the backslash alone.
     if let Some(escape) = like.escape_char.filter(|escape| *escape != '\\') {
         let escape = Expr::Literal(ScalarValue::Utf8(Some(escape.to_string())), None);

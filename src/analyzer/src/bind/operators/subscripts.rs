@@ -34,6 +34,9 @@ pub(in crate::bind) fn item(value: Expr, index: Expr, typing: &Typing<'_>) -> Re
     {
         return Ok(part.call(vec![value, typing.cast(position(index, typing)?, &SqlType::Int4)?]));
     }
+    if let Some(vector) = typing.cast_vector(&value)? {
+        return typing.cast(item(vector, index, typing)?, typing.of(&value)?.leaf());
+    }
     if typing.of(&value)? != SqlType::Jsonb {
         return typing.call("array_subscript", vec![array(value, typing)?, position(index, typing)?]);
     }
@@ -57,6 +60,9 @@ pub(in crate::bind) fn slice(value: Expr, lower: Expr, upper: Expr, typing: &Typ
     }
     if let SqlType::Geometry(Shape::Point | Shape::Lseg | Shape::Box | Shape::Line) = typing.of(&value)? {
         return Err(Error::unsupported("a slice of a geometric value"));
+    }
+    if let Some(vector) = typing.cast_vector(&value)? {
+        return typing.cast(slice(vector, lower, upper, typing)?, &typing.of(&value)?);
     }
     typing.call(
         "array_slice_pg",

@@ -6,7 +6,7 @@ use super::typing::Typing;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::Expr;
 use quiver_base::{Result, SqlType};
-use quiver_functions::ArrayOperation;
+use quiver_functions::{ArrayOperation, PgCast};
 use quiver_types::decode::has_sub_arrays;
 use quiver_types::{CastContext, without_modifier};
 
@@ -68,9 +68,28 @@ impl Typing<'_> {
         cast_expr(arrays, &from, &without_modifier(inner), CastContext::Explicit, self.style)
     }
 
-    /// All items of a [`SqlType::MultiArray`] in one dimension. Other values stay as they are.
+    /// All items of a [`SqlType::MultiArray`] or of an array of arrays in one dimension. Other values stay as they are.
     pub(in crate::bind) fn flattened(&self, value: Expr) -> Result<Expr> {
-        Ok(if is_multi(&self.of(&value)?) { ArrayOperation::Flatten.call(vec![value]) } else { value })
+        let ty = self.of(&value)?;
+        Ok(match ty.with_any_dimensions() {
+            _ if is_multi(&ty) => ArrayOperation::Flatten.call(vec![value]),
+            Some(multi) if is_nested(&ty) => ArrayOperation::Flatten.call(vec![self.cast(value, &multi)?]),
+            _ => value,
+        })
+    }
+
+    /// The `int2vector` or `oidvector` that an array was cast from. Such an array counts from 0 too, which its type cannot express.
+    pub(in crate::bind) fn cast_vector(&self, array: &Expr) -> Result<Option<Expr>> {
+        let operand = match array {
+            Expr::Cast(cast) => &*cast.expr,
+            Expr::ScalarFunction(call) if call.func.inner().is::<PgCast>() => &call.args[0],
+            _ => return Ok(None),
+        };
+        match (self.of(array)?, self.of(operand)?) {
+            (SqlType::Array(_), SqlType::Int2Vector | SqlType::OidVector) => Ok(Some(operand.clone())),
+            (SqlType::Array(_), SqlType::Array(_)) => self.cast_vector(operand),
+            _ => Ok(None),
+        }
     }
 
     /// A [`SqlType::MultiArray`] as an ordinary array, which fails for a value of several dimensions. Other values stay as they are.
