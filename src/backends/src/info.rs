@@ -66,6 +66,8 @@ pub struct SessionInfo {
     /// Warnings of functions, for the client.
     warnings: Mutex<Vec<String>>,
     activity: Mutex<Activity>,
+    /// The running query string, if `activity` has only its beginning.
+    long_query: Mutex<Option<String>>,
     transaction_start_us: AtomicI64,
     statement_start_us: AtomicI64,
     /// txid_current(); 0 until the transaction asks for it.
@@ -269,6 +271,7 @@ impl SessionInfo {
             ready_vectors: Mutex::default(),
             model_failure: Mutex::default(),
             warnings: Mutex::default(),
+            long_query: Mutex::default(),
             activity: Mutex::new(Activity { state: "idle", state_change_us: now, ..Activity::default() }),
             transaction_start_us: AtomicI64::new(now),
             statement_start_us: AtomicI64::new(now),
@@ -353,6 +356,9 @@ impl SessionInfo {
 
     /// Sets the state that pg_stat_activity shows.
     pub fn set_state(&self, state: &'static str) {
+        if state != "active" {
+            self.long_query.lock().take();
+        }
         let mut activity = self.activity.lock();
         activity.state = state;
         activity.state_change_us = now_us();
@@ -368,12 +374,20 @@ impl SessionInfo {
         /// As track_activity_query_size.
         const QUERY_BYTES_MAX: usize = 1_024;
         let end = (0..=QUERY_BYTES_MAX.min(query.len())).rev().find(|end| query.is_char_boundary(*end));
+        *self.long_query.lock() = (query.len() > QUERY_BYTES_MAX).then(|| query.to_owned());
         let query = quiver_base::redact_store_urls(&query[..end.unwrap_or(0)]);
         let mut activity = self.activity.lock();
         activity.query.clear();
         activity.query.push_str(&query);
         activity.state = "active";
         activity.state_change_us = self.statement_start_us();
+    }
+
+    /// The whole query string that is running, with credentials removed.
+    pub(crate) fn current_query(&self) -> String {
+        let long =
+            self.long_query.lock().as_deref().map(|query| quiver_base::redact_store_urls(query).to_string());
+        long.unwrap_or_else(|| self.activity.lock().query.clone())
     }
 
     /// Sets the application name that pg_stat_activity shows.

@@ -178,7 +178,7 @@ impl Properties {
             | "has_column_privilege" | "has_database_privilege" | "has_function_privilege" | "has_schema_privilege"
             | "has_sequence_privilege" | "has_table_privilege" | "has_type_privilege" | "obj_description"
             | "pg_collation_is_visible" | "pg_encoding_to_char" | "pg_function_is_visible" | "pg_get_constraintdef"
-            | "pg_get_expr" | "pg_get_function_arguments" | "pg_get_function_identity_arguments" | "pg_get_function_result"
+            | "oidvectortypes" | "pg_get_expr" | "pg_get_function_arguments" | "pg_get_function_identity_arguments" | "pg_get_function_result"
             | "pg_get_indexdef" | "pg_get_partkeydef" | "pg_get_ruledef" | "pg_get_serial_sequence"
             | "pg_get_statisticsobjdef_columns" | "pg_get_triggerdef" | "pg_get_userbyid" | "pg_get_viewdef" | "pg_has_role"
             | "pg_index_column_has_property" | "pg_index_has_property" | "pg_indexam_has_property" | "pg_is_other_temp_schema"

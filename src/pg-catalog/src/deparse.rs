@@ -167,15 +167,16 @@ pub fn key_name(table: &Table, key: &KeyColumn, pretty: bool) -> String {
     if is_call { text } else { format!("({text})") }
 }
 
-/// `pg_get_indexdef(oid, column, pretty)`: one key column, 1-based.
+/// `pg_get_indexdef(oid, column, pretty)`: one key or included column, counted from 1.
 pub(super) fn index_column_definition(
     table: &Table,
     index: &Index,
     column: usize,
     pretty: bool,
 ) -> Option<String> {
-    let key = index.columns.get(column.checked_sub(1)?)?;
-    Some(key_name(table, key, pretty))
+    let keys = index.columns.iter().map(|key| key_name(table, key, pretty));
+    keys.chain(index.include.iter().map(|id| quote_ident(column_name(table, *id))))
+        .nth(column.checked_sub(1)?)
 }
 
 /// The expression of a key that is one, as pg_index has it.

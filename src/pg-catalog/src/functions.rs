@@ -87,6 +87,7 @@ impl Returns {
 /// Names are PostgreSQL's; `regclassin` and the like are its own names for the casts' functions.
 const FUNCTIONS: &[(&str, Returns, Body)] = &[
     ("format_type", Returns::Text, format_type),
+    ("oidvectortypes", Returns::Text, oidvectortypes),
     ("pg_get_expr", Returns::Text, |_, args| {
         Ok(text(args, 0).map_or(Value::Null, |it| Value::Text(it.to_owned())))
     }),
@@ -168,6 +169,17 @@ fn on_oid(args: Arguments<'_>, body: impl FnOnce(u32) -> Value) -> Value {
 fn format_type(context: &CatalogContext, args: Arguments<'_>) -> Result<Value> {
     let modifier = int(args, 1).and_then(|it| i32::try_from(it).ok());
     Ok(on_oid(args, |oid| Value::Text(names::type_text(context, oid, modifier))))
+}
+
+/// The names of the types in a list of oids, such as `pg_proc.proargtypes`.
+fn oidvectortypes(context: &CatalogContext, args: Arguments<'_>) -> Result<Value> {
+    let Some(ScalarValue::List(list)) = args.first().filter(|it| !it.is_null()) else {
+        return Ok(Value::Null);
+    };
+    let oids = list.value(0);
+    let oids = oids.as_any().downcast_ref::<Int64Array>().into_iter().flatten().flatten();
+    let names = oids.filter_map(|oid| Some(names::type_text(context, oid.try_into().ok()?, None)));
+    Ok(Value::Text(names.collect::<Vec<_>>().join(", ")))
 }
 
 fn pg_get_indexdef(context: &CatalogContext, args: Arguments<'_>) -> Result<Value> {

@@ -260,7 +260,12 @@ pub(super) fn table_constraints(context: &CatalogContext, rows: &mut Rows<'_>) {
                 }
             };
             let word = |is: bool| if is { "YES" } else { "NO" };
+            let unique = table
+                .indexes
+                .iter()
+                .find(|it| kind == "UNIQUE" && Some(it.id) == constraint.kind.own_index());
             rows.push([
+                ("nulls_distinct", unique.map(|index| word(!index.nulls_equal).to_owned()).into()),
                 ("constraint_catalog", context.database.name.as_str().into()),
                 ("constraint_schema", context.schema_name(table.schema).into()),
                 ("constraint_name", constraint.name.as_str().into()),

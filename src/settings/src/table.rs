@@ -150,6 +150,12 @@ const WITH_EFFECT: &[Definition] = &[
     fixed("max_identifier_length", "63", "Shows the maximum identifier length."),
     fixed("max_index_keys", "32", "Shows the maximum number of index keys."),
     fixed(
+        "max_prepared_transactions",
+        "0",
+        "Sets the maximum number of simultaneously prepared transactions.",
+    ),
+    fixed("max_wal_senders", "0", "Sets the maximum number of simultaneously running WAL sender processes."),
+    fixed(
         "pg_stat_statements.max",
         "5000",
         "Sets the maximum number of statements tracked by pg_stat_statements.",
@@ -286,6 +292,7 @@ const WITH_EFFECT: &[Definition] = &[
         "origin",
         "Sets the session's behavior for triggers and rewrite rules.",
     ),
+    fixed("shared_preload_libraries", "pg_stat_statements", "Lists shared libraries to preload into server."),
     fixed("ssl", "off", "Enables SSL connections."),
     told(ignored(
         "standard_conforming_strings",
@@ -298,6 +305,7 @@ const WITH_EFFECT: &[Definition] = &[
     works("tcp_keepalives_idle", seconds(), "0", "Time between issuing TCP keepalives."),
     works("tcp_keepalives_interval", seconds(), "0", "Time between TCP keepalive retransmits."),
     works("tcp_user_timeout", ms(0), "0", "TCP user timeout."),
+    fixed("track_commit_timestamp", "off", "Collects transaction commit time."),
     works(
         "temp_file_limit",
         kb(-1),

@@ -121,9 +121,25 @@ fn each(args: &Args<'_>, value: impl Fn(&str) -> Result<i64>) -> Result<ArrayRef
     Ok(Arc::new(out.finish()))
 }
 
+/// `pg_sequence_last_value()`: the last value that any session has taken, or NULL before the first.
+fn last_value(context: Arc<FunctionContext>) -> Function {
+    Function::new("pg_sequence_last_value", Volatility::Volatile, SqlType::Int8, move |args| {
+        let (access, session) = (context.access(), &context.session);
+        let value = |name: Option<&str>| {
+            let Some(name) = name else { return Ok(None) };
+            let id = context.permitted(&access, name, Privileges::SELECT | Privileges::USAGE)?.id;
+            let (last, is_called) =
+                wait(context.cluster().sequences().state(session.owner(), session.database_id, id))?;
+            Ok(is_called.then_some(last))
+        };
+        Ok(Arc::new(args.text(0)?.iter().map(value).collect::<Result<Int64Array>>()?))
+    })
+}
+
 pub(super) fn functions(context: &Arc<FunctionContext>) -> Vec<Function> {
     let (next, current, last, set) = (context.clone(), context.clone(), context.clone(), context.clone());
     vec![
+        last_value(context.clone()),
         Function::new("nextval", Volatility::Volatile, SqlType::Int8, move |args| {
             next.check_writable("nextval")?;
             let (access, wanted) = (next.access(), Privileges::USAGE | Privileges::UPDATE);

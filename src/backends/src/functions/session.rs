@@ -138,6 +138,14 @@ pub(super) fn functions(context: &Arc<FunctionContext>) -> Vec<Function> {
             Ok(Arc::new(arrow::array::Float64Array::from(values)))
         }),
     ];
+    let own = session.clone();
+    list.push(Function::new("current_query", Volatility::Volatile, SqlType::Text, move |args| {
+        Ok(constant(args, &own.current_query()))
+    }));
+    // Statistics are always read afresh, so there is no snapshot to discard.
+    list.push(Function::new("pg_stat_clear_snapshot", Volatility::Volatile, SqlType::Void, |args| {
+        Ok(constant(args, ""))
+    }));
     let client = session.client;
     list.push(Function::new("inet_client_addr", Volatility::Stable, SqlType::Inet, move |args| {
         let address = client.map(|client| client.ip().to_string());

@@ -182,7 +182,7 @@ fn push_index(context: &CatalogContext, rows: &mut Rows<'_>, table: &Table, inde
             "relhassubclass",
             Member { table, index: Some(index.id) }.children(&context.database).next().is_some().into(),
         ),
-        ("relnatts", index.columns.len().into()),
+        ("relnatts", (index.columns.len() + index.include.len()).into()),
         ("relispopulated", true.into()),
         ("relreplident", "n".into()),
         ("reloptions", table_options::shown(&index.options)),
@@ -239,6 +239,11 @@ pub(crate) fn pg_attribute(context: &CatalogContext, rows: &mut Rows<'_>) {
                     );
                 }
             }
+            for (id, number) in index.include.iter().zip(index.columns.len() as i64 + 1..) {
+                if let Some(column) = copied_column(table, *id) {
+                    push_column(context, rows, index.id.0, number, &column, &ColumnSettings::default());
+                }
+            }
         }
     }
     let views = rows
@@ -260,20 +265,23 @@ pub(crate) fn pg_attribute(context: &CatalogContext, rows: &mut Rows<'_>) {
     }
 }
 
+/// A column of a table as a column of an index.
+fn copied_column(table: &Table, id: ColumnId) -> Option<Column> {
+    let column = table.columns.iter().find(|it| it.id == id)?.clone();
+    Some(Column {
+        not_null: false,
+        default: None,
+        identity: None,
+        missing: None,
+        generated: None,
+        domain: None,
+        ..column
+    })
+}
+
 /// A key of an index as a column of it.
 fn index_column(table: &Table, key: &KeyColumn) -> Option<Column> {
-    let Some(expression) = &key.expression else {
-        let column = table.columns.iter().find(|it| it.id == key.column)?.clone();
-        return Some(Column {
-            not_null: false,
-            default: None,
-            identity: None,
-            missing: None,
-            generated: None,
-            domain: None,
-            ..column
-        });
-    };
+    let Some(expression) = &key.expression else { return copied_column(table, key.column) };
     let named = parse_expression(&expression.sql).map(|expr| column_name(&expr)).ok();
     let name = named.filter(|name| name != "?column?").unwrap_or_else(|| "expr".to_owned());
     Some(Column {
@@ -338,7 +346,7 @@ fn push_column(
             (i32::from(column.ty.is_array()) + i32::from(matches!(column.ty, SqlType::MultiArray(_)))).into(),
         ),
         ("attbyval", (length > 0 && length <= 8).into()),
-        ("attalign", if length == 8 { "d" } else { "i" }.into()),
+        rows.if_wanted("attalign", || alignment(&column.ty)),
         ("attstorage", settings.storage(&column.ty)),
         ("attcompression", settings.compression()),
         ("attnotnull", column.not_null.into()),
@@ -354,6 +362,13 @@ fn push_column(
         ("attoptions", settings.parameters()),
         ("attcollation", if is_text { Collation::oid_of(column.collation.as_deref()) } else { 0 }.into()),
     ]);
+}
+
+/// `typalign` of a type. Rows are aligned as doubles are, and other user-defined types as integers.
+fn alignment(ty: &SqlType) -> &'static str {
+    let own = rows_with("pg_type", "oid", &oids::type_oid(ty).to_string()).next();
+    let own = own.and_then(|row| fixed().tables.get("pg_type")?.value(row, "typalign"));
+    if matches!(ty.leaf(), SqlType::Record(_)) { "d" } else { own.unwrap_or("i") }
 }
 
 /// The value of the rows that are older than a column, as the text of an array with one item.

@@ -176,6 +176,7 @@ fn type_names(context: &CatalogContext, oid: u32) -> (String, &str, String) {
 
 /// information_schema.check_constraints: checks, and the NOT NULLs that the standard takes for checks.
 pub(crate) fn check_constraints(context: &CatalogContext, rows: &mut Rows<'_>) {
+    super::types::domain_checks(context, rows);
     for table in Visibility::of(context).owned_tables(context, rows.selection()) {
         let schema = context.schema_name(table.schema);
         let mut push = |name: String, clause: String| {

@@ -3,7 +3,7 @@
 use super::{type_cells, type_names};
 use crate::context::CatalogContext;
 use crate::context::rows::{Cell, Rows};
-use crate::deparse::index_text::default_text;
+use crate::deparse::index_text::{condition_of_value, default_text};
 use crate::live_columns;
 use crate::privileges::Visibility;
 use quiver_base::SqlType;
@@ -71,6 +71,21 @@ pub(crate) fn domain_constraints(context: &CatalogContext, rows: &mut Rows<'_>) 
                 ("is_deferrable", "NO".into()),
                 ("initially_deferred", "NO".into()),
             ]));
+        }
+    }
+}
+
+/// The rows that domains have in `check_constraints`.
+pub(super) fn domain_checks(context: &CatalogContext, rows: &mut Rows<'_>) {
+    for it in owned_domains(context) {
+        for check in &it.checks {
+            let condition = condition_of_value(&check.sql, &it.base, false);
+            rows.push([
+                ("constraint_catalog", context.database.name.as_str().into()),
+                ("constraint_schema", context.schema_name(it.schema).into()),
+                ("constraint_name", check.name.as_str().into()),
+                ("check_clause", format!("({condition})").into()),
+            ]);
         }
     }
 }
