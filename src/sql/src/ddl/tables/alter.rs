@@ -35,19 +35,8 @@ pub(in crate::ddl) async fn alter_found(
     ctx.txn.delete_expired(found).await?;
     let mut maker = TableMaker::new(ctx, found.clone());
     maker.table.version = maker.table.version.max(1);
-    // As in PostgreSQL, what is dropped goes first, wherever it is written.
-    // Storage settings come last, so they see added columns and new types. So does OF.
     let mut ordered: Vec<&TableAction> = actions.iter().collect();
-    ordered.sort_by_key(|action| match action {
-        TableAction::DropConstraint { .. }
-        | TableAction::DropColumn { .. }
-        | TableAction::AlterColumn(
-            _,
-            ColumnAction::DropIdentity { .. } | ColumnAction::DropExpression { .. },
-        ) => 0,
-        TableAction::Storage(_) | TableAction::Of(_) => 2,
-        _ => 1,
-    });
+    ordered.sort_by_cached_key(|action| Pass::of(action, actions));
     for action in ordered {
         apply(ctx, &mut maker, action).await?;
     }
@@ -84,6 +73,41 @@ pub(in crate::ddl) async fn alter_found(
         verify_referrers(ctx, &table).await?;
     }
     done("ALTER TABLE")
+}
+
+/// As in PostgreSQL, the actions of a statement run by their kinds, and only within a kind in their written order.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Pass {
+    Drop,
+    /// DROP DEFAULT and DROP NOT NULL, which a dropped identity or key makes possible.
+    DropAttribute,
+    /// New columns and new types.
+    Columns,
+    SetNotNull,
+    Other,
+    /// Storage settings and OF, which see the columns as they end up.
+    Last,
+}
+
+impl Pass {
+    fn of(action: &TableAction, all: &[TableAction]) -> Pass {
+        use ColumnAction::{DropDefault, DropExpression, DropIdentity, DropNotNull, SetNotNull, SetType};
+        let is_added = |name: &Ident| {
+            all.iter().any(|it| matches!(it, TableAction::AddColumn { definition, .. } if folded(&definition.name) == folded(name)))
+        };
+        match action {
+            TableAction::DropConstraint { .. }
+            | TableAction::DropColumn { .. }
+            | TableAction::AlterColumn(_, DropIdentity { .. } | DropExpression { .. }) => Pass::Drop,
+            // PostgreSQL refuses `ADD c int DEFAULT 0, ALTER c DROP DEFAULT`, but released versions accept it.
+            TableAction::AlterColumn(name, DropDefault | DropNotNull) if is_added(name) => Pass::Columns,
+            TableAction::AlterColumn(_, DropDefault | DropNotNull) => Pass::DropAttribute,
+            TableAction::AddColumn { .. } | TableAction::AlterColumn(_, SetType { .. }) => Pass::Columns,
+            TableAction::AlterColumn(_, SetNotNull) => Pass::SetNotNull,
+            TableAction::Storage(_) | TableAction::Of(_) => Pass::Last,
+            _ => Pass::Other,
+        }
+    }
 }
 
 /// 55006 while checks or triggers of a table are left for the end of the transaction.

@@ -23,8 +23,10 @@ use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, Result, SqlState, SqlType};
 use quiver_catalog::{CatalogEdit, ConstraintKind, Index, IndexMethod, Table};
 use quiver_cluster::ConflictMode;
+use quiver_parser::folded;
 use quiver_pg_catalog::live_columns;
-use quiver_types::{CastContext, from_datafusion, without_modifier};
+use quiver_types::{CastContext, from_datafusion, is_text, without_modifier};
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 /// A column that gets other values.
@@ -104,6 +106,9 @@ pub(in crate::ddl) fn change_type(
         }
     }
     keep_types_of_constants(ctx, &mut maker.table, id);
+    if matches!(column.ty, SqlType::Varchar(_)) && !is_text(&new) {
+        keep_casts_to_text(&mut maker.table, &column)?;
+    }
     maker.table.columns[place].ty = new;
     retype_index_expressions(ctx, &mut maker.table, id)?;
     check_all_types(ctx, &maker.table)?;
@@ -144,6 +149,50 @@ fn keep_types_of_constants(ctx: &StatementContext<'_>, table: &mut Table, id: Co
             *sql = typed;
         }
     }
+}
+
+/// A check reads a `varchar` column as `text`, and goes on doing so when the column gets another type, such as an enum.
+fn keep_casts_to_text(table: &mut Table, column: &quiver_catalog::Column) -> Result<()> {
+    let is_column = |expr: &ast::Expr| match expr {
+        ast::Expr::Identifier(name) => folded(name) == column.name,
+        ast::Expr::CompoundIdentifier(path) => path.last().is_some_and(|name| folded(name) == column.name),
+        _ => false,
+    };
+    for constraint in &mut table.constraints {
+        let ConstraintKind::Check { sql, columns, .. } = &mut constraint.kind else { continue };
+        if !columns.contains(&column.id) {
+            continue;
+        }
+        let mut tree = quiver_parser::parse_expression(sql)?;
+        // Operands are visited first, so a cast that the check has already finds the new one below it, and removes it.
+        let _ = ast::visit_expressions_mut(&mut tree, |expr| {
+            match expr {
+                ast::Expr::Cast { expr: operand, .. }
+                | ast::Expr::IsNull(operand)
+                | ast::Expr::IsNotNull(operand) => {
+                    if let ast::Expr::Cast { expr: inner, data_type: DataType::Text, .. } = &**operand
+                        && is_column(inner)
+                    {
+                        *operand = inner.clone();
+                    }
+                }
+                _ if is_column(expr) => {
+                    let (kind, operand) = (ast::CastKind::DoubleColon, Box::new(expr.clone()));
+                    *expr = ast::Expr::Cast {
+                        kind,
+                        expr: operand,
+                        data_type: DataType::Text,
+                        array: false,
+                        format: None,
+                    };
+                }
+                _ => {}
+            }
+            ControlFlow::<()>::Continue(())
+        });
+        *sql = quiver_parser::text_of(&tree);
+    }
+    Ok(())
 }
 
 /// Checks the expressions of indexes over a column that has a new type, and gives them the types that they now have.
@@ -243,9 +292,9 @@ fn check_default(ctx: &StatementContext<'_>, column: &quiver_catalog::Column, to
     let expr =
         binder.expression(&quiver_parser::parse_expression(&default.sql)?, &schema, Clause::Default)?;
     let from = binder.type_of(&expr, &schema)?;
-    // Its value had the column's type before it is cast.
+    // A string without a type has been read as a value of the column's type.
     let old = if from == SqlType::Unknown { &column.ty } else { &from };
-    if can_assign(old, to) && can_assign(&column.ty, to) {
+    if can_assign(old, to) {
         return Ok(());
     }
     Err(Error::new(
