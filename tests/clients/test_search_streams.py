@@ -229,6 +229,21 @@ def test_a_volatile_filter_runs_once_for_each_row_that_is_needed(db):
     assert len(ids(db, f"SELECT id FROM chunks WHERE random() < 0 OR id % 1000 = 0 ORDER BY {near(2)} LIMIT 9")) == 6
 
 
+@pytest.mark.parametrize(("passes", "count"), [("% 3 = 0", 5), ("% 2000 = 0", 3)])
+def test_a_volatile_filter_beside_a_join_sees_each_row_once(db, passes, count):
+    with db.transaction(force_rollback=True):
+        db.execute("CREATE TABLE seen (id int PRIMARY KEY)")
+        db.execute(
+            "CREATE FUNCTION noted(id int) RETURNS int LANGUAGE plpgsql AS "
+            "'BEGIN INSERT INTO seen VALUES (id); RETURN id; END'"
+        )
+        sql = f"SELECT c.id FROM chunks c JOIN docs d ON d.id = doc WHERE noted(c.id) {passes} ORDER BY {near(2)} LIMIT 5"
+        assert "No index searches" not in plan(db, sql)
+        assert len(set(ids(db, sql))) == count
+        # Only a filter that leaves fewer rows than the limit has to see them all.
+        assert (ids(db, "SELECT count(*) FROM seen") == [ROWS]) == (count < 5)
+
+
 @pytest.mark.parametrize(
     "sql",
     [

@@ -19,7 +19,7 @@ use super::shards::Wanted;
 use super::words::WeightedWords;
 use super::{Goal, Pipeline, SearchExec};
 use crate::index_plans::first_rows::windows_of;
-use crate::operators::rounds::{Round, Step, TopKRoundsExec, has_volatile};
+use crate::operators::rounds::{Resumable, Round, Step, TopKRoundsExec, has_volatile};
 use crate::plan_nodes::{Expression, Plan};
 use datafusion::common::JoinType;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
@@ -115,14 +115,17 @@ pub(super) fn searched(plan: &Plan, key: &Expression, goal: Goal) -> Result<Opti
     }
     let best = |Branch { all, first, candidates, resumption, fallback_rows }| {
         let complete = first.unwrap_or(all);
-        let rounds = Option::zip(candidates, fallback_rows).filter(|(plan, _)| !has_volatile(plan));
+        let is_volatile = candidates.as_ref().is_some_and(has_volatile);
+        // A volatile function may see each row only once, so its rounds must be incremental, and go on to the table's last row.
+        let is_incremental = resumption.as_deref().is_some_and(Resumption::is_incremental);
+        let rounds = Option::zip(candidates, fallback_rows).filter(|_| is_incremental || !is_volatile);
         let plan = match rounds {
             Some((candidates, rows)) => {
                 let limit = (rows / ROWS_PER_CANDIDATE).max(CANDIDATES_MIN).max(page.saturating_mul(16));
                 let rounds = TopKRoundsExec::new(
                     [candidates, complete],
                     k,
-                    limit.min(CANDIDATES_MAX),
+                    if is_volatile { usize::MAX } else { limit.min(CANDIDATES_MAX) },
                     widened,
                     crate::spill::execute,
                 );
@@ -186,7 +189,12 @@ impl Grouped<'_> {
 impl Step<'_> {
     /// A branch of the input with this operator on top.
     fn above(&self, mut branch: Branch, goal: Goal, may_copy: bool) -> Result<Branch> {
-        if self.plan.children().get(1 - self.side).is_some_and(|other| may_choose_rows(other)) {
+        if self
+            .plan
+            .children()
+            .get(1 - self.side)
+            .is_some_and(|other| may_choose_rows(other) || has_volatile(other))
+        {
             branch.resumption.iter().for_each(|search| search.repeat_earlier_rows());
         }
         if !self.keeps_rows {

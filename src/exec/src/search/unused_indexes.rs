@@ -5,7 +5,7 @@ use super::fusion::computes_fusion;
 use super::pattern::{NearestOrder, is_constant, under_order};
 use crate::expressions::distances::is_distance_function;
 use crate::index_plans::first_rows::windows_of;
-use crate::operators::rounds::{Step, has_volatile};
+use crate::operators::rounds::{Step, TopKRoundsExec, has_volatile};
 use crate::plan_nodes::{Expression, Plan, Role, role};
 use crate::scan::CollectionScanExec;
 use crate::spill::join::SpillingJoinExec;
@@ -22,14 +22,17 @@ use std::sync::Arc;
 /// Returns a line for each search in a plan that uses no index, although its table has one.
 pub fn unused_indexes(plan: &Plan) -> Vec<String> {
     let mut lines = Vec::new();
-    // The closure never fails.
-    let _ = plan.apply(|node| {
-        let of_others = || node.downcast_ref().map_or_else(|| why_all_rows(node), why_sorted);
-        let line = node.downcast_ref().map_or_else(of_others, SearchExec::why_exact);
-        lines.extend(line.filter(|line| !lines.contains(line)));
-        Ok(TreeNodeRecursion::Continue)
-    });
+    collect_lines(plan, &mut lines);
     lines
+}
+
+fn collect_lines(node: &Plan, lines: &mut Vec<String>) {
+    let of_others = || node.downcast_ref().map_or_else(|| why_all_rows(node), why_sorted);
+    let line = node.downcast_ref().map_or_else(of_others, SearchExec::why_exact);
+    lines.extend(line.filter(|line| !lines.contains(line)));
+    // The second input of rounds runs only if the first one has not found enough rows.
+    let inputs = if node.is::<TopKRoundsExec>() { 1 } else { usize::MAX };
+    node.children().into_iter().take(inputs).for_each(|input| collect_lines(input, lines));
 }
 
 pub(super) fn unused(table: &Table, reason: &str) -> String {

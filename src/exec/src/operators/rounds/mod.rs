@@ -230,8 +230,11 @@ impl TopKRoundsExec {
     fn next(&self, found: usize, previous: usize) -> Result<Option<(Plan, usize)>> {
         // A later page first does what the first page did. If that has come from candidates, so must this one, because the complete
         // plan may find a row that they have missed.
-        let (wanted, limit) =
-            if found < self.page { (self.page, self.limit) } else { (self.k, PAGED_CANDIDATES_MAX) };
+        let (wanted, limit) = if found < self.page {
+            (self.page, self.limit)
+        } else {
+            (self.k, self.limit.max(PAGED_CANDIDATES_MAX))
+        };
         let candidates = next_round(wanted, found, previous);
         if candidates > limit {
             return Ok(None);
