@@ -18,7 +18,6 @@ use datafusion::physical_plan::memory::LazyMemoryExec;
 use datafusion::physical_plan::placeholder_row::PlaceholderRowExec;
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::repartition::RepartitionExec;
-use datafusion::physical_plan::scalar_subquery::ScalarSubqueryExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
 use datafusion::physical_plan::union::UnionExec;
@@ -35,6 +34,8 @@ pub(crate) type Expression = Arc<dyn PhysicalExpr>;
 /// The names of two nodes of `effects`, in logical and in physical plans, by which the modules below it know them.
 pub(crate) const LOCK_ROWS: &str = "LockRows";
 pub(crate) const SHARED_QUERY: &str = "SharedQuery";
+/// The name of the operator that runs scalar subqueries, which is also that of DataFusion's.
+pub(crate) const SCALAR_SUBQUERIES: &str = "ScalarSubqueryExec";
 /// The names of the operators of `spill`.
 pub(crate) const SPILLING_AGGREGATE: &str = "SpillingAggregateExec";
 pub(crate) const SPILLING_JOIN: &str = "SpillingJoinExec";
@@ -100,7 +101,7 @@ impl Node {
             SMALL_BATCHES => Node { is_reusable: false, ..plain(Role::Passes) },
             SPILLING_JOIN => Node { is_reusable: false, ..plain(Role::Joins) },
             SPILLING_AGGREGATE | SPILLING_WINDOW => Node { is_reusable: false, ..plain(Role::Other) },
-            LOCK_ROWS | SHARED_QUERY | "RowByRowExec" => plain(Role::Other),
+            LOCK_ROWS | SHARED_QUERY | SCALAR_SUBQUERIES | "RowByRowExec" => plain(Role::Other),
             "LateralApplyExec" | "RecursionExec" => {
                 Node { is_reusable: true, runs_first_input_once: true, ..unknown }
             }
@@ -151,7 +152,7 @@ pub(crate) fn is_transparent(plan: &Plan) -> bool {
 }
 
 /// DataFusion's operators. The inline executor asks for each operator that it runs, so this is a table and not a chain of downcasts.
-static ROLES: [(TypeId, Role); 21] = [
+static ROLES: [(TypeId, Role); 20] = [
     (TypeId::of::<ProjectionExec>(), Role::Projects),
     (TypeId::of::<CooperativeExec>(), Role::Passes),
     (TypeId::of::<CoalescePartitionsExec>(), Role::Moves),
@@ -171,7 +172,6 @@ static ROLES: [(TypeId, Role); 21] = [
     (TypeId::of::<WindowAggExec>(), Role::Other),
     (TypeId::of::<BoundedWindowAggExec>(), Role::Other),
     (TypeId::of::<UnnestExec>(), Role::Other),
-    (TypeId::of::<ScalarSubqueryExec>(), Role::Other),
     (TypeId::of::<LazyMemoryExec>(), Role::Other),
 ];
 

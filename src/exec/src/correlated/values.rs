@@ -144,9 +144,7 @@ impl Wider {
     fn value(&mut self, subquery: &Subquery, when: Option<&Expr>) -> Result<Expr> {
         let plan = &subquery.subquery;
         let prefix = format!("__row{}", self.plan.schema().fields().len());
-        // A join looks at all rows, those included that a CASE keeps from the subquery.
-        let may_join = when.is_none() || !may_fail_on_outer(plan)?;
-        if may_join
+        if may_join(plan, when)?
             && let Some((joined, mut values)) = only_value(&self.plan, plan, &prefix)?
             && !values.is_empty()
         {
@@ -163,7 +161,9 @@ impl Wider {
 
     fn existence(&mut self, exists: &Exists, when: Option<&Expr>) -> Result<Expr> {
         let plan = &exists.subquery.subquery;
-        let found = match semi::marked(&self.plan, plan, &self.next_name())? {
+        let joined =
+            if may_join(plan, when)? { semi::marked(&self.plan, plan, &self.next_name())? } else { None };
+        let found = match joined {
             Some(wider) => {
                 let mark = Expr::Column(Column::new_unqualified(self.next_name()));
                 self.plan = wider;
@@ -181,6 +181,11 @@ impl Wider {
         self.plan = LateralApply::of_value(outer, subquery, exists, when, &name)?;
         Ok(Expr::Column(Column::new_unqualified(name)))
     }
+}
+
+/// A join looks at all rows, including those that a condition `when` keeps from the subquery.
+fn may_join(subquery: &LogicalPlan, when: Option<&Expr>) -> Result<bool> {
+    Ok(when.is_none() || !may_fail_on_outer(subquery)?)
 }
 
 /// Whether a subquery works something out of the outer row that fails on ordinary values.

@@ -117,9 +117,10 @@ pub(crate) fn with_values(expr: Arc<dyn PhysicalExpr>) -> Result<Arc<dyn Physica
         if !expr.is::<ScalarSubqueryExpr>() {
             return Ok(Transformed::no(expr));
         }
-        match expr.evaluate(&nothing)? {
-            ColumnarValue::Scalar(value) => Ok(Transformed::yes(lit(value))),
-            ColumnarValue::Array(_) => Ok(Transformed::no(expr)),
+        match expr.evaluate(&nothing) {
+            Ok(ColumnarValue::Scalar(value)) => Ok(Transformed::yes(lit(value))),
+            // A subquery that has failed raises its error only where a row needs its value.
+            Ok(ColumnarValue::Array(_)) | Err(_) => Ok(Transformed::no(expr)),
         }
     })?;
     Ok(resolved.data)

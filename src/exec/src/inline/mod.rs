@@ -12,6 +12,7 @@ use crate::joins::index_join::OpenLoops;
 use crate::operators::apply::LateralApplyExec;
 use crate::operators::found_rows::in_memory;
 use crate::operators::rounds::TopKRoundsExec;
+use crate::operators::subqueries::{SubqueriesExec, is_deferrable};
 use crate::operators::work_table::WorkTableExec;
 use crate::plan_nodes::{Plan, Role, role};
 use crate::scalar::one_row::projected;
@@ -34,14 +35,13 @@ use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::limit::{GlobalLimitExec, LocalLimitExec};
 use datafusion::physical_plan::memory::LazyMemoryExec;
 use datafusion::physical_plan::projection::ProjectionExec;
-use datafusion::physical_plan::scalar_subquery::ScalarSubqueryExec;
 use datafusion::physical_plan::sorts::sort::{SortExec, sort_batch};
 use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
 use datafusion::physical_plan::unnest::UnnestExec;
 use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties, replace_children_if_necessary};
 use futures::{FutureExt, StreamExt};
 use quiver_base::{batch_bytes, check_interrupts};
-use quiver_types::to_datafusion;
+use quiver_types::{from_datafusion, to_datafusion};
 use std::borrow::Cow;
 use std::sync::Arc;
 
@@ -173,7 +173,7 @@ fn of_other(plan: &Plan, run: &Run<'_>) -> Result<Option<Vec<RecordBatch>>> {
     if let Some(scan) = plan.downcast_ref::<SystemScanExec>() {
         return scan.rows_inline(context);
     }
-    let Some(with_values) = plan.downcast_ref::<ScalarSubqueryExec>() else {
+    let Some(with_values) = plan.downcast_ref::<SubqueriesExec>().map(|it| &it.parts) else {
         return Ok((run.others)(plan, run));
     };
     // Those of the run before.
@@ -334,7 +334,12 @@ fn limited(mut rows: Vec<RecordBatch>, mut skip: usize, fetch: Option<usize>) ->
 
 /// What a scalar subquery gives; NULL if it finds no row.
 fn value(plan: &Arc<dyn ExecutionPlan>, run: &Run<'_>) -> Result<Option<ScalarValue>> {
-    let Some(batches) = rows(plan, run)? else { return Ok(None) };
+    let batches = match rows(plan, run).map_err(from_datafusion) {
+        Ok(Some(batches)) => batches,
+        Err(error) if !is_deferrable(&error) => return Err(to_datafusion(error)),
+        // The operator raises such an error only if the value is needed.
+        Ok(None) | Err(_) => return Ok(None),
+    };
     let mut found = batches.iter().filter(|batch| batch.num_rows() > 0);
     match (found.next(), found.next()) {
         (None, _) => ScalarValue::try_from(plan.schema().field(0).data_type()).map(Some),

@@ -5,4 +5,5 @@ pub(crate) mod apply;
 pub(crate) mod cancel;
 pub(crate) mod found_rows;
 pub(crate) mod rounds;
+pub(crate) mod subqueries;
 pub(crate) mod work_table;

@@ -16,6 +16,7 @@ use crate::joins::sorts::SortsAboveJoins;
 use crate::logical_passes::distinct_counts::DistinctCounts;
 use crate::operators::append::UnionsInOrder;
 use crate::operators::cancel::Stops;
+use crate::operators::subqueries::SubqueryErrorsOnDemand;
 use crate::optimizer::constant_row::ConstantsBesideRows;
 use crate::optimizer::top_k_pushdown::PushDownTopK;
 use crate::optimizer::volatile_after_sort::SortsBeforeVolatile;
@@ -167,6 +168,7 @@ pub(crate) fn physical(set: RuleSet, memory_limit_bytes: usize) -> Vec<Physical>
         (Basic, Arc::new(KeepItemLabels)),
         (Basic, Arc::new(Stops)),
         (All, Arc::new(IndexJoins)),
+        (Basic, Arc::new(SubqueryErrorsOnDemand)),
     ];
     set.choose(rules)
 }

@@ -11,6 +11,7 @@ mod reusable;
 pub(crate) mod shared;
 mod slots;
 
+use crate::operators::subqueries::SubqueriesExec;
 use crate::plan_nodes::{Expression, Node, Plan, Role, role};
 use generic::{Execution, Scanned};
 pub use generic::{GenericPlan, Rows};
@@ -48,7 +49,6 @@ use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::replace_children_if_necessary;
-use datafusion::physical_plan::scalar_subquery::ScalarSubqueryExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use futures::StreamExt;
@@ -166,9 +166,7 @@ impl Engine {
 /// Whether a plan for larger tables could have other operators in place of this one.
 fn depends_on_sizes(node: &Plan) -> bool {
     let has_distinct = |it: &AggregateExec| it.aggr_expr().iter().any(|call| call.is_distinct());
-    role(node) == Role::Joins
-        || node.is::<ScalarSubqueryExec>()
-        || node.downcast_ref().is_some_and(has_distinct)
+    role(node) == Role::Joins || node.is::<SubqueriesExec>() || node.downcast_ref().is_some_and(has_distinct)
 }
 
 /// Whether an analysed query has a part that cannot serve several executions.

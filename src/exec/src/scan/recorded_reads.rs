@@ -57,7 +57,9 @@ fn lasting(condition: &Expression, schema: &Schema) -> Vec<Expression> {
         } else if let Ok(Some(inner)) = inlined(&part) {
             left.push(inner);
         } else {
-            kept.extend(with_constants(part).filter(|it| is_lasting(it, schema)));
+            // A subquery that has failed has left no value.
+            let is_known = |it: &Expression| Unknowns::of(it).is_ok_and(|unknowns| !unknowns.any());
+            kept.extend(with_constants(part).filter(|it| is_known(it) && is_lasting(it, schema)));
         }
     }
     kept

@@ -6,7 +6,7 @@ use super::tie_breakers::{RepeatedSorts, with_total_order};
 use super::{Goal, SearchExec, branches, fusion, words};
 use crate::expressions::columns::{outputs_of, substitute};
 use crate::index_plans::first_rows::{rank_bound, windows_of};
-use crate::plan_nodes::{Expression, Plan};
+use crate::plan_nodes::{Expression, Plan, SCALAR_SUBQUERIES};
 use arrow::compute::SortOptions;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
@@ -63,7 +63,7 @@ impl Demand {
             Some(limit) => Demand { skip: limit.skip(), fetch: limit.fetch(), is_limited: true, ..self },
             None if plan.is::<ProjectionExec>() || plan.name() == "OutputRequirementExec" => self,
             // Its other inputs are subqueries, whose sorts have no more use for a search than any other.
-            None if plan.name() == "ScalarSubqueryExec" => Demand { is_limited: false, ..self },
+            None if plan.name() == SCALAR_SUBQUERIES => Demand { is_limited: false, ..self },
             None => Demand { is_limited: false, is_result: false, ..self },
         }
     }
