@@ -60,6 +60,10 @@ PAGED = {
     "filtered": "SELECT id FROM chunks WHERE body NOT LIKE 'w3 %' ORDER BY {near}",
     "volatile filter": "SELECT id FROM chunks WHERE is_odd(id) ORDER BY {near}",
     "joined": "SELECT c.id FROM chunks c JOIN docs d ON d.id = doc WHERE name NOT LIKE '%1' ORDER BY {near}",
+    "joined with a volatile filter": "SELECT c.id FROM chunks c JOIN docs d ON d.id = doc "
+    "WHERE is_odd(c.id) AND name NOT LIKE '%1' ORDER BY {near}",
+    "ordered by a subquery": "SELECT c.id FROM (SELECT id, doc FROM chunks ORDER BY {near}) c "
+    "JOIN docs d ON d.id = doc WHERE name NOT LIKE '%1'",
     "grouped": "SELECT doc FROM chunks GROUP BY doc ORDER BY min({near})",
     "distinct": "SELECT DISTINCT id, {near} FROM chunks ORDER BY 2",
     "selectively joined": "SELECT c.id FROM chunks c JOIN docs d ON d.id = doc WHERE name LIKE '%1' ORDER BY {near}",

@@ -4,6 +4,7 @@ pub(super) mod ctes;
 pub(super) mod from;
 mod from_functions;
 pub(super) mod grouping;
+mod inherited_order;
 mod input_order;
 mod joins;
 pub(super) mod limits;

@@ -1,5 +1,6 @@
 //! FROM clauses: which relations there are, by which names, and what each of them may refer to.
 
+use super::inherited_order::with_sort_kept;
 use crate::bind::analyzer::{AnalyzedQuery, Analyzer, Untyped};
 use crate::bind::build::{alias, join, one_row, subquery};
 use crate::bind::clause::Clause;
@@ -212,7 +213,9 @@ impl Analyzer<'_> {
         self.scope.barred.clear();
         // The engine knows the right side of a lateral join by this node.
         if has_left_side && !before.is_barred && !rows.plan.all_out_ref_exprs().is_empty() {
-            rows.plan = LogicalPlan::Subquery(subquery(rows.plan));
+            // The order decides which rows a LIMIT returns.
+            let plan = if self.scope.locked.has_limit { with_sort_kept(rows.plan) } else { rows.plan };
+            rows.plan = LogicalPlan::Subquery(subquery(plan));
         }
         Ok(rows)
     }

@@ -2,6 +2,7 @@
 //! windows, set-returning functions, the output columns, DISTINCT, ORDER BY. A query that locks rows sorts them, locks them, and then
 //! computes its output columns.
 
+use super::inherited_order::inherited_order;
 use super::scores::{is_distance_over_join, lift_scores};
 use super::set_operations::distinct;
 use super::set_returning::{has_set, lift_sets, lift_sets_in_order};
@@ -114,6 +115,10 @@ impl Analyzer<'_> {
             && !is_distinct
             && distinct_keys == 0
             && !order.iter().any(|key| has_set(&targets.exprs[key.target]));
+        let is_plain = !(self.scope.has.windows || self.scope.has.sets) && self.scope.locked_scans.is_empty();
+        if sorts_its_input && is_plain && !is_ordered && select.qualify.is_none() {
+            (plan, order) = inherited_order(plan, &mut targets, self.scope.locked.has_limit)?;
+        }
         if !sorts_its_input {
             plan = self.locked(plan, false);
         }

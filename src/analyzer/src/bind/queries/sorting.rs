@@ -34,6 +34,11 @@ impl SortKey {
         SortKey { target, asc: true, nulls_first: false, collation: Derivation::Default }
     }
 
+    /// A key in the direction of another one, whose values have been brought into their collation already.
+    pub(super) fn like(key: &Sort, target: usize) -> SortKey {
+        SortKey { asc: key.asc, nulls_first: key.nulls_first, ..SortKey::ascending(target) }
+    }
+
     pub(super) fn sort(&self, expr: Expr) -> Result<Sort> {
         self.collation.check_conflict()?;
         Ok(self.collation.key(expr)?.sort(self.asc, self.nulls_first))

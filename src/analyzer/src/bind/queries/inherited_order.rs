@@ -1,0 +1,108 @@
+//! A query without ORDER BY returns the rows of a sorted subquery in that order, also if it joins them.
+//!
+//! SQL does not promise this, but PostgreSQL's plans usually give it, and programs rely on it: they join the result of a search with
+//! other tables, or put a LIMIT around a function that ends with ORDER BY. The engine reorders rows in joins and drops the sort below
+//! them. The subquery's keys are therefore carried up as hidden columns, and the outer query sorts by them.
+
+use super::sorting::SortKey;
+use super::targets::Targets;
+use crate::bind::build::{alias, columns, filter, has_subquery, join, project};
+use datafusion::logical_expr::expr::Sort;
+use datafusion::logical_expr::{Expr, JoinType, Limit, LogicalPlan};
+use quiver_base::Result;
+use std::sync::Arc;
+
+/// Begins the names of the hidden columns. No name in a statement is this long.
+const KEY: &str = "value by which the subquery that the row comes from is sorted, at position";
+
+/// A plan with a hidden column for each key of the sorted subquery in it.
+struct Carried {
+    plan: LogicalPlan,
+    /// The subquery's keys, for their directions.
+    keys: Vec<Sort>,
+    /// Whether the rows pass an operator that may reorder them.
+    may_reorder: bool,
+}
+
+/// The rows of FROM and WHERE, and the order that they inherit if the engine would not keep it by itself. Its keys are added to `targets`.
+pub(super) fn inherited_order(
+    rows: LogicalPlan,
+    targets: &mut Targets,
+    has_limit: bool,
+) -> Result<(LogicalPlan, Vec<SortKey>)> {
+    // The filter of a correlated subquery becomes a join too.
+    let is_correlated = || matches!(&rows, LogicalPlan::Filter(it) if it.predicate.contains_outer());
+    let is_needed = |it: &Carried| {
+        it.may_reorder || targets.exprs.iter().any(has_subquery) || has_limit && is_correlated()
+    };
+    let Some(Carried { plan, keys, .. }) = carried(&rows, false)?.filter(is_needed) else {
+        return Ok((rows, Vec::new()));
+    };
+    let order =
+        keys.iter().zip(targets.exprs.len()..).map(|(key, target)| SortKey::like(key, target)).collect();
+    targets.exprs.extend(key_columns(&plan));
+    Ok((plan, order))
+}
+
+/// Keeps the sort of a lateral subquery, which the engine drops if it can run the subquery as a join. It cannot if there is a LIMIT.
+pub(super) fn with_sort_kept(plan: LogicalPlan) -> LogicalPlan {
+    fn is_sorted(plan: &LogicalPlan) -> bool {
+        match plan {
+            LogicalPlan::Projection(list) => is_sorted(&list.input),
+            other => matches!(other, LogicalPlan::Sort(_)),
+        }
+    }
+    match is_sorted(&plan) {
+        true => LogicalPlan::Limit(Limit { skip: None, fetch: None, input: Arc::new(plan) }),
+        false => plan,
+    }
+}
+
+fn key_columns(plan: &LogicalPlan) -> impl Iterator<Item = Expr> {
+    plan.schema().iter().filter(|(_, field)| field.name().starts_with(KEY)).map(Expr::from)
+}
+
+/// Follows the rows of a plan down to the first sort whose order they can have. `is_limited`: a LIMIT above chooses among them.
+fn carried(plan: &LogicalPlan, is_limited: bool) -> Result<Option<Carried>> {
+    let over = |input: &LogicalPlan, may_reorder: bool, node: &dyn Fn(LogicalPlan) -> Result<LogicalPlan>| {
+        let is_limited = is_limited || matches!(plan, LogicalPlan::Limit(_));
+        let Some(below) = carried(input, is_limited)? else { return Ok(None) };
+        Ok(Some(Carried { plan: node(below.plan)?, may_reorder: may_reorder || below.may_reorder, ..below }))
+    };
+    match plan {
+        LogicalPlan::Sort(sort) => {
+            let rows = if is_limited || sort.fetch.is_some() { plan } else { &sort.input };
+            let keys =
+                sort.expr.iter().enumerate().map(|(at, key)| key.expr.clone().alias(format!("{KEY} {at}")));
+            let plan = project(rows.clone(), columns(rows).into_iter().chain(keys).collect())?;
+            Ok(Some(Carried { plan, keys: sort.expr.clone(), may_reorder: false }))
+        }
+        LogicalPlan::Limit(limit) => over(&limit.input, false, &|input| {
+            Ok(LogicalPlan::Limit(Limit { input: Arc::new(input), ..limit.clone() }))
+        }),
+        LogicalPlan::SubqueryAlias(it) => over(&it.input, false, &|input| alias(input, it.alias.clone())),
+        LogicalPlan::Filter(it) => {
+            over(&it.input, has_subquery(&it.predicate), &|input| filter(input, it.predicate.clone()))
+        }
+        LogicalPlan::Projection(list) => over(&list.input, list.expr.iter().any(has_subquery), &|input| {
+            let outputs = list.expr.iter().cloned().chain(key_columns(&input)).collect();
+            project(input, outputs)
+        }),
+        LogicalPlan::Join(it) if it.on.is_empty() => {
+            let joined = |left, right| join(left, it.join_type, right, it.filter.clone());
+            let by_left = match it.join_type {
+                JoinType::Inner | JoinType::Left => {
+                    over(&it.left, true, &|left| joined(left, (*it.right).clone()))?
+                }
+                _ => None,
+            };
+            match (by_left, it.join_type) {
+                (None, JoinType::Inner | JoinType::Right) => {
+                    over(&it.right, true, &|right| joined((*it.left).clone(), right))
+                }
+                (found, _) => Ok(found),
+            }
+        }
+        _ => Ok(None),
+    }
+}
