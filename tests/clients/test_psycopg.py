@@ -530,3 +530,13 @@ def test_upsert_and_returning(connection):
     assert (nothing.rowcount, nothing.statusmessage) == (0, "INSERT 0 0")
     updated = connection.execute("UPDATE t SET n = n * 10 WHERE id = %s RETURNING n", [1])
     assert updated.fetchall() == [(10,)]
+
+
+@pytest.mark.parametrize("prepare", [False, True])
+@pytest.mark.parametrize("form", ["CREATE TABLE made AS SELECT {} {}", "SELECT {} INTO made {}"])
+def test_a_table_is_made_from_a_query_with_parameters(connection, form, prepare):
+    statement = form.format("g + %s AS n, %s AS label", "FROM generate_series(1, 9) g WHERE g > %s ORDER BY g LIMIT %s")
+    for step, label in [(10, "it's"), (20, None)]:
+        assert connection.execute(statement, [step, label, 3, 2], prepare=prepare).rowcount == 2
+        assert connection.execute("SELECT * FROM made ORDER BY n").fetchall() == [(step + 4, label), (step + 5, label)]
+        connection.execute("DROP TABLE made")

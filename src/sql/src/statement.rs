@@ -10,6 +10,7 @@ mod historical;
 mod long_lists;
 mod modifying_cte;
 mod plan_line;
+mod table_parameters;
 mod validity;
 mod with;
 mod writing;
@@ -306,7 +307,7 @@ pub(crate) async fn analyze(
             Box::pin(historical::analyze(ctx, parsed.clone(), query, declared)).await
         }
         _ => {
-            let params = declared.iter().map(|ty| ty.clone().unwrap_or(SqlType::Text)).collect();
+            let params = table_parameters::types(ctx, &parsed, declared)?;
             let columns = match &parsed.statement {
                 Statement::Backup(command) => backup::columns(command),
                 Statement::ExplainUtility(options, _) => Some(explain::options(options)?.0.schema()),
@@ -439,7 +440,11 @@ pub(crate) async fn execute(
         }
         Statement::Ddl(_) | Statement::Admin(_) => {
             Box::pin(ddl::begin_truncate(ctx, &analyzed.parsed.statement)).await?;
-            let outcome = Box::pin(change_catalog(ctx, &analyzed.parsed.statement)).await?;
+            let own = table_parameters::variables(&analyzed.parsed, params, &analyzed.params)?;
+            let around = own.map(|own| ctx.variables.replace(own));
+            let outcome = Box::pin(change_catalog(ctx, &analyzed.parsed.statement)).await;
+            around.into_iter().for_each(|around| ctx.variables = around);
+            let outcome = outcome?;
             Box::pin(dml::settle(ctx)).await?;
             audit::change(ctx, &analyzed.parsed, &outcome);
             Ok(outcome)
