@@ -16,6 +16,9 @@ use quiver_base::{Error, Result, SqlState};
 /// The number of a variable. The predefined variables come first, and FOUND follows them.
 pub type Slot = usize;
 
+/// The function by which a fragment assigns to a part of a value. `f((x)[1].a, 9)` is `x` with 9 in that place.
+pub const ASSIGN_PART: &str = "assignment to a part of a variable";
+
 /// A parsed body.
 #[derive(Debug, Default)]
 pub struct Program {
@@ -29,6 +32,8 @@ pub struct Program {
     /// The variables that are declared CONSTANT, and those declared NOT NULL.
     pub constants: Vec<Slot>,
     pub not_null: Vec<Slot>,
+    /// The aliases of `$0`, which have the type of the result.
+    pub results: Vec<Slot>,
     /// The variables of type `refcursor`.
     pub cursors: Vec<Slot>,
     /// The variables that are declared with COLLATE.
@@ -165,7 +170,8 @@ pub enum Action {
     Block(Block),
     Assign {
         target: Target,
-        subscript: Option<Sql>,
+        /// A single subscript, and the target's whole new value for the case that it is no array.
+        subscript: Option<(Sql, Sql)>,
         value: Sql,
     },
     /// IF and CASE. The conditions of a simple CASE read its operand from a variable.

@@ -34,6 +34,11 @@ impl Analyzer<'_> {
         self.query_with_order(query, &[], untyped)
     }
 
+    /// The number of columns of a subquery.
+    pub fn width_of(&mut self, query: &Query) -> Result<usize> {
+        Ok(self.query(query, Untyped::AsText)?.names.len())
+    }
+
     /// `outer_order` is an ORDER BY behind the query's parentheses: `(SELECT …) ORDER BY …` is one query.
     fn query_with_order(
         &mut self,

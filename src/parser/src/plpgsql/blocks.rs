@@ -5,6 +5,7 @@ use super::{Action, Block, Conflict, Declaration, Handler, Iteration, Step};
 use crate::cursor::Kind;
 use crate::ddl::TypeReference;
 use crate::{folded, idents};
+use datafusion::sql::sqlparser::ast::Ident;
 use quiver_base::{Error, Result, SqlState, check_interrupts};
 use std::collections::HashSet;
 
@@ -113,12 +114,23 @@ impl Reader<'_> {
     /// The rest of a declaration. An alias declares no variable.
     fn declaration(&mut self, name: &str) -> Result<Option<Declaration>> {
         if self.cursor.take("alias for") {
-            let slot = self.target()?.slot;
-            self.name(name, slot, None);
+            match self.path()? {
+                path if path == ["$0"] => {
+                    let slot = self.declare(name, None);
+                    self.program.results.push(slot);
+                }
+                path => self.name(name, self.variable_named(&path)?.slot, None),
+            }
             return Ok(None);
         }
         let is_cursor = self.cursor.is_any(&["refcursor", "constant refcursor"]);
-        let (is_constant, ty) = (self.cursor.take("constant"), self.cursor.type_reference()?);
+        let is_constant = self.cursor.take("constant");
+        let ty = match self.cursor.take_kind(Kind::Parameter) {
+            Some(number) => {
+                self.cursor.expect("% type").map(|()| TypeReference::Of(vec![Ident::new(number)].into()))?
+            }
+            None => self.cursor.type_reference()?,
+        };
         let collation = self.cursor.clause("collate", |cursor| cursor.object_name())?;
         let path: Vec<String> = match &ty {
             TypeReference::Of(path) => idents(path).iter().map(folded).collect(),

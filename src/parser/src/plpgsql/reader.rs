@@ -142,11 +142,18 @@ impl<'a> Reader<'a> {
 
     pub(super) fn target(&mut self) -> Result<Target> {
         let path = self.path()?;
-        match self.program.resolve(self.scope, &path) {
-            Some((it, rest @ ([] | [_]))) => {
-                self.program.check_assignable(it.slot)?;
-                Ok(Target { slot: it.slot, field: rest.first().cloned() })
-            }
+        self.target_named(&path)
+    }
+
+    /// The variable or the field that a path names, which must not be a constant.
+    pub(super) fn target_named(&self, path: &[String]) -> Result<Target> {
+        let target = self.variable_named(path)?;
+        self.program.check_assignable(target.slot).map(|()| target)
+    }
+
+    pub(super) fn variable_named(&self, path: &[String]) -> Result<Target> {
+        match self.program.resolve(self.scope, path) {
+            Some((it, rest @ ([] | [_]))) => Ok(Target { slot: it.slot, field: rest.first().cloned() }),
             _ => invalid(format!("\"{}\" is not a known variable", path.join("."))),
         }
     }

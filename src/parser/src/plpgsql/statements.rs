@@ -1,7 +1,7 @@
 //! Parses the simple statements of PL/pgSQL: assignments, SQL with INTO, RETURN, EXIT, RAISE and GET DIAGNOSTICS.
 
 use super::reader::{Reader, invalid};
-use super::{Action, Query, Raise, Sql, Target};
+use super::{ASSIGN_PART, Action, Query, Raise, Sql, Target};
 use crate::cursor::Kind;
 use quiver_base::{Error, Result, SqlState};
 use quiver_catalog::Routine;
@@ -24,6 +24,11 @@ const STACKED_ITEMS: [&str; 11] = [
 
 const RAISE_OPTIONS: [&str; 9] =
     ["errcode", "message", "detail", "hint", "column", "constraint", "datatype", "table", "schema"];
+
+/// A name as a fragment must spell it.
+fn quoted(name: &str) -> String {
+    if name.starts_with('$') { name.to_owned() } else { format!("\"{}\"", name.replace('"', "\"\"")) }
+}
 
 impl Reader<'_> {
     pub(super) fn statement(&mut self) -> Result<Action> {
@@ -56,12 +61,40 @@ impl Reader<'_> {
     }
 
     fn assignment(&mut self) -> Result<Action> {
-        let (target, subscript) = (self.target()?, self.clause("[", &["]", ":"])?);
-        if subscript.is_some() && (!self.cursor.take("]") || self.cursor.is_any(&["[", "."])) {
-            return Err(Error::unsupported("an assignment to a slice or to a part of an array element"));
-        }
+        let path = self.path()?;
+        // A target is a variable or one of its fields. Further names are fields of that field.
+        let inner =
+            self.program.resolve(self.scope, &path).map_or(0, |(_, rest)| rest.len().saturating_sub(1));
+        let (root, fields) = path.split_at(path.len() - inner);
+        let (target, start) = (self.target_named(root)?, self.cursor.at);
+        let subscript = if fields.is_empty() { self.only_subscript() } else { None };
+        self.cursor.at = start;
+        let steps = if self.cursor.is("[") { self.text_until(&[":=", "="])? } else { "" };
         self.cursor.expect_any(&[":=", "="])?;
-        Ok(Action::Assign { target, subscript, value: self.expression(&[])? })
+        if fields.is_empty() && steps.is_empty() {
+            return Ok(Action::Assign { target, subscript: None, value: self.expression(&[])? });
+        }
+        let (start, is_query) = (self.cursor.at, self.cursor.is_any(&["select", "with"]));
+        self.skip_until(&["from", "where", "as"]);
+        // An expression may go on with the clauses of a query.
+        let select = if is_query || self.cursor.is(";") { "" } else { "SELECT " };
+        self.cursor.at = start;
+        let value = self.text_until(&[])?;
+        let root = root.iter().map(|name| quoted(name)).collect::<Vec<_>>().join(".");
+        let fields: String = fields.iter().map(|name| format!(".{}", quoted(name))).collect();
+        let whole =
+            self.fragment(format!("SELECT \"{ASSIGN_PART}\"(({root}){fields}{steps}, ({select}{value}))"));
+        let Some(subscript) = subscript else {
+            return Ok(Action::Assign { target, subscript: None, value: whole });
+        };
+        self.cursor.at = start;
+        Ok(Action::Assign { target, subscript: Some((subscript, whole)), value: self.expression(&[])? })
+    }
+
+    /// The subscript of `[i] :=`, if nothing else stands between a target and its value.
+    fn only_subscript(&mut self) -> Option<Sql> {
+        let subscript = self.clause("[", &["]", ":"]).ok()??;
+        (self.cursor.take("]") && self.cursor.is_any(&[":=", "="])).then_some(subscript)
     }
 
     /// The targets after INTO if that comes next, and whether they are STRICT.

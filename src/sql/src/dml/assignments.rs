@@ -53,7 +53,14 @@ pub(super) fn bind_assignments(
             let old = partial.remove(&position).map_or_else(|| analyzer.old_value(target, column), Ok)?;
             partial.insert(
                 position,
-                analyzer.with_part(column, Some(old), &path, &value, Clause::Update, schema)?,
+                analyzer.with_part(
+                    (&column.name, &column.ty),
+                    Some(old),
+                    &path,
+                    &value,
+                    Clause::Update,
+                    schema,
+                )?,
             );
         }
     }
@@ -119,7 +126,14 @@ pub(super) fn bind_partial_query(
                 binder.assigned(given, rows.schema(), &column.ty, &column.name, CastContext::Assignment)?
             } else {
                 check_part(&given, &mut count)?;
-                analyzer.with_part(column, value, path, &given, Clause::Update, rows.schema())?
+                analyzer.with_part(
+                    (&column.name, &column.ty),
+                    value,
+                    path,
+                    &given,
+                    Clause::Update,
+                    rows.schema(),
+                )?
             });
         }
         outputs.extend(value.map(|it| it.alias(format!("new value {position}"))));
@@ -149,7 +163,7 @@ pub(super) fn bind_partial_values(
             for at in group.iter().copied().filter(|at| !parts[*at].1.is_empty()) {
                 check_part(&row[at], &mut count)?;
                 value = Some(analyzer.with_part(
-                    column,
+                    (&column.name, &column.ty),
                     value,
                     &parts[at].1,
                     &row[at],
@@ -180,7 +194,10 @@ pub(super) fn refuse_repeated(table: &Table, positions: impl IntoIterator<Item =
 }
 
 /// Columns and their values: one, or a row of them.
-fn pairs(analyzer: &Analyzer<'_>, assignment: &ast::Assignment) -> Result<Vec<(ast::ObjectName, ast::Expr)>> {
+fn pairs(
+    analyzer: &mut Analyzer<'_>,
+    assignment: &ast::Assignment,
+) -> Result<Vec<(ast::ObjectName, ast::Expr)>> {
     let names = match &assignment.target {
         AssignmentTarget::ColumnName(name) => {
             return Ok(vec![(name.clone(), assignment.value.clone())]);
@@ -195,7 +212,7 @@ fn pairs(analyzer: &Analyzer<'_>, assignment: &ast::Assignment) -> Result<Vec<(a
         }
         ast::Expr::Nested(value) if names.len() == 1 => vec![(**value).clone()],
         ast::Expr::Subquery(query) => {
-            let width = width(&query.body).ok_or_else(|| Error::unsupported("a row assignment from *"))?;
+            let width = width(&query.body).map_or_else(|| analyzer.width_of(query), Ok)?;
             (0..width).map(|column| column_of(query, column, width)).collect()
         }
         _ => {

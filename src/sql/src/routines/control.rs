@@ -154,16 +154,16 @@ impl<'a> Frame<'a> {
         match action {
             Action::Block(block) => return self.block(block).await,
             Action::Assign { target, subscript, value } => {
-                let mut value = self.value(*value).await?;
-                if let Some(subscript) = subscript {
-                    value = if *self.read(target)?.ty == SqlType::Hstore {
-                        let key = self.value(*subscript).await?;
-                        self.read(target)?.with_key(&key, &value, &self.ctx)?
-                    } else {
-                        let at = self.integer(*subscript, "array subscript in assignment").await?;
+                let value = match subscript {
+                    None => self.value(*value).await?,
+                    // Loops fill arrays item by item, so this form needs no plan.
+                    Some((at, _)) if self.read(target)?.ty.is_array() => {
+                        let value = self.value(*value).await?;
+                        let at = self.integer(*at, "array subscript in assignment").await?;
                         self.read(target)?.with_item(at, &value, &self.ctx)?
-                    };
-                }
+                    }
+                    Some((_, whole)) => self.value(*whole).await?,
+                };
                 self.assign(target, &value)?;
             }
             Action::Choose { operand, branches, otherwise } => {

@@ -88,12 +88,14 @@ impl Compiled {
             }
             declared[slot] = Some(own);
         }
+        let result = Declared::new(ctx, &callee.result, callee.routine.result)?;
+        program.results.iter().for_each(|slot| declared[*slot] = Some(result.clone()));
         Ok(Compiled {
             statements: vec![None; program.fragments.len()],
             value_type: callee.value_type().arrow_type(),
             declared,
             inputs,
-            result: Declared::new(ctx, &callee.result, callee.routine.result)?,
+            result,
             row_type: Arc::new(SqlType::Record(Box::new(callee.row_type()))),
             natives: vec![None; program.fragments.len()],
         })

@@ -2,7 +2,7 @@
 
 use crate::conform::list_of;
 use arrow::array::{
-    Array, ArrayRef, AsArray, BinaryArray, RecordBatch, StringArray, StructArray, UInt32Array, new_null_array,
+    Array, ArrayRef, AsArray, RecordBatch, StringArray, StructArray, UInt32Array, new_null_array,
 };
 use arrow::buffer::NullBuffer;
 use arrow::compute::{is_null, nullif, take};
@@ -10,8 +10,8 @@ use arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use quiver_analyzer::bind::{can_assign, cast_style};
 use quiver_analyzer::context::StatementContext;
-use quiver_base::{ArrayPicks, Error, Hstore, MultiArrays, Result, SqlState, SqlType};
-use quiver_types::{CastContext, cast_array, from_datafusion, only_value, to_text_array};
+use quiver_base::{ArrayPicks, Error, MultiArrays, Result, SqlState, SqlType};
+use quiver_types::{CastContext, cast_array, from_datafusion, is_text, only_value, to_text_array};
 use std::sync::Arc;
 
 /// The most items that an assignment to a subscript adds to an array.
@@ -150,18 +150,6 @@ impl Value {
         Ok(Value::new(SqlType::MultiArray(Box::new(item.clone())), slices.into_array(item)?))
     }
 
-    /// The hstore with another value for a key.
-    pub(super) fn with_key(&self, key: &Value, value: &Value, ctx: &StatementContext<'_>) -> Result<Value> {
-        let (key, value) = (key.cast(&SqlType::Text, ctx)?, value.cast(&SqlType::Text, ctx)?);
-        let [key, value] = [&key, &value].map(|it| it.as_string::<i32>().iter().flatten().next());
-        let key = key.ok_or_else(|| {
-            Error::new(SqlState::NULL_VALUE_NOT_ALLOWED, "hstore subscript in assignment must not be null")
-        })?;
-        let old = self.array.as_binary::<i32>().iter().flatten().next().map(Hstore::decode).transpose()?;
-        let new: Hstore = std::iter::once((key, value)).chain(old.iter().flat_map(Hstore::pairs)).collect();
-        Ok(Value::new(SqlType::Hstore, Arc::new(BinaryArray::from_iter_values([new.encode()]))))
-    }
-
     /// The array with another value at a subscript. NULLs fill the gap behind its end.
     pub(super) fn with_item(
         &self,
@@ -212,7 +200,10 @@ impl Value {
                 )?
                 .array)
             }
-            SqlType::Record(_) => Err(mismatch("cannot assign non-composite value to a record variable")),
+            // A composite type can be read from text, like any other.
+            SqlType::Record(row) if row.oid.is_none() || !is_text(from) => {
+                Err(mismatch("cannot assign non-composite value to a record variable"))
+            }
             _ if can_assign(from, to) => {
                 cast_array(&self.array, from, to, CastContext::Assignment, &cast_style(ctx))
             }

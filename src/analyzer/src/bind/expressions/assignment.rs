@@ -1,5 +1,6 @@
 //! Assignment to an item, a slice or a field of a column.
 
+use super::calls::plain_argument;
 use crate::bind::analyzer::Analyzer;
 use crate::bind::build::{call, null};
 use crate::bind::operators::subscripts::{hstore_subscript, jsonb_subscript, position};
@@ -25,10 +26,22 @@ impl Analyzer<'_> {
         Ok(Expr::Column(datafusion::common::Column::new(relation.qualifier.clone(), &column.name)))
     }
 
-    /// The value of a column after `value` has replaced the part of `old` at `path`. A new row has no old value.
+    /// The new value of a variable of PL/pgSQL, given the arguments of [`ASSIGN_PART`](quiver_parser::plpgsql::ASSIGN_PART).
+    pub(super) fn variable_with_part(&mut self, args: &[ast::FunctionArg]) -> Result<Expr> {
+        let [Some(ast::Expr::CompoundFieldAccess { root, access_chain }), Some(value)] =
+            args.iter().map(plain_argument).collect::<Vec<_>>()[..]
+        else {
+            return Err(Error::new(SqlState::SYNTAX_ERROR, "invalid target of an assignment"));
+        };
+        let old = self.expr(root)?;
+        let (name, ty) = (super::bare(root).to_string().replace('"', ""), self.typing().of(&old)?);
+        self.with_part((&name, &ty), Some(old), access_chain, value, Clause::Update, &DFSchema::empty())
+    }
+
+    /// The value of a column of this name and type after `value` has replaced the part of `old` at `path`. A new row has no old value.
     pub fn with_part(
         &mut self,
-        column: &Column,
+        (name, ty): (&str, &SqlType),
         old: Option<Expr>,
         path: &[AccessExpr],
         value: &ast::Expr,
@@ -39,21 +52,20 @@ impl Analyzer<'_> {
             let message = format!("an assignment can have at most {STEPS_MAX} subscripts");
             return Err(Error::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
         }
-        let old = old.map_or_else(|| self.typing().adapt(null(), &column.ty), Ok)?;
-        let SqlType::MultiArray(item) = &column.ty else {
-            return self.with_steps((&column.name, &column.ty), old, path, value, clause, schema);
+        let old = old.map_or_else(|| self.typing().adapt(null(), ty), Ok)?;
+        let SqlType::MultiArray(item) = ty else {
+            return self.with_steps((name, ty), old, path, value, clause, schema);
         };
         if path.len() == 1 {
             let (list, style) = (SqlType::Array(item.clone()), self.binder.style.clone());
-            let old = cast_expr(old, &column.ty, &list, CastContext::Assignment, &style)?;
-            let new = self.with_steps((&column.name, &list), old, path, value, clause, schema)?;
-            return cast_expr(new, &list, &column.ty, CastContext::Assignment, &style);
+            let old = cast_expr(old, ty, &list, CastContext::Assignment, &style)?;
+            let new = self.with_steps((name, &list), old, path, value, clause, schema)?;
+            return cast_expr(new, &list, ty, CastContext::Assignment, &style);
         }
         let value = self.expression(value, clause)?;
         let is_slice = path.iter().any(|it| matches!(it, AccessExpr::Subscript(Subscript::Slice { .. })));
-        let part = if is_slice { &column.ty } else { &**item };
-        let mut args =
-            vec![old, self.binder.assigned(value, schema, part, &column.name, CastContext::Assignment)?];
+        let part = if is_slice { ty } else { &**item };
+        let mut args = vec![old, self.binder.assigned(value, schema, part, name, CastContext::Assignment)?];
         let mut bound = |written: Option<&ast::Expr>| {
             let Some(written) = written else { return Ok(lit(i64::MAX)) };
             let (value, typing) = (self.expression(written, clause)?, self.binder.typing(schema));

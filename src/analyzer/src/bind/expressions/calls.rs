@@ -211,6 +211,9 @@ impl Analyzer<'_> {
             return Ok(value);
         }
         let mut call = Call::of(node)?;
+        if call.name == quiver_parser::plpgsql::ASSIGN_PART && self.variables().is_some() {
+            return self.variable_with_part(call.args);
+        }
         if let Some(value) = self.normalize_to_form(&call)? {
             return Ok(value);
         }
