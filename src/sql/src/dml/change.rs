@@ -8,7 +8,7 @@ use super::evaluate::{RowExpr, Run, evaluate_over};
 use super::find::{Places, RowFinder, all_columns, as_type, row_at};
 use super::insert::rows_outcome;
 use super::partitions::{Router, rows_at};
-use super::policies::{CheckOptions, restricted_change};
+use super::policies::{ViewConditions, restricted_change};
 use super::references::References;
 use super::returning::Returning;
 use super::target::target_in;
@@ -48,7 +48,7 @@ pub(crate) struct BoundChange {
     places: Places,
     /// For UPDATE: where each live column's new value is. Columns that are not set are where they were.
     new: Option<Vec<usize>>,
-    check_options: CheckOptions,
+    check_options: ViewConditions,
     checks: Option<RowChecks>,
     references: References,
     router: Option<Router>,
@@ -188,7 +188,7 @@ fn finish(
     Ok(BoundChange {
         references,
         kept_columns: kept_columns(&table, |at| new.as_ref().is_none_or(|new| new[at] != found.old[at])),
-        check_options: CheckOptions::of(target)?,
+        check_options: ViewConditions::check_options(target)?,
         finder: RowFinder::new(analyzer.binder, plan),
         current_of: None,
         cast_params: Vec::new(),

@@ -6,6 +6,7 @@ use super::checks::RowChecks;
 use super::evaluate::{RowExpr, Run, evaluate_over};
 use super::insert::take_rows;
 use super::partitions::{Leaf, picked};
+use super::policies::ViewConditions;
 use super::policies::Written::{Conflicting, Updated};
 use super::references::References;
 use super::store;
@@ -41,6 +42,7 @@ struct BoundUpdate {
     /// (position among live columns, new value)
     assignments: Vec<(usize, RowExpr)>,
     condition: Option<RowExpr>,
+    barriers: ViewConditions,
     kept_columns: Vec<ColumnId>,
     /// The positions of the columns that it sets and whose old values nothing reads.
     overwritten: Vec<usize>,
@@ -115,15 +117,25 @@ pub(super) fn bind_conflict(
             let kept_columns =
                 kept_columns(table, |at| assignments.iter().any(|(position, _)| *position == at));
             let (live, keys) = (live_columns(table), table.key_columns_except(&[]));
+            let barriers = ViewConditions::barriers(target)?;
             let is_read = |at: usize| {
                 let (id, old) = (&live[at].id, Column::from(schema.qualified_field(at)));
                 assignments.iter().map(|(_, expr)| expr).chain(&condition).any(|expr| expr.may_read(&old))
+                    || !barriers.is_empty()
                     || keys.contains(id)
                     || table.foreign_keys().any(|(_, key)| key.columns.contains(id))
             };
             let overwritten = assignments.iter().map(|(at, _)| *at).filter(|at| !is_read(*at)).collect();
             let sets_key = keys.iter().any(|id| !kept_columns.contains(id));
-            Some(BoundUpdate { assignments, condition, kept_columns, overwritten, sets_key, schema })
+            Some(BoundUpdate {
+                assignments,
+                condition,
+                barriers,
+                kept_columns,
+                overwritten,
+                sets_key,
+                schema,
+            })
         }
     };
     Ok(BoundConflict { keys, update })
@@ -163,7 +175,7 @@ impl BoundConflict {
             .update
             .iter()
             .flat_map(|update| update.assignments.iter().map(|(_, expr)| expr).chain(&update.condition));
-        Reuse::of_all(exprs.map(RowExpr::reuse))
+        Reuse::of_all(exprs.map(RowExpr::reuse)).only_if(self.update.iter().all(|it| it.barriers.is_empty()))
     }
 
     /// Whether it reads none of some parameters, and the proposed value at a position only to assign it to its own column.
@@ -308,6 +320,7 @@ impl BoundUpdate {
         let mut existing = checks.rows(existing, rows.len())?;
         // Unlike in PostgreSQL this comes first, because the condition could reveal the values of a hidden row.
         checks.check_policies(run.binder, Conflicting, &existing).await?;
+        self.barriers.check_conflicting(run.binder, &existing).await?;
         let mut both = side_by_side(&existing, proposed)?;
         if let Some(condition) = &self.condition {
             let kept = evaluate_over(run, std::iter::once(condition), &self.schema, &both).await?;

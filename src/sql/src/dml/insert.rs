@@ -11,7 +11,7 @@ use super::conflict::{BoundConflict, Target, bind_conflict};
 use super::defaults::{DefaultValues, Defaults};
 use super::evaluate::Run;
 use super::partitions::{Leaf, Router, returned_columns};
-use super::policies::CheckOptions;
+use super::policies::ViewConditions;
 use super::references::References;
 use super::returning::Returning;
 use super::target::{assigned_part, row_schema, target_columns, with_stars_expanded};
@@ -54,7 +54,7 @@ pub(crate) struct BoundInsert {
     conflict: Option<BoundConflict>,
     defaults: Defaults,
     checks: RowChecks,
-    check_options: CheckOptions,
+    check_options: ViewConditions,
     references: References,
     router: Option<Router>,
     /// Whether the source calls a function that may write. A query then runs to its end before any row is inserted.
@@ -221,7 +221,7 @@ pub(crate) fn bind_insert(binder: &Binder, insert: &ast::Insert) -> Result<Bound
         conflict,
         defaults,
         checks,
-        check_options: CheckOptions::of(&target)?,
+        check_options: ViewConditions::check_options(&target)?,
         references: References::of(&binder.database, &table)?,
         router: Router::of(&table),
         has_effects,

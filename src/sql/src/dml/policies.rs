@@ -6,7 +6,7 @@ use super::evaluate::{RowExpr, Run, evaluate_over};
 use super::target::qualified;
 use arrow::array::{ArrayRef, AsArray, RecordBatch, RecordBatchOptions};
 use datafusion::common::{Column, DFSchemaRef};
-use datafusion::logical_expr::LogicalPlan;
+use datafusion::logical_expr::{Expr, LogicalPlan};
 use quiver_analyzer::bind::{
     Analyzer, Binder, Insertion, LateBinder, PolicyCheck, PolicyChecks, WriteTarget,
 };
@@ -80,20 +80,27 @@ async fn first_violated(
     Ok(None)
 }
 
-/// The conditions of WITH CHECK OPTION with the names of their views, and the row that they are over.
+/// Conditions of the views that a statement writes through, with the names of these views, and the row that they are over.
 #[derive(Debug)]
-pub(super) struct CheckOptions(Option<(Vec<(RowExpr, String)>, DFSchemaRef)>);
+pub(super) struct ViewConditions(Option<(Vec<(RowExpr, String)>, DFSchemaRef)>);
 
-impl CheckOptions {
-    pub(super) fn of(target: &WriteTarget) -> Result<CheckOptions> {
-        let conditions = target.check_options(|| row_of(&target.table))?;
-        let conditions: Vec<_> =
-            conditions.into_iter().map(|(condition, view)| (RowExpr::new(condition), view)).collect();
-        Ok(CheckOptions(if conditions.is_empty() {
-            None
-        } else {
-            Some((conditions, row_of(&target.table)?))
-        }))
+impl ViewConditions {
+    /// The conditions of WITH CHECK OPTION.
+    pub(super) fn check_options(target: &WriteTarget) -> Result<ViewConditions> {
+        ViewConditions::new(target, target.check_options(|| row_of(&target.table))?)
+    }
+
+    /// The conditions by which a security barrier hides rows.
+    pub(super) fn barriers(target: &WriteTarget) -> Result<ViewConditions> {
+        ViewConditions::new(target, target.barrier_conditions(|| row_of(&target.table))?)
+    }
+
+    fn new(target: &WriteTarget, conditions: Vec<(Expr, String)>) -> Result<ViewConditions> {
+        if conditions.is_empty() {
+            return Ok(ViewConditions(None));
+        }
+        let conditions = conditions.into_iter().map(|(condition, view)| (RowExpr::new(condition), view));
+        Ok(ViewConditions(Some((conditions.collect(), row_of(&target.table)?))))
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -102,20 +109,32 @@ impl CheckOptions {
 
     /// Checks `count` written rows. The error does not show the row, because the view may hide some of its columns.
     pub(super) async fn check(&self, binder: &LateBinder, columns: &[ArrayRef], count: usize) -> Result<()> {
-        let Some((conditions, row)) = self.0.as_ref().filter(|_| count > 0) else { return Ok(()) };
-        let options = RecordBatchOptions::new().with_row_count(Some(count));
-        let rows = RecordBatch::try_new_with_options(
-            row.inner().clone(),
-            columns[..row.fields().len()].to_vec(),
-            &options,
-        )?;
-        let Some(view) = Box::pin(first_violated(binder, conditions, row, &rows)).await? else {
+        let Some(view) = self.hiding_view(binder, columns, count).await? else { return Ok(()) };
+        let message = format!("new row violates check option for view \"{view}\"");
+        Err(Error::new(SqlState::WITH_CHECK_OPTION_VIOLATION, message))
+    }
+
+    /// Checks the rows that ON CONFLICT is about to update. Its clauses could otherwise read or overwrite a hidden row.
+    pub(super) async fn check_conflicting(&self, binder: &LateBinder, rows: &RecordBatch) -> Result<()> {
+        let Some(view) = self.hiding_view(binder, rows.columns(), rows.num_rows()).await? else {
             return Ok(());
         };
-        Err(Error::new(
-            SqlState::WITH_CHECK_OPTION_VIOLATION,
-            format!("new row violates check option for view \"{view}\""),
-        ))
+        let message = format!("conflicting row is not visible through view \"{view}\"");
+        Err(Error::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message))
+    }
+
+    /// The name of the first view that does not show all of some rows.
+    async fn hiding_view(
+        &self,
+        binder: &LateBinder,
+        columns: &[ArrayRef],
+        count: usize,
+    ) -> Result<Option<String>> {
+        let Some((conditions, row)) = self.0.as_ref().filter(|_| count > 0) else { return Ok(None) };
+        let (columns, options) =
+            (columns[..row.fields().len()].to_vec(), RecordBatchOptions::new().with_row_count(Some(count)));
+        let rows = RecordBatch::try_new_with_options(row.inner().clone(), columns, &options)?;
+        Box::pin(first_violated(binder, conditions, row, &rows)).await
     }
 }
 

@@ -169,20 +169,29 @@ impl WriteTarget {
         if self.event == TriggerEvent::Delete || self.levels.iter().all(|it| option(it).is_none()) {
             return Ok(Vec::new());
         }
-        let (_, conditions) = Analyzer::over_table(&self.binder, &self.table, &*row()?).through_views(
-            self,
-            0,
-            Clause::Returning,
-        )?;
         let is_checked = |at: usize| {
             option(&self.levels[at]).is_some()
                 || self.levels[..at].iter().any(|it| option(it) == Some(CheckOption::Cascaded))
         };
-        Ok(conditions
-            .into_iter()
-            .filter(|(at, _)| is_checked(*at))
-            .map(|(at, it)| (it, self.levels[at].view.name.clone()))
-            .collect())
+        self.conditions(&*row()?, is_checked)
+    }
+
+    /// The conditions of all views in the same form, if one of the views is a security barrier.
+    pub fn barrier_conditions(
+        &self,
+        row: impl FnOnce() -> Result<Arc<DFSchema>>,
+    ) -> Result<Vec<(Expr, String)>> {
+        match self.levels.iter().any(|it| it.view.options.security_barrier == Some(true)) {
+            true => self.conditions(&*row()?, |_| true),
+            false => Ok(Vec::new()),
+        }
+    }
+
+    fn conditions(&self, row: &DFSchema, is_wanted: impl Fn(usize) -> bool) -> Result<Vec<(Expr, String)>> {
+        let (_, conditions) =
+            Analyzer::over_table(&self.binder, &self.table, row).through_views(self, 0, Clause::Returning)?;
+        let wanted = conditions.into_iter().filter(|(at, _)| is_wanted(*at));
+        Ok(wanted.map(|(at, it)| (it, self.levels[at].view.name.clone())).collect())
     }
 }
 
