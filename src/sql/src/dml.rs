@@ -20,6 +20,7 @@ mod partitions;
 mod policies;
 mod references;
 mod returning;
+mod row_by_row;
 mod store;
 mod target;
 pub(crate) mod triggers;
@@ -37,7 +38,6 @@ pub(crate) use insert::{BoundInsert, bind_insert, placeholder_params, run_insert
 pub(crate) use merge::{BoundMerge, bind_merge};
 pub(crate) use partitions::{PartitionConstraint, Router};
 pub(crate) use references::{References, settle, settle_transaction, verify};
-pub(crate) use target::row_schema;
-
-pub(crate) use target::target_columns;
+pub(crate) use row_by_row::is_observed;
+pub(crate) use target::{row_schema, target_columns};
 pub(crate) use write::Destination;

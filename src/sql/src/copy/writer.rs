@@ -1,6 +1,8 @@
 //! The last step of every COPY FROM: columns get their defaults, pass the WHERE clause and the checks, and enter the table.
 
-use crate::dml::{DefaultValues, Defaults, Destination, References, Router, RowChecks, row_schema, settle};
+use crate::dml::{
+    DefaultValues, Defaults, Destination, References, Router, RowChecks, is_observed, row_schema, settle,
+};
 use arrow::array::{Array, ArrayRef, AsArray, RecordBatch, RecordBatchOptions};
 use datafusion::common::{DFSchema, TableReference};
 use datafusion::physical_plan::PhysicalExpr;
@@ -22,6 +24,8 @@ pub(super) struct TableWriter {
     references: References,
     router: Option<Router>,
     filter: Option<Arc<dyn PhysicalExpr>>,
+    /// Whether a default or a check calls a function that must see the rows before its own.
+    is_row_by_row: bool,
     rows: u64,
     /// Which of the given rows made the last write fail, if that is known.
     pub(super) refused_row: Option<usize>,
@@ -45,6 +49,7 @@ impl TableWriter {
             references: References::of(&binder.database, &table)?,
             router: Router::of(&table),
             style: binder.style.clone(),
+            is_row_by_row: is_observed(binder, &table),
             table,
             rows: 0,
             refused_row: None,
@@ -59,14 +64,34 @@ impl TableWriter {
         given: &[ArrayRef],
     ) -> Result<()> {
         let calls = ctx.open_calls(true);
-        let written = Box::pin(self.write_batch(ctx, positions, given)).await;
+        let written = match self.is_row_by_row {
+            true => Box::pin(self.write_single_rows(ctx, positions, given)).await,
+            false => Box::pin(self.write_batch(ctx, positions, given)).await,
+        };
         calls.close(ctx);
         written
     }
 
+    async fn write_single_rows(
+        &mut self,
+        ctx: &mut StatementContext<'_>,
+        positions: &[usize],
+        given: &[ArrayRef],
+    ) -> Result<()> {
+        for row in 0..given.first().map_or(0, |column| column.len()) {
+            let values: Vec<ArrayRef> = given.iter().map(|column| column.slice(row, 1)).collect();
+            self.write_batch(ctx, positions, &values).await.inspect_err(|_| self.refused_row = Some(row))?;
+        }
+        Ok(())
+    }
+
     /// The live columns in which the rows may have placeholders of the vector bypass.
     pub(super) fn bypassed_columns(&self, ctx: &StatementContext<'_>) -> Vec<usize> {
-        if self.filter.is_some() { Vec::new() } else { self.checks.bypassed_columns(ctx.txn) }
+        if self.filter.is_some() || self.is_row_by_row {
+            Vec::new()
+        } else {
+            self.checks.bypassed_columns(ctx.txn)
+        }
     }
 
     /// Ends the statement, and returns how many rows it has inserted.

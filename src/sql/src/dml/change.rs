@@ -11,6 +11,7 @@ use super::partitions::{Router, rows_at};
 use super::policies::{ViewConditions, restricted_change};
 use super::references::References;
 use super::returning::Returning;
+use super::row_by_row::PostponedValues;
 use super::target::target_in;
 use super::triggers;
 use super::write::unread_columns::{deletes_by_keys, with_only_keys};
@@ -52,7 +53,8 @@ pub(crate) struct BoundChange {
     checks: Option<RowChecks>,
     references: References,
     router: Option<Router>,
-
+    /// Set if an UPDATE writes row by row.
+    postponed: Option<PostponedValues>,
     /// The columns that an UPDATE does not set.
     kept_columns: Vec<ColumnId>,
     /// The assigned values that are casts of parameters.
@@ -185,11 +187,17 @@ fn finish(
             references.touched_by(|at| new[at] != found.old[at] || live[at].generated.is_some())
         }
     };
+    let mut finder = RowFinder::new(analyzer.binder, &table, plan);
+    // A DELETE computes no values, and its condition is tested before the first write.
+    finder.is_row_by_row &= new.is_some() || returning.is_some();
+    let output = finder.plan.schema().inner().clone();
+    let postponed = finder.is_row_by_row.then(|| PostponedValues::take_from(&mut finder.plan, &output));
     Ok(BoundChange {
+        postponed: postponed.transpose()?,
         references,
         kept_columns: kept_columns(&table, |at| new.as_ref().is_none_or(|new| new[at] != found.old[at])),
         check_options: ViewConditions::check_options(target)?,
-        finder: RowFinder::new(analyzer.binder, plan),
+        finder,
         current_of: None,
         cast_params: Vec::new(),
         router: Router::of(&table),
@@ -229,13 +237,21 @@ pub(crate) async fn run_change(
     let is_import = change.is_update() && ctx.txn.begin_import_of_versions(&change.table, pieces.bytes());
     let (mut before, mut seen, mut count) = (None, RowRefSet::default(), 0);
     let mut returned = change.returning.as_ref().map(|it| (it, ctx.row_store("rows of RETURNING")));
+    // The subqueries in postponed values also read the tables as they were before the write.
+    let first = change.postponed.as_ref().map(|it| (it, LateBinder::new(ctx)));
+    let completer =
+        first.as_ref().map(|(it, binder)| it.for_run(Run { binder, params, types })).transpose()?;
     while let Some(found) = pieces.next_piece()? {
         let seen = (found.num_rows() > 1 || !pieces.is_whole()).then_some(&mut seen);
-        let (rows, batch) = change.distinct(found, seen, ctx.modifying_cte.as_ref().map(|it| &it.ended))?;
+        let (rows, mut batch) =
+            change.distinct(found, seen, ctx.modifying_cte.as_ref().map(|it| &it.ended))?;
         ctx.txn.refresh_partitions(&change.table, &rows).await?;
         // Subqueries read the tables as they were before the write. The savepoint keeps the new rows out of the shards meanwhile.
         if before.is_none() && change.reads_after_write() {
             before = Some((LateBinder::new(ctx), ctx.txn.savepoint()));
+        }
+        if let Some(completer) = &completer {
+            batch = Box::pin(completer.completed(ctx, &batch)).await?;
         }
         let (written, columns) = change.write(ctx, &rows, &batch).await?;
         count += written.len();
@@ -276,13 +292,16 @@ impl BoundChange {
     }
 
     fn reads_after_write(&self) -> bool {
-        !self.check_options.is_empty() || self.returning.as_ref().is_some_and(Returning::has_subquery)
+        !self.check_options.is_empty()
+            || self.returning.as_ref().is_some_and(Returning::has_subquery)
+            || self.postponed.as_ref().is_some_and(PostponedValues::has_subquery)
     }
 
     /// For how long it means the same.
     pub(crate) fn reuse(&self) -> Reuse {
         let of_returning = self.returning.iter().map(Returning::reuse);
-        Reuse::of_all(of_returning.chain([Reuse::of(&self.finder.plan)]))
+        let of_values = self.postponed.iter().map(PostponedValues::reuse);
+        Reuse::of_all(of_returning.chain(of_values).chain([Reuse::of(&self.finder.plan)]))
             .only_if(self.check_options.is_empty())
     }
 

@@ -18,6 +18,7 @@ use quiver_base::{Error, Result, SqlType};
 use quiver_exec::WorkTable;
 use quiver_functions::{Effect, Properties};
 use quiver_types::from_datafusion;
+use std::borrow::Cow;
 use std::sync::{Arc, OnceLock};
 
 /// Numbers the rows: a join may give them in another order.
@@ -72,6 +73,14 @@ impl RowExpr {
             observes: has_effect(Effect::Observes),
             expr,
         }
+    }
+
+    /// The expression with the parameters of a run, so that it is made ready once for all evaluations in that run.
+    pub(super) fn with_params(&self, run: Run<'_>) -> Result<Cow<'_, RowExpr>> {
+        if self.is_fixed || self.has_subquery {
+            return Ok(Cow::Borrowed(self));
+        }
+        Ok(Cow::Owned(RowExpr::new(run.binder.get().fill_in(self.expr.clone(), run.params, run.types)?)))
     }
 
     /// Makes it plan its subqueries for each evaluation.

@@ -1,6 +1,7 @@
 //! Runs the query that finds and locks the rows which an UPDATE, a DELETE or a MERGE changes.
 
 use super::held::Held;
+use super::row_by_row::is_observed;
 use crate::plan_cache::{Caller, KeptPlan};
 use arrow::array::{Array, ArrayRef, AsArray, RecordBatch};
 use arrow::datatypes::{Int64Type, SchemaRef};
@@ -30,17 +31,20 @@ pub(crate) struct RowFinder {
     pub kept: Arc<KeptPlan>,
     /// Whether the statement calls a function that may write.
     has_effects: bool,
+    /// Whether such a function must see each row before the next one is written.
+    pub is_row_by_row: bool,
 }
 
 impl RowFinder {
-    /// `binder` has analysed all clauses of the statement.
-    pub(super) fn new(binder: &Binder, plan: LogicalPlan) -> RowFinder {
-        RowFinder { plan, kept: Arc::default(), has_effects: binder.reads.calls(Routine::is_volatile) }
+    /// `binder` has analysed all clauses of the statement, which writes to `table`.
+    pub(super) fn new(binder: &Binder, table: &Table, plan: LogicalPlan) -> RowFinder {
+        let has_effects = binder.reads.calls(Routine::is_volatile);
+        RowFinder { plan, kept: Arc::default(), has_effects, is_row_by_row: is_observed(binder, table) }
     }
 
     /// The same query with another plan, for one execution.
     pub(super) fn with_plan(&self, plan: LogicalPlan) -> RowFinder {
-        RowFinder { plan, kept: Arc::default(), has_effects: self.has_effects }
+        RowFinder { plan, kept: Arc::default(), ..*self }
     }
 
     /// The locked rows. If `sets_keys`, they stay together for as long as memory allows, because rows that are written together may
@@ -56,7 +60,8 @@ impl RowFinder {
         let rows =
             locked_rows(ctx, (&self.plan, &self.kept), (params, types), !self.has_effects, sets_keys).await?;
         savepoint.into_iter().for_each(|it| ctx.txn.release(it));
-        Ok(Pieces::new(ctx, rows, self.plan.schema().inner().clone()))
+        let pieces = Pieces::new(ctx, rows, self.plan.schema().inner().clone());
+        Ok(Pieces { is_row_by_row: self.is_row_by_row, ..pieces })
     }
 }
 
@@ -69,6 +74,10 @@ pub(super) struct Pieces {
     piece_bytes: usize,
     /// Holds the current piece.
     memory: Reservation,
+    /// Whether each piece is a single row.
+    is_row_by_row: bool,
+    /// The rows that such pieces have left of their batch.
+    rest: Option<RecordBatch>,
 }
 
 impl Pieces {
@@ -77,7 +86,15 @@ impl Pieces {
         let is_whole = !rows.has_spilled() && (rows.len() <= 1 || rows.reserve_copy().is_ok());
         let limit = ctx.memory.least_limit_bytes();
         let piece_bytes = if is_whole { usize::MAX } else { (limit / PIECE_SHARE).min(PIECE_BYTES_MAX) };
-        Pieces { rows, schema, next: None, piece_bytes, memory: ctx.memory.empty() }
+        Pieces {
+            rows,
+            schema,
+            next: None,
+            piece_bytes,
+            memory: ctx.memory.empty(),
+            is_row_by_row: false,
+            rest: None,
+        }
     }
 
     /// The bytes of all rows.
@@ -87,10 +104,21 @@ impl Pieces {
 
     /// Whether one piece has all rows.
     pub(super) fn is_whole(&self) -> bool {
-        self.piece_bytes == usize::MAX
+        self.piece_bytes == usize::MAX && !self.is_row_by_row
     }
 
     pub(super) fn next_piece(&mut self) -> Result<Option<RecordBatch>> {
+        let batch = self.rest.take().map_or_else(|| self.next_batch(), |rest| Ok(Some(rest)))?;
+        Ok(batch.map(|batch| match batch.num_rows() {
+            rows @ 2.. if self.is_row_by_row => {
+                self.rest = Some(batch.slice(1, rows - 1));
+                batch.slice(0, 1)
+            }
+            _ => batch,
+        }))
+    }
+
+    fn next_batch(&mut self) -> Result<Option<RecordBatch>> {
         if self.next == Some(self.rows.len()) {
             return Ok(None);
         }

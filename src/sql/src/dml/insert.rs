@@ -14,6 +14,7 @@ use super::partitions::{Leaf, Router, returned_columns};
 use super::policies::ViewConditions;
 use super::references::References;
 use super::returning::Returning;
+use super::row_by_row::{PostponedValues, is_observed};
 use super::target::{assigned_part, row_schema, target_columns, with_stars_expanded};
 use super::values::{Cell, Evaluation, bind_cell, is_default, limit_kept_plans};
 use super::{all_rows, triggers};
@@ -25,7 +26,7 @@ use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions, UInt32Array};
 use datafusion::scalar::ScalarValue;
 use datafusion::sql::sqlparser::ast::{self, SetExpr};
 use futures::StreamExt;
-use quiver_analyzer::bind::{Analyzer, Binder, Insertion, LateBinder, WriteTarget, can_assign};
+use quiver_analyzer::bind::{Analyzer, Binder, BoundQuery, Insertion, LateBinder, WriteTarget, can_assign};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, RowStore, SqlState, SqlType};
 use quiver_catalog::{Column, Routine, Table, TriggerEvent};
@@ -61,6 +62,8 @@ pub(crate) struct BoundInsert {
     has_effects: bool,
     /// Whether a value, default, check or policy calls a volatile function, which must see the rows that were inserted before.
     is_row_by_row: bool,
+    /// The calls of such functions in the select list of a query.
+    postponed: Option<PostponedValues>,
 }
 
 #[derive(Debug)]
@@ -83,12 +86,15 @@ impl BoundInsert {
             .returning
             .iter()
             .map(Returning::reuse)
-            .chain(self.conflict.as_ref().map(BoundConflict::reuse));
+            .chain(self.conflict.as_ref().map(BoundConflict::reuse))
+            .chain(self.postponed.as_ref().map(PostponedValues::reuse));
         Reuse::of_all(of_clauses.chain([of_source])).only_if(self.check_options.is_empty())
     }
 
     fn reads_after_write(&self) -> bool {
-        !self.check_options.is_empty() || self.returning.as_ref().is_some_and(Returning::has_subquery)
+        !self.check_options.is_empty()
+            || self.returning.as_ref().is_some_and(Returning::has_subquery)
+            || self.postponed.as_ref().is_some_and(PostponedValues::has_subquery)
     }
 
     fn conflict_target<'a>(&'a self, leaf: Option<&'a Leaf>) -> Target<'a> {
@@ -173,6 +179,14 @@ pub(crate) fn bind_insert(binder: &Binder, insert: &ast::Insert) -> Result<Bound
         &mut source,
         binder.extensions.overriding(&insert.insert_token.0),
     )?;
+    let mut postponed = None;
+    if let Source::Query(query) = &mut source
+        && is_observed(binder, &table)
+    {
+        let mut plan = query.plan.clone();
+        let values = postponed.insert(PostponedValues::take_from(&mut plan, &query.schema)?);
+        *query = BoundQuery { plan, schema: values.plan_schema() }.into();
+    }
     let alias = match &insert.table_alias {
         Some(alias) => folded(&alias.alias),
         None => named.name.clone(),
@@ -225,6 +239,7 @@ pub(crate) fn bind_insert(binder: &Binder, insert: &ast::Insert) -> Result<Bound
         references: References::of(&binder.database, &table)?,
         router: Router::of(&table),
         has_effects,
+        postponed,
         is_row_by_row: binder.reads.calls(Routine::is_volatile),
         table,
     })
@@ -412,12 +427,17 @@ pub(crate) async fn run_insert(
                         .await?
                 }
             };
+            let completer = insert.postponed.as_ref().map(|it| it.for_run(writer.run)).transpose()?;
             let mut batches = rows.into_batches();
             while let Some(batch) = batches.next().await {
                 let batch = batch.map_err(from_datafusion)?;
                 let size = if insert.is_row_by_row { 1 } else { batch.num_rows().max(1) };
                 for first in (0..batch.num_rows()).step_by(size) {
-                    let rows = query_batch(&writer, &ctx.lend(), &batch.slice(first, size)).await?;
+                    let mut rows = batch.slice(first, size);
+                    if let Some(completer) = &completer {
+                        rows = Box::pin(completer.completed(ctx, &rows)).await?;
+                    }
+                    let rows = query_batch(&writer, &ctx.lend(), &rows).await?;
                     writer.write(ctx, rows).await?;
                 }
             }

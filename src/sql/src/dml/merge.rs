@@ -135,7 +135,7 @@ pub(crate) fn bind_merge(
         defaults: Defaults::new(binder, &table)?,
         references: References::of(&binder.database, &table)?,
         router: Router::of(&table),
-        finder: RowFinder::new(binder, plan),
+        finder: RowFinder::new(binder, &table, plan),
         table,
         places,
         actions,

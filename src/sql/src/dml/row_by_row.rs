@@ -1,0 +1,216 @@
+//! Lets a volatile function see the rows that its statement has written before, as in `UPDATE posts SET slug = unused_slug(title)`.
+//!
+//! A statement normally computes all its rows before it writes one. If a function may notice that, its calls are taken out of the plan,
+//! and each row is completed and written before the next.
+
+use super::evaluate::{RowExpr, Run, evaluate_over};
+use crate::conform::conform;
+use crate::plan_cache::Reuse;
+use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions};
+use arrow::datatypes::{Field, Schema, SchemaRef};
+use datafusion::common::tree_node::TreeNode;
+use datafusion::common::{Column, DFSchema, DFSchemaRef, Result as DfResult, ScalarValue};
+use datafusion::logical_expr::{Expr, Limit, LogicalPlan, Projection, Sort};
+use quiver_analyzer::bind::{Binder, callee_of, has_call, has_subquery};
+use quiver_analyzer::context::StatementContext;
+use quiver_base::Result;
+use quiver_catalog::{Database, Routine, Table};
+use quiver_types::from_datafusion;
+use std::borrow::Cow;
+use std::collections::HashSet;
+use std::sync::Arc;
+
+/// Whether a statement whose clauses `binder` has analysed calls a function that may see its writes to a table.
+pub(crate) fn is_observed(binder: &Binder, table: &Table) -> bool {
+    binder.reads.calls(|routine| routine.is_volatile() && may_observe(&binder.database, routine, table))
+}
+
+/// A body resolves its names only when it runs, so this goes by the words in it and in the routines that it may call.
+fn may_observe(database: &Database, routine: &Routine, written: &Table) -> bool {
+    let (mut words, mut bodies) = (HashSet::new(), vec![&routine.body]);
+    while let Some(body) = bodies.pop() {
+        let Ok(found) = quiver_parser::plpgsql::words(body) else { return true };
+        for word in found {
+            if !words.contains(&word) {
+                bodies.extend(database.routines.named(&word).map(|it| &it.body));
+                words.insert(word);
+            }
+        }
+    }
+    let is_in_tree = |table: &Table| table.is_partitioned() || table.partition_of.is_some();
+    // Triggers and policies can lead from one table to any other.
+    let may_change = |table: &Table| {
+        table.id == written.id
+            || is_in_tree(table) && is_in_tree(written)
+            || !(written.triggers.is_empty() && table.triggers.is_empty())
+            || table.row_security.enabled
+    };
+    words.contains("execute")
+        || database.views.values().any(|view| words.contains(&view.name))
+        || database.tables.values().any(|table| words.contains(&table.name) && may_change(table))
+}
+
+/// The output columns of a plan that are computed only when their row is about to be written. The plan returns NULL for them, and has
+/// the columns that they read after its own.
+#[derive(Debug)]
+pub(super) struct PostponedValues {
+    /// The expressions by the positions of their columns.
+    values: Vec<(usize, RowExpr)>,
+    /// The columns that they read.
+    input: DFSchemaRef,
+    /// The plan's own columns.
+    output: SchemaRef,
+}
+
+/// A plan without some of its expressions.
+struct Split {
+    plan: LogicalPlan,
+    values: Vec<(usize, Expr)>,
+    input: DFSchemaRef,
+}
+
+impl PostponedValues {
+    /// Takes the volatile expressions out of the select list of a plan, if one of them calls a routine. `output` describes the plan's rows.
+    pub(super) fn take_from(plan: &mut LogicalPlan, output: &SchemaRef) -> Result<PostponedValues> {
+        let output = nullable(output.fields().iter().map(AsRef::as_ref));
+        let Some(split) = split(plan).map_err(from_datafusion)? else {
+            return Ok(PostponedValues { values: Vec::new(), input: Arc::new(DFSchema::empty()), output });
+        };
+        *plan = split.plan;
+        let values = split.values.into_iter().map(|(at, value)| (at, RowExpr::new(value))).collect();
+        Ok(PostponedValues { values, input: split.input, output })
+    }
+
+    /// The columns that the plan returns now.
+    pub(super) fn plan_schema(&self) -> SchemaRef {
+        nullable(self.output.fields().iter().chain(self.input.fields()).map(AsRef::as_ref))
+    }
+
+    pub(super) fn reuse(&self) -> Reuse {
+        Reuse::of_all(self.values.iter().map(|(_, value)| value.reuse()))
+    }
+
+    pub(super) fn has_subquery(&self) -> bool {
+        self.values.iter().any(|(_, value)| value.has_subquery())
+    }
+
+    /// Prepares the expressions for all rows of one execution.
+    pub(super) fn for_run<'a>(&'a self, run: Run<'a>) -> Result<RowCompleter<'a>> {
+        let values = self.values.iter().map(|(_, value)| value.with_params(run)).collect::<Result<_>>()?;
+        Ok(RowCompleter { postponed: self, values, run })
+    }
+}
+
+/// Computes the [`PostponedValues`] in one execution of a statement.
+pub(super) struct RowCompleter<'a> {
+    postponed: &'a PostponedValues,
+    values: Vec<Cow<'a, RowExpr>>,
+    run: Run<'a>,
+}
+
+impl RowCompleter<'_> {
+    /// A row of the plan with all its values. From now on, the statement's functions see what it has written so far.
+    pub(super) async fn completed(
+        &self,
+        ctx: &mut StatementContext<'_>,
+        row: &RecordBatch,
+    ) -> Result<RecordBatch> {
+        let PostponedValues { values, input, output } = self.postponed;
+        if row.num_rows() == 0 {
+            return conform(row, output);
+        }
+        let _loan = ctx.lend();
+        let (own, read) = row.columns().split_at(output.fields().len());
+        let read = conform(&batch_of(read.to_vec(), row.num_rows())?, input.inner())?;
+        let computed = evaluate_over(self.run, self.values.iter().map(AsRef::as_ref), input, &read).await?;
+        let mut columns = own.to_vec();
+        values.iter().zip(computed).for_each(|((at, _), value)| columns[*at] = value);
+        conform(&batch_of(columns, row.num_rows())?, output)
+    }
+}
+
+fn nullable<'a>(fields: impl Iterator<Item = &'a Field>) -> SchemaRef {
+    Arc::new(Schema::new(fields.map(|field| field.clone().with_nullable(true)).collect::<Vec<_>>()))
+}
+
+/// Columns as a batch without names.
+fn batch_of(columns: Vec<ArrayRef>, rows: usize) -> Result<RecordBatch> {
+    let fields: Vec<Field> = columns.iter().map(|it| Field::new("", it.data_type().clone(), true)).collect();
+    let options = RecordBatchOptions::new().with_row_count(Some(rows));
+    Ok(RecordBatch::try_new_with_options(Arc::new(Schema::new(fields)), columns, &options)?)
+}
+
+/// Finds the select list with the calls below sorts, limits and choices of columns. `None` if there is none, or if the plan needs its values.
+fn split(plan: &LogicalPlan) -> DfResult<Option<Split>> {
+    if let LogicalPlan::Projection(list) = plan
+        && list.expr.iter().any(has_call)
+    {
+        return split_list(list).map(Some);
+    }
+    let (LogicalPlan::Projection(Projection { input, .. })
+    | LogicalPlan::Sort(Sort { input, .. })
+    | LogicalPlan::Limit(Limit { input, .. })) = plan
+    else {
+        return Ok(None);
+    };
+    let Some(Split { plan: below, mut values, input: read }) = split(input)? else { return Ok(None) };
+    let column_at = |at: usize| Column::from(below.schema().qualified_field(at));
+    let reads = |expr: &Expr, at: usize| has_subquery(expr) || expr.column_refs().contains(&column_at(at));
+    let plan = match plan {
+        LogicalPlan::Limit(limit) => LogicalPlan::Limit(Limit { input: Arc::new(below), ..limit.clone() }),
+        LogicalPlan::Sort(sort)
+            if !sort.expr.iter().any(|key| values.iter().any(|(at, _)| reads(&key.expr, *at))) =>
+        {
+            LogicalPlan::Sort(Sort { input: Arc::new(below), ..sort.clone() })
+        }
+        LogicalPlan::Projection(list) => {
+            for (at, _) in &mut values {
+                let mut readers = list.expr.iter().enumerate().filter(|(_, expr)| reads(expr, *at));
+                match (readers.next(), readers.next()) {
+                    (Some((above, expr)), None) if expr.clone().unalias().try_as_col().is_some() => {
+                        *at = above
+                    }
+                    _ => return Ok(None),
+                }
+            }
+            let added = input.schema().fields().len()..below.schema().fields().len();
+            let outputs = list.expr.iter().cloned().chain(added.map(column_at).map(Expr::Column)).collect();
+            LogicalPlan::Projection(Projection::try_new(outputs, Arc::new(below))?)
+        }
+        _ => return Ok(None),
+    };
+    Ok(Some(Split { plan, values, input: read }))
+}
+
+fn split_list(list: &Projection) -> DfResult<Split> {
+    let (mut outputs, mut values) = (list.expr.clone(), Vec::new());
+    for (at, output) in outputs.iter_mut().enumerate() {
+        if output.exists(|part| Ok(part.is_volatile_node() && !is_stable_call(part)))? {
+            let (qualifier, field) = list.schema.qualified_field(at);
+            let null = Expr::Literal(ScalarValue::try_from(field.data_type())?, None);
+            let value = std::mem::replace(output, null.alias_qualified(qualifier.cloned(), field.name()));
+            values.push((at, value.unalias()));
+        }
+    }
+    let is_read = |column: &Column| {
+        values.iter().any(|(_, value)| has_subquery(value) || value.column_refs().contains(column))
+    };
+    let mut read = Vec::new();
+    for (qualifier, field) in list.input.schema().iter() {
+        let column = Column::new(qualifier.cloned(), field.name());
+        if is_read(&column) {
+            outputs.push(Expr::Column(column).alias(format!("__quiver_argument {}", read.len())));
+            read.push((qualifier.cloned(), Arc::new(field.as_ref().clone().with_nullable(true))));
+        }
+    }
+    Ok(Split {
+        plan: LogicalPlan::Projection(Projection::try_new(outputs, list.input.clone())?),
+        values,
+        input: Arc::new(DFSchema::new_with_metadata(read, Default::default())?),
+    })
+}
+
+/// The engine takes most calls of routines for volatile, but a STABLE one must see the tables as they were before the statement.
+fn is_stable_call(expr: &Expr) -> bool {
+    callee_of(expr).is_some_and(|(callee, _)| !callee.routine.is_volatile())
+}
