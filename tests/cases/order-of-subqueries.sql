@@ -29,3 +29,10 @@ PREPARE page(vector, int) AS SELECT id FROM nearest($1) JOIN owners USING (owner
 EXECUTE page('[0,0]', 2);
 EXECUTE page('[200,0]', 2);
 EXECUTE page('[0,0]', 3);
+
+-- An inherited order is inherited again.
+CREATE VIEW named AS SELECT id, name FROM newest JOIN owners USING (owner);
+SELECT * FROM named LIMIT 3;
+SELECT row_to_json(z) FROM (SELECT n.id, title FROM named n LEFT JOIN docs USING (id) LIMIT 2) z;
+WITH a AS (SELECT id, (SELECT 1) FROM named), b AS (SELECT id FROM a LEFT JOIN docs USING (id)) SELECT * FROM b LIMIT 3;
+SELECT * FROM (newest LEFT JOIN owners USING (owner)) j LIMIT 2;

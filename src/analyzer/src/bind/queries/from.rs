@@ -214,7 +214,8 @@ impl Analyzer<'_> {
         // The engine knows the right side of a lateral join by this node.
         if has_left_side && !before.is_barred && !rows.plan.all_out_ref_exprs().is_empty() {
             // The order decides which rows a LIMIT returns.
-            let plan = if self.scope.locked.has_limit { with_sort_kept(rows.plan) } else { rows.plan };
+            let is_needed = self.scope.locked.has_limit && !self.scope.locked.is_sorted;
+            let plan = if is_needed { with_sort_kept(rows.plan) } else { rows.plan };
             rows.plan = LogicalPlan::Subquery(subquery(plan));
         }
         Ok(rows)

@@ -20,6 +20,8 @@ struct Carried {
     plan: LogicalPlan,
     /// The subquery's keys, for their directions.
     keys: Vec<Sort>,
+    /// The names of the hidden columns.
+    names: Vec<String>,
     /// Whether the rows pass an operator that may reorder them.
     may_reorder: bool,
 }
@@ -35,12 +37,12 @@ pub(super) fn inherited_order(
     let is_needed = |it: &Carried| {
         it.may_reorder || targets.exprs.iter().any(has_subquery) || has_limit && is_correlated()
     };
-    let Some(Carried { plan, keys, .. }) = carried(&rows, false)?.filter(is_needed) else {
+    let Some(Carried { plan, keys, names, .. }) = carried(&rows, false)?.filter(is_needed) else {
         return Ok((rows, Vec::new()));
     };
     let order =
         keys.iter().zip(targets.exprs.len()..).map(|(key, target)| SortKey::like(key, target)).collect();
-    targets.exprs.extend(key_columns(&plan));
+    targets.exprs.extend(key_columns(&plan, &names));
     Ok((plan, order))
 }
 
@@ -58,47 +60,59 @@ pub(super) fn with_sort_kept(plan: LogicalPlan) -> LogicalPlan {
     }
 }
 
-fn key_columns(plan: &LogicalPlan) -> impl Iterator<Item = Expr> {
-    plan.schema().iter().filter(|(_, field)| field.name().starts_with(KEY)).map(Expr::from)
+fn key_columns(plan: &LogicalPlan, names: &[String]) -> Vec<Expr> {
+    plan.schema().iter().filter(|(_, field)| names.contains(field.name())).map(Expr::from).collect()
 }
+
+/// Builds a node again over an input that has the hidden columns of these names.
+type Rebuild<'a> = &'a dyn Fn(LogicalPlan, &[String]) -> Result<LogicalPlan>;
 
 /// Follows the rows of a plan down to the first sort whose order they can have. `is_limited`: a LIMIT above chooses among them.
 fn carried(plan: &LogicalPlan, is_limited: bool) -> Result<Option<Carried>> {
-    let over = |input: &LogicalPlan, may_reorder: bool, node: &dyn Fn(LogicalPlan) -> Result<LogicalPlan>| {
+    let over = |input: &LogicalPlan, may_reorder: bool, node: Rebuild<'_>| {
         let is_limited = is_limited || matches!(plan, LogicalPlan::Limit(_));
         let Some(below) = carried(input, is_limited)? else { return Ok(None) };
-        Ok(Some(Carried { plan: node(below.plan)?, may_reorder: may_reorder || below.may_reorder, ..below }))
+        Ok(Some(Carried {
+            plan: node(below.plan, &below.names)?,
+            may_reorder: may_reorder || below.may_reorder,
+            ..below
+        }))
     };
     match plan {
         LogicalPlan::Sort(sort) => {
             let rows = if is_limited || sort.fetch.is_some() { plan } else { &sort.input };
-            let keys =
-                sort.expr.iter().enumerate().map(|(at, key)| key.expr.clone().alias(format!("{KEY} {at}")));
+            // The sort may itself be by the hidden columns of a subquery further in.
+            let names = (0..).map(|at| format!("{KEY} {at}"));
+            let names = names.filter(|name| !rows.schema().has_column_with_unqualified_name(name));
+            let names: Vec<String> = names.take(sort.expr.len()).collect();
+            let keys = sort.expr.iter().zip(&names).map(|(key, name)| key.expr.clone().alias(name));
             let plan = project(rows.clone(), columns(rows).into_iter().chain(keys).collect())?;
-            Ok(Some(Carried { plan, keys: sort.expr.clone(), may_reorder: false }))
+            Ok(Some(Carried { plan, keys: sort.expr.clone(), names, may_reorder: false }))
         }
-        LogicalPlan::Limit(limit) => over(&limit.input, false, &|input| {
+        LogicalPlan::Limit(limit) => over(&limit.input, false, &|input, _| {
             Ok(LogicalPlan::Limit(Limit { input: Arc::new(input), ..limit.clone() }))
         }),
-        LogicalPlan::SubqueryAlias(it) => over(&it.input, false, &|input| alias(input, it.alias.clone())),
+        LogicalPlan::SubqueryAlias(it) => over(&it.input, false, &|input, _| alias(input, it.alias.clone())),
         LogicalPlan::Filter(it) => {
-            over(&it.input, has_subquery(&it.predicate), &|input| filter(input, it.predicate.clone()))
+            over(&it.input, has_subquery(&it.predicate), &|input, _| filter(input, it.predicate.clone()))
         }
-        LogicalPlan::Projection(list) => over(&list.input, list.expr.iter().any(has_subquery), &|input| {
-            let outputs = list.expr.iter().cloned().chain(key_columns(&input)).collect();
-            project(input, outputs)
-        }),
+        LogicalPlan::Projection(list) => {
+            over(&list.input, list.expr.iter().any(has_subquery), &|input, names| {
+                let outputs = list.expr.iter().cloned().chain(key_columns(&input, names)).collect();
+                project(input, outputs)
+            })
+        }
         LogicalPlan::Join(it) if it.on.is_empty() => {
             let joined = |left, right| join(left, it.join_type, right, it.filter.clone());
             let by_left = match it.join_type {
                 JoinType::Inner | JoinType::Left => {
-                    over(&it.left, true, &|left| joined(left, (*it.right).clone()))?
+                    over(&it.left, true, &|left, _| joined(left, (*it.right).clone()))?
                 }
                 _ => None,
             };
             match (by_left, it.join_type) {
                 (None, JoinType::Inner | JoinType::Right) => {
-                    over(&it.right, true, &|right| joined((*it.left).clone(), right))
+                    over(&it.right, true, &|right, _| joined((*it.left).clone(), right))
                 }
                 (found, _) => Ok(found),
             }

@@ -25,6 +25,8 @@ pub(in crate::bind) struct Locked {
     /// Whether the rows cannot be locked by an outer query.
     pub(super) is_separate: bool,
     pub(super) has_limit: bool,
+    /// Whether the query has an ORDER BY.
+    pub(super) is_sorted: bool,
     /// Whether it is the statement's own query.
     is_statement: bool,
     /// Whether it is that, and has no OFFSET.

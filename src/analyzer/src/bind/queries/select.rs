@@ -85,6 +85,7 @@ impl Analyzer<'_> {
     ) -> Result<AnalyzedQuery> {
         check_clauses(select)?;
         self.scope.locked = std::mem::take(&mut self.next_locked);
+        self.scope.locked.is_sorted = !order.is_empty();
         let plan = self.relations_of(&select.from)?;
         self.define_windows(&select.named_window)?;
         let mut targets = Targets::of(self.select_list(&select.projection, Clause::Select)?);
