@@ -241,7 +241,10 @@ def test_a_volatile_filter_beside_a_join_sees_each_row_once(db, passes, count):
             "CREATE FUNCTION noted(id int) RETURNS int LANGUAGE plpgsql AS "
             "'BEGIN INSERT INTO seen VALUES (id); RETURN id; END'"
         )
-        sql = f"SELECT c.id FROM chunks c JOIN docs d ON d.id = doc WHERE noted(c.id) {passes} ORDER BY {near(2)} LIMIT 5"
+        rows = f"SELECT c.id FROM chunks c JOIN docs d ON d.id = doc WHERE noted(c.id) {passes}"
+        assert ids(db, f"{rows} AND name = 'none' ORDER BY {near(2)} LIMIT 5") == []
+        db.execute("TRUNCATE seen")
+        sql = f"{rows} ORDER BY {near(2)} LIMIT 5"
         assert "No index searches" not in plan(db, sql)
         assert len(set(ids(db, sql))) == count
         # Only a filter that leaves fewer rows than the limit has to see them all.

@@ -41,6 +41,8 @@ const JOINED_BRANCHES_MAX: usize = 32;
 const ROWS_PER_CANDIDATE: usize = 16;
 /// Rounds of up to this many candidates are tried, however cheap the alternative seems.
 const CANDIDATES_MIN: usize = 256;
+/// More rows than a table has. Only the rounds of a join that never asks for a candidate, because its other side is empty, get this far.
+const VOLATILE_CANDIDATES_MAX: usize = 1 << 40;
 
 /// The rows of a plan that stem from one table, in up to three forms.
 struct Branch {
@@ -125,7 +127,7 @@ pub(super) fn searched(plan: &Plan, key: &Expression, goal: Goal) -> Result<Opti
                 let rounds = TopKRoundsExec::new(
                     [candidates, complete],
                     k,
-                    if is_volatile { usize::MAX } else { limit.min(CANDIDATES_MAX) },
+                    if is_volatile { VOLATILE_CANDIDATES_MAX } else { limit.min(CANDIDATES_MAX) },
                     widened,
                     crate::spill::execute,
                 );
