@@ -2,7 +2,7 @@
 //! rows of its branch.
 
 use super::grouped::only_value;
-use super::scope::free;
+use super::scope::{bound, free};
 use super::{LateralApply, semi};
 use crate::expressions::subqueries::{has_subquery, subquery_of};
 use crate::short_circuit::{Failure, failure};
@@ -144,7 +144,9 @@ impl Wider {
     fn value(&mut self, subquery: &Subquery, when: Option<&Expr>) -> Result<Expr> {
         let plan = &subquery.subquery;
         let prefix = format!("__row{}", self.plan.schema().fields().len());
-        if may_join(plan, when)?
+        // A join looks at all rows, including those that a CASE keeps from the subquery.
+        let may_join = when.is_none() || !may_fail_on_outer(plan)?;
+        if may_join
             && let Some((joined, mut values)) = only_value(&self.plan, plan, &prefix)?
             && !values.is_empty()
         {
@@ -161,17 +163,42 @@ impl Wider {
 
     fn existence(&mut self, exists: &Exists, when: Option<&Expr>) -> Result<Expr> {
         let plan = &exists.subquery.subquery;
-        let joined =
-            if may_join(plan, when)? { semi::marked(&self.plan, plan, &self.next_name())? } else { None };
-        let found = match joined {
+        let (outer, joinable) = match when {
+            Some(when) if may_fail_on_outer(plan)? => self.masked(plan, when)?,
+            _ => (self.plan.clone(), plan.as_ref().clone()),
+        };
+        let outer = Wider::new(outer, self.prefix);
+        let found = match semi::marked(&outer.plan, &joinable, &outer.next_name())? {
             Some(wider) => {
-                let mark = Expr::Column(Column::new_unqualified(self.next_name()));
+                let mark = Expr::Column(Column::new_unqualified(outer.next_name()));
                 self.plan = wider;
                 mark
             }
             None => self.run(plan, true, when)?,
         };
         Ok(if exists.negated { Expr::Not(Box::new(found)) } else { found })
+    }
+
+    /// The plan with copies of the columns that a subquery reads, and the subquery over these copies. They are NULL unless `when`
+    /// holds, so a join, which looks at all rows, computes nothing from the rows that the condition keeps from the subquery.
+    fn masked(&self, subquery: &LogicalPlan, when: &Expr) -> Result<(LogicalPlan, LogicalPlan)> {
+        let (schema, read) = (self.plan.schema(), free(subquery));
+        let name = |at: usize| format!("{}_{}", self.prefix, schema.fields().len() + at);
+        let mut columns: Vec<Expr> = schema.columns().into_iter().map(Expr::Column).collect();
+        for (at, column) in read.iter().enumerate() {
+            let metadata = schema.qualified_field_from_column(column)?.1.metadata();
+            let metadata = (!metadata.is_empty()).then(|| FieldMetadata::from(metadata));
+            let branch = (Box::new(when.clone()), Box::new(Expr::Column(column.clone())));
+            columns.push(
+                Expr::Case(Case::new(None, vec![branch], None)).alias_with_metadata(name(at), metadata),
+            );
+        }
+        let subquery = bound(subquery.clone(), &mut |reference| {
+            let Expr::OuterReferenceColumn(field, column) = reference else { return None };
+            let copy = Column::new_unqualified(name(read.iter().position(|it| it == column)?));
+            Some(Expr::OuterReferenceColumn(Arc::new(field.as_ref().clone().with_nullable(true)), copy))
+        })?;
+        Ok((LogicalPlan::Projection(Projection::try_new(columns, Arc::new(self.plan.clone()))?), subquery))
     }
 
     /// Runs the subquery for each row.
@@ -181,11 +208,6 @@ impl Wider {
         self.plan = LateralApply::of_value(outer, subquery, exists, when, &name)?;
         Ok(Expr::Column(Column::new_unqualified(name)))
     }
-}
-
-/// A join looks at all rows, including those that a condition `when` keeps from the subquery.
-fn may_join(subquery: &LogicalPlan, when: Option<&Expr>) -> Result<bool> {
-    Ok(when.is_none() || !may_fail_on_outer(subquery)?)
 }
 
 /// Whether a subquery works something out of the outer row that fails on ordinary values.

@@ -25,6 +25,9 @@ use std::fmt;
 use std::sync::Arc;
 use tokio::sync::OnceCell;
 
+/// Part of DataFusion's message for a subquery without a value.
+const MISSING_VALUE: &str = "evaluated before the subquery was executed";
+
 /// The rule that puts the operator in the place of DataFusion's. It runs last, because other rules know that one.
 #[derive(Debug)]
 pub(crate) struct SubqueryErrorsOnDemand;
@@ -51,7 +54,8 @@ impl PhysicalOptimizerRule for SubqueryErrorsOnDemand {
     }
 }
 
-/// Whether an error comes from the values of a query, and not from the state of the server or of the transaction.
+/// Whether an error comes from the values of a query, and not from the state of the server or of the transaction. The classes are those
+/// of cardinality, data, the checks of domains, names in casts such as that to `regclass`, and the exceptions of PL/pgSQL.
 pub(crate) fn is_deferrable(error: &Error) -> bool {
     ["21", "22", "23", "42", "P0"].iter().any(|class| error.state().code().starts_with(class))
 }
@@ -109,7 +113,9 @@ async fn only_value(plan: &Plan, task: Arc<TaskContext>) -> Result<ScalarValue> 
 fn with_cause(error: DataFusionError, deferred: Option<&Error>) -> DataFusionError {
     let Some(deferred) = deferred else { return error };
     let error = from_datafusion(error);
-    to_datafusion(if error.state() == SqlState::INTERNAL_ERROR { deferred.clone() } else { error })
+    let is_missing =
+        error.state() == SqlState::INTERNAL_ERROR && format!("{error:?}").contains(MISSING_VALUE);
+    to_datafusion(if is_missing { deferred.clone() } else { error })
 }
 
 impl DisplayAs for SubqueriesExec {
