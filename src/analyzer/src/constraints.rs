@@ -4,7 +4,7 @@
 use arrow::array::{Array, ArrayRef, RecordBatch};
 use hashbrown::HashMap;
 use imbl::Vector;
-use quiver_base::{Reservation, TableId};
+use quiver_base::{IndexId, Reservation, TableId};
 use quiver_catalog::{Deferral, ForeignKey, Referrer, Table, Trigger, TriggerEvent};
 use std::sync::Arc;
 
@@ -20,6 +20,8 @@ pub struct PendingChecks {
     modes: Modes,
     /// The AFTER triggers of the statement.
     pub triggers: PendingTriggers,
+    /// The deferrable keys that the statements around a running function check at their own end.
+    pub outer_keys: Vec<IndexId>,
 }
 
 /// The triggers that fire at the end of a statement.
@@ -148,6 +150,12 @@ impl PendingChecks {
             true => self.transaction.push_back(event),
             false => self.statement.push(event),
         }
+    }
+
+    /// Whether the statement checks a deferrable key at its end. `indexes` are the key's own and those of its ancestors.
+    pub fn is_key_due(&self, indexes: &[IndexId], deferral: Deferral) -> bool {
+        !self.modes.defers(indexes.iter().map(|it| it.0), deferral)
+            && !indexes.iter().any(|it| self.outer_keys.contains(it))
     }
 
     /// Removes all that is due at the end of the statement.

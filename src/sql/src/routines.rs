@@ -97,9 +97,12 @@ impl Interpreter for Instances {
         Box::pin(async move {
             admit(ctx, callee)?;
             let mut instance = self.take(ctx, callee)?;
-            let suspended = ctx.pending.suspend();
+            let (suspended, outer_keys) = (ctx.pending.suspend(), ctx.pending.outer_keys.len());
+            let due = ctx.txn.due_keys(|indexes, deferral| ctx.pending.is_key_due(indexes, deferral));
+            ctx.pending.outer_keys.extend(due);
             let results = instance.run(ctx, args, rows).await;
             ctx.pending.resume(suspended);
+            ctx.pending.outer_keys.truncate(outer_keys);
             ctx.txn.set_lock_timeout(ctx.settings.timeout("lock_timeout"));
             // The plans over a scanned table hold its rows.
             if callee.kind != CallKind::Block && callee.scanned.is_empty() {

@@ -81,6 +81,13 @@ return Err(Error::new(SqlState::OBJECT_IN_USE, message));
         self.duplicates.open.iter().map(|it| it.table)
     }
 
+    /// The keys that [`Self::check_deferred_keys`] would check.
+    pub fn due_keys(&self, is_due: impl Fn(&[IndexId], Deferral) -> bool) -> Vec<IndexId> {
+        let due =
+            self.duplicates.open.iter().filter(|it| is_due(&self.with_ancestors(it.index), it.deferral));
+        due.map(|it| it.index).collect()
+    }
+
     /// Raises 23505 if a deferrable key that is due has duplicates.
     pub fn check_deferred_keys(&mut self, is_due: impl Fn(&[IndexId], Deferral) -> bool) -> Result<()> {
         for at in (0..self.duplicates.open.len()).rev() {

@@ -38,9 +38,7 @@ pub(crate) async fn settle(ctx: &mut StatementContext<'_>) -> Result<()> {
             due.extend(due_events(ctx));
         }
     }
-    let modes = &*ctx.pending.modes();
-    ctx.txn
-        .check_deferred_keys(|indexes, deferral| !modes.defers(indexes.iter().map(|it| it.0), deferral))?;
+    ctx.txn.check_deferred_keys(|indexes, deferral| ctx.pending.is_key_due(indexes, deferral))?;
     let pending = std::mem::take(&mut ctx.pending.triggers);
     if pending.rows.is_empty() && pending.statements.is_empty() {
         return Ok(());
