@@ -53,3 +53,12 @@ SELECT twice(2), twice(1.5), twice(interval '1 day');
 DO $$ DECLARE doc CONSTANT jsonb := '{}'; BEGIN doc['a'] := '1'; END $$;
 DO $$ DECLARE n int; BEGIN n[1] := 1; END $$;
 DO $$ DECLARE person people; BEGIN person.home.street := 'x'; END $$;
+
+-- A value without an assignment cast is converted through its text.
+DO $$ DECLARE j jsonb := '{}'; n int := 2; a int[] := '{1,2,3}'; BEGIN
+    j['count'] := n;
+    j['nested']['list'] := '[1]'::text;
+    a[1:2] := '{8,9}'::text;
+    CREATE TABLE converted AS SELECT j, a;
+END $$;
+SELECT * FROM converted;

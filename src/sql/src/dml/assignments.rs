@@ -53,14 +53,7 @@ pub(super) fn bind_assignments(
             let old = partial.remove(&position).map_or_else(|| analyzer.old_value(target, column), Ok)?;
             partial.insert(
                 position,
-                analyzer.with_part(
-                    (&column.name, &column.ty),
-                    Some(old),
-                    &path,
-                    &value,
-                    Clause::Update,
-                    schema,
-                )?,
+                analyzer.with_part(column, Some(old), &path, &value, Clause::Update, schema)?,
             );
         }
     }
@@ -126,14 +119,7 @@ pub(super) fn bind_partial_query(
                 binder.assigned(given, rows.schema(), &column.ty, &column.name, CastContext::Assignment)?
             } else {
                 check_part(&given, &mut count)?;
-                analyzer.with_part(
-                    (&column.name, &column.ty),
-                    value,
-                    path,
-                    &given,
-                    Clause::Update,
-                    rows.schema(),
-                )?
+                analyzer.with_part(column, value, path, &given, Clause::Update, rows.schema())?
             });
         }
         outputs.extend(value.map(|it| it.alias(format!("new value {position}"))));
@@ -163,7 +149,7 @@ pub(super) fn bind_partial_values(
             for at in group.iter().copied().filter(|at| !parts[*at].1.is_empty()) {
                 check_part(&row[at], &mut count)?;
                 value = Some(analyzer.with_part(
-                    (&column.name, &column.ty),
+                    column,
                     value,
                     &parts[at].1,
                     &row[at],

@@ -5,7 +5,7 @@ use crate::bind::analyzer::Analyzer;
 use crate::bind::build::{call, null};
 use crate::bind::operators::subscripts::{hstore_subscript, jsonb_subscript, position};
 use crate::bind::types::casts::cast_expr;
-use crate::bind::{Clause, WriteTarget};
+use crate::bind::{Clause, WriteTarget, can_assign};
 use datafusion::common::DFSchema;
 use datafusion::logical_expr::{Expr, lit};
 use datafusion::sql::sqlparser::ast::{self, AccessExpr, Subscript};
@@ -17,6 +17,14 @@ use quiver_types::{CastContext, is_integer};
 
 /// The most subscripts and fields in one target.
 const STEPS_MAX: usize = 100;
+
+/// The column or the variable that an assignment changes a part of.
+#[derive(Clone, Copy)]
+struct Whole<'a> {
+    name: &'a str,
+    ty: &'a SqlType,
+    is_variable: bool,
+}
 
 impl Analyzer<'_> {
     /// The value that a column of the target has before an update. As in PostgreSQL, changing a part of it needs no SELECT privilege.
@@ -35,13 +43,37 @@ impl Analyzer<'_> {
         };
         let old = self.expr(root)?;
         let (name, ty) = (super::bare(root).to_string().replace('"', ""), self.typing().of(&old)?);
-        self.with_part((&name, &ty), Some(old), access_chain, value, Clause::Update, &DFSchema::empty())
+        let whole = Whole { name: &name, ty: &ty, is_variable: true };
+        self.with_path(whole, Some(old), access_chain, value, Clause::Update, &DFSchema::empty())
     }
 
-    /// The value of a column of this name and type after `value` has replaced the part of `old` at `path`. A new row has no old value.
+    /// The value of a column after `value` has replaced the part of `old` at `path`. A new row has no old value.
     pub fn with_part(
         &mut self,
-        (name, ty): (&str, &SqlType),
+        column: &Column,
+        old: Option<Expr>,
+        path: &[AccessExpr],
+        value: &ast::Expr,
+        clause: Clause,
+        schema: &DFSchema,
+    ) -> Result<Expr> {
+        let whole = Whole { name: &column.name, ty: &column.ty, is_variable: false };
+        self.with_path(whole, old, path, value, clause, schema)
+    }
+
+    /// A value with the type of a part. PL/pgSQL converts through text where there is no assignment cast.
+    fn as_part(&self, whole: Whole<'_>, value: Expr, part: &SqlType, schema: &DFSchema) -> Result<Expr> {
+        let typing = self.binder.typing(schema);
+        let from = typing.of(&value)?;
+        if whole.is_variable && from != SqlType::Unknown && !can_assign(&from, part) {
+            return typing.cast(typing.cast(value, &SqlType::Text)?, part);
+        }
+        self.binder.assigned(value, schema, part, whole.name, CastContext::Assignment)
+    }
+
+    fn with_path(
+        &mut self,
+        whole: Whole<'_>,
         old: Option<Expr>,
         path: &[AccessExpr],
         value: &ast::Expr,
@@ -52,20 +84,21 @@ impl Analyzer<'_> {
             let message = format!("an assignment can have at most {STEPS_MAX} subscripts");
             return Err(Error::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
         }
+        let ty = whole.ty;
         let old = old.map_or_else(|| self.typing().adapt(null(), ty), Ok)?;
         let SqlType::MultiArray(item) = ty else {
-            return self.with_steps((name, ty), old, path, value, clause, schema);
+            return self.with_steps(whole, old, path, value, clause, schema);
         };
         if path.len() == 1 {
             let (list, style) = (SqlType::Array(item.clone()), self.binder.style.clone());
             let old = cast_expr(old, ty, &list, CastContext::Assignment, &style)?;
-            let new = self.with_steps((name, &list), old, path, value, clause, schema)?;
+            let new = self.with_steps(Whole { ty: &list, ..whole }, old, path, value, clause, schema)?;
             return cast_expr(new, &list, ty, CastContext::Assignment, &style);
         }
         let value = self.expression(value, clause)?;
         let is_slice = path.iter().any(|it| matches!(it, AccessExpr::Subscript(Subscript::Slice { .. })));
         let part = if is_slice { ty } else { &**item };
-        let mut args = vec![old, self.binder.assigned(value, schema, part, name, CastContext::Assignment)?];
+        let mut args = vec![old, self.as_part(whole, value, part, schema)?];
         let mut bound = |written: Option<&ast::Expr>| {
             let Some(written) = written else { return Ok(lit(i64::MAX)) };
             let (value, typing) = (self.expression(written, clause)?, self.binder.typing(schema));
@@ -90,17 +123,17 @@ impl Analyzer<'_> {
         Ok(if is_slice { ArrayOperation::SetSlice } else { ArrayOperation::SetItem }.call(args))
     }
 
-    /// As [`Self::with_part`], for a column of this name and type in which each step leads to a part of the one before.
+    /// As [`Self::with_part`], for a value in which each step leads to a part of the one before.
     fn with_steps(
         &mut self,
-        (name, whole): (&str, &SqlType),
+        whole: Whole<'_>,
         old: Expr,
         path: &[AccessExpr],
         value: &ast::Expr,
         clause: Clause,
         schema: &DFSchema,
     ) -> Result<Expr> {
-        let (mut args, mut steps, mut ty) = (vec![old, null()], Vec::new(), whole.clone());
+        let (mut args, mut steps, mut ty) = (vec![old, null()], Vec::new(), whole.ty.clone());
         for access in path {
             let step;
             (step, ty) =
@@ -110,8 +143,8 @@ impl Analyzer<'_> {
             }
         }
         let value = self.expression(value, clause)?;
-        args[1] = self.binder.assigned(value, schema, &ty, name, CastContext::Assignment)?;
-        Ok(call(assign_part(whole.clone(), steps), args))
+        args[1] = self.as_part(whole, value, &ty, schema)?;
+        Ok(call(assign_part(whole.ty.clone(), steps), args))
     }
 
     /// Returns a step into a value and the type of that part, and adds the step's subscripts to `args`.
