@@ -66,3 +66,27 @@ SELECT room, count(*) FROM seats GROUP BY room ORDER BY room;
 ALTER TABLE seats ADD CHECK (room <> 7 OR taken(room) < 3);
 UPDATE seats SET room = 7;
 SELECT count(*) FROM seats WHERE room = 7;
+
+-- Subqueries and STABLE functions beside such a call see none of the statement's writes.
+CREATE TABLE sums (id int PRIMARY KEY, x int, place int UNIQUE DEFERRABLE);
+INSERT INTO sums SELECT i, i * 10, i FROM generate_series(1, 4) i;
+CREATE FUNCTION same(n int) RETURNS int LANGUAGE plpgsql AS 'BEGIN PERFORM FROM sums; RETURN n; END';
+CREATE FUNCTION stable_sum() RETURNS int LANGUAGE plpgsql STABLE AS 'BEGIN RETURN (SELECT sum(x) FROM sums); END';
+CREATE VIEW total AS SELECT sum(x)::int AS x FROM sums;
+CREATE FUNCTION current_sum() RETURNS int LANGUAGE plpgsql AS 'BEGIN RETURN (SELECT x FROM total); END';
+UPDATE sums SET x = same(stable_sum()) RETURNING x;
+UPDATE sums SET x = CASE WHEN id > 0 THEN same(1) + stable_sum() END RETURNING x;
+UPDATE sums SET x = same(1) + (SELECT current_sum()) RETURNING x;
+UPDATE sums s SET x = same((SELECT min(x) FROM sums o WHERE o.id <> s.id) + 1) RETURNING x;
+UPDATE sums SET x = CASE WHEN id > 0 THEN same((SELECT count(*)::int FROM sums WHERE x > 4)) END RETURNING x;
+MERGE INTO sums USING generate_series(1, 4) g ON id = g WHEN MATCHED THEN UPDATE SET x = same(stable_sum());
+INSERT INTO sums SELECT g, same(stable_sum()), g FROM generate_series(5, 6) g RETURNING x;
+ALTER TABLE sums RENAME x TO y;
+ALTER TABLE sums RENAME y TO x;
+UPDATE sums SET x = current_sum() - stable_sum() + 1 WHERE id < 4;
+SELECT x FROM sums ORDER BY x;
+
+-- The statements of a function do not check the deferrable keys of their caller.
+UPDATE sums SET place = same(place + 1);
+UPDATE sums SET place = same(1);
+SELECT place FROM sums ORDER BY id;

@@ -191,7 +191,9 @@ fn finish(
     // A DELETE computes no values, and its condition is tested before the first write.
     finder.is_row_by_row &= new.is_some() || returning.is_some();
     let output = finder.plan.schema().inner().clone();
-    let postponed = finder.is_row_by_row.then(|| PostponedValues::take_from(&mut finder.plan, &output));
+    let postponed = finder
+        .is_row_by_row
+        .then(|| PostponedValues::take_from(&mut finder.plan, &output, (analyzer.binder, &table)));
     Ok(BoundChange {
         postponed: postponed.transpose()?,
         references,
@@ -237,7 +239,6 @@ pub(crate) async fn run_change(
     let is_import = change.is_update() && ctx.txn.begin_import_of_versions(&change.table, pieces.bytes());
     let (mut before, mut seen, mut count) = (None, RowRefSet::default(), 0);
     let mut returned = change.returning.as_ref().map(|it| (it, ctx.row_store("rows of RETURNING")));
-    // The subqueries in postponed values also read the tables as they were before the write.
     let first = change.postponed.as_ref().map(|it| (it, LateBinder::new(ctx)));
     let completer =
         first.as_ref().map(|(it, binder)| it.for_run(Run { binder, params, types })).transpose()?;
@@ -292,9 +293,7 @@ impl BoundChange {
     }
 
     fn reads_after_write(&self) -> bool {
-        !self.check_options.is_empty()
-            || self.returning.as_ref().is_some_and(Returning::has_subquery)
-            || self.postponed.as_ref().is_some_and(PostponedValues::has_subquery)
+        !self.check_options.is_empty() || self.returning.as_ref().is_some_and(Returning::has_subquery)
     }
 
     /// For how long it means the same.

@@ -77,7 +77,7 @@ impl RowExpr {
 
     /// The expression with the parameters of a run, so that it is made ready once for all evaluations in that run.
     pub(super) fn with_params(&self, run: Run<'_>) -> Result<Cow<'_, RowExpr>> {
-        if self.is_fixed || self.has_subquery {
+        if self.is_fixed {
             return Ok(Cow::Borrowed(self));
         }
         Ok(Cow::Owned(RowExpr::new(run.binder.get().fill_in(self.expr.clone(), run.params, run.types)?)))

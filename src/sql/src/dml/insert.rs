@@ -92,9 +92,7 @@ impl BoundInsert {
     }
 
     fn reads_after_write(&self) -> bool {
-        !self.check_options.is_empty()
-            || self.returning.as_ref().is_some_and(Returning::has_subquery)
-            || self.postponed.as_ref().is_some_and(PostponedValues::has_subquery)
+        !self.check_options.is_empty() || self.returning.as_ref().is_some_and(Returning::has_subquery)
     }
 
     fn conflict_target<'a>(&'a self, leaf: Option<&'a Leaf>) -> Target<'a> {
@@ -184,7 +182,8 @@ pub(crate) fn bind_insert(binder: &Binder, insert: &ast::Insert) -> Result<Bound
         && is_observed(binder, &table)
     {
         let mut plan = query.plan.clone();
-        let values = postponed.insert(PostponedValues::take_from(&mut plan, &query.schema)?);
+        let values =
+            postponed.insert(PostponedValues::take_from(&mut plan, &query.schema, (binder, &table))?);
         *query = BoundQuery { plan, schema: values.plan_schema() }.into();
     }
     let alias = match &insert.table_alias {

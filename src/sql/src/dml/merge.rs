@@ -10,6 +10,7 @@ use super::insert::{fit_columns, takes_value};
 use super::partitions::{Router, rows_at};
 use super::policies::{RowPolicies, Written, row_of};
 use super::references::References;
+use super::row_by_row::has_stable_observer;
 use super::target::{assigned_column, last_ident, target_columns, target_in, with_stars_expanded};
 use super::triggers;
 use super::values::is_default;
@@ -131,11 +132,14 @@ pub(crate) fn bind_merge(
         analyzer.restrict_merge(plan, &target, [inserted, updated], deleted.is_some(), &*row_of(&table)?)?;
     let mut checks = RowChecks::new(binder, &table)?;
     checks.policies = RowPolicies::of(&table, policies)?;
+    let mut finder = RowFinder::new(binder, &table, plan);
+    // The values of an action are computed together, so all their functions see the same rows.
+    finder.is_row_by_row &= !has_stable_observer(binder, &table);
     Ok(BoundMerge {
         defaults: Defaults::new(binder, &table)?,
         references: References::of(&binder.database, &table)?,
         router: Router::of(&table),
-        finder: RowFinder::new(binder, &table, plan),
+        finder,
         table,
         places,
         actions,

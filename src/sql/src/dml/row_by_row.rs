@@ -8,9 +8,9 @@ use crate::conform::conform;
 use crate::plan_cache::Reuse;
 use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions};
 use arrow::datatypes::{Field, Schema, SchemaRef};
-use datafusion::common::tree_node::TreeNode;
+use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema, DFSchemaRef, Result as DfResult, ScalarValue};
-use datafusion::logical_expr::{Expr, Limit, LogicalPlan, Projection, Sort};
+use datafusion::logical_expr::{Expr, ExprSchemable, Limit, LogicalPlan, Projection, Sort};
 use quiver_analyzer::bind::{Binder, callee_of, has_call, has_subquery};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::Result;
@@ -25,7 +25,12 @@ pub(crate) fn is_observed(binder: &Binder, table: &Table) -> bool {
     binder.reads.calls(|routine| routine.is_volatile() && may_observe(&binder.database, routine, table))
 }
 
-/// A body resolves its names only when it runs, so this goes by the words in it and in the routines that it may call.
+/// Whether it also calls a STABLE function that must not see them.
+pub(super) fn has_stable_observer(binder: &Binder, table: &Table) -> bool {
+    binder.reads.calls(|routine| !routine.is_volatile() && may_observe(&binder.database, routine, table))
+}
+
+/// A body resolves its names only when it runs, so this goes by the words in it and in the routines and views that it may use.
 fn may_observe(database: &Database, routine: &Routine, written: &Table) -> bool {
     let (mut words, mut bodies) = (HashSet::new(), vec![&routine.body]);
     while let Some(body) = bodies.pop() {
@@ -33,6 +38,7 @@ fn may_observe(database: &Database, routine: &Routine, written: &Table) -> bool 
         for word in found {
             if !words.contains(&word) {
                 bodies.extend(database.routines.named(&word).map(|it| &it.body));
+                bodies.extend(database.views.values().filter(|it| it.name == word).map(|it| &it.sql));
                 words.insert(word);
             }
         }
@@ -46,12 +52,12 @@ fn may_observe(database: &Database, routine: &Routine, written: &Table) -> bool 
             || table.row_security.enabled
     };
     words.contains("execute")
-        || database.views.values().any(|view| words.contains(&view.name))
+        || database.views.values().any(|view| words.contains(&view.name) && !view.triggers.is_empty())
         || database.tables.values().any(|table| words.contains(&table.name) && may_change(table))
 }
 
 /// The output columns of a plan that are computed only when their row is about to be written. The plan returns NULL for them, and has
-/// the columns that they read after its own.
+/// their operands after its own columns. These include subqueries and STABLE calls, which must not see the statement's writes.
 #[derive(Debug)]
 pub(super) struct PostponedValues {
     /// The expressions by the positions of their columns.
@@ -70,10 +76,16 @@ struct Split {
 }
 
 impl PostponedValues {
-    /// Takes the volatile expressions out of the select list of a plan, if one of them calls a routine. `output` describes the plan's rows.
-    pub(super) fn take_from(plan: &mut LogicalPlan, output: &SchemaRef) -> Result<PostponedValues> {
+    /// Takes the volatile expressions out of the select list of a plan, if one of them calls a routine. `output` describes the plan's rows,
+    /// which are written to `table`.
+    pub(super) fn take_from(
+        plan: &mut LogicalPlan,
+        output: &SchemaRef,
+        (binder, table): (&Binder, &Table),
+    ) -> Result<PostponedValues> {
+        let observes = |routine: &Routine| may_observe(&binder.database, routine, table);
         let output = nullable(output.fields().iter().map(AsRef::as_ref));
-        let Some(split) = split(plan).map_err(from_datafusion)? else {
+        let Some(split) = split(plan, &observes).map_err(from_datafusion)? else {
             return Ok(PostponedValues { values: Vec::new(), input: Arc::new(DFSchema::empty()), output });
         };
         *plan = split.plan;
@@ -88,10 +100,6 @@ impl PostponedValues {
 
     pub(super) fn reuse(&self) -> Reuse {
         Reuse::of_all(self.values.iter().map(|(_, value)| value.reuse()))
-    }
-
-    pub(super) fn has_subquery(&self) -> bool {
-        self.values.iter().any(|(_, value)| value.has_subquery())
     }
 
     /// Prepares the expressions for all rows of one execution.
@@ -141,11 +149,11 @@ fn batch_of(columns: Vec<ArrayRef>, rows: usize) -> Result<RecordBatch> {
 }
 
 /// Finds the select list with the calls below sorts, limits and choices of columns. `None` if there is none, or if the plan needs its values.
-fn split(plan: &LogicalPlan) -> DfResult<Option<Split>> {
+fn split(plan: &LogicalPlan, observes: &dyn Fn(&Routine) -> bool) -> DfResult<Option<Split>> {
     if let LogicalPlan::Projection(list) = plan
         && list.expr.iter().any(has_call)
     {
-        return split_list(list).map(Some);
+        return split_list(list, observes).map(Some);
     }
     let (LogicalPlan::Projection(Projection { input, .. })
     | LogicalPlan::Sort(Sort { input, .. })
@@ -153,7 +161,9 @@ fn split(plan: &LogicalPlan) -> DfResult<Option<Split>> {
     else {
         return Ok(None);
     };
-    let Some(Split { plan: below, mut values, input: read }) = split(input)? else { return Ok(None) };
+    let Some(Split { plan: below, mut values, input: read }) = split(input, observes)? else {
+        return Ok(None);
+    };
     let column_at = |at: usize| Column::from(below.schema().qualified_field(at));
     let reads = |expr: &Expr, at: usize| has_subquery(expr) || expr.column_refs().contains(&column_at(at));
     let plan = match plan {
@@ -182,26 +192,26 @@ fn split(plan: &LogicalPlan) -> DfResult<Option<Split>> {
     Ok(Some(Split { plan, values, input: read }))
 }
 
-fn split_list(list: &Projection) -> DfResult<Split> {
-    let (mut outputs, mut values) = (list.expr.clone(), Vec::new());
-    for (at, output) in outputs.iter_mut().enumerate() {
-        if output.exists(|part| Ok(part.is_volatile_node() && !is_stable_call(part)))? {
-            let (qualifier, field) = list.schema.qualified_field(at);
-            let null = Expr::Literal(ScalarValue::try_from(field.data_type())?, None);
-            let value = std::mem::replace(output, null.alias_qualified(qualifier.cloned(), field.name()));
-            values.push((at, value.unalias()));
+fn split_list(list: &Projection, observes: &dyn Fn(&Routine) -> bool) -> DfResult<Split> {
+    let (mut outputs, mut values, mut operands) = (list.expr.clone(), Vec::new(), Vec::new());
+    let needs_old_rows = |part: &Expr| Ok(stable_callee(part).is_some_and(observes));
+    for (at, output) in outputs.iter_mut().enumerate().filter(|(_, output)| is_volatile(output)) {
+        let earlier = operands.len();
+        let value = without_operands(output.clone().unalias(), &mut operands)?;
+        if has_subquery(&value) || value.exists(needs_old_rows)? {
+            operands.truncate(earlier);
+            continue;
         }
+        let (qualifier, field) = list.schema.qualified_field(at);
+        let null = Expr::Literal(ScalarValue::try_from(field.data_type())?, None);
+        *output = null.alias_qualified(qualifier.cloned(), field.name());
+        values.push((at, value));
     }
-    let is_read = |column: &Column| {
-        values.iter().any(|(_, value)| has_subquery(value) || value.column_refs().contains(column))
-    };
     let mut read = Vec::new();
-    for (qualifier, field) in list.input.schema().iter() {
-        let column = Column::new(qualifier.cloned(), field.name());
-        if is_read(&column) {
-            outputs.push(Expr::Column(column).alias(format!("__quiver_argument {}", read.len())));
-            read.push((qualifier.cloned(), Arc::new(field.as_ref().clone().with_nullable(true))));
-        }
+    for (at, operand) in operands.into_iter().enumerate() {
+        let field = operand.to_field(list.input.schema())?.1.as_ref().clone();
+        read.push((None, Arc::new(field.with_name(operand_name(at)).with_nullable(true))));
+        outputs.push(operand.alias(operand_name(at)));
     }
     Ok(Split {
         plan: LogicalPlan::Projection(Projection::try_new(outputs, list.input.clone())?),
@@ -210,7 +220,43 @@ fn split_list(list: &Projection) -> DfResult<Split> {
     })
 }
 
-/// The engine takes most calls of routines for volatile, but a STABLE one must see the tables as they were before the statement.
-fn is_stable_call(expr: &Expr) -> bool {
-    callee_of(expr).is_some_and(|(callee, _)| !callee.routine.is_volatile())
+/// Replaces the parts of a value that the plan can compute with columns, and adds them to `operands`. Of a conditional expression
+/// with a volatile part, the plan provides only the columns, because another part could fail in a row that does not need it.
+fn without_operands(value: Expr, operands: &mut Vec<Expr>) -> DfResult<Expr> {
+    let mut moved = |operand: Expr| {
+        operands.push(operand);
+        let column = Expr::Column(Column::new_unqualified(operand_name(operands.len() - 1)));
+        Transformed::new(column, true, TreeNodeRecursion::Jump)
+    };
+    let value = value.transform_down(|part| {
+        if !is_volatile(&part) {
+            let reads = part.any_column_refs() || has_subquery(&part) || has_call(&part);
+            return Ok(if reads {
+                moved(part)
+            } else {
+                Transformed::new(part, false, TreeNodeRecursion::Jump)
+            });
+        }
+        if !part.short_circuits() {
+            return Ok(Transformed::no(part));
+        }
+        let part = part.transform_down(|it| {
+            Ok(if it.try_as_col().is_some() { moved(it) } else { Transformed::no(it) })
+        })?;
+        Ok(Transformed::new(part.data, true, TreeNodeRecursion::Jump))
+    })?;
+    Ok(value.data)
+}
+
+fn operand_name(at: usize) -> String {
+    format!("__quiver_operand {at}")
+}
+
+/// The engine takes most calls of routines for volatile, so its own test does not serve.
+fn is_volatile(expr: &Expr) -> bool {
+    expr.exists(|part| Ok(part.is_volatile_node() && stable_callee(part).is_none())).unwrap_or(false)
+}
+
+fn stable_callee(expr: &Expr) -> Option<&Routine> {
+    callee_of(expr).map(|(callee, _)| &*callee.routine).filter(|routine| !routine.is_volatile())
 }
