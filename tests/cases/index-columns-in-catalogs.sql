@@ -4,10 +4,11 @@ CREATE INDEX t_idx ON t (b, c) INCLUDE (a);
 SELECT attname FROM pg_index JOIN pg_attribute ON attrelid = indrelid AND attnum = ANY (indkey[0:indnkeyatts - 1])
 WHERE indexrelid = 't_idx'::regclass ORDER BY attnum;
 SELECT indkey[0:1], indkey[:0], indkey[2:], (indkey::int2[])[0], (indkey::int[])[0:1], (indkey::int2[])[3],
-    array_position(indkey, 3::int2), array_position(indkey::int[], 3, 1), array_positions(indkey, '2'),
-    array_lower(indkey::int[], 1), array_upper(indkey::int2[], 1)
+    array_position(indkey, 3::int2), array_position(indkey, 3::int2, 1), array_positions(indkey, '2'),
+    array_lower(indkey, 1)
 FROM pg_index WHERE indexrelid = 't_idx'::regclass;
-SELECT s, (indkey::int[])[s] FROM pg_index, generate_subscripts(indkey::int[], 1) s WHERE indexrelid = 't_idx'::regclass;
+SELECT (indkey::int[])[s] FROM pg_index, generate_subscripts(indkey::int[], 1) s WHERE indexrelid = 't_idx'::regclass;
+SELECT k[s] FROM (SELECT indkey::int2[] k, generate_subscripts(indkey::int2[], 1) s FROM pg_index WHERE indexrelid = 't_idx'::regclass) z;
 SELECT attnum, attname, pg_get_indexdef(attrelid, attnum, true) FROM pg_attribute WHERE attrelid = 't_idx'::regclass ORDER BY attnum;
 SELECT relnatts FROM pg_class WHERE relname = 't_idx';
 SELECT string_agg(attalign::text, '' ORDER BY attnum) FROM pg_attribute WHERE attrelid = 't'::regclass AND attnum > 0;

@@ -45,17 +45,6 @@ pub(super) fn function(name: &str, args: &[Expr], typing: &Typing<'_>) -> Result
             let start = args.get(2).map(|start| typing.adapt(start.clone(), &SqlType::Int4)).transpose()?;
             return Ok(Some(function.call([array.clone(), item].into_iter().chain(start).collect())));
         }
-        (
-            "array_dims"
-            | "array_lower"
-            | "array_position"
-            | "array_positions"
-            | "array_upper"
-            | "generate_subscripts_list",
-            [array, rest @ ..],
-        ) if let Some(vector) = typing.cast_vector(array)? => {
-            return typing.call(name, [&[vector], rest].concat()).map(Some);
-        }
         ("array_to_string", [array, rest @ ..])
             if is_nested(&typing.of(array)?) && typing.of(array)?.with_any_dimensions().is_some() =>
         {

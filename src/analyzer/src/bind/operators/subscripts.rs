@@ -34,7 +34,7 @@ pub(in crate::bind) fn item(value: Expr, index: Expr, typing: &Typing<'_>) -> Re
     {
         return Ok(part.call(vec![value, typing.cast(position(index, typing)?, &SqlType::Int4)?]));
     }
-    if let Some(vector) = typing.cast_vector(&value)? {
+    if let Some(vector) = typing.cast_vector(&value, &index)? {
         return typing.cast(item(vector, index, typing)?, typing.of(&value)?.leaf());
     }
     if typing.of(&value)? != SqlType::Jsonb {
@@ -61,7 +61,7 @@ pub(in crate::bind) fn slice(value: Expr, lower: Expr, upper: Expr, typing: &Typ
     if let SqlType::Geometry(Shape::Point | Shape::Lseg | Shape::Box | Shape::Line) = typing.of(&value)? {
         return Err(Error::unsupported("a slice of a geometric value"));
     }
-    if let Some(vector) = typing.cast_vector(&value)? {
+    if let Some(vector) = typing.cast_vector(&value, &lower)? {
         return typing.cast(slice(vector, lower, upper, typing)?, &typing.of(&value)?);
     }
     typing.call(
