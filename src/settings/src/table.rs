@@ -305,7 +305,6 @@ const WITH_EFFECT: &[Definition] = &[
     works("tcp_keepalives_idle", seconds(), "0", "Time between issuing TCP keepalives."),
     works("tcp_keepalives_interval", seconds(), "0", "Time between TCP keepalive retransmits."),
     works("tcp_user_timeout", ms(0), "0", "TCP user timeout."),
-    fixed("track_commit_timestamp", "off", "Collects transaction commit time."),
     works(
         "temp_file_limit",
         kb(-1),
@@ -318,6 +317,7 @@ const WITH_EFFECT: &[Definition] = &[
         "UTC",
         "Sets the time zone for displaying and interpreting time stamps.",
     )),
+    fixed("track_commit_timestamp", "off", "Collects transaction commit time."),
     works(
         "transaction_deferrable",
         Kind::Bool,

@@ -35,7 +35,8 @@ pub(in crate::ddl) async fn alter_found(
     ctx.txn.delete_expired(found).await?;
     let mut maker = TableMaker::new(ctx, found.clone());
     maker.table.version = maker.table.version.max(1);
-    let mut ordered: Vec<&TableAction> = actions.iter().collect();
+    let replaced = replaced_defaults(actions);
+    let mut ordered: Vec<&TableAction> = replaced.iter().chain(actions).collect();
     ordered.sort_by_cached_key(|action| Pass::of(action, actions));
     for action in ordered {
         apply(ctx, &mut maker, action).await?;
@@ -92,15 +93,13 @@ enum Pass {
 impl Pass {
     fn of(action: &TableAction, all: &[TableAction]) -> Pass {
         use ColumnAction::{DropDefault, DropExpression, DropIdentity, DropNotNull, SetNotNull, SetType};
-        let is_added = |name: &Ident| {
-            all.iter().any(|it| matches!(it, TableAction::AddColumn { definition, .. } if folded(&definition.name) == folded(name)))
-        };
         match action {
             TableAction::DropConstraint { .. }
             | TableAction::DropColumn { .. }
             | TableAction::AlterColumn(_, DropIdentity { .. } | DropExpression { .. }) => Pass::Drop,
             // PostgreSQL refuses `ADD c int DEFAULT 0, ALTER c DROP DEFAULT`, but released versions accept it.
-            TableAction::AlterColumn(name, DropDefault | DropNotNull) if is_added(name) => Pass::Columns,
+            TableAction::AlterColumn(name, DropDefault) if is_added(name, all) => Pass::Other,
+            TableAction::AlterColumn(name, DropNotNull) if is_added(name, all) => Pass::SetNotNull,
             TableAction::AlterColumn(_, DropDefault | DropNotNull) => Pass::DropAttribute,
             TableAction::AddColumn { .. } | TableAction::AlterColumn(_, SetType { .. }) => Pass::Columns,
             TableAction::AlterColumn(_, SetNotNull) => Pass::SetNotNull,
@@ -108,6 +107,31 @@ impl Pass {
             _ => Pass::Other,
         }
     }
+}
+
+/// Drops each default that the statement replaces before it changes the column's type. PostgreSQL fails if the old default does not
+/// fit the new type, but released versions do not.
+fn replaced_defaults(actions: &[TableAction]) -> Vec<TableAction> {
+    let retypes = |action: &TableAction, column: &Ident| match action {
+        TableAction::AlterColumn(name, ColumnAction::SetType { .. }) => folded(name) == folded(column),
+        _ => false,
+    };
+    let dropped = actions.iter().enumerate().filter_map(|(at, action)| match action {
+        TableAction::AlterColumn(name, ColumnAction::SetDefault(_))
+            if actions[at..].iter().any(|it| retypes(it, name)) && !is_added(name, actions) =>
+        {
+            Some(TableAction::AlterColumn(name.clone(), ColumnAction::DropDefault))
+        }
+        _ => None,
+    });
+    dropped.collect()
+}
+
+fn is_added(column: &Ident, actions: &[TableAction]) -> bool {
+    actions.iter().any(|action| match action {
+        TableAction::AddColumn { definition, .. } => folded(&definition.name) == folded(column),
+        _ => false,
+    })
 }
 
 /// 55006 while checks or triggers of a table are left for the end of the transaction.
