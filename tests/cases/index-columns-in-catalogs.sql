@@ -9,6 +9,9 @@ SELECT indkey[0:1], indkey[:0], indkey[2:], (indkey::int2[])[0], (indkey::int[])
 FROM pg_index WHERE indexrelid = 't_idx'::regclass;
 SELECT (indkey::int[])[s] FROM pg_index, generate_subscripts(indkey::int[], 1) s WHERE indexrelid = 't_idx'::regclass;
 SELECT k[s] FROM (SELECT indkey::int2[] k, generate_subscripts(indkey::int2[], 1) s FROM pg_index WHERE indexrelid = 't_idx'::regclass) z;
+SELECT array_position('1 2'::int2vector, 70000), array_position('1 2'::int2vector, 1.4), array_position('23 25'::oidvector, 25::oid);
+SELECT array_position('1 2'::int2vector, true);
+SELECT array_positions('1 2'::int2vector, 1, 1);
 SELECT attnum, attname, pg_get_indexdef(attrelid, attnum, true) FROM pg_attribute WHERE attrelid = 't_idx'::regclass ORDER BY attnum;
 SELECT relnatts FROM pg_class WHERE relname = 't_idx';
 SELECT string_agg(attalign::text, '' ORDER BY attnum) FROM pg_attribute WHERE attrelid = 't'::regclass AND attnum > 0;

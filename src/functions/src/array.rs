@@ -283,7 +283,8 @@ fn places<T>(
 ) -> Result<Vec<Option<T>>> {
     let Some(list) = list(args, 0)? else { return Ok((0..args.rows()).map(|_| None).collect()) };
     // The modifier of the array's type must not round or refuse the value that is searched for.
-    let item = without_modifier(&item_type(args.ty(0)));
+    // The analyser does not widen an `int2vector` to the type of that value, because it would no longer count from 0.
+    let item = if lowest == 0 { SqlType::Int8 } else { without_modifier(&item_type(args.ty(0))) };
     let wanted = args.cast(1, &item)?;
     let items = convert(list.values(), wanted.data_type())?;
     let starts = if args.count() > 2 { Some(args.int8(2)?) } else { None };

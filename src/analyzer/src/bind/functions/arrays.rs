@@ -35,12 +35,13 @@ pub(super) fn function(name: &str, args: &[Expr], typing: &Typing<'_>) -> Result
         {
             return Err(Error::unsupported("searching for elements in multidimensional arrays"));
         }
-        // A cast of the vector to an array would lose its first subscript.
+        // The signature is checked as usual, but its cast of the vector to an array would lose the first subscript.
         ("array_position" | "array_positions", [array, item, ..])
             if matches!(typing.of(array)?, SqlType::Int2Vector | SqlType::OidVector)
-                && args.len() <= 2 + usize::from(name == "array_position")
+                && !matches!(typing.of(item)?, SqlType::Numeric(_) | SqlType::Float4 | SqlType::Float8)
                 && let Some(function) = typing.binder.function(name) =>
         {
+            super::resolve::arguments(name, args.to_vec(), typing)?;
             let item = typing.adapt(item.clone(), &SqlType::Int4)?;
             let start = args.get(2).map(|start| typing.adapt(start.clone(), &SqlType::Int4)).transpose()?;
             return Ok(Some(function.call([array.clone(), item].into_iter().chain(start).collect())));
