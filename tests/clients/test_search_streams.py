@@ -66,11 +66,17 @@ PAGED = {
     "JOIN docs d ON d.id = doc WHERE name NOT LIKE '%1'",
     "grouped": "SELECT doc FROM chunks GROUP BY doc ORDER BY min({near})",
     "distinct": "SELECT DISTINCT id, {near} FROM chunks ORDER BY 2",
+    "counted": "SELECT c.id, count(d.id) FROM chunks c LEFT JOIN docs d ON d.id = doc GROUP BY c.id ORDER BY {near}",
+    "distinct on the distance": "SELECT DISTINCT ON ({near}) id FROM chunks ORDER BY {near}, id",
+    "after a fixed key": "SELECT id FROM chunks WHERE doc % 2 = 1 ORDER BY doc % 2, {near}",
+    "numbered by a subquery": "SELECT id, row_number() OVER () FROM (SELECT id FROM chunks ORDER BY {near}) c",
     "selectively joined": "SELECT c.id FROM chunks c JOIN docs d ON d.id = doc WHERE name LIKE '%1' ORDER BY {near}",
     "half joined": "SELECT c.id FROM chunks c JOIN docs d ON d.id = doc WHERE name ~ '[13579]$' ORDER BY {near}",
     "like another row": "SELECT c.id FROM chunks c, chunks o WHERE o.id = {number} ORDER BY c.v <-> o.v",
     "fused": "SELECT id FROM chunks ORDER BY rrf(body <@> 'w3 w5', {near})",
     "fused and joined": "SELECT c.id FROM chunks c JOIN docs d ON d.id = doc ORDER BY rrf(body <@> 'w3', {near})",
+    "fused within a bound": "SELECT id FROM (SELECT id, rrf(body <@> 'w3 w5', {near}) AS s FROM chunks) c "
+    "WHERE s < 0 ORDER BY s",
     "fused with a subquery": "SELECT id, (SELECT name FROM docs d WHERE d.id = doc) FROM chunks "
     "ORDER BY rrf(body <@> 'w3', {near})",
 }
@@ -188,6 +194,64 @@ def test_a_cursor_reads_all_rows_in_the_exact_order(db):
         assert first == by_distance(1)[:200]
         assert sorted(first + ids(db, "FETCH ALL FROM nearest")) == list(range(ROWS))
         raise psycopg.Rollback
+
+
+CURSORS = {
+    "two keys": "SELECT id FROM chunks ORDER BY {near}, id",
+    "join": "SELECT c.id, name FROM chunks c JOIN docs d ON d.id = doc WHERE name NOT LIKE '%1' ORDER BY {near}",
+    "selective join": "SELECT c.id FROM chunks c JOIN docs d ON d.id = doc WHERE name LIKE '%111' ORDER BY {near}",
+    "several partners": "SELECT c.id, g FROM chunks c, generate_series(1, 2) g ORDER BY {near}, g",
+    "subquery": "SELECT id, (SELECT name FROM docs d WHERE d.id = doc) FROM chunks ORDER BY {near}",
+    "NULL vector": "SELECT id FROM chunks ORDER BY v <-> (SELECT v FROM chunks WHERE id < 0), id",
+    "tied scores": "SELECT id FROM chunks ORDER BY title <@> 't3', id DESC",
+    "NULLs first": "SELECT id FROM chunks ORDER BY title <@> 't3' NULLS FIRST, id",
+    "locks": "SELECT id FROM chunks ORDER BY {near}, id FOR UPDATE",
+}
+
+
+@pytest.mark.parametrize("kind", CURSORS)
+def test_a_cursor_over_further_operators_returns_the_rows_of_the_sort(db, kind):
+    sql = CURSORS[kind].format(near=near(1))
+    expected = db.execute(sql).fetchall()
+    assert "on demand" in plan(db, f"DECLARE nearest CURSOR FOR {sql}")
+    with db.transaction(force_rollback=True):
+        db.execute(f"DECLARE nearest CURSOR FOR {sql}")
+        rows = db.execute("FETCH 3 FROM nearest").fetchall()
+        if kind != "locks":
+            db.execute("DELETE FROM chunks WHERE id < 1000")
+        assert rows + db.execute("FETCH ALL FROM nearest").fetchall() == expected
+
+
+def test_groups_of_one_row_have_all_their_partners(db):
+    sql = f"SELECT c.id, count(*) FROM chunks c JOIN docs d ON d.id <= doc GROUP BY c.id ORDER BY {near(2)} LIMIT 10"
+    rows = db.execute(sql).fetchall()
+    assert len(rows) == 10 and all(count == id // 5 + 1 for id, count in rows)
+    assert "index=near" in plan(db, f"VERBOSE {sql}")
+    # A search may miss one of two rows with the same vector.
+    assert "index=near" not in plan(db, f"VERBOSE SELECT count(*) FROM chunks GROUP BY v ORDER BY {near(2)} LIMIT 10")
+
+
+@pytest.mark.parametrize("rows", ["chunks c", "chunks c JOIN docs d ON d.id = doc"])
+@pytest.mark.parametrize(
+    "query",
+    [
+        "SELECT * FROM scored WHERE score > %(bound)s ORDER BY id",
+        "SELECT count(*) FROM scored WHERE score >= %(bound)s - 0.01",
+        "SELECT * FROM scored WHERE score > %(bound)s AND id %% 2 = 0 ORDER BY score DESC, id LIMIT 5",
+        "SELECT s.id, name FROM scored s JOIN docs d ON d.id = doc AND name LIKE '%%1' ORDER BY score DESC, 1 LIMIT 3",
+        "SELECT s.id FROM scored s JOIN docs d ON d.id = doc AND name LIKE '%%11' ORDER BY score DESC, 1 LIMIT 30",
+        "SELECT doc, max(score) FROM scored GROUP BY doc ORDER BY 2 DESC, 1 LIMIT 5",
+        "SELECT DISTINCT doc, score FROM scored ORDER BY 2 DESC, 1 LIMIT 5",
+    ],
+)
+def test_operators_above_a_fusion_see_the_scores_of_all_rows(db, rows, query):
+    # Both rankings are exact, so the window function over all rows is the reference.
+    scored = f"SELECT c.id, doc, -rrf(body <@> 'w3 w5', title <@> 't3', depth => 50) AS score FROM {rows}"
+    sql, reference = (f"WITH scored AS ({scored}{end}) {query}" for end in ("", " LIMIT 100000"))
+    for bound in [0.01, 0.016, 0.0, 1.0] * 2:
+        expected = db.execute(reference, {"bound": bound}).fetchall()
+        assert db.execute(sql, {"bound": bound}, prepare=True).fetchall() == expected, bound
+    assert "No index" not in plan(db, sql % {"bound": 0.01})
 
 
 @pytest.mark.parametrize("words", ["'t3'", "'none'", "(SELECT NULL::text)"])
@@ -313,6 +377,7 @@ def test_a_limit_around_a_fusion_ranks_as_one_beside_it(db, sign, order):
         f"SELECT * FROM ({scored}) s {page}",
         f"WITH s AS ({scored}) SELECT id, score FROM s {page}",
         f"SELECT * FROM ({scored} ORDER BY {fusion}, id) s LIMIT 10",
+        f"SELECT * FROM ({scored}) s WHERE abs(score) > 0.001 {page}",
     ):
         assert db.execute(query).fetchall() == beside, query
         assert "RankFusion" in plan(db, query), query

@@ -25,7 +25,7 @@ use datafusion::logical_expr::expr::{Placeholder, WindowFunction};
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{
     BinaryExpr, Expr, FetchType, Filter, Join, Limit, LogicalPlan, Operator, Projection, SkipType, Sort,
-    SortExpr, Window,
+    SortExpr, SubqueryAlias, Window,
 };
 use datafusion::optimizer::optimizer::ApplyOrder;
 use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
@@ -170,6 +170,16 @@ fn over_first_rows(plan: &LogicalPlan, order: Vec<SortExpr>, k: usize) -> Result
             let schema = projection.schema.clone();
             let changed = Projection::try_new_with_schema(projection.expr.clone(), Arc::new(input), schema)?;
             Ok(Some(LogicalPlan::Projection(changed)))
+        }
+        // A subquery passes on its order as the numbers of its rows.
+        LogicalPlan::SubqueryAlias(alias)
+            if let [key] = order.as_slice()
+                && let Some(rank) = plain_column(&key.expr).filter(|it| computed_by(it, plan).is_some()) =>
+        {
+            let rank = alias.input.schema().qualified_field(alias.schema.index_of_column(rank)?);
+            let input = over_first_rows(&alias.input, vec![key.with_expr(rank.into())], k)?;
+            let aliased = |input| SubqueryAlias::try_new(Arc::new(input), alias.alias.clone());
+            Ok(input.map(aliased).transpose()?.map(LogicalPlan::SubqueryAlias))
         }
         LogicalPlan::Window(window) => {
             let is_done = matches!(window.input.as_ref(), LogicalPlan::Sort(Sort { fetch: Some(rows), .. }) if *rows <= k);

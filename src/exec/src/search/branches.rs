@@ -17,9 +17,11 @@ use super::members::{Members, expected_rows};
 use super::sequence::Resumption;
 use super::shards::Wanted;
 use super::words::WeightedWords;
-use super::{Goal, Pipeline, SearchExec};
+use super::{Goal, Pipeline, SearchExec, fusion};
 use crate::index_plans::first_rows::windows_of;
-use crate::operators::rounds::{Resumable, Round, Step, TopKRoundsExec, has_volatile};
+use crate::operators::rounds::{
+    Resumable, Round, Rounds, SortedRoundsExec, Step, TopKRoundsExec, candidates_for, has_volatile,
+};
 use crate::plan_nodes::{Expression, Plan};
 use datafusion::common::JoinType;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
@@ -30,6 +32,7 @@ use datafusion::physical_plan::execution_plan::reset_plan_states;
 use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::joins::HashJoinExec;
 use datafusion::physical_plan::limit::GlobalLimitExec;
+use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::union::UnionExec;
 use std::sync::Arc;
 
@@ -91,6 +94,19 @@ impl Branch {
         Ok(Branch { all: self.all, first: None, candidates, resumption, fallback_rows: Some(usize::MAX) })
     }
 
+    /// The branch of a plan that computes the key by `rrf`. Its candidates are the rows that have a rank.
+    fn fused(plan: &Plan, key: &Expression, goal: Goal) -> Result<Option<Branch>> {
+        // The sort above decides among equal scores, and must do so alike for every page.
+        let goal = Goal { wanted: goal.wanted.with_all_ties(), ..goal };
+        let Some(first) = fusion::fused(plan, key, goal)? else { return Ok(None) };
+        let [all, candidates] = fusion::all_and_ranked(plan, key, goal)?;
+        Ok(Some(Branch {
+            first: Some(first),
+            candidates,
+            ..Branch::of(&all.unwrap_or_else(|| plan.clone()))
+        }))
+    }
+
     /// Prepares the branch for an operator above it that rejects rows.
     fn loses_rows(&mut self) {
         let rows = expected_rows(self.all.as_ref());
@@ -123,11 +139,10 @@ pub(super) fn searched(plan: &Plan, key: &Expression, goal: Goal) -> Result<Opti
         let rounds = Option::zip(candidates, fallback_rows).filter(|_| is_incremental || !is_volatile);
         let plan = match rounds {
             Some((candidates, rows)) => {
-                let limit = (rows / ROWS_PER_CANDIDATE).max(CANDIDATES_MIN).max(page.saturating_mul(16));
                 let rounds = TopKRoundsExec::new(
                     [candidates, complete],
                     k,
-                    if is_volatile { VOLATILE_CANDIDATES_MAX } else { limit.min(CANDIDATES_MAX) },
+                    if is_volatile { VOLATILE_CANDIDATES_MAX } else { candidates_max(rows, page) },
                     widened,
                     crate::spill::execute,
                 );
@@ -141,11 +156,44 @@ pub(super) fn searched(plan: &Plan, key: &Expression, goal: Goal) -> Result<Opti
     UnionExec::try_new(branches.into_iter().map(best).collect::<Result<_>>()?).map(Some)
 }
 
+/// A plan with the rows of a sort without a limit, which searches for them as they are read. `None` if no single search can.
+pub(super) fn sorted(sort: &SortExec, goal: Goal) -> Result<Option<Plan>> {
+    let Ok([branch]) = <[Branch; 1]>::try_from(branches(sort.input(), &sort.expr().first().expr, goal)?)
+    else {
+        return Ok(None);
+    };
+    // Each round runs the operators above the search again, and must find the rows of the earlier rounds unchanged.
+    let is_repeatable = !has_volatile(sort.input()) && !sort.input().exists(|node| Ok(has_limit(node)))?;
+    let Some((candidates, search)) = branch.candidates.zip(branch.resumption).filter(|_| is_repeatable)
+    else {
+        return Ok(None);
+    };
+    search.repeat_earlier_rows();
+    let rounds = Rounds {
+        first: candidates_for(goal.wanted.page, 1, 1),
+        limit: candidates_max(branch.fallback_rows.unwrap_or(usize::MAX), goal.wanted.page),
+        search,
+        widen: widened,
+        execute: crate::spill::execute,
+    };
+    let inputs = [with_carried_distances(candidates)?, branch.all];
+    let inputs = inputs.map(|input| Arc::new(SortExec::new(sort.expr().clone(), input)) as Plan);
+    reset_plan_states(Arc::new(SortedRoundsExec::new(inputs, sort.expr().clone(), rounds))).map(Some)
+}
+
+/// The most candidates that cost less than a complete plan which reads so many rows.
+fn candidates_max(rows: usize, page: usize) -> usize {
+    (rows / ROWS_PER_CANDIDATE).max(CANDIDATES_MIN).max(page.saturating_mul(16)).min(CANDIDATES_MAX)
+}
+
 /// Divides a plan into branches, which together have its rows.
 fn branches(plan: &Plan, key: &Expression, goal: Goal) -> Result<Vec<Branch>> {
     if plan.is::<UnionExec>() {
         let inputs = plan.children().into_iter().map(|input| branches(input, key, goal));
         return Ok(inputs.collect::<Result<Vec<_>>>()?.into_iter().flatten().collect());
+    }
+    if let Some(fused) = Branch::fused(plan, key, goal)? {
+        return Ok(vec![fused]);
     }
     let whole = Branch::of(plan).searched(key, goal)?;
     if let Some(grouped) = Grouped::of(plan, key, goal)? {
@@ -223,11 +271,13 @@ impl Step<'_> {
 
 /// Whether a plan may choose among its rows, and so return other ones in the next round, as a LIMIT without an order does.
 fn may_choose_rows(plan: &Plan) -> bool {
-    let chooses = |node: &Plan| {
-        let has_limit = node.fetch().is_some() || node.is::<GlobalLimitExec>();
-        Ok(has_limit || node.is::<AggregateExec>() || windows_of(node).is_some())
-    };
+    let chooses =
+        |node: &Plan| Ok(has_limit(node) || node.is::<AggregateExec>() || windows_of(node).is_some());
     plan.exists(chooses).unwrap_or(true)
+}
+
+fn has_limit(node: &Plan) -> bool {
+    node.fetch().is_some() || node.is::<GlobalLimitExec>()
 }
 
 /// Whether a join may find the partners of a few candidates without reading a whole table in each round.
@@ -239,7 +289,7 @@ fn finds_by_index(members: &Members) -> bool {
     })
 }
 
-/// The plan of a later round.
+/// The plan of a later round. A fusion has none, because its first round has all rows with a rank.
 fn widened([first_round, _]: [&Plan; 2], round: Round) -> Result<Option<Plan>> {
     let widen = |node: Plan| {
         Ok(match node.downcast_ref().and_then(|search: &SearchExec| search.for_round(round)) {
@@ -249,5 +299,6 @@ fn widened([first_round, _]: [&Plan; 2], round: Round) -> Result<Option<Plan>> {
             None => Transformed::no(node),
         })
     };
-    Ok(Some(first_round.clone().transform_down(widen)?.data))
+    let later = first_round.clone().transform_down(widen)?;
+    Ok(later.transformed.then_some(later.data))
 }

@@ -118,6 +118,10 @@ impl SearchExec {
         self.search.ranking.has_index()
     }
 
+    pub(super) fn is_fusion(&self) -> bool {
+        matches!(self.search.ranking, Ranking::Fusion(_))
+    }
+
     /// Whether it may miss a partial index if it is planned without the values of its parameters.
     pub(crate) fn needs_values_for_indexes(&self) -> bool {
         self.search.has_partial_text_index()

@@ -1,10 +1,11 @@
 //! Traces the key of a search through the operators that keep the best rows of each group: `DISTINCT`, `DISTINCT ON`, `min` and
-//! `max` of groups, and ranking windows.
+//! `max` of groups, ranking windows, and any aggregate whose groups each stem from one row of the searched table.
 //!
 //! What such an operator computes for a row depends only on the nearer rows of its group. Over the nearest rows of a table, it
 //! therefore returns the nearest rows of its whole result, and the search can look for more rows until it has enough groups.
 
 use super::Goal;
+use super::keys::are_unique;
 use super::pattern::NearestOrder;
 use crate::expressions::columns::{Output, same, substitute};
 use crate::index_plans::first_rows::{deciding_order, looks_back, windows_of};
@@ -57,17 +58,25 @@ impl<'a> Grouped<'a> {
             AggregateInputMode::Partial => vec![plan, input],
         };
         let Some(first) = stages[stages.len() - 1].downcast_ref::<AggregateExec>() else { return Ok(None) };
-        let is_plain = first.group_expr().is_single() && first.limit_options().is_none();
-        let Some(order) = deciding_order(first).filter(|_| is_plain) else { return Ok(None) };
-        let Some(best_row) = best_row(first) else { return Ok(None) };
-        let groups = first.group_expr().input_exprs();
-        // All rows of a group have the same distance if that is one of the group's keys.
-        let is_distinct = order.is_empty()
-            && NearestOrder::of(key, goal.options.descending).is_none()
-            && collect_columns(key).iter().all(|it| it.index() < groups.len());
-        let (input, key) = (first.input(), substitute(key.clone(), &best_row)?);
-        let grouped = Grouped { stages, input, key, goal, keeps_rows: false };
-        if is_distinct { Ok(Some(grouped)) } else { grouped.ordered_by(&order, &groups) }
+        if !first.group_expr().is_single() || first.limit_options().is_some() {
+            return Ok(None);
+        }
+        let (input, groups) = (first.input(), first.group_expr().input_exprs());
+        let grouped = |key, goal| Grouped { stages, input, key, goal, keeps_rows: false };
+        if collect_columns(key).iter().all(|it| it.index() < groups.len()) {
+            let below = substitute(key.clone(), first.group_expr().expr())?;
+            if are_unique(&groups, &below, input)? {
+                return Ok(Some(grouped(below, goal)));
+            }
+            // All rows of a group have the same distance if that is one of the group's keys.
+            let is_distance = NearestOrder::of(key, goal.options.descending).is_none();
+            return Ok(deciding_order(first).filter(|_| is_distance).map(|order| match order.is_empty() {
+                true => grouped(below, goal),
+                false => grouped(below, Goal { wanted: goal.wanted.with_all_ties(), ..goal }),
+            }));
+        }
+        let Some((order, best_row)) = deciding_order(first).zip(best_row(first)) else { return Ok(None) };
+        grouped(substitute(key.clone(), &best_row)?, goal).ordered_by(&order, &groups)
     }
 
     /// Checks that `order` puts the nearest rows of each group first. `groups` are the keys that the rows of a group share.

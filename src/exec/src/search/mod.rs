@@ -18,6 +18,7 @@
 //! | `branches.rs` | finds the tables to search below joins and UNION ALL |
 //! | `carried_distance.rs` | passes distances instead of vectors through those joins |
 //! | `groups.rs` | traces a search through `DISTINCT ON`, aggregates and windows |
+//! | `keys.rs` | traces keys to the table that they stem from |
 //! | `pattern.rs`, `ranking.rs`, `index_choice.rs`, `members.rs` | describe the search of one table |
 //! | `exec.rs`, `run.rs`, `shards.rs`, `hits.rs` | run that search |
 //! | `sequence.rs` | extends a search on demand, for pages, rounds and cursors |
@@ -36,6 +37,7 @@ mod fusion;
 mod groups;
 mod hits;
 mod index_choice;
+mod keys;
 mod members;
 mod metrics;
 mod output;

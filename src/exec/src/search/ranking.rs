@@ -77,6 +77,7 @@ impl Ranking {
                 .flatten()
                 .flat_map(Ranking::arguments)
                 .chain(&fusion.parameters)
+                .chain([&fusion.wants_all])
                 .collect(),
         }
     }

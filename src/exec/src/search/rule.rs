@@ -1,12 +1,14 @@
 //! The optimizer rule that finds the operators which need only the first rows by a distance, and plans searches below them.
 
-use super::pattern::Pipeline;
+use super::keys::{computed, is_fixed};
+use super::pattern::{NearestOrder, Pipeline};
 use super::shards::Wanted;
 use super::tie_breakers::{RepeatedSorts, with_total_order};
 use super::{Goal, SearchExec, branches, fusion, words};
 use crate::expressions::columns::{outputs_of, substitute};
 use crate::index_plans::first_rows::{rank_bound, windows_of};
-use crate::plan_nodes::{Expression, Plan, SCALAR_SUBQUERIES};
+use crate::plan_nodes::{Expression, LOCK_ROWS, Plan, SCALAR_SUBQUERIES};
+use crate::scan::CollectionScanExec;
 use arrow::compute::SortOptions;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
@@ -64,6 +66,7 @@ impl Demand {
             None if plan.is::<ProjectionExec>() || plan.name() == "OutputRequirementExec" => self,
             // Its other inputs are subqueries, whose sorts have no more use for a search than any other.
             None if plan.name() == SCALAR_SUBQUERIES => Demand { is_limited: false, ..self },
+            None if plan.name() == LOCK_ROWS => Demand { is_limited: false, ..self },
             None => Demand { is_limited: false, is_result: false, ..self },
         }
     }
@@ -87,7 +90,10 @@ fn searched(plan: Plan, demand: Demand, above: Option<&RepeatedSorts>) -> Result
     plan.map_children(|input| searched(input, below, sorts))?.transform_data(|plan| {
         let better = match (plan.downcast_ref::<SortExec>(), plan.downcast_ref::<FilterExec>()) {
             (Some(sort), _) if !sort.preserve_partitioning() => below_sort(sort, demand, shared)?,
-            (_, Some(filter)) => below_rank(&plan, filter, demand)?,
+            (_, Some(filter)) => match fusion::within_bound(filter)? {
+                Some(input) => Some(replace_children_if_necessary(plan.clone(), vec![input])?),
+                None => below_rank(&plan, filter, demand)?,
+            },
             _ => None,
         };
         Ok(replaced(better, plan))
@@ -123,10 +129,16 @@ fn first_rows_of_sort(
 fn below_sort(sort: &SortExec, demand: Demand, shared: &[Expression]) -> Result<Option<Plan>> {
     // A count that was evaluated after the logical optimizer has not reached its sort.
     let limit = demand.fetch.filter(|_| demand.is_limited).and_then(|fetch| fetch.checked_add(demand.skip));
-    let (first, ties) = (sort.expr().first(), sort.expr().len() > 1);
+    let (mut first, ties) = (sort.expr().first(), sort.expr().len() > 1);
     let Some(k) = sort.fetch().or(limit) else {
-        return if demand.is_result && !ties { for_cursor(sort) } else { Ok(None) };
+        return if demand.is_result { for_cursor(sort) } else { Ok(None) };
     };
+    for next in sort.expr().iter().skip(1) {
+        if !is_fixed(&first.expr, sort.input())? {
+            break;
+        }
+        first = next;
+    }
     if k == 0 {
         return Ok(None);
     }
@@ -146,6 +158,8 @@ fn below_sort(sort: &SortExec, demand: Demand, shared: &[Expression]) -> Result<
         None if is_repeated && sort.input().exists(|node| Ok(node.is::<SearchExec>()))? => {
             sort.input().clone()
         }
+        // A bound has asked for the fusion, whose equal scores need the same order on every page.
+        None if sort.input().exists(|node| Ok(fusion::searches_for_fusion(node)))? => sort.input().clone(),
         None => return Ok(None),
     };
     Ok(Some(match input.downcast_ref::<SearchExec>().filter(|_| !ties && !is_repeated) {
@@ -198,12 +212,22 @@ fn below_volatile_filter(
 
 /// A cursor may be read to its end, so its search must find every row and in the exact order.
 fn for_cursor(sort: &SortExec) -> Result<Option<Plan>> {
-    let is_cursor = |it: &Pipeline| it.scan.settings.is_some_and(|settings| settings.is_for_cursor);
-    let Some(pipeline) = Pipeline::below(sort.input())?.filter(is_cursor) else { return Ok(None) };
-    let (key, wanted) =
-        (sort.expr().first(), Wanted { is_exhaustive: true, ..Wanted::on_demand(CURSOR_ROWS) });
-    let search = on_demand(pipeline, sort.input(), &key.expr, key.options, wanted)?;
-    Ok(search.map(|search| Arc::new(search.in_order(sort.expr().clone())) as Plan))
+    let is_cursor = |scan: &CollectionScanExec| scan.settings.is_some_and(|settings| settings.is_for_cursor);
+    if !sort.input().exists(|node| Ok(node.downcast_ref().is_some_and(is_cursor)))? {
+        return Ok(None);
+    }
+    let (key, options) = (&sort.expr().first().expr, sort.expr().first().options);
+    if let Some(pipeline) = Pipeline::below(sort.input())?.filter(|_| sort.expr().len() == 1) {
+        let wanted = Wanted { is_exhaustive: true, ..Wanted::on_demand(CURSOR_ROWS) };
+        let search = on_demand(pipeline, sort.input(), key, options, wanted)?;
+        return Ok(search.map(|search| Arc::new(search.in_order(sort.expr().clone())) as Plan));
+    }
+    // Rounds rely on the sort and the search to put NaN in the same place, which a negated distance would not.
+    if options.descending || NearestOrder::of_call(&computed(key, sort.input()), false).is_none() {
+        return Ok(None);
+    }
+    let wanted = Wanted { is_exhaustive: true, ..Wanted::first(CURSOR_ROWS, false) };
+    branches::sorted(sort, Goal { options, wanted, matches_only: false })
 }
 
 /// A search through an index that goes on for as long as its rows are read. `plan` is the one that `pipeline` describes.

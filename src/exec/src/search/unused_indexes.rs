@@ -2,15 +2,16 @@
 
 use super::SearchExec;
 use super::fusion::computes_fusion;
+use super::keys::{computed, is_fixed};
 use super::pattern::{NearestOrder, is_constant, under_order};
 use crate::expressions::distances::is_distance_function;
 use crate::index_plans::first_rows::windows_of;
-use crate::operators::rounds::{Step, TopKRoundsExec, has_volatile};
+use crate::operators::rounds::{SortedRoundsExec, TopKRoundsExec, has_volatile};
 use crate::plan_nodes::{Expression, Plan, Role, role};
 use crate::scan::CollectionScanExec;
 use crate::spill::join::SpillingJoinExec;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
-use datafusion::physical_expr::ScalarFunctionExpr;
+use datafusion::physical_expr::{PhysicalSortExpr, ScalarFunctionExpr};
 use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::joins::NestedLoopJoinExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
@@ -31,7 +32,7 @@ fn collect_lines(node: &Plan, lines: &mut Vec<String>) {
     let line = node.downcast_ref().map_or_else(of_others, SearchExec::why_exact);
     lines.extend(line.filter(|line| !lines.contains(line)));
     // The second input of rounds runs only if the first one has not found enough rows.
-    let inputs = if node.is::<TopKRoundsExec>() { 1 } else { usize::MAX };
+    let inputs = if node.is::<TopKRoundsExec>() || node.is::<SortedRoundsExec>() { 1 } else { usize::MAX };
     node.children().into_iter().take(inputs).for_each(|input| collect_lines(input, lines));
 }
 
@@ -97,7 +98,7 @@ fn why_all_rows(node: &Plan) -> Option<String> {
         match has_volatile(node) {
             true => "rrf ranks all rows that pass a volatile filter",
             false => {
-                "rrf ranks all rows unless it is the first sort key of a query with a LIMIT, and has an indexed key"
+                "rrf ranks all rows unless it has an indexed key and a LIMIT or a depth, and is the first sort key or has a bound"
             }
         }
     } else {
@@ -111,16 +112,19 @@ fn why_all_rows(node: &Plan) -> Option<String> {
 
 fn why_sorted(sort: &SortExec) -> Option<String> {
     let table = scanned_table(sort.input())?;
-    let keys: Vec<Expression> = sort.expr().iter().map(|key| computed(&key.expr, sort.input())).collect();
+    let is_varying = |key: &&PhysicalSortExpr| !is_fixed(&key.expr, sort.input()).unwrap_or(false);
+    let order: Vec<_> = sort.expr().iter().filter(is_varying).collect();
+    let keys: Vec<Expression> = order.iter().map(|key| computed(&key.expr, sort.input())).collect();
     let Some(first) = keys.iter().position(has_distance) else {
         let reason =
             "the sort key calls a function that cannot be inlined, as only a simple SQL function can";
-        return keys[0]
+        return keys
+            .first()?
             .exists(|part| Ok(passes_vector_to_function(part, sort.input())))
             .ok()?
             .then(|| unused(&table, reason));
     };
-    let (inner, descending) = under_order(&keys[0], sort.expr().first().options.descending);
+    let (inner, descending) = under_order(&keys[0], order[0].options.descending);
     let reason = match as_distance(inner) {
         _ if first > 0 => "the distance is not the first sort key",
         None => "the sort key does not simply rise or fall with one distance",
@@ -160,19 +164,6 @@ fn passes_vector_to_function(expr: &Expression, input: &Plan) -> bool {
     };
     let call = expr.downcast_ref::<ScalarFunctionExpr>();
     call.is_some_and(|call| call.name().starts_with("user_function") && call.args().iter().any(is_vector))
-}
-
-/// A sort key with the expressions that projections below have computed for it.
-fn computed(key: &Expression, input: &Plan) -> Expression {
-    match Step::of(input, std::slice::from_ref(key)) {
-        Ok(Some(step)) => computed(&step.keys[0], step.input()),
-        _ if let [below] = input.children()[..]
-            && below.schema() == input.schema() =>
-        {
-            computed(key, below)
-        }
-        _ => key.clone(),
-    }
 }
 
 fn as_distance(expr: &Expression) -> Option<&ScalarFunctionExpr> {

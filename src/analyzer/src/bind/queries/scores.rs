@@ -56,9 +56,16 @@ pub(super) fn with_limited_fusions(mut limit: Limit) -> Result<Limit> {
     Ok(limit)
 }
 
-/// Whether a node returns each row of its input.
+/// Whether a node returns each row of its input, or only cuts off the ranking of a fusion by a bound on its score.
 fn keeps_rows(plan: &LogicalPlan) -> bool {
-    matches!(plan, LogicalPlan::Projection(_) | LogicalPlan::Sort(_) | LogicalPlan::SubqueryAlias(_))
+    match plan {
+        LogicalPlan::Filter(bound) => {
+            !has_subquery(&bound.predicate) && is_fused_score(&bound.predicate, &bound.input)
+        }
+        _ => {
+            matches!(plan, LogicalPlan::Projection(_) | LogicalPlan::Sort(_) | LogicalPlan::SubqueryAlias(_))
+        }
+    }
 }
 
 /// Whether the rows of a plan come in the order of a fusion's score.
@@ -82,9 +89,14 @@ fn is_fused_score(expr: &Expr, plan: &LogicalPlan) -> bool {
     match (plan, own) {
         (LogicalPlan::Projection(projection), _) => is_fused_score(&projection.expr[at], input),
         (LogicalPlan::Window(window), Some(own)) => contains(&window.window_expr[own], is_rank_fusion),
-        (LogicalPlan::Window(_) | LogicalPlan::Sort(_) | LogicalPlan::SubqueryAlias(_), None) => {
-            is_fused_score(&Expr::Column(input.schema().qualified_field(at).into()), input)
-        }
+        (LogicalPlan::Filter(_), None) if !keeps_rows(plan) => false,
+        (
+            LogicalPlan::Window(_)
+            | LogicalPlan::Sort(_)
+            | LogicalPlan::SubqueryAlias(_)
+            | LogicalPlan::Filter(_),
+            None,
+        ) => is_fused_score(&Expr::Column(input.schema().qualified_field(at).into()), input),
         _ => false,
     }
 }

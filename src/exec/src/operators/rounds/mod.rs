@@ -3,9 +3,12 @@
 //! The sort or limit above it picks the first k rows. If the source is incremental, each candidate passes through the operators only once.
 //!
 //! The first rows are the nearest ones of a vector search (`search/branches.rs`), or those of an ordered index (`index_plans/pages.rs`).
+//! `sorted.rs` has the rounds of a sort without a limit.
 
+mod sorted;
 mod step;
 
+pub(crate) use sorted::{Rounds, SortedRoundsExec};
 pub(crate) use step::{Step, has_effects, has_volatile};
 
 use crate::plan_nodes::Plan;

@@ -2,6 +2,7 @@
 //! window function computes the same scores over these candidates as over all rows.
 
 use super::function::{comparable, ranked_rows};
+use super::wants_unranked;
 use crate::context::BATCH_ROWS;
 use crate::plan_nodes::{Expression, Plan};
 use crate::search::exec::properties;
@@ -35,13 +36,21 @@ pub(super) struct FusionCandidatesExec {
     depth: usize,
     /// The number of rows that the sort above needs.
     k: usize,
+    /// Whether rows without a rank are wanted too. It reads no column.
+    wants_all: Expression,
     properties: Arc<PlanProperties>,
 }
 
 impl FusionCandidatesExec {
-    pub(super) fn new(inputs: Vec<Plan>, keys: Vec<(Expression, bool)>, depth: usize, k: usize) -> Self {
+    pub(super) fn new(
+        inputs: Vec<Plan>,
+        keys: Vec<(Expression, bool)>,
+        depth: usize,
+        k: usize,
+        wants_all: Expression,
+    ) -> Self {
         let properties = properties(EquivalenceProperties::new(inputs[keys.len()].schema()));
-        FusionCandidatesExec { inputs, keys, depth, k, properties }
+        FusionCandidatesExec { inputs, keys, depth, k, wants_all, properties }
     }
 
     async fn rows(self, task: Arc<TaskContext>) -> Result<BoxStream<'static, Result<RecordBatch>>> {
@@ -54,7 +63,8 @@ impl FusionCandidatesExec {
             seen.extend(values.iter().map(|row| row.data().into()));
             found.push(filter_record_batch(&rows, &is_new)?);
         }
-        if found.iter().map(RecordBatch::num_rows).sum::<usize>() < self.k {
+        if found.iter().map(RecordBatch::num_rows).sum::<usize>() < self.k && wants_unranked(&self.wants_all)
+        {
             return Ok(crate::spill::execute(self.inputs[self.keys.len()].clone(), task)?.boxed());
         }
         Ok(stream::iter(found.into_iter().map(Ok)).boxed())
@@ -89,7 +99,8 @@ impl FusionCandidatesExec {
 
 impl DisplayAs for FusionCandidatesExec {
     fn fmt_as(&self, _style: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "FusionCandidates: depth={}, k={}", self.depth, self.k)
+        write!(f, "FusionCandidates: depth={}", self.depth)?;
+        if self.k < usize::MAX { write!(f, ", k={}", self.k) } else { Ok(()) }
     }
 }
 
@@ -117,7 +128,7 @@ impl ExecutionPlan for FusionCandidatesExec {
         &self,
         f: &mut dyn FnMut(&Expression) -> Result<TreeNodeRecursion>,
     ) -> Result<TreeNodeRecursion> {
-        for (key, _) in &self.keys {
+        for key in self.keys.iter().map(|(key, _)| key).chain([&self.wants_all]) {
             if f(key)? == TreeNodeRecursion::Stop {
                 return Ok(TreeNodeRecursion::Stop);
             }

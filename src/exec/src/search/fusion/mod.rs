@@ -1,4 +1,5 @@
-//! Reciprocal rank fusion. `rrf(key, …)` is a window function, and a sort by it with a limit needs only the first rows by each key.
+//! Reciprocal rank fusion. `rrf(key, …)` is a window function, and a sort by it with a limit, or a bound on it, needs only the first
+//! rows by each key.
 //!
 //! | file | job |
 //! |---|---|
@@ -17,48 +18,66 @@ pub(super) use searches::{Fusion, Sums, fill};
 use super::pattern::{NearestOrder, Pipeline, is_constant, under_order};
 use super::ranking::Ranking;
 use super::shards::Wanted;
-use super::{Goal, branches};
+use super::{Goal, SearchExec, branches};
 use crate::expressions::columns::{Output, outputs_of, substitute};
 use crate::expressions::resolve::{Unknowns, without_rows};
 use crate::index_plans::first_rows::windows_of;
-use crate::operators::rounds::{Step, has_volatile};
+use crate::operators::rounds::has_volatile;
 use crate::plan_nodes::{Expression, Plan};
 use arrow::compute::SortOptions;
 use arrow::row::{RowConverter, SortField};
 use candidates::FusionCandidatesExec;
+use datafusion::common::ScalarValue;
 use datafusion::error::Result;
-use datafusion::physical_expr::expressions::{Column, Literal};
+use datafusion::physical_expr::expressions::{Column, Literal, lit};
+use datafusion::physical_expr::utils::{collect_columns, conjunction_opt, split_conjunction};
 use datafusion::physical_expr::window::{StandardWindowExpr, WindowExpr};
+use datafusion::physical_expr_common::physical_expr::is_volatile;
 use datafusion::physical_plan::execution_plan::reset_plan_states;
+use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::replace_children_if_necessary;
 use datafusion::physical_plan::windows::{WindowAggExec, WindowUDFExpr};
 use function::{PARAMETERS, Parameters, Rrf};
 use std::sync::Arc;
 
+const ASCENDING: SortOptions = SortOptions { descending: false, nulls_first: false };
+
 /// A plan whose rows include the first k of `plan` by `key`; `None` unless the key is a call of `rrf` that searches can serve.
 pub(super) fn fused(plan: &Plan, key: &Expression, goal: Goal) -> Result<Option<Plan>> {
-    let Some(call) = Call::of(plan, key, goal)? else { return fused_below(plan, key, goal) };
-    let parameters = call.known_parameters();
-    // Every row has a rank then.
-    if parameters.as_ref().is_some_and(|it| it.depth == usize::MAX) || has_volatile(call.window) {
-        return Ok(None);
-    }
-    match (call.as_one_search(plan, goal)?, parameters) {
-        (Some(search), _) => Ok(Some(search)),
-        (None, Some(parameters)) => call.over_candidates(&parameters, goal),
-        (None, None) => Ok(None),
-    }
+    Call::sorted_by(plan, key, goal)?.map_or(Ok(None), |call| call.searched(goal.wanted, lit(true)))
 }
 
-/// Looks for the call below an operator that keeps all its rows, such as the join for a subquery in the select list.
-fn fused_below(plan: &Plan, key: &Expression, goal: Goal) -> Result<Option<Plan>> {
-    let Some(step) = Step::of(plan, std::slice::from_ref(key))?.filter(|step| step.keeps_rows) else {
-        return Ok(None);
-    };
-    // The sort above decides among equal scores, and must do so alike for every page.
-    let goal = Goal { wanted: goal.wanted.with_all_ties(), ..goal };
-    fused(step.input(), &step.keys[0], goal)?.map(|input| step.over(input)).transpose()
+/// For a key that [`fused`] serves, a plan of all rows that needs no window, and a plan of the rows that have a rank.
+pub(super) fn all_and_ranked(plan: &Plan, key: &Expression, goal: Goal) -> Result<[Option<Plan>; 2]> {
+    let Some(call) = Call::sorted_by(plan, key, goal)? else { return Ok([None, None]) };
+    let wanted = Wanted::first(usize::MAX, false);
+    Ok([call.as_one_search(wanted, lit(true))?, call.searched(wanted, lit(false))?])
+}
+
+/// The input of a filter on the result of `rrf`. It has only the rows with a rank if the filter rejects the score of the others.
+pub(super) fn within_bound(filter: &FilterExec) -> Result<Option<Plan>> {
+    let Some(call) = Call::of(filter.input()) else { return Ok(None) };
+    let mut at_zero = Vec::new();
+    for condition in split_conjunction(filter.predicate()) {
+        let condition = call.over_window(condition)?;
+        let columns = collect_columns(&condition);
+        if columns.len() == 1 && columns.iter().all(|it| call.is_score(it)) && !is_volatile(&condition) {
+            let zeros = vec![(lit(0.0), String::new()); call.window.schema().fields().len()];
+            at_zero.push(substitute(condition, &zeros)?);
+        }
+    }
+    conjunction_opt(at_zero).map_or(Ok(None), |it| call.searched(Wanted::first(usize::MAX, false), it))
+}
+
+/// Whether an operator finds the rows of a fusion by searches.
+pub(super) fn searches_for_fusion(plan: &Plan) -> bool {
+    plan.is::<FusionCandidatesExec>() || plan.downcast_ref().is_some_and(SearchExec::is_fusion)
+}
+
+/// Whether the rows without a rank are wanted. A condition that fails on their score is left to fail on these rows.
+fn wants_unranked(condition: &Expression) -> bool {
+    without_rows(condition).map_or(true, |value| value == ScalarValue::from(true))
 }
 
 fn as_fusion(call: &Arc<dyn WindowExpr>) -> Option<&Rrf> {
@@ -76,9 +95,10 @@ fn is_null(key: &Expression) -> bool {
     key.downcast_ref::<Literal>().is_some_and(|constant| constant.value().is_null())
 }
 
-/// A call of `rrf` that a sort orders by.
+/// A call of `rrf` in a plan.
 struct Call<'a> {
-    /// The projections between the sort and the window, the highest first.
+    top: &'a Plan,
+    /// The projections from the top down to the window.
     projections: Vec<(&'a Plan, Vec<Output>)>,
     window: &'a Plan,
     input: &'a Plan,
@@ -88,25 +108,51 @@ struct Call<'a> {
 }
 
 impl<'a> Call<'a> {
-    fn of(mut plan: &'a Plan, key: &Expression, goal: Goal) -> Result<Option<Call<'a>>> {
-        let mut above = Vec::new();
+    /// The call that a plan computes, perhaps below projections.
+    fn of(top: &'a Plan) -> Option<Call<'a>> {
+        let (mut plan, mut above) = (top, Vec::new());
         while let Some(projection) = plan.downcast_ref::<ProjectionExec>() {
             above.push((plan, projection));
             plan = projection.input();
         }
-        let Some(window) = plan.downcast_ref::<WindowAggExec>() else { return Ok(None) };
-        let [call] = window.window_expr() else { return Ok(None) };
-        let Some(function) = as_fusion(call) else { return Ok(None) };
+        let window = plan.downcast_ref::<WindowAggExec>()?;
+        let [call] = window.window_expr() else { return None };
+        let function = as_fusion(call)?;
         let projections: Vec<_> = above.into_iter().map(|(plan, it)| (plan, outputs_of(it))).collect();
-        let key = projections.iter().try_fold(key.clone(), |key, (_, outputs)| substitute(key, outputs))?;
-        let (key, descending) = under_order(&key, goal.options.descending);
-        let input = window.input();
-        if descending || key.downcast_ref().map(Column::index) != Some(input.schema().fields().len()) {
-            return Ok(None);
-        }
         let mut parameters = call.expressions();
         let keys = parameters.split_off(PARAMETERS).into_iter().zip(function.are_scores.clone()).collect();
-        Ok(Some(Call { projections, window: plan, input, parameters, keys }))
+        Some(Call { top, projections, window: plan, input: window.input(), parameters, keys })
+    }
+
+    /// The call whose best rows a sort key puts first.
+    fn sorted_by(plan: &'a Plan, key: &Expression, goal: Goal) -> Result<Option<Call<'a>>> {
+        let Some(call) = Call::of(plan) else { return Ok(None) };
+        let key = call.over_window(key)?;
+        let (key, descending) = under_order(&key, goal.options.descending);
+        Ok((!descending && key.downcast_ref().is_some_and(|it| call.is_score(it))).then_some(call))
+    }
+
+    /// An expression over the top's columns as one over the window's.
+    fn over_window(&self, expr: &Expression) -> Result<Expression> {
+        self.projections.iter().try_fold(expr.clone(), |expr, (_, outputs)| substitute(expr, outputs))
+    }
+
+    fn is_score(&self, column: &Column) -> bool {
+        column.index() == self.input.schema().fields().len()
+    }
+
+    /// A plan with the wanted rows of the top. It has rows without a rank only if `wants_all`, which reads no column, is true.
+    fn searched(&self, wanted: Wanted, wants_all: Expression) -> Result<Option<Plan>> {
+        let parameters = self.known_parameters();
+        // Every row has a rank then.
+        if parameters.as_ref().is_some_and(|it| it.depth == usize::MAX) || has_volatile(self.window) {
+            return Ok(None);
+        }
+        match (self.as_one_search(wanted, wants_all.clone())?, parameters) {
+            (Some(search), _) => Ok(Some(search)),
+            (None, Some(parameters)) => self.over_candidates(&parameters, wanted, wants_all),
+            (None, None) => Ok(None),
+        }
     }
 
     /// The parameters, if they are valid and the same in every execution.
@@ -118,8 +164,8 @@ impl<'a> Call<'a> {
         Parameters::new(&values, self.keys.len()).ok()
     }
 
-    /// One operator in the place of `plan`, if the input is one table and each key is a search.
-    fn as_one_search(&self, plan: &Plan, goal: Goal) -> Result<Option<Plan>> {
+    /// One operator in the place of the top, if the input is one table and each key is a search.
+    fn as_one_search(&self, wanted: Wanted, wants_all: Expression) -> Result<Option<Plan>> {
         let Some(mut pipeline) = Pipeline::below(self.input)? else { return Ok(None) };
         let over_table = |expr: &Expression| pipeline.over_table(expr.clone());
         let parameters = self.parameters.iter().map(over_table).collect::<Result<Vec<_>>>()?;
@@ -141,13 +187,18 @@ impl<'a> Call<'a> {
         for (_, outputs) in self.projections.iter().rev() {
             pipeline.project(outputs)?;
         }
-        let search =
-            goal.planned(pipeline, Ranking::Fusion(Fusion { rankings, parameters }), None, plan.schema())?;
-        Ok(Some(Arc::new(search)))
+        let ranking = Ranking::Fusion(Fusion { rankings, parameters, wants_all });
+        let goal = Goal { options: ASCENDING, wanted, matches_only: false };
+        Ok(Some(Arc::new(goal.planned(pipeline, ranking, None, self.top.schema())?)))
     }
 
     /// The window and the projections over the rows that have a rank.
-    fn over_candidates(&self, parameters: &Parameters, goal: Goal) -> Result<Option<Plan>> {
+    fn over_candidates(
+        &self,
+        parameters: &Parameters,
+        wanted: Wanted,
+        wants_all: Expression,
+    ) -> Result<Option<Plan>> {
         let schema = self.input.schema();
         let fields: Vec<_> =
             schema.fields().iter().map(|it| SortField::new(it.data_type().clone())).collect();
@@ -163,10 +214,12 @@ impl<'a> Call<'a> {
         let keys: Vec<(Expression, bool)> = weighted.map(|(key, _)| key.clone()).collect();
         let (depth, mut inputs, mut has_search) = (parameters.reach, Vec::new(), false);
         for (key, is_score) in &keys {
-            let options = SortOptions { descending: false, nulls_first: false };
             let wanted = Wanted::paged(depth, parameters.depth, true);
-            let searched =
-                branches::searched(self.input, key, Goal { options, wanted, matches_only: *is_score })?;
+            let searched = branches::searched(
+                self.input,
+                key,
+                Goal { options: ASCENDING, wanted, matches_only: *is_score },
+            )?;
             has_search |= searched.is_some();
             // The copies of an operator must not share its state.
             inputs.push(searched.map_or_else(|| reset_plan_states(self.input.clone()), Ok)?);
@@ -175,7 +228,7 @@ impl<'a> Call<'a> {
             return Ok(None);
         }
         inputs.push(self.input.clone());
-        let candidates: Plan = Arc::new(FusionCandidatesExec::new(inputs, keys, depth, goal.wanted.k));
+        let candidates: Plan = Arc::new(FusionCandidatesExec::new(inputs, keys, depth, wanted.k, wants_all));
         let mut above =
             std::iter::once(self.window).chain(self.projections.iter().rev().map(|(plan, _)| *plan));
         above

@@ -1,6 +1,7 @@
 //! Fuses searches of one table. The ranks come from the hits alone, so only the rows of the result are fetched.
 
 use super::function::{Parameters, ranks};
+use super::wants_unranked;
 use crate::expressions::resolve::without_rows;
 use crate::plan_nodes::Expression;
 use crate::search::hits::Hits;
@@ -21,6 +22,8 @@ pub(in crate::search) struct Fusion {
     pub(in crate::search) rankings: Vec<Option<Ranking>>,
     /// The arguments before the keys. They read no column.
     pub(in crate::search) parameters: Vec<Expression>,
+    /// Whether rows without a rank are wanted too. It reads no column.
+    pub(in crate::search) wants_all: Expression,
 }
 
 impl Fusion {
@@ -47,7 +50,12 @@ impl Fusion {
             true => side_by_side(self.rankings.len(), search)?,
             false => (0..self.rankings.len()).map(search).collect::<Result<_>>()?,
         };
-        fill(fused(&lists, &parameters), run, wanted)
+        let mut ranked = fused(&lists, &parameters);
+        if wants_unranked(&self.wants_all) {
+            return fill(ranked, run, wanted);
+        }
+        ranked.keep_best_scores(wanted);
+        Ok(ranked)
     }
 }
 

@@ -1,0 +1,196 @@
+//! Returns the rows of a sort without a limit as they are read, for a cursor that may never read more than the first few.
+//!
+//! Each round sorts the rows that stem from the first rows of an exact search. Further rows may tie with the last of them, so it returns
+//! only those before that key, and the next round goes on from there. The complete sort follows the last round.
+
+use super::{Execute, Forgets, Resumable, Round, Widen};
+use crate::plan_nodes::{Expression, Plan};
+use arrow::array::BooleanArray;
+use arrow::compute::filter_record_batch;
+use arrow::record_batch::RecordBatch;
+use arrow::row::{RowConverter, Rows, SortField};
+use datafusion::common::internal_err;
+use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::error::Result;
+use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::physical_expr::{Distribution, EquivalenceProperties, LexOrdering, OrderingRequirements};
+use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType, reset_plan_states};
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::{
+    DisplayAs, DisplayFormatType, ExecutionPlan, InputDistributionRequirements, Partitioning, PlanProperties,
+};
+use futures::stream::{self, BoxStream};
+use futures::{StreamExt, TryStreamExt};
+use quiver_base::batch_bytes;
+use std::fmt;
+use std::sync::Arc;
+
+/// Each round has this many times the candidates of the one before.
+const GROWTH: usize = 8;
+
+/// Returns the rows of its second input, in order.
+#[derive(Clone, Debug)]
+pub(crate) struct SortedRoundsExec {
+    /// The sorted rows of the first round, and all sorted rows.
+    inputs: [Plan; 2],
+    order: LexOrdering,
+    rounds: Rounds,
+    properties: Arc<PlanProperties>,
+}
+
+/// How the rounds follow each other.
+#[derive(Clone, Debug)]
+pub(crate) struct Rounds {
+    /// The candidates of the first round.
+    pub(crate) first: usize,
+    /// The most candidates that cost less than the complete plan.
+    pub(crate) limit: usize,
+    pub(crate) search: Arc<dyn Resumable>,
+    pub(crate) widen: Widen,
+    pub(crate) execute: Execute,
+}
+
+impl SortedRoundsExec {
+    pub(crate) fn new(inputs: [Plan; 2], order: LexOrdering, rounds: Rounds) -> SortedRoundsExec {
+        let properties = Arc::new(PlanProperties::new(
+            EquivalenceProperties::new_with_orderings(inputs[1].schema(), [order.clone()]),
+            Partitioning::UnknownPartitioning(1),
+            EmissionType::Incremental,
+            Boundedness::Bounded,
+        ));
+        SortedRoundsExec { inputs, order, rounds, properties }
+    }
+
+    /// The first sort key of each row, as bytes that compare in the order of the sort.
+    fn keys(&self, rows: &RecordBatch) -> Result<Rows> {
+        let key = self.order.first().evaluate_to_sort_column(rows)?;
+        let field = SortField::new_with_options(key.values.data_type().clone(), self.order.first().options);
+        Ok(RowConverter::new(vec![field])?.convert_columns(&[key.values])?)
+    }
+
+    /// The rows whose key is at least `start` and before `end`.
+    fn between(&self, rows: &RecordBatch, start: &[u8], end: Option<&[u8]>) -> Result<RecordBatch> {
+        let is_wanted = |key: &[u8]| key >= start && end.is_none_or(|end| key < end);
+        let wanted: BooleanArray = self.keys(rows)?.iter().map(|key| Some(is_wanted(key.data()))).collect();
+        Ok(filter_record_batch(rows, &wanted)?)
+    }
+}
+
+/// One execution between two rounds.
+struct Run {
+    operator: SortedRoundsExec,
+    task: Arc<TaskContext>,
+    /// The plan and the candidates of the next round, if there is one.
+    round: Option<(Plan, usize)>,
+    /// The rows before this key have been returned. It is empty at first.
+    start: Vec<u8>,
+    memory: MemoryReservation,
+    _forgets: Forgets,
+}
+
+type Batches = BoxStream<'static, Result<RecordBatch>>;
+
+impl Run {
+    /// The next rows, and the execution that goes on after them.
+    async fn next(mut self) -> Result<(Batches, Option<Run>)> {
+        let Some((plan, candidates)) = self.round.take() else { return self.complete() };
+        let Some(rows) = self.held(plan).await? else { return self.complete() };
+        let SortedRoundsExec { inputs, rounds, .. } = &self.operator;
+        let is_last = rounds.search.is_exhausted();
+        let end = match rows.last() {
+            _ if is_last => None,
+            Some(last) => Some(self.operator.keys(last)?.row(last.num_rows() - 1).data().to_vec()),
+            None => Some(self.start.clone()),
+        };
+        let rows = rows.iter().map(|rows| self.operator.between(rows, &self.start, end.as_deref()));
+        let rows = stream::iter(rows.collect::<Vec<_>>()).boxed();
+        let Some(end) = end else { return Ok((rows, None)) };
+        let next = Round { candidates: candidates * GROWTH, previous: candidates, first: rounds.first };
+        if next.candidates <= rounds.limit
+            && let Some(plan) = (rounds.widen)(inputs.each_ref(), next)?
+        {
+            self.round = Some((reset_plan_states(plan)?, next.candidates));
+        }
+        self.start = end.max(self.start);
+        Ok((rows, Some(self)))
+    }
+
+    /// The rows of a round, without empty batches. Returns `None` if they do not fit in memory.
+    async fn held(&mut self, plan: Plan) -> Result<Option<Vec<RecordBatch>>> {
+        self.memory.free();
+        let (mut input, mut rows) = ((self.operator.rounds.execute)(plan, self.task.clone())?, Vec::new());
+        while let Some(batch) = input.try_next().await? {
+            if self.memory.try_grow(batch_bytes(&batch)).is_err() {
+                return Ok(None);
+            }
+            rows.extend(Some(batch).filter(|batch| batch.num_rows() > 0));
+        }
+        Ok(Some(rows))
+    }
+
+    /// The rows of the complete plan that no round has returned.
+    fn complete(self) -> Result<(Batches, Option<Run>)> {
+        let Run { operator, task, start, .. } = self;
+        let all = (operator.rounds.execute)(operator.inputs[1].clone(), task)?;
+        Ok((all.map(move |rows| operator.between(&rows?, &start, None)).boxed(), None))
+    }
+}
+
+impl DisplayAs for SortedRoundsExec {
+    fn fmt_as(&self, _style: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "SortedRounds: on demand")
+    }
+}
+
+impl ExecutionPlan for SortedRoundsExec {
+    fn name(&self) -> &str {
+        "SortedRoundsExec"
+    }
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        &self.properties
+    }
+
+    fn children(&self) -> Vec<&Plan> {
+        self.inputs.iter().collect()
+    }
+
+    fn input_distribution_requirements(&self) -> InputDistributionRequirements {
+        InputDistributionRequirements::new(vec![Distribution::SinglePartition; 2])
+    }
+
+    fn required_input_ordering(&self) -> Vec<Option<OrderingRequirements>> {
+        vec![Some(self.order.clone().into()); 2]
+    }
+
+    fn with_new_children(self: Arc<Self>, inputs: Vec<Plan>) -> Result<Plan> {
+        let Ok(inputs) = inputs.try_into() else { return internal_err!("SortedRoundsExec has two inputs") };
+        Ok(Arc::new(SortedRoundsExec::new(inputs, self.order.clone(), self.rounds.clone())))
+    }
+
+    fn apply_expressions(
+        &self,
+        f: &mut dyn FnMut(&Expression) -> Result<TreeNodeRecursion>,
+    ) -> Result<TreeNodeRecursion> {
+        f(&self.order.first().expr)
+    }
+
+    fn execute(&self, _partition: usize, task: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+        let run = Run {
+            operator: self.clone(),
+            round: Some((self.inputs[0].clone(), self.rounds.first)),
+            start: Vec::new(),
+            memory: MemoryConsumer::new("SortedRounds").register(task.memory_pool()),
+            _forgets: Forgets(Some(self.rounds.search.clone())),
+            task,
+        };
+        let rounds = stream::try_unfold(Some(run), |run| async {
+            match run {
+                Some(run) => run.next().await.map(Some),
+                None => Ok(None),
+            }
+        });
+        Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), rounds.try_flatten())))
+    }
+}

@@ -1,0 +1,72 @@
+//! Traces sort keys and grouping keys down to the expressions and the table that they stem from.
+
+use super::pattern::{Pipeline, is_constant};
+use crate::expressions::columns::{ScanColumn, same};
+use crate::operators::rounds::Step;
+use crate::plan_nodes::{Expression, Plan};
+use datafusion::error::Result;
+use datafusion::logical_expr::Operator;
+use datafusion::physical_expr::expressions::{BinaryExpr, Column};
+use quiver_catalog::Index;
+use std::slice;
+
+/// A sort key with the expressions that projections below have computed for it.
+pub(super) fn computed(key: &Expression, input: &Plan) -> Expression {
+    match Step::of(input, slice::from_ref(key)) {
+        Ok(Some(step)) => computed(&step.keys[0], step.input()),
+        _ if let [below] = input.children()[..]
+            && below.schema() == input.schema() =>
+        {
+            computed(key, below)
+        }
+        _ => key.clone(),
+    }
+}
+
+/// Whether a key has the same value in all rows of a plan, as a constant has, or a column that a filter equates with one.
+pub(super) fn is_fixed(key: &Expression, plan: &Plan) -> Result<bool> {
+    if is_constant(key) {
+        return Ok(true);
+    }
+    let Some((table, [key])) = over_table(plan, [key.clone()])? else { return Ok(false) };
+    let equates = |filter: &Expression| {
+        filter.downcast_ref::<BinaryExpr>().filter(|it| *it.op() == Operator::Eq).is_some_and(|it| {
+            same(it.left(), &key) && is_constant(it.right())
+                || same(it.right(), &key) && is_constant(it.left())
+        })
+    };
+    Ok(is_constant(&key) || table.filters.iter().any(equates))
+}
+
+/// Whether all rows of a plan with the same `groups` stem from one row of the table that `key` reads.
+pub(super) fn are_unique(groups: &[Expression], key: &Expression, plan: &Plan) -> Result<bool> {
+    let (mut table, mut columns) = (None, Vec::new());
+    for group in groups {
+        let Some((found, [_, group])) = over_table(plan, [key.clone(), group.clone()])? else { continue };
+        columns.extend(
+            group.downcast_ref::<Column>().and_then(|it| found.scan.table_columns.get(it.index()).copied()),
+        );
+        table = Some(found.scan.table);
+    }
+    let Some(table) = table else { return Ok(false) };
+    let is_grouped = |id| {
+        columns.contains(&ScanColumn::Stored(id)) && table.columns.iter().any(|it| it.id == id && it.not_null)
+    };
+    let is_key =
+        |index: &Index| index.is_strict_key() && index.columns.iter().all(|key| is_grouped(key.column));
+    Ok(table.indexes.iter().any(is_key))
+}
+
+/// The rows of the table that the first key reads, and the keys over its columns. Returns `None` if a key reads another table.
+fn over_table<const N: usize>(
+    plan: &Plan,
+    keys: [Expression; N],
+) -> Result<Option<(Pipeline, [Expression; N])>> {
+    if let Some(table) = Pipeline::below(plan)? {
+        let keys = keys.into_iter().map(|key| table.over_table(key)).collect::<Result<Vec<_>>>()?;
+        return Ok(keys.try_into().ok().map(|keys| (table, keys)));
+    }
+    let Some(step) = Step::of(plan, &keys)? else { return Ok(None) };
+    let input = step.input();
+    step.keys.try_into().map_or(Ok(None), |keys| over_table(input, keys))
+}
