@@ -2,6 +2,7 @@
 
 use super::flat::{Asked, Flat, column, flat, joined, renamed};
 use super::grouped::only_row;
+use super::guards::SubqueryColumns;
 use super::rule::in_filter;
 use super::scope::free;
 use super::values::{Wider, reads};

@@ -11,6 +11,7 @@ mod batched;
 mod carried;
 mod flat;
 mod grouped;
+mod guards;
 mod join;
 mod on_demand;
 mod row_numbers;

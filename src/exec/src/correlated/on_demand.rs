@@ -3,6 +3,7 @@
 //! DataFusion runs every uncorrelated subquery before its statement, so `coalesce((… FOR UPDATE), (… FOR UPDATE))` would lock two rows.
 //! A choice that reads no column becomes one subquery instead, which runs the original ones in turn.
 
+use super::guards::{SubqueryColumns, is_coalesce};
 use super::{LateralApply, has_effects, is_correlated};
 use crate::expressions::subqueries::{has_subquery, subquery_of};
 use crate::plan_nodes::locks_rows;
@@ -10,9 +11,8 @@ use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column, Spans};
 use datafusion::error::Result;
-use datafusion::logical_expr::expr::Case;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
-use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, Operator, Projection, Subquery, lit};
+use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, Operator, Projection, Subquery};
 use datafusion::optimizer::AnalyzerRule;
 use std::sync::Arc;
 
@@ -43,10 +43,6 @@ impl AnalyzerRule for SubqueriesOnDemand {
     }
 }
 
-fn is_coalesce(expr: &Expr) -> bool {
-    matches!(expr, Expr::ScalarFunction(call) if call.func.name().starts_with("coalesce"))
-}
-
 fn as_one_subquery(expr: Expr) -> Result<Transformed<Expr>> {
     let is_choice = match &expr {
         Expr::BinaryExpr(both) => matches!(both.op, Operator::And | Operator::Or),
@@ -69,71 +65,26 @@ fn as_one_subquery(expr: Expr) -> Result<Transformed<Expr>> {
         return Ok(Transformed::no(expr));
     }
     let mut row = Row(LogicalPlanBuilder::empty(true).build()?);
-    let value = row.evaluate(expr, &lit(true))?.alias("value");
+    let value = row.with_values(expr, None)?.alias("value");
     let subquery = Arc::new(LogicalPlan::Projection(Projection::try_new(vec![value], Arc::new(row.0))?));
     let subquery = Subquery { subquery, outer_ref_columns: Vec::new(), spans: Spans::new() };
     Ok(Transformed::new(Expr::ScalarSubquery(subquery), true, TreeNodeRecursion::Jump))
 }
 
-/// A condition that is tested only where `when` holds, and is false elsewhere.
-fn within(when: &Expr, condition: Expr) -> Expr {
-    let branch = (Box::new(when.clone()), Box::new(condition));
-    Expr::Case(Case::new(None, vec![branch], Some(Box::new(lit(false)))))
-}
-
 /// A single row that gains a column for each subquery.
 struct Row(LogicalPlan);
 
-impl Row {
-    /// Replaces the subqueries of an expression with columns. The expression is needed only if `when` holds.
-    fn evaluate(&mut self, mut expr: Expr, when: &Expr) -> Result<Expr> {
-        let is_coalesce = is_coalesce(&expr);
-        let mut undecided = when.clone();
-        match &mut expr {
-            Expr::ScalarSubquery(value) => return self.run(&value.subquery, false, when),
-            Expr::Exists(exists) => {
-                let found = self.run(&exists.subquery.subquery, true, when)?;
-                return Ok(if exists.negated { !found } else { found });
-            }
-            Expr::BinaryExpr(both) if matches!(both.op, Operator::And | Operator::Or) => {
-                let left = self.replace(&mut both.left, when)?;
-                let goes_on = if both.op == Operator::And { left.is_not_false() } else { left.is_not_true() };
-                self.replace(&mut both.right, &within(when, goes_on))?;
-            }
-            Expr::ScalarFunction(call) if is_coalesce => {
-                for argument in &mut call.args {
-                    let value = self.replace(argument, &undecided)?;
-                    undecided = within(&undecided, value.is_null());
-                }
-            }
-            Expr::Case(case) => {
-                let operand = case.expr.as_mut().map(|it| self.replace(it, when)).transpose()?;
-                for (condition, value) in &mut case.when_then_expr {
-                    let mut holds = self.replace(condition, &undecided)?;
-                    if let Some(operand) = &operand {
-                        holds = operand.clone().eq(holds);
-                    }
-                    self.replace(value, &within(&undecided, holds.clone().is_true()))?;
-                    undecided = within(&undecided, holds.is_not_true());
-                }
-                if let Some(otherwise) = &mut case.else_expr {
-                    self.replace(otherwise, &undecided)?;
-                }
-            }
-            _ => return expr.map_children(|part| self.evaluate(part, when).map(Transformed::yes)).data(),
-        }
-        Ok(expr)
+impl SubqueryColumns for Row {
+    fn is_replaced_in(&self, expr: &Expr) -> bool {
+        has_subquery(expr)
     }
 
-    /// Applies [`Self::evaluate`] in place, and returns a copy of the result.
-    fn replace(&mut self, expr: &mut Expr, when: &Expr) -> Result<Expr> {
-        *expr = self.evaluate(std::mem::take(expr), when)?;
-        Ok(expr.clone())
-    }
-
-    fn run(&mut self, subquery: &LogicalPlan, exists: bool, when: &Expr) -> Result<Expr> {
-        let name = format!("__branch_{}", self.0.schema().fields().len());
-        self.0 = LateralApply::of_value(std::mem::take(&mut self.0), subquery, exists, Some(when), &name)?;
-        Ok(Expr::Column(Column::new_unqualified(name)))
+    fn column_for(&mut self, subquery: Expr, when: Option<&Expr>) -> Result<Expr> {
+        let Some(inner) = subquery_of(&subquery) else { return Ok(subquery) };
+        let (name, exists) =
+            (format!("__branch_{}", self.0.schema().fields().len()), matches!(subquery, Expr::Exists(_)));
+        self.0 = LateralApply::of_value(std::mem::take(&mut self.0), &inner.subquery, exists, when, &name)?;
+        let column = Expr::Column(Column::new_unqualified(name));
+        Ok(if matches!(&subquery, Expr::Exists(it) if it.negated) { !column } else { column })
     }
 }

@@ -1,6 +1,7 @@
 //! Finds the lateral joins and correlated subqueries of a plan and replaces them with joins. It runs before the optimizer, which
 //! would refuse most of them.
 
+use super::guards::SubqueryColumns;
 use super::scope::{unwrapped, with_current_subqueries, with_own_schema};
 use super::semi::rows_with;
 use super::values::{Wider, has_correlated, reads_only};
@@ -114,9 +115,9 @@ pub(super) fn in_filter(filter: &Filter) -> Result<LogicalPlan> {
             wider.plan = chosen;
             continue;
         }
-        conditions.push(wider.with_values(condition.clone(), None)?);
+        conditions.push(condition.clone());
     }
-    let plan = match conjunction(conditions) {
+    let plan = match conjunction(conditions).map(|all| wider.with_values(all, None)).transpose()? {
         Some(conditions) => LogicalPlan::Filter(Filter::try_new(conditions, Arc::new(wider.plan))?),
         None => wider.plan,
     };

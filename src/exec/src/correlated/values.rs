@@ -1,17 +1,18 @@
-//! Turns each correlated subquery inside an expression into a column of the plan below. A subquery under a CASE runs only for the
-//! rows of its branch.
+//! Turns each correlated subquery inside an expression into a column of the plan below. A subquery that can fail runs only for the
+//! rows that reach it.
 
 use super::grouped::only_value;
+use super::guards::SubqueryColumns;
 use super::scope::{bound, free};
 use super::{LateralApply, semi};
 use crate::expressions::subqueries::{has_subquery, subquery_of};
 use crate::short_circuit::{Failure, failure};
 use datafusion::common::metadata::FieldMetadata;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema};
 use datafusion::error::Result;
 use datafusion::logical_expr::expr::{Case, Exists};
-use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator, Projection, Subquery, lit};
+use datafusion::logical_expr::{Expr, LogicalPlan, Projection, Subquery};
 use std::sync::Arc;
 
 /// Whether a subquery is correlated, and with this row alone: what reads a row further out waits until that one is dealt with.
@@ -38,6 +39,20 @@ pub(super) struct Wider {
     prefix: &'static str,
 }
 
+impl SubqueryColumns for Wider {
+    fn is_replaced_in(&self, expr: &Expr) -> bool {
+        has_correlated(expr, &self.plan)
+    }
+
+    fn column_for(&mut self, subquery: Expr, when: Option<&Expr>) -> Result<Expr> {
+        match &subquery {
+            Expr::ScalarSubquery(value) => self.value(value, when),
+            Expr::Exists(exists) => self.existence(exists, when),
+            _ => Ok(subquery),
+        }
+    }
+}
+
 impl Wider {
     pub(super) fn new(plan: LogicalPlan, prefix: &'static str) -> Wider {
         Wider { plan, prefix }
@@ -46,99 +61,6 @@ impl Wider {
     /// A name for a new column: no other column of the row has its number.
     fn next_name(&self) -> String {
         format!("{}_{}", self.prefix, self.plan.schema().fields().len())
-    }
-
-    /// The expression with subqueries replaced by columns. `when` holds wherever the expression is evaluated at all.
-    pub(super) fn with_values(&mut self, expr: Expr, when: Option<&Expr>) -> Result<Expr> {
-        if !has_correlated(&expr, &self.plan) {
-            return Ok(expr);
-        }
-        match expr {
-            Expr::Alias(mut alias) => {
-                *alias.expr = self.with_values(*alias.expr, when)?;
-                Ok(Expr::Alias(alias))
-            }
-            // A function of one argument always evaluates it; others may not.
-            Expr::ScalarFunction(mut function) if function.args.len() == 1 => {
-                let argument = function.args.remove(0);
-                function.args.push(self.with_values(argument, when)?);
-                Ok(Expr::ScalarFunction(function))
-            }
-            Expr::Case(case) if case.expr.is_none() => self.in_branches(case, when),
-            Expr::Not(operand) => Ok(Expr::Not(Box::new(self.with_values(*operand, when)?))),
-            Expr::BinaryExpr(both) if matches!(both.op, Operator::And | Operator::Or) => {
-                self.in_turn(both, when)
-            }
-            other => {
-                let replaced = other.transform_down(|part| {
-                    let value = match &part {
-                        Expr::ScalarSubquery(subquery) if reads_only(&subquery.subquery, &self.plan) => {
-                            self.value(subquery, when)?
-                        }
-                        Expr::Exists(exists) if reads_only(&exists.subquery.subquery, &self.plan) => {
-                            self.existence(exists, when)?
-                        }
-                        _ => return Ok(Transformed::no(part)),
-                    };
-                    Ok(Transformed::new(value, true, TreeNodeRecursion::Jump))
-                })?;
-                Ok(replaced.data)
-            }
-        }
-    }
-
-    /// `CASE WHEN a THEN x WHEN b THEN y END`: `y` matters where `a` does not hold and `b` does, and where `when` holds.
-    fn in_branches(&mut self, mut case: Case, when: Option<&Expr>) -> Result<Expr> {
-        let mut before: Vec<(Box<Expr>, Box<Expr>)> = Vec::new();
-        let mut repeatable = true;
-        let (truth, falsehood) = (Box::new(lit(true)), Box::new(lit(false)));
-        let chosen = |branches: Vec<(Box<Expr>, Box<Expr>)>, otherwise: &Expr| {
-            let chosen = Expr::Case(Case::new(None, branches, Some(Box::new(otherwise.clone()))));
-            match when {
-                Some(when) => {
-                    let inner = vec![(Box::new(when.clone()), Box::new(chosen))];
-                    Expr::Case(Case::new(None, inner, Some(Box::new(lit(false)))))
-                }
-                None => chosen,
-            }
-        };
-        for (condition, value) in &mut case.when_then_expr {
-            **condition = self.with_values(condition.as_ref().clone(), when)?;
-            // A subquery would be run again.
-            repeatable &= !condition.is_volatile() && !has_subquery(condition);
-            let branches = before.iter().cloned().chain([(condition.clone(), truth.clone())]).collect();
-            let own = chosen(branches, &falsehood);
-            **value = self.with_values(value.as_ref().clone(), if repeatable { Some(&own) } else { when })?;
-            before.push((condition.clone(), falsehood.clone()));
-        }
-        if let Some(otherwise) = case.else_expr.take() {
-            let own = chosen(before, &truth);
-            let otherwise = self.with_values(*otherwise, if repeatable { Some(&own) } else { when })?;
-            case.else_expr = Some(Box::new(otherwise));
-        }
-        Ok(Expr::Case(case))
-    }
-
-    /// `a AND b`, `a OR b`: a subquery in `b` that can fail runs only for the rows that `a` leaves undecided.
-    fn in_turn(&mut self, mut both: BinaryExpr, when: Option<&Expr>) -> Result<Expr> {
-        *both.left = self.with_values(*both.left, when)?;
-        let can_fail =
-            |part: &Expr| subquery_of(part).map_or(Ok(false), |it| may_fail_on_outer(&it.subquery));
-        let is_guard =
-            !both.left.is_volatile() && !has_subquery(&both.left) && both.right.exists(can_fail)?;
-        let undecided = is_guard.then(|| {
-            let left = both.left.as_ref().clone();
-            let own = if both.op == Operator::And { left.is_not_false() } else { left.is_not_true() };
-            match when {
-                Some(when) => {
-                    let branch = (Box::new(when.clone()), Box::new(own));
-                    Expr::Case(Case::new(None, vec![branch], Some(Box::new(lit(false)))))
-                }
-                None => own,
-            }
-        });
-        *both.right = self.with_values(*both.right, undecided.as_ref().or(when))?;
-        Ok(Expr::BinaryExpr(both))
     }
 
     fn value(&mut self, subquery: &Subquery, when: Option<&Expr>) -> Result<Expr> {
@@ -154,7 +76,14 @@ impl Wider {
             let metadata = plan.schema().field(0).metadata();
             let metadata = (!metadata.is_empty()).then(|| FieldMetadata::from(metadata));
             let mut columns: Vec<Expr> = self.plan.schema().columns().into_iter().map(Expr::Column).collect();
-            columns.push(values.swap_remove(0).alias_with_metadata(&name, metadata));
+            // The value fails if the row has several partners, or through an expression over its aggregates.
+            let value = match (values.swap_remove(0), when) {
+                (value, Some(when)) if failure(&value, joined.schema()) == Failure::Common => {
+                    only_where(when, value)
+                }
+                (value, _) => value,
+            };
+            columns.push(value.alias_with_metadata(&name, metadata));
             self.plan = LogicalPlan::Projection(Projection::try_new(columns, Arc::new(joined))?);
             return Ok(Expr::Column(Column::new_unqualified(name)));
         }
@@ -188,10 +117,8 @@ impl Wider {
         for (at, column) in read.iter().enumerate() {
             let metadata = schema.qualified_field_from_column(column)?.1.metadata();
             let metadata = (!metadata.is_empty()).then(|| FieldMetadata::from(metadata));
-            let branch = (Box::new(when.clone()), Box::new(Expr::Column(column.clone())));
-            columns.push(
-                Expr::Case(Case::new(None, vec![branch], None)).alias_with_metadata(name(at), metadata),
-            );
+            columns
+                .push(only_where(when, Expr::Column(column.clone())).alias_with_metadata(name(at), metadata));
         }
         let subquery = bound(subquery.clone(), &mut |reference| {
             let Expr::OuterReferenceColumn(field, column) = reference else { return None };
@@ -208,6 +135,11 @@ impl Wider {
         self.plan = LateralApply::of_value(outer, subquery, exists, when, &name)?;
         Ok(Expr::Column(Column::new_unqualified(name)))
     }
+}
+
+/// A value that is NULL, and is not computed, unless a condition holds.
+fn only_where(when: &Expr, value: Expr) -> Expr {
+    Expr::Case(Case::new(None, vec![(Box::new(when.clone()), Box::new(value))], None))
 }
 
 /// Whether a subquery works something out of the outer row that fails on ordinary values.
