@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 use quiver_base::TableId;
 use quiver_catalog::{Database, Routine, RoutineCopy, Table, View};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 /// Shared by all binders of a statement.
 #[derive(Debug, Default)]
@@ -20,6 +20,8 @@ pub struct Reads {
     pub(super) is_all: Arc<AtomicBool>,
     /// A function of the plan holds the snapshot of the statement, so the plan serves only one execution.
     has_snapshot: AtomicBool,
+    /// How many calls of `currval` and `lastval` have been analysed.
+    sequence_reads: AtomicUsize,
     /// The user-defined functions that the plan calls, without those that were inlined.
     pub(super) calls: Mutex<Vec<Arc<Routine>>>,
     /// The user-defined functions that were compiled for an index.
@@ -96,6 +98,15 @@ impl Reads {
     /// Whether the plan calls a user-defined function that passes a test.
     pub fn calls(&self, test: impl Fn(&Routine) -> bool) -> bool {
         self.calls.lock().iter().any(|routine| test(routine))
+    }
+
+    /// A number that grows with each call of `currval` or `lastval` that is analysed.
+    pub fn sequence_reads(&self) -> usize {
+        self.sequence_reads.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn note_sequence_read(&self) {
+        self.sequence_reads.fetch_add(1, Ordering::Relaxed);
     }
 
     pub(super) fn note_all(&self) {

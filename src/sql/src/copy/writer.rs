@@ -1,7 +1,8 @@
 //! The last step of every COPY FROM: columns get their defaults, pass the WHERE clause and the checks, and enter the table.
 
 use crate::dml::{
-    DefaultValues, Defaults, Destination, References, Router, RowChecks, is_observed, row_schema, settle,
+    DefaultValues, Defaults, Destination, References, Router, RowChecks, has_trigger_that_reads_sequences,
+    is_observed, row_schema, settle,
 };
 use arrow::array::{Array, ArrayRef, AsArray, RecordBatch, RecordBatchOptions};
 use datafusion::common::{DFSchema, TableReference};
@@ -49,7 +50,9 @@ impl TableWriter {
             references: References::of(&binder.database, &table)?,
             router: Router::of(&table),
             style: binder.style.clone(),
-            is_row_by_row: is_observed(binder, &table),
+            is_row_by_row: is_observed(binder, &table)
+                || binder.reads.sequence_reads() > 0
+                || has_trigger_that_reads_sequences(&binder.database, &table),
             table,
             rows: 0,
             refused_row: None,

@@ -298,7 +298,17 @@ impl TableMaker {
         id: ColumnId,
         expr: &ast::Expr,
     ) -> Result<()> {
-        let binder = Binder::new(ctx, &[]);
+        let mut binder = Binder::new(ctx, &[]);
+        // A default may name the sequence of a serial column that the same statement creates.
+        if !self.edits.is_empty()
+            && let Some(database) =
+                ctx.txn.catalog().with_edits(&self.edits).databases.get(&ctx.session.database_id)
+        {
+            binder = binder.with_database(database.clone());
+        }
+        let stored = |expr: &ast::Expr| {
+            binder.define(&Site::Default(None), &quiver_parser::text_of(expr)).map(|it| it.sql)
+        };
         let schema = DFSchema::empty();
         let bound = binder.row_expression(expr, &self.table, &schema, Clause::Default)?;
         let column = self.column_mut(id);
@@ -324,15 +334,11 @@ impl TableMaker {
             (None, ast::Expr::Value(_))
                 if matches!(base, SqlType::Regclass | SqlType::Regconfig | SqlType::Regdictionary) =>
             {
-                stored_text(
-                    ctx,
-                    &Site::Default(None),
-                    &quiver_parser::parse_expression(&format!("{expr}::{base}"))?,
-                )?
+                stored(&quiver_parser::parse_expression(&format!("{expr}::{base}"))?)?
             }
             // What a name stands for is looked up each time.
             (None, ast::Expr::Value(_)) if is_oid(&base) => format!("{expr}::{base}"),
-            (None, _) => stored_text(ctx, &Site::Default(None), &shown(expr))?,
+            (None, _) => stored(&shown(expr))?,
         };
         // A NULL default is kept only where it overrides the default of a domain.
         let is_null = matches!(expr, ast::Expr::Value(value) if value.value == ast::Value::Null);

@@ -14,7 +14,7 @@ use super::partitions::{Leaf, Router, returned_columns};
 use super::policies::ViewConditions;
 use super::references::References;
 use super::returning::Returning;
-use super::row_by_row::{PostponedValues, is_observed};
+use super::row_by_row::{PostponedValues, has_trigger_that_reads_sequences, is_observed};
 use super::target::{assigned_part, row_schema, target_columns, with_stars_expanded};
 use super::values::{Cell, Evaluation, bind_cell, is_default, limit_kept_plans};
 use super::{all_rows, triggers};
@@ -60,7 +60,8 @@ pub(crate) struct BoundInsert {
     router: Option<Router>,
     /// Whether the source calls a function that may write. A query then runs to its end before any row is inserted.
     has_effects: bool,
-    /// Whether a value, default, check or policy calls a volatile function, which must see the rows that were inserted before.
+    /// Whether a value, default, check or policy calls a volatile function, which must see the rows that were inserted before, or
+    /// `currval`, which must not see the values that later rows take.
     is_row_by_row: bool,
     /// The calls of such functions in the select list of a query.
     postponed: Option<PostponedValues>,
@@ -119,6 +120,7 @@ pub(crate) fn bind_insert(binder: &Binder, insert: &ast::Insert) -> Result<Bound
     let names: Vec<_> =
         parts.iter().filter(|(_, path)| path.is_empty()).map(|(name, _)| name.clone()).collect();
     let mut positions = target_columns(&named, &names)?;
+    let mut sequence_reads = binder.reads.sequence_reads();
     let mut source = match &insert.source {
         None => {
             positions.clear();
@@ -166,8 +168,10 @@ pub(crate) fn bind_insert(binder: &Binder, insert: &ast::Insert) -> Result<Bound
             source => source?,
         },
     };
-    if let Source::Values(rows) = &mut source {
-        limit_kept_plans(rows);
+    match &mut source {
+        Source::Values(rows) => limit_kept_plans(rows),
+        // A query keeps the order of its own calls.
+        Source::Query(_) => sequence_reads = binder.reads.sequence_reads(),
     }
     let bound_positions = positions;
     let has_effects = binder.reads.calls(Routine::is_volatile) || binder.reads.locks_rows();
@@ -239,7 +243,8 @@ pub(crate) fn bind_insert(binder: &Binder, insert: &ast::Insert) -> Result<Bound
         router: Router::of(&table),
         has_effects,
         postponed,
-        is_row_by_row: binder.reads.calls(Routine::is_volatile),
+        is_row_by_row: binder.reads.calls(Routine::is_volatile)
+            || binder.reads.sequence_reads() > sequence_reads,
         table,
     })
 }
@@ -411,9 +416,12 @@ pub(crate) async fn run_insert(
     let mut writer = Writer::new(ctx, insert, Run { binder: &binder, params, types });
     // Subqueries read the tables as they were before the write. The savepoint keeps the new rows out of the shards meanwhile.
     let savepoint = insert.reads_after_write().then(|| ctx.txn.savepoint());
+    let is_one_row = matches!(&insert.source, Source::Values(rows) if rows.len() == 1);
+    let is_row_by_row = insert.is_row_by_row
+        || !is_one_row && has_trigger_that_reads_sequences(&ctx.txn.database(), &insert.table);
     match &insert.source {
         Source::Values(rows) => {
-            for rows in rows.chunks(if insert.is_row_by_row { 1 } else { VALUES_BATCH_ROWS }) {
+            for rows in rows.chunks(if is_row_by_row { 1 } else { VALUES_BATCH_ROWS }) {
                 let batch = values_batch(&writer, &ctx.lend(), rows).await?;
                 writer.write(ctx, batch).await?;
             }
@@ -430,7 +438,7 @@ pub(crate) async fn run_insert(
             let mut batches = rows.into_batches();
             while let Some(batch) = batches.next().await {
                 let batch = batch.map_err(from_datafusion)?;
-                let size = if insert.is_row_by_row { 1 } else { batch.num_rows().max(1) };
+                let size = if is_row_by_row { 1 } else { batch.num_rows().max(1) };
                 for first in (0..batch.num_rows()).step_by(size) {
                     let mut rows = batch.slice(first, size);
                     if let Some(completer) = &completer {

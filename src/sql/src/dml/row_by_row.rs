@@ -14,7 +14,7 @@ use datafusion::logical_expr::{Expr, ExprSchemable, Limit, LogicalPlan, Projecti
 use quiver_analyzer::bind::{Binder, callee_of, has_call, has_subquery};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::Result;
-use quiver_catalog::{Database, Routine, Table};
+use quiver_catalog::{Database, Routine, Table, TriggerEvent};
 use quiver_types::from_datafusion;
 use std::borrow::Cow;
 use std::collections::HashSet;
@@ -30,12 +30,24 @@ pub(super) fn has_stable_observer(binder: &Binder, table: &Table) -> bool {
     binder.reads.calls(|routine| !routine.is_volatile() && may_observe(&binder.database, routine, table))
 }
 
-/// A body resolves its names only when it runs, so this goes by the words in it and in the routines and views that it may use.
-fn may_observe(database: &Database, routine: &Routine, written: &Table) -> bool {
+/// Whether a BEFORE trigger may ask a sequence for its current value, which has to be the one that a default of its own row has taken.
+pub(crate) fn has_trigger_that_reads_sequences(database: &Database, table: &Table) -> bool {
+    let reads = |words: HashSet<String>| words.contains("currval") || words.contains("lastval");
+    let triggers = table
+        .triggers
+        .iter()
+        .filter(|it| it.is_before && it.is_per_row && it.events.contains(&TriggerEvent::Insert));
+    triggers
+        .filter_map(|it| database.routines.get(it.function))
+        .any(|it| reached_words(database, it).is_none_or(reads))
+}
+
+/// A body resolves its names only when it runs, so all that is known of it are the words in it and in the routines and views that it
+/// may use. Returns `None` if one of them cannot be read.
+fn reached_words(database: &Database, routine: &Routine) -> Option<HashSet<String>> {
     let (mut words, mut bodies) = (HashSet::new(), vec![&routine.body]);
     while let Some(body) = bodies.pop() {
-        let Ok(found) = quiver_parser::plpgsql::words(body) else { return true };
-        for word in found {
+        for word in quiver_parser::plpgsql::words(body).ok()? {
             if !words.contains(&word) {
                 bodies.extend(database.routines.named(&word).map(|it| &it.body));
                 bodies.extend(database.views.values().filter(|it| it.name == word).map(|it| &it.sql));
@@ -43,6 +55,11 @@ fn may_observe(database: &Database, routine: &Routine, written: &Table) -> bool 
             }
         }
     }
+    Some(words)
+}
+
+fn may_observe(database: &Database, routine: &Routine, written: &Table) -> bool {
+    let Some(words) = reached_words(database, routine) else { return true };
     let is_in_tree = |table: &Table| table.is_partitioned() || table.partition_of.is_some();
     // Triggers and policies can lead from one table to any other.
     let may_change = |table: &Table| {
