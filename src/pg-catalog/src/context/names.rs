@@ -206,7 +206,7 @@ pub(crate) fn regtype(context: &CatalogContext, text: &str) -> Result<Option<u32
     if let Ok(oid) = text.parse() {
         return Ok(Some(oid));
     }
-    if let Some(item) = text.strip_suffix("[]") {
+    if let Some(item) = without_dimensions(text) {
         let Some(item) = regtype(context, item)? else { return Ok(None) };
         return Ok(match oids::relation_of_row_type(item) {
             Some((relation, _)) => Some(oids::row_array_type(relation)),
@@ -249,11 +249,48 @@ pub(crate) fn fixed_type(name: &str) -> Option<u32> {
     spelled_type(name).or_else(|| types().iter().find(|(_, it)| it.name == name).map(|(oid, _)| *oid))
 }
 
+/// The type of the items, if the name is that of an array. All numbers and sizes of dimensions name the same type.
+fn without_dimensions(text: &str) -> Option<&str> {
+    let mut item = text;
+    while let Some((before, size)) = item.strip_suffix(']').and_then(|it| it.rsplit_once('['))
+        && size.trim().bytes().all(|it| it.is_ascii_digit())
+    {
+        item = before.trim_end();
+    }
+    let keyword =
+        item.rsplit_once(char::is_whitespace).filter(|(_, last)| last.eq_ignore_ascii_case("array"));
+    Some(keyword.map_or(item, |(before, _)| before)).filter(|item| item.len() < text.len())
+}
+
+/// The words of a type's name with single spaces between them, and the modifier that stood in parentheses among them.
+fn without_modifier(text: &str) -> (String, String) {
+    let (before, rest) = text.split_once('(').unwrap_or((text, ""));
+    let (modifier, after) = rest.split_once(')').unwrap_or((rest, ""));
+    (
+        before.split_whitespace().chain(after.split_whitespace()).collect::<Vec<_>>().join(" "),
+        modifier.trim().to_owned(),
+    )
+}
+
+/// The names in a list of types. A comma in a modifier or between quotes separates none.
+pub(crate) fn type_list(text: &str) -> impl Iterator<Item = &str> {
+    let (mut depth, mut is_quoted) = (0, false);
+    let separates = move |character: char| {
+        match character {
+            '"' => is_quoted = !is_quoted,
+            '(' if !is_quoted => depth += 1,
+            ')' if !is_quoted => depth -= 1,
+            _ => {}
+        }
+        character == ',' && depth == 0 && !is_quoted
+    };
+    text.split(separates).filter(|name| !name.trim().is_empty())
+}
+
 /// A type that SQL has words for.
 fn spelled_type(text: &str) -> Option<u32> {
-    let spelled = text.to_lowercase();
-    let bare = spelled.split_once('(').map_or(spelled.as_str(), |(name, _)| name.trim_end());
-    let alias = match bare {
+    let (bare, modifier) = without_modifier(&text.to_lowercase());
+    let alias = match bare.as_str() {
         "int" => "integer",
         "decimal" | "dec" => "numeric",
         "timestamp" => "timestamp without time zone",
@@ -261,6 +298,7 @@ fn spelled_type(text: &str) -> Option<u32> {
         "time" => "time without time zone",
         "varchar" => "character varying",
         "char" => "character",
+        "float" if modifier.parse().is_ok_and(|bits: u8| bits <= 24) => "real",
         "float" => "double precision",
         other => other,
     };

@@ -178,7 +178,7 @@ pub(crate) fn find(context: &CatalogContext, ty: &SqlType, text: &str) -> Result
     );
     let found = context.database.routines.along(&schemas, &name);
     if let Some(types) = types.filter(|_| !found.is_empty()) {
-        let types = types.split(',').filter(|it| !it.trim().is_empty()).map(|it| regtype(context, it));
+        let types = crate::context::names::type_list(types).map(|it| regtype(context, it));
         let types = types.collect::<Result<Option<Vec<u32>>>>()?;
         return Ok(found.iter().find(|it| Some(it.input_types()) == types).map(|it| it.oid));
     }
