@@ -433,6 +433,9 @@ impl Explained {
     fn node(&self, node: &Arc<dyn ExecutionPlan>) -> Value {
         let node = shown(node);
         let mut value = json!({ "Node Type": node.name(), "Detail": describe(node, false, self.verbose) });
+        if let Some(rows) = expected_rows(node).filter(|_| !self.hides_estimates) {
+            value["Plan Rows"] = json!(rows);
+        }
         if self.shows_counts()
             && let Some(metrics) = node.metrics()
         {
