@@ -164,6 +164,13 @@ def test_few_rows_are_read(connection: psycopg.Connection) -> None:
         assert "IndexJoin" in str(connection.execute(f"EXPLAIN {statement}").fetchall()), statement
 
 
+@pytest.mark.parametrize("few", ["generate_series(1, 10)", "unnest(ARRAY[1, 2, 3])"])
+def test_a_function_with_few_rows_is_the_build_side(connection: psycopg.Connection, few: str) -> None:
+    statement = f"SELECT count(*) FROM items JOIN {few} x(k) ON length(name) = k"
+    lines = [line for (line,) in connection.execute(f"EXPLAIN {statement}")]
+    assert "CollectionScan" in lines[-1], lines
+
+
 def test_a_page_in_the_order_of_the_join_key_uses_both_primary_keys(connection: psycopg.Connection) -> None:
     connection.execute("CREATE TABLE wide (id bigint PRIMARY KEY); INSERT INTO wide SELECT generate_series(1, 30000)")
     ids = sorted((row[0] for row in connection.execute("SELECT id FROM items")), reverse=True)

@@ -37,6 +37,7 @@ mod generated_rows;
 mod index_plans;
 mod inline;
 mod joins;
+mod known_rows;
 mod logical_passes;
 mod memory;
 mod operators;

@@ -2,6 +2,7 @@
 
 use super::Join;
 use super::index_join::Access;
+use crate::known_rows::{series_rows, unnested_rows};
 use crate::plan_nodes::{Expression, Plan, Role, role};
 use crate::scan::CollectionScanExec;
 use crate::scan::parameterized::{ENTRY_COST, SEARCH_COST};
@@ -128,7 +129,9 @@ impl Estimator {
             estimate.origins = inputs[0].origins.clone();
         } else if role(plan) == Role::Unites {
             estimate.rows = inputs.iter().map(|input| input.rows).sum();
-        } else if let Some(rows) = own_rows(plan) {
+        } else if let Some(each) = unnested_rows(plan) {
+            estimate.rows *= each as f64;
+        } else if let Some(rows) = series_rows(plan).map(|rows| rows as f64).or_else(|| own_rows(plan)) {
             (estimate.rows, estimate.is_guess) = (rows, false);
         } else if inputs.is_empty() || plan.is::<UnnestExec>() || plan.name() == "RecursionExec" {
             (estimate.rows, estimate.is_guess) = (GUESSED_ROWS.max(estimate.rows * 10.0), true);

@@ -2,15 +2,14 @@
 
 use crate::expressions::large_constant::LargeConstant;
 use crate::expressions::params::Param;
+use crate::known_rows::series_rows;
 use crate::operators::work_table::WorkTableExec;
 use crate::plan_nodes::{Expression, Plan};
 use crate::scan::CollectionScanExec;
 use arrow::array::Array;
 use arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
-use datafusion::functions_table::generate_series::GenericSeriesState;
 use datafusion::physical_expr::ScalarFunctionExpr;
-use datafusion::physical_plan::memory::LazyMemoryExec;
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::statistics::{StatisticsArgs, StatisticsContext};
 use quiver_functions::Properties;
@@ -47,13 +46,6 @@ fn set_rows(value: &Expression) -> usize {
         _ if Properties::is_user_defined(call.fun()) || call.fun().inner().is::<LargeConstant>() => MANY_ROWS,
         _ => 0,
     }
-}
-
-/// The length of a series of integers, for which DataFusion has no statistics.
-fn series_rows(plan: &Plan) -> Option<usize> {
-    let generator = plan.downcast_ref::<LazyMemoryExec>()?.generators().first()?.read();
-    let series = generator.as_any().downcast_ref::<GenericSeriesState<i64>>()?;
-    usize::try_from(series.end().saturating_sub(*series.start()).checked_div(*series.step())?).ok()
 }
 
 pub(super) fn expected_rows(plan: &Plan) -> Option<usize> {
