@@ -279,7 +279,8 @@ fn needs_recovery(head: Option<Header>) -> Error {
     let (message, hint) = match head {
         Some(_) => (
             "the object store belongs to a cluster of several nodes",
-            "Start this node with --join. If all nodes are lost, run \"quiver recover --from-bucket\".",
+            "Start this node with --join. If all voters are lost, run \"quiver recover --from-bucket\", and start \
+             the streaming nodes again with empty data directories.",
         ),
         None => (
             "the object store has a checkpoint, but not the commits after it",
