@@ -158,6 +158,18 @@ impl Calls {
             .map(|it| (it.routine.as_ref(), it.kind, it.site.line.load(Ordering::Relaxed)))
     }
 
+    /// Counts the statement's work as that of a trigger until the result is dropped. PostgreSQL runs the action of a foreign key as one.
+    pub fn enter_trigger(&self) -> impl Drop + use<> {
+        struct Entered(Arc<CallSite>);
+        impl Drop for Entered {
+            fn drop(&mut self) {
+                self.0.trigger_depth.fetch_sub(1, Ordering::Relaxed);
+            }
+        }
+        self.site.trigger_depth.fetch_add(1, Ordering::Relaxed);
+        Entered(self.site.clone())
+    }
+
     /// What the statements of a callee need, or those that run as another role on behalf of this statement.
     pub fn nested(&self, site: Arc<CallSite>, callee: Option<&Callee>) -> Calls {
         let is_trigger = callee.is_some_and(|it| it.kind == CallKind::Trigger);

@@ -222,6 +222,7 @@ impl Subject {
             let Some(newer) = Subject::find(ctx, self.referrer) else { return Ok(()) };
             self = newer;
         }
+        let _depth = ctx.calls.enter_trigger();
         if ctx.txn.database().routines.is_empty() || ctx.current_role() == self.table.owner {
             return self.change_referring(ctx, keys, to, action).await;
         }
