@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `estimate.rs` | estimates the rows and the cost of a plan |
 //! | `order.rs` | reorders joins |
+//! | `reduction.rs` | removes rows without a partner before functions run for them |
 //! | `index_join` | joins by a parameterised index scan |
 //! | `sorts.rs` | keeps sorts above joins |
 //! | `merge_join.rs` | joins two tables in index order when a hash table would not fit in memory |
@@ -12,6 +13,7 @@ mod estimate;
 pub(crate) mod index_join;
 pub(crate) mod merge_join;
 mod order;
+mod reduction;
 pub(crate) mod sorts;
 
 use crate::plan_nodes::{Plan, Role, role};
@@ -49,7 +51,15 @@ impl PhysicalOptimizerRule for PlanJoins {
         if self.0 == RuleSet::All {
             plan = order::reordered(plan, &mut estimator)?;
         }
-        plan.transform_up(|node| with_sides(node, &mut estimator, config.execution.target_partitions)).data()
+        let tasks = config.execution.target_partitions;
+        plan = plan.transform_up(|node| with_sides(node, &mut estimator, tasks))?.data;
+        // Semi-joins come last, because the estimate of a join would count the selectivity of its own semi-join again.
+        match self.0 {
+            RuleSet::All => {
+                plan.transform_down(|node| reduction::reduced(node, &mut estimator, tasks)).data()
+            }
+            RuleSet::Basic => Ok(plan),
+        }
     }
 
     fn name(&self) -> &str {

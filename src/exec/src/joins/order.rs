@@ -329,7 +329,8 @@ fn filter_over(condition: &Expression, left: &Part, right: &Part) -> Result<Join
     Ok(JoinFilter::new(renumbered(condition, &numbers)?, places, Arc::new(Schema::new(fields))))
 }
 
-fn built(Join { left, right, kind, on, filter, .. }: Join) -> Result<Plan> {
+/// The operator of a join without a projection, whose keys match no NULL.
+pub(super) fn built(Join { left, right, kind, on, filter, .. }: Join) -> Result<Plan> {
     Ok(if !on.is_empty() {
         HashJoinExecBuilder::new(left, right, on, kind).with_filter(filter).build_exec()?
     } else if kind == JoinType::Inner && filter.is_none() {

@@ -1,6 +1,7 @@
 //! Assembles the optimizer: the ordered tables of rules, the physical planner, and the small rules that belong to no other
 //! directory.
 
+pub(crate) mod calls_after_top_k;
 pub(crate) mod constant_row;
 pub(crate) mod interruptible;
 mod one_row_joins;

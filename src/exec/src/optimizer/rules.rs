@@ -17,6 +17,7 @@ use crate::logical_passes::distinct_counts::DistinctCounts;
 use crate::operators::append::UnionsInOrder;
 use crate::operators::cancel::Stops;
 use crate::operators::subqueries::SubqueryErrorsOnDemand;
+use crate::optimizer::calls_after_top_k::CallsAfterTopK;
 use crate::optimizer::constant_row::ConstantsBesideRows;
 use crate::optimizer::top_k_pushdown::PushDownTopK;
 use crate::optimizer::volatile_after_sort::SortsBeforeVolatile;
@@ -157,6 +158,7 @@ pub(crate) fn physical(set: RuleSet, memory_limit_bytes: usize) -> Vec<Physical>
         (Basic, Arc::new(LimitPushdown::new())),
         (All, Arc::new(TopKRepartition::new())),
         (All, push_down_projections()),
+        (All, Arc::new(CallsAfterTopK)),
         (All, Arc::new(PushdownSort::new())),
         (Basic, Arc::new(EnsureCooperative::new())),
         (All, Arc::new(CarefulPushdown(FilterPushdown::new_post_optimization()))),
