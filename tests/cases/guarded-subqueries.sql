@@ -24,6 +24,12 @@ SELECT id, coalesce(nullif(id, 1), (SELECT i.id FROM items i WHERE i.id = 1 OR l
 SELECT id, CASE WHEN grade = 1 THEN (SELECT i.id FROM items i WHERE i.grade = l.grade) END FROM links l ORDER BY 1;
 SELECT id, CASE WHEN grade = 1 THEN (SELECT 10 / sum(i.grade) FROM items i WHERE i.grade = l.grade) END FROM links l ORDER BY 1;
 SELECT id FROM links l WHERE grade = 0 OR (SELECT i.id FROM items i WHERE i.grade = l.grade) = 1 ORDER BY 1;
+\echo a guard that reads the other side of a join
+SELECT a.id, b.id FROM links a LEFT JOIN links b ON b.id = a.id + 1 AND (b.kind = 'url' OR (SELECT grade FROM items WHERE id = a.id) > 0) ORDER BY 1;
+SELECT a.id FROM links a JOIN links b ON b.id = a.id + 1 AND coalesce(nullif(a.grade, 0), (SELECT id FROM items WHERE id = b.id)) > 1;
+\echo a guard within a branch whose condition cannot be repeated
+SELECT id, CASE WHEN grade <> (SELECT min(grade) FROM items)
+    THEN coalesce(10 / grade, (SELECT i.id FROM items i WHERE i.id <= l.id ORDER BY 1 LIMIT 1)) END FROM links l ORDER BY 1;
 \echo a write
 UPDATE links SET grade = CASE kind WHEN 'item' THEN (SELECT grade + 5 FROM items WHERE id = ref::int) ELSE grade END;
 SELECT id, grade FROM links ORDER BY 1;

@@ -2,7 +2,7 @@
 
 use super::flat::{Asked, Flat, column, flat, joined, renamed};
 use super::grouped::only_row;
-use super::guards::SubqueryColumns;
+use super::guards::{Reach, SubqueryColumns};
 use super::rule::in_filter;
 use super::scope::free;
 use super::values::{Wider, reads};
@@ -204,8 +204,8 @@ fn condition(join: &Join) -> Result<LogicalPlan> {
     let mut conditions = Vec::new();
     for condition in join.filter.iter().cloned().flat_map(split_conjunction_owned) {
         // What reads one side alone is a column of that.
-        let condition = left.with_values(condition, None)?;
-        conditions.push(right.with_values(condition, None)?);
+        let condition = left.with_values(condition, &Reach::UNKNOWN_ROWS)?;
+        conditions.push(right.with_values(condition, &Reach::UNKNOWN_ROWS)?);
     }
     let (of_pairs, plain): (Vec<Expr>, Vec<Expr>) =
         conditions.into_iter().partition(|condition| is_correlated(condition, join));

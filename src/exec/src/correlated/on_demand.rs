@@ -3,13 +3,13 @@
 //! DataFusion runs every uncorrelated subquery before its statement, so `coalesce((… FOR UPDATE), (… FOR UPDATE))` would lock two rows.
 //! A choice that reads no column becomes one subquery instead, which runs the original ones in turn.
 
-use super::guards::{SubqueryColumns, is_coalesce};
+use super::guards::{Reach, SubqueryColumns, is_coalesce};
 use super::{LateralApply, has_effects, is_correlated};
 use crate::expressions::subqueries::{has_subquery, subquery_of};
 use crate::plan_nodes::locks_rows;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
-use datafusion::common::{Column, Spans};
+use datafusion::common::{Column, DFSchema, Spans};
 use datafusion::error::Result;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, Operator, Projection, Subquery};
@@ -65,7 +65,7 @@ fn as_one_subquery(expr: Expr) -> Result<Transformed<Expr>> {
         return Ok(Transformed::no(expr));
     }
     let mut row = Row(LogicalPlanBuilder::empty(true).build()?);
-    let value = row.with_values(expr, None)?.alias("value");
+    let value = row.with_values(expr, &Reach::ALL_ROWS)?.alias("value");
     let subquery = Arc::new(LogicalPlan::Projection(Projection::try_new(vec![value], Arc::new(row.0))?));
     let subquery = Subquery { subquery, outer_ref_columns: Vec::new(), spans: Spans::new() };
     Ok(Transformed::new(Expr::ScalarSubquery(subquery), true, TreeNodeRecursion::Jump))
@@ -79,11 +79,21 @@ impl SubqueryColumns for Row {
         has_subquery(expr)
     }
 
-    fn column_for(&mut self, subquery: Expr, when: Option<&Expr>) -> Result<Expr> {
+    fn columns(&self) -> &DFSchema {
+        self.0.schema()
+    }
+
+    fn column_for(&mut self, subquery: Expr, reach: &Reach) -> Result<Expr> {
         let Some(inner) = subquery_of(&subquery) else { return Ok(subquery) };
         let (name, exists) =
             (format!("__branch_{}", self.0.schema().fields().len()), matches!(subquery, Expr::Exists(_)));
-        self.0 = LateralApply::of_value(std::mem::take(&mut self.0), &inner.subquery, exists, when, &name)?;
+        self.0 = LateralApply::of_value(
+            std::mem::take(&mut self.0),
+            &inner.subquery,
+            exists,
+            reach.when.as_ref(),
+            &name,
+        )?;
         let column = Expr::Column(Column::new_unqualified(name));
         Ok(if matches!(&subquery, Expr::Exists(it) if it.negated) { !column } else { column })
     }

@@ -1,7 +1,7 @@
 //! Finds the lateral joins and correlated subqueries of a plan and replaces them with joins. It runs before the optimizer, which
 //! would refuse most of them.
 
-use super::guards::SubqueryColumns;
+use super::guards::{Reach, SubqueryColumns};
 use super::scope::{unwrapped, with_current_subqueries, with_own_schema};
 use super::semi::rows_with;
 use super::values::{Wider, has_correlated, reads_only};
@@ -117,10 +117,11 @@ pub(super) fn in_filter(filter: &Filter) -> Result<LogicalPlan> {
         }
         conditions.push(condition.clone());
     }
-    let plan = match conjunction(conditions).map(|all| wider.with_values(all, None)).transpose()? {
-        Some(conditions) => LogicalPlan::Filter(Filter::try_new(conditions, Arc::new(wider.plan))?),
-        None => wider.plan,
-    };
+    let plan =
+        match conjunction(conditions).map(|all| wider.with_values(all, &Reach::ALL_ROWS)).transpose()? {
+            Some(conditions) => LogicalPlan::Filter(Filter::try_new(conditions, Arc::new(wider.plan))?),
+            None => wider.plan,
+        };
     columns_of(filter.input.schema(), plan)
 }
 
@@ -139,7 +140,7 @@ fn in_projection(projection: &Projection) -> Result<LogicalPlan> {
     let mut exprs = Vec::with_capacity(projection.expr.len());
     for expr in &projection.expr {
         let name = names.save(expr);
-        exprs.push(name.restore(wider.with_values(expr.clone(), None)?));
+        exprs.push(name.restore(wider.with_values(expr.clone(), &Reach::ALL_ROWS)?));
     }
     Ok(LogicalPlan::Projection(Projection::try_new(exprs, Arc::new(wider.plan))?))
 }
@@ -153,8 +154,9 @@ fn in_aggregate(aggregate: &Aggregate) -> Result<LogicalPlan> {
 
 fn in_sort(sort: &Sort) -> Result<LogicalPlan> {
     let mut wider = Wider::new(sort.input.as_ref().clone(), "__scalar");
-    let key =
-        |key: &SortExpr| Ok(SortExpr { expr: wider.with_values(key.expr.clone(), None)?, ..key.clone() });
+    let key = |key: &SortExpr| {
+        Ok(SortExpr { expr: wider.with_values(key.expr.clone(), &Reach::ALL_ROWS)?, ..key.clone() })
+    };
     let expr = sort.expr.iter().map(key).collect::<Result<_>>()?;
     let sorted = LogicalPlan::Sort(Sort { expr, input: Arc::new(wider.plan), fetch: sort.fetch });
     columns_of(sort.input.schema(), sorted)
@@ -171,7 +173,7 @@ fn in_window(window: &Window) -> Result<LogicalPlan> {
 fn with_values(exprs: &[Expr], wider: &mut Wider) -> Result<Vec<Expr>> {
     let with_value = |expr: &Expr| {
         let name = expr.schema_name().to_string();
-        let value = wider.with_values(expr.clone(), None)?;
+        let value = wider.with_values(expr.clone(), &Reach::ALL_ROWS)?;
         Ok(if value.schema_name().to_string() == name { value } else { value.alias(name) })
     };
     exprs.iter().map(with_value).collect()

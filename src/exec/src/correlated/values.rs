@@ -2,7 +2,7 @@
 //! rows that reach it.
 
 use super::grouped::only_value;
-use super::guards::SubqueryColumns;
+use super::guards::{Reach, SubqueryColumns};
 use super::scope::{bound, free};
 use super::{LateralApply, semi};
 use crate::expressions::subqueries::{has_subquery, subquery_of};
@@ -44,7 +44,15 @@ impl SubqueryColumns for Wider {
         has_correlated(expr, &self.plan)
     }
 
-    fn column_for(&mut self, subquery: Expr, when: Option<&Expr>) -> Result<Expr> {
+    fn columns(&self) -> &DFSchema {
+        self.plan.schema()
+    }
+
+    fn column_for(&mut self, subquery: Expr, reach: &Reach) -> Result<Expr> {
+        // A guard that may itself fail on a row which never reaches it is worth that only for a subquery that may fail too.
+        let is_safe = |when: &Expr| reach.is_exact || failure(when, self.columns()) < Failure::Common;
+        let is_needed = subquery_of(&subquery).map_or(Ok(false), |it| may_fail_on_outer(&it.subquery))?;
+        let when = reach.when.as_ref().filter(|when| is_needed || is_safe(when));
         match &subquery {
             Expr::ScalarSubquery(value) => self.value(value, when),
             Expr::Exists(exists) => self.existence(exists, when),
