@@ -222,6 +222,17 @@ def test_a_cursor_over_further_operators_returns_the_rows_of_the_sort(db, kind):
         assert rows + db.execute("FETCH ALL FROM nearest").fetchall() == expected
 
 
+def test_distances_that_are_not_numbers_come_last(db):
+    with db.transaction(force_rollback=True):
+        db.execute("CREATE TABLE zeros (id int PRIMARY KEY, v vector(2))")
+        db.execute("CREATE INDEX ON zeros USING hnsw (v vector_cosine_ops)")
+        db.execute("INSERT INTO zeros SELECT g, ARRAY[g % 100, sign(g % 100)] FROM generate_series(1, 300) g")
+        sql = "SELECT id, v <=> '[1,1]' FROM zeros ORDER BY 2, id"
+        db.execute(f"DECLARE nearest CURSOR FOR {sql}")
+        for found in (ids(db, "FETCH ALL FROM nearest"), ids(db, f"{sql} LIMIT 300")):
+            assert found == ids(db, sql) and found[-3:] == [100, 200, 300]
+
+
 def test_groups_of_one_row_have_all_their_partners(db):
     sql = f"SELECT c.id, count(*) FROM chunks c JOIN docs d ON d.id <= doc GROUP BY c.id ORDER BY {near(2)} LIMIT 10"
     rows = db.execute(sql).fetchall()
@@ -377,11 +388,14 @@ def test_a_limit_around_a_fusion_ranks_as_one_beside_it(db, sign, order):
         f"SELECT * FROM ({scored}) s {page}",
         f"WITH s AS ({scored}) SELECT id, score FROM s {page}",
         f"SELECT * FROM ({scored} ORDER BY {fusion}, id) s LIMIT 10",
-        f"SELECT * FROM ({scored}) s WHERE abs(score) > 0.001 {page}",
+        f"SELECT * FROM ({scored}) s WHERE {'score > 0.001' if sign else '-0.001 >= score'} {page}",
     ):
         assert db.execute(query).fetchall() == beside, query
         assert "RankFusion" in plan(db, query), query
     every = sorted(db.execute(scored).fetchall())
+    # A bound that rejects the best rows needs those beyond any depth.
+    assert len(ids(db, f"SELECT * FROM ({scored}) s WHERE abs(score) BETWEEN 1e-9 AND 0.001 {page}")) == 10
+    assert len(ids(db, f"SELECT * FROM ({scored}) s WHERE {'score < 0.001' if sign else 'score > -0.001'} {page}")) == 10
     assert db.execute(f"SELECT * FROM ({scored}) s ORDER BY id LIMIT 10").fetchall() == every[:10]
 
 

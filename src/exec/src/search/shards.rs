@@ -340,7 +340,11 @@ impl Source {
                 Some(ScanColumn::Shard) => number(&|shard, _| shard.0 as i64),
                 Some(ScanColumn::Table) => number(&|shard, _| self.owner(shard)),
                 Some(ScanColumn::Row) => number(&|_, row| row as i64),
-                None => Arc::new(rows.clone().map(|(.., score)| score).collect::<Float64Array>()),
+                None => {
+                    // A sort above would put a NaN with the sign bit first.
+                    let plain = |score: f64| if score.is_nan() { f64::NAN } else { score };
+                    Arc::new(rows.clone().map(|(.., score)| score.map(plain)).collect::<Float64Array>())
+                }
             });
         }
         let options = RecordBatchOptions::new().with_row_count(Some(rows.count()));

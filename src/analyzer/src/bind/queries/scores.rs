@@ -2,9 +2,11 @@
 
 use super::set_returning::has_set;
 use crate::bind::build::{UniqueNames, collect, column, columns, contains, has_subquery, project, replace};
+use datafusion::common::ScalarValue;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
-use datafusion::logical_expr::{Expr, Limit, LogicalPlan};
+use datafusion::logical_expr::utils::split_conjunction;
+use datafusion::logical_expr::{BinaryExpr, Expr, Limit, LogicalPlan, Operator};
 use quiver_base::Result;
 use quiver_exec::{is_bm25_score, is_lock_rows, is_rank_fusion, with_fusion_limit};
 use quiver_functions::pgvector::Distance;
@@ -56,15 +58,55 @@ pub(super) fn with_limited_fusions(mut limit: Limit) -> Result<Limit> {
     Ok(limit)
 }
 
-/// Whether a node returns each row of its input, or only cuts off the ranking of a fusion by a bound on its score.
+/// Whether a node returns each row of its input, or only cuts off the worst rows of a fusion.
 fn keeps_rows(plan: &LogicalPlan) -> bool {
     match plan {
-        LogicalPlan::Filter(bound) => {
-            !has_subquery(&bound.predicate) && is_fused_score(&bound.predicate, &bound.input)
+        LogicalPlan::Filter(filter) => {
+            split_conjunction(&filter.predicate).iter().all(|it| keeps_best(it, &filter.input))
         }
         _ => {
             matches!(plan, LogicalPlan::Projection(_) | LogicalPlan::Sort(_) | LogicalPlan::SubqueryAlias(_))
         }
+    }
+}
+
+/// Whether a condition is a bound that accepts the best scores of a fusion, which are the lowest.
+fn keeps_best(condition: &Expr, plan: &LogicalPlan) -> bool {
+    let Expr::BinaryExpr(BinaryExpr { left, op, right }) = condition else { return false };
+    let (lesser, greater) = match op {
+        Operator::Lt | Operator::LtEq => (left, right),
+        Operator::Gt | Operator::GtEq => (right, left),
+        _ => return false,
+    };
+    let is_constant = |expr: &Expr| !expr.any_column_refs() && !has_subquery(expr) && !expr.is_volatile();
+    is_negated_score(lesser, plan) == Some(false) && is_constant(greater)
+        || is_negated_score(greater, plan) == Some(true) && is_constant(lesser)
+}
+
+/// Whether an expression over the columns of a plan is the negated result of `rrf` or that result itself; `None` if it is neither.
+fn is_negated_score(expr: &Expr, plan: &LogicalPlan) -> Option<bool> {
+    match expr {
+        Expr::Alias(alias) => is_negated_score(&alias.expr, plan),
+        // This is how a float is negated.
+        Expr::BinaryExpr(BinaryExpr { left, op: Operator::Multiply, right })
+            if matches!(**right, Expr::Literal(ScalarValue::Float64(Some(-1.0)), _)) =>
+        {
+            is_negated_score(left, plan).map(|is_negated| !is_negated)
+        }
+        Expr::Column(column) => {
+            let (at, input) = (plan.schema().maybe_index_of_column(column)?, *plan.inputs().first()?);
+            match (plan, at.checked_sub(input.schema().fields().len())) {
+                (LogicalPlan::Projection(projection), _) => is_negated_score(&projection.expr[at], input),
+                (LogicalPlan::Window(window), Some(own)) => {
+                    contains(&window.window_expr[own], is_rank_fusion).then_some(false)
+                }
+                (_, None) if keeps_rows(plan) => {
+                    is_negated_score(&input.schema().qualified_field(at).into(), input)
+                }
+                _ => None,
+            }
+        }
+        _ => None,
     }
 }
 
