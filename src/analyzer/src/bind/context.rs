@@ -373,9 +373,7 @@ impl Binder {
         if let ("pg_trigger_depth", Some(site)) = (name, &self.site) {
             return Some(super::routines::trigger_depth(site.clone()));
         }
-        if matches!(name, "currval" | "lastval") {
-            self.reads.note_sequence_read();
-        }
+        self.reads.note_function(name);
         let of_catalog = quiver_pg_catalog::function(name, &self.system);
         // These look for relations when they are called, in the catalog that they were bound by.
         if of_catalog.is_some() || matches!(name, "nextval" | "currval" | "setval") {

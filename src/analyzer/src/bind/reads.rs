@@ -22,6 +22,8 @@ pub struct Reads {
     has_snapshot: AtomicBool,
     /// How many calls of `currval` and `lastval` have been analysed.
     sequence_reads: AtomicUsize,
+    /// A call of `nextval` or `setval` has been analysed.
+    moves_sequence: AtomicBool,
     /// The user-defined functions that the plan calls, without those that were inlined.
     pub(super) calls: Mutex<Vec<Arc<Routine>>>,
     /// The user-defined functions that were compiled for an index.
@@ -105,8 +107,20 @@ impl Reads {
         self.sequence_reads.load(Ordering::Relaxed)
     }
 
-    pub(super) fn note_sequence_read(&self) {
-        self.sequence_reads.fetch_add(1, Ordering::Relaxed);
+    /// Whether the statement calls `nextval` or `setval`.
+    pub fn moves_sequence(&self) -> bool {
+        self.moves_sequence.load(Ordering::Relaxed)
+    }
+
+    /// Notes the call of a built-in function.
+    pub(super) fn note_function(&self, name: &str) {
+        match name {
+            "currval" | "lastval" => {
+                self.sequence_reads.fetch_add(1, Ordering::Relaxed);
+            }
+            "nextval" | "setval" => self.moves_sequence.store(true, Ordering::Relaxed),
+            _ => {}
+        }
     }
 
     pub(super) fn note_all(&self) {

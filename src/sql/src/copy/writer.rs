@@ -2,7 +2,7 @@
 
 use crate::dml::{
     DefaultValues, Defaults, Destination, References, Router, RowChecks, has_trigger_that_reads_sequences,
-    is_observed, row_schema, settle,
+    is_observed, reads_moving_sequence, row_schema, settle,
 };
 use arrow::array::{Array, ArrayRef, AsArray, RecordBatch, RecordBatchOptions};
 use datafusion::common::{DFSchema, TableReference};
@@ -51,7 +51,7 @@ impl TableWriter {
             router: Router::of(&table),
             style: binder.style.clone(),
             is_row_by_row: is_observed(binder, &table)
-                || binder.reads.sequence_reads() > 0
+                || reads_moving_sequence(binder, &table, 0)
                 || has_trigger_that_reads_sequences(&binder.database, &table),
             table,
             rows: 0,

@@ -14,7 +14,9 @@ use super::partitions::{Leaf, Router, returned_columns};
 use super::policies::ViewConditions;
 use super::references::References;
 use super::returning::Returning;
-use super::row_by_row::{PostponedValues, has_trigger_that_reads_sequences, is_observed};
+use super::row_by_row::{
+    PostponedValues, has_trigger_that_reads_sequences, is_observed, reads_moving_sequence,
+};
 use super::target::{assigned_part, row_schema, target_columns, with_stars_expanded};
 use super::values::{Cell, Evaluation, bind_cell, is_default, limit_kept_plans};
 use super::{all_rows, triggers};
@@ -244,7 +246,7 @@ pub(crate) fn bind_insert(binder: &Binder, insert: &ast::Insert) -> Result<Bound
         has_effects,
         postponed,
         is_row_by_row: binder.reads.calls(Routine::is_volatile)
-            || binder.reads.sequence_reads() > sequence_reads,
+            || reads_moving_sequence(binder, &table, sequence_reads),
         table,
     })
 }

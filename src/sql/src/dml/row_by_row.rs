@@ -30,6 +30,16 @@ pub(super) fn has_stable_observer(binder: &Binder, table: &Table) -> bool {
     binder.reads.calls(|routine| !routine.is_volatile() && may_observe(&binder.database, routine, table))
 }
 
+/// Whether the rows that a statement inserts take values from a sequence, and its clauses ask for the current value of one. The first
+/// `earlier_reads` such calls do not count.
+pub(crate) fn reads_moving_sequence(binder: &Binder, table: &Table, earlier_reads: usize) -> bool {
+    let is_serial = |it: &quiver_catalog::Column| {
+        it.identity.is_some() || it.default.as_ref().is_some_and(|it| it.sequence.is_some())
+    };
+    binder.reads.sequence_reads() > earlier_reads
+        && (binder.reads.moves_sequence() || table.columns.iter().any(is_serial))
+}
+
 /// Whether a BEFORE trigger may ask a sequence for its current value, which has to be the one that a default of its own row has taken.
 pub(crate) fn has_trigger_that_reads_sequences(database: &Database, table: &Table) -> bool {
     let reads = |words: HashSet<String>| words.contains("currval") || words.contains("lastval");
