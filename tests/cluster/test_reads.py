@@ -39,6 +39,16 @@ def value(connection: psycopg.Connection, statement: str, *params: object) -> ob
     return row[0]
 
 
+def test_only_the_leader_reports_that_it_replays_nothing(cluster):
+    for place in on_every_node(cluster):
+        for function in ["pg_last_wal_receive_lsn", "pg_last_wal_replay_lsn", "pg_last_xact_replay_timestamp"]:
+            if value(place, "SELECT pg_is_in_recovery()"):
+                with pytest.raises(psycopg.errors.FeatureNotSupported):
+                    place.execute(f"SELECT {function}()")
+            else:
+                assert value(place, f"SELECT {function}()") is None
+
+
 def test_what_was_acknowledged_is_read_on_every_node_at_once(cluster):
     places = on_every_node(cluster)
     assert sorted(value(place, "SELECT pg_is_in_recovery()") for place in places) == [

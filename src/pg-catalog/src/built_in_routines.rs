@@ -11,8 +11,17 @@ use std::sync::{Arc, LazyLock};
 
 static OF_QUIVER: LazyLock<[Arc<Routine>; 1]> = LazyLock::new(|| [Arc::new(measure_recall())]);
 
-static OF_PG_CATALOG: LazyLock<[Arc<Routine>; 4]> = LazyLock::new(|| {
-    [current_wal_lsn(), identify_object_as_address(), get_object_address(), stat_get_activity()].map(Arc::new)
+static OF_PG_CATALOG: LazyLock<[Arc<Routine>; 7]> = LazyLock::new(|| {
+    [
+        current_wal_lsn(),
+        of_recovery(3820, "pg_last_wal_receive_lsn", &SqlType::Lsn),
+        of_recovery(3821, "pg_last_wal_replay_lsn", &SqlType::Lsn),
+        of_recovery(3830, "pg_last_xact_replay_timestamp", &Timestamptz(None)),
+        identify_object_as_address(),
+        get_object_address(),
+        stat_get_activity(),
+    ]
+    .map(Arc::new)
 });
 
 static OF_INFORMATION_SCHEMA: LazyLock<Vec<Arc<Routine>>> =
@@ -154,6 +163,25 @@ fn current_wal_lsn() -> Routine {
         name: "pg_current_wal_lsn".to_owned(),
         result: type_oid(&SqlType::Lsn),
         body: body.to_owned(),
+        ..Routine::default()
+    }
+}
+
+/// A function that reports the progress of a standby, and NULL on a primary. A follower refuses it, because the usual queries would
+/// take NULL for no lag.
+fn of_recovery(oid: u32, name: &str, result: &SqlType) -> Routine {
+    let body = format!(
+        "BEGIN IF pg_is_in_recovery() THEN RAISE feature_not_supported USING \
+         MESSAGE = 'function {name} is not supported on a follower'; END IF; RETURN NULL; END"
+    );
+    Routine {
+        oid,
+        schema: PG_CATALOG_SCHEMA,
+        name: name.to_owned(),
+        result: type_oid(result),
+        body,
+        // A volatile call would be sent to the leader.
+        volatility: RoutineVolatility::Stable,
         ..Routine::default()
     }
 }

@@ -369,7 +369,7 @@ pub(super) fn referential_constraints(context: &CatalogContext, rows: &mut Rows<
 /// information_schema.constraint_column_usage: columns of keys and of checks, and those that foreign keys refer to.
 pub(super) fn constraint_column_usage(context: &CatalogContext, rows: &mut Rows<'_>) {
     let (selection, visible) = (rows.selection(), Visibility::of(context));
-    let mut push = |table: &Table, name: &str, column: &str| {
+    let mut push = |(table, schema): (&Table, u32), name: &str, column: &str| {
         if !visible.owns(table.id) {
             return;
         }
@@ -379,25 +379,50 @@ pub(super) fn constraint_column_usage(context: &CatalogContext, rows: &mut Rows<
             ("table_name", table.name.as_str().into()),
             ("column_name", column.into()),
             ("constraint_catalog", context.database.name.as_str().into()),
-            ("constraint_schema", context.schema_name(table.schema).into()),
+            ("constraint_schema", context.schema_name(schema).into()),
             ("constraint_name", name.into()),
         ]);
     };
-    for_each_key_column(&selection.tables(context), |table, name, _, column| push(table, name, column));
+    for_each_key_column(&selection.tables(context), |table, name, _, column| {
+        push((table, table.schema), name, column)
+    });
     for table in selection.tables(context) {
         for constraint in &table.constraints {
             match &constraint.kind {
-                ConstraintKind::Check { columns, .. } => columns
-                    .iter()
-                    .for_each(|column| push(table, &constraint.name, column_name(table, *column))),
+                ConstraintKind::Check { columns, .. } => columns.iter().for_each(|column| {
+                    push((table, table.schema), &constraint.name, column_name(table, *column))
+                }),
                 ConstraintKind::ForeignKey(key) => {
                     if let Some(parent) = context.database.tables.get(&key.table) {
                         let names = key.referenced.iter().map(|column| column_name(parent, *column));
-                        names.for_each(|column| push(parent, &constraint.name, column));
+                        names.for_each(|column| push((parent, table.schema), &constraint.name, column));
                     }
                 }
                 _ => {}
             }
+        }
+    }
+}
+
+/// information_schema.constraint_table_usage: the table of each key, and the one that each foreign key refers to.
+pub(super) fn constraint_table_usage(context: &CatalogContext, rows: &mut Rows<'_>) {
+    let visible = Visibility::of(context);
+    for table in rows.selection().tables(context) {
+        for constraint in &table.constraints {
+            let used = match &constraint.kind {
+                ConstraintKind::PrimaryKey { .. } | ConstraintKind::Unique { .. } => Some(table),
+                ConstraintKind::ForeignKey(key) => context.database.tables.get(&key.table),
+                _ => None,
+            };
+            let Some(used) = used.filter(|it| visible.owns(it.id)) else { continue };
+            rows.push([
+                ("table_catalog", context.database.name.as_str().into()),
+                ("table_schema", context.schema_name(used.schema).into()),
+                ("table_name", used.name.as_str().into()),
+                ("constraint_catalog", context.database.name.as_str().into()),
+                ("constraint_schema", context.schema_name(table.schema).into()),
+                ("constraint_name", constraint.name.as_str().into()),
+            ]);
         }
     }
 }

@@ -309,6 +309,7 @@ fn standard_source(name: &str) -> Option<Source> {
         "table_constraints" => Source::Made(standard::table_constraints),
         "key_column_usage" => Source::Made(standard::key_column_usage),
         "constraint_column_usage" => Source::Made(standard::constraint_column_usage),
+        "constraint_table_usage" => Source::Made(standard::constraint_table_usage),
         "referential_constraints" => Source::Made(standard::referential_constraints),
         "sequences" => Source::Made(standard::sequences),
         "triggers" => Source::Made(crate::definitions::triggers::triggers),
