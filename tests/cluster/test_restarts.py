@@ -5,6 +5,7 @@ import time
 import urllib.error
 import urllib.request
 
+import psycopg
 from harness import nodes, waiting, workload
 
 
@@ -59,3 +60,14 @@ def test_nodes_say_when_the_next_one_may_be_restarted(tmp_path):
         cluster.wait_for("only the dead node may restart", lambda: listed_verdicts() == ["f", "f", "t"])
         cluster.wait_for("two nodes are alive", lambda: alive_metrics() == ["0", "1", "1"])
         cluster.start(victim)
+
+
+def test_a_sequence_at_its_least_value_can_be_dumped_after_a_restart(tmp_path):
+    with nodes.cluster(nodes.binary(), str(tmp_path), 1) as cluster:
+        with cluster.connect(1) as db:
+            db.execute("CREATE SEQUENCE numbers START 100")
+            db.execute("SELECT setval('numbers', 1, false)")
+        cluster.terminate(1)
+        cluster.start(1)
+        with waiting.until("the server", lambda: cluster.connect(1), ignoring=(psycopg.OperationalError,)) as db:
+            assert db.execute("SELECT last_value, is_called FROM numbers").fetchone() == (1, False)

@@ -185,7 +185,11 @@ impl Sequences {
         Ok(match (slot.last, sequence.position()) {
             (Some(last), _) => (last, true),
             (None, Some(next)) if slot.is_put || next == sequence.start => (next, false),
-            (None, Some(next)) => (next - sequence.increment, true),
+            // A dump could not restore a value outside the sequence's range.
+            (None, Some(next)) => next
+                .checked_sub(sequence.increment)
+                .filter(|last| (sequence.min..=sequence.max).contains(last))
+                .map_or((next, false), |last| (last, true)),
             (None, None) => (if sequence.increment > 0 { sequence.max } else { sequence.min }, true),
         })
     }
