@@ -70,15 +70,67 @@ fn rows(args: &Args<'_>, to: &SqlType, of: impl Fn(i64) -> Moment) -> Result<Arr
 
 fn shown(args: &Args<'_>, value: impl Fn(usize) -> Option<Moment>) -> Result<ArrayRef> {
     let templates = args.text(1)?;
-    let mut out = StringBuilder::new();
+    let (mut out, mut last) = (StringBuilder::new(), ("", Vec::new()));
     for row in 0..args.rows() {
         let template = if templates.is_valid(row) { templates.value(row) } else { "" };
         match value(row).filter(|_| !template.is_empty()) {
-            Some(moment) => out.append_value(moment.format(template)?),
+            Some(moment) => {
+                if template != last.0 {
+                    last = (template, parsed(template));
+                }
+                out.append_value(moment.format(&last.1)?);
+            }
             None => out.append_null(),
         }
     }
     Ok(Arc::new(out.finish()))
+}
+
+/// A part of a template.
+enum Part<'a> {
+    Copied(char),
+    /// `written` has the template's capitals, and `fill` is false after FM.
+    Pattern {
+        pattern: &'static str,
+        written: &'a str,
+        fill: bool,
+    },
+}
+
+/// The parts of a template. Text in double quotes and what is no pattern is copied.
+fn parsed(template: &str) -> Vec<Part<'_>> {
+    let (mut parts, mut rest, mut fill) = (Vec::new(), template, true);
+    while let Some(first) = rest.chars().next() {
+        let pattern = PATTERNS
+            .iter()
+            .filter(|it| rest.get(..it.len()).is_some_and(|start| start.eq_ignore_ascii_case(it)))
+            .max_by_key(|it| it.len());
+        let Some(pattern) = pattern else {
+            parts.push(Part::Copied(first));
+            rest = &rest[first.len_utf8()..];
+            continue;
+        };
+        let (written, after) = rest.split_at(pattern.len());
+        rest = after;
+        match *pattern {
+            "FM" | "TM" => {
+                fill = false;
+                continue;
+            }
+            "FX" | "SP" => continue,
+            "\\\"" => parts.push(Part::Copied('"')),
+            "\"" => {
+                let mut quoted = rest.chars();
+                while let Some(next) = quoted.next().filter(|it| *it != '"') {
+                    parts.push(Part::Copied(if next == '\\' { quoted.next().unwrap_or(next) } else { next }));
+                }
+                rest = quoted.as_str();
+            }
+            pattern => parts.push(Part::Pattern { pattern, written, fill }),
+        }
+        fill = true;
+    }
+    parts
 }
 
 /// What patterns show of a point in time, or of a span.
@@ -133,39 +185,13 @@ impl Moment {
         Moment { hour, minute, second, us: time_us % 1_000_000, ..self }
     }
 
-    /// By a template. Text in double quotes and what is no pattern is copied.
-    fn format(&self, template: &str) -> Result<String> {
-        let mut out = String::with_capacity(template.len() + 8);
-        let (mut rest, mut fill) = (template, true);
-        while let Some(first) = rest.chars().next() {
-            let pattern = PATTERNS
-                .iter()
-                .filter(|it| rest.get(..it.len()).is_some_and(|start| start.eq_ignore_ascii_case(it)))
-                .max_by_key(|it| it.len());
-            let Some(pattern) = pattern else {
-                out.push(first);
-                rest = &rest[first.len_utf8()..];
-                continue;
-            };
-            let (written, after) = rest.split_at(pattern.len());
-            rest = after;
-            match *pattern {
-                "FM" | "TM" => {
-                    fill = false;
-                    continue;
-                }
-                "FX" | "SP" => continue,
-                "\\\"" => out.push('"'),
-                "\"" => {
-                    let mut quoted = rest.chars();
-                    while let Some(next) = quoted.next().filter(|it| *it != '"') {
-                        out.push(if next == '\\' { quoted.next().unwrap_or(next) } else { next });
-                    }
-                    rest = quoted.as_str();
-                }
-                pattern => self.push(&mut out, pattern, written, fill)?,
+    fn format(&self, template: &[Part<'_>]) -> Result<String> {
+        let mut out = String::with_capacity(4 * template.len());
+        for part in template {
+            match *part {
+                Part::Copied(character) => out.push(character),
+                Part::Pattern { pattern, written, fill } => self.push(&mut out, pattern, written, fill)?,
             }
-            fill = true;
         }
         Ok(out)
     }
@@ -195,7 +221,7 @@ impl Moment {
     /// A number and how many digits it fills; `None` of what is no number.
     fn number(&self, pattern: &str) -> Option<(i64, usize)> {
         let year = self.shown_year();
-        let (iso_year, iso_week) = iso_week(self.days);
+        let (iso_year, iso_week) = if pattern.starts_with('I') { iso_week(self.days) } else { (1, 1) };
         let iso_year = if iso_year <= 0 && !self.is_span { 1 - iso_year } else { iso_year };
         let weekday = (self.days + 4).rem_euclid(7);
         Some(match pattern {
@@ -316,7 +342,7 @@ mod tests {
             .and_then(|it| it.and_hms_micro_opt(17, 8, 9, 123_456))
             .map(|it| it.and_utc().timestamp_micros());
         let moment = Moment::local(value.expect("a time"));
-        let of = |template| moment.format(template).expect("known patterns");
+        let of = |template| moment.format(&parsed(template)).expect("known patterns");
         assert_eq!(of("YYYY-MM-DD HH24:MI:SS.MS"), "2024-05-06 17:08:09.123");
         assert_eq!(of("Dy, DD Mon YYYY"), "Mon, 06 May 2024");
         assert_eq!(of("FMMonth FMDD, HH12:MI PM"), "May 6, 05:08 PM");
@@ -329,7 +355,7 @@ mod tests {
     #[test]
     fn spans_have_no_names() {
         let span = Moment::span(IntervalMonthDayNano::new(14, -3, 90_061_000_000_000));
-        assert_eq!(span.format("YYYY MM DD HH24:MI:SS").expect("numbers"), "0001 02 -3 25:01:01");
-        assert!(span.format("Day").is_err());
+        assert_eq!(span.format(&parsed("YYYY MM DD HH24:MI:SS")).expect("numbers"), "0001 02 -3 25:01:01");
+        assert!(span.format(&parsed("Day")).is_err());
     }
 }
