@@ -15,6 +15,7 @@ mod metrics;
 mod nested_execute;
 mod notifications;
 mod outcome;
+mod over_params;
 mod plan_cache;
 mod privileges;
 mod publisher;

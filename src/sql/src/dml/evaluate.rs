@@ -2,6 +2,7 @@
 //! and made ready for that once if they hold no parameter.
 
 use crate::conform::joined;
+use crate::over_params::OverParams;
 use crate::plan_cache::{Caller, KeptPlan, Reuse};
 use arrow::array::{ArrayRef, Int64Array, RecordBatch};
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
@@ -40,6 +41,8 @@ pub(super) struct RowExpr {
     /// It is the same in every run.
     is_fixed: bool,
     ready: OnceLock<Arc<dyn PhysicalExpr>>,
+    /// Its form for any parameters, if it is evaluated without a row.
+    over_params: OnceLock<Option<Arc<OverParams>>>,
     /// The query of its first evaluation, if it has a subquery. `None` if each evaluation makes its own.
     query: Option<OnceLock<Arc<RowQuery>>>,
     /// Whether it calls a function that changes something, and one that reads such a change.
@@ -68,6 +71,7 @@ impl RowExpr {
             has_subquery,
             is_fixed: !has_subquery && !has_params,
             ready: OnceLock::new(),
+            over_params: OnceLock::new(),
             query: Some(OnceLock::new()),
             changes: has_effect(Effect::Changes),
             observes: has_effect(Effect::Observes),
@@ -131,6 +135,17 @@ impl RowExpr {
             let _ = self.ready.set(ready.clone());
         }
         Ok(ready)
+    }
+
+    /// The value of an expression that reads parameters and no row. Returns `None` if it has to be made ready with their values.
+    pub(super) fn of_params(&self, run: Run<'_>) -> Result<Option<ArrayRef>> {
+        if self.is_fixed || self.has_subquery {
+            return Ok(None);
+        }
+        let compiled = self
+            .over_params
+            .get_or_init(|| OverParams::new(run.binder.get(), &self.expr, run.types).map(Arc::new));
+        compiled.as_ref().map_or(Ok(None), |it| it.evaluate_scalars(run.params, run.types))
     }
 
     /// Evaluates an expression that has a subquery.

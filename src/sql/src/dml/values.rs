@@ -229,6 +229,9 @@ impl Evaluation<'_> {
     }
 
     async fn expression(&self, expr: &RowExpr, ty: &SqlType) -> Result<ArrayRef> {
+        if let Some(value) = expr.of_params(self.run)? {
+            return Ok(arrow::compute::cast(&value, &ty.arrow_type())?);
+        }
         let options = arrow::array::RecordBatchOptions::new().with_row_count(Some(1));
         let empty = arrow::datatypes::Schema::empty();
         let nothing = arrow::array::RecordBatch::try_new_with_options(empty.into(), Vec::new(), &options)?;

@@ -4,21 +4,19 @@ use super::{Analyzed, Bound, Plan, rows_of};
 use crate::conform::conform;
 use crate::dml::{Held, all_rows};
 use crate::outcome::{Outcome, Tag};
+use crate::over_params::OverParams;
 use crate::plan_cache::{Caller, KeptQuery};
-use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions};
+use arrow::array::{ArrayRef, RecordBatch};
 use arrow::datatypes::{Schema, SchemaRef};
-use datafusion::common::DFSchema;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::logical_expr::expr::Placeholder;
 use datafusion::logical_expr::utils::split_conjunction;
-use datafusion::logical_expr::{Expr, FetchType, LogicalPlan, Projection, ident};
-use datafusion::physical_expr::PhysicalExpr;
+use datafusion::logical_expr::{Expr, FetchType, LogicalPlan, Projection};
 use datafusion::sql::sqlparser::ast;
 use quiver_analyzer::bind::{Binder, BoundCall, BoundQuery, callee_of, has_call, has_subquery};
 use quiver_analyzer::context::{CallKind, Callee, ParamValue, StatementContext};
 use quiver_base::{Error, Result, SqlType};
 use quiver_catalog::{Routine, Table};
-use quiver_functions::Properties;
 use quiver_parser::{folded, idents, plpgsql};
 use quiver_types::{from_datafusion, only_value};
 use std::ops::ControlFlow;
@@ -164,8 +162,7 @@ fn always_reads_input(node: &LogicalPlan) -> bool {
 /// An expression, compiled over a row of its parameters.
 #[derive(Debug)]
 pub(super) struct Expression {
-    value: Arc<dyn PhysicalExpr>,
-    row: SchemaRef,
+    value: OverParams,
     result: SchemaRef,
 }
 
@@ -181,34 +178,11 @@ impl Expression {
         result: SchemaRef,
         types: &[SqlType],
     ) -> Option<Expression> {
-        let row = Schema::new(
-            types.iter().zip(1..).map(|(ty, at)| ty.field(&format!("${at}"), true)).collect::<Vec<_>>(),
-        );
-        let needs_plan = |part: &Expr| {
-            Ok(match part {
-                Expr::Placeholder(it) => it.field.as_deref() != row.field_with_name(&it.id).ok(),
-                Expr::ScalarFunction(call) => Properties::of(&call.func).waits,
-                _ => false,
-            })
-        };
-        if has_subquery(value) || value.exists(needs_plan).ok()? {
-            return None;
-        }
-        let value = value.clone().unalias().transform_up(|part| {
-            Ok(match part {
-                Expr::Placeholder(it) => Transformed::yes(ident(it.id)),
-                other => Transformed::no(other),
-            })
-        });
-        let row = DFSchema::try_from(row).ok()?;
-        let value = ctx.engine.bind_expr(&Binder::new(ctx, &[]).state, value.ok()?.data, &row).ok()?;
-        Some(Expression { value, row: row.inner().clone(), result })
+        Some(Expression { value: OverParams::new(&Binder::new(ctx, &[]), value, types)?, result })
     }
 
     fn evaluate(&self, params: &[ArrayRef]) -> Result<ArrayRef> {
-        let one = RecordBatchOptions::new().with_row_count(Some(1));
-        let row = RecordBatch::try_new_with_options(self.row.clone(), params.to_vec(), &one)?;
-        let value = self.value.evaluate(&row).and_then(|it| it.into_array(1)).map_err(from_datafusion)?;
+        let value = self.value.evaluate(params)?;
         if value.data_type() == self.result.field(0).data_type() {
             return Ok(value);
         }
