@@ -8,8 +8,10 @@ use quiver_base::{Error, Result, RowId, check_interrupts};
 
 /// Entries whose rows are filtered together, at most.
 const BATCH_ENTRIES_MAX: usize = 1_024;
-/// So many entries are always worth a look.
+/// So many entries are always worth a look before a scan.
 const ENTRIES_MIN: usize = 1_024;
+/// After so many entries, it is worth asking how many rows another index names for the filter.
+const ENTRIES_BEFORE_COUNT: usize = 32;
 /// To follow an entry to its row takes as long as to scan and sort so many rows.
 const ROWS_PER_ENTRY: usize = 8;
 /// To search for the next group, or to begin with a filter, takes as long as to follow so many entries.
@@ -83,7 +85,7 @@ impl IndexReader<'_> {
     pub fn first_rows(&self, scan: &IndexScan<'_>) -> Result<Option<Vec<(RowId, Locator)>>> {
         let cursor = Cursor::new(scan, &self.runs);
         let (snapshot, filter) = (self.snapshot, scan.residual());
-        let mut read = Read { snapshot, scan, filter, cursor, found: Vec::new(), work: 0, work_max: None };
+        let mut read = Read { snapshot, scan, filter, cursor, found: Vec::new(), work: 0, named: None };
         let is_done = read.groups();
         self.runs.iter().try_for_each(|run| run.index.intact())?;
         Ok(is_done?.then_some(read.found))
@@ -99,8 +101,8 @@ struct Read<'a> {
     found: Vec<(RowId, Locator)>,
     /// In entries.
     work: usize,
-    /// What another way would take; worked out once the scan turns out to be long.
-    work_max: Option<usize>,
+    /// The rows that another index names, or `usize::MAX` if none does. They are counted once the scan turns out to be long.
+    named: Option<usize>,
 }
 
 impl<'a> Read<'a> {
@@ -166,15 +168,21 @@ impl<'a> Read<'a> {
 
     /// Whether the work so far is less than that of a scan, or of the rows that another index names.
     fn is_worth_going_on(&mut self) -> Result<bool> {
+        if self.work < ENTRIES_BEFORE_COUNT {
+            return Ok(true);
+        }
+        if self.named.is_none() {
+            let named = self.filter.map(|filter| self.snapshot.passing_rows(self.scan.layout, filter));
+            self.named = Some(named.transpose()?.flatten().map_or(usize::MAX, |named| named as usize));
+        }
+        if self.named < Some(self.work - ENTRIES_BEFORE_COUNT) {
+            return Ok(false);
+        }
         let Some(work) = self.work.checked_sub(ENTRIES_MIN) else { return Ok(true) };
         check_interrupts()?;
-        if self.work_max.is_none() {
-            let scan = self.snapshot.rows_estimate() as usize / ROWS_PER_ENTRY;
-            let named = self.filter.map(|filter| self.snapshot.passing_rows(self.scan.layout, filter));
-            self.work_max = Some(named.transpose()?.flatten().map_or(scan, |named| scan.min(named as usize)));
-        }
+        let scan = self.snapshot.rows_estimate() as usize / ROWS_PER_ENTRY;
         // Where every group is wanted, the first ones show whether they are large enough to be skipped.
         let skips_enough = self.scan.wanted.groups < usize::MAX || work <= self.cursor.skipped;
-        Ok(skips_enough && Some(work) <= self.work_max && self.found.len() < FOUND_MAX)
+        Ok(skips_enough && work <= scan && self.found.len() < FOUND_MAX)
     }
 }
