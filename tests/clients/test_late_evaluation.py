@@ -33,8 +33,8 @@ def db(request, server, admin):
         "SELECT number FROM numbers WHERE owner IN (SELECT id FROM owners WHERE name = %s)",
         "SELECT number FROM numbers n JOIN owners o ON o.id = n.owner + 0 AND o.id <= n.id WHERE name = %s",
         "SELECT e::int FROM facts, jsonb_array_elements(doc) e, owners o WHERE o.id = owner AND name = %s AND e > '0'",
-        "SELECT max(e::int) FROM facts, jsonb_array_elements(doc) e "
-        "WHERE owner IN (SELECT id FROM owners WHERE name = %s) GROUP BY id",
+        """SELECT max(e::int) FROM facts, jsonb_array_elements(doc) e
+           WHERE owner IN (SELECT id FROM owners WHERE name = %s) GROUP BY id""",
     ],
 )
 def test_a_join_removes_rows_before_their_functions_run(db, query):

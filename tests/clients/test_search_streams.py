@@ -394,8 +394,8 @@ def test_a_limit_around_a_fusion_ranks_as_one_beside_it(db, sign, order):
         assert "RankFusion" in plan(db, query), query
     every = sorted(db.execute(scored).fetchall())
     # A bound that rejects the best rows needs those beyond any depth.
-    assert len(ids(db, f"SELECT * FROM ({scored}) s WHERE abs(score) BETWEEN 1e-9 AND 0.001 {page}")) == 10
-    assert len(ids(db, f"SELECT * FROM ({scored}) s WHERE {'score < 0.001' if sign else 'score > -0.001'} {page}")) == 10
+    for bound in ["abs(score) BETWEEN 1e-9 AND 0.001", "score < 0.001" if sign else "score > -0.001"]:
+        assert len(ids(db, f"SELECT * FROM ({scored}) s WHERE {bound} {page}")) == 10
     assert db.execute(f"SELECT * FROM ({scored}) s ORDER BY id LIMIT 10").fetchall() == every[:10]
 
 
