@@ -30,3 +30,9 @@ SELECT * FROM invoices WHERE id > 4 ORDER BY 1;
 CREATE SEQUENCE counter;
 CREATE TABLE pairs (a int, b int);
 INSERT INTO pairs VALUES (nextval('counter'), currval('counter')), (nextval('counter'), currval('counter')) RETURNING *;
+\echo a trigger that only a partition has
+CREATE TABLE tickets (id serial, kind int, seen bigint) PARTITION BY LIST (kind);
+CREATE TABLE first_tickets PARTITION OF tickets FOR VALUES IN (1);
+CREATE FUNCTION see_ticket() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN new.seen := currval('tickets_id_seq'); RETURN new; END $$;
+CREATE TRIGGER sees BEFORE INSERT ON first_tickets FOR EACH ROW EXECUTE FUNCTION see_ticket();
+INSERT INTO tickets (kind) VALUES (1), (1) RETURNING id, seen;

@@ -43,13 +43,22 @@ pub(crate) fn reads_moving_sequence(binder: &Binder, table: &Table, earlier_read
 /// Whether a BEFORE trigger may ask a sequence for its current value, which has to be the one that a default of its own row has taken.
 pub(crate) fn has_trigger_that_reads_sequences(database: &Database, table: &Table) -> bool {
     let reads = |words: HashSet<String>| words.contains("currval") || words.contains("lastval");
-    let triggers = table
-        .triggers
-        .iter()
-        .filter(|it| it.is_before && it.is_per_row && it.events.contains(&TriggerEvent::Insert));
-    triggers
-        .filter_map(|it| database.routines.get(it.function))
-        .any(|it| reached_words(database, it).is_none_or(reads))
+    // A partition can have triggers of its own. The partitions are not visited unless a routine has one of these words.
+    let may_read = |routine: &Arc<Routine>| {
+        let body = routine.body.to_ascii_lowercase();
+        body.contains("currval") || body.contains("lastval")
+    };
+    let partitions = match table.is_partitioned() && database.routines.iter().any(may_read) {
+        true => database.descendants(table.id),
+        false => Vec::new(),
+    };
+    let functions: HashSet<u32> =
+        (table.triggers.iter().chain(partitions.iter().flat_map(|it| &it.triggers)))
+            .filter(|it| it.is_before && it.is_per_row && it.events.contains(&TriggerEvent::Insert))
+            .map(|it| it.function)
+            .collect();
+    let mut routines = functions.into_iter().filter_map(|oid| database.routines.get(oid));
+    routines.any(|it| reached_words(database, it).is_none_or(reads))
 }
 
 /// A body resolves its names only when it runs, so all that is known of it are the words in it and in the routines and views that it
