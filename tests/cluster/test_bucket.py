@@ -74,6 +74,12 @@ def recover(cluster: nodes.Cluster, number: int) -> datetime.datetime:
     return datetime.datetime.fromisoformat(re.search("recovered all commits up to (.*)", done.stdout)[1])
 
 
+def leads_after_transfer(cluster: nodes.Cluster, number: int) -> bool:
+    address = f"{cluster.nodes[number].host}:{cluster.nodes[number].rpc}"
+    cluster.execute(f"SELECT quiver.transfer_leadership(id) FROM quiver.nodes WHERE address = '{address}'")
+    return cluster.leader() == number
+
+
 def insert(db: psycopg.Connection) -> int:
     return db.execute("INSERT INTO t (note) VALUES (repeat('x', 2000)) RETURNING id").fetchone()[0]
 
@@ -310,6 +316,40 @@ def test_three_nodes_keep_the_log_through_a_failover_and_are_recovered_by_a_comm
         acknowledged.append(insert(three.connect(4)))
         three.kill(4)
         assert ids(serve(three, 5)) >= set(acknowledged)
+
+
+@pytest.mark.parametrize("options", [DURABLE, pytest.param(STORE, marks=pytest.mark.long)], ids=["bucket", "disk"])
+def test_a_leader_steps_down_only_if_it_alone_is_cut_off(bucket, tmp_path, options):
+    with nodes.cluster(nodes.binary(), str(tmp_path / "nodes"), options=options) as three:
+        three.execute(TABLE)
+        leader = three.leader()
+        # The restart gives the node an access key of its own, by which the store tells it from the others.
+        three.terminate(leader)
+        three.environment = {"AWS_ACCESS_KEY_ID": "cut-off"}
+        three.start(leader)
+        three.wait_for("the transfer", lambda: leads_after_transfer(three, leader))
+        db = three.connect(leader)
+        acknowledged = {insert(db)}
+
+        def start_writing() -> None:
+            with contextlib.suppress(psycopg.Error), three.connect(leader) as other:
+                other.execute("INSERT INTO t VALUES (-1)")
+                other.execute("VACUUM t")
+
+        bucket.refusal = lambda kind, _key: 403 if kind == "PUT" else None
+        writer = threading.Thread(target=start_writing)
+        writer.start()
+        waiting.until("many tests", lambda: sum(it.key.endswith("recovery/test") for it in bucket.requests) > 6)
+        assert three.leader() == leader and ids(db) >= acknowledged
+
+        bucket.refused_access_key, bucket.refusal = "cut-off", lambda _kind, _key: None
+        three.wait_for("another leader", lambda: three.leader() != leader)
+        successor = three.connect(three.leader())
+        acknowledged.add(insert(successor))
+        successor.execute("VACUUM t")
+        writer.join()
+        assert ids(successor) >= acknowledged
+        assert "cannot write to the object store" in log(three, leader)
 
 
 def test_the_default_mode_recovers_everything_after_a_clean_stop(bucket, cluster):

@@ -3,6 +3,7 @@
 
 mod consent;
 mod copies;
+mod cut_off;
 mod floors;
 mod host;
 mod join;

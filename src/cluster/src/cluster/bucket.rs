@@ -26,6 +26,7 @@ use super::leadership::Leadership;
 use crate::config::Durability;
 use crate::monitoring::{MetricKind, Metrics};
 use crate::replica::Replica;
+use crate::threads::blocking;
 use checkpoints::Checkpoints;
 use parking_lot::RwLock;
 use quiver_base::{Error, Result, SqlState};
@@ -41,6 +42,9 @@ pub(super) use rebuild::start_from_bucket;
 /// After a request to the bucket has taken this long, statements that depend on it fail.
 const STALL: Duration = Duration::from_secs(10);
 
+/// How long the test of a write may take.
+const TEST_WAIT: Duration = Duration::from_secs(2);
+
 /// The file that says which fence this data directory wrote last.
 const RECEIPT_FILE: &str = "FENCE";
 
@@ -52,6 +56,8 @@ pub(crate) struct Bucket {
     /// The log that this node has written last. It is `None` with [`Durability::Disk`].
     log: RwLock<Option<Arc<OpenLog>>>,
     failure: OnceLock<Error>,
+    /// Held during the test of a write.
+    testing: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl Bucket {
@@ -116,13 +122,34 @@ impl BucketHandle {
             &self.replica.config.data_dir,
             Some(self.replica.disk.clone()),
         )?;
-        let (checkpoints, log, failure) = Default::default();
-        self.opened.get_or_init(|| Arc::new(Bucket { store, checkpoints, log, failure }));
+        let (checkpoints, log, failure, testing) = Default::default();
+        self.opened.get_or_init(|| Arc::new(Bucket { store, checkpoints, log, failure, testing }));
         Ok(())
     }
 
     fn log(&self) -> Option<Arc<OpenLog>> {
         self.get().filter(|_| self.replica.config.durability == Durability::Bucket)?.log()
+    }
+
+    /// Whether the objects are in a store that the nodes share.
+    pub(crate) fn is_open(&self) -> bool {
+        self.get().is_some()
+    }
+
+    /// How long the current piece of the log has waited for the bucket.
+    pub(crate) fn log_wait(&self) -> Duration {
+        self.log().map_or(Duration::ZERO, |log| log.waited())
+    }
+
+    /// Tests whether the store takes a write of this node in good time.
+    pub(crate) async fn accepts_a_write(&self) -> bool {
+        let Some(bucket) = self.get().cloned() else { return false };
+        // A request to a silent store outlasts the wait below, and such requests must not pile up.
+        let Ok(turn) = tokio::time::timeout(TEST_WAIT, bucket.testing.clone().lock_owned()).await else {
+            return false;
+        };
+        let written = blocking(move || (bucket.store.test_write(), turn).0);
+        matches!(tokio::time::timeout(TEST_WAIT, written).await, Ok(Ok(())))
     }
 
     /// Adds the metrics of the log in the bucket, if this node writes it.

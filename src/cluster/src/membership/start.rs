@@ -2,6 +2,7 @@
 
 use super::consent::{keep_standing, watch_log};
 use super::copies;
+use super::cut_off::watch_store;
 use super::floors::has_leader;
 use super::host::NodeHost;
 use super::join::{Found, Newcomer};
@@ -112,6 +113,7 @@ async fn open_node(
     nodes.threads().spawn(watch_log(Arc::downgrade(&cluster)));
     cluster.election().lead_alone().await?;
     nodes.threads().spawn(Election::watch(Arc::downgrade(&cluster)));
+    nodes.threads().spawn(watch_store(Arc::downgrade(&cluster)));
     nodes.threads().spawn(serve_cluster(Arc::downgrade(&cluster)));
     Scheduler::start(&cluster);
     Archiver::start(&cluster);

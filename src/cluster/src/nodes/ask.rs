@@ -48,6 +48,8 @@ pub(crate) enum Question {
     Sessions(String),
     /// Where the node's logs end. The asker runs on a copied data folder. Earlier releases hang up on this request.
     Logs,
+    /// To write a test object to the object store. The answer is `Done` if that works. Earlier releases hang up on this request.
+    TestStore,
 }
 
 /// A node's replica of one group, for a node that runs on a copied data folder.

@@ -29,6 +29,8 @@ const FENCE_TRIES: usize = 20;
 const FENCE_ROUNDS: usize = 3;
 /// How long a failing request is repeated. Callers repeat their own work, and a shutdown must not wait for long.
 const PATIENCE: Duration = Duration::from_secs(3);
+/// The object with which a node tests whether it can write.
+const TEST_OBJECT: &str = "test";
 /// The status and the error code with which a remote store says that it is full.
 const FULL: [&str; 2] = ["507 Insufficient Storage", "QuotaExceeded"];
 
@@ -192,6 +194,13 @@ impl RecoveryStore {
     /// Ends the requests in progress.
     pub(super) fn close(&self) {
         self.0.close();
+    }
+
+    /// Writes an empty object and deletes it again. All nodes use one name, so a failed deletion leaves only that object.
+    pub(super) fn test_write(&self) -> Result<()> {
+        self.0.put(TEST_OBJECT, &[])?;
+        drop(self.0.delete(&[TEST_OBJECT.to_owned()]));
+        Ok(())
     }
 
     /// Whether the error of a write says that the store has no room.
