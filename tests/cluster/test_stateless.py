@@ -284,6 +284,20 @@ def test_nodes_without_state_work_over_a_store_in_trouble(
             assert asked(connection, nearest("docs", 1))
 
 
+def test_a_query_node_exits_when_its_cluster_has_been_recovered(tmp_path: pathlib.Path) -> None:
+    with shared(tmp_path, 1) as cluster:
+        cluster.add_stateless("query", 11)
+        cluster.terminate(1)
+        directory = cluster.nodes[1].folder / "data"
+        shutil.rmtree(directory)
+        recover = [nodes.binary(), "recover", "--from-bucket", "--data-dir", str(directory)]
+        subprocess.run([*recover, "--object-store", f"file://{tmp_path}/store"], check=True, timeout=60)
+        cluster.start(1)
+        assert cluster.stateless[11].process.wait(timeout=60) != 0
+        assert "another cluster has taken over" in (cluster.stateless[11].folder / "log").read_text()
+        cluster.add_stateless("query", 11)
+
+
 def test_a_node_that_cannot_join_says_why(cluster: nodes.Cluster, tmp_path: pathlib.Path) -> None:
     def refusal(*options: str, folder: pathlib.Path = tmp_path / "own") -> str:
         command = [nodes.binary(), "start", "--role", "query", "--data-dir", str(folder), "--http", "127.0.0.1:0"]

@@ -41,6 +41,7 @@ const SEARCHES_MAX: usize = 64;
 pub struct StatelessNode {
     role: WorkerRole,
     endpoint: Arc<Endpoint>,
+    objects: Arc<Objects>,
     env: Arc<StorageEnv>,
     disk: Arc<DiskSpace>,
     segments: Arc<SegmentCache>,
@@ -101,7 +102,7 @@ impl StatelessNode {
             }
             tokio::time::sleep(HEARTBEAT).await;
         }
-        let env = StorageEnv::new(objects, config.memory, config.storage);
+        let env = StorageEnv::new(objects.clone(), config.memory, config.storage);
         let segments = Arc::new(SegmentCache::new(env.clone(), config.cache_bytes_max));
         let layouts = Arc::<Layouts>::default();
         layouts.set_compiler(compiler);
@@ -116,6 +117,7 @@ impl StatelessNode {
             segments,
             tables,
             decoder,
+            objects,
             env,
             disk,
             searching: Arc::new(Semaphore::new(SEARCHES_MAX)),
@@ -164,7 +166,7 @@ impl StatelessNode {
     }
 
     /// Sends heartbeats to all replicas, following them as they come and go. Returns only if one refuses this node for good before any has
-    /// taken it.
+    /// taken it, or if its cluster has been replaced.
     pub async fn run(self: Arc<Self>) -> Error {
         let mut beating: BTreeMap<String, JoinHandle<()>> = BTreeMap::new();
         loop {
@@ -182,14 +184,24 @@ impl StatelessNode {
             }
             tokio::time::sleep(RETRY).await;
             self.segments.drop_idle();
-            if let Some(refusal) =
-                self.refusal.lock().take().filter(|_| !self.has_joined.load(Ordering::Relaxed))
-            {
+            let Some(refusal) = self.refusal.lock().take() else { continue };
+            if !self.has_joined.load(Ordering::Relaxed) {
                 return refusal.with_hint(
                     "Start it with the --object-store and the certificates of the cluster that it joins.",
                 );
             }
+            if !self.is_ready() && self.has_store_changed_hands().await {
+                let message = "another cluster has taken over the object store";
+                return Error::new(SqlState::ADMIN_SHUTDOWN, message)
+                    .with_detail("A recovery founds a new cluster.")
+                    .with_hint("Start this node again, and it joins the new cluster.");
+            }
         }
+    }
+
+    async fn has_store_changed_hands(&self) -> bool {
+        let owner = tokio::time::timeout(SILENCE_MAX, ownership::owner(self.objects.clone(), "")).await;
+        matches!(owner, Ok(Ok(owner)) if ![0, self.endpoint.cluster()].contains(&owner))
     }
 
     async fn beat(self: Arc<Self>, address: String) {

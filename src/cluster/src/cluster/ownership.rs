@@ -110,7 +110,10 @@ fn check(found: &[u8], mark: &[u8], url: &str) -> Result<()> {
 
 fn another_store(url: &str) -> Error {
     let message = format!("object store \"{url}\" is not the one that this data directory was used with");
-    Error::new(SqlState::CONFIG_FILE_ERROR, message).with_detail(format!("It has no object \"{PATH}\"."))
+    Error::new(SqlState::CONFIG_FILE_ERROR, message).with_detail(format!("It has no object \"{PATH}\".")).with_hint(
+        "Set --object-store to the store of this database. Without it, the store is the directory \"objects\" in \
+         the data directory.",
+    )
 }
 
 fn encode(cluster: NodeId) -> Vec<u8> {

@@ -98,7 +98,8 @@ struct Source {
 impl Source {
     fn open(config: ClusterConfig) -> Result<Source> {
         let Some(url) = &config.object_store else {
-            return Err(Error::new(SqlState::CONFIG_FILE_ERROR, "object-store must be set"));
+            return Err(Error::new(SqlState::CONFIG_FILE_ERROR, "object-store must be set")
+                .with_hint("Pass the URL of the database's bucket with --object-store."));
         };
         let folder = Folder::open(&config.data_dir)?;
         let options =
