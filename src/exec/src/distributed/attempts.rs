@@ -54,6 +54,8 @@ pub(super) struct Job {
 pub(super) struct Report {
     /// The attempts after the first.
     pub(super) repeats: usize,
+    /// Why the last attempt that failed did so.
+    pub(super) failure: Option<String>,
     /// The nodes of the attempt that has provided the rows.
     pub(super) nodes: Vec<NodeShare>,
 }
@@ -199,6 +201,11 @@ impl Attempts {
         tracing::debug!(%error, "a distributed plan has failed");
         self.newest.take_if(|newest| Arc::ptr_eq(newest, run))?;
         self.excluded.extend(run.unresponsive());
+        // Only errors of connections, resources and the store are known to quote no row.
+        let state = error.state().code().to_owned();
+        let quotes_no_row = ["08", "53", "58"].iter().any(|class| state.starts_with(class));
+        self.job.report.lock().failure =
+            Some(if quotes_no_row { format!("{state}: {}", error.message()) } else { state });
         Some(match error.state() {
             SqlState::CONNECTION_FAILURE => Next::Nodes,
             SqlState::PROGRAM_LIMIT_EXCEEDED if self.may_broadcast => {

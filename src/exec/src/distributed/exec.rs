@@ -50,6 +50,9 @@ impl DisplayAs for SpreadExec {
         if report.repeats > 0 {
             write!(f, ", segments_asked_again={}", report.repeats * segments)?;
         }
+        if let Some(failure) = &report.failure {
+            write!(f, ", last_failure=\"{failure}\"")?;
+        }
         report.nodes.iter().try_for_each(|it| {
             write!(f, ", query node {}: segments={} cached={}", it.address, it.segments, it.cached)
         })
