@@ -150,7 +150,6 @@ impl Analyzer<'_> {
         let routine = &call.callee.routine;
         if !routine.returns_set
             || routine.is_volatile()
-            || call.args.iter().any(Expr::contains_outer)
             || nullable_if_strict(call, &call.args).next().is_some()
         {
             return None;
