@@ -270,6 +270,8 @@ pub struct Host {
     engine: Arc<Engine>,
     memory: Arc<MemoryBudget>,
     txn: Txn,
+    /// The copy from the start of the statement, once the transaction has been lent.
+    start: Option<Box<Txn>>,
     settings: Settings,
     session: Arc<SessionInfo>,
     cancel: InterruptFlag,
@@ -296,18 +298,10 @@ impl CallSite {
                     callee.routine.name
                 )));
             };
-            let (cancel, runtime) = (host.cancel.clone(), host.runtime.clone());
-            let mut ctx = host.context();
-            let mut call = ctx.calls.interpreter.call(&mut ctx, callee, args, rows);
-            let watched = async {
-                loop {
-                    match tokio::time::timeout(CANCEL_CHECK, &mut call).await {
-                        Ok(result) => return result,
-                        Err(_) => check_interrupts()?,
-                    }
-                }
-            };
-            interruptible(Some(cancel), || runtime.block_on(watched))
+            match callee.routine.is_volatile() {
+                true => host.call(callee, args, rows),
+                false => host.call_as_of_start(callee, args, rows),
+            }
         })
     }
 }
@@ -353,6 +347,45 @@ impl Drop for Loan<'_, '_> {
 }
 
 impl Host {
+    fn call(&mut self, callee: &Arc<Callee>, args: &[ArrayRef], rows: usize) -> Result<ArrayRef> {
+        let (cancel, runtime) = (self.cancel.clone(), self.runtime.clone());
+        let mut ctx = self.context();
+        let mut call = ctx.calls.interpreter.call(&mut ctx, callee, args, rows);
+        let watched = async {
+            loop {
+                match tokio::time::timeout(CANCEL_CHECK, &mut call).await {
+                    Ok(result) => return result,
+                    Err(_) => check_interrupts()?,
+                }
+            }
+        };
+        interruptible(Some(cancel), || runtime.block_on(watched))
+    }
+
+    /// Calls a function that is not volatile, and so must not see what its statement has written.
+    fn call_as_of_start(&mut self, callee: &Arc<Callee>, args: &[ArrayRef], rows: usize) -> Result<ArrayRef> {
+        let Some(mut other) = self.start.take_if(|start| self.txn.has_written_since(start)) else {
+            return self.call(callee, args, rows);
+        };
+        let notices = self.notices.len();
+        swap(&mut self.txn, &mut other);
+        let result = self.call(callee, args, rows);
+        swap(&mut self.txn, &mut other);
+        self.start = Some(other);
+        match result.as_ref().map_err(Error::state) {
+            // The function may call a volatile one, which needs the real transaction. The copy has refused all its effects.
+            Err(
+                SqlState::FEATURE_NOT_SUPPORTED
+                | SqlState::READ_ONLY_SQL_TRANSACTION
+                | SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+            ) => {
+                self.notices.truncate(notices);
+                self.call(callee, args, rows)
+            }
+            _ => result,
+        }
+    }
+
     /// A copy of a context that can only read.
     fn reading(ctx: &StatementContext<'_>) -> Box<Host> {
         Box::new(Host {
@@ -360,6 +393,7 @@ impl Host {
             engine: ctx.engine.clone(),
             memory: ctx.memory.clone(),
             txn: ctx.txn.reader(),
+            start: None,
             settings: ctx.settings.clone(),
             session: ctx.session.clone(),
             cancel: ctx.cancel.clone(),
@@ -473,7 +507,8 @@ impl<'a> StatementContext<'a> {
     /// Lets the routines write that are called while the result lives.
     pub fn lend(&mut self) -> Loan<'_, 'a> {
         if let Some(host) = self.calls.site.host.lock().as_deref_mut() {
-            host.txn = self.txn.reader();
+            let former = std::mem::replace(&mut host.txn, self.txn.reader());
+            host.start.get_or_insert_with(|| Box::new(former));
             host.exchange(self);
         }
         Loan(self)

@@ -21,6 +21,12 @@ impl Txn {
         reader
     }
 
+    /// Whether this transaction has written rows since a copy was made, and has left the catalog as it was.
+    pub fn has_written_since(&self, reader: &Txn) -> bool {
+        !self.buffer.shares_rows_with(&reader.buffer)
+            && self.catalog().definitions == reader.catalog().definitions
+    }
+
     /// Whether it is such a copy.
     pub fn is_reader(&self) -> bool {
         self.is_reader
