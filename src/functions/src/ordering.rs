@@ -6,7 +6,7 @@ pub(crate) mod locale;
 
 use super::numeric::{NUMERIC_KEY, numeric_key, numeric_keys};
 use super::{Args, Function};
-use crate::json::sort_key::document_key;
+use crate::json::sort_key::push_document_key;
 use crate::recipe::{Recipe, Type};
 use crate::text_search::query_keys;
 use arrow::array::{
@@ -261,9 +261,11 @@ fn jsonb_key() -> Function {
 }
 
 fn documents(texts: &ArrayRef) -> Result<ArrayRef> {
-    let mut out = BinaryBuilder::new();
+    let (mut out, mut key) = (BinaryBuilder::new(), Vec::new());
     for text in texts.as_string::<i32>() {
-        out.append_option(text.map(document_key).transpose()?);
+        key.clear();
+        text.map(|text| push_document_key(text, &mut key)).transpose()?;
+        out.append_option(text.map(|_| &key));
     }
     Ok(Arc::new(out.finish()))
 }

@@ -56,7 +56,7 @@ impl<'a> Iterator for Parts<'a> {
 }
 
 /// The place behind the string whose first quote is at `start`.
-fn string_end(bytes: &[u8], start: usize) -> usize {
+pub(super) fn string_end(bytes: &[u8], start: usize) -> usize {
     let mut at = start + 1;
     while let Some(byte) = bytes.get(at) {
         match byte {

@@ -1,7 +1,7 @@
 //! Bytes that sort as PostgreSQL sorts jsonb: by type, size and parts (compareJsonbContainers), numbers by their value.
 
+use super::raw::{as_text, string_end};
 use quiver_base::Result;
-use quiver_types::decode::Json;
 
 const NULL: u8 = 0;
 const STRING: u8 = 1;
@@ -10,94 +10,123 @@ const BOOL: u8 = 3;
 const ARRAY: u8 = 0x10;
 const OBJECT: u8 = 0x11;
 
-/// The key of a document.
-pub(crate) fn document_key(text: &str) -> Result<Vec<u8>> {
-    let document = Json::parse(text)?;
-    let mut out = Vec::with_capacity(text.len() + 8);
-    if document.is_scalar() {
-        // To PostgreSQL it is an array of one item that sorts before other arrays of one.
-        begin(ARRAY, 1, &mut out);
-        out.push(0);
-        push(&document, &mut out);
-        return Ok(out);
+/// Appends the key of a document in its stored form, in which the members of each object are sorted and unique.
+pub(crate) fn push_document_key(text: &str, out: &mut Vec<u8>) -> Result<()> {
+    let (bytes, mut at) = (text.as_bytes(), 0);
+    // For each open array or object, where its size belongs in the key, and the number of its parts so far.
+    let mut open: Vec<(usize, u32)> = Vec::new();
+    if !text.starts_with(['[', '{']) {
+        // To PostgreSQL a scalar is an array of one item that sorts before other arrays of one.
+        out.extend([ARRAY, 0, 0, 0, 1, 0]);
     }
-    match &document {
-        Json::Array(items) => {
-            begin(ARRAY, items.len(), &mut out);
-            out.push(1);
-            items.iter().for_each(|item| push(item, &mut out));
+    while let Some(byte) = bytes.get(at).copied() {
+        let start = at;
+        at += 1;
+        match byte {
+            b',' | b':' | ..=b' ' => continue,
+            b']' | b'}' => {
+                if let Some((place, parts)) = open.pop() {
+                    let size = if byte == b'}' { parts / 2 } else { parts };
+                    out[place..place + 4].copy_from_slice(&size.to_be_bytes());
+                }
+                continue;
+            }
+            _ => open.last_mut().into_iter().for_each(|(_, parts)| *parts += 1),
         }
-        object => push(object, &mut out),
-    }
-    Ok(out)
-}
-
-fn begin(kind: u8, count: usize, out: &mut Vec<u8>) {
-    out.push(kind);
-    out.extend(u32::try_from(count).unwrap_or(u32::MAX).to_be_bytes());
-}
-
-fn push(value: &Json, out: &mut Vec<u8>) {
-    match value {
-        Json::Null => out.push(NULL),
-        Json::Bool(value) => out.extend([BOOL, u8::from(*value)]),
-        Json::String(text) => push_string(text, out),
-        Json::Number(digits) => {
-            out.push(NUMBER);
-            out.extend(number_key(digits));
-        }
-        Json::Array(items) => {
-            begin(ARRAY, items.len(), out);
-            items.iter().for_each(|item| push(item, out));
-        }
-        Json::Object(members) => {
-            begin(OBJECT, members.len(), out);
-            for (key, value) in Json::sorted(members) {
-                push_string(key, out);
-                push(value, out);
+        match byte {
+            b'[' | b'{' => {
+                out.push(if byte == b'[' { ARRAY } else { OBJECT });
+                open.push((out.len(), 0));
+                out.extend([0; 4]);
+                out.extend((byte == b'[' && start == 0).then_some(1));
+            }
+            b'"' => {
+                at = string_end(bytes, start);
+                out.push(STRING);
+                out.extend_from_slice(as_text(&text[start..at])?.unwrap_or_default().as_bytes());
+                // A jsonb string has no zero bytes, so one ends it.
+                out.push(0);
+            }
+            _ => {
+                let rest = &bytes[at..];
+                at += rest
+                    .iter()
+                    .position(|it| matches!(it, b',' | b']' | b'}' | ..=b' '))
+                    .unwrap_or(rest.len());
+                match byte {
+                    b'n' => out.push(NULL),
+                    b't' | b'f' => out.extend([BOOL, u8::from(byte == b't')]),
+                    _ => {
+                        out.push(NUMBER);
+                        push_number(&text[start..at], out);
+                    }
+                }
             }
         }
     }
+    Ok(())
 }
 
-/// A jsonb string has no zero bytes, so that one ends it.
-fn push_string(text: &str, out: &mut Vec<u8>) {
-    out.push(STRING);
-    out.extend(text.as_bytes());
-    out.push(0);
-}
-
-/// A number's sign, then its magnitude as a power of ten and digits; those of a negative one turned over.
+/// Bytes that sort as a number does.
 pub(crate) fn number_key(number: &str) -> Vec<u8> {
+    let mut key = Vec::new();
+    push_number(number, &mut key);
+    key
+}
+
+/// Appends a number's sign, and then its magnitude as a power of ten and digits. Those of a negative number are inverted.
+fn push_number(number: &str, out: &mut Vec<u8>) {
     let (negative, number) = match number.strip_prefix('-') {
         Some(rest) => (true, rest),
         None => (false, number),
     };
-    let (mantissa, exponent) = number.split_once(['e', 'E']).unwrap_or((number, "0"));
-    let exponent: i64 = exponent.parse().unwrap_or(0);
-    let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
-    let digits = format!("{whole}{fraction}");
-    let significant = digits.trim_start_matches('0');
-    let leading = digits.len() - significant.len();
-    let significant = significant.trim_end_matches('0');
-    if significant.is_empty() {
-        return vec![1];
-    }
+    let (mantissa, exponent) = match number.bytes().position(|it| matches!(it, b'e' | b'E')) {
+        Some(at) => (&number.as_bytes()[..at], number[at + 1..].parse().unwrap_or(0)),
+        None => (number.as_bytes(), 0_i64),
+    };
+    let counts = |digit: &u8| matches!(digit, b'1'..=b'9');
+    let Some((first, last)) = mantissa.iter().position(counts).zip(mantissa.iter().rposition(counts)) else {
+        return out.push(1);
+    };
+    let point = mantissa.iter().position(|it| *it == b'.').unwrap_or(mantissa.len());
     // The place of the first digit that counts.
-    let place = i64::try_from(whole.len()).unwrap_or(0) - i64::try_from(leading).unwrap_or(0) + exponent;
+    let place = point as i64 - first as i64 + i64::from(point < first) + exponent;
     let place = i32::try_from(place).unwrap_or(if place < 0 { i32::MIN } else { i32::MAX });
-    let magnitude = (place.cast_unsigned() ^ 0x8000_0000).to_be_bytes();
-    // No digit is a zero byte, which ends them.
-    let magnitude = magnitude.into_iter().chain(significant.bytes()).chain([0]);
-    match negative {
-        true => std::iter::once(0).chain(magnitude.map(|byte| !byte)).collect(),
-        false => std::iter::once(2).chain(magnitude).collect(),
+    out.push(if negative { 0 } else { 2 });
+    let magnitude = out.len();
+    out.extend((place.cast_unsigned() ^ 0x8000_0000).to_be_bytes());
+    out.extend(mantissa[first..=last].iter().filter(|it| **it != b'.'));
+    // No digit is a zero byte, so one ends them.
+    out.push(0);
+    if negative {
+        out[magnitude..].iter_mut().for_each(|byte| *byte = !*byte);
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn document_key(text: &str) -> Vec<u8> {
+        let mut key = Vec::new();
+        push_document_key(text, &mut key).expect("JSON");
+        key
+    }
+
+    #[test]
+    fn keys_keep_the_bytes_that_indexes_store() {
+        let key = document_key(r#"[-0.050, {"a\n": [true, null], "bb": 120.5}, ""]"#);
+        let expected: [&[u8]; 7] = [
+            &[ARRAY, 0, 0, 0, 3, 1],
+            &[NUMBER, 0, 0x80, 0, 0, 0, !b'5', 0xff],
+            &[OBJECT, 0, 0, 0, 2, STRING, b'a', b'\n', 0],
+            &[ARRAY, 0, 0, 0, 2, BOOL, 1, NULL],
+            &[STRING, b'b', b'b', 0],
+            &[NUMBER, 2, 0x80, 0, 0, 3, b'1', b'2', b'0', b'5', 0],
+            &[STRING, 0],
+        ];
+        assert_eq!(key, expected.concat());
+    }
 
     #[test]
     fn keys_sort_as_postgresql_sorts_documents() {
@@ -131,7 +160,7 @@ mod tests {
             r#"{"b": 1}"#,
             r#"{"a": 1, "b": 1}"#,
         ];
-        let keys: Vec<Vec<u8>> = sorted.iter().map(|it| document_key(it).expect("JSON")).collect();
+        let keys: Vec<Vec<u8>> = sorted.iter().map(|it| document_key(it)).collect();
         for (at, pair) in keys.windows(2).enumerate() {
             assert!(pair[0] < pair[1], "{} {}", sorted[at], sorted[at + 1]);
         }
