@@ -58,7 +58,12 @@ pub fn regex_operator(operator: &'static str) -> Function {
         _ => "texticregexne",
     };
     let of_pairs = move |args: &Args<'_>| {
-        Ok(Arc::new(matches_of(&args.text(0)?, &args.text(1)?, operator)?) as ArrayRef)
+        // The trailing blanks of a `char(n)` count in the text, but not in the pattern.
+        let texts = match (args.ty(0), args.array(0).as_string_opt()) {
+            (SqlType::Bpchar(_), Some(padded)) => padded.clone(),
+            _ => args.text(0)?,
+        };
+        Ok(Arc::new(matches_of(&texts, &args.text(1)?, operator)?) as ArrayRef)
     };
     Function::new(name, Volatility::Immutable, SqlType::Bool, of_pairs)
         .operator(operator)
