@@ -60,3 +60,26 @@ def test_dropped_objects_are_reported(db, tmp_path):
     db.execute("DROP TABLE t, c; DROP COLLATION caseless")
     with pytest.raises(psycopg.errors.UndefinedObject):
         db.execute(f"RESTORE TABLE t FROM '{tmp_path}/backup' AS c")
+
+
+@pytest.mark.parametrize("time", ["", "AS OF SYSTEM TIME '{then}'"], ids=["present", "past"])
+def test_definitions_of_a_clone_name_the_copies_of_owned_sequences(db, time):
+    db.execute("""
+        CREATE SCHEMA trial;
+        CREATE SEQUENCE shared;
+        CREATE SEQUENCE invoices START 500;
+        CREATE TABLE orders (
+            id serial, code text DEFAULT 'order-' || currval('orders_id_seq'),
+            invoice text DEFAULT 'invoice-' || nextval('invoices'), turn bigint DEFAULT nextval('shared') * 10);
+        ALTER TABLE orders ADD CHECK (id = currval('orders_id_seq'));
+        ALTER SEQUENCE invoices OWNED BY orders.invoice;
+        INSERT INTO orders DEFAULT VALUES
+    """)
+    (then,) = db.execute("SELECT clock_timestamp()::text").fetchone()
+    db.execute(f"CREATE TABLE trial.copy CLONE orders {time.format(then=then)}")
+    db.execute("SELECT setval('trial.copy_id_seq', 100), setval('trial.copy_invoice_seq', 900)")
+    insert = "INSERT INTO {} DEFAULT VALUES RETURNING *"
+    assert db.execute(insert.format("trial.copy")).fetchone() == (101, "order-101", "invoice-901", 20)
+    assert db.execute(insert.format("orders")).fetchone() == (2, "order-2", "invoice-501", 30)
+    db.execute("DROP TABLE orders")
+    assert db.execute(insert.format("trial.copy")).fetchone() == (102, "order-102", "invoice-902", 40)

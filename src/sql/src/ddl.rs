@@ -34,7 +34,7 @@ use crate::outcome::Outcome;
 use crate::privileges::{self, Authorization, DropOwned};
 use datafusion::sql::sqlparser::ast::{Ident, ObjectName};
 use dependencies::Intent;
-pub(crate) use dependencies::adopt_definitions;
+pub(crate) use dependencies::{adopt_definitions, redirect_sequences};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState};
 use quiver_catalog::Table;

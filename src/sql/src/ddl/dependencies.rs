@@ -22,7 +22,7 @@ mod indexes;
 mod record;
 mod references;
 
-pub(crate) use earlier::adopt_definitions;
+pub(crate) use earlier::{adopt_definitions, redirect_sequences};
 pub(super) use record::record;
 
 use altered::Altered;

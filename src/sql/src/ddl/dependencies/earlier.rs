@@ -1,11 +1,12 @@
-//! Brings the definitions of a table from a backup or from the past into the present database.
+//! Adapts the definitions of a table's copy. They come from a backup or from the past, or name sequences that were copied too.
 
 use quiver_analyzer::bind::{Binder, Resolved};
 use quiver_analyzer::context::StatementContext;
-use quiver_base::{Error, Result, SqlState, check_interrupts};
-use quiver_catalog::{Database, Table};
+use quiver_base::{Error, Result, SqlState, TableId, check_interrupts};
+use quiver_catalog::{CatalogEdit, Database, Sequence, Table};
 use quiver_pg_catalog::dependencies::{Change, Dependent, Holder, Object, table_texts};
 use quiver_wire::notice::Notice;
+use std::collections::HashMap;
 use std::sync::Arc;
 
 /// Gives the definitions of `copy` the present names of their objects. It has the texts of `source`, which is a table of `origin`. Ids
@@ -68,4 +69,34 @@ pub(crate) fn adopt_definitions(
         }
     }
     check_interrupts()
+}
+
+/// Has the definitions of a new table name the copies of sequences, which `copies` holds by the ids of their originals.
+pub(crate) fn redirect_sequences(
+    ctx: &StatementContext<'_>,
+    table: &mut Table,
+    copies: &HashMap<TableId, Arc<Sequence>>,
+) {
+    let (database, source) = (ctx.session.database_id, Arc::new(table.clone()));
+    let before = ctx.txn.catalog().with_edits(&[CatalogEdit::PutTable(database, source.clone())]);
+    // The texts are printed as if each original had been renamed to its copy.
+    let renamed = |(id, copy): (&TableId, &Arc<Sequence>)| {
+        CatalogEdit::PutSequence(database, Arc::new(Sequence { id: *id, ..Sequence::clone(copy) }))
+    };
+    let now = before.with_edits(&copies.iter().map(renamed).collect::<Vec<_>>());
+    let (Some(before), Some(now)) = (before.databases.get(&database), now.databases.get(&database)) else {
+        return;
+    };
+    let change = Change { before, now, renames_attribute: false };
+    let [earlier, binder] = [before, now].map(|it| Binder::new(ctx, &[]).with_database(it.clone()));
+    let holder = Holder::Table(&source);
+    for (at, ((dependent, _), sql)) in holder.texts().into_iter().zip(table_texts(table)).enumerate() {
+        let (old_site, site) = (holder.site(before, dependent, at), holder.site(now, dependent, at));
+        let Ok(old) = earlier.resolve(&old_site, sql) else { continue };
+        if old.needs().iter().any(|it| matches!(it, Object::Relation(id) if copies.contains_key(id)))
+            && let Some(new) = binder.follow(&site, &old, (&earlier, &old_site), &change)
+        {
+            *sql = new.sql;
+        }
+    }
 }

@@ -12,8 +12,8 @@ use datafusion::sql::sqlparser::ast::ObjectName;
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, IndexId, Result, SqlState, TableId};
 use quiver_catalog::{
-    CatalogEdit, ColumnDefault, ConstraintKind, Database, Index, Privileges, Schema, Securable, Sequence,
-    TEMPORARY_SCHEMA, Table, UNLOGGED_OPTION,
+    CatalogEdit, Column, ColumnDefault, ConstraintKind, Database, Index, Privileges, Schema, Securable,
+    Sequence, TEMPORARY_SCHEMA, Table, UNLOGGED_OPTION,
 };
 use quiver_parser::ddl::CloneTable;
 use quiver_wire::notice::Notice;
@@ -224,7 +224,8 @@ impl Cloning<'_> {
         });
     }
 
-    /// Gives serial and identity columns their own sequences. A default keeps an independent sequence, as long as that exists.
+    /// Copies the sequences that the source owns, and has the copy's definitions use them. A default keeps an independent sequence, as
+    /// long as that exists.
     async fn copy_sequences(
         &mut self,
         ctx: &mut StatementContext<'_>,
@@ -232,37 +233,47 @@ impl Cloning<'_> {
         table: &mut Table,
     ) -> Vec<CatalogEdit> {
         let (now, mut edits) = (ctx.txn.database(), Vec::new());
-        for column in &mut table.columns {
-            let used = column.identity.map(|it| it.sequence).or_else(|| column.default.as_ref()?.sequence);
-            let Some(old) = used.and_then(|id| self.origin.sequences.get(&id)) else { continue };
+        let used = |column: &Column| {
+            column.identity.map(|it| it.sequence).or_else(|| column.default.as_ref()?.sequence)
+        };
+        let needed = source.columns.iter().filter_map(|column| {
+            let old = self.origin.sequences.get(&used(column)?)?;
             let is_own =
                 column.identity.is_some() || old.owned_by.is_some_and(|(owner, _)| owner == source.id);
-            let shared =
-                self.sequences.get(&old.id).or(now.sequences.get(&old.id).filter(|_| !is_own)).cloned();
-            let new = match shared {
-                Some(shared) => shared,
-                None => {
-                    // The sequence may have been restarted since a time in the past.
-                    let copy = match self.statement.time {
-                        Some(_) => Sequence::clone(old),
-                        None => ctx.txn.at_current_position(old).await,
-                    };
-                    let is_used = |name: &str| {
-                        is_taken(&now, table.schema, name)
-                            || self.sequences.values().any(|it| it.name == name)
-                    };
-                    let copy = Arc::new(Sequence {
-                        id: TableId(ctx.txn.new_oid()),
-                        schema: table.schema,
-                        name: choose(&table.name, &column.name, "seq", is_used),
-                        owner: table.owner,
-                        owned_by: Some((table.id, column.id)),
-                        ..copy
-                    });
-                    edits.push(CatalogEdit::PutSequence(now.id, copy.clone()));
-                    self.sequences.insert(old.id, copy.clone());
-                    copy
-                }
+            (is_own || !now.sequences.contains_key(&old.id)).then_some((old.clone(), column))
+        });
+        let owned = self.origin.sequences.values().filter_map(|old| {
+            let (_, id) = old.owned_by.filter(|(owner, _)| *owner == source.id)?;
+            Some((old.clone(), source.columns.iter().find(|it| it.id == id)?))
+        });
+        for (old, column) in needed.chain(owned).collect::<Vec<_>>() {
+            if self.sequences.contains_key(&old.id) {
+                continue;
+            }
+            // The sequence may have been restarted since a time in the past.
+            let copy = match self.statement.time {
+                Some(_) => Sequence::clone(&old),
+                None => ctx.txn.at_current_position(&old).await,
+            };
+            let is_used = |name: &str| {
+                is_taken(&now, table.schema, name) || self.sequences.values().any(|it| it.name == name)
+            };
+            let copy = Arc::new(Sequence {
+                id: TableId(ctx.txn.new_oid()),
+                schema: table.schema,
+                name: choose(&table.name, &column.name, "seq", is_used),
+                owner: table.owner,
+                owned_by: Some((table.id, column.id)),
+                ..copy
+            });
+            edits.push(CatalogEdit::PutSequence(now.id, copy.clone()));
+            self.sequences.insert(old.id, copy);
+        }
+        crate::ddl::redirect_sequences(ctx, table, &self.sequences);
+        for column in &mut table.columns {
+            let Some(new) = used(column).and_then(|id| self.sequences.get(&id).or(now.sequences.get(&id)))
+            else {
+                continue;
             };
             column.identity.iter_mut().for_each(|identity| identity.sequence = new.id);
             if let (Some(default), Some(schema)) = (&mut column.default, now.schemas.get(&new.schema)) {
