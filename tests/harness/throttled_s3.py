@@ -44,7 +44,7 @@ def round_trips(requests: list[Request]) -> int:
 
 
 class Bucket(http.server.ThreadingHTTPServer):
-    """Tests change `latency`, `bandwidth`, `page`, `is_append_only`, `ignores_conditions`, `refusal` and `loses_answer` while it runs."""
+    """Tests change `latency`, `bandwidth`, `page`, `is_append_only`, `ignores_conditions` and the refusals while it runs."""
 
     daemon_threads, request_queue_size = True, 256
 
@@ -56,6 +56,8 @@ class Bucket(http.server.ThreadingHTTPServer):
         self.ignores_conditions = False
         # Returns the status with which a kind of request for a key is refused, if it is.
         self.refusal: Callable[[str, str], int | None] = lambda _kind, _key: None
+        # All requests with this access key are refused.
+        self.refused_access_key: str | None = None
         # Returns whether a request that was carried out gets a closed connection in place of its answer.
         self.loses_answer: Callable[[], bool] = lambda: False
         # An object is the list of the files of its parts.
@@ -128,7 +130,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
         bucket.carry(len(body))
         time.sleep(bucket.latency)
         changes = kind == "DELETE" or kind == "PUT" and key in bucket.objects
-        if refusal := (403 if bucket.is_append_only and changes else bucket.refusal(kind, key)):
+        is_locked_out = f"Credential={bucket.refused_access_key}/" in self.headers.get("Authorization", "")
+        if refusal := (403 if is_locked_out or bucket.is_append_only and changes else bucket.refusal(kind, key)):
             status, headers, answer = error(refusal, "AccessDenied" if refusal == 403 else "SlowDown")
         elif kind == "LIST":
             status, headers, answer = self.listing(query)

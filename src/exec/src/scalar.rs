@@ -60,14 +60,14 @@ pub enum Scalar {
 }
 
 impl Scalar {
-    fn of(array: &dyn Array) -> Option<Scalar> {
+    fn of(array: &dyn Array, row: usize) -> Option<Scalar> {
         Some(match array.data_type() {
-            _ if array.is_null(0) => Scalar::Null,
-            DataType::Boolean => Scalar::Bool(array.as_boolean().value(0)),
-            DataType::Int16 => Scalar::Int(array.as_primitive::<Int16Type>().value(0).into()),
-            DataType::Int32 => Scalar::Int(array.as_primitive::<Int32Type>().value(0).into()),
-            DataType::Int64 => Scalar::Int(array.as_primitive::<Int64Type>().value(0)),
-            DataType::Float64 => Scalar::Float(array.as_primitive::<Float64Type>().value(0)),
+            _ if array.is_null(row) => Scalar::Null,
+            DataType::Boolean => Scalar::Bool(array.as_boolean().value(row)),
+            DataType::Int16 => Scalar::Int(array.as_primitive::<Int16Type>().value(row).into()),
+            DataType::Int32 => Scalar::Int(array.as_primitive::<Int32Type>().value(row).into()),
+            DataType::Int64 => Scalar::Int(array.as_primitive::<Int64Type>().value(row)),
+            DataType::Float64 => Scalar::Float(array.as_primitive::<Float64Type>().value(row)),
             _ => return None,
         })
     }
@@ -133,12 +133,24 @@ pub enum Input<'a> {
     Text(&'a str),
     /// A value of any type, as an array of one row.
     Array(&'a Arc<SqlType>, &'a ArrayRef),
+    /// A value of any type, as a row of an array.
+    Item(&'a SqlType, &'a ArrayRef, usize),
 }
 
 /// The variables that an expression reads.
 pub trait Inputs {
     /// The value of a variable, or `None` if it has none yet.
     fn get(&self, variable: usize) -> Option<Input<'_>>;
+
+    /// The number of items, if the variable holds an array of one dimension.
+    fn length(&self, _variable: usize) -> Option<usize> {
+        None
+    }
+
+    /// The item of such an array at a position before its end.
+    fn item(&self, _variable: usize, _at: usize) -> Option<Input<'_>> {
+        None
+    }
 }
 
 /// An expression over variables. It checks the types of the variables that it reads, and depends on nothing else.
@@ -157,6 +169,10 @@ enum Node {
     Variable(usize),
     /// The field at a position of a record variable that has this type.
     Field(usize, Arc<SqlType>, usize),
+    /// The item of an array variable at a subscript.
+    Item(usize, Box<Native>),
+    /// The number of items of an array variable, and the result for an empty one.
+    Length(usize, Scalar),
     Cast(Box<Native>),
     /// An operator that gives NULL for a NULL operand.
     Strict(Operator, Box<[Native; 2]>),
@@ -170,17 +186,35 @@ enum Node {
 }
 
 impl Native {
-    /// The array of a variable or a field that has no native content.
-    fn array<'a>(&self, inputs: &'a dyn Inputs) -> Option<&'a ArrayRef> {
-        let (Node::Variable(slot) | Node::Field(slot, ..)) = &self.node else { return None };
-        let Input::Array(own, array) = inputs.get(*slot)? else { return None };
+    /// The value of a variable or an item, or the record of a field.
+    fn input<'a>(&self, inputs: &'a dyn Inputs) -> Option<Input<'a>> {
         match &self.node {
-            Node::Field(_, ty, at) => ((Arc::ptr_eq(own, ty) || own == ty) && array.is_valid(0))
-                .then(|| array.as_struct().column(*at)),
-            _ => match (Kind::of(own)?, self.kind) {
-                (Kind::Numeric(_), Kind::Numeric(None)) => Some(array),
-                (own, wanted) => (own == wanted).then_some(array),
-            },
+            Node::Variable(slot) | Node::Field(slot, ..) => inputs.get(*slot),
+            Node::Item(slot, subscript) => {
+                let (subscript, length) = (subscript.integer(inputs)?, inputs.length(*slot)?);
+                match usize::try_from(i32::try_from(subscript).ok()?) {
+                    Ok(subscript @ 1..) if subscript <= length => inputs.item(*slot, subscript - 1),
+                    _ => Some(Input::Scalar(self.kind, Scalar::Null)),
+                }
+            }
+            _ => None,
+        }
+    }
+
+    /// The Arrow array and the row that have the value, if an input has no native content.
+    fn row<'a>(&self, input: Input<'a>) -> Option<(&'a ArrayRef, usize)> {
+        let (own, array, row) = match (&self.node, input) {
+            (Node::Field(_, ty, at), Input::Array(own, array)) => {
+                return ((Arc::ptr_eq(own, ty) || own == ty) && array.is_valid(0))
+                    .then(|| (array.as_struct().column(*at), 0));
+            }
+            (_, Input::Array(own, array)) => (&**own, array, 0),
+            (_, Input::Item(own, array, row)) => (own, array, row),
+            _ => return None,
+        };
+        match (Kind::of(own)?, self.kind) {
+            (Kind::Numeric(_), Kind::Numeric(None)) => Some((array, row)),
+            (own, wanted) => (own == wanted).then_some((array, row)),
         }
     }
 
@@ -188,11 +222,15 @@ impl Native {
     pub fn evaluate(&self, inputs: &dyn Inputs) -> Option<Scalar> {
         match &self.node {
             Node::Constant(value) => Some(*value),
-            Node::Variable(slot) => match inputs.get(*slot)? {
+            Node::Variable(_) | Node::Item(..) => match self.input(inputs)? {
                 Input::Scalar(kind, value) if kind == self.kind => Some(value),
-                _ => Scalar::of(self.array(inputs)?),
+                input => self.row(input).and_then(|(array, row)| Scalar::of(array, row)),
             },
-            Node::Field(..) => Scalar::of(self.array(inputs)?)?.cast(self.kind),
+            Node::Field(..) => Scalar::of(self.row(self.input(inputs)?)?.0, 0)?.cast(self.kind),
+            Node::Length(slot, empty) => match inputs.length(*slot)? {
+                0 => Some(*empty),
+                length => Scalar::Int(length.try_into().ok()?).cast(self.kind),
+            },
             Node::Number(_) | Node::Text(_) | Node::Call(Call::Text(_), _) => None,
             Node::Call(Call::Scalar(call), arguments) => call(arguments, inputs)?.cast(self.kind),
             Node::CompareTexts(operator, both) => {

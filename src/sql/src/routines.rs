@@ -5,6 +5,8 @@
 //! | `frame.rs` | The variables of a running call, and its result |
 //! | `control.rs` | Blocks, handlers, conditions and loops |
 //! | `sql.rs` | The SQL statements and expressions of a body, and their cached plans |
+//! | `dynamic.rs` | EXECUTE |
+//! | `items.rs` | Array variables that are changed item by item |
 //! | `cell.rs` | The contents of variables, in the form that the scalar evaluator reads |
 //! | `cursors.rs` | OPEN, FETCH, MOVE and CLOSE |
 //! | `messages.rs` | RAISE, ASSERT and GET DIAGNOSTICS |
@@ -15,7 +17,9 @@
 mod cell;
 mod control;
 mod cursors;
+mod dynamic;
 mod frame;
+mod items;
 mod messages;
 mod results;
 mod sql;

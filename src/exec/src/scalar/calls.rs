@@ -2,11 +2,15 @@
 
 use super::{Inputs, Kind, Native, Scalar};
 
-/// The names by which SQL calls the functions of this file, and the conditional expressions that look like functions.
+/// The names by which SQL calls the functions of this file, those over arrays that have native forms, and the conditional expressions that look like functions.
 pub const NATIVE_FUNCTIONS: &[&str] = &[
     "abs",
+    "array_append",
+    "array_length",
+    "array_upper",
     "ascii",
     "btrim",
+    "cardinality",
     "ceil",
     "char_length",
     "character_length",

@@ -32,7 +32,7 @@ impl Native {
             Expr::Literal(value, _) => match (kind, value.to_array().ok()?) {
                 (Kind::Numeric(_), array) => Node::Number(Numerics::new(&array).ok()?.get(0)?),
                 (Kind::Text, _) => Node::Text(value.try_as_str()??.to_owned()),
-                (_, array) => Node::Constant(Scalar::of(&array)?),
+                (_, array) => Node::Constant(Scalar::of(&array, 0)?),
             },
             Expr::Placeholder(it) => match variable(&it.id)? {
                 Variable::Whole(slot) => Node::Variable(slot),
@@ -77,6 +77,19 @@ impl Native {
                         _ => it,
                     };
                     Node::Strict(arithmetic(operator)?, Box::new([of(left)?, of(right)?].map(widened)))
+                }
+                [Expr::Placeholder(array), rest @ ..]
+                    if let "array_subscript" | "array_length" | "array_upper" | "cardinality" =
+                        call.func.name() =>
+                {
+                    let Variable::Whole(slot) = variable(&array.id)? else { return None };
+                    let is_one = |it: Native| matches!(it.node, Node::Constant(Scalar::Int(1)));
+                    match (call.func.name(), rest) {
+                        ("array_subscript", [subscript]) => Node::Item(slot, Box::new(of(subscript)?)),
+                        ("cardinality", []) => Node::Length(slot, Scalar::Int(0)),
+                        (_, [dimension]) if is_one(of(dimension)?) => Node::Length(slot, Scalar::Null),
+                        _ => return None,
+                    }
                 }
                 arguments => {
                     let arguments: Vec<Native> = arguments.iter().map(of).collect::<Option<_>>()?;

@@ -62,7 +62,7 @@ fn integer(expr: &Expression, row: &RecordBatch) -> Option<Native> {
         let column = row.columns().get(column.index())?;
         return Some(Native {
             kind: kind_of(column.data_type())?,
-            node: Node::Constant(Scalar::of(column)?),
+            node: Node::Constant(Scalar::of(column, 0)?),
         });
     } else if let Some(literal) = expr.downcast_ref::<Literal>() {
         return constant(literal.value());

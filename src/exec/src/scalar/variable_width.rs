@@ -1,7 +1,7 @@
 //! Evaluates native expressions of the types `text` and `numeric`. NULL and long values take the general path, which counts their memory.
 
 use super::{Call, Input, Inputs, Kind, Native, Node};
-use arrow::array::AsArray;
+use arrow::array::{Array, AsArray};
 use datafusion::logical_expr::Operator;
 use quiver_base::numeric::{Numeric, Numerics, RESULT_SCALE_MAX};
 use std::borrow::Cow;
@@ -18,13 +18,18 @@ impl Native {
             }
             _ if self.kind != Kind::Text => self.number(inputs)?.to_string().into(),
             Node::Text(text) => text.into(),
-            Node::Variable(slot) if let Some(Input::Text(text)) = inputs.get(*slot) => text.into(),
             Node::Call(Call::Text(call), arguments) => call(arguments, inputs)?.into(),
             Node::Cast(value) => value.text(inputs)?,
             Node::Strict(Operator::StringConcat, both) => {
                 [both[0].text(inputs)?, both[1].text(inputs)?].concat().into()
             }
-            _ => self.array(inputs)?.as_string_opt::<i32>()?.iter().next()??.into(),
+            _ => match self.input(inputs)? {
+                Input::Text(text) if !matches!(self.node, Node::Field(..)) => text.into(),
+                input => {
+                    let (array, row) = self.row(input).filter(|(array, row)| array.is_valid(*row))?;
+                    array.as_string_opt::<i32>()?.value(row).into()
+                }
+            },
         };
         (text.len() <= TEXT_BYTES_MAX).then_some(text)
     }
@@ -36,7 +41,6 @@ impl Native {
         };
         let number = match &self.node {
             Node::Number(number) => number.clone(),
-            Node::Variable(slot) if let Some(Input::Number(number)) = inputs.get(*slot) => number.clone(),
             Node::Cast(value) => match modifier {
                 Some((precision, scale)) => value.number(inputs)?.constrained(precision, scale).ok()?,
                 None => value.number(inputs)?,
@@ -52,7 +56,10 @@ impl Native {
                     _ => return None,
                 }
             }
-            _ => Numerics::new(self.array(inputs)?).ok()?.get(0)?,
+            _ => match self.input(inputs)? {
+                Input::Number(number) if !matches!(self.node, Node::Field(..)) => number.clone(),
+                input => self.row(input).and_then(|(array, row)| Numerics::new(array).ok()?.get(row))?,
+            },
         };
         matches!(number, Numeric::Small(_, ..=RESULT_SCALE_MAX)).then_some(number)
     }

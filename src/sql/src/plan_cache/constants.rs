@@ -3,6 +3,7 @@
 //! usual way.
 
 mod clauses;
+mod sharing;
 mod tentative;
 
 use clauses::{Clause, Clauses};
@@ -150,16 +151,6 @@ impl<'a> Lifted<'a> {
         let byte: usize = before.map(char::len_utf8).sum();
         let (own, theirs) = self.ends.iter().rfind(|(end, _)| *end <= byte).unwrap_or(&(0, 0));
         original.char_indices().take_while(|(at, _)| *at < theirs + (byte - own)).count() as u32 + 1
-    }
-
-    /// Whether a quoted value of a column is among the constants.
-    pub(crate) fn has_stored_text(&self) -> bool {
-        self.constants.iter().any(|constant| matches!(constant, Constant::Value(_)))
-    }
-
-    /// Whether a constant stands at two places, so that it may be of two types.
-    pub(crate) fn is_shared(&self) -> bool {
-        self.places.len() > self.constants.len()
     }
 }
 

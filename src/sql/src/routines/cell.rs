@@ -1,9 +1,12 @@
 //! The contents of PL/pgSQL's variables. Values of simple types are kept in the form that the scalar evaluator reads.
 
+use super::items::Items;
 use super::value::Value;
-use arrow::array::{ArrayRef, BooleanArray, Float64Array, Int16Array, Int32Array, Int64Array};
-use quiver_base::SqlType;
+use arrow::array::{
+    Array, ArrayRef, AsArray, BooleanArray, Float64Array, Int16Array, Int32Array, Int64Array, StringArray,
+};
 use quiver_base::numeric::{Numeric, NumericBuilder};
+use quiver_base::{SqlType, array_bytes};
 use quiver_exec::scalar::{Input, Inputs, Kind, Native, Scalar};
 use std::sync::{Arc, LazyLock};
 
@@ -18,6 +21,8 @@ pub(super) enum Cell {
     /// A number within the range of its type.
     Numeric(Arc<SqlType>, Numeric),
     Text(String),
+    /// An array that is being changed item by item.
+    Items(Box<Items>),
 }
 
 impl Cell {
@@ -43,13 +48,56 @@ impl Cell {
             Cell::Native(kind, _) => Some(type_of(*kind)),
             Cell::Numeric(ty, _) => Some(ty),
             Cell::Text(_) => Some(type_of(Kind::Text)),
+            Cell::Items(items) => Some(&items.ty),
         }
+    }
+
+    /// The value as the scalar evaluator reads it. An array that is being changed is read only by its items.
+    pub(super) fn input(&self) -> Option<Input<'_>> {
+        Some(match self {
+            Cell::Unassigned | Cell::Items(_) => return None,
+            Cell::Array(value) => Input::Array(&value.ty, &value.array),
+            Cell::Native(kind, value) => Input::Scalar(*kind, *value),
+            Cell::Numeric(_, number) => Input::Number(number),
+            Cell::Text(text) => Input::Text(text),
+        })
+    }
+
+    /// The memory of an item of an array.
+    pub(super) fn bytes(&self) -> usize {
+        /// What an Arrow array needs besides its values.
+        const ARRAY_BYTES: usize = 256;
+        size_of::<Cell>()
+            + match self {
+                Cell::Array(value) => ARRAY_BYTES + array_bytes(&value.array),
+                Cell::Text(text) => text.len(),
+                _ => 0,
+            }
+    }
+
+    /// Cells as one array, if they are all native values of a common kind and none is NULL.
+    pub(super) fn natives<'c>(kind: Kind, cells: impl Iterator<Item = &'c Cell>) -> Option<ArrayRef> {
+        let scalar = |cell: &Cell| if let Cell::Native(_, it) = cell { Some(*it) } else { None };
+        let integer = |cell| if let Scalar::Int(it) = scalar(cell)? { Some(it) } else { None };
+        let float = |cell| if let Scalar::Float(it) = scalar(cell)? { Some(it) } else { None };
+        let text = |cell: &'c Cell| if let Cell::Text(it) = cell { Some(it.as_str()) } else { None };
+        Some(match kind {
+            Kind::Int4 => {
+                let values = cells.map(|it| integer(it)?.try_into().ok());
+                Arc::new(Int32Array::from(values.collect::<Option<Vec<i32>>>()?))
+            }
+            Kind::Int8 => Arc::new(Int64Array::from(cells.map(integer).collect::<Option<Vec<_>>>()?)),
+            Kind::Float8 => Arc::new(Float64Array::from(cells.map(float).collect::<Option<Vec<_>>>()?)),
+            Kind::Text => Arc::new(StringArray::from(cells.map(text).collect::<Option<Vec<_>>>()?)),
+            _ => return None,
+        })
     }
 
     pub(super) fn value(&self) -> Option<Value> {
         let (kind, scalar) = match self {
             Cell::Unassigned => return None,
             Cell::Array(value) => return Some(value.clone()),
+            Cell::Items(items) => return items.value().cloned(),
             Cell::Native(kind, scalar) => (*kind, *scalar),
             Cell::Text(text) => return Some(Value::text(Some(text))),
             Cell::Numeric(ty, number) => {
@@ -75,13 +123,28 @@ pub(super) struct Cells<'a>(pub(super) &'a [Cell]);
 
 impl Inputs for Cells<'_> {
     fn get(&self, slot: usize) -> Option<Input<'_>> {
-        Some(match &self.0[slot] {
-            Cell::Unassigned => return None,
-            Cell::Array(value) => Input::Array(&value.ty, &value.array),
-            Cell::Native(kind, value) => Input::Scalar(*kind, *value),
-            Cell::Numeric(_, number) => Input::Number(number),
-            Cell::Text(text) => Input::Text(text),
-        })
+        self.0[slot].input()
+    }
+
+    fn length(&self, slot: usize) -> Option<usize> {
+        match &self.0[slot] {
+            Cell::Items(items) => Some(items.len()),
+            Cell::Array(Value { ty, array }) if matches!(&**ty, SqlType::Array(item) if !item.is_array()) => {
+                array.as_list_opt::<i32>().filter(|it| it.is_valid(0)).map(|it| it.value_length(0) as usize)
+            }
+            _ => None,
+        }
+    }
+
+    fn item(&self, slot: usize, at: usize) -> Option<Input<'_>> {
+        match &self.0[slot] {
+            Cell::Items(items) => items.get(at),
+            Cell::Array(Value { ty, array }) if let SqlType::Array(item) = &**ty => {
+                let list = array.as_list_opt::<i32>()?;
+                Some(Input::Item(item, list.values(), list.value_offsets()[0] as usize + at))
+            }
+            _ => None,
+        }
     }
 }
 

@@ -123,6 +123,9 @@ impl<'a> Frame<'a> {
             Action::Assign { target: Target { slot, field: None }, subscript: None, value } => {
                 self.assign_native(*slot, *value).map(|()| Flow::Next)
             }
+            Action::Assign { target: Target { slot, field: None }, subscript: Some((at, _)), value } => {
+                self.assign_item_natively(*slot, *at, *value).map(|()| Flow::Next)
+            }
             Action::Exit { continues, label, condition } => Some(match self.holds_natively(*condition)? {
                 true => Flow::Exit { continues: *continues, label: label.as_deref() },
                 false => Flow::Next,
@@ -154,12 +157,25 @@ impl<'a> Frame<'a> {
         match action {
             Action::Block(block) => return self.block(block).await,
             Action::Assign { target, subscript, value } => {
+                let variable = target.field.is_none().then_some(target.slot);
+                let is_array = |frame: &Self| match variable.and_then(|slot| frame.values[slot].ty()) {
+                    Some(ty) => Ok(ty.is_array()),
+                    None => frame.read(target).map(|it| it.ty.is_array()),
+                };
                 let value = match subscript {
+                    None if let Some(slot) = variable
+                        && self.append(slot, *value).await? =>
+                    {
+                        return Ok(Flow::Next);
+                    }
                     None => self.value(*value).await?,
                     // Loops fill arrays item by item, so this form needs no plan.
-                    Some((at, _)) if self.read(target)?.ty.is_array() => {
+                    Some((at, _)) if is_array(self)? => {
                         let value = self.value(*value).await?;
                         let at = self.integer(*at, "array subscript in assignment").await?;
+                        if variable.map_or(Ok(false), |slot| self.assign_item(slot, at, &value))? {
+                            return Ok(Flow::Next);
+                        }
                         self.read(target)?.with_item(at, &value, &self.ctx)?
                     }
                     Some((_, whole)) => self.value(*whole).await?,

@@ -2,6 +2,7 @@
 
 use super::cell::{Cell, Cells};
 use super::control::Flow;
+use super::dynamic::KeptStatements;
 use super::results::Results;
 use super::sql::{Prepared, ResultRows};
 use super::value::{Value, fields_of, mismatch};
@@ -21,7 +22,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 /// A smaller value of a variable is not counted against the memory limit.
-const UNCOUNTED_BYTES: usize = TEXT_BYTES_MAX;
+pub(super) const UNCOUNTED_BYTES: usize = TEXT_BYTES_MAX;
 
 /// The type of a variable or a result, with its constraints.
 #[derive(Clone)]
@@ -57,6 +58,9 @@ pub(super) struct Compiled {
     pub statements: Vec<Option<Arc<Prepared>>>,
     /// The native form of each of these that has one.
     pub natives: Vec<Option<Native>>,
+    /// For each that appends one item to a variable, the variable and the native form of the item.
+    pub appended_items: Vec<Option<(Slot, Native)>>,
+    pub executed: KeptStatements,
     /// The Arrow type of what a call gives.
     pub value_type: DataType,
     /// The type of each variable, once its declaration has run. A `record` has none, and takes the type of each value.
@@ -98,6 +102,8 @@ impl Compiled {
             result,
             row_type: Arc::new(SqlType::Record(Box::new(callee.row_type()))),
             natives: vec![None; program.fragments.len()],
+            appended_items: vec![None; program.fragments.len()],
+            executed: KeptStatements::default(),
         })
     }
 
@@ -129,11 +135,10 @@ pub(super) struct Frame<'a> {
     pub turns: u8,
     /// Whether a loop over the rows of a statement that writes is running.
     pub is_in_writing_loop: bool,
-    /// The last statement of EXECUTE in a built-in routine, with its text.
-    pub last_executed: Option<(String, Arc<Prepared>)>,
     /// The results of this call and of the earlier ones of its batch.
     results: &'a mut Results,
-    memory: BTreeMap<Slot, Reservation>,
+    /// The memory of the large variables.
+    pub memory: BTreeMap<Slot, Reservation>,
 }
 
 impl<'a> Frame<'a> {
@@ -161,7 +166,6 @@ impl<'a> Frame<'a> {
             error: None,
             turns: 0,
             is_in_writing_loop: false,
-            last_executed: None,
             memory: BTreeMap::new(),
         }
     }
@@ -311,10 +315,16 @@ impl<'a> Frame<'a> {
         self.compiled.natives[at].as_ref()?.evaluate(&Cells(&self.values))?.cast(kind)
     }
 
+    /// The type of a variable, unless it is a `record` or has constraints to check.
+    pub(super) fn unconstrained_type(&self, slot: Slot) -> Option<&Arc<SqlType>> {
+        self.compiled.declared[slot].as_ref().filter(|it| it.domain.is_none()).map(|it| &it.null.ty)
+    }
+
     /// Runs an assignment natively. `None` if that is not possible, and nothing has changed.
     pub(super) fn assign_native(&mut self, slot: Slot, Sql(at): Sql) -> Option<()> {
-        let declared = self.compiled.declared[slot].as_ref().filter(|it| it.domain.is_none())?;
-        let kind = Kind::of(&declared.null.ty)?;
+        let Some(kind) = Kind::of(self.unconstrained_type(slot)?) else {
+            return self.append_natively(slot, Sql(at));
+        };
         let value = Cell::computed(self.compiled.natives[at].as_ref()?, &self.values, kind)?;
         match value {
             Cell::Native(_, Scalar::Null) if self.program.not_null.contains(&slot) => return None,

@@ -2,10 +2,9 @@
 //! the way of a prepared statement, including its privileges and policies.
 
 use super::cell::Cell;
-use super::control::null_not_allowed;
 use super::frame::Frame;
+use super::items::Append;
 use super::value::{Value, detached, fields_of, scalar};
-use crate::nested_execute::executed_statement;
 use crate::outcome::Outcome;
 use crate::statement::{self, Analyzed, without_hidden_values, writing_command};
 use arrow::array::ArrayRef;
@@ -17,37 +16,67 @@ use futures::StreamExt;
 use futures::future::BoxFuture;
 use quiver_analyzer::bind::literal;
 use quiver_analyzer::bind::param_index;
-use quiver_analyzer::context::{
-    CallKind, CursorPlace, TransactionControl, VariableUse, Variables, transition_variable,
-};
+use quiver_analyzer::context::{CallKind, CursorPlace, VariableUse, Variables};
 use quiver_base::RowStore;
 use quiver_base::{Error, RecordType, Result, SqlState, SqlType};
-use quiver_catalog::{Database, Language, Routine};
+use quiver_catalog::Database;
 use quiver_exec::scalar::{Kind, NATIVE_FUNCTIONS, Native, Variable};
 use quiver_exec::{CursorRows, Rows};
 use quiver_parser::ddl::Ddl;
-use quiver_parser::plpgsql::{self, Query, Slot, Sql, Target};
+use quiver_parser::plpgsql::{Query, Slot, Sql, Target};
 use quiver_parser::session_command::SessionCommand;
 use quiver_parser::{Parsed, Statement, folded, idents, parse};
 use quiver_pg_catalog::built_in_routines;
 use quiver_settings::SetScope;
-use quiver_types::{from_datafusion, without_modifier};
+use quiver_types::from_datafusion;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
 /// An analysed statement.
 pub(super) struct Prepared {
-    analyzed: Analyzed,
+    pub analyzed: Analyzed,
     variables: Option<Arc<Variables>>,
     used: Vec<VariableUse>,
     /// The variable, if the statement is an expression that consists of nothing else, as in `RETURN NEW`.
     only_variable: Option<Slot>,
+    /// Set if the statement is an expression that appends to a variable.
+    pub append: Option<Append>,
     /// The type of the statement's rows, and that of their first column.
     pub row_type: Arc<SqlType>,
     first_type: Arc<SqlType>,
 }
 
 impl Prepared {
+    pub(super) fn new(analyzed: Analyzed, variables: Option<Arc<Variables>>) -> Arc<Prepared> {
+        let used = variables.as_ref().map(|it| it.used.lock().clone()).unwrap_or_default();
+        let columns = analyzed.columns.iter().flat_map(|it| CursorPlace::visible_columns(it));
+        let fields: Vec<_> =
+            columns.map(|it| (it.name().clone(), SqlType::of_field(it).unwrap_or(SqlType::Text))).collect();
+        let first_type = Arc::new(fields.first().map_or(SqlType::Text, |(_, ty)| ty.clone()));
+        let is_name = |it: &ast::Expr| match it {
+            ast::Expr::Identifier(_) => ControlFlow::Continue(()),
+            _ => ControlFlow::Break(()),
+        };
+        let only_variable = match (used.as_slice(), &analyzed.parsed.statement) {
+            ([VariableUse { slot, field: None }], Statement::Plannable(tree))
+                if ast::visit_expressions(tree, is_name).is_continue() =>
+            {
+                matches!(analyzed.only_expression().map(Expr::unalias), Some(Expr::Placeholder(_)))
+                    .then_some(*slot)
+            }
+            _ => None,
+        };
+        Arc::new(Prepared {
+            only_variable,
+            append: Append::of(&analyzed, &used),
+            analyzed,
+            variables,
+            used,
+            row_type: Arc::new(SqlType::Record(Box::new(RecordType { oid: None, fields }))),
+            first_type,
+        })
+    }
+
     fn tree(&self) -> Option<&ast::Statement> {
         match &self.analyzed.parsed.statement {
             Statement::Plannable(tree) => Some(tree),
@@ -57,7 +86,7 @@ impl Prepared {
 
     /// The native form is kept without further checks, so the expression may name only functions that always mean the same. Any
     /// other one may have been inlined or folded into a constant, and can be replaced or revoked.
-    fn native(&self, cells: &[Cell], database: &Database) -> Option<Native> {
+    fn native(&self, value: &Expr, cells: &[Cell], database: &Database) -> Option<Native> {
         let is_fixed = |name: String| {
             NATIVE_FUNCTIONS.contains(&name.as_str()) && database.routines.named(&name).next().is_none()
         };
@@ -69,14 +98,13 @@ impl Prepared {
             }
             _ => ControlFlow::Continue(()),
         });
-        let value = self.analyzed.only_expression().filter(|_| call.is_continue())?;
         let variable = |name: &str| match *self.used.get(param_index(name)?)? {
             VariableUse { slot, field: None } => Some(Variable::Whole(slot)),
             VariableUse { slot, field: Some(at) } => {
                 Some(Variable::Field(slot, cells[slot].ty()?.clone(), at))
             }
         };
-        Native::of(&value, &variable).filter(|it| Some(it.kind) == Kind::of(&self.first_type))
+        Native::of(value, &variable).filter(|_| call.is_continue())
     }
 
     /// The query with a LIMIT, if it has none and would otherwise lock rows, or call a volatile function for rows, that are then discarded.
@@ -89,15 +117,6 @@ impl Prepared {
             return None;
         }
         parse(&format!("{} LIMIT {rows}", self.analyzed.parsed.sql)).ok()?.pop()
-    }
-
-    fn require_parameters(&self, given: usize) -> Result<()> {
-        match self.analyzed.params.len() {
-            used if used > given => {
-                Err(Error::new(SqlState::UNDEFINED_PARAMETER, format!("there is no parameter ${used}")))
-            }
-            _ => Ok(()),
-        }
     }
 
     fn is_query(&self) -> bool {
@@ -121,7 +140,7 @@ pub(super) enum Wanted {
 }
 
 impl Wanted {
-    fn marked(self, parsed: Parsed) -> Arc<Parsed> {
+    pub(super) fn marked(self, parsed: Parsed) -> Arc<Parsed> {
         Arc::new(if self == Wanted::AsCursor { parsed.with_row_places() } else { parsed })
     }
 }
@@ -182,7 +201,7 @@ fn syntax_error(message: impl Into<String>) -> Error {
 
 impl Frame<'_> {
     /// Takes the snapshot of a statement. A function that is not volatile keeps that of its caller.
-    async fn begin_statement(&mut self) -> Result<()> {
+    pub(super) async fn begin_statement(&mut self) -> Result<()> {
         self.ctx.txn.set_lock_timeout(self.ctx.settings.timeout("lock_timeout"));
         if self.callee.routine.is_volatile() { Box::pin(self.ctx.begin_statement()).await } else { Ok(()) }
     }
@@ -210,7 +229,12 @@ impl Frame<'_> {
         if let Some(limited) = self.program.fragments[at].rows_max.and_then(|rows| prepared.limited(rows)) {
             prepared = Box::pin(self.analyze(Arc::new(limited), variables, &[])).await?;
         }
-        self.compiled.natives[at] = prepared.native(&self.values, &self.ctx.txn.database());
+        let native = |value: &Expr| prepared.native(value, &self.values, &self.ctx.txn.database());
+        self.compiled.natives[at] = (prepared.analyzed.only_expression().as_ref())
+            .and_then(native)
+            .filter(|it| Some(it.kind) == Kind::of(&prepared.first_type));
+        self.compiled.appended_items[at] =
+            prepared.append.as_ref().and_then(|it| Some((it.slot, native(it.item.as_ref()?)?)));
         self.compiled.statements[at] = Some(prepared.clone());
         Ok(prepared)
     }
@@ -244,7 +268,7 @@ impl Frame<'_> {
         })))
     }
 
-    async fn analyze(
+    pub(super) async fn analyze(
         &mut self,
         parsed: Arc<Parsed>,
         variables: Option<Arc<Variables>>,
@@ -253,32 +277,7 @@ impl Frame<'_> {
         self.ctx.variables = variables;
         let analyzed = statement::analyze(&mut self.ctx, parsed, declared).await;
         let (variables, analyzed) = (self.ctx.variables.take(), analyzed?);
-        let used = variables.as_ref().map(|it| it.used.lock().clone()).unwrap_or_default();
-        let columns = analyzed.columns.iter().flat_map(|it| CursorPlace::visible_columns(it));
-        let fields: Vec<_> =
-            columns.map(|it| (it.name().clone(), SqlType::of_field(it).unwrap_or(SqlType::Text))).collect();
-        let first_type = Arc::new(fields.first().map_or(SqlType::Text, |(_, ty)| ty.clone()));
-        let is_name = |it: &ast::Expr| match it {
-            ast::Expr::Identifier(_) => ControlFlow::Continue(()),
-            _ => ControlFlow::Break(()),
-        };
-        let only_variable = match (used.as_slice(), &analyzed.parsed.statement) {
-            ([VariableUse { slot, field: None }], Statement::Plannable(tree))
-                if ast::visit_expressions(tree, is_name).is_continue() =>
-            {
-                matches!(analyzed.only_expression().map(Expr::unalias), Some(Expr::Placeholder(_)))
-                    .then_some(*slot)
-            }
-            _ => None,
-        };
-        Ok(Arc::new(Prepared {
-            only_variable,
-            analyzed,
-            variables,
-            used,
-            row_type: Arc::new(SqlType::Record(Box::new(RecordType { oid: None, fields }))),
-            first_type,
-        }))
+        Ok(Prepared::new(analyzed, variables))
     }
 
     fn parameters(&self, prepared: &Prepared) -> Result<Vec<ArrayRef>> {
@@ -344,82 +343,7 @@ impl Frame<'_> {
         })
     }
 
-    /// The transition tables of a trigger, which are the only variables that EXECUTE sees.
-    fn transition_tables(&self) -> Result<Option<Arc<Variables>>> {
-        let all = self.program.variables.iter().zip(&self.values);
-        let tables = all.filter(|(name, _)| name.starts_with(&transition_variable("")));
-        let (names, values): (Vec<&str>, Vec<Value>) =
-            tables.filter_map(|(name, cell)| Some((name.as_str(), cell.value()?))).unzip();
-        if names.is_empty() && self.callee.scanned.is_empty() {
-            return Ok(None);
-        }
-        Ok(Some(Arc::new(Variables {
-            program: Arc::new(plpgsql::parse(
-                &Routine { language: Language::Sql, ..Routine::default() },
-                &names,
-            )?),
-            is_dynamic: true,
-            scope: names.len().checked_sub(1),
-            scanned: self.callee.scanned.clone(),
-            types: values.iter().map(|it| Some(it.ty.clone())).collect(),
-            values: Some(
-                values.iter().map(|it| Ok(literal(scalar(&it.array)?, &it.ty))).collect::<Result<_>>()?,
-            ),
-            ..Variables::default()
-        })))
-    }
-
-    /// EXECUTE.
-    async fn execute_text(&mut self, text: Sql, using: &[Sql], wanted: Wanted) -> Result<ResultRows> {
-        let text =
-            self.text(text).await?.ok_or_else(|| null_not_allowed("query string argument of EXECUTE"))?;
-        let _memory =
-            self.ctx.memory.try_reserve("the statement of EXECUTE", text.len() * statement::TEXT_COPIES)?;
-        quiver_parser::string_literals::check_backslash_quote(&text, self.ctx.settings)?;
-        let (mut params, mut types, mut last) = (Vec::new(), Vec::new(), None);
-        for sql in using {
-            let value = self.value(*sql).await?;
-            let ty = without_modifier(&value.ty);
-            params.push(value.cast(&ty, &self.ctx)?);
-            types.push(Some(ty));
-        }
-        if built_in_routines::contains(&self.callee.routine) {
-            let prepared = Box::pin(self.prepare_once(text, &types)).await?;
-            return self.execute(prepared, &params, wanted).await;
-        }
-        // A procedure that EXECUTE calls cannot end the transaction.
-        let _atomic = self.ctx.calls.control.as_ref().map(TransactionControl::subtransaction);
-        let tables = self.transition_tables()?;
-        for mut parsed in parse(&text)? {
-            if let Statement::Session(command) = &parsed.statement
-                && let SessionCommand::Execute { name, arguments } = &**command
-            {
-                parsed = executed_statement(&self.ctx, name, arguments)?;
-            }
-            self.begin_statement().await?;
-            let prepared = self.analyze(wanted.marked(parsed), tables.clone(), &types).await?;
-            prepared.require_parameters(params.len())?;
-            last = Some(self.execute(prepared, &params, wanted).await?);
-        }
-        last.ok_or_else(|| Error::internal("a query string without a statement"))
-    }
-
-    /// Analyses a statement of EXECUTE in a built-in routine, unless it repeats the previous one. `quiver.measure_recall` thus times
-    /// its searches without their planning. The text contains an argument of the call, which must not add statements or parameters.
-    async fn prepare_once(&mut self, text: String, types: &[Option<SqlType>]) -> Result<Arc<Prepared>> {
-        if let Some((_, prepared)) = self.last_executed.as_ref().filter(|(last, _)| *last == text) {
-            return Ok(prepared.clone());
-        }
-        let Ok([parsed]) = <[Parsed; 1]>::try_from(parse(&text)?) else {
-            return Err(syntax_error("cannot insert multiple commands into a prepared statement"));
-        };
-        let prepared = self.analyze(Arc::new(parsed), None, types).await?;
-        prepared.require_parameters(types.len())?;
-        self.last_executed = Some((text, prepared.clone()));
-        Ok(prepared)
-    }
-
-    async fn execute(
+    pub(super) async fn execute(
         &mut self,
         prepared: Arc<Prepared>,
         params: &[ArrayRef],

@@ -1,8 +1,7 @@
 //! The values that the interpreter works with, and the casts of PL/pgSQL's assignments.
 
-use crate::conform::list_of;
 use arrow::array::{
-    Array, ArrayRef, AsArray, RecordBatch, StringArray, StructArray, UInt32Array, new_null_array,
+    Array, ArrayRef, AsArray, ListArray, RecordBatch, StringArray, StructArray, UInt32Array, new_null_array,
 };
 use arrow::buffer::NullBuffer;
 use arrow::compute::{is_null, nullif, take};
@@ -13,9 +12,6 @@ use quiver_analyzer::context::StatementContext;
 use quiver_base::{ArrayPicks, Error, MultiArrays, Result, SqlState, SqlType};
 use quiver_types::{CastContext, cast_array, from_datafusion, is_text, only_value, to_text_array};
 use std::sync::Arc;
-
-/// The most items that an assignment to a subscript adds to an array.
-const GAP_MAX: usize = 1 << 16;
 
 /// Values of one type. A variable holds exactly one.
 #[derive(Clone, Debug)]
@@ -120,7 +116,7 @@ impl Value {
     }
 
     /// The items of an array of one dimension.
-    fn items(&self) -> Result<Value> {
+    pub(super) fn items(&self) -> Result<Value> {
         let SqlType::Array(item) = &*self.ty else {
             return Err(mismatch(format!("an array is required, not type {}", self.ty)));
         };
@@ -148,39 +144,6 @@ impl Value {
         let slices =
             MultiArrays::gather(arrays.values(), places.step_by(size).map(|first| Ok(Some(picks(first)))))?;
         Ok(Value::new(SqlType::MultiArray(Box::new(item.clone())), slices.into_array(item)?))
-    }
-
-    /// The array with another value at a subscript. NULLs fill the gap behind its end.
-    pub(super) fn with_item(
-        &self,
-        subscript: i32,
-        value: &Value,
-        ctx: &StatementContext<'_>,
-    ) -> Result<Value> {
-        if let SqlType::MultiArray(item) = &*self.ty {
-            let list = SqlType::Array(item.clone());
-            return Value::new(list.clone(), self.cast(&list, ctx)?).with_item(subscript, value, ctx);
-        }
-        let Value { ty, array } = self.items()?;
-        let Some(at) =
-            usize::try_from(i64::from(subscript) - 1).ok().filter(|at| *at == 0 || !array.is_empty())
-        else {
-            return Err(Error::unsupported("an array whose first subscript is not 1"));
-        };
-        let (before, after) = (at.min(array.len()), array.len().min(at + 1));
-        if at - before > GAP_MAX {
-            return Err(Error::new(
-                SqlState::PROGRAM_LIMIT_EXCEEDED,
-                format!("an assignment can extend an array by at most {GAP_MAX} items"),
-            ));
-        }
-        let parts = [
-            array.slice(0, before),
-            new_null_array(array.data_type(), at - before),
-            value.cast(&ty, ctx)?,
-            array.slice(after, array.len() - after),
-        ];
-        Ok(Value { ty: self.ty.clone(), array: list_of(&self.ty, &parts)? })
     }
 
     /// The values as another type: by an assignment cast if there is one, and otherwise by way of their text.
@@ -231,6 +194,8 @@ pub(super) fn detached(array: &ArrayRef) -> Result<ArrayRef> {
 
 /// A single value as a parameter of a plan.
 pub(super) fn scalar(array: &ArrayRef) -> Result<ScalarValue> {
-    if array.data_type().is_nested() { only_value(&detached(array)?) } else { only_value(array) }
-        .map_err(from_datafusion)
+    // A copy of a long array would make a loop over its items quadratic.
+    let is_whole = |list: &ListArray| list.value_length(0) as usize == list.values().len();
+    let is_shared = array.data_type().is_nested() && !array.as_list_opt().is_some_and(is_whole);
+    if is_shared { only_value(&detached(array)?) } else { only_value(array) }.map_err(from_datafusion)
 }

@@ -106,16 +106,14 @@ impl Session {
         conn: &mut Connection,
         lifted: &Lifted<'_>,
     ) -> Result<Option<Analyzed>> {
-        let key: (String, Vec<u64>) =
-            (lifted.text.clone(), lifted.constants.iter().map(|it| it.kind()).collect());
+        let key = lifted.key();
         if self.statements.known.lock().is_refused(&key) {
             return Ok(None);
         }
         if let Some(analyzed) = self.recall(conn, &key.0, &key.1).await? {
             return Ok(Some(analyzed));
         }
-        let declared: Vec<_> = lifted.constants.iter().map(|constant| constant.declared()).collect();
-        let analyzed = self.analyze_lifted(conn, lifted, &declared).await?;
+        let analyzed = self.analyze_lifted(conn, lifted).await?;
         match &analyzed {
             Some(analyzed) => self.remember(&key.0, &key.1, analyzed),
             None => self.statements.known.lock().refuse(key),
@@ -129,29 +127,17 @@ impl Session {
         &mut self,
         conn: &mut Connection,
         lifted: &Lifted<'_>,
-        declared: &[Option<SqlType>],
     ) -> Result<Option<Analyzed>> {
-        let Some(analyzed) = self.analyze_planned(conn, &lifted.text, declared).await? else {
+        let Some(analyzed) = self.analyze_planned(conn, &lifted.text, &lifted.declared()).await? else {
             return Ok(None);
         };
-        if lifted.is_shared() {
-            let declared: Vec<_> = lifted.places.iter().map(|place| declared[*place].clone()).collect();
+        if let Some(declared) = lifted.declared_apart() {
             let apart = self.analyze_planned(conn, &lifted.apart, &declared).await?;
-            let is_same = |(ty, place): (&SqlType, &usize)| analyzed.params.get(*place) == Some(ty);
-            if !apart.is_some_and(|apart| apart.params.iter().zip(&lifted.places).all(is_same)) {
+            if !apart.is_some_and(|apart| lifted.has_one_type_each(&analyzed, &apart)) {
                 return Ok(None);
             }
         }
-        if lifted.has_stored_text() && analyzed.writes_interval_fields()
-            || lifted.is_tentative && analyzed.calls_strict_set_function()
-        {
-            return Ok(None);
-        }
-        let mut places = analyzed.params.iter().zip(&lifted.constants);
-        // The name in `'t'::regclass` is looked up for each execution.
-        let fits =
-            places.all(|(ty, constant)| constant.is_like(ty) || shows_name(ty)) && analyzed.is_cacheable();
-        Ok(fits.then_some(analyzed))
+        Ok(lifted.is_served_by(&analyzed).then_some(analyzed))
     }
 }
 
