@@ -79,7 +79,7 @@ fn filtered(join: &Join, on: Expr) -> Result<LogicalPlan> {
 }
 
 /// An expression over a pair of rows as one over the inner row that refers to the outer one.
-fn referring(expr: Expr, outer: &LogicalPlan, inner: &LogicalPlan) -> Result<Expr> {
+pub(crate) fn referring(expr: Expr, outer: &LogicalPlan, inner: &LogicalPlan) -> Result<Expr> {
     let outer = outer.schema();
     let reference = |part: Expr| match &part {
         Expr::Column(column) if outer.has_column(column) && !inner.schema().has_column(column) => {

@@ -21,7 +21,7 @@ mod semi;
 mod values;
 
 pub(crate) use batched::{BatchedQuery, OuterRows};
-pub(crate) use join::{first_for_each, for_one_row, with_outer_row};
+pub(crate) use join::{first_for_each, for_one_row, referring, with_outer_row};
 pub(crate) use on_demand::SubqueriesOnDemand;
 pub(crate) use rule::{CorrelatedToJoins, FiltersBeforeSubqueries};
 

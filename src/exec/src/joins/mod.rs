@@ -14,6 +14,7 @@ pub(crate) mod index_join;
 pub(crate) mod merge_join;
 mod order;
 mod reduction;
+pub(crate) mod removal;
 pub(crate) mod sorts;
 
 use crate::plan_nodes::{Plan, Role, role};

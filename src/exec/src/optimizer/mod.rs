@@ -2,6 +2,7 @@
 //! directory.
 
 pub(crate) mod calls_after_top_k;
+pub(crate) mod collected_values;
 pub(crate) mod constant_row;
 pub(crate) mod interruptible;
 mod one_row_joins;

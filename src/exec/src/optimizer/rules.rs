@@ -12,12 +12,14 @@ use crate::index_plans::pages::PagesInRounds;
 use crate::joins::PlanJoins;
 use crate::joins::index_join::IndexJoins;
 use crate::joins::merge_join::ChooseMergeJoins;
+use crate::joins::removal::RemoveUnusedJoins;
 use crate::joins::sorts::SortsAboveJoins;
 use crate::logical_passes::distinct_counts::DistinctCounts;
 use crate::operators::append::UnionsInOrder;
 use crate::operators::cancel::Stops;
 use crate::operators::subqueries::SubqueryErrorsOnDemand;
 use crate::optimizer::calls_after_top_k::CallsAfterTopK;
+use crate::optimizer::collected_values::CollectedValuesAsParameters;
 use crate::optimizer::constant_row::ConstantsBesideRows;
 use crate::optimizer::top_k_pushdown::PushDownTopK;
 use crate::optimizer::volatile_after_sort::SortsBeforeVolatile;
@@ -121,6 +123,8 @@ pub(crate) fn logical(set: RuleSet) -> Vec<Logical> {
         (All, Arc::new(CommonSubexprEliminate::new())),
         (All, Arc::new(PlainWindowKeys)),
         (Basic, without_dependencies(Arc::new(OptimizeProjections::new()))),
+        (All, Arc::new(RemoveUnusedJoins)),
+        (All, Arc::new(CollectedValuesAsParameters)),
         // These three look for limits that have reached their sorts.
         (All, Arc::new(ConstantsBesideRows)),
         (All, Arc::new(PushDownTopK)),

@@ -10,16 +10,20 @@ use crate::scan::filter::passes;
 use crate::scan::parameterized::{Candidates, ENTRY_COST, ParameterizedScan, SEARCH_COST};
 use arrow::array::{Array, ArrayRef, BooleanArray, UInt32Array, new_null_array};
 use arrow::compute::{concat_batches, take};
-use arrow::datatypes::SchemaRef;
+use arrow::datatypes::{DataType, Schema, SchemaRef};
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
+use datafusion::common::metadata::FieldMetadata;
+use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{JoinSide, JoinType};
 use datafusion::error::Result;
+use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_expr::expressions::{Column, Literal};
 use datafusion::physical_expr_common::datum::compare_with_eq;
 use datafusion::physical_plan::ExecutionPlan;
-use datafusion::physical_plan::joins::utils::{ColumnIndex, build_join_schema};
+use datafusion::physical_plan::joins::utils::{ColumnIndex, JoinFilter, build_join_schema};
 use datafusion::physical_plan::projection::ProjectionExec;
 use quiver_base::RowId;
-use quiver_types::to_datafusion;
+use quiver_types::{only_value, to_datafusion};
 use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
 
@@ -27,6 +31,9 @@ use std::sync::Arc;
 const SLICE_ROWS: [usize; 2] = [32, 2_048];
 /// A slice ends early once its outer rows have this many candidates.
 const SLICE_ENTRIES_MAX: usize = 65_536;
+/// From this many candidates on, the array of an outer row is tested as a constant. A copy for each candidate would take quadratic time
+/// in `id = ANY (ids)`.
+const RUN_ROWS_MIN: usize = 64;
 /// The cost of setting up a hash join.
 const SETUP_COST: usize = 4_000;
 /// The loop may spend this share of its budget before it looks at how many outer rows there are.
@@ -242,10 +249,34 @@ impl Pairs {
             })
         };
         if let Some(filter) = join.filter.as_ref().filter(|_| !kept.is_empty()) {
-            let passes =
-                passes(filter.expression(), &pairs(filter.column_indices(), filter.schema(), &kept)?)?;
-            let mut passes = passes.iter();
-            kept.retain(|_| passes.next() == Some(Some(true)));
+            let (columns, outer_row) = (filter.column_indices(), |at: &u32| outer_rows.value(*at as usize));
+            let is_list = |it: &ColumnIndex| {
+                it.side == JoinSide::Left
+                    && matches!(slice.rows.column(it.index).data_type(), DataType::List(_))
+            };
+            let (mut passed, mut together) = (Vec::new(), Vec::new());
+            let mut test =
+                |condition: &Arc<dyn PhysicalExpr>, rows: &RecordBatch, candidates: &[u32]| -> Result<()> {
+                    let passes = passes(condition, rows)?;
+                    passed.extend(
+                        candidates.iter().zip(&passes).filter(|(_, it)| *it == Some(true)).map(|(at, _)| *at),
+                    );
+                    Ok(())
+                };
+            for run in kept.chunk_by(|a, b| outer_row(a) == outer_row(b)) {
+                if run.len() < RUN_ROWS_MIN || !columns.iter().any(is_list) {
+                    together.extend_from_slice(run);
+                    continue;
+                }
+                let (condition, rows) =
+                    for_outer_row(filter, (&slice.rows, outer_row(&run[0])), (&inner, run))?;
+                test(&condition, &rows, run)?;
+            }
+            if !together.is_empty() {
+                test(filter.expression(), &pairs(columns, filter.schema(), &together)?, &together)?;
+            }
+            passed.sort_unstable();
+            kept = passed;
         }
         kept.iter().for_each(|at| slice.is_matched[outer_rows.value(*at as usize) as usize] = true);
         match join.kind {
@@ -279,6 +310,32 @@ impl Pairs {
         };
         (!rows.is_empty()).then(|| batch(&self.schema, &self.pairing.columns, rows.len(), column)).transpose()
     }
+}
+
+/// A join's condition with the values of one outer row as constants, and its input for some inner rows.
+fn for_outer_row(
+    filter: &JoinFilter,
+    (outer, row): (&RecordBatch, u32),
+    (inner, rows): (&RecordBatch, &[u32]),
+) -> Result<(Arc<dyn PhysicalExpr>, RecordBatch)> {
+    let (columns, rows) = (filter.column_indices(), UInt32Array::from(rows.to_vec()));
+    let condition = filter.expression().clone().transform_up(|part| {
+        let Some(column) =
+            part.downcast_ref::<Column>().filter(|it| columns[it.index()].side == JoinSide::Left)
+        else {
+            return Ok(Transformed::no(part));
+        };
+        let value = only_value(&outer.column(columns[column.index()].index).slice(row as usize, 1))?;
+        let label = FieldMetadata::from(filter.schema().field(column.index()));
+        Ok(Transformed::yes(Arc::new(Literal::new_with_metadata(value, Some(label))) as _))
+    })?;
+    let fields = filter.schema().fields().iter().map(|it| it.as_ref().clone().with_nullable(true));
+    let schema = Arc::new(Schema::new(fields.collect::<Vec<_>>()));
+    let input = batch(&schema, columns, rows.len(), |column| match column.side {
+        JoinSide::Left => Ok(new_null_array(outer.column(column.index).data_type(), rows.len())),
+        _ => Ok(take(inner.column(column.index), &rows, None)?),
+    })?;
+    Ok((condition.data, input))
 }
 
 fn head(rows: &RecordBatch, count: usize) -> RecordBatch {
