@@ -18,6 +18,9 @@ const MAX_SUBQUERIES: usize = 16;
 /// The most tables and queries that one FROM or one chain of UNION may put together.
 const MAX_RELATIONS: usize = 1_100;
 
+/// The operands of OR that [`group_alternatives`] puts between two parentheses.
+const GROUP_OPERANDS: usize = 64;
+
 /// 54001.
 pub(super) fn too_deep() -> Error {
     Error::new(SqlState::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded")
@@ -52,6 +55,64 @@ pub(super) fn check(tokens: &[TokenWithSpan]) -> Result<()> {
         level = level.close(outer)?;
     }
     level.depth().map(drop)
+}
+
+/// Makes long chains of OR shallower by putting runs of their operands in parentheses. ORMs write such a chain to load rows by composite
+/// keys. No operator binds more weakly than OR, so what stands between two of them in one expression is an expression too.
+pub(super) fn group_alternatives(tokens: &mut Vec<TokenWithSpan>) -> &[TokenWithSpan] {
+    use Keyword::{CASE, END};
+    // For each open parenthesis or CASE, the positions of the ORs since the last group or the start of the expression.
+    let (mut chains, mut parentheses) = (vec![Vec::new()], Vec::new());
+    for (at, token) in tokens.iter().enumerate() {
+        let word = if let Token::Word(word) = &token.token { word.keyword } else { Keyword::NoKeyword };
+        match (&token.token, word) {
+            (Token::LParen | Token::LBracket, _) | (_, CASE) => chains.push(Vec::new()),
+            (Token::RParen | Token::RBracket, _) | (_, END) if chains.len() > 1 => drop(chains.pop()),
+            (token, _) => {
+                let Some(chain) = chains.last_mut() else { break };
+                if word == Keyword::OR {
+                    chain.push(at);
+                } else if matches!(token, Token::Comma | Token::SemiColon) || begins_clause(word) {
+                    chain.clear();
+                }
+                if chain.len() > GROUP_OPERANDS {
+                    parentheses.extend([(chain[0] + 1, Token::LParen), (at, Token::RParen)]);
+                    *chain = vec![at];
+                }
+            }
+        }
+    }
+    parentheses.sort_by_key(|(at, _)| *at);
+    let mut parentheses = parentheses.into_iter().peekable();
+    for (at, token) in std::mem::take(tokens).into_iter().enumerate() {
+        while let Some((_, parenthesis)) = parentheses.next_if(|(before, _)| *before == at) {
+            tokens.push(TokenWithSpan::new(parenthesis, token.span));
+        }
+        tokens.push(token);
+    }
+    tokens
+}
+
+/// Whether another expression may follow a word without a comma or a parenthesis between the two.
+fn begins_clause(word: Keyword) -> bool {
+    use Keyword as K;
+    [
+        K::SELECT,
+        K::WHERE,
+        K::BY,
+        K::HAVING,
+        K::QUALIFY,
+        K::LIMIT,
+        K::OFFSET,
+        K::FETCH,
+        K::RETURNING,
+        K::SET,
+        K::ON,
+        K::WHEN,
+        K::THEN,
+        K::ELSE,
+    ]
+    .contains(&word)
 }
 
 /// What stands between two parentheses.
@@ -208,13 +269,13 @@ mod tests {
         on_a_large_stack(|| {
             for (term, operator, most) in [
                 ("a = 1", " and ", 1_000),
-                ("a <> 1", " or ", 1_000),
+                ("a <> 1", " or ", 5_000),
                 ("'a'", " || ", 1_000),
                 ("1", " + ", 250),
             ] {
                 let chain = |terms: usize| format!("select {}", vec![term; terms].join(operator));
                 assert_eq!(state(&chain(most)), None, "{operator}");
-                assert_eq!(state(&chain(20_000)), Some(SqlState::STATEMENT_TOO_COMPLEX), "{operator}");
+                assert_eq!(state(&chain(most * 20)), Some(SqlState::STATEMENT_TOO_COMPLEX), "{operator}");
             }
             let casts = |count: usize| format!("select 1{}", "::int".repeat(count));
             assert_eq!(state(&casts(1_000)), None);

@@ -105,7 +105,7 @@ pub(crate) fn attempt<T: VisitMut>(
     locking::move_behind_limits(&mut tokens);
     let taken = Extensions::take(text, &mut tokens, expression)?;
     let expands_rows = row_expansion::disguise_stars(&mut tokens);
-    depth::check(&tokens)?;
+    depth::check(&tokens).or_else(|_| depth::check(depth::group_alternatives(&mut tokens)))?;
     let dialect = Bounded::new(tokens.len(), reading);
     let mut parser =
         Parser::new(&dialect).with_recursion_limit(RECURSION_LIMIT).with_tokens_with_locations(tokens);

@@ -167,8 +167,7 @@ impl Analyzer<'_> {
 
     fn binary(&mut self, left: &ast::Expr, op: &BinaryOperator, right: &ast::Expr) -> Result<Expr> {
         match op {
-            BinaryOperator::And => Ok(self.boolean(left, "AND")?.and(self.boolean(right, "AND")?)),
-            BinaryOperator::Or => Ok(self.boolean(left, "OR")?.or(self.boolean(right, "OR")?)),
+            BinaryOperator::And | BinaryOperator::Or => self.logical_chain(left, op, right),
             // These clauses are evaluated on new rows, without the statistics of a query.
             BinaryOperator::Custom(symbol)
                 if symbol == "<@>"

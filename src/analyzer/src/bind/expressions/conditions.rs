@@ -16,6 +16,27 @@ use quiver_functions::Quantifier;
 use quiver_types::is_integer;
 
 impl Analyzer<'_> {
+    /// AND or OR, together with the same operators in its left operand.
+    pub(super) fn logical_chain(
+        &mut self,
+        mut left: &ast::Expr,
+        op: &BinaryOperator,
+        right: &ast::Expr,
+    ) -> Result<Expr> {
+        let mut operands = vec![right];
+        while let ast::Expr::BinaryOp { left: before, op: inner, right } = left
+            && inner == op
+        {
+            operands.push(right);
+            left = before;
+        }
+        operands.push(left);
+        let is_and = *op == BinaryOperator::And;
+        let tests = operands.into_iter().rev().map(|it| self.boolean(it, if is_and { "AND" } else { "OR" }));
+        conditions::in_turns(tests.collect::<Result<_>>()?, if is_and { conjunction } else { disjunction })
+            .ok_or_else(|| Error::internal("a logical operator has no operand"))
+    }
+
     /// The condition of a WHERE or a HAVING. Subqueries among its conjuncts come in the forms that become joins.
     pub(in crate::bind) fn filter_condition(
         &mut self,

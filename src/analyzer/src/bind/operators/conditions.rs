@@ -13,8 +13,8 @@ use quiver_base::{Error, Result, SqlType};
 use quiver_functions::{exact, like_escape, one_zero, regex_operator, similar_to_escape};
 use quiver_types::{is_float, is_number, is_text, without_modifier};
 
-/// So many conditions hang on one another at most: the engine walks along them recursively.
-const CHAIN_MAX: usize = 256;
+/// The longest chain of conditions. DataFusion walks a chain recursively, and finds the types of all its operands for each link.
+const CHAIN_MAX: usize = 32;
 
 /// All conditions as one, in their order.
 pub(in crate::bind) fn in_turns(mut tests: Vec<Expr>, join: fn(Vec<Expr>) -> Option<Expr>) -> Option<Expr> {
