@@ -3,7 +3,7 @@
 
 use super::assignments::{bind_assignments, refuse_repeated};
 use super::checks::RowChecks;
-use super::current_of::CurrentOf;
+use super::current_of::{CurrentOf, with_place};
 use super::evaluate::{RowExpr, Run, evaluate_over};
 use super::find::{Places, RowFinder, all_columns, as_type, row_at};
 use super::insert::rows_outcome;
@@ -231,9 +231,7 @@ pub(crate) async fn run_change(
     let mut pieces = match &change.current_of {
         None => change.finder.rows(ctx, (params, types), sets_keys).await?,
         Some(cursor) => {
-            let plan =
-                Box::pin(cursor.resolved(ctx, &change.table, &change.finder.plan, (params, types))).await?;
-            Box::pin(change.finder.with_plan(plan).rows(ctx, (params, types), sets_keys)).await?
+            Box::pin(cursor.rows(ctx, (&change.table, &change.finder), (params, types), sets_keys)).await?
         }
     };
     let is_import = change.is_update() && ctx.txn.begin_import_of_versions(&change.table, pieces.bytes());
@@ -306,7 +304,7 @@ impl BoundChange {
 
     /// The plan that EXPLAIN shows. It does not depend on the position of a cursor.
     pub(crate) fn explained_plan(&self) -> Result<LogicalPlan> {
-        CurrentOf::for_row(&self.finder.plan, None)
+        with_place(&self.finder.plan, |_| datafusion::logical_expr::lit(0_i64))
     }
 
     /// UPDATE, else DELETE.

@@ -1,7 +1,7 @@
 //! WHERE CURRENT OF: the condition that selects the row on which a cursor stands.
 
 use super::evaluate::{RowExpr, Run, evaluate_over};
-use super::find::Places;
+use super::find::{Pieces, Places, RowFinder};
 use arrow::array::{Array, AsArray, RecordBatch, RecordBatchOptions};
 use arrow::datatypes::Schema;
 use datafusion::common::DFSchema;
@@ -16,7 +16,7 @@ use quiver_catalog::Table;
 use quiver_cluster::RowRef;
 use quiver_parser::folded;
 use quiver_types::from_datafusion;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 /// The placeholders for the shard and the id of the row.
 const PLACE: [&str; 2] = ["$shard of the cursor", "$row of the cursor"];
@@ -26,6 +26,8 @@ const PLACE: [&str; 2] = ["$shard of the cursor", "$row of the cursor"];
 pub(super) struct CurrentOf {
     /// The name of the cursor. In a function, it is the value of a variable.
     name: RowExpr,
+    /// The statement's query with the row's place in two further parameters, so that it can keep its plan.
+    finder: OnceLock<RowFinder>,
 }
 
 impl CurrentOf {
@@ -43,24 +45,42 @@ impl CurrentOf {
             binder.expression(&ast::Expr::Identifier(cursor.clone()), &DFSchema::empty(), Clause::Values).ok()
         });
         let is_at = |(column, id): (usize, &str)| {
-            let value =
-                Placeholder::new_with_field(id.to_owned(), Some(Arc::new(SqlType::Int8.field("", true))));
-            Expr::from(rows.schema().qualified_field(column)).eq(Expr::Placeholder(value))
+            Expr::from(rows.schema().qualified_field(column)).eq(parameter(id.to_owned()))
         };
         let [shard, row] = Places::find(&rows, table)?.row;
         let condition = is_at((shard, PLACE[0])).and(is_at((row, PLACE[1])));
         let rows = LogicalPlan::Filter(Filter::try_new(condition, Arc::new(rows)).map_err(from_datafusion)?);
-        Ok((CurrentOf { name: RowExpr::new(variable.unwrap_or_else(|| lit(folded(cursor)))) }, rows))
+        let name = RowExpr::new(variable.unwrap_or_else(|| lit(folded(cursor))));
+        Ok((CurrentOf { name, finder: OnceLock::new() }, rows))
     }
 
-    /// The plan of the statement for the row on which the cursor stands now.
-    pub(super) async fn resolved(
+    /// Runs the statement's query for the row on which the cursor stands now. See [`RowFinder::rows`].
+    pub(super) async fn rows(
+        &self,
+        ctx: &mut StatementContext<'_>,
+        (table, finder): (&Table, &RowFinder),
+        (params, types): (&[ParamValue], &[SqlType]),
+        sets_keys: bool,
+    ) -> Result<Pieces> {
+        let place = self.place(ctx, table, (params, types)).await?.map(|it| ParamValue::Int64(Some(it)));
+        let finder = match self.finder.get() {
+            Some(known) => known,
+            None => {
+                let plan = with_place(&finder.plan, |at| parameter(format!("${}", types.len() + at + 1)))?;
+                self.finder.get_or_init(|| finder.with_plan(plan))
+            }
+        };
+        let params = [&params[..types.len()], &place].concat();
+        finder.rows(ctx, (&params, &[types, &[SqlType::Int8, SqlType::Int8]].concat()), sets_keys).await
+    }
+
+    /// The shard and the id of the row. No row has the id 0.
+    async fn place(
         &self,
         ctx: &StatementContext<'_>,
         table: &Table,
-        plan: &LogicalPlan,
         (params, types): (&[ParamValue], &[SqlType]),
-    ) -> Result<LogicalPlan> {
+    ) -> Result<[i64; 2]> {
         let one = RecordBatch::try_new_with_options(
             Arc::new(Schema::empty()),
             Vec::new(),
@@ -79,24 +99,26 @@ impl CurrentOf {
             return Err(Error::new(SqlState::SERIALIZATION_FAILURE, message)
                 .with_hint("Add FOR UPDATE to the cursor's query."));
         }
-        CurrentOf::for_row(plan, row)
+        Ok(row.map_or([0, 0], |it| [it.shard.0, it.row.0]).map(u64::cast_signed))
     }
+}
 
-    /// The plan of the statement for one row, or for none.
-    pub(super) fn for_row(plan: &LogicalPlan, row: Option<RowRef>) -> Result<LogicalPlan> {
-        // No row has the id 0.
-        let place = row.map_or([0, 0], |it| [it.shard.0, it.row.0]).map(u64::cast_signed);
-        let filled = |expr: Expr| match &expr {
-            Expr::Placeholder(it) if let Some(at) = PLACE.iter().position(|id| *id == it.id) => {
-                Ok(Transformed::yes(lit(place[at])))
-            }
-            _ => Ok(Transformed::no(expr)),
-        };
-        plan.clone()
-            .transform_up(|node| node.map_expressions(|expr| expr.transform_up(filled)))
-            .data()
-            .map_err(from_datafusion)
-    }
+fn parameter(id: String) -> Expr {
+    Expr::Placeholder(Placeholder::new_with_field(id, Some(Arc::new(SqlType::Int8.field("", true)))))
+}
+
+/// The plan of a statement with expressions for the two parts of the row's place.
+pub(super) fn with_place(plan: &LogicalPlan, part: impl Fn(usize) -> Expr) -> Result<LogicalPlan> {
+    let filled = |expr: Expr| match &expr {
+        Expr::Placeholder(it) if let Some(at) = PLACE.iter().position(|id| *id == it.id) => {
+            Ok(Transformed::yes(part(at)))
+        }
+        _ => Ok(Transformed::no(expr)),
+    };
+    plan.clone()
+        .transform_up(|node| node.map_expressions(|expr| expr.transform_up(filled)))
+        .data()
+        .map_err(from_datafusion)
 }
 
 /// The row of a table on which a cursor stands. There is none on the nullable side of an outer join.

@@ -42,7 +42,7 @@ impl RowFinder {
         RowFinder { plan, kept: Arc::default(), has_effects, is_row_by_row: is_observed(binder, table) }
     }
 
-    /// The same query with another plan, for one execution.
+    /// The same query with another plan.
     pub(super) fn with_plan(&self, plan: LogicalPlan) -> RowFinder {
         RowFinder { plan, kept: Arc::default(), ..*self }
     }
