@@ -48,6 +48,21 @@ def test_one_plan_serves_all_literals(db: psycopg.Connection, statement: str) ->
     assert sum("literals" in row and "$1" in row for row in cached) == 1, cached
 
 
+def test_the_statements_of_one_string_share_a_plan_and_a_transaction(db: psycopg.Connection) -> None:
+    script = "".join(f"UPDATE literals SET n = {n * 100} WHERE id = {n}; " for n in range(1, 7))
+    with pytest.raises(psycopg.errors.UniqueViolation):
+        db.execute(script + "INSERT INTO literals VALUES (30, 0); INSERT INTO literals VALUES (1, 0)")
+    assert db.execute("SELECT sum(n) FROM literals").fetchone() == (210,)
+    wrong = script + "UPDATE literals SET n = 'x' WHERE id = 1"
+    with pytest.raises(psycopg.errors.InvalidTextRepresentation) as raised:
+        db.execute(wrong)
+    assert raised.value.diag.statement_position == str(wrong.index("'x'") + 1)
+    db.execute(script)
+    assert db.execute("SELECT sum(n) FROM literals WHERE id < 7").fetchone() == (2100,)
+    cached = [str(row) for row in db.execute("SELECT * FROM quiver.plan_cache WHERE pid = pg_backend_pid()")]
+    assert sum("UPDATE literals SET n = $1" in row for row in cached) in (1, 2), cached
+
+
 def test_the_fields_of_an_interval_apply_to_its_literal(db: psycopg.Connection) -> None:
     for n in range(1, 4):
         assert db.execute(f"SELECT days = ('1')::interval day FROM literals WHERE id = {n}").fetchall() == [(True,)]

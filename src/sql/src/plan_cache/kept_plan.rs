@@ -27,6 +27,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// Statements with more parameters have a plan for each run: lists of constants are searched faster than lists of parameters.
 const PARAMS_MAX: usize = 64;
 
+/// An array of this many items gets a generic plan at its first execution, because DataFusion prints the constants of a custom plan
+/// whenever it names a column.
+const LONG_LIST_ITEMS: i32 = 1_024;
+
 /// The plan that a query keeps.
 #[derive(Debug, Default)]
 pub(crate) struct KeptPlan {
@@ -160,7 +164,12 @@ impl KeptPlan {
         values: &[ScalarValue],
         types: &[SqlType],
     ) {
-        let limits_vary = match self.take() {
+        let is_long = |it: &ScalarValue| matches!(it, ScalarValue::List(list) if list.value_length(0) >= LONG_LIST_ITEMS);
+        let mut state = self.take();
+        if matches!(state, State::New) && values.iter().any(is_long) {
+            state = self.take();
+        }
+        let limits_vary = match state {
             State::Idle(old) => old.page.is_some() || !old.has_limits(values),
             State::Wanted => false,
             _ => return,

@@ -67,7 +67,12 @@ impl Session {
 
 impl Session {
     /// Runs a statement with its constants as parameters. `false`, and nothing has been sent, if it has to go the usual way.
-    pub(super) async fn run_lifted(&mut self, conn: &mut Connection, query: &str) -> Result<bool> {
+    pub(super) async fn run_lifted(
+        &mut self,
+        conn: &mut Connection,
+        query: &str,
+        step: &Step,
+    ) -> Result<bool> {
         let mut next = self.settings.caches_plans().then(|| lift_tentatively(query)).flatten();
         let (lifted, analyzed) = loop {
             let Some(lifted) = next else { return Ok(false) };
@@ -84,9 +89,8 @@ impl Session {
         });
         // The usual way says what is wrong with one, and where.
         let Ok(values) = values.collect::<Result<Vec<ParamValue>>>() else { return Ok(false) };
-        let step = Step { last: true, alone: true, query: query.into() };
         self.measure_text(&analyzed.parsed, query);
-        let outcome = match Box::pin(self.execute(conn, &analyzed, &values, &step, None)).await {
+        let outcome = match Box::pin(self.execute(conn, &analyzed, &values, step, None)).await {
             Ok(outcome) => outcome,
             // The catalog has changed while the statement waited for a lock, and its constants may now get other types.
             Err(error) if OutdatedAnalysis::is_cause_of(&error) => return Ok(false),
@@ -96,7 +100,7 @@ impl Session {
                 return Err(error.with_position(lifted.position_in(query, position)));
             }
         };
-        Box::pin(self.deliver(conn, outcome, &[], true, true)).await?;
+        Box::pin(self.deliver(conn, outcome, &[], true, step.last)).await?;
         Ok(true)
     }
 

@@ -4,10 +4,11 @@ use super::finished::Asked;
 use super::run::Step;
 use super::transaction::Block;
 use super::{Flow, Session, in_query};
+use futures::FutureExt;
 use quiver_base::Result;
+use quiver_parser::Statement;
 use quiver_wire::backend;
 use quiver_wire::connection::Connection;
-use std::sync::Arc;
 
 use super::guard::ends_session;
 
@@ -54,13 +55,12 @@ impl Session {
         }
         let _memory = self.reserve_text(query)?;
         quiver_parser::string_literals::check_backslash_quote(query, &self.settings)?;
-        let whole: Arc<str> = query.into();
+        let alone = Step { last: true, alone: true, query: query.into() };
         if let Some(analyzed) = self.recall(conn, query, &[]).await? {
-            let step = Step { last: true, alone: true, query: whole };
-            let run = Box::pin(self.run_analyzed(conn, &analyzed, &step)).await;
+            let run = Box::pin(self.run_analyzed(conn, &analyzed, &alone)).await;
             return run.map_err(|error| in_query(error, query, analyzed.parsed.offset));
         }
-        if self.run_lifted(conn, query).await? {
+        if self.run_lifted(conn, query, &alone).await? {
             return Ok(());
         }
         let statements = self.parse_text(query)?;
@@ -73,9 +73,12 @@ impl Session {
                 Box::pin(self.count_statement(&parsed.sql)).await?;
             }
             let offset = parsed.offset;
-            let step = Step { last: place + 1 == count, alone: count == 1, query: whole.clone() };
-            let run = Box::pin(self.run_parsed(conn, parsed, step)).await;
-            run.map_err(|error| in_query(error, query, offset))?;
+            let step = Step { last: place + 1 == count, alone: count == 1, query: alone.query.clone() };
+            let placed = |error| in_query(error, query, offset);
+            let may_share = count > 1 && matches!(parsed.statement, Statement::Plannable(_));
+            if !(may_share && self.run_lifted(conn, &parsed.sql, &step).boxed().await.map_err(placed)?) {
+                self.run_parsed(conn, parsed, step).boxed().await.map_err(placed)?;
+            }
             conn.output.flush_if_full().await?;
         }
         if self.transaction.block == Block::Implicit {
