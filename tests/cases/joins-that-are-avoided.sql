@@ -58,3 +58,5 @@ insert into lists values (1, array(select generate_series(1, 900, 3)), 700), (2,
     (4, array(select i % 200 from generate_series(1, 400) i), null), (5, array(select generate_series(2000, 2200)), 2100);
 select l.id, count(i.id), sum(i.id) from lists l left join items i on i.id = any(l.members) and i.id < coalesce(l.limit_id, 50)
 group by 1 order by 1;
+select v, a, v = any(a), v <> all(a), v::text = any(a::text[]), md5(v::text)::uuid <> all(array(select md5(i::text)::uuid from unnest(a) i))
+from (values (1), (3), (null)) x(v), (values ('{1,2}'::int[]), ('{}'), (null)) y(a) order by 1, 2;

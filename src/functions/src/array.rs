@@ -5,6 +5,7 @@ pub(crate) mod containment;
 pub(crate) mod each_item;
 pub(crate) mod empty_array;
 pub(crate) mod lists;
+mod membership;
 pub(crate) mod multi;
 pub(crate) mod nested_arrays;
 
@@ -85,6 +86,11 @@ fn compare(
     operator: &str,
     quantifier: Quantifier,
 ) -> Result<BooleanArray> {
+    if let ("=", Quantifier::Any) | ("<>", Quantifier::All) = (operator, quantifier)
+        && let Some(found) = membership::of(left, list, operator == "<>")
+    {
+        return Ok(found);
+    }
     let mut owner = UInt32Builder::new();
     let mut item = UInt32Builder::new();
     for row in 0..list.len() {
