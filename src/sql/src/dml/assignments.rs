@@ -158,7 +158,7 @@ pub(super) fn bind_partial_values(
                 )?);
             }
             cells.push(match value {
-                Some(value) => Cell::Expression(Box::new(RowExpr::new(value))),
+                Some(value) => Cell::Expression(Arc::new(RowExpr::new(value))),
                 None => bind_cell(binder, &row[group[0]], &column.ty, &column.name)?,
             });
         }

@@ -18,7 +18,7 @@ use super::row_by_row::{
     PostponedValues, has_trigger_that_reads_sequences, is_observed, reads_moving_sequence,
 };
 use super::target::{assigned_part, row_schema, target_columns, with_stars_expanded};
-use super::values::{Cell, Evaluation, bind_cell, is_default, limit_kept_plans};
+use super::values::{Cell, Evaluation, bind_cell, is_default, limit_kept_plans, repeated_call};
 use super::{all_rows, triggers};
 use crate::dml::Held;
 use crate::dml::target::target;
@@ -274,17 +274,19 @@ fn bind_source(
         let width = values.rows.first().map_or(0, |row| row.content.len());
         fit_columns(target, positions, width, named)?;
         let live = live_columns(table);
-        let mut rows = Vec::with_capacity(values.rows.len());
+        let mut rows: Vec<Vec<Cell>> = Vec::with_capacity(values.rows.len());
         for row in &values.rows {
             if row.content.len() != width {
                 return Err(Error::new(SqlState::SYNTAX_ERROR, "VALUES lists must all be the same length"));
             }
-            let cells = row
-                .content
-                .iter()
-                .zip(positions.iter())
-                .map(|(expr, position)| bind_cell(binder, expr, &live[*position].ty, &live[*position].name))
-                .collect::<Result<Vec<_>>>()?;
+            let above = rows.last().map(|cells| (&values.rows[rows.len() - 1].content, cells));
+            let cell = |(at, (expr, position)): (usize, (&ast::Expr, &usize))| {
+                let repeated = above.and_then(|(exprs, cells)| repeated_call(expr, (&exprs[at], &cells[at])));
+                repeated
+                    .map_or_else(|| bind_cell(binder, expr, &live[*position].ty, &live[*position].name), Ok)
+            };
+            let cells =
+                row.content.iter().zip(positions.iter()).enumerate().map(cell).collect::<Result<_>>()?;
             rows.push(cells);
         }
         return Ok(Source::Values(rows));

@@ -22,15 +22,17 @@ pub(super) enum Cell {
     Default,
     /// A parameter, by position.
     Param(usize),
-    /// Anything else, cast to the column's type.
-    Expression(Box<RowExpr>),
+    /// Anything else, cast to the column's type. Rows that repeat a call share it.
+    Expression(Arc<RowExpr>),
 }
 
 /// Makes the subqueries of a long list keep no plans, because nothing counts the memory of those.
 pub(super) fn limit_kept_plans(rows: &mut [Vec<Cell>]) {
     const ROWS_MAX: usize = 64;
     for cell in rows.iter_mut().skip(ROWS_MAX).flatten() {
-        if let Cell::Expression(expr) = cell {
+        if let Cell::Expression(expr) = cell
+            && let Some(expr) = Arc::get_mut(expr)
+        {
             expr.keep_no_plan();
         }
     }
@@ -49,7 +51,21 @@ pub(super) fn bind_cell(binder: &Binder, expr: &ast::Expr, ty: &SqlType, column:
     let schema = DFSchema::empty();
     let bound = binder.expression(expr, &schema, Clause::Values)?;
     let bound = binder.assigned(bound, &schema, ty, column, CastContext::Assignment)?;
-    Ok(Cell::Expression(Box::new(RowExpr::new(bound))))
+    Ok(Cell::Expression(Arc::new(RowExpr::new(bound))))
+}
+
+/// The cell of the previous row, if this row has the same call without arguments, such as `now()` or `gen_random_uuid()`.
+pub(super) fn repeated_call(expr: &ast::Expr, (above, cell): (&ast::Expr, &Cell)) -> Option<Cell> {
+    let mut call = expr;
+    while let ast::Expr::Cast { expr: inner, .. } | ast::Expr::Nested(inner) = call {
+        call = inner;
+    }
+    let (Cell::Expression(bound), ast::Expr::Function(call)) = (cell, call) else { return None };
+    let has_no_arguments = match &call.args {
+        ast::FunctionArguments::List(list) => list.args.is_empty(),
+        other => *other == ast::FunctionArguments::None,
+    };
+    (has_no_arguments && expr == above && !bound.has_subquery()).then(|| Cell::Expression(bound.clone()))
 }
 
 fn simple(binder: &Binder, expr: &ast::Expr, ty: &SqlType) -> Option<Cell> {
@@ -191,7 +207,13 @@ impl Evaluation<'_> {
                     }
                     self.cast_params(&values, from, ty)?
                 }
-                Cell::Expression(expr) => self.expression(expr, ty).await?,
+                Cell::Expression(expr) => {
+                    let is_same =
+                        |it: &&&Cell| matches!(it, Cell::Expression(next) if Arc::ptr_eq(next, expr));
+                    let repeats = rest.iter().take_while(is_same).count();
+                    rest = &rest[repeats..];
+                    self.expression(expr, ty, repeats + 1).await?
+                }
             };
             if !texts.is_empty() {
                 parts.push(texts.finish());
@@ -228,11 +250,13 @@ impl Evaluation<'_> {
         cast_array(&values, from, ty, CastContext::Assignment, self.run.binder.style())
     }
 
-    async fn expression(&self, expr: &RowExpr, ty: &SqlType) -> Result<ArrayRef> {
-        if let Some(value) = expr.of_params(self.run)? {
+    async fn expression(&self, expr: &RowExpr, ty: &SqlType, rows: usize) -> Result<ArrayRef> {
+        if rows == 1
+            && let Some(value) = expr.of_params(self.run)?
+        {
             return Ok(arrow::compute::cast(&value, &ty.arrow_type())?);
         }
-        let options = arrow::array::RecordBatchOptions::new().with_row_count(Some(1));
+        let options = arrow::array::RecordBatchOptions::new().with_row_count(Some(rows));
         let empty = arrow::datatypes::Schema::empty();
         let nothing = arrow::array::RecordBatch::try_new_with_options(empty.into(), Vec::new(), &options)?;
         let schema = Arc::new(DFSchema::empty());
