@@ -36,6 +36,9 @@ def db(server) -> Iterator[psycopg.Connection]:
         "INSERT INTO literals SELECT id + 10{0}, {0} FROM literals WHERE id = 20 RETURNING n",
         "INSERT INTO literals SELECT 10{0}, {0} WHERE NOT EXISTS (SELECT FROM literals WHERE id = 10{0}) RETURNING n",
         "WITH w AS (SELECT 10{0} AS id, '{0}' AS n) INSERT INTO literals SELECT id, n::int FROM w RETURNING n",
+        "SELECT n FROM literals, unnest(ARRAY['[{},0]'"
+        + ", '[100,100]'" * 30
+        + "]::vector[]) q WHERE q = ARRAY[n, n - n]::vector",
         "WITH gone AS (DELETE FROM literals WHERE id = {} RETURNING n) SELECT n FROM gone",
         "SELECT n FROM literals WHERE n || chr(39) || 's' = '{}''s'",
         "SELECT n FROM literals WHERE to_tsvector('simple', n::text) @@ plainto_tsquery('simple', '{}')",

@@ -41,6 +41,8 @@ pub(crate) enum Constant<'a> {
     Integers(&'a str),
     Bigints(&'a str),
     Strings(&'a str),
+    /// The quoted items of an `ARRAY[…]` that gets its type from a cast.
+    CastStrings(&'a str),
 }
 
 impl<'a> Constant<'a> {
@@ -57,9 +59,10 @@ impl<'a> Constant<'a> {
             | Constant::ValueNumber(text)
             | Constant::String(text)
             | Constant::Fraction(text) => Cow::Borrowed(text),
-            Constant::Integers(items) | Constant::Bigints(items) | Constant::Strings(items) => {
-                Cow::Owned(array_text(items))
-            }
+            Constant::Integers(items)
+            | Constant::Bigints(items)
+            | Constant::Strings(items)
+            | Constant::CastStrings(items) => Cow::Owned(array_text(items)),
         }
     }
 
@@ -67,7 +70,7 @@ impl<'a> Constant<'a> {
     pub(crate) fn declared(self) -> Option<SqlType> {
         match self {
             Constant::Vector(_) | Constant::Text(_) | Constant::Value(_) | Constant::ValueNumber(_) => None,
-            Constant::Fraction(_) => None,
+            Constant::Fraction(_) | Constant::CastStrings(_) => None,
             Constant::String(_) => Some(SqlType::Text),
             Constant::Integers(_) => Some(SqlType::Array(Box::new(SqlType::Int4))),
             Constant::Bigints(_) => Some(SqlType::Array(Box::new(SqlType::Int8))),
@@ -82,7 +85,9 @@ impl<'a> Constant<'a> {
     pub(crate) fn kind(self) -> u64 {
         const VALUE_NUMBER: u64 = 1 << 32;
         const FRACTION: u64 = 2 << 32;
+        const CAST_STRINGS: u64 = 3 << 32;
         match self {
+            Constant::CastStrings(_) => CAST_STRINGS,
             Constant::ValueNumber(_) => VALUE_NUMBER,
             Constant::Fraction(_) => FRACTION,
             constant => constant.declared().map_or(0, |ty| type_oid(&ty).into()),
@@ -100,6 +105,10 @@ impl<'a> Constant<'a> {
             // Beside a `real` or an integer, the other operand is converted instead.
             Constant::Fraction(_) => *ty == SqlType::Float8,
             Constant::Integers(_) | Constant::Bigints(_) | Constant::Strings(_) | Constant::String(_) => true,
+            Constant::CastStrings(_) => {
+                use SqlType::{Halfvec, Int4, Int8, Text, Uuid, Vector};
+                matches!(ty, SqlType::Array(item) if matches!(**item, Vector(_) | Halfvec(_) | Uuid | Text | Int4 | Int8))
+            }
             Constant::Value(_) => !shows_name(ty),
             Constant::ValueNumber(_) => {
                 is_integer(ty) || matches!(ty, SqlType::Float4 | SqlType::Float8 | SqlType::Numeric(_))

@@ -27,9 +27,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// Statements with more parameters have a plan for each run: lists of constants are searched faster than lists of parameters.
 const PARAMS_MAX: usize = 64;
 
-/// An array of this many items gets a generic plan at its first execution, because DataFusion prints the constants of a custom plan
+/// An array of this size gets a generic plan at its first execution, because DataFusion prints the constants of a custom plan
 /// whenever it names a column.
-const LONG_LIST_ITEMS: i32 = 1_024;
+const LONG_ARRAY_BYTES: usize = 8 << 10;
 
 /// The plan that a query keeps.
 #[derive(Debug, Default)]
@@ -164,9 +164,10 @@ impl KeptPlan {
         values: &[ScalarValue],
         types: &[SqlType],
     ) {
-        let is_long = |it: &ScalarValue| matches!(it, ScalarValue::List(list) if list.value_length(0) >= LONG_LIST_ITEMS);
+        let is_long =
+            |(value, ty): (&ScalarValue, &SqlType)| ty.is_array() && value.size() >= LONG_ARRAY_BYTES;
         let mut state = self.take();
-        if matches!(state, State::New) && values.iter().any(is_long) {
+        if matches!(state, State::New) && values.iter().zip(types).any(is_long) {
             state = self.take();
         }
         let limits_vary = match state {

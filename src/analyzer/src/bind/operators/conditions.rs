@@ -14,7 +14,7 @@ use quiver_functions::{exact, like_escape, one_zero, regex_operator, similar_to_
 use quiver_types::{is_float, is_number, is_text, without_modifier};
 
 /// The longest chain of conditions. DataFusion walks a chain recursively, and finds the types of all its operands for each link.
-const CHAIN_MAX: usize = 32;
+const CHAIN_MAX: usize = 4;
 
 /// All conditions as one, in their order.
 pub(in crate::bind) fn in_turns(mut tests: Vec<Expr>, join: fn(Vec<Expr>) -> Option<Expr>) -> Option<Expr> {

@@ -8,6 +8,9 @@ use super::{Constant, integer_at, is_operator, is_vector, string_at, value_at};
 /// than an array.
 const WRITTEN_MAX: usize = 20;
 
+/// A shorter constructor with a cast is planned quickly enough.
+const CAST_BYTES_MIN: usize = 256;
+
 /// A shorter string in brackets may well be JSON or a range.
 const VECTOR_BYTES_MIN: usize = 64;
 
@@ -66,6 +69,10 @@ pub(super) fn array_at(query: &str, at: usize) -> Option<(Constant<'_>, usize)> 
 fn constructor_at(query: &str, at: usize, items_min: usize) -> Option<(Constant<'_>, usize)> {
     let (word, rest) = query.get(at..)?.split_at_checked("array".len())?;
     let rest = rest.trim_ascii_start().strip_prefix('[').filter(|_| word.eq_ignore_ascii_case("array"))?;
+    if let Some((items, count, next)) = cast_strings(rest).filter(|(items, ..)| items.len() >= CAST_BYTES_MIN)
+    {
+        return (count >= items_min).then_some((Constant::CastStrings(items), query.len() - next.len()));
+    }
     let (items, next) = rest.split_once(']').filter(|(_, next)| is_whole_operand(next))?;
     if items.split(',').count() < items_min {
         return None;
@@ -78,6 +85,24 @@ fn constructor_at(query: &str, at: usize, items_min: usize) -> Option<(Constant<
         () => return None,
     };
     Some((constant, query.len() - next.len()))
+}
+
+/// The items of a constructor that has only plain strings and is followed by a cast, their number, and the text behind its bracket.
+/// Drivers that interpolate parameters write a batch of vectors in this way.
+fn cast_strings(text: &str) -> Option<(&str, usize, &str)> {
+    let (mut rest, mut count) = (text, 0);
+    loop {
+        let (inner, after) = rest.trim_ascii_start().strip_prefix('\'')?.split_once('\'')?;
+        if inner.contains(['"', '\\']) {
+            return None;
+        }
+        (rest, count) = (after.trim_ascii_start(), count + 1);
+        if let Some(next) = rest.strip_prefix(']') {
+            let items = &text[..text.len() - rest.len()];
+            return next.trim_ascii_start().starts_with("::").then_some((items, count, next));
+        }
+        rest = rest.strip_prefix(',')?;
+    }
 }
 
 /// The text of an array with the items of a constructor.
