@@ -38,3 +38,20 @@ create temp table own as select 7 as n;
 create function numbered(id int) returns text language plpgsql stable as $$
 begin return id || ' ' || currval('visits_id_seq') || ' ' || nextval('visits_id_seq') || ' ' || (select n from own); end $$;
 insert into notes values (14, 1), (15, 1) returning numbered(id);
+-- A volatile function below a stable one sees and changes the present rows, whatever handlers stand between them.
+create function bumped(wanted int) returns int language plpgsql as $$
+declare before int;
+begin
+    select n into strict before from notes where id = wanted for update;
+    perform visit('bumped ' || wanted);
+    return before;
+end $$;
+create function guarded(id int) returns int language plpgsql stable as $$
+begin return bumped(id); exception when others then return -1; end $$;
+insert into notes values (16, 5) returning guarded(id);
+select what from visits where what like 'bumped%';
+begin;
+insert into notes select i, 1 from generate_series(100, 50099) i;
+insert into notes values (17, 1);
+with added as (insert into notes values (18, 1) returning is_stored(id), is_stored(id - 1)) select * from added;
+rollback;

@@ -154,6 +154,10 @@ pub struct Txn {
     snapshot_catalog: Option<Arc<Catalog>>,
     /// Whether it was made by [`Txn::reader`] or [`Txn::as_of`].
     is_reader: bool,
+    /// The buffered rows and the staged ones that queries read in place of the present ones. See [`Txn::hide_writes_since`].
+    earlier_writes: Option<(Arc<buffer::Written>, Option<TxnId>)>,
+    /// How often it has begun to stage rows.
+    stagings: u64,
     past: Option<Box<past::Reading>>,
     /// The time at which rows count as expired, in microseconds since 1970.
     clock_us: i64,
@@ -246,6 +250,8 @@ impl Txn {
             has_snapshot: false,
             snapshot_catalog: None,
             is_reader: false,
+            earlier_writes: None,
+            stagings: 0,
             past: None,
             clock_us: crate::usage::now_us(),
             installs,
@@ -273,6 +279,7 @@ impl Txn {
 
     /// Takes the snapshot that the next statement reads: a new one under READ COMMITTED, the first again otherwise.
     pub async fn begin_statement(&mut self) -> Result<()> {
+        self.show_writes();
         if self.is_reader {
             return self.follow_current_rules();
         }
@@ -370,7 +377,11 @@ impl Txn {
 
     fn view(&self, lease: Arc<Lease>, footprint: Option<Arc<Mutex<Footprint>>>) -> ReadView {
         let first = self.snapshot_catalog.clone().filter(|_| Arc::ptr_eq(&lease, &self.lease));
-        ReadView::new(self, SnapshotSource { first, ..self.source() }, lease, footprint)
+        let mut source = SnapshotSource { first, ..self.source() };
+        if let Some(earlier) = &self.earlier_writes {
+            (source.own, source.staged) = earlier.clone();
+        }
+        ReadView::new(self, source, lease, footprint)
     }
 
     /// Whether each statement takes a new snapshot.

@@ -364,26 +364,12 @@ impl Host {
 
     /// Calls a function that is not volatile, and so must not see what its statement has written.
     fn call_as_of_start(&mut self, callee: &Arc<Callee>, args: &[ArrayRef], rows: usize) -> Result<ArrayRef> {
-        let Some(mut other) = self.start.take_if(|start| self.txn.has_written_since(start)) else {
-            return self.call(callee, args, rows);
-        };
-        let notices = self.notices.len();
-        swap(&mut self.txn, &mut other);
+        let hides = self.start.as_ref().is_some_and(|start| self.txn.hide_writes_since(start));
         let result = self.call(callee, args, rows);
-        swap(&mut self.txn, &mut other);
-        self.start = Some(other);
-        match result.as_ref().map_err(Error::state) {
-            // The function may call a volatile one, which needs the real transaction. The copy has refused all its effects.
-            Err(
-                SqlState::FEATURE_NOT_SUPPORTED
-                | SqlState::READ_ONLY_SQL_TRANSACTION
-                | SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
-            ) => {
-                self.notices.truncate(notices);
-                self.call(callee, args, rows)
-            }
-            _ => result,
+        if hides {
+            self.txn.show_writes();
         }
+        result
     }
 
     /// A copy of a context that can only read.

@@ -197,11 +197,6 @@ impl Buffer {
         Buffer { written: self.written.clone(), ..Buffer::default() }
     }
 
-    /// Whether neither buffer has changed since one was made for a reader of the other.
-    pub(crate) fn shares_rows_with(&self, other: &Buffer) -> bool {
-        Arc::ptr_eq(&self.written, &other.written)
-    }
-
     fn shard_mut(&mut self, shard: ShardId) -> &mut ShardBuffer {
         Arc::make_mut(&mut self.written).shards.entry(shard).or_default()
     }

@@ -203,6 +203,7 @@ impl Txn {
 
     /// Registers the transaction as one that stages rows. Returns its name and its term.
     pub(super) async fn begin_staging(&mut self) -> Result<(TxnId, Term)> {
+        self.stagings += 1;
         let term = self.pin_term()?;
         let txn = self.name_in_log().await?;
         self.cluster.recovery.register(txn, self.own_tables());

@@ -1,6 +1,7 @@
 //! Read-only copies of a transaction. A user-defined function reads through one while its caller holds the transaction itself.
 
 use super::{Txn, TxnOptions};
+use std::sync::Arc;
 
 impl Txn {
     /// A transaction that sees what the current statement sees, own writes included. Its snapshot never advances, and it cannot write.
@@ -15,16 +16,31 @@ impl Txn {
         (reader.group, reader.lease) = (self.group.clone(), self.lease.clone());
         (reader.clock_us, reader.installs) = (self.clock_us, self.installs);
         (reader.locks, reader.snapshot_term) = (self.locks.clone(), self.snapshot_term);
+        (reader.stagings, reader.earlier_writes) = (self.stagings, self.earlier_writes.clone());
         reader.snapshot_catalog.clone_from(&self.snapshot_catalog);
         reader.footprint.clone_from(&self.footprint);
         reader.mapped.clone_from(&self.mapped);
         reader
     }
 
-    /// Whether this transaction has written rows since a copy was made, and has left the catalog as it was.
-    pub fn has_written_since(&self, reader: &Txn) -> bool {
-        !self.buffer.shares_rows_with(&reader.buffer)
-            && self.catalog().definitions == reader.catalog().definitions
+    /// Has queries read the transaction's own rows as a copy does, until [`Self::show_writes`] or the next [`Self::begin_statement`].
+    /// Returns false, and changes nothing, if the rows are the same or the copy's are no longer valid.
+    pub fn hide_writes_since(&mut self, reader: &Txn) -> bool {
+        // Rows that were staged later would appear beside those that were staged before.
+        let is_valid = (reader.staged.is_none() || reader.stagings == self.stagings)
+            && self.catalog.definitions == reader.catalog.definitions;
+        let hides = is_valid
+            && self.earlier_writes.is_none()
+            && !Arc::ptr_eq(self.buffer.written(), reader.buffer.written());
+        if hides {
+            self.earlier_writes = Some((reader.buffer.written().clone(), reader.staged));
+        }
+        hides
+    }
+
+    /// Ends the effect of [`Self::hide_writes_since`].
+    pub fn show_writes(&mut self) {
+        self.earlier_writes = None;
     }
 
     /// Whether it is such a copy.
