@@ -60,3 +60,5 @@ select l.id, count(i.id), sum(i.id) from lists l left join items i on i.id = any
 group by 1 order by 1;
 select v, a, v = any(a), v <> all(a), v::text = any(a::text[]), md5(v::text)::uuid <> all(array(select md5(i::text)::uuid from unnest(a) i))
 from (values (1), (3), (null)) x(v), (values ('{1,2}'::int[]), ('{}'), (null)) y(a) order by 1, 2;
+-- The rows of a recursion stay in their join.
+with recursive r(n) as (select 1 union all select n + 1 from r, (select array_agg(id) as ids from people) c where n = any(ids)) select * from r;

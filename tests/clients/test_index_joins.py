@@ -198,3 +198,26 @@ def test_a_key_with_many_deleted_versions(admin: psycopg.Connection, deferral: s
         admin.execute("DELETE FROM counters WHERE id = 7")
         assert admin.execute(join, [[7]]).fetchall() == []
     admin.execute("DROP TABLE counters")
+
+
+@pytest.mark.parametrize(
+    ("statement", "has", "lacks"),
+    [
+        ("SELECT a.g FROM plans a LEFT JOIN plans b ON b.id = a.g", "CollectionScan", "Join"),
+        ("SELECT count(*) FROM plans, {seen} WHERE g = ANY(ids)", "LateralApply", "Join"),
+        ("SELECT id FROM plans, {seen} WHERE id <> ALL(ids) ORDER BY v <-> '[1,1]' LIMIT 3", "VectorTopK", "Lateral"),
+        ("SELECT id FROM plans, {seen} WHERE g <> ALL(ids) ORDER BY id LIMIT 3", "in order of", "Lateral"),
+        ("SELECT count(*) FROM plans p, of_group(p.id) WHERE p.id < 9", "Join", "user_function"),
+    ],
+)
+def test_joins_are_avoided_only_where_that_helps(admin: psycopg.Connection, statement, has, lacks) -> None:
+    with admin.transaction(force_rollback=True):
+        admin.execute("""
+            CREATE TABLE plans (id int PRIMARY KEY, g int, v vector(2));
+            INSERT INTO plans SELECT i, i % 50, ARRAY[i, i % 7] FROM generate_series(1, 4000) i;
+            CREATE INDEX ON plans USING hnsw (v vector_l2_ops);
+            CREATE FUNCTION of_group(n int) RETURNS SETOF int STABLE LANGUAGE sql AS 'SELECT id FROM plans WHERE g = n'
+        """)
+        statement = statement.format(seen="(SELECT array_agg(id) AS ids FROM plans WHERE id < 9) c")
+        plan = "\n".join(row[0] for row in admin.execute(f"EXPLAIN {statement}"))
+    assert has in plan and lacks not in plan, plan

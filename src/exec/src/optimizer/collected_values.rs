@@ -6,12 +6,13 @@ use super::top_k_pushdown::are_tables;
 use crate::correlated::{for_one_row, referring, with_outer_row};
 use crate::expressions::distances::is_distance;
 use crate::expressions::subqueries::subquery_of;
+use crate::scan::table::CollectionTable;
 use arrow::datatypes::DataType;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{Column, JoinType};
+use datafusion::datasource::source_as_provider;
 use datafusion::error::Result;
 use datafusion::logical_expr::{Aggregate, Expr, Join, LogicalPlan, Projection};
-use datafusion::optimizer::optimizer::ApplyOrder;
 use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
 use std::sync::Arc;
 
@@ -24,17 +25,45 @@ impl OptimizerRule for CollectedValuesAsParameters {
         "collected_values_as_parameters"
     }
 
-    fn apply_order(&self) -> Option<ApplyOrder> {
-        Some(ApplyOrder::TopDown)
-    }
-
     fn supports_rewrite(&self) -> bool {
         true
     }
 
     fn rewrite(&self, plan: LogicalPlan, _config: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
-        Ok(as_lateral(&plan)?.map_or_else(|| Transformed::no(plan), Transformed::yes))
+        // Walking the plan rebuilds its nodes, which most statements should not pay for.
+        let has_join = |node: &LogicalPlan| {
+            Ok(matches!(node, LogicalPlan::Join(it) if collects(&it.left) || collects(&it.right)))
+        };
+        if plan.exists(has_join)? { rewritten(plan, false) } else { Ok(Transformed::no(plan)) }
     }
+}
+
+/// A join stays if a limit reads only its first rows, because a search or an index's order finds those through it.
+fn rewritten(plan: LogicalPlan, is_limited: bool) -> Result<Transformed<LogicalPlan>> {
+    let is_limited = match &plan {
+        LogicalPlan::Limit(_) => true,
+        LogicalPlan::Sort(sort) => is_limited || sort.fetch.is_some(),
+        LogicalPlan::Aggregate(it) if it.group_expr.is_empty() => false,
+        _ => is_limited,
+    };
+    let is_searched = is_limited || plan.expressions().iter().any(has_distance);
+    match (!is_searched).then(|| as_lateral(&plan)).transpose()?.flatten() {
+        Some(lateral) => Ok(Transformed::yes(lateral)),
+        None => plan.map_children(|input| rewritten(input, is_searched)),
+    }
+}
+
+fn has_distance(expr: &Expr) -> bool {
+    expr.exists(|part| Ok(matches!(part, Expr::ScalarFunction(_)) && is_distance(part))).unwrap_or(true)
+}
+
+/// Whether a plan reads only stored tables. The rows of a recursion cannot be read in a lateral query.
+fn are_stored(plan: &LogicalPlan) -> bool {
+    let is_other = |node: &LogicalPlan| match node {
+        LogicalPlan::TableScan(scan) => Ok(!source_as_provider(&scan.source)?.is::<CollectionTable>()),
+        _ => Ok(false),
+    };
+    are_tables(plan) && !plan.exists(is_other).unwrap_or(true)
 }
 
 /// Rewrites a join, or a projection or an aggregate together with the join below it.
@@ -51,7 +80,7 @@ fn as_lateral(plan: &LogicalPlan) -> Result<Option<LogicalPlan>> {
     }
     let LogicalPlan::Join(join @ Join { join_type: JoinType::Inner, .. }) = below else { return Ok(None) };
     let mut sides = [(&join.left, &join.right), (&join.right, &join.left)].into_iter();
-    let Some((one, rows)) = sides.find(|(one, rows)| join.on.is_empty() && collects(one) && are_tables(rows))
+    let Some((one, rows)) = sides.find(|(one, rows)| join.on.is_empty() && collects(one) && are_stored(rows))
     else {
         return Ok(None);
     };
@@ -59,8 +88,7 @@ fn as_lateral(plan: &LogicalPlan) -> Result<Option<LogicalPlan>> {
     let exprs = || above.iter().chain(&join.filter);
     let is_left_to_others = |part: &Expr| {
         Ok(subquery_of(part).is_some()
-            || matches!(part, Expr::GroupingSet(_) | Expr::OuterReferenceColumn(..))
-            || matches!(part, Expr::ScalarFunction(_)) && is_distance(part))
+            || matches!(part, Expr::GroupingSet(_) | Expr::OuterReferenceColumn(..)))
     };
     let is_long = |column: &&Column| {
         let field = one.schema().qualified_field_from_column(column);
