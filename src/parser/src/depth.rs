@@ -18,8 +18,9 @@ const MAX_SUBQUERIES: usize = 16;
 /// The most tables and queries that one FROM or one chain of UNION may put together.
 const MAX_RELATIONS: usize = 1_100;
 
-/// The operands of OR that [`group_alternatives`] puts between two parentheses.
-const GROUP_OPERANDS: usize = 64;
+/// The operands of OR that [`group_alternatives`] puts between two parentheses. This allows a pair of parameters in each operand until the
+/// protocol has no more.
+const GROUP_OPERANDS: usize = 24;
 
 /// 54001.
 pub(super) fn too_deep() -> Error {

@@ -59,10 +59,16 @@ pub(super) fn case_with_constant_condition(expr: &mut Expr, simplifier: &Simplif
     }
 }
 
+/// NOT stays above a longer OR. DataFusion would make one chain of the resulting ANDs, and plan it in quadratic time.
+const NEGATED_ALTERNATIVES_MAX: usize = 64;
+
 /// Moves NOT through AND and OR, and into the comparisons below them. NaN is ordered like any other value, so `NOT a < b` is `a >= b`.
 pub(super) fn push_down_not(expr: &mut Expr, _: &Simplifier) -> Result<Option<Expr>> {
     let Expr::Not(operand) = expr else { return Ok(None) };
     if !is_connective(operand) && opposite(operand).is_none() {
+        return Ok(None);
+    }
+    if split_binary(operand, Operator::Or).len() > NEGATED_ALTERNATIVES_MAX {
         return Ok(None);
     }
     // The traversal protects the stack against long chains, which a recursive function would not.
