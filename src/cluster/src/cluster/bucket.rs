@@ -43,7 +43,7 @@ pub(super) use rebuild::start_from_bucket;
 const STALL: Duration = Duration::from_secs(10);
 
 /// How long the test of a write may take.
-const TEST_WAIT: Duration = Duration::from_secs(2);
+const TEST_WAIT: Duration = Duration::from_secs(5);
 
 /// The file that says which fence this data directory wrote last.
 const RECEIPT_FILE: &str = "FENCE";
@@ -141,15 +141,15 @@ impl BucketHandle {
         self.log().map_or(Duration::ZERO, |log| log.waited())
     }
 
-    /// Tests whether the store takes a write of this node in good time.
-    pub(crate) async fn accepts_a_write(&self) -> bool {
-        let Some(bucket) = self.get().cloned() else { return false };
-        // A request to a silent store outlasts the wait below, and such requests must not pile up.
-        let Ok(turn) = tokio::time::timeout(TEST_WAIT, bucket.testing.clone().lock_owned()).await else {
-            return false;
+    /// Tests whether the store takes a write of this node. `None` if it gives no answer in good time.
+    pub(crate) async fn test_write(&self) -> Option<bool> {
+        let bucket = self.get()?.clone();
+        let written = async {
+            // A request to a silent store outlasts the wait, and such requests must not pile up.
+            let turn = bucket.testing.clone().lock_owned().await;
+            blocking(move || (bucket.store.test_write(), turn).0).await.is_ok()
         };
-        let written = blocking(move || (bucket.store.test_write(), turn).0);
-        matches!(tokio::time::timeout(TEST_WAIT, written).await, Ok(Ok(())))
+        tokio::time::timeout(TEST_WAIT, written).await.ok()
     }
 
     /// Adds the metrics of the log in the bucket, if this node writes it.

@@ -33,12 +33,12 @@ pub(super) async fn watch_store(cluster: Weak<Cluster>) {
 async fn step_down_if_cut_off(cluster: &Cluster) {
     let (Ok(raft), Some(nodes)) = (cluster.replica.proposer.raft(), &cluster.replica.nodes) else { return };
     let Some(status) = raft.status(GroupId::META).filter(|it| it.leads_in.is_some()) else { return };
-    if status.voters.len() == 1 || cluster.bucket.accepts_a_write().await {
+    if status.voters.len() == 1 || !is_cut_off(cluster).await {
         return;
     }
     let Some(heir) = voter_that_writes(nodes, &status).await else { return };
     // An outage of the whole store may have ended between the two tests.
-    if cluster.bucket.accepts_a_write().await {
+    if !is_cut_off(cluster).await {
         return;
     }
     tracing::warn!(
@@ -47,6 +47,16 @@ async fn step_down_if_cut_off(cluster: &Cluster) {
     if let Err(error) = cluster.membership.transfer_leadership(heir.0).await {
         tracing::warn!(%error, "cluster: could not transfer the leadership");
     }
+}
+
+/// A late answer does not count while other requests succeed. A busy leader would otherwise pass its load on to the next one.
+async fn is_cut_off(cluster: &Cluster) -> bool {
+    let successes = request_counts().0;
+    cluster
+        .bucket
+        .test_write()
+        .await
+        .map_or_else(|| request_counts().0 == successes, |is_written| !is_written)
 }
 
 /// The first of the other voters that can lead and has just written to the store.

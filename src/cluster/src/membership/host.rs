@@ -94,9 +94,9 @@ impl NodeHost {
             }
             Question::Who => Answer::I(self.nodes.node),
             Question::Logs => replica_logs(&cluster.replica),
-            Question::TestStore => match cluster.bucket.accepts_a_write().await {
-                true => Answer::Done,
-                false => Answer::Never("this node cannot write to the object store".to_owned()),
+            Question::TestStore => match cluster.bucket.test_write().await {
+                Some(true) => Answer::Done,
+                _ => Answer::Never("this node cannot write to the object store".to_owned()),
             },
             Question::Kept(objects) => copies::kept(cluster.replica.objects(), objects).await,
             Question::Unneeded(paths) => cluster.maintenance().unneeded_among(paths).await,
