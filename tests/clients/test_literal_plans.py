@@ -66,6 +66,15 @@ def test_the_statements_of_one_string_share_a_plan_and_a_transaction(db: psycopg
     assert sum("UPDATE literals SET n = $1" in row for row in cached) in (1, 2), cached
 
 
+def test_the_kept_plan_of_current_of_looks_its_row_up(db: psycopg.Connection) -> None:
+    scans = "SELECT seq_scan FROM pg_stat_user_tables WHERE relname = 'literals'"
+    (before,) = db.execute(scans).fetchone()
+    db.execute("""DO $$ DECLARE c CURSOR FOR SELECT * FROM literals FOR UPDATE; BEGIN
+        FOR r IN c LOOP UPDATE literals SET n = r.id * 2 WHERE CURRENT OF c; END LOOP; END $$""")
+    assert 1 <= db.execute(scans).fetchone()[0] - before <= 2
+    assert db.execute("SELECT sum(n) FROM literals").fetchone() == (420,)
+
+
 def test_the_fields_of_an_interval_apply_to_its_literal(db: psycopg.Connection) -> None:
     for n in range(1, 4):
         assert db.execute(f"SELECT days = ('1')::interval day FROM literals WHERE id = {n}").fetchall() == [(True,)]

@@ -17,7 +17,7 @@ use datafusion::common::tree_node::TreeNode;
 use datafusion::datasource::source_as_provider;
 use datafusion::error::Result;
 use datafusion::logical_expr::utils::conjunction;
-use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableScan, TableType};
+use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableScan, TableType, binary_expr, lit};
 use datafusion::physical_plan::ExecutionPlan;
 use futures::future::{BoxFuture, ready};
 use quiver_base::{ColumnId, FIELD_ID_KEY, SqlType};
@@ -89,6 +89,19 @@ impl CollectionTable {
         KeyLookup::of_row_ids(filter, self.schema.fields().last().filter(|_| self.with_row_refs)?)
     }
 
+    /// Whether a filter will become such a look-up. While a generic plan is optimised, its parameters are still placeholders.
+    fn names_rows(&self, filter: &Expr) -> bool {
+        match filter {
+            Expr::BinaryExpr(it)
+                if let Expr::Placeholder(parameter) = &*it.right
+                    && parameter.field.as_ref().is_some_and(|it| *it.data_type() == DataType::Int64) =>
+            {
+                self.row_lookup(&binary_expr((*it.left).clone(), it.op, lit(0_i64))).is_some()
+            }
+            _ => self.row_lookup(filter).is_some(),
+        }
+    }
+
     fn key_lookup(&self, filters: &[Expr], state: &dyn Session) -> Option<KeyLookup> {
         // Others have keys that no column has, or some rows alone.
         let unique = self.table.indexes.iter().filter(|index| index.is_strict_key());
@@ -126,7 +139,7 @@ impl TableProvider for CollectionTable {
             .iter()
             .map(|filter| match can_push(filter) {
                 true => TableProviderFilterPushDown::Exact,
-                false if self.row_lookup(filter).is_some() => TableProviderFilterPushDown::Inexact,
+                false if self.names_rows(filter) => TableProviderFilterPushDown::Inexact,
                 false => TableProviderFilterPushDown::Unsupported,
             })
             .collect())
