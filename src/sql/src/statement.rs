@@ -10,6 +10,7 @@ mod historical;
 mod long_lists;
 mod modifying_cte;
 mod plan_line;
+mod shared_constants;
 mod table_parameters;
 mod validity;
 mod with;

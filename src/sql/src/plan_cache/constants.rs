@@ -3,7 +3,6 @@
 //! usual way.
 
 mod clauses;
-mod sharing;
 mod tentative;
 
 use clauses::{Clause, Clauses};

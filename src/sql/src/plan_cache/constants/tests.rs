@@ -16,7 +16,7 @@ fn vectors_after_distance_operators_are_taken_out() {
     assert_eq!(same.text, "select id from t where v <-> $1 < $2 order by v <-> $1, w <-> $3");
     assert_eq!(same.constants, [Vector("[1]"), Number("3"), Vector("[2]")]);
     assert_eq!(same.apart, "select id from t where v <-> $1 < $2 order by v <-> $3, w <-> $4");
-    assert_eq!((same.places.as_slice(), same.is_shared()), ([0, 1, 0, 2].as_slice(), true));
+    assert_eq!((same.places.as_slice(), same.declared_apart().is_some()), ([0, 1, 0, 2].as_slice(), true));
 }
 
 #[test]

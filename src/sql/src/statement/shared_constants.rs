@@ -1,7 +1,7 @@
 //! Decides whether a statement with parameters in place of its constants means what the original does.
 
-use super::Lifted;
-use crate::statement::Analyzed;
+use super::Analyzed;
+use crate::plan_cache::{Constant, Lifted};
 use quiver_base::SqlType;
 use quiver_types::oids::shows_name;
 
@@ -29,7 +29,7 @@ impl Lifted<'_> {
 
     /// Whether the analysed `text` can stand for the original statement, and be kept.
     pub(crate) fn is_served_by(&self, analyzed: &Analyzed) -> bool {
-        let has_stored_text = self.constants.iter().any(|it| matches!(it, super::Constant::Value(_)));
+        let has_stored_text = self.constants.iter().any(|it| matches!(it, Constant::Value(_)));
         if has_stored_text && analyzed.writes_interval_fields()
             || self.is_tentative && analyzed.calls_strict_set_function()
         {
