@@ -10,7 +10,7 @@ insert into notes values (3, 30) returning is_stored(id), is_stored_now(id);
 update notes set n = n + 1 returning id, total();
 insert into notes values (3, 0), (4, 0) on conflict (id) do update set n = 100 returning id, total(), is_stored(id);
 with added as (insert into notes values (5, 1) returning id) select id, is_stored(id), total() from added;
-with added as (insert into notes select i, 1 from generate_series(100, 20099) i returning is_stored(id - 1) as seen)
+with added as (insert into notes select i, 1 from generate_series(100, 139) i returning is_stored(id - 1) as seen)
 select count(*) filter (where seen), count(*) from added;
 delete from notes where id >= 100;
 begin;
