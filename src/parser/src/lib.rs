@@ -150,6 +150,14 @@ pub fn text_of<T: Clone + ast::VisitMut + std::fmt::Display>(tree: &T) -> String
             {
                 markers::spell_out_exclusion(window);
             }
+            // Two prefix operators would otherwise run together into another operator, or into a comment.
+            if let ast::Expr::UnaryOp { op, expr: operand } = expr
+                && *op != ast::UnaryOperator::Not
+                && matches!(**operand, ast::Expr::UnaryOp { .. })
+            {
+                **operand = ast::Expr::Nested(operand.clone());
+            }
+            rows_from::spell_out_definitions(expr);
             ControlFlow::Continue(())
         }
 

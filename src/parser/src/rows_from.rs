@@ -2,6 +2,7 @@
 //! definitions is the right operand of `AS`, and each definition a cast. The tree's text reads back as the same tree.
 
 use super::at_word;
+use datafusion::sql::sqlparser::ast::{BinaryOperator, Expr, Ident};
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Word};
 
@@ -79,6 +80,21 @@ pub(super) fn as_calls(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
         out.push(token);
     }
     out
+}
+
+/// Writes the column definitions after the `AS` of a call in their standard form, which PostgreSQL can read in a dump.
+pub(super) fn spell_out_definitions(expr: &mut Expr) {
+    let Expr::BinaryOp { op: BinaryOperator::Custom(word), right, .. } = expr else { return };
+    let definitions = match &mut **right {
+        Expr::Tuple(all) if word == "AS" => all.as_mut_slice(),
+        Expr::Nested(only) if word == "AS" => std::slice::from_mut(&mut **only),
+        _ => return,
+    };
+    for definition in definitions {
+        if let Expr::Cast { expr: name, data_type, .. } = definition {
+            *definition = Expr::Identifier(Ident::new(format!("{name} {data_type}")));
+        }
+    }
 }
 
 /// Whether a keyword behind this token is one: not a name, nor a part of IS DISTINCT FROM.

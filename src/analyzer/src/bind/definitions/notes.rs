@@ -150,6 +150,16 @@ impl Binder {
         self.notes.is_some()
     }
 
+    /// How many uses of objects have been noted so far.
+    pub(in crate::bind) fn noted_uses(&self) -> usize {
+        self.notes.as_ref().map_or(0, |notes| notes.lock().uses.len())
+    }
+
+    /// Forgets the uses of an analysis whose result is discarded.
+    pub(in crate::bind) fn forget_uses_after(&self, count: usize) {
+        self.note(|notes| notes.uses.truncate(count));
+    }
+
     /// Notes that a string constant is read as a value of a type, and returns it without the mark that tells its position.
     pub(in crate::bind) fn note_constant(&self, mut text: String, ty: &SqlType) -> String {
         self.note(|notes| {

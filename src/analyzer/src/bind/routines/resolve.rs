@@ -116,6 +116,7 @@ impl Analyzer<'_> {
         if !is_stored && aggregate.is_none() {
             binder.use_schema_of(&name)?;
         }
+        let noted = binder.noted_uses();
         let args = self.given_arguments(args)?;
         let types = args
             .iter()
@@ -125,6 +126,8 @@ impl Analyzer<'_> {
         self.prefer_by_cursors(&mut candidates, &args, &types);
         let Some(chosen) = self.choose(&name, candidates, &types, args.iter().any(|it| it.name.is_some()))?
         else {
+            // The call of the built-in function analyses its arguments again.
+            binder.forget_uses_after(noted);
             return Ok(None);
         };
         self.check_use(&chosen.0, &name, is_procedure)?;
