@@ -81,6 +81,9 @@ pub struct DomainCheck {
     pub name: String,
     /// SQL text over VALUE.
     pub sql: String,
+    /// NOT VALID: values that were stored before the condition may violate it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_unvalidated: bool,
 }
 
 /// Stores a domain's type. The serialised form of a type leaves out the precision of seconds and the fields of an interval, so a type that

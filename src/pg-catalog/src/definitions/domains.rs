@@ -88,7 +88,7 @@ pub(crate) fn pg_constraint(context: &CatalogContext, rows: &mut Rows<'_>) {
                 ("conname", check.name.as_str().into()),
                 ("connamespace", it.schema.into()),
                 ("contype", "c".into()),
-                ("convalidated", true.into()),
+                ("convalidated", (!check.is_unvalidated).into()),
                 ("contypid", it.oid.into()),
                 ("confupdtype", " ".into()),
                 ("confdeltype", " ".into()),
@@ -104,7 +104,9 @@ pub(crate) fn pg_constraint(context: &CatalogContext, rows: &mut Rows<'_>) {
 pub(crate) fn constraint_definition(context: &CatalogContext, oid: u32, pretty: bool) -> Option<String> {
     let mut domains = context.database.domains.values();
     domains.find_map(|it| {
-        it.checks.iter().find(|check| check.id == oid).map(|check| definition(context, it, check, pretty))
+        it.checks.iter().find(|check| check.id == oid).map(|check| {
+            definition(context, it, check, pretty) + if check.is_unvalidated { " NOT VALID" } else { "" }
+        })
     })
 }
 

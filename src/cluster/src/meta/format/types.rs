@@ -65,7 +65,7 @@ impl Stored for Domain {
 
 impl Stored for DomainCheck {
     fn format(&self) -> Version {
-        let DomainCheck { id: _, name: _, sql: _ } = self;
+        let DomainCheck { id: _, name: _, sql: _, is_unvalidated: _ } = self;
         Version::Second
     }
 }

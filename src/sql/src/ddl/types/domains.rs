@@ -114,7 +114,7 @@ fn add_check(
     let sql = stored_text(ctx, &site, condition)?;
     // What cannot be evaluated is said at once.
     DomainChecks::validate(&Binder::new(ctx, &[]), domain, &sql)?;
-    domain.checks.push(DomainCheck { id: ctx.txn.new_oid(), name, sql });
+    domain.checks.push(DomainCheck { id: ctx.txn.new_oid(), name, sql, is_unvalidated: false });
     Ok(())
 }
 
@@ -142,6 +142,7 @@ pub(in crate::ddl) async fn alter_domain(
         }
         DomainChange::AddCheck(name, condition, valid) => {
             add_check(ctx, &mut changed, name.as_ref(), condition)?;
+            changed.checks.last_mut().into_iter().for_each(|check| check.is_unvalidated = !valid);
             validate = *valid;
         }
         DomainChange::DropConstraint(name, if_exists) => match place(name) {
@@ -161,7 +162,7 @@ pub(in crate::ddl) async fn alter_domain(
             changed.checks[place(old)?].name = new;
         }
         DomainChange::Validate(name) => {
-            place(name)?;
+            changed.checks[place(name)?].is_unvalidated = false;
             validate = true;
         }
         DomainChange::Rename(new) => {
@@ -210,10 +211,11 @@ fn has_domain(database: &Database, table: &Table, domain: u32) -> bool {
     table.columns.iter().any(|column| is_of_domain(database, column, domain))
 }
 
-/// Whether the values that are there fulfil a domain's conditions.
+/// Whether the values that are there fulfil a domain's conditions, except those that are NOT VALID.
 async fn check_values(ctx: &StatementContext<'_>, domain: u32) -> Result<()> {
     let binder = Binder::of_newest(ctx);
-    let Some(found) = binder.database.domains.get(&domain).cloned() else { return Ok(()) };
+    let Some(mut found) = binder.database.domains.get(&domain).cloned() else { return Ok(()) };
+    Arc::make_mut(&mut found).checks.retain(|check| !check.is_unvalidated);
     let checks = DomainChecks::new(&binder, &found)?;
     for table in binder.database.tables.values().filter(|table| has_domain(&binder.database, table, domain)) {
         let mut stream = binder.start(&binder.scan(table)?).await?;
