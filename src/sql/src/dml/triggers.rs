@@ -254,7 +254,9 @@ impl BeforeRows {
         holders: &[Arc<Table>],
         rows: Versions<'_>,
     ) -> Result<(RecordBatch, Vec<usize>)> {
-        let ([old, mut new], is_delete) = (as_records(&self.own.table, rows)?, rows[1].is_none());
+        let assigned = rows[1].map(|new| without_generated(&self.own.table, new)).transpose()?;
+        let ([old, mut new], is_delete) =
+            (as_records(&self.own.table, [rows[0], assigned.as_ref()])?, rows[1].is_none());
         let mut returned: ArrayRef = if is_delete { old.clone() } else { new.clone() };
         for trigger in &self.own.triggers {
             let (fired, results) = Call::new(ctx, &self.own, trigger, holders, &[])?
@@ -278,4 +280,17 @@ impl BeforeRows {
             is_left.values().set_indices().collect(),
         ))
     }
+}
+
+/// New rows as BEFORE triggers see them. Their generated columns are NULL, because these are computed from what the triggers return.
+fn without_generated(table: &Table, rows: &RecordBatch) -> Result<RecordBatch> {
+    if table.columns.iter().all(|column| column.generated.is_none()) {
+        return Ok(rows.clone());
+    }
+    let columns =
+        live_columns(table).into_iter().zip(rows.columns()).map(|(column, values)| match column.generated {
+            Some(_) => new_null_array(values.data_type(), values.len()),
+            None => values.clone(),
+        });
+    batch_of(table, columns.collect(), rows.num_rows())
 }

@@ -1,0 +1,10 @@
+-- A BEFORE trigger sees NULL in the generated columns of NEW, and the stored values in those of OLD.
+CREATE TABLE t (a int PRIMARY KEY, g int NOT NULL GENERATED ALWAYS AS (a * 2) STORED, seen text);
+CREATE FUNCTION look() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN NEW.seen := format('%L %L', OLD.g, NEW.g); RETURN NEW; END $$;
+CREATE TRIGGER look BEFORE INSERT OR UPDATE ON t FOR EACH ROW EXECUTE FUNCTION look();
+INSERT INTO t VALUES (1), (2) RETURNING *;
+UPDATE t SET seen = '' RETURNING *;
+UPDATE t SET a = 5 WHERE a = 1 RETURNING *;
+INSERT INTO t VALUES (2) ON CONFLICT (a) DO UPDATE SET a = 7 RETURNING *;
+MERGE INTO t USING (VALUES (5)) s (a) ON t.a = s.a WHEN MATCHED THEN UPDATE SET seen = '';
+SELECT * FROM t ORDER BY a;
