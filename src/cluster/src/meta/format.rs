@@ -38,7 +38,7 @@ pub(crate) enum Version {
     /// BM25 indexes of technical text. A suspended time to live. BRIN indexes, btree indexes over `jsonb`, and `fuzzystrmatch`. Models and
     /// subscriptions. Exclusion constraints, `btree_gist`, and gist and spgist indexes over ranges and scalars. Multiranges, `money`, MAC
     /// addresses and geometric types. Aggregates, domains over user-defined types, and disabled foreign keys.
-    /// User-defined collations and operators, and statistics objects.
+    /// User-defined collations and operators, and statistics objects. Indexes that call functions of enum types.
     Ninth,
 }
 
@@ -491,6 +491,7 @@ impl Stored for IndexText {
         ty.format()
             .max(Version::Seventh.when(text_search.is_some()))
             .max(Version::Eighth.when(routines.is_some()))
+            .max(Version::Ninth.when(routines.as_ref().is_some_and(|it| !it.types.is_empty())))
     }
 }
 

@@ -304,8 +304,11 @@ impl Binder {
         if !program.block.handlers.is_empty() {
             return refused(callee, "has an exception handler");
         }
-        if callee.routine.types().any(|ty| ty >= FIRST_USER_OID && type_of_oid(ty).is_none()) {
-            return refused(callee, "uses a user-defined type");
+        let is_known = |ty: u32| {
+            ty < FIRST_USER_OID || type_of_oid(ty).is_some() || self.database.enum_named_by(ty).is_some()
+        };
+        if !callee.routine.types().all(is_known) {
+            return refused(callee, "uses a user-defined type other than an enum");
         }
         let mut types = callee.parameters.clone();
         types.resize(program.variables.len(), SqlType::Bool);

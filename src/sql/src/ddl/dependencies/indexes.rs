@@ -9,6 +9,7 @@ pub(super) async fn renew(ctx: &mut StatementContext<'_>, before: &Database) -> 
     let now = ctx.txn.database();
     if now.routines.ptr_eq(&before.routines)
         && now.text_search.ptr_eq(&before.text_search)
+        && now.types.ptr_eq(&before.types)
         && now.schemas.ptr_eq(&before.schemas)
     {
         return Ok(());
