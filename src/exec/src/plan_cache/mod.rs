@@ -10,6 +10,7 @@ pub(crate) mod read_ahead;
 mod reusable;
 pub(crate) mod shared;
 mod slots;
+mod values;
 
 use crate::operators::subqueries::SubqueriesExec;
 use crate::plan_nodes::{Expression, Node, Plan, Role, role};
@@ -17,7 +18,7 @@ use generic::{Execution, Scanned};
 pub use generic::{GenericPlan, Rows};
 use reusable::ReusablePlan;
 pub use slots::Slot;
-use slots::has_volatile_values;
+use values::has_volatile_values;
 
 use crate::context::Statement;
 use crate::effects::shared_query::may_outlive_its_plan;

@@ -4,6 +4,7 @@
 //! evaluates some expressions while planning, such as the items of an IN list, and would keep those values for all later executions.
 //! So the parameters that a subquery inherits get slots of its own plan, which are empty while it is planned.
 
+use super::values::{computed_in_each_run, has_volatile_values};
 use crate::correlated::with_queries_of_rows;
 use crate::expressions::params::{Param, ParamReader, Slots};
 use arrow::datatypes::FieldRef;
@@ -13,7 +14,7 @@ use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
 use datafusion::error::Result;
 use datafusion::logical_expr::expr::Placeholder;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
-use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, Projection, Union};
+use datafusion::logical_expr::{Expr, LogicalPlan};
 use std::sync::Arc;
 
 /// A parameter at one type.
@@ -99,25 +100,4 @@ fn substituted(
         }
     };
     plan.transform_up_with_subqueries(in_node).data()
-}
-
-pub(super) fn has_volatile_values(node: &LogicalPlan) -> bool {
-    matches!(node, LogicalPlan::Values(list) if list.values.iter().flatten().any(Expr::is_volatile))
-}
-
-/// VALUES as a union of single rows, because DataFusion evaluates a list of values when it plans it.
-fn computed_in_each_run(node: LogicalPlan) -> Result<LogicalPlan> {
-    let LogicalPlan::Values(values) = node else { return Ok(node) };
-    let nothing = Arc::new(LogicalPlanBuilder::empty(true).build()?);
-    let row = |row: Vec<Expr>| {
-        let named =
-            row.into_iter().zip(values.schema.fields()).map(|(value, field)| value.alias(field.name()));
-        let row = Projection::try_new_with_schema(named.collect(), nothing.clone(), values.schema.clone())?;
-        Ok(Arc::new(LogicalPlan::Projection(row)))
-    };
-    let mut inputs = values.values.into_iter().map(row).collect::<Result<Vec<_>>>()?;
-    Ok(match inputs.len() {
-        1 => Arc::unwrap_or_clone(inputs.remove(0)),
-        _ => LogicalPlan::Union(Union { inputs, schema: values.schema }),
-    })
 }
