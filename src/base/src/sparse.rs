@@ -92,8 +92,8 @@ pub fn encode(dim: u32, elements: &[(u32, f32)]) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(HEADER + elements.len() * 8);
     bytes.extend(dim.to_le_bytes());
     bytes.extend((elements.len() as u32).to_le_bytes());
-    elements.iter().for_each(|(index, _)| bytes.extend(index.to_le_bytes()));
-    elements.iter().for_each(|(_, value)| bytes.extend(value.to_le_bytes()));
+    bytes.extend(elements.iter().flat_map(|(index, _)| index.to_le_bytes()));
+    bytes.extend(elements.iter().flat_map(|(_, value)| value.to_le_bytes()));
     bytes
 }
 

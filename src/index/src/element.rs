@@ -48,7 +48,9 @@ impl Element {
         match self {
             Element::F32 => out.extend_from_slice(as_bytes(vector)),
             Element::F16 => {
-                vector.iter().for_each(|x| out.extend_from_slice(&f16::from_f32(*x).to_le_bytes()))
+                let mut halves = vec![f16::ZERO; vector.len()];
+                halves.convert_from_f32_slice(vector);
+                out.extend(halves.iter().flat_map(|half| half.to_le_bytes()));
             }
             Element::Bit => out.extend(vector.chunks(8).map(|eight| {
                 let place = |(at, x): (usize, &f32)| u8::from(*x != 0.0) << (7 - at);

@@ -10,6 +10,8 @@ use arrow::buffer::{NullBuffer, OffsetBuffer};
 use arrow::compute::cast;
 use arrow::datatypes::{DataType, Int64Type};
 use half::f16;
+use half::slice::HalfFloatSliceExt;
+use half::vec::HalfFloatVecExt;
 use quiver_base::bits::{BitsRef, byte_count, encode};
 use quiver_base::sparse::{self, SparseRef};
 use quiver_base::{Error, Result, SqlState, SqlType};
@@ -76,10 +78,10 @@ pub fn to_text(array: &ArrayRef) -> Result<StringArray> {
 
 /// A dense column or `real[]` of the given Arrow type from one optional list of elements a row. Elements of `halfvec` are
 /// rounded by whoever computes them.
-pub fn dense_column(
+pub fn dense_column<V: AsRef<[f32]>>(
     ty: &DataType,
     rows: usize,
-    compute: impl Fn(usize) -> Result<Option<Vec<f32>>>,
+    compute: impl Fn(usize) -> Result<Option<V>>,
 ) -> Result<ArrayRef> {
     let (DataType::FixedSizeList(item, _) | DataType::List(item)) = ty else {
         return Err(Error::internal(format!("{ty} carries no vector")));
@@ -95,8 +97,9 @@ pub fn dense_column(
         valid.push(vector.is_some());
         match (vector, dim) {
             (Some(vector), dim) => {
+                let vector = vector.as_ref();
                 check_expected_dim(dim.unwrap_or(vector.len()), vector.len())?;
-                floats.extend_from_slice(&vector);
+                floats.extend_from_slice(vector);
             }
             (None, Some(dim)) => floats.resize(floats.len() + dim, 0.0),
             (None, None) => {}
@@ -104,7 +107,7 @@ pub fn dense_column(
         ends.push(i32::try_from(floats.len()).map_err(|_| too_much())?);
     }
     let items: ArrayRef = match item.data_type() {
-        DataType::Float16 => Arc::new(floats.into_iter().map(f16::from_f32).collect::<Float16Array>()),
+        DataType::Float16 => Arc::new(Float16Array::from(Vec::<f16>::from_f32_slice(&floats))),
         _ => Arc::new(Float32Array::from(floats)),
     };
     let nulls = valid.contains(&false).then(|| NullBuffer::from(valid));
@@ -128,8 +131,7 @@ fn dense_to_dense(array: &ArrayRef, from: &SqlType, to: &SqlType) -> Result<Arra
     let vectors = Vectors::reading(array, dense(to))?;
     let narrows = dense(to) == Dense::Halfvec && dense(from) != Dense::Halfvec;
     dense_column(&target, array.len(), |row| {
-        let Some(vector) = vectors.row(row) else { return Ok(None) };
-        if narrows { halves(vector).map(Some) } else { Ok(Some(vector.to_vec())) }
+        vectors.row(row).map(|vector| if narrows { check_halves(vector) } else { Ok(vector) }).transpose()
     })
 }
 
@@ -140,16 +142,24 @@ fn dense(ty: &SqlType) -> Dense {
 
 /// Elements rounded to half floats; 22003 for one that is too large.
 pub fn halves(vector: &[f32]) -> Result<Vec<f32>> {
-    let half = |value: &f32| {
-        let rounded = Dense::Halfvec.rounded(*value);
-        if rounded.is_infinite() && !value.is_infinite() {
+    Ok(Vec::<f16>::from_f32_slice(check_halves(vector)?).to_f32_vec())
+}
+
+/// Raises 22003 if an element is too large for a half float.
+fn check_halves(vector: &[f32]) -> Result<&[f32]> {
+    /// The least number that is rounded to infinity.
+    const TOO_LARGE: f32 = 65520.0;
+    let overflows = |value: &f32| (TOO_LARGE..f32::INFINITY).contains(&value.abs());
+    // Unlike a search that ends early, this loop is vectorised.
+    let has_overflow = vector.iter().fold(false, |found, value| found | overflows(value));
+    match has_overflow.then(|| vector.iter().find(|value| overflows(value))).flatten() {
+        Some(value) => {
             let mut text = super::format(&[*value]);
             text.retain(|letter| !matches!(letter, '[' | ']'));
-            return Err(super::parse::out_of_range("halfvec", &text));
+            Err(super::parse::out_of_range("halfvec", &text))
         }
-        Ok(rounded)
-    };
-    vector.iter().map(half).collect()
+        None => Ok(vector),
+    }
 }
 
 /// The values of a column of `sparsevec`.
@@ -189,7 +199,7 @@ fn sparse_to_dense(array: &ArrayRef, to: &SqlType, dim: Option<u16>) -> Result<A
 fn dense_to_sparse(array: &ArrayRef, from: &SqlType, dim: Option<u32>) -> Result<ArrayRef> {
     let from_array = matches!(from, SqlType::Array(_));
     let vectors = Vectors::of_any_length(array)?;
-    let mut out = BinaryBuilder::new();
+    let (mut out, mut elements) = (BinaryBuilder::new(), Vec::<(u32, f32)>::new());
     for row in 0..array.len() {
         let Some(vector) = vectors.row(row) else {
             out.append_null();
@@ -199,8 +209,8 @@ fn dense_to_sparse(array: &ArrayRef, from: &SqlType, dim: Option<u32>) -> Result
             return Err(Error::new(SqlState::DATA_EXCEPTION, "sparsevec must have at least 1 dimension"));
         }
         check_expected_dim(dim.map_or(vector.len(), |dim| dim as usize), vector.len())?;
-        let elements: Vec<(u32, f32)> =
-            (0..).zip(vector.iter().copied()).filter(|(_, value)| *value != 0.0).collect();
+        elements.clear();
+        elements.extend((0..).zip(vector.iter().copied()).filter(|(_, value)| *value != 0.0));
         if from_array {
             check_nnz(elements.len())?;
             elements.iter().try_for_each(|(_, value)| super::check_element("sparsevec", *value))?;

@@ -3,9 +3,10 @@
 use super::{Dense, parse};
 use arrow::array::{Array, ArrayRef, AsArray, FixedSizeListArray, Float32Array, ListArray};
 use arrow::compute::cast;
-use arrow::datatypes::{DataType, Field, Float32Type};
+use arrow::datatypes::{DataType, Field, Float16Type, Float32Type};
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::ColumnarValue;
+use half::slice::HalfFloatSliceExt;
 use quiver_base::numeric::Numerics;
 use quiver_base::{Error, Result, SqlState, SqlType};
 use std::sync::Arc;
@@ -69,7 +70,7 @@ impl Vectors {
                 let list = array.as_fixed_size_list();
                 let values = match list.values().as_primitive_opt::<Float32Type>() {
                     Some(values) => values.clone(),
-                    None => cast(list.values(), &DataType::Float32)?.as_primitive::<Float32Type>().clone(),
+                    None => list.values().as_primitive::<Float16Type>().values().to_f32_vec().into(),
                 };
                 Kind::Fixed(list.clone(), values)
             }
