@@ -41,6 +41,7 @@ pub use metric::Metric;
 pub use row_codes::{AskedCodes, RowCodes};
 pub use row_places::{RowPlaces, RowRun};
 pub use rowset::{RowSet, set_bits};
+pub use scorer::RowScorer;
 pub use segment::{
     Expected, SearchOutcome, Strategy, exact_search, range_segment, search_segment, sifted_search,
 };

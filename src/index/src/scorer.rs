@@ -7,7 +7,8 @@ use std::borrow::Cow;
 use std::cell::RefCell;
 
 /// A query, made ready for the rows of a column.
-pub(crate) struct RowScorer<'a> {
+#[derive(Debug)]
+pub struct RowScorer<'a> {
     vectors: &'a VectorColumn,
     metric: Metric,
     query: Cow<'a, [f32]>,
@@ -21,11 +22,8 @@ thread_local! {
 }
 
 impl<'a> RowScorer<'a> {
-    pub(crate) fn new(
-        vectors: &'a VectorColumn,
-        metric: Metric,
-        query: impl Into<Cow<'a, [f32]>>,
-    ) -> RowScorer<'a> {
+    /// Prepares a query.
+    pub fn new(vectors: &'a VectorColumn, metric: Metric, query: impl Into<Cow<'a, [f32]>>) -> RowScorer<'a> {
         let query = query.into();
         let is_bits = vectors.element() == Element::Bit
             && matches!(metric, Metric::L2 | Metric::Jaccard)
@@ -49,7 +47,7 @@ impl<'a> RowScorer<'a> {
 
     /// [`Metric::score`] of a row: zeros where it is NULL.
     #[inline(always)]
-    pub(crate) fn score(&self, row: u32) -> f32 {
+    pub fn score(&self, row: u32) -> f32 {
         match self.vectors.floats(row) {
             Some(vector) => self.metric.score(&self.query, vector),
             None => self.score_packed(row),

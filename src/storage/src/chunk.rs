@@ -2,6 +2,7 @@
 //! decided by [`crate::visibility`].
 
 pub(crate) mod code_cache;
+pub(crate) mod computed_cache;
 pub(crate) mod inherited;
 pub(crate) mod key_cache;
 mod lookups;
@@ -9,6 +10,7 @@ mod texts;
 
 use crate::caches::filter_cache::FilterCache;
 use crate::chunk::code_cache::{CodeCache, ColumnCodes};
+use crate::chunk::computed_cache::ComputedCache;
 use crate::chunk::lookups::ChunkLookups;
 use crate::chunk::texts::ChunkTexts;
 use crate::columns::few_rows;
@@ -72,6 +74,7 @@ pub(crate) struct Chunk {
     /// Indexes of codes that filters find rows by, once made.
     lookups: ChunkLookups,
     codes: CodeCache,
+    pub(crate) computed: ComputedCache,
     texts: ChunkTexts,
     filters: OnceLock<Arc<FilterCache>>,
     expiry: ExpiryCache,
@@ -113,6 +116,7 @@ impl Chunk {
             keys: KeyCache::default(),
             lookups: ChunkLookups::default(),
             codes: CodeCache::default(),
+            computed: ComputedCache::default(),
             texts: ChunkTexts::default(),
             filters: OnceLock::new(),
             expiry: ExpiryCache::default(),

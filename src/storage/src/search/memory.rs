@@ -5,13 +5,14 @@ use super::source::Source;
 use super::{Hit, Search, VectorQuery, compare_hits, different_dimensions};
 use crate::VectorForm;
 use crate::chunk::code_cache::ColumnCodes;
+use crate::chunk::computed_cache::CachedVectors;
 use crate::snapshot::Locator;
 use crate::snapshot::part::Part;
 use crate::vectors::{Vectors, sparse_vector, vector_lists};
 use crate::visibility::Alive;
 use arrow::array::{Array, ArrayRef, AsArray};
 use quiver_base::{Error, Result, RowId};
-use quiver_index::{AskedCodes, MaxSim, Metric, SparseVector, TopK};
+use quiver_index::{AskedCodes, MaxSim, Metric, RowScorer, SparseVector, TopK};
 use std::sync::Arc;
 
 impl Search<'_> {
@@ -26,6 +27,12 @@ impl Search<'_> {
         let mut all = Vec::new();
         if from == chunk.rows() {
             return Ok(all);
+        }
+        if let Some(cached) = self.source.cached_vectors(chunk, self.layout)? {
+            let rows = Rows { part, first: 0, skipped: from, ids: &chunk.row_id_range(0..chunk.rows())? };
+            let (hits, compared) = self.exact_in_cache(&cached, &rows, allowed);
+            self.stats.memtable_rows += compared;
+            return Ok(hits);
         }
         for range in self.source.pieces(0..chunk.rows()) {
             let column = self.source.vectors(chunk, self.layout, range.clone())?;
@@ -77,6 +84,31 @@ impl Search<'_> {
         Ok((nearest.into_hits(&vectors, rows), looked_at))
     }
 
+    /// As [`exact`](Self::exact), for all rows of a chunk or a segment whose computed vectors are cached.
+    pub(super) fn exact_in_cache(
+        &self,
+        cached: &CachedVectors,
+        rows: &Rows<'_>,
+        allowed: &Alive,
+    ) -> (Vec<Hit>, u64) {
+        let (vectors, mut nearest) = (&cached.vectors, self.nearest());
+        let scorer = RowScorer::new(vectors, nearest.metric, nearest.query);
+        let waiting =
+            (rows.skipped..vectors.rows()).filter(|at| allowed.contains(*at) && vectors.is_present(*at));
+        let bound = nearest.bound();
+        let mut compare = |at: u32| {
+            nearest.push_score(scorer.score(at), (rows.ids[at as usize], at));
+            nearest.bound()
+        };
+        let compared = match cached.codes.as_ref().zip(self.asked_codes()) {
+            Some((codes, asked)) => codes.codes.sift(asked, waiting, bound, compare),
+            None => waiting.map(&mut compare).fold(0, |count, _| count + 1),
+        };
+        let (metric, query, mut buffer) = (nearest.metric, nearest.query, Vec::new());
+        let distance = |at| Some(metric.distance_between(query, vectors.get(at, &mut buffer)?));
+        (nearest.hits_by(distance, rows), compared)
+    }
+
     /// The k nearest rows of an array of vectors, and how many were compared.
     pub(super) fn exact(
         &self,
@@ -126,7 +158,10 @@ struct Nearest<'a> {
 impl Nearest<'_> {
     /// Compares a row; whether it is one of them.
     fn push(&mut self, vector: &[f32], id: (RowId, u32)) -> bool {
-        let score = self.metric.score(self.query, vector);
+        self.push_score(self.metric.score(self.query, vector), id)
+    }
+
+    fn push_score(&mut self, score: f32, id: (RowId, u32)) -> bool {
         // False of what is no number, too: the order of rows decides then, as of what is as far.
         let is_farther = score > self.bound;
         !is_farther && self.top.push(score, id)
@@ -140,8 +175,12 @@ impl Nearest<'_> {
 
     fn into_hits(self, vectors: &Vectors<'_>, rows: &Rows<'_>) -> Vec<Hit> {
         let (metric, query) = (self.metric, self.query);
+        self.hits_by(|at| Some(metric.distance_between(query, vectors.get(at as usize)?)), rows)
+    }
+
+    fn hits_by(self, mut distance: impl FnMut(u32) -> Option<f64>, rows: &Rows<'_>) -> Vec<Hit> {
         let hit = |(_, (row_id, at)): (f32, (RowId, u32))| Hit {
-            distance: vectors.get(at as usize).map(|vector| metric.distance_between(query, vector)),
+            distance: distance(at),
             row_id,
             locator: Locator { part: rows.part, row: rows.first + at },
         };

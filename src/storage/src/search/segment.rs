@@ -301,6 +301,13 @@ impl Search<'_> {
     fn in_rows(&mut self, part: u32, sealed: &Sealed, allowed: &Alive) -> Result<Vec<Hit>> {
         self.stats.strategies.note(Strategy::Exact);
         let (mut all, container) = (Vec::new(), Part::Segment(sealed.clone()));
+        if let Some(cached) = self.source.cached_vectors(&container, self.layout)? {
+            let rows =
+                Rows { part, first: 0, skipped: 0, ids: &sealed.segment.row_ids(0..container.rows())? };
+            let (hits, compared) = self.exact_in_cache(&cached, &rows, allowed);
+            self.stats.rows_visited += compared;
+            return Ok(hits);
+        }
         let groups = sealed.segment.row_groups()?.into_iter();
         let pieces = groups.flat_map(|range| self.source.pieces(range));
         for range in pieces.filter(|range| allowed.any(range.clone())) {

@@ -1,6 +1,7 @@
 //! Whose vectors a search compares: a column's, or those that an index computes.
 
 use super::{VectorQuery, different_dimensions};
+use crate::chunk::computed_cache::CachedVectors;
 use crate::objects::ObjectRef;
 use crate::snapshot::part::Part;
 use crate::{ComputedVectors, Indexed, Opened, Segment, SegmentMeta, TableLayout, VectorForm};
@@ -86,6 +87,35 @@ impl<'a> Source<'a> {
                 computed.evaluate(&part.read(layout, computed.columns(), rows)?)
             }
         }
+    }
+
+    /// The vectors of all rows of a part, if they are computed, dense and worth caching.
+    pub(super) fn cached_vectors(
+        &self,
+        part: &Part,
+        layout: &TableLayout,
+    ) -> Result<Option<Arc<CachedVectors>>> {
+        let (Source::Computed(index, computed), VectorForm::Dense) = (self, self.form()) else {
+            return Ok(None);
+        };
+        let (cache, memory) = match part {
+            Part::Memory(own) => (&own.chunk.computed, own.chunk.budget()),
+            Part::Segment(sealed) => (&*sealed.segment.computed, sealed.segment.budget()),
+        };
+        let compute = || {
+            let groups = match part {
+                Part::Memory(_) => std::iter::once(0..part.rows()).collect(),
+                Part::Segment(sealed) => sealed.segment.row_groups()?,
+            };
+            let pieces = groups.into_iter().flat_map(|group| self.pieces(group));
+            CachedVectors::new(
+                *computed,
+                part.rows(),
+                pieces.map(|rows| self.vectors(part, layout, rows)),
+                memory,
+            )
+        };
+        cache.get(*index, |index| layout.vector_index(index).is_some(), compute)
     }
 
     /// The object of their flat file, if the segment has one.

@@ -20,7 +20,7 @@ use crate::{
     VectorForm, VectorIndexDef,
 };
 use arrow::array::{Array, ArrayRef, AsArray};
-use quiver_base::{ColumnId, Error, IndexId, Result, ShardId, SqlState, Timestamp};
+use quiver_base::{ColumnId, Error, IndexId, MemoryBudget, Result, ShardId, SqlState, Timestamp};
 use quiver_index::{
     BuildControl, Earlier, HnswGraph, SparseBuilder, VectorColumn, VectorIndex, VectorIndexKind,
 };
@@ -109,6 +109,11 @@ impl Segment {
         let part = VectorColumn::open(map.mapped()).map_err(|e| named(object, e))?;
         self.check_rows(object, part.rows())?;
         Ok(Arc::new(Opened::new(part, map)))
+    }
+
+    /// The budget that its caches count against.
+    pub(crate) fn budget(&self) -> &Arc<MemoryBudget> {
+        &self.parts.env.memory
     }
 
     /// Codes of a column's vectors, if there can be some: for a segment that waits for an index.

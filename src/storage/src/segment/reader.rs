@@ -14,6 +14,7 @@ use super::statistics::SegmentStatistics;
 use super::{SegmentMeta, stored};
 use crate::caches::open_files::Files;
 use crate::chunk::code_cache::CodeCache;
+use crate::chunk::computed_cache::ComputedCache;
 use crate::columns::{batch_of, conform, definition, schema_of};
 use crate::indexes::lookup::LookupIndex;
 use crate::indexes::lookup::key_index::KeyIndex;
@@ -45,6 +46,7 @@ pub struct Segment {
     pub(super) deletes: Arc<Lazy<(), Arc<RoaringBitmap>>>,
     /// Of vectors that have no index yet.
     pub(super) codes: Arc<CodeCache>,
+    pub(crate) computed: Arc<ComputedCache>,
 }
 
 /// What has been opened, shared by the versions of a segment that differ in deletes and graphs only.
@@ -168,7 +170,7 @@ impl Segment {
             orders: Files::new(&env.open_files, is_small),
             texts: Files::new(&env.open_files, is_small),
         });
-        Segment { meta, parts, deletes: Arc::default(), codes: Arc::default() }
+        Segment { meta, parts, deletes: Arc::default(), codes: Arc::default(), computed: Arc::default() }
     }
 
     /// This segment as another version of the manifest describes it; what is open is shared.
@@ -195,8 +197,11 @@ impl Segment {
         self.parts.texts.retain(|id| meta.text_file(*id) == self.meta.text_file(*id));
         let deletes = if meta.deletes == self.meta.deletes { self.deletes.clone() } else { Arc::default() };
         // They go with the last reader of a version that waits for an index.
-        let codes = if meta.graphs == self.meta.graphs { self.codes.clone() } else { Arc::default() };
-        Segment { meta, parts: self.parts.clone(), deletes, codes }
+        let (codes, computed) = match meta.graphs == self.meta.graphs {
+            true => (self.codes.clone(), self.computed.clone()),
+            false => Default::default(),
+        };
+        Segment { meta, parts: self.parts.clone(), deletes, codes, computed }
     }
 
     /// Whether its objects are files of this machine.
