@@ -77,6 +77,7 @@ pub use strings::pattern::{like_escape, similar_to_escape};
 pub use strings::regex::{check_pattern, plain_pattern, regex_operator, required_texts};
 pub use strings::text::quote_literal;
 pub use vectors::maxsim::{MAXSIM, VectorItems};
+pub use vectors::vector_key;
 pub use windows::framed::{Edge, Exclusion, Frame, framed};
 pub use windows::row_arguments::with_row_arguments;
 pub use windows::sliding::windowed;

@@ -8,7 +8,7 @@ use arrow::array::{
     ListArray, ListBuilder, StringArray, new_null_array,
 };
 use arrow::datatypes::{DataType, Float64Type};
-use datafusion::logical_expr::Volatility;
+use datafusion::logical_expr::{ScalarUDF, Volatility};
 use quiver_base::bits::BitsRef;
 use quiver_base::sparse::SparseRef;
 use quiver_base::{Error, Result, SqlState, SqlType};
@@ -190,9 +190,10 @@ fn sortable(value: f32) -> [u8; 4] {
 }
 
 fn put_dense(vector: &[f32], key: &mut Vec<u8>) {
-    for value in vector {
-        key.push(1);
-        key.extend(sortable(*value));
+    let start = key.len();
+    key.resize(start + 5 * vector.len(), 1);
+    for (marked, value) in key[start..].chunks_exact_mut(5).zip(vector) {
+        marked[1..].copy_from_slice(&sortable(*value));
     }
     key.push(0);
 }
@@ -228,6 +229,15 @@ fn put_bits(bits: &BitsRef<'_>, key: &mut Vec<u8>) {
     key.extend(bits.len().to_be_bytes());
 }
 
+fn order_key_function() -> Function {
+    Function::new("order_key", Volatility::Immutable, SqlType::Bytea, order_key)
+}
+
+/// The function that turns a vector or a bit string into bytes that are equal and sort as the values do.
+pub fn vector_key() -> Arc<ScalarUDF> {
+    order_key_function().udf()
+}
+
 pub(super) fn functions() -> Vec<Function> {
     let (vector, halfvec, sparsevec) =
         (SqlType::Vector(None), SqlType::Halfvec(None), SqlType::Sparsevec(None));
@@ -253,7 +263,7 @@ pub(super) fn functions() -> Vec<Function> {
     for kind in [Dense::Vector, Dense::Halfvec] {
         all.extend([accumulate(kind), merge(kind), mean(kind)]);
     }
-    all.push(Function::new("order_key", Volatility::Immutable, SqlType::Bytea, order_key));
+    all.push(order_key_function());
     all.push(Function::new("order_key_text", Volatility::Immutable, SqlType::Text, |args| {
         let keys = order_key(args)?;
         let hex = |key: &[u8]| key.iter().map(|byte| format!("{byte:02x}")).collect::<String>();

@@ -10,4 +10,5 @@ pub(crate) mod physical_passes;
 pub(crate) mod query_planner;
 pub(crate) mod rules;
 pub(crate) mod top_k_pushdown;
+mod vector_groups;
 pub(crate) mod volatile_after_sort;

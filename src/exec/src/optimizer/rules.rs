@@ -22,6 +22,7 @@ use crate::optimizer::calls_after_top_k::CallsAfterTopK;
 use crate::optimizer::collected_values::CollectedValuesAsParameters;
 use crate::optimizer::constant_row::ConstantsBesideRows;
 use crate::optimizer::top_k_pushdown::PushDownTopK;
+use crate::optimizer::vector_groups::VectorGroupsByKey;
 use crate::optimizer::volatile_after_sort::SortsBeforeVolatile;
 use crate::recursion::Recursions;
 use crate::search::VectorTopK;
@@ -151,6 +152,7 @@ pub(crate) fn physical(set: RuleSet, memory_limit_bytes: usize) -> Vec<Physical>
         (Basic, Arc::new(PlanJoins(set))),
         (Basic, Arc::new(HideFalseOrders)),
         (All, Arc::new(LimitedDistinctAggregation::new())),
+        (All, Arc::new(VectorGroupsByKey)),
         (All, Arc::new(BelowFences(CarefulPushdown(FilterPushdown::new())))),
         (Basic, ensure_requirements()),
         (All, Arc::new(CombinePartialFinalAggregate::new())),

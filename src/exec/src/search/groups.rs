@@ -8,7 +8,7 @@ use super::Goal;
 use super::keys::are_unique;
 use super::pattern::NearestOrder;
 use crate::expressions::columns::{Output, same, substitute};
-use crate::index_plans::first_rows::{deciding_order, looks_back, windows_of};
+use crate::index_plans::first_rows::{deciding_order, is_lag, looks_back, windows_of};
 use crate::operators::rounds::Step;
 use crate::plan_nodes::{Expression, Plan};
 use datafusion::error::Result;
@@ -41,7 +41,9 @@ impl<'a> Grouped<'a> {
         }
         if let Some(windows) = windows_of(plan) {
             let own = input.schema().fields().len();
-            if !windows.iter().all(looks_back) || collect_columns(key).iter().any(|it| it.index() >= own) {
+            if !windows.iter().all(|window| looks_back(window) || is_lag(window))
+                || collect_columns(key).iter().any(|it| it.index() >= own)
+            {
                 return Ok(None);
             }
             let mut grouped = Some(unchanged);

@@ -170,7 +170,10 @@ pub(in crate::bind) fn in_window(
     for sort in &mut function.params.order_by {
         sort.expr = frame_key(with_one_zero(sort.expr.clone(), typing)?);
     }
-    let key = |expr| with_one_zero(keyed(expr, typing)?, typing);
+    let key = |expr| match typing.of(&expr) {
+        Ok(SqlType::Vector(_) | SqlType::Halfvec(_)) => vectors::sort_key(expr, typing),
+        _ => with_one_zero(keyed(expr, typing)?, typing),
+    };
     function.params.partition_by =
         function.params.partition_by.into_iter().map(key).collect::<Result<_>>()?;
     Ok(function)

@@ -12,7 +12,7 @@
 
 mod windows;
 
-pub(crate) use self::windows::{last_number, looks_back, rank_bound, windows_of};
+pub(crate) use self::windows::{is_lag, last_number, looks_back, rank_bound, windows_of};
 use self::windows::{of_ranked, of_windowed};
 use crate::expressions::columns::{outputs_of, substitute};
 use crate::index_plans::sort_bounds::with_sort_bounds;

@@ -80,13 +80,25 @@ pub(super) fn of_windowed(windows: &[Arc<dyn WindowExpr>], mut needed: Needed) -
 
 /// Whether a row's value depends on no row behind its peers.
 pub(crate) fn looks_back(window: &Arc<dyn WindowExpr>) -> bool {
-    if !window.as_any().is::<StandardWindowExpr>() {
-        // An aggregate.
+    let name = function_of(window).map(|function| function.fun().name());
+    let is_aggregate = !window.as_any().is::<StandardWindowExpr>();
+    if is_aggregate || matches!(name, Some("first_value" | "last_value" | "nth_value")) {
         return !matches!(window.get_window_frame().end_bound, WindowFrameBound::Following(_));
     }
     // Not `lag`: it keeps its name where it is turned round to run over rows in the opposite order.
-    function_of(window)
-        .is_some_and(|function| matches!(function.fun().name(), "row_number" | "rank" | "dense_rank"))
+    matches!(name, Some("row_number" | "rank" | "dense_rank"))
+}
+
+/// Whether a window is `lag` of an earlier row. That holds only until the optimizer has turned windows round to save sorts.
+pub(crate) fn is_lag(window: &Arc<dyn WindowExpr>) -> bool {
+    let is_not_negative = |offset: &Arc<dyn PhysicalExpr>| {
+        offset
+            .downcast_ref::<Literal>()
+            .is_some_and(|offset| last_number(Operator::Eq, offset.value()).is_some())
+    };
+    function_of(window).is_some_and(|function| {
+        function.fun().name() == "lag" && function.args().get(1).is_none_or(is_not_negative)
+    })
 }
 
 fn function_of(window: &Arc<dyn WindowExpr>) -> Option<&WindowUDFExpr> {
