@@ -1,6 +1,7 @@
 //! Answers `SELECT max(at) FROM events` from an ordered index, by passing only the last row to the aggregate. The least distance from
 //! a vector is found likewise, by a search.
 
+use super::indexed_keys::as_indexed;
 use crate::CollectionTable;
 use crate::expressions::distances::is_distance_function;
 use datafusion::common::Column;
@@ -42,13 +43,12 @@ impl OptimizerRule for ExtremesByOrder {
             aggregate.input = Arc::new(LogicalPlan::Sort(nearest));
             return Ok(Transformed::yes(LogicalPlan::Aggregate(aggregate)));
         }
-        let Some((column, is_greatest)) = extreme(aggregate) else { return Ok(Transformed::no(plan)) };
-        if is_one_row(&aggregate.input) || !is_indexed(&aggregate.input, column) {
+        let Some((value, is_greatest)) = extreme(aggregate) else { return Ok(Transformed::no(plan)) };
+        if is_one_row(&aggregate.input) || !is_indexed(&aggregate.input, value) {
             return Ok(Transformed::no(plan));
         }
-        let value = Expr::Column(column.clone());
         let known = Filter::try_new(value.clone().is_not_null(), aggregate.input.clone())?;
-        let order = SortExpr { expr: value, asc: !is_greatest, nulls_first: false };
+        let order = SortExpr { expr: value.clone(), asc: !is_greatest, nulls_first: false };
         let first = Sort { expr: vec![order], input: Arc::new(LogicalPlan::Filter(known)), fetch: Some(1) };
         let mut aggregate = aggregate.clone();
         aggregate.input = Arc::new(LogicalPlan::Sort(first));
@@ -68,8 +68,7 @@ fn each_alone(aggregate: &Aggregate) -> Result<Option<LogicalPlan>> {
     let alone = |call: &Expr| Aggregate::try_new(aggregate.input.clone(), Vec::new(), vec![call.clone()]);
     let alone = calls.iter().map(alone).collect::<Result<Vec<_>>>()?;
     let is_known = |alone: &Aggregate| {
-        extreme(alone)
-            .is_some_and(|(column, _)| is_indexed(&alone.input, column) && !is_one_row(&alone.input))
+        extreme(alone).is_some_and(|(value, _)| is_indexed(&alone.input, value) && !is_one_row(&alone.input))
     };
     let is_volatile = aggregate.input.exists(|node| Ok(node.expressions().iter().any(Expr::is_volatile)))?;
     if is_volatile || !alone.iter().all(is_known) {
@@ -81,8 +80,8 @@ fn each_alone(aggregate: &Aggregate) -> Result<Option<LogicalPlan>> {
     joined.build().map(Some)
 }
 
-/// The column of the only aggregate, and whether its greatest value is wanted or its least.
-fn extreme(aggregate: &Aggregate) -> Option<(&Column, bool)> {
+/// The argument of the only aggregate, and whether its greatest value is wanted or its least.
+fn extreme(aggregate: &Aggregate) -> Option<(&Expr, bool)> {
     let ([], [expr]) = (aggregate.group_expr.as_slice(), aggregate.aggr_expr.as_slice()) else { return None };
     let expr = if let Expr::Alias(alias) = expr { alias.expr.as_ref() } else { expr };
     let Expr::AggregateFunction(function) = expr else { return None };
@@ -92,7 +91,7 @@ fn extreme(aggregate: &Aggregate) -> Option<(&Column, bool)> {
         _ => return None,
     };
     match function.params.args.as_slice() {
-        [Expr::Column(column)] if function.params.filter.is_none() => Some((column, is_greatest)),
+        [value] if function.params.filter.is_none() && !value.is_volatile() => Some((value, is_greatest)),
         _ => None,
     }
 }
@@ -117,12 +116,17 @@ fn is_one_row(plan: &LogicalPlan) -> bool {
     }
 }
 
-/// Whether these are rows of a table with an index that may have a column's values in order.
-fn is_indexed(plan: &LogicalPlan, column: &Column) -> bool {
+/// Whether these are rows of a table with an index that may have the values of an expression in order.
+fn is_indexed(plan: &LogicalPlan, value: &Expr) -> bool {
+    value.try_as_col().is_some_and(|column| has_key(plan, column))
+        || is_table(plan) && as_indexed(value, plan).is_some_and(|key| key.try_as_col().is_none())
+}
+
+fn has_key(plan: &LogicalPlan, column: &Column) -> bool {
     match plan {
-        LogicalPlan::Projection(projection) => is_indexed(&projection.input, column),
-        LogicalPlan::Filter(filter) => is_indexed(&filter.input, column),
-        LogicalPlan::SubqueryAlias(alias) => is_indexed(&alias.input, column),
+        LogicalPlan::Projection(projection) => has_key(&projection.input, column),
+        LogicalPlan::Filter(filter) => has_key(&filter.input, column),
+        LogicalPlan::SubqueryAlias(alias) => has_key(&alias.input, column),
         LogicalPlan::TableScan(scan) => source_as_provider(&scan.source).is_ok_and(|provider| {
             let Some(CollectionTable { table, .. }) = provider.downcast_ref::<CollectionTable>() else {
                 return false;

@@ -18,7 +18,9 @@ use parking_lot::Mutex;
 use quiver_analyzer::bind::{Binder, cast_scalar, fixed_size, param_index};
 use quiver_backends::PlanCounts;
 use quiver_base::{Result, SqlType};
-use quiver_exec::{GenericPlan, Rows, RuleSet, Slot, bounds_rank, may_read_ahead};
+use quiver_exec::{
+    GenericPlan, Rows, RuleSet, Slot, bounds_rank, may_read_ahead, parameters_of_indexed_keys,
+};
 use quiver_functions::PgCast;
 use quiver_types::{CastContext, from_datafusion, to_datafusion, without_modifier};
 use std::sync::Arc;
@@ -58,7 +60,7 @@ enum State {
 struct Kept {
     ready: GenericPlan,
     slots: Vec<SlotType>,
-    /// Parameters of LIMIT and OFFSET, bounds of ranks, and text search configurations: their values are part of the plan.
+    /// Parameters of LIMIT and OFFSET, bounds of ranks, and those that an index depends on: their values are part of the plan.
     limits: Vec<(usize, ScalarValue)>,
     /// The query's own OFFSET and LIMIT if they vary, and how many rows the plan gives in their place.
     page: Option<(Page, usize)>,
@@ -150,6 +152,14 @@ impl KeptPlan {
         Ok(Rows::Stream(
             Box::pin(caller.binder().start_query(plan, (values, types), caller.explained())).await?,
         ))
+    }
+
+    /// Lets the first execution build a generic plan, because the query has run before with other constants.
+    pub(crate) fn expect_reuse(&self) {
+        let mut state = self.state.lock();
+        if matches!(*state, State::New) {
+            *state = State::Wanted;
+        }
     }
 
     pub(crate) fn counts(&self) -> PlanCounts {
@@ -306,7 +316,7 @@ async fn make(
     };
     let plan = with_one_for_equal(plan, &equal).ok()?;
     let (plan, mut limits) = with_limits(&binder, plan, values, types).ok()?;
-    let plan = with_configurations(&binder, plan, (values, types), &mut limits).ok()?;
+    let plan = with_indexed_constants(&binder, plan, (values, types), &mut limits).ok()?;
     let (plan, calls) = without_stable_calls(plan).ok()?;
     let slot_type = |slot: &Slot| {
         if let Some(at) = call_index(&slot.id) {
@@ -378,15 +388,18 @@ fn with_one_for_equal(plan: LogicalPlan, equal: &[(usize, usize)]) -> DfResult<L
 
 type Limits = Vec<(usize, ScalarValue)>;
 
-/// The plan with constants for the parameters that name a text search configuration, so that it can use an index on `to_tsvector()`.
-fn with_configurations(
+/// The plan with constants for the parameters that decide whether it can use an index: those in a sort key that may be an indexed
+/// expression, and the text search configurations, as in `to_tsvector($1, body)`.
+fn with_indexed_constants(
     binder: &Binder,
     plan: LogicalPlan,
     (values, types): (&[ScalarValue], &[SqlType]),
     fixed: &mut Limits,
 ) -> DfResult<LogicalPlan> {
+    let of_keys = parameters_of_indexed_keys(&plan)?;
     let mut fill = |expr: Expr| {
         let param = match &expr {
+            Expr::Placeholder(it) if of_keys.contains(&it.id) => param_index(&it.id),
             Expr::Placeholder(it) => {
                 param_index(&it.id).filter(|at| types.get(*at) == Some(&SqlType::Regconfig))
             }
