@@ -115,6 +115,8 @@ def tests() -> list[Step]:
     # Without those rules, this case takes a third of the step's time.
     slow = "" if os.environ.get("QUIVER_LONG") else " or routines-in-queries"
     unoptimized = pytest("-k", f"not ({by_index}{slow})", "tests/cases", QUIVER_TEST_TOPOLOGY="unoptimized")
+    share = [] if os.environ.get("QUIVER_LONG") else ["-k", "apps- or search- or hybrid-"]
+    parameterized = pytest(*share, "tests/cases", QUIVER_TEST_TOPOLOGY="parameterized")
     drivers = ["-k", "asyncpg or defaults", "tests/clients/test_asyncpg.py", "tests/clients/test_java.py"]
     spilling = pytest("tests/differential/test_queries.py", QUIVER_TEST_TOPOLOGY="spilling")
     return [
@@ -122,7 +124,8 @@ def tests() -> list[Step]:
         suite("clusters", pytest(*usual, "tests/cluster", "tests/released", "tests/manual", workers=2)),
         suite("drivers through a follower", pytest(*drivers, QUIVER_TEST_TOPOLOGY="follower"), "clusters"),
         suite("cases without optimizations", unoptimized, "drivers through a follower"),
-        suite("queries that spill", spilling, "cases without optimizations"),
+        suite("cases with parameters", parameterized, "cases without optimizations"),
+        suite("queries that spill", spilling, "cases with parameters"),
         suite("Python module", pytest("tests/wheel"), "queries that spill"),
         suite("packages", test_packages, "Python module"),
         UNITS,

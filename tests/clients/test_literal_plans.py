@@ -2,6 +2,7 @@
 
 import concurrent.futures
 import datetime
+import re
 from collections.abc import Iterator
 
 import psycopg
@@ -42,13 +43,59 @@ def db(server) -> Iterator[psycopg.Connection]:
         "WITH gone AS (DELETE FROM literals WHERE id = {} RETURNING n) SELECT n FROM gone",
         "SELECT n FROM literals WHERE n || chr(39) || 's' = '{}''s'",
         "SELECT n FROM literals WHERE to_tsvector('simple', n::text) @@ plainto_tsquery('simple', '{}')",
+        "/* request {0} */ SELECT n FROM literals WHERE id = abs({0}) -- trace {0}",
+        "SELECT n FROM literals WHERE id IN ({}" + ", 99" * 20 + ")",
+        "SELECT n FROM literals WHERE date '2020-01-01' + n - 1 = date '2020-01-0{}'",
+        "SELECT n FROM literals WHERE n || E'\\\\' = $q${}\\$q$",
+        "INSERT INTO literals VALUES (1, 0) ON CONFLICT (id) DO UPDATE SET n = {} RETURNING n",
     ],
 )
 def test_one_plan_serves_all_literals(db: psycopg.Connection, statement: str) -> None:
     for n in range(1, 7):
         assert db.execute(statement.format(n)).fetchall() == [(n,)]
     cached = [str(row) for row in db.execute("SELECT * FROM quiver.plan_cache WHERE pid = pg_backend_pid()")]
-    assert sum("literals" in row and "$1" in row for row in cached) == 1, cached
+    assert sum("literals" in row and re.search(r"[ (]\$1", row) is not None for row in cached) == 1, cached
+
+
+def plans_with(db: psycopg.Connection, text: str) -> int:
+    cached = db.execute("SELECT * FROM quiver.plan_cache WHERE pid = pg_backend_pid()")
+    return sum(text in str(row) for row in cached)
+
+
+def test_only_the_literals_that_vary_become_parameters(db: psycopg.Connection) -> None:
+    for n in range(1, 5):
+        assert db.execute(f"SELECT n % 7 FROM literals WHERE id = {n + 7}").fetchall() == [(n,)]
+    assert plans_with(db, "SELECT n % 7 FROM literals WHERE id = $1") == 1
+
+
+def test_an_unnamed_statement_of_the_extended_protocol_shares_a_plan(db: psycopg.Connection) -> None:
+    for n in range(1, 5):
+        assert db.execute(f"SELECT n FROM literals WHERE id = {n}", binary=True).fetchall() == [(n,)]
+    assert plans_with(db, "SELECT n FROM literals WHERE id = $1") == 1
+    db.execute("ALTER TABLE literals ALTER id TYPE text")
+    with pytest.raises(psycopg.errors.UndefinedFunction):
+        db.execute("SELECT n FROM literals WHERE id = 5", binary=True)
+
+
+def test_a_position_in_order_by_stays_when_it_varies(db: psycopg.Connection) -> None:
+    for n in range(1, 7):
+        first = db.execute(f"SELECT id, -n FROM literals WHERE id >= {n} ORDER BY {1 + n % 2} LIMIT 1").fetchone()
+        assert first == ((20, -20) if n % 2 else (n, -n))
+    assert plans_with(db, "id >= $1 ORDER BY") == 2
+
+
+def test_a_precision_stays_when_it_varies(db: psycopg.Connection) -> None:
+    for digits in [6, 3, 0, 0, 0]:
+        (time,) = db.execute(f"SELECT localtime({digits})").fetchone()
+        assert time.microsecond % 10 ** (6 - digits) == 0
+
+
+def test_rows_of_values_keep_their_order_in_a_shared_plan(db: psycopg.Connection) -> None:
+    for n in range(1, 7):
+        ids = [n + 9, n, n + 5, n + 2]
+        rows = ", ".join(f"({id}, '{id}'::text)" for id in ids)
+        found = db.execute(f"SELECT label, g FROM (VALUES {rows}) v (id, label), generate_series(id, id + 1) g")
+        assert found.fetchall() == [(str(id), id + step) for id in ids for step in (0, 1)]
 
 
 def test_the_statements_of_one_string_share_a_plan_and_a_transaction(db: psycopg.Connection) -> None:
@@ -113,8 +160,7 @@ def test_assigned_literals_share_a_plan(notes: psycopg.Connection) -> None:
         update = f"UPDATE notes SET body = '{n}''s', price = {n}.255, v = '[{n},1]' WHERE id = 1"
         row = notes.execute(update + " RETURNING body, price::text, v::text").fetchone()
         assert row == (f"{n}'s", f"{n}.26", f"[{n},1]")
-    cached = [str(row) for row in notes.execute("SELECT * FROM quiver.plan_cache WHERE pid = pg_backend_pid()")]
-    assert sum("UPDATE notes" in row for row in cached) == 1, cached
+    assert plans_with(notes, "UPDATE notes SET body = $1, price = $2, v = $3 WHERE id = 1") == 1
 
 
 @pytest.mark.parametrize("row", [1, 0])
@@ -179,3 +225,21 @@ def test_one_plan_chooses_a_partial_index_for_each_value(notes: psycopg.Connecti
     assert notes.execute("SELECT custom_plans FROM pg_prepared_statements WHERE name = 'near'").fetchone() == (1,)
     scans = "SELECT idx_scan FROM pg_stat_user_indexes WHERE indexrelname ~ '^notes_[01]' ORDER BY indexrelname"
     assert notes.execute(scans).fetchall() == [(2,), (3,)]
+
+
+@pytest.mark.parametrize(
+    "query",
+    [
+        "SELECT id FROM literals ORDER BY n %% %s DESC LIMIT 1",
+        "SELECT id, l.n %% %s AS k FROM literals l ORDER BY k DESC LIMIT 1",
+        "SELECT max(n %% %s) FROM literals",
+    ],
+)
+def test_a_parameter_in_a_sort_key_keeps_the_index_of_the_expression(db: psycopg.Connection, query: str) -> None:
+    db.execute("INSERT INTO literals SELECT g, g FROM generate_series(21, 5000) g")
+    db.execute("CREATE INDEX remainders ON literals ((n % 100000))")
+    for divisor in [99999, 99999, 99999]:
+        assert db.execute(query, [divisor], prepare=True).fetchone()[0] == 5000
+    for _ in range(4):
+        assert db.execute(query, [100000], prepare=True).fetchone()[0] == 5000
+    assert db.execute("SELECT idx_scan FROM pg_stat_user_indexes WHERE indexrelname = 'remainders'").fetchone() == (4,)

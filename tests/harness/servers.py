@@ -204,6 +204,11 @@ def unoptimized(binary: str) -> contextlib.AbstractContextManager[Server]:
     return quiver(binary, options=[f"--session-options={off}"])
 
 
+def parameterized(binary: str) -> contextlib.AbstractContextManager[Server]:
+    """A server whose sessions make parameters of all constants, from the first execution of a statement."""
+    return quiver(binary, options=["--session-options=-c quiver.force_parameterization=on"])
+
+
 def spilling(binary: str) -> contextlib.AbstractContextManager[Server]:
     """A server whose statements use temporary files for all but the smallest tables."""
     return quiver(binary, options=["--spill-limit", "1kB"])
@@ -215,6 +220,7 @@ TOPOLOGIES = {
     "follower": follower,
     "query-nodes": query_nodes,
     "unoptimized": unoptimized,
+    "parameterized": parameterized,
     "spilling": spilling,
 }
 

@@ -104,7 +104,7 @@ const TIMEOUTS: [&str; 5] = [
     "transaction_timeout",
 ];
 /// Settings that are on or off that every statement asks for.
-const SWITCHES: [&str; 8] = [
+const SWITCHES: [&str; 9] = [
     "transaction_read_only",
     "default_transaction_read_only",
     "enable_indexscan",
@@ -113,6 +113,7 @@ const SWITCHES: [&str; 8] = [
     "quiver.enable_inline_execution",
     "quiver.enable_optional_rules",
     "quiver.enable_plan_cache",
+    "quiver.force_parameterization",
 ];
 /// Settings that are whole numbers that every query asks for.
 const NUMBERS: [&str; 3] = ["hnsw.ef_search", "ivfflat.probes", "quiver.busy_poll_us"];

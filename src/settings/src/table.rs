@@ -216,6 +216,12 @@ const WITH_EFFECT: &[Definition] = &[
         "on",
         "Enables the reuse of a statement's plan by later executions.",
     ),
+    works(
+        "quiver.force_parameterization",
+        Kind::Bool,
+        "off",
+        "Makes parameters of the constants of a statement before they have been seen to vary.",
+    ),
     works("quiver.history_retention", ms(0), "0", "Sets how far back AS OF SYSTEM TIME can read a database."),
     works(
         "quiver.max_staleness",

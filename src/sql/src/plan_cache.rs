@@ -12,7 +12,7 @@ mod statements;
 
 pub(crate) use cacheable::Reuse;
 pub(crate) use caller::Caller;
-pub(crate) use constants::{Constant, Lifted, lift, lift_tentatively};
+pub(crate) use constants::{Lifted, Rewritten, Shape, Shapes, Written};
 pub(crate) use kept_plan::KeptPlan;
 pub(crate) use kept_query::KeptQuery;
 pub(crate) use statements::{KnownStatements, TEXT_BYTES_MAX};

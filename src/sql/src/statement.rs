@@ -17,6 +17,7 @@ mod with;
 mod writing;
 
 pub(crate) use error_details::without_hidden_values;
+pub(crate) use shared_constants::analyze_shared;
 pub(crate) use validity::OutdatedAnalysis;
 pub(crate) use writing::writing_command;
 
@@ -24,7 +25,7 @@ use crate::conform::conform_rows;
 use crate::dml::Held;
 use crate::dml::{BoundChange, BoundInsert, BoundMerge};
 use crate::outcome::{Outcome, Tag};
-use crate::plan_cache::{Caller, KeptQuery, Reuse};
+use crate::plan_cache::{Caller, KeptPlan, KeptQuery, Reuse};
 use crate::statement::explain::ExplainOptions;
 use crate::statement::modifying_cte::BoundWith;
 use crate::statement::validity::Validity;
@@ -78,12 +79,7 @@ impl Analyzed {
         Analyzed { parsed, params, columns, is_told: true, is_auto_parameterized: false, plan }
     }
 
-    /// Makes the statement fail with [`OutdatedAnalysis`] where it would be analysed again.
-    pub(crate) fn auto_parameterized(self) -> Analyzed {
-        Analyzed { is_auto_parameterized: true, ..self }
-    }
-
-    /// A statement that nobody plans: of the session, or empty.
+    /// A statement without a plan. If it needs one, its first execution analyses it.
     pub(crate) fn without_plan(parsed: Arc<Parsed>, columns: Option<SchemaRef>) -> Analyzed {
         Analyzed::new(parsed, Vec::new(), columns, None)
     }
@@ -104,17 +100,14 @@ impl Analyzed {
     /// Whether it is a statement that is planned and means the same whenever it is read, as long as catalog and settings stay.
     pub(crate) fn is_cacheable(&self) -> bool {
         let Statement::Plannable(statement) = &self.parsed.statement else { return false };
+        self.has_reusable_plan() && !reads_clock(statement)
+    }
+
+    fn has_reusable_plan(&self) -> bool {
         self.plan
             .lock()
             .as_ref()
             .is_some_and(|plan| plan.bound.reuse() > Reuse::Never && !plan.reads.has_snapshot())
-            && !reads_clock(statement)
-    }
-
-    /// Whether it writes to a table with a column such as `interval day`, which reads a literal differently from a parameter.
-    pub(crate) fn writes_interval_fields(&self) -> bool {
-        let tables = self.plan.lock().as_ref().map(|plan| plan.bound.targets()).unwrap_or_default();
-        tables.iter().flat_map(|table| &table.columns).any(|column| column.ty.interval_fields().is_some())
     }
 
     /// Whether it is a query that locks rows, and writes none.
@@ -162,7 +155,7 @@ impl Analyzed {
 
     /// How often a query, or the one that finds the rows of a write, ran with which kind of plan.
     pub(crate) fn plans(&self) -> PlanCounts {
-        self.plan.lock().as_ref().map(|plan| plan.bound.plan_counts()).unwrap_or_default()
+        self.plan.lock().as_ref().and_then(|plan| Some(plan.bound.kept_plan()?.counts())).unwrap_or_default()
     }
 
     /// The plan that goes with the catalog and settings of now; 0A000 if it has other columns.
@@ -266,14 +259,15 @@ impl Bound {
         }
     }
 
-    fn plan_counts(&self) -> PlanCounts {
+    /// The cached plan of a query, or of the one that finds the rows of a write.
+    fn kept_plan(&self) -> Option<&KeptPlan> {
         match self {
-            Bound::Query(query) => query.kept.counts(),
-            Bound::Change(change) => change.finder.kept.counts(),
-            Bound::Merge(merge) => merge.finder.kept.counts(),
-            Bound::Insert(insert) => insert.query().map(|query| query.kept.counts()).unwrap_or_default(),
-            Bound::With(with) => with.main.plan_counts(),
-            Bound::Call(_) | Bound::Explain(..) => PlanCounts::default(),
+            Bound::Query(query) => Some(&query.kept),
+            Bound::Change(change) => Some(&change.finder.kept),
+            Bound::Merge(merge) => Some(&merge.finder.kept),
+            Bound::Insert(insert) => Some(&insert.query()?.kept),
+            Bound::With(with) => with.main.kept_plan(),
+            Bound::Call(_) | Bound::Explain(..) => None,
         }
     }
 

@@ -2,6 +2,7 @@
 //! comments and the case of words alone. Constants are those that PostgreSQL's pg_stat_statements takes out.
 
 use quiver_types::catalog::is_reserved;
+use quiver_types::tokens::{Token, TokenKind, Tokens};
 use xxhash_rust::xxh3::Xxh3;
 
 /// Longer texts are cut, in bytes: rows of VALUES may be many.
@@ -53,7 +54,7 @@ impl Shape {
     pub(super) fn of(sql: &str) -> Shape {
         let sql = sql.trim().trim_end_matches(';').trim_end();
         let mut reader = Reader::new(sql);
-        while reader.step() {}
+        Tokens::new(sql).for_each(|token| reader.step(token));
         let mut text = reader.out;
         if text.len() <= TEXT_BYTES_MAX {
             text.push_str(&sql[reader.kept..]);
@@ -72,6 +73,8 @@ enum Last {
     Open,
     /// A name, a constant, a closing parenthesis.
     Value,
+    /// The minus of a negative number.
+    Sign,
     /// IS, or IS NOT.
     Is,
     /// BY, or a comma of its list: a number is a place in the output.
@@ -83,7 +86,6 @@ enum Last {
 
 struct Reader<'a> {
     sql: &'a str,
-    at: usize,
     /// Up to where `out` has the text.
     kept: usize,
     out: String,
@@ -107,7 +109,6 @@ impl<'a> Reader<'a> {
         let first = if sql.starts_with('(') { "(" } else { first };
         Reader {
             sql,
-            at: 0,
             kept: 0,
             out: String::new(),
             hash: Xxh3::new(),
@@ -121,98 +122,59 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn rest(&self) -> &'a str {
-        &self.sql[self.at..]
-    }
-
-    /// Reads one token; false at the end.
-    fn step(&mut self) -> bool {
-        let rest = self.rest();
-        let bytes = rest.as_bytes();
-        let Some(first) = bytes.first().copied() else { return false };
-        let next = bytes.get(1).copied().unwrap_or(0);
-        match first {
-            _ if first.is_ascii_whitespace() => self.at += 1,
-            b'-' if next == b'-' => self.at += rest.find('\n').unwrap_or(rest.len()),
-            b'/' if next == b'*' => self.at += comment(rest),
-            b'\'' => self.constant(quoted(rest, b'\'', false)),
-            b'"' => self.other(quoted(rest, b'"', false), Last::Value),
-            b'$' if next.is_ascii_digit() => {
+    fn step(&mut self, token: Token<'_>) {
+        match token.kind {
+            TokenKind::Comment => {}
+            TokenKind::String
+            | TokenKind::EscapeString
+            | TokenKind::DollarString
+            | TokenKind::OtherString => {
+                self.constant(token.start, token.end());
+            }
+            TokenKind::QuotedName | TokenKind::Unterminated => self.other(token.text, Last::Value),
+            TokenKind::Parameter => {
                 self.hash.update(b"\0$");
-                self.at += 1 + digits(&rest[1..]);
                 self.last = Last::Value;
             }
-            b'$' => match dollar_quoted(rest) {
-                Some(len) => self.constant(len),
-                None => self.other(1, Last::Open),
-            },
-            b'0'..=b'9' => self.number(0),
-            b'.' if next.is_ascii_digit() => self.number(0),
-            b'-' if next.is_ascii_digit() && matches!(self.last, Last::Open) => self.number(1),
-            _ if is_word(first) => self.word(),
-            _ => self.symbol(first, next),
+            TokenKind::Number => self.number(token),
+            TokenKind::Word => self.word(token),
+            TokenKind::Symbol => self.symbol(token),
         }
-        true
     }
 
     /// A token that stays.
-    fn other(&mut self, len: usize, last: Last) {
-        self.hash.update(&self.sql.as_bytes()[self.at..self.at + len]);
+    fn other(&mut self, text: &str, last: Last) {
+        self.hash.update(text.as_bytes());
         self.hash.update(b"\0");
-        self.at += len;
         self.last = last;
     }
 
-    fn constant(&mut self, len: usize) {
+    fn constant(&mut self, start: usize, end: usize) {
         if !self.has_constants {
-            return self.other(len, Last::Value);
+            return self.other(&self.sql[start..end], Last::Value);
         }
         self.hash.update(b"\0$");
         self.numbers += 1;
         if self.out.len() <= TEXT_BYTES_MAX {
-            self.out.push_str(&self.sql[self.kept..self.at]);
+            self.out.push_str(&self.sql[self.kept..start]);
             self.out.push_str(&format!("${}", self.numbers));
         }
-        self.at += len;
-        self.kept = self.at;
+        self.kept = end;
         self.last = Last::Value;
     }
 
-    fn number(&mut self, sign: usize) {
-        let rest = self.rest().as_bytes();
-        let is_hexadecimal = matches!(rest[sign..], [b'0', b'x' | b'X', ..]);
-        let mut len = sign;
-        while let Some(byte) = rest.get(len) {
-            let is_part = match byte {
-                b'+' | b'-' => len > sign && matches!(rest[len - 1], b'e' | b'E') && !is_hexadecimal,
-                byte => byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_'),
-            };
-            if !is_part {
-                break;
-            }
-            len += 1;
-        }
-        let is_place = self.last == Last::By && sign == 0;
-        match is_place || self.type_depth.is_some() {
-            true => self.other(len, Last::Value),
-            false => self.constant(len),
+    fn number(&mut self, token: Token<'_>) {
+        let start = token.start - usize::from(self.last == Last::Sign);
+        match self.last == Last::By || self.type_depth.is_some() {
+            true => self.other(&self.sql[start..token.end()], Last::Value),
+            false => self.constant(start, token.end()),
         }
     }
 
-    fn word(&mut self) {
-        let rest = self.rest();
-        let len = rest.bytes().take_while(|byte| is_word(*byte) || byte.is_ascii_digit() || *byte == b'$');
-        let len = len.count();
-        let word = rest[..len].to_ascii_lowercase();
-        // E'…', B'…', X'…', N'…' and U&'…'.
-        if matches!(&*word, "e" | "b" | "x" | "n") && rest[len..].starts_with('\'') {
-            return self.constant(len + quoted(&rest[len..], b'\'', word == "e"));
-        }
-        if word == "u" && rest[len..].starts_with("&'") {
-            return self.constant(len + 1 + quoted(&rest[len + 1..], b'\'', false));
-        }
+    fn word(&mut self, token: Token<'_>) {
+        let word = token.text.to_ascii_lowercase();
         if matches!(&*word, "null" | "true" | "false") && self.last != Last::Is {
-            return self.constant(len);
+            return self.constant(token.start, token.end());
         }
         if AFTER_LISTS.contains(&&*word) {
             self.list_depth = None;
@@ -232,94 +194,45 @@ impl<'a> Reader<'a> {
             _ => Last::Value,
         };
         self.is_list = matches!(&*word, "group" | "order");
-        self.hash.update(word.as_bytes());
-        self.hash.update(b"\0");
-        self.at += len;
-        self.last = last;
+        self.other(&word, last);
     }
 
-    fn symbol(&mut self, first: u8, next: u8) {
-        let last = match first {
-            b'(' => {
+    fn symbol(&mut self, token: Token<'_>) {
+        let last = match token.text {
+            "-" if self.last == Last::Open
+                && self.sql[token.end()..].starts_with(|it: char| it.is_ascii_digit()) =>
+            {
+                self.last = Last::Sign;
+                return;
+            }
+            "(" => {
                 self.depth += 1;
                 if self.last == Last::TypeName && self.type_depth.is_none() {
                     self.type_depth = Some(self.depth);
                 }
                 Last::Open
             }
-            b')' => {
+            ")" => {
                 self.list_depth = self.list_depth.filter(|depth| *depth < self.depth);
                 self.type_depth = self.type_depth.filter(|depth| *depth < self.depth);
                 self.depth = self.depth.saturating_sub(1);
                 Last::Value
             }
-            b']' => Last::Value,
-            b',' if self.list_depth == Some(self.depth) => Last::By,
-            b':' if next == b':' => {
-                self.other(2, Last::Type);
-                return;
-            }
-            b'.' if matches!(self.last, Last::Type | Last::TypeName) => Last::Type,
+            "]" => Last::Value,
+            "," if self.list_depth == Some(self.depth) => Last::By,
+            "::" => Last::Type,
+            "." if matches!(self.last, Last::Type | Last::TypeName) => Last::Type,
             _ => Last::Open,
         };
-        let len = self.rest().chars().next().map_or(1, char::len_utf8);
-        self.other(len, last);
+        self.other(token.text, last);
     }
-}
-
-/// Letters, and all that is no ASCII.
-fn is_word(byte: u8) -> bool {
-    byte.is_ascii_alphabetic() || byte == b'_' || !byte.is_ascii()
-}
-
-fn digits(text: &str) -> usize {
-    text.bytes().take_while(u8::is_ascii_digit).count()
 }
 
 /// The largest `$n` of a text.
 fn highest_parameter(sql: &str) -> usize {
+    let digits = |text: &str| text.bytes().take_while(u8::is_ascii_digit).count();
     let numbers = sql.split('$').skip(1).map(|rest| rest[..digits(rest)].parse().unwrap_or(0));
     numbers.filter(|number| *number <= usize::from(u16::MAX)).max().unwrap_or(0)
-}
-
-/// The length of a quoted text with its quotes; two quotes in a row are one of its own.
-fn quoted(text: &str, quote: u8, has_escapes: bool) -> usize {
-    let bytes = text.as_bytes();
-    let mut at = 1;
-    while let Some(byte) = bytes.get(at) {
-        match *byte {
-            b'\\' if has_escapes => at += 2,
-            byte if byte == quote && bytes.get(at + 1) == Some(&quote) => at += 2,
-            byte if byte == quote => return at + 1,
-            _ => at += 1,
-        }
-    }
-    bytes.len()
-}
-
-/// The length of `$tag$…$tag$`.
-fn dollar_quoted(text: &str) -> Option<usize> {
-    let tag = &text[..text[1..].find('$')? + 2];
-    let is_tag = tag[1..tag.len() - 1].bytes().all(|byte| is_word(byte) || byte.is_ascii_digit());
-    is_tag.then(|| text[tag.len()..].find(tag).map_or(text.len(), |end| end + 2 * tag.len()))
-}
-
-/// The length of a comment, in which others may be.
-fn comment(text: &str) -> usize {
-    let (bytes, mut at, mut depth) = (text.as_bytes(), 0, 0_usize);
-    while at < bytes.len() {
-        match (bytes[at], bytes.get(at + 1)) {
-            (b'/', Some(b'*')) => (at, depth) = (at + 2, depth + 1),
-            (b'*', Some(b'/')) => {
-                (at, depth) = (at + 2, depth - 1);
-                if depth == 0 {
-                    return at;
-                }
-            }
-            _ => at += 1,
-        }
-    }
-    bytes.len()
 }
 
 #[cfg(test)]

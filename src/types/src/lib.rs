@@ -1,5 +1,5 @@
 //! Values of SQL types: their text and binary forms, casts, oids, times, and the rows of PostgreSQL's catalogs that are the same on every
-//! server. Knows no sessions, no plans and no storage.
+//! server. It also finds the literals in the text of a statement. Knows no sessions, no plans and no storage.
 
 pub mod calendar;
 mod casts;
@@ -20,6 +20,7 @@ mod numeric_casts;
 pub mod oids;
 pub mod regexp;
 pub mod snapshot;
+pub mod tokens;
 pub mod vector;
 mod zoned_time;
 

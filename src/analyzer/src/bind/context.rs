@@ -103,6 +103,11 @@ impl Binder {
         Binder { literal_style, ..self }
     }
 
+    /// A binder for a statement whose parameters stand for its constants.
+    pub fn for_constants(ctx: &StatementContext<'_>, declared: &[Option<SqlType>]) -> Binder {
+        Binder { params: Arc::new(Params::for_constants(declared)), ..Binder::new(ctx, &[]) }
+    }
+
     /// What the statement sees.
     pub fn view_of(ctx: &StatementContext<'_>) -> ReadView {
         let within = ctx.modifying_cte.as_ref().map(|modifying_cte| modifying_cte.view.clone());

@@ -209,7 +209,9 @@ impl Analyzer<'_> {
         if let Some(test) = records::null_test(&operand, negated, &typing)? {
             return Ok(test);
         }
-        if let Expr::Placeholder(Placeholder { id, field: None }) = &typing.settle(operand.clone()) {
+        if let Expr::Placeholder(Placeholder { id, field: None }) = &typing.settle(operand.clone())
+            && !typing.params.are_constants()
+        {
             // In `$1 IS NULL OR a = $1` a later use gives the type; the statement is analysed again with it.
             self.binder.params.defer(id);
             return Ok(lit(negated));

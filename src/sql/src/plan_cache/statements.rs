@@ -1,7 +1,8 @@
 //! Statements that a session analysed lately, by their text: drivers send the same one again and again without preparing it. Only
 //! what means the same each time is kept, and only as long as it does.
 
-use hashbrown::{HashMap, HashSet};
+use super::Shapes;
+use hashbrown::HashMap;
 use quiver_parser::{Parsed, Statement};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -22,8 +23,8 @@ pub(crate) struct KnownStatements<T> {
     parsed: VecDeque<(String, Vec<Arc<Parsed>>)>,
     entries: HashMap<(String, Vec<u64>), Entry<T>>,
     uses: u64,
-    /// The statements whose constants cannot be parameters, with the kinds of those constants.
-    refused: HashSet<(String, Vec<u64>)>,
+    /// Which constants of the session's statements vary.
+    pub(crate) shapes: Shapes,
 }
 
 #[derive(Debug)]
@@ -34,8 +35,12 @@ struct Entry<T> {
 
 impl<T> Default for KnownStatements<T> {
     fn default() -> Self {
-        let (parsed, entries, refused) = (VecDeque::new(), HashMap::new(), HashSet::new());
-        KnownStatements { parsed, entries, uses: 0, refused }
+        KnownStatements {
+            parsed: VecDeque::new(),
+            entries: HashMap::new(),
+            uses: 0,
+            shapes: Shapes::default(),
+        }
     }
 }
 
@@ -43,21 +48,6 @@ impl<T: Clone> KnownStatements<T> {
     /// Texts, and what they were found to be.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, &T)> {
         self.entries.iter().map(|((text, _), entry)| (text.as_str(), &entry.analyzed))
-    }
-
-    /// Whether a text was refused.
-    pub(crate) fn is_refused(&self, key: &(String, Vec<u64>)) -> bool {
-        self.refused.contains(key)
-    }
-
-    /// Remembers that a text is to go the usual way. All are forgotten once they are many: a refusal may have been due to what has changed since.
-    pub(crate) fn refuse(&mut self, key: (String, Vec<u64>)) {
-        if self.refused.len() >= STATEMENTS_MAX {
-            self.refused.clear();
-        }
-        if key.0.len() <= TEXT_BYTES_MAX {
-            self.refused.insert(key);
-        }
     }
 
     pub(crate) fn parsed(&mut self, text: &str) -> Option<Vec<Arc<Parsed>>> {

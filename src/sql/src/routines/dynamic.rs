@@ -6,16 +6,16 @@ use super::frame::Frame;
 use super::sql::{Prepared, ResultRows, Wanted};
 use super::value::{Value, scalar};
 use crate::nested_execute::executed_statement;
-use crate::plan_cache::{Lifted, TEXT_BYTES_MAX, lift, lift_tentatively};
-use crate::statement::{self, Analyzed, OutdatedAnalysis};
+use crate::plan_cache::{Lifted, Shapes, TEXT_BYTES_MAX, Written};
+use crate::statement::{self, OutdatedAnalysis};
 use arrow::array::ArrayRef;
 use quiver_analyzer::bind::literal;
 use quiver_analyzer::context::{TransactionControl, Variables, transition_variable};
-use quiver_base::{Error, Result, SqlState, SqlType, check_interrupts};
+use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_catalog::{Language, Routine};
 use quiver_parser::plpgsql::{self, Sql};
 use quiver_parser::session_command::SessionCommand;
-use quiver_parser::{Parsed, Statement, parse};
+use quiver_parser::{Statement, parse};
 use quiver_pg_catalog::built_in_routines;
 use quiver_types::decode::value_from_text;
 use quiver_types::oids::shows_name;
@@ -30,23 +30,27 @@ const KEPT_MAX: usize = 8;
 enum Key {
     /// Its text, and the types of the values of USING.
     Written(String, Vec<Option<SqlType>>),
-    Lifted((String, Vec<u64>)),
+    Lifted(String, Vec<u64>),
 }
 
-/// The statements that EXECUTE has run in a routine, the most recent last. `None` marks one whose constants cannot be parameters.
+/// The statements that EXECUTE has run in a routine.
 #[derive(Default)]
-pub(super) struct KeptStatements(Vec<(Key, Option<Arc<Prepared>>)>);
+pub(super) struct KeptStatements {
+    /// The most recent one is the last.
+    statements: Vec<(Key, Arc<Prepared>)>,
+    shapes: Shapes,
+}
 
 impl KeptStatements {
-    fn take(&mut self, key: &Key) -> Option<Option<Arc<Prepared>>> {
-        Some(self.0.remove(self.0.iter().rposition(|(it, _)| it == key)?).1)
+    fn take(&mut self, key: &Key) -> Option<Arc<Prepared>> {
+        Some(self.statements.remove(self.statements.iter().rposition(|(it, _)| it == key)?).1)
     }
 
-    fn keep(&mut self, key: Key, statement: Option<Arc<Prepared>>) {
-        if self.0.len() == KEPT_MAX {
-            self.0.remove(0);
+    fn keep(&mut self, key: Key, statement: Arc<Prepared>) {
+        if self.statements.len() == KEPT_MAX {
+            self.statements.remove(0);
         }
-        self.0.push((key, statement));
+        self.statements.push((key, statement));
     }
 }
 
@@ -84,10 +88,10 @@ impl Frame<'_> {
         }
         let key =
             (may_keep && text.len() <= TEXT_BYTES_MAX).then(|| Key::Written(text.clone(), types.clone()));
-        if let Some(known) = key.as_ref().and_then(|key| self.compiled.executed.take(key)?) {
+        if let Some(known) = key.as_ref().and_then(|key| self.compiled.executed.take(key)) {
             self.begin_statement().await?;
             if known.analyzed.is_current(&self.ctx) {
-                key.into_iter().for_each(|key| self.compiled.executed.keep(key, Some(known.clone())));
+                key.into_iter().for_each(|key| self.compiled.executed.keep(key, known.clone()));
                 return self.execute(known, &params, wanted).await;
             }
         }
@@ -114,7 +118,7 @@ impl Frame<'_> {
                 ));
             }
             if let Some(key) = key.take().filter(|_| prepared.analyzed.is_cacheable()) {
-                self.compiled.executed.keep(key, Some(prepared.clone()));
+                self.compiled.executed.keep(key, prepared.clone());
             }
             last = Some(self.execute(prepared, &params, wanted).await?);
         }
@@ -123,14 +127,11 @@ impl Frame<'_> {
 
     /// Runs a statement with its constants as parameters. `None` if it has to run as it is written, and nothing has changed.
     async fn execute_lifted(&mut self, text: &str, wanted: Wanted) -> Result<Option<ResultRows>> {
-        let mut next = lift_tentatively(text);
-        let (lifted, prepared) = loop {
-            let Some(lifted) = next.filter(|it| it.text.len() <= TEXT_BYTES_MAX) else { return Ok(None) };
-            if let Some(prepared) = self.shared_statement(&lifted).await? {
-                break (lifted, prepared);
-            }
-            next = lifted.is_tentative.then(|| lift(text)).flatten();
-        };
+        let Some(written) = Written::read(text) else { return Ok(None) };
+        let Some((lifted, prepared)) = self.shared_statement(&written).await? else { return Ok(None) };
+        if prepared.analyzed.params.iter().any(shows_name) {
+            return Ok(None);
+        }
         let style = self.ctx.settings.input_style(self.ctx.session.transaction_start_us());
         let constants = prepared.analyzed.params.iter().zip(&lifted.constants);
         let values = constants.map(|(ty, it)| value_from_text(ty, &it.text(), &style).ok()?.to_array().ok());
@@ -142,35 +143,31 @@ impl Frame<'_> {
         }
     }
 
-    /// Begins the statement that has parameters for its constants, and analyses it unless it is kept.
-    async fn shared_statement(&mut self, lifted: &Lifted<'_>) -> Result<Option<Arc<Prepared>>> {
-        self.begin_statement().await?;
-        let key = Key::Lifted(lifted.key());
-        let shared = match self.compiled.executed.take(&key) {
-            Some(known) if known.as_ref().is_none_or(|it| it.analyzed.is_current(&self.ctx)) => known,
-            _ => self.analyze_lifted(lifted).await.map(|it| Prepared::new(it.auto_parameterized(), None)),
+    /// Begins the statement that has parameters for the constants that vary, and analyses it unless it is kept.
+    async fn shared_statement<'a>(
+        &mut self,
+        written: &Written<'a>,
+    ) -> Result<Option<(Lifted<'a>, Arc<Prepared>)>> {
+        let is_forced = self.ctx.settings.is_on("quiver.force_parameterization");
+        let Some(mut lifted) = self.compiled.executed.shapes.lift(written, is_forced) else {
+            return Ok(None);
         };
-        check_interrupts()?;
-        self.compiled.executed.keep(key, shared.clone());
-        Ok(shared)
-    }
-
-    async fn analyze_lifted(&mut self, lifted: &Lifted<'_>) -> Option<Analyzed> {
-        let analyzed = self.analyze_planned(&lifted.text, &lifted.declared()).await?;
-        if let Some(declared) = lifted.declared_apart() {
-            let apart = self.analyze_planned(&lifted.apart, &declared).await;
-            apart.filter(|apart| lifted.has_one_type_each(&analyzed, apart))?;
+        self.begin_statement().await?;
+        let key = |lifted: &Lifted<'_>| Key::Lifted(lifted.rewritten.text.clone(), lifted.kinds());
+        let kept = &mut self.compiled.executed;
+        let mut prepared = kept.take(&key(&lifted)).filter(|it| it.analyzed.is_current(&self.ctx));
+        if prepared.is_none()
+            && let Some(mut shape) = kept.shapes.take(written)
+        {
+            let shared = statement::analyze_shared(&mut self.ctx, written, &mut shape)?;
+            kept.shapes.put(written, shape);
+            if let Some(shared) = shared {
+                (lifted, prepared) = (shared.0, Some(Prepared::new(shared.1, None)));
+            }
         }
-        (lifted.is_served_by(&analyzed) && !analyzed.params.iter().any(shows_name)).then_some(analyzed)
-    }
-
-    /// Analyses a single statement that is planned. `None` if the text is anything else, or wrong.
-    async fn analyze_planned(&mut self, text: &str, declared: &[Option<SqlType>]) -> Option<Analyzed> {
-        let [parsed] = <[Parsed; 1]>::try_from(parse(text).ok()?).ok()?;
-        if !matches!(parsed.statement, Statement::Plannable(_)) {
-            return None;
-        }
-        Box::pin(statement::analyze(&mut self.ctx, Arc::new(parsed), declared)).await.ok()
+        let Some(prepared) = prepared else { return Ok(None) };
+        kept.keep(key(&lifted), prepared.clone());
+        Ok(Some((lifted, prepared)))
     }
 
     /// The transition tables of a trigger, which are the only variables that EXECUTE sees.

@@ -2,6 +2,7 @@
 
 use super::finished::Asked;
 use super::portal::{Portal, PortalState, no_portal};
+use super::recall::SharedStatement;
 use super::rows::{RowSource, spread_formats};
 use super::run::{Executed, Step, tag_of};
 use super::transaction::{Block, aborted};
@@ -16,6 +17,7 @@ use quiver_analyzer::bind::cast_scalar;
 use quiver_analyzer::context::ParamValue;
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_cluster::Parcel;
+use quiver_exec::CursorRows;
 use quiver_parser::session_command::SessionCommand;
 use quiver_parser::{Parsed, Statement};
 use quiver_types::decode::{InputStyle, utf8, value_from_binary, value_from_text};
@@ -63,16 +65,7 @@ impl Session {
         }
         let kinds: Vec<u64> = types.iter().map(|oid| u64::from(*oid)).collect();
         if let Some(analyzed) = self.recall(conn, &query, &kinds).await? {
-            let prepared = Prepared {
-                analyzed,
-                _memory: Arc::new(self.reserve_prepared(&query)?),
-                query: query.into(),
-                from_sql: false,
-                prepared_us: quiver_backends::now_us(),
-            };
-            self.statements.put(name, prepared);
-            backend::bare(&mut conn.output.buffer, b'1');
-            return Ok(());
+            return self.keep_parsed(conn, name, query, analyzed, None);
         }
         let _reading = self.reserve_text(&query)?;
         let mut statements = quiver_parser::parse(&query)?;
@@ -85,6 +78,14 @@ impl Session {
             (None, _) => Arc::new(Parsed::new(Statement::Empty, "", 0, (1, 1))),
         };
         self.check_not_failed(&parsed.statement)?;
+        // A named statement is meant to run again, and keeps the values that its literals had when it was prepared.
+        if name.is_empty()
+            && types.is_empty()
+            && let Some(shared) = self.share(conn, &query).await?
+        {
+            let analyzed = Analyzed::without_plan(parsed, shared.analyzed.columns.clone());
+            return self.keep_parsed(conn, name, query, analyzed, Some(Arc::new(shared)));
+        }
         if types.iter().any(|oid| *oid != 0 && oids::type_of_oid(*oid).is_none()) {
             self.read_catalog(conn).await?;
         }
@@ -94,6 +95,24 @@ impl Session {
         let prepared = prepared.map_err(|error| in_query(error, &query, offset))?;
         self.remember(&query, &kinds, &prepared.analyzed);
         self.statements.put(name, prepared);
+        backend::bare(&mut conn.output.buffer, b'1');
+        Ok(())
+    }
+
+    /// Completes a Parse message whose analysis was found in the cache.
+    fn keep_parsed(
+        &mut self,
+        conn: &mut Connection,
+        name: String,
+        query: String,
+        analyzed: Analyzed,
+        shared: Option<Arc<SharedStatement>>,
+    ) -> Result<()> {
+        let (_memory, prepared_us) = (Arc::new(self.reserve_prepared(&query)?), quiver_backends::now_us());
+        self.statements.put(
+            name,
+            Prepared { analyzed, shared, query: query.into(), from_sql: false, prepared_us, _memory },
+        );
         backend::bare(&mut conn.output.buffer, b'1');
         Ok(())
     }
@@ -129,7 +148,14 @@ impl Session {
             }
         };
         let prepared_us = quiver_backends::now_us();
-        Ok(Prepared { analyzed, query: query.into(), from_sql, prepared_us, _memory: Arc::new(memory) })
+        Ok(Prepared {
+            analyzed,
+            shared: None,
+            query: query.into(),
+            from_sql,
+            prepared_us,
+            _memory: Arc::new(memory),
+        })
     }
 
     /// Whether [`Self::make_bindable`] has anything to do for a statement.
@@ -325,13 +351,12 @@ impl Session {
             }
             _ => {
                 self.ensure_transaction()?;
-                let cursor = (limit < u64::MAX && analyzed.is_locking_query()).then(Arc::default);
+                let planned = prepared.shared.as_ref().map_or(analyzed, |shared| &shared.analyzed);
+                let cursor = (limit < u64::MAX && planned.is_locking_query()).then(Arc::default);
                 self.set_parcel(parcel);
-                let executed = self.execute(conn, analyzed, params, &step, cursor.as_ref()).await;
+                let executed = self.execute_prepared(conn, prepared, params, &step, cursor.as_ref()).await;
                 self.set_parcel(None);
-                let executed =
-                    executed.map_err(|error| in_query(error, &prepared.query, analyzed.parsed.offset))?;
-                match executed {
+                match executed? {
                     Executed { outcome: Outcome::Rows { schema, rows, tag }, watch } => {
                         check_columns(&portal.columns, &schema)?;
                         let source = RowSource::new(schema, rows, watch);
@@ -344,6 +369,23 @@ impl Session {
                 }
             }
         }
+    }
+
+    async fn execute_prepared(
+        &mut self,
+        conn: &mut Connection,
+        Prepared { analyzed, shared, query, .. }: &Prepared,
+        params: &[ParamValue],
+        step: &Step,
+        cursor: Option<&Arc<CursorRows>>,
+    ) -> Result<Executed> {
+        if let Some(shared) = shared
+            && let Some(executed) = self.execute_shared(conn, shared, query, step, cursor).await?
+        {
+            return Ok(executed);
+        }
+        let executed = self.execute(conn, analyzed, params, step, cursor).await;
+        executed.map_err(|error| in_query(error, query, analyzed.parsed.offset))
     }
 
     fn set_parcel(&mut self, parcel: Option<Arc<Parcel>>) {

@@ -1,5 +1,6 @@
 //! Statements that a session keeps: those that were prepared, and those that it remembers by their text.
 
+use super::recall::SharedStatement;
 use crate::plan_cache::KnownStatements;
 use crate::statement::Analyzed;
 use arrow::datatypes::FieldRef;
@@ -17,6 +18,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 pub(crate) struct Prepared {
     /// What analysing gave. Statements of the session are analysed too: their columns are known.
     pub analyzed: Analyzed,
+    /// The same statement with parameters for its constants, which runs instead for as long as the catalog allows.
+    pub(super) shared: Option<Arc<SharedStatement>>,
     /// The whole query string that it came from, for error positions.
     pub query: Arc<str>,
     /// Made by PREPARE, and not by a Parse message.

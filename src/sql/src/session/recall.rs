@@ -1,18 +1,27 @@
 //! Statements that a session has analysed already: the same text again, or one that differs in constants alone.
 
-use super::guard::{ends_session, guarded};
-use super::run::Step;
+use super::guard::guarded;
+use super::run::{Executed, Step};
 use super::{Session, in_query};
-use crate::plan_cache::{Lifted, TEXT_BYTES_MAX, lift, lift_tentatively};
-use crate::statement::{Analyzed, OutdatedAnalysis};
+use crate::plan_cache::{Lifted, Rewritten, TEXT_BYTES_MAX, Written};
+use crate::statement::{Analyzed, OutdatedAnalysis, analyze_shared};
 use quiver_analyzer::context::ParamValue;
-use quiver_base::{Result, SqlState, SqlType};
-use quiver_parser::{Parsed, Statement};
+use quiver_base::Result;
+use quiver_exec::CursorRows;
+use quiver_parser::Parsed;
 use quiver_types::Clock;
 use quiver_types::decode::value_from_text;
 use quiver_types::oids::shows_name;
 use quiver_wire::connection::Connection;
 use std::sync::Arc;
+
+/// A statement whose constants have become the values of parameters.
+#[derive(Debug)]
+pub(super) struct SharedStatement {
+    pub(super) analyzed: Analyzed,
+    values: Vec<ParamValue>,
+    rewritten: Rewritten,
+}
 
 impl Session {
     /// The statements of a query string.
@@ -63,106 +72,93 @@ impl Session {
         }
         Ok(Some(analyzed))
     }
-}
 
-impl Session {
-    /// Runs a statement with its constants as parameters. `false`, and nothing has been sent, if it has to go the usual way.
+    /// Runs a statement with its constants as parameters. `false`, and nothing has been sent, if it has to run as it is written.
     pub(super) async fn run_lifted(
         &mut self,
         conn: &mut Connection,
         query: &str,
         step: &Step,
     ) -> Result<bool> {
-        let mut next = self.settings.caches_plans().then(|| lift_tentatively(query)).flatten();
-        let (lifted, analyzed) = loop {
-            let Some(lifted) = next else { return Ok(false) };
-            if let Some(analyzed) = self.shared_statement(conn, &lifted).await? {
-                break (lifted, analyzed.auto_parameterized());
-            }
-            next = lifted.is_tentative.then(|| lift(query)).flatten();
+        let Some(shared) = self.share(conn, query).await? else { return Ok(false) };
+        let Some(executed) = self.execute_shared(conn, &shared, query, step, None).await? else {
+            return Ok(false);
         };
+        Box::pin(self.deliver(conn, executed, &[], true, step.last)).await?;
+        Ok(true)
+    }
+
+    /// The statement as one that shares its plan with those that differ in their constants. `None` if it has to run as it is written.
+    pub(super) async fn share(
+        &mut self,
+        conn: &mut Connection,
+        query: &str,
+    ) -> Result<Option<SharedStatement>> {
+        let written = self.settings.caches_plans().then(|| Written::read(query)).flatten();
+        let Some(written) = written else { return Ok(None) };
+        let Some((lifted, analyzed)) = self.shared_statement(conn, &written).await? else { return Ok(None) };
         let style = self.settings.input_style(self.info.transaction_start_us());
         let values = analyzed.params.iter().zip(&lifted.constants);
         let values = values.map(|(ty, constant)| match shows_name(ty) {
             true => self.named_value(ty, &constant.text(), &style),
             false => value_from_text(ty, &constant.text(), &style),
         });
-        // The usual way says what is wrong with one, and where.
-        let Ok(values) = values.collect::<Result<Vec<ParamValue>>>() else { return Ok(false) };
+        // The written statement reports what is wrong with a constant, and where.
+        Ok(values.collect::<Result<_>>().ok().map(|values| SharedStatement {
+            analyzed,
+            values,
+            rewritten: lifted.rewritten,
+        }))
+    }
+
+    /// `None` if the catalog has changed since the analysis, so that the constants of `query` may now get other types.
+    pub(super) async fn execute_shared(
+        &mut self,
+        conn: &mut Connection,
+        shared: &SharedStatement,
+        query: &str,
+        step: &Step,
+        cursor: Option<&Arc<CursorRows>>,
+    ) -> Result<Option<Executed>> {
+        let SharedStatement { analyzed, values, rewritten } = shared;
         self.measure_text(&analyzed.parsed, query);
-        let outcome = match Box::pin(self.execute(conn, &analyzed, &values, step, None)).await {
-            Ok(outcome) => outcome,
-            // The catalog has changed while the statement waited for a lock, and its constants may now get other types.
-            Err(error) if OutdatedAnalysis::is_cause_of(&error) => return Ok(false),
+        match Box::pin(self.execute(conn, analyzed, values, step, cursor)).await {
+            Ok(executed) => Ok(Some(executed)),
+            Err(error) if OutdatedAnalysis::is_cause_of(&error) => Ok(None),
             Err(error) => {
-                let error = in_query(error, &lifted.text, analyzed.parsed.offset);
+                let error = in_query(error, &rewritten.text, analyzed.parsed.offset);
                 let Some(position) = error.position() else { return Err(error) };
-                return Err(error.with_position(lifted.position_in(query, position)));
-            }
-        };
-        Box::pin(self.deliver(conn, outcome, &[], true, step.last)).await?;
-        Ok(true)
-    }
-
-    /// The statement with its constants as parameters, from the cache if it is there. `None` if they cannot be parameters.
-    async fn shared_statement(
-        &mut self,
-        conn: &mut Connection,
-        lifted: &Lifted<'_>,
-    ) -> Result<Option<Analyzed>> {
-        let key = lifted.key();
-        if self.statements.known.lock().is_refused(&key) {
-            return Ok(None);
-        }
-        if let Some(analyzed) = self.recall(conn, &key.0, &key.1).await? {
-            return Ok(Some(analyzed));
-        }
-        let analyzed = self.analyze_lifted(conn, lifted).await?;
-        match &analyzed {
-            Some(analyzed) => self.remember(&key.0, &key.1, analyzed),
-            None => self.statements.known.lock().refuse(key),
-        }
-        Ok(analyzed)
-    }
-
-    /// Resolves a statement that has its constants as parameters. `None` if it is not what it was with them, or means something else
-    /// each time.
-    async fn analyze_lifted(
-        &mut self,
-        conn: &mut Connection,
-        lifted: &Lifted<'_>,
-    ) -> Result<Option<Analyzed>> {
-        let Some(analyzed) = self.analyze_planned(conn, &lifted.text, &lifted.declared()).await? else {
-            return Ok(None);
-        };
-        if let Some(declared) = lifted.declared_apart() {
-            let apart = self.analyze_planned(conn, &lifted.apart, &declared).await?;
-            if !apart.is_some_and(|apart| lifted.has_one_type_each(&analyzed, &apart)) {
-                return Ok(None);
+                Err(error.with_position(rewritten.position_in(query, position)))
             }
         }
-        Ok(lifted.is_served_by(&analyzed).then_some(analyzed))
     }
-}
 
-impl Session {
-    /// Resolves a single statement that is planned; `None` if it is none, or wrong.
-    async fn analyze_planned(
+    /// The statement with parameters for the constants that vary, from the cache if it is there.
+    async fn shared_statement<'a>(
         &mut self,
         conn: &mut Connection,
-        text: &str,
-        declared: &[Option<SqlType>],
-    ) -> Result<Option<Analyzed>> {
-        let Ok(mut statements) = quiver_parser::parse(text) else { return Ok(None) };
-        let (Some(parsed), true) = (statements.pop(), statements.is_empty()) else { return Ok(None) };
-        if !matches!(parsed.statement, Statement::Plannable(_)) {
-            return Ok(None);
+        written: &Written<'a>,
+    ) -> Result<Option<(Lifted<'a>, Analyzed)>> {
+        let is_forced = self.settings.is_on("quiver.force_parameterization");
+        let lifted = self.statements.known.lock().shapes.lift(written, is_forced);
+        let Some(lifted) = lifted else { return Ok(None) };
+        if let Some(analyzed) = self.recall(conn, &lifted.rewritten.text, &lifted.kinds()).await? {
+            return Ok(Some((lifted, analyzed)));
         }
+        let Some(mut shape) = self.statements.known.lock().shapes.take(written) else { return Ok(None) };
         self.ensure_transaction()?;
-        match Box::pin(self.analyze(conn, Arc::new(parsed), declared)).await {
-            Ok(analyzed) => Ok(Some(analyzed)),
-            Err(error) if ends_session(&error) || error.state() == SqlState::QUERY_CANCELED => Err(error),
-            Err(_) => Ok(None),
+        let (watch, info) = (self.watch(), self.info.clone());
+        let mut ctx = self.context(&watch, true)?;
+        let analyze = async {
+            ctx.begin_statement().await?;
+            analyze_shared(&mut ctx, written, &mut shape)
+        };
+        let shared = guarded(&mut conn.input, &info, &watch, Box::pin(analyze)).await?;
+        let mut known = self.statements.known.lock();
+        known.shapes.put(written, shape);
+        if let Some((lifted, analyzed)) = &shared {
+            known.put((lifted.rewritten.text.clone(), lifted.kinds()), analyzed.clone());
         }
+        Ok(shared)
     }
 }

@@ -261,11 +261,6 @@ impl Analyzed {
         self.plan.lock().as_ref().is_some_and(|plan| plan.reads.calls(Routine::is_volatile))
     }
 
-    /// Whether it calls a strict function that returns a set, which is inlined only if its arguments are constants.
-    pub(crate) fn calls_strict_set_function(&self) -> bool {
-        self.plan.lock().as_ref().is_some_and(|plan| plan.reads.calls(|it| it.is_strict && it.returns_set))
-    }
-
     /// Whether the statement is known to be an expression that reads no table, even through a function.
     pub(crate) fn needs_no_snapshot(&self) -> bool {
         self.plan

@@ -1,42 +1,113 @@
-//! Decides whether a statement with parameters in place of its constants means what the original does.
+//! Analyses a statement with parameters in place of the constants that vary, and finds the constants that have to stay.
 
-use super::Analyzed;
-use crate::plan_cache::{Constant, Lifted};
-use quiver_base::SqlType;
-use quiver_types::oids::shows_name;
+use super::{Analyzed, Plan, bind, bind_by, columns, same_columns};
+use crate::plan_cache::{Lifted, Shape, TEXT_BYTES_MAX, Written};
+use arrow::datatypes::SchemaRef;
+use quiver_analyzer::bind::Binder;
+use quiver_analyzer::context::StatementContext;
+use quiver_base::{Result, SqlType, check_interrupts};
+use quiver_parser::{Parsed, Statement};
+use std::sync::Arc;
 
-impl Lifted<'_> {
-    /// What the statements that share a plan have in common.
-    pub(crate) fn key(&self) -> (String, Vec<u64>) {
-        (self.text.clone(), self.constants.iter().map(|it| it.kind()).collect())
+/// How many sets of constants are tried for one shape. Those that have not been accepted by then stay.
+const TRIALS_MAX: usize = 32;
+
+/// Returns `None` if the statement has to run as it is written, which also reports any mistake in it.
+pub(crate) fn analyze_shared<'a>(
+    ctx: &mut StatementContext<'_>,
+    written: &Written<'a>,
+    shape: &mut Shape,
+) -> Result<Option<(Lifted<'a>, Analyzed)>> {
+    let varying = shape.varying(written);
+    let is_settled = shape.is_shared == Some(true) || varying.is_empty();
+    let mut shared = is_settled.then(|| with_parameters(ctx, shape.lift(written, &varying))).flatten();
+    if shared.is_none() {
+        let Some(columns) = written_columns(ctx, written) else { return check_interrupts().map(|()| None) };
+        shared = most_parameters(ctx, written, shape, columns.as_ref())?;
     }
-
-    /// The types with which the parameters of `text` are declared.
-    pub(crate) fn declared(&self) -> Vec<Option<SqlType>> {
-        self.constants.iter().map(|it| it.declared()).collect()
+    let shared = shared.filter(|(lifted, analyzed)| {
+        lifted.rewritten.text.len() <= TEXT_BYTES_MAX && analyzed.is_cacheable()
+    });
+    let was_known = shape.is_shared.replace(shared.is_some()).is_some();
+    if let Some((_, analyzed)) = shared.as_ref().filter(|_| shape.is_repeated && !was_known)
+        && let Some(kept) = analyzed.plan.lock().as_ref().and_then(|plan| plan.bound.kept_plan())
+    {
+        kept.expect_reuse();
     }
+    Ok(shared)
+}
 
-    /// The same for `apart`, if that has to be analysed too. A constant that stands at two places may be of two types.
-    pub(crate) fn declared_apart(&self) -> Option<Vec<Option<SqlType>>> {
-        (self.places.len() > self.constants.len())
-            .then(|| self.places.iter().map(|place| self.constants[*place].declared()).collect())
+/// The columns of the statement as it is written. `None` if it is wrong.
+fn written_columns(ctx: &mut StatementContext<'_>, written: &Written<'_>) -> Option<Option<SchemaRef>> {
+    let parsed = parse_one(ctx, written.sql)?;
+    let Statement::Plannable(statement) = &parsed.statement else { return Some(None) };
+    Some(columns(&bind(ctx, statement, &[]).ok()?.0))
+}
+
+/// Makes parameters of as many varying constants as possible. A set that fails is halved, until the constants that cause this are found.
+fn most_parameters<'a>(
+    ctx: &mut StatementContext<'_>,
+    written: &Written<'a>,
+    shape: &mut Shape,
+    columns: Option<&SchemaRef>,
+) -> Result<Option<(Lifted<'a>, Analyzed)>> {
+    let mut attempt = |shape: &Shape, groups: &[usize]| -> Result<_> {
+        let shared = with_parameters(ctx, shape.lift(written, groups));
+        check_interrupts()?;
+        Ok(shared.filter(|(_, it)| same_columns(it.columns.as_deref(), columns.map(|it| &**it))))
+    };
+    let mut untried = vec![shape.varying(written)];
+    if let Some(all) = attempt(shape, &untried[0])? {
+        return Ok(Some(all));
     }
-
-    /// Whether each place in the analysed `apart` requires the type that its constant has in the analysed `text`.
-    pub(crate) fn has_one_type_each(&self, analyzed: &Analyzed, apart: &Analyzed) -> bool {
-        apart.params.iter().zip(&self.places).all(|(ty, place)| analyzed.params.get(*place) == Some(ty))
-    }
-
-    /// Whether the analysed `text` can stand for the original statement, and be kept.
-    pub(crate) fn is_served_by(&self, analyzed: &Analyzed) -> bool {
-        let has_stored_text = self.constants.iter().any(|it| matches!(it, Constant::Value(_)));
-        if has_stored_text && analyzed.writes_interval_fields()
-            || self.is_tentative && analyzed.calls_strict_set_function()
+    let Some(mut best) = attempt(shape, &[])? else { return Ok(None) };
+    let (mut accepted, mut trials) = (Vec::new(), 0);
+    while let Some(mut groups) = untried.pop() {
+        trials += 1;
+        if trials > TRIALS_MAX {
+            groups.iter().for_each(|group| shape.pin(*group));
+        } else if trials > 1
+            && let Some(shared) = attempt(shape, &[&accepted[..], &groups].concat())?
         {
-            return false;
+            best = shared;
+            accepted.append(&mut groups);
+        } else if let [group] = groups[..] {
+            untried.extend(Some(shape.dissolve(group)).filter(|places| !places.is_empty()));
+        } else if !groups.is_empty() {
+            untried.extend([groups.split_off(groups.len() / 2), groups]);
         }
-        let mut places = analyzed.params.iter().zip(&self.constants);
-        // The name in `'t'::regclass` is looked up for each execution.
-        places.all(|(ty, constant)| constant.is_like(ty) || shows_name(ty)) && analyzed.is_cacheable()
     }
+    Ok(Some(best))
+}
+
+/// Analyses a statement whose parameters stand for constants. `None` if they do not, or if its plan cannot be kept.
+fn with_parameters<'a>(ctx: &mut StatementContext<'_>, lifted: Lifted<'a>) -> Option<(Lifted<'a>, Analyzed)> {
+    let parsed = parse_one(ctx, &lifted.rewritten.text)?;
+    let Statement::Plannable(statement) = &parsed.statement else { return None };
+    let binder = Binder::for_constants(ctx, &lifted.declared());
+    let bound = binder.functions.assuming_fixed_settings(|| bind_by(&binder, statement)).ok()?;
+    let params = binder.param_types().ok()?;
+    // A column such as `interval day` reads a literal by its fields, and a parameter as any interval.
+    let has_fields = || {
+        let tables = bound.targets();
+        tables.iter().flat_map(|table| &table.columns).any(|column| column.ty.interval_fields().is_some())
+    };
+    if binder.params.differ_from_constants()
+        || !lifted.can_have(&params)
+        || params.iter().any(|ty| matches!(ty, SqlType::Interval(_))) && has_fields()
+    {
+        return None;
+    }
+    let (columns, plan) = (columns(&bound), Plan::new(ctx, bound, binder.reads));
+    let analyzed = Analyzed {
+        is_auto_parameterized: true,
+        ..Analyzed::new(Arc::new(parsed), params, columns, Some(plan))
+    };
+    analyzed.has_reusable_plan().then_some((lifted, analyzed))
+}
+
+fn parse_one(ctx: &mut StatementContext<'_>, text: &str) -> Option<Parsed> {
+    let [parsed] = <[Parsed; 1]>::try_from(quiver_parser::parse(text).ok()?).ok()?;
+    ctx.extensions = parsed.extensions.clone();
+    Some(parsed)
 }

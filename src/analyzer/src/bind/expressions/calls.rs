@@ -399,6 +399,12 @@ impl Analyzer<'_> {
             "current_time" => SqlType::Timetz(None),
             _ => return Ok(None),
         };
+        if matches!(argument, ast::Expr::Value(it) if matches!(it.value, ast::Value::Placeholder(_))) {
+            return Err(Error::new(
+                SqlState::SYNTAX_ERROR,
+                format!("the precision of {name} must be a constant"),
+            ));
+        }
         let Some(digits) = literals::number_text(argument).and_then(|text| text.parse::<u8>().ok()) else {
             return Ok(None);
         };

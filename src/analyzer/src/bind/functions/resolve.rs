@@ -127,12 +127,16 @@ pub(in crate::bind) fn arguments(name: &str, args: Vec<Expr>, typing: &Typing<'_
     // What takes anything has no form of its own for them.
     let function = if of_vectors { extension_function(name) } else { None };
     let mut typed = Vec::with_capacity(args.len());
-    for ((arg, from), to) in args.into_iter().zip(&types).zip(&signature.args) {
+    for ((mut arg, from), to) in args.into_iter().zip(&types).zip(&signature.args) {
         if *to == ANY
             && let Expr::Placeholder(Placeholder { id, field: None }) = &arg
         {
-            let message = format!("could not determine data type of parameter {id}");
-            return Err(Error::new(SqlState::INDETERMINATE_DATATYPE, message));
+            // `pg_typeof` would show that the literal has no type.
+            if !typing.params.are_constants() || name == "pg_typeof" {
+                let message = format!("could not determine data type of parameter {id}");
+                return Err(Error::new(SqlState::INDETERMINATE_DATATYPE, message));
+            }
+            arg = typing.adapt(arg, &SqlType::Text)?;
         }
         typed.push(match type_among(*to, &types).filter(|_| !is_open(*to)) {
             // Only a function that takes any dimensions is given such an array.

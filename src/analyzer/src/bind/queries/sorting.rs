@@ -104,7 +104,7 @@ impl Analyzer<'_> {
         let targets = Targets { exprs: columns(&rows.plan), names: rows.names, collations: rows.collations };
         let mut keys = Vec::with_capacity(order.len());
         for key in order {
-            let Some(at) = output_named(&key.expr, &targets, Clause::OrderBy)? else {
+            let Some(at) = output_named(&key.expr, &targets, Clause::OrderBy, &self.binder.params)? else {
                 if let ast::Expr::Identifier(name) = bare(&key.expr) {
                     return Err(errors::no_column(std::iter::empty(), None, &folded(name), name));
                 }

@@ -8,6 +8,7 @@ use crate::bind::expressions::literals::number_text;
 use crate::bind::names::scope::Match;
 use crate::bind::operators::records;
 use crate::bind::types::collations::Derivation;
+use crate::bind::types::params::Params;
 use arrow::datatypes::Field;
 use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast::{self, SelectItem, SelectItemQualifiedWildcardKind, Value};
@@ -140,7 +141,7 @@ impl Analyzer<'_> {
             |name| clause == Clause::GroupBy && !matches!(self.scope.column(&folded(name)), Match::None);
         let named = match bare(key) {
             ast::Expr::Identifier(name) if is_column(name) => None,
-            key => output_named(key, targets, clause)?,
+            key => output_named(key, targets, clause, &self.binder.params)?,
         };
         let (at, collation) = match named {
             Some(at) => (at, targets.collations.get(at).cloned().unwrap_or_default()),
@@ -164,7 +165,12 @@ impl Analyzer<'_> {
 }
 
 /// The output column that a name or a number means by itself.
-pub(super) fn output_named(key: &ast::Expr, targets: &Targets, clause: Clause) -> Result<Option<usize>> {
+pub(super) fn output_named(
+    key: &ast::Expr,
+    targets: &Targets,
+    clause: Clause,
+    params: &Params,
+) -> Result<Option<usize>> {
     let clause = clause.name();
     let no_integer = || Error::new(SqlState::SYNTAX_ERROR, format!("non-integer constant in {clause}"));
     match bare(key) {
@@ -186,9 +192,11 @@ pub(super) fn output_named(key: &ast::Expr, targets: &Targets, clause: Clause) -
                 Error::new(SqlState::INVALID_COLUMN_REFERENCE, message)
             })
         }
-        ast::Expr::Value(value) if !matches!(value.value, Value::Placeholder(_)) => {
-            Err(at_span(no_integer(), value.span))
+        ast::Expr::Value(value) if matches!(value.value, Value::Placeholder(_)) => {
+            params.note_difference();
+            Ok(None)
         }
+        ast::Expr::Value(value) => Err(at_span(no_integer(), value.span)),
         _ => Ok(None),
     }
 }

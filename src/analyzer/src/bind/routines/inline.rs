@@ -7,13 +7,14 @@ use crate::bind::Binder;
 use crate::bind::analyzer::{AnalyzedQuery, Analyzer, Untyped};
 use crate::bind::build::{UniqueNames, columns, contains, has_subquery, null, project, replace};
 use crate::bind::clause::Clause;
+use crate::bind::types::params::Params;
 use crate::context::Variables;
 use arrow::datatypes::Schema;
 use datafusion::common::{Column, DFSchema};
 use datafusion::logical_expr::{Cast, Expr, Operator};
 use datafusion::sql::sqlparser::ast::{self, Query, SelectItem};
 use quiver_catalog::{Language, Routine};
-use quiver_functions::Properties;
+use quiver_functions::{PgCast, Properties};
 use quiver_parser::{Statement, parse, plpgsql, writes};
 use quiver_types::CastContext;
 use std::cell::Cell;
@@ -36,9 +37,24 @@ fn can_be_repeated(arg: &Expr) -> bool {
 }
 
 /// The arguments for which a call must return NULL without running its body, if they turn out to be NULL.
-fn nullable_if_strict<'a>(call: &RoutineCall, args: &'a [Expr]) -> impl Iterator<Item = &'a Expr> {
+fn nullable_if_strict<'a>(
+    call: &RoutineCall,
+    args: &'a [Expr],
+    params: &Params,
+) -> impl Iterator<Item = &'a Expr> {
     let is_strict = call.callee.routine.is_strict;
-    args.iter().filter(move |arg| is_strict && arg.as_literal().is_none_or(|it| it.is_null()))
+    args.iter().filter(move |arg| is_strict && !is_constant_value(arg, params))
+}
+
+/// Whether an argument is a constant other than NULL, or a parameter that stands for one.
+fn is_constant_value(arg: &Expr, params: &Params) -> bool {
+    let operand = match arg {
+        Expr::Literal(value, _) => return !value.is_null(),
+        Expr::Cast(cast) => &cast.expr,
+        Expr::ScalarFunction(call) if call.func.inner().is::<PgCast>() => &call.args[0],
+        other => other,
+    };
+    matches!(operand, Expr::Placeholder(_)) && params.are_constants()
 }
 
 /// Whether an expression is known to be NULL whenever `arg` is.
@@ -133,7 +149,8 @@ impl Analyzer<'_> {
             .ok()
             .filter(|it| !has_subquery(it))
             .filter(|it| {
-                nullable_if_strict(call, &args).all(|arg| !it.is_volatile() && is_null_with(it, arg))
+                nullable_if_strict(call, &args, &self.binder.params)
+                    .all(|arg| !it.is_volatile() && is_null_with(it, arg))
             })?;
         let mut value =
             binder.assigned(value, &row, &call.callee.result, "", CastContext::Assignment).ok()?;
@@ -150,7 +167,7 @@ impl Analyzer<'_> {
         let routine = &call.callee.routine;
         if !routine.returns_set
             || routine.is_volatile()
-            || nullable_if_strict(call, &call.args).next().is_some()
+            || nullable_if_strict(call, &call.args, &self.binder.params).next().is_some()
         {
             return None;
         }

@@ -118,8 +118,9 @@ pub fn about_literal(error: Error, text: &str, to: &SqlType, style: &CastStyle) 
 
 /// Whether a text may hold a word for the time at which it is read.
 pub fn names_time(text: &str) -> bool {
-    let text = text.to_ascii_lowercase();
-    ["now", "today", "tomorrow", "yesterday"].iter().any(|word| text.contains(word))
+    let is_time =
+        |word: &str| ["now", "today", "tomorrow", "yesterday"].iter().any(|it| it.eq_ignore_ascii_case(word));
+    text.split(|letter: char| !letter.is_ascii_alphabetic()).any(is_time)
 }
 
 /// An array whose items say what they are, whatever made it.

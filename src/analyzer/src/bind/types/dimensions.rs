@@ -78,11 +78,11 @@ impl Typing<'_> {
         })
     }
 
-    /// The `int2vector` or `oidvector` that an array was cast from, if a subscript of it is a constant. Such an array counts from 0 too,
+    /// The `int2vector` or `oidvector` that an array was cast from, if a subscript of it is a constant or a parameter. Such an array counts from 0 too,
     /// which its type cannot express. A computed subscript usually comes from the array's bounds, and these count from 1.
     pub(in crate::bind) fn cast_vector(&self, array: &Expr, subscript: &Expr) -> Result<Option<Expr>> {
         let operand = match array {
-            _ if !matches!(subscript, Expr::Literal(..)) => return Ok(None),
+            _ if !matches!(subscript, Expr::Literal(..) | Expr::Placeholder(_)) => return Ok(None),
             Expr::Cast(cast) => &*cast.expr,
             Expr::ScalarFunction(call) if call.func.inner().is::<PgCast>() => &call.args[0],
             _ => return Ok(None),

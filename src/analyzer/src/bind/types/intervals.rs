@@ -59,7 +59,12 @@ impl Fields {
     pub(in crate::bind) fn cast(&self, value: Expr, typing: &Typing<'_>) -> Result<Expr> {
         match value {
             Expr::Literal(ScalarValue::Utf8(Some(text)), None) => self.literal(&text, typing),
-            value => self.cut(value, false, typing),
+            value => {
+                if matches!(value, Expr::Placeholder(_)) {
+                    typing.params.note_difference();
+                }
+                self.cut(value, false, typing)
+            }
         }
     }
 

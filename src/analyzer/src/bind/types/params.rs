@@ -2,6 +2,7 @@
 
 use parking_lot::Mutex;
 use quiver_base::{Error, Result, SqlState, SqlType};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// The parameters of one statement while it is analysed.
 #[derive(Debug, Default)]
@@ -9,12 +10,36 @@ pub struct Params {
     types: Mutex<Vec<Option<SqlType>>>,
     /// Those that were used without a type where any type would do.
     deferred: Mutex<Vec<String>>,
+    /// The declared types, if the parameters stand for constants of the statement.
+    constants: Option<Vec<Option<SqlType>>>,
+    /// A parameter stands where a constant would have another meaning.
+    differs_from_constant: AtomicBool,
 }
 
 impl Params {
     /// With the types that a client gave.
     pub fn new(declared: &[Option<SqlType>]) -> Params {
-        Params { types: Mutex::new(declared.to_vec()), deferred: Mutex::default() }
+        Params { types: Mutex::new(declared.to_vec()), ..Params::default() }
+    }
+
+    /// Parameters that stand for constants, and so are never NULL. Like a string literal, one without a declared type gets its type
+    /// anew at each use.
+    pub fn for_constants(declared: &[Option<SqlType>]) -> Params {
+        Params { constants: Some(declared.to_vec()), ..Params::new(declared) }
+    }
+
+    pub(crate) fn are_constants(&self) -> bool {
+        self.constants.is_some()
+    }
+
+    /// Notes that a constant would have another meaning in the place of the parameter that is being analysed.
+    pub(crate) fn note_difference(&self) {
+        self.differs_from_constant.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether the analysed statement may mean something else than it would with constants for its parameters.
+    pub fn differ_from_constants(&self) -> bool {
+        self.differs_from_constant.load(Ordering::Relaxed)
     }
 
     /// The types that are known so far.
@@ -31,7 +56,10 @@ impl Params {
     /// The type of `$n` (`id` with its dollar), if it is known.
     pub fn get(&self, id: &str) -> Option<SqlType> {
         let index = index(id)?;
-        self.types.lock().get(index).cloned().flatten()
+        match &self.constants {
+            Some(declared) => declared.get(index)?.clone(),
+            None => self.types.lock().get(index)?.clone(),
+        }
     }
 
     /// Types `$n` unless it has a type; returns what it has.
@@ -41,7 +69,12 @@ impl Params {
         if types.len() <= index {
             types.resize(index + 1, None);
         }
-        types[index].get_or_insert_with(|| ty.clone()).clone()
+        let inferred = types[index].get_or_insert_with(|| ty.clone());
+        let is_string = self.constants.as_ref().is_some_and(|all| all.get(index) == Some(&None));
+        if is_string && inferred != ty {
+            self.note_difference();
+        }
+        inferred.clone()
     }
 
     /// Notes that `$n` is used.
