@@ -3,6 +3,7 @@
 
 mod codes;
 
+use super::depth::TRUSTED;
 use super::grow::{Grower, Level, draw_levels};
 use super::plan::SORTED_BEAM_MAX;
 use super::scorers::Scorer;
@@ -42,6 +43,9 @@ const STRAYS: usize = 16;
 const REFUSED_MAX: u32 = 64;
 /// One such search counts as much as so many others.
 const REFUSED_WEIGHT: u32 = 4;
+
+/// The ratio of squared lengths from which the links of the inner product favour long vectors too much.
+const SQUARES_APART: f32 = 4.0;
 
 /// See the module's description.
 pub struct MemtableGraph {
@@ -280,6 +284,9 @@ impl MemtableGraph {
             let found = beam(&self.levels[0], asked, &[start], ef, ending, scratch);
             let top = self.compare(wanted, asked, found, rival_score, score);
             let bound = top.bound().unwrap_or(f32::INFINITY).min(rival_score);
+            if self.is_out_of_reach(found, bound) {
+                return None;
+            }
             let reach = match found.last() {
                 Some(last) if found.len() < ef && last.score() <= rival_score => {
                     self.reach_of_all(found.len())
@@ -299,6 +306,15 @@ impl MemtableGraph {
             }
             ef *= WIDER;
         }
+    }
+
+    /// Whether results lie [deeper than the links lead](super::depth). This graph changes, so its depth is not measured.
+    fn is_out_of_reach(&self, found: &[Candidate], bound: f32) -> bool {
+        if self.metric != Metric::InnerProduct || found.get(TRUSTED).is_none_or(|it| it.score() > bound) {
+            return false;
+        }
+        let squares = found.iter().map(|it| self.codes.square(it.point()));
+        squares.clone().fold(0.0, f32::max) > SQUARES_APART * squares.fold(f32::INFINITY, f32::min)
     }
 
     /// Of a walk that has looked from all that it found, so many: others may be linked among each other only.

@@ -6,6 +6,7 @@ mod build;
 mod calibrate;
 mod code_errors;
 mod codes;
+mod depth;
 mod encoded;
 mod format;
 mod gathered;
@@ -131,6 +132,10 @@ pub struct HnswGraph {
     node_of_row: Arc<OnceLock<Vec<u32>>>,
     /// The rows whose code is clipped or missing. They are found when a search first needs them.
     outliers: Arc<OnceLock<RowSet>>,
+    /// How many of the nearest nodes a traversal finds reliably. It is measured when a search first goes deep.
+    reliable_depth: Arc<OnceLock<usize>>,
+    /// The nodes with the longest vectors, if the lengths matter. The first traversal finds them.
+    longest: Arc<OnceLock<depth::Longest>>,
 }
 
 /// What queries are made comparable with codes by.
@@ -186,7 +191,14 @@ impl HnswGraph {
                 NodesCoder::Rabitq(Box::new(coder))
             }
         };
-        Ok(HnswGraph { file, coder, node_of_row: Arc::default(), outliers: Arc::default() })
+        Ok(HnswGraph {
+            file,
+            coder,
+            node_of_row: Arc::default(),
+            outliers: Arc::default(),
+            reliable_depth: Arc::default(),
+            longest: Arc::default(),
+        })
     }
 
     /// Reads everything, compares it with its checksums and checks every link: once, when the file is new on

@@ -2,6 +2,7 @@
 //! found with the vectors themselves.
 
 use super::codes::Quantizer;
+use super::depth::{is_out_of_reach, longest_nodes};
 use super::format::{GraphFile, Header, Section};
 use super::high_nibbles::UpperError;
 use super::plan::{MOST_ROWS, Patience, Plan, SORTED_BEAM_MAX};
@@ -25,6 +26,7 @@ use crate::segment::exact_outcome;
 use crate::{
     Effort, Metric, Neighbor, RowSet, SearchOutcome, Strategy, TopK, VectorColumn, compare_scores, distance,
 };
+use std::borrow::Cow;
 use std::sync::Arc;
 
 /// The share of the results that one-byte codes may be expected to hide. Beyond it, the full vectors decide.
@@ -121,6 +123,8 @@ fn as_planned(graph: &HnswGraph, question: &Question<'_>, plan: Plan) -> SearchO
     if plan.exact {
         return SearchOutcome { expected: allowed.map(|_| plan.expected), ..scan() };
     }
+    // A two-hop traversal does not score the nodes that it passes, so it cannot tell how deep its results are.
+    let plan = Plan { two_hop: plan.two_hop && !is_out_of_reach(graph, vectors, || usize::MAX), ..plan };
     let question = Question {
         allowed: allowed.filter(|_| !question.is_everything()),
         effort: Effort { ef: plan.ef, ..question.effort },
@@ -458,10 +462,39 @@ fn walk(
             (found, Strategy::FilteredGraph)
         }
     };
-    let (neighbors, hidden) = reranked(graph, question, (found, scorer), lowers);
+    let found = with_longest(graph, question, scorer, found);
+    let (neighbors, hidden) = reranked(graph, question, (&found, scorer), lowers);
+    let last = found.get(question.k - 1).map_or(rival, |last| last.score().min(rival));
+    let depth = || scratch.beam.iter().filter(|candidate| candidate.score() <= last).count();
+    if is_out_of_reach(graph, question.vectors, depth) {
+        return None;
+    }
     question.save(kind, scratch);
     let outcome = SearchOutcome { neighbors, visited: scratch.compared_in_all(), strategy, expected: None };
     Some(Walked { outcome, hidden })
+}
+
+/// The candidates of a traversal, with the allowed ones of the [longest nodes](longest_nodes) that are as near.
+fn with_longest<'a>(
+    graph: &HnswGraph,
+    question: &Question<'_>,
+    scorer: &impl Scorer,
+    found: &'a [Candidate],
+) -> Cow<'a, [Candidate]> {
+    let longest = longest_nodes(graph, question.vectors);
+    if longest.is_empty() || found.is_empty() {
+        return Cow::Borrowed(found);
+    }
+    let allowed = question.allowed.map(|allowed| AllowedNodes::new(allowed, NodeRows::of(&graph.file)));
+    let longest = longest.iter().copied().filter(|node| allowed.as_ref().is_none_or(|it| it.contains(*node)));
+    let mut all = nearest_nodes(scorer, longest, found.len());
+    all.extend(found.iter().map(|candidate| candidate.unmarked()));
+    // The two scores of a node may differ in their rounding.
+    all.sort_unstable_by_key(|candidate| candidate.point());
+    all.dedup_by_key(|candidate| candidate.point());
+    all.sort_unstable();
+    all.truncate(found.len());
+    Cow::Owned(all)
 }
 
 /// The best rows of some candidates, and the expected share of the results that the error of their scores has hidden.

@@ -12,6 +12,7 @@ use std::collections::HashSet;
 use std::sync::atomic::Ordering;
 
 mod batch;
+mod depth;
 mod extend;
 mod high_nibbles;
 mod packed;

@@ -171,6 +171,11 @@ impl Codes {
         self.measures(row).is_known
     }
 
+    /// The square of a row's length.
+    pub(super) fn square(&self, row: u32) -> f32 {
+        self.measures(row).square
+    }
+
     pub(super) fn are_equal(&self, a: u32, b: u32) -> bool {
         self.coded(a) == self.coded(b)
     }

@@ -322,3 +322,17 @@ fn an_outlier_moves_no_origin() {
     }
     assert!(found * 100 > all * 95, "{found} of {all}");
 }
+
+#[test]
+fn a_deep_search_by_inner_product_gives_up_if_the_lengths_differ() {
+    let mut rows = rows(1_920);
+    let search = |rows: &[Option<Vec<f32>>], k| {
+        let (metric, query) = (Metric::InnerProduct, rows[0].clone().unwrap());
+        grown(metric, rows).search(&query, &wanted(k, rows.len()), |row| scores(metric, &query, rows, row))
+    };
+    assert!(search(&rows, 50).is_some());
+    for (at, row) in rows.iter_mut().enumerate() {
+        row.iter_mut().flatten().for_each(|x| *x *= 1.0 + 100.0 / (1 + at % 500) as f32);
+    }
+    assert!(search(&rows, 5).is_some() && search(&rows, 50).is_none());
+}
