@@ -3,6 +3,7 @@
 use super::Needed;
 use arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
+use datafusion::functions_window::nth_value::NthValue;
 use datafusion::logical_expr::{Operator, WindowFrameBound};
 use datafusion::physical_expr::expressions::{BinaryExpr, CastExpr, Column, Literal};
 use datafusion::physical_expr::utils::split_conjunction;
@@ -82,7 +83,8 @@ pub(super) fn of_windowed(windows: &[Arc<dyn WindowExpr>], mut needed: Needed) -
 pub(crate) fn looks_back(window: &Arc<dyn WindowExpr>) -> bool {
     let name = function_of(window).map(|function| function.fun().name());
     let is_aggregate = !window.as_any().is::<StandardWindowExpr>();
-    if is_aggregate || matches!(name, Some("first_value" | "last_value" | "nth_value")) {
+    // Quiver's own functions of the same names have frames that the plan does not show.
+    if is_aggregate || function_of(window).is_some_and(|function| function.fun().inner().is::<NthValue>()) {
         return !matches!(window.get_window_frame().end_bound, WindowFrameBound::Following(_));
     }
     // Not `lag`: it keeps its name where it is turned round to run over rows in the opposite order.
