@@ -12,7 +12,6 @@ use crate::bind::operators::binary::binary;
 use crate::bind::types::collations::{Derivation, is_collatable, keyed_like, without_key};
 use crate::bind::types::keys;
 use crate::bind::types::typing::Typing;
-use datafusion::common::ScalarValue;
 use datafusion::logical_expr::expr::{AggregateFunctionParams, Sort};
 use datafusion::logical_expr::{AggregateUDF, Expr, WindowFunctionDefinition, lit};
 use datafusion::sql::sqlparser::ast::{self, BinaryOperator, FunctionArg, FunctionArgExpr, OrderByExpr};
@@ -43,13 +42,6 @@ fn is_hypothetical(call: &Call<'_>) -> bool {
 pub(in crate::bind) fn sort(expr: Expr, options: &ast::OrderByOptions) -> Sort {
     let asc = options.asc.unwrap_or(true);
     Sort { expr, asc, nulls_first: options.nulls_first.unwrap_or(!asc) }
-}
-
-/// Whether DataFusion's `percentile_cont` takes a fraction: it wants a literal from 0 to 1.
-fn is_constant_fraction(fraction: &Expr) -> bool {
-    let Expr::Literal(value, _) = fraction else { return false };
-    let value = value.cast_to(&SqlType::Float8.arrow_type());
-    matches!(value, Ok(ScalarValue::Float64(Some(0.0..=1.0))))
 }
 
 impl Analyzer<'_> {
@@ -291,7 +283,8 @@ impl Analyzer<'_> {
                 } else if !matches!(ty, SqlType::Interval(_)) {
                     return Err(no_function(name, &[typing.of(fraction)?, ty]));
                 }
-                if is_number(&ty) && is_constant_fraction(fraction) { "" } else { "percentile_cont_of" }
+                // DataFusion's own function interpolates with six digits.
+                "percentile_cont_of"
             }
             _ => "",
         };
