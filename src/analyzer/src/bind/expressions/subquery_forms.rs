@@ -136,6 +136,10 @@ pub(super) fn within(operand: Expr, plan: LogicalPlan, negated: bool, typing: &T
                 (SqlType::Int2, SqlType::Int4) | (SqlType::Int2 | SqlType::Int4, SqlType::Int8)
             );
             let operand = if is_narrower { cast(operand, &own, &ty)? } else { operand };
+            // DataFusion finds no output expression in a VALUES list.
+            let has_output = plan.head_output_expr().is_ok_and(|output| output.is_some());
+            let item = column(&plan, 0);
+            let plan = if has_output { plan } else { project(plan, vec![item])? };
             return Ok(Expr::InSubquery(InSubquery::new(boxed(operand), subquery(plan), negated)));
         };
     let item = form(column(&plan, 0), &ty)?.alias(UniqueNames::beside(&plan).claim("compared value"));
