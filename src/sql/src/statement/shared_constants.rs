@@ -1,6 +1,6 @@
 //! Analyses a statement with parameters in place of the constants that vary, and finds the constants that have to stay.
 
-use super::{Analyzed, Plan, bind, bind_by, columns, same_columns};
+use super::{Analyzed, Plan, bind_by, columns, same_columns};
 use crate::plan_cache::{Lifted, Shape, TEXT_BYTES_MAX, Written};
 use arrow::datatypes::SchemaRef;
 use quiver_analyzer::bind::Binder;
@@ -20,10 +20,10 @@ pub(crate) fn analyze_shared<'a>(
 ) -> Result<Option<(Lifted<'a>, Analyzed)>> {
     let varying = shape.varying(written);
     let is_settled = shape.is_shared == Some(true) || varying.is_empty();
-    let mut shared = is_settled.then(|| with_parameters(ctx, shape.lift(written, &varying))).flatten();
+    let mut shared = is_settled.then(|| with_parameters(ctx, shape.lift(written, &varying), None)).flatten();
     if shared.is_none() {
-        let Some(columns) = written_columns(ctx, written) else { return check_interrupts().map(|()| None) };
-        shared = most_parameters(ctx, written, shape, columns.as_ref())?;
+        let Some(outputs) = written_outputs(ctx, written) else { return check_interrupts().map(|()| None) };
+        shared = most_parameters(ctx, written, shape, &outputs)?;
     }
     let shared = shared.filter(|(lifted, analyzed)| {
         lifted.rewritten.text.len() <= TEXT_BYTES_MAX && analyzed.is_cacheable()
@@ -37,11 +37,21 @@ pub(crate) fn analyze_shared<'a>(
     Ok(shared)
 }
 
-/// The columns of the statement as it is written. `None` if it is wrong.
-fn written_columns(ctx: &mut StatementContext<'_>, written: &Written<'_>) -> Option<Option<SchemaRef>> {
+/// What the parameters must not change.
+#[derive(Default)]
+struct Outputs {
+    columns: Option<SchemaRef>,
+    implicit_names: Vec<String>,
+}
+
+/// The outputs of the statement as it is written. `None` if it is wrong.
+fn written_outputs(ctx: &mut StatementContext<'_>, written: &Written<'_>) -> Option<Outputs> {
     let parsed = parse_one(ctx, written.sql)?;
-    let Statement::Plannable(statement) = &parsed.statement else { return Some(None) };
-    Some(columns(&bind(ctx, statement, &[]).ok()?.0))
+    let Statement::Plannable(statement) = &parsed.statement else { return Some(Outputs::default()) };
+    let binder = Binder::new(ctx, &[]);
+    let bind = || binder.or_with_untyped_columns(|binder| bind_by(binder, statement));
+    let bound = binder.functions.assuming_fixed_settings(bind).ok()?;
+    Some(Outputs { columns: columns(&bound), implicit_names: binder.params.implicit_names() })
 }
 
 /// Makes parameters of as many varying constants as possible. A set that fails is halved, until the constants that cause this are found.
@@ -49,12 +59,11 @@ fn most_parameters<'a>(
     ctx: &mut StatementContext<'_>,
     written: &Written<'a>,
     shape: &mut Shape,
-    columns: Option<&SchemaRef>,
+    outputs: &Outputs,
 ) -> Result<Option<(Lifted<'a>, Analyzed)>> {
     let mut attempt = |shape: &Shape, groups: &[usize]| -> Result<_> {
-        let shared = with_parameters(ctx, shape.lift(written, groups));
-        check_interrupts()?;
-        Ok(shared.filter(|(_, it)| same_columns(it.columns.as_deref(), columns.map(|it| &**it))))
+        let shared = with_parameters(ctx, shape.lift(written, groups), Some(outputs));
+        check_interrupts().map(|()| shared)
     };
     let mut untried = vec![shape.varying(written)];
     if let Some(all) = attempt(shape, &untried[0])? {
@@ -81,7 +90,11 @@ fn most_parameters<'a>(
 }
 
 /// Analyses a statement whose parameters stand for constants. `None` if they do not, or if its plan cannot be kept.
-fn with_parameters<'a>(ctx: &mut StatementContext<'_>, lifted: Lifted<'a>) -> Option<(Lifted<'a>, Analyzed)> {
+fn with_parameters<'a>(
+    ctx: &mut StatementContext<'_>,
+    lifted: Lifted<'a>,
+    wanted: Option<&Outputs>,
+) -> Option<(Lifted<'a>, Analyzed)> {
     let parsed = parse_one(ctx, &lifted.rewritten.text)?;
     let Statement::Plannable(statement) = &parsed.statement else { return None };
     let binder = Binder::for_constants(ctx, &lifted.declared());
@@ -92,13 +105,19 @@ fn with_parameters<'a>(ctx: &mut StatementContext<'_>, lifted: Lifted<'a>) -> Op
         let tables = bound.targets();
         tables.iter().flat_map(|table| &table.columns).any(|column| column.ty.interval_fields().is_some())
     };
+    let columns = columns(&bound);
+    let differs = |wanted: &Outputs| {
+        !same_columns(columns.as_deref(), wanted.columns.as_deref())
+            || binder.params.implicit_names() != wanted.implicit_names
+    };
     if binder.params.differ_from_constants()
+        || wanted.is_some_and(differs)
         || !lifted.can_have(&params)
         || params.iter().any(|ty| matches!(ty, SqlType::Interval(_))) && has_fields()
     {
         return None;
     }
-    let (columns, plan) = (columns(&bound), Plan::new(ctx, bound, binder.reads));
+    let plan = Plan::new(ctx, bound, binder.reads);
     let analyzed = Analyzed {
         is_auto_parameterized: true,
         ..Analyzed::new(Arc::new(parsed), params, columns, Some(plan))

@@ -1,6 +1,7 @@
 //! Resolves the functions and operators of arrays that may have several dimensions. A function that is not named here gets such an
 //! argument as an ordinary array, and thereby refuses a value of several dimensions.
 
+use crate::bind::build::contains;
 use crate::bind::operators::binary::binary;
 use crate::bind::operators::choices;
 use crate::bind::types::dimensions::{common_dimensions, is_literal_with_sub_arrays, is_multi, is_nested};
@@ -24,6 +25,9 @@ const WITH_ANY_DIMENSIONS: &[&str] = &[
 pub(super) fn function(name: &str, args: &[Expr], typing: &Typing<'_>) -> Result<Option<Expr>> {
     match (name, args) {
         ("array_fill", [item, shape]) if has_several_items(shape) => return fill(item, shape, typing),
+        ("array_fill", [_, shape]) if contains(shape, |part| matches!(part, Expr::Placeholder(_))) => {
+            typing.params.note_difference();
+        }
         ("array_cat", [left, right]) => {
             let types = [typing.of(left)?, typing.of(right)?];
             if common_dimensions([left, right], &types).is_some() {

@@ -286,6 +286,17 @@ impl Analyzer<'_> {
             .table_functions()
             .get("generate_series")
             .filter(|_| call.name == "generate_series" && args.len() > 1);
+        // With a parameter, the whole series would be built as a list.
+        let is_parameter = |arg: &Expr| {
+            matches!(arg, Expr::Placeholder(_))
+                && matches!(self.typing().of(arg), Ok(SqlType::Int4 | SqlType::Int8))
+        };
+        if series.is_some()
+            && args.iter().any(is_parameter)
+            && args.iter().all(|arg| is_parameter(arg) || bound(arg).is_some())
+        {
+            self.binder.params.note_difference();
+        }
         let (Some(series), Some(bounds)) = (series, args.iter().map(bound).collect::<Option<Vec<_>>>())
         else {
             return Ok(None);

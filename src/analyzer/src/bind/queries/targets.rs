@@ -70,7 +70,11 @@ impl Analyzer<'_> {
                 }
                 SelectItem::UnnamedExpr(expr) => {
                     let (value, collation) = self.collated_expression(expr, clause)?;
-                    outputs.push(Output { name: column_name(expr), value, collation });
+                    let name = column_name(expr);
+                    if !matches!(expr, ast::Expr::Identifier(_) | ast::Expr::CompoundIdentifier(_)) {
+                        self.binder.params.note_implicit_name(&name);
+                    }
+                    outputs.push(Output { name, value, collation });
                 }
                 SelectItem::ExprWithAlias { expr, alias } => {
                     let (value, collation) = self.collated_expression(expr, clause)?;

@@ -14,6 +14,8 @@ pub struct Params {
     constants: Option<Vec<Option<SqlType>>>,
     /// A parameter stands where a constant would have another meaning.
     differs_from_constant: AtomicBool,
+    /// The names of the computed columns that have no alias, at any level of the statement.
+    implicit_names: Mutex<Vec<String>>,
 }
 
 impl Params {
@@ -40,6 +42,15 @@ impl Params {
     /// Whether the analysed statement may mean something else than it would with constants for its parameters.
     pub fn differ_from_constants(&self) -> bool {
         self.differs_from_constant.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn note_implicit_name(&self, name: &str) {
+        self.implicit_names.lock().push(name.to_owned());
+    }
+
+    /// The names that columns have got from their expressions. A parameter in place of `ARRAY[…]` changes one.
+    pub fn implicit_names(&self) -> Vec<String> {
+        self.implicit_names.lock().clone()
     }
 
     /// The types that are known so far.

@@ -174,6 +174,7 @@ impl Typing<'_> {
                 Ok(literal(ScalarValue::try_from(&to.arrow_type()).map_err(from_datafusion)?, to))
             }
             Expr::Placeholder(Placeholder { id, field: None }) => {
+                self.note_fields(to);
                 let ty = self.params.infer(&id, to);
                 let field = Arc::new(ty.field(&id, true));
                 Ok(Expr::Placeholder(Placeholder::new_with_field(id, Some(field))))
@@ -183,6 +184,13 @@ impl Typing<'_> {
                 Ok(Expr::Alias(Alias { expr: Box::new(inner), ..alias }))
             }
             other => Ok(other),
+        }
+    }
+
+    /// A type such as `interval day` reads a literal by its fields, and a parameter as any interval.
+    fn note_fields(&self, to: &SqlType) {
+        if to.leaf().interval_fields().is_some() {
+            self.params.note_difference();
         }
     }
 
@@ -207,6 +215,7 @@ impl Typing<'_> {
     /// Casts to a type as an implicit or explicit cast would.
     pub(crate) fn cast(&self, mut expr: Expr, to: &SqlType) -> Result<Expr> {
         if let Expr::Placeholder(Placeholder { id, field: None }) = &expr {
+            self.note_fields(to);
             let had = self.params.get(id);
             let ty = self.params.infer(id, &without_modifier(to));
             let field = Arc::new(ty.field(id, true));

@@ -143,7 +143,7 @@ impl<'a> Reader<'a> {
         let source = &self.sql[first.start..last.end()];
         let kind = match last.kind {
             // A minus before these would change their types.
-            TokenKind::Number if matches!(source, "2147483648" | "9223372036854775808") => None,
+            TokenKind::Number if matches!(last.text, "2147483648" | "9223372036854775808") => None,
             TokenKind::Number => Width::of(source).map(Kind::Number),
             TokenKind::String | TokenKind::DollarString => Some(Kind::String),
             TokenKind::EscapeString => string_value(source).map(|_| Kind::String),
