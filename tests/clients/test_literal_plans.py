@@ -77,6 +77,14 @@ def test_an_unnamed_statement_of_the_extended_protocol_shares_a_plan(db: psycopg
         db.execute("SELECT n FROM literals WHERE id = 5", binary=True)
 
 
+def test_a_statement_that_is_prepared_after_it_has_run_survives_ddl(db: psycopg.Connection) -> None:
+    query = "SELECT n FROM literals WHERE id = 3"
+    with psycopg.connect(db.info.dsn, autocommit=True, prepare_threshold=3) as preparing:
+        for n in range(8):
+            db.execute(f"ALTER TABLE literals ADD COLUMN c{n} int" if n in (1, 5) else "SELECT")
+            assert preparing.execute(query).fetchall() == [(3,)]
+
+
 def test_a_position_in_order_by_stays_when_it_varies(db: psycopg.Connection) -> None:
     for n in range(1, 7):
         first = db.execute(f"SELECT id, -n FROM literals WHERE id >= {n} ORDER BY {1 + n % 2} LIMIT 1").fetchone()

@@ -79,6 +79,11 @@ impl Analyzed {
         Analyzed { parsed, params, columns, is_told: true, is_auto_parameterized: false, plan }
     }
 
+    /// Makes the statement fail with [`OutdatedAnalysis`] where it would be analysed again.
+    pub(crate) fn auto_parameterized(self) -> Analyzed {
+        Analyzed { is_auto_parameterized: true, ..self }
+    }
+
     /// A statement without a plan. If it needs one, its first execution analyses it.
     pub(crate) fn without_plan(parsed: Arc<Parsed>, columns: Option<SchemaRef>) -> Analyzed {
         Analyzed::new(parsed, Vec::new(), columns, None)

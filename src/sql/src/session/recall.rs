@@ -105,7 +105,7 @@ impl Session {
         });
         // The written statement reports what is wrong with a constant, and where.
         Ok(values.collect::<Result<_>>().ok().map(|values| SharedStatement {
-            analyzed,
+            analyzed: analyzed.auto_parameterized(),
             values,
             rewritten: lifted.rewritten,
         }))

@@ -119,7 +119,8 @@ fn with_parameters<'a>(
     }
     let plan = Plan::new(ctx, bound, binder.reads);
     let analyzed = Analyzed {
-        is_auto_parameterized: true,
+        // Without parameters, the cache also gives it to a client that prepares the same text, and has no other text to fall back on.
+        is_auto_parameterized: !params.is_empty(),
         ..Analyzed::new(Arc::new(parsed), params, columns, Some(plan))
     };
     analyzed.has_reusable_plan().then_some((lifted, analyzed))
