@@ -96,7 +96,7 @@ LINTS = [
     Step("Python lints", lint_python, needs=[PACKAGES.name]),
     Step("console lints", lint_console, needs=[CLIENTS.name]),
 ]
-BUILD = Step("build, clippy and rustdoc", rust.build)
+BUILD = Step("build and clippy", rust.build)
 # The simulations among the unit tests yield to all other threads, so they come last.
 UNITS = Step("unit tests", test_units, needs=[BUILD.name], after=["packages"], is_test=True)
 
@@ -164,6 +164,7 @@ def tools() -> list[Step]:
         Step("applications and dumps", test_applications, needs, is_test=True),
         Step("alerts and deployments", test_operations, needs, is_test=True),
         Step("console in a browser", test_console, needs, after=["alerts and deployments"], is_test=True),
+        Step("rustdoc", rust.check_documentation, after=["applications and dumps", "console in a browser"]),
     ]
 
 

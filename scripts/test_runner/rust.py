@@ -1,7 +1,7 @@
 """Builds, lints and runs the Rust code.
 
 One cargo command builds all targets, so that no crate is compiled twice with different features. The script
-`compile-and-lint` runs clippy and rustdoc as part of that build.
+`compile-and-lint` runs clippy as part of that build.
 """
 
 import hashlib
@@ -35,6 +35,11 @@ def wrapper() -> Path:
 def build(runner: Runner) -> None:
     options = ["--workspace", "--all-targets", "--locked", "--timings", "--message-format=json-render-diagnostics"]
     runner.run("cargo", "build", *options, env={"RUSTC_WORKSPACE_WRAPPER": str(wrapper())}, stdout=ARTIFACTS)
+
+
+def check_documentation(runner: Runner) -> None:
+    options = ["--workspace", "--locked", "--no-deps", "--document-private-items"]
+    runner.run("cargo", "doc", *options, env={"RUSTDOCFLAGS": "-D warnings"})
 
 
 def build_as_released(runner: Runner) -> None:
