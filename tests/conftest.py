@@ -27,12 +27,23 @@ def spare_variants(items):
             yield from (it for it in variants if it is not variants[turn % len(variants)])
 
 
+def beyond_share(items):
+    """The variants that a usual run leaves out of the tests marked `share(N)`, which run with every Nth variant."""
+    tests = defaultdict(list)
+    for item in items:
+        if marker := item.get_closest_marker("share"):
+            tests[item.path, item.originalname, marker.args[0]].append(item)
+    for (_, _, step), variants in tests.items():
+        yield from (it for at, it in enumerate(variants) if at % step)
+
+
 # After `-k`, so that a variant which is asked for by name runs.
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(config, items):
     if not runs.IS_LONG:
         left_out = {item for item in items if item.get_closest_marker("long")}
         left_out.update(spare_variants(items))
+        left_out.update(beyond_share([item for item in items if item not in left_out]))
         config.hook.pytest_deselected(items=[item for item in items if item in left_out])
         items[:] = [item for item in items if item not in left_out]
 

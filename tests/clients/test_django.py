@@ -66,6 +66,7 @@ def test_vectors_there_and_back():
     assert item.embedding is None and item.half == [1, 2.5, -3]
 
 
+@pytest.mark.share(3)
 @pytest.mark.parametrize(
     "distance, column, to, wanted",
     [

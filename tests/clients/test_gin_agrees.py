@@ -128,6 +128,7 @@ def agree(connection, query, values):
     return bool(expected)
 
 
+@pytest.mark.share(2)
 def test_conditions(tables):
     chance, found = random.Random(runs.SEED + 1), 0
     for _ in range(3 * ROUNDS):

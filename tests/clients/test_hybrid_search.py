@@ -106,6 +106,7 @@ def check(db: psycopg.Connection, query: str, given: dict[str, str], scores: dic
     assert found == [(id, scores[id]) for id in dict(found)], (query, given)
 
 
+@pytest.mark.share(2)
 @pytest.mark.parametrize("table", TABLES)
 def test_searches_equal_sorts(db: psycopg.Connection, table: str) -> None:
     create(db, table)

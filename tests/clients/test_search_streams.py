@@ -98,6 +98,7 @@ OVER_DUPLICATES = {
 }
 
 
+@pytest.mark.share(2)
 @pytest.mark.parametrize("rows", OVER_DUPLICATES)
 def test_pages_over_duplicates_do_not_overlap(db, rows):
     with db.transaction(force_rollback=True):
@@ -114,6 +115,7 @@ def test_pages_over_duplicates_do_not_overlap(db, rows):
             assert len({id for page in range(6) for id in ids(db, f"{sql}{10 * page}")}) == 60, order
 
 
+@pytest.mark.share(3)
 @pytest.mark.parametrize("kind", PAGED)
 def test_pages_do_not_overlap(db, kind):
     for number in range(QUERIES):
@@ -242,6 +244,7 @@ def test_groups_of_one_row_have_all_their_partners(db):
     assert "index=near" not in plan(db, f"VERBOSE SELECT count(*) FROM chunks GROUP BY v ORDER BY {near(2)} LIMIT 10")
 
 
+@pytest.mark.share(3)
 @pytest.mark.parametrize("rows", ["chunks c", "chunks c JOIN docs d ON d.id = doc"])
 @pytest.mark.parametrize(
     "query",

@@ -103,6 +103,7 @@ def test_arrays(server, driver):
     Database(server, driver).run(work)
 
 
+@pytest.mark.share(3)
 @every_driver
 @pytest.mark.parametrize("name", ["vector", "halfvec", "sparsevec"])
 def test_distances(server, driver, name):

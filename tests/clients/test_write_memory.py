@@ -23,7 +23,8 @@ def db(small_server):
         yield connection
 
 
-@pytest.mark.parametrize("before", ["COMMIT; BEGIN", pytest.param("", marks=pytest.mark.long)], ids=["old", "new"])
+@pytest.mark.long
+@pytest.mark.parametrize("before", ["COMMIT; BEGIN", ""], ids=["old", "new"])
 def test_a_load_into_many_partitions_outgrows_the_memory(db, before):
     db.execute("BEGIN; CREATE TABLE p (id int PRIMARY KEY, pad text) PARTITION BY HASH (id)")
     for at in range(24):

@@ -92,6 +92,7 @@ def work_on_new_tables(cluster: nodes.Cluster, store: Store) -> None:
     cluster.wait_for("garbage collection", lambda: store.segments() <= before)
 
 
+@pytest.mark.share(2)
 @pytest.mark.parametrize("store", ["file", pytest.param("s3", marks=prerequisites.S3)], indirect=True)
 def test_an_older_folder_is_refused_and_the_newest_one_goes_on(one, store):
     one.start(1)
@@ -184,6 +185,7 @@ def test_of_two_servers_on_copies_of_one_folder_the_overtaken_one_stops(one, sto
     assert one.connect(2).execute("SELECT count(id) FROM t").fetchone() == (1001,)
 
 
+@pytest.mark.share(2)
 @pytest.mark.parametrize("store", ["file", pytest.param("s3", marks=prerequisites.S3)], indirect=True)
 def test_recovering_a_node_that_missed_a_merge_deletes_nothing(store, tmp_path):
     with nodes.cluster(nodes.binary(), str(tmp_path / "nodes"), options=store.options) as cluster:

@@ -100,6 +100,7 @@ def log_of(cluster: nodes.Cluster, number: int) -> str:
     return pathlib.Path((cluster.nodes | cluster.stateless)[number].folder, "log").read_text()
 
 
+@pytest.mark.share(2)
 @pytest.mark.parametrize("ranking", RANKINGS)
 def test_query_nodes_evaluate_filters(cluster: nodes.Cluster, db: psycopg.Connection, ranking: str) -> None:
     assert "query node" in plan(db, search("true", ranking))

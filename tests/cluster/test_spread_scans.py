@@ -141,6 +141,7 @@ def test_a_spread_query_gives_the_same_rows(session: psycopg.Connection, query: 
     assert session.execute(query).fetchall() == on_one_node(session, query)
 
 
+@pytest.mark.share(2)
 @pytest.mark.parametrize("query", SHUFFLED)
 def test_a_shuffled_query_gives_the_same_rows(session: psycopg.Connection, query: str) -> None:
     assert "NetworkShuffle" in plan_of_one_attempt(session, query)

@@ -117,6 +117,7 @@ def test_exact_searches_give_the_same_rows_as_without_query_nodes(session: psyco
         assert asked(session, queries[0])
 
 
+@pytest.mark.share(3)
 @pytest.mark.parametrize(("ty", "method"), [("vector", "hnsw"), ("halfvec", "hnsw"), ("vector", "ivfflat")])
 def test_indexes_find_as_much_as_without_query_nodes(session: psycopg.Connection, ty: str, method: str) -> None:
     table = f"{ty}_{method}"

@@ -191,8 +191,12 @@ STATEMENTS = {
         "SELECT current_setting('loop.total')",
     ],
 }
-# Another entry covers the operator of each of these, so only a long run has them.
+# Only a long run has these. Each takes long, or another entry covers its operator.
 VARIANTS = {
+    "join without keys",
+    "several distinct counts",
+    "one batch of wide rows",
+    "ranks by a long key",
     "sort of vectors",
     "in with long values",
     "delete with in under a policy",

@@ -94,6 +94,7 @@ def test_statement(both, statement):
     compare(both, statement)
 
 
+@pytest.mark.share(3)
 @pytest.mark.parametrize("column", ["i", "s", "f", "d", "v", "day"])
 def test_comparisons_with_all_rows_of_a_subquery(both, column):
     for condition in ["id < 0", "id = 1", "id < 6", f"{column} IS NOT NULL"]:
@@ -116,6 +117,7 @@ def test_joins_without_keys(both, sides):
     assert answer(both[0], f"{full} ORDER BY 1, 2") == expected
 
 
+@pytest.mark.share(3)
 @pytest.mark.parametrize("row", ["i, s", "d, id / 2, s", "f, i", "v, day, i"])
 def test_a_row_with_nulls_in_a_subquery(both, row):
     for condition in ["id < 0", "id < 3", "id % 9 = 4", "i < 2 OR i IS NULL"]:

@@ -255,6 +255,7 @@ def test_added_columns_and_tables_are_followed(pair: Pair) -> None:
 RESYNC = "ALTER SUBSCRIPTION sub REFRESH PUBLICATION WITH (resync = true)"
 
 
+@pytest.mark.share(2)
 @pytest.mark.parametrize(
     ("change", "words", "remedy"),
     [
