@@ -47,3 +47,36 @@ def test_the_plan_names_the_partitions_that_are_read(server):
         db.rollback()
     assert "explained_one" in str(rows)
     assert "explained_two" not in str(rows)
+
+
+MOVE = """
+    WITH moved AS (DELETE FROM t WHERE n = %s RETURNING id), unread AS (UPDATE t SET n = n WHERE id = 100)
+    {}"""
+
+
+@pytest.mark.parametrize(
+    ("main", "rows", "left"),
+    [("INSERT INTO t SELECT -id, -1 FROM moved", 10, 100), ("SELECT * FROM moved LIMIT 3", 3, 90)],
+)
+def test_each_write_of_a_with_clause_has_its_own_plan(server, main, rows, left):
+    statement = MOVE.format(main)
+    with psycopg.connect(server.url(), autocommit=True) as db:
+        db.execute(TABLE)
+        lines = [line.strip(" ->") for (line,) in db.execute(f"EXPLAIN {statement}", [1])]
+        assert lines[lines.index("CTE moved") + 1] == "Delete on t"
+        assert db.execute("SELECT count(*) FROM t WHERE n = 1").fetchone() == (10,)
+
+        lines = [line.strip(" ->") for (line,) in db.execute(f"EXPLAIN ANALYZE {statement}", [1])]
+        assert lines[lines.index("CTE moved") + 1] == "Delete on t  (rows=10)"
+        assert lines[lines.index("CTE unread") + 1] == "Update on t  (rows=1)"
+        assert db.execute("SELECT count(*), count(*) FILTER (WHERE n = 1) FROM t").fetchone() == (left, 0)
+
+        (document,) = db.execute(f"EXPLAIN (ANALYZE, FORMAT JSON) {statement}", [2]).fetchone()
+        plan = document[0]["Plan"]
+        parts = {part["Subplan Name"]: part["Actual Rows"] for part in plan["Plans"] if "Subplan Name" in part}
+        assert (plan["Actual Rows"], parts) == (rows, {"CTE moved": 10, "CTE unread": 1})
+
+
+def test_a_query_may_begin_with_a_parenthesis(server):
+    with psycopg.connect(server.url()) as db:
+        assert "Union" in str(db.execute("EXPLAIN (SELECT 1) UNION ALL (SELECT 2)").fetchall())

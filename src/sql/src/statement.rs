@@ -556,7 +556,9 @@ pub(crate) async fn run_bound(
         Bound::Insert(insert) => Box::pin(dml::run_insert(ctx, insert, params, types)).await,
         Bound::Change(change) => dml::run_change(ctx, change, params, types).await,
         Bound::Merge(merge) => Box::pin(merge.run(ctx, params, types)).await,
-        Bound::With(with) => Box::pin(modifying_cte::run_with(ctx, with, params, types)).await,
+        Bound::With(with) => {
+            Box::pin(modifying_cte::run_with(ctx, with, params, types, &mut |_, _, _| ())).await
+        }
         Bound::Explain(options, bound) => {
             Box::pin(explain::execute(ctx, options, bound, params, types)).await
         }

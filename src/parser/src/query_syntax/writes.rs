@@ -19,6 +19,9 @@ impl Cursor<'_> {
                 cursor.name()?;
                 if cursor.is_any(&[",", ")"]) { Ok(()) } else { cursor.value().map(drop) }
             })?;
+        } else if self.is("(") {
+            // sqlparser would take the parenthesis for the beginning of options.
+            self.respell(start, [vec![Token::LParen], words("COSTS"), vec![Token::RParen]].concat());
         } else {
             if self.take_any(&["analyze", "analyse"]).is_some() {
                 self.respell(start, words("ANALYZE"));

@@ -1,6 +1,7 @@
 //! EXPLAIN: the physical plan as PostgreSQL clients expect it, one column "QUERY PLAN" of lines or one JSON document.
 
 pub(super) mod utility;
+mod with;
 
 use crate::outcome::{Outcome, Tag};
 use crate::statement::Bound;
@@ -103,6 +104,28 @@ pub(crate) async fn execute(
     params: &[ParamValue],
     types: &[SqlType],
 ) -> Result<Outcome> {
+    if let Bound::With(with) = bound {
+        return rendered(options, &Box::pin(with::explain(ctx, options, with, params, types)).await?);
+    }
+    let writes = !matches!(bound, Bound::Query(_));
+    let planned = ExplainOptions { analyze: options.analyze && !writes, ..*options };
+    let mut explained = explain_bound(ctx, &planned, bound, params, types).await?;
+    if options.analyze && writes {
+        let start = explained.begin_write(ctx);
+        let outcome = Box::pin(super::run_bound(ctx, bound, params, types)).await;
+        end_write(ctx, outcome, start, &mut explained).await?;
+    }
+    rendered(options, &explained)
+}
+
+/// Explains a query, or the query that finds the rows of a write.
+async fn explain_bound(
+    ctx: &mut StatementContext<'_>,
+    options: &ExplainOptions,
+    bound: &Bound,
+    params: &[ParamValue],
+    types: &[SqlType],
+) -> Result<Explained> {
     let of_change;
     let (logical, head) = match bound {
         Bound::Query(query) => (Some(&query.plan), None),
@@ -116,25 +139,18 @@ pub(crate) async fn execute(
         }
         Bound::Merge(merge) => (Some(&merge.finder.plan), Some(format!("Merge on {}", merge.table.name))),
         Bound::Call(_) => return Err(Error::unsupported("EXPLAIN of CALL")),
-        Bound::With(_) => return Err(Error::unsupported("EXPLAIN of a WITH that writes")),
+        Bound::With(_) => return Err(Error::internal("a WITH that writes is nested in another")),
         Bound::Explain(..) => return Err(Error::unsupported("EXPLAIN of EXPLAIN")),
     };
     let binder = Binder::new(ctx, &[]);
-    let planned = ExplainOptions { analyze: options.analyze && head.is_none(), ..*options };
-    let mut explained = explain(&ctx.lend(), &binder, &planned, logical, params, types).await?;
-    if options.analyze && head.is_some() {
-        let start = explained.begin_write(ctx);
-        let outcome = Box::pin(super::run_bound(ctx, bound, params, types)).await;
-        end_write(ctx, outcome, start, &mut explained).await?;
-    }
-    rendered(options, &explained, head.as_deref())
+    Ok(Explained { head, ..explain(&ctx.lend(), &binder, options, logical, params, types).await? })
 }
 
-fn rendered(options: &ExplainOptions, explained: &Explained, head: Option<&str>) -> Result<Outcome> {
+fn rendered(options: &ExplainOptions, explained: &Explained) -> Result<Outcome> {
     let text: Vec<String> = if options.json {
-        vec![serde_json::to_string_pretty(&explained.json(head)).unwrap_or_default()]
+        vec![serde_json::to_string_pretty(&explained.json()).unwrap_or_default()]
     } else {
-        explained.lines(head)
+        explained.lines()
     };
     let schema = options.schema();
     let column: ArrayRef = Arc::new(StringArray::from(text));
@@ -143,6 +159,10 @@ fn rendered(options: &ExplainOptions, explained: &Explained, head: Option<&str>)
 }
 
 struct Explained {
+    /// The line that names the table of a write.
+    head: Option<String>,
+    /// The statements that write in the WITH clause, with their names.
+    parts: Vec<(String, Explained)>,
     nodes: Option<Arc<dyn ExecutionPlan>>,
     /// Scans describe their partitions by the catalog of this state, so it must outlive the rendering.
     _state: Option<Arc<SessionState>>,
@@ -168,6 +188,8 @@ async fn explain(
     types: &[SqlType],
 ) -> Result<Explained> {
     let mut explained = Explained {
+        head: None,
+        parts: Vec::new(),
         nodes: None,
         _state: None,
         inner: Vec::new(),
@@ -224,18 +246,20 @@ async fn end_write(
     explained: &mut Explained,
 ) -> Result<()> {
     let finder = ctx.explained.take().and_then(|it| it.into_inner());
-    let (Outcome::Done(tag) | Outcome::Rows { tag: Tag::Fixed(tag), .. }) = outcome? else {
-        return Err(Error::internal("a write has no command tag"));
-    };
+    let rows = rows_written(&outcome?);
     Box::pin(crate::dml::settle(ctx)).await?;
     explained.execution_ms = start.elapsed().as_secs_f64() * 1000.0;
-    explained.rows = tag.rsplit(' ').next().and_then(|count| count.parse().ok()).unwrap_or_default();
-    explained.analyzed = true;
-    match finder {
-        Some((finder, state)) => explained.show(state, finder).await,
-        None => Ok(()),
-    }
+    explained.show_run(rows, finder).await
 }
+
+/// The count in the command tag of a write.
+fn rows_written(outcome: &Outcome) -> usize {
+    let (Outcome::Done(tag) | Outcome::Rows { tag: Tag::Fixed(tag), .. }) = outcome else { return 0 };
+    tag.rsplit(' ').next().and_then(|count| count.parse().ok()).unwrap_or_default()
+}
+
+/// A plan that has run, with its state.
+type PlanThatRan = (Arc<dyn ExecutionPlan>, Arc<SessionState>);
 
 /// The node, or the one below it if it only gives others a turn or cuts batches.
 fn shown(node: &Arc<dyn ExecutionPlan>) -> &Arc<dyn ExecutionPlan> {
@@ -349,27 +373,42 @@ impl Explained {
         Ok(())
     }
 
+    /// Shows the result of an execution in place of the estimates.
+    async fn show_run(&mut self, rows: usize, plan: Option<PlanThatRan>) -> Result<()> {
+        (self.rows, self.analyzed) = (rows, true);
+        match plan {
+            Some((plan, state)) => self.show(state, plan).await,
+            None => Ok(()),
+        }
+    }
+
     fn shows_counts(&self) -> bool {
         self.analyzed && !self.hides_counts
     }
 
-    fn lines(&self, head: Option<&str>) -> Vec<String> {
-        let mut lines = Vec::new();
-        let mut depth = 0;
-        if let Some(head) = head {
-            lines.push(if self.shows_counts() {
-                format!("{head}  (rows={})", self.rows)
-            } else {
-                head.to_owned()
-            });
-            depth = 1;
+    /// Writes the lines of the plan and of the plans of its parts.
+    fn plan_lines(&self, depth: usize, lines: &mut Vec<String>) {
+        if let Some(head) = &self.head {
+            let rows = if self.shows_counts() { format!("  (rows={})", self.rows) } else { String::new() };
+            lines.push(format!("{}{head}{rows}", self.indent(depth)));
         }
         if let Some(node) = &self.nodes {
-            self.walk(node, depth, &mut lines);
+            self.walk(node, depth + usize::from(self.head.is_some()), lines);
         }
-        lines.extend(
-            self.nodes.iter().chain(self.inner.iter().map(|[_, inner]| inner)).flat_map(unused_indexes),
-        );
+        for (name, part) in &self.parts {
+            lines.push(format!("  CTE {name}"));
+            part.plan_lines(2, lines);
+        }
+    }
+
+    fn lines(&self) -> Vec<String> {
+        let mut lines = Vec::new();
+        self.plan_lines(0, &mut lines);
+        for it in [self].into_iter().chain(self.parts.iter().map(|(_, part)| part)) {
+            lines.extend(
+                it.nodes.iter().chain(it.inner.iter().map(|[_, inner]| inner)).flat_map(unused_indexes),
+            );
+        }
         if self.analyzed && self.hides_counts {
             lines.push(format!("Rows: {}", self.rows));
         }
@@ -383,6 +422,13 @@ impl Explained {
         lines
     }
 
+    fn indent(&self, depth: usize) -> String {
+        match depth {
+            0 => String::new(),
+            depth => format!("{}->  ", " ".repeat(if self.verbose { 6 * depth - 4 } else { 2 * depth })),
+        }
+    }
+
     fn walk(&self, node: &Arc<dyn ExecutionPlan>, depth: usize, lines: &mut Vec<String>) {
         let node = shown(node);
         let only_moves_rows =
@@ -390,10 +436,7 @@ impl Explained {
         if only_moves_rows && !self.verbose {
             return self.walk(node.children()[0], depth, lines);
         }
-        let indent = match depth {
-            0 => String::new(),
-            depth => format!("{}->  ", " ".repeat(if self.verbose { 6 * depth - 4 } else { 2 * depth })),
-        };
+        let indent = self.indent(depth);
         let (line, counts) = match self.verbose {
             true => (describe(node, self.shows_counts(), true), Vec::new()),
             false => describe_briefly(node, self, WIDTH.saturating_sub(indent.len()).max(WIDTH / 2)),
@@ -410,22 +453,36 @@ impl Explained {
         self.inner.iter().find(|[outer, _]| Arc::ptr_eq(outer, node)).map(|[_, inner]| inner)
     }
 
-    fn json(&self, head: Option<&str>) -> Value {
+    fn json_plan(&self) -> Value {
         let mut plan = match &self.nodes {
             Some(node) => self.node(node),
             None => json!({ "Node Type": "Result" }),
         };
-        if let Some(head) = head {
+        if let Some(head) = &self.head {
             plan = json!({ "Node Type": head, "Plans": [plan] });
         }
-        let mut document = json!({ "Plan": plan });
+        for (name, part) in &self.parts {
+            let mut part = part.json_plan();
+            part["Subplan Name"] = json!(format!("CTE {name}"));
+            match &mut plan["Plans"] {
+                Value::Array(children) => children.push(part),
+                none => *none = json!([part]),
+            }
+        }
+        if self.analyzed {
+            plan["Actual Rows"] = json!(self.rows);
+        }
+        plan
+    }
+
+    fn json(&self) -> Value {
+        let mut document = json!({ "Plan": self.json_plan() });
         if self.analyzed {
             document["Planning Time"] = json!(self.planning_ms);
             document["Execution Time"] = json!(self.execution_ms);
             if let Some((node, leads)) = self.answered_by {
                 document["Node"] = json!({ "Number": node, "Leads": leads });
             }
-            document["Plan"]["Actual Rows"] = json!(self.rows);
         }
         json!([document])
     }

@@ -37,12 +37,16 @@ pub(crate) struct Part {
     pub is_read: bool,
 }
 
-/// Runs one.
-pub(crate) async fn run_with(
+/// Is told the outcome of each statement, with its place in [`BoundWith::statements`].
+pub(super) type Observer<'a> = &'a mut (dyn FnMut(&mut StatementContext<'_>, usize, &Outcome) + Send);
+
+/// Runs all parts and the main statement, and returns the outcome of the latter.
+pub(super) async fn run_with(
     ctx: &mut StatementContext<'_>,
     with: &BoundWith,
     params: &[ParamValue],
     types: &[SqlType],
+    observe: Observer<'_>,
 ) -> Result<Outcome> {
     // The savepoint keeps the new rows out of the shards, which later parts still read.
     let savepoint = ctx.txn.savepoint();
@@ -54,7 +58,7 @@ pub(crate) async fn run_with(
         returned: vec![Vec::new(); with.parts.len()],
         memory: Vec::new(),
     });
-    let outcome = run_parts(ctx, with, params, types).await;
+    let outcome = run_parts(ctx, with, params, types, observe).await;
     ctx.modifying_cte = None;
     outcome.inspect(|_| ctx.txn.release(savepoint))
 }
@@ -64,9 +68,10 @@ async fn run_parts(
     with: &BoundWith,
     params: &[ParamValue],
     types: &[SqlType],
+    observe: Observer<'_>,
 ) -> Result<Outcome> {
     for (place, part) in with.parts.iter().enumerate().filter(|(_, part)| part.is_read) {
-        part.run(ctx, place, params, types).await?;
+        part.run(ctx, place, params, types, observe).await?;
     }
     let outcome = match &*with.main {
         // It must take its locks before the remaining parts run.
@@ -76,8 +81,9 @@ async fn run_parts(
         }
         main => Box::pin(run_bound(ctx, main, params, types)).await?,
     };
+    observe(ctx, with.parts.len(), &outcome);
     for (place, part) in with.parts.iter().enumerate().filter(|(_, part)| !part.is_read) {
-        part.run(ctx, place, params, types).await?;
+        part.run(ctx, place, params, types, observe).await?;
     }
     Ok(outcome)
 }
@@ -90,8 +96,10 @@ impl Part {
         place: usize,
         params: &[ParamValue],
         types: &[SqlType],
+        observe: Observer<'_>,
     ) -> Result<()> {
         let outcome = Box::pin(run_bound(ctx, &self.bound, params, types)).await?;
+        observe(ctx, place, &outcome);
         if let Outcome::Rows { rows, .. } = outcome {
             let mut held = ctx.row_store("rows of a WITH query");
             held.extend(rows).await?;

@@ -71,7 +71,7 @@ async fn creation(
     let plan = Plan::new(ctx, bound, reads);
     plan.authorize(ctx)?;
     let Bound::Query(query) = &plan.bound else {
-        return Err(Error::unsupported("EXPLAIN of a WITH that writes"));
+        return Err(Error::unsupported("EXPLAIN of CREATE TABLE AS with a WITH query that writes"));
     };
     let (calls, binder) = (ctx.open_any_calls(plan.may_call()), Binder::new(ctx, &[]));
     let explained = explain(&ctx.lend(), &binder, &planned, Some(&query.plan), &[], &[]).await;
@@ -82,5 +82,5 @@ async fn creation(
         let outcome = run(ctx, parsed.clone()).await;
         end_write(ctx, outcome, start, &mut explained).await?;
     }
-    rendered(&options, &explained, None)
+    rendered(&options, &explained)
 }
