@@ -1,7 +1,7 @@
 //! UNION ALL in the order of its branches. The operator returns one partition after the other, while the next ones are already
 //! being computed.
 
-use crate::plan_nodes::{Role, role, runs_on_demand};
+use crate::plan_nodes::{Role, SCALAR_SUBQUERIES, role, runs_on_demand};
 use datafusion::common::internal_err;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::config::ConfigOptions;
@@ -70,6 +70,10 @@ impl PhysicalOptimizerRule for UnionsInOrder {
 /// Whether a plan puts out the partitions of a union, each with its rows in order, or what is collected of each: array_agg
 /// collects in the order of the partitions.
 fn is_union(plan: &Arc<dyn ExecutionPlan>) -> bool {
+    if plan.name() == SCALAR_SUBQUERIES {
+        // Its other inputs are the subqueries.
+        return is_union(plan.children()[0]);
+    }
     let collects = |plan: &AggregateExec| *plan.mode() == AggregateMode::Partial;
     let passes_on = matches!(role(plan), Role::Projects | Role::Filters | Role::Passes)
         || plan.is::<LocalLimitExec>()
