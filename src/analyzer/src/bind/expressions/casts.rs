@@ -7,7 +7,7 @@ use crate::bind::functions::current_time;
 use crate::bind::legacy::{as_released_decimal, of_released_decimal};
 use crate::bind::types::casts::labelled;
 use crate::bind::types::collations::Derivation;
-use crate::bind::types::domains::checked;
+use crate::bind::types::domains::{checked, table_of};
 use crate::bind::types::intervals::Fields;
 use datafusion::logical_expr::{Expr, TryCast};
 use datafusion::sql::sqlparser::ast::{self, ArrayElemTypeDef, DataType};
@@ -47,6 +47,12 @@ impl Analyzer<'_> {
         }
         if let Some(collation) = types.collation(written) {
             self.scope.collation = Derivation::stored(Some(&collation));
+        }
+        // Any other row of a table's type may be a stored one, which is not checked again.
+        let is_constructed = matches!(bare(operand), ast::Expr::Value(_) | ast::Expr::Array(_))
+            || rows::row_values(bare(operand)).is_some();
+        if !is_constructed && table_of(self.binder, &to).is_some() {
+            return Ok(value);
         }
         // A cast to an array type keeps the dimensions of its operand.
         let ty = if let DataType::Array(_) = written { self.typing().of(&value)? } else { to };

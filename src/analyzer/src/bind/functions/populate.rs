@@ -1,8 +1,8 @@
 //! Resolves `json_populate_record` and `jsonb_populate_record`, which return the type of their first argument.
 
 use super::resolve;
-use crate::bind::build::call;
-use crate::bind::types::domains::{checked, checked_type};
+use crate::bind::build::{call, contains};
+use crate::bind::types::domains::{checked, checked_type, table_of};
 use crate::bind::types::typing::Typing;
 use datafusion::logical_expr::Expr;
 use quiver_base::{Error, Result, SqlState, SqlType};
@@ -15,8 +15,19 @@ pub(super) fn function(name: &str, args: &[Expr], typing: &Typing<'_>) -> Result
     match typing.of(&args[0])? {
         ty @ SqlType::Record(_) => {
             let declared = checked_type(&args[0]);
-            checked(typing.binder, call(quiver_functions::populate(&ty, typing.style), args), &ty, declared)
-                .map(Some)
+            // The fields of a stored row are not checked again.
+            let is_variable = |part: &Expr| {
+                matches!(
+                    part,
+                    Expr::Column(_)
+                        | Expr::OuterReferenceColumn(..)
+                        | Expr::Placeholder(_)
+                        | Expr::ScalarSubquery(_)
+                )
+            };
+            let may_be_stored = table_of(typing.binder, &ty).is_some() && contains(&args[0], is_variable);
+            let row = call(quiver_functions::populate(&ty, typing.style), args);
+            Ok(Some(if may_be_stored { row } else { checked(typing.binder, row, &ty, declared)? }))
         }
         _ => Err(Error::new(
             SqlState::DATATYPE_MISMATCH,

@@ -9,11 +9,12 @@ use arrow::datatypes::{Schema, SchemaRef};
 use datafusion::common::DFSchema;
 use datafusion::logical_expr::{Expr, Volatility};
 use datafusion::physical_plan::PhysicalExpr;
-use quiver_base::{Error, MultiArrays, Result, SqlState, SqlType};
-use quiver_catalog::Domain;
+use quiver_base::{Error, MultiArrays, Result, SqlState, SqlType, TableId};
+use quiver_catalog::{Domain, Table};
 use quiver_functions::Function;
 use quiver_parser::parse_expression;
 use quiver_types::from_datafusion;
+use quiver_types::oids::relation_of_row_type;
 use std::sync::Arc;
 
 /// The conditions of all domains in a type, ready to evaluate.
@@ -36,6 +37,9 @@ impl DomainChecks {
     }
 
     /// Compiles the conditions of a type, if it has domains. `declared` is its oid if it is a domain or an array of one.
+    ///
+    /// The row type of a table has none here. Its values mostly come from the table, whose rows need not fulfil a condition that is
+    /// NOT VALID or that depends on the time. [`checked`] checks the other values.
     pub fn of(binder: &Binder, ty: &SqlType, declared: Option<u32>) -> Result<Option<DomainChecks>> {
         let (database, mut parts) = (&binder.database, Vec::new());
         match ty {
@@ -56,6 +60,23 @@ impl DomainChecks {
         }
         let own = database.domain_chain(declared).next().map(|it| Conditions::new(binder, it)).transpose()?;
         Ok((own.is_some() || !parts.is_empty()).then(|| DomainChecks { ty: ty.clone(), own, parts }))
+    }
+
+    /// Compiles the conditions of the columns of a table's row type, or of an array of such rows. Other types have those of [`Self::of`].
+    fn of_new_value(binder: &Binder, ty: &SqlType, declared: Option<u32>) -> Result<Option<DomainChecks>> {
+        let (SqlType::Record(row), Some(table)) = (ty.leaf(), table_of(binder, ty)) else {
+            return Self::of(binder, ty, declared);
+        };
+        let mut parts = Vec::new();
+        if ty.is_array() {
+            parts.extend(Self::of_new_value(binder, ty.leaf(), None)?.map(|it| (0, it)));
+        } else {
+            for (at, (name, ty)) in row.fields.iter().enumerate() {
+                let column = table.columns.iter().find(|it| !it.dropped && it.name == *name);
+                parts.extend(Self::of(binder, ty, column.and_then(|it| it.domain))?.map(|it| (at, it)));
+            }
+        }
+        Ok((!parts.is_empty()).then(|| DomainChecks { ty: ty.clone(), own: None, parts }))
     }
 
     /// Fails unless a new condition for a domain can be evaluated.
@@ -173,7 +194,7 @@ pub(in crate::bind) fn checked(
         return Ok(value);
     }
     let calls = binder.reads.calls.lock().len();
-    let Some(checks) = DomainChecks::of(binder, ty, declared)? else { return Ok(value) };
+    let Some(checks) = DomainChecks::of_new_value(binder, ty, declared)? else { return Ok(value) };
     // A check that calls the interpreter must stay out of the filter cache and of storage's threads.
     let has_call = binder.reads.calls.lock().len() > calls;
     let volatility = if has_call { Volatility::Volatile } else { Volatility::Immutable };
@@ -183,6 +204,12 @@ pub(in crate::bind) fn checked(
         checks.check(&values).map(|()| values)
     });
     Ok(function.udf().call(vec![value]))
+}
+
+/// The table that has this type, or the type of its items, as its row type.
+pub(in crate::bind) fn table_of<'a>(binder: &'a Binder, ty: &SqlType) -> Option<&'a Arc<Table>> {
+    let SqlType::Record(row) = ty.leaf() else { return None };
+    binder.database.tables.get(&TableId(relation_of_row_type(row.oid?)?.0))
 }
 
 /// The oid of the type whose domains an expression checks, if it is a result of [`checked`].

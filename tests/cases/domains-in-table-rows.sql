@@ -1,0 +1,21 @@
+-- A value of a table's row type fulfils the domains of the table's columns.
+CREATE DOMAIN positive AS int CHECK (VALUE > 0);
+CREATE TABLE t (gone int, a positive, b int, list positive[]);
+ALTER TABLE t DROP COLUMN gone;
+SELECT jsonb_populate_record(NULL::t, '{"a": -1}');
+SELECT * FROM jsonb_populate_recordset(NULL::t, '[{"a": 1}, {"list": [1, -1]}]');
+SELECT * FROM jsonb_populate_recordset(NULL::t, '[{"a": 1}, {"b": -1}]');
+SELECT ROW(-1, 1, NULL)::t;
+SELECT '(-1,1,)'::t;
+SELECT ARRAY[ROW(1, 1, NULL), ROW(0, 1, NULL)]::t[];
+
+-- Stored rows are not checked again.
+CREATE FUNCTION nothing() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RETURN NULL; END $$;
+CREATE TRIGGER nothing AFTER DELETE ON t FOR EACH ROW EXECUTE FUNCTION nothing();
+INSERT INTO t VALUES (500, 1, NULL);
+ALTER DOMAIN positive ADD CHECK (VALUE < 100) NOT VALID;
+CREATE FUNCTION stored() RETURNS t LANGUAGE plpgsql AS
+$$ DECLARE r t%ROWTYPE; BEGIN SELECT * INTO r FROM t; r.b := 2; RETURN jsonb_populate_record(r, '{"b": 3}'); END $$;
+SELECT stored(), x::t, jsonb_populate_record(x, '{"b": 4}') FROM t x;
+SELECT ROW(500, 1, NULL)::t;
+DELETE FROM t RETURNING a;
