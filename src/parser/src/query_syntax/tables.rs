@@ -141,8 +141,13 @@ impl Cursor<'_> {
 
     fn skip_table_function(&mut self) -> Result<()> {
         let start = self.at;
+        let is_plain_call = matches!(self.keyword(0), "coalesce" | "greatest" | "least" | "nullif");
         if self.skip_special_call()? {
-            self.lacks(start, "a function with a syntax of its own in FROM");
+            // sqlparser reads only plain calls here, so `coalesce` serves as an identity function. An alias must name the column.
+            match !is_plain_call && (self.is("as") || self.is_column_name(0)) {
+                true => self.enclose(start, vec![Token::make_word("coalesce", None)]),
+                false => self.lacks(start, "this form of a function with a syntax of its own in FROM"),
+            }
             return Ok(());
         }
         if !self.is_function_name() && !self.is_column_name(0) {

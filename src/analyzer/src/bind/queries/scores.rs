@@ -2,13 +2,17 @@
 
 use super::set_returning::has_set;
 use crate::bind::build::{UniqueNames, collect, column, columns, contains, has_subquery, project, replace};
+use crate::bind::types::keys;
+use crate::bind::types::typing::Typing;
 use datafusion::common::ScalarValue;
 use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::logical_expr::expr::Sort;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{BinaryExpr, Expr, Limit, LogicalPlan, Operator};
 use quiver_base::Result;
 use quiver_exec::{is_bm25_score, is_lock_rows, is_rank_fusion, with_fusion_limit};
+use quiver_functions::called;
 use quiver_functions::pgvector::Distance;
 use quiver_types::from_datafusion;
 use std::sync::Arc;
@@ -35,10 +39,33 @@ pub(super) fn lift_scores(plan: LogicalPlan, exprs: &mut [Expr]) -> Result<Logic
     Ok(plan)
 }
 
+/// Makes `row_number() OVER ()` count the rows of a search in the order of `key`, if that is a rising distance and the query has no other window.
+/// SQL leaves the order open. PostgreSQL numbers the rows as its index returns them, and programs take these numbers for ranks.
+pub(super) fn number_by_distance(exprs: &mut [Expr], key: &Sort, typing: &Typing<'_>) -> Result<()> {
+    let is_window = |part: &Expr| matches!(part, Expr::WindowFunction(_));
+    let mut windows = Vec::new();
+    exprs.iter().for_each(|expr| collect(expr, is_window, &mut windows));
+    let [window @ Expr::WindowFunction(call)] = windows.as_slice() else { return Ok(()) };
+    let has_keys = !(call.params.order_by.is_empty() && call.params.partition_by.is_empty());
+    let is_plain = !(contains(&key.expr, is_window) || has_set(&key.expr) || key.expr.is_volatile());
+    let is_nearest_first = key.asc && is_distance(&key.expr) && key.expr.column_refs().len() == 1;
+    if called(call.fun.name()) != "row_number" || has_keys || !is_plain || !is_nearest_first {
+        return Ok(());
+    }
+    let mut ordered = call.as_ref().clone();
+    ordered.params.order_by = vec![key.clone()];
+    let ordered = Expr::from(keys::in_window(ordered, typing)?);
+    exprs.iter_mut().try_for_each(|expr| replace(expr, |part| (part == window).then(|| ordered.clone())))
+}
+
+fn is_distance(expr: &Expr) -> bool {
+    matches!(expr, Expr::ScalarFunction(call) if call.func.inner().is::<Distance>())
+}
+
 /// Whether a sort key is a distance of one column of a join. As a column of its own it can come from a search, so that neither the join
 /// nor the sort copies vectors.
 pub(super) fn is_distance_over_join(key: &Expr, input: &LogicalPlan) -> bool {
-    contains(key, |part| matches!(part, Expr::ScalarFunction(call) if call.func.inner().is::<Distance>()))
+    contains(key, is_distance)
         && key.column_refs().len() == 1
         && input.exists(|node| Ok(matches!(node, LogicalPlan::Join(_)))).unwrap_or(false)
 }

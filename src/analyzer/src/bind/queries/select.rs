@@ -3,7 +3,7 @@
 //! computes its output columns.
 
 use super::inherited_order::inherited_order;
-use super::scores::{is_distance_over_join, lift_scores};
+use super::scores::{is_distance_over_join, lift_scores, number_by_distance};
 use super::set_operations::distinct;
 use super::set_returning::{has_set, lift_sets, lift_sets_in_order};
 use super::sorting::{SortKey, distinct_on, sorted};
@@ -130,6 +130,10 @@ impl Analyzer<'_> {
             plan = lift_scores(plan, &mut targets.exprs)?;
         }
         if self.scope.has.windows {
+            if let Some(first) = order.first().filter(|_| sorts_its_input && self.may_search()) {
+                let key = first.sort(targets.exprs[first.target].clone())?;
+                number_by_distance(&mut targets.exprs, &key, &self.binder.typing(plan.schema().as_ref()))?;
+            }
             plan = lift_windows(plan, &mut targets.exprs)?;
         }
         if let Some(condition) = targets.exprs.pop_if(|_| select.qualify.is_some()) {
@@ -144,6 +148,12 @@ impl Analyzer<'_> {
             count => self.distinct_outputs(plan, &mut targets, &order, count, is_ordered)?,
         };
         Ok(AnalyzedQuery { plan, names: targets.names, untyped, collations: targets.collations })
+    }
+
+    /// Whether the query has a LIMIT and reads a table with a vector index.
+    fn may_search(&self) -> bool {
+        let has_index = |source: &Source| matches!(source, Source::Table(table) if table.indexes.iter().any(|index| index.is_vector()));
+        self.scope.locked.has_limit && self.scope.relations.iter().any(|relation| has_index(&relation.source))
     }
 
     /// Takes row locks and advisory locks in the order of the result, so that a limit leaves the later rows alone. If it sorts the rows
