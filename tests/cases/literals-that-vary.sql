@@ -36,3 +36,15 @@ SELECT id FROM r WHERE id IN (VALUES (2), (7)) ORDER BY 1;
 SELECT count(*) FROM r WHERE id NOT IN (VALUES (1), (5));
 SELECT count(*) FROM r WHERE id NOT IN (VALUES (1), (NULL));
 SELECT 1 WHERE 1 IN (VALUES (1), (5));
+
+-- A date beyond the range of timestamps is later than all of them.
+CREATE TABLE moments (at timestamp PRIMARY KEY);
+INSERT INTO moments VALUES ('2020-01-01'), ('2021-01-01');
+SELECT count(*) FROM moments WHERE at < '2020-06-01'::date;
+SELECT count(*) FROM moments WHERE at < '2021-06-01'::date;
+SELECT count(*) FROM moments WHERE at < '2019-06-01'::date;
+SELECT count(*) FROM moments WHERE at < '300000-01-01'::date;
+PREPARE before (date) AS SELECT count(*) FROM moments WHERE at < $1;
+EXECUTE before ('2020-06-01');
+EXECUTE before ('300000-01-01');
+EXECUTE before ('-infinity');

@@ -11,7 +11,7 @@ use quiver_types::calendar::DAY_US;
 
 /// A day as an operand of a comparison of timestamps; whatever else is cast.
 pub(in crate::bind) fn as_bound(expr: Expr, to: &SqlType, typing: &Typing<'_>) -> Result<Expr> {
-    if typing.of(&expr)? != SqlType::Date || matches!(expr, Expr::Placeholder(_)) {
+    if typing.of(&expr)? != SqlType::Date {
         return typing.cast(expr, to);
     }
     if let Expr::Literal(ScalarValue::Date32(Some(day)), _) = &expr {
