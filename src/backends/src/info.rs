@@ -317,8 +317,9 @@ impl SessionInfo {
     }
 
     /// The open transaction has begun in the middle of its statement, after a COMMIT or a ROLLBACK in a procedure.
-    pub fn restart_transaction_clock(&self) {
+    pub fn restart_transaction(&self) {
         self.transaction_start_us.store(now_us(), Ordering::Relaxed);
+        self.transaction_id.store(0, Ordering::Relaxed);
     }
 
     /// The id of the open transaction. The first call in a transaction gets it from `assign`.

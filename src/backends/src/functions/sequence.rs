@@ -5,7 +5,7 @@ use super::session::{Cancel, FunctionContext};
 use arrow::array::{Array, ArrayRef, Int64Array, Int64Builder};
 use datafusion::logical_expr::Volatility;
 use quiver_base::{Error, Result, SqlState, SqlType, TableId};
-use quiver_catalog::{Access, Privileges, Securable, Sequence};
+use quiver_catalog::{Access, Privileges, Securable, Sequence, TEMPORARY_SCHEMA};
 use quiver_functions::{Args, Function};
 use std::sync::Arc;
 
@@ -44,9 +44,9 @@ impl FunctionContext {
         Ok(sequence)
     }
 
-    /// 25006 in a transaction that only reads.
-    fn check_writable(&self, function: &str) -> Result<()> {
-        if !self.settings.is_on("transaction_read_only") {
+    /// 25006 in a transaction that only reads, unless the sequence is temporary.
+    fn check_writable(&self, function: &str, sequence: &Sequence) -> Result<()> {
+        if sequence.schema == TEMPORARY_SCHEMA || !self.settings.is_on("transaction_read_only") {
             return Ok(());
         }
         let message = format!("cannot execute {function}() in a read-only transaction");
@@ -141,9 +141,12 @@ pub(super) fn functions(context: &Arc<FunctionContext>) -> Vec<Function> {
     vec![
         last_value(context.clone()),
         Function::new("nextval", Volatility::Volatile, SqlType::Int8, move |args| {
-            next.check_writable("nextval")?;
             let (access, wanted) = (next.access(), Privileges::USAGE | Privileges::UPDATE);
-            each(args, |name| next.next_value(next.permitted(&access, name, wanted)?.id))
+            each(args, |name| {
+                let sequence = next.permitted(&access, name, wanted)?;
+                next.check_writable("nextval", &sequence)?;
+                next.next_value(sequence.id)
+            })
         }),
         Function::new("currval", Volatility::Volatile, SqlType::Int8, move |args| {
             let access = current.access();
@@ -180,7 +183,6 @@ pub(super) fn functions(context: &Arc<FunctionContext>) -> Vec<Function> {
 }
 
 fn set_value(args: &Args<'_>, context: &FunctionContext) -> Result<ArrayRef> {
-    context.check_writable("setval")?;
     let (names, values, access) = (args.text(0)?, args.int8(1)?, context.access());
     let called = if args.count() > 2 { Some(args.bool(2)?) } else { None };
     for row in 0..args.rows() {
@@ -188,6 +190,7 @@ fn set_value(args: &Args<'_>, context: &FunctionContext) -> Result<ArrayRef> {
             continue;
         }
         let sequence = context.permitted(&access, names.value(row), Privileges::UPDATE)?;
+        context.check_writable("setval", &sequence)?;
         let value = values.value(row);
         if value < sequence.min || value > sequence.max {
             return Err(Error::new(

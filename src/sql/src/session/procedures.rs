@@ -90,7 +90,7 @@ impl Session {
         conn.output.flush().await?;
         self.ensure_transaction()?;
         self.transaction.queried = true;
-        self.info.restart_transaction_clock();
+        self.info.restart_transaction();
         for own in settings {
             own.end(commits);
             own.begin();
