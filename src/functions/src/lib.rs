@@ -64,8 +64,8 @@ pub use numeric::{
 };
 pub use ordering::locale::language_tag;
 pub use ordering::{
-    canonical_form, extreme, frame_key, grouping_key, has_key, has_several_forms, in_one_form, is_key, key,
-    one_zero,
+    canonical_form, equality_key, extreme, frame_key, grouping_key, has_key, has_several_forms, in_one_form,
+    is_key, key, one_zero,
 };
 pub use overloads::{has_overloads, hstore_signatures, overload, range_constructors};
 pub use portable::{PortableAggregate, PortableFunction, PortableWindow};

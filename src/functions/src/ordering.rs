@@ -141,16 +141,28 @@ pub fn is_key(expr: &Expr) -> bool {
 pub fn grouping_key(value: &Expr, ty: &SqlType) -> Option<Expr> {
     fn needs_key(ty: &SqlType) -> bool {
         match ty {
-            SqlType::Array(item) => needs_key(item),
-            SqlType::Record(record) => record.fields.iter().any(|(_, ty)| needs_key(ty)),
+            SqlType::Array(item) => needs_key_inside(item),
+            SqlType::Record(record) => record.fields.iter().any(|(_, ty)| needs_key_inside(ty)),
             ty => has_key(ty),
         }
+    }
+    // DataFusion knows that a float has two zeros only where the float is the whole key.
+    fn needs_key_inside(ty: &SqlType) -> bool {
+        matches!(ty, SqlType::Float4 | SqlType::Float8 | SqlType::Bpchar(None)) || needs_key(ty)
     }
     match ty {
         // Groups need no order, so the documents are not parsed.
         SqlType::Jsonb => Some(trimmed_jsonb().udf().call(vec![value.clone()])),
         ty if needs_key(ty) => key(ty, value.clone()),
         _ => None,
+    }
+}
+
+/// Like [`grouping_key`], but with a key for vectors too. Plain groups get that key from the optimizer, after it has planned searches.
+pub fn equality_key(value: &Expr, ty: &SqlType) -> Option<Expr> {
+    match ty {
+        SqlType::Vector(_) | SqlType::Halfvec(_) => Some(crate::vector_key().call(vec![value.clone()])),
+        ty => grouping_key(value, ty),
     }
 }
 

@@ -121,16 +121,16 @@ enum AggregateRecipe {
     IntervalExtreme(bool),
     RealSum,
     Bytes,
-    Labelled(Box<PortableAggregate>, Type, bool),
+    Labelled(Box<PortableAggregate>, Type),
     Windowed(Box<PortableAggregate>, Option<Type>),
 }
 
 impl PortableAggregate {
     /// Describes an aggregate; `None` if no recipe makes an equal one.
     pub fn of(function: &AggregateUDF, engine: &SessionState) -> Option<PortableAggregate> {
-        if let Some((inner, ty, is_distinct)) = crate::aggregates::labelled::label_of(function) {
+        if let Some((inner, ty)) = crate::aggregates::labelled::label_of(function) {
             let inner = Box::new(PortableAggregate::of(inner, engine)?);
-            return Some(PortableAggregate(AggregateRecipe::Labelled(inner, Type::of(ty), is_distinct)));
+            return Some(PortableAggregate(AggregateRecipe::Labelled(inner, Type::of(ty))));
         }
         if let Some((inner, ty)) = crate::windows::sliding::parts_of(function) {
             let inner = Box::new(PortableAggregate::of(inner, engine)?);
@@ -172,8 +172,8 @@ impl PortableAggregate {
             AggregateRecipe::GroupValue => Some(crate::group_value()),
             AggregateRecipe::RealSum => Some(crate::real_sum()),
             AggregateRecipe::Bytes => Some(crate::bytes_collected()),
-            AggregateRecipe::Labelled(inner, ty, is_distinct) => {
-                Some(crate::labelled_aggregate(inner.make(engine)?, ty.get(), *is_distinct))
+            AggregateRecipe::Labelled(inner, ty) => {
+                Some(crate::labelled_aggregate(inner.make(engine)?, ty.get()))
             }
             AggregateRecipe::Windowed(inner, ty) => {
                 Some(crate::windowed(inner.make(engine)?, ty.as_ref().map(Type::get)))

@@ -158,10 +158,14 @@ fn mean(kind: Dense) -> Function {
 
 /// Bytes that sort as the values do.
 fn order_key(args: &Args<'_>) -> Result<ArrayRef> {
-    let array = args.array(0);
+    order_keys(args.array(0), args.ty(0))
+}
+
+/// The results of `order_key` for vectors or bit strings of a type.
+pub(crate) fn order_keys(array: &ArrayRef, ty: &SqlType) -> Result<ArrayRef> {
     let mut out = BinaryBuilder::new();
     let mut key = Vec::new();
-    let dense = match args.ty(0) {
+    let dense = match ty {
         SqlType::Vector(_) | SqlType::Halfvec(_) => Some(Vectors::from_array(array)?),
         _ => None,
     };
@@ -171,7 +175,7 @@ fn order_key(args: &Args<'_>) -> Result<ArrayRef> {
             continue;
         }
         key.clear();
-        match (&dense, args.ty(0)) {
+        match (&dense, ty) {
             (Some(vectors), _) => put_dense(vectors.row(row).unwrap_or_default(), &mut key),
             (None, SqlType::Sparsevec(_)) => {
                 put_sparse(&SparseRef::read(sparse_values(array)?.value(row))?, &mut key)

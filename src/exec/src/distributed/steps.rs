@@ -169,9 +169,8 @@ pub(super) fn two_phase_aggregate(plan: &Plan) -> Option<&AggregateExec> {
         .map(|call| for_one_group(call))
         .all(|call| call.order_bys().is_empty() && !call.is_reversed());
     // The sort of a window may also stand for the ORDER BY of a subquery, in whose order these aggregates collect their values.
-    let collects = |name: &str| name == "array_agg" || is_collected(name);
     let keeps_order = raw.input().output_ordering().is_some()
-        && raw.aggr_expr().iter().any(|call| collects(call.fun().name()));
+        && raw.aggr_expr().iter().any(|call| is_collected(call.fun().name()));
     // datafusion-proto drops grouping sets that are all empty.
     let has_empty_sets = raw.group_expr().expr().is_empty() && raw.group_expr().has_grouping_set();
     let has_limit = top.limit_options().is_some() || raw.limit_options().is_some();

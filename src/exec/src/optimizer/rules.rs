@@ -152,7 +152,7 @@ pub(crate) fn physical(set: RuleSet, memory_limit_bytes: usize) -> Vec<Physical>
         (Basic, Arc::new(PlanJoins(set))),
         (Basic, Arc::new(HideFalseOrders)),
         (All, Arc::new(LimitedDistinctAggregation::new())),
-        (All, Arc::new(VectorGroupsByKey)),
+        (Basic, Arc::new(VectorGroupsByKey)),
         (All, Arc::new(BelowFences(CarefulPushdown(FilterPushdown::new())))),
         (Basic, ensure_requirements()),
         (All, Arc::new(CombinePartialFinalAggregate::new())),

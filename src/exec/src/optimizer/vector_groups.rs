@@ -1,5 +1,6 @@
-//! Groups vectors by their bytes. DataFusion would encode each element of each vector as a row of its own, which takes thirty times as
-//! long. This is a physical rule so that searches, which are planned earlier, still see the vectors among the keys.
+//! Groups vectors by a key of bytes. DataFusion would take the two zeros for different elements, and would encode each element as a row
+//! of its own, which takes thirty times as long. This is a physical rule so that searches, which are planned earlier, still see the
+//! vectors among the keys.
 
 use crate::plan_nodes::{Expression, Plan};
 use crate::search::SearchExec;

@@ -50,7 +50,7 @@ fn wants(call: &AggregateFunctionExpr, is_grouped: bool) -> bool {
     let name = call.fun().name();
     match is_grouped {
         true => !call.groups_accumulator_supported(),
-        false => name == "array_agg" || is_collected(name),
+        false => is_collected(name),
     }
 }
 

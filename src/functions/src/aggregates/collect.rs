@@ -63,7 +63,7 @@ pub fn on_lines(aggregate: Arc<AggregateUDF>) -> Arc<AggregateUDF> {
 
 /// Names of the aggregates here whose result is in the order of their rows.
 pub fn is_collected(name: &str) -> bool {
-    Collect::named(name).is_some()
+    name == "array_agg" || Collect::named(name).is_some()
 }
 
 /// What the rows of a call are like.

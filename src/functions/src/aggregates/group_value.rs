@@ -4,7 +4,6 @@
 use arrow::array::{Array, ArrayRef, BooleanArray, UInt32Array, new_null_array};
 use arrow::compute::{interleave, take};
 use arrow::datatypes::{DataType, FieldRef};
-use datafusion::common::internal_err;
 use datafusion::error::Result;
 use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion::logical_expr::utils::AggregateOrderSensitivity;
@@ -95,17 +94,12 @@ impl GroupsAccumulator for FirstValues {
         filter: Option<&BooleanArray>,
         total: usize,
     ) -> Result<()> {
-        if filter.is_some() {
-            return internal_err!("the value of a group has a filter");
-        }
-        self.merge_batch(values, groups, total)
-    }
-
-    fn merge_batch(&mut self, values: &[ArrayRef], groups: &[usize], total: usize) -> Result<()> {
         self.places.resize(total, NO_ROW);
         let mut firsts = Vec::new();
         for (row, group) in groups.iter().enumerate() {
-            if self.places[*group] == NO_ROW {
+            // DataFusion makes the group of an empty grouping set from a row that its filter rejects.
+            let is_wanted = || filter.is_none_or(|filter| filter.is_valid(row) && filter.value(row));
+            if self.places[*group] == NO_ROW && is_wanted() {
                 self.places[*group] = (self.chunks.len(), firsts.len());
                 firsts.push(row as u32);
             }
@@ -115,6 +109,10 @@ impl GroupsAccumulator for FirstValues {
         } else {
             self.push(take(&values[0], &UInt32Array::from(firsts), None)?)
         }
+    }
+
+    fn merge_batch(&mut self, values: &[ArrayRef], groups: &[usize], total: usize) -> Result<()> {
+        self.update_batch(values, groups, None, total)
     }
 
     fn evaluate(&mut self, emit_to: EmitTo) -> Result<ArrayRef> {

@@ -15,7 +15,6 @@ use std::sync::Arc;
 struct Labelled {
     other: Arc<AggregateUDF>,
     ty: SqlType,
-    distinct: bool,
 }
 
 /// The reverse of an aggregate that wraps another.
@@ -30,13 +29,13 @@ pub(crate) fn reversed(
 }
 
 /// An aggregate with the SQL type of its result.
-pub fn labelled_aggregate(other: Arc<AggregateUDF>, ty: SqlType, distinct: bool) -> Arc<AggregateUDF> {
-    Arc::new(AggregateUDF::new_from_impl(Labelled { other, ty, distinct }))
+pub fn labelled_aggregate(other: Arc<AggregateUDF>, ty: SqlType) -> Arc<AggregateUDF> {
+    Arc::new(AggregateUDF::new_from_impl(Labelled { other, ty }))
 }
 
 /// The arguments of [`labelled_aggregate`], if that has made the aggregate.
-pub(crate) fn label_of(function: &AggregateUDF) -> Option<(&AggregateUDF, &SqlType, bool)> {
-    function.inner().downcast_ref::<Labelled>().map(|it| (it.other.as_ref(), &it.ty, it.distinct))
+pub(crate) fn label_of(function: &AggregateUDF) -> Option<(&AggregateUDF, &SqlType)> {
+    function.inner().downcast_ref::<Labelled>().map(|it| (it.other.as_ref(), &it.ty))
 }
 
 impl AggregateUDFImpl for Labelled {
@@ -83,18 +82,13 @@ impl AggregateUDFImpl for Labelled {
         beneficial_ordering: bool,
     ) -> DfResult<Option<Arc<dyn AggregateUDFImpl>>> {
         let other = self.other.as_ref().clone().with_beneficial_ordering(beneficial_ordering)?;
-        let labelled =
-            |other| Labelled { other: Arc::new(other), ty: self.ty.clone(), distinct: self.distinct };
+        let labelled = |other| Labelled { other: Arc::new(other), ty: self.ty.clone() };
         Ok(other.map(|other| Arc::new(labelled(other)) as Arc<dyn AggregateUDFImpl>))
     }
 
     // Without it, the engine takes rows in the opposite order for rows in order.
     fn reverse_expr(&self) -> ReversedUDAF {
-        // The engine's own sorts different values by the order that it is told last, reversed or not.
-        if self.distinct {
-            return ReversedUDAF::NotSupported;
-        }
-        reversed(&self.other, |other| labelled_aggregate(other, self.ty.clone(), false))
+        reversed(&self.other, |other| labelled_aggregate(other, self.ty.clone()))
     }
 
     fn supports_null_handling_clause(&self) -> bool {

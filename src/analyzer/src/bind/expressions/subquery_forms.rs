@@ -21,7 +21,7 @@ use datafusion::logical_expr::{Aggregate, Expr, Limit, LogicalPlan, Operator, li
 use quiver_base::{Error, Result, SqlType};
 use quiver_exec::is_correlated;
 use quiver_functions::{
-    Neighbour, Quantifier, array_agg, array_of_nothing, compare_array, first_instant, grouping_key, one_zero,
+    Neighbour, Quantifier, array_agg, array_of_nothing, compare_array, equality_key, first_instant, one_zero,
     typed_as,
 };
 use quiver_types::{
@@ -42,7 +42,9 @@ pub(super) fn value(plan: LogicalPlan) -> Expr {
     let value = Expr::ScalarSubquery(subquery(plan));
     let Some(ty) = SqlType::of_field(&field).filter(|ty| *ty != SqlType::Unknown) else { return value };
     let has_labelled_items = matches!(field.data_type(), DataType::List(item) if !item.metadata().is_empty());
-    let value = if has_labelled_items || is_untold(&ty) { call(typed_as(&ty), vec![value]) } else { value };
+    // DataFusion keeps only the Arrow type of the value, without labels.
+    let is_lost = has_labelled_items || SqlType::from_arrow(field.data_type()).as_ref() != Some(&ty);
+    let value = if is_lost || is_untold(&ty) { call(typed_as(&ty), vec![value]) } else { value };
     if may_lack { labelled(value, &ty) } else { value }
 }
 
@@ -101,7 +103,7 @@ pub(super) fn within(operand: Expr, plan: LogicalPlan, negated: bool, typing: &T
         false => numeric_comparison::neighbour(expr, Neighbour::Equal, &own),
     };
     let differ_in_scale = |of: &SqlType| holds_numerics(of) && own != ty;
-    let has_key = |of: &&SqlType| grouping_key(&operand, of).is_some() || differ_in_scale(of);
+    let has_key = |of: &&SqlType| equality_key(&operand, of).is_some() || differ_in_scale(of);
     let with_key = [&own, &ty].into_iter().find(has_key).map(without_modifier);
     // Beside another string type, citext compares as text.
     let with_key = with_key.map(|it| if it == SqlType::Citext && own != ty { SqlType::Text } else { it });
@@ -115,7 +117,7 @@ pub(super) fn within(operand: Expr, plan: LogicalPlan, negated: bool, typing: &T
     let keyed = |expr: Expr, from: &SqlType| {
         let to = with_key.as_ref().unwrap_or(from);
         let value = cast(expr, from, to)?;
-        Ok(grouping_key(&value, to).unwrap_or(value))
+        Ok(equality_key(&value, to).unwrap_or(value))
     };
     let both = [&own, &ty];
     let form: &dyn Fn(Expr, &SqlType) -> Result<Expr> =

@@ -8,7 +8,7 @@ use crate::bind::types::keys;
 use crate::bind::types::typing::Typing;
 use arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
-use datafusion::logical_expr::expr::{AggregateFunction, AggregateFunctionParams, Sort};
+use datafusion::logical_expr::expr::{AggregateFunction, AggregateFunctionParams};
 use datafusion::logical_expr::{AggregateUDF, Cast, Expr};
 use quiver_base::{Error, Result, SqlType};
 use quiver_functions::{
@@ -40,7 +40,8 @@ pub(in crate::bind) fn typed(
         params.order_by.clear();
     }
     if params.distinct && is_array_agg && params.order_by.is_empty() {
-        params.order_by = sorted_items(&params.args, typing)?;
+        // PostgreSQL finds the different values by sorting, and so returns them in order.
+        params.order_by = params.args.iter().map(|item| item.clone().sort(true, false)).collect();
     }
     if !params.distinct || is_collected(func.name()) {
         params.order_by = vectors::sort_keys(params.order_by, typing)?;
@@ -59,8 +60,8 @@ pub(in crate::bind) fn typed(
         _ => None,
     };
     let item = first.as_ref().filter(|ty| is_array_agg && !ty.is_array());
-    if let Some(ty) = item.filter(|ty| needs_label(ty) || params.distinct) {
-        func = labelled_aggregate(func, SqlType::Array(Box::new(without_modifier(ty))), params.distinct);
+    if let Some(ty) = item.filter(|ty| needs_label(ty)) {
+        func = labelled_aggregate(func, SqlType::Array(Box::new(without_modifier(ty))));
     }
     let (name, types) = (called(func.name()).to_owned(), typing.all_of(&params.args)?);
     let aggregate = keys::in_aggregate(AggregateFunction { func, params }, typing)?;
@@ -156,17 +157,6 @@ fn collects_structures(args: &[Expr], typing: &Typing<'_>) -> Result<bool> {
         },
         _ => false,
     })
-}
-
-/// PostgreSQL finds what is different by sorting, and so gives it in order.
-fn sorted_items(args: &[Expr], typing: &Typing<'_>) -> Result<Vec<Sort>> {
-    let [item] = args else { return Ok(Vec::new()) };
-    let ty = typing.of(item)?;
-    let has_order = matches!(ty, SqlType::Enum(_) | SqlType::Citext | SqlType::Tid | SqlType::Hstore)
-        || super::overloads::is_own(&ty)
-        || !(needs_label(&ty) || matches!(ty, SqlType::Array(_)));
-    let by = Sort { expr: item.clone(), asc: true, nulls_first: false };
-    Ok(has_order.then_some(by).into_iter().collect())
 }
 
 /// Aggregates that give the same in whatever order the rows come.

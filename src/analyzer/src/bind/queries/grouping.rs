@@ -21,7 +21,7 @@ use datafusion::logical_expr::{Aggregate, Case, Expr, GroupingSet, LogicalPlan, 
 use datafusion::sql::sqlparser::ast::{self, GroupByExpr};
 use quiver_base::{Error, Result, SqlState};
 use quiver_catalog::ConstraintKind;
-use quiver_functions::{group_value, grouping_key, typed_as};
+use quiver_functions::{equality_key, group_value, grouping_key, typed_as};
 use quiver_types::from_datafusion;
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
@@ -265,10 +265,12 @@ impl Analyzer<'_> {
         let (mut names, mut shown) = (UniqueNames::beside(&input), Vec::new());
         for (at, (value, key)) in planned.iter_mut().zip(keys).enumerate() {
             let ty = typing.of(key)?;
-            if value.is_volatile() && grouping_key(value, &ty).is_some() {
+            // The optimizer gives vectors their keys only in plain groups of stable values.
+            let key_of = if has_sets || value.is_volatile() { equality_key } else { grouping_key };
+            if value.is_volatile() && key_of(value, &ty).is_some() {
                 input = computed_once(input, value, &names.claim("group value"))?;
             }
-            let Some(grouped) = grouping_key(value, &ty) else { continue };
+            let Some(grouped) = key_of(value, &ty) else { continue };
             let first = group_value().call(vec![std::mem::replace(value, grouped)]);
             shown.push(at);
             aggregates.push(match key {
@@ -351,7 +353,8 @@ impl Analyzer<'_> {
             // A grouping set that lacks the key shows NULL for it.
             let is_grouped = boxed(key_values[*at].clone().is_not_null());
             key_values[*at] = if has_sets {
-                Expr::Case(Case::new(None, vec![(is_grouped, boxed(first))], None))
+                let value = Expr::Case(Case::new(None, vec![(is_grouped, boxed(first))], None));
+                call(typed_as(&typing.of(&keys[*at])?), vec![value])
             } else {
                 first
             };

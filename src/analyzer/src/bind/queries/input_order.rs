@@ -47,7 +47,7 @@ pub(super) fn without_numbers(plan: LogicalPlan) -> Result<LogicalPlan> {
 
 /// Whether an aggregate's result is in the order of its rows.
 fn is_ordered(name: &str) -> bool {
-    matches!(name, "array_agg" | "first_value") || is_collected(name)
+    name == "first_value" || is_collected(name)
 }
 
 /// Whether these are the first rows of a sort of stored ones: they come as one stream in their order, whatever reads them. A subquery that reads no

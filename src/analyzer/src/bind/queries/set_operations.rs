@@ -16,7 +16,7 @@ use datafusion::logical_expr::{
 };
 use datafusion::sql::sqlparser::ast::{SetOperator, SetQuantifier};
 use quiver_base::{Error, Result, SqlState, SqlType};
-use quiver_functions::{group_value, grouping_key};
+use quiver_functions::{equality_key, group_value, grouping_key};
 use quiver_types::{from_datafusion, is_vector_like, literal_type, without_modifier};
 use std::sync::Arc;
 
@@ -154,7 +154,8 @@ impl Analyzer<'_> {
                 let (left, right) =
                     (alias(left, self.qualifier("left"))?, alias(right, self.qualifier("right"))?);
                 let outputs = columns(&left)[..names.len()].to_vec();
-                let on = row_keys(&left).into_iter().zip(row_keys(&right)).collect();
+                let on =
+                    row_keys(&left, equality_key).into_iter().zip(row_keys(&right, equality_key)).collect();
                 let (left, right, nulls) = (Arc::new(left), Arc::new(right), NullEquality::NullEqualsNull);
                 let join = Join::try_new(left, right, on, None, kind, JoinConstraint::On, nulls, false);
                 let join = LogicalPlan::Join(join.map_err(from_datafusion)?);
@@ -177,7 +178,8 @@ fn check_equality(plan: &LogicalPlan) -> Result<()> {
 fn numbered(input: LogicalPlan, binder: &Binder) -> Result<LogicalPlan> {
     check_equality(&input)?;
     let input = in_one_form(input, binder)?;
-    let number = row_number().partition_by(row_keys(&input)).build().map_err(from_datafusion)?;
+    let number =
+        row_number().partition_by(row_keys(&input, equality_key)).build().map_err(from_datafusion)?;
     let mut outputs = columns(&input);
     outputs.push(number.alias(UniqueNames::beside(&input).claim("occurrence")));
     project(lift_windows(input, &mut outputs)?, outputs)
@@ -187,7 +189,7 @@ fn numbered(input: LogicalPlan, binder: &Binder) -> Result<LogicalPlan> {
 pub(super) fn distinct(input: LogicalPlan, binder: &Binder) -> Result<LogicalPlan> {
     check_equality(&input)?;
     let input = Arc::new(in_one_form(input, binder)?);
-    let (keys, outputs) = (row_keys(&input), columns(&input));
+    let (keys, outputs) = (row_keys(&input, grouping_key), columns(&input));
     if keys == outputs {
         return Ok(LogicalPlan::Distinct(Distinct::All(input)));
     }
@@ -208,10 +210,10 @@ pub(super) fn distinct(input: LogicalPlan, binder: &Binder) -> Result<LogicalPla
 }
 
 /// The expressions by which the rows of a plan are equal, one for each column.
-fn row_keys(plan: &LogicalPlan) -> Vec<Expr> {
+fn row_keys(plan: &LogicalPlan, key_of: fn(&Expr, &SqlType) -> Option<Expr>) -> Vec<Expr> {
     let key = |(at, column): (usize, Expr)| {
         let ty = SqlType::of_field(plan.schema().field(at));
-        ty.and_then(|ty| grouping_key(&column, &ty)).unwrap_or(column)
+        ty.and_then(|ty| key_of(&column, &ty)).unwrap_or(column)
     };
     columns(plan).into_iter().enumerate().map(key).collect()
 }

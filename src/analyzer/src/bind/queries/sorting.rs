@@ -15,7 +15,7 @@ use datafusion::logical_expr::expr::Sort;
 use datafusion::logical_expr::{Distinct, DistinctOn, Expr, LogicalPlan};
 use datafusion::sql::sqlparser::ast::{self, OrderByExpr};
 use quiver_base::{Error, Result, SqlState};
-use quiver_functions::grouping_key;
+use quiver_functions::equality_key;
 use quiver_parser::folded;
 use quiver_types::from_datafusion;
 use std::sync::Arc;
@@ -152,7 +152,8 @@ pub(super) fn distinct_on(
     // The keys of the groups stay as they are, unless equal values differ in their bytes. DataFusion wants them at the head of the order.
     let choosing = keys::sorted(order.split_off(count), &typing)?;
     for key in &mut order {
-        if let Some(grouped) = grouping_key(&key.expr, &typing.of(&key.expr)?) {
+        key.expr = typing.in_one_form(std::mem::take(&mut key.expr))?;
+        if let Some(grouped) = equality_key(&key.expr, &typing.of(&key.expr)?) {
             key.expr = grouped;
         }
     }

@@ -106,7 +106,7 @@ pub(in crate::bind) fn in_aggregate(mut function: AggregateFunction, typing: &Ty
             function.params.null_treatment = Some(NullTreatment::IgnoreNulls);
             function.func = last_value_udaf();
             if needs_label(&ty) {
-                function.func = labelled_aggregate(function.func, ty, false);
+                function.func = labelled_aggregate(function.func, ty);
             }
         }
         "count" if function.params.distinct && has_several_forms(&ty) => {
@@ -124,7 +124,7 @@ pub(in crate::bind) fn in_aggregate(mut function: AggregateFunction, typing: &Ty
         {
             return Err(Error::unsupported("DISTINCT in an aggregate of two arguments"));
         }
-        _ if function.params.distinct && ty == SqlType::Interval(None) => {
+        name if function.params.distinct && name != "array_agg" && ty == SqlType::Interval(None) => {
             return Err(refused("an aggregate of different values"));
         }
         _ => {}
@@ -161,8 +161,8 @@ pub(in crate::bind) fn in_window(
             ("min" | "max", Some(argument)) => Some(typing.of(argument)?).filter(is_lost),
             _ => None,
         };
-        if ty == Some(SqlType::Citext) {
-            return Err(Error::unsupported("min or max of citext as a window function"));
+        if let Some(ty @ (SqlType::Citext | SqlType::Array(_))) = &ty {
+            return Err(Error::unsupported(format!("min or max of {ty} as a window function")));
         }
         function.fun = WindowFunctionDefinition::AggregateUDF(windowed(aggregate, ty));
     }

@@ -1,4 +1,4 @@
-//! `array_agg`, as DataFusion types it, over rows that are kept as columns. DataFusion's own tells DISTINCT lists and rows apart.
+//! `array_agg`, as DataFusion types it, over rows that are kept as columns.
 
 use super::groups::{Collected, Made, Single};
 use super::{plan, state_fields};
@@ -28,11 +28,6 @@ struct ArrayAgg {
     signature: Signature,
 }
 
-/// Whether a call is left to DataFusion.
-fn is_engines(is_distinct: bool, args: &[FieldRef]) -> bool {
-    is_distinct && args[0].data_type().is_nested()
-}
-
 fn items(args: &AccumulatorArgs<'_>) -> Made {
     Made::Items(Arc::new(Field::new_list_field(args.expr_fields[0].data_type().clone(), true)))
 }
@@ -55,9 +50,6 @@ impl AggregateUDFImpl for ArrayAgg {
     }
 
     fn accumulator(&self, args: AccumulatorArgs<'_>) -> Result<Box<dyn Accumulator>> {
-        if is_engines(args.is_distinct, args.expr_fields) {
-            return self.engine.accumulator(args);
-        }
         Ok(Box::new(Single(Collected::new(plan(items(&args), &args)?, true)?)))
     }
 
@@ -65,8 +57,8 @@ impl AggregateUDFImpl for ArrayAgg {
         self.engine.create_sliding_accumulator(args)
     }
 
-    fn groups_accumulator_supported(&self, args: AccumulatorArgs<'_>) -> bool {
-        !is_engines(args.is_distinct, args.expr_fields)
+    fn groups_accumulator_supported(&self, _: AccumulatorArgs<'_>) -> bool {
+        true
     }
 
     fn create_groups_accumulator(&self, args: AccumulatorArgs<'_>) -> Result<Box<dyn GroupsAccumulator>> {
@@ -74,9 +66,6 @@ impl AggregateUDFImpl for ArrayAgg {
     }
 
     fn state_fields(&self, args: StateFieldsArgs<'_>) -> Result<Vec<FieldRef>> {
-        if is_engines(args.is_distinct, args.input_fields) {
-            return self.engine.state_fields(args);
-        }
         let item = Field::new_list_field(args.input_fields[0].data_type().clone(), true);
         Ok(state_fields(&Made::Items(Arc::new(item)), &args))
     }

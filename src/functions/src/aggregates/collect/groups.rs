@@ -2,6 +2,8 @@
 
 use super::rows::{Grouped, Piece, Rows};
 use super::written::{Shape, written};
+use crate::ordering::{comparable, in_one_form};
+use crate::vectors::order_keys;
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, ListArray, UInt32Array, new_empty_array};
 use arrow::buffer::{NullBuffer, OffsetBuffer};
 use arrow::compute::{SortOptions, cast, filter, take};
@@ -52,9 +54,8 @@ pub(super) struct Collected {
 }
 
 /// What a DISTINCT aggregate has already.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Seen {
-    converter: RowConverter,
     values: HashSet<Box<[u8]>>,
     bytes: usize,
 }
@@ -62,7 +63,8 @@ struct Seen {
 impl Seen {
     /// Which rows are the first of their kind in their group.
     fn new_ones(&mut self, arguments: &[ArrayRef], groups: &[u32]) -> Result<BooleanArray> {
-        let rows = self.converter.convert_columns(arguments)?;
+        let fields = arguments.iter().map(|argument| SortField::new(argument.data_type().clone()));
+        let rows = RowConverter::new(fields.collect())?.convert_columns(arguments)?;
         let mut is_new = |at: usize| {
             let group = groups.get(at).copied().unwrap_or(0).to_be_bytes();
             let value: Box<[u8]> = [&group, rows.row(at).data()].concat().into();
@@ -94,16 +96,10 @@ impl Collected {
         let field =
             |(ty, options): &(DataType, SortOptions)| SortField::new_with_options(ty.clone(), *options);
         let keys: Vec<SortField> = plan.keys.iter().map(field).collect();
-        let seen = || {
-            let items = state_items(&plan.made, &plan.arguments, false);
-            let fields = items.iter().map(|item| SortField::new(item.data_type().clone()));
-            let converter = RowConverter::new(fields.collect())?;
-            Ok::<_, datafusion::error::DataFusionError>(Seen { converter, values: HashSet::new(), bytes: 0 })
-        };
         Ok(Collected {
             state_items: state_items(&plan.made, &plan.arguments, !keys.is_empty()),
             keys: if keys.is_empty() { None } else { Some(RowConverter::new(keys)?) },
-            seen: plan.distinct.is_some().then(seen).transpose()?,
+            seen: plan.distinct.is_some().then(Seen::default),
             rows: Rows::default(),
             groups: 0,
             is_single,
@@ -122,7 +118,14 @@ impl Collected {
             Some((seen, ty)) => {
                 let mut arguments = columns[..self.plan.arguments.len()].to_vec();
                 arguments[0] = match (&self.plan.made, ty) {
-                    (Made::Items(_), ty) => crate::in_one_form(&arguments[0], ty).map_err(to_datafusion)?,
+                    // Documents need not be parsed to find the equal ones.
+                    (Made::Items(_), SqlType::Jsonb) => {
+                        in_one_form(&arguments[0], ty).map_err(to_datafusion)?
+                    }
+                    (Made::Items(_), SqlType::Vector(_) | SqlType::Halfvec(_)) => {
+                        order_keys(&arguments[0], ty).map_err(to_datafusion)?
+                    }
+                    (Made::Items(_), ty) => comparable(arguments[0].clone(), ty).map_err(to_datafusion)?,
                     (Made::Written(_), SqlType::Json | SqlType::Jsonb) => {
                         let documents = cast(&arguments[0], &DataType::Utf8)?;
                         cast(&trimmed_documents(documents.as_string()), &DataType::Binary)?

@@ -1,0 +1,24 @@
+-- The two zeros of a float, and all its NaNs, are equal also inside arrays, rows and vectors.
+CREATE TABLE t (id int, v vector(2), h halfvec(2), a float8[], r real[], c bpchar);
+INSERT INTO t VALUES (1, '[0,1]', '[0,1]', '{0,1}', '{0,1}', 'a'), (2, '[-0,1]', '[-0,1]', '{-0,1}', '{-0,1}', 'a  '),
+    (3, '[2,2]', '[2,2]', '{NaN}', '{NaN}', 'b'), (4, NULL, NULL, ARRAY[-'NaN'::float8], ARRAY[-'NaN'::real], NULL);
+SELECT min(id), count(*) FROM t GROUP BY a ORDER BY 1;
+SELECT min(id), count(*) FROM t GROUP BY r, h ORDER BY 1;
+SELECT a, v, count(*) FROM t WHERE id > 1 GROUP BY a, v ORDER BY 1, 2;
+SELECT min(id), count(*), grouping(v), v IS NULL FROM t GROUP BY ROLLUP (v) ORDER BY 1, 2;
+SELECT min(id), count(*) FROM t GROUP BY ROLLUP (a) ORDER BY 1, 2;
+SELECT count(*) FROM (SELECT v FROM t WHERE id = 1 INTERSECT SELECT v FROM t WHERE id = 2) s;
+SELECT count(*) FROM (SELECT h FROM t INTERSECT ALL SELECT '[0,1]' FROM generate_series(1, 3)) s;
+SELECT count(*) FROM (SELECT a, v FROM t WHERE id = 1 EXCEPT SELECT a, v FROM t WHERE id = 2) s;
+SELECT count(*) FROM (SELECT a FROM t UNION SELECT r FROM t) s;
+SELECT DISTINCT ON (a) id FROM t ORDER BY a, id;
+SELECT DISTINCT ON (v) id FROM t ORDER BY v, id;
+SELECT DISTINCT ON (c) id, c FROM t ORDER BY c, id DESC;
+SELECT count(*) FROM (SELECT DISTINCT ROW(a[1], 1) FROM t) s;
+SELECT id FROM t WHERE v IN (SELECT v FROM t WHERE id = 1) ORDER BY id;
+SELECT id FROM t WHERE v IN (SELECT h FROM t WHERE id = 3) ORDER BY id;
+SELECT id FROM t WHERE h NOT IN (SELECT h FROM t WHERE id = 2) ORDER BY id;
+SELECT id, a IN (SELECT a FROM t WHERE id = 1) FROM t ORDER BY id;
+SELECT id FROM t WHERE a IN (SELECT a FROM t WHERE id = 3) ORDER BY id;
+SELECT cardinality(array_agg(DISTINCT v)), cardinality(array_agg(DISTINCT h)) FROM t;
+SELECT v, a, id::numeric, count(*) FROM t WHERE id < 0 GROUP BY ROLLUP (v, a, 3);
