@@ -39,7 +39,7 @@ impl DomainChecks {
     /// Compiles the conditions of a type, if it has domains. `declared` is its oid if it is a domain or an array of one.
     ///
     /// The row type of a table has none here. Its values mostly come from the table, whose rows need not fulfil a condition that is
-    /// NOT VALID or that depends on the time. [`checked`] checks the other values.
+    /// NOT VALID or that depends on the time. Casts check the rows that they build.
     pub fn of(binder: &Binder, ty: &SqlType, declared: Option<u32>) -> Result<Option<DomainChecks>> {
         let (database, mut parts) = (&binder.database, Vec::new());
         match ty {
