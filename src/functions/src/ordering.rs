@@ -306,7 +306,9 @@ fn array_keys(arrays: &ArrayRef, ty: &SqlType) -> Result<ArrayRef> {
         leaves = inner.values().clone();
         levels.push(inner);
     }
-    let leaves = comparable(leaves, leaf_type)?;
+    // A slice of lists, such as the rows of one group, still has the items of all.
+    let used = levels.iter().fold(0..lists.len(), |range, level| items(level, range));
+    let leaves = comparable(leaves.slice(used.start, used.len()), leaf_type)?;
     let options = SortOptions { descending: false, nulls_first: false };
     let converter =
         RowConverter::new(vec![SortField::new_with_options(leaves.data_type().clone(), options)])?;
@@ -327,7 +329,7 @@ fn array_keys(arrays: &ArrayRef, ty: &SqlType) -> Result<ArrayRef> {
         }
         for leaf in range {
             // A row begins with a byte that is not 0, also for NULL.
-            key.extend(rows.row(leaf).as_ref());
+            key.extend(rows.row(leaf - used.start).as_ref());
         }
         key.push(0);
         key.push(u8::try_from(dimensions.len()).unwrap_or(u8::MAX));
