@@ -24,3 +24,10 @@ SELECT cardinality(array_agg(DISTINCT d)), (array_agg(DISTINCT d))[1] FROM t;
 SELECT e, array_agg(DISTINCT tags ORDER BY tags DESC), count(DISTINCT id) FROM t GROUP BY e ORDER BY e;
 SELECT array_agg(DISTINCT levels ORDER BY levels DESC) FROM t WHERE id < 3;
 SELECT array_agg(DISTINCT levels ORDER BY levels DESC) FROM t;
+
+-- Each group checks its own arrays.
+SELECT e, array_agg(levels ORDER BY id) FILTER (WHERE id < 3), array_agg(ARRAY[m] ORDER BY id DESC) FROM t GROUP BY e ORDER BY e;
+SELECT e, array_agg(ARRAY[[id], [id]] ORDER BY id) FILTER (WHERE id > 1) FROM t GROUP BY ROLLUP (e) ORDER BY e;
+SELECT id, array_agg(array_fill(id, ARRAY[id])) FROM t GROUP BY id ORDER BY id;
+SELECT e, array_agg(array_fill(id, ARRAY[id])) FROM t GROUP BY e;
+SELECT e, array_agg(levels) FROM t GROUP BY e;

@@ -2,7 +2,7 @@
 
 use crate::Function;
 use crate::aggregates::labelled::reversed;
-use arrow::array::{Array, ArrayRef, AsArray, ListArray};
+use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, ListArray};
 use arrow::buffer::OffsetBuffer;
 use arrow::datatypes::{DataType, FieldRef};
 use datafusion::common::ScalarValue;
@@ -10,7 +10,8 @@ use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion::logical_expr::utils::AggregateOrderSensitivity;
 use datafusion::logical_expr::{
-    Accumulator, AggregateUDF, AggregateUDFImpl, ReversedUDAF, Signature, Volatility,
+    Accumulator, AggregateUDF, AggregateUDFImpl, EmitTo, GroupsAccumulator, ReversedUDAF, Signature,
+    Volatility,
 };
 use quiver_base::{Error, MultiArrays, Result, SQL_TYPE_KEY, SqlState, SqlType};
 use quiver_types::to_datafusion;
@@ -75,7 +76,7 @@ fn without_items(lists: &ListArray, lengths: Vec<usize>) -> Result<ArrayRef> {
         let count = usize::try_from(lists.value_length(row)).unwrap_or(0);
         std::iter::repeat_n(Some(lengths[row] > 0), count)
     });
-    let keep: arrow::array::BooleanArray = keep.collect();
+    let keep: BooleanArray = keep.collect();
     let start = usize::try_from(lists.value_offsets()[0]).unwrap_or(0);
     let items = arrow::compute::filter(&lists.values().slice(start, keep.len()), &keep)?;
     let field = match lists.data_type() {
@@ -119,6 +120,14 @@ impl AggregateUDFImpl for OfArrays {
 
     fn accumulator(&self, args: AccumulatorArgs<'_>) -> DfResult<Box<dyn Accumulator>> {
         Ok(Box::new(Checked(self.other.accumulator(args)?)))
+    }
+
+    fn groups_accumulator_supported(&self, args: AccumulatorArgs<'_>) -> bool {
+        self.other.groups_accumulator_supported(args)
+    }
+
+    fn create_groups_accumulator(&self, args: AccumulatorArgs<'_>) -> DfResult<Box<dyn GroupsAccumulator>> {
+        Ok(Box::new(CheckedGroups(self.other.create_groups_accumulator(args)?)))
     }
 
     fn state_fields(&self, args: StateFieldsArgs<'_>) -> DfResult<Vec<FieldRef>> {
@@ -187,6 +196,50 @@ impl Accumulator for Checked {
 
     fn supports_retract_batch(&self) -> bool {
         self.0.supports_retract_batch()
+    }
+}
+
+/// As [`Checked`], for all groups at once.
+struct CheckedGroups(Box<dyn GroupsAccumulator>);
+
+impl GroupsAccumulator for CheckedGroups {
+    fn update_batch(
+        &mut self,
+        values: &[ArrayRef],
+        groups: &[usize],
+        filter: Option<&BooleanArray>,
+        total: usize,
+    ) -> DfResult<()> {
+        self.0.update_batch(values, groups, filter, total)
+    }
+
+    fn merge_batch(&mut self, states: &[ArrayRef], groups: &[usize], total: usize) -> DfResult<()> {
+        self.0.merge_batch(states, groups, total)
+    }
+
+    fn evaluate(&mut self, emit_to: EmitTo) -> DfResult<ArrayRef> {
+        let values = self.0.evaluate(emit_to)?;
+        if let Some(lists) = values.as_list_opt::<i32>() {
+            let mut groups = (0..lists.len()).filter(|group| lists.is_valid(*group));
+            groups.try_for_each(|group| check(&lists.slice(group, 1))).map_err(to_datafusion)?;
+        }
+        Ok(values)
+    }
+
+    fn state(&mut self, emit_to: EmitTo) -> DfResult<Vec<ArrayRef>> {
+        self.0.state(emit_to)
+    }
+
+    fn convert_to_state(
+        &self,
+        values: &[ArrayRef],
+        filter: Option<&BooleanArray>,
+    ) -> DfResult<Vec<ArrayRef>> {
+        self.0.convert_to_state(values, filter)
+    }
+
+    fn size(&self) -> usize {
+        self.0.size()
     }
 }
 
