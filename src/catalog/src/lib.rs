@@ -560,6 +560,9 @@ pub struct View {
     /// The positions of the computed columns. The modifiers of their types only say how the values are represented.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub computed: Vec<usize>,
+    /// The positions of the columns whose collation is not the default one, each with the stored form of that collation.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub collations: Vec<(usize, String)>,
     /// The defaults of columns, as SQL text.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub defaults: Vec<(ColumnId, String)>,

@@ -73,11 +73,14 @@ impl Column {
 }
 
 impl View {
-    /// The view's columns with their defaults. `fields` has their names and types.
+    /// The view's columns with their defaults and collations. `fields` has their names and types.
     pub fn with_defaults(&self, fields: &[(String, SqlType)]) -> Vec<Column> {
         let mut columns = Column::of_fields(fields);
         for (id, sql) in &self.defaults {
             columns[usize::from(id.0) - 1].default = Some(ColumnDefault { sql: sql.clone(), sequence: None });
+        }
+        for (at, collation) in &self.collations {
+            columns[*at].collation = Some(collation.clone());
         }
         columns
     }

@@ -34,6 +34,7 @@ use quiver_parser::{Extensions, Statement, parse_expression, text_of};
 use quiver_pg_catalog::Resolver;
 use quiver_pg_catalog::dependencies::{Change, Object, Site, is_same_type};
 use quiver_pg_catalog::{CatalogContext, live_columns};
+use quiver_types::without_modifier;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -80,10 +81,18 @@ impl Resolved {
                     _ => old.target == new.target,
                 }
         };
+        // A replaced view may compute a column in another way, with other modifiers that only say how its values are represented.
+        let is_retyped = |it: &Use| it.target.object().is_some_and(|object| change.is_retyped(object));
+        let is_alike = |old: &SqlType, new: &SqlType| {
+            is_same_type(old, new)
+                || without_modifier(old) == without_modifier(new)
+                    && !change.is_empty()
+                    && !self.notes.uses.iter().any(is_retyped)
+        };
         self.notes.uses.len() == other.notes.uses.len()
             && self.notes.uses.iter().zip(&other.notes.uses).all(is_same)
             && self.types.len() <= other.types.len()
-            && self.types.iter().zip(&other.types).all(|(old, new)| is_same_type(old, new))
+            && self.types.iter().zip(&other.types).all(|(old, new)| is_alike(old, new))
     }
 }
 

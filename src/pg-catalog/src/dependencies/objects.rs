@@ -2,8 +2,10 @@
 
 use crate::live_columns;
 use quiver_base::{ColumnId, IndexId, RecordType, SqlType, TableId};
-use quiver_catalog::{Composite, Database, Resolution, Routine, Table};
+use quiver_catalog::{Composite, Database, Resolution, Routine, Table, View};
 use quiver_types::oids::{self, enum_of, relation_of_row_type, type_of_oid};
+use quiver_types::without_modifier;
+use std::sync::Arc;
 
 /// An object of a database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -161,8 +163,18 @@ impl Change<'_> {
         let (Object::Column(id, old), Some(Object::Column(_, new))) = (object, self.successor(object)) else {
             return false;
         };
-        let types = column_of(self.before, id, old).zip(column_of(self.now, id, new));
-        types.is_some_and(|((_, old), (_, new))| !is_same_type(old, new))
+        let declared = |database: &Database, column: ColumnId| {
+            let (_, ty) = column_of(database, id, column)?;
+            let is_computed = |view: &Arc<View>| view.computed.contains(&(usize::from(column.0) - 1));
+            Some(if database.views.get(&id).is_some_and(is_computed) {
+                without_modifier(ty)
+            } else {
+                ty.clone()
+            })
+        };
+        declared(self.before, old)
+            .zip(declared(self.now, new))
+            .is_some_and(|(old, new)| !is_same_type(&old, &new))
     }
 }
 

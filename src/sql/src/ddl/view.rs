@@ -11,7 +11,7 @@ use crate::ddl::names::check_row_type;
 use crate::outcome::Outcome;
 use datafusion::sql::sqlparser::ast::{Ident, Query};
 use options::changed_options;
-use quiver_analyzer::bind::Binder;
+use quiver_analyzer::bind::{Binder, collation_of_field};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState, SqlType, TableId};
 use quiver_catalog::{
@@ -123,7 +123,9 @@ pub(super) fn define(
     let defined = binder.define(&Site::View(search_path.clone(), Vec::new()), &text_of(query))?;
     let is_computed =
         |at: &usize| !is_told(bound.schema.field(*at)) && without_modifier(&columns[*at].1) != columns[*at].1;
+    let collation = |at| Some((at, collation_of_field(bound.schema.field(at))?.to_owned()));
     Ok(View {
+        collations: (0..columns.len()).filter_map(collation).collect(),
         computed: (0..columns.len()).filter(is_computed).collect(),
         id,
         schema,

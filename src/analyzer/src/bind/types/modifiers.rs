@@ -113,7 +113,8 @@ fn told(expr: &Expr, input: &LogicalPlan) -> bool {
         Expr::Literal(..) => true,
         Expr::Case(case) => {
             let results = case.when_then_expr.iter().map(|(_, result)| result).chain(&case.else_expr);
-            results.into_iter().all(|result| told(result, input))
+            // The NULL of a missing ELSE has no modifier.
+            case.else_expr.is_some() && results.into_iter().all(|result| told(result, input))
         }
         Expr::ScalarFunction(call) => match call.func.name() {
             "cast" => true,

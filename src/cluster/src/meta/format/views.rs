@@ -12,6 +12,7 @@ impl Stored for View {
             owner: _,
             columns,
             computed: _,
+            collations: _,
             defaults,
             sql: _,
             search_path: _,

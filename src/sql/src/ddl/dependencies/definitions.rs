@@ -10,11 +10,12 @@ use quiver_base::{Error, Result, SqlState, SqlType, TableId, check_interrupts};
 use quiver_catalog::{
     CatalogEdit, Database, Domain, ObjectDefinition, Resolution, Routine, SchemaObject, Table, View,
 };
-use quiver_pg_catalog::dependencies::{Change, Object, Site};
+use quiver_pg_catalog::dependencies::{Change, Object, Site, is_same_type};
 use quiver_pg_catalog::dependencies::{
     Dependent, Holder, domain_texts, routine_texts, table_texts, view_texts,
 };
 use quiver_types::oids::relation_of_row_type;
+use quiver_types::without_modifier;
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -105,10 +106,16 @@ fn edit(
         Holder::View(old) => {
             let mut view = View::clone(old);
             store(view_texts(&mut view));
-            // A column of a relation's row type has that relation's columns.
-            for ((_, ty), new) in view.columns.iter_mut().zip(types.into_iter().flatten()) {
+            for (at, new) in types.into_iter().flatten().enumerate().take(view.columns.len()) {
+                let ty = &mut view.columns[at].1;
+                // A column of a relation's row type has that relation's columns.
                 if quiver_catalog::row_within(ty).is_some() {
                     *ty = new;
+                } else if without_modifier(ty) == without_modifier(&new) && !is_same_type(ty, &new) {
+                    // The view below computes the column in another way now.
+                    *ty = new;
+                    view.computed.retain(|it| *it != at);
+                    view.computed.push(at);
                 }
             }
             (has_texts || view != **old).then(|| CatalogEdit::PutView(database, Arc::new(view)))

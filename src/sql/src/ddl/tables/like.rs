@@ -44,8 +44,11 @@ pub(in crate::ddl) fn copy(
             copying.maker.edits.extend(statistics);
         }
         (Err(_), Some(source)) => {
-            for (position, (name, ty)) in (1..).zip(&quiver_pg_catalog::declared_columns(&source)) {
-                let id = copying.maker.push_column(name.clone(), ty.clone())?;
+            for (position, column) in
+                (1..).zip(source.with_defaults(&quiver_pg_catalog::declared_columns(&source)))
+            {
+                let id = copying.maker.push_column(column.name, column.ty)?;
+                copying.maker.column_mut(id).collation = column.collation;
                 copying.copies.push(((PG_CLASS, source.id.0, position), copying.column_comment(id)));
             }
         }
