@@ -73,7 +73,9 @@ pub use tree::{
     at_end_of, at_name, at_span, bare_select, idents, is_call_syntax, query_of, row_call, select_all,
     table_factor,
 };
-pub use types::{is_lost_in_choice, is_type_of_postgresql, needs_label, serial, sql_type, sql_type_or};
+pub use types::{
+    is_always_built_in, is_lost_in_choice, is_type_of_postgresql, needs_label, serial, sql_type, sql_type_or,
+};
 pub use with_order::{in_dependency_order, relations_read};
 
 use datafusion::sql::sqlparser::ast;

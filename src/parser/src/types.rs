@@ -108,9 +108,28 @@ fn second_digits(precision: Option<u64>) -> Option<u8> {
     precision.map(|precision| u8::try_from(precision).unwrap_or(u8::MAX).min(6))
 }
 
+/// Whether a name stands for a built-in type whatever types a database has.
+pub fn is_always_built_in(ty: &DataType) -> bool {
+    !matches!(ty, DataType::Custom(name, modifiers) if modifiers.is_empty() && has_other_schema(name))
+        && sql_type(ty).is_ok()
+}
+
+/// Whether a name has another schema than `pg_catalog`. It then means a built-in type only if that schema has no type of this name.
+fn has_other_schema(name: &ObjectName) -> bool {
+    name.0
+        .iter()
+        .rev()
+        .nth(1)
+        .and_then(|part| part.as_ident())
+        .is_some_and(|it| crate::folded(it) != "pg_catalog")
+}
+
 fn custom(name: &ObjectName, modifiers: &[String], made: Made<'_>) -> Result<SqlType> {
     let quoted = name.0.last().and_then(|part| part.as_ident()).is_some_and(|i| i.quote_style.is_some());
     let last = last_part(name).unwrap_or_default();
+    if let Some(ty) = (modifiers.is_empty() && has_other_schema(name)).then(|| made(name)).flatten() {
+        return Ok(ty);
+    }
     if let Some(ty) = with_modifiers(&last, modifiers) {
         return ty;
     }

@@ -1,7 +1,7 @@
 //! The built-in functions that are written in SQL or PL/pgSQL. They are resolved like user-defined ones, and every role may call them.
 
 use quiver_base::SqlType::{
-    self, Array, Bool, Float8, Int4, Int8, Numeric, Oid, Regclass, Text, Timestamptz,
+    self, Array, Bool, Float8, Int4, Int8, Name, Numeric, Oid, Regclass, Text, Timestamptz,
 };
 use quiver_catalog::{
     Language, PG_CATALOG_SCHEMA, ParameterMode, Routine, RoutineParameter, RoutineVolatility,
@@ -11,7 +11,7 @@ use std::sync::{Arc, LazyLock};
 
 static OF_QUIVER: LazyLock<[Arc<Routine>; 1]> = LazyLock::new(|| [Arc::new(measure_recall())]);
 
-static OF_PG_CATALOG: LazyLock<[Arc<Routine>; 7]> = LazyLock::new(|| {
+static OF_PG_CATALOG: LazyLock<[Arc<Routine>; 9]> = LazyLock::new(|| {
     [
         current_wal_lsn(),
         of_recovery(3820, "pg_last_wal_receive_lsn", &SqlType::Lsn),
@@ -20,6 +20,12 @@ static OF_PG_CATALOG: LazyLock<[Arc<Routine>; 7]> = LazyLock::new(|| {
         identify_object_as_address(),
         get_object_address(),
         stat_get_activity(),
+        of_view(
+            3082,
+            "pg_available_extensions",
+            &[("name", Name), ("default_version", Text), ("comment", Text), ("installed_version", Text)],
+        ),
+        available_extension_versions(),
     ]
     .map(Arc::new)
 });
@@ -151,6 +157,27 @@ fn stat_get_activity() -> Routine {
         is_strict: false,
         ..returning_row(2022, "pg_stat_get_activity", parameters(&[("", Int4)], &columns), body)
     }
+}
+
+/// A function that returns the columns of the system view with its name. PostgreSQL's function lacks the last of them, which
+/// released versions have.
+fn of_view(oid: u32, name: &str, columns: &[(&str, SqlType)]) -> Routine {
+    let list: Vec<String> = columns.iter().map(|(column, _)| format!("v.{column}")).collect();
+    let body = format!("SELECT {} FROM pg_catalog.{name} v", list.join(", "));
+    Routine {
+        language: Language::Sql,
+        returns_set: true,
+        ..returning_row(oid, name, parameters(&[], columns), &body)
+    }
+}
+
+fn available_extension_versions() -> Routine {
+    #[rustfmt::skip]
+    let columns = [
+        ("name", Name), ("version", Text), ("superuser", Bool), ("trusted", Bool), ("relocatable", Bool), ("schema", Name),
+        ("requires", Array(Box::new(Name))), ("comment", Text), ("installed", Bool),
+    ];
+    of_view(3083, "pg_available_extension_versions", &columns)
 }
 
 /// Quiver has no WAL positions. Monitoring tools compute them for the rows of `pg_stat_replication` and `pg_replication_slots`, which

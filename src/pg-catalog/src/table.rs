@@ -92,15 +92,13 @@ pub fn table(
 }
 
 /// Functions that return what a system view of pg_catalog shows.
-const VIEWED: [(&str, &str); 8] = [
+const VIEWED: [(&str, &str); 6] = [
     ("pg_show_all_settings", "pg_settings"),
     ("pg_timezone_names", "pg_timezone_names"),
     ("pg_prepared_statement", "pg_prepared_statements"),
     ("pg_cursor", "pg_cursors"),
     ("pg_lock_status", "pg_locks"),
     ("pg_hba_file_rules", "pg_hba_file_rules"),
-    ("pg_available_extensions", "pg_available_extensions"),
-    ("pg_available_extension_versions", "pg_available_extension_versions"),
 ];
 
 type Fill = fn(&CatalogContext, &mut Rows<'_>);

@@ -107,14 +107,19 @@ pub(crate) fn file_node(table: &Table) -> Option<u32> {
     table.shards.first().map(|shard| FIRST + shard.0 as u32 % FIRST)
 }
 
+/// psql looks for foreign keys where there are triggers, by which PostgreSQL enforces them.
+pub(super) fn has_triggers(context: &CatalogContext, table: &Table) -> bool {
+    !table.referrers.is_empty()
+        || context.database.ancestors(table).any(|it| !it.referrers.is_empty())
+        || table.foreign_keys().next().is_some()
+        || !table.triggers.is_empty()
+        || !super::triggers::inherited(context, table).is_empty()
+}
+
 fn push_table(context: &CatalogContext, rows: &mut Rows<'_>, table: &Table) {
     let checks =
         table.constraints.iter().filter(|it| matches!(it.kind, ConstraintKind::Check { .. })).count();
-    // psql looks for foreign keys where there are triggers, by which PostgreSQL enforces them.
-    let is_referenced =
-        !table.referrers.is_empty() || context.database.ancestors(table).any(|it| !it.referrers.is_empty());
-    let (has_references, stores_rows) =
-        (is_referenced || table.foreign_keys().next().is_some(), !table.is_partitioned());
+    let stores_rows = !table.is_partitioned();
     rows.push([
         ("oid", table.id.0.into()),
         ("relname", table.name.as_str().into()),
@@ -130,13 +135,7 @@ fn push_table(context: &CatalogContext, rows: &mut Rows<'_>, table: &Table) {
             Cell::Float(if stores_rows { live_rows(context, table) as f64 } else { -1.0 })
         }),
         ("relhasindex", (!table.indexes.is_empty()).into()),
-        (
-            "relhastriggers",
-            (has_references
-                || !table.triggers.is_empty()
-                || !super::triggers::inherited(context, table).is_empty())
-            .into(),
-        ),
+        ("relhastriggers", has_triggers(context, table).into()),
         ("relrowsecurity", table.row_security.enabled.into()),
         ("relforcerowsecurity", table.row_security.forced.into()),
         ("relpersistence", persistence(table.schema, Some(table))),

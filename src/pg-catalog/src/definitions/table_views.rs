@@ -42,6 +42,7 @@ pub(crate) fn pg_tables(context: &CatalogContext, rows: &mut Rows<'_>) {
             ("tableowner", context.role_name(table.owner).into()),
             ("rowsecurity", table.row_security.enabled.into()),
             ("hasindexes", (!table.indexes.is_empty()).into()),
+            ("hastriggers", super::relations::has_triggers(context, table).into()),
         ]);
     }
 }

@@ -14,10 +14,10 @@ use datafusion::sql::sqlparser::ast::{
 };
 use quiver_base::SqlType;
 use quiver_catalog::Table;
-use quiver_parser::{folded, parse_expression, sql_type};
+use quiver_parser::{folded, is_always_built_in, is_type_of_postgresql, parse_expression, sql_type};
 use quiver_types::catalog::{Choice, chosen_function, chosen_operator};
 use quiver_types::oids::{type_of_oid, type_oid};
-use quiver_types::{is_text, without_modifier};
+use quiver_types::{is_text, is_vector_like, without_modifier};
 
 /// The text of an expression over a row of the table.
 pub(crate) fn expression_text(table: &Table, sql: &str, pretty: bool) -> String {
@@ -201,7 +201,8 @@ impl Printer<'_> {
     }
 
     fn cast(&self, inner: &Expr, data_type: &DataType) -> Printed {
-        let ty = sql_type(data_type).ok();
+        // A user's type may have the name of a built-in one, but the types of the extension `vector` have a schema too.
+        let ty = sql_type(data_type).ok().filter(|ty| is_always_built_in(data_type) || is_vector_like(ty));
         let name = match (&ty, data_type) {
             // The bare names would mean one bit and one character.
             (Some(SqlType::Bit(None)), _) => "\"bit\"".to_owned(),
@@ -498,7 +499,7 @@ fn type_text(ty: &DataType) -> String {
         DataType::Custom(name, _) => {
             let parts: Vec<String> = name.0.iter().filter_map(|part| part.as_ident()).map(folded).collect();
             match parts.as_slice() {
-                [schema, name] if schema == "public" => quote_ident(name),
+                [schema, name] if schema == "public" && !is_type_of_postgresql(name) => quote_ident(name),
                 parts => parts.iter().map(|part| quote_ident(part)).collect::<Vec<_>>().join("."),
             }
         }

@@ -82,6 +82,10 @@ pub(crate) fn parameters(context: &CatalogContext, rows: &mut Rows<'_>) {
                 ("udt_schema", udt_schema.into()),
                 ("udt_name", udt_name.into()),
                 ("dtd_identifier", (position + 1).to_string().into()),
+                rows.if_wanted("parameter_default", || {
+                    let sql = function.routine?.parameters[position].default.as_ref()?;
+                    Some(crate::deparse::qualified::text_or(context, None, sql, str::to_owned))
+                }),
             ]);
         }
     }

@@ -6,7 +6,7 @@ use datafusion::sql::sqlparser::ast::{
 };
 use quiver_base::{Error, RecordType, Result, SqlType};
 use quiver_catalog::{Composite, Database, Domain, UserType, row_within};
-use quiver_parser::{sql_type, sql_type_or};
+use quiver_parser::{is_always_built_in, sql_type_or};
 use quiver_pg_catalog::dependencies::Object;
 use quiver_pg_catalog::live_columns;
 use quiver_types::oids;
@@ -64,7 +64,7 @@ impl TypeNames {
     /// The user-defined type or the relation that the name of a type stands for.
     pub(in crate::bind) fn object(database: &Database, path: &[String], ty: &DataType) -> Option<Object> {
         let DataType::Custom(name, _) = ty else { return None };
-        let name = relation_name(name, &database.name).ok().filter(|_| sql_type(ty).is_err())?;
+        let name = relation_name(name, &database.name).ok().filter(|_| !is_always_built_in(ty))?;
         let oid = (find_type(database, path, &name).map(|it| it.ty.oid))
             .or_else(|| Some(find_domain(database, path, &name)?.oid))
             .or_else(|| {
@@ -109,7 +109,7 @@ impl TypeNames {
     /// The domain that a name in a statement stands for.
     pub fn domain(&self, ty: &DataType) -> Option<Arc<Domain>> {
         let DataType::Custom(name, _) = ty else { return None };
-        if self.database.domains.is_empty() || sql_type(ty).is_ok() {
+        if self.database.domains.is_empty() || is_always_built_in(ty) {
             return None;
         }
         let name = relation_name(name, &self.database.name).ok()?;

@@ -8,7 +8,7 @@ use crate::bind::types::keys;
 use crate::bind::types::typing::{Typing, comparable, no_operator, operand_type, wider};
 use datafusion::logical_expr::Expr;
 use quiver_base::{Error, Result, SqlType};
-use quiver_types::{is_float, is_number, is_text, is_vector_like};
+use quiver_types::{is_float, is_number, is_oid, is_text, is_vector_like};
 
 impl Typing<'_> {
     /// Makes two operands of a comparison comparable: an untyped one takes the other's type.
@@ -63,6 +63,13 @@ impl Typing<'_> {
             };
             let (a, b) = (self.of(&left)?, self.of(&right)?);
             return Ok((left, right, a, b));
+        }
+        // A negative integer stands for the oid that has the same bits.
+        let is_short = |ty: &SqlType| matches!(ty, SqlType::Int2 | SqlType::Int4);
+        if is_oid(&a) && is_short(&b) {
+            return Ok((left, self.cast(right, &SqlType::Oid)?, a, SqlType::Oid));
+        } else if is_short(&a) && is_oid(&b) {
+            return Ok((self.cast(left, &SqlType::Oid)?, right, SqlType::Oid, b));
         }
         if a != b && is_number(&a) && is_number(&b) && (is_float(&a) || is_float(&b)) {
             // The engine compares a float with a numeric as numerics, and a real with an integer as reals.
