@@ -114,6 +114,7 @@ pub(super) fn infix(parser: &mut Parser<'_>, left: &Expr, precedence: u8) -> Opt
             | Token::ArrowAt
             | Token::AtAt
             | Token::AtQuestion
+            | Token::CaretAt
             | Token::Overlap
             | Token::ShiftLeft
             | Token::ShiftRight

@@ -10,7 +10,7 @@ use quiver_types::catalog::{Choice, Reach, can_coerce, chosen_function, chosen_o
 use quiver_types::oids::{type_among, type_of_oid, type_oid};
 
 /// Whether the operators of a type are resolved here.
-pub(in crate::bind) fn is_own(ty: &SqlType) -> bool {
+fn is_own(ty: &SqlType) -> bool {
     ty.is_specialized() || matches!(ty, SqlType::Timetz(_))
 }
 

@@ -401,6 +401,7 @@ fn by_name(name: &str) -> Option<Op> {
         "@>" => Op::AtArrow,
         "<@" => Op::ArrowAt,
         "&&" => Op::PGOverlap,
+        "^@" => Op::PGStartsWith,
         "->" => Op::Arrow,
         "->>" => Op::LongArrow,
         "#>" => Op::HashArrow,

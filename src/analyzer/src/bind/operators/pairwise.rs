@@ -1,4 +1,4 @@
-//! ANY and ALL with the operators that match documents, as in `words @@ ANY (queries)`. The operator is applied to the value and each item.
+//! ANY and ALL with an operator that is no comparison, as in `meta @> ANY (filters)`. The operator is applied to the value and each item.
 
 use super::binary::binary;
 use crate::bind::build::call;
@@ -11,11 +11,6 @@ use quiver_functions::{Quantifier, compare_array, each_pair};
 use quiver_types::catalog::{Choice, chosen_operator};
 use quiver_types::oids::{type_of_oid, type_oid};
 use std::sync::Arc;
-
-/// Whether an operator is handled here.
-pub(in crate::bind) fn applies(symbol: &str) -> bool {
-    matches!(symbol, "@@" | "@@@" | "@?")
-}
 
 /// `value symbol ANY (array)`, or ALL.
 pub(in crate::bind) fn quantified(
@@ -43,6 +38,12 @@ pub(in crate::bind) fn quantified(
         Expr::Placeholder(Placeholder::new_with_field(field.name().clone(), Some(Arc::new(field.clone()))))
     });
     let test = binary(&BinaryOperator::PGCustomBinaryOperator(vec![symbol.to_owned()]), left, right, typing)?;
+    if typing.of(&test)? != SqlType::Bool {
+        return Err(Error::new(
+            SqlState::WRONG_OBJECT_TYPE,
+            "op ANY/ALL (array) requires operator to yield boolean",
+        ));
+    }
     let results = call(each_pair(test, fields)?, vec![value, array]);
     Ok(call(compare_array("=", quantifier), vec![lit(true), results]))
 }

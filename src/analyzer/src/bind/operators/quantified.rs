@@ -2,7 +2,6 @@
 
 use super::{conditions, numeric_comparison};
 use crate::bind::build::{boxed, call};
-use crate::bind::functions::overloads::is_own;
 use crate::bind::types::casts::literal;
 use crate::bind::types::collations::Derivation;
 use crate::bind::types::typing::{Typing, operand_type};
@@ -32,23 +31,18 @@ pub(in crate::bind) fn quantified(
     typing: &Typing<'_>,
 ) -> Result<Expr> {
     let right = typing.flattened(right)?;
-    let is_positional = matches!(operator, "<<" | "<<=" | ">>" | ">>=" | "&&" | "@>" | "<@")
-        && (is_own(&typing.of(&left)?) || is_own(typing.of(&right)?.leaf()));
-    if is_positional || super::pairwise::applies(operator) {
+    let name = ["=", "<>", "<", "<=", ">", ">=", "~~", "!~~", "~~*", "!~~*", "~", "!~", "~*", "!~*"]
+        .into_iter()
+        .find(|name| *name == operator || (*name == "<>" && operator == "!="));
+    let Some(name) = name else {
         return super::pairwise::quantified(left, operator, quantifier, right, typing);
-    }
+    };
     let left_type = typing.of(&left)?;
     let right = match &left_type {
         SqlType::Unknown => typing.adapt(right, &SqlType::Array(Box::new(SqlType::Text)))?,
         ty => typing.adapt(right, &SqlType::Array(Box::new(without_modifier(&operand_type(ty)))))?,
     };
     let item = item_type(&typing.of(&right)?)?;
-    let name = ["=", "<>", "<", "<=", ">", ">=", "~~", "!~~", "~~*", "!~~*", "~", "!~", "~*", "!~*"]
-        .into_iter()
-        .find(|name| *name == operator || (*name == "<>" && operator == "!="));
-    let Some(name) = name else {
-        return Err(Error::unsupported(format!("{operator} with ANY or ALL")));
-    };
     let name = if left_type == SqlType::Citext { super::patterns::ignoring_case(name) } else { name };
     let is_pattern = name.contains('~');
     let in_list = matches!((quantifier, name), (Quantifier::Any, "=") | (Quantifier::All, "<>"));
