@@ -8,7 +8,7 @@ use quiver_base::{
     DatabaseId, DiskSpace, Error, InterruptFlag, Result, Secret, SqlState, SqlType, TableId, TemporaryFiles,
 };
 use quiver_catalog::{BOOTSTRAP_ROLE, Database};
-use quiver_cluster::{AdvisoryLocks, ExportedSnapshot, Locks, SequenceLocker, Txn};
+use quiver_cluster::{AdvisoryLocks, ExportedSnapshot, Locks, Txn, TxnHandle};
 use quiver_settings::Settings;
 use quiver_types::Clock;
 use quiver_wire::connection::Encryption;
@@ -52,7 +52,7 @@ pub struct SessionInfo {
     pub interrupt: Interrupt,
     /// What it has locked by pg_advisory_lock.
     pub advisory: tokio::sync::Mutex<AdvisoryLocks>,
-    sequence_locker: Mutex<SequenceLocker>,
+    transaction: Mutex<TxnHandle>,
     /// What it has prepared and remembers, once it has logged in.
     statements: OnceLock<Arc<dyn ListsStatements>>,
     /// Cursors that were open when the running statement began.
@@ -70,8 +70,6 @@ pub struct SessionInfo {
     long_query: Mutex<Option<String>>,
     transaction_start_us: AtomicI64,
     statement_start_us: AtomicI64,
-    /// txid_current(); 0 until the transaction asks for it.
-    transaction_id: AtomicI64,
     /// The snapshots that the open transaction has exported, with their identifiers.
     pub(crate) exported_snapshots: Mutex<Vec<(String, ExportedSnapshot)>>,
     sequences: Mutex<SequenceValues>,
@@ -156,14 +154,14 @@ impl SessionInfo {
         TemporaryFiles { disk, session_bytes, limit_bytes: limit_kb.map(|it| it << 10) }
     }
 
-    /// Takes the locks on sequences for its open transaction.
-    pub fn sequence_locker(&self) -> SequenceLocker {
-        self.sequence_locker.lock().clone()
+    /// The handle of its open transaction.
+    pub fn transaction(&self) -> TxnHandle {
+        self.transaction.lock().clone()
     }
 
-    /// Names the transaction that holds the locks on the sequences which the session uses from now on.
-    pub fn lock_sequences_in(&self, txn: &Txn) {
-        *self.sequence_locker.lock() = txn.sequence_locker();
+    /// Names the transaction that the session's functions act for from now on.
+    pub fn set_transaction(&self, txn: &Txn) {
+        *self.transaction.lock() = txn.handle();
     }
 
     /// As the cluster knows it: whose transactions, locks and uncommitted sequences are its own.
@@ -264,7 +262,7 @@ impl SessionInfo {
             mailbox: crate::Mailbox::new(pid, identity.database_id),
             interrupt: Interrupt::default(),
             advisory: tokio::sync::Mutex::new(advisory),
-            sequence_locker: Mutex::default(),
+            transaction: Mutex::default(),
             statements: OnceLock::new(),
             cursors: Mutex::default(),
             embedded_table: OnceLock::new(),
@@ -275,7 +273,6 @@ impl SessionInfo {
             activity: Mutex::new(Activity { state: "idle", state_change_us: now, ..Activity::default() }),
             transaction_start_us: AtomicI64::new(now),
             statement_start_us: AtomicI64::new(now),
-            transaction_id: AtomicI64::new(0),
             exported_snapshots: Mutex::default(),
             sequences: Mutex::default(),
             settings: OnceLock::new(),
@@ -313,22 +310,11 @@ impl SessionInfo {
     /// A transaction begins with the statement that needs it.
     pub fn begin_transaction(&self) {
         self.transaction_start_us.store(self.statement_start_us(), Ordering::Relaxed);
-        self.transaction_id.store(0, Ordering::Relaxed);
     }
 
     /// The open transaction has begun in the middle of its statement, after a COMMIT or a ROLLBACK in a procedure.
     pub fn restart_transaction(&self) {
         self.transaction_start_us.store(now_us(), Ordering::Relaxed);
-        self.transaction_id.store(0, Ordering::Relaxed);
-    }
-
-    /// The id of the open transaction. The first call in a transaction gets it from `assign`.
-    pub(crate) fn transaction_id(&self, assign: impl FnOnce() -> Result<i64>) -> Result<i64> {
-        if self.transaction_id.load(Ordering::Relaxed) == 0 {
-            // Two partitions of one statement may ask at once, and the first id stays.
-            let _ = self.transaction_id.compare_exchange(0, assign()?, Ordering::Relaxed, Ordering::Relaxed);
-        }
-        Ok(self.transaction_id.load(Ordering::Relaxed))
     }
 
     /// The transaction has begun at that time, on another node.

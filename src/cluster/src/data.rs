@@ -7,6 +7,7 @@ use crate::leases::Leases;
 use crate::oracle::Oracle;
 use crate::requests::{Outcome, Outcomes, Requests};
 use crate::successors::Successors;
+use crate::txn::ids::TransactionIds;
 use crate::undecided::UndecidedPublishes;
 use bytes::Bytes;
 use hashbrown::HashMap;
@@ -32,7 +33,7 @@ pub(crate) fn is_temporary(shard: ShardId) -> bool {
 pub(crate) struct DataGroup {
     pub(crate) id: GroupId,
     pub(crate) env: Arc<StorageEnv>,
-    oracle: Arc<Oracle>,
+    pub(crate) oracle: Arc<Oracle>,
     shards: RwLock<HashMap<ShardId, Arc<Shard>>>,
     /// The shards of this node's temporary tables. They are not part of the replicated state, and background maintenance never sees them.
     pub(crate) temporary_shards: RwLock<HashMap<ShardId, Arc<Shard>>>,
@@ -42,6 +43,8 @@ pub(crate) struct DataGroup {
     pub(crate) serial_history: tokio::sync::Mutex<crate::serializable::History>,
     /// The row versions that recent commits have replaced, on the leader.
     pub(crate) successors: Successors,
+    /// The ids of running and recent transactions, on the leader.
+    pub(crate) transaction_ids: Mutex<TransactionIds>,
     last_commit: AtomicU64,
     /// Told whenever it has changed.
     pub(crate) applied: Notify,
@@ -87,6 +90,7 @@ impl DataGroup {
             temporary_bytes: AtomicUsize::new(0),
             serial_history: Default::default(),
             successors: Successors::default(),
+            transaction_ids: Mutex::default(),
             last_commit: AtomicU64::new(0),
             applied: Notify::new(),
             changes: Changes::default(),

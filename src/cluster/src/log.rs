@@ -82,7 +82,7 @@ impl ReplicatedLog {
         self.replica.proposer.oracle.next().ok_or_else(no_timestamp)
     }
 
-    async fn keep_bound_ahead(&self) -> Result<()> {
+    pub(crate) async fn keep_bound_ahead(&self) -> Result<()> {
         if self.replica.proposer.oracle.wanted_bound().is_none() {
             return Ok(());
         }

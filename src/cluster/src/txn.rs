@@ -10,6 +10,8 @@ mod edits;
 pub(crate) mod exclusions;
 mod expiry;
 mod fetch;
+pub(crate) mod handle;
+pub(crate) mod ids;
 mod import;
 mod insert;
 mod locking;
@@ -25,7 +27,6 @@ mod reader;
 pub(crate) mod references;
 pub(crate) mod refused_row;
 pub(crate) mod row_locks;
-pub(crate) mod sequence_locks;
 pub(crate) mod snapshots;
 pub(crate) mod temporary;
 mod validation;
@@ -222,7 +223,7 @@ impl Txn {
         let installs = group.installs();
         let lease = Arc::new(group.leases.take(|| group.last_commit()));
         let (memory, bookkeeping) = (cluster.memory().empty(), cluster.memory().empty());
-        let locks = TxnLocks::new(&cluster, database_id, &options);
+        let locks = TxnLocks::new(&cluster, &group, database_id, &options);
         Txn {
             cluster,
             group,
@@ -572,6 +573,7 @@ impl Drop for Txn {
         }
         // A cursor's plan may still refer to the locks.
         drop(self.locks.set.close());
+        drop(self.locks.id.lock().take());
     }
 }
 

@@ -48,7 +48,8 @@ impl Snapshot {
         bytes.split_first_chunk().and_then(read).ok_or_else(invalid)
     }
 
-    pub(crate) fn encode(self) -> Vec<u8> {
+    /// Writes the binary form.
+    pub fn encode(self) -> Vec<u8> {
         let count = (self.active.len() as u32).to_be_bytes();
         let ids = [self.xmin, self.xmax].into_iter().chain(self.active);
         count.into_iter().chain(ids.flat_map(i64::to_be_bytes)).collect()

@@ -58,20 +58,23 @@ impl FunctionContext {
     }
 
     fn lock_sequence(&self, sequence: TableId) -> Result<()> {
-        let locker = self.session.sequence_locker();
-        match locker.try_lock(sequence) {
+        let transaction = self.session.transaction();
+        match transaction.try_lock_sequence(sequence) {
             true => Ok(()),
-            false => wait_for(&Cancel::of(&self.session), locker.lock(sequence)),
+            false => wait_for(&Cancel::of(&self.session), transaction.lock_sequence(sequence)),
         }
     }
 
-    /// The next value, remembered for currval. Waits for the log when the cached range is used up.
-    pub fn next_value(&self, sequence: TableId) -> Result<i64> {
+    /// The next values, the last of which is remembered for currval. Waits for one log entry if the cached range has too few.
+    fn next_values(&self, sequence: TableId, count: usize) -> Result<Vec<i64>> {
         let database = self.session.database_id;
         self.lock_sequence(sequence)?;
-        let value = wait(self.cluster().sequences().next_value(self.session.owner(), database, sequence))?;
-        self.session.set_current_value(sequence, value);
-        Ok(value)
+        let values =
+            wait(self.cluster().sequences().next_values(self.session.owner(), database, sequence, count))?;
+        if let Some(last) = values.last() {
+            self.session.set_current_value(sequence, *last);
+        }
+        Ok(values)
     }
 }
 
@@ -142,11 +145,18 @@ pub(super) fn functions(context: &Arc<FunctionContext>) -> Vec<Function> {
         last_value(context.clone()),
         Function::new("nextval", Volatility::Volatile, SqlType::Int8, move |args| {
             let (access, wanted) = (next.access(), Privileges::USAGE | Privileges::UPDATE);
-            each(args, |name| {
+            let names = args.text(0)?;
+            let (names, mut values) = (Vec::from_iter(&names), Int64Builder::with_capacity(args.rows()));
+            for run in names.chunk_by(Option::eq) {
+                let Some(name) = run[0] else {
+                    values.append_nulls(run.len());
+                    continue;
+                };
                 let sequence = next.permitted(&access, name, wanted)?;
                 next.check_writable("nextval", &sequence)?;
-                next.next_value(sequence.id)
-            })
+                values.append_slice(&next.next_values(sequence.id, run.len())?);
+            }
+            Ok(Arc::new(values.finish()))
         }),
         Function::new("currval", Volatility::Volatile, SqlType::Int8, move |args| {
             let access = current.access();

@@ -164,13 +164,12 @@ pub(super) fn functions(context: &Arc<FunctionContext>) -> Vec<Function> {
     list
 }
 
-/// txid_current() and pg_current_xact_id(). The id is a timestamp of the cluster's oracle, so that ids are unique and rise across nodes and restarts.
+/// txid_current() and pg_current_xact_id().
 fn transaction_id(context: &Arc<FunctionContext>, name: &'static str) -> Function {
     let context = context.clone();
     Function::new(name, Volatility::Stable, SqlType::Int8, move |args| {
-        let id = context
-            .session
-            .transaction_id(|| Ok(wait(context.cluster().log().timestamp())?.0.cast_signed()))?;
+        let transaction = context.session.transaction();
+        let id = transaction.id_if_assigned().map_or_else(|| wait(transaction.id()), Ok)?;
         Ok(Arc::new(Int64Array::from(vec![id; args.rows()])))
     })
 }

@@ -96,14 +96,19 @@ impl Sequences {
         Restarted(held)
     }
 
-    /// The next value of a sequence: durable before it is given out, never given twice, not undone by ROLLBACK. `session` is that of
-    /// [`TxnOptions`](crate::TxnOptions).
-    pub async fn next_value(&self, session: u64, database: DatabaseId, sequence: TableId) -> Result<i64> {
+    #[cfg(test)]
+    pub(crate) async fn next_value(
+        &self,
+        session: u64,
+        database: DatabaseId,
+        sequence: TableId,
+    ) -> Result<i64> {
         let values = self.next_values(session, database, sequence, 1).await?;
         values.first().copied().ok_or_else(|| Error::internal("a sequence gave no value"))
     }
 
-    /// The next `count` values, for a bulk load: one log entry for all of them.
+    /// The next `count` values of a sequence, for at most one log entry. They are durable before they are given out, never given twice,
+    /// and not undone by ROLLBACK. `session` is that of [`TxnOptions`](crate::TxnOptions).
     pub async fn next_values(
         &self,
         session: u64,

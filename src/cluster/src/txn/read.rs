@@ -1,5 +1,6 @@
 //! What one statement sees.
 
+use super::ids::SnapshotMoment;
 use super::row_locks::{RowLocker, TxnLocks};
 use super::{RowRef, Txn};
 use crate::data::DataGroup;
@@ -222,6 +223,13 @@ impl ReadView {
     pub fn export(&self) -> ExportedSnapshot {
         let (catalog, term) = (self.0.source.first.clone(), self.0.source.term);
         ExportedSnapshot { lease: self.0.lease.clone(), clock_us: self.0.clock_us, term, catalog }
+    }
+
+    /// The moment of this snapshot.
+    pub fn moment(&self) -> SnapshotMoment {
+        let Inner { locks, source, isolation, .. } = &*self.0;
+        let lasts = *isolation != Isolation::ReadCommitted;
+        SnapshotMoment { locks: Arc::downgrade(locks), read_ts: self.read_ts(), term: source.term, lasts }
     }
 
     /// The read timestamp.

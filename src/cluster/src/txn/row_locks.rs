@@ -3,6 +3,7 @@
 //! A running plan locks rows through its [`ReadView`](crate::ReadView), while its statement or a function holds the transaction. The
 //! state that both need is therefore shared.
 
+use super::ids::{RunningId, RunningTransactions};
 use super::read::SnapshotSource;
 use super::{RowRef, TxnOptions, concurrent_update, outdated, read_only};
 use crate::Cluster;
@@ -60,7 +61,12 @@ impl std::error::Error for ShardReplaced {}
 pub(crate) struct TxnLocks {
     pub(super) set: LockSet,
     pub(super) cluster: Arc<Cluster>,
+    pub(super) group: Arc<DataGroup>,
     pub(super) database: DatabaseId,
+    /// The transaction's id, from the first time that it is asked for until the transaction ends.
+    pub(super) id: Mutex<Option<RunningId>>,
+    /// The transactions that a snapshot for the whole transaction sees as running, once they have been asked for.
+    pub(super) running: OnceLock<RunningTransactions>,
     is_read_only: bool,
     timeout: Mutex<Option<Duration>>,
     /// The term in which locks were taken. A commit in another one is refused.
@@ -73,13 +79,21 @@ pub(crate) struct TxnLocks {
 }
 
 impl TxnLocks {
-    pub(super) fn new(cluster: &Arc<Cluster>, database: DatabaseId, options: &TxnOptions) -> Arc<TxnLocks> {
+    pub(super) fn new(
+        cluster: &Arc<Cluster>,
+        group: &Arc<DataGroup>,
+        database: DatabaseId,
+        options: &TxnOptions,
+    ) -> Arc<TxnLocks> {
         let set = cluster.locks.new_set(options.session);
         set.count_in(cluster.memory().empty());
         Arc::new(TxnLocks {
             set,
             cluster: cluster.clone(),
+            group: group.clone(),
             database,
+            id: Mutex::default(),
+            running: OnceLock::new(),
             is_read_only: options.read_only,
             timeout: Mutex::new(options.lock_timeout),
             term: OnceLock::new(),

@@ -90,13 +90,11 @@ impl DefaultValues<'_> {
         match source {
             Source::Null => Ok(new_null_array(&ty.arrow_type(), rows)),
             Source::Sequence(sequence) => {
-                self.session.sequence_locker().lock(*sequence).await?;
-                let mut values = Vec::with_capacity(rows);
-                for _ in 0..rows {
-                    let (owner, database) = (self.session.owner(), self.session.database_id);
-                    let value = self.cluster.sequences().next_value(owner, database, *sequence).await?;
-                    self.session.set_current_value(*sequence, value);
-                    values.push(value);
+                self.session.transaction().lock_sequence(*sequence).await?;
+                let (owner, database) = (self.session.owner(), self.session.database_id);
+                let values = self.cluster.sequences().next_values(owner, database, *sequence, rows).await?;
+                if let Some(last) = values.last() {
+                    self.session.set_current_value(*sequence, *last);
                 }
                 let values: ArrayRef = Arc::new(Int64Array::from(values));
                 quiver_types::cast_array(

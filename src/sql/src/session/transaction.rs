@@ -164,7 +164,7 @@ impl Session {
         let options = TxnOptions { isolation, read_only, lock_timeout, session, reads };
         let txn = self.shared.cluster.begin(self.info.database_id, options);
         let txn = txn.with_undoable(self.info.mailbox.clone()).with_temporary_space(self.temporary.clone());
-        self.info.lock_sequences_in(&txn);
+        self.info.set_transaction(&txn);
         self.transaction = Transaction { txn: Some(Box::new(txn)), block, ..Transaction::default() };
         if self.quotas.limits_memory()
             && let Some(txn) = &mut self.transaction.txn

@@ -31,7 +31,7 @@ const RESOLVERS: &[Resolver] = &[
     super::current_time::function,
     text_search::function,
     super::bm25::function,
-    super::export_snapshot::function,
+    super::snapshots::function,
     super::extensions::function,
     super::trigram::function,
     super::citext::function,
