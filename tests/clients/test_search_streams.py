@@ -419,3 +419,26 @@ def test_an_array_of_numbers_is_searched_like_its_vector(db):
         for query in (f"{array}::vector", f"CAST({array} AS vector({DIM}))"):
             found = ids(db, f"SELECT id FROM chunks ORDER BY v <-> {query} LIMIT 5")
             assert found == ids(db, f"SELECT id FROM chunks ORDER BY {near(number)} LIMIT 5")
+
+
+@pytest.mark.parametrize(
+    "unseen",
+    ["NOT EXISTS (SELECT FROM docs WHERE docs.id = b.id)", "b.id NOT IN (SELECT id FROM docs WHERE id < 50)"],
+)
+def test_a_query_from_a_joined_row_uses_the_index_beside_other_joins(db, unseen):
+    search = f"SELECT b.id FROM chunks a, chunks b WHERE a.id = 7 AND {unseen} ORDER BY b.v <-> a.v LIMIT 5"
+    assert "index=near" in plan(db, search)
+    assert ids(db, search) == ids(db, f"SELECT id FROM chunks b WHERE {unseen} ORDER BY {near(7)} LIMIT 5")
+
+
+@pytest.mark.parametrize(
+    "search",
+    [
+        "WITH own AS MATERIALIZED (SELECT id, v FROM chunks) SELECT id FROM own ORDER BY {} LIMIT 20",
+        "SELECT id FROM chunks ORDER BY ({}) + 0 LIMIT 20",
+    ],
+)
+def test_the_idioms_for_an_exact_search_give_one(db, search):
+    for number in range(QUERIES):
+        exact = np.argsort(np.linalg.norm(VECTORS - VECTORS[number], axis=1))[:20]
+        assert ids(db, search.format(near(number))) == exact.tolist()

@@ -2,6 +2,7 @@
 
 mod calls;
 mod cursors;
+mod known_results;
 mod variables;
 
 pub use calls::{

@@ -7,6 +7,7 @@ mod large_in;
 
 use crate::correlated::applied;
 use crate::expressions::subqueries::has_subquery;
+use crate::optimizer::shared_parts::with_shared_parts;
 use crate::plan_nodes::{is_lock_rows, locks_rows};
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::error::Result;
@@ -65,11 +66,16 @@ pub(crate) fn optimize(state: &SessionState, plan: &LogicalPlan) -> Result<Logic
     Ok(plan)
 }
 
+/// Optimises a query that runs for each outer row.
+pub(crate) fn optimized_for_rows(state: &SessionState, query: &LogicalPlan) -> Result<LogicalPlan> {
+    with_shared_parts(optimized(state, query)?)
+}
+
 /// Optimises a query, and those that run for its rows.
 pub(crate) fn optimized(state: &SessionState, plan: &LogicalPlan) -> Result<LogicalPlan> {
     let changed = optimize(state, plan)?.transform_up_with_subqueries(|node| match applied(&node) {
         Some(apply) => {
-            let node = Arc::new(apply.optimized(|inner| optimized(state, inner))?);
+            let node = Arc::new(apply.optimized(|inner| optimized_for_rows(state, inner))?);
             Ok(Transformed::yes(LogicalPlan::Extension(Extension { node })))
         }
         None => Ok(Transformed::no(node)),

@@ -109,6 +109,7 @@ impl Node {
             | "CollectionScanExec"
             | "FusionCandidatesExec"
             | "RankFusionExec"
+            | "SortedRoundsExec"
             | "TopKRoundsExec"
             | "SystemScanExec"
             | "VectorTopKExec"

@@ -100,6 +100,15 @@ impl Properties {
         function.name().starts_with("user_function ")
     }
 
+    /// The alias of such a call if its function is STABLE or IMMUTABLE.
+    pub const DECLARED_STABLE: &str = "stable user_function";
+
+    /// Whether a call of a user-defined function gives the same result throughout a statement. The plan still treats it as volatile, to
+    /// keep it out of storage's threads.
+    pub fn is_declared_stable(function: &ScalarUDF) -> bool {
+        function.aliases().iter().any(|alias| alias == Self::DECLARED_STABLE)
+    }
+
     /// Whether a call may be made again if its result was discarded, because it has certainly changed nothing.
     pub fn is_repeatable(function: &ScalarUDF) -> bool {
         function.signature().volatility != Volatility::Volatile
@@ -216,12 +225,13 @@ impl Properties {
                 Properties { effect: Effect::Changes, waits: true, ..ON_LEADER }
             }
             "nextval" | "pg_notify" | "pg_advisory_unlock" | "pg_advisory_unlock_all" | "pg_advisory_unlock_shared" | "pg_try_advisory_lock"
-            | "pg_try_advisory_lock_shared" | "pg_try_advisory_xact_lock" | "pg_try_advisory_xact_lock_shared" | "setval" => {
+            | "pg_try_advisory_lock_shared" | "pg_try_advisory_xact_lock" | "pg_try_advisory_xact_lock_shared" | "setval"
+            | "pg_cancel_backend" | "pg_reload_conf" | "pg_terminate_backend" => {
                 Properties { effect: Effect::Changes, ..ON_LEADER }
             }
             "currval" | "lastval" => Properties { effect: Effect::Observes, ..ON_LEADER },
-            "pg_blocking_pids" | "pg_cancel_backend" | "pg_notification_queue_usage" | "pg_reload_conf" | "pg_sequence_last_value"
-            | "pg_isolation_test_session_is_blocked" | "pg_export_snapshot" | "pg_terminate_backend" => ON_LEADER,
+            "pg_blocking_pids" | "pg_notification_queue_usage" | "pg_sequence_last_value"
+            | "pg_isolation_test_session_is_blocked" | "pg_export_snapshot" | "pg_current_snapshot" | "txid_current_snapshot" => ON_LEADER,
 
             _ => DEFAULT,
         }

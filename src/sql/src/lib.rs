@@ -20,6 +20,7 @@ mod plan_cache;
 mod privileges;
 mod publisher;
 mod quotas;
+mod routine_words;
 mod routines;
 mod server;
 mod session;

@@ -34,7 +34,7 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use quiver_analyzer::context::{CallKind, CallSite, Callee, Calls, Interpreter, StatementContext};
 use quiver_base::{Error, Reservation, Result, SqlState};
-use quiver_catalog::{Definitions, Privileges, Routine, Securable};
+use quiver_catalog::{Database, Definitions, Privileges, Routine, Securable};
 use quiver_parser::plpgsql::{self, Program};
 use quiver_pg_catalog::built_in_routines;
 use quiver_settings::NestedSettings;
@@ -114,6 +114,10 @@ impl Interpreter for Instances {
             }
             results
         })
+    }
+
+    fn is_repeatable(&self, database: &Database, routine: &Routine) -> bool {
+        crate::routine_words::is_repeatable(database, routine)
     }
 
     fn validate<'a>(

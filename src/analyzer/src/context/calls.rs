@@ -5,6 +5,7 @@
 
 use super::StatementContext;
 use super::cursors::Cursors;
+use super::known_results::KnownResults;
 use super::variables::ScannedTable;
 use crate::constraints::PendingChecks;
 use arrow::array::ArrayRef;
@@ -15,7 +16,7 @@ use quiver_base::{
     Error, InterruptFlag, MemoryBudget, RecordType, Result, SqlState, SqlType, check_interrupts,
     interruptible,
 };
-use quiver_catalog::{Language, Routine};
+use quiver_catalog::{Database, Language, Routine};
 use quiver_cluster::{Cluster, Txn};
 use quiver_exec::{Engine, off_the_runtime};
 use quiver_settings::Settings;
@@ -33,6 +34,9 @@ const CANCEL_CHECK: Duration = Duration::from_millis(10);
 /// The most calls from expressions that run at once on a node. Each may block a thread, and the runtime must have that many to spare:
 /// without a free thread, it could not even deliver the cancel that ends a call.
 pub const BLOCKING_CALLS_MAX: usize = 8_192;
+
+/// A statement remembers the results of its functions only after so many calls, because most make just a few.
+const CALLS_BEFORE_REMEMBERING: usize = 8;
 
 const INVALID_TRANSACTION_TERMINATION: SqlState = SqlState::of_code("2D000").expect("a valid code");
 
@@ -103,6 +107,9 @@ pub trait Interpreter: Send + Sync {
         args: &'a [ArrayRef],
         rows: usize,
     ) -> BoxFuture<'a, Result<ArrayRef>>;
+
+    /// Whether a function that is not volatile keeps that promise, and sends no messages, so that one call can stand for many.
+    fn is_repeatable(&self, database: &Database, routine: &Routine) -> bool;
 
     /// Checks the body of a new routine without running it.
     fn validate<'a>(
@@ -279,6 +286,16 @@ pub struct Host {
     notices: Vec<Notice>,
     calls: Calls,
     runtime: Handle,
+    known: KnownCalls,
+}
+
+/// The calls of functions that are not volatile, since the last thing that may have changed their results.
+#[derive(Default)]
+struct KnownCalls {
+    count: usize,
+    settings_version: u64,
+    /// The results of each function, unless they are not worth remembering.
+    functions: Vec<(Arc<Callee>, Option<KnownResults>)>,
 }
 
 impl CallSite {
@@ -299,8 +316,11 @@ impl CallSite {
                 )));
             };
             match callee.routine.is_volatile() {
-                true => host.call(callee, args, rows),
-                false => host.call_as_of_start(callee, args, rows),
+                true => {
+                    host.known = KnownCalls::default();
+                    host.call(callee, args, rows)
+                }
+                false => host.call_unless_known(callee, args, rows),
             }
         })
     }
@@ -362,6 +382,35 @@ impl Host {
         interruptible(Some(cancel), || runtime.block_on(watched))
     }
 
+    /// Calls a function that is not volatile for the arguments whose results are not known yet.
+    fn call_unless_known(
+        &mut self,
+        callee: &Arc<Callee>,
+        args: &[ArrayRef],
+        rows: usize,
+    ) -> Result<ArrayRef> {
+        let settings_version = self.settings.version();
+        if self.known.settings_version != settings_version {
+            self.known = KnownCalls { settings_version, ..KnownCalls::default() };
+        }
+        self.known.count += rows;
+        if callee.kind != CallKind::Value || self.known.count <= CALLS_BEFORE_REMEMBERING {
+            return self.call_as_of_start(callee, args, rows);
+        }
+        let functions = &mut self.known.functions;
+        let at = functions.iter().position(|(known, _)| Arc::ptr_eq(known, callee)).unwrap_or_else(|| {
+            let is_repeatable = self.calls.interpreter.is_repeatable(&self.txn.database(), &callee.routine);
+            functions.push((callee.clone(), is_repeatable.then(KnownResults::default)));
+            functions.len() - 1
+        });
+        let Some(mut known) = functions[at].1.take() else {
+            return self.call_as_of_start(callee, args, rows);
+        };
+        let results = known.get(args, rows, |args, rows| self.call_as_of_start(callee, args, rows));
+        self.known.functions[at].1 = Some(known).filter(|known| !known.is_futile());
+        results
+    }
+
     /// Calls a function that is not volatile, and so must not see what its statement has written.
     fn call_as_of_start(&mut self, callee: &Arc<Callee>, args: &[ArrayRef], rows: usize) -> Result<ArrayRef> {
         let hides = self.start.as_ref().is_some_and(|start| self.txn.hide_writes_since(start));
@@ -387,6 +436,7 @@ impl Host {
             notices: Vec::new(),
             calls: Calls { control: None, ..ctx.calls.clone() },
             runtime: Handle::current(),
+            known: KnownCalls::default(),
         })
     }
 
@@ -424,6 +474,7 @@ impl Host {
 
     /// Swaps transactions with a context, and gives it the notices.
     pub fn exchange(&mut self, ctx: &mut StatementContext<'_>) {
+        self.known = KnownCalls::default();
         swap(&mut self.txn, ctx.txn);
         swap(&mut self.pending, ctx.pending);
         ctx.notices.append(&mut self.notices);

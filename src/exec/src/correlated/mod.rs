@@ -35,9 +35,10 @@ pub fn is_correlated(subquery: &LogicalPlan) -> bool {
     !scope::free(subquery).is_empty()
 }
 
+use crate::expressions::params::Param;
 use crate::plan_nodes::{LOCK_ROWS, SHARED_QUERY};
 use arrow::datatypes::{DataType, Field};
-use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema, DFSchemaRef};
 use datafusion::error::{DataFusionError, Result};
 use datafusion::logical_expr::expr::Placeholder;
@@ -187,6 +188,21 @@ pub(crate) fn has_effects(plan: &LogicalPlan) -> bool {
     has_call(plan, true, crate::expressions::effects::may_change)
 }
 
+/// Whether a query with slots reads one of these parameters, be it in a subquery of its own.
+pub(crate) fn reads_parameters(plan: &LogicalPlan, names: &[String]) -> bool {
+    let is_named =
+        |part: &Expr| Ok(Param::of_call(part).is_some_and(|it| names.iter().any(|name| name == it.id())));
+    let visited = plan.apply_with_subqueries(|node| {
+        let mut found = applied(node).is_some_and(|apply| reads_parameters(&apply.inner, names));
+        node.apply_expressions(|expr| {
+            found |= expr.exists(is_named)?;
+            Ok(TreeNodeRecursion::Continue)
+        })?;
+        Ok(if found { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
+    });
+    !matches!(visited, Ok(TreeNodeRecursion::Continue))
+}
+
 fn has_call(plan: &LogicalPlan, counts_locks: bool, test: fn(&Expr) -> bool) -> bool {
     let visited = plan.apply_with_subqueries(|node| {
         let mut found = applied(node).is_some_and(|apply| has_call(&apply.inner, counts_locks, test));
@@ -299,7 +315,18 @@ fn bind(bindings: &mut Vec<Expr>, column: &Column) -> usize {
 
 /// The placeholder that stands for a binding. Not a number, so that it is none of the statement's parameters.
 fn placeholder(template: u64, index: usize) -> String {
-    format!("$outer_{template}_{index}")
+    format!("{OUTER_PREFIX}{template}_{index}")
+}
+
+const OUTER_PREFIX: &str = "$outer_";
+
+/// Whether an expression stands for a value of an outer row, of whichever subquery.
+pub(crate) fn is_outer_value(expr: &Expr) -> bool {
+    match expr {
+        Expr::OuterReferenceColumn(..) => true,
+        Expr::Placeholder(placeholder) => placeholder.id.starts_with(OUTER_PREFIX),
+        _ => Param::of_call(expr).is_some_and(|param| param.id().starts_with(OUTER_PREFIX)),
+    }
 }
 
 /// The columns of one plan out of those of a wider one.

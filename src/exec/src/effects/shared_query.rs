@@ -1,5 +1,5 @@
-//! A query that runs at most once in a statement, however often it is read: a volatile WITH query, or a subquery that locks rows. Its
-//! readers share the rows, and it runs only as far as one of them reads.
+//! A query that runs at most once in a statement, however often it is read: a volatile or materialized WITH query, a subquery that locks
+//! rows, or a constant part of a correlated subquery. Its readers share the rows, and it runs only as far as one of them reads.
 
 use super::keeping_order;
 use crate::QueryContext;
@@ -28,6 +28,7 @@ use quiver_base::{MemoryBudget, RowStore};
 use quiver_types::to_datafusion;
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The logical node. No rule moves anything into it, so that all nodes with one id have the same rows.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd)]
@@ -41,6 +42,12 @@ pub(crate) struct SharedQuery {
 /// whether parts of the statement that have plans of their own may read it too.
 pub fn shared_query(id: u64, spans_plans: bool, input: LogicalPlan) -> LogicalPlan {
     LogicalPlan::Extension(Extension { node: Arc::new(SharedQuery { id, spans_plans, input }) })
+}
+
+/// A query that reads no outer row, as one whose rows are shared by the copies of the returned plan.
+pub fn shared_in_one_plan(input: LogicalPlan) -> LogicalPlan {
+    static IDS: AtomicU64 = AtomicU64::new(0);
+    shared_query(IDS.fetch_add(1, Ordering::Relaxed), false, input)
 }
 
 /// Whether a node is a shared query that another plan of the statement may continue after this one has ended.

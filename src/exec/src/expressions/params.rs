@@ -15,12 +15,16 @@ use quiver_base::{Error, SqlState};
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-/// The values of one run.
+/// The values of one run. Reading a parameter that has none is an error.
 #[derive(Debug, Default)]
-pub(crate) struct Slots(RwLock<Vec<ScalarValue>>);
+pub(crate) struct Slots(RwLock<Vec<Option<ScalarValue>>>);
 
 impl Slots {
     pub(crate) fn fill(&self, values: Vec<ScalarValue>) {
+        self.fill_partly(values.into_iter().map(Some).collect());
+    }
+
+    pub(crate) fn fill_partly(&self, values: Vec<Option<ScalarValue>>) {
         *self.0.write() = values;
     }
 }
@@ -69,7 +73,7 @@ impl Param {
 
     /// The parameter's value in this run.
     pub(crate) fn value(&self) -> DfResult<ScalarValue> {
-        let value = self.slots.0.read().get(self.place).cloned();
+        let value = self.slots.0.read().get(self.place).cloned().flatten();
         value.ok_or_else(|| {
             let message = format!("there is no parameter {}", self.id);
             quiver_types::to_datafusion(Error::new(SqlState::UNDEFINED_PARAMETER, message))
@@ -124,7 +128,7 @@ pub(crate) struct ParamReader {
 impl ParamReader {
     /// NULL if no run is on.
     pub(crate) fn value(&self) -> ScalarValue {
-        self.slots.0.read().get(self.place).cloned().unwrap_or(ScalarValue::Null)
+        self.slots.0.read().get(self.place).cloned().flatten().unwrap_or(ScalarValue::Null)
     }
 }
 

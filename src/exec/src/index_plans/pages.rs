@@ -9,11 +9,17 @@
 //!                                         Sort: events.at fetch=20
 //!                                           Join: events, accounts
 //! ```
+//!
+//! A filter that calls a user-defined function is as costly as a join. Over a single table it pulls sorted rows until the page is full,
+//! so that it sees each row once, as it does above an index scan in PostgreSQL.
 
 use super::first_rows::{Needed, with_first_rows};
 use crate::expressions::columns::shifted;
+use crate::expressions::effects::calls;
 use crate::joins::is_cheap_for_few_rows;
-use crate::operators::rounds::{Round, Step, TopKRoundsExec, candidates_for, has_volatile};
+use crate::operators::rounds::{
+    Round, Rounds, SortedRoundsExec, Step, TopKRoundsExec, candidates_for, has_volatile, is_repeatable,
+};
 use crate::plan_nodes::{Expression, Plan, Role, role};
 use crate::scan::CollectionScanExec;
 use crate::scan::parameterized::uncast;
@@ -24,12 +30,15 @@ use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, Tr
 use datafusion::error::Result;
 use datafusion::physical_expr::expressions::Column;
 use datafusion::physical_expr::{LexOrdering, PhysicalSortExpr};
+use datafusion::physical_expr_common::physical_expr::is_volatile;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::execution_plan::reset_plan_states;
+use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::joins::HashJoinExec;
 use datafusion::physical_plan::limit::{GlobalLimitExec, LocalLimitExec};
 use datafusion::physical_plan::replace_children_if_necessary;
 use datafusion::physical_plan::sorts::sort::SortExec;
+use quiver_functions::Effect;
 use std::cell::Cell;
 use std::sync::Arc;
 
@@ -85,8 +94,12 @@ fn in_rounds(page: &Plan) -> Result<Option<Plan>> {
     let input = input.downcast_ref::<LocalLimitExec>().map_or(input, LocalLimitExec::input);
     let (keys, options): (Vec<Expression>, Vec<_>) =
         order.iter().map(|key| (key.expr.clone(), key.options)).unzip();
-    if table_of(input, &keys)?.is_some() || k > u32::MAX as usize {
+    if k > u32::MAX as usize {
         return Ok(None);
+    } else if table_of(input, &keys)?.is_some() {
+        let Some(rows) = on_demand(input, order, k)? else { return Ok(None) };
+        let first = Arc::new(GlobalLimitExec::new(rows, 0, Some(k)));
+        return replace_children_if_necessary(page.clone(), vec![first]).map(Some);
     }
     let first = |rows: Plan| match order {
         [] => Ok(Arc::new(GlobalLimitExec::new(rows, 0, Some(k))) as Plan),
@@ -98,7 +111,7 @@ fn in_rounds(page: &Plan) -> Result<Option<Plan>> {
         let is_costly = &Cell::new(false);
         let wanted =
             Candidates { is_costly, rows: candidates_for(k, 1, 1), options: options.clone(), by_partner };
-        if let Some(candidates) = over_first(input, &keys, &wanted)?.filter(|_| !has_volatile(page)) {
+        if let Some(candidates) = over_first(input, &keys, &wanted)?.filter(|_| is_repeatable(page)) {
             let limit = if is_costly.get() { 0 } else { CANDIDATES_MAX.max(k * CANDIDATES_PER_ROW) };
             let complete = rounds.map_or_else(|| first(input.clone()), Ok)?;
             // The copies of an operator must not share its state.
@@ -114,9 +127,44 @@ fn in_rounds(page: &Plan) -> Result<Option<Plan>> {
     rounds.map(|rounds| replace_children_if_necessary(page.clone().reset_state()?, vec![rounds])).transpose()
 }
 
+/// Whether a filter of a plan calls a user-defined function, or another one with effects.
+fn has_costly_filter(plan: &Plan) -> Result<bool> {
+    let is_costly = |filter: &FilterExec| calls(filter.predicate(), Effect::Changes);
+    plan.exists(|node| Ok(node.downcast_ref().is_some_and(is_costly)))
+}
+
+/// A plan over one table whose costly filters receive the rows in an order, as they ask for them. Returns `None` if it has no such
+/// filter, or if no index has the order.
+fn on_demand(plan: &Plan, order: &[PhysicalSortExpr], k: usize) -> Result<Option<Plan>> {
+    let keys: Vec<Expression> = order.iter().map(|key| key.expr.clone()).collect();
+    if keys.is_empty() || keys.iter().any(is_volatile) || !has_costly_filter(plan)? {
+        return Ok(None);
+    }
+    let Some(step) = Step::of(plan, &keys)? else { return Ok(None) };
+    let sorted = |keys: Vec<Expression>| -> Vec<_> {
+        keys.into_iter().zip(order).map(|(key, own)| PhysicalSortExpr::new(key, own.options)).collect()
+    };
+    let (input, order) = (step.input(), sorted(step.keys.clone()));
+    if has_costly_filter(input)? {
+        return on_demand(input, &order, k)?.map(|input| step.over(input)).transpose();
+    }
+    let first = candidates_for(k, 1, 1);
+    let in_order = table_of(input, &step.keys)?
+        .and_then(|(scan, keys)| scan.with_first_rows(Needed::of_sort(sorted(keys), first)));
+    let is_indexed = in_order.is_some_and(|scan| scan.order_index().is_some()) && !has_volatile(input);
+    let Some(order) = LexOrdering::new(order).filter(|_| is_indexed) else { return Ok(None) };
+    let sort =
+        |fetch| reset_plan_states(Arc::new(SortExec::new(order.clone(), input.clone()).with_fetch(fetch)));
+    let limit = CANDIDATES_MAX.max(k) * CANDIDATES_PER_ROW;
+    let rounds = Rounds { first, limit, search: None, widen: widened, execute: crate::spill::execute };
+    step.over(Arc::new(SortedRoundsExec::new([sort(Some(first))?, sort(None)?], order, rounds))).map(Some)
+}
+
 /// The plan over the first rows of the table that the keys read; `None` unless an index has these rows in order.
 fn over_first(plan: &Plan, keys: &[Expression], wanted: &Candidates<'_>) -> Result<Option<Plan>> {
-    if let Some((scan, stored)) = table_of(plan, keys)? {
+    if let Some((scan, stored)) = table_of(plan, keys)?
+        && (keys.is_empty() || !has_costly_filter(plan)?)
+    {
         let sorted = |keys: &[Expression]| -> Vec<_> {
             keys.iter()
                 .zip(&wanted.options)

@@ -205,9 +205,6 @@ fn over(
 }
 
 fn filtered(filter: &FilterExec, run: &Run<'_>) -> Result<Option<Vec<RecordBatch>>> {
-    if filter.fetch().is_some() {
-        return Ok(None);
-    }
     let Some(found) = rows(filter.input(), run)? else { return Ok(None) };
     let passing = found.into_iter().map(|mut batch| {
         let passes = passes(filter.predicate(), &batch)?;
@@ -219,7 +216,11 @@ fn filtered(filter: &FilterExec, run: &Run<'_>) -> Result<Option<Vec<RecordBatch
             None => Ok(batch),
         }
     });
-    passing.collect::<Result<_>>().map(Some)
+    match (passing.collect::<Result<_>>(), filter.fetch()) {
+        // The stream may end before the row that fails.
+        (Err(_), Some(_)) => Ok(None),
+        (passing, fetch) => Ok(Some(limited(passing?, 0, fetch))),
+    }
 }
 
 /// A sort of few rows: those that a look-up finds, or that an index has in the order.

@@ -25,7 +25,7 @@ use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
 use datafusion::common::{JoinType, NullEquality};
 use datafusion::error::Result;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
-use datafusion::physical_plan::joins::utils::JoinFilter;
+use datafusion::physical_plan::joins::utils::{ColumnIndex, JoinFilter, build_join_schema};
 use datafusion::physical_plan::joins::{
     CrossJoinExec, HashJoinExec, JoinOn, NestedLoopJoinExec, PartitionMode,
 };
@@ -116,21 +116,21 @@ pub(crate) fn expected_rows(plan: &Plan) -> Result<usize> {
 
 /// The parts of one of DataFusion's hash, nested-loop and cross joins.
 #[derive(Clone, Debug)]
-struct Join {
-    left: Plan,
-    right: Plan,
-    kind: JoinType,
-    on: JoinOn,
-    filter: Option<JoinFilter>,
-    projection: Option<Arc<[usize]>>,
+pub(crate) struct Join {
+    pub(crate) left: Plan,
+    pub(crate) right: Plan,
+    pub(crate) kind: JoinType,
+    pub(crate) on: JoinOn,
+    pub(crate) filter: Option<JoinFilter>,
+    pub(crate) projection: Option<Arc<[usize]>>,
     /// Whether keys are compared as by IS NOT DISTINCT FROM.
-    matches_nulls: bool,
+    pub(crate) matches_nulls: bool,
     /// Whether it implements NOT IN, which has to know of any NULL on its right side.
-    is_null_aware: bool,
+    pub(crate) is_null_aware: bool,
 }
 
 impl Join {
-    fn of(plan: &Plan) -> Option<Join> {
+    pub(crate) fn of(plan: &Plan) -> Option<Join> {
         if let Some(hash) = plan.downcast_ref::<HashJoinExec>() {
             return Some(Join {
                 projection: hash.projection.clone(),
@@ -164,8 +164,15 @@ impl Join {
         Join { left, right, kind, on, filter, projection: None, matches_nulls: false, is_null_aware: false }
     }
 
+    /// The source of each output column.
+    pub(crate) fn columns(&self) -> Vec<ColumnIndex> {
+        let (_, all) = build_join_schema(&self.left.schema(), &self.right.schema(), &self.kind);
+        let kept = self.projection.as_ref().map(|kept| kept.iter().map(|at| all[*at].clone()).collect());
+        kept.unwrap_or(all)
+    }
+
     /// The same pairs with the sides exchanged, without the projection.
-    fn swapped(&self) -> Join {
+    pub(crate) fn swapped(&self) -> Join {
         let on = self.on.iter().map(|(left, right)| (right.clone(), left.clone())).collect();
         let filter = self.filter.as_ref().map(JoinFilter::swap);
         Join {

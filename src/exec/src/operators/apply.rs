@@ -7,7 +7,7 @@ use crate::expressions::distances::is_distance;
 use crate::scan::filter::passes;
 use crate::simplify::has_count;
 use arrow::array::{Array, ArrayRef, BooleanArray, UInt32Array, new_empty_array, new_null_array};
-use arrow::compute::{concat_batches, take};
+use arrow::compute::{concat, concat_batches, take};
 use arrow::datatypes::SchemaRef;
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use datafusion::common::internal_err;
@@ -33,7 +33,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 /// Outer rows whose inner ones are put together in one batch.
-const ROWS_AT_ONCE: usize = 512;
+pub(crate) const ROWS_AT_ONCE: usize = 512;
 
 /// The query that runs for each outer row. Its plans may hold this operator in turn.
 pub(crate) trait InnerQuery: fmt::Debug + Send + Sync {
@@ -69,6 +69,21 @@ pub(crate) struct InnerRows {
 }
 
 impl InnerRows {
+    /// Numbers the outer rows of a slice that follows so many others.
+    pub(crate) fn after(mut self, rows: u32) -> InnerRows {
+        self.of.iter_mut().for_each(|row| *row += rows);
+        self
+    }
+
+    /// Puts the rows of consecutive slices together.
+    pub(crate) fn concatenated(slices: Vec<InnerRows>) -> Result<InnerRows> {
+        let column =
+            |at: usize| Ok(concat(&slices.iter().map(|it| it.columns[at].as_ref()).collect::<Vec<_>>())?);
+        let columns =
+            (0..slices.first().map_or(0, |first| first.columns.len())).map(column).collect::<Result<_>>()?;
+        Ok(InnerRows { of: slices.into_iter().flat_map(|slice| slice.of).collect(), columns })
+    }
+
     /// Numbers the outer rows by their places in a batch, of which the query has run for the `chosen` rows.
     fn among(mut self, chosen: &[u32]) -> InnerRows {
         self.of.iter_mut().for_each(|row| *row = chosen[*row as usize]);
@@ -102,6 +117,16 @@ impl LateralApplyExec {
         let properties = properties(&outer, &schema);
         let metrics = ExecutionPlanMetricsSet::new();
         LateralApplyExec { outer, inner, bindings, gives, when, schema, properties, metrics }
+    }
+
+    /// The query that runs for each outer row.
+    pub(crate) fn inner(&self) -> &LogicalPlan {
+        self.inner.for_one()
+    }
+
+    /// Begins the runs of the inner query for one execution.
+    pub(crate) fn runs(&self, task: Arc<TaskContext>) -> Arc<dyn InnerRuns> {
+        self.inner.clone().runs(task)
     }
 
     /// Whether the inner query may give other rows, or have effects, when it runs again.
@@ -138,16 +163,21 @@ impl LateralApplyExec {
         if outer.num_rows() > ROWS_AT_ONCE {
             return Ok(None);
         }
-        let runs = self.inner.clone().runs(task);
-        let bindings = self.bindings(&outer)?;
-        let Some(inner) = runs.without_tasks(&bindings.values, bindings.rows.len())? else { return Ok(None) };
+        let Some(pairs) = self.pairs_inline(outer, self.runs(task).as_ref())? else { return Ok(None) };
         let fits = |batch: Result<RecordBatch>| {
             let batch = batch?;
             let left = room.checked_sub(batch_bytes(&batch));
             room = left.unwrap_or(0);
             Ok(left.map(|_| batch))
         };
-        self.beside(outer, inner.among(&bindings.rows))?.batches(self.schema.clone()).map(fits).collect()
+        pairs.batches(self.schema.clone()).map(fits).collect()
+    }
+
+    /// The pairs of up to [`ROWS_AT_ONCE`] outer rows, if the inner query finds them quickly on this thread.
+    pub(crate) fn pairs_inline(&self, outer: RecordBatch, runs: &dyn InnerRuns) -> Result<Option<Pairs>> {
+        let bindings = self.bindings(&outer)?;
+        let inner = runs.without_tasks(&bindings.values, bindings.rows.len())?;
+        inner.map(|inner| self.beside(outer, inner.among(&bindings.rows))).transpose()
     }
 
     /// The pairs for every row of a batch, in order.
@@ -283,10 +313,10 @@ struct Bindings {
 }
 
 /// Outer rows with what belongs beside them.
-struct Pairs {
+pub(crate) struct Pairs {
     outer: RecordBatch,
     /// The outer row of each pair; `None`: each has one.
-    outer_rows: Option<UInt32Array>,
+    pub(crate) outer_rows: Option<UInt32Array>,
     columns: Vec<ArrayRef>,
 }
 
@@ -295,7 +325,7 @@ const PAIRED_BYTES: usize = 4 << 20;
 
 impl Pairs {
     /// In batches, each made when it is asked for.
-    fn batches(self, schema: SchemaRef) -> impl Iterator<Item = Result<RecordBatch>> {
+    pub(crate) fn batches(self, schema: SchemaRef) -> impl Iterator<Item = Result<RecordBatch>> {
         let rows = self.outer_rows.as_ref().map_or(self.outer.num_rows(), |rows| rows.len());
         let row_bytes = batch_bytes(&self.outer) / self.outer.num_rows().max(1) + 1;
         let batch_rows = match self.outer_rows {
@@ -404,7 +434,7 @@ impl ExecutionPlan for LateralApplyExec {
         let outer = self.outer.execute(partition, task.clone())?;
         let metrics = BaselineMetrics::new(&self.metrics, partition);
         let apply = Arc::new(self.clone());
-        let runs = self.inner.clone().runs(task);
+        let runs = self.runs(task);
         let parts = outer.map_ok(|batch| {
             let starts = (0..batch.num_rows()).step_by(ROWS_AT_ONCE);
             let part = move |start| batch.slice(start, ROWS_AT_ONCE.min(batch.num_rows() - start));

@@ -102,7 +102,7 @@ impl ExtensionPlanner for OwnNodes {
         };
         let bindings = apply.bindings.iter().map(over_outer).collect::<Result<_>>()?;
         let when = apply.when.as_ref().map(over_outer).transpose()?;
-        let optimized = apply.optimized(|inner| crate::logical_passes::optimized(state, inner))?;
+        let optimized = apply.optimized(|inner| crate::logical_passes::optimized_for_rows(state, inner))?;
         let exec = LateralApplyExec::new(
             physical_inputs[0].clone(),
             Arc::new(Template::new(&optimized, without_context(state))),

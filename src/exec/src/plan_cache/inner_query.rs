@@ -6,16 +6,15 @@ use super::slots::with_values;
 use super::{ReusablePlan, can_run_again};
 use crate::context::{row_store, running_statement};
 use crate::correlated::{BatchedQuery, LateralApply, OuterRows, is_volatile};
+use crate::index_loop::{IndexLoop, SLICE_ROWS, Slices};
 use crate::memory::budget_of;
 use crate::operators::apply::{InnerQuery, InnerRows, InnerRuns, Pieces};
 use crate::operators::rounds::has_effects;
 use crate::recursion::rows_in_task;
-use crate::scan::parameterized::IndexLoop;
 use crate::search::SearchExec;
 use crate::simplify::{has_count, with_first_row_only};
 use crate::spill;
 use arrow::array::ArrayRef;
-use arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
 use datafusion::common::tree_node::TreeNode;
 use datafusion::error::Result;
@@ -25,7 +24,7 @@ use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::physical_plan::ExecutionPlan;
 use futures::future::BoxFuture;
 use futures::future::try_join_all;
-use futures::{FutureExt, StreamExt, TryStreamExt, stream};
+use futures::{FutureExt, StreamExt, TryFutureExt, TryStreamExt, stream};
 use parking_lot::Mutex;
 use quiver_base::{RowStore, SqlState, batch_bytes};
 use quiver_types::{from_datafusion, only_value, to_datafusion};
@@ -88,7 +87,8 @@ impl Template {
         }
         let planned = ReusablePlan::of(state, self.inner.as_ref().clone(), &|_| None).await;
         Ok(planned.ok().filter(|it| can_run_again(&it.plan, &mut Vec::new())).map(|reusable| {
-            let index_loop = IndexLoop::of(&reusable.plan, &self.names);
+            let index_loop =
+                (!self.is_volatile).then(|| IndexLoop::of(&reusable.plan, &self.names)).flatten();
             (reusable, index_loop)
         }))
     }
@@ -127,6 +127,7 @@ impl InnerQuery for Template {
             piece_bytes: budget_of(task.memory_pool()).spill_limit_bytes() / PIECE_SHARE,
             task,
             known: Mutex::default(),
+            slices: Mutex::default(),
             is_too_much_at_once: AtomicBool::new(false),
         })
     }
@@ -137,6 +138,13 @@ type Values = Vec<ScalarValue>;
 
 fn values_of(bindings: &[ArrayRef], row: usize) -> Result<Values> {
     bindings.iter().map(|values| only_value(&values.slice(row, 1))).collect()
+}
+
+/// The values of the placeholders for each slice of so many outer rows, with the number of its first row.
+fn slices_of(bindings: &[ArrayRef], rows: usize) -> impl Iterator<Item = (u32, Vec<ArrayRef>)> {
+    let slice =
+        move |start| bindings.iter().map(|it| it.slice(start, SLICE_ROWS.min(rows - start))).collect();
+    (0..rows).step_by(SLICE_ROWS).map(move |start| (start as u32, slice(start)))
 }
 
 /// The plan for one outer row, and its form that handles many in one run, if it has one.
@@ -150,6 +158,7 @@ struct Runs {
     /// The size up to which inner rows are returned together.
     piece_bytes: usize,
     known: Mutex<Known>,
+    slices: Mutex<Slices>,
     /// Many outer rows have made more inner ones than there is room for.
     is_too_much_at_once: AtomicBool,
 }
@@ -169,8 +178,10 @@ impl InnerRuns for Runs {
             let mut next = || pieces.as_mut()?.next().now_or_never()?;
             return next().filter(|_| next().is_none()).transpose();
         }
-        let Some(plan) = self.template.plans.lock().as_mut().and_then(Vec::pop) else { return Ok(None) };
-        let inner = self.by_index(&plan, bindings).transpose();
+        let Some(plan) = self.plan().now_or_never().transpose()?.flatten() else { return Ok(None) };
+        let slices = slices_of(bindings, rows)
+            .map(|(start, values)| Some(self.by_index(&plan, &values)?.after(start)));
+        let inner = slices.collect::<Option<Vec<_>>>().map(InnerRows::concatenated);
         let inner = inner.or_else(|| self.one_by_one(&plan.0, bindings, rows).transpose());
         self.give_back(plan);
         inner.transpose()
@@ -182,18 +193,35 @@ impl Runs {
         if let Some(pieces) = self.run_batched(&bindings, rows).await? {
             return Ok(pieces);
         }
-        if rows > 0
-            && !self.template.is_volatile
-            && let Some(plan) = self.plan().await?
-        {
-            let inner = self.by_index(&plan, &bindings);
-            self.give_back(plan);
-            if let Some(inner) = inner? {
-                return Ok(stream::iter([Ok(inner)]).boxed());
-            }
-        }
-        let values: Arc<[Values]> = (0..rows).map(|row| values_of(&bindings, row)).collect::<Result<_>>()?;
         self.known.lock().begin_batch();
+        let plan = if rows == 0 || self.template.is_volatile { None } else { self.plan().await? };
+        let has_loop = plan.as_ref().is_some_and(|(_, index_loop)| index_loop.is_some());
+        plan.into_iter().for_each(|plan| self.give_back(plan));
+        if !has_loop || bindings.is_empty() {
+            return self.for_each_row(&bindings, rows);
+        }
+        let slices: Vec<_> = slices_of(&bindings, rows).collect();
+        let pieces = stream::iter(slices).then(move |(start, values)| {
+            self.clone().of_slice(values).map_ok(move |pieces| pieces.map_ok(move |inner| inner.after(start)))
+        });
+        Ok(pieces.try_flatten().boxed())
+    }
+
+    async fn of_slice(self: Arc<Self>, values: Vec<ArrayRef>) -> Result<Pieces> {
+        let mut inner = None;
+        if let Some(plan) = self.plan().await? {
+            inner = self.by_index(&plan, &values);
+            self.give_back(plan);
+        }
+        match inner {
+            Some(inner) => Ok(stream::iter([Ok(inner)]).boxed()),
+            None => self.for_each_row(&values, values[0].len()),
+        }
+    }
+
+    /// Runs the query for one outer row after another, unless its result for the same values is known.
+    fn for_each_row(self: Arc<Self>, bindings: &[ArrayRef], rows: usize) -> Result<Pieces> {
+        let values: Arc<[Values]> = (0..rows).map(|row| values_of(bindings, row)).collect::<Result<_>>()?;
         // Effects must come in the order of the outer rows.
         let has_effects = self.template.is_volatile && crate::correlated::has_effects(&self.template.inner);
         let (at_once, piece_bytes) = (if has_effects { 1 } else { RUNS_AT_ONCE }, self.piece_bytes);
@@ -215,15 +243,11 @@ impl Runs {
         state
     }
 
-    fn by_index(&self, (plan, index_loop): &RowPlan, bindings: &[ArrayRef]) -> Result<Option<InnerRows>> {
-        let Some(index_loop) = index_loop.as_ref().filter(|_| !bindings.is_empty()) else {
-            return Ok(None);
-        };
+    /// The inner rows of a slice of outer rows, if the plan's index loop finds them.
+    fn by_index(&self, (plan, index_loop): &RowPlan, values: &[ArrayRef]) -> Option<InnerRows> {
+        let index_loop = index_loop.as_ref()?;
         plan.bind(&[], &[]);
-        let outer = RecordBatch::try_from_iter(self.template.names.iter().zip(bindings.iter().cloned()))?;
-        Ok(index_loop
-            .run(&outer, running_statement(&self.task)?)?
-            .map(|(of, columns)| InnerRows { of, columns }))
+        self.slices.lock().next(index_loop, values, &self.task)
     }
 
     /// Runs the plan for each of a few outer rows; `None` if it needs tasks, or finds much.

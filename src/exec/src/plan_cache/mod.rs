@@ -13,7 +13,7 @@ mod slots;
 mod values;
 
 use crate::operators::subqueries::SubqueriesExec;
-use crate::plan_nodes::{Expression, Node, Plan, Role, role};
+use crate::plan_nodes::{Expression, Node, Plan, Role, SHARED_QUERY, role};
 use generic::{Execution, Scanned};
 pub use generic::{GenericPlan, Rows};
 use reusable::ReusablePlan;
@@ -225,6 +225,13 @@ fn sorts_distances(plan: &Arc<dyn ExecutionPlan>) -> bool {
     plan.downcast_ref::<SortExec>().is_some_and(|sort| sort.fetch().is_some())
         && measures(plan)
         && !searches()
+        && scans_table(plan)
+}
+
+/// Whether a plan reads a table that a search could read in its place.
+fn scans_table(plan: &Plan) -> bool {
+    plan.is::<CollectionScanExec>()
+        || plan.name() != SHARED_QUERY && plan.children().into_iter().any(scans_table)
 }
 
 /// Whether an operator compares rows with a list that a run gives: planned for the run, it makes a set of it once. Scans do so by themselves.

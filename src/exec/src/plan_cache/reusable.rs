@@ -43,7 +43,7 @@ impl ReusablePlan {
 
     /// Fills the slots of a subquery, whose own parameters have these names and values.
     pub(super) fn bind(&self, names: &[String], values: &[ScalarValue]) {
-        self.fill(self.parameters.iter().map(|slot| slot.value_among(names, values)).collect());
+        self.slots.fill_partly(self.parameters.iter().map(|slot| slot.value_among(names, values)).collect());
     }
 
     /// A copy of the operators with fresh state and metrics, to be executed as a stream.

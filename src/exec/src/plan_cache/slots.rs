@@ -30,9 +30,9 @@ pub struct Slot {
 
 impl Slot {
     /// The value for a subquery, whose own parameters have these names and values.
-    pub(super) fn value_among(&self, names: &[String], values: &[ScalarValue]) -> ScalarValue {
+    pub(super) fn value_among(&self, names: &[String], values: &[ScalarValue]) -> Option<ScalarValue> {
         let own = || values.get(names.iter().position(|name| *name == self.id)?).cloned();
-        self.inherited.as_ref().map(ParamReader::value).or_else(own).unwrap_or(ScalarValue::Null)
+        self.inherited.as_ref().map(ParamReader::value).or_else(own)
     }
 }
 
@@ -58,7 +58,7 @@ pub(super) fn with_values(
 ) -> Result<LogicalPlan> {
     let mut constant = |slot: Slot| {
         let metadata = (!slot.field.metadata().is_empty()).then(|| FieldMetadata::from(slot.field.as_ref()));
-        Expr::Literal(slot.value_among(names, values), metadata)
+        Expr::Literal(slot.value_among(names, values).unwrap_or(ScalarValue::Null), metadata)
     };
     substituted(plan, &[], &mut constant, LogicalPlan::recompute_schema)
 }

@@ -160,6 +160,15 @@ impl CollectionScanExec {
         Ok(self)
     }
 
+    /// The scan with other output columns, by their positions in the table.
+    pub(crate) fn with_columns(self, projection: Vec<usize>) -> Result<Self> {
+        let (table, schema, columns) =
+            (self.table.clone(), self.table_schema.clone(), self.table_columns.to_vec());
+        let CollectionScanExec { projection, properties, .. } =
+            Self::new(table, schema, columns, projection, self.partitions())?;
+        Ok(CollectionScanExec { projection, properties, ..self })
+    }
+
     pub(crate) fn with_lookup(mut self, lookup: Option<KeyLookup>) -> Self {
         self.lookup = lookup.map(Arc::new);
         self

@@ -172,7 +172,7 @@ pub(super) fn sorted(sort: &SortExec, goal: Goal) -> Result<Option<Plan>> {
     let rounds = Rounds {
         first: candidates_for(goal.wanted.page, 1, 1),
         limit: candidates_max(branch.fallback_rows.unwrap_or(usize::MAX), goal.wanted.page),
-        search,
+        search: Some(search),
         widen: widened,
         execute: crate::spill::execute,
     };

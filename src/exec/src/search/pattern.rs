@@ -228,6 +228,8 @@ pub(super) fn under_order(key: &Arc<dyn PhysicalExpr>, descending: bool) -> (&Ar
     }
     let Some((op, left, right)) = operands(key) else { return (key, descending) };
     match (op, number(left), number(right)) {
+        // Users of pgvector write this to keep the index out.
+        (Operator::Plus, None, Some(0.0)) => (key, descending),
         (Operator::Plus | Operator::Minus, None, Some(_)) => under_order(left, descending),
         (Operator::Plus, Some(_), None) => under_order(right, descending),
         (Operator::Minus, Some(_), None) => under_order(right, !descending),

@@ -6,6 +6,7 @@
 use super::evaluate::{RowExpr, Run, evaluate_over};
 use crate::conform::conform;
 use crate::plan_cache::Reuse;
+use crate::routine_words::reached_words;
 use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions};
 use arrow::datatypes::{Field, Schema, SchemaRef};
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
@@ -59,22 +60,6 @@ pub(crate) fn has_trigger_that_reads_sequences(database: &Database, table: &Tabl
             .collect();
     let mut routines = functions.into_iter().filter_map(|oid| database.routines.get(oid));
     routines.any(|it| reached_words(database, it).is_none_or(reads))
-}
-
-/// A body resolves its names only when it runs, so all that is known of it are the words in it and in the routines and views that it
-/// may use. Returns `None` if one of them cannot be read.
-fn reached_words(database: &Database, routine: &Routine) -> Option<HashSet<String>> {
-    let (mut words, mut bodies) = (HashSet::new(), vec![&routine.body]);
-    while let Some(body) = bodies.pop() {
-        for word in quiver_parser::plpgsql::words(body).ok()? {
-            if !words.contains(&word) {
-                bodies.extend(database.routines.named(&word).map(|it| &it.body));
-                bodies.extend(database.views.values().filter(|it| it.name == word).map(|it| &it.sql));
-                words.insert(word);
-            }
-        }
-    }
-    Some(words)
 }
 
 fn may_observe(database: &Database, routine: &Routine, written: &Table) -> bool {

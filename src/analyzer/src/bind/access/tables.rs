@@ -77,7 +77,8 @@ impl Analyzer<'_> {
     ) -> Result<(AnalyzedQuery, usize)> {
         let locked = self.scope.locked.within(Some(name));
         let used = self.read(Relation::View(view.clone()), locked.of(None).is_some());
-        let rows = self.view(view, &locked)?;
+        let mut rows = self.view(view, &locked)?;
+        rows.plan = self.keeping_effects(rows.plan)?;
         self.adopt_scans();
         if view.options.security_barrier != Some(true) {
             return Ok((AnalyzedQuery { plan: alias(rows.plan, qualifier)?, ..rows }, used));

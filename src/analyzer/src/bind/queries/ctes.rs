@@ -1,4 +1,5 @@
-//! WITH queries. The plan of one is used wherever it is read, and its rows are shared if it is volatile or locks rows.
+//! WITH queries. The plan of one is used wherever it is read, and its rows are shared if it is volatile, locks rows or is
+//! MATERIALIZED.
 //! In a recursive query the first term decides the columns, and the second
 //! reads a work table that has them.
 
@@ -18,9 +19,13 @@ use datafusion::error::{DataFusionError, Result as DfResult};
 use datafusion::logical_expr::{
     Distinct, Filter, Limit, LogicalPlan, Projection, RecursiveQuery, Sort, TableScan,
 };
-use datafusion::sql::sqlparser::ast::{self, Query, SetExpr, SetOperator, visit_relations};
+use datafusion::sql::sqlparser::ast::{
+    self, CteAsMaterialized, Query, SetExpr, SetOperator, visit_relations,
+};
 use quiver_base::{Error, Result, SqlState, SqlType};
-use quiver_exec::{WorkTable, is_volatile, locks_rows, shared_input, shared_query};
+use quiver_exec::{
+    WorkTable, behind_barrier, is_volatile, locks_rows, shared_in_one_plan, shared_input, shared_query,
+};
 use quiver_functions::typed_as;
 use quiver_parser::{at_span, folded, in_dependency_order, relations_read};
 use quiver_types::{from_datafusion, holds_numerics, to_datafusion, without_modifier};
@@ -94,10 +99,29 @@ impl Analyzer<'_> {
                     }
                     true => once = Some((id, self.outer.len())),
                 }
+            } else if cte.materialized == Some(CteAsMaterialized::Materialized) && rows.untyped.is_empty() {
+                rows.plan = self.materialized(rows.plan, cte, query)?;
             }
             self.ctes.push(Cte { name, rows, is_step: false, once });
         }
         Ok(())
+    }
+
+    /// Keeps the conditions and sorts of its readers out of a WITH query, and computes it once if it can.
+    fn materialized(
+        &mut self,
+        plan: LogicalPlan,
+        cte: &ast::Cte,
+        query: Option<&Query>,
+    ) -> Result<LogicalPlan> {
+        // The readers of a sorted query keep its order, for which they have to see its sort.
+        let shows_order =
+            cte.query.order_by.is_some() && !query.is_some_and(|query| is_read_twice(query, cte));
+        match self.can_share(&plan) && !shows_order {
+            true => Ok(shared_in_one_plan(plan)),
+            false if matches!(plan, LogicalPlan::Limit(_)) => Ok(plan),
+            false => behind_barrier(plan, self.qualifier("materialized")).map_err(from_datafusion),
+        }
     }
 
     /// The rows of a WITH query for one place that reads it. A subquery may run for each outer row, and a recursive term for each step.

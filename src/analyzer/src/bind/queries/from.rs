@@ -12,7 +12,9 @@ use datafusion::catalog::TableProvider;
 use datafusion::common::{JoinType, TableReference};
 use datafusion::datasource::provider_as_source;
 use datafusion::logical_expr::{LogicalPlan, LogicalPlanBuilder};
-use datafusion::sql::sqlparser::ast::{ObjectName, TableAlias, TableFactor, TableSampleKind, TableWithJoins};
+use datafusion::sql::sqlparser::ast::{
+    LimitClause, ObjectName, Query, TableAlias, TableFactor, TableSampleKind, TableWithJoins,
+};
 use quiver_base::{Error, Result, SqlState};
 use quiver_exec::outer_columns;
 use quiver_parser::{at_name, at_span, folded, select_all};
@@ -165,7 +167,9 @@ impl Analyzer<'_> {
                 self.next_locked.is_separate = *lateral;
                 let rows = match lateral {
                     true => self.lateral(before, |this| this.relation_query(subquery))?,
-                    false => self.relation_query(subquery)?,
+                    false => {
+                        self.relation_query(subquery).and_then(|rows| self.behind_offset(rows, subquery))?
+                    }
                 };
                 self.adopt_scans();
                 self.derived(
@@ -280,6 +284,18 @@ impl Analyzer<'_> {
             Relation { names, used, stored: Some(written), has_alias: given.is_some(), ..relation },
             given,
         )
+    }
+
+    /// Keeps the conditions that may fail out of a subquery with an OFFSET, as `OFFSET 0` is written to do.
+    fn behind_offset(&mut self, mut rows: AnalyzedQuery, query: &Query) -> Result<AnalyzedQuery> {
+        if matches!(query.limit_clause, Some(LimitClause::LimitOffset { limit: None, offset: Some(_), .. }))
+            && query.fetch.is_none()
+            && rows.untyped.is_empty()
+        {
+            rows.plan =
+                quiver_exec::behind_barrier(rows.plan, self.qualifier("offset")).map_err(from_datafusion)?;
+        }
+        Ok(rows)
     }
 
     /// Makes a relation of the rows of a query.

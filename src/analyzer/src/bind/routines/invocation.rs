@@ -13,8 +13,7 @@ use datafusion::logical_expr::{
     Signature, TypeSignature, Volatility,
 };
 use quiver_base::{Result, SqlType};
-use quiver_catalog::Routine;
-use quiver_functions::Function;
+use quiver_functions::{Effect, Function, Properties};
 use quiver_types::{only_value, to_datafusion};
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
@@ -22,6 +21,7 @@ use std::sync::atomic::Ordering;
 
 struct Invocation {
     name: String,
+    aliases: Vec<String>,
     callee: Arc<Callee>,
     site: Arc<CallSite>,
     signature: Signature,
@@ -48,6 +48,7 @@ impl Analyzer<'_> {
         let schema = self.binder.database.schemas.get(&routine.schema).map_or("", |it| &it.name);
         let invocation = Invocation {
             name: format!("user_function {schema}.{}", routine.name),
+            aliases: Vec::from_iter((!routine.is_volatile()).then(|| Properties::DECLARED_STABLE.to_owned())),
             callee: Arc::new(Callee { kind, ..callee }),
             site: self.binder.site.clone().unwrap_or_default(),
             signature: Signature::one_of(
@@ -58,15 +59,17 @@ impl Analyzer<'_> {
         ScalarUDF::new_from_impl(invocation).call(args)
     }
 
-    /// Makes a subquery compute its columns even if nothing reads them, provided that it calls a function which may write.
+    /// Makes a subquery compute its columns even if nothing reads them, provided that it calls a function which may change something.
     pub(in crate::bind) fn keeping_effects(&self, plan: LogicalPlan) -> Result<LogicalPlan> {
-        let may_write = |part: &Expr| matches!(part, Expr::ScalarFunction(call) if call.func.inner().downcast_ref::<Invocation>().is_some_and(|it| it.callee.kind == CallKind::Value && it.callee.routine.is_volatile()));
         let has_effect = |node: &LogicalPlan| {
-            Ok(
-                matches!(node, LogicalPlan::Projection(list) if list.expr.iter().any(|it| contains(it, may_write))),
-            )
+            let computed = match node {
+                LogicalPlan::Projection(list) => &list.expr,
+                LogicalPlan::Aggregate(aggregate) => &aggregate.aggr_expr,
+                _ => return Ok(false),
+            };
+            Ok(computed.iter().any(|it| contains(it, may_change)))
         };
-        if !self.binder.reads.calls(Routine::is_volatile) || !plan.exists(has_effect).unwrap_or(true) {
+        if !plan.exists(has_effect).unwrap_or(true) {
             return Ok(plan);
         }
         let always = Function::new("evaluated", Volatility::Volatile, SqlType::Bool, |args| {
@@ -74,6 +77,17 @@ impl Analyzer<'_> {
         });
         let condition = always.udf().call(columns(&plan));
         filter(plan, condition)
+    }
+}
+
+fn may_change(expr: &Expr) -> bool {
+    let Expr::ScalarFunction(call) = expr else { return false };
+    match call.func.inner().downcast_ref::<Invocation>() {
+        Some(Invocation { callee, .. }) => callee.kind == CallKind::Value && callee.routine.is_volatile(),
+        None => {
+            call.func.signature().volatility == Volatility::Volatile
+                && Properties::of(&call.func).effect == Effect::Changes
+        }
     }
 }
 
@@ -113,6 +127,10 @@ impl Hash for Invocation {
 impl ScalarUDFImpl for Invocation {
     fn name(&self) -> &str {
         &self.name
+    }
+
+    fn aliases(&self) -> &[String] {
+        &self.aliases
     }
 
     fn signature(&self) -> &Signature {

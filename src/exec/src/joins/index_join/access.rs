@@ -1,5 +1,6 @@
 //! Decides how the outer rows of a join can confine its inner side, and passes their keys down to the inner side's scans.
 
+use super::IndexJoinExec;
 use crate::expressions::columns::{Output, outputs_of, shifted, substitute};
 use crate::joins::Join;
 use crate::operators::cancel::Asking;
@@ -7,16 +8,19 @@ use crate::plan_nodes::{Expression, Plan, Role, is_transparent, role};
 use crate::scan::CollectionScanExec;
 use crate::scan::parameterized::{IndexCondition, uncast};
 use crate::short_circuit::may_fail_on_ordinary_values;
+use crate::spill::join::SpillingJoinExec;
 use arrow::array::ArrayRef;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{JoinSide, JoinType};
 use datafusion::error::Result;
 use datafusion::logical_expr::Operator;
 use datafusion::physical_expr::expressions::{BinaryExpr, Column};
+use datafusion::physical_expr::utils::collect_columns;
 use datafusion::physical_expr_common::physical_expr::is_volatile;
 use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::projection::ProjectionExec;
+use datafusion::physical_plan::replace_children_if_necessary;
 use std::sync::Arc;
 
 /// The ways in which a join can avoid reading all of its right side.
@@ -24,7 +28,7 @@ use std::sync::Arc;
 pub(in crate::joins) struct Access {
     /// The condition for a parameterised scan, if the right side is a table with an index for it.
     pub(super) condition: Option<IndexCondition>,
-    /// The position of a join key that scans below the right side can be confined to, through aggregates and unions too.
+    /// The position of a join key that scans below the right side can be confined to, through aggregates, unions and joins too.
     pub(super) key: Option<usize>,
     /// Without an index, the keys only spare an aggregate the groups that have no partner.
     pub(in crate::joins) has_index: bool,
@@ -43,7 +47,8 @@ impl Access {
             let accept = |scan: &CollectionScanExec, key: &Expression, is_grouped| {
                 Ok(is_enough(scan, key, is_grouped).then(|| scan.clone()))
             };
-            with_scans(&join.right, key.clone(), false, &accept).is_ok_and(|changed| changed.transformed)
+            with_scans(&join.right, key.clone(), false, Change::of_scans(&accept))
+                .is_ok_and(|changed| changed.transformed)
         };
         let indexed = join.on.iter().position(|(_, key)| takes(key, &|scan, key, _| scan.leads_index(key)));
         let key = indexed
@@ -65,22 +70,59 @@ impl Access {
                     .map(|scan: &CollectionScanExec| scan.with_join_keys(&condition.compared()));
                 Ok(scan.map_or(Transformed::no(node), |scan| Transformed::yes(Arc::new(scan) as Plan)))
             }),
-            (None, Some(at)) => with_scans(&join.right, join.on[at].1.clone(), false, &|scan, key, _| {
-                Ok(scan.leads_index(key).then(|| scan.with_join_keys(std::slice::from_ref(key))))
-            }),
+            (None, Some(at)) => with_scans(
+                &join.right,
+                join.on[at].1.clone(),
+                false,
+                Change::of_scans(&|scan, key, _| {
+                    Ok(scan.leads_index(key).then(|| scan.with_join_keys(std::slice::from_ref(key))))
+                }),
+            ),
             (None, None) => Ok(Transformed::no(join.right.clone())),
         };
         Ok(marked?.data)
     }
 }
 
-/// The plan without the rows whose key is not among the values, as far as its scans can leave them out.
-pub(super) fn with_partners_of(plan: &Plan, key: &Expression, values: &ArrayRef) -> Result<Plan> {
-    Ok(with_scans(plan, key.clone(), false, &|scan, key, _| scan.with_partners_of(key, values))?.data)
+/// The plan without the rows whose key is not among the values, as far as its scans can leave them out. `join` may replace each join
+/// that has lost rows of one side.
+pub(super) fn with_partners_of(
+    plan: &Plan,
+    key: &Expression,
+    values: &ArrayRef,
+    join: fn(Plan, usize) -> Result<Plan>,
+) -> Result<Plan> {
+    let change = Change { scan: &|scan, key, _| scan.with_partners_of(key, values), join };
+    Ok(with_scans(plan, key.clone(), false, change)?.data)
+}
+
+/// DataFusion's join that an operator stands in for, or else the operator itself.
+pub(super) fn plain_join(plan: &Plan) -> &Plan {
+    let spilling = || plan.downcast_ref::<SpillingJoinExec>().map(|it| &it.join);
+    plan.downcast_ref::<IndexJoinExec>().map(|it| &it.join).or_else(spilling).unwrap_or(plan)
+}
+
+impl Join {
+    /// The input whose rows may be left out if the result's rows with their key are not needed, and that key over the input.
+    fn confined_side(&self, key: &Expression) -> Option<(usize, Expression)> {
+        use JoinType::{Inner, Left, LeftAnti, LeftMark, LeftSemi, Right, RightAnti, RightMark, RightSemi};
+        let columns = self.columns();
+        let side = columns[collect_columns(key).iter().next()?.index()].side;
+        let input = match (side, self.kind) {
+            _ if collect_columns(key).iter().any(|it| columns[it.index()].side != side) => return None,
+            (JoinSide::Left, Inner | Left | LeftSemi | LeftAnti | LeftMark) => 0,
+            (JoinSide::Right, Inner | Right | RightSemi | RightAnti | RightMark) => 1,
+            _ => return None,
+        };
+        // The join may be what protects the key from the rows on which it fails.
+        let key = shifted(key, |at| columns[at].index).ok()?;
+        (!may_fail_on_ordinary_values(&key, &[&self.left, &self.right][input].schema()))
+            .then_some((input, key))
+    }
 }
 
 /// The scan of a plan that returns one row for each row of a table, and the projections above it, the lowest first.
-pub(super) fn table_below(mut plan: &Plan) -> Option<(&CollectionScanExec, Vec<ProjectionExec>)> {
+pub(crate) fn table_below(mut plan: &Plan) -> Option<(&CollectionScanExec, Vec<ProjectionExec>)> {
     let mut projections = Vec::new();
     while is_transparent(plan) || role(plan) == Role::Projects {
         projections.splice(0..0, plan.downcast_ref::<ProjectionExec>().cloned());
@@ -122,10 +164,25 @@ fn condition_of(join: &Join) -> Result<Option<IndexCondition>> {
     Ok(IndexCondition::of(&conditions, scan))
 }
 
-type Change<'a> = &'a dyn Fn(&CollectionScanExec, &Expression, bool) -> Result<Option<CollectionScanExec>>;
+type ChangeScan<'a> =
+    &'a dyn Fn(&CollectionScanExec, &Expression, bool) -> Result<Option<CollectionScanExec>>;
 
-/// Traces a key down to the scans that it stems from, and lets `change` replace them. `change` receives the key over the table, and
-/// whether the scan is below an aggregate.
+/// What happens to the operators that a key is traced to.
+#[derive(Clone, Copy)]
+struct Change<'a> {
+    /// Replaces a scan. It receives the key over the table, and whether the scan is below an aggregate.
+    scan: ChangeScan<'a>,
+    /// Replaces a join, one side of which has changed.
+    join: fn(Plan, usize) -> Result<Plan>,
+}
+
+impl Change<'_> {
+    fn of_scans(scan: ChangeScan<'_>) -> Change<'_> {
+        Change { scan, join: |join, _| Ok(join) }
+    }
+}
+
+/// Traces a key down to the scans that it stems from, and changes them.
 fn with_scans(
     plan: &Plan,
     key: Expression,
@@ -139,12 +196,26 @@ fn with_scans(
         if may_fail_on_ordinary_values(&key, &scan.table_schema) && !scan.leads_index(&key) {
             return unchanged;
         }
-        let changed = change(scan, uncast(&key, &scan.table_schema), is_grouped)?;
+        let changed = (change.scan)(scan, uncast(&key, &scan.table_schema), is_grouped)?;
         return changed.map_or(unchanged, |scan| Ok(Transformed::yes(Arc::new(scan))));
     }
     let aggregate = plan.downcast_ref::<AggregateExec>().filter(|it| it.group_expr().is_single());
     let key = if plan.fetch().is_some() {
         return unchanged;
+    } else if role(plan) == Role::Joins {
+        let Some((side, key)) = Join::of(plain_join(plan)).and_then(|join| join.confined_side(&key)) else {
+            return unchanged;
+        };
+        let mut inputs: Vec<Plan> = plan.children().into_iter().cloned().collect();
+        let changed = with_scans(&inputs[side], key, is_grouped, change)?;
+        if !changed.transformed {
+            return unchanged;
+        }
+        inputs[side] = changed.data;
+        return Ok(Transformed::yes((change.join)(
+            replace_children_if_necessary(plan.clone(), inputs)?,
+            side,
+        )?));
     } else if let Some(projection) = plan.downcast_ref::<ProjectionExec>() {
         substitute(key, &outputs_of(projection))?
     } else if let Some(kept) = plan.downcast_ref::<FilterExec>().and_then(|it| it.projection().as_ref()) {

@@ -9,6 +9,7 @@ mod access;
 mod pairs;
 
 pub(super) use access::Access;
+pub(crate) use access::table_below;
 
 use super::Join;
 use crate::context::{Statement, running_statement};
@@ -34,6 +35,7 @@ use datafusion::physical_plan::limit::LimitStream;
 use datafusion::physical_plan::metrics::{
     BaselineMetrics, ExecutionPlanMetricsSet, MetricBuilder, MetricsSet,
 };
+use datafusion::physical_plan::repartition::RepartitionExec;
 use datafusion::physical_plan::statistics::{ChildStats, StatisticsArgs};
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{
@@ -76,20 +78,7 @@ pub(crate) struct IndexJoins;
 
 impl PhysicalOptimizerRule for IndexJoins {
     fn optimize(&self, plan: Plan, _: &ConfigOptions) -> Result<Plan> {
-        plan.transform_up(|node| {
-            let join = Join::of(&node).filter(|join| join.left.output_partitioning().partition_count() == 1);
-            let Some((mut access, join)) = join.and_then(|join| Access::of(&join).zip(Some(join))) else {
-                return Ok(Transformed::no(node));
-            };
-            access.condition = access.condition.filter(|_| promises_nothing(&node));
-            let is_collected = |hash: &HashJoinExec| *hash.partition_mode() == PartitionMode::CollectLeft;
-            if !node.downcast_ref().map_or(access.condition.is_some(), is_collected) {
-                return Ok(Transformed::no(node));
-            }
-            let plan = replace_children_if_necessary(node, vec![join.left.clone(), access.marked(&join)?])?;
-            Ok(Transformed::yes(IndexJoinExec::over(plan, Arc::new(Pairing::new(join, access)))))
-        })
-        .data()
+        plan.transform_up(with_index).data()
     }
 
     fn name(&self) -> &str {
@@ -99,6 +88,50 @@ impl PhysicalOptimizerRule for IndexJoins {
     fn schema_check(&self) -> bool {
         true
     }
+}
+
+fn with_index(node: Plan) -> Result<Transformed<Plan>> {
+    let join = Join::of(&node).filter(|join| join.left.output_partitioning().partition_count() == 1);
+    let Some((mut access, join)) = join.and_then(|join| Access::of(&join).zip(Some(join))) else {
+        return Ok(Transformed::no(node));
+    };
+    access.condition = access.condition.filter(|_| promises_nothing(&node));
+    let is_collected = |hash: &HashJoinExec| *hash.partition_mode() == PartitionMode::CollectLeft;
+    if !node.downcast_ref().map_or(access.condition.is_some(), is_collected) {
+        return Ok(Transformed::no(node));
+    }
+    let plan = replace_children_if_necessary(node, vec![join.left.clone(), access.marked(&join)?])?;
+    Ok(Transformed::yes(IndexJoinExec::over(plan, Arc::new(Pairing::new(join, access)))))
+}
+
+/// A join one of whose sides has been confined to a few keys. If that is its right side, and an index finds the rows of the left one,
+/// the sides are exchanged.
+fn led_by(join: Plan, side: usize) -> Result<Plan> {
+    let plain = access::plain_join(&join);
+    let has_index =
+        |parts: Join| Access::of(&parts.swapped()).is_some_and(|access| access.condition.is_some());
+    let may_swap = |hash: &&HashJoinExec| {
+        hash.join_type().supports_swap() && hash.fetch().is_none() && promises_nothing(plain)
+    };
+    let hash = plain.downcast_ref().filter(|_| side == 1).filter(may_swap);
+    let Some(hash) = hash.filter(|_| Join::of(plain).is_some_and(has_index)) else { return Ok(join) };
+    let sides =
+        vec![hash.left().clone(), Arc::new(CoalescePartitionsExec::new(hash.right().clone())) as Plan];
+    let swapped = hash
+        .builder()
+        .reset_state()
+        .with_new_children(sides)?
+        .build()?
+        .swap_inputs(PartitionMode::CollectLeft)?;
+    // The new join may stand below a projection.
+    let indexed =
+        if swapped.is::<HashJoinExec>() { with_index(swapped)? } else { swapped.map_children(with_index)? };
+    // The operators above have been planned for the join's number of partitions.
+    Ok(match join.output_partitioning().partition_count() {
+        _ if !indexed.transformed => join,
+        1 => Arc::new(CoalescePartitionsExec::new(indexed.data)),
+        count => Arc::new(RepartitionExec::try_new(indexed.data, Partitioning::RoundRobinBatch(count))?),
+    })
 }
 
 /// Whether a join may return its rows in any order and in any partition.
@@ -189,6 +222,7 @@ impl IndexJoinExec {
             inner,
             key,
             &concat(&values.iter().map(AsRef::as_ref).collect::<Vec<&dyn Array>>())?,
+            led_by,
         )
     }
 

@@ -20,7 +20,7 @@ use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::{Column, Literal};
 use datafusion::physical_expr_common::datum::compare_with_eq;
 use datafusion::physical_plan::ExecutionPlan;
-use datafusion::physical_plan::joins::utils::{ColumnIndex, JoinFilter, build_join_schema};
+use datafusion::physical_plan::joins::utils::{ColumnIndex, JoinFilter};
 use datafusion::physical_plan::projection::ProjectionExec;
 use quiver_base::RowId;
 use quiver_types::{only_value, to_datafusion};
@@ -50,9 +50,7 @@ pub(super) struct Pairing {
 
 impl Pairing {
     pub(super) fn new(join: Join, access: Access) -> Pairing {
-        let (_, all) = build_join_schema(&join.left.schema(), &join.right.schema(), &join.kind);
-        let columns = join.projection.as_ref().map(|kept| kept.iter().map(|at| all[*at].clone()).collect());
-        Pairing { columns: columns.unwrap_or(all), join, access }
+        Pairing { columns: join.columns(), join, access }
     }
 }
 

@@ -1,7 +1,7 @@
-//! Returns the rows of a sort without a limit as they are read, for a cursor that may never read more than the first few.
+//! Returns the rows of a sort without a limit as they are read, for a cursor or a filter that may never read more than the first few.
 //!
-//! Each round sorts the rows that stem from the first rows of an exact search. Further rows may tie with the last of them, so it returns
-//! only those before that key, and the next round goes on from there. The complete sort follows the last round.
+//! Each round sorts the rows that stem from the first rows of an exact search or of an ordered index. Further rows may tie with the last
+//! of them, so it returns only those before that key, and the next round goes on from there. The complete sort follows the last round.
 
 use super::{Execute, Forgets, Resumable, Round, Widen};
 use crate::plan_nodes::{Expression, Plan};
@@ -46,7 +46,8 @@ pub(crate) struct Rounds {
     pub(crate) first: usize,
     /// The most candidates that cost less than the complete plan.
     pub(crate) limit: usize,
-    pub(crate) search: Arc<dyn Resumable>,
+    /// `None` if the rows of a round are simply the first ones by all keys of the sort.
+    pub(crate) search: Option<Arc<dyn Resumable>>,
     pub(crate) widen: Widen,
     pub(crate) execute: Execute,
 }
@@ -62,11 +63,15 @@ impl SortedRoundsExec {
         SortedRoundsExec { inputs, order, rounds, properties }
     }
 
-    /// The first sort key of each row, as bytes that compare in the order of the sort.
+    /// The sort keys by which the rounds choose their rows, as bytes that compare in the order of the sort.
     fn keys(&self, rows: &RecordBatch) -> Result<Rows> {
-        let key = self.order.first().evaluate_to_sort_column(rows)?;
-        let field = SortField::new_with_options(key.values.data_type().clone(), self.order.first().options);
-        Ok(RowConverter::new(vec![field])?.convert_columns(&[key.values])?)
+        let (mut fields, mut columns) = (Vec::new(), Vec::new());
+        for key in self.order.iter().take(if self.rounds.search.is_some() { 1 } else { usize::MAX }) {
+            let values = key.evaluate_to_sort_column(rows)?.values;
+            fields.push(SortField::new_with_options(values.data_type().clone(), key.options));
+            columns.push(values);
+        }
+        Ok(RowConverter::new(fields)?.convert_columns(&columns)?)
     }
 
     /// The rows whose key is at least `start` and before `end`.
@@ -97,7 +102,8 @@ impl Run {
         let Some((plan, candidates)) = self.round.take() else { return self.complete() };
         let Some(rows) = self.held(plan).await? else { return self.complete() };
         let SortedRoundsExec { inputs, rounds, .. } = &self.operator;
-        let is_last = rounds.search.is_exhausted();
+        let found: usize = rows.iter().map(RecordBatch::num_rows).sum();
+        let is_last = rounds.search.as_ref().map_or(found < candidates, |search| search.is_exhausted());
         let end = match rows.last() {
             _ if is_last => None,
             Some(last) => Some(self.operator.keys(last)?.row(last.num_rows() - 1).data().to_vec()),
@@ -182,7 +188,7 @@ impl ExecutionPlan for SortedRoundsExec {
             round: Some((self.inputs[0].clone(), self.rounds.first)),
             start: Vec::new(),
             memory: MemoryConsumer::new("SortedRounds").register(task.memory_pool()),
-            _forgets: Forgets(Some(self.rounds.search.clone())),
+            _forgets: Forgets(self.rounds.search.clone()),
             task,
         };
         let rounds = stream::try_unfold(Some(run), |run| async {

@@ -4,16 +4,18 @@ use crate::expressions::columns::{outputs_of, shifted, substitute};
 use crate::expressions::effects::calls;
 use crate::operators::apply::LateralApplyExec;
 use crate::plan_nodes::{Expression, LOCK_ROWS, Plan, SHARED_QUERY};
+use crate::short_circuit::all_inlined;
 use datafusion::common::JoinType;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::error::Result;
+use datafusion::physical_expr::ScalarFunctionExpr;
 use datafusion::physical_expr::utils::collect_columns;
 use datafusion::physical_expr_common::physical_expr::is_volatile;
 use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec, NestedLoopJoinExec};
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::replace_children_if_necessary;
-use quiver_functions::Effect;
+use quiver_functions::{Effect, Properties};
 
 /// An operator each of whose rows stems from one row of the input that the first sort key reads.
 pub(crate) struct Step<'a> {
@@ -77,6 +79,18 @@ impl<'a> Step<'a> {
 /// Whether a plan may give other rows, or have effects, when it runs again.
 pub(crate) fn has_volatile(plan: &Plan) -> bool {
     has_call(plan, is_volatile)
+}
+
+/// Whether a plan gives the same rows, without any effects, when it runs again in the same statement.
+pub(crate) fn is_repeatable(plan: &Plan) -> bool {
+    !has_call(plan, |expr| {
+        let varies = |part: &Expression| {
+            let call = part.downcast_ref::<ScalarFunctionExpr>();
+            Ok(part.is_volatile_node()
+                && !call.is_some_and(|call| Properties::is_declared_stable(call.fun())))
+        };
+        is_volatile(expr) && all_inlined(expr.clone()).and_then(|it| it.exists(varies)).unwrap_or(true)
+    })
 }
 
 /// Whether a plan may have effects. It must not run inline then, because the inline executor may give up halfway.

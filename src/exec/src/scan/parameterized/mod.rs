@@ -3,13 +3,12 @@
 //!
 //! `first_rows.rs` is the variant for an inner query with `ORDER BY … LIMIT`, which reads the index in order.
 
-mod aggregated;
 mod condition;
 mod first_rows;
 mod partitions;
 
 pub(crate) use condition::{IndexCondition, fitted, uncast};
-pub(crate) use first_rows::IndexLoop;
+pub(crate) use first_rows::FirstRowsScan;
 
 use self::partitions::OpenPartitions;
 use super::CollectionScanExec;
