@@ -56,6 +56,10 @@ def test_a_transaction_keeps_its_snapshot(connect):
     assert reader.execute(is_visible, (tx,)).fetchone()[0] is True
 
 
+def test_a_statement_has_one_snapshot(connect):
+    assert connect().execute("SELECT pg_current_snapshot()::text = pg_current_snapshot()::text").fetchone() == (True,)
+
+
 def test_a_reader_misses_no_event_of_competing_writers(connect):
     count, reader = runs.sized(40, 1000), connect()
 

@@ -1,9 +1,10 @@
 //! Who reads at which timestamp: what background work must keep readable. A reader that stays past its lease loses it.
 
+use crate::running::RunningTransactions;
 use parking_lot::Mutex;
 use quiver_base::{Error, Result, SqlState, Timestamp};
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 /// How long a snapshot may be read.
@@ -41,7 +42,7 @@ impl Leases {
         let id = state.next;
         let until = Instant::now() + self.lease_max;
         state.live.insert((read_ts, id), until);
-        Lease { leases: self.clone(), read_ts, id, until }
+        Lease { leases: self.clone(), read_ts, running: OnceLock::new(), id, until }
     }
 
     /// The oldest timestamp that somebody reads at, or what `now` gives. Lapsed leases are gone.
@@ -75,6 +76,8 @@ impl Leases {
 pub(crate) struct Lease {
     leases: Arc<Leases>,
     pub(crate) read_ts: Timestamp,
+    /// The transactions that the snapshot sees as running, once they have been asked for.
+    pub(crate) running: OnceLock<RunningTransactions>,
     id: u64,
     until: Instant,
 }

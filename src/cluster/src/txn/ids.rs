@@ -5,44 +5,11 @@
 
 use super::row_locks::TxnLocks;
 use crate::data::DataGroup;
+use crate::leases::Lease;
 use crate::oracle::Oracle;
-use quiver_base::{Error, Result, SqlState, Term, Timestamp};
-use std::collections::{BTreeSet, VecDeque};
+use crate::running::RunningTransactions;
+use quiver_base::{Error, Result, SqlState, Term};
 use std::sync::{Arc, Weak};
-
-/// The most transactions that are remembered for snapshots which began before their end.
-const ENDED_MAX: usize = 1 << 20;
-
-/// The transactions of one data group that some snapshot may see as running.
-#[derive(Debug, Default)]
-pub(crate) struct TransactionIds {
-    running: BTreeSet<i64>,
-    /// In the order of their ends, each with the last commit at that time. A snapshot of that commit has all their writes.
-    ended: VecDeque<(i64, Timestamp)>,
-    /// Snapshots before this commit may need entries that have been dropped.
-    complete_from: Timestamp,
-}
-
-impl TransactionIds {
-    fn end(&mut self, id: i64, last_commit: Timestamp, oldest_snapshot: Timestamp) {
-        self.running.remove(&id);
-        self.ended.push_back((id, last_commit));
-        while let Some((_, at)) =
-            self.ended.front().filter(|(_, at)| *at <= oldest_snapshot || self.ended.len() > ENDED_MAX)
-        {
-            self.complete_from = *at;
-            self.ended.pop_front();
-        }
-    }
-
-    /// The ids whose writes a snapshot may lack, in ascending order. Returns `None` if they are not known any more.
-    fn running_at(&self, read_ts: Timestamp) -> Option<Vec<i64>> {
-        let later = self.ended.iter().rev().take_while(|(_, at)| *at > read_ts).map(|(id, _)| id);
-        let mut ids: Vec<i64> = later.chain(&self.running).copied().collect();
-        ids.sort_unstable();
-        (read_ts >= self.complete_from).then_some(ids)
-    }
-}
 
 /// The caller holds the lock of the group's ids, so that no snapshot is computed between the choice of an id and its registration.
 fn next_id(oracle: &Oracle) -> Result<i64> {
@@ -62,7 +29,7 @@ impl RunningId {
     pub(super) fn new(group: &Arc<DataGroup>) -> Result<RunningId> {
         let mut ids = group.transaction_ids.lock();
         let id = next_id(&group.oracle)?;
-        ids.running.insert(id);
+        ids.begin(id);
         Ok(RunningId { id, group: group.clone() })
     }
 }
@@ -76,32 +43,21 @@ impl Drop for RunningId {
     }
 }
 
-/// The transactions whose writes a snapshot may lack.
-#[derive(Clone, Debug)]
-pub struct RunningTransactions {
-    /// Their ids below `next`, in ascending order.
-    pub ids: Vec<i64>,
-    /// All transactions from this id on are among them.
-    pub next: i64,
-}
-
 /// The moment of a snapshot. Unlike the snapshot itself, it keeps no old rows alive.
 #[derive(Debug)]
 pub struct SnapshotMoment {
     pub(super) locks: Weak<TxnLocks>,
-    pub(super) read_ts: Timestamp,
+    pub(super) lease: Weak<Lease>,
     /// The term in which the snapshot was taken on the leader, or 0.
     pub(super) term: Term,
-    /// Whether the snapshot lasts for the whole transaction.
-    pub(super) lasts: bool,
 }
 
 impl SnapshotMoment {
     /// The transactions that had not ended at this moment.
     pub async fn running_transactions(&self) -> Result<RunningTransactions> {
-        let locks =
-            self.locks.upgrade().ok_or_else(|| Error::internal("a snapshot has outlived its transaction"))?;
-        if let Some(known) = locks.running.get().filter(|_| self.lasts) {
+        let ended = || Error::internal("a snapshot is used after its end");
+        let (locks, lease) = self.locks.upgrade().zip(self.lease.upgrade()).ok_or_else(ended)?;
+        if let Some(known) = lease.running.get() {
             return Ok(known.clone());
         }
         if locks.group.leader_term()? != self.term {
@@ -111,24 +67,8 @@ impl SnapshotMoment {
         locks.cluster.log.keep_bound_ahead().await?;
         let known = locks.group.transaction_ids.lock();
         let too_old = || Error::new(SqlState::SNAPSHOT_TOO_OLD, "snapshot too old");
-        let ids = known.running_at(self.read_ts).ok_or_else(too_old)?;
+        let ids = known.running_at(lease.read_ts).ok_or_else(too_old)?;
         let running = RunningTransactions { ids, next: next_id(&locks.group.oracle)? };
-        Ok(if self.lasts { locks.running.get_or_init(|| running).clone() } else { running })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_transaction_runs_for_the_snapshots_that_precede_its_end() {
-        let mut ids = TransactionIds { running: [3, 4, 5].into(), ..TransactionIds::default() };
-        ids.end(4, Timestamp(10), Timestamp(7));
-        assert_eq!(ids.running_at(Timestamp(7)), Some(vec![3, 4, 5]));
-        assert_eq!(ids.running_at(Timestamp(10)), Some(vec![3, 5]));
-        ids.end(3, Timestamp(12), Timestamp(11));
-        assert_eq!(ids.running_at(Timestamp(11)), Some(vec![3, 5]));
-        assert_eq!(ids.running_at(Timestamp(7)), None);
+        Ok(lease.running.get_or_init(|| running).clone())
     }
 }

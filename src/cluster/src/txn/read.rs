@@ -227,9 +227,8 @@ impl ReadView {
 
     /// The moment of this snapshot.
     pub fn moment(&self) -> SnapshotMoment {
-        let Inner { locks, source, isolation, .. } = &*self.0;
-        let lasts = *isolation != Isolation::ReadCommitted;
-        SnapshotMoment { locks: Arc::downgrade(locks), read_ts: self.read_ts(), term: source.term, lasts }
+        let Inner { locks, source, lease, .. } = &*self.0;
+        SnapshotMoment { locks: Arc::downgrade(locks), lease: Arc::downgrade(lease), term: source.term }
     }
 
     /// The read timestamp.

@@ -3,7 +3,7 @@
 //! A running plan locks rows through its [`ReadView`](crate::ReadView), while its statement or a function holds the transaction. The
 //! state that both need is therefore shared.
 
-use super::ids::{RunningId, RunningTransactions};
+use super::ids::RunningId;
 use super::read::SnapshotSource;
 use super::{RowRef, TxnOptions, concurrent_update, outdated, read_only};
 use crate::Cluster;
@@ -65,8 +65,6 @@ pub(crate) struct TxnLocks {
     pub(super) database: DatabaseId,
     /// The transaction's id, from the first time that it is asked for until the transaction ends.
     pub(super) id: Mutex<Option<RunningId>>,
-    /// The transactions that a snapshot for the whole transaction sees as running, once they have been asked for.
-    pub(super) running: OnceLock<RunningTransactions>,
     is_read_only: bool,
     timeout: Mutex<Option<Duration>>,
     /// The term in which locks were taken. A commit in another one is refused.
@@ -93,7 +91,6 @@ impl TxnLocks {
             group: group.clone(),
             database,
             id: Mutex::default(),
-            running: OnceLock::new(),
             is_read_only: options.read_only,
             timeout: Mutex::new(options.lock_timeout),
             term: OnceLock::new(),
