@@ -22,3 +22,15 @@ SELECT current_setting('app.tag');
 EXECUTE tagged('b');
 EXECUTE tagged('c');
 SELECT current_setting('app.tag');
+-- Unread columns without effects are not computed.
+SELECT count(*) FROM (SELECT 1 / (id - 3), nextval('s') FROM t) drawn;
+SELECT count(*) FROM (SELECT id, nextval('s') n FROM t UNION ALL SELECT 1, 2) drawn;
+SELECT count(*) FROM (SELECT 1 / (id - 3), sum(nextval('s')) OVER () FROM t) drawn;
+SELECT count(*) FROM (SELECT n, id FROM (SELECT 1 / (id - 3), nextval('s') n, id FROM t) drawn JOIN t USING (id)) joined;
+SELECT currval('s');
+-- EXISTS stops at its first row.
+SELECT pg_advisory_unlock_all();
+SELECT 1 WHERE EXISTS (SELECT FROM (SELECT pg_try_advisory_lock(id) FROM t) locked);
+SELECT 1 WHERE NOT EXISTS (SELECT FROM t WHERE pg_try_advisory_lock(id + 100));
+SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND pid = pg_backend_pid();
+SELECT pg_advisory_unlock_all();

@@ -30,7 +30,7 @@ CREATE FUNCTION drawn(o int) RETURNS float8 LANGUAGE plpgsql STABLE AS 'BEGIN RE
 CREATE FUNCTION drawn_within(o int) RETURNS float8 LANGUAGE plpgsql STABLE AS 'BEGIN RETURN drawn(o); END';
 SELECT count(DISTINCT drawn(org)), count(DISTINCT drawn_within(org)) FROM doc WHERE id <= 100;
 CREATE FUNCTION shown(n numeric) RETURNS text LANGUAGE plpgsql STABLE AS 'BEGIN RETURN n || current_setting(''app.tag'', true); END';
-SELECT count(DISTINCT s) FROM (SELECT set_config('app.tag', id::text, true), current_setting('app.tag'), shown(org % 2) AS s FROM doc WHERE id <= 30) q;
+SELECT count(DISTINCT s) FROM (SELECT set_config('app.tag', id::text, true), shown(org % 2) AS s FROM doc WHERE id <= 30) q;
 SET app.tag = '';
 SELECT DISTINCT shown(round(1, id % 3)) FROM doc ORDER BY 1;
 -- A statement takes the values of a sequence at once, and none that it does not use.
@@ -39,3 +39,7 @@ INSERT INTO numbered (n) SELECT g FROM generate_series(1, 100) g;
 SELECT count(*) FILTER (WHERE id = n), currval('numbered_id_seq'), nextval('numbered_id_seq') FROM numbered;
 SELECT nextval(name) - currval('calls') < 1000 FROM unnest(ARRAY['calls', NULL]) name;
 SELECT nextval(name) FROM unnest(ARRAY['numbered_id_seq', 'numbered_id_seq', NULL, 'numbered_id_seq']) name;
+-- Nothing is known about the text that EXECUTE runs, so each call runs.
+CREATE FUNCTION executed(o int) RETURNS float8 LANGUAGE plpgsql STABLE AS
+    $$ DECLARE r float8; BEGIN EXECUTE 'SELECT random()' INTO r; RETURN r; END $$;
+SELECT count(DISTINCT executed(id % 3)) FROM numbered;

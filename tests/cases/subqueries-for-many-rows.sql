@@ -27,6 +27,8 @@ BEGIN
 END $$;
 -- Aggregates.
 SELECT digest_of('SELECT id, (SELECT count(*) FROM o WHERE o.id BETWEEN u.id * 9 AND u.id * 9 + u.org) FROM u');
+-- The two zeros of floats are one group.
+SELECT digest_of('SELECT id, (SELECT count(*) FROM (SELECT FROM o WHERE uid = u.id AND at > u.since GROUP BY (item % 3 - 1) * 0::float8) g) FROM u');
 SELECT digest_of('SELECT id, x.* FROM u, LATERAL (SELECT sum(amount), min(state), max(note), count(item), avg(item), count(DISTINCT note) c,
     sum(item * u.org) FILTER (WHERE note > u.name OR item > u.id) s, bool_or(doc = u.meta) FROM o WHERE uid = u.id AND at > u.since) x');
 SELECT digest_of('SELECT id, x.* FROM u, LATERAL (SELECT string_agg(note, '','' ORDER BY at DESC), array_agg(state ORDER BY state DESC, o.id),

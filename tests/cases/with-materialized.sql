@@ -41,3 +41,8 @@ SELECT b.id, a.id, name FROM point a, point b LEFT JOIN seen ON seen.id = b.id, 
 WHERE a.id = 77 AND seen.id IS NULL AND model.id = b.cluster ORDER BY b.v <-> a.v, b.id LIMIT 3;
 SELECT b.id FROM point a, point b WHERE a.id = 7 AND b.id NOT IN (SELECT id FROM seen) ORDER BY b.v <-> a.v, b.id LIMIT 3;
 SELECT b.id FROM point a, point b WHERE a.id = 77 AND b.id NOT IN (SELECT id FROM seen UNION SELECT NULL) ORDER BY b.v <-> a.v, b.id LIMIT 3;
+-- A locking subquery and a WITH query each have their own rows.
+CREATE TABLE jobs AS SELECT generate_series(1, 5) id;
+WITH a AS MATERIALIZED (SELECT id + 100 id FROM jobs), b AS MATERIALIZED (SELECT id + 200 id FROM jobs)
+SELECT id FROM (SELECT id FROM jobs ORDER BY id LIMIT 1 FOR UPDATE SKIP LOCKED) locked
+UNION ALL SELECT min(id) FROM a UNION ALL SELECT min(id) FROM b ORDER BY 1;

@@ -4,10 +4,10 @@
 pub(crate) mod distinct_counts;
 mod input_sizes;
 mod large_in;
+mod shared_parts;
 
 use crate::correlated::applied;
 use crate::expressions::subqueries::has_subquery;
-use crate::optimizer::shared_parts::with_shared_parts;
 use crate::plan_nodes::{is_lock_rows, locks_rows};
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::error::Result;
@@ -68,7 +68,7 @@ pub(crate) fn optimize(state: &SessionState, plan: &LogicalPlan) -> Result<Logic
 
 /// Optimises a query that runs for each outer row.
 pub(crate) fn optimized_for_rows(state: &SessionState, query: &LogicalPlan) -> Result<LogicalPlan> {
-    with_shared_parts(optimized(state, query)?)
+    shared_parts::with_shared_parts(optimized(state, query)?)
 }
 
 /// Optimises a query, and those that run for its rows.

@@ -22,7 +22,7 @@ pub(crate) fn reached_words(database: &Database, routine: &Routine) -> Option<Ha
 }
 
 /// Whether calls with equal arguments cannot be told apart. Some functions are declared STABLE although they draw random numbers, and
-/// others report each call with RAISE.
+/// others report each call with RAISE. What EXECUTE will run is not known.
 pub(crate) fn is_repeatable(database: &Database, routine: &Routine) -> bool {
     static VOLATILE: LazyLock<HashSet<&str>> = LazyLock::new(|| {
         let Some(functions) = fixed().tables.get("pg_proc") else { return HashSet::new() };
@@ -37,6 +37,6 @@ pub(crate) fn is_repeatable(database: &Database, routine: &Routine) -> bool {
     reached_words(database, routine).is_some_and(|words| {
         let has_level =
             ["debug", "log", "info", "notice", "warning"].iter().any(|level| words.contains(*level));
-        !(words.contains("raise") && has_level || words.iter().any(is_volatile))
+        !(words.contains("execute") || words.contains("raise") && has_level || words.iter().any(is_volatile))
     })
 }

@@ -2,7 +2,7 @@
 //! `WHERE pg_try_advisory_lock(id) LIMIT 1` takes one lock, and `SELECT nextval('s'), currval('s')` returns two equal numbers in every row.
 
 use super::lock_exec::LockRowsExec;
-use crate::expressions::effects::calls;
+use crate::expressions::effects::{calls, observe_changes};
 use crate::operators::apply::LateralApplyExec;
 use crate::plan_nodes::{Plan, Role, SHARED_QUERY, role};
 use datafusion::common::config::ConfigOptions;
@@ -108,15 +108,16 @@ fn wants_single_rows(node: &Plan, demand: Demand) -> bool {
         return demand == Demand::Unknown || demand == Demand::Counted && !locks.has_limit();
     }
     if let Some(filter) = node.downcast_ref::<FilterExec>() {
-        let has_call = |effect| calls(filter.predicate(), effect);
-        return has_call(Effect::Changes) && (demand != Demand::All || has_call(Effect::Observes));
+        let condition = filter.predicate();
+        return demand != Demand::All && calls(condition, Effect::Changes) || observe_changes(&[condition]);
     }
     if let Some(apply) = node.downcast_ref::<LateralApplyExec>() {
         return demand != Demand::All && apply.has_effects();
     }
     node.downcast_ref::<ProjectionExec>().is_some_and(|projection| {
-        let any_calls = |effect| projection.expr().iter().any(|output| calls(&output.expr, effect));
-        any_calls(Effect::Changes) && (demand == Demand::Unknown || any_calls(Effect::Observes))
+        let outputs: Vec<_> = projection.expr().iter().map(|output| &output.expr).collect();
+        demand == Demand::Unknown && outputs.iter().any(|output| calls(output, Effect::Changes))
+            || observe_changes(&outputs)
     })
 }
 

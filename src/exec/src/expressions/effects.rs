@@ -7,10 +7,13 @@ use quiver_functions::{Effect, Properties};
 use std::sync::Arc;
 
 /// The name of a lazy function is the text of the expression that it computes.
-fn has_effect(function: &ScalarUDF, effect: Effect) -> bool {
+fn is_volatile_with(function: &ScalarUDF, is_wanted: impl Fn(&str) -> bool) -> bool {
     let mut words = function.name().split(|c: char| !c.is_alphanumeric() && c != '_');
-    function.signature().volatility == Volatility::Volatile
-        && words.any(|word| Properties::named(word).effect == effect)
+    function.signature().volatility == Volatility::Volatile && words.any(is_wanted)
+}
+
+fn has_effect(function: &ScalarUDF, effect: Effect) -> bool {
+    is_volatile_with(function, |word| Properties::named(word).effect == effect)
 }
 
 /// Whether a logical expression calls a function that changes something.
@@ -25,4 +28,17 @@ pub(crate) fn may_change(expr: &Expr) -> bool {
 pub(crate) fn calls(expr: &Arc<dyn PhysicalExpr>, effect: Effect) -> bool {
     let is_one = |call: &ScalarFunctionExpr| has_effect(call.fun(), effect);
     expr.exists(|part| Ok(part.downcast_ref::<ScalarFunctionExpr>().is_some_and(is_one))).unwrap_or(false)
+}
+
+/// Whether one of these expressions may read what another call in the same row has changed.
+pub(crate) fn observe_changes(exprs: &[&Arc<dyn PhysicalExpr>]) -> bool {
+    let has_effect = |effect| exprs.iter().any(|expr| calls(expr, effect));
+    let has_name = |name: &str| {
+        let is_one = |call: &ScalarFunctionExpr| is_volatile_with(call.fun(), |word| word == name);
+        let has_one = |part: &Arc<dyn PhysicalExpr>| Ok(part.downcast_ref().is_some_and(is_one));
+        exprs.iter().any(|expr| expr.exists(has_one).unwrap_or(false))
+    };
+    // Any user-defined function may read a setting.
+    has_effect(Effect::Changes) && has_effect(Effect::Observes)
+        || has_name("set_config") && has_name("user_function")
 }

@@ -8,6 +8,7 @@ use arrow::compute::{concat_batches, take, take_arrays};
 use arrow::datatypes::SchemaRef;
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use arrow::row::{RowConverter, SortField};
+use datafusion::common::utils::normalize_float_zero;
 use datafusion::error::{DataFusionError, Result};
 use datafusion::execution::TaskContext;
 use quiver_base::batch_bytes;
@@ -156,13 +157,14 @@ pub(super) fn batch_of(schema: SchemaRef, columns: Vec<ArrayRef>, rows: usize) -
     Ok(RecordBatch::try_new_with_options(schema, columns, &options)?)
 }
 
-/// Encodes keys as bytes that are equal if the keys are.
+/// Encodes values as bytes that are equal if the values are identical.
 pub(super) fn encoded(keys: &[ArrayRef]) -> Result<arrow::row::Rows> {
     let fields = keys.iter().map(|key| SortField::new(key.data_type().clone()));
     Ok(RowConverter::new(fields.collect())?.convert_columns(keys)?)
 }
 
-/// As [`encoded`], for keys that are equal only within one outer row.
+/// Encodes the keys of groups and joins, which are equal only within one outer row. The two zeros of floats are one such key.
 pub(super) fn encoded_within(of: &[u32], keys: &[ArrayRef]) -> Result<arrow::row::Rows> {
-    encoded(&[&[Arc::new(UInt32Array::from(of.to_vec())) as ArrayRef], keys].concat())
+    let of: ArrayRef = Arc::new(UInt32Array::from(of.to_vec()));
+    encoded(&std::iter::once(of).chain(keys.iter().map(normalize_float_zero)).collect::<Vec<_>>())
 }

@@ -5,15 +5,20 @@ use crate::expressions::params::Param;
 use crate::plan_nodes::{Expression, Plan};
 use crate::scan::filter::passes;
 use arrow::array::{Array, ArrayRef, new_empty_array};
+use arrow::compute::concat;
 use arrow::datatypes::{FieldRef, Schema};
 use arrow::record_batch::RecordBatch;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
 use datafusion::error::Result;
 use datafusion::physical_expr::expressions::Column;
 use datafusion::physical_expr::scalar_subquery::ScalarSubqueryExpr;
+use quiver_base::batch_bytes;
 use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
+
+/// The most rows for which an expression runs at once. Nothing counts the memory of its intermediate values, which may be long.
+const PIECE_ROWS: usize = 512;
 
 type Translate = fn(&Plan, &Scope<'_>) -> Option<Node>;
 
@@ -137,7 +142,10 @@ impl Computed {
         let both = self.inputs.beside(rows, outer, run)?;
         let values = |expr: &Expression| match both.num_rows() {
             0 => Ok(new_empty_array(&expr.data_type(both.schema_ref())?)),
-            count => expr.evaluate(&both)?.into_array(count),
+            count if count <= PIECE_ROWS || expr.children().is_empty() => {
+                expr.evaluate(&both)?.into_array(count)
+            }
+            _ => in_pieces(expr, &both, run),
         };
         self.exprs.iter().map(values).collect()
     }
@@ -150,9 +158,30 @@ impl Computed {
 
 /// The positions of the rows that satisfy a condition.
 pub(super) fn passing(condition: &Expression, rows: &RecordBatch) -> Result<Vec<u32>> {
-    if rows.num_rows() == 0 {
-        return Ok(Vec::new());
+    let mut places = Vec::new();
+    for (start, piece) in pieces(rows) {
+        let passes = passes(condition, &piece)?;
+        places.extend(
+            passes.values().set_indices().filter(|at| passes.is_valid(*at)).map(|at| (start + at) as u32),
+        );
     }
-    let passes = passes(condition, rows)?;
-    Ok(passes.values().set_indices().filter(|at| passes.is_valid(*at)).map(|at| at as u32).collect())
+    Ok(places)
+}
+
+/// Evaluates an expression, and gives up as soon as its values exceed the limit.
+fn in_pieces(expr: &Expression, rows: &RecordBatch, run: &Run<'_>) -> Result<ArrayRef> {
+    let (mut parts, mut bytes) = (Vec::new(), 0);
+    for (_, piece) in pieces(rows) {
+        let values = expr.evaluate(&piece)?.into_array(piece.num_rows())?;
+        bytes += batch_bytes(&RecordBatch::try_from_iter([("", values.clone())])?);
+        run.check(0, bytes)?;
+        parts.push(values);
+    }
+    Ok(concat(&parts.iter().map(AsRef::as_ref).collect::<Vec<_>>())?)
+}
+
+/// The pieces of a batch, each with the position of its first row.
+fn pieces(rows: &RecordBatch) -> impl Iterator<Item = (usize, RecordBatch)> {
+    let count = rows.num_rows();
+    (0..count).step_by(PIECE_ROWS).map(move |start| (start, rows.slice(start, PIECE_ROWS.min(count - start))))
 }

@@ -9,7 +9,6 @@ mod one_row_joins;
 pub(crate) mod physical_passes;
 pub(crate) mod query_planner;
 pub(crate) mod rules;
-pub(crate) mod shared_parts;
 pub(crate) mod top_k_pushdown;
 mod vector_groups;
 pub(crate) mod volatile_after_sort;

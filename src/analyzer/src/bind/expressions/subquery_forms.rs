@@ -19,7 +19,7 @@ use datafusion::logical_expr::expr::{Exists, InSubquery};
 use datafusion::logical_expr::utils::split_conjunction_owned;
 use datafusion::logical_expr::{Aggregate, Expr, Limit, LogicalPlan, Operator, lit};
 use quiver_base::{Error, Result, SqlType};
-use quiver_exec::is_correlated;
+use quiver_exec::{is_correlated, is_volatile};
 use quiver_functions::{
     Neighbour, Quantifier, array_agg, array_of_nothing, compare_array, equality_key, first_instant, one_zero,
     typed_as,
@@ -159,14 +159,22 @@ pub(in crate::bind) fn in_condition(condition: Expr, schema: &dyn ExprSchema) ->
         Expr::InSubquery(within) => joined(within, schema),
         Expr::Not(inner) => match *inner {
             Expr::InSubquery(within) => joined(InSubquery { negated: !within.negated, ..within }, schema),
-            exists @ Expr::Exists(_) => Ok(!exists),
+            Expr::Exists(exists) => Ok(!tested(exists)?),
             other => Ok(!values_within(other)?),
         },
-        exists @ Expr::Exists(_) => Ok(exists),
+        Expr::Exists(exists) => tested(exists),
         other => values_within(other),
     };
     let parts = split_conjunction_owned(condition).into_iter().map(conjunct).collect::<Result<Vec<_>>>()?;
     Ok(parts.into_iter().reduce(Expr::and).unwrap_or_else(|| lit(true)))
+}
+
+/// A join would read all rows of the subquery, and make the calls that follow its first row.
+fn tested(exists: Exists) -> Result<Expr> {
+    match is_volatile(&exists.subquery.subquery) {
+        true => as_value(Expr::Exists(exists)),
+        false => Ok(Expr::Exists(exists)),
+    }
 }
 
 fn values_within(expr: Expr) -> Result<Expr> {

@@ -4,14 +4,13 @@
 //! so that only the rows which it returns are locked. One that limits, groups or unites rows locks them itself.
 
 use crate::bind::analyzer::Analyzer;
-use crate::bind::context::Binder;
 use datafusion::common::{Column, TableReference};
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::sql::sqlparser::ast::{Distinct, GroupByExpr, LimitClause, Query, Select};
 use quiver_base::{Error, Result, SqlState};
 use quiver_base::{LockWait, RowLock};
 use quiver_catalog::Table;
-use quiver_exec::{LockedScan, is_correlated, is_volatile, lock_rows, locks_rows, shared_query};
+use quiver_exec::{LockedScan, is_correlated, is_volatile, lock_rows, locks_rows, shared_in_one_plan};
 use quiver_parser::{LockingClause, at_span, folded};
 use std::sync::Arc;
 
@@ -152,7 +151,7 @@ impl Analyzer<'_> {
         // DataFusion finds the column of `IN (subquery)` only in its own nodes.
         let columns =
             plan.schema().columns().into_iter().map(datafusion::logical_expr::Expr::Column).collect();
-        let shared = Arc::new(shared_query(Binder::unique_id(), false, plan));
+        let shared = Arc::new(shared_in_one_plan(plan));
         let list = datafusion::logical_expr::Projection::try_new(columns, shared);
         list.map(LogicalPlan::Projection).map_err(quiver_types::from_datafusion)
     }

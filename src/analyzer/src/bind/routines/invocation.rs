@@ -6,11 +6,10 @@ use crate::bind::build::{columns, contains, filter, has_subquery};
 use crate::context::{CallKind, CallSite, Callee};
 use arrow::array::{BooleanArray, Int32Array, new_empty_array};
 use arrow::datatypes::{DataType, FieldRef};
-use datafusion::common::Result as DfResult;
-use datafusion::common::tree_node::TreeNode;
+use datafusion::common::{Column, Result as DfResult};
 use datafusion::logical_expr::{
-    ColumnarValue, Expr, LogicalPlan, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl,
-    Signature, TypeSignature, Volatility,
+    Aggregate, ColumnarValue, Expr, LogicalPlan, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF,
+    ScalarUDFImpl, Signature, TypeSignature, Volatility, Window,
 };
 use quiver_base::{Result, SqlType};
 use quiver_functions::{Effect, Function, Properties};
@@ -59,24 +58,43 @@ impl Analyzer<'_> {
         ScalarUDF::new_from_impl(invocation).call(args)
     }
 
-    /// Makes a subquery compute its columns even if nothing reads them, provided that it calls a function which may change something.
+    /// Makes a subquery compute the columns that call a function which may change something, even if nothing reads them.
     pub(in crate::bind) fn keeping_effects(&self, plan: LogicalPlan) -> Result<LogicalPlan> {
-        let has_effect = |node: &LogicalPlan| {
-            let computed = match node {
-                LogicalPlan::Projection(list) => &list.expr,
-                LogicalPlan::Aggregate(aggregate) => &aggregate.aggr_expr,
-                _ => return Ok(false),
-            };
-            Ok(computed.iter().any(|it| contains(it, may_change)))
-        };
-        if !plan.exists(has_effect).unwrap_or(true) {
+        let kept = columns(&plan).into_iter().zip(effects(&plan)).filter(|(_, has_effect)| *has_effect);
+        let kept: Vec<Expr> = kept.map(|(column, _)| column).collect();
+        if kept.is_empty() {
             return Ok(plan);
         }
         let always = Function::new("evaluated", Volatility::Volatile, SqlType::Bool, |args| {
             Ok(Arc::new(BooleanArray::from(vec![true; args.rows()])))
         });
-        let condition = always.udf().call(columns(&plan));
-        filter(plan, condition)
+        filter(plan, always.udf().call(kept))
+    }
+}
+
+/// Whether each column of a plan is computed by a call that may change something.
+fn effects(plan: &LogicalPlan) -> Vec<bool> {
+    let inputs: Vec<_> = plan.inputs().into_iter().map(|input| (input.schema(), effects(input))).collect();
+    let is_effect = |column: &Column| {
+        inputs
+            .iter()
+            .any(|(schema, effects)| schema.maybe_index_of_column(column).is_some_and(|at| effects[at]))
+    };
+    let has_effect =
+        |expr: &Expr| contains(expr, may_change) || expr.column_refs().into_iter().any(is_effect);
+    let width = plan.schema().fields().len();
+    let by_position = |at: usize| inputs.iter().any(|(_, effects)| effects.get(at) == Some(&true));
+    match plan {
+        LogicalPlan::Projection(list) => list.expr.iter().map(has_effect).collect(),
+        LogicalPlan::Aggregate(Aggregate { aggr_expr: last, .. })
+        | LogicalPlan::Window(Window { window_expr: last, .. }) => {
+            let first = plan.schema().columns().into_iter().take(width - last.len());
+            first.map(|column| is_effect(&column)).chain(last.iter().map(has_effect)).collect()
+        }
+        LogicalPlan::SubqueryAlias(_) | LogicalPlan::Subquery(_) | LogicalPlan::Union(_) => {
+            (0..width).map(by_position).collect()
+        }
+        _ => plan.schema().columns().iter().map(is_effect).collect(),
     }
 }
 

@@ -10,7 +10,7 @@ use datafusion::error::Result;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 
 /// Rewrites the optimised query that runs for each outer row.
-pub(crate) fn with_shared_parts(query: LogicalPlan) -> Result<LogicalPlan> {
+pub(super) fn with_shared_parts(query: LogicalPlan) -> Result<LogicalPlan> {
     let share = |node: LogicalPlan| {
         let is_costly = match &node {
             LogicalPlan::Aggregate(_) | LogicalPlan::Distinct(_) | LogicalPlan::Window(_) => true,
