@@ -114,7 +114,9 @@ def tests() -> list[Step]:
     by_index = "page-fails-on-later-row or hybrid-index-lost or search-index-limits"
     # Without those rules, this case takes a third of the step's time.
     slow = "" if os.environ.get("QUIVER_LONG") else " or routines-in-queries"
-    unoptimized = pytest("-k", f"not ({by_index}{slow})", "tests/cases", QUIVER_TEST_TOPOLOGY="unoptimized")
+    # This case tests the index loop, without which its subqueries take quadratic time and exceed the limit of a case.
+    left_out = f"{by_index}{slow} or subqueries-for-many-rows"
+    unoptimized = pytest("-k", f"not ({left_out})", "tests/cases", QUIVER_TEST_TOPOLOGY="unoptimized")
     share = [] if os.environ.get("QUIVER_LONG") else ["-k", "apps- or search- or hybrid-"]
     parameterized = pytest(*share, "tests/cases", QUIVER_TEST_TOPOLOGY="parameterized")
     drivers = ["-k", "asyncpg or defaults", "tests/clients/test_asyncpg.py", "tests/clients/test_java.py"]
