@@ -70,7 +70,7 @@ pub use ordering::{
 pub use overloads::{has_overloads, hstore_signatures, overload, range_constructors};
 pub use portable::{PortableAggregate, PortableFunction, PortableWindow};
 pub use properties::{Effect, Fails, Properties, Reads};
-pub use records::{make_row, row_field, row_is_null, row_values};
+pub use records::{chosen_value, make_row, row_field, row_is_null, row_values};
 pub use steady::steady;
 pub use strings::identifiers::quote_ident;
 pub use strings::pattern::{like_escape, similar_to_escape};

@@ -49,6 +49,14 @@ pub fn row_values(expr: &Expr) -> Option<(&RecordType, &[Expr])> {
     }
 }
 
+/// The value that an expression takes out of a row that is made in the same place.
+pub fn chosen_value(expr: &Expr) -> Option<&Expr> {
+    let Expr::ScalarFunction(call) = expr else { return None };
+    let (name, (row, values)) = (call.name().strip_prefix("field ")?, row_values(call.args.first()?)?);
+    let mut named = row.fields.iter().zip(values).filter(|((field, _), _)| field == name);
+    named.next().filter(|_| named.next().is_none()).map(|(_, value)| value)
+}
+
 impl ScalarUDFImpl for MakeRow {
     fn name(&self) -> &str {
         "row"

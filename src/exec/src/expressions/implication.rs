@@ -15,7 +15,18 @@ use std::sync::Arc;
 
 /// Whether every row that passes `filters` passes `wanted`. Only what is plain to see counts: in doubt it is not implied.
 pub fn implies(filters: &[Arc<dyn PhysicalExpr>], wanted: &[Arc<dyn PhysicalExpr>]) -> bool {
-    wanted.iter().all(|wanted| filters.iter().any(|filter| follows(filter, wanted)))
+    let is_implied = |wanted: &Arc<dyn PhysicalExpr>| filters.iter().any(|filter| follows(filter, wanted));
+    wanted.iter().all(|wanted| {
+        is_implied(wanted) || inequalities(wanted).is_some_and(|all| all.iter().all(is_implied))
+    })
+}
+
+/// The comparisons for which `NOT IN` stands.
+fn inequalities(condition: &Arc<dyn PhysicalExpr>) -> Option<Vec<Arc<dyn PhysicalExpr>>> {
+    let list = condition.downcast_ref::<InListExpr>().filter(|it| it.negated() && it.len() <= LISTED_MAX)?;
+    let differs =
+        |item: &_| Arc::new(BinaryExpr::new(list.expr().clone(), Operator::NotEq, Arc::clone(item))) as _;
+    Some(list.list().iter().map(differs).collect())
 }
 
 fn follows(filter: &Arc<dyn PhysicalExpr>, wanted: &Arc<dyn PhysicalExpr>) -> bool {
@@ -34,6 +45,9 @@ fn follows(filter: &Arc<dyn PhysicalExpr>, wanted: &Arc<dyn PhysicalExpr>) -> bo
             Operator::And if follows(filter, both.left()) && follows(filter, both.right()) => return true,
             _ => {}
         }
+    }
+    if inequalities(filter).is_some_and(|all| all.iter().any(|filter| follows(filter, wanted))) {
+        return true;
     }
     if let Some(not_null) = wanted.downcast_ref::<IsNotNullExpr>() {
         return rejects_null(filter, not_null.arg());

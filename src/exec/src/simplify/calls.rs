@@ -3,9 +3,12 @@
 
 use super::Simplifier;
 use crate::expressions::lists::OneOf;
+use crate::expressions::subqueries::has_subquery;
 use datafusion::error::Result;
-use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::simplify::ExprSimplifyResult;
+use datafusion::logical_expr::{Expr, ExprSchemable};
+use quiver_base::SqlType;
+use quiver_functions::chosen_value;
 use quiver_functions::pgvector::Distance;
 
 /// DataFusion's functions that cannot be evaluated, and stand for a CASE, a cast or the time of the statement.
@@ -39,6 +42,18 @@ pub(super) fn simplify_own_function(expr: &mut Expr, simplifier: &Simplifier) ->
         true => ask(expr, simplifier),
         false => Ok(None),
     }
+}
+
+/// `(ROW(a, b)).a` becomes `a`. An inlined function of a table's whole row then reads only its columns, and can use their indexes.
+pub(super) fn field_of_new_row(expr: &mut Expr, simplifier: &Simplifier) -> Result<Option<Expr>> {
+    let Some(value) = chosen_value(expr).filter(|_| !expr.is_volatile() && !has_subquery(expr)) else {
+        return Ok(None);
+    };
+    let type_of = |it: &Expr| {
+        let field = it.to_field(simplifier.context.schema().as_ref()).ok()?.1;
+        Some((field.data_type().clone(), SqlType::of_field(&field)))
+    };
+    Ok((type_of(value).is_some() && type_of(value) == type_of(expr)).then(|| value.clone()))
 }
 
 /// `first_value(x ORDER BY a, a)`, which DISTINCT ON can produce, sorts by `a` once. DataFusion's aggregates fail on a repeated key.

@@ -2,7 +2,8 @@
 //! are equal, and loses the NULL that an unknown value gives.
 
 use super::Simplifier;
-use crate::expressions::subqueries::subquery_of;
+use crate::expressions::subqueries::{has_subquery, subquery_of};
+use datafusion::common::internal_err;
 use datafusion::common::tree_node::TreeNode;
 use datafusion::error::Result;
 use datafusion::logical_expr::expr::InList;
@@ -56,37 +57,62 @@ fn combined(mut tests: Vec<Expr>, negated: bool) -> Expr {
     binary_expr(combined(tests, negated), op, combined(second, negated))
 }
 
-/// `x = 1 OR x = 2 OR x IN (3, 4)` becomes one list. Floats are left alone, because a set tells 0 from -0.
-pub(super) fn merge_equalities(expr: &mut Expr, simplifier: &Simplifier) -> Result<Option<Expr>> {
-    if !matches!(expr, Expr::BinaryExpr(BinaryExpr { op: Operator::Or, .. })) {
+/// `x = 1 OR x = 2 OR x IN (3, 4)` becomes one list, and so does `x <> 1 AND x <> 2 AND …`. Only the tests at the end of a chain are
+/// merged, which keeps the order of its conditions, and suffices because each earlier part of the chain is simplified first.
+pub(super) fn merge_comparisons(expr: &mut Expr, simplifier: &Simplifier) -> Result<Option<Expr>> {
+    let Expr::BinaryExpr(BinaryExpr { op: op @ (Operator::And | Operator::Or), .. }) = *expr else {
         return Ok(None);
-    }
-    let (mut column, mut lists, mut pending) = (None, Vec::new(), vec![&*expr]);
-    while let Some(part) = pending.pop() {
-        let (value, items) = match part {
-            Expr::BinaryExpr(BinaryExpr { left, op: Operator::Or, right }) => {
-                pending.extend([left.as_ref(), right.as_ref()]);
+    };
+    let Some((value, mut tests)) = mergeable_tests(expr, op, simplifier)? else { return Ok(None) };
+    let (mut lists, mut rest) = (Vec::new(), vec![take(expr)]);
+    while tests > 0 {
+        lists.push(match rest.pop() {
+            Some(Expr::BinaryExpr(part)) if part.op == op => {
+                rest.extend([*part.left, *part.right]);
                 continue;
             }
-            Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq, right }) => {
-                (left, std::slice::from_ref(right.as_ref()))
+            Some(Expr::BinaryExpr(comparison)) => vec![*comparison.right],
+            Some(Expr::InList(test)) => test.list,
+            _ => return internal_err!("a chain of comparisons has changed"),
+        });
+        tests -= 1;
+    }
+    // The first list grows in place, so that a long chain is not copied for each of its tests.
+    let mut items = lists.pop().unwrap_or_default();
+    items.extend(lists.into_iter().rev().flatten());
+    rest.push(value.in_list(items, op == Operator::And));
+    Ok(rest.into_iter().reduce(|left, right| binary_expr(left, op, right)))
+}
+
+/// The value that the last operands of a chain compare with constants, and their number, if one list is faster than they are.
+fn mergeable_tests(chain: &Expr, op: Operator, simplifier: &Simplifier) -> Result<Option<(Expr, usize)>> {
+    let negated = op == Operator::And;
+    let comparison = if negated { Operator::NotEq } else { Operator::Eq };
+    let (mut compared, mut lists, mut pending) = (None, Vec::new(), vec![chain]);
+    while let Some(part) = pending.pop() {
+        let (value, items) = match part {
+            Expr::BinaryExpr(it) if it.op == op => {
+                pending.extend([it.left.as_ref(), it.right.as_ref()]);
+                continue;
             }
-            Expr::InList(InList { expr, list, negated: false }) => (expr, &list[..]),
-            _ => return Ok(None),
+            Expr::BinaryExpr(it) if it.op == comparison => {
+                (&it.left, std::slice::from_ref(it.right.as_ref()))
+            }
+            Expr::InList(it) if it.negated == negated => (&it.expr, &it.list[..]),
+            _ => break,
         };
-        let is_same_column = matches!(**value, Expr::Column(_)) && *column.get_or_insert(value) == value;
-        if !is_same_column || items.iter().any(|item| item.as_literal().is_none()) {
-            return Ok(None);
+        if *compared.get_or_insert(value) != value || !items.iter().all(|it| it.as_literal().is_some()) {
+            break;
         }
         lists.push(items);
     }
-    let is_long = lists.iter().map(|items| items.len()).sum::<usize>() > COMPARISONS_MAX;
-    let Some(column) = column.filter(|_| is_long) else { return Ok(None) };
-    let ty = simplifier.context.get_data_type(column)?;
-    let items = || lists.iter().rev().copied().flatten();
+    let items = || lists.iter().copied().flatten();
+    let is_long = lists.len() > 1 && items().nth(COMPARISONS_MAX).is_some();
+    let is_plain = |value: &Expr| value.any_column_refs() && !value.is_volatile() && !has_subquery(value);
+    let Some(value) = compared.filter(|value| is_long && is_plain(value)) else { return Ok(None) };
+    let ty = simplifier.context.get_data_type(value)?;
     let has_type = |item: &Expr| item.as_literal().is_some_and(|value| value.data_type() == ty);
-    if ty.is_floating() || ty.is_nested() || !items().all(has_type) {
-        return Ok(None);
-    }
-    Ok(Some(column.as_ref().clone().in_list(items().cloned().collect(), false)))
+    // A set of floats tells 0 from -0.
+    let fits = !ty.is_floating() && !ty.is_nested() && items().all(has_type);
+    Ok(fits.then(|| (value.as_ref().clone(), lists.len())))
 }

@@ -109,6 +109,11 @@ fn conditions_take_the_forms_that_indexes_understand() {
     assert_eq!(shown(!col("a").lt(lit(1)).or(col("b").is_null())), "a >= Int32(1) AND b IS NOT NULL");
     let equalities = (1..5).map(|value| col("a").eq(lit(value))).reduce(Expr::or).unwrap();
     assert_eq!(shown(equalities), "a IN ([Int32(1), Int32(2), Int32(3), Int32(4)])");
+    let others = (1..6).map(|value| (col("a") + col("b")).not_eq(lit(value))).fold(col("t"), Expr::and);
+    assert_eq!(
+        shown(others.and(col("a").not_eq(lit(6)))),
+        "t AND a + b NOT IN ([Int32(1), Int32(2), Int32(3), Int32(4), Int32(5)]) AND a != Int32(6)"
+    );
     let key = || col("a").eq(col("b"));
     assert_eq!(shown(key().and(col("t")).or(key().and(col("a").is_null()))), "a = b AND (t OR a IS NULL)");
 }
