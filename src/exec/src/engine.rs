@@ -81,7 +81,9 @@ impl Engine {
         });
         let mut functions =
             SessionStateBuilder::new_from_existing(template.clone()).with_default_features().build();
-        for function in pgvector::extension_functions().into_iter().chain(steady) {
+        for function in
+            pgvector::extension_functions().into_iter().chain([pgvector::vector_view()]).chain(steady)
+        {
             functions.register_udf(function).map_err(from_datafusion)?;
         }
         let builtin: Vec<_> = functions.aggregate_functions().values().cloned().collect();

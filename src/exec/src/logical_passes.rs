@@ -5,6 +5,7 @@ pub(crate) mod distinct_counts;
 mod input_sizes;
 mod large_in;
 mod shared_parts;
+mod vector_views;
 
 use crate::correlated::applied;
 use crate::expressions::subqueries::has_subquery;
@@ -83,13 +84,19 @@ pub(crate) fn optimized(state: &SessionState, plan: &LogicalPlan) -> Result<Logi
     Ok(changed.data)
 }
 
-/// Runs all rules, and the two rewrites that depend on the sizes of tables.
+/// Runs all rules, the two rewrites that depend on the sizes of tables, and the one for vectors in joins.
 fn with_all_rules(state: &SessionState, plan: &LogicalPlan) -> Result<LogicalPlan> {
     let plan = large_in_as_joins(state, plan)?;
     let plan = state.analyzer().execute_and_check(plan, state.config_options(), |_, _| {})?;
     let optimize = |plan| state.optimizer().optimize(plan, state, |_, _| {});
     let plan = distinct_counts::for_large_inputs(state, optimize(plan)?)?;
-    if plan.transformed { optimize(plan.data) } else { Ok(plan.data) }
+    let plan = if plan.transformed { optimize(plan.data)? } else { plan.data };
+    // The other rules must see the vectors themselves, to turn distances into searches.
+    let pruning = state.optimizers().iter().find(|rule| rule.name() == "optimize_projections");
+    match (vector_views::through_joins(plan)?, pruning) {
+        (plan, Some(rule)) if plan.transformed => Ok(rule.rewrite(plan.data, state)?.data),
+        (plan, _) => Ok(plan.data),
+    }
 }
 
 /// Whether a plan is a select list, with perhaps WHERE, ORDER BY and LIMIT, over one table or none, and has no subquery.

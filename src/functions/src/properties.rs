@@ -3,7 +3,7 @@
 //! A function that is not named here gets the cautious defaults: it can fail, and its result is never reused in a later statement unless
 //! it is immutable. Volatility is part of a function's signature, and strictness comes from PostgreSQL's catalog.
 
-use crate::pgvector::{Distance, Measure};
+use crate::pgvector::{Distance, Measure, VECTOR_VIEW};
 use crate::recipe::{Recipe, Symbol};
 use crate::{Function, MAXSIM, PgCast};
 use datafusion::logical_expr::{ScalarUDF, Volatility};
@@ -83,6 +83,8 @@ impl Properties {
             of_family
         } else if inner.is::<Distance>() || inner.is::<Measure>() || inner.name() == MAXSIM {
             Properties { fails: Fails::OutOfRange, ..DEFAULT }
+        } else if inner.name() == VECTOR_VIEW {
+            INFALLIBLE
         } else if inner.downcast_ref::<PgCast>().is_some_and(PgCast::is_by_style) {
             Properties { reads: Reads::Style, ..DEFAULT }
         } else {
@@ -102,6 +104,9 @@ impl Properties {
 
     /// The alias of such a call if its function is STABLE or IMMUTABLE.
     pub const DECLARED_STABLE: &str = "stable user_function";
+
+    /// The alias of a `row_number()` whose values only have to differ.
+    pub const ROW_IDENTITY: &str = "row identity";
 
     /// Whether a call of a user-defined function gives the same result throughout a statement. The plan still treats it as volatile, to
     /// keep it out of storage's threads.

@@ -14,6 +14,7 @@ use datafusion::physical_expr::ScalarFunctionExpr;
 use datafusion::physical_expr::expressions::{BinaryExpr, Column, Literal};
 use datafusion::physical_plan::placeholder_row::PlaceholderRowExec;
 use datafusion::physical_plan::projection::ProjectionExec;
+use quiver_functions::pgvector::VECTOR_VIEW;
 
 /// The assumed length of a text that is repeated.
 const REPEATED_BYTES: usize = 32;
@@ -45,10 +46,22 @@ pub(crate) fn long_value_bytes(plan: &Plan) -> usize {
     let inputs = plan.children().into_iter().map(long_value_bytes);
     let passed = if role(plan) == Role::Joins { inputs.sum() } else { inputs.max().unwrap_or(0) };
     passed
+        + viewed_bytes(plan)
         + computed_values(
             plan,
             |ty, value| if fixed_width(ty).is_none() { generated_bytes(value) } else { 0 },
         )
+}
+
+/// The bytes of the vectors of which a projection makes views. An operator that holds or spills the views does so with the vectors.
+fn viewed_bytes(plan: &Plan) -> usize {
+    let Some(projection) = plan.downcast_ref::<ProjectionExec>() else { return 0 };
+    let calls = projection.expr().iter().filter_map(|it| it.expr.downcast_ref::<ScalarFunctionExpr>());
+    let bytes = |call: &ScalarFunctionExpr| match call.args()[0].data_type(&projection.input().schema()) {
+        Ok(DataType::FixedSizeList(_, dimensions)) => size_of::<f32>() * dimensions as usize,
+        _ => 0,
+    };
+    calls.filter(|call| call.name() == VECTOR_VIEW).map(bytes).sum()
 }
 
 /// The bytes of the long values that a projection computes for each row. Any other operator has none.

@@ -100,7 +100,11 @@ impl ScalarUDFImpl for Distance {
         let [_, _] = arg_types else {
             return Err(no_function(self.name, arg_types));
         };
-        arg_types.iter().map(|ty| coerce_vector(self.name, ty)).collect()
+        let coerced = |ty: &DataType| match ty {
+            DataType::BinaryView => Ok(ty.clone()),
+            _ => coerce_vector(self.name, ty),
+        };
+        arg_types.iter().map(coerced).collect()
     }
 
     fn return_type(&self, _arg_types: &[DataType]) -> Result<DataType> {

@@ -7,9 +7,11 @@ mod measure;
 mod operand;
 mod shape;
 pub mod sized;
+mod view;
 
 pub use distance::Distance;
 pub use measure::Measure;
+pub use view::{VECTOR_VIEW, vector_view};
 
 use arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::common::ScalarValue;

@@ -1,7 +1,9 @@
 //! One way to read dense vectors out of whatever Arrow type carries them.
 
 use super::{Dense, parse};
-use arrow::array::{Array, ArrayRef, AsArray, FixedSizeListArray, Float32Array, ListArray};
+use arrow::array::{
+    Array, ArrayRef, AsArray, BinaryViewArray, BinaryViewBuilder, FixedSizeListArray, Float32Array, ListArray,
+};
 use arrow::compute::cast;
 use arrow::datatypes::{DataType, Field, Float16Type, Float32Type};
 use datafusion::common::ScalarValue;
@@ -10,6 +12,9 @@ use half::slice::HalfFloatSliceExt;
 use quiver_base::numeric::Numerics;
 use quiver_base::{Error, Result, SqlState, SqlType};
 use std::sync::Arc;
+
+/// The largest buffer into which views point.
+const BLOCK_BYTES_MAX: usize = 1 << 30;
 
 /// Vectors of a batch, row by row, without copying where the array already holds f32.
 #[derive(Debug)]
@@ -25,6 +30,8 @@ enum Kind {
     Fixed(FixedSizeListArray, Float32Array),
     List(ListArray, Float32Array),
     Parsed(Vec<Option<Vec<f32>>>),
+    /// The result of [`Vectors::views`], whose values are all aligned.
+    Views(BinaryViewArray),
 }
 
 impl Vectors {
@@ -90,6 +97,7 @@ impl Vectors {
                 let target = DataType::List(Arc::new(Field::new("item", DataType::Float32, true)));
                 Self::list(cast(array, &target)?.as_list())?
             }
+            DataType::BinaryView => Self::viewed(array.as_binary_view()),
             DataType::Utf8 => Self::parsed(array.as_string::<i32>().iter())?,
             DataType::LargeUtf8 => Self::parsed(array.as_string::<i64>().iter())?,
             DataType::Utf8View => Self::parsed(array.as_string_view().iter())?,
@@ -119,7 +127,45 @@ impl Vectors {
                 list.is_valid(row).then(|| &values.values()[start..end])
             }
             Kind::Parsed(rows) => rows[row].as_deref(),
+            Kind::Views(views) => views.is_valid(row).then(|| as_floats(views.value(row)))?,
         }
+    }
+
+    /// A column of `vector` or `halfvec` as views of the bytes of its single-precision elements. Taking or repeating a row of the
+    /// result copies 16 bytes, whatever the vector's size. [`Vectors::from_array`] reads it.
+    pub fn views(array: &ArrayRef) -> Result<BinaryViewArray> {
+        let vectors = Self::of_any_length(array)?;
+        let mut views = BinaryViewBuilder::with_capacity(array.len());
+        let values = match &vectors.kind {
+            Kind::Fixed(_, values) | Kind::List(_, values) => values.values().clone(),
+            _ => return Err(Error::internal("a view of something other than a vector")),
+        };
+        // A view has an offset of 32 bits, so a column of gigabytes is divided into blocks.
+        let mut block = (0, 0..0);
+        for row in 0..array.len() {
+            let Some(vector) = vectors.row(row) else {
+                views.append_null();
+                continue;
+            };
+            let (start, bytes) = (vector.as_ptr().addr() - values.as_ptr().addr(), size_of_val(vector));
+            if start + bytes > block.1.end || block.1.is_empty() {
+                let length = (values.inner().len() - start).min(BLOCK_BYTES_MAX);
+                block = (
+                    views.append_block(values.inner().slice_with_length(start, length)),
+                    start..start + length,
+                );
+            }
+            views.try_append_view(block.0, (start - block.1.start) as u32, bytes as u32)?;
+        }
+        Ok(views.finish())
+    }
+
+    fn viewed(views: &BinaryViewArray) -> Kind {
+        if views.iter().flatten().all(|bytes| as_floats(bytes).is_some()) {
+            return Kind::Views(views.clone());
+        }
+        let copied = |bytes: &[u8]| bytes.as_chunks().0.iter().copied().map(f32::from_ne_bytes).collect();
+        Kind::Parsed(views.iter().map(|bytes| bytes.map(copied)).collect())
     }
 
     fn list(list: &ListArray) -> Result<Kind> {
@@ -136,4 +182,11 @@ impl Vectors {
     fn parsed<'a>(texts: impl Iterator<Item = Option<&'a str>>) -> Result<Kind> {
         Ok(Kind::Parsed(texts.map(|text| text.map(parse).transpose()).collect::<Result<_>>()?))
     }
+}
+
+/// The floats in some bytes, or `None` if these are not aligned.
+fn as_floats(bytes: &[u8]) -> Option<&[f32]> {
+    // SAFETY: Every pattern of bits is a valid f32.
+    let (before, floats, after) = unsafe { bytes.align_to::<f32>() };
+    (before.is_empty() && after.is_empty()).then_some(floats)
 }
