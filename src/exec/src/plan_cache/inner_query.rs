@@ -3,7 +3,7 @@
 
 use super::inner_rows::{Found, Known, PIECE_SHARE, in_pieces, joined, of_batched};
 use super::slots::with_values;
-use super::{ReusablePlan, can_run_again};
+use super::{ReusablePlan, Reuse, can_run_again};
 use crate::context::{row_store, running_statement};
 use crate::correlated::{BatchedQuery, LateralApply, OuterRows, is_volatile};
 use crate::index_loop::{IndexLoop, SLICE_ROWS, Slices};
@@ -86,11 +86,13 @@ impl Template {
             return Ok(None);
         }
         let planned = ReusablePlan::of(state, self.inner.as_ref().clone(), &|_| None).await;
-        Ok(planned.ok().filter(|it| can_run_again(&it.plan, &mut Vec::new())).map(|reusable| {
-            let index_loop =
-                (!self.is_volatile).then(|| IndexLoop::of(&reusable.plan, &self.names)).flatten();
-            (reusable, index_loop)
-        }))
+        Ok(planned.ok().filter(|it| can_run_again(&it.plan, Reuse::ForEachRow, &mut Vec::new())).map(
+            |reusable| {
+                let index_loop =
+                    (!self.is_volatile).then(|| IndexLoop::of(&reusable.plan, &self.names)).flatten();
+                (reusable, index_loop)
+            },
+        ))
     }
 }
 

@@ -1,7 +1,7 @@
 //! The plans of the queries that an operator needs only in some executions. Each is made when it is first needed, and then reused.
 
 use super::slots::with_values;
-use super::{ReusablePlan, Slot, can_run_again};
+use super::{ReusablePlan, Reuse, Slot, can_run_again};
 use crate::effects::locking_run::LatePlans;
 use crate::logical_passes::optimized;
 use crate::operators::rounds::has_effects;
@@ -77,7 +77,7 @@ impl LatePlans for CachedLatePlans {
                 None => collected(plan.restarted()?, task).await?,
             };
             plan.fill(Vec::new());
-            if can_run_again(&plan.plan, &mut Vec::new()) {
+            if can_run_again(&plan.plan, Reuse::ForEachStatement, &mut Vec::new()) {
                 self.idle.lock().insert(key, plan);
             }
             Ok(rows)

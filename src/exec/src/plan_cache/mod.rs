@@ -44,6 +44,7 @@ use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::physical_expr::ScalarFunctionExpr;
+use datafusion::physical_expr::scalar_subquery::ScalarSubqueryExpr;
 use datafusion::physical_expr::utils::collect_columns;
 use datafusion::physical_expr_common::physical_expr::is_volatile;
 use datafusion::physical_plan::ExecutionPlan;
@@ -84,7 +85,7 @@ impl Engine {
         let mut reusable = ReusablePlan::of(state, optimized, expected).await.map_err(from_datafusion)?;
         let plan = reusable.plan.clone();
         let mut scans = Vec::new();
-        if !can_run_again(&plan, &mut scans) {
+        if !can_run_again(&plan, Reuse::ForEachStatement, &mut scans) {
             return Ok(None);
         }
         let context = state.config().get_extension::<QueryContext>();
@@ -198,8 +199,15 @@ fn parameters_may_remove(node: &LogicalPlan) -> bool {
         && filter.input.exists(|it| Ok(matches!(it, LogicalPlan::Aggregate(_)))).unwrap_or_default()
 }
 
+/// How often a plan runs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Reuse {
+    ForEachStatement,
+    ForEachRow,
+}
+
 /// Whether a plan can run twice once its state is reset, and what it scans.
-fn can_run_again(plan: &Arc<dyn ExecutionPlan>, scanned: &mut Vec<(Arc<Table>, bool)>) -> bool {
+fn can_run_again(plan: &Arc<dyn ExecutionPlan>, reuse: Reuse, scanned: &mut Vec<(Arc<Table>, bool)>) -> bool {
     if let Some(scan) = plan.downcast_ref::<CollectionScanExec>() {
         if scan.lookup.is_none() {
             scanned.push((scan.table.clone(), scan.partitions() > 1));
@@ -208,12 +216,12 @@ fn can_run_again(plan: &Arc<dyn ExecutionPlan>, scanned: &mut Vec<(Arc<Table>, b
     }
     if let Some(search) = plan.downcast_ref::<SearchExec>() {
         return !search.needs_values_for_indexes()
-            && search.children().into_iter().all(|child| can_run_again(child, scanned));
+            && search.children().into_iter().all(|child| can_run_again(child, reuse, scanned));
     }
     Node::of(plan).is_reusable
         && !sorts_distances(plan)
-        && !asks_lists(plan)
-        && plan.children().into_iter().all(|child| can_run_again(child, scanned))
+        && !asks_lists(plan, reuse)
+        && plan.children().into_iter().all(|child| can_run_again(child, reuse, scanned))
 }
 
 /// Whether the nearest rows are sought by a sort alone: with the values of a run there may be a search for them.
@@ -235,9 +243,13 @@ fn scans_table(plan: &Plan) -> bool {
 }
 
 /// Whether an operator compares rows with a list that a run gives: planned for the run, it makes a set of it once. Scans do so by themselves.
-/// A cached plan would also keep the set of a subquery in memory.
-fn asks_lists(plan: &Plan) -> bool {
-    let asks = |expr: &Expression| OneOf::of(expr).is_some_and(|(_, list)| collect_columns(list).is_empty());
+/// A cached plan would also keep the set of a subquery in memory. For the list of an outer row, a set for each batch costs less than a plan.
+fn asks_lists(plan: &Plan, reuse: Reuse) -> bool {
+    let is_costly = |list: &Expression| match reuse {
+        Reuse::ForEachStatement => collect_columns(list).is_empty(),
+        Reuse::ForEachRow => list.exists(|part| Ok(part.is::<ScalarSubqueryExpr>())).unwrap_or(true),
+    };
+    let asks = |expr: &Expression| OneOf::of(expr).is_some_and(|(_, list)| is_costly(list));
     has_expression(plan, |expr| expr.exists(|part| Ok(asks(part))).unwrap_or(true))
 }
 
