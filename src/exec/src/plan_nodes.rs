@@ -34,6 +34,8 @@ pub(crate) type Expression = Arc<dyn PhysicalExpr>;
 /// The names of two nodes of `effects`, in logical and in physical plans, by which the modules below it know them.
 pub(crate) const LOCK_ROWS: &str = "LockRows";
 pub(crate) const SHARED_QUERY: &str = "SharedQuery";
+/// The name of the filter of `effects` that tests growing slices of rows.
+pub(crate) const GROWING_FILTER: &str = "GrowingFilterExec";
 /// The name of the operator that runs scalar subqueries, which is also that of DataFusion's.
 pub(crate) const SCALAR_SUBQUERIES: &str = "ScalarSubqueryExec";
 /// The names of the operators of `spill`.
@@ -101,7 +103,9 @@ impl Node {
             SMALL_BATCHES => Node { is_reusable: false, ..plain(Role::Passes) },
             SPILLING_JOIN => Node { is_reusable: false, ..plain(Role::Joins) },
             SPILLING_AGGREGATE | SPILLING_WINDOW => Node { is_reusable: false, ..plain(Role::Other) },
-            LOCK_ROWS | SHARED_QUERY | SCALAR_SUBQUERIES | "RowByRowExec" => plain(Role::Other),
+            LOCK_ROWS | SHARED_QUERY | SCALAR_SUBQUERIES | GROWING_FILTER | "RowByRowExec" => {
+                plain(Role::Other)
+            }
             "LateralApplyExec" | "RecursionExec" => {
                 Node { is_reusable: true, runs_first_input_once: true, ..unknown }
             }
@@ -144,7 +148,8 @@ pub fn locks_rows(plan: &LogicalPlan) -> bool {
 
 /// Whether a plan locks rows, or has an operator that passes single rows to a function with side effects.
 pub(crate) fn runs_on_demand(plan: &Plan) -> bool {
-    [LOCK_ROWS, "RowByRowExec"].contains(&plan.name()) || plan.children().into_iter().any(runs_on_demand)
+    [LOCK_ROWS, GROWING_FILTER, "RowByRowExec"].contains(&plan.name())
+        || plan.children().into_iter().any(runs_on_demand)
 }
 
 /// Whether an operator returns exactly the rows and columns of its input, perhaps in other partitions.

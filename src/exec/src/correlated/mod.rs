@@ -178,6 +178,11 @@ pub fn is_volatile(plan: &LogicalPlan) -> bool {
     has_call(plan, true, Expr::is_volatile)
 }
 
+/// As the opposite of [`is_volatile`], but trusts the user-defined functions that are declared STABLE.
+pub(crate) fn is_repeatable(plan: &LogicalPlan) -> bool {
+    !has_call(plan, true, crate::expressions::effects::varies_in_statement)
+}
+
 /// Whether a query calls a volatile function when it runs again in the same statement.
 pub(crate) fn calls_volatile(plan: &LogicalPlan) -> bool {
     has_call(plan, false, Expr::is_volatile)

@@ -2,7 +2,7 @@
 
 use super::lock_rows::{LockRows, Rounds};
 use super::recheck::Recheck;
-use crate::correlated::{columns_of, is_correlated, is_volatile};
+use crate::correlated::{columns_of, is_correlated, is_repeatable};
 use crate::expressions::subqueries::has_subquery;
 use crate::plan_nodes::locks_rows;
 use datafusion::common::config::ConfigOptions;
@@ -120,7 +120,7 @@ fn with_limit(plan: &LogicalPlan, wanted: usize) -> Result<Option<LogicalPlan>> 
     let first_limit = wanted.saturating_add(if skips { wanted.saturating_mul(8).clamp(15, 256) } else { 3 });
     // A volatile input cannot run again.
     if let Some(fetch) =
-        i64::try_from(first_limit).ok().filter(|_| locks.rounds.is_none() && !is_volatile(&locks.input))
+        i64::try_from(first_limit).ok().filter(|_| locks.rounds.is_none() && is_repeatable(&locks.input))
     {
         let unlimited = Arc::new(locks.input);
         locks.input = LogicalPlan::Limit(Limit {

@@ -1,6 +1,7 @@
 //! The parts of a plan whose effects others can observe: row locks, and calls of functions such as `nextval`. They must run only for the
 //! rows that are pulled from them, and only once for each of these.
 
+mod growing_filter;
 pub(crate) mod lock_exec;
 pub(crate) mod lock_rows;
 pub(crate) mod lock_rules;
@@ -17,7 +18,7 @@ use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_optimizer::output_requirements::OutputRequirements;
 
 /// Marks the order of a sorted input as required. DataFusion would otherwise remove a sort whose keys the operator above does not know.
-fn keeping_order(input: Plan, config: &ConfigOptions) -> Result<Plan> {
+pub(crate) fn keeping_order(input: Plan, config: &ConfigOptions) -> Result<Plan> {
     let mut top = &input;
     while matches!(role(top), Role::Projects | Role::Limits | Role::Filters) {
         top = top.children()[0];

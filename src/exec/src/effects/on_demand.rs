@@ -1,10 +1,12 @@
 //! Passes one row at a time to row locks and to functions with side effects, where a whole batch would change the result.
 //! `WHERE pg_try_advisory_lock(id) LIMIT 1` takes one lock, and `SELECT nextval('s'), currval('s')` returns two equal numbers in every row.
 
+use super::growing_filter::GrowingFilterExec;
 use super::lock_exec::LockRowsExec;
 use crate::expressions::effects::{calls, observe_changes};
 use crate::operators::apply::LateralApplyExec;
-use crate::plan_nodes::{Plan, Role, SHARED_QUERY, role};
+use crate::operators::rounds::is_repeatable;
+use crate::plan_nodes::{GROWING_FILTER, Plan, Role, SHARED_QUERY, role};
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::error::Result;
@@ -32,7 +34,7 @@ pub(crate) struct EffectsOnDemand;
 
 impl PhysicalOptimizerRule for EffectsOnDemand {
     fn optimize(&self, plan: Plan, _: &ConfigOptions) -> Result<Plan> {
-        Ok(paced(plan, Demand::All)?.0)
+        Ok(paced(plan.clone(), Demand::All, &plan)?.0)
     }
 
     fn name(&self) -> &str {
@@ -46,7 +48,7 @@ impl PhysicalOptimizerRule for EffectsOnDemand {
 
 /// The plan of a cursor, whose client may stop after any row.
 pub(crate) fn for_cursor(plan: Plan) -> Result<Plan> {
-    Ok(paced(plan, Demand::Unknown)?.0)
+    Ok(paced(plan.clone(), Demand::Unknown, &plan)?.0)
 }
 
 /// How many of an operator's rows are taken.
@@ -59,13 +61,13 @@ enum Demand {
     Unknown,
 }
 
-/// The plan with single rows where its effects need them, and whether it now works row by row.
-fn paced(node: Plan, demand: Demand) -> Result<(Plan, bool)> {
+/// The plan with single rows where its effects need them, and whether it now works row by row. `whole` is the plan that it is a part of.
+fn paced(node: Plan, demand: Demand, whole: &Plan) -> Result<(Plan, bool)> {
     let demand = if node.fetch().is_some() { demand.max(Demand::Counted) } else { demand };
     let (mut inputs, mut is_paced) = (Vec::new(), false);
     for (at, input) in node.children().into_iter().enumerate() {
         let of_input = of_input(&node, at, demand);
-        let (input, is_input_paced) = paced(input.clone(), of_input)?;
+        let (input, is_input_paced) = paced(input.clone(), of_input, whole)?;
         is_paced |= is_input_paced && of_input != Demand::All;
         inputs.push(input);
     }
@@ -78,9 +80,15 @@ fn paced(node: Plan, demand: Demand) -> Result<(Plan, bool)> {
         {
             input = Arc::new(CoalescePartitionsExec::new(input));
         }
+        // Another operator's effects might change what the filter's functions return for the next row.
+        if node.is::<FilterExec>() && is_repeatable(whole) {
+            let filter = replace_children_if_necessary(node, vec![input])?;
+            return Ok((Arc::new(GrowingFilterExec(filter)), true));
+        }
         inputs.push(Arc::new(RowByRowExec { input }));
         is_paced = true;
     }
+    is_paced |= node.name() == GROWING_FILTER;
     let node = replace_children_if_necessary(node, inputs)?;
     Ok(match node.downcast_ref::<FilterExec>() {
         // A filter would read on until it has a whole batch.
@@ -90,8 +98,9 @@ fn paced(node: Plan, demand: Demand) -> Result<(Plan, bool)> {
 }
 
 fn of_input(node: &Plan, input: usize, demand: Demand) -> Demand {
-    let streams_rows =
-        node.is::<LateralApplyExec>() || node.is::<UnnestExec>() || node.name() == SHARED_QUERY;
+    let streams_rows = node.is::<LateralApplyExec>()
+        || node.is::<UnnestExec>()
+        || [SHARED_QUERY, GROWING_FILTER].contains(&node.name());
     match (role(node), node.downcast_ref::<LockRowsExec>()) {
         (_, Some(locks)) if locks.has_limit() => Demand::Unknown,
         (Role::Projects | Role::Passes | Role::Limits, _) => demand,

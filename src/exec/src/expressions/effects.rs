@@ -42,3 +42,9 @@ pub(crate) fn observe_changes(exprs: &[&Arc<dyn PhysicalExpr>]) -> bool {
     has_effect(Effect::Changes) && has_effect(Effect::Observes)
         || has_name("set_config") && has_name("user_function")
 }
+
+/// Whether a logical expression may give another value, or have effects, when it is computed again in the same statement.
+pub(crate) fn varies_in_statement(expr: &Expr) -> bool {
+    let is_stable = |part: &Expr| matches!(part, Expr::ScalarFunction(call) if Properties::is_declared_stable(&call.func));
+    expr.exists(|part| Ok(part.is_volatile_node() && !is_stable(part))).unwrap_or(true)
+}

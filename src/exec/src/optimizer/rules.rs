@@ -21,6 +21,7 @@ use crate::operators::subqueries::SubqueryErrorsOnDemand;
 use crate::optimizer::calls_after_top_k::CallsAfterTopK;
 use crate::optimizer::collected_values::CollectedValuesAsParameters;
 use crate::optimizer::constant_row::ConstantsBesideRows;
+use crate::optimizer::kept_sorts::KeepObservedSorts;
 use crate::optimizer::top_k_pushdown::PushDownTopK;
 use crate::optimizer::vector_groups::VectorGroupsByKey;
 use crate::optimizer::volatile_after_sort::SortsBeforeVolatile;
@@ -184,7 +185,7 @@ pub(crate) fn physical(set: RuleSet, memory_limit_bytes: usize) -> Vec<Physical>
 /// The rule that adds the sorts and repartitions that operators need, and removes the others.
 pub(crate) fn ensure_requirements() -> Physical {
     let rule = Arc::new(SortsAboveJoins(Arc::new(EnsureRequirements::new())));
-    Arc::new(SortsStopAtOffsets(Arc::new(LimitsAboveGroups(rule))))
+    Arc::new(SortsStopAtOffsets(Arc::new(LimitsAboveGroups(Arc::new(KeepObservedSorts(rule))))))
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! Moves a sort with a limit below the operators that need only its first rows, so that a search or an index can find them.
 //!
-//! - A rank depends only on the rows before it, so the first k rows are found first and ranked then.
+//! - A rank depends only on the rows before it, so the first k rows are found first and ranked then. A window function that reads n
+//!   rows ahead, such as `lead`, gets k + n rows.
 //! - An outer join and a subquery in the select list return each row of their input at least once.
 //! - A distance from the single row of another relation, as in `FROM docs, (SELECT v FROM docs WHERE id = 7) q ORDER BY docs.v <-> q.v`,
 //!   is searched for that row as in a lateral join.
@@ -13,6 +14,7 @@
 //! ```
 
 use super::one_row_joins::searched_for_one_row;
+use super::window_reach::{is_rank, rows_ahead};
 use crate::correlated::{Gives, applied, first_for_each};
 use crate::expressions::distances::is_distance;
 use crate::index_plans::first_rows::last_number;
@@ -151,6 +153,7 @@ fn numbered(plan: &LogicalPlan, k: usize) -> Result<Option<LogicalPlan>> {
             }
             let is_number = |expr: &Expr| ranked_by(expr).is_some_and(<[SortExpr]>::is_empty);
             let LogicalPlan::Sort(sort) = window.input.as_ref() else { return Ok(None) };
+            let k = rows_needed(window, k);
             if sort.fetch.is_some() || !window.window_expr.iter().all(is_number) {
                 return Ok(None);
             }
@@ -182,6 +185,7 @@ fn over_first_rows(plan: &LogicalPlan, order: Vec<SortExpr>, k: usize) -> Result
             Ok(input.map(aliased).transpose()?.map(LogicalPlan::SubqueryAlias))
         }
         LogicalPlan::Window(window) => {
+            let k = rows_needed(window, k);
             let is_done = matches!(window.input.as_ref(), LogicalPlan::Sort(Sort { fetch: Some(rows), .. }) if *rows <= k);
             let Some(order) = (if is_done { None } else { whole_order(window, order) }) else {
                 return Ok(None);
@@ -332,12 +336,17 @@ fn without_signs(expr: &Expr) -> Expr {
     }
 }
 
-/// The order of a window over all rows whose values depend on no later row; empty if it takes rows as they come.
+/// The rows that a window reads to compute its first k.
+fn rows_needed(window: &Window, k: usize) -> usize {
+    let ahead = window.window_expr.iter().filter_map(|expr| rows_ahead(function_of(expr)?));
+    k.saturating_add(ahead.max().unwrap_or(0))
+}
+
+/// The order of a window over all rows whose values depend on few later rows or none; empty if it takes rows as they come.
 fn ranked_by(expr: &Expr) -> Option<&[SortExpr]> {
     let function = function_of(expr)?;
     let params = &function.params;
-    let looks_back = is_rank(function) || function.fun.name() == "lag" && params.args.len() == 1;
-    let fits = looks_back && params.partition_by.is_empty() && params.filter.is_none();
+    let fits = rows_ahead(function).is_some() && params.partition_by.is_empty();
     fits.then_some(params.order_by.as_slice())
 }
 
@@ -347,8 +356,4 @@ fn function_of(expr: &Expr) -> Option<&WindowFunction> {
         Expr::WindowFunction(function) => Some(function),
         _ => None,
     }
-}
-
-fn is_rank(function: &WindowFunction) -> bool {
-    matches!(function.fun.name(), "rank" | "dense_rank" | "row_number")
 }

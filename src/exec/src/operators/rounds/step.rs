@@ -15,6 +15,8 @@ use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec, NestedLoopJoinExec};
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::replace_children_if_necessary;
+use datafusion::physical_plan::unnest::UnnestExec;
+use datafusion::physical_plan::windows::{BoundedWindowAggExec, StandardWindowExpr, WindowUDFExpr};
 use quiver_functions::{Effect, Properties};
 
 /// An operator each of whose rows stems from one row of the input that the first sort key reads.
@@ -33,6 +35,16 @@ impl<'a> Step<'a> {
         if let Some(outputs) = plan.downcast_ref::<ProjectionExec>().map(outputs_of) {
             let keys = keys.iter().map(|key| substitute(key.clone(), &outputs)).collect::<Result<_>>()?;
             return Ok(Some(Step { plan, side: 0, keys, keeps_rows: true }));
+        }
+        if let Some(unnest) = plan.downcast_ref::<UnnestExec>() {
+            let keeps_positions = unnest.struct_column_indices().is_empty()
+                && plan.schema().fields().len() == unnest.input().schema().fields().len();
+            let is_item =
+                |at| unnest.list_column_indices().iter().any(|list| list.index_in_input_schema == at);
+            return Ok(Step::in_place(plan, keys, false, is_item).filter(|_| keeps_positions));
+        }
+        if let Some(window) = plan.downcast_ref().filter(|window| only_identifies_rows(window)) {
+            return Ok(Step::in_place(plan, keys, true, |at| at >= window.input().schema().fields().len()));
         }
         // Filters and joins get projections of their own only from a later rule.
         let kind = if let Some(join) = plan.downcast_ref::<HashJoinExec>() {
@@ -63,6 +75,18 @@ impl<'a> Step<'a> {
         Ok(Some(Step { plan, side, keys: keys.collect::<Result<_>>()?, keeps_rows }))
     }
 
+    /// The step of an operator that keeps the positions of its input's columns, and replaces or adds those that are `is_new`.
+    fn in_place(
+        plan: &'a Plan,
+        keys: &[Expression],
+        keeps_rows: bool,
+        is_new: impl Fn(usize) -> bool,
+    ) -> Option<Step<'a>> {
+        let is_of_input = |key: &&Expression| !collect_columns(key).iter().any(|it| is_new(it.index()));
+        let below: Vec<Expression> = keys.iter().take_while(is_of_input).cloned().collect();
+        (keys.is_empty() || !below.is_empty()).then_some(Step { plan, side: 0, keys: below, keeps_rows })
+    }
+
     /// The input that the keys read.
     pub(crate) fn input(&self) -> &'a Plan {
         self.plan.children()[self.side]
@@ -76,6 +100,15 @@ impl<'a> Step<'a> {
     }
 }
 
+/// Whether a window gives each row a number whose value does not matter.
+fn only_identifies_rows(window: &BoundedWindowAggExec) -> bool {
+    window.window_expr().iter().all(|call| {
+        let call = call.as_any().downcast_ref::<StandardWindowExpr>();
+        let call = call.and_then(|it| it.get_standard_func_expr().as_any().downcast_ref::<WindowUDFExpr>());
+        call.is_some_and(|it| it.fun().aliases().iter().any(|alias| alias == Properties::ROW_IDENTITY))
+    })
+}
+
 /// Whether a plan may give other rows, or have effects, when it runs again.
 pub(crate) fn has_volatile(plan: &Plan) -> bool {
     has_call(plan, is_volatile)
@@ -83,14 +116,16 @@ pub(crate) fn has_volatile(plan: &Plan) -> bool {
 
 /// Whether a plan gives the same rows, without any effects, when it runs again in the same statement.
 pub(crate) fn is_repeatable(plan: &Plan) -> bool {
-    !has_call(plan, |expr| {
-        let varies = |part: &Expression| {
-            let call = part.downcast_ref::<ScalarFunctionExpr>();
-            Ok(part.is_volatile_node()
-                && !call.is_some_and(|call| Properties::is_declared_stable(call.fun())))
-        };
-        is_volatile(expr) && all_inlined(expr.clone()).and_then(|it| it.exists(varies)).unwrap_or(true)
-    })
+    !has_call(plan, may_vary)
+}
+
+/// Whether an expression may give another value, or have effects, when it is computed again in the same statement.
+pub(crate) fn may_vary(expr: &Expression) -> bool {
+    let varies = |part: &Expression| {
+        let call = part.downcast_ref::<ScalarFunctionExpr>();
+        Ok(part.is_volatile_node() && !call.is_some_and(|call| Properties::is_declared_stable(call.fun())))
+    };
+    is_volatile(expr) && all_inlined(expr.clone()).and_then(|it| it.exists(varies)).unwrap_or(true)
 }
 
 /// Whether a plan may have effects. It must not run inline then, because the inline executor may give up halfway.
