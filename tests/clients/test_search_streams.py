@@ -57,6 +57,9 @@ def by_distance(number):
 PAGED = {
     "plain": "SELECT id FROM chunks ORDER BY {near}",
     "two keys": "SELECT id FROM chunks ORDER BY {near}, id",
+    "next row": "SELECT id, lead(id) OVER (ORDER BY {near}) FROM chunks ORDER BY {near}",
+    "running total": "SELECT id, sum(doc) OVER (ORDER BY {near} ROWS UNBOUNDED PRECEDING) FROM chunks ORDER BY {near}",
+    "sets": "SELECT unnest(ARRAY[id]) FROM chunks ORDER BY {near}",
     "filtered": "SELECT id FROM chunks WHERE body NOT LIKE 'w3 %' ORDER BY {near}",
     "volatile filter": "SELECT id FROM chunks WHERE is_odd(id) ORDER BY {near}",
     "joined": "SELECT c.id FROM chunks c JOIN docs d ON d.id = doc WHERE name NOT LIKE '%1' ORDER BY {near}",
@@ -379,6 +382,63 @@ def test_explain_names_the_operator_that_needs_all_rows(db, query, reason):
         "CREATE OR REPLACE FUNCTION far(vector, vector) RETURNS float8 LANGUAGE plpgsql AS 'BEGIN RETURN $1 <-> $2; END'"
     )
     assert f"No index searches chunks: {reason}" in plan(db, query)
+
+
+@pytest.mark.parametrize(
+    "value",
+    [
+        "lead(id, 2) OVER w",
+        "lag(id, 2, 0) OVER w",
+        "first_value(id) OVER w",
+        "sum(length(body)) OVER (w ROWS UNBOUNDED PRECEDING)",
+        "avg(id) OVER (w ROWS BETWEEN 1 PRECEDING AND 1 FOLLOWING)",
+        "unnest(string_to_array(body, ' '))",
+    ],
+)
+def test_a_select_list_that_reads_few_rows_keeps_the_index(db, value):
+    query = f"SELECT {value} FROM chunks WINDOW w AS (ORDER BY {near(0)}) ORDER BY {near(0)} LIMIT 5"
+    assert "No index searches" not in plan(db, query)
+    values = ids(db, query)
+    assert len(values) == 5
+    assert None not in values
+
+
+@pytest.mark.parametrize(
+    "query",
+    [
+        "SELECT id FROM chunks WHERE is_even(id) ORDER BY {near} LIMIT 5 FOR UPDATE SKIP LOCKED",
+        "SELECT id FROM (SELECT id FROM chunks ORDER BY {near}) c WHERE is_even(id) LIMIT 5",
+        "SELECT c.id FROM (VALUES (1)) o (n), LATERAL (SELECT id FROM chunks ORDER BY v <-> vector_of(n - 1) LIMIT 5) c",
+        "SELECT id FROM chunks ORDER BY v <-> vector_of((SELECT min(id) FROM docs)) LIMIT 5",
+        "SELECT id FROM chunks ORDER BY distance_of(chunks, '{vector}') LIMIT 5",
+    ],
+)
+def test_a_search_with_stable_functions_uses_the_index(db, query):
+    for function in [
+        "is_even(id int) RETURNS bool STABLE LANGUAGE plpgsql AS 'BEGIN RETURN id % 2 = 0; END'",
+        "vector_of(n int) RETURNS vector STABLE LANGUAGE sql AS 'SELECT v FROM chunks WHERE id = n'",
+        "distance_of(c chunks, q vector) RETURNS float8 STABLE LANGUAGE sql AS 'SELECT c.v <-> q'",
+    ]:
+        db.execute(f"CREATE OR REPLACE FUNCTION {function}")
+    query = query.format(near=near(0), vector=VECTORS[0].tolist())
+    assert "index=near" in plan(db, query)
+    for _ in range(3):
+        found = ids(db, query)
+        assert len(found) == 5
+        assert found == [id for id in by_distance(0)[:500] if id in found]
+
+
+@pytest.mark.parametrize(
+    "query",
+    [
+        "SELECT count(*) FROM chunks a JOIN chunks b ON a.id < b.id AND a.v <-> b.v < 0.1",
+        "SELECT max(a.v <=> b.v) FROM chunks a JOIN chunks b USING (doc)",
+        "SELECT a.id, b.id FROM chunks a JOIN chunks b USING (doc) ORDER BY a.v <-> b.v LIMIT 5",
+        "SELECT rank() OVER (PARTITION BY a.id ORDER BY a.v <-> b.v) FROM chunks a JOIN chunks b USING (doc)",
+    ],
+)
+def test_a_join_passes_on_views_of_the_vectors_that_a_distance_compares(db, query):
+    assert plan(db, query).count("vector_view(") == 2
 
 
 @pytest.mark.parametrize(("sign", "order"), [("", "score"), ("-", "score DESC"), ("", "-score DESC")])

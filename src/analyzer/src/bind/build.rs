@@ -10,7 +10,7 @@ use datafusion::logical_expr::{
     Subquery, SubqueryAlias, Union,
 };
 use quiver_base::Result;
-use quiver_functions::Function;
+use quiver_functions::{Function, Properties};
 use quiver_types::from_datafusion;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -22,6 +22,12 @@ pub(super) fn boxed(expr: Expr) -> Box<Expr> {
 /// A call of a function whose arguments have the types that it takes.
 pub(super) fn call(function: Function, args: Vec<Expr>) -> Expr {
     Expr::ScalarFunction(ScalarFunction::new_udf(function.udf(), args))
+}
+
+/// Whether an expression calls user-defined functions that are declared STABLE, and nothing else that is volatile.
+pub(super) fn calls_only_stable(expr: &Expr) -> bool {
+    let is_stable = |part: &Expr| matches!(part, Expr::ScalarFunction(call) if Properties::is_declared_stable(&call.func));
+    contains(expr, is_stable) && !contains(expr, |part| part.is_volatile_node() && !is_stable(part))
 }
 
 /// One of DataFusion's own operators.

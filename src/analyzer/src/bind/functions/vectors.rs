@@ -1,13 +1,15 @@
 //! Calls of functions, aggregates and operators of vectors and bit strings, and how their values are compared and sorted.
 
+use crate::bind::build::{calls_only_stable, contains, has_subquery, one_row, project, subquery};
 use crate::bind::functions::resolve::{ambiguous_function, argument, no_function};
 use crate::bind::types::casts::{cast_expr, labelled};
 use crate::bind::types::typing::{Typing, no_operator};
 use arrow::datatypes::DataType;
 use datafusion::logical_expr::expr::{Cast, ScalarFunction, Sort};
-use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
+use datafusion::logical_expr::{BinaryExpr, Expr, Operator, ScalarUDF};
 use quiver_base::{Error, Result, SqlType};
 use quiver_functions::extension_function;
+use quiver_functions::pgvector::Distance;
 use quiver_types::catalog::{
     Choice, Reach, Signature, can_coerce, chosen_function, chosen_operator, function_behind,
 };
@@ -38,8 +40,7 @@ pub(in crate::bind) fn operator_call(
     let operands = [left, right].into_iter().zip(&types).zip(args.into_iter().filter_map(type_of_oid));
     let operands = operands.map(|((operand, from), to)| argument(operand, from, &to, typing));
     let operands = operands.collect::<Result<Vec<_>>>()?;
-    super::resolve::strict(Expr::ScalarFunction(ScalarFunction::new_udf(function, operands)), None, typing)
-        .map(Ok)
+    super::resolve::strict(called(function, operands)?, None, typing).map(Ok)
 }
 
 /// The type in which two values of these types are compared; `None` if they cannot be.
@@ -53,6 +54,12 @@ fn common_type(a: &SqlType, b: &SqlType) -> Option<SqlType> {
 pub(in crate::bind) fn call(name: &str, args: Vec<Expr>) -> Result<Expr> {
     let function =
         extension_function(name).ok_or_else(|| Error::unsupported(format!("the function {name}")))?;
+    Ok(Expr::ScalarFunction(ScalarFunction::new_udf(function, args)))
+}
+
+/// A call of one of the extension's functions.
+pub(super) fn called(function: Arc<ScalarUDF>, args: Vec<Expr>) -> Result<Expr> {
+    let args = if function.inner().is::<Distance>() { with_query_computed_once(args)? } else { args };
     Ok(Expr::ScalarFunction(ScalarFunction::new_udf(function, args)))
 }
 
@@ -189,4 +196,26 @@ pub(in crate::bind) fn sort_key(expr: Expr, typing: &Typing<'_>) -> Result<Expr>
 /// Sort keys that order vectors and bit strings as PostgreSQL does.
 pub(in crate::bind) fn sort_keys(order: Vec<Sort>, typing: &Typing<'_>) -> Result<Vec<Sort>> {
     order.into_iter().map(|key| Ok(Sort { expr: sort_key(key.expr, typing)?, ..key })).collect()
+}
+
+/// The operands of a distance. A query vector that a STABLE function computes from an outer row or a subquery becomes a subquery
+/// itself, because an index can search for the value of a subquery.
+fn with_query_computed_once(operands: Vec<Expr>) -> Result<Vec<Expr>> {
+    let reads_row = |part: &Expr| {
+        matches!(
+            part,
+            Expr::Column(_) | Expr::AggregateFunction(_) | Expr::WindowFunction(_) | Expr::Unnest(_)
+        )
+    };
+    let has_rows = operands.iter().any(|operand| contains(operand, reads_row));
+    let computed_once = |operand: Expr| {
+        let is_late = operand.contains_outer() || has_subquery(&operand);
+        match has_rows && is_late && calls_only_stable(&operand) && !contains(&operand, reads_row) {
+            true => {
+                Ok(Expr::ScalarSubquery(subquery(project(one_row(), vec![operand.alias("query vector")])?)))
+            }
+            false => Ok(operand),
+        }
+    };
+    operands.into_iter().map(computed_once).collect()
 }

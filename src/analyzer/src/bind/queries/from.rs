@@ -216,7 +216,7 @@ impl Analyzer<'_> {
         let has_left_side = !std::mem::take(&mut self.scope.visible).relations.is_empty();
         self.scope.barred.clear();
         // The engine knows the right side of a lateral join by this node.
-        if has_left_side && !before.is_barred && !rows.plan.all_out_ref_exprs().is_empty() {
+        if has_left_side && !before.is_barred && quiver_exec::is_correlated(&rows.plan) {
             // The order decides which rows a LIMIT returns.
             let is_needed = self.scope.locked.has_limit && !self.scope.locked.is_sorted;
             let plan = if is_needed { with_sort_kept(rows.plan) } else { rows.plan };

@@ -1,12 +1,13 @@
-//! A query without ORDER BY returns the rows of a sorted subquery in that order, also if it joins them.
+//! A query without ORDER BY returns the rows of a sorted subquery in that order, also if it joins them or expands their sets.
 //!
 //! SQL does not promise this, but PostgreSQL's plans usually give it, and programs rely on it: they join the result of a search with
 //! other tables, or put a LIMIT around a function that ends with ORDER BY. The engine reorders rows in joins and drops the sort below
 //! them. The subquery's keys are therefore carried up as hidden columns, and the outer query sorts by them.
 
+use super::set_returning::has_set;
 use super::sorting::SortKey;
 use super::targets::Targets;
-use crate::bind::build::{alias, columns, filter, has_subquery, join, project};
+use crate::bind::build::{alias, calls_only_stable, columns, filter, has_subquery, join, project};
 use datafusion::logical_expr::expr::Sort;
 use datafusion::logical_expr::{Expr, JoinType, Limit, LogicalPlan};
 use quiver_base::Result;
@@ -34,8 +35,12 @@ pub(super) fn inherited_order(
 ) -> Result<(LogicalPlan, Vec<SortKey>)> {
     // The filter of a correlated subquery becomes a join too.
     let is_correlated = || matches!(&rows, LogicalPlan::Filter(it) if it.predicate.contains_outer());
+    // A filter with a function stays above the subquery's sort, which could then not use an index for the limit.
+    let has_function = || matches!(&rows, LogicalPlan::Filter(it) if calls_only_stable(&it.predicate));
     let is_needed = |it: &Carried| {
-        it.may_reorder || targets.exprs.iter().any(has_subquery) || has_limit && is_correlated()
+        it.may_reorder
+            || targets.exprs.iter().any(|it| has_subquery(it) || has_set(it))
+            || has_limit && (is_correlated() || has_function())
     };
     let Some(Carried { plan, keys, names, .. }) = carried(&rows, false)?.filter(is_needed) else {
         return Ok((rows, Vec::new()));

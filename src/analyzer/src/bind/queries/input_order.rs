@@ -1,18 +1,18 @@
 //! An aggregate or a window function over a sorted subquery takes its rows in that order, as in PostgreSQL. DataFusion drops such a
 //! sort, so the rows are numbered where they are sorted, and the function is ordered by the numbers.
 
-use crate::bind::build::{columns, project};
+use crate::bind::build::{columns, join, project};
 use datafusion::common::tree_node::TreeNode;
 use datafusion::error::Result as DfResult;
 use datafusion::functions_window::expr_fn::row_number;
 use datafusion::logical_expr::expr::Sort;
 use datafusion::logical_expr::{
-    Expr, ExprFunctionExt, FetchType, Limit, LogicalPlan, LogicalPlanBuilder, Projection, SkipType,
+    Expr, ExprFunctionExt, FetchType, JoinType, Limit, LogicalPlan, LogicalPlanBuilder, Projection, SkipType,
     Sort as SortPlan, SubqueryAlias, WindowFrameUnits,
 };
 use quiver_base::Result;
 use quiver_functions::{called, is_collected};
-use quiver_types::from_datafusion;
+use quiver_types::{from_datafusion, to_datafusion};
 use std::sync::Arc;
 
 /// The column with the number of a row in its subquery's order. No name in a statement is this long.
@@ -130,6 +130,21 @@ fn numbered(plan: &LogicalPlan) -> DfResult<Option<LogicalPlan>> {
             }
             None => return Ok(None),
         },
+        LogicalPlan::Join(it) if it.on.is_empty() => {
+            let (mut left, mut right) = (it.left.as_ref().clone(), it.right.as_ref().clone());
+            if let JoinType::Inner | JoinType::Left = it.join_type
+                && let Some(sorted) = numbered(&left)?
+            {
+                left = sorted;
+            } else if let JoinType::Inner | JoinType::Right = it.join_type
+                && let Some(sorted) = numbered(&right)?
+            {
+                right = sorted;
+            } else {
+                return Ok(None);
+            }
+            join(left, it.join_type, right, it.filter.clone()).map_err(to_datafusion)?
+        }
         _ => return Ok(None),
     }))
 }

@@ -116,7 +116,7 @@ impl Analyzer<'_> {
             && !is_distinct
             && distinct_keys == 0
             && !order.iter().any(|key| has_set(&targets.exprs[key.target]));
-        let is_plain = !(self.scope.has.windows || self.scope.has.sets) && self.scope.locked_scans.is_empty();
+        let is_plain = !self.scope.has.windows && self.scope.locked_scans.is_empty();
         if sorts_its_input && is_plain && !is_ordered && select.qualify.is_none() {
             (plan, order) = inherited_order(plan, &mut targets, self.scope.locked.has_limit)?;
         }

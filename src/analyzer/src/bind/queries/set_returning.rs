@@ -7,10 +7,11 @@ use crate::bind::build::{
 };
 use datafusion::common::{Column, UnnestOptions};
 use datafusion::functions_window::expr_fn::row_number;
+use datafusion::functions_window::row_number::row_number_udwf;
 use datafusion::logical_expr::builder::unnest_with_options;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use quiver_base::{Error, Result};
-use quiver_functions::exact;
+use quiver_functions::{Properties, exact};
 use quiver_types::from_datafusion;
 
 /// Whether an expression calls a set-returning function.
@@ -29,9 +30,14 @@ pub(super) fn lift_sets_in_order(plan: LogicalPlan, exprs: &mut [Expr]) -> Resul
     // The query's own `row_number() OVER ()` is used if it has one. DataFusion cannot plan the same call in two windows.
     let own = Column::new_unqualified(row_number().schema_name().to_string());
     let is_numbered = plan.schema().columns().contains(&own);
-    let mut keys = vec![if is_numbered { Expr::Column(own) } else { row_number() }];
+    let mut keys = vec![if is_numbered { Expr::Column(own) } else { row_identity() }];
     let plan = lift(lift_windows(plan, &mut keys)?, exprs, Some(&mut keys))?;
     Ok((plan, keys))
+}
+
+/// `row_number() OVER ()`, marked as a number that only tells rows apart. A plan may then number just the rows that a limit needs.
+fn row_identity() -> Expr {
+    row_number_udwf().as_ref().clone().with_aliases([Properties::ROW_IDENTITY]).call(Vec::new())
 }
 
 fn lift(
