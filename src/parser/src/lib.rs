@@ -82,7 +82,7 @@ use datafusion::sql::sqlparser::ast;
 use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::tokenizer::{Span, Token, TokenWithSpan};
-use quiver_base::Result;
+use quiver_base::{Error, Result, SqlState};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use text::{Source, Text};
@@ -188,6 +188,14 @@ pub fn parse_expression(sql: &str) -> Result<ast::Expr> {
     query::expression(Source { text: &text, tokens: &tokenize(&text)?, next: None })
 }
 
+/// Parses the name of a type, as a cast would.
+pub fn parse_type(name: &str) -> Result<ast::DataType> {
+    match parse_expression(&format!("CAST(NULL AS {name}\n)"))? {
+        ast::Expr::Cast { data_type, expr, .. } if matches!(*expr, ast::Expr::Value(_)) => Ok(data_type),
+        _ => Err(Error::new(SqlState::SYNTAX_ERROR, format!("invalid type name \"{name}\""))),
+    }
+}
+
 /// Parses a query that the parser has composed.
 fn parse_query(sql: &str) -> Result<ast::Query> {
     let text = Text::new(sql);
@@ -216,12 +224,15 @@ fn known_forms(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
         }
         follows_period = token.token == Token::Period;
     }
-    rows_from::as_calls(substrings::in_known_words(arrays::in_brackets(tokens)))
+    rows_from::as_calls(substrings::in_known_words(arrays::in_brackets(
+        row_expansion::with_parameters_in_parentheses(tokens),
+    )))
 }
 
 /// Keywords of other databases, which are names here.
-const FOREIGN_KEYWORDS: [Keyword; 8] = [
+const FOREIGN_KEYWORDS: [Keyword; 9] = [
     Keyword::DISTRIBUTE,
+    Keyword::GLOBAL,
     Keyword::MATCH_CONDITION,
     Keyword::MATCH_RECOGNIZE,
     Keyword::PIVOT,

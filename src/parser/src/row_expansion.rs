@@ -5,7 +5,7 @@ use datafusion::sql::sqlparser::ast::{
     AccessExpr, Expr, Select, SelectItem, SelectItemQualifiedWildcardKind, VisitMut, VisitorMut,
     WildcardAdditionalOptions,
 };
-use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
+use datafusion::sql::sqlparser::tokenizer::{Span, Token, TokenWithSpan};
 use std::ops::ControlFlow;
 
 /// Turns the star of each `).*` into a word, and returns whether there was one.
@@ -51,4 +51,18 @@ pub(super) fn restore_stars(tree: &mut impl VisitMut) {
         }
     }
     let _ = tree.visit(&mut Restorer);
+}
+
+/// Writes `$1.*` as `($1).*`, which is the form that sqlparser knows.
+pub(super) fn with_parameters_in_parentheses(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
+    for at in (0..tokens.len().saturating_sub(2)).rev() {
+        if let [Token::Placeholder(_), Token::Period, Token::Mul] =
+            [0, 1, 2].map(|next| &tokens[at + next].token)
+        {
+            let span = tokens[at].span;
+            tokens.insert(at + 1, TokenWithSpan::new(Token::RParen, Span::new(span.end, span.end)));
+            tokens.insert(at, TokenWithSpan::new(Token::LParen, Span::new(span.start, span.start)));
+        }
+    }
+    tokens
 }

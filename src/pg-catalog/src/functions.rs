@@ -381,7 +381,10 @@ fn optional_name(context: &CatalogContext, args: Arguments<'_>, ty: &SqlType) ->
     if name.trim().parse::<u32>().is_ok() {
         return Ok(Value::Null);
     }
-    Ok(references::find(context, ty, name)?.map_or(Value::Null, |oid| Value::Int(oid.into())))
+    match references::find(context, ty, name) {
+        Err(error) if error.state() == SqlState::AMBIGUOUS_FUNCTION => Ok(Value::Null),
+        found => Ok(found?.map_or(Value::Null, |oid| Value::Int(oid.into()))),
+    }
 }
 
 /// One of [`FUNCTIONS`], with what the statement sees.

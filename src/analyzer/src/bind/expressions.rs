@@ -14,6 +14,7 @@ pub(super) mod rows;
 pub(super) mod set_returning;
 mod subqueries;
 pub(super) mod subquery_forms;
+mod trigger_arguments;
 mod windows;
 
 use super::analyzer::Analyzer;

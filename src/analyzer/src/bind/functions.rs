@@ -19,5 +19,6 @@ mod snapshots;
 mod support;
 pub(super) mod text_search;
 pub(super) mod trigram;
+mod valid_input;
 pub(super) mod vectors;
 pub(super) mod windows;

@@ -5,6 +5,7 @@ use super::names::relations::{RelationName, find_table, find_view};
 use parking_lot::Mutex;
 use quiver_base::TableId;
 use quiver_catalog::{Database, Routine, RoutineCopy, Table, View};
+use quiver_functions::{Effect, Properties};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
@@ -24,6 +25,8 @@ pub struct Reads {
     sequence_reads: AtomicUsize,
     /// A call of `nextval` or `setval` has been analysed.
     moves_sequence: AtomicBool,
+    /// A call of a built-in function with an effect has been analysed.
+    has_effects: AtomicBool,
     /// The user-defined functions that the plan calls, without those that were inlined.
     pub(super) calls: Mutex<Vec<Arc<Routine>>>,
     /// The user-defined functions that were compiled for an index.
@@ -112,8 +115,14 @@ impl Reads {
         self.moves_sequence.load(Ordering::Relaxed)
     }
 
+    /// Whether the statement calls a built-in function that changes something, such as one that takes a lock.
+    pub fn has_effects(&self) -> bool {
+        self.has_effects.load(Ordering::Relaxed)
+    }
+
     /// Notes the call of a built-in function.
     pub(super) fn note_function(&self, name: &str) {
+        self.has_effects.fetch_or(Properties::named(name).effect == Effect::Changes, Ordering::Relaxed);
         match name {
             "currval" | "lastval" => {
                 self.sequence_reads.fetch_add(1, Ordering::Relaxed);

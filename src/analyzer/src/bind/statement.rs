@@ -15,6 +15,7 @@ use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::execution::SendableRecordBatchStream;
 use datafusion::logical_expr::expr::{Exists, InSubquery, Placeholder};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
+use datafusion::logical_expr::utils::split_conjunction_owned;
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
 use datafusion::scalar::ScalarValue;
 use datafusion::sql::sqlparser::ast;
@@ -136,6 +137,13 @@ impl Binder {
     /// 42804 unless the expression is a boolean.
     pub fn boolean(&self, expr: Expr, schema: &DFSchema, clause: &str) -> Result<Expr> {
         self.typing(schema).boolean(expr, clause)
+    }
+
+    /// As [`Self::boolean`], for a condition of which it matters only whether it is true. As in WHERE, an operand of AND that is NULL
+    /// then keeps the later ones from being evaluated.
+    pub fn condition(&self, expr: Expr, schema: &DFSchema, clause: &str) -> Result<Expr> {
+        let tests = split_conjunction_owned(self.boolean(expr, schema, clause)?).into_iter();
+        Ok(tests.reduce(|earlier, test| earlier.is_true().and(test)).unwrap_or_default())
     }
 
     /// The type of a bound expression.

@@ -21,6 +21,21 @@ fn instants(args: &Args<'_>, us: i64) -> ArrayRef {
     Arc::new(TimestampMicrosecondArray::from(vec![us; args.rows()]).with_timezone("+00:00"))
 }
 
+/// Reads the clock for each row. PostgreSQL spends more than a microsecond on a row, and applications order the rows of one INSERT by
+/// this default, so a small batch waits for the clock to change.
+fn clock_readings(rows: usize) -> ArrayRef {
+    const DISTINCT_ROWS_MAX: usize = 1024;
+    // The wait is bounded, because a clock may be coarse.
+    const ATTEMPTS_MAX: usize = 200;
+    let (attempts, mut last) = (if rows <= DISTINCT_ROWS_MAX { ATTEMPTS_MAX } else { 1 }, None);
+    let readings = (0..rows).map(|_| {
+        let mut readings = std::iter::repeat_with(now_us).take(attempts);
+        let now = readings.find(|now| last != Some(*now)).or(last).unwrap_or_default();
+        *last.insert(now)
+    });
+    Arc::new(TimestampMicrosecondArray::from_iter_values(readings).with_timezone("+00:00"))
+}
+
 pub(crate) fn functions(context: &Arc<SessionContext>) -> Vec<Function> {
     let mut list = Vec::new();
     for name in ["now", "transaction_timestamp", "current_timestamp"] {
@@ -37,7 +52,7 @@ pub(crate) fn functions(context: &Arc<SessionContext>) -> Vec<Function> {
         move |args| Ok(instants(args, session.statement_start_us())),
     ));
     list.push(Function::new("clock_timestamp", Volatility::Volatile, SqlType::Timestamptz(None), |args| {
-        Ok(instants(args, now_us()))
+        Ok(clock_readings(args.rows()))
     }));
     let (session, style) = (context.session.clone(), context.style.clone());
     list.push(Function::new("localtimestamp", Volatility::Stable, SqlType::Timestamp(None), move |args| {

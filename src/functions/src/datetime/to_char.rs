@@ -104,6 +104,8 @@ fn parsed(template: &str) -> Vec<Part<'_>> {
         let pattern = PATTERNS
             .iter()
             .filter(|it| rest.get(..it.len()).is_some_and(|start| start.eq_ignore_ascii_case(it)))
+            // In `DDThh24`, the T is no ordinal suffix.
+            .filter(|_| !rest.starts_with("Th") && !rest.starts_with("tH"))
             .max_by_key(|it| it.len());
         let Some(pattern) = pattern else {
             parts.push(Part::Copied(first));

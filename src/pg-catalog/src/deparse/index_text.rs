@@ -69,6 +69,10 @@ struct Printer<'a> {
     pretty: bool,
 }
 
+fn is_all(pattern: &Expr) -> bool {
+    matches!(pattern, Expr::Function(call) if call.name.to_string().eq_ignore_ascii_case("all"))
+}
+
 fn simple(text: String, ty: Option<SqlType>) -> Printed {
     Printed { text, ty, shape: Shape::Simple, constant: false }
 }
@@ -122,6 +126,10 @@ impl Printer<'_> {
             Expr::IsNotTrue(inner) => self.test(inner, "IS NOT TRUE"),
             Expr::IsFalse(inner) => self.test(inner, "IS FALSE"),
             Expr::IsNotFalse(inner) => self.test(inner, "IS NOT FALSE"),
+            // The parser takes `ALL (…)` for a call.
+            Expr::Like { pattern, .. } | Expr::ILike { pattern, .. } if is_all(pattern) => {
+                self.as_written(expr)
+            }
             Expr::Like { negated, expr, pattern, escape_char: None, any: false } => {
                 self.operator(expr, if *negated { "!~~" } else { "~~" }, pattern)
             }
@@ -130,10 +138,10 @@ impl Printer<'_> {
             }
             Expr::Between { expr, negated, low, high } => self.between(expr, *negated, low, high),
             Expr::InList { expr: left, list, negated } => {
-                self.in_list(left, list, *negated).unwrap_or_else(|| self.as_written(expr))
+                self.in_list(left, list, *negated, list.len() > 1).unwrap_or_else(|| self.as_written(expr))
             }
             Expr::AnyOp { left, compare_op: BinaryOperator::Eq, right, .. } => array_of(right)
-                .and_then(|list| self.in_list(left, list, false))
+                .and_then(|list| self.in_list(left, list, false, false))
                 .unwrap_or_else(|| self.as_written(expr)),
             Expr::IsDistinctFrom(left, right) => self.operator(left, "IS DISTINCT FROM", right),
             Expr::IsNotDistinctFrom(..)
@@ -422,17 +430,22 @@ impl Printer<'_> {
         self.boolean(parts.join(word))
     }
 
-    /// A list as an array. Without the type of the left side, its strings would become `text`.
-    fn in_list(&self, expr: &Expr, list: &[Expr], negated: bool) -> Option<Printed> {
+    /// A list as an array. Without the type of the left side, its strings would become `text`. With `takes_type`, as in an IN
+    /// with several items, its numbers get that type too.
+    fn in_list(&self, expr: &Expr, list: &[Expr], negated: bool, takes_type: bool) -> Option<Printed> {
         let left = self.print(expr);
         if list.is_empty() || matches!(left.ty, None | Some(SqlType::Array(_) | SqlType::Record(_))) {
             return None;
         }
+        let is_exact = |ty: &SqlType| matches!(ty, SqlType::Int4 | SqlType::Int8 | SqlType::Numeric(_));
         let item = |item: &Expr| {
             let printed = self.print(item);
             match (&left.ty, printed.constant) {
                 (Some(SqlType::Varchar(_)), true) => {
                     typed(&printed, Some(&SqlType::Varchar(None)), self.pretty)
+                }
+                (Some(SqlType::Float4), true) if takes_type && printed.ty.as_ref().is_some_and(is_exact) => {
+                    self.cast_text(&printed, "real")
                 }
                 (ty, _) => typed(&printed, ty.as_ref(), self.pretty),
             }

@@ -108,8 +108,11 @@ pub(super) fn bind_conflict(
                 assignments.into_iter().map(|(at, value)| (at, RowExpr::new(value))).collect();
             let condition = match &update.selection {
                 Some(condition) => {
-                    let expr =
-                        binder.boolean(analyzer.expression(condition, Clause::Update)?, &schema, "WHERE")?;
+                    let expr = binder.condition(
+                        analyzer.expression(condition, Clause::Update)?,
+                        &schema,
+                        "WHERE",
+                    )?;
                     Some(RowExpr::new(expr))
                 }
                 None => None,

@@ -96,7 +96,7 @@ pub(crate) fn bind_merge(
             let condition = clause
                 .predicate
                 .as_ref()
-                .map(|it| binder.boolean(analyzer.expression(it, Clause::MergeWhen)?, &schema, "WHEN"));
+                .map(|it| binder.condition(analyzer.expression(it, Clause::MergeWhen)?, &schema, "WHEN"));
             Ok((condition.transpose()?, bind_action(analyzer, &target, &clause.action, &schema)?))
         };
         let row = columns[places.row[1]].clone();

@@ -22,6 +22,7 @@ use quiver_base::{Error, RecordType, Result, SqlState, SqlType};
 use quiver_catalog::Database;
 use quiver_exec::scalar::{Kind, NATIVE_FUNCTIONS, Native, Variable};
 use quiver_exec::{CursorRows, Rows};
+use quiver_functions::{quote_ident, quote_literal};
 use quiver_parser::ddl::Ddl;
 use quiver_parser::plpgsql::{Query, Slot, Sql, Target};
 use quiver_parser::session_command::SessionCommand;
@@ -107,13 +108,16 @@ impl Prepared {
         Native::of(value, &variable).filter(|_| call.is_continue())
     }
 
-    /// The query with a LIMIT, if it has none and would otherwise lock rows, or call a volatile function for rows, that are then discarded.
+    /// The query with a LIMIT, if it has none and would otherwise lock rows, or call a function for rows, that are then discarded.
     fn limited(&self, rows: usize) -> Option<Parsed> {
         let Some(ast::Statement::Query(query)) = self.tree() else { return None };
         let is_unlimited = self.is_query() && query.limit_clause.is_none() && query.fetch.is_none();
         let has_from = query.body.as_select().is_none_or(|it| !it.from.is_empty());
-        if !is_unlimited || !has_from || !(self.analyzed.calls_volatile() || self.analyzed.is_locking_query())
-        {
+        let Prepared { analyzed, .. } = self;
+        let has_effects = analyzed.calls_volatile() || analyzed.has_effects() || analyzed.is_locking_query();
+        // A function may fail on a later row. A sort reads all rows anyway.
+        let may_fail = query.order_by.is_none() && analyzed.calls_routine();
+        if !is_unlimited || !has_from || !(has_effects || may_fail) {
             return None;
         }
         parse(&format!("{} LIMIT {rows}", self.analyzed.parsed.sql)).ok()?.pop()
@@ -274,6 +278,10 @@ impl Frame<'_> {
         variables: Option<Arc<Variables>>,
         declared: &[Option<SqlType>],
     ) -> Result<Arc<Prepared>> {
+        let (parsed, variables) = match query_for_show(&parsed)? {
+            Some(query) => (Arc::new(query), None),
+            None => (parsed, variables),
+        };
         self.ctx.variables = variables;
         let analyzed = statement::analyze(&mut self.ctx, parsed, declared).await;
         let (variables, analyzed) = (self.ctx.variables.take(), analyzed?);
@@ -503,4 +511,22 @@ impl Frame<'_> {
         }
         Ok(())
     }
+}
+
+/// The query that returns the rows of SHOW, which otherwise only the session can run.
+fn query_for_show(parsed: &Parsed) -> Result<Option<Parsed>> {
+    let Statement::Session(command) = &parsed.statement else { return Ok(None) };
+    let query = match &**command {
+        SessionCommand::Show(name) => {
+            let column = quiver_settings::definition(name).map_or(name.as_str(), |it| it.name);
+            format!("SELECT pg_catalog.current_setting({}) AS {}", quote_literal(name), quote_ident(column))
+        }
+        SessionCommand::ShowAll => {
+            "SELECT name, pg_catalog.current_setting(name) AS setting, short_desc AS description \
+             FROM pg_catalog.pg_settings"
+                .to_owned()
+        }
+        _ => return Ok(None),
+    };
+    Ok(parse(&query)?.pop())
 }

@@ -111,7 +111,15 @@ impl Session {
         let (_memory, prepared_us) = (Arc::new(self.reserve_prepared(&query)?), quiver_backends::now_us());
         self.statements.put(
             name,
-            Prepared { analyzed, shared, query: query.into(), from_sql: false, prepared_us, _memory },
+            Prepared {
+                analyzed,
+                shared,
+                query: query.into(),
+                from_sql: false,
+                domains: Vec::new(),
+                prepared_us,
+                _memory,
+            },
         );
         backend::bare(&mut conn.output.buffer, b'1');
         Ok(())
@@ -153,6 +161,7 @@ impl Session {
             shared: None,
             query: query.into(),
             from_sql,
+            domains: Vec::new(),
             prepared_us,
             _memory: Arc::new(memory),
         })

@@ -2,19 +2,24 @@
 
 use super::Session;
 use super::extended::already_prepared;
+use super::prepared::Prepared;
 use super::rows::RowSource;
 use super::run::{Executed, Step};
 use crate::nested_execute::check_argument_count;
 use crate::outcome::Outcome;
 use crate::statement::Analyzed;
+use arrow::array::RecordBatch;
+use arrow::datatypes::SchemaRef;
 use datafusion::scalar::ScalarValue;
-use quiver_analyzer::bind::can_assign;
+use quiver_analyzer::bind::{TypeNames, can_assign};
 use quiver_analyzer::context::ParamValue;
 use quiver_base::{Error, Result, SqlState, SqlType};
-use quiver_parser::Parsed;
-use quiver_types::Clock;
+use quiver_catalog::domain_of;
+use quiver_functions::quote_ident;
+use quiver_parser::{Parsed, parse_type};
 use quiver_types::decode::value_from_text;
 use quiver_types::encode::ColumnEncoder;
+use quiver_types::{Clock, without_modifier};
 use quiver_wire::backend;
 use quiver_wire::connection::Connection;
 use std::sync::Arc;
@@ -37,8 +42,54 @@ impl Session {
         }
         let query = step.query.to_string();
         let prepared = self.prepare(conn, Arc::new(statement), &declared, query, true).await?;
-        self.statements.put(name, prepared);
+        let names = TypeNames::new(self.names()?.system.database.clone(), self.settings.search_path());
+        let domain = |(at, ty): (usize, &String)| Some((at, names.declared_domain(&parse_type(ty).ok()?)?));
+        let domains = types.iter().enumerate().filter_map(domain).collect();
+        self.statements.put(name, Prepared { domains, ..prepared });
         Ok(())
+    }
+
+    /// Checks the arguments of EXECUTE against the domains of their parameters. A query does that, because a check may call functions.
+    async fn check_domains(
+        &mut self,
+        conn: &mut Connection,
+        domains: &[(usize, u32)],
+        (params, types): (&[ParamValue], &[SqlType]),
+        step: &Step,
+    ) -> Result<()> {
+        let database = self.names()?.system.database.clone();
+        let cast = |&(at, oid): &(usize, u32)| {
+            let domain = database.domains.get(&domain_of(oid))?;
+            let (schema, brackets) =
+                (database.schemas.get(&domain.schema)?, if domain.oid == oid { "" } else { "[]" });
+            Some(format!(
+                "CAST(${} AS {}.{}{brackets})",
+                at + 1,
+                quote_ident(&schema.name),
+                quote_ident(&domain.name)
+            ))
+        };
+        let casts: Vec<String> = domains.iter().filter_map(cast).collect();
+        let types: Vec<_> = types.iter().cloned().map(Some).collect();
+        let analyzed = self.analyze_text(conn, &format!("SELECT {}", casts.join(", ")), &types).await?;
+        self.first_row(conn, &analyzed, params, step).await.map(drop)
+    }
+
+    /// Runs a query that has been made of the arguments of EXECUTE.
+    async fn first_row(
+        &mut self,
+        conn: &mut Connection,
+        query: &Analyzed,
+        params: &[ParamValue],
+        step: &Step,
+    ) -> Result<(SchemaRef, RecordBatch)> {
+        let executed = self.execute(conn, query, params, step, None).await?;
+        let Executed { outcome: Outcome::Rows { schema, rows, .. }, watch } = executed else {
+            return Err(Error::internal("arguments gave no row"));
+        };
+        let mut source = RowSource::new(schema.clone(), rows, watch);
+        let row = source.next_guarded(&mut conn.input, &self.info, 1).await?;
+        Ok((schema, row.ok_or_else(|| Error::internal("arguments gave no row"))?))
     }
 
     /// The type that a type's text means: that of a NULL cast to it.
@@ -46,15 +97,23 @@ impl Session {
         if text.eq_ignore_ascii_case("unknown") {
             return Ok(None);
         }
-        let analyzed = self.analyze_text(conn, &format!("SELECT CAST(NULL AS {text})")).await?;
+        let analyzed = self.analyze_text(conn, &format!("SELECT CAST(NULL AS {text})"), &[]).await?;
         let field = analyzed.columns.as_ref().and_then(|columns| columns.fields().first().cloned());
-        Ok(field.and_then(|field| SqlType::of_field(&field)))
+        // PostgreSQL ignores the precision of a parameter, and the operators of `numeric` expect none.
+        let plain =
+            |ty: SqlType| if matches!(ty.leaf(), SqlType::Numeric(_)) { without_modifier(&ty) } else { ty };
+        Ok(field.and_then(|field| SqlType::of_field(&field)).map(plain))
     }
 
-    async fn analyze_text(&mut self, conn: &mut Connection, sql: &str) -> Result<Analyzed> {
+    async fn analyze_text(
+        &mut self,
+        conn: &mut Connection,
+        sql: &str,
+        params: &[Option<SqlType>],
+    ) -> Result<Analyzed> {
         let parsed = quiver_parser::parse(sql)?.pop().ok_or_else(|| Error::internal("nothing to analyse"))?;
         self.ensure_transaction()?;
-        self.analyze_given(conn, Arc::new(parsed), &[]).await
+        self.analyze_given(conn, Arc::new(parsed), params).await
     }
 
     pub(super) async fn execute_named(
@@ -69,6 +128,9 @@ impl Session {
         check_argument_count(name, types.len(), arguments.len())?;
         let mut given = types.clone();
         let params = self.evaluate(conn, arguments, &mut given, step).await?;
+        if !prepared.domains.is_empty() {
+            self.check_domains(conn, &prepared.domains, (&params, &given), step).await?;
+        }
         let widened = (given != *types).then(|| prepared.analyzed.with_parameter_types(given));
         if !matches!(
             prepared.analyzed.parsed.statement,
@@ -93,18 +155,12 @@ impl Session {
         if arguments.is_empty() {
             return Ok(Vec::new());
         }
-        let mut analyzed = self.analyze_text(conn, &format!("SELECT {}", arguments.join(", "))).await?;
+        let mut analyzed = self.analyze_text(conn, &format!("SELECT {}", arguments.join(", ")), &[]).await?;
         if let Some(converted) = converted_numbers(&analyzed, arguments, types) {
-            analyzed = self.analyze_text(conn, &format!("SELECT {}", converted.join(", "))).await?;
+            analyzed = self.analyze_text(conn, &format!("SELECT {}", converted.join(", ")), &[]).await?;
         }
-        let executed = self.execute(conn, &analyzed, &[], step, None).await?;
-        let Executed { outcome: Outcome::Rows { schema, rows, .. }, watch } = executed else {
-            return Err(Error::internal("arguments gave no row"));
-        };
-        let mut source = RowSource::new(schema, rows, watch);
-        let row = source.next_guarded(&mut conn.input, &self.info, 1).await?;
-        let row = row.ok_or_else(|| Error::internal("arguments gave no row"))?;
-        let found = backend::column_types(&source.schema)?;
+        let (schema, row) = self.first_row(conn, &analyzed, &[], step).await?;
+        let found = backend::column_types(&schema)?;
         let (output, input) = (
             self.settings.output_style().portable(),
             self.settings.input_style(self.info.transaction_start_us()),

@@ -24,6 +24,8 @@ pub(crate) struct Prepared {
     pub query: Arc<str>,
     /// Made by PREPARE, and not by a Parse message.
     pub from_sql: bool,
+    /// The positions of the parameters that PREPARE declared as a domain or an array of one, and the oids of those types.
+    pub domains: Vec<(usize, u32)>,
     /// When, in microseconds since 1970.
     pub prepared_us: i64,
     /// For as long as it is kept.

@@ -261,6 +261,16 @@ impl Analyzed {
         self.plan.lock().as_ref().is_some_and(|plan| plan.reads.calls(Routine::is_volatile))
     }
 
+    /// Whether the statement calls a user-defined function that was not inlined.
+    pub(crate) fn calls_routine(&self) -> bool {
+        self.plan.lock().as_ref().is_some_and(|plan| plan.reads.calls(|_| true))
+    }
+
+    /// Whether the statement calls a built-in function with an effect.
+    pub(crate) fn has_effects(&self) -> bool {
+        self.plan.lock().as_ref().is_some_and(|plan| plan.reads.has_effects())
+    }
+
     /// Whether the statement is known to be an expression that reads no table, even through a function.
     pub(crate) fn needs_no_snapshot(&self) -> bool {
         self.plan

@@ -63,7 +63,7 @@ const CALLED_TYPES: [&str; 35] = [
 const OF_ENGINE: [&str; 4] = ["starts_with", "array_append", "array_prepend", "array_cat"];
 
 /// Functions that only the analyser may call, because they do not check their arguments.
-const INTERNAL: [&str; 7] = [
+const INTERNAL: [&str; 8] = [
     "collation_compare",
     "collation_key",
     "collation_value",
@@ -71,6 +71,7 @@ const INTERNAL: [&str; 7] = [
     "sql_json_predicate",
     "tsquery_key",
     "tsvector_length",
+    quiver_functions::pgvector::VECTOR_VIEW,
 ];
 
 /// A call as it is written.
@@ -253,7 +254,9 @@ impl Analyzer<'_> {
                 self.binder.use_function(&call.name, None);
                 self.aggregate_call(&call)
             }
-            _ => self.scalar_call(&call),
+            _ => {
+                self.scalar_call(&call).and_then(|it| self.with_written_subscripts(&call.name, call.args, it))
+            }
         };
         // Errors about operators, literals and clauses in the arguments have places of their own.
         analyzed.map_err(|error| match error.state() {

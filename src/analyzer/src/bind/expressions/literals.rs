@@ -23,6 +23,7 @@ impl Analyzer<'_> {
             Value::Placeholder(id) => self.parameter(id),
             Value::SingleQuotedByteStringLiteral(digits) => bits('b', digits),
             Value::HexStringLiteral(digits) => bits('x', digits),
+            Value::NationalStringLiteral(text) => self.typing().cast(untyped(text), &SqlType::Bpchar(None)),
             other => match string(other) {
                 Some(text) => Ok(untyped(text)),
                 None => Err(Error::unsupported(format!("the literal {other}"))),

@@ -220,17 +220,15 @@ impl Analyzer<'_> {
                     records::field(value, &name, &self.typing())?
                 }
                 AccessExpr::Subscript(Subscript::Index { index }) => {
-                    let mut index = self.expr(index)?;
-                    // This is the only array whose first subscript is 0.
-                    if self.variables().is_some()
-                        && matches!(root, ast::Expr::Identifier(name) if folded(name) == "tg_argv")
-                    {
-                        index = binary(&BinaryOperator::Plus, index, lit(1), &self.typing())?;
-                    }
+                    let index = self.expr(index).and_then(|index| self.stored_subscript(root, index))?;
                     subscripts::item(value, index, &self.typing())?
                 }
                 slice => {
-                    let (lower, upper) = self.bounds(slice)?;
+                    let (lower, mut upper) = self.bounds(slice)?;
+                    let lower = lower.map(|lower| self.stored_subscript(root, lower)).transpose()?;
+                    if upper != lit(i32::MAX) {
+                        upper = self.stored_subscript(root, upper)?;
+                    }
                     subscripts::slice(value, lower.unwrap_or_else(|| lit(1)), upper, &self.typing())?
                 }
             };

@@ -37,6 +37,7 @@ const RESOLVERS: &[Resolver] = &[
     super::citext::function,
     super::overloads::function,
     super::populate::function,
+    super::valid_input::function,
     super::models::function,
     crate::bind::types::collations::function,
 ];
@@ -135,7 +136,7 @@ fn called(func: Arc<ScalarUDF>, args: Vec<Expr>) -> Expr {
 fn resolved(name: &str, func: Arc<ScalarUDF>, args: Vec<Expr>, typing: &Typing<'_>) -> Result<Expr> {
     let resolved = resolve::arguments(quiver_backends::functions::postgresql_name(name), args, typing)?;
     if let Some(function) = resolved.function {
-        return resolve::strict(called(function, resolved.args), None, typing);
+        return resolve::strict(vectors::called(function, resolved.args)?, None, typing);
     }
     // A function that gives the rows of a set as a list has a type of its own.
     let result = resolved.result.filter(|_| !name.ends_with("_list"));

@@ -223,6 +223,7 @@ impl Analyzer<'_> {
             }
             let Outputs { mut columns, mut lists } = self.outputs(call, args)?;
             for (name, value) in std::mem::take(&mut columns) {
+                let value = self.with_written_subscripts(&call.name, &call.args, value)?;
                 if name.is_none()
                     && matches!(self.typing().of(&value)?, SqlType::Record(it) if it.oid.is_some())
                 {

@@ -247,6 +247,13 @@ impl Analyzer<'_> {
         is_function(&name.name) || self.binder.function(&name.name).is_some()
     }
 
+    /// Whether the search path names a schema before `pg_catalog`, which comes first if the path does not name it.
+    fn precedes_catalog(&self, schema: u32) -> bool {
+        let (path, database) = (&self.binder.search_path, &self.binder.database);
+        let before = &path[..path.iter().position(|name| name == "pg_catalog").unwrap_or(0)];
+        before.iter().any(|name| database.schema_named(name).is_some_and(|it| it.id == schema))
+    }
+
     fn choose(
         &self,
         name: &RelationName,
@@ -276,11 +283,16 @@ impl Analyzer<'_> {
         if best.iter().any(|it| it.args != first.args) {
             return ambiguous();
         }
-        // Among equal signatures, pg_catalog comes first, then the earliest schema, and there a routine that is not variadic.
-        if signatures.get(candidates.len()).is_some_and(|it| it.args == first.args) {
+        // Among equal signatures, the earliest schema comes first, and there a routine that is not variadic.
+        let is_built_in = signatures.get(candidates.len()).is_some_and(|it| it.args == first.args);
+        candidates.retain(|it| self.signature(it, types).args == first.args);
+        if is_built_in
+            && !candidates
+                .first()
+                .is_some_and(|(it, _)| name.schema.is_none() && self.precedes_catalog(it.schema))
+        {
             return Ok(None);
         }
-        candidates.retain(|it| self.signature(it, types).args == first.args);
         let schema = candidates[0].0.schema;
         candidates.retain(|(it, _)| it.schema == schema);
         if !candidates.iter().all(|(it, _)| is_variadic(it)) {

@@ -63,7 +63,11 @@ impl DomainChecks {
     }
 
     /// Compiles the conditions of the columns of a table's row type, or of an array of such rows. Other types have those of [`Self::of`].
-    fn of_new_value(binder: &Binder, ty: &SqlType, declared: Option<u32>) -> Result<Option<DomainChecks>> {
+    pub(in crate::bind) fn of_new_value(
+        binder: &Binder,
+        ty: &SqlType,
+        declared: Option<u32>,
+    ) -> Result<Option<DomainChecks>> {
         let (SqlType::Record(row), Some(table)) = (ty.leaf(), table_of(binder, ty)) else {
             return Self::of(binder, ty, declared);
         };
