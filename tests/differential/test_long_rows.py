@@ -187,3 +187,15 @@ def test_filters_hold_few_long_values_at_once():
             assert running.result().fetchone() == (rows,)
             # All values and one copy of them take 300 MB.
             assert peak_kb < 240 << 10, query
+
+
+def test_a_join_that_compares_vectors_spills_them(both):
+    statements = [
+        "CREATE EXTENSION IF NOT EXISTS vector SCHEMA public",
+        "SET LOCAL search_path = cascades, public",
+        "CREATE TABLE embedded AS SELECT n / 4 AS topic, array_fill(n % 7, ARRAY[2048])::vector(2048) AS v "
+        "FROM generate_series(1, 5000) n",
+    ]
+    query = "SELECT count(*), sum(a.v <+> b.v) FROM embedded a JOIN embedded b USING (topic)"
+    found, expected = (results(server, statements, [query]) for server in both)
+    assert found == expected

@@ -1,8 +1,10 @@
 //! How much memory the rows of an array take.
 
-use arrow::array::{Array, AsArray};
-use arrow::datatypes::DataType;
+use crate::Result;
+use arrow::array::{Array, ArrayRef, AsArray, GenericByteViewArray};
+use arrow::datatypes::{ByteViewType, DataType};
 use arrow::record_batch::RecordBatch;
+use std::sync::Arc;
 
 /// Bytes of all columns.
 pub fn batch_bytes(batch: &RecordBatch) -> usize {
@@ -24,6 +26,9 @@ pub fn array_bytes(array: &dyn Array) -> usize {
             let offsets = array.as_binary::<i64>().value_offsets();
             nulls + size_of_val(offsets) + (offsets[array.len()] - offsets[0]) as usize
         }
+        // Arrow would count the views alone.
+        DataType::Utf8View => nulls + viewed_bytes(array.as_string_view()),
+        DataType::BinaryView => nulls + viewed_bytes(array.as_binary_view()),
         // Arrow would count all items of the list that this one is a slice of.
         DataType::List(_) => {
             let (offsets, items) = (array.as_list::<i32>().value_offsets(), array.as_list::<i32>().values());
@@ -43,12 +48,30 @@ pub fn array_bytes(array: &dyn Array) -> usize {
     }
 }
 
+fn viewed_bytes<T: ByteViewType>(array: &GenericByteViewArray<T>) -> usize {
+    size_of_val(array.views().as_ref()) + array.total_buffer_bytes_used()
+}
+
+/// The same rows, with views that point only into buffers of their own. Rows that are taken out of a batch keep all of its buffers.
+pub fn with_compact_views(batch: &RecordBatch) -> Result<RecordBatch> {
+    if !batch.columns().iter().any(|it| matches!(it.data_type(), DataType::Utf8View | DataType::BinaryView)) {
+        return Ok(batch.clone());
+    }
+    let compact = |column: &ArrayRef| -> ArrayRef {
+        match column.data_type() {
+            DataType::Utf8View => Arc::new(column.as_string_view().gc()),
+            DataType::BinaryView => Arc::new(column.as_binary_view().gc()),
+            _ => column.clone(),
+        }
+    };
+    Ok(RecordBatch::try_new(batch.schema(), batch.columns().iter().map(compact).collect())?)
+}
+
 #[cfg(test)]
 #[allow(clippy::unwrap_used)] // tests
 mod tests {
     use super::*;
-    use arrow::array::{ArrayRef, BinaryArray, BooleanArray, Int64Array, StringArray};
-    use std::sync::Arc;
+    use arrow::array::{BinaryArray, BooleanArray, Int64Array, StringArray};
 
     #[test]
     fn bytes_are_those_of_the_slice() {

@@ -39,7 +39,7 @@ mod types;
 mod url_credentials;
 mod zoned_time;
 
-pub use array_bytes::{array_bytes, batch_bytes};
+pub use array_bytes::{array_bytes, batch_bytes, with_compact_views};
 pub use computed_values::ComputedValues;
 pub use cut::Cut;
 pub use disk::{DiskSpace, SpaceClaim, TemporaryUsage};

@@ -83,7 +83,7 @@ impl RowStore {
             none => none.insert(Arc::new(files.create()?)),
         };
         let mut writer = StreamWriter::try_new(Vec::new(), batch.schema_ref())?;
-        writer.write(batch)?;
+        writer.write(&crate::with_compact_views(batch)?)?;
         self.entries.push(Entry::InFile(file.clone(), file.append(&writer.into_inner()?)?));
         self.has_spilled = true;
         // The file is there to relieve the memory, so this must not be refused.

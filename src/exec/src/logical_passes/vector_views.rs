@@ -54,7 +54,7 @@ struct Names(usize);
 impl Names {
     fn next(&mut self, kind: &str) -> String {
         self.0 += 1;
-        format!("__{kind}_{}", self.0)
+        format!("{kind} {}", self.0)
     }
 }
 
@@ -92,7 +92,7 @@ fn reading_views(node: &LogicalPlan, names: &mut Names) -> Result<Option<Logical
     let mut views: Vec<(Column, Column)> = Vec::new();
     let mut view_of = |column: &Column, inputs: &mut [LogicalPlan]| -> Result<Expr> {
         if !views.iter().any(|(vector, _)| vector == column) {
-            let name = names.next("view");
+            let name = names.next("vector view");
             for input in inputs.iter_mut() {
                 let Some(at) = input.schema().maybe_index_of_column(column) else { continue };
                 if let Some(wider) = with_view(input, at, &name, matches!(node, LogicalPlan::Join(_)))? {
@@ -131,7 +131,7 @@ fn with_distances_below(node: &LogicalPlan, names: &mut Names) -> Result<Option<
     let mut outputs = columns(input.schema());
     let mut take = |key: &mut Expr| {
         if compares_columns(key) {
-            let name = names.next("distance");
+            let name = names.next("distance key");
             outputs.push(std::mem::replace(key, Expr::Column(Column::new_unqualified(&name))).alias(name));
         }
     };

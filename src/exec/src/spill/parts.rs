@@ -11,7 +11,7 @@ use datafusion::error::Result;
 use datafusion::execution::TaskContext;
 use datafusion::physical_plan::metrics::SpillMetrics;
 use futures::{StreamExt, TryStreamExt, stream};
-use quiver_base::{RowStore, batch_bytes};
+use quiver_base::{RowStore, batch_bytes, with_compact_views};
 use quiver_types::to_datafusion;
 use std::sync::Arc;
 
@@ -94,6 +94,7 @@ impl Divider {
             hashes.iter().zip(0u32..).for_each(|(hash, row)| positions[*hash as usize % PARTS].push(row));
             for (part, positions) in parts.iter_mut().zip(positions).filter(|(_, it)| !it.is_empty()) {
                 let rows = take_record_batch(&batch, &UInt32Array::from(positions))?;
+                let rows = with_compact_views(&rows).map_err(to_datafusion)?;
                 part.unwritten_bytes += rows.get_array_memory_size().max(batch_bytes(&rows));
                 part.unwritten.push(rows);
                 if part.unwritten_bytes >= PIECE_BYTES.min(self.bytes_max / PARTS) {
