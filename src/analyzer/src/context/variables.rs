@@ -21,6 +21,8 @@ pub struct Variables {
     pub values: Option<Vec<Expr>>,
     /// Whether the statement is a definition from the catalog, which names user-defined functions only with their schemas.
     pub is_stored: bool,
+    /// The routine's owner, if its body has the standard form. Such a body names built-in functions without their schema.
+    pub standard_owner: Option<u32>,
     /// The aggregate for which the body was generated. Its calls mean that aggregate's functions, whatever overloads they have now.
     pub aggregate: Option<Arc<Routine>>,
     /// The transition tables that are no variables.

@@ -265,6 +265,7 @@ impl Frame<'_> {
             types: self.values.iter().map(|it| it.ty().cloned()).collect(),
             values,
             is_stored: self.callee.kind == CallKind::Condition,
+            standard_owner: self.callee.routine.is_standard.then_some(self.callee.routine.owner),
             aggregate: self.callee.routine.aggregate.as_ref().map(|_| self.callee.routine.clone()),
             scanned: self.callee.scanned.clone(),
             is_dynamic: false,

@@ -123,6 +123,7 @@ impl Analyzer<'_> {
             scope,
             types,
             values,
+            standard_owner: routine.is_standard.then_some(routine.owner),
             ..Variables::default()
         }));
         (!writes(&query) && query.locks.is_empty()).then_some((binder, query))

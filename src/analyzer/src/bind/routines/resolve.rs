@@ -262,15 +262,20 @@ impl Analyzer<'_> {
         has_names: bool,
     ) -> Result<Option<Candidate>> {
         let oids: Vec<u32> = types.iter().map(told_oid).collect();
-        let mut signatures: Vec<Signature> = candidates.iter().map(|it| self.signature(it, types)).collect();
         let is_of_extension = name.schema.as_deref() == Some("public")
             && quiver_functions::extension_function(&name.name).is_some();
         let built_in = chosen_function(&name.name, &types.iter().map(type_oid).collect::<Vec<_>>())
             .filter(|_| (name.schema.is_none() || is_of_extension) && !has_names)
             .filter(|_| !candidates.iter().any(|(it, _)| built_in_routines::contains(it)));
-        if let Some(Choice::One(signature) | Choice::Undetermined(signature)) = built_in {
-            signatures.push(signature);
-        }
+        let built_in = match built_in {
+            Some(Choice::One(signature) | Choice::Undetermined(signature)) => Some(signature),
+            _ => None,
+        };
+        // The caller of a standard body must not be able to replace its built-in functions through the search path.
+        let body_owner = self.variables().and_then(|it| it.standard_owner).filter(|_| built_in.is_some());
+        candidates.retain(|(it, _)| body_owner.is_none_or(|owner| it.owner == owner));
+        let signatures: Vec<Signature> =
+            candidates.iter().map(|it| self.signature(it, types)).chain(built_in).collect();
         let best = best_candidates(&signatures, &oids);
         let Some(first) = best.first() else {
             return if self.is_built_in(name) {
@@ -286,10 +291,9 @@ impl Analyzer<'_> {
         // Among equal signatures, the earliest schema comes first, and there a routine that is not variadic.
         let is_built_in = signatures.get(candidates.len()).is_some_and(|it| it.args == first.args);
         candidates.retain(|it| self.signature(it, types).args == first.args);
+        let follows_path = name.schema.is_none() && body_owner.is_none();
         if is_built_in
-            && !candidates
-                .first()
-                .is_some_and(|(it, _)| name.schema.is_none() && self.precedes_catalog(it.schema))
+            && !candidates.first().is_some_and(|(it, _)| follows_path && self.precedes_catalog(it.schema))
         {
             return Ok(None);
         }
