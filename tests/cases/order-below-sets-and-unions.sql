@@ -30,3 +30,7 @@ SELECT sum(id * n) FROM (SELECT id, nextval('numbers') AS n FROM v) x;
 -- A lateral subquery may read its outer row only in a subquery of its own.
 SELECT i, l.id FROM generate_series(1, 3) i, LATERAL (SELECT id FROM t WHERE id % 5 = (SELECT i) ORDER BY s LIMIT 2) l LIMIT 5;
 SELECT array_agg(l.id) FROM generate_series(1, 3) i, LATERAL (SELECT id FROM t WHERE id % 5 = (SELECT i) ORDER BY s LIMIT 2) l;
+-- A join reads only the rows of a sorted view that it needs.
+CREATE VIEW fragile AS SELECT id, 100 / (id - 50) AS n FROM t ORDER BY s;
+SELECT json_agg(f.n) FROM fragile f JOIN t USING (id) WHERE f.id = 40;
+SELECT * FROM (SELECT id, unnest(ARRAY[n, 1]) FROM fragile) s WHERE id = 40;

@@ -27,3 +27,13 @@ SELECT id, unnest(tags) FROM points ORDER BY id DESC LIMIT 5;
 SELECT id, first_value(id) OVER (w ROWS BETWEEN 1 + 1 FOLLOWING AND 2 + 2 FOLLOWING), first_value(id) OVER (w RANGE BETWEEN 2 FOLLOWING AND 9 FOLLOWING),
        first_value(id) OVER (w ROWS BETWEEN UNBOUNDED PRECEDING AND UNBOUNDED FOLLOWING EXCLUDE CURRENT ROW)
 FROM points WINDOW w AS (ORDER BY v <-> '[30.25,0]') ORDER BY v <-> '[30.25,0]' LIMIT 1;
+-- Rows that tie with the last one of a page have their values too.
+CREATE TABLE names AS SELECT g AS id, 'n' || g AS name FROM generate_series(900, 1, -1) g;
+SELECT lead(id) OVER w IS NOT NULL, count(*) OVER (w ROWS BETWEEN CURRENT ROW AND 20 FOLLOWING), (SELECT name FROM names WHERE names.id = points.id) > ''
+FROM points WINDOW w AS (ORDER BY tokens) ORDER BY tokens LIMIT 4;
+-- A query vector fails only if a row needs it.
+CREATE FUNCTION parsed(s text) RETURNS vector LANGUAGE plpgsql STABLE AS 'BEGIN RETURN s::vector; END';
+SELECT (SELECT count(*) FROM points WHERE s <> 'bad' AND v <-> parsed(s) < 2), (SELECT min(CASE WHEN s <> 'bad' THEN v <-> parsed(s) END) FROM points),
+       (SELECT id FROM points WHERE id = n ORDER BY v <-> parsed(s) LIMIT 1)
+FROM (VALUES (1, '[1,0]'), (-1, 'bad')) q (n, s);
+SELECT (SELECT id FROM points ORDER BY v <-> parsed(s) LIMIT 1) FROM (VALUES ('bad')) q (s);

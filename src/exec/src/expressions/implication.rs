@@ -49,6 +49,9 @@ fn follows(filter: &Arc<dyn PhysicalExpr>, wanted: &Arc<dyn PhysicalExpr>) -> bo
     if inequalities(filter).is_some_and(|all| all.iter().any(|filter| follows(filter, wanted))) {
         return true;
     }
+    if inequalities(wanted).is_some_and(|all| all.iter().all(|wanted| follows(filter, wanted))) {
+        return true;
+    }
     if let Some(not_null) = wanted.downcast_ref::<IsNotNullExpr>() {
         return rejects_null(filter, not_null.arg());
     }

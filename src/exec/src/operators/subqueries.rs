@@ -4,7 +4,7 @@
 //! fails. Here all of them run before the plan, because scans and searches need their values to choose an index. A subquery that fails
 //! is left without a value instead. Reading that value is an internal error of DataFusion, which this operator replaces with the cause.
 
-use super::rounds::has_effects;
+use super::rounds::{has_effects, is_repeatable};
 use crate::plan_nodes::{Expression, Plan, SCALAR_SUBQUERIES};
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
@@ -85,7 +85,11 @@ impl SubqueriesExec {
             match only_value(&link.plan, task.clone()).await.map_err(from_datafusion) {
                 Ok(value) => results.set(link.index, value).map(|()| None).map_err(from_datafusion),
                 // What a function has written before its error must not be committed.
-                Err(error) if is_deferrable(&error) && !has_effects(&link.plan) => Ok(Some(error)),
+                Err(error)
+                    if is_deferrable(&error) && (!has_effects(&link.plan) || is_repeatable(&link.plan)) =>
+                {
+                    Ok(Some(error))
+                }
                 Err(error) => Err(error),
             }
         });

@@ -27,7 +27,7 @@ use datafusion::logical_expr::expr::{Placeholder, WindowFunction};
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{
     BinaryExpr, Expr, FetchType, Filter, Join, Limit, LogicalPlan, Operator, Projection, SkipType, Sort,
-    SortExpr, SubqueryAlias, Window,
+    SortExpr, SubqueryAlias, Window, lit,
 };
 use datafusion::optimizer::optimizer::ApplyOrder;
 use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
@@ -185,14 +185,21 @@ fn over_first_rows(plan: &LogicalPlan, order: Vec<SortExpr>, k: usize) -> Result
             Ok(input.map(aliased).transpose()?.map(LogicalPlan::SubqueryAlias))
         }
         LogicalPlan::Window(window) => {
-            let k = rows_needed(window, k);
+            let (wanted, k) = (k, rows_needed(window, k));
             let is_done = matches!(window.input.as_ref(), LogicalPlan::Sort(Sort { fetch: Some(rows), .. }) if *rows <= k);
             let Some(order) = (if is_done { None } else { whole_order(window, order) }) else {
                 return Ok(None);
             };
             let first = Sort { expr: order, input: window.input.clone(), fetch: Some(k) };
-            let input = Arc::new(LogicalPlan::Sort(first));
-            Ok(Some(LogicalPlan::Window(Window { input, ..window.clone() })))
+            let rows =
+                LogicalPlan::Window(Window { input: Arc::new(LogicalPlan::Sort(first)), ..window.clone() });
+            // The further rows have wrong values, and the sort above might choose them if they tie with the wanted ones.
+            let fetch = Some(Box::new(lit(i64::try_from(wanted).unwrap_or(i64::MAX))));
+            Ok(Some(if k > wanted {
+                LogicalPlan::Limit(Limit { skip: None, fetch, input: Arc::new(rows) })
+            } else {
+                rows
+            }))
         }
         LogicalPlan::Join(join) if !order.iter().any(|key| key.expr.is_volatile()) => in_join(join, order, k),
         // A subquery need not run for rows that the limit cuts off.

@@ -1,4 +1,4 @@
-//! A query without ORDER BY returns the rows of a sorted subquery in that order, also if it joins them or expands their sets.
+//! A query without ORDER BY returns the rows of a sorted subquery in that order, also if it joins them.
 //!
 //! SQL does not promise this, but PostgreSQL's plans usually give it, and programs rely on it: they join the result of a search with
 //! other tables, or put a LIMIT around a function that ends with ORDER BY. The engine reorders rows in joins and drops the sort below
@@ -39,7 +39,7 @@ pub(super) fn inherited_order(
     let has_function = || matches!(&rows, LogicalPlan::Filter(it) if calls_only_stable(&it.predicate));
     let is_needed = |it: &Carried| {
         it.may_reorder
-            || targets.exprs.iter().any(|it| has_subquery(it) || has_set(it))
+            || targets.exprs.iter().any(|it| has_subquery(it) || has_limit && has_set(it))
             || has_limit && (is_correlated() || has_function())
     };
     let Some(Carried { plan, keys, names, .. }) = carried(&rows, false)?.filter(is_needed) else {
@@ -49,6 +49,20 @@ pub(super) fn inherited_order(
         keys.iter().zip(targets.exprs.len()..).map(|(key, target)| SortKey::like(key, target)).collect();
     targets.exprs.extend(key_columns(&plan, &names));
     Ok((plan, order))
+}
+
+/// Rows that stem from a sorted subquery, with its keys as hidden columns, and the order by these.
+pub(super) fn with_sort_keys(rows: &LogicalPlan) -> Result<Option<(LogicalPlan, Vec<Sort>)>> {
+    Ok(carried(rows, false)?.map(|Carried { plan, keys, names, .. }| {
+        let order =
+            keys.iter().zip(key_columns(&plan, &names)).map(|(key, column)| key.with_expr(column)).collect();
+        (plan, order)
+    }))
+}
+
+/// Whether a column is such a hidden one.
+pub(super) fn is_sort_key(column: &str) -> bool {
+    column.starts_with(KEY)
 }
 
 /// Keeps the sort of a lateral subquery, which the engine drops if it can run the subquery as a join. It cannot if there is a LIMIT.

@@ -1,18 +1,19 @@
 //! An aggregate or a window function over a sorted subquery takes its rows in that order, as in PostgreSQL. DataFusion drops such a
 //! sort, so the rows are numbered where they are sorted, and the function is ordered by the numbers.
 
-use crate::bind::build::{columns, join, project};
+use super::inherited_order::{is_sort_key, with_sort_keys};
+use crate::bind::build::{columns, project};
 use datafusion::common::tree_node::TreeNode;
 use datafusion::error::Result as DfResult;
 use datafusion::functions_window::expr_fn::row_number;
 use datafusion::logical_expr::expr::Sort;
 use datafusion::logical_expr::{
-    Expr, ExprFunctionExt, FetchType, JoinType, Limit, LogicalPlan, LogicalPlanBuilder, Projection, SkipType,
+    Expr, ExprFunctionExt, FetchType, Limit, LogicalPlan, LogicalPlanBuilder, Projection, SkipType,
     Sort as SortPlan, SubqueryAlias, WindowFrameUnits,
 };
 use quiver_base::Result;
 use quiver_functions::{called, is_collected};
-use quiver_types::{from_datafusion, to_datafusion};
+use quiver_types::from_datafusion;
 use std::sync::Arc;
 
 /// The column with the number of a row in its subquery's order. No name in a statement is this long.
@@ -24,9 +25,18 @@ pub(super) fn numbered_for(input: LogicalPlan, calls: &mut [Expr], is_total: boo
     if !calls.iter().any(wants_order) || calls.iter().any(takes_peers) || is_total && is_top_k(&input) {
         return Ok(input);
     }
-    let Some(sorted) = numbered(&input).map_err(from_datafusion)? else { return Ok(input) };
-    let place = sorted.schema().iter().find(|(_, field)| field.name() == PLACE);
-    let order: Vec<Sort> = place.map(|place| Expr::from(place).sort(true, false)).into_iter().collect();
+    let (sorted, order) = match numbered(&input).map_err(from_datafusion)? {
+        Some(sorted) => {
+            let place = sorted.schema().iter().find(|(_, field)| field.name() == PLACE);
+            let order = place.map(|place| Expr::from(place).sort(true, false)).into_iter().collect();
+            (sorted, order)
+        }
+        // Numbering all rows of a joined subquery would keep the join from reading only some by an index.
+        None => match with_sort_keys(&input)? {
+            Some(carried) => carried,
+            None => return Ok(input),
+        },
+    };
     for call in calls {
         let is_wanted = wants_order(call);
         match call {
@@ -38,10 +48,12 @@ pub(super) fn numbered_for(input: LogicalPlan, calls: &mut [Expr], is_total: boo
     Ok(sorted)
 }
 
-/// The plan without the numbers of its rows.
+/// The plan without the columns that [`numbered_for`] has added.
 pub(super) fn without_numbers(plan: LogicalPlan) -> Result<LogicalPlan> {
     let mut kept = columns(&plan);
-    kept.retain(|column| column.try_as_col().is_none_or(|column| column.name != PLACE));
+    kept.retain(|column| {
+        column.try_as_col().is_none_or(|column| column.name != PLACE && !is_sort_key(&column.name))
+    });
     project(plan, kept)
 }
 
@@ -130,21 +142,6 @@ fn numbered(plan: &LogicalPlan) -> DfResult<Option<LogicalPlan>> {
             }
             None => return Ok(None),
         },
-        LogicalPlan::Join(it) if it.on.is_empty() => {
-            let (mut left, mut right) = (it.left.as_ref().clone(), it.right.as_ref().clone());
-            if let JoinType::Inner | JoinType::Left = it.join_type
-                && let Some(sorted) = numbered(&left)?
-            {
-                left = sorted;
-            } else if let JoinType::Inner | JoinType::Right = it.join_type
-                && let Some(sorted) = numbered(&right)?
-            {
-                right = sorted;
-            } else {
-                return Ok(None);
-            }
-            join(left, it.join_type, right, it.filter.clone()).map_err(to_datafusion)?
-        }
         _ => return Ok(None),
     }))
 }
