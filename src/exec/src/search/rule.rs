@@ -57,12 +57,21 @@ struct Demand {
     is_limited: bool,
     /// Whether they reach the client unchanged.
     is_result: bool,
+    /// Whether a window between them and that limit reads a few rows more than the limit needs.
+    has_rows_ahead: bool,
 }
 
 impl Demand {
     fn below(self, plan: &Plan) -> Demand {
         match plan.downcast_ref::<GlobalLimitExec>() {
-            Some(limit) => Demand { skip: limit.skip(), fetch: limit.fetch(), is_limited: true, ..self },
+            Some(limit) if self.is_cut_after_window(limit) => Demand { has_rows_ahead: true, ..self },
+            Some(limit) => Demand {
+                skip: limit.skip(),
+                fetch: limit.fetch(),
+                is_limited: true,
+                has_rows_ahead: false,
+                ..self
+            },
             None if plan.is::<ProjectionExec>() || plan.name() == "OutputRequirementExec" => self,
             // Its other inputs are subqueries, whose sorts have no more use for a search than any other.
             None if plan.name() == SCALAR_SUBQUERIES => Demand { is_limited: false, ..self },
@@ -71,8 +80,17 @@ impl Demand {
         }
     }
 
+    /// Whether a limit only removes the rows that a window has read ahead.
+    fn is_cut_after_window(self, limit: &GlobalLimitExec) -> bool {
+        let rows = self.fetch.and_then(|fetch| fetch.checked_add(self.skip));
+        limit.skip() == 0 && rows.is_some() && limit.fetch() == rows && windows_of(limit.input()).is_some()
+    }
+
     /// The first k rows, which end with the limit's page if they are the ones that it needs.
     fn wanted(self, k: usize, ties: bool) -> Wanted {
+        if let Some(page) = self.fetch.filter(|page| self.has_rows_ahead && (1..=k).contains(page)) {
+            return Wanted::paged(k, page, ties);
+        }
         let is_paged = self.fetch.map_or(k > self.skip, |fetch| self.skip.checked_add(fetch) == Some(k));
         Wanted::paged(k, if is_paged && k > self.skip { k - self.skip } else { k }, ties)
     }
