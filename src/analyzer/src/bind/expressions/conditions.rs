@@ -15,26 +15,39 @@ use quiver_base::{Error, Result, SqlState};
 use quiver_functions::Quantifier;
 use quiver_types::is_integer;
 
+/// The operands of an operator and of the same operators in its left operand, from left to right.
+fn chained<'e>(
+    mut left: &'e ast::Expr,
+    op: &BinaryOperator,
+    right: &'e ast::Expr,
+) -> impl Iterator<Item = &'e ast::Expr> + use<'e> {
+    let mut operands = vec![right];
+    while let ast::Expr::BinaryOp { left: before, op: inner, right } = left
+        && inner == op
+    {
+        operands.push(right);
+        left = before;
+    }
+    operands.push(left);
+    operands.into_iter().rev()
+}
+
+fn no_operand() -> Error {
+    Error::internal("a logical operator has no operand")
+}
+
 impl Analyzer<'_> {
     /// AND or OR, together with the same operators in its left operand.
     pub(super) fn logical_chain(
         &mut self,
-        mut left: &ast::Expr,
+        left: &ast::Expr,
         op: &BinaryOperator,
         right: &ast::Expr,
     ) -> Result<Expr> {
-        let mut operands = vec![right];
-        while let ast::Expr::BinaryOp { left: before, op: inner, right } = left
-            && inner == op
-        {
-            operands.push(right);
-            left = before;
-        }
-        operands.push(left);
         let is_and = *op == BinaryOperator::And;
-        let tests = operands.into_iter().rev().map(|it| self.boolean(it, if is_and { "AND" } else { "OR" }));
+        let tests = chained(left, op, right).map(|it| self.boolean(it, if is_and { "AND" } else { "OR" }));
         conditions::in_turns(tests.collect::<Result<_>>()?, if is_and { conjunction } else { disjunction })
-            .ok_or_else(|| Error::internal("a logical operator has no operand"))
+            .ok_or_else(no_operand)
     }
 
     /// The condition of a WHERE or a HAVING. Subqueries among its conjuncts come in the forms that become joins.
@@ -53,8 +66,9 @@ impl Analyzer<'_> {
     /// A condition of which it matters only whether it is true.
     fn conjuncts(&mut self, condition: &ast::Expr, construct: &str) -> Result<Expr> {
         match bare(condition) {
-            ast::Expr::BinaryOp { left, op: BinaryOperator::And, right } => {
-                Ok(self.conjuncts(left, "AND")?.and(self.conjuncts(right, "AND")?))
+            ast::Expr::BinaryOp { left, op: op @ BinaryOperator::And, right } => {
+                let tests = chained(left, op, right).map(|it| self.conjuncts(it, "AND"));
+                conditions::in_turns(tests.collect::<Result<_>>()?, conjunction).ok_or_else(no_operand)
             }
             ast::Expr::InSubquery { expr, subquery, negated } if let Some(items) = rows::items(expr) => {
                 Ok(self.with_collation(|this| this.row_in_subquery_as_filter(&items, subquery, *negated))?.0)
