@@ -193,8 +193,8 @@ def test_a_join_that_compares_vectors_spills_them(both):
     statements = [
         "CREATE EXTENSION IF NOT EXISTS vector SCHEMA public",
         "SET LOCAL search_path = cascades, public",
-        "CREATE TABLE embedded AS SELECT n / 4 AS topic, array_fill(n % 7, ARRAY[2048])::vector(2048) AS v "
-        "FROM generate_series(1, 5000) n",
+        "CREATE TABLE embedded (topic int, v vector(2048))",
+        "INSERT INTO embedded SELECT n / 4, array_fill(n % 7, ARRAY[2048]) FROM generate_series(1, 5000) n",
     ]
     query = "SELECT count(*), sum(a.v <+> b.v) FROM embedded a JOIN embedded b USING (topic)"
     found, expected = (results(server, statements, [query]) for server in both)
