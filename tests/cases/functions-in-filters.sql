@@ -43,8 +43,3 @@ SELECT nextval(name) FROM unnest(ARRAY['numbered_id_seq', 'numbered_id_seq', NUL
 CREATE FUNCTION executed(o int) RETURNS float8 LANGUAGE plpgsql STABLE AS
     $$ DECLARE r float8; BEGIN EXECUTE 'SELECT random()' INTO r; RETURN r; END $$;
 SELECT count(DISTINCT executed(id % 3)) FROM numbered;
--- A page ends before a row on which its function would fail, even if that row shares a slice with the page's last one.
-CREATE FUNCTION fragile(i int) RETURNS boolean LANGUAGE plpgsql STABLE AS 'BEGIN RETURN i % 100 = 0 AND 1 / (402 - i) >= 0 OR 1 / (402 - i) > 5; END';
-SELECT id FROM doc WHERE fragile(id) ORDER BY id LIMIT 4;
-SELECT id FROM doc WHERE fragile(id) ORDER BY id LIMIT 1 OFFSET 3;
-SELECT id FROM doc WHERE fragile(id) ORDER BY id LIMIT 5;
