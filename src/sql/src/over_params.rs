@@ -50,7 +50,12 @@ impl OverParams {
 
     /// The value for parameters that are arrays of one item.
     pub(crate) fn evaluate(&self, params: &[ArrayRef]) -> Result<ArrayRef> {
-        self.over(self.read.iter().map(|(at, _)| params[*at].clone()).collect())
+        self.evaluate_rows(params, 1)
+    }
+
+    /// The values for several executions. Each parameter is an array with an item for each of them.
+    pub(crate) fn evaluate_rows(&self, params: &[ArrayRef], rows: usize) -> Result<ArrayRef> {
+        self.over(self.read.iter().map(|(at, _)| params[*at].clone()).collect(), rows)
     }
 
     /// As [`Self::evaluate`]. Returns `None` if a parameter has another type, or another Arrow layout, than was compiled for.
@@ -64,12 +69,12 @@ impl OverParams {
             (values.data_type() == field.data_type()).then_some(values)
         };
         let columns: Option<Vec<ArrayRef>> = self.read.iter().zip(self.row.fields()).map(column).collect();
-        columns.map(|columns| self.over(columns)).transpose()
+        columns.map(|columns| self.over(columns, 1)).transpose()
     }
 
-    fn over(&self, columns: Vec<ArrayRef>) -> Result<ArrayRef> {
-        let one = RecordBatchOptions::new().with_row_count(Some(1));
-        let row = RecordBatch::try_new_with_options(self.row.clone(), columns, &one)?;
-        self.value.evaluate(&row).and_then(|it| it.into_array(1)).map_err(from_datafusion)
+    fn over(&self, columns: Vec<ArrayRef>, rows: usize) -> Result<ArrayRef> {
+        let options = RecordBatchOptions::new().with_row_count(Some(rows));
+        let batch = RecordBatch::try_new_with_options(self.row.clone(), columns, &options)?;
+        self.value.evaluate(&batch).and_then(|it| it.into_array(rows)).map_err(from_datafusion)
     }
 }

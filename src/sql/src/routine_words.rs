@@ -1,6 +1,6 @@
 //! Tells from the words of a routine's body what it may do when it runs.
 
-use quiver_catalog::{Database, Routine};
+use quiver_catalog::{Database, Routine, Table};
 use quiver_types::catalog::fixed;
 use std::collections::HashSet;
 use std::sync::LazyLock;
@@ -8,7 +8,15 @@ use std::sync::LazyLock;
 /// A body resolves its names only when it runs, so all that is known of it are the words in it and in the routines and views that it
 /// may use. Returns `None` if one of them cannot be read.
 pub(crate) fn reached_words(database: &Database, routine: &Routine) -> Option<HashSet<String>> {
-    let (mut words, mut bodies) = (HashSet::new(), vec![&routine.body]);
+    words_reached_from(database, vec![&routine.body])
+}
+
+/// As [`reached_words`], for any texts.
+pub(crate) fn words_reached_from<'a>(
+    database: &'a Database,
+    mut bodies: Vec<&'a String>,
+) -> Option<HashSet<String>> {
+    let mut words = HashSet::new();
     while let Some(body) = bodies.pop() {
         for word in quiver_parser::plpgsql::words(body).ok()? {
             if !words.contains(&word) {
@@ -21,9 +29,33 @@ pub(crate) fn reached_words(database: &Database, routine: &Routine) -> Option<Ha
     Some(words)
 }
 
+/// Whether a body with these words may read the rows of a table.
+pub(crate) fn may_read(database: &Database, words: &HashSet<String>, table: &Table) -> bool {
+    let is_in_tree = |table: &Table| table.is_partitioned() || table.partition_of.is_some();
+    // A policy can lead from one table to any other.
+    let may_show = |named: &Table| {
+        named.id == table.id || is_in_tree(named) && is_in_tree(table) || named.row_security.enabled
+    };
+    words.contains("execute") || database.tables.values().any(|it| words.contains(&it.name) && may_show(it))
+}
+
+/// Whether a body with these words may change rows or the catalog.
+pub(crate) fn may_write(words: &HashSet<String>) -> bool {
+    const COMMANDS: [&str; 11] = [
+        "alter", "call", "create", "delete", "drop", "execute", "insert", "merge", "refresh", "truncate",
+        "update",
+    ];
+    COMMANDS.iter().any(|command| words.contains(*command))
+}
+
 /// Whether calls with equal arguments cannot be told apart. Some functions are declared STABLE although they draw random numbers, and
 /// others report each call with RAISE. What EXECUTE will run is not known.
 pub(crate) fn is_repeatable(database: &Database, routine: &Routine) -> bool {
+    reached_words(database, routine).is_some_and(|words| has_repeatable_words(database, &words))
+}
+
+/// As [`is_repeatable`], for a body with these words.
+pub(crate) fn has_repeatable_words(database: &Database, words: &HashSet<String>) -> bool {
     static VOLATILE: LazyLock<HashSet<&str>> = LazyLock::new(|| {
         let Some(functions) = fixed().tables.get("pg_proc") else { return HashSet::new() };
         let volatile = functions.rows.iter().filter(|row| functions.value(row, "provolatile") == Some("v"));
@@ -34,9 +66,6 @@ pub(crate) fn is_repeatable(database: &Database, routine: &Routine) -> bool {
             || ["uuid_generate_", "gen_random_"].iter().any(|prefix| word.starts_with(prefix))
             || database.routines.named(word).any(|it| it.is_volatile())
     };
-    reached_words(database, routine).is_some_and(|words| {
-        let has_level =
-            ["debug", "log", "info", "notice", "warning"].iter().any(|level| words.contains(*level));
-        !(words.contains("execute") || words.contains("raise") && has_level || words.iter().any(is_volatile))
-    })
+    let has_level = ["debug", "log", "info", "notice", "warning"].iter().any(|level| words.contains(*level));
+    !(words.contains("execute") || words.contains("raise") && has_level || words.iter().any(is_volatile))
 }

@@ -6,6 +6,7 @@
 //! | `control.rs` | Blocks, handlers, conditions and loops |
 //! | `sql.rs` | The SQL statements and expressions of a body, and their cached plans |
 //! | `dynamic.rs` | EXECUTE |
+//! | `insert_batch.rs` | The rows of a repeated INSERT, which are written together |
 //! | `items.rs` | Array variables that are changed item by item |
 //! | `cell.rs` | The contents of variables, in the form that the scalar evaluator reads |
 //! | `cursors.rs` | OPEN, FETCH, MOVE and CLOSE |
@@ -19,6 +20,7 @@ mod control;
 mod cursors;
 mod dynamic;
 mod frame;
+mod insert_batch;
 mod items;
 mod messages;
 mod results;
@@ -31,6 +33,7 @@ use arrow::buffer::OffsetBuffer;
 use arrow::datatypes::DataType;
 use frame::{Compiled, Frame};
 use futures::future::BoxFuture;
+use insert_batch::InsertBatch;
 use parking_lot::Mutex;
 use quiver_analyzer::context::{CallKind, CallSite, Callee, Calls, Interpreter, StatementContext};
 use quiver_base::{Error, Reservation, Result, SqlState};
@@ -191,6 +194,7 @@ impl Instance {
         caller: &'a mut StatementContext<'_>,
         calls: &'a Calls,
         results: &'a mut Results,
+        batch: &'a mut Option<InsertBatch>,
     ) -> Result<Frame<'a>> {
         let (routine, catalog) = (&self.callee.routine, caller.txn.catalog());
         let owner = || {
@@ -209,7 +213,7 @@ impl Instance {
         }
         let mut ctx = caller.nested(&self.settings.settings, calls);
         ctx.in_block |= self.callee.kind != CallKind::Block;
-        Ok(Frame::new(ctx, &self.callee, &self.program, &mut self.compiled, results))
+        Ok(Frame::new(ctx, &self.callee, &self.program, &mut self.compiled, results, batch))
     }
 
     async fn run(
@@ -227,14 +231,14 @@ impl Instance {
         for (_, value) in all.iter_mut().filter(|(_, it)| it.array.len() > 1 && it.is_null()) {
             *value = value.row(0);
         }
-        let (mut arguments, mut ends) = (all.clone(), vec![0]);
+        let (mut arguments, mut ends, mut batch) = (all.clone(), vec![0], None);
         for row in 0..rows {
             for ((_, one), (_, all)) in arguments.iter_mut().zip(&all) {
                 if all.array.len() > 1 {
                     *one = all.row(row);
                 }
             }
-            self.frame(ctx, &calls, &mut results)?.call(&arguments).await?;
+            self.frame(ctx, &calls, &mut results, &mut batch)?.call(&arguments, row + 1 == rows).await?;
             if self.callee.kind == CallKind::Rows {
                 let too_many =
                     |_| Error::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "a function returns too many rows");

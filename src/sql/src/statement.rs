@@ -1,6 +1,7 @@
 //! A parsed statement, sorted by who handles it, and the two steps every statement goes through: analyse, execute.
 //! Parsed once; never rewritten as text.
 
+mod batches;
 mod calls;
 mod copy_returning;
 mod cursor_places;

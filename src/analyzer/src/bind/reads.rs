@@ -27,6 +27,8 @@ pub struct Reads {
     moves_sequence: AtomicBool,
     /// A call of a built-in function with an effect has been analysed.
     has_effects: AtomicBool,
+    /// A call of a built-in function that reads the running clock has been analysed.
+    reads_clock: AtomicBool,
     /// The user-defined functions that the plan calls, without those that were inlined.
     pub(super) calls: Mutex<Vec<Arc<Routine>>>,
     /// The user-defined functions that were compiled for an index.
@@ -120,6 +122,14 @@ impl Reads {
         self.has_effects.load(Ordering::Relaxed)
     }
 
+    /// Whether the statement calls a function for which it may matter whether the call comes before or after another statement.
+    pub fn has_ordered_calls(&self) -> bool {
+        self.has_effects()
+            || self.sequence_reads() > 0
+            || self.reads_clock.load(Ordering::Relaxed)
+            || self.calls(|_| true)
+    }
+
     /// Notes the call of a built-in function.
     pub(super) fn note_function(&self, name: &str) {
         self.has_effects.fetch_or(Properties::named(name).effect == Effect::Changes, Ordering::Relaxed);
@@ -127,6 +137,7 @@ impl Reads {
             "currval" | "lastval" => {
                 self.sequence_reads.fetch_add(1, Ordering::Relaxed);
             }
+            "clock_timestamp" | "timeofday" => self.reads_clock.store(true, Ordering::Relaxed),
             "nextval" | "setval" => self.moves_sequence.store(true, Ordering::Relaxed),
             _ => {}
         }

@@ -148,6 +148,16 @@ impl RowExpr {
         compiled.as_ref().map_or(Ok(None), |it| it.evaluate_scalars(run.params, run.types))
     }
 
+    /// Whether it has neither a parameter nor a subquery.
+    pub(super) fn is_fixed(&self) -> bool {
+        self.is_fixed
+    }
+
+    /// Its form for any parameters, once [`Self::of_params`] has compiled that.
+    pub(super) fn over_params(&self) -> Option<&OverParams> {
+        self.over_params.get()?.as_deref()
+    }
+
     /// Evaluates an expression that has a subquery.
     async fn evaluate_as_query(
         &self,

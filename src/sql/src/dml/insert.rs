@@ -1,5 +1,6 @@
 //! INSERT: rows from VALUES or a query, defaults for what they leave out, checks, keys.
 
+mod batched;
 mod placeholders;
 mod writer;
 
@@ -9,7 +10,7 @@ use super::assignments::{bind_partial_query, bind_partial_values, refuse_repeate
 use super::checks::RowChecks;
 use super::conflict::{BoundConflict, Target, bind_conflict};
 use super::defaults::{DefaultValues, Defaults};
-use super::evaluate::Run;
+use super::evaluate::{RowExpr, Run};
 use super::partitions::{Leaf, Router, returned_columns};
 use super::policies::ViewConditions;
 use super::references::References;
@@ -25,10 +26,13 @@ use crate::dml::target::target;
 use crate::outcome::{Outcome, Tag};
 use crate::plan_cache::{Caller, KeptQuery, Reuse};
 use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions, UInt32Array};
+use datafusion::logical_expr::LogicalPlan;
 use datafusion::scalar::ScalarValue;
 use datafusion::sql::sqlparser::ast::{self, SetExpr};
 use futures::StreamExt;
-use quiver_analyzer::bind::{Analyzer, Binder, BoundQuery, Insertion, LateBinder, WriteTarget, can_assign};
+use quiver_analyzer::bind::{
+    Analyzer, Binder, BoundQuery, Insertion, LateBinder, WriteTarget, can_assign, has_subquery,
+};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, RowStore, SqlState, SqlType};
 use quiver_catalog::{Column, Routine, Table, TriggerEvent};
@@ -323,7 +327,32 @@ fn bind_source(
             .with_hint("You will need to rewrite or cast the expression."));
         }
     }
-    Ok(Source::Query(bound.into()))
+    Ok(match only_row(binder, &bound.plan, positions.iter().map(|position| live[*position]))? {
+        Some(row) => Source::Values(vec![row]),
+        None => Source::Query(bound.into()),
+    })
+}
+
+/// The values of a routine's query without FROM, as in `INSERT INTO history SELECT now(), OLD.*`. They need no plan.
+fn only_row<'c>(
+    binder: &Binder,
+    plan: &LogicalPlan,
+    columns: impl Iterator<Item = &'c Column>,
+) -> Result<Option<Vec<Cell>>> {
+    let LogicalPlan::Projection(list) = plan else { return Ok(None) };
+    if binder.variables.is_none()
+        || !matches!(&*list.input, LogicalPlan::EmptyRelation(input) if input.produce_one_row)
+        || binder.reads.has_ordered_calls()
+        || list.expr.iter().any(has_subquery)
+    {
+        return Ok(None);
+    }
+    let cells = list.expr.iter().zip(columns).map(|(value, Column { ty, name, .. })| {
+        let value = value.clone().unalias();
+        let value = binder.assigned(value, list.input.schema(), ty, name, CastContext::Assignment)?;
+        Ok(Cell::Expression(Arc::new(RowExpr::new(value))))
+    });
+    cells.collect::<Result<_>>().map(Some)
 }
 
 /// Replaces `NEW.*` in the VALUES of a function's statement with the fields of that variable.

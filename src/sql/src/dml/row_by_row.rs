@@ -6,7 +6,7 @@
 use super::evaluate::{RowExpr, Run, evaluate_over};
 use crate::conform::conform;
 use crate::plan_cache::Reuse;
-use crate::routine_words::reached_words;
+use crate::routine_words::{may_read, reached_words};
 use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions};
 use arrow::datatypes::{Field, Schema, SchemaRef};
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
@@ -64,15 +64,9 @@ pub(crate) fn has_trigger_that_reads_sequences(database: &Database, table: &Tabl
 
 fn may_observe(database: &Database, routine: &Routine, written: &Table) -> bool {
     let Some(words) = reached_words(database, routine) else { return true };
-    let is_in_tree = |table: &Table| table.is_partitioned() || table.partition_of.is_some();
-    // Triggers and policies can lead from one table to any other.
-    let may_change = |table: &Table| {
-        table.id == written.id
-            || is_in_tree(table) && is_in_tree(written)
-            || !(written.triggers.is_empty() && table.triggers.is_empty())
-            || table.row_security.enabled
-    };
-    words.contains("execute")
+    // Triggers can lead from one table to any other.
+    let may_change = |table: &Table| !(written.triggers.is_empty() && table.triggers.is_empty());
+    may_read(database, &words, written)
         || database.views.values().any(|view| words.contains(&view.name) && !view.triggers.is_empty())
         || database.tables.values().any(|table| words.contains(&table.name) && may_change(table))
 }

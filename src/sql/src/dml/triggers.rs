@@ -7,7 +7,8 @@ mod transition_tables;
 use super::insert::batch_of;
 use super::store::check_undisturbed;
 use super::target::column_position;
-use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, RecordBatch, new_null_array};
+use crate::routine_words::{has_repeatable_words, may_read, may_write, words_reached_from};
+use arrow::array::{Array, AsArray, RecordBatch, new_null_array};
 use arrow::compute::kernels::merge::merge;
 use arrow::compute::{filter, is_not_null};
 use call::{Call, as_records};
@@ -18,11 +19,8 @@ use quiver_catalog::{Database, Table, Trigger, TriggerEvent, TriggerFiring};
 use quiver_cluster::RowRef;
 use quiver_pg_catalog::dependencies::row_type;
 use quiver_pg_catalog::live_columns;
+use std::borrow::Cow;
 use std::sync::Arc;
-
-/// A function without any of these words, and without a call of another user-defined function, reads and writes no table.
-const TABLE_WORDS: [&str; 9] =
-    ["call", "delete", "execute", "insert", "merge", "perform", "select", "table", "update"];
 
 /// OLD and NEW.
 type Versions<'a> = [Option<&'a RecordBatch>; 2];
@@ -206,16 +204,22 @@ impl BeforeRows {
 
     /// How many of some rows go through the triggers before they are written: all of them if nobody can tell the difference, or else one.
     pub(super) fn group_size(&self, ctx: &StatementContext<'_>, rows: usize) -> usize {
-        let ([only], 2..) = (self.own.triggers.as_slice(), rows) else { return 1 };
-        let routines = &ctx.txn.database().routines;
-        let reaches_tables = |word: &String| {
-            TABLE_WORDS.contains(&word.as_str()) || routines.named(word).any(|it| it.oid != only.function)
-        };
-        let mut texts = routines.get(only.function).map(|it| &it.body).into_iter().chain(&only.condition);
-        // An expression of PL/pgSQL can have a FROM clause without the word SELECT.
-        let has_from = |all: &[String]| all.windows(2).any(|two| two[1] == "from" && two[0] != "distinct");
-        let is_local = |all: Vec<String>| !all.iter().any(reaches_tables) && !has_from(&all);
-        if texts.all(|text| quiver_parser::plpgsql::words(text).is_ok_and(is_local)) { rows } else { 1 }
+        if rows < 2 || self.by_partition.is_some() {
+            return 1;
+        }
+        let (database, mut with_effects) = (ctx.txn.database(), 0);
+        for trigger in &self.own.triggers {
+            let body = database.routines.get(trigger.function).map(|it| &it.body);
+            let texts = body.into_iter().chain(&trigger.condition).collect();
+            let Some(words) = words_reached_from(&database, texts) else { return 1 };
+            let has_query = words.contains("from") || words.contains("table");
+            if may_write(&words) || has_query && may_read(&database, &words, &self.own.table) {
+                return 1;
+            }
+            with_effects += usize::from(!has_repeatable_words(&database, &words) || words.contains("set"));
+        }
+        // Each trigger fires for all rows before the next one does, which would reorder their effects.
+        if self.own.triggers.len() > 1 && with_effects > 0 { 1 } else { rows }
     }
 
     /// As [`Self::fire`], for the locked rows of an UPDATE or a DELETE.
@@ -255,30 +259,35 @@ impl BeforeRows {
         rows: Versions<'_>,
     ) -> Result<(RecordBatch, Vec<usize>)> {
         let assigned = rows[1].map(|new| without_generated(&self.own.table, new)).transpose()?;
-        let ([old, mut new], is_delete) =
+        let (mut versions, is_delete) =
             (as_records(&self.own.table, [rows[0], assigned.as_ref()])?, rows[1].is_none());
-        let mut returned: ArrayRef = if is_delete { old.clone() } else { new.clone() };
+        let (mut left, mut holders): (Vec<usize>, _) =
+            ((0..versions[0].len()).collect(), Cow::Borrowed(holders));
+        let mut returned = versions[usize::from(!is_delete)].clone();
         for trigger in &self.own.triggers {
-            let (fired, results) = Call::new(ctx, &self.own, trigger, holders, &[])?
-                .run(ctx, [old.clone(), new.clone()])
-                .await?;
+            let (fired, results) =
+                Call::new(ctx, &self.own, trigger, &holders, &[])?.run(ctx, versions.clone()).await?;
             returned = match results.len() == fired.len() {
                 true => results,
                 false => merge(&fired, &results, &filter(&returned, &arrow::compute::not(&fired)?)?)?,
             };
-            if returned.null_count() == returned.len() {
+            // A row for which a trigger returns NULL does not reach the next trigger.
+            if returned.null_count() > 0 {
+                let is_left = is_not_null(&returned)?;
+                let positions: Vec<usize> = is_left.values().set_indices().collect();
+                left = positions.iter().map(|at| left[*at]).collect();
+                holders = positions.iter().filter_map(|at| holders.get(*at).cloned()).collect();
+                versions = [filter(&versions[0], &is_left)?, filter(&versions[1], &is_left)?];
+                returned = filter(&returned, &is_left)?;
+            }
+            if left.is_empty() {
                 break;
             }
             if !is_delete {
-                new = returned.clone();
+                versions[1] = returned.clone();
             }
         }
-        let is_left: BooleanArray = is_not_null(&returned)?;
-        let left = filter(&returned, &is_left)?;
-        Ok((
-            batch_of(&self.own.table, left.as_struct().columns().to_vec(), left.len())?,
-            is_left.values().set_indices().collect(),
-        ))
+        Ok((batch_of(&self.own.table, returned.as_struct().columns().to_vec(), left.len())?, left))
     }
 }
 

@@ -45,13 +45,16 @@ impl<'a> Frame<'a> {
 
     /// Runs a block that has handlers. All that it did before an error is undone, apart from its assignments.
     async fn guarded(&mut self, block: &'a Block) -> Result<Flow<'a>> {
+        self.end_batch().await?;
         let (savepoint, pending, depth) =
             (self.ctx.txn.savepoint(), self.ctx.pending.clone(), self.ctx.settings.next_depth());
         let advisory = self.ctx.session.advisory.lock().await.position();
         self.ctx.settings.savepoint();
         let cursors = self.ctx.calls.cursors.lock().opened;
         let subtransaction = self.ctx.calls.control.as_ref().map(TransactionControl::subtransaction);
+        let had_handler = std::mem::replace(&mut self.has_handler, true);
         let done = self.steps(&block.steps).await;
+        self.has_handler = had_handler;
         drop(subtransaction);
         if done.is_err() {
             check_interrupts()?;
@@ -154,6 +157,11 @@ impl<'a> Frame<'a> {
     }
 
     async fn action(&mut self, action: &'a Action) -> Result<Flow<'a>> {
+        if let Action::Raise(_) | Action::EndTransaction { .. } | Action::Open { .. } | Action::Fetch { .. } =
+            action
+        {
+            self.end_batch().await?;
+        }
         match action {
             Action::Block(block) => return self.block(block).await,
             Action::Assign { target, subscript, value } => {
@@ -301,6 +309,7 @@ impl<'a> Frame<'a> {
         let variable = if let Query::OfCursor { cursor, .. } = query { Some(*cursor) } else { None };
         let given = variable.map(|slot| self.unused_name(slot)).transpose()?.flatten();
         let (was_null, no_row) = (given.is_none(), Value::without_row(&rows.ty)?);
+        let is_lazy = rows.rest.is_some();
         let name = self.add_cursor(given, rows, Opening::Loop)?;
         let mut found = false;
         let turns = async {
@@ -310,6 +319,9 @@ impl<'a> Frame<'a> {
                 self.assign_row(targets, &row)?;
                 if let Some(flow) = self.turn(label, steps).await? {
                     return Ok(flow);
+                }
+                if is_lazy {
+                    self.end_batch().await?;
                 }
             }
             if found { Ok(()) } else { self.assign_row(targets, &no_row) }.map(|()| Flow::Next)

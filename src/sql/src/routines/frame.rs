@@ -3,6 +3,7 @@
 use super::cell::{Cell, Cells};
 use super::control::Flow;
 use super::dynamic::KeptStatements;
+use super::insert_batch::InsertBatch;
 use super::results::Results;
 use super::sql::{Prepared, ResultRows};
 use super::value::{Value, fields_of, mismatch};
@@ -10,7 +11,7 @@ use arrow::array::ArrayRef;
 use arrow::datatypes::DataType;
 use quiver_analyzer::bind::{Binder, DomainChecks, catalog_context, result_columns};
 use quiver_analyzer::context::{CallKind, Callee, StatementContext};
-use quiver_base::{Error, Reservation, Result, SqlState, SqlType, array_bytes};
+use quiver_base::{Error, Reservation, Result, SqlState, SqlType, array_bytes, check_interrupts};
 use quiver_catalog::{Language, Routine};
 use quiver_exec::scalar::{Kind, Native, Scalar, TEXT_BYTES_MAX};
 use quiver_parser::plpgsql::{Declaration, Program, Slot, Sql, Target};
@@ -135,6 +136,10 @@ pub(super) struct Frame<'a> {
     pub turns: u8,
     /// Whether a loop over the rows of a statement that writes is running.
     pub is_in_writing_loop: bool,
+    /// Whether a block with handlers is running.
+    pub has_handler: bool,
+    /// The rows that this call and the earlier ones of its batch have yet to insert.
+    pub batch: &'a mut Option<InsertBatch>,
     /// The results of this call and of the earlier ones of its batch.
     results: &'a mut Results,
     /// The memory of the large variables.
@@ -148,6 +153,7 @@ impl<'a> Frame<'a> {
         program: &'a Arc<Program>,
         compiled: &'a mut Compiled,
         results: &'a mut Results,
+        batch: &'a mut Option<InsertBatch>,
     ) -> Frame<'a> {
         let values = compiled
             .declared
@@ -166,20 +172,28 @@ impl<'a> Frame<'a> {
             error: None,
             turns: 0,
             is_in_writing_loop: false,
+            has_handler: false,
+            batch,
             memory: BTreeMap::new(),
         }
     }
 
-    /// Runs the body, and adds its value or its rows to the results.
-    pub(super) async fn call(&mut self, arguments: &[(Slot, Value)]) -> Result<()> {
+    /// Runs the body, and adds its value or its rows to the results. `is_last` says that no other call of the batch follows.
+    pub(super) async fn call(&mut self, arguments: &[(Slot, Value)], is_last: bool) -> Result<()> {
         let routine = &self.callee.routine;
         let is_skipped = routine.is_strict
             && self.callee.kind != CallKind::Trigger
             && arguments.iter().any(|(_, it)| it.is_null());
-        let result = match is_skipped {
-            true => self.compiled.result.null.clone(),
-            false => self.run(arguments).await.map_err(|error| error.raised_in(&self.whereabouts()))?,
+        let mut result = match is_skipped {
+            true => Ok(self.compiled.result.null.clone()),
+            false => self.run(arguments).await,
         };
+        // An INSERT that is not written yet would have failed first.
+        let ends_batch = if result.is_ok() { is_last } else { check_interrupts().is_ok() };
+        if ends_batch {
+            result = self.end_batch().await.and(result);
+        }
+        let result = result.map_err(|error| error.raised_in(&self.whereabouts()))?;
         match self.callee.kind {
             CallKind::Rows if routine.returns_set => Ok(()),
             CallKind::Rows => self.add_rows(result),

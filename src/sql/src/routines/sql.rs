@@ -123,6 +123,10 @@ impl Prepared {
         parse(&format!("{} LIMIT {rows}", self.analyzed.parsed.sql)).ok()?.pop()
     }
 
+    pub(super) fn is_insert(&self) -> bool {
+        matches!(self.tree(), Some(ast::Statement::Insert(_)))
+    }
+
     fn is_query(&self) -> bool {
         matches!(self.tree(), Some(ast::Statement::Query(_))) && !self.analyzed.parsed.writes_in_with()
             || matches!(self.analyzed.parsed.statement, Statement::Historical(_))
@@ -204,8 +208,14 @@ fn syntax_error(message: impl Into<String>) -> Error {
 }
 
 impl Frame<'_> {
-    /// Takes the snapshot of a statement. A function that is not volatile keeps that of its caller.
+    /// Begins a statement that sees the writes of the earlier ones.
     pub(super) async fn begin_statement(&mut self) -> Result<()> {
+        self.end_batch().await?;
+        self.take_snapshot().await
+    }
+
+    /// Takes the snapshot of a statement. A function that is not volatile keeps that of its caller.
+    pub(super) async fn take_snapshot(&mut self) -> Result<()> {
         self.ctx.txn.set_lock_timeout(self.ctx.settings.timeout("lock_timeout"));
         if self.callee.routine.is_volatile() { Box::pin(self.ctx.begin_statement()).await } else { Ok(()) }
     }
@@ -216,15 +226,15 @@ impl Frame<'_> {
         if !known.as_ref().is_some_and(|it| it.analyzed.needs_no_snapshot()) {
             self.begin_statement().await?;
         }
-        let has_same_types = |known: &Prepared| {
-            known.variables.iter().all(|then| {
-                known.used.iter().all(|it| then.types[it.slot].as_ref() == self.values[it.slot].ty())
-            })
-        };
+        let is_current = |it: &Prepared| self.has_types_of(it) && it.analyzed.is_current(&self.ctx);
+        let is_current = known.as_deref().is_some_and(is_current);
+        if self.batch.is_some()
+            && !(is_current && known.as_ref().is_some_and(|it| it.analyzed.is_pure_expression()))
+        {
+            self.end_batch().await?;
+        }
         let parsed = match known {
-            Some(known) if has_same_types(&known) && known.analyzed.is_current(&self.ctx) => {
-                return Ok(known);
-            }
+            Some(known) if is_current => return Ok(known),
             Some(known) => known.analyzed.parsed.clone(),
             None => wanted.marked(parse(&self.program.fragments[at].text)?.swap_remove(0)),
         };
@@ -241,6 +251,13 @@ impl Frame<'_> {
             prepared.append.as_ref().and_then(|it| Some((it.slot, native(it.item.as_ref()?)?)));
         self.compiled.statements[at] = Some(prepared.clone());
         Ok(prepared)
+    }
+
+    /// Whether the variables of a statement have the types for which it was analysed.
+    pub(super) fn has_types_of(&self, statement: &Prepared) -> bool {
+        statement.variables.iter().all(|then| {
+            statement.used.iter().all(|it| then.types[it.slot].as_ref() == self.values[it.slot].ty())
+        })
     }
 
     /// The variables that a statement sees. Among utility statements only CREATE TABLE AS sees any, and gets their values as constants.
@@ -289,7 +306,7 @@ impl Frame<'_> {
         Ok(Prepared::new(analyzed, variables))
     }
 
-    fn parameters(&self, prepared: &Prepared) -> Result<Vec<ArrayRef>> {
+    pub(super) fn parameters(&self, prepared: &Prepared) -> Result<Vec<ArrayRef>> {
         let value = |(used, ty): (&VariableUse, &SqlType)| match (self.values[used.slot].value(), used.field)
         {
             (Some(record), Some(at)) => record.field(at)?.cast(ty, &self.ctx),
@@ -456,6 +473,11 @@ impl Frame<'_> {
 
     /// Runs an SQL statement or EXECUTE, and assigns its row to the targets of INTO.
     pub(super) async fn run_into(&mut self, query: &Query, into: &[Target], is_strict: bool) -> Result<()> {
+        if let Query::Static(sql) = query
+            && self.add_to_batch(*sql).await?
+        {
+            return Ok(());
+        }
         let rows = self.query(query, if into.is_empty() { Wanted::Count } else { Wanted::Rows(2) }).await?;
         let (statement, has_rows) = (&rows.statement, rows.statement.analyzed.columns.is_some());
         let mut allows_many = !is_strict;
@@ -469,6 +491,9 @@ impl Frame<'_> {
                     .with_hint("If you want to discard the results of a SELECT, use PERFORM instead."));
             }
             self.set_found(rows.count > 0);
+            if into.is_empty() {
+                self.begin_batch(*sql, statement);
+            }
             allows_many &= matches!(tree, ast::Statement::Query(query) if !quiver_parser::is_write(query));
         }
         match rows.count {

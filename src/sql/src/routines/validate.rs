@@ -34,7 +34,8 @@ pub(super) async fn validate(ctx: &mut StatementContext<'_>, routine: &Arc<Routi
         ctx.txn.reader(),
     );
     let mut results = super::results::Results::new(ctx);
-    let mut frame = instance.frame(ctx, &calls, &mut results)?;
+    let mut batch = None;
+    let mut frame = instance.frame(ctx, &calls, &mut results, &mut batch)?;
     // The statements of the body must not begin in the transaction, which is in the middle of CREATE FUNCTION.
     frame.ctx.txn = &mut reader;
     check_block(&mut frame, &program.block)?;
