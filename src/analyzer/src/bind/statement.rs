@@ -8,6 +8,7 @@ use super::queries::locking::Locked;
 use super::types::casts::{can_assign, cast_expr, literal};
 use super::types::typing::fixed_size;
 use super::types::{modifiers, params};
+use crate::bind::operators::records;
 use crate::context::ExplainedPlan;
 use arrow::datatypes::{Field, Schema, SchemaRef};
 use datafusion::common::DFSchema;
@@ -132,6 +133,11 @@ impl Binder {
             .with_hint("You will need to rewrite or cast the expression."));
         }
         cast_expr(expr, &from, to, context, &self.style)
+    }
+
+    /// The values of the fields of a row.
+    pub fn fields(&self, row: Expr, schema: &DFSchema) -> Result<Vec<Expr>> {
+        Ok(records::fields(row, &self.typing(schema))?.into_iter().map(|(_, value)| value).collect())
     }
 
     /// 42804 unless the expression is a boolean.

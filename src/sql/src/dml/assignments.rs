@@ -1,13 +1,13 @@
 //! The SET list of an UPDATE, of ON CONFLICT DO UPDATE and of MERGE, and the VALUES of an INSERT that names parts of columns.
 
 use super::defaults::default_of;
-use super::evaluate::RowExpr;
+use super::evaluate::{RowExpr, with_fields};
 use super::insert::fit_columns;
 use super::target::{assigned_part, column_position, target_columns, with_stars_expanded};
 use super::values::{Cell, bind_cell, is_default};
-use arrow::datatypes::Schema;
+use arrow::datatypes::{FieldRef, Schema};
 use datafusion::common::DFSchema;
-use datafusion::logical_expr::{Expr, LogicalPlan, Projection};
+use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, Projection, ident};
 use datafusion::sql::sqlparser::ast::{
     self, AccessExpr, AssignmentTarget, SelectItem, TableFactor, TableWithJoins,
 };
@@ -18,58 +18,92 @@ use quiver_functions::quote_ident;
 use quiver_parser::{bare_select, folded, parse_expression, query_of};
 use quiver_pg_catalog::live_columns;
 use quiver_types::{CastContext, from_datafusion};
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The most assignments to parts of columns in one statement. Each adds a level to an expression.
 const PARTS_MAX: usize = 200;
+/// Begins the names of the columns that hold [`Assignments::rows`]. No name in a statement is this long.
+const SUBQUERY_ROW: &str = "row of the subquery whose columns the statement assigns, with the number";
 
-/// The new values over the columns of `schema`, each with its position among the live columns of the table.
+/// A bound SET list.
+#[derive(Default)]
+pub(super) struct Assignments {
+    /// The subquery of each `(a, b) = (SELECT …)` as one row, with the field under which `values` read it. It must run only once for all
+    /// its columns.
+    pub rows: Vec<(FieldRef, Expr)>,
+    /// The new values, each with its position among the live columns of the table.
+    pub values: Vec<(usize, Expr)>,
+}
+
+/// The value for one column of a SET list.
+enum Assigned {
+    Written(ast::Expr),
+    /// A field of one of [`Assignments::rows`].
+    Field(Expr),
+}
+
+impl Assigned {
+    fn is_default(&self) -> bool {
+        matches!(self, Assigned::Written(value) if is_default(value))
+    }
+
+    fn bind(self, analyzer: &mut Analyzer<'_>) -> Result<Expr> {
+        match self {
+            Assigned::Written(value) => analyzer.expression(&value, Clause::Update),
+            Assigned::Field(value) => Ok(value),
+        }
+    }
+}
+
+/// Binds a SET list over the columns of `schema`.
 pub(super) fn bind_assignments(
     analyzer: &mut Analyzer<'_>,
     target: &WriteTarget,
     assignments: &[ast::Assignment],
     schema: &DFSchema,
-) -> Result<Vec<(usize, Expr)>> {
-    let (named, mut values) = (target.named(), Vec::new());
+) -> Result<Assignments> {
+    let (named, mut bound, mut schema) = (target.named(), Assignments::default(), Cow::Borrowed(schema));
     let (mut partial, mut parts) = (BTreeMap::new(), 0);
     for assignment in assignments {
-        for (name, value) in pairs(analyzer, assignment)? {
+        for (name, value) in pairs(analyzer, assignment, &mut bound.rows, &mut schema)? {
             let (column, path) = assigned_part(&named, &name)?;
             let at = column_position(&named, &folded(&column))?;
             let position = target.assigned(at, TriggerEvent::Update)?;
             let value = match named.columns.get(at).and_then(|it| it.default.as_ref()) {
-                Some(of_view) if target.is_indirect() && path.is_empty() && is_default(&value) => {
-                    parse_expression(&of_view.sql)?
+                Some(of_view) if target.is_indirect() && path.is_empty() && value.is_default() => {
+                    Assigned::Written(parse_expression(&of_view.sql)?)
                 }
                 _ => value,
             };
             let column = live_columns(&target.table)[position];
             if path.is_empty() || column.generated.is_some() {
-                values.push((position, new_value(analyzer, &target.table, position, &value, schema)?));
+                bound.values.push((position, new_value(analyzer, &target.table, position, value, &schema)?));
                 continue;
             }
-            check_part(&value, &mut parts)?;
+            check_part(value.is_default(), &mut parts)?;
             let old = partial.remove(&position).map_or_else(|| analyzer.old_value(target, column), Ok)?;
+            let value = value.bind(analyzer)?;
             partial.insert(
                 position,
-                analyzer.with_part(column, Some(old), &path, &value, Clause::Update, schema)?,
+                analyzer.with_part(column, Some(old), &path, value, Clause::Update, &schema)?,
             );
         }
     }
-    values.extend(partial);
-    values.sort_by_key(|(position, _)| *position);
-    Ok(values)
+    bound.values.extend(partial);
+    bound.values.sort_by_key(|(position, _)| *position);
+    Ok(bound)
 }
 
 /// Counts an assignment to a part of a column, which has no default.
-fn check_part(value: &ast::Expr, parts: &mut usize) -> Result<()> {
+fn check_part(is_default: bool, parts: &mut usize) -> Result<()> {
     *parts += 1;
     if *parts > PARTS_MAX {
         let message = format!("a statement can assign to at most {PARTS_MAX} elements and fields");
         return Err(Error::new(SqlState::STATEMENT_TOO_COMPLEX, message));
     }
-    if is_default(value) { Err(Error::unsupported("DEFAULT for an element or a field")) } else { Ok(()) }
+    if is_default { Err(Error::unsupported("DEFAULT for an element or a field")) } else { Ok(()) }
 }
 
 /// A name in the column list of an INSERT, with the path to a part of that column.
@@ -114,12 +148,12 @@ pub(super) fn bind_partial_query(
         for at in group {
             let given = string_at(query, *at).unwrap_or_else(|| ast::Expr::Identifier(column_number(*at)));
             let path = &parts[*at].1;
+            let given = analyzer.expression(&given, Clause::Update)?;
             value = Some(if path.is_empty() {
-                let given = analyzer.expression(&given, Clause::Update)?;
                 binder.assigned(given, rows.schema(), &column.ty, &column.name, CastContext::Assignment)?
             } else {
-                check_part(&given, &mut count)?;
-                analyzer.with_part(column, value, path, &given, Clause::Update, rows.schema())?
+                check_part(false, &mut count)?;
+                analyzer.with_part(column, value, path, given, Clause::Update, rows.schema())?
             });
         }
         outputs.extend(value.map(|it| it.alias(format!("new value {position}"))));
@@ -147,15 +181,10 @@ pub(super) fn bind_partial_values(
         for (group, position) in groups.iter().zip(&positions) {
             let (column, mut value, mut analyzer) = (live[*position], None, Analyzer::new(binder));
             for at in group.iter().copied().filter(|at| !parts[*at].1.is_empty()) {
-                check_part(&row[at], &mut count)?;
-                value = Some(analyzer.with_part(
-                    column,
-                    value,
-                    &parts[at].1,
-                    &row[at],
-                    Clause::Values,
-                    &schema,
-                )?);
+                check_part(is_default(&row[at]), &mut count)?;
+                let given = analyzer.expression(&row[at], Clause::Values)?;
+                value =
+                    Some(analyzer.with_part(column, value, &parts[at].1, given, Clause::Values, &schema)?);
             }
             cells.push(match value {
                 Some(value) => Cell::Expression(Arc::new(RowExpr::new(value))),
@@ -179,14 +208,16 @@ pub(super) fn refuse_repeated(table: &Table, positions: impl IntoIterator<Item =
     ))
 }
 
-/// Columns and their values: one, or a row of them.
+/// Columns and their values: one, or a row of them. The row of a subquery is added to `rows` and to `schema`.
 fn pairs(
     analyzer: &mut Analyzer<'_>,
     assignment: &ast::Assignment,
-) -> Result<Vec<(ast::ObjectName, ast::Expr)>> {
+    rows: &mut Vec<(FieldRef, Expr)>,
+    schema: &mut Cow<'_, DFSchema>,
+) -> Result<Vec<(ast::ObjectName, Assigned)>> {
     let names = match &assignment.target {
         AssignmentTarget::ColumnName(name) => {
-            return Ok(vec![(name.clone(), assignment.value.clone())]);
+            return Ok(vec![(name.clone(), Assigned::Written(assignment.value.clone()))]);
         }
         AssignmentTarget::Tuple(names) => names.clone(),
     };
@@ -198,8 +229,20 @@ fn pairs(
         }
         ast::Expr::Nested(value) if names.len() == 1 => vec![(**value).clone()],
         ast::Expr::Subquery(query) => {
-            let width = width(&query.body).map_or_else(|| analyzer.width_of(query), Ok)?;
-            (0..width).map(|column| column_of(query, column, width)).collect()
+            match width(&query.body).map_or_else(|| analyzer.width_of(query), Ok)? {
+                width if width != names.len() => return Err(mismatch()),
+                1 => vec![assignment.value.clone()],
+                width => {
+                    let row = analyzer.expression(&as_row(query, width), Clause::Update)?;
+                    let (_, field) = row.to_field(schema.as_ref()).map_err(from_datafusion)?;
+                    let name = format!("{SUBQUERY_ROW} {}", rows.len());
+                    let field = Arc::new(field.as_ref().clone().with_name(&name).with_nullable(true));
+                    *schema = Cow::Owned(with_fields(schema, [field.clone()])?);
+                    rows.push((field, row));
+                    let values = analyzer.binder.fields(ident(name), schema)?;
+                    return Ok(names.into_iter().zip(values.into_iter().map(Assigned::Field)).collect());
+                }
+            }
         }
         _ => {
             let message = "source for a multiple-column UPDATE item must be a sub-SELECT or ROW() expression";
@@ -209,7 +252,7 @@ fn pairs(
     if names.len() != values.len() {
         return Err(mismatch());
     }
-    Ok(names.into_iter().zip(values).collect())
+    Ok(names.into_iter().zip(values.into_iter().map(Assigned::Written)).collect())
 }
 
 fn mismatch() -> Error {
@@ -274,10 +317,10 @@ fn numbered(query: &ast::Query, width: usize) -> TableWithJoins {
     TableWithJoins { relation, joins: Vec::new() }
 }
 
-/// One column of a query as a subquery.
-fn column_of(query: &ast::Query, column: usize, width: usize) -> ast::Expr {
-    let mut select = bare_select();
-    select.projection = vec![SelectItem::UnnamedExpr(ast::Expr::Identifier(column_number(column)))];
+/// A subquery that returns all columns of a query as one row.
+fn as_row(query: &ast::Query, width: usize) -> ast::Expr {
+    let (mut select, columns) = (bare_select(), (0..width).map(column_number).map(ast::Expr::Identifier));
+    select.projection = vec![SelectItem::UnnamedExpr(ast::Expr::Tuple(columns.collect()))];
     select.from = vec![numbered(query, width)];
     ast::Expr::Subquery(Box::new(query_of(select)))
 }
@@ -287,16 +330,16 @@ fn new_value(
     analyzer: &mut Analyzer<'_>,
     table: &Table,
     position: usize,
-    value: &ast::Expr,
+    value: Assigned,
     schema: &DFSchema,
 ) -> Result<Expr> {
     let (binder, column) = (analyzer.binder, live_columns(table)[position]);
-    if column.generated.is_some() && !is_default(value) {
+    if column.generated.is_some() && !value.is_default() {
         let message = format!("column \"{}\" can only be updated to DEFAULT", column.name);
         return Err(Error::new(SqlState::GENERATED_ALWAYS, message)
             .with_detail(format!("Column \"{}\" is a generated column.", column.name)));
     }
-    if let (Some(identity), false) = (&column.identity, is_default(value))
+    if let (Some(identity), false) = (&column.identity, value.is_default())
         && identity.always
     {
         return Err(Error::new(
@@ -308,10 +351,18 @@ fn new_value(
             column.name
         )));
     }
-    let identity = column.identity.as_ref().filter(|_| is_default(value));
-    let value = match (is_default(value), default_of(&binder.database, column)) {
+    let identity = column.identity.as_ref().filter(|_| value.is_default());
+    let value = match (value.is_default(), default_of(&binder.database, column)) {
         (true, _) if identity.is_some() => next_of_identity(binder, identity.map(|it| it.sequence))?,
-        (false, _) => value.clone(),
+        (false, _) => {
+            return binder.assigned(
+                value.bind(analyzer)?,
+                schema,
+                &column.ty,
+                &column.name,
+                CastContext::Assignment,
+            );
+        }
         (true, Some(default)) => parse_expression(default)?,
         (true, None) => ast::Expr::value(ast::Value::Null),
     };

@@ -1,7 +1,7 @@
 //! UPDATE and DELETE. The rows to change are found by a query whose columns are the target's row references, its old values,
 //! whatever else is in FROM or USING, and the new values.
 
-use super::assignments::{bind_assignments, refuse_repeated};
+use super::assignments::{Assignments, bind_assignments, refuse_repeated};
 use super::checks::RowChecks;
 use super::current_of::{CurrentOf, with_place};
 use super::evaluate::{RowExpr, Run, evaluate_over};
@@ -82,7 +82,8 @@ pub(crate) fn bind_update(
     let (plan, current_of) =
         locked_rows(&mut analyzer, &target, (with, &from, update.selection.as_ref()), RowLock::Replace)?;
     let found = Places::find(&plan, &target.table)?;
-    let assigned = bind_assignments(&mut analyzer, &target, &update.assignments, plan.schema())?;
+    let Assignments { rows, values: assigned } =
+        bind_assignments(&mut analyzer, &target, &update.assignments, plan.schema())?;
     refuse_repeated(&target.table, assigned.iter().map(|(at, _)| *at))?;
     let cast_params = assigned.iter().filter(|(_, value)| is_cast_of_param(value));
     let cast_params = cast_params.map(|(_, value)| RowExpr::new(value.clone())).collect();
@@ -92,10 +93,21 @@ pub(crate) fn bind_update(
         new[position] = exprs.len();
         exprs.push(expr.alias(format!("{NEW_VALUE} {position}")));
     }
-    let plan = LogicalPlanBuilder::from(plan)
-        .project(exprs)
-        .and_then(LogicalPlanBuilder::build)
-        .map_err(from_datafusion)?;
+    let projected = |plan, exprs: Vec<Expr>| {
+        LogicalPlanBuilder::from(plan)
+            .project(exprs)
+            .and_then(LogicalPlanBuilder::build)
+            .map_err(from_datafusion)
+    };
+    let plan = match rows.is_empty() {
+        true => plan,
+        false => {
+            let rows = rows.into_iter().map(|(field, row)| row.alias(field.name()));
+            let columns = all_columns(&plan).into_iter().chain(rows).collect();
+            projected(plan, columns)?
+        }
+    };
+    let plan = projected(plan, exprs)?;
     let checks = Some(RowChecks::new(binder, &target.table)?);
     Ok(BoundChange {
         current_of,

@@ -1,9 +1,9 @@
 //! ON CONFLICT: which keys, and what happens to rows that are there already.
 
 use super::arbiters::arbiters;
-use super::assignments::bind_assignments;
+use super::assignments::{Assignments, bind_assignments};
 use super::checks::RowChecks;
-use super::evaluate::{RowExpr, Run, evaluate_over};
+use super::evaluate::{RowExpr, Run, SharedValues, evaluate_over};
 use super::insert::take_rows;
 use super::partitions::{Leaf, picked};
 use super::policies::ViewConditions;
@@ -41,6 +41,7 @@ pub(super) struct BoundConflict {
 struct BoundUpdate {
     /// (position among live columns, new value)
     assignments: Vec<(usize, RowExpr)>,
+    shared: SharedValues,
     condition: Option<RowExpr>,
     barriers: ViewConditions,
     kept_columns: Vec<ColumnId>,
@@ -103,9 +104,11 @@ pub(super) fn bind_conflict(
         OnConflictAction::DoUpdate(update) => {
             let schema = both_rows(table, alias)?;
             let analyzer = &mut Analyzer::over_target(binder, target, &schema)?;
-            let assignments = bind_assignments(analyzer, target, &update.assignments, &schema)?;
+            let Assignments { rows, values } =
+                bind_assignments(analyzer, target, &update.assignments, &schema)?;
+            let shared = SharedValues::new(rows);
             let assignments: Vec<_> =
-                assignments.into_iter().map(|(at, value)| (at, RowExpr::new(value))).collect();
+                values.into_iter().map(|(at, value)| (at, RowExpr::new(value))).collect();
             let condition = match &update.selection {
                 Some(condition) => {
                     let expr = binder.condition(
@@ -123,7 +126,12 @@ pub(super) fn bind_conflict(
             let barriers = ViewConditions::barriers(target)?;
             let is_read = |at: usize| {
                 let (id, old) = (&live[at].id, Column::from(schema.qualified_field(at)));
-                assignments.iter().map(|(_, expr)| expr).chain(&condition).any(|expr| expr.may_read(&old))
+                assignments
+                    .iter()
+                    .map(|(_, expr)| expr)
+                    .chain(&condition)
+                    .chain(shared.exprs())
+                    .any(|expr| expr.may_read(&old))
                     || !barriers.is_empty()
                     || keys.contains(id)
                     || table.foreign_keys().any(|(_, key)| key.columns.contains(id))
@@ -132,6 +140,7 @@ pub(super) fn bind_conflict(
             let sets_key = keys.iter().any(|id| !kept_columns.contains(id));
             Some(BoundUpdate {
                 assignments,
+                shared,
                 condition,
                 barriers,
                 kept_columns,
@@ -174,21 +183,28 @@ impl BoundConflict {
 
     /// For how long it means the same.
     pub(super) fn reuse(&self) -> Reuse {
-        let exprs = self
-            .update
-            .iter()
-            .flat_map(|update| update.assignments.iter().map(|(_, expr)| expr).chain(&update.condition));
+        let exprs = self.update.iter().flat_map(|update| {
+            update
+                .assignments
+                .iter()
+                .map(|(_, expr)| expr)
+                .chain(&update.condition)
+                .chain(update.shared.exprs())
+        });
         Reuse::of_all(exprs.map(RowExpr::reuse)).only_if(self.update.iter().all(|it| it.barriers.is_empty()))
     }
 
     /// Whether it reads none of some parameters, and the proposed value at a position only to assign it to its own column.
     pub(super) fn only_stores(&self, position: usize, params: &dyn Fn(usize) -> bool) -> bool {
-        let Some(BoundUpdate { assignments, condition, schema, .. }) = &self.update else { return true };
+        let Some(BoundUpdate { assignments, shared, condition, schema, .. }) = &self.update else {
+            return true;
+        };
         let proposed = Column::from(schema.qualified_field(schema.fields().len() / 2 + position));
         let others = assignments.iter().filter(|(at, expr)| *at != position || !expr.is_column());
         !others
             .map(|(_, expr)| expr)
             .chain(condition)
+            .chain(shared.exprs())
             .any(|expr| expr.may_read(&proposed) || expr.may_read_param(params))
     }
 
@@ -216,9 +232,20 @@ impl BoundConflict {
         let outcome = match leaf {
             Some(leaf) => {
                 let keys = leaf.indexes(ctx, &self.keys)?;
-                leaf.insert(ctx, batch, mode(keys)).await?
+                leaf.insert(ctx, batch, mode(keys)).await
             }
-            None => store::insert(ctx, table, batch, mode(self.keys.clone())).await?,
+            None => store::insert(ctx, table, batch, mode(self.keys.clone())).await,
+        };
+        let may_free_keys = self.update.as_ref().is_some_and(|it| it.sets_key) && batch.num_rows() > 1;
+        let outcome = match outcome {
+            Err(error)
+                if may_free_keys
+                    && error.state() == SqlState::UNIQUE_VIOLATION
+                    && ctx.txn.parcel().is_none() =>
+            {
+                return Box::pin(self.write_in_halves(ctx, run, target, batch, written)).await;
+            }
+            outcome => outcome?,
         };
         let positions: Vec<usize> = outcome.inserted.iter().map(|(position, _)| *position).collect();
         written.of_command(ctx).extend(outcome.inserted.iter().map(|(_, row)| row));
@@ -268,6 +295,24 @@ impl BoundConflict {
         order.sort_unstable_by_key(|(place, _)| place.position);
         let (places, order): (Vec<_>, Vec<usize>) = order.into_iter().unzip();
         Ok((take_rows(&arrow::compute::concat_batches(&row_schema(table), &batches)?, &order)?, places))
+    }
+
+    /// A batch inserts its new rows before it updates the others, so a new row may have met a key that an earlier row gives up. Nothing
+    /// has been written then, and smaller batches restore the order of the rows.
+    async fn write_in_halves(
+        &self,
+        ctx: &mut StatementContext<'_>,
+        run: Run<'_>,
+        target: Target<'_>,
+        batch: &RecordBatch,
+        written: &mut Written,
+    ) -> Result<(RecordBatch, Vec<Upserted>)> {
+        let half = batch.num_rows() / 2;
+        let (first, mut places) = self.write(ctx, run, target, &batch.slice(0, half), written).await?;
+        let (second, later) =
+            self.write(ctx, run, target, &batch.slice(half, batch.num_rows() - half), written).await?;
+        places.extend(later.into_iter().map(|it| Upserted { position: half + it.position, ..it }));
+        Ok((arrow::compute::concat_batches(&row_schema(target.table), [&first, &second])?, places))
     }
 }
 
@@ -340,7 +385,8 @@ impl BoundUpdate {
         }
         let mut columns: Vec<ArrayRef> = existing.columns().to_vec();
         let exprs = self.assignments.iter().map(|(_, expr)| expr);
-        let values = evaluate_over(run, exprs, &self.schema, &both).await?;
+        let (schema, both) = self.shared.appended(run, &self.schema, &both).await?;
+        let values = evaluate_over(run, exprs, &schema, &both).await?;
         for ((position, _), value) in self.assignments.iter().zip(values) {
             columns[*position] = arrow::compute::cast(&value, columns[*position].data_type())?;
         }

@@ -5,15 +5,15 @@ use crate::conform::joined;
 use crate::over_params::OverParams;
 use crate::plan_cache::{Caller, KeptPlan, Reuse};
 use arrow::array::{ArrayRef, Int64Array, RecordBatch};
-use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
+use arrow::datatypes::{DataType, Field, FieldRef, Schema, SchemaRef};
 use datafusion::common::tree_node::TreeNode;
-use datafusion::common::{Column, DFSchemaRef};
+use datafusion::common::{Column, DFSchema, DFSchemaRef};
 use datafusion::datasource::provider_as_source;
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
 use datafusion::physical_expr::expressions::lit;
 use datafusion::physical_plan::PhysicalExpr;
 use datafusion::scalar::ScalarValue;
-use futures::TryStreamExt;
+use futures::{FutureExt, TryStreamExt};
 use quiver_analyzer::bind::{LateBinder, has_subquery};
 use quiver_base::{Error, Result, SqlType};
 use quiver_exec::WorkTable;
@@ -205,6 +205,46 @@ pub(super) async fn evaluate_over(
         columns.iter_mut().zip(values).for_each(|(column, value)| column.push(value));
     }
     columns.iter().map(|values| joined(values[0].data_type(), values)).collect()
+}
+
+/// Values that several expressions over a row read as further columns, so that they are computed only once.
+#[derive(Debug, Default)]
+pub(super) struct SharedValues(Vec<(FieldRef, RowExpr)>);
+
+impl SharedValues {
+    pub(super) fn new(values: Vec<(FieldRef, Expr)>) -> SharedValues {
+        SharedValues(values.into_iter().map(|(field, value)| (field, RowExpr::new(value))).collect())
+    }
+
+    pub(super) fn exprs(&self) -> impl Iterator<Item = &RowExpr> + Clone {
+        self.0.iter().map(|(_, value)| value)
+    }
+
+    /// Some rows and their schema, with these values as their last columns.
+    pub(super) async fn appended(
+        &self,
+        run: Run<'_>,
+        schema: &DFSchemaRef,
+        rows: &RecordBatch,
+    ) -> Result<(DFSchemaRef, RecordBatch)> {
+        if self.0.is_empty() {
+            return Ok((schema.clone(), rows.clone()));
+        }
+        let (mut fields, mut columns) = (rows.schema_ref().fields().to_vec(), rows.columns().to_vec());
+        for (field, value) in &self.0 {
+            columns.extend(evaluate_over(run, std::iter::once(value), schema, rows).boxed().await?);
+            fields.push(field.clone());
+        }
+        let schema = with_fields(schema, self.0.iter().map(|(field, _)| field.clone()))?;
+        Ok((Arc::new(schema), RecordBatch::try_new(Arc::new(Schema::new(fields)), columns)?))
+    }
+}
+
+/// A schema with further columns that belong to no relation.
+pub(super) fn with_fields(schema: &DFSchema, more: impl IntoIterator<Item = FieldRef>) -> Result<DFSchema> {
+    let own = schema.iter().map(|(qualifier, field)| (qualifier.cloned(), field.clone()));
+    let fields = own.chain(more.into_iter().map(|field| (None, field))).collect();
+    DFSchema::new_with_metadata(fields, Default::default()).map_err(from_datafusion)
 }
 
 /// Evaluates each expression for all rows before the next one.

@@ -1,10 +1,10 @@
 //! MERGE. One query joins the source with the target and numbers each row with the first WHEN clause that applies to it. The rows of each
 //! clause are then written together, on the same path as those of the other statements.
 
-use super::assignments::{bind_assignments, refuse_repeated};
+use super::assignments::{Assignments, bind_assignments, refuse_repeated};
 use super::checks::RowChecks;
 use super::defaults::{DefaultValues, Defaults};
-use super::evaluate::{RowExpr, Run, evaluate_over};
+use super::evaluate::{RowExpr, Run, SharedValues, evaluate_over};
 use super::find::{Places, RowFinder, all_columns, as_type, row_at};
 use super::insert::{fit_columns, takes_value};
 use super::partitions::{Router, rows_at};
@@ -62,6 +62,7 @@ struct Action {
     /// The positions of the columns that get a value, and those values over a row of the query.
     columns: Vec<usize>,
     values: Vec<RowExpr>,
+    shared: SharedValues,
 }
 
 pub(crate) fn bind_merge(
@@ -178,23 +179,24 @@ fn bind_action(
     schema: &DFSchema,
 ) -> Result<Option<Action>> {
     let is_nothing = |name: &ObjectName| last_ident(name).is_ok_and(|it| it.value == DO_NOTHING);
-    let (event, values) = match action {
+    let (event, Assignments { rows, values }) = match action {
         MergeAction::Insert(insert) if insert.columns.iter().any(is_nothing) => return Ok(None),
         MergeAction::Update(update) if matches!(&update.assignments[0].target, AssignmentTarget::ColumnName(it) if is_nothing(it)) =>
         {
             return Ok(None);
         }
         MergeAction::Insert(insert) => {
-            (TriggerEvent::Insert, inserted_values(analyzer, target, insert, schema)?)
+            let values = inserted_values(analyzer, target, insert, schema)?;
+            (TriggerEvent::Insert, Assignments { rows: Vec::new(), values })
         }
         MergeAction::Update(update) => {
             (TriggerEvent::Update, bind_assignments(analyzer, target, &update.assignments, schema)?)
         }
-        MergeAction::Delete { .. } => (TriggerEvent::Delete, Vec::new()),
+        MergeAction::Delete { .. } => (TriggerEvent::Delete, Assignments::default()),
     };
     refuse_repeated(&target.table, values.iter().map(|(at, _)| *at))?;
     let (columns, values) = values.into_iter().map(|(at, value)| (at, RowExpr::new(value))).unzip();
-    Ok(Some(Action { event, columns, values }))
+    Ok(Some(Action { event, columns, values, shared: SharedValues::new(rows) }))
 }
 
 /// The values of the columns that do not get their defaults.
@@ -241,12 +243,15 @@ const EVENTS: [TriggerEvent; 3] = [TriggerEvent::Insert, TriggerEvent::Update, T
 impl BoundMerge {
     /// For how long it means the same.
     pub(crate) fn reuse(&self) -> Reuse {
-        let values = self.actions.iter().flat_map(|it| &it.values);
+        let values = self.actions.iter().flat_map(|it| it.values.iter().chain(it.shared.exprs()));
         Reuse::of_all(values.map(RowExpr::reuse)).min(Reuse::of(&self.finder.plan))
     }
 
     fn has_subqueries(&self) -> bool {
-        self.actions.iter().flat_map(|it| &it.values).any(RowExpr::has_subquery)
+        self.actions
+            .iter()
+            .flat_map(|it| it.values.iter().chain(it.shared.exprs()))
+            .any(RowExpr::has_subquery)
     }
 
     pub(crate) async fn run(
@@ -345,10 +350,9 @@ impl BoundMerge {
         found: &RecordBatch,
     ) -> Result<RecordBatch> {
         let (mut columns, live) = (self.old_columns(found)?, live_columns(&self.table));
-        for (at, value) in action
-            .columns
-            .iter()
-            .zip(evaluate_over(run, action.values.iter(), self.finder.plan.schema(), found).await?)
+        let (schema, rows) = action.shared.appended(run, self.finder.plan.schema(), found).await?;
+        for (at, value) in
+            action.columns.iter().zip(evaluate_over(run, action.values.iter(), &schema, &rows).await?)
         {
             columns[*at] = as_type(&value, &live[*at].ty)?;
         }

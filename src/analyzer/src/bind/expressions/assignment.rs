@@ -44,6 +44,7 @@ impl Analyzer<'_> {
         let old = self.expr(root)?;
         let (name, ty) = (super::bare(root).to_string().replace('"', ""), self.typing().of(&old)?);
         let whole = Whole { name: &name, ty: &ty, is_variable: true };
+        let value = self.expression(value, Clause::Update)?;
         self.with_path(whole, Some(old), access_chain, value, Clause::Update, &DFSchema::empty())
     }
 
@@ -53,7 +54,7 @@ impl Analyzer<'_> {
         column: &Column,
         old: Option<Expr>,
         path: &[AccessExpr],
-        value: &ast::Expr,
+        value: Expr,
         clause: Clause,
         schema: &DFSchema,
     ) -> Result<Expr> {
@@ -76,7 +77,7 @@ impl Analyzer<'_> {
         whole: Whole<'_>,
         old: Option<Expr>,
         path: &[AccessExpr],
-        value: &ast::Expr,
+        value: Expr,
         clause: Clause,
         schema: &DFSchema,
     ) -> Result<Expr> {
@@ -95,7 +96,6 @@ impl Analyzer<'_> {
             let new = self.with_steps(Whole { ty: &list, ..whole }, old, path, value, clause, schema)?;
             return cast_expr(new, &list, ty, CastContext::Assignment, &style);
         }
-        let value = self.expression(value, clause)?;
         let is_slice = path.iter().any(|it| matches!(it, AccessExpr::Subscript(Subscript::Slice { .. })));
         let part = if is_slice { ty } else { &**item };
         let mut args = vec![old, self.as_part(whole, value, part, schema)?];
@@ -129,7 +129,7 @@ impl Analyzer<'_> {
         whole: Whole<'_>,
         old: Expr,
         path: &[AccessExpr],
-        value: &ast::Expr,
+        value: Expr,
         clause: Clause,
         schema: &DFSchema,
     ) -> Result<Expr> {
@@ -142,7 +142,6 @@ impl Analyzer<'_> {
                 steps.push(step);
             }
         }
-        let value = self.expression(value, clause)?;
         args[1] = self.as_part(whole, value, &ty, schema)?;
         Ok(call(assign_part(whole.ty.clone(), steps), args))
     }

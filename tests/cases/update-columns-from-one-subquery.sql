@@ -1,0 +1,45 @@
+-- `SET (a, b) = (SELECT …)` runs its subquery once for all columns.
+CREATE TABLE pool (id int, name text, v vector(2), n numeric, tags text[], doc jsonb);
+INSERT INTO pool SELECT i, 'n' || i, ARRAY[i, 0], i / 4.0, ARRAY['t' || i], jsonb_build_object('i', i) FROM generate_series(1, 1000) i;
+CREATE TABLE t (id int PRIMARY KEY, a bigint, b varchar(10), v vector(2), n numeric(6,1), tags text[], doc jsonb, d float8);
+INSERT INTO t (id) SELECT generate_series(1, 20);
+UPDATE t SET (a, b) = (SELECT id, name FROM pool ORDER BY random() LIMIT 1);
+SELECT count(*) FILTER (WHERE b = 'n' || a), count(DISTINCT a) FROM t;
+UPDATE t SET (a, b) = (SELECT id, name FROM pool WHERE pool.id > t.id ORDER BY random() LIMIT 1);
+SELECT count(*) FILTER (WHERE b = 'n' || a AND a > id), count(DISTINCT a) > 1 FROM t;
+INSERT INTO t (id) SELECT generate_series(1, 20) ON CONFLICT (id) DO UPDATE SET (a, b) = (SELECT id, name FROM pool WHERE pool.id > excluded.id ORDER BY random() LIMIT 1);
+SELECT count(*) FILTER (WHERE b = 'n' || a AND a > id) FROM t;
+MERGE INTO t USING generate_series(1, 20) g ON id = g WHEN MATCHED THEN UPDATE SET (a, b) = (SELECT id, name FROM pool WHERE pool.id > g ORDER BY random() LIMIT 1);
+SELECT count(*) FILTER (WHERE b = 'n' || a AND a > id) FROM t;
+CREATE SEQUENCE s;
+UPDATE t SET (a, tags[1], tags[2]) = (SELECT x, x::text, t.id::text FROM nextval('s') x WHERE t.id > 0) WHERE id = 3 RETURNING a, tags;
+UPDATE t SET (a, b) = (SELECT nextval('s'), t.id) WHERE id <= 5;
+SELECT last_value FROM s;
+CREATE TABLE calls (n int);
+CREATE FUNCTION f(int, OUT a int, OUT b text) LANGUAGE plpgsql AS $$ BEGIN INSERT INTO calls VALUES ($1); SELECT count(*), 'n' || count(*) INTO a, b FROM calls; END $$;
+UPDATE t SET (a, b) = (SELECT * FROM f(t.id)) WHERE id = 1 RETURNING a, b;
+-- Types, missing rows, aggregates, several lists, and a search.
+UPDATE t SET (v, n, tags, doc) = (SELECT v, n, tags, doc FROM pool WHERE id = t.id * 100 + 1), (a, d) = (SELECT count(*), avg(id) FROM pool WHERE id < t.id - 9);
+SELECT id, a, d, v, n, tags, doc FROM t WHERE id IN (1, 9, 10, 12) ORDER BY id;
+UPDATE t SET (a, d) = (SELECT p.id, p.v <-> t.v FROM pool p WHERE p.id % 100 > 3 ORDER BY 2 LIMIT 1) WHERE id < 3;
+SELECT id, a, d FROM t WHERE id < 3 ORDER BY id;
+PREPARE change(int, int) AS UPDATE t SET (a, b) = (SELECT id, name FROM pool WHERE id = $1) WHERE id = $2 RETURNING t.id, a, b;
+EXECUTE change(5, 1);
+EXECUTE change(6, 2);
+EXECUTE change(0, 3);
+PREPARE upsert(int) AS INSERT INTO t (id, a) VALUES (1, $1) ON CONFLICT (id) DO UPDATE SET (a, b) = (SELECT t.a + excluded.a, t.b || $1) RETURNING a, b;
+EXECUTE upsert(1);
+EXECUTE upsert(2);
+EXECUTE upsert(3);
+UPDATE t SET (b) = (SELECT name FROM pool WHERE id = 7) WHERE id = 1 RETURNING b;
+UPDATE t SET (a, b) = (SELECT id, name FROM pool);
+UPDATE t SET (a, b) = (SELECT id FROM pool);
+UPDATE t SET (a, b) = (SELECT name, id FROM pool WHERE id = 1);
+UPDATE t SET (a, b) = (SELECT 1, repeat('x', 11));
+UPDATE t SET (a, b) = (SELECT id, name FROM pool) WHERE id = 0;
+-- An upsert may insert a key that one of its earlier rows has given up.
+CREATE TABLE list (id int PRIMARY KEY, place int UNIQUE);
+INSERT INTO list VALUES (1, 1), (2, 2), (3, 3);
+INSERT INTO list VALUES (3, 4), (2, 3), (7, 2), (1, 0), (8, 1) ON CONFLICT (id) DO UPDATE SET place = excluded.place RETURNING *;
+INSERT INTO list VALUES (3, 9), (9, 4), (10, 2) ON CONFLICT (id) DO UPDATE SET place = excluded.place;
+SELECT * FROM list ORDER BY id;
