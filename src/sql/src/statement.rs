@@ -2,6 +2,7 @@
 //! Parsed once; never rewritten as text.
 
 mod batches;
+mod bound;
 mod calls;
 mod copy_returning;
 mod cursor_places;
@@ -17,6 +18,7 @@ mod validity;
 mod with;
 mod writing;
 
+pub(crate) use bound::Bound;
 pub(crate) use error_details::without_hidden_values;
 pub(crate) use shared_constants::analyze_shared;
 pub(crate) use validity::OutdatedAnalysis;
@@ -24,17 +26,15 @@ pub(crate) use writing::writing_command;
 
 use crate::conform::conform_rows;
 use crate::dml::Held;
-use crate::dml::{BoundChange, BoundInsert, BoundMerge};
 use crate::outcome::{Outcome, Tag};
-use crate::plan_cache::{Caller, KeptPlan, KeptQuery, Reuse};
-use crate::statement::explain::ExplainOptions;
-use crate::statement::modifying_cte::BoundWith;
+use crate::plan_cache::{Caller, Reuse};
+use crate::statement::bound::columns;
 use crate::statement::validity::Validity;
 use crate::{admin, audit, backup, copy, ddl, dml, lock_tables, maintenance, notifications};
 use arrow::datatypes::{FieldRef, Schema, SchemaRef};
 use datafusion::sql::sqlparser::ast;
 use parking_lot::Mutex;
-use quiver_analyzer::bind::{Binder, BoundCall, BoundQuery, Reads, names_time};
+use quiver_analyzer::bind::{Binder, BoundQuery, Reads, names_time};
 use quiver_analyzer::context::{ParamValue, StatementContext};
 use quiver_backends::PlanCounts;
 use quiver_base::TableLock;
@@ -233,63 +233,6 @@ impl Plan {
     }
 }
 
-/// A bound statement.
-#[derive(Debug)]
-pub(crate) enum Bound {
-    /// SELECT and its kin.
-    Query(KeptQuery),
-    /// INSERT.
-    Insert(BoundInsert),
-    /// UPDATE and DELETE.
-    Change(BoundChange),
-    /// MERGE.
-    Merge(BoundMerge),
-    /// One of these, with others in its WITH that write.
-    With(BoundWith),
-    /// CALL.
-    Call(BoundCall),
-    /// EXPLAIN of one of these.
-    Explain(ExplainOptions, Box<Bound>),
-}
-
-impl Bound {
-    /// For how long it means the same.
-    fn reuse(&self) -> Reuse {
-        match self {
-            Bound::Query(query) => Reuse::of(&query.plan),
-            Bound::Change(change) => change.reuse(),
-            Bound::Merge(merge) => merge.reuse(),
-            Bound::Insert(insert) => insert.reuse(),
-            Bound::With(with) => Reuse::of_all(with.statements().map(Bound::reuse)),
-            Bound::Call(_) | Bound::Explain(..) => Reuse::Never,
-        }
-    }
-
-    /// The cached plan of a query, or of the one that finds the rows of a write.
-    fn kept_plan(&self) -> Option<&KeptPlan> {
-        match self {
-            Bound::Query(query) => Some(&query.kept),
-            Bound::Change(change) => Some(&change.finder.kept),
-            Bound::Merge(merge) => Some(&merge.finder.kept),
-            Bound::Insert(insert) => Some(&insert.query()?.kept),
-            Bound::With(with) => with.main.kept_plan(),
-            Bound::Call(_) | Bound::Explain(..) => None,
-        }
-    }
-
-    /// The tables that INSERT, UPDATE and DELETE write to.
-    fn targets(&self) -> Vec<Arc<Table>> {
-        match self {
-            Bound::Explain(options, explained) if options.analyze => explained.targets(),
-            Bound::Call(_) | Bound::Query(_) | Bound::Explain(..) => Vec::new(),
-            Bound::Insert(insert) => vec![insert.table.clone()],
-            Bound::Change(change) => vec![change.table.clone()],
-            Bound::Merge(merge) => vec![merge.table.clone()],
-            Bound::With(with) => with.statements().flat_map(Bound::targets).collect(),
-        }
-    }
-}
-
 /// Resolves names and types. `declared[i]` is the type a client or PREPARE gave `$i+1`; parameters without one are inferred,
 /// and fail with 42P18 if they cannot be. Error positions count characters of `parsed.sql`, from 1: the session adds the offset.
 pub(crate) async fn analyze(
@@ -367,18 +310,6 @@ fn bind_by(binder: &Binder, statement: &ast::Statement) -> Result<Bound> {
         ast::Statement::Call(call) => Bound::Call(binder.bind_call(call)?),
         other => return Err(Error::unsupported(other)),
     })
-}
-
-fn columns(bound: &Bound) -> Option<SchemaRef> {
-    match bound {
-        Bound::Query(query) => Some(query.schema.clone()),
-        Bound::Insert(insert) => insert.returning.as_ref().map(|returning| returning.schema.clone()),
-        Bound::Change(change) => change.returning.as_ref().map(|returning| returning.schema.clone()),
-        Bound::Merge(_) => None,
-        Bound::With(with) => columns(&with.main),
-        Bound::Call(call) => (!call.outputs.is_empty()).then(|| call.query.schema.clone()),
-        Bound::Explain(options, _) => Some(options.schema()),
-    }
 }
 
 /// Whether results have the same names and types, of whichever tables.
@@ -489,6 +420,9 @@ async fn run_plan(
             rows_of(query, conform_rows(rows.into_rows(&schema), &query.schema)?)
         }
         _ if let Some(call) = plan.leading_call(ctx, types) => Box::pin(call.run(ctx, params, types)).await?,
+        bound if bound.reading_write().is_some_and(|table| dml::triggers::may_write_first(ctx, table)) => {
+            Box::pin(modifying_cte::run_after_triggers(ctx, bound, params, types)).await?
+        }
         bound => run_bound(ctx, bound, params, types).await?,
     };
     dml::settle(ctx).await?;

@@ -6,11 +6,11 @@ mod transition_tables;
 
 use super::insert::batch_of;
 use super::store::check_undisturbed;
-use super::target::column_position;
-use crate::routine_words::{has_repeatable_words, may_read, may_write, words_reached_from};
+use super::target::{column_position, row_schema};
+use crate::routine_words::{has_repeatable_words, may_read, may_write, reached_words, words_reached_from};
 use arrow::array::{Array, AsArray, RecordBatch, new_null_array};
 use arrow::compute::kernels::merge::merge;
-use arrow::compute::{filter, is_not_null};
+use arrow::compute::{concat_batches, filter, is_not_null};
 use call::{Call, as_records};
 use quiver_analyzer::constraints::{PendingTriggers, Triggered, WrittenRows};
 use quiver_analyzer::context::StatementContext;
@@ -97,6 +97,31 @@ async fn fire_for_statement(
     Ok(())
 }
 
+/// Whether a write to a table may begin with a BEFORE STATEMENT trigger that writes.
+pub(crate) fn may_write_first(ctx: &StatementContext<'_>, table: &Table) -> bool {
+    table.triggers.iter().filter(|it| it.is_before && !it.is_per_row).any(|trigger| {
+        let database = ctx.txn.database();
+        let routine = database.routines.get(trigger.function);
+        routine.is_some_and(|it| reached_words(&database, it).is_none_or(|words| may_write(&words)))
+    })
+}
+
+/// Fires the queued AFTER ROW triggers that precede the actions and checks of foreign keys. PostgreSQL runs those as triggers, too, and
+/// fires all triggers in the order of their names.
+pub(super) async fn before_foreign_keys(ctx: &mut StatementContext<'_>) -> Result<()> {
+    let is_early = |trigger: &Arc<Trigger>| trigger.name.as_str() < "RI_ConstraintTrigger_";
+    if !ctx.pending.triggers.rows.iter().any(|it| it.triggered.triggers.iter().any(is_early)) {
+        return Ok(());
+    }
+    let take_early = |rows: &mut WrittenRows| {
+        let triggers = rows.triggered.triggers.extract_if(.., |it| is_early(it)).collect();
+        WrittenRows { triggered: Triggered { triggers, ..rows.triggered.clone() }, ..rows.clone() }
+    };
+    let mut early: Vec<WrittenRows> = ctx.pending.triggers.rows.iter_mut().map(take_early).collect();
+    early.iter_mut().for_each(|rows| ctx.pending.defer_triggers(rows));
+    Box::pin(queue::fire(ctx, &early)).await
+}
+
 /// Fires the AFTER triggers that a statement has queued.
 pub(super) async fn end_statement(
     ctx: &mut StatementContext<'_>,
@@ -148,8 +173,10 @@ pub(super) fn capture(
 /// The BEFORE ROW triggers of a write.
 pub(super) struct BeforeRows {
     own: Triggered,
-    /// The columns that the statement does not set, if partitions have triggers of their own. Each row then fires those of its partition.
-    by_partition: Option<Vec<ColumnId>>,
+    /// The columns that the statement does not set, if the table is partitioned.
+    kept: Vec<ColumnId>,
+    /// Whether partitions have triggers of their own. Each row then fires those of its partition.
+    by_partition: bool,
 }
 
 impl BeforeRows {
@@ -163,10 +190,16 @@ impl BeforeRows {
         if table.is_partitioned() && ctx.txn.database().has_trigger_below(table.id, &is_of_kind) {
             return Some(BeforeRows {
                 own: Triggered { table: table.clone(), event, triggers: Vec::new() },
-                by_partition: Some(kept.to_vec()),
+                kept: kept.to_vec(),
+                by_partition: true,
             });
         }
-        triggered(ctx, table, event, kept, is_of_kind).map(|own| BeforeRows { own, by_partition: None })
+        let own = triggered(ctx, table, event, kept, is_of_kind)?;
+        Some(BeforeRows {
+            own,
+            kept: if table.is_partitioned() { kept.to_vec() } else { Vec::new() },
+            by_partition: false,
+        })
     }
 
     /// Whether a trigger may change columns that an UPDATE does not set.
@@ -177,12 +210,11 @@ impl BeforeRows {
             .any(|it| it.is_before && it.is_per_row)
     }
 
-    /// Fires the triggers of the partition that holds one row. The partition may have its columns in another order.
+    /// Fires the triggers of the partition that holds some rows. The partition may have its columns in another order.
     async fn fire_in_partition(
         &self,
         ctx: &mut StatementContext<'_>,
         leaf: &Arc<Table>,
-        kept: &[ColumnId],
         rows: Versions<'_>,
     ) -> Result<(RecordBatch, Vec<usize>)> {
         let Triggered { table: named, event, .. } = &self.own;
@@ -193,9 +225,12 @@ impl BeforeRows {
             batch_of(to, columns.collect::<Result<_>>()?, rows.num_rows())
         };
         let kept: Vec<ColumnId> =
-            kept.iter().filter_map(|id| Some(leaf.counterpart(named, *id)?.id)).collect();
-        let none =
-            || BeforeRows { own: Triggered { table: leaf.clone(), ..self.own.clone() }, by_partition: None };
+            self.kept.iter().filter_map(|id| Some(leaf.counterpart(named, *id)?.id)).collect();
+        let none = || BeforeRows {
+            own: Triggered { table: leaf.clone(), ..self.own.clone() },
+            kept: Vec::new(),
+            by_partition: false,
+        };
         let before = BeforeRows::of(ctx, leaf, *event, &kept).unwrap_or_else(none);
         let [old, new] = rows.map(|rows| rows.map(|it| reordered(it, named, leaf)).transpose());
         let (returned, left) = before.fire_own(ctx, &[], [old?.as_ref(), new?.as_ref()]).await?;
@@ -204,7 +239,7 @@ impl BeforeRows {
 
     /// How many of some rows go through the triggers before they are written: all of them if nobody can tell the difference, or else one.
     pub(super) fn group_size(&self, ctx: &StatementContext<'_>, rows: usize) -> usize {
-        if rows < 2 || self.by_partition.is_some() {
+        if rows < 2 || self.by_partition {
             return 1;
         }
         let (database, mut with_effects) = (ctx.txn.database(), 0);
@@ -246,10 +281,21 @@ impl BeforeRows {
         holders: &[Arc<Table>],
         rows: Versions<'_>,
     ) -> Result<(RecordBatch, Vec<usize>)> {
-        match self.by_partition.as_ref().zip(holders.first()) {
-            Some((kept, leaf)) => Box::pin(self.fire_in_partition(ctx, leaf, kept, rows)).await,
-            None => self.fire_own(ctx, holders, rows).await,
+        let runs = || holders.chunk_by(|one, other| one.id == other.id);
+        let has_other_order = |run: &[Arc<Table>]| !column_names(&run[0]).eq(column_names(&self.own.table));
+        if holders.is_empty() || !(self.by_partition || runs().any(has_other_order)) {
+            return self.fire_own(ctx, holders, rows).await;
         }
+        let (mut batches, mut positions, mut first) = (Vec::new(), Vec::new(), 0);
+        for run in runs() {
+            let [old, new] = rows.map(|rows| rows.map(|it| it.slice(first, run.len())));
+            let (batch, left) =
+                Box::pin(self.fire_in_partition(ctx, &run[0], [old.as_ref(), new.as_ref()])).await?;
+            batches.push(batch);
+            positions.extend(left.iter().map(|at| first + at));
+            first += run.len();
+        }
+        Ok((concat_batches(&row_schema(&self.own.table), &batches)?, positions))
     }
 
     async fn fire_own(
@@ -289,6 +335,10 @@ impl BeforeRows {
         }
         Ok((batch_of(&self.own.table, returned.as_struct().columns().to_vec(), left.len())?, left))
     }
+}
+
+fn column_names(table: &Table) -> impl Iterator<Item = &str> {
+    table.columns.iter().filter(|it| !it.dropped).map(|it| it.name.as_str())
 }
 
 /// New rows as BEFORE triggers see them. Their generated columns are NULL, because these are computed from what the triggers return.

@@ -4,10 +4,11 @@
 use crate::dml::{Held, all_rows};
 use crate::outcome::Outcome;
 use crate::statement::{Bound, rows_of, run_bound};
+use futures::FutureExt;
 use quiver_analyzer::context::ModifyingCte;
 use quiver_analyzer::context::{ParamValue, StatementContext};
 use quiver_base::{Result, SqlType};
-use quiver_cluster::RowRefSet;
+use quiver_cluster::{RowRefSet, Savepoint};
 use quiver_exec::{SharedRows, locks_rows};
 
 /// A bound statement and the parts of its WITH that write, in their order.
@@ -40,6 +41,33 @@ pub(crate) struct Part {
 /// Is told the outcome of each statement, with its place in [`BoundWith::statements`].
 pub(super) type Observer<'a> = &'a mut (dyn FnMut(&mut StatementContext<'_>, usize, &Outcome) + Send);
 
+/// Makes the rest of a statement read the tables as they are now. The savepoint keeps new rows out of the shards meanwhile.
+fn keep_view(ctx: &mut StatementContext<'_>, parts: usize) -> Savepoint {
+    let savepoint = ctx.txn.savepoint();
+    ctx.modifying_cte = Some(ModifyingCte {
+        view: ctx.txn.read_view(),
+        ended: RowRefSet::default(),
+        made: RowRefSet::default(),
+        shared: SharedRows::default(),
+        returned: vec![Vec::new(); parts],
+        memory: Vec::new(),
+    });
+    savepoint
+}
+
+/// Runs a write that must not see what its BEFORE STATEMENT triggers write, just as one part of a WITH does not see the others.
+pub(super) async fn run_after_triggers(
+    ctx: &mut StatementContext<'_>,
+    bound: &Bound,
+    params: &[ParamValue],
+    types: &[SqlType],
+) -> Result<Outcome> {
+    let savepoint = keep_view(ctx, 0);
+    let outcome = run_bound(ctx, bound, params, types).boxed().await;
+    ctx.modifying_cte = None;
+    outcome.inspect(|_| ctx.txn.release(savepoint))
+}
+
 /// Runs all parts and the main statement, and returns the outcome of the latter.
 pub(super) async fn run_with(
     ctx: &mut StatementContext<'_>,
@@ -48,16 +76,7 @@ pub(super) async fn run_with(
     types: &[SqlType],
     observe: Observer<'_>,
 ) -> Result<Outcome> {
-    // The savepoint keeps the new rows out of the shards, which later parts still read.
-    let savepoint = ctx.txn.savepoint();
-    ctx.modifying_cte = Some(ModifyingCte {
-        view: ctx.txn.read_view(),
-        ended: RowRefSet::default(),
-        made: RowRefSet::default(),
-        shared: SharedRows::default(),
-        returned: vec![Vec::new(); with.parts.len()],
-        memory: Vec::new(),
-    });
+    let savepoint = keep_view(ctx, with.parts.len());
     let outcome = run_parts(ctx, with, params, types, observe).await;
     ctx.modifying_cte = None;
     outcome.inspect(|_| ctx.txn.release(savepoint))

@@ -33,6 +33,7 @@ pub(crate) async fn settle(ctx: &mut StatementContext<'_>) -> Result<()> {
     // Only the events of one write are merged, since a later one may have changed the same rows again.
     let mut due: VecDeque<_> = due_events(ctx).into_iter().collect();
     while let Some(mut of_write) = due.pop_front() {
+        triggers::before_foreign_keys(ctx).await?;
         while let Some(event) = next_merged(&mut of_write, ctx.memory)? {
             Box::pin(act(ctx, event)).await?;
             due.extend(due_events(ctx));
