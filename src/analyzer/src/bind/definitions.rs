@@ -13,6 +13,7 @@
 
 mod bodies;
 mod constants;
+mod expansions;
 mod mentions;
 pub(super) mod notes;
 mod printer;
@@ -21,6 +22,7 @@ use super::analyzer::{Analyzer, Untyped};
 use super::clause::Clause;
 use super::context::Binder;
 use super::names::scope::{Relation, Source, Visible};
+use super::operators::records;
 use super::statement::shown_type;
 use arrow::datatypes::Fields;
 use datafusion::sql::sqlparser::ast;
@@ -206,7 +208,17 @@ impl Binder {
         Ok(written)
     }
 
+    /// Resolves a text with each `(row).*` spelled out.
     fn resolve_text(&self, site: &Site, sql: &str, is_stored: bool) -> Result<Resolved> {
+        let mut resolved = self.resolve_as_written(site, sql, is_stored)?;
+        if resolved.notes.expansions.is_empty() {
+            return Ok(resolved);
+        }
+        expansions::spell_out(&mut resolved.tree, &resolved.notes);
+        self.resolve_as_written(site, &text(site, &resolved.tree), is_stored)
+    }
+
+    fn resolve_as_written(&self, site: &Site, sql: &str, is_stored: bool) -> Result<Resolved> {
         let (mut tree, extensions) = parse(site, sql)?;
         let mut mentioned = Vec::new();
         mentions::visit(&mut tree, &self.database, &self.search_path, |object| {
@@ -316,7 +328,7 @@ impl Analyzer<'_> {
         };
         let value = self.expression(tree, clause)?;
         if let Some(ty) = assigned.filter(|ty| constants::may_change(ty)) {
-            self.typing().adapt(value, ty)?;
+            self.typing().adapt(records::with_noted_literals(value, ty, &self.typing())?, ty)?;
         }
         Ok(Vec::new())
     }

@@ -11,9 +11,10 @@ use quiver_functions::extension_function;
 use quiver_parser::folded;
 use quiver_types::oids::type_of_oid;
 
-/// The schema of the extension.
+/// The schema of the extension. If that was dropped while no schema `public` existed, the next one with this name takes its place.
 pub(crate) fn schema(database: &Database) -> Option<&Schema> {
-    database.schemas.get(database.extensions.get("vector")?).map(|schema| &**schema)
+    let own = database.schemas.get(database.extensions.get("vector")?);
+    own.or_else(|| database.schema_named("public")).map(|schema| &**schema)
 }
 
 /// The oid of the extension in the fixed rows.
@@ -27,8 +28,13 @@ pub(crate) fn is_dropped(database: &Database) -> bool {
 /// The oid of the schema that the system catalogs show for the extension's objects. They are built in and outlive their schema. Without
 /// the extension they are in pg_catalog, so that dumps leave them out.
 pub(crate) fn shown(database: &Database) -> u32 {
-    let public = || database.schema_named("public").map(|it| it.id).filter(|_| !is_dropped(database));
-    schema(database).map(|it| it.id).or_else(public).unwrap_or(PG_CATALOG_SCHEMA)
+    schema(database).map_or(PG_CATALOG_SCHEMA, |it| it.id)
+}
+
+/// The oid of the schema of any installed extension.
+pub(crate) fn of_extension(database: &Database, name: &str) -> Option<u32> {
+    let own = *database.extensions.get(name)?;
+    Some(if name == "vector" { shown(database) } else { own })
 }
 
 /// A column of schema oids from the fixed rows, for a database that has dropped its first schema `public` or the extension.

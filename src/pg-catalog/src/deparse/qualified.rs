@@ -174,7 +174,7 @@ impl<'a> Names<'a> {
     }
 
     fn extension_schema(&self, extension: Option<&str>) -> Option<u32> {
-        self.context.database.extensions.get(extension?).copied()
+        crate::context::vector_schema::of_extension(&self.context.database, extension?)
     }
 
     /// The schema of a relation.

@@ -6,6 +6,7 @@ use crate::context::CatalogContext;
 use crate::context::fixed_rows::rows_with;
 use crate::context::oids::{GIN, GIST, HNSW, IVFFLAT};
 use crate::context::rows::Rows;
+use crate::context::vector_schema::of_extension;
 use quiver_base::SqlType;
 use quiver_catalog::BOOTSTRAP_ROLE;
 use quiver_types::catalog::{PG_CATALOG, fixed};
@@ -34,7 +35,7 @@ pub(crate) fn extension_schema(context: &CatalogContext, name: &str) -> Option<u
         let schema = fixed().tables.get("pg_opclass")?.value(row, "opcnamespace")?;
         (schema.parse() != Ok(PG_CATALOG)).then_some("vector")
     });
-    context.database.extensions.get(extension?).copied()
+    of_extension(&context.database, extension?)
 }
 
 /// Dumps leave out the classes that are members of extensions.
@@ -66,8 +67,8 @@ pub(crate) fn pg_opclass(context: &CatalogContext, rows: &mut Rows<'_>) {
     for (oid, (name, method, extension)) in (FIRST_OID..).zip(CLASSES) {
         let mut keys = context.tables().flat_map(|table| &table.indexes).flat_map(|index| &index.columns);
         let schema = match extension {
-            Some(extension) => context.database.extensions.get(extension),
-            None => keys.any(|key| key.class.as_deref() == Some(name)).then_some(&PG_CATALOG),
+            Some(extension) => of_extension(&context.database, extension),
+            None => keys.any(|key| key.class.as_deref() == Some(name)).then_some(PG_CATALOG),
         };
         let Some(schema) = schema else { continue };
         let ty = match name {
@@ -79,7 +80,7 @@ pub(crate) fn pg_opclass(context: &CatalogContext, rows: &mut Rows<'_>) {
             ("oid", oid.into()),
             ("opcmethod", method.into()),
             ("opcname", name.into()),
-            ("opcnamespace", (*schema).into()),
+            ("opcnamespace", schema.into()),
             ("opcowner", BOOTSTRAP_ROLE.into()),
             ("opcintype", type_oid(&ty).into()),
         ]);

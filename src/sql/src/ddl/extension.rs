@@ -10,7 +10,7 @@ use crate::outcome::Outcome;
 use datafusion::sql::sqlparser::ast::{Ident, ObjectName};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState, SqlType};
-use quiver_catalog::{CatalogEdit, Database, TextSearchObject};
+use quiver_catalog::{CatalogEdit, Database, PG_CATALOG_SCHEMA, TextSearchObject};
 use quiver_functions::quote_ident;
 use quiver_parser::ddl::{CreateExtension, Ddl, ExtensionChange, TableAction};
 use quiver_parser::{Statement, folded};
@@ -27,7 +27,12 @@ pub(super) async fn create_extension(
     let name = folded(&create.name);
     let database = ctx.txn.database();
     let views = extension_views(&name);
-    if database.extensions.contains_key(&name) {
+    // `vector` outlives its schema, and can then be installed in another one.
+    if database
+        .extensions
+        .get(&name)
+        .is_some_and(|home| *home == PG_CATALOG_SCHEMA || database.schemas.contains_key(home))
+    {
         let message = format!("extension \"{name}\" already exists");
         // Applications create `vector` first thing, and a database of PostgreSQL would not have it yet.
         if !create.if_not_exists && extension(&name).is_some() {

@@ -26,6 +26,8 @@ pub(in crate::bind) struct Notes {
     pub(super) columns: HashMap<Span, NotedColumn>,
     /// The columns of each `*`. A star with a qualifier is at the position of that qualifier.
     pub(super) stars: HashMap<Span, Vec<NotedColumn>>,
+    /// The names of the fields of each `(row).*` whose type the catalog stores, by the position of the row.
+    pub(super) expansions: HashMap<Span, Vec<String>>,
     /// The fields of composite values, the columns that a statement assigns, and the constraints that it names.
     pub(super) attributes: HashMap<Span, Object>,
     /// The names that refer to parameters of a routine, each with its number, such as `$1`, and whether the name is that of a field.
@@ -232,6 +234,14 @@ impl Binder {
                 notes.uses.push(Use { relation: None, target: Target::Object(attribute) });
             }
         });
+    }
+
+    /// Notes the fields of `(row).*`. Those of an anonymous record cannot change.
+    pub(in crate::bind) fn note_expansion(&self, row: &Expr, record: &RecordType) {
+        if record.oid.is_some() && !record.fields.is_empty() && row.span() != Span::empty() {
+            let names = record.fields.iter().map(|(name, _)| name.clone()).collect();
+            self.note(|notes| drop(notes.expansions.insert(row.span(), names)));
+        }
     }
 
     /// Notes the result type of the function that is about to become a relation.

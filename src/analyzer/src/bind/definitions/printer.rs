@@ -56,7 +56,7 @@ pub(super) fn respell(tree: &mut Expr, old: &Resolved, change: &Change<'_>, form
     let _ = tree.visit(&mut printer);
 }
 
-fn ident(name: &str) -> Ident {
+pub(super) fn ident(name: &str) -> Ident {
     if quote_ident(name) == name { Ident::new(name) } else { Ident::with_quote('"', name) }
 }
 
@@ -437,7 +437,7 @@ impl Printer<'_> {
     }
 }
 
-fn returning(statement: &mut Statement) -> Option<&mut Vec<SelectItem>> {
+pub(super) fn returning(statement: &mut Statement) -> Option<&mut Vec<SelectItem>> {
     match statement {
         Statement::Insert(insert) => insert.returning.as_mut(),
         Statement::Update(update) => update.returning.as_mut(),

@@ -49,6 +49,25 @@ pub(in crate::bind) fn anonymous_row(values: Vec<Expr>, typing: &Typing<'_>) -> 
     row((1..).map(|number| format!("f{number}")).zip(values).collect(), None, false, typing)
 }
 
+/// Gives the string constants of a row constructor in a definition the types of the fields to which it is assigned. The
+/// printer needs these types, for example to follow a renamed label of an enum.
+pub(in crate::bind) fn with_noted_literals(row: Expr, to: &SqlType, typing: &Typing<'_>) -> Result<Expr> {
+    let SqlType::Record(record) = to else { return Ok(row) };
+    let Some((_, values)) = row_values(&row).filter(|(_, all)| all.len() == record.fields.len()) else {
+        return Ok(row);
+    };
+    if typing.of(&row)? == *to {
+        return Ok(row);
+    }
+    let values = values.iter().zip(&record.fields).map(|(value, (_, ty))| match value {
+        Expr::Literal(text @ ScalarValue::Utf8(Some(_)), _) if typing.of(value)? == SqlType::Unknown => {
+            typing.adapt(Expr::Literal(text.clone(), None), ty)
+        }
+        _ => with_noted_literals(value.clone(), ty, typing),
+    });
+    anonymous_row(values.collect::<Result<_>>()?, typing)
+}
+
 /// `(row).name`. Of a row that is written out it is the value itself.
 pub(in crate::bind) fn field(row: Expr, name: &str, typing: &Typing<'_>) -> Result<Expr> {
     let ty = typing.of(&row)?;

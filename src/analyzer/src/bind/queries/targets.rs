@@ -120,8 +120,13 @@ impl Analyzer<'_> {
         row: &ast::Expr,
         clause: Clause,
     ) -> Result<Vec<Output>> {
-        let (row, of_row) = self.collated_expression(row, clause)?;
-        let fields = records::fields(row, &self.typing())?.into_iter().enumerate();
+        let (value, of_row) = self.collated_expression(row, clause)?;
+        if self.binder.is_resolving()
+            && let SqlType::Record(record) = self.typing().of(&value)?
+        {
+            self.binder.note_expansion(row, &record);
+        }
+        let fields = records::fields(value, &self.typing())?.into_iter().enumerate();
         Ok(fields
             .map(|(at, (name, value))| Output { name, value, collation: of_row.field(at).clone() })
             .collect())
