@@ -188,6 +188,7 @@ impl Layouts {
         let columns = live.map(column_def).collect();
         let mut layout = TableLayout {
             columns,
+            missing_digest: missing_digest(table),
             last_column: table.columns.iter().map(|column| column.id).max(),
             vector_indexes,
             text_indexes: Vec::new(),
@@ -426,6 +427,13 @@ pub(crate) fn column_def(column: &Column) -> ColumnDef {
     field.metadata_mut().insert(FIELD_ID_KEY.to_owned(), column.id.to_string());
     let missing = column.missing.as_deref().map(|text| missing_value(&column.ty, text));
     ColumnDef { id: column.id, field: Arc::new(field), missing }
+}
+
+fn missing_digest(table: &Table) -> u64 {
+    let with_value = table.columns.iter().filter(|column| !column.dropped && column.missing.is_some());
+    with_value.fold(0, |digest, Column { id, ty, missing, .. }| {
+        xxhash_rust::xxh3::xxh3_64_with_seed(format!("{id} {ty} {missing:?}").as_bytes(), digest)
+    })
 }
 
 /// The value that older rows would have if `missing` of the column were this text. Not every text form of every type can be read here.

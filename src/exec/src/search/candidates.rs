@@ -111,7 +111,7 @@ impl FilteredSearch<'_> {
         // The first shard keeps the account of the whole table.
         let is_cheaper = |wanted: usize| {
             let cost = ROUND_NANOS + wanted as u64 * nanos;
-            is_repeated || shards[0].1.charge_filter(filter, cost, ROUND_NANOS + budget)
+            is_repeated || shards[0].1.charge_filter(&self.view.layout, filter, cost, ROUND_NANOS + budget)
         };
         let mut found = None;
         while found.is_none() && wanted <= CANDIDATES_MAX && is_cheaper(wanted) {
@@ -138,7 +138,8 @@ impl FilteredSearch<'_> {
     /// filter is too selective for a sample to tell how many candidates it needs.
     fn first_round(&self, filter: &dyn RowFilter, is_repeated: bool) -> Option<(usize, u64)> {
         let (layout, snapshots) = (&self.view.layout, || self.view.snapshots().map(|(snapshot, _)| snapshot));
-        let without_bitmap = || snapshots().map(|snapshot| snapshot.rows_without_bitmap(filter)).sum();
+        let without_bitmap =
+            || snapshots().map(|snapshot| snapshot.rows_without_bitmap(layout, filter)).sum();
         let rows: u64 = if is_repeated { self.view.row_count() } else { without_bitmap() };
         if rows == 0
             || self.is_spread && !is_repeated && snapshots().take(1).any(|first| first.has_sent(filter))
@@ -149,7 +150,8 @@ impl FilteredSearch<'_> {
             return None;
         }
         // A repeated search must decide as it did before the fields were cached.
-        let share = snapshots().next().filter(|_| !is_repeated).map_or(1.0, |it| it.tested_share(filter));
+        let share =
+            snapshots().next().filter(|_| !is_repeated).map_or(1.0, |it| it.tested_share(layout, filter));
         let row_nanos =
             row_nanos(&all_inlined(self.predicate.0.expr().clone()).ok()?, self.predicate.1, share);
         let pays = |rows: &u64| rows * row_nanos > ROUND_NANOS;

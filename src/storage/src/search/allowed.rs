@@ -50,7 +50,7 @@ impl Filtering<'_> {
         cache: &FilterCache,
         alive: impl FnOnce() -> Result<&'s Alive>,
     ) -> Result<Arc<RowSet>> {
-        let key = filter_key(self.filter);
+        let key = filter_key(self.layout, self.filter);
         if let Some(rows) = key.as_ref().and_then(|key| cache.get(key)) {
             self.stats.cache_hits += 1;
             return Ok(rows);
@@ -85,6 +85,6 @@ impl Part {
 }
 
 /// The key under which a filter's bitmaps are cached. Column ids are part of it: a name may come to mean another column.
-pub(super) fn filter_key(filter: &dyn RowFilter) -> Option<String> {
-    filter.cache_key().map(|key| format!("{:?} {key}", filter.columns()))
+pub(super) fn filter_key(layout: &TableLayout, filter: &dyn RowFilter) -> Option<String> {
+    filter.cache_key().map(|key| format!("{} {:?} {key}", layout.missing_digest, filter.columns()))
 }

@@ -66,7 +66,7 @@ impl Snapshot {
     /// The number of rows in the parts that have no cached bitmap for a filter. It is 0 if the filter selects one partition key, whose
     /// rows are found without looking at others. Segments whose columns are in a remote store only do not count, because their
     /// bitmaps take one round trip, and each round of testing candidates takes three.
-    pub fn rows_without_bitmap(&self, filter: &dyn RowFilter) -> u64 {
+    pub fn rows_without_bitmap(&self, layout: &TableLayout, filter: &dyn RowFilter) -> u64 {
         let grouped_by = self.parts().iter().find_map(|part| match part {
             Part::Segment(sealed) => sealed.meta().grouped_by,
             Part::Memory(_) => None,
@@ -77,7 +77,7 @@ impl Snapshot {
         if grouped_by.is_some() && filter.constraints().iter().any(is_one_key) {
             return 0;
         }
-        let key = filter_key(filter);
+        let key = filter_key(layout, filter);
         let has_bitmap = |part: &Part| {
             part.filters().zip(key.as_ref()).is_some_and(|(cache, key)| cache.get(key).is_some())
         };
@@ -90,12 +90,12 @@ impl Snapshot {
 
     /// Estimates the share of the rows for which a bitmap has to evaluate the conditions on fields of documents. It is below one where
     /// segments have cached the fields, because each distinct value is tested once.
-    pub fn tested_share(&self, filter: &dyn RowFilter) -> f64 {
+    pub fn tested_share(&self, layout: &TableLayout, filter: &dyn RowFilter) -> f64 {
         let Some(over) = filter.over_fields() else { return 1.0 };
         let (mut tested, mut all) = (1.0, 1.0);
         for part in self.parts() {
             let share = |field| match part {
-                Part::Segment(sealed) => sealed.segment.distinct_share(field).unwrap_or(1.0),
+                Part::Segment(sealed) => sealed.segment.distinct_share(layout, field).unwrap_or(1.0),
                 Part::Memory(_) => 1.0,
             };
             tested += f64::from(part.rows()) * over.fields.iter().map(share).fold(0.0, f64::max);
@@ -114,17 +114,17 @@ impl Snapshot {
 
     /// Adds `cost` to the work that searches have spent on a filter without building its bitmaps, and returns whether the sum is
     /// still within `limit`. If it is not, the caller builds the bitmaps, and the sum starts again from zero.
-    pub fn charge_filter(&self, filter: &dyn RowFilter, cost: u64, limit: u64) -> bool {
+    pub fn charge_filter(&self, layout: &TableLayout, filter: &dyn RowFilter, cost: u64, limit: u64) -> bool {
         // The first bitmap extracts a field for all filters on it, so they also share an account until then. A bitmap that an
         // index narrows may extract nothing.
         let largest = self.parts().iter().max_by_key(|part| part.rows());
         let missing = match (largest, filter.over_fields()) {
             (Some(Part::Segment(sealed)), Some(over)) if filter.constraints().is_empty() => {
-                over.fields.iter().find(|field| sealed.segment.awaits_extraction(field))
+                over.fields.iter().find(|field| sealed.segment.awaits_extraction(layout, field))
             }
             _ => None,
         };
-        match self.accounts().zip(filter_key(filter)) {
+        match self.accounts().zip(filter_key(layout, filter)) {
             Some((cache, key)) => {
                 let is_within = |key: &str| cache.charge(key, cost, limit);
                 is_within(&key) && missing.is_none_or(|field| is_within(&field.name))

@@ -9,7 +9,7 @@ use crate::snapshot::Locator;
 use crate::snapshot::part::Part;
 use crate::version::sealed::Sealed;
 use crate::visibility::Alive;
-use crate::{Opened, Segment, VectorForm, VectorIndexDef};
+use crate::{Opened, Segment, TableLayout, VectorForm, VectorIndexDef};
 use arrow::array::Array;
 use quiver_base::{Error, IndexId, Result};
 use quiver_index::{
@@ -73,8 +73,8 @@ impl Search<'_> {
             },
             Some(graph) => {
                 // The pieces of a parallel scan count as one scan.
-                let (query, codes) = (self.query, OnceLock::new());
-                let gathered = || codes.get_or_init(|| gathered_codes(query, sealed, graph)).clone();
+                let (layout, query, codes) = (self.layout, self.query, OnceLock::new());
+                let gathered = || codes.get_or_init(|| gathered_codes(layout, query, sealed, graph)).clone();
                 let aids = SearchAids { gathered: Some(&gathered), saved: saved.as_deref() };
                 self.through_index(&vectors, (graph, aids), allowed)?
             }
@@ -368,9 +368,14 @@ fn is_minor(rows: u32, all: u64, largest: u32) -> bool {
 }
 
 /// Counts a scan of the filter's rows, and returns their codes if they are cached.
-fn gathered_codes(query: &VectorQuery, sealed: &Sealed, index: &VectorIndex) -> Option<Arc<GatheredCodes>> {
+fn gathered_codes(
+    layout: &TableLayout,
+    query: &VectorQuery,
+    sealed: &Sealed,
+    index: &VectorIndex,
+) -> Option<Arc<GatheredCodes>> {
     let VectorIndex::Hnsw(graph) = index else { return None };
-    sealed.filters.gathered(&filter_key(query.filter.as_deref()?)?, graph)
+    sealed.filters.gathered(&filter_key(layout, query.filter.as_deref()?)?, graph)
 }
 
 fn outcome(

@@ -9,6 +9,7 @@ use arrow::compute::take;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 use quiver_base::{Error, Result};
+use std::borrow::Cow;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -61,26 +62,27 @@ impl Segment {
         field: &DocumentField,
         rows: Range<u32>,
     ) -> Result<ArrayRef> {
+        let name = cached_name(layout, field);
         let extract = || {
             let documents = self.read_arrays(layout, &[field.column], rows.clone())?.remove(0);
             let values = dictionary(&(field.extract)(documents)?)?;
-            if let Some(number) = self.parts.fields.of(&field.name) {
+            if let Some(number) = self.parts.fields.of(&name) {
                 let extracted = &mut self.parts.fields.0.lock().extracted;
                 extracted.entry(number).or_insert([rows.clone(), rows.clone()])[1] = rows.clone();
             }
             Ok(values)
         };
-        self.derived(&field.name, rows.clone(), extract)
+        self.derived(&name, rows.clone(), extract)
     }
 
     /// Whether no filter has extracted a field yet.
-    pub(crate) fn awaits_extraction(&self, field: &DocumentField) -> bool {
-        self.parts.fields.extracted(&field.name).is_none()
+    pub(crate) fn awaits_extraction(&self, layout: &TableLayout, field: &DocumentField) -> bool {
+        self.parts.fields.extracted(&cached_name(layout, field)).is_none()
     }
 
     /// Estimates the distinct values of a field as a share of the rows. Returns `None` unless the cache has the field.
-    pub(crate) fn distinct_share(&self, field: &DocumentField) -> Option<f64> {
-        let (number, ranges) = self.parts.fields.extracted(&field.name)?;
+    pub(crate) fn distinct_share(&self, layout: &TableLayout, field: &DocumentField) -> Option<f64> {
+        let (number, ranges) = self.parts.fields.extracted(&cached_name(layout, field))?;
         let (mut distinct, mut all) = (0, 0);
         for rows in ranges {
             let cached = self.parts.env.columns.get(&self.derived_key(number, &rows))?;
@@ -103,6 +105,13 @@ impl Segment {
     ) -> Result<ArrayRef> {
         let Some(column) = self.parts.fields.of(name) else { return compute() };
         self.parts.env.columns.get_or_decode(&self.derived_key(column, &rows), compute)
+    }
+}
+
+fn cached_name<'a>(layout: &TableLayout, field: &'a DocumentField) -> Cow<'a, str> {
+    match layout.missing_digest {
+        0 => Cow::Borrowed(&field.name),
+        digest => Cow::Owned(format!("{digest} {}", field.name)),
     }
 }
 

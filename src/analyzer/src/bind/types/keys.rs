@@ -117,7 +117,13 @@ pub(in crate::bind) fn in_aggregate(mut function: AggregateFunction, typing: &Ty
             function.params.args = vec![vectors::sort_key(argument, typing)?];
         }
         "count" if function.params.distinct => {
-            function.params.args = vec![typing.in_one_form(argument)?];
+            function.params.args = vec![with_one_zero(typing.in_one_form(argument)?, typing)?];
+        }
+        name if function.params.distinct
+            && called(name) == "avg"
+            && matches!(ty, SqlType::Float4 | SqlType::Float8) =>
+        {
+            function.params.args = vec![with_one_zero(argument, typing)?];
         }
         name if function.params.distinct
             && ["regr_", "corr", "covar_"].iter().any(|it| name.starts_with(it)) =>
@@ -179,7 +185,7 @@ pub(in crate::bind) fn in_window(
     Ok(function)
 }
 
-/// Windows take a float's two zeros for different ones.
+/// Windows and counts of distinct values take a float's two zeros for different ones.
 fn with_one_zero(expr: Expr, typing: &Typing<'_>) -> Result<Expr> {
     Ok(match typing.of(&expr) {
         Ok(SqlType::Float4 | SqlType::Float8) => Expr::ScalarFunction(one_zero(expr)),
