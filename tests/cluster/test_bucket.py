@@ -283,6 +283,54 @@ def test_a_server_stops_during_an_outage_and_keeps_its_rows(bucket, cluster):
     assert ids(serve(cluster, 1, *DURABLE)) == acknowledged
 
 
+def with_streaming_node(cluster: nodes.Cluster, *options: str) -> tuple[psycopg.Connection, psycopg.Connection]:
+    """Starts one replica and a streaming node, and connects to both."""
+    db = serve(cluster, 1, *options)
+    cluster.start(2, "--role", "streaming", *options)
+    return db, cluster.connect_follower(2)
+
+
+def test_a_read_on_a_streaming_node_starts_again_if_a_merge_deletes_its_segment(bucket, cluster):
+    db, streaming = with_streaming_node(cluster, *DURABLE)
+    db.execute("CREATE TABLE t AS SELECT n AS id, md5(n::text) AS note FROM generate_series(1, 5000) n")
+    db.execute("VACUUM t")
+    segments = set(bucket.stored(".parquet"))
+    query = "SELECT count(note) FROM t WHERE id > (SELECT count(*) - 1 FROM pg_sleep(2))"
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        read = pool.submit(lambda: streaming.execute(query).fetchone()[0])
+        time.sleep(0.3)
+        db.execute("DELETE FROM t WHERE id % 2 = 0")
+        db.execute("VACUUM t")
+        assert read.result() in (2500, 5000)
+    assert segments and segments != set(bucket.stored(".parquet"))
+
+
+@pytest.mark.long
+def test_a_streaming_node_reports_the_outage_of_its_only_replica(bucket, cluster):
+    db, streaming = with_streaming_node(cluster, *DURABLE)
+    db.execute(TABLE)
+    acknowledged = {insert(db)}
+    bucket.refusal = lambda _kind, _key: 503
+    with pytest.raises(psycopg.errors.IoError, match="could not confirm"):
+        waiting.until("the lease ends", lambda: not ids(streaming))
+    bucket.refusal = lambda _kind, _key: None
+    assert waiting.until("a read", lambda: ids(streaming), ignoring=(psycopg.errors.IoError,)) == acknowledged
+
+
+@pytest.mark.long
+def test_the_hint_for_objects_that_a_recovery_lacks_can_be_followed(bucket, cluster):
+    db = serve(cluster, 1, *STORE)
+    db.execute("CREATE TABLE t AS SELECT generate_series(1, 1000) AS id")
+    db.execute("VACUUM t")
+    cluster.terminate(1)
+    del bucket.objects[bucket.stored(".parquet")[0]]
+    refused = run_recover(cluster, 2)
+    assert refused.returncode != 0 and "replace that option by --accept-missing" in refused.stderr
+    command = ["--accept-missing" if word == "--from-bucket" else word for word in refused.args]
+    subprocess.run(command, check=True, timeout=waiting.PATIENCE)
+    assert serve(cluster, 2, *STORE).execute("SELECT 't'::regclass::text").fetchone() == ("t",)
+
+
 @pytest.mark.long
 @pytest.mark.parametrize("options", [STORE, DURABLE], ids=["disk", "bucket"])
 def test_an_idle_server_writes_nothing(bucket, cluster, options):

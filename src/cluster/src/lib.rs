@@ -93,6 +93,7 @@ pub use nodes::leaderless::Leaderless;
 pub use nodes::{NodesConfig, PassedSession};
 pub use quiver_rpc::{RpcConfig, TlsConfig};
 pub use quiver_storage::{SegmentSummary, take_batch};
+pub use read_snapshots::as_follower_error;
 pub use read_snapshots::{Consistency, ReadSnapshots, Reads};
 pub use replica::Replica;
 pub use routing::{Served, SessionRouter, SessionService};

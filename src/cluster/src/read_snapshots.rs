@@ -163,8 +163,14 @@ impl ReadSnapshots {
                     }
                     _ => Duration::ZERO,
                 };
-                let cut = self.newest(group).await;
-                cut.map_or(Answer::AskLeader(None), |cut| Answer::Cut(cut.catalog, cut.ts, lease))
+                match self.newest(group).await {
+                    Ok(cut) => Answer::Cut(cut.catalog, cut.ts, lease),
+                    // The only replica cannot reach its bucket, and no other node will become the leader.
+                    Err(error) if error.state() == SqlState::IO_ERROR && self.replica.reads_alone(group) => {
+                        Answer::Never(error.message().to_owned())
+                    }
+                    Err(_) => Answer::AskLeader(None),
+                }
             }
             _ => Answer::AskLeader(None),
         }
@@ -320,6 +326,12 @@ impl ReadSnapshots {
     pub(crate) fn follower_reads(&self) -> u64 {
         self.follower_reads.load(Ordering::Relaxed)
     }
+}
+
+/// The error of a statement on a follower as its client should see it. The leader deletes the inputs of a merge without waiting for
+/// readers on other nodes, so a missing object means that the snapshot is too old. If it is really lost, the leader will say so.
+pub fn as_follower_error(error: &Error) -> Option<Error> {
+    quiver_storage::MissingObject::has_caused(error).then(outdated)
 }
 
 /// 72000: the statement may begin again.

@@ -202,11 +202,17 @@ pub(crate) async fn recover(config: &Config, accepts_missing: bool, from_bucket:
     }
     if !missing.is_empty() && !accepts_missing {
         let message = format!("{} objects are missing, so the data in them cannot be read", missing.len());
-        return Err(Error::new(SqlState::UNDEFINED_FILE, message).with_hint(format!(
-            "Copy them from another node's data directory into \"{}\" and run this command again, or add \
-             --accept-missing to continue without them.",
-            config.data_dir.join("objects").display()
-        )));
+        let hint = match from_bucket {
+            true => "The data directory has been filled. Put the objects back into the object store and run this command again without \
+                     --from-bucket, or replace that option by --accept-missing to continue without them."
+                .to_owned(),
+            false => format!(
+                "Copy them from another node's data directory into \"{}\" and run this command again, or add \
+                 --accept-missing to continue without them.",
+                config.data_dir.join("objects").display()
+            ),
+        };
+        return Err(Error::new(SqlState::UNDEFINED_FILE, message).with_hint(hint));
     }
     println!("{} is now the only node of a new cluster", config.data_dir.display());
     Ok(())

@@ -268,6 +268,8 @@ impl Session {
 
     /// Counts an error and writes it.
     fn tell_error(&mut self, conn: &mut Connection, error: &Error, fatal: bool) {
+        let overtaken = self.as_overtaken(error);
+        let error = overtaken.as_ref().unwrap_or(error);
         self.shared.metrics.count_error(error.state());
         crate::audit::refusal(&self.settings, &self.info, error);
         tracing::debug!(pid = self.info.pid, state = error.state().code(), %error, "statement failed");

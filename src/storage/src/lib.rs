@@ -51,7 +51,7 @@ pub use jobs::lineage::LINEAGE_STRIDE;
 pub use jobs::publish::{Publish, PublishOutcome};
 pub use jobs::remote_job::{JobInputs, JobOutput};
 pub use layout::{ColumnDef, ComputedColumn, Indexed, KeyDef, TableLayout, VectorIndexDef};
-pub use objects::{ObjectRef, Objects};
+pub use objects::{MissingObject, ObjectRef, Objects};
 pub use quiver_base::ComputedValues;
 pub use quiver_base::key::{KeyEncoder, encode_key, key_hash};
 #[cfg(feature = "testing")]

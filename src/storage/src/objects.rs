@@ -559,8 +559,28 @@ fn damaged(object: &ObjectRef, how: &str) -> Error {
     Error::corrupt(format!("object \"{}\": {how}", object.path))
 }
 
+/// The source of the error for an object that does not exist.
+#[derive(Debug)]
+pub struct MissingObject;
+
+impl MissingObject {
+    /// Whether this is the source of an error.
+    pub fn has_caused(error: &Error) -> bool {
+        std::error::Error::source(error).is_some_and(|source| source.is::<MissingObject>())
+    }
+}
+
+impl std::fmt::Display for MissingObject {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("the object was not found")
+    }
+}
+
+impl std::error::Error for MissingObject {}
+
 fn missing(path: &str) -> Error {
     Error::new(SqlState::UNDEFINED_FILE, format!("object \"{path}\" does not exist"))
+        .with_source(MissingObject)
 }
 
 fn missing_or(path: &str, file: &Path, error: Error) -> Error {

@@ -11,8 +11,8 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 const BYTES_MAX: usize = 1 << 20;
-/// How long an answer may take.
-const ANSWER_MAX: Duration = Duration::from_secs(10);
+/// How long an answer may take. This is longer than a leader waits for the object store, so that it can report an outage.
+const ANSWER_MAX: Duration = Duration::from_secs(12);
 
 /// What a node wants to know or have done.
 #[derive(Debug, Serialize, Deserialize)]

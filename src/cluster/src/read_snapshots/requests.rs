@@ -95,6 +95,9 @@ impl ReadSnapshots {
             Answer::Cut(catalog, ts, lease) => {
                 Ok(Some(KnownCut { cut: Cut { catalog, ts }, asked_at, lease, revocations, installs }))
             }
+            Answer::Never(reason) => Err(Error::new(SqlState::IO_ERROR, reason).with_hint(
+                "Retry when the store is available again. The log of the leader has the details.",
+            )),
             _ => Ok(None),
         }
     }

@@ -20,8 +20,10 @@ pub(super) fn state_of(condition: &str) -> Result<SqlState> {
 /// Whether a handler with these conditions deals with an error.
 pub(super) fn is_caught(conditions: &[String], error: &Error) -> Result<bool> {
     let state = error.state();
-    // A follower must see these two in order to repeat the statement, or to forward it to the leader.
-    if matches!(state, SqlState::CANNOT_CONNECT_NOW | SqlState::SNAPSHOT_TOO_OLD) {
+    // A follower must see these errors in order to repeat the statement, or to forward it to the leader.
+    if matches!(state, SqlState::CANNOT_CONNECT_NOW | SqlState::SNAPSHOT_TOO_OLD)
+        || quiver_cluster::as_follower_error(error).is_some()
+    {
         return Ok(false);
     }
     for condition in conditions {

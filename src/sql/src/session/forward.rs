@@ -103,10 +103,22 @@ impl Session {
         is_leaders && !self.shared.cluster.leadership().is_serving()
     }
 
+    /// Whether a statement on a follower has failed because a merge has replaced what it reads.
+    pub(super) fn is_overtaken(&self, error: &Error) -> bool {
+        self.follower.is_some()
+            && (error.state() == SqlState::SNAPSHOT_TOO_OLD || self.as_overtaken(error).is_some())
+    }
+
+    /// The error that replaces one about a missing object, if this node does not lead.
+    pub(super) fn as_overtaken(&self, error: &Error) -> Option<Error> {
+        quiver_cluster::as_follower_error(error)
+            .filter(|_| self.follower.is_some() && !self.shared.cluster.leadership().is_serving())
+    }
+
     /// Whether the leader can answer what this node could not, of which its client has heard nothing.
     pub(super) fn may_forward(&self, conn: &mut Connection, error: &Error, told: (u64, usize)) -> bool {
         let may = self.follower.is_some()
-            && matches!(error.state(), SqlState::CANNOT_CONNECT_NOW | SqlState::SNAPSHOT_TOO_OLD)
+            && (error.state() == SqlState::CANNOT_CONNECT_NOW || self.is_overtaken(error))
             && !Leaderless::has_caused(error)
             && conn.output.flushes == told.0
             && !self.shared.cluster.leadership().is_serving();

@@ -61,13 +61,15 @@ impl Session {
         if let Ok(mut ctx) = self.context(watch, false) {
             host.exchange(&mut ctx);
         }
-        outcome.map_err(|error| match error.state() {
-            // These two make a session run the statement again, which would repeat the committed part.
-            SqlState::CANNOT_CONNECT_NOW | SqlState::SNAPSHOT_TOO_OLD if has_committed => {
-                Error::new(SqlState::TRANSACTION_RESOLUTION_UNKNOWN, error.message())
-                    .with_detail("The statement has already committed a part of its work.")
+        outcome.map_err(|error| self.as_overtaken(&error).unwrap_or(error)).map_err(|error| {
+            match error.state() {
+                // These two make a session run the statement again, which would repeat the committed part.
+                SqlState::CANNOT_CONNECT_NOW | SqlState::SNAPSHOT_TOO_OLD if has_committed => {
+                    Error::new(SqlState::TRANSACTION_RESOLUTION_UNKNOWN, error.message())
+                        .with_detail("The statement has already committed a part of its work.")
+                }
+                _ => error,
             }
-            _ => error,
         })
     }
 

@@ -164,7 +164,7 @@ impl Session {
     ) -> Result<Executed> {
         let executed = self.execute_once(conn, analyzed, params, step, cursor).await;
         match executed {
-            Err(error) if error.state() == SqlState::SNAPSHOT_TOO_OLD && self.follower.is_some() => {
+            Err(error) if self.is_overtaken(&error) => {
                 self.reads_newest = true;
                 let executed = Box::pin(self.execute_once(conn, analyzed, params, step, cursor)).await;
                 self.reads_newest = false;

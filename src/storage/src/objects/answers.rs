@@ -27,7 +27,7 @@ pub(super) fn explain(doing: &str, path: &str, error: object_store::Error) -> Fa
             false,
         ),
         E::NotFound { .. } if doing == "reading" || doing == "deleting" => {
-            return Failed { error: missing(path).with_source(error), passes: false };
+            return Failed { error: missing(path), passes: false };
         }
         E::NotFound { .. } => never(no_bucket()),
         E::PermissionDenied { .. } => never(denied(&text)),
