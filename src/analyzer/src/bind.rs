@@ -60,7 +60,7 @@ pub use reads::Reads;
 pub use routines::{BoundCall, callee_of, declared_callee, has_call, result_columns};
 pub use statement::BoundQuery;
 pub use types::casts::literal;
-pub use types::casts::{about_literal, can_assign, cast_scalar, names_time};
+pub use types::casts::{about_literal, can_assign, cast_scalar, has_time_literal, names_time};
 pub use types::collations::{collation_of_field, orders_by_language};
 pub use types::domains::DomainChecks;
 pub use types::modifiers::of_expression;

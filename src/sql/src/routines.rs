@@ -35,9 +35,10 @@ use frame::{Compiled, Frame};
 use futures::future::BoxFuture;
 use insert_batch::InsertBatch;
 use parking_lot::Mutex;
+use quiver_analyzer::bind::has_time_literal;
 use quiver_analyzer::context::{CallKind, CallSite, Callee, Calls, Interpreter, StatementContext};
 use quiver_base::{Error, Reservation, Result, SqlState};
-use quiver_catalog::{Database, Definitions, Privileges, Routine, Securable};
+use quiver_catalog::{Database, Definitions, Language, Privileges, Routine, Securable};
 use quiver_parser::plpgsql::{self, Program};
 use quiver_pg_catalog::built_in_routines;
 use quiver_settings::NestedSettings;
@@ -71,6 +72,8 @@ struct Instance {
     compiled: Compiled,
     settings: NestedSettings,
     site: Arc<CallSite>,
+    /// Whether later calls may use it. The plans over a scanned table hold its rows, and an SQL function reads `'now'` anew.
+    is_reusable: bool,
     _memory: Reservation,
 }
 
@@ -111,8 +114,7 @@ impl Interpreter for Instances {
             ctx.pending.resume(suspended);
             ctx.pending.outer_keys.truncate(outer_keys);
             ctx.txn.set_lock_timeout(ctx.settings.timeout("lock_timeout"));
-            // The plans over a scanned table hold its rows.
-            if callee.kind != CallKind::Block && callee.scanned.is_empty() {
+            if instance.is_reusable {
                 self.keep(instance);
             }
             results
@@ -184,6 +186,9 @@ impl Instance {
             program: Arc::new(program),
             settings: NestedSettings::default(),
             site: Arc::default(),
+            is_reusable: callee.kind != CallKind::Block
+                && callee.scanned.is_empty()
+                && !(callee.routine.language == Language::Sql && has_time_literal(&callee.routine.body)),
             _memory,
         })
     }

@@ -118,7 +118,11 @@ pub(crate) fn with_values(expr: Arc<dyn PhysicalExpr>) -> Result<Arc<dyn Physica
             return Ok(Transformed::no(expr));
         }
         match expr.evaluate(&nothing) {
-            Ok(ColumnarValue::Scalar(value)) => Ok(Transformed::yes(lit(value))),
+            Ok(ColumnarValue::Scalar(value)) => {
+                let field = expr.return_field(nothing.schema_ref())?;
+                let labels = Some(FieldMetadata::from(field.as_ref())).filter(|labels| !labels.is_empty());
+                Ok(Transformed::yes(Arc::new(Literal::new_with_metadata(value, labels)) as _))
+            }
             // A subquery that has failed raises its error only where a row needs its value.
             Ok(ColumnarValue::Array(_)) | Err(_) => Ok(Transformed::no(expr)),
         }
@@ -143,7 +147,7 @@ pub(crate) fn without_rows(expr: &Arc<dyn PhysicalExpr>) -> Result<ScalarValue> 
 
 /// Casts are taken off columns that are compared with literals, what has no columns is worked out, and branches that decide nothing fall away.
 fn folded(expr: Arc<dyn PhysicalExpr>, schema: &Schema) -> Result<Arc<dyn PhysicalExpr>> {
-    // DataFusion's would forget types that Arrow has not.
+    // DataFusion's simplifier would forget the types that Arrow lacks, so no call of constants may be left for it.
     let labelled = expr.transform_up(|expr| {
         Ok(labelled_constant(&expr, schema).map_or_else(|| Transformed::no(expr), Transformed::yes))
     })?;
@@ -153,15 +157,15 @@ fn folded(expr: Arc<dyn PhysicalExpr>, schema: &Schema) -> Result<Arc<dyn Physic
         .data)
 }
 
-/// A call of constants as its value, if that is of a type that its field alone tells.
+/// A call of constants as its value, with the SQL type that its field tells.
 fn labelled_constant(expr: &Arc<dyn PhysicalExpr>, schema: &Schema) -> Option<Arc<dyn PhysicalExpr>> {
     let children = expr.children();
     if children.is_empty() || !children.iter().all(|child| child.is::<Literal>()) || is_volatile(expr) {
         return None;
     }
-    let field = expr.return_field(schema).ok().filter(|field| !field.metadata().is_empty())?;
-    let value = without_rows(expr).ok()?;
-    Some(Arc::new(Literal::new_with_metadata(value, Some(FieldMetadata::from(field.as_ref())))))
+    let (field, value) = (expr.return_field(schema).ok()?, without_rows(expr).ok()?);
+    let labels = Some(FieldMetadata::from(field.as_ref())).filter(|labels| !labels.is_empty());
+    Some(Arc::new(Literal::new_with_metadata(value, labels)))
 }
 
 /// What is left of a CASE, AND or OR with a condition that is known.

@@ -39,7 +39,7 @@ pub(super) struct Assignments {
 
 /// The value for one column of a SET list.
 enum Assigned {
-    Written(ast::Expr),
+    Written(Box<ast::Expr>),
     /// A field of one of [`Assignments::rows`].
     Field(Expr),
 }
@@ -73,7 +73,7 @@ pub(super) fn bind_assignments(
             let position = target.assigned(at, TriggerEvent::Update)?;
             let value = match named.columns.get(at).and_then(|it| it.default.as_ref()) {
                 Some(of_view) if target.is_indirect() && path.is_empty() && value.is_default() => {
-                    Assigned::Written(parse_expression(&of_view.sql)?)
+                    Assigned::Written(parse_expression(&of_view.sql)?.into())
                 }
                 _ => value,
             };
@@ -217,7 +217,7 @@ fn pairs(
 ) -> Result<Vec<(ast::ObjectName, Assigned)>> {
     let names = match &assignment.target {
         AssignmentTarget::ColumnName(name) => {
-            return Ok(vec![(name.clone(), Assigned::Written(assignment.value.clone()))]);
+            return Ok(vec![(name.clone(), Assigned::Written(assignment.value.clone().into()))]);
         }
         AssignmentTarget::Tuple(names) => names.clone(),
     };
@@ -252,7 +252,7 @@ fn pairs(
     if names.len() != values.len() {
         return Err(mismatch());
     }
-    Ok(names.into_iter().zip(values.into_iter().map(Assigned::Written)).collect())
+    Ok(names.into_iter().zip(values.into_iter().map(Box::new).map(Assigned::Written)).collect())
 }
 
 fn mismatch() -> Error {

@@ -93,6 +93,7 @@ impl Analyzer<'_> {
             || routine.is_definer
             || !routine.settings.is_empty()
             || routine.result == Routine::VOID
+            || crate::bind::has_time_literal(&routine.body)
             || routine.types().any(|ty| database.domains.contains_key(&quiver_catalog::domain_of(ty)))
             || (call.callee.parameters.iter().chain([&call.callee.result]))
                 .any(|ty| !database.inner_domains(ty, None).is_empty());

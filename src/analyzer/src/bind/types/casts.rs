@@ -123,6 +123,11 @@ pub fn names_time(text: &str) -> bool {
     text.split(|letter: char| !letter.is_ascii_alphabetic()).any(is_time)
 }
 
+/// Whether the body of a routine may have a literal such as `'now'`, whose value a cached plan would keep.
+pub fn has_time_literal(body: &str) -> bool {
+    body.split('\'').skip(1).step_by(2).any(names_time)
+}
+
 /// An array whose items say what they are, whatever made it.
 pub(in crate::bind) fn relabelled(expr: Expr, ty: &SqlType, style: &Arc<CastStyle>) -> Expr {
     Expr::ScalarFunction(ScalarFunction::new_udf(PgCast::relabelling(ty, style), vec![expr]))

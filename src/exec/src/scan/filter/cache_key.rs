@@ -4,7 +4,8 @@ use crate::context::Statement;
 use crate::expressions::lists::Listed;
 use crate::expressions::params::Param;
 use crate::short_circuit::inlined;
-use arrow::datatypes::{DataType, Schema};
+use arrow::datatypes::Schema;
+use arrow::row::{RowConverter, SortField};
 use datafusion::common::ScalarValue;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::error::Result;
@@ -13,10 +14,9 @@ use datafusion::physical_expr::expressions::Literal;
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use quiver_base::ColumnId;
 use quiver_functions::{Properties, Reads, text_search};
-use quiver_storage::encode_key;
-use quiver_types::to_datafusion;
 use std::fmt::{self, Write};
 use std::sync::Arc;
+use xxhash_rust::xxh3::xxh3_128;
 
 /// What functions of a predicate look at beside their arguments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -98,13 +98,16 @@ pub(in crate::scan) fn is_lasting(condition: &Arc<dyn PhysicalExpr>, schema: &Sc
         && !datafusion::physical_expr_common::physical_expr::is_volatile(condition)
 }
 
-/// Appends what `Debug` leaves open of a value. It escapes no text, and quotes none within an array, so `{a,b}` and `{"a, b"}` look alike.
+/// Appends what `Debug` leaves open of a value. It escapes no text, so `{a,b}` and `{"a, b"}` look alike. It prints nothing for a NULL
+/// item, or for a date that it cannot format.
 fn disambiguate(value: &ScalarValue, name: &mut String) -> Result<()> {
     let written = match value.data_type() {
-        DataType::List(item) | DataType::FixedSizeList(item, _) if item.data_type().is_primitive() => Ok(()),
-        ty if ty.is_nested() => {
-            let key = encode_key(&[value.to_array()?], 0).map_err(to_datafusion)?.unwrap_or_default();
-            write!(Capped(name), " {}:{}", key.len(), key.escape_ascii())
+        _ if value.is_null() => Ok(()),
+        ty if ty.is_nested() || ty.is_temporal() => {
+            let values = value.to_array()?;
+            let converter = RowConverter::new(vec![SortField::new(values.data_type().clone())])?;
+            let digest = xxh3_128(converter.convert_columns(&[values])?.row(0).as_ref());
+            write!(name, " {digest:x}")
         }
         _ => value.try_as_str().flatten().map_or(Ok(()), |text| write!(name, " {}", text.len())),
     };
