@@ -10,7 +10,7 @@ use crate::snapshot::part::Part;
 use crate::visibility::Alive;
 use crate::{Locator, RowFilter, Segment, Snapshot, TableLayout};
 use quiver_base::{Error, IndexId, Result};
-use quiver_index::bm25::{QueryTerms, Scorer, Statistics};
+use quiver_index::bm25::{Matches, QueryTerms, Scorer, Statistics};
 use std::sync::Arc;
 
 /// Tokenizing this many bytes takes about a millisecond.
@@ -50,6 +50,16 @@ pub fn search_text_partitions(
         let index = partition.index.unwrap_or(query.index);
         snapshot.search_text(&partition.layout, &TextQuery { index, ..query.clone() })
     })
+}
+
+/// The k best rows, and all that tie with the last of them. An index breaks ties by position, and the result by row id. Where these
+/// differ, as in a table with a partition key, the pages of a search would otherwise overlap.
+fn with_all_ties(search: impl Fn(usize, f64) -> Result<Matches>, k: usize, floor: f64) -> Result<Matches> {
+    let found = search(k.saturating_add(1), floor)?;
+    match found.best.get(k - 1..) {
+        Some([last, next]) if last.score == next.score => search(usize::MAX, last.score),
+        _ => Ok(found),
+    }
 }
 
 /// A part that a search has looked into.
@@ -125,7 +135,13 @@ impl Snapshot {
                 continue;
             }
             let file = self.parts()[part].text_index(layout, query.index, query.scorer.terms())?;
-            let found = file.search(&query.scorer, query.k, floor, allowed.as_filter());
+            let search = |k, floor| file.search(&query.scorer, k, floor, allowed.as_filter());
+            let found = match &self.parts()[part] {
+                Part::Segment(sealed) if sealed.meta().grouped_by.is_some() => {
+                    with_all_ties(search, query.k, floor)
+                }
+                _ => search(query.k, floor),
+            };
             let found = file.intact().and(found)?;
             match &self.parts()[part] {
                 Part::Memory(_) => stats.memtable_rows += u64::from(allowed.len()),
