@@ -14,7 +14,7 @@ use bytes::Bytes;
 use own::OwnSequences;
 use parking_lot::Mutex;
 use quiver_base::{DatabaseId, Error, Result, SqlState, TableId, TxnId};
-use quiver_catalog::{CatalogEdit, Sequence};
+use quiver_catalog::{Catalog, CatalogEdit, Sequence};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use tokio::sync::OwnedMutexGuard;
@@ -51,13 +51,18 @@ struct Slot {
     is_put: bool,
 }
 
-/// Sequences that go on elsewhere once this is dropped, and whether no value has been taken there.
-pub(crate) struct Restarted(Vec<(OwnedMutexGuard<Slot>, bool)>);
+/// What decides the value that follows another.
+fn steps(sequence: &Sequence) -> (i64, i64, i64, bool) {
+    (sequence.increment, sequence.min, sequence.max, sequence.cycle)
+}
+
+/// Sequences that go on elsewhere once this is dropped, each with its state there.
+pub(crate) struct Restarted(Vec<(OwnedMutexGuard<Slot>, Slot)>);
 
 impl Drop for Restarted {
     fn drop(&mut self) {
-        for (slot, is_put) in &mut self.0 {
-            **slot = Slot { is_put: *is_put, ..Slot::default() };
+        for (slot, new) in &mut self.0 {
+            **slot = std::mem::take(new);
         }
     }
 }
@@ -90,10 +95,48 @@ impl Sequences {
         let mut held = Vec::new();
         // In one order for everybody.
         for key in restarted.collect::<BTreeSet<Key>>() {
-            let is_put = self.own.get(session, key).is_some_and(|(_, last)| last.is_none());
-            held.push((self.slot(key).lock_owned().await, is_put));
+            let last = self.own.get(session, key).map(|(_, last)| last);
+            let new = Slot { last: last.flatten(), is_put: last == Some(None), ..Slot::default() };
+            held.push((self.slot(key).lock_owned().await, new));
         }
         Restarted(held)
+    }
+
+    /// Makes a session take over the committed sequences whose steps it alters, as if it restarted them where they are. Adds the edits
+    /// for that, and returns the new definitions. The session has to [continue](Self::continue_altered) them once it has locked them.
+    pub(crate) fn restart_altered(
+        &self,
+        session: u64,
+        before: &Catalog,
+        edits: &mut Vec<CatalogEdit>,
+    ) -> Vec<(DatabaseId, Arc<Sequence>)> {
+        let is_restarted =
+            |id| edits.iter().any(|it| matches!(it, CatalogEdit::RestartSequence(_, own, _) if *own == id));
+        let altered = edits.iter().filter_map(|edit| {
+            let CatalogEdit::PutSequence(database, new) = edit else { return None };
+            let old = before.databases.get(database)?.sequences.get(&new.id)?;
+            let is_shared = self.own.get(session, (*database, new.id)).is_none();
+            (steps(old) != steps(new) && is_shared && !is_restarted(new.id)).then(|| (*database, new.clone()))
+        });
+        let altered: Vec<_> = altered.collect();
+        edits.extend(
+            altered
+                .iter()
+                .map(|(database, it)| CatalogEdit::RestartSequence(*database, it.id, it.position())),
+        );
+        altered
+    }
+
+    /// Lets the session's own copy of a sequence go on from the committed [state](Self::state).
+    pub(crate) fn continue_altered(
+        &self,
+        session: u64,
+        database: DatabaseId,
+        sequence: &Sequence,
+        (value, is_called): (i64, bool),
+    ) {
+        let position = if is_called { sequence.after(value) } else { Some(value) };
+        self.own.set_position(session, (database, sequence.id), position, is_called.then_some(value));
     }
 
     #[cfg(test)]
@@ -216,7 +259,6 @@ impl Sequences {
         }
         let before = slot.of.replace(sequence.clone());
         let is_moved = before.as_ref().is_none_or(|before| before.position() != sequence.position());
-        let steps = |of: &Sequence| (of.increment, of.min, of.max, of.cycle);
         if is_moved {
             // last_value survives what only moved the position here.
             let last = slot.last.filter(|_| before.as_ref().is_none_or(|it| it.start == sequence.start));

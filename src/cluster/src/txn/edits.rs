@@ -23,6 +23,8 @@ impl Txn {
     /// An error may mean that the statement is to be bound anew: ask [`Txn::restart_if_catalog_changed`].
     pub async fn edit(&mut self, mut edits: Vec<CatalogEdit>) -> Result<()> {
         self.refuse_read_only()?;
+        let (cluster, session) = (self.cluster.clone(), self.options.session);
+        let altered = cluster.sequences.restart_altered(session, &self.base, &mut edits);
         let next = self.catalog.with_edits_and_consequences(&mut edits);
         self.protect_deferred_keys(&edits)?;
         let is_temporary = self.classify_edits(&next, &edits)?;
@@ -37,11 +39,18 @@ impl Txn {
             self.hold([resource], exclusive_mode(resource, &self.catalog, &next)).await?;
         }
         self.hold(locks.shared, Mode::SHARED).await?;
+        let mut states = Vec::with_capacity(altered.len());
+        for (database, sequence) in &altered {
+            states.push(cluster.sequences.state(session, *database, sequence.id).await?);
+        }
         for edit in &edits {
             if let Some(object) = edit.object() {
                 self.made_from.entry(object).or_insert_with(|| self.base.version_of(object));
             }
-            self.cluster.sequences.own.note(self.options.session, edit, &self.base, &next);
+            cluster.sequences.own.note(session, edit, &self.base, &next);
+        }
+        for ((database, sequence), state) in altered.iter().zip(states) {
+            cluster.sequences.continue_altered(session, *database, sequence, state);
         }
         self.temporary_edits
             .extend((self.edits.len()..).zip(is_temporary).filter_map(|(at, it)| it.then_some(at)));
