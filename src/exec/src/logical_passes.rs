@@ -34,10 +34,16 @@ pub(crate) const ONE_TABLE_RULES: [&str; 11] = [
 ];
 
 /// The analyzer rules for subqueries and groups, which such a query does not have.
-pub(crate) const IDLE_FOR_ONE_TABLE: [&str; 2] = ["subqueries_on_demand", "resolve_grouping_function"];
+pub(crate) const IDLE_FOR_ONE_TABLE: [&str; 3] =
+    ["subqueries_on_demand", "operands_once", "resolve_grouping_function"];
 /// The rules that only change a sort or a limit. Even an idle rule rebuilds every node.
-pub(crate) const IDLE_WITHOUT_SORT_OR_LIMIT: [&str; 4] =
-    ["sorts_before_volatile", "eliminate_duplicated_expr", "eliminate_limit", "push_down_limit"];
+pub(crate) const IDLE_WITHOUT_SORT_OR_LIMIT: [&str; 5] = [
+    "sorts_before_volatile",
+    "mark_volatile_values",
+    "eliminate_duplicated_expr",
+    "eliminate_limit",
+    "push_down_limit",
+];
 
 /// Analyses and optimises a plan.
 pub(crate) fn optimize(state: &SessionState, plan: &LogicalPlan) -> Result<LogicalPlan> {

@@ -3,6 +3,7 @@
 //! A filter under an outer join, an aggregate, a LIMIT or a set operation cannot be taken out of there.
 
 use super::scope::{free, free_in};
+use crate::expressions::effects::varies_in_statement;
 use crate::expressions::subqueries::has_subquery;
 use crate::short_circuit::{Failure, failure};
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
@@ -65,8 +66,10 @@ fn keeps_any(limit: &Limit) -> bool {
 }
 
 fn filtered(plan: &LogicalPlan, filter: &Filter) -> Option<Flat> {
+    // A volatile condition is tested again for each outer row, even if it reads none.
+    let is_own = |condition: &&Expr| free_in(condition, plan).is_empty() && !varies_in_statement(condition);
     let (own, correlated): (Vec<&Expr>, Vec<&Expr>) =
-        split_conjunction(&filter.predicate).into_iter().partition(|it| free_in(it, plan).is_empty());
+        split_conjunction(&filter.predicate).into_iter().partition(is_own);
     if !free(&filter.input).is_empty() {
         let mut below = flat(&filter.input, Asked::Rows)?;
         for condition in own.into_iter().chain(correlated) {

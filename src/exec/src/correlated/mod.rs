@@ -179,7 +179,7 @@ pub fn is_volatile(plan: &LogicalPlan) -> bool {
 }
 
 /// As the opposite of [`is_volatile`], but trusts the user-defined functions that are declared STABLE.
-pub(crate) fn is_repeatable(plan: &LogicalPlan) -> bool {
+pub fn is_repeatable(plan: &LogicalPlan) -> bool {
     !has_call(plan, true, crate::expressions::effects::varies_in_statement)
 }
 

@@ -7,6 +7,7 @@ pub(crate) mod constant_row;
 pub(crate) mod interruptible;
 mod kept_sorts;
 mod one_row_joins;
+pub(crate) mod operands_once;
 pub(crate) mod physical_passes;
 pub(crate) mod query_planner;
 pub(crate) mod rules;

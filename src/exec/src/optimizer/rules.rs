@@ -22,6 +22,7 @@ use crate::optimizer::calls_after_top_k::CallsAfterTopK;
 use crate::optimizer::collected_values::CollectedValuesAsParameters;
 use crate::optimizer::constant_row::ConstantsBesideRows;
 use crate::optimizer::kept_sorts::KeepObservedSorts;
+use crate::optimizer::operands_once::OperandsOnce;
 use crate::optimizer::top_k_pushdown::PushDownTopK;
 use crate::optimizer::vector_groups::VectorGroupsByKey;
 use crate::optimizer::volatile_after_sort::SortsBeforeVolatile;
@@ -44,6 +45,7 @@ use crate::workarounds::limits_above_groups::LimitsAboveGroups;
 use crate::workarounds::one_group_aggregates::AggregatesForEachGroup;
 use crate::workarounds::padded_constants::HidePaddedConstants;
 use crate::workarounds::sorts_at_offsets::SortsStopAtOffsets;
+use crate::workarounds::volatile_constants::MarkVolatileValues;
 use crate::workarounds::window_keys::PlainWindowKeys;
 use datafusion::optimizer::analyzer::resolve_grouping_function::ResolveGroupingFunction;
 use datafusion::optimizer::analyzer::type_coercion::TypeCoercion;
@@ -90,8 +92,10 @@ pub(crate) fn analysis() -> Vec<Analysis> {
         Arc::new(PrepareRechecks),
         Arc::new(CorrelatedToJoins),
         Arc::new(ResolveGroupingFunction::new()),
+        Arc::new(OperandsOnce),
         Arc::new(TypeCoercion::new()),
         Arc::new(SortsBeforeVolatile),
+        Arc::new(MarkVolatileValues),
     ]
 }
 

@@ -4,7 +4,7 @@
 use super::barrier::split_at_barrier;
 use super::failure::{Columns, Failure, failure, failure_on_row};
 use super::order_mark::{is_marked, marked};
-use crate::expressions::effects::may_change;
+use crate::expressions::effects::{may_change, varies_in_statement};
 use crate::plan_nodes::SHARED_QUERY;
 use crate::workarounds::merged_bounds::with_comparable_bounds;
 use datafusion::common::Column;
@@ -68,7 +68,12 @@ impl OptimizerRule for PushDownFiltersInOrder {
                 .map_data(|below| Filter::try_new(volatile, Arc::new(below)).map(LogicalPlan::Filter));
         }
         let own = conditions_that_fail(&plan);
-        let pushed = self.0.rewrite(plan, config)?;
+        let pushed = match without_volatile_conditions(plan)? {
+            (plan, None) => self.0.rewrite(plan, config)?,
+            (plan, Some(held)) => {
+                self.0.rewrite(plan, config)?.update_data(|plan| with_condition(plan, held))
+            }
+        };
         Ok(if own.is_empty() { pushed } else { pushed.update_data(|plan| without_inferred(plan, &own)) })
     }
 }
@@ -227,6 +232,40 @@ fn joined(plan: &LogicalPlan) -> Option<&Join> {
             _ => None,
         },
         _ => None,
+    }
+}
+
+/// Takes the volatile conditions out of the join that [`joined`] finds. Below the join, they would decide for all partners of a row at once.
+fn without_volatile_conditions(plan: LogicalPlan) -> Result<(LogicalPlan, Option<Expr>)> {
+    if !joined(&plan).and_then(|join| join.filter.as_ref()).is_some_and(varies_in_statement) {
+        return Ok((plan, None));
+    }
+    Ok(match plan {
+        LogicalPlan::Join(mut join) => {
+            let all = join.filter.take().into_iter().flat_map(split_conjunction_owned);
+            let (volatile, others): (Vec<Expr>, Vec<Expr>) = all.partition(varies_in_statement);
+            (LogicalPlan::Join(Join { filter: conjunction(others), ..join }), conjunction(volatile))
+        }
+        LogicalPlan::Filter(filter) => {
+            let (join, held) = without_volatile_conditions(Arc::unwrap_or_clone(filter.input))?;
+            (LogicalPlan::Filter(Filter::try_new(filter.predicate, Arc::new(join))?), held)
+        }
+        other => (other, None),
+    })
+}
+
+/// Adds a condition to the join that [`joined`] finds.
+fn with_condition(plan: LogicalPlan, condition: Expr) -> LogicalPlan {
+    match plan {
+        LogicalPlan::Filter(mut filter) => {
+            filter.input = Arc::new(with_condition(Arc::unwrap_or_clone(filter.input), condition));
+            LogicalPlan::Filter(filter)
+        }
+        LogicalPlan::Join(mut join) => {
+            join.filter = conjunction(join.filter.take().into_iter().chain([condition]));
+            LogicalPlan::Join(join)
+        }
+        other => other,
     }
 }
 

@@ -7,7 +7,7 @@ use datafusion::arrow::util::display::{ArrayFormatter, FormatOptions};
 use datafusion::error::Result;
 use datafusion::execution::SessionStateBuilder;
 use datafusion::logical_expr::{
-    ColumnarValue, Expr, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
+    ColumnarValue, Expr, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, TypeSignature, Volatility,
 };
 use datafusion::optimizer::Optimizer;
 use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
@@ -162,7 +162,10 @@ fn session(skipped: &[&str]) -> Result<SessionContext> {
     let session = SessionContext::new_with_state(state.build());
     session.register_udf(ScalarUDF::new_from_impl(Label(Signature::any(1, Volatility::Immutable))));
     session.register_udf(ScalarUDF::new_from_impl(NextValue {
-        signature: Signature::nullary(Volatility::Volatile),
+        signature: Signature::one_of(
+            vec![TypeSignature::Nullary, TypeSignature::Any(1)],
+            Volatility::Volatile,
+        ),
         last: AtomicU64::new(0),
     }));
     session.register_batch("labelled", labelled_rows()?)?;

@@ -18,4 +18,5 @@ pub(crate) mod one_group_aggregates;
 pub(crate) mod padded_constants;
 pub(crate) mod sorts_at_offsets;
 pub(crate) mod volatile_coalesce;
+pub(crate) mod volatile_constants;
 pub(crate) mod window_keys;

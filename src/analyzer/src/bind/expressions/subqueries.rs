@@ -8,6 +8,7 @@ use crate::bind::build::{
 use crate::bind::clause::Clause;
 use crate::bind::functions::aggregates;
 use crate::bind::names::columns::seen_from_within;
+use crate::bind::operators::records;
 use crate::bind::queries::grouping::total;
 use crate::bind::types::collations::Derivation;
 use datafusion::common::Column;
@@ -87,7 +88,18 @@ impl Analyzer<'_> {
     }
 
     pub(super) fn scalar_subquery(&mut self, query: &ast::Query) -> Result<Expr> {
-        Ok(subquery_forms::value(self.one_column(query)?))
+        let plan = self.one_column(query)?;
+        self.distinct_subquery(plan)
+    }
+
+    /// A scalar subquery. Equal ones run only once, so a volatile one gets a name that no other has.
+    fn distinct_subquery(&mut self, plan: LogicalPlan) -> Result<Expr> {
+        Ok(subquery_forms::value(
+            match !quiver_exec::is_repeatable(&plan) && plan.all_out_ref_exprs().is_empty() {
+                true => alias(plan, self.qualifier("subquery"))?,
+                false => plan,
+            },
+        ))
     }
 
     pub(super) fn exists(&mut self, query: &ast::Query, negated: bool) -> Result<Expr> {
@@ -213,6 +225,13 @@ impl Analyzer<'_> {
         query: &ast::Query,
     ) -> Result<Expr> {
         let plan = self.subplan(query, own.len())?;
+        if !quiver_exec::is_repeatable(&plan) && plan.all_out_ref_exprs().is_empty() {
+            // The copies of this subquery in the comparison are equal, so all read the same row.
+            let row = records::anonymous_row(columns(&plan), &self.binder.typing(plan.schema().as_ref()))?;
+            let row = self.distinct_subquery(project(plan, vec![row.alias("row")])?)?;
+            let other = records::fields(row, &self.typing())?.into_iter().map(|(_, value)| value).collect();
+            return rows::compared(rows::paired(own, other)?, op, &self.typing());
+        }
         if quiver_exec::is_volatile(&plan) {
             let (plan, test) = self.compared_with_rows(own, op, plan)?;
             return Ok(subquery_forms::value(project(plan, vec![test.alias("compared")])?));

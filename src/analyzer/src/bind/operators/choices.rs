@@ -14,7 +14,7 @@ use quiver_functions::one_zero;
 use quiver_parser::{is_lost_in_choice, needs_label};
 use quiver_types::catalog::{Reach, can_coerce, common};
 use quiver_types::oids::{type_of_oid, type_oid};
-use quiver_types::{from_datafusion, holds_numerics, is_vector_like, without_modifier};
+use quiver_types::{from_datafusion, holds_numerics, is_float, is_number, is_vector_like, without_modifier};
 
 impl Typing<'_> {
     /// Brings several expressions to one type, as CASE, COALESCE, VALUES and UNION do; 42804 in the name of `construct`.
@@ -188,6 +188,32 @@ pub(in crate::bind) fn case(case: Case, typing: &Typing<'_>) -> Result<Expr> {
     Ok(if is_lost_in_choice(&ty) { labelled(case, &ty) } else { case })
 }
 
+/// Gives the numbers that a simple CASE compares one type. Otherwise each branch would need a copy of the operand, with a cast of its own.
+fn with_type_of_numbers(
+    operand: Expr,
+    branches: &mut [(Box<Expr>, Box<Expr>)],
+    typing: &Typing<'_>,
+) -> Result<Expr> {
+    let values = std::iter::once(&operand).chain(branches.iter().map(|(when, _)| &**when));
+    let types = values.map(|value| typing.of(value)).collect::<Result<Vec<_>>>()?;
+    if !is_number(&types[0])
+        || !types.iter().all(|ty| is_number(ty) || *ty == SqlType::Unknown)
+        || types.iter().all(|ty| *ty == types[0])
+    {
+        return Ok(operand);
+    }
+    let common = match (types.iter().any(is_float), types.iter().any(|ty| matches!(ty, SqlType::Numeric(_))))
+    {
+        (true, _) => SqlType::Float8,
+        (false, true) => SqlType::Numeric(None),
+        (false, false) => SqlType::Int8,
+    };
+    for (when, _) in branches {
+        **when = typing.cast(typing.adapt(std::mem::take(when), &types[0])?, &common)?;
+    }
+    typing.cast(operand, &common)
+}
+
 /// Makes the operand of a simple CASE comparable with the value of each branch, and returns it. Returns `None` if the branches had to
 /// become comparisons of their own.
 fn compared_operand(
@@ -196,6 +222,8 @@ fn compared_operand(
     typing: &Typing<'_>,
 ) -> Result<Option<Expr>> {
     let mut forms = Vec::with_capacity(branches.len());
+    let operand =
+        if operand.is_volatile() { with_type_of_numbers(operand, branches, typing)? } else { operand };
     for (when, _) in branches.iter_mut() {
         let (mut form, mut value, ..) = typing.pair(operand.clone(), std::mem::take(when), "=")?;
         // The engine looks floats up by their bits, of which zero has two.

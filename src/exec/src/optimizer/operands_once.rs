@@ -1,0 +1,148 @@
+//! Computes some operands of aggregates and window functions in a projection below them.
+//!
+//! These operators evaluate an operand several times: to sort the rows, to find their peers, and for each frame. A volatile operand
+//! would have another value each time. DataFusion also loses the order of a key that has a constant array of arrays in it.
+
+use crate::expressions::effects::varies_in_statement;
+use arrow::datatypes::DataType;
+use datafusion::common::config::ConfigOptions;
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
+use datafusion::error::Result;
+use datafusion::logical_expr::expr::{AggregateFunction, Case, WindowFunction};
+use datafusion::logical_expr::expr_rewriter::NamePreserver;
+use datafusion::logical_expr::{
+    Aggregate, Expr, ExprSchemable, LogicalPlan, Projection, Window, WindowFunctionDefinition, ident,
+};
+use datafusion::optimizer::AnalyzerRule;
+use std::sync::Arc;
+
+/// The rule.
+#[derive(Debug)]
+pub(crate) struct OperandsOnce;
+
+impl AnalyzerRule for OperandsOnce {
+    fn name(&self) -> &str {
+        "operands_once"
+    }
+
+    fn analyze(&self, plan: LogicalPlan, _config: &ConfigOptions) -> Result<LogicalPlan> {
+        let rewrite = |node: LogicalPlan| {
+            let rewritten = match &node {
+                LogicalPlan::Aggregate(aggregate) => of_aggregate(&node, aggregate)?,
+                LogicalPlan::Window(window) => of_window(&node, window)?,
+                _ => None,
+            };
+            Ok(rewritten.map_or_else(|| Transformed::no(node), Transformed::yes))
+        };
+        plan.transform_up_with_subqueries(rewrite).data()
+    }
+}
+
+/// The operands that have been replaced by columns.
+#[derive(Default)]
+struct Operands(Vec<Expr>);
+
+impl Operands {
+    fn name(at: usize) -> String {
+        format!("__quiver_operand_{at}")
+    }
+
+    fn add(&mut self, value: Expr) -> Expr {
+        self.0.push(value);
+        ident(Operands::name(self.0.len() - 1))
+    }
+
+    /// The functions of one window must have equal keys, so these share a column.
+    fn add_key(&mut self, key: Expr) -> Expr {
+        match self.0.iter().position(|known| *known == key) {
+            Some(at) => ident(Operands::name(at)),
+            None => self.add(key),
+        }
+    }
+
+    fn appended_to(self, input: &Arc<LogicalPlan>) -> Result<Arc<LogicalPlan>> {
+        let operands = self.0.into_iter().enumerate().map(|(at, value)| value.alias(Operands::name(at)));
+        let columns = input.schema().columns().into_iter().map(Expr::Column).chain(operands).collect();
+        Ok(Arc::new(LogicalPlan::Projection(Projection::try_new(columns, input.clone())?)))
+    }
+}
+
+/// The calls of a node after `change` has been applied to each, under their former names.
+fn changed_calls(node: &LogicalPlan, calls: &[Expr], mut change: impl FnMut(&mut Expr)) -> Vec<Expr> {
+    let names = NamePreserver::new(node);
+    let changed = |call: &Expr| {
+        let mut own = call.clone().unalias();
+        change(&mut own);
+        names.save(call).restore(own)
+    };
+    calls.iter().map(changed).collect()
+}
+
+fn of_aggregate(node: &LogicalPlan, aggregate: &Aggregate) -> Result<Option<LogicalPlan>> {
+    if !aggregate.aggr_expr.iter().any(varies_in_statement) {
+        return Ok(None);
+    }
+    let mut operands = Operands::default();
+    let calls = changed_calls(node, &aggregate.aggr_expr, |call| {
+        let Expr::AggregateFunction(AggregateFunction { params, .. }) = call else { return };
+        for arg in params.args.iter_mut().filter(|arg| varies_in_statement(arg)) {
+            let is_in_key =
+                params.order_by.iter().any(|key| key.expr.exists(|part| Ok(part == arg)).unwrap_or(false));
+            if !is_in_key || params.filter.as_deref().is_some_and(Expr::is_volatile) {
+                continue;
+            }
+            // The argument is not evaluated for a row that the filter rejects.
+            let column = operands.add(match &params.filter {
+                Some(filter) => {
+                    Expr::Case(Case::new(None, vec![(filter.clone(), Box::new(arg.clone()))], None))
+                }
+                None => arg.clone(),
+            });
+            for key in &mut params.order_by {
+                let replace = |part: Expr| match part == *arg {
+                    true => Ok(Transformed::new(column.clone(), true, TreeNodeRecursion::Jump)),
+                    false => Ok(Transformed::no(part)),
+                };
+                key.expr =
+                    key.expr.clone().transform_down(replace).data().unwrap_or_else(|_| key.expr.clone());
+            }
+            *arg = column;
+        }
+    });
+    if operands.0.is_empty() {
+        return Ok(None);
+    }
+    let input = operands.appended_to(&aggregate.input)?;
+    Ok(Some(LogicalPlan::Aggregate(Aggregate::try_new(input, aggregate.group_expr.clone(), calls)?)))
+}
+
+fn of_window(node: &LogicalPlan, window: &Window) -> Result<Option<LogicalPlan>> {
+    let is_nested_constant = |part: &Expr| {
+        let ty = matches!(part, Expr::Literal(..) | Expr::Placeholder(_))
+            .then(|| part.get_type(window.input.schema()));
+        Ok(matches!(ty, Some(Ok(DataType::List(item))) if item.data_type().is_nested()))
+    };
+    let needs_column =
+        |key: &Expr| varies_in_statement(key) || key.exists(is_nested_constant).unwrap_or(false);
+    if !window.window_expr.iter().any(needs_column) {
+        return Ok(None);
+    }
+    let mut operands = Operands::default();
+    let calls = changed_calls(node, &window.window_expr, |call| {
+        let Expr::WindowFunction(function) = call else { return };
+        let WindowFunction { fun, params } = &mut **function;
+        let keys = params.partition_by.iter_mut().chain(params.order_by.iter_mut().map(|key| &mut key.expr));
+        keys.filter(|key| needs_column(key)).for_each(|key| *key = operands.add_key(std::mem::take(key)));
+        // PostgreSQL also evaluates the argument of `first_value` or `lag` for each result.
+        if let WindowFunctionDefinition::AggregateUDF(_) = fun {
+            let volatile = params.args.iter_mut().filter(|arg| varies_in_statement(arg));
+            volatile.for_each(|arg| *arg = operands.add(std::mem::take(arg)));
+        }
+    });
+    if operands.0.is_empty() {
+        return Ok(None);
+    }
+    let with_operands = LogicalPlan::Window(Window::try_new(calls, operands.appended_to(&window.input)?)?);
+    let columns = window.schema.columns().into_iter().map(Expr::Column).collect();
+    Ok(Some(LogicalPlan::Projection(Projection::try_new(columns, Arc::new(with_operands))?)))
+}
