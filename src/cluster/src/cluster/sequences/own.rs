@@ -1,7 +1,7 @@
 //! Sequences as a transaction has made or restarted them. Its session takes values of them in memory; their positions go to the log with its
 //! edits, and are gone if it rolls back. Others wait until it has ended. Temporary sequences stay here after their commit.
 
-use crate::cluster::sequences::Key;
+use crate::cluster::sequences::{Key, steps};
 use parking_lot::Mutex;
 use quiver_base::Result;
 use quiver_catalog::{Catalog, CatalogEdit, Sequence};
@@ -24,6 +24,17 @@ struct Own {
     is_kept: bool,
     /// The state of such a sequence before the open transaction altered it.
     before: Option<(Sequence, Option<i64>)>,
+    /// What undoes each edit of the open transaction, from the one on that made the sequence its own.
+    undo: Vec<Undo>,
+}
+
+#[derive(Clone, Debug)]
+enum Undo {
+    /// The edit has made the sequence the session's own.
+    Release,
+    /// It has moved the sequence or changed its steps. The values that were taken afterwards are undone with it.
+    Restore(Sequence, Option<i64>),
+    Nothing,
 }
 
 impl OwnSequences {
@@ -48,7 +59,8 @@ impl OwnSequences {
                 if let Some(mut restarted) = sequence_in(after, key) {
                     Arc::make_mut(&mut restarted).set_position(*position);
                     let mut all = self.all.lock();
-                    let own = all.entry((session, key)).or_insert_with(|| Own::new(&restarted));
+                    let own = all.entry((session, key)).and_modify(|own| own.undo.push(own.restoration()));
+                    let own = own.or_insert_with(|| Own::new(&restarted));
                     own.remember();
                     (own.sequence, own.last) = (Sequence::clone(&restarted), None);
                 }
@@ -74,13 +86,20 @@ impl OwnSequences {
     /// Edits have been committed or undone; the session may have others that it keeps.
     pub(crate) fn forget(&self, session: u64, edits: &[CatalogEdit], kept: &[CatalogEdit]) {
         let kept: HashSet<Key> = kept.iter().filter_map(sequence_of).collect();
-        for key in edits.iter().filter_map(sequence_of).filter(|key| !kept.contains(key)) {
+        for key in edits.iter().filter_map(sequence_of) {
             let mut all = self.all.lock();
-            match all.get_mut(&(session, key)).filter(|own| own.is_kept) {
-                Some(own) => {
-                    own.before.take().into_iter().for_each(|before| (own.sequence, own.last) = before)
+            let Some(own) = all.get_mut(&(session, key)) else { continue };
+            if kept.contains(&key) {
+                match own.undo.pop() {
+                    Some(Undo::Release) => drop(all.remove(&(session, key))),
+                    Some(Undo::Restore(sequence, last)) => (own.sequence, own.last) = (sequence, last),
+                    Some(Undo::Nothing) | None => {}
                 }
-                None => drop(all.remove(&(session, key))),
+            } else if own.is_kept {
+                own.undo.clear();
+                own.before.take().into_iter().for_each(|before| (own.sequence, own.last) = before);
+            } else {
+                all.remove(&(session, key));
             }
         }
     }
@@ -92,7 +111,7 @@ impl OwnSequences {
             if let CatalogEdit::DropSequence(database, id) = edit {
                 all.remove(&(session, (*database, *id)));
             } else if let Some(own) = sequence_of(edit).and_then(|key| all.get_mut(&(session, key))) {
-                (own.is_kept, own.before) = (true, None);
+                (own.is_kept, own.before, own.undo) = (true, None, Vec::new());
             }
         }
     }
@@ -140,7 +159,17 @@ impl OwnSequences {
 
 impl Own {
     fn new(sequence: &Sequence) -> Own {
-        Own { sequence: sequence.clone(), last: None, is_kept: false, before: None }
+        Own {
+            sequence: sequence.clone(),
+            last: None,
+            is_kept: false,
+            before: None,
+            undo: vec![Undo::Release],
+        }
+    }
+
+    fn restoration(&self) -> Undo {
+        Undo::Restore(self.sequence.clone(), self.last)
     }
 
     fn remember(&mut self) {
@@ -150,6 +179,7 @@ impl Own {
     /// Goes on from the last value in the new way.
     fn redefine(&mut self, new: &Sequence) {
         self.remember();
+        self.undo.push(if steps(&self.sequence) == steps(new) { Undo::Nothing } else { self.restoration() });
         let position = match self.last {
             Some(last) => new.after(last),
             None => self.sequence.position(),
