@@ -47,3 +47,8 @@ CREATE FUNCTION number() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN NEW.number
 CREATE TRIGGER a BEFORE INSERT ON numbered FOR EACH ROW EXECUTE FUNCTION number();
 CREATE TRIGGER b BEFORE INSERT ON numbered FOR EACH ROW EXECUTE FUNCTION number();
 INSERT INTO numbered VALUES ('{}'), ('{}'), ('{}') RETURNING numbers;
+-- RETURNING reads the setting that the trigger has made for its row.
+CREATE TABLE tenants (name text);
+CREATE FUNCTION enter() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN PERFORM set_config('app.tenant', NEW.name, true); RETURN NEW; END $$;
+CREATE TRIGGER a BEFORE INSERT ON tenants FOR EACH ROW EXECUTE FUNCTION enter();
+INSERT INTO tenants VALUES ('a'), ('b'), ('c') RETURNING current_setting('app.tenant');

@@ -121,3 +121,15 @@ TRUNCATE log;
 CREATE FUNCTION note(int) RETURNS int LANGUAGE plpgsql STRICT AS $$ BEGIN INSERT INTO log (n) VALUES ($1); RETURN $1; END $$;
 SELECT count(note(CASE WHEN g % 10 <> 0 THEN g END)) FROM generate_series(1, 100) g;
 SELECT count(*) FROM log;
+-- Two defaults of one sequence, its last value, and the check of a variable's domain.
+CREATE SEQUENCE shared;
+CREATE TABLE pairs (a int DEFAULT nextval('shared'), b int DEFAULT nextval('shared'), n int);
+DO $$ BEGIN FOR i IN 1..8 LOOP INSERT INTO pairs (n) VALUES (i); END LOOP; END $$;
+SELECT count(*) FROM pairs WHERE b = a + 1;
+TRUNCATE log RESTART IDENTITY;
+DO $$ BEGIN FOR i IN 1..8 LOOP INSERT INTO log (n) VALUES (i); ASSERT pg_sequence_last_value('log_id_seq') = i; END LOOP; END $$;
+CREATE DOMAIN next_number AS int CHECK (VALUE = logged() + 1);
+DO $$ DECLARE x next_number := 9; BEGIN FOR i IN 9..20 LOOP x := i; INSERT INTO log (n) VALUES (x); END LOOP; END $$;
+CREATE FUNCTION as_next(int) RETURNS next_number LANGUAGE plpgsql AS $$ BEGIN RETURN $1; END $$;
+SELECT as_next(21 + 0 * g) FROM generate_series(1, 2) g;
+SELECT as_next(22 + 0 * g) FROM generate_series(1, 2) g;

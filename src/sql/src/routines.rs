@@ -179,13 +179,14 @@ impl Instance {
         let _memory = ctx.memory.try_reserve("a compiled function", bytes)?;
         let names: Vec<&str> = callee.predefined.iter().map(|(name, _)| name.as_str()).collect();
         let program = plpgsql::parse(&callee.routine, &names)?;
+        let site = Arc::default();
         Ok(Instance {
             callee: callee.clone(),
             definitions: ctx.txn.catalog().definitions,
-            compiled: Compiled::new(ctx, callee, &program)?,
+            compiled: Compiled::new(ctx, &site, callee, &program)?,
             program: Arc::new(program),
             settings: NestedSettings::default(),
-            site: Arc::default(),
+            site,
             is_reusable: callee.kind != CallKind::Block
                 && callee.scanned.is_empty()
                 && !(callee.routine.language == Language::Sql && has_time_literal(&callee.routine.body)),

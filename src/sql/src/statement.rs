@@ -421,7 +421,7 @@ async fn run_plan(
         }
         _ if let Some(call) = plan.leading_call(ctx, types) => Box::pin(call.run(ctx, params, types)).await?,
         bound if bound.reading_write().is_some_and(|table| dml::triggers::may_write_first(ctx, table)) => {
-            Box::pin(modifying_cte::run_after_triggers(ctx, bound, params, types)).await?
+            Box::pin(modifying_cte::run_with_first_view(ctx, bound, params, types)).await?
         }
         bound => run_bound(ctx, bound, params, types).await?,
     };

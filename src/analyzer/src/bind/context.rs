@@ -108,6 +108,11 @@ impl Binder {
         Binder { params: Arc::new(Params::for_constants(declared)), ..Binder::new(ctx, &[]) }
     }
 
+    /// Makes the expressions call routines through another site than that of the statement.
+    pub fn calling_through(self, site: Arc<CallSite>) -> Binder {
+        Binder { site: Some(site), ..self }
+    }
+
     /// What the statement sees.
     pub fn view_of(ctx: &StatementContext<'_>) -> ReadView {
         let within = ctx.modifying_cte.as_ref().map(|modifying_cte| modifying_cte.view.clone());

@@ -21,7 +21,7 @@ pub struct Reads {
     pub(super) is_all: Arc<AtomicBool>,
     /// A function of the plan holds the snapshot of the statement, so the plan serves only one execution.
     has_snapshot: AtomicBool,
-    /// How many calls of `currval` and `lastval` have been analysed.
+    /// How many calls that read a sequence, such as `currval`, have been analysed.
     sequence_reads: AtomicUsize,
     /// A call of `nextval` or `setval` has been analysed.
     moves_sequence: AtomicBool,
@@ -134,7 +134,7 @@ impl Reads {
     pub(super) fn note_function(&self, name: &str) {
         self.has_effects.fetch_or(Properties::named(name).effect == Effect::Changes, Ordering::Relaxed);
         match name {
-            "currval" | "lastval" => {
+            "currval" | "lastval" | "pg_sequence_last_value" => {
                 self.sequence_reads.fetch_add(1, Ordering::Relaxed);
             }
             "clock_timestamp" | "timeofday" => self.reads_clock.store(true, Ordering::Relaxed),

@@ -38,6 +38,16 @@ impl Defaults {
         Ok(Defaults { sources })
     }
 
+    /// Whether two columns take their values from one sequence. A batch would fill one column after the other.
+    pub(super) fn share_a_sequence(&self) -> bool {
+        let sequences = || {
+            self.sources
+                .iter()
+                .filter_map(|(it, _)| if let Source::Sequence(id) = it { Some(id) } else { None })
+        };
+        sequences().enumerate().any(|(at, id)| sequences().take(at).any(|earlier| earlier == id))
+    }
+
     /// Gives the column at a position the default of a view instead of its own.
     pub(super) fn replace(
         &mut self,

@@ -242,7 +242,7 @@ impl BeforeRows {
         if rows < 2 || self.by_partition {
             return 1;
         }
-        let (database, mut with_effects) = (ctx.txn.database(), 0);
+        let database = ctx.txn.database();
         for trigger in &self.own.triggers {
             let body = database.routines.get(trigger.function).map(|it| &it.body);
             let texts = body.into_iter().chain(&trigger.condition).collect();
@@ -251,10 +251,17 @@ impl BeforeRows {
             if may_write(&words) || has_query && may_read(&database, &words, &self.own.table) {
                 return 1;
             }
-            with_effects += usize::from(!has_repeatable_words(&database, &words) || words.contains("set"));
+            // A policy or RETURNING may read a setting, and each trigger fires for all rows before the next one does.
+            let may_show_effects =
+                self.own.triggers.len() > 1 || words.contains("perform") || words.contains("select");
+            if words.contains("set")
+                || words.contains("set_config")
+                || may_show_effects && !has_repeatable_words(&database, &words)
+            {
+                return 1;
+            }
         }
-        // Each trigger fires for all rows before the next one does, which would reorder their effects.
-        if self.own.triggers.len() > 1 && with_effects > 0 { 1 } else { rows }
+        rows
     }
 
     /// As [`Self::fire`], for the locked rows of an UPDATE or a DELETE.

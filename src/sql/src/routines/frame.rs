@@ -10,7 +10,7 @@ use super::value::{Value, fields_of, mismatch};
 use arrow::array::ArrayRef;
 use arrow::datatypes::DataType;
 use quiver_analyzer::bind::{Binder, DomainChecks, catalog_context, result_columns};
-use quiver_analyzer::context::{CallKind, Callee, StatementContext};
+use quiver_analyzer::context::{CallKind, CallSite, Callee, StatementContext};
 use quiver_base::{Error, Reservation, Result, SqlState, SqlType, array_bytes, check_interrupts};
 use quiver_catalog::{Language, Routine};
 use quiver_exec::scalar::{Kind, Native, Scalar, TEXT_BYTES_MAX};
@@ -30,17 +30,22 @@ pub(super) const UNCOUNTED_BYTES: usize = TEXT_BYTES_MAX;
 struct Declared {
     null: Value,
     domain: Option<Arc<DomainChecks>>,
+    /// Whether a check of the domain calls a routine, which may read any table.
+    calls_routine: bool,
 }
 
 impl Declared {
-    fn new(ctx: &StatementContext<'_>, ty: &SqlType, oid: u32) -> Result<Declared> {
+    /// The checks call routines through `site`, which must be that of the routine and not that of its caller.
+    fn new(ctx: &StatementContext<'_>, site: &Arc<CallSite>, ty: &SqlType, oid: u32) -> Result<Declared> {
         let database = ctx.txn.database();
         let declared = database.domains.contains_key(&quiver_catalog::domain_of(oid)).then_some(oid);
-        let domain = match declared.is_some() || !database.inner_domains(ty, None).is_empty() {
-            true => DomainChecks::of(&Binder::new(ctx, &[]), ty, declared)?,
-            false => None,
-        };
-        Ok(Declared { null: Value::null(&Arc::new(ty.clone())), domain: domain.map(Arc::new) })
+        let (mut domain, mut calls_routine) = (None, false);
+        if declared.is_some() || !database.inner_domains(ty, None).is_empty() {
+            let binder = Binder::new(ctx, &[]).calling_through(site.clone());
+            domain = DomainChecks::of(&binder, ty, declared)?;
+            calls_routine = binder.reads.calls(|_| true);
+        }
+        Ok(Declared { null: Value::null(&Arc::new(ty.clone())), domain: domain.map(Arc::new), calls_routine })
     }
 
     fn admit(&self, value: &Value, ctx: &StatementContext<'_>) -> Result<Value> {
@@ -73,7 +78,12 @@ pub(super) struct Compiled {
 }
 
 impl Compiled {
-    pub(super) fn new(ctx: &StatementContext<'_>, callee: &Callee, program: &Program) -> Result<Compiled> {
+    pub(super) fn new(
+        ctx: &StatementContext<'_>,
+        site: &Arc<CallSite>,
+        callee: &Callee,
+        program: &Program,
+    ) -> Result<Compiled> {
         let (mut declared, mut inputs) = (vec![None; program.variables.len()], Vec::new());
         let parameters = callee
             .routine
@@ -84,7 +94,7 @@ impl Compiled {
         let others =
             callee.predefined.iter().map(|(_, ty)| (ty, 0, true)).chain([(&SqlType::Bool, 0, false)]);
         for (slot, (ty, oid, is_input)) in parameters.chain(others).enumerate() {
-            let own = Declared::new(ctx, ty, oid)?;
+            let own = Declared::new(ctx, site, ty, oid)?;
             if is_input {
                 inputs.push((
                     slot,
@@ -93,7 +103,7 @@ impl Compiled {
             }
             declared[slot] = Some(own);
         }
-        let result = Declared::new(ctx, &callee.result, callee.routine.result)?;
+        let result = Declared::new(ctx, site, &callee.result, callee.routine.result)?;
         program.results.iter().for_each(|slot| declared[*slot] = Some(result.clone()));
         Ok(Compiled {
             statements: vec![None; program.fragments.len()],
@@ -106,6 +116,11 @@ impl Compiled {
             appended_items: vec![None; program.fragments.len()],
             executed: KeptStatements::default(),
         })
+    }
+
+    /// Whether an assignment or a result may call a routine, as far as the variables have been declared.
+    pub(super) fn has_calling_checks(&self) -> bool {
+        self.declared.iter().flatten().chain([&self.result]).any(|it| it.calls_routine)
     }
 
     /// The arguments of some calls, each with its variable. A plan may carry a value in another Arrow type than the usual one.
@@ -356,7 +371,7 @@ impl<'a> Frame<'a> {
             _ if self.compiled.declared[slot].is_some() => return Ok(()),
             Some(other) => self.compiled.declared[other].clone(),
             None => match Binder::new(&self.ctx, &[]).variable_type(ty)? {
-                (oid, Some(ty)) => Some(Declared::new(&self.ctx, &ty, oid)?),
+                (oid, Some(ty)) => Some(Declared::new(&self.ctx, &self.ctx.calls.site, &ty, oid)?),
                 (Routine::RECORD, None) => None,
                 _ => return Err(Error::unsupported("a variable of a pseudo-type")),
             },
@@ -367,6 +382,9 @@ impl<'a> Frame<'a> {
 
     pub(super) async fn declare(&mut self, declaration: &Declaration) -> Result<()> {
         self.resolve(declaration)?;
+        if self.compiled.declared[declaration.slot].as_ref().is_some_and(|it| it.calls_routine) {
+            self.end_batch().await?;
+        }
         self.values[declaration.slot] = Cell::Unassigned;
         let value = match (declaration.default, &self.compiled.declared[declaration.slot]) {
             (Some(default), _) => self.value(default).await?,

@@ -13,7 +13,8 @@ use quiver_parser::plpgsql::Sql;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// The size of the first batch. The later ones grow by this factor, because the size of the rows is known only once they are computed.
+/// Batches start small and grow, because the size of the rows is known only once they are computed.
+const FIRST_ROWS: usize = 4;
 const GROWTH: usize = 4;
 const ROWS_MAX: usize = 1_024;
 /// The limit for the parameters of a batch, and for the expected size of its rows.
@@ -34,14 +35,14 @@ impl Frame<'_> {
     /// Notes that a statement has just run, so that its next executions can be collected.
     pub(super) fn begin_batch(&mut self, sql: Sql, statement: &Arc<Prepared>) {
         // A handler would see the variables of a later turn than the one that failed.
-        if !self.has_handler && statement.is_insert() {
+        if statement.is_insert() && !self.has_handler && !self.compiled.has_calling_checks() {
             *self.batch = Some(InsertBatch {
                 sql,
                 statement: statement.clone(),
                 line: self.ctx.calls.site.line.load(Ordering::Relaxed),
                 executions: Vec::new(),
                 bytes: 0,
-                rows_max: GROWTH,
+                rows_max: FIRST_ROWS,
             });
         }
     }

@@ -56,7 +56,7 @@ fn keep_view(ctx: &mut StatementContext<'_>, parts: usize) -> Savepoint {
 }
 
 /// Runs a write that must not see what its BEFORE STATEMENT triggers write, just as one part of a WITH does not see the others.
-pub(super) async fn run_after_triggers(
+pub(super) async fn run_with_first_view(
     ctx: &mut StatementContext<'_>,
     bound: &Bound,
     params: &[ParamValue],
