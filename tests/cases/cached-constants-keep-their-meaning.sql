@@ -43,3 +43,6 @@ CREATE FUNCTION moment() RETURNS timestamptz STABLE LANGUAGE sql AS $$ SELECT 'n
 SELECT moment() = now();
 SELECT moment() = now();
 SELECT moment() = now();
+CREATE FUNCTION called_moment() RETURNS timestamptz SECURITY DEFINER LANGUAGE sql AS $$ SELECT 'now'::timestamptz $$;
+PREPARE moments AS SELECT moment() = now(), called_moment() = now();
+EXECUTE moments;

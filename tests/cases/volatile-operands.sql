@@ -57,3 +57,27 @@ ALTER TABLE numbered ALTER id SET INCREMENT BY 7;
 INSERT INTO numbered SELECT FROM k RETURNING id;
 COMMIT;
 INSERT INTO numbered DEFAULT VALUES RETURNING id;
+-- A savepoint undoes a later change of the same sequence.
+CREATE SEQUENCE undone;
+SELECT nextval('undone');
+BEGIN;
+ALTER SEQUENCE undone INCREMENT 10;
+SAVEPOINT p;
+ALTER SEQUENCE undone INCREMENT 100 RESTART;
+SELECT nextval('undone');
+ROLLBACK TO p;
+SELECT nextval('undone');
+COMMIT;
+BEGIN;
+ALTER SEQUENCE undone RENAME TO renamed;
+SAVEPOINT p;
+ALTER SEQUENCE renamed INCREMENT 1000;
+ROLLBACK TO p;
+SELECT nextval('renamed');
+COMMIT;
+SELECT nextval('renamed');
+-- A filter guards a volatile argument, and a grouped query may repeat a volatile subquery.
+CREATE FUNCTION inverse(int) RETURNS int LANGUAGE plpgsql AS $$ BEGIN RETURN 12 / $1; END $$;
+SELECT DISTINCT sum(inverse(id)) FILTER (WHERE id <> 0) OVER () FROM k;
+SELECT (SELECT inverse(6)), id % (SELECT inverse(6)), count(*) FROM k GROUP BY id % (SELECT inverse(6)) ORDER BY 2;
+SELECT id + (SELECT floor(random())), count(*) FROM k GROUP BY id + (SELECT floor(random())) ORDER BY 1;

@@ -7,7 +7,7 @@ mod cursors;
 mod reader;
 mod statements;
 
-pub use reader::{parse, words};
+pub use reader::{parse, strings, words};
 
 use crate::ddl::TypeReference;
 use datafusion::sql::sqlparser::ast::ObjectName;

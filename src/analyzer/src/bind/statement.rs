@@ -135,9 +135,14 @@ impl Binder {
         cast_expr(expr, &from, to, context, &self.style)
     }
 
-    /// The values of the fields of a row.
+    /// The values of the fields of a row. One without a type is a text, as the column of a subquery is.
     pub fn fields(&self, row: Expr, schema: &DFSchema) -> Result<Vec<Expr>> {
-        Ok(records::fields(row, &self.typing(schema))?.into_iter().map(|(_, value)| value).collect())
+        let typing = self.typing(schema);
+        let typed = |(_, value): (String, Expr)| match typing.of(&value)? {
+            SqlType::Unknown => typing.cast(value, &SqlType::Text),
+            _ => Ok(value),
+        };
+        records::fields(row, &typing)?.into_iter().map(typed).collect()
     }
 
     /// 42804 unless the expression is a boolean.

@@ -16,7 +16,7 @@ use datafusion::logical_expr::{
 use datafusion::optimizer::AnalyzerRule;
 use std::sync::Arc;
 
-/// The rule.
+/// The rule that moves such operands into a projection.
 #[derive(Debug)]
 pub(crate) struct OperandsOnce;
 
@@ -50,6 +50,16 @@ impl Operands {
     fn add(&mut self, value: Expr) -> Expr {
         self.0.push(value);
         ident(Operands::name(self.0.len() - 1))
+    }
+
+    /// The argument of an aggregate is not evaluated for a row that its filter rejects. That filter must not be volatile.
+    fn add_argument(&mut self, value: Expr, filter: Option<&Expr>) -> Expr {
+        self.add(match filter {
+            Some(filter) => {
+                Expr::Case(Case::new(None, vec![(Box::new(filter.clone()), Box::new(value))], None))
+            }
+            None => value,
+        })
     }
 
     /// The functions of one window must have equal keys, so these share a column.
@@ -91,13 +101,7 @@ fn of_aggregate(node: &LogicalPlan, aggregate: &Aggregate) -> Result<Option<Logi
             if !is_in_key || params.filter.as_deref().is_some_and(Expr::is_volatile) {
                 continue;
             }
-            // The argument is not evaluated for a row that the filter rejects.
-            let column = operands.add(match &params.filter {
-                Some(filter) => {
-                    Expr::Case(Case::new(None, vec![(filter.clone(), Box::new(arg.clone()))], None))
-                }
-                None => arg.clone(),
-            });
+            let column = operands.add_argument(arg.clone(), params.filter.as_deref());
             for key in &mut params.order_by {
                 let replace = |part: Expr| match part == *arg {
                     true => Ok(Transformed::new(column.clone(), true, TreeNodeRecursion::Jump)),
@@ -134,9 +138,11 @@ fn of_window(node: &LogicalPlan, window: &Window) -> Result<Option<LogicalPlan>>
         let keys = params.partition_by.iter_mut().chain(params.order_by.iter_mut().map(|key| &mut key.expr));
         keys.filter(|key| needs_column(key)).for_each(|key| *key = operands.add_key(std::mem::take(key)));
         // PostgreSQL also evaluates the argument of `first_value` or `lag` for each result.
-        if let WindowFunctionDefinition::AggregateUDF(_) = fun {
+        let filter = params.filter.as_deref();
+        if matches!(fun, WindowFunctionDefinition::AggregateUDF(_)) && !filter.is_some_and(Expr::is_volatile)
+        {
             let volatile = params.args.iter_mut().filter(|arg| varies_in_statement(arg));
-            volatile.for_each(|arg| *arg = operands.add(std::mem::take(arg)));
+            volatile.for_each(|arg| *arg = operands.add_argument(std::mem::take(arg), filter));
         }
     });
     if operands.0.is_empty() {

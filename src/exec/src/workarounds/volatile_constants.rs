@@ -14,7 +14,7 @@ use datafusion::logical_expr::{
 use datafusion::optimizer::AnalyzerRule;
 use quiver_functions::Properties;
 
-/// The rule.
+/// The rule that wraps such calls in a plan that sorts or groups.
 #[derive(Debug)]
 pub(crate) struct MarkVolatileValues;
 

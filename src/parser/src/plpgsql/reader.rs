@@ -69,6 +69,16 @@ pub fn words(body: &str) -> Result<Vec<String>> {
     Ok(tokenize(&Text::new(body))?.into_iter().filter_map(word).collect())
 }
 
+/// The string constants of a body.
+pub fn strings(body: &str) -> Result<Vec<String>> {
+    let string = |token: TokenWithSpan| match token.token {
+        Token::SingleQuotedString(text) | Token::EscapedStringLiteral(text) => Some(text),
+        Token::DollarQuotedString(text) => Some(text.value),
+        _ => None,
+    };
+    Ok(tokenize(&Text::new(body))?.into_iter().filter_map(string).collect())
+}
+
 /// Makes one token of each `..`. The lexer gives these points to the numbers beside them, as in `1.` and `.10`.
 fn with_ranges(text: &Text<'_>, tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     let written = |it: &TokenWithSpan| match it.token {

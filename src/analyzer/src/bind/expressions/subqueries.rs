@@ -88,18 +88,27 @@ impl Analyzer<'_> {
     }
 
     pub(super) fn scalar_subquery(&mut self, query: &ast::Query) -> Result<Expr> {
+        let calls = self.binder.reads.calls.lock().len();
         let plan = self.one_column(query)?;
+        // Most user-defined functions are volatile only by default, and a query that groups by their subquery repeats it.
+        if self.binder.reads.calls.lock().len() > calls {
+            return Ok(subquery_forms::value(plan));
+        }
         self.distinct_subquery(plan)
     }
 
-    /// A scalar subquery. Equal ones run only once, so a volatile one gets a name that no other has.
+    /// A scalar subquery. Equal ones run only once, so a volatile one that is repeated gets a name that no other has. In the clauses that
+    /// refer to the select list, it has to remain equal.
     fn distinct_subquery(&mut self, plan: LogicalPlan) -> Result<Expr> {
-        Ok(subquery_forms::value(
-            match !quiver_exec::is_repeatable(&plan) && plan.all_out_ref_exprs().is_empty() {
-                true => alias(plan, self.qualifier("subquery"))?,
-                false => plan,
-            },
-        ))
+        let may_differ = matches!(self.scope.clause, Clause::Select | Clause::Update | Clause::Where);
+        if !may_differ || quiver_exec::is_repeatable(&plan) || !plan.all_out_ref_exprs().is_empty() {
+            return Ok(subquery_forms::value(plan));
+        }
+        if self.scope.volatile_subqueries.contains(&plan) {
+            return Ok(subquery_forms::value(alias(plan, self.qualifier("subquery"))?));
+        }
+        self.scope.volatile_subqueries.push(plan.clone());
+        Ok(subquery_forms::value(plan))
     }
 
     pub(super) fn exists(&mut self, query: &ast::Query, negated: bool) -> Result<Expr> {

@@ -204,7 +204,9 @@ fn with_type_of_numbers(
     }
     let common = match (types.iter().any(is_float), types.iter().any(|ty| matches!(ty, SqlType::Numeric(_))))
     {
-        (true, _) => SqlType::Float8,
+        (true, _) if is_float(&types[0]) => SqlType::Float8,
+        // The other branches would lose digits.
+        (true, _) => return Ok(operand),
         (false, true) => SqlType::Numeric(None),
         (false, false) => SqlType::Int8,
     };

@@ -93,7 +93,6 @@ impl Analyzer<'_> {
             || routine.is_definer
             || !routine.settings.is_empty()
             || routine.result == Routine::VOID
-            || crate::bind::has_time_literal(&routine.body)
             || routine.types().any(|ty| database.domains.contains_key(&quiver_catalog::domain_of(ty)))
             || (call.callee.parameters.iter().chain([&call.callee.result]))
                 .any(|ty| !database.inner_domains(ty, None).is_empty());
@@ -110,6 +109,10 @@ impl Analyzer<'_> {
         let (scope, parsed) = (fragment.scope, parse(&fragment.text).ok()?.pop()?);
         let Statement::Plannable(statement) = parsed.statement else { return None };
         let ast::Statement::Query(query) = *statement else { return None };
+        // The plan holds the moment at which such a literal is read, so it serves only one execution.
+        if crate::bind::has_time_literal(&routine.body) {
+            self.binder.reads.note_snapshot();
+        }
         let mut args = args.into_iter();
         let values = routine
             .parameters
@@ -118,7 +121,8 @@ impl Analyzer<'_> {
             .collect();
         let types = call.callee.parameters.iter().map(|ty| Some(Arc::new(ty.clone()))).collect();
         let mut binder = self.binder.for_function_body();
-        binder.extensions = parsed.extensions;
+        // A prepared statement keeps the values of its own literals, but not those of a function.
+        (binder.extensions, binder.literal_style) = (parsed.extensions, None);
         binder.variables = Some(Arc::new(Variables {
             program: Arc::new(program),
             scope,

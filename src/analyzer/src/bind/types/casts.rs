@@ -125,7 +125,8 @@ pub fn names_time(text: &str) -> bool {
 
 /// Whether the body of a routine may have a literal such as `'now'`, whose value a cached plan would keep.
 pub fn has_time_literal(body: &str) -> bool {
-    body.split('\'').skip(1).step_by(2).any(names_time)
+    names_time(body)
+        && quiver_parser::plpgsql::strings(body).is_ok_and(|all| all.iter().any(|it| names_time(it)))
 }
 
 /// An array whose items say what they are, whatever made it.
