@@ -70,6 +70,7 @@ pub use effects::lock_rows::{LockedScan, lock_rows};
 pub use effects::shared_query::{shared_in_one_plan, shared_input, shared_query};
 pub use effects::waiting::{in_task_of_its_own, may_wait};
 pub use engine::{Engine, evaluate};
+pub use expressions::effects::varies_in_statement;
 pub use expressions::implication::implies;
 pub use expressions::large_constant::hide_if_large;
 pub use expressions::lists::one_of;

@@ -114,6 +114,11 @@ impl Properties {
         function.aliases().iter().any(|alias| alias == Self::DECLARED_STABLE)
     }
 
+    /// Whether a call may give another value, or have effects, when it is made again in the same statement.
+    pub fn varies_in_statement(function: &ScalarUDF) -> bool {
+        function.signature().volatility == Volatility::Volatile && !Self::is_declared_stable(function)
+    }
+
     /// Whether a call may be made again if its result was discarded, because it has certainly changed nothing.
     pub fn is_repeatable(function: &ScalarUDF) -> bool {
         function.signature().volatility != Volatility::Volatile

@@ -27,7 +27,7 @@ pub(super) fn call(function: Function, args: Vec<Expr>) -> Expr {
 /// Whether an expression calls user-defined functions that are declared STABLE, and nothing else that is volatile.
 pub(super) fn calls_only_stable(expr: &Expr) -> bool {
     let is_stable = |part: &Expr| matches!(part, Expr::ScalarFunction(call) if Properties::is_declared_stable(&call.func));
-    contains(expr, is_stable) && !contains(expr, |part| part.is_volatile_node() && !is_stable(part))
+    contains(expr, is_stable) && !quiver_exec::varies_in_statement(expr)
 }
 
 /// One of DataFusion's own operators.

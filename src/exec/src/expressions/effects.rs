@@ -44,7 +44,7 @@ pub(crate) fn observe_changes(exprs: &[&Arc<dyn PhysicalExpr>]) -> bool {
 }
 
 /// Whether a logical expression may give another value, or have effects, when it is computed again in the same statement.
-pub(crate) fn varies_in_statement(expr: &Expr) -> bool {
-    let is_stable = |part: &Expr| matches!(part, Expr::ScalarFunction(call) if Properties::is_declared_stable(&call.func));
-    expr.exists(|part| Ok(part.is_volatile_node() && !is_stable(part))).unwrap_or(true)
+pub fn varies_in_statement(expr: &Expr) -> bool {
+    let varies = |part: &Expr| matches!(part, Expr::ScalarFunction(call) if Properties::varies_in_statement(&call.func));
+    expr.exists(|part| Ok(varies(part))).unwrap_or(true)
 }

@@ -55,7 +55,7 @@ fn marked(part: Expr) -> Result<Transformed<Expr>> {
     if call.func.inner().is::<Varying>() {
         return Ok(Transformed::new(part, false, TreeNodeRecursion::Jump));
     }
-    if call.args.is_empty() || !part.is_volatile_node() || Properties::is_declared_stable(&call.func) {
+    if call.args.is_empty() || !Properties::varies_in_statement(&call.func) {
         return Ok(Transformed::no(part));
     }
     let function = |signature| ScalarUDF::new_from_impl(Varying(signature));
