@@ -193,9 +193,9 @@ impl PendingChecks {
         }
     }
 
-    /// Makes the waiting triggers part of the current statement, at whose end those that still wait are kept again.
-    pub fn call_in_triggers(&mut self) {
-        self.triggers.rows.extend(std::mem::take(&mut self.deferred_rows));
+    /// Removes the rows whose triggers wait for the end of the transaction.
+    pub fn take_deferred_rows(&mut self) -> impl Iterator<Item = WrittenRows> + use<> {
+        std::mem::take(&mut self.deferred_rows).into_iter()
     }
 
     /// Whether anything waits for the end of the transaction.

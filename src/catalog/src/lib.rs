@@ -266,6 +266,16 @@ pub struct Table {
     pub partition_of: Option<Box<PartitionOf>>,
 }
 
+impl Table {
+    /// Whether the rows of another version of this table have the same columns and types, whatever their names.
+    pub fn has_layout_of(&self, other: &Table) -> bool {
+        fn layout(column: &Column) -> (ColumnId, &SqlType, bool) {
+            (column.id, &column.ty, column.dropped)
+        }
+        self.columns.iter().map(layout).eq(other.columns.iter().map(layout))
+    }
+}
+
 /// A column.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Column {

@@ -51,13 +51,17 @@ impl Txn {
         std::iter::successors(Some(index), |id| self.database.index(*id)?.0.parent_index(*id)).collect()
     }
 
-    /// Refuses to change the columns of a table whose rows still wait for their check.
+    /// Refuses to add, drop or retype the columns of a table whose rows still wait for their check.
     pub(super) fn protect_deferred_keys(&self, edits: &[CatalogEdit]) -> Result<()> {
         for old in self.tables_with_deferred_keys().filter_map(|id| self.database.tables.get(&id)) {
-            if edits.iter().any(|edit| matches!(edit, CatalogEdit::PutTable(_, new) if new.id == old.id && new.columns != old.columns)) {
-let message = format!("cannot alter \"{}\" because it has pending trigger events", old.name);
-return Err(Error::new(SqlState::OBJECT_IN_USE, message));
-}
+            let changes_layout = |edit: &CatalogEdit| match edit {
+                CatalogEdit::PutTable(_, new) => new.id == old.id && !new.has_layout_of(old),
+                _ => false,
+            };
+            if edits.iter().any(changes_layout) {
+                let message = format!("cannot alter \"{}\" because it has pending trigger events", old.name);
+                return Err(Error::new(SqlState::OBJECT_IN_USE, message));
+            }
         }
         Ok(())
     }

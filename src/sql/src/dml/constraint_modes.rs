@@ -32,7 +32,7 @@ pub(crate) async fn set_constraints(
         let key = table.and_then(|table| table.foreign_keys().find(|(it, _)| it.id == referrer.constraint));
         key.is_none_or(|(constraint, key)| !modes.is_deferred(constraint.id, key))
     });
-    ctx.pending.call_in_triggers();
+    super::triggers::call_in_deferred(ctx)?;
     ctx.txn.begin_statement().await?;
     super::settle(ctx).await
 }

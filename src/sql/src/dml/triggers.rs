@@ -22,6 +22,8 @@ use quiver_pg_catalog::live_columns;
 use std::borrow::Cow;
 use std::sync::Arc;
 
+pub(super) use queue::call_in_deferred;
+
 /// OLD and NEW.
 type Versions<'a> = [Option<&'a RecordBatch>; 2];
 

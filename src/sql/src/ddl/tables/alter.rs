@@ -30,7 +30,9 @@ pub(in crate::ddl) async fn alter_found(
     found: &Table,
     actions: &[TableAction],
 ) -> Result<Outcome> {
-    refuse_pending(ctx, found, "ALTER TABLE")?;
+    if !actions.iter().all(only_renames) {
+        refuse_pending(ctx, found, "ALTER TABLE")?;
+    }
     ctx.txn.lock_table(found.id, TableLock::AccessExclusive).await?;
     ctx.txn.delete_expired(found).await?;
     let mut maker = TableMaker::new(ctx, found.clone());
@@ -132,6 +134,12 @@ fn is_added(column: &Ident, actions: &[TableAction]) -> bool {
         TableAction::AddColumn { definition, .. } => folded(&definition.name) == folded(column),
         _ => false,
     })
+}
+
+/// Whether an action changes nothing but a name. Pending checks and triggers know their objects by ids.
+fn only_renames(action: &TableAction) -> bool {
+    use TableAction::{Rename, RenameColumn, RenameConstraint, SetSchema};
+    matches!(action, Rename(_) | RenameColumn { .. } | RenameConstraint { .. } | SetSchema(_))
 }
 
 /// 55006 while checks or triggers of a table are left for the end of the transaction.

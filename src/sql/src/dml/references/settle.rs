@@ -55,7 +55,7 @@ fn due_events(ctx: &mut StatementContext<'_>) -> Option<VecDeque<Event>> {
 pub(crate) async fn settle_transaction(ctx: &mut StatementContext<'_>) -> Result<()> {
     ctx.pending.modes().set_all(false);
     ctx.pending.call_in(|_| true);
-    ctx.pending.call_in_triggers();
+    triggers::call_in_deferred(ctx)?;
     settle(ctx).await
 }
 

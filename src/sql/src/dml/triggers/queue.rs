@@ -104,6 +104,33 @@ fn are_alike(one: &Triggered, other: &Triggered) -> bool {
         && one.triggers.iter().map(Arc::as_ptr).eq(other.triggers.iter().map(Arc::as_ptr))
 }
 
+/// Makes the waiting triggers part of the current statement, at whose end those that still wait are kept again. They see the names that
+/// their table and its columns have now.
+pub(in crate::dml) fn call_in_deferred(ctx: &mut StatementContext<'_>) -> Result<()> {
+    let database = ctx.txn.database();
+    for mut rows in ctx.pending.take_deferred_rows() {
+        let Triggered { table, triggers, .. } = &mut rows.triggered;
+        let current = database.tables.get(&table.id);
+        if let Some(current) = current.filter(|it| !Arc::ptr_eq(it, table) && it.has_layout_of(table)) {
+            let ty = row_type(current).arrow_type();
+            for version in &mut rows.versions {
+                if let Some(records) = version.as_struct_opt() {
+                    *version = as_record(&ty, Some(&RecordBatch::from(records)), records.len())?;
+                }
+            }
+            for trigger in triggers {
+                let levels = std::iter::once(current).chain(database.ancestors(current));
+                if let Some(it) = levels.flat_map(|level| &level.triggers).find(|it| it.oid == trigger.oid) {
+                    *trigger = it.clone();
+                }
+            }
+            *table = current.clone();
+        }
+        ctx.pending.triggers.rows.push(rows);
+    }
+    Ok(())
+}
+
 /// Fires the row triggers of a queue in the order in which the rows were written.
 pub(super) async fn fire(ctx: &mut StatementContext<'_>, queue: &[WrittenRows]) -> Result<()> {
     let mut rest = queue;
