@@ -26,6 +26,7 @@ pub(super) fn shape_of(
 ) -> Option<CopyShape> {
     let is_plain = options.encoding.is_none()
         && options.client.is_none()
+        && options.default.is_none()
         && matches!((&options.force_not_null, &options.force_null), (Columns::None, Columns::None))
         && options.null != MARKER
         && !MARKER.bytes().any(|byte| [options.delimiter, options.quote, options.escape].contains(&byte));
@@ -80,6 +81,7 @@ impl CopyRewriter {
             format,
             delimiter: shape.delimiter,
             null: shape.null,
+            default: None,
             header: Header::None,
             quote: shape.quote,
             escape: shape.escape,

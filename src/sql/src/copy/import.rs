@@ -3,7 +3,7 @@
 use super::CopyIn;
 use super::file_options::FileOptions;
 use super::options::Options;
-use super::writer::TableWriter;
+use super::writer::{TableWriter, WantedDefaults};
 use crate::outcome::CopySink;
 use arrow::array::ArrayRef;
 use arrow::datatypes::Schema;
@@ -149,7 +149,7 @@ impl Import {
         positions: &[usize],
         columns: &[ArrayRef],
     ) -> Result<()> {
-        let written = self.writer.write(ctx, positions, columns).await;
+        let written = self.writer.write(ctx, positions, columns, &WantedDefaults::new()).await;
         written.map_err(|error| {
             within(error, self.writer.refused_row.map_or_else(|| rows.span(), |row| rows.place(row)))
         })

@@ -46,6 +46,8 @@ pub(super) struct Options {
     pub(super) format: Format,
     pub(super) delimiter: u8,
     pub(super) null: String,
+    /// The text that stands for a column's default.
+    pub(super) default: Option<String>,
     pub(super) header: Header,
     pub(super) quote: u8,
     pub(super) escape: u8,
@@ -110,7 +112,7 @@ impl Options {
         let mut seen: Vec<&str> = Vec::new();
         let (mut format, mut header) = (Format::Text, Header::None);
         let (mut delimiter, mut null, mut quote, mut escape) = (None, None, None, None);
-        let mut encoding = client;
+        let (mut encoding, mut default) = (client, None);
         let (mut force_quote, mut force_not_null, mut force_null) = Default::default();
         for option in list {
             if seen.contains(&option.name.as_str()) {
@@ -137,6 +139,7 @@ impl Options {
                 }
                 "delimiter" => delimiter = Some(byte(option, "delimiter")?),
                 "null" => null = Some(single(option)?.to_owned()),
+                "default" => default = Some(single(option)?.to_owned()),
                 "quote" => quote = Some(byte(option, "quote")?),
                 "escape" => escape = Some(byte(option, "escape")?),
                 "force_quote" => force_quote = columns(option)?,
@@ -166,6 +169,7 @@ impl Options {
             format,
             delimiter: delimiter.unwrap_or(if csv { b',' } else { b'\t' }),
             null: null.clone().unwrap_or_else(|| if csv { String::new() } else { "\\N".to_owned() }),
+            default,
             header,
             quote: quote.unwrap_or(b'"'),
             escape: escape.or(quote).unwrap_or(b'"'),
@@ -182,7 +186,7 @@ impl Options {
     fn check(&self, seen: &[&str], to: bool) -> Result<()> {
         let has = |name: &str| seen.contains(&name);
         if self.format == Format::Binary {
-            for name in ["delimiter", "null", "header"] {
+            for name in ["delimiter", "null", "default", "header"] {
                 if has(name) {
                     return Err(syntax(format!("cannot specify {} in BINARY mode", name.to_uppercase())));
                 }
@@ -227,6 +231,24 @@ impl Options {
         if self.format != Format::Binary && self.null.as_bytes().contains(&self.delimiter) {
             return Err(invalid("COPY delimiter must not appear in the NULL specification"));
         }
-        Ok(())
+        self.default.as_ref().map_or(Ok(()), |default| self.check_default(default, to))
+    }
+
+    fn check_default(&self, default: &str, to: bool) -> Result<()> {
+        if default.contains(['\n', '\r']) {
+            return Err(invalid("COPY default representation cannot use newline or carriage return"));
+        }
+        let message = if to {
+            "COPY DEFAULT only available using COPY FROM"
+        } else if default.as_bytes().contains(&self.delimiter) {
+            "COPY delimiter must not appear in the DEFAULT specification"
+        } else if self.format == Format::Csv && default.as_bytes().contains(&self.quote) {
+            "CSV quote character must not appear in the DEFAULT specification"
+        } else if default == self.null {
+            "NULL specification and DEFAULT specification cannot be the same"
+        } else {
+            return Ok(());
+        };
+        Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message))
     }
 }

@@ -3,7 +3,7 @@
 use super::binary::{self, Tuple};
 use super::lines::{LineEnds, bad_encoding, check_encoding};
 use super::options::{Format, Header, Options};
-use super::writer::TableWriter;
+use super::writer::{TableWriter, WantedDefaults};
 use super::{bypass, csv, text};
 use crate::outcome::{CopyColumn, CopyShape, CopySink};
 use arrow::array::{Array, ArrayRef};
@@ -21,6 +21,7 @@ use quiver_types::oids::shows_name;
 use quiver_types::{CastContext, CastStyle};
 use quiver_wire::backend::CopyFormat;
 use quiver_wire::recode;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// A batch is written when its input is this large.
@@ -65,6 +66,8 @@ pub(crate) struct CopyIn {
     ended: bool,
     batch_bytes: usize,
     fields: Vec<Option<Vec<u8>>>,
+    /// The input column and the row of each default marker in the current batch.
+    markers: Vec<(usize, usize)>,
     /// For long rows that have not come whole.
     memory: Reservation,
     /// The input columns whose vectors a gateway may withhold.
@@ -101,6 +104,7 @@ impl CopyIn {
             ended: false,
             batch_bytes: 0,
             fields: Vec::new(),
+            markers: Vec::new(),
             memory,
             withheld: Vec::new(),
         }
@@ -158,6 +162,11 @@ impl CopyIn {
         }
         let mut fields = std::mem::take(&mut self.fields);
         text::split(line, self.options.delimiter, self.options.null.as_bytes(), &mut fields);
+        let is_marker = |default: &str| {
+            text::raw_fields(line, self.options.delimiter).map(|raw| raw == default.as_bytes()).collect()
+        };
+        let is_marker: Vec<bool> = self.options.default.as_deref().map(is_marker).unwrap_or_default();
+        self.take_markers(&is_marker, &mut fields, line)?;
         let result = self.header_or_row(&fields, line);
         self.fields = fields;
         result.map(|()| true)
@@ -187,7 +196,11 @@ impl CopyIn {
         self.check_line(&raw)?;
         // Line ends inside quotes count too.
         let inner = raw[..raw.len().saturating_sub(1)].iter().filter(|byte| **byte == b'\n').count();
-        let fields: Vec<Option<Vec<u8>>> = record
+        let is_marker = |default: &str| {
+            record.iter().map(|(value, quoted)| !quoted && value == default.as_bytes()).collect()
+        };
+        let is_marker: Vec<bool> = self.options.default.as_deref().map(is_marker).unwrap_or_default();
+        let mut fields: Vec<Option<Vec<u8>>> = record
             .into_iter()
             .enumerate()
             .map(|(index, (value, quoted))| {
@@ -200,9 +213,33 @@ impl CopyIn {
                 (!null).then_some(value)
             })
             .collect();
+        self.take_markers(&is_marker, &mut fields, raw.trim_ascii_end())?;
         self.header_or_row(&fields, raw.trim_ascii_end())?;
         self.line += inner as u64;
         Ok(true)
+    }
+
+    /// Notes the fields of a row that ask for their defaults. They are NULL until the batch is written.
+    fn take_markers(
+        &mut self,
+        is_marker: &[bool],
+        fields: &mut [Option<Vec<u8>>],
+        line: &[u8],
+    ) -> Result<()> {
+        if self.header != Header::None {
+            return Ok(());
+        }
+        for index in (0..is_marker.len().min(self.names.len())).filter(|index| is_marker[*index]) {
+            if !self.writer.has_default(self.positions[index]) {
+                let error =
+                    Error::new(SqlState::BAD_COPY_FILE_FORMAT, "unexpected default marker in COPY data")
+                        .with_detail(format!("Column \"{}\" has no default value.", self.names[index]));
+                return Err(self.at(error, self.line, &Part::Text(line)));
+            }
+            fields[index] = None;
+            self.markers.push((index, self.builder_rows()));
+        }
+        Ok(())
     }
 
     /// 22021 for a line that is no UTF-8: a header, too.
@@ -361,8 +398,14 @@ impl CopyIn {
 
     async fn write(&mut self, ctx: &mut StatementContext<'_>) -> Result<()> {
         self.batch_bytes = 0;
+        let (rows, mut wanted) = (self.builder_rows(), BTreeMap::new());
+        for (index, row) in self.markers.drain(..) {
+            wanted.entry(self.positions[index]).or_insert_with(|| vec![false; rows])[row] = true;
+        }
+        let wanted: WantedDefaults =
+            wanted.into_iter().map(|(position, rows)| (position, rows.into())).collect();
         let given: Vec<ArrayRef> = self.builders.iter_mut().map(ColumnBuilder::finish).collect();
-        self.writer.write(ctx, &self.positions, &given).await
+        self.writer.write(ctx, &self.positions, &given, &wanted).await
     }
 
     /// Writes the buffered rows, which have markers for their vectors.
@@ -379,7 +422,7 @@ impl CopyIn {
                 given[*index] = Arc::new(placeholders(&self.types[*index].arrow_type(), &tickets)?);
             }
             (self.batch_bytes, first_row) = (0, first_row + rows);
-            self.writer.write(ctx, &self.positions, &given).await?;
+            self.writer.write(ctx, &self.positions, &given, &WantedDefaults::new()).await?;
         }
         if self.buffer.is_empty() { Ok(()) } else { Err(Error::internal("a parcel ends within a row")) }
     }

@@ -42,23 +42,20 @@ fn write_escaped(value: &[u8], delimiter: u8, out: &mut Vec<u8>) {
 /// Splits a line (without its end) into fields; `None` is NULL. Each field is written into `fields` again.
 pub(super) fn split(line: &[u8], delimiter: u8, null: &[u8], fields: &mut Vec<Option<Vec<u8>>>) {
     fields.clear();
-    let mut start = 0;
-    let mut at = 0;
-    loop {
-        match line.get(at) {
-            Some(b'\\') => at += 2,
-            Some(byte) if *byte != delimiter => at += 1,
-            end => {
-                let raw = &line[start..at.min(line.len())];
-                fields.push(if raw == null { None } else { Some(unescape(raw)) });
-                if end.is_none() {
-                    return;
-                }
-                at += 1;
-                start = at;
-            }
+    fields.extend(raw_fields(line, delimiter).map(|raw| (raw != null).then(|| unescape(raw))));
+}
+
+/// The fields of a line with their escapes.
+pub(super) fn raw_fields(line: &[u8], delimiter: u8) -> impl Iterator<Item = &[u8]> {
+    let mut rest = Some(line);
+    std::iter::from_fn(move || {
+        let (line, mut at) = (rest?, 0);
+        while let Some(byte) = line.get(at).filter(|byte| **byte != delimiter) {
+            at += if *byte == b'\\' { 2 } else { 1 };
         }
-    }
+        rest = line.get(at + 1..);
+        Some(&line[..at.min(line.len())])
+    })
 }
 
 fn unescape(raw: &[u8]) -> Vec<u8> {

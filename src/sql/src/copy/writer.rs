@@ -4,7 +4,8 @@ use crate::dml::{
     DefaultValues, Defaults, Destination, References, Router, RowChecks, has_trigger_that_reads_sequences,
     is_observed, reads_moving_sequence, row_schema, settle,
 };
-use arrow::array::{Array, ArrayRef, AsArray, RecordBatch, RecordBatchOptions};
+use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, RecordBatch, RecordBatchOptions};
+use arrow::compute::kernels::merge::merge;
 use datafusion::common::{DFSchema, TableReference};
 use datafusion::physical_plan::PhysicalExpr;
 use datafusion::sql::sqlparser::ast;
@@ -15,7 +16,11 @@ use quiver_catalog::{Table, TriggerEvent};
 use quiver_cluster::RefusedRow;
 use quiver_pg_catalog::live_columns;
 use quiver_types::{CastStyle, from_datafusion};
+use std::collections::BTreeMap;
 use std::sync::Arc;
+
+/// By the position of a live column, the given rows that take its default instead of their value.
+pub(super) type WantedDefaults = BTreeMap<usize, BooleanArray>;
 
 pub(super) struct TableWriter {
     pub(super) table: Arc<Table>,
@@ -65,11 +70,12 @@ impl TableWriter {
         ctx: &mut StatementContext<'_>,
         positions: &[usize],
         given: &[ArrayRef],
+        wanted: &WantedDefaults,
     ) -> Result<()> {
         let calls = ctx.open_calls(true);
         let written = match self.is_row_by_row {
-            true => Box::pin(self.write_single_rows(ctx, positions, given)).await,
-            false => Box::pin(self.write_batch(ctx, positions, given)).await,
+            true => Box::pin(self.write_single_rows(ctx, positions, given, wanted)).await,
+            false => Box::pin(self.write_batch(ctx, positions, given, wanted)).await,
         };
         calls.close(ctx);
         written
@@ -80,12 +86,20 @@ impl TableWriter {
         ctx: &mut StatementContext<'_>,
         positions: &[usize],
         given: &[ArrayRef],
+        wanted: &WantedDefaults,
     ) -> Result<()> {
         for row in 0..given.first().map_or(0, |column| column.len()) {
             let values: Vec<ArrayRef> = given.iter().map(|column| column.slice(row, 1)).collect();
-            self.write_batch(ctx, positions, &values).await.inspect_err(|_| self.refused_row = Some(row))?;
+            let wanted = wanted.iter().map(|(position, rows)| (*position, rows.slice(row, 1))).collect();
+            self.write_batch(ctx, positions, &values, &wanted)
+                .await
+                .inspect_err(|_| self.refused_row = Some(row))?;
         }
         Ok(())
+    }
+
+    pub(super) fn has_default(&self, position: usize) -> bool {
+        self.defaults.has(position)
     }
 
     /// The live columns in which the rows may have placeholders of the vector bypass.
@@ -109,6 +123,7 @@ impl TableWriter {
         ctx: &mut StatementContext<'_>,
         positions: &[usize],
         given: &[ArrayRef],
+        wanted: &WantedDefaults,
     ) -> Result<()> {
         let rows = given.first().map_or(0, |column| column.len());
         if rows == 0 {
@@ -121,6 +136,12 @@ impl TableWriter {
         for position in 0..live {
             let _loan = ctx.lend();
             columns.push(match positions.iter().position(|target| *target == position) {
+                Some(index) if let Some(wanted) = wanted.get(&position) => {
+                    let defaults =
+                        default_values.column(&self.defaults, position, wanted.true_count()).await?;
+                    let others = arrow::compute::filter(&given[index], &arrow::compute::not(wanted)?)?;
+                    merge(wanted, &defaults, &others)?
+                }
                 Some(index) => given[index].clone(),
                 None => default_values.column(&self.defaults, position, rows).await?,
             });

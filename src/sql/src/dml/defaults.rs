@@ -38,6 +38,11 @@ impl Defaults {
         Ok(Defaults { sources })
     }
 
+    /// Whether the column at a position, or its domain, declares a default.
+    pub(crate) fn has(&self, position: usize) -> bool {
+        !matches!(self.sources[position].0, Source::Null)
+    }
+
     /// Whether two columns take their values from one sequence. A batch would fill one column after the other.
     pub(super) fn share_a_sequence(&self) -> bool {
         let sequences = || {
