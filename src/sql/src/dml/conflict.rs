@@ -277,15 +277,22 @@ impl BoundConflict {
             let proposed_rows = take_rows(batch, &proposed)?;
             let (updated, kept) = update.apply(ctx, run, target, &rows, &proposed_rows, written).await?;
             let changed: HashSet<_> = kept.iter().map(|(at, _)| rows[*at]).collect();
-            if later.iter().any(|(row, _)| changed.contains(row)) {
-                return Err(twice());
-            }
+            let (again, later): (Vec<_>, Vec<_>) =
+                later.into_iter().partition(|(row, _)| changed.contains(row));
             batches.push(updated);
             places.extend(kept.into_iter().map(|(at, row)| Upserted {
                 position: proposed[at],
                 row,
                 is_updated: true,
             }));
+            if !again.is_empty() {
+                // The update may have freed the key. If not, these rows now conflict with one that this statement has written.
+                let again: Vec<usize> = again.into_iter().map(|(_, position)| position).collect();
+                let (rows, own) =
+                    Box::pin(self.write(ctx, run, target, &take_rows(batch, &again)?, written)).await?;
+                batches.push(rows);
+                places.extend(own.into_iter().map(|it| Upserted { position: again[it.position], ..it }));
+            }
             pending = later;
         }
         // The only batch with rows is then not copied.
