@@ -12,7 +12,7 @@ use datafusion::sql::sqlparser::ast::{self, SetQuantifier};
 use quiver_base::numeric::Fixed;
 use quiver_base::{Result, SqlState, SqlType};
 use quiver_functions::numeric_function;
-use quiver_types::{holds_numerics, is_float, is_integer, is_number, is_text};
+use quiver_types::{holds_numerics, is_float, is_integer, is_number, is_text, without_modifier};
 
 impl Binder {
     /// Runs `bind`. A subquery's column of bare NULLs or parameters is text; if that fails, its use gives it a type.
@@ -143,6 +143,31 @@ fn with_columns(arm: AnalyzedQuery, names: &[String]) -> Result<AnalyzedQuery> {
         outputs.push(own.map_or_else(|| null().alias(taken.claim(name)), |own| column(&arm.plan, own)));
     }
     Ok(AnalyzedQuery { plan: project(arm.plan, outputs)?, names: names.to_vec(), untyped, collations })
+}
+
+/// Two operands, of which a computed array of `varchar` values has that type again if the other one has it. As in released versions,
+/// such an array is `text[]` elsewhere, and so can also be compared with a `text[]`.
+pub(super) fn with_varchar_arrays(left: Expr, right: Expr, typing: &Typing<'_>) -> Result<(Expr, Expr)> {
+    let beside = |own: Expr, other: &Expr| {
+        let varchars = SqlType::Array(Box::new(SqlType::Varchar(None)));
+        match is_made_of_varchars(&own, typing) && without_modifier(&typing.of(other)?) == varchars {
+            true => typing.cast(own, &varchars),
+            false => Ok(own),
+        }
+    };
+    let left = beside(left, &right)?;
+    let right = beside(right, &left)?;
+    Ok((left, right))
+}
+
+fn is_made_of_varchars(array: &Expr, typing: &Typing<'_>) -> bool {
+    let Expr::ScalarFunction(call) = array else { return false };
+    let is_varchar = |part: &Expr| {
+        is_made_of_varchars(part, typing)
+            || typing.of(part).is_ok_and(|ty| matches!(ty.leaf(), SqlType::Varchar(_)))
+    };
+    matches!(call.name(), "make_array" | "array_append" | "array_concat" | "array_prepend")
+        && call.args.iter().any(is_varchar)
 }
 
 /// The arguments of one of DataFusion's own functions that would compare numerics by their bytes, or take a NaN for a number.

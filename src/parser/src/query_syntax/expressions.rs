@@ -126,7 +126,9 @@ impl Cursor<'_> {
                 self.skip_right_operand(place)?;
             } else if may_escape && self.take("escape") {
                 may_escape = false;
-                if !self.is_kind(0, Kind::String) || self.is_ahead(1, "::") {
+                if !(self.is_kind(0, Kind::String) || self.is_kind(0, Kind::Parameter))
+                    || self.is_ahead(1, "::")
+                {
                     self.lacks(start, "ESCAPE with an expression");
                 }
                 self.skip_prefixed(place)?;

@@ -165,20 +165,24 @@ impl Analyzer<'_> {
             return self.quantified(operand, &symbol, !any, all.unwrap_or(pattern));
         }
         let (operand, mut pattern) = (self.expr(operand)?, self.expr(pattern)?);
-        let escape = match escape.as_ref().map(|escape| literals::string(&escape.value)) {
-            None => None,
+        let escape = match escape.as_ref().map(|escape| (escape, literals::string(&escape.value))) {
+            None | Some((_, Some("\\"))) => None,
             // No character escapes, so that a backslash means itself.
-            Some(Some("")) => {
+            Some((_, Some(""))) => {
                 pattern = self.typing().call("replace", vec![pattern, untyped("\\"), untyped("\\\\")])?;
                 None
             }
-            Some(Some(text)) => Some(escape_character(text)?),
-            Some(None) => return Err(Error::unsupported("an ESCAPE that is no string literal")),
+            Some((_, Some(text))) => Some(untyped(escape_character(text)?)),
+            Some((parameter, None)) => {
+                // With a constant, an index can serve the pattern's prefix.
+                self.binder.params.note_difference();
+                Some(self.expr(&ast::Expr::Value(parameter.clone()))?)
+            }
         };
-        let like = Like::new(negated, boxed(operand), boxed(pattern), escape, folds);
+        let like = Like::new(negated, boxed(operand), boxed(pattern), None, folds);
         match node {
-            ast::Expr::SimilarTo { .. } => conditions::similar_to(like, &self.typing()),
-            _ => conditions::like(like, &self.typing()),
+            ast::Expr::SimilarTo { .. } => conditions::similar_to(like, escape, &self.typing()),
+            _ => conditions::like(like, escape, &self.typing()),
         }
     }
 

@@ -1,6 +1,7 @@
 //! Brings the arguments of a call and the operands of an operator to the types of the function or operator that PostgreSQL
 //! would choose, and refuses what PostgreSQL has none for. What computes the result is for others to know.
 
+use crate::bind::legacy::with_varchar_arrays;
 use crate::bind::types::casts::{cast_expr, literal, without_text_label};
 use crate::bind::types::dimensions::is_multi;
 use crate::bind::types::typing::{Typing, is_untyped, no_operator};
@@ -22,7 +23,7 @@ pub(in crate::bind) fn operands(
     right: Expr,
     typing: &Typing<'_>,
 ) -> Result<(Expr, Expr)> {
-    let (left, right) = (typing.settle(left), typing.settle(right));
+    let (left, right) = with_varchar_arrays(typing.settle(left), typing.settle(right), typing)?;
     let (a, b) = (without_modifier(&typing.of(&left)?), without_modifier(&typing.of(&right)?));
     match chosen_operator(symbol, &[type_oid(&a), type_oid(&b)]) {
         None => Ok((left, right)),

@@ -2,6 +2,7 @@
 
 use super::{date_bounds, numeric_comparison, records};
 use crate::bind::functions::vectors::alike;
+use crate::bind::legacy::with_varchar_arrays;
 use crate::bind::types::casts::without_text_label;
 use crate::bind::types::dimensions::common_dimensions;
 use crate::bind::types::keys;
@@ -19,6 +20,7 @@ impl Typing<'_> {
         operator: &str,
     ) -> Result<(Expr, Expr, SqlType, SqlType)> {
         let (left, right) = (keys::bare(self.settle(left)), keys::bare(self.settle(right)));
+        let (left, right) = with_varchar_arrays(left, right, self)?;
         let (a, b) = (self.of(&left)?, self.of(&right)?);
         let (left, right) = match (&a, &b) {
             _ if (a.is_array() || b.is_array())

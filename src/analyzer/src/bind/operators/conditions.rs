@@ -1,7 +1,8 @@
 //! IN, LIKE and SIMILAR TO, their operands brought to one type.
 
 use super::comparison::is_moment;
-use crate::bind::build::{boxed, call};
+use crate::bind::build::{boxed, call, untyped};
+use crate::bind::functions::resolve::undefined_function;
 use crate::bind::functions::vectors;
 use crate::bind::types::casts::{literal, without_text_label};
 use crate::bind::types::typing::{Typing, wider};
@@ -121,15 +122,15 @@ fn is_other_than_zero(item: &Expr) -> bool {
     }
 }
 
-/// LIKE, of texts or of bytes.
-pub(in crate::bind) fn like(like: Like, typing: &Typing<'_>) -> Result<Expr> {
+/// LIKE, of texts or of bytes. Without an `escape`, the backslash escapes.
+pub(in crate::bind) fn like(like: Like, escape: Option<Expr>, typing: &Typing<'_>) -> Result<Expr> {
     match !like.case_insensitive && typing.of(&like.expr)? == SqlType::Bytea {
-        true => like_of_bytes(like, typing),
-        false => Ok(Expr::Like(like_pattern(like, typing)?)),
+        true => like_of_bytes(like, escape, typing),
+        false => Ok(Expr::Like(like_pattern(like, escape, typing)?)),
     }
 }
 
-fn like_of_bytes(like: Like, typing: &Typing<'_>) -> Result<Expr> {
+fn like_of_bytes(like: Like, escape: Option<Expr>, typing: &Typing<'_>) -> Result<Expr> {
     let named = |name: &str, args: Vec<Expr>| -> Result<Expr> {
         let func = exact(name).ok_or_else(|| Error::internal("a function of bytes is missing"))?;
         Ok(Expr::ScalarFunction(ScalarFunction { func, args }))
@@ -139,16 +140,14 @@ fn like_of_bytes(like: Like, typing: &Typing<'_>) -> Result<Expr> {
     if ty != SqlType::Bytea {
         return Err(crate::bind::types::typing::no_operator("~~", &SqlType::Bytea, &ty));
     }
-    if let Some(escape) = like.escape_char.filter(|escape| *escape != '\\') {
-        let escape = ScalarValue::Binary(Some(escape.to_string().into_bytes()));
-        let escape = literal(escape, &SqlType::Bytea);
-        pattern = named("bytea_like_escape", vec![pattern, escape])?;
+    if let Some(escape) = escape {
+        pattern = named("bytea_like_escape", vec![pattern, escape_of_type(escape, &ty, typing)?])?;
     }
     let found = named("bytea_like", vec![*like.expr, pattern])?;
     Ok(if like.negated { Expr::Not(boxed(found)) } else { found })
 }
 
-fn like_pattern(like: Like, typing: &Typing<'_>) -> Result<Like> {
+fn like_pattern(like: Like, escape: Option<Expr>, typing: &Typing<'_>) -> Result<Like> {
     let text = |expr: Expr| -> Result<Expr> {
         let expr = typing.adapt(expr, &SqlType::Text)?;
         let ty = typing.of(&expr)?;
@@ -163,18 +162,25 @@ fn like_pattern(like: Like, typing: &Typing<'_>) -> Result<Like> {
     let ty = typing.of(&pattern)?;
     let mut pattern = without_text_label(typing.without_padding(pattern, ty)?.0);
     // The engine knows the backslash alone.
-    if let Some(escape) = like.escape_char.filter(|escape| *escape != '\\') {
-        let escape = Expr::Literal(ScalarValue::Utf8(Some(escape.to_string())), None);
-        pattern = call(like_escape(), vec![pattern, escape]);
+    if let Some(escape) = escape {
+        pattern = call(like_escape(), vec![pattern, escape_of_type(escape, &SqlType::Text, typing)?]);
     }
     Ok(Like { expr: boxed(expr), pattern: boxed(pattern), escape_char: None, case_insensitive, ..like })
 }
 
+fn escape_of_type(escape: Expr, ty: &SqlType, typing: &Typing<'_>) -> Result<Expr> {
+    let escape = typing.adapt(escape, ty)?;
+    match typing.of(&escape)? {
+        own if own == *ty => Ok(escape),
+        own if is_text(&own) && is_text(ty) => typing.cast(escape, ty),
+        own => Err(undefined_function("like_escape", &[ty.clone(), own])),
+    }
+}
+
 /// SIMILAR TO is a match of the whole text with the pattern as a regular expression.
-pub(in crate::bind) fn similar_to(like: Like, typing: &Typing<'_>) -> Result<Expr> {
-    let (negated, escape) = (like.negated, like.escape_char);
-    let like = like_pattern(Like { escape_char: None, ..like }, typing)?;
-    let escape = Expr::Literal(ScalarValue::Utf8(Some(escape.unwrap_or('\\').to_string())), None);
+pub(in crate::bind) fn similar_to(like: Like, escape: Option<Expr>, typing: &Typing<'_>) -> Result<Expr> {
+    let (negated, like) = (like.negated, like_pattern(like, None, typing)?);
+    let escape = escape_of_type(escape.unwrap_or_else(|| untyped("\\")), &SqlType::Text, typing)?;
     let pattern = call(similar_to_escape(), vec![*like.pattern, escape]);
     let symbol = if negated { "!~" } else { "~" };
     let symbol = if like.case_insensitive { super::patterns::ignoring_case(symbol) } else { symbol };
