@@ -7,7 +7,7 @@ use crate::bind::build::{boxed, untyped};
 use crate::bind::clause::Clause;
 use crate::bind::functions::resolve::{no_function, undefined_function};
 use crate::bind::functions::{aggregates, overloads};
-use crate::bind::names::scope::{Reference, Source};
+use crate::bind::names::scope::Reference;
 use crate::bind::operators::binary::binary;
 use crate::bind::types::collations::{Derivation, is_collatable, keyed_like, without_key};
 use crate::bind::types::keys;
@@ -192,13 +192,13 @@ impl Analyzer<'_> {
         let relation = &self.level(distance).relations[at];
         // The whole row needs the privileges of all columns, although none of them is read.
         if let Some(used) = relation.used {
-            (0..relation.fields.len()).for_each(|at| self.binder.reads.requirements.select_column(used, at));
+            relation.listed().for_each(|at| self.binder.reads.requirements.select_column(used, at));
         }
         if !relation.is_nullable {
             return Ok(lit(1_i64));
         }
-        let is_table = matches!(relation.source, Source::Table(_));
-        match relation.fields.iter().position(|field| is_table && !field.is_nullable()) {
+        match relation.never_null() {
+            Some(hidden) if relation.is_hidden(hidden) => self.hidden_column(distance, relation, hidden),
             Some(never_null) => self.value_of(distance, &Reference::Column(at, never_null)),
             None => self.whole_row(distance, at),
         }

@@ -3,11 +3,11 @@
 use super::errors;
 use super::scope::{Item, Match, Reference, Relation, Scope, Source};
 use crate::bind::analyzer::Analyzer;
-use crate::bind::build::replace;
+use crate::bind::build::{boxed, replace};
 use crate::bind::clause::Clause;
-use crate::bind::operators::records;
+use crate::bind::operators::{choices, records};
 use datafusion::common::ExprSchema;
-use datafusion::logical_expr::Expr;
+use datafusion::logical_expr::{Case, Expr};
 use datafusion::sql::sqlparser::ast::Ident;
 use quiver_base::{Error, Result, SqlState};
 use quiver_pg_catalog::live_columns;
@@ -195,7 +195,26 @@ impl Analyzer<'_> {
         for ((name, _), stored) in columns.iter_mut().zip(stored).take(relation.names.len()) {
             stored.clone_into(name);
         }
-        records::row(columns, oid, relation.is_nullable, &self.typing())
+        let typing = self.typing();
+        match relation.never_null().filter(|at| relation.is_nullable && relation.is_hidden(*at)) {
+            Some(witness) => {
+                let is_present = boxed(self.hidden_column(distance, relation, witness)?.is_not_null());
+                let row = boxed(records::row(columns, oid, false, &typing)?);
+                choices::case(Case::new(None, vec![(is_present, row)], None), &typing)
+            }
+            None => records::row(columns, oid, relation.is_nullable, &typing),
+        }
+    }
+
+    /// A column that needs no privilege, and that no definition records.
+    pub(in crate::bind) fn hidden_column(
+        &self,
+        distance: usize,
+        relation: &Relation,
+        at: usize,
+    ) -> Result<Expr> {
+        let column = Expr::Column(relation.column(at));
+        if distance == 0 { Ok(column) } else { seen_from_within(column, self.level(distance)) }
     }
 }
 

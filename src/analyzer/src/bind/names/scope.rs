@@ -4,6 +4,7 @@ use super::relations::RelationName;
 use crate::bind::analyzer::AnalyzedQuery;
 use crate::bind::clause::Clause;
 use crate::bind::queries::locking::Locked;
+use crate::bind::queries::padded_rows::WholeRows;
 use crate::bind::types::collations::Derivation;
 use arrow::datatypes::{FieldRef, Fields};
 use datafusion::common::{Column, ExprSchema, TableReference, internal_datafusion_err};
@@ -17,6 +18,9 @@ use std::sync::Arc;
 
 /// Hidden column of the rows that an upsert returns: their `xmax`.
 pub const XMAX_COLUMN: &str = "__quiver_xmax";
+
+/// Hidden column that is NULL only where an outer join has found no row of its relation.
+pub(in crate::bind) const PRESENT_COLUMN: &str = "__quiver_present";
 
 /// What a look-up finds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -129,13 +133,19 @@ impl Relation {
         Column::new(self.qualifier.clone(), self.fields[at].name())
     }
 
-    /// The positions of the columns that `*` stands for: all but those that say where a row is stored.
+    /// The positions of the columns that `*` stands for: all but the hidden ones.
     pub(in crate::bind) fn listed(&self) -> impl Iterator<Item = usize> + '_ {
         (0..self.fields.len()).filter(|at| !self.is_hidden(*at))
     }
 
-    fn is_hidden(&self, at: usize) -> bool {
-        matches!(self.fields[at].name().as_str(), SHARD_COLUMN | ROW_COLUMN | TABLE_COLUMN | XMAX_COLUMN)
+    pub(in crate::bind) fn is_hidden(&self, at: usize) -> bool {
+        let name = self.fields[at].name().as_str();
+        matches!(name, SHARD_COLUMN | ROW_COLUMN | TABLE_COLUMN | XMAX_COLUMN | PRESENT_COLUMN)
+    }
+
+    /// The position of a column that has a value in each of the relation's own rows. Hidden columns come last.
+    pub(in crate::bind) fn never_null(&self) -> Option<usize> {
+        self.fields.iter().position(|field| !field.is_nullable() || field.name() == ROW_COLUMN)
     }
 
     /// The positions of the columns that have a name.
@@ -206,6 +216,8 @@ pub(in crate::bind) struct Scope {
     pub locked: Locked,
     /// The scans of these that no node of the plan locks yet.
     pub locked_scans: Vec<LockedScan>,
+    /// The relations whose rows it may read as whole values.
+    pub whole_rows: WholeRows,
     /// The collation under which the operands of the expression that is being read have met so far.
     pub collation: Derivation,
 }
@@ -232,6 +244,7 @@ impl Default for Scope {
             volatile_subqueries: Vec::new(),
             locked: Locked::default(),
             locked_scans: Vec::new(),
+            whole_rows: WholeRows::default(),
             collation: Derivation::Default,
         }
     }

@@ -4,14 +4,13 @@ use super::from::scan;
 use super::read_parquet::READ_PARQUET;
 use super::set_returning::lift_sets;
 use crate::bind::analyzer::{AnalyzedQuery, Analyzer};
-use crate::bind::build::{UniqueNames, boxed, column, computed_once, one_row, project, untyped};
+use crate::bind::build::{UniqueNames, boxed, computed_once, one_row, project, untyped};
 use crate::bind::clause::Clause;
 use crate::bind::expressions::calls::{function_name, plain_argument};
 use crate::bind::expressions::set_returning::{lists, populated, populated_kind, returns_set, unnested};
 use crate::bind::operators::{choices, records};
 use crate::bind::types::casts::cast_expr;
 use crate::bind::types::domains::checked;
-use datafusion::catalog::TableFunctionArgs;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::expr::Case;
 use datafusion::logical_expr::{Expr, LogicalPlan, lit};
@@ -22,8 +21,8 @@ use datafusion::sql::sqlparser::ast::{
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_functions::fixed_type;
 use quiver_parser::{ROWS_FROM, folded, idents};
+use quiver_types::CastContext;
 use quiver_types::oids::told_oid;
-use quiver_types::{CastContext, from_datafusion};
 use std::borrow::Cow;
 use std::cell::Cell;
 
@@ -277,44 +276,7 @@ impl Analyzer<'_> {
         if let Some(rows) = self.binder.system_function(&call.label)? {
             return scan(self.qualifier(&call.label), rows).map(Some);
         }
-        let bound = |arg: &Expr| match arg {
-            Expr::Literal(ScalarValue::Int32(Some(value)), None) => Some(lit(i64::from(*value))),
-            Expr::Literal(ScalarValue::Int64(Some(_)), None) => Some(arg.clone()),
-            _ => None,
-        };
-        let state = self.binder.engine.functions().as_ref();
-        let series = state
-            .table_functions()
-            .get("generate_series")
-            .filter(|_| call.name == "generate_series" && args.len() > 1);
-        // With a parameter, the whole series would be built as a list.
-        let is_parameter = |arg: &Expr| {
-            matches!(arg, Expr::Placeholder(_))
-                && matches!(self.typing().of(arg), Ok(SqlType::Int4 | SqlType::Int8))
-        };
-        if series.is_some()
-            && args.iter().any(is_parameter)
-            && args.iter().all(|arg| is_parameter(arg) || bound(arg).is_some())
-        {
-            self.binder.params.note_difference();
-        }
-        let (Some(series), Some(bounds)) = (series, args.iter().map(bound).collect::<Option<Vec<_>>>())
-        else {
-            return Ok(None);
-        };
-        // A step of zero is left to our own function, which has PostgreSQL's error for it.
-        if bounds.get(2) == Some(&lit(0_i64)) {
-            return Ok(None);
-        }
-        let rows = series
-            .create_table_provider_with_args(TableFunctionArgs::new(&bounds, state))
-            .map_err(from_datafusion)?;
-        let plan = scan(self.qualifier("series"), rows)?;
-        if self.typing().all_of(args)?.contains(&SqlType::Int8) {
-            return Ok(Some(plan));
-        }
-        let value = self.binder.typing(plan.schema().as_ref()).cast(column(&plan, 0), &SqlType::Int4)?;
-        project(plan, vec![value.alias("generate_series")]).map(Some)
+        if call.name == "generate_series" { self.scanned_series(args) } else { Ok(None) }
     }
 
     fn outputs(&self, call: &Call<'_>, args: Vec<Expr>) -> Result<Outputs> {

@@ -11,7 +11,7 @@ use crate::bind::build::{
     project, replace, subquery_of,
 };
 use crate::bind::clause::Clause;
-use crate::bind::names::scope::{Relation, Source};
+use crate::bind::names::scope::{PRESENT_COLUMN, Relation, Source};
 use crate::bind::types::casts::without_text_label;
 use crate::bind::types::keys;
 use datafusion::common::Column;
@@ -163,11 +163,15 @@ impl Analyzer<'_> {
             let is_in_all_sets = |key: &Expr| sets.iter().all(|set| set.iter().any(|at| keys[*at] == *key));
             let (relation, at) =
                 self.scope.owner(&column).ok_or_else(|| Error::internal("a column is not in scope"))?;
-            let key = primary_key_among(relation, is_in_all_sets).filter(|_| !sets.is_empty());
-            let (table, key) = key.ok_or_else(|| not_grouped(relation, at, is_in_subquery))?;
-            self.binder.note_key(table, key);
+            // Released versions accept the whole row of an outer-joined relation if all its columns are keys.
+            let is_presence = column.name == PRESENT_COLUMN;
+            if !is_presence {
+                let key = primary_key_among(relation, is_in_all_sets).filter(|_| !sets.is_empty());
+                let (table, key) = key.ok_or_else(|| not_grouped(relation, at, is_in_subquery))?;
+                self.binder.note_key(table, key);
+            }
             let column = Expr::Column(column);
-            if is_in_subquery || keys::can_group(&self.typing().of(&column)?) {
+            if is_in_subquery || !is_presence && keys::can_group(&self.typing().of(&column)?) {
                 sets.iter_mut().for_each(|set| set.push(keys.len()));
                 keys.push(column);
             } else {

@@ -2,15 +2,19 @@
 //!
 //! SQL does not promise this, but PostgreSQL's plans usually give it, and programs rely on it: they join the result of a search with
 //! other tables, or put a LIMIT around a function that ends with ORDER BY. The engine reorders rows in joins and drops the sort below
-//! them. The subquery's keys are therefore carried up as hidden columns, and the outer query sorts by them.
+//! them. The subquery's keys are therefore carried up as hidden columns, and the outer query sorts by them. Rows that
+//! have an order without a sort, such as those of a function, are numbered for this purpose (`positions.rs`).
 
+use super::positions::{Position, has_lookup, lateral_query, may_become_join};
 use super::set_returning::has_set;
 use super::sorting::SortKey;
 use super::targets::Targets;
 use crate::bind::build::{alias, calls_only_stable, columns, filter, has_subquery, join, project};
+use datafusion::functions_window::row_number::row_number_udwf;
 use datafusion::logical_expr::expr::Sort;
-use datafusion::logical_expr::{Expr, JoinType, Limit, LogicalPlan};
+use datafusion::logical_expr::{Expr, JoinType, Limit, LogicalPlan, Window};
 use quiver_base::Result;
+use quiver_types::from_datafusion;
 use std::sync::Arc;
 
 /// Begins the names of the hidden columns. No name in a statement is this long.
@@ -25,6 +29,39 @@ struct Carried {
     names: Vec<String>,
     /// Whether the rows pass an operator that may reorder them.
     may_reorder: bool,
+    /// Set if the key is the position of a row in its source.
+    position: Option<Position>,
+}
+
+/// The kind of order that is looked for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Origin {
+    Sort,
+    Position,
+}
+
+impl Carried {
+    /// The order of a plan's rows, if it has to be restored for the query above that computes `exprs`. `is_needed` decides that for the
+    /// order of a sort.
+    fn of(
+        rows: &LogicalPlan,
+        exprs: &[Expr],
+        is_needed: impl Fn(&Carried) -> bool,
+    ) -> Result<Option<Carried>> {
+        if let Some(sorted) = carried(rows, Origin::Sort, false)? {
+            return Ok(Some(sorted).filter(is_needed));
+        }
+        let numbered = carried(rows, Origin::Position, false)?;
+        Ok(numbered.filter(|it| it.may_reorder || exprs.iter().any(has_lookup)))
+    }
+
+    fn into_order(self, targets: &mut Targets) -> (LogicalPlan, Vec<SortKey>) {
+        let Carried { plan, keys, names, .. } = self;
+        let order = keys.iter().zip(targets.exprs.len()..).map(|(key, target)| SortKey::like(key, target));
+        let order = order.collect();
+        targets.exprs.extend(key_columns(&plan, &names));
+        (plan, order)
+    }
 }
 
 /// The rows of FROM and WHERE, and the order that they inherit if the engine would not keep it by itself. Its keys are added to `targets`.
@@ -42,18 +79,28 @@ pub(super) fn inherited_order(
             || targets.exprs.iter().any(|it| has_subquery(it) || has_limit && has_set(it))
             || has_limit && (is_correlated() || has_function())
     };
-    let Some(Carried { plan, keys, names, .. }) = carried(&rows, false)?.filter(is_needed) else {
-        return Ok((rows, Vec::new()));
-    };
-    let order =
-        keys.iter().zip(targets.exprs.len()..).map(|(key, target)| SortKey::like(key, target)).collect();
-    targets.exprs.extend(key_columns(&plan, &names));
-    Ok((plan, order))
+    Ok(match Carried::of(&rows, &targets.exprs, is_needed)? {
+        Some(carried) => carried.into_order(targets),
+        None => (rows, Vec::new()),
+    })
 }
 
-/// Rows that stem from a sorted subquery, with its keys as hidden columns, and the order by these.
-pub(super) fn with_sort_keys(rows: &LogicalPlan) -> Result<Option<(LogicalPlan, Vec<Sort>)>> {
-    Ok(carried(rows, false)?.map(|Carried { plan, keys, names, .. }| {
+/// Whether rows have an order that the subqueries of some targets would lose.
+pub(super) fn loses_order(rows: &LogicalPlan, targets: &Targets) -> Result<bool> {
+    Ok(targets.exprs.iter().any(has_lookup) && Carried::of(rows, &targets.exprs, |_| true)?.is_some())
+}
+
+/// The rows of a window, and the order in which it returns them. Its key is added to `targets`.
+pub(super) fn order_of_window(
+    rows: &LogicalPlan,
+    targets: &mut Targets,
+) -> Result<(LogicalPlan, Vec<SortKey>)> {
+    Ok(numbered(rows, Position::Listed)?.into_order(targets))
+}
+
+/// Rows with the keys of their inherited order as hidden columns, and the order by these. `calls` are the functions that take them.
+pub(super) fn with_sort_keys(rows: &LogicalPlan, calls: &[Expr]) -> Result<Option<(LogicalPlan, Vec<Sort>)>> {
+    Ok(Carried::of(rows, calls, |_| true)?.map(|Carried { plan, keys, names, .. }| {
         let order =
             keys.iter().zip(key_columns(&plan, &names)).map(|(key, column)| key.with_expr(column)).collect();
         (plan, order)
@@ -86,52 +133,75 @@ fn key_columns(plan: &LogicalPlan, names: &[String]) -> Vec<Expr> {
 /// Builds a node again over an input that has the hidden columns of these names.
 type Rebuild<'a> = &'a dyn Fn(LogicalPlan, &[String]) -> Result<LogicalPlan>;
 
-/// Follows the rows of a plan down to the first sort whose order they can have. `is_limited`: a LIMIT above chooses among them.
-fn carried(plan: &LogicalPlan, is_limited: bool) -> Result<Option<Carried>> {
+/// The names for some hidden columns. The rows may already have those of a subquery further in.
+fn key_names(rows: &LogicalPlan, count: usize) -> Vec<String> {
+    let names = (0..).map(|at| format!("{KEY} {at}"));
+    names.filter(|name| !rows.schema().has_column_with_unqualified_name(name)).take(count).collect()
+}
+
+fn numbered(rows: &LogicalPlan, position: Position) -> Result<Carried> {
+    let names = key_names(rows, 1);
+    // DataFusion cannot plan the same call in two windows, so this one differs from the query's own `row_number() OVER ()`.
+    let number = row_number_udwf().as_ref().clone().with_aliases([KEY]).call(Vec::new()).alias(&names[0]);
+    let plan =
+        LogicalPlan::Window(Window::try_new(vec![number], Arc::new(rows.clone())).map_err(from_datafusion)?);
+    let keys = key_columns(&plan, &names).into_iter().map(|key| key.sort(true, false)).collect();
+    Ok(Carried { plan, keys, names, may_reorder: false, position: Some(position) })
+}
+
+/// Follows the rows of a plan down to the first node whose order they can have. `is_limited`: a LIMIT above chooses among them.
+fn carried(plan: &LogicalPlan, origin: Origin, is_limited: bool) -> Result<Option<Carried>> {
     let over = |input: &LogicalPlan, may_reorder: bool, node: Rebuild<'_>| {
         let is_limited = is_limited || matches!(plan, LogicalPlan::Limit(_));
-        let Some(below) = carried(input, is_limited)? else { return Ok(None) };
+        let Some(below) = carried(input, origin, is_limited)? else { return Ok(None) };
         Ok(Some(Carried {
             plan: node(below.plan, &below.names)?,
             may_reorder: may_reorder || below.may_reorder,
             ..below
         }))
     };
+    let reorders = |expr: &Expr| if origin == Origin::Sort { has_subquery(expr) } else { has_lookup(expr) };
     match plan {
-        LogicalPlan::Sort(sort) => {
+        _ if origin == Origin::Position
+            && let Some(position) = Position::of(plan) =>
+        {
+            numbered(plan, position).map(Some)
+        }
+        LogicalPlan::Sort(sort) if origin == Origin::Sort => {
             let rows = if is_limited || sort.fetch.is_some() { plan } else { &sort.input };
-            // The sort may itself be by the hidden columns of a subquery further in.
-            let names = (0..).map(|at| format!("{KEY} {at}"));
-            let names = names.filter(|name| !rows.schema().has_column_with_unqualified_name(name));
-            let names: Vec<String> = names.take(sort.expr.len()).collect();
+            let names = key_names(rows, sort.expr.len());
             let keys = sort.expr.iter().zip(&names).map(|(key, name)| key.expr.clone().alias(name));
             let plan = project(rows.clone(), columns(rows).into_iter().chain(keys).collect())?;
-            Ok(Some(Carried { plan, keys: sort.expr.clone(), names, may_reorder: false }))
+            Ok(Some(Carried { plan, keys: sort.expr.clone(), names, may_reorder: false, position: None }))
         }
         LogicalPlan::Limit(limit) => over(&limit.input, false, &|input, _| {
             Ok(LogicalPlan::Limit(Limit { input: Arc::new(input), ..limit.clone() }))
         }),
         LogicalPlan::SubqueryAlias(it) => over(&it.input, false, &|input, _| alias(input, it.alias.clone())),
         LogicalPlan::Filter(it) => {
-            over(&it.input, has_subquery(&it.predicate), &|input, _| filter(input, it.predicate.clone()))
+            over(&it.input, reorders(&it.predicate), &|input, _| filter(input, it.predicate.clone()))
         }
         LogicalPlan::Projection(list) => {
-            over(&list.input, list.expr.iter().any(has_subquery), &|input, names| {
+            over(&list.input, list.expr.iter().any(reorders), &|input, names| {
                 let outputs = list.expr.iter().cloned().chain(key_columns(&input, names)).collect();
                 project(input, outputs)
             })
         }
         LogicalPlan::Join(it) if it.on.is_empty() => {
             let joined = |left, right| join(left, it.join_type, right, it.filter.clone());
+            // PostgreSQL's joins do not keep the order of an array either, and a long series would be costly to sort.
+            let is_kept = |side: &Carried| side.position != Some(Position::Listed);
+            let lateral = lateral_query(&it.right);
+            let may_reorder = origin == Origin::Sort || lateral.is_none_or(may_become_join);
             let by_left = match it.join_type {
                 JoinType::Inner | JoinType::Left => {
-                    over(&it.left, true, &|left, _| joined(left, (*it.right).clone()))?
+                    over(&it.left, may_reorder, &|left, _| joined(left, (*it.right).clone()))?
                 }
                 _ => None,
             };
-            match (by_left, it.join_type) {
+            match (by_left.filter(|left| is_kept(left) || lateral.is_some()), it.join_type) {
                 (None, JoinType::Inner | JoinType::Right) => {
-                    over(&it.right, true, &|right, _| joined((*it.left).clone(), right))
+                    Ok(over(&it.right, true, &|right, _| joined((*it.left).clone(), right))?.filter(is_kept))
                 }
                 (found, _) => Ok(found),
             }

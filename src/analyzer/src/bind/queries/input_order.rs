@@ -2,6 +2,7 @@
 //! sort, so the rows are numbered where they are sorted, and the function is ordered by the numbers.
 
 use super::inherited_order::{is_sort_key, with_sort_keys};
+use super::positions::has_lookup;
 use crate::bind::build::{columns, project};
 use datafusion::common::tree_node::TreeNode;
 use datafusion::error::Result as DfResult;
@@ -22,7 +23,8 @@ const PLACE: &str = "number of the row in the order of the subquery that it come
 /// The input of the calls of one node, with numbered rows if they need these. Those that do are ordered by the numbers afterwards.
 /// `is_total`: the calls are aggregates of all rows.
 pub(super) fn numbered_for(input: LogicalPlan, calls: &mut [Expr], is_total: bool) -> Result<LogicalPlan> {
-    if !calls.iter().any(wants_order) || calls.iter().any(takes_peers) || is_total && is_top_k(&input) {
+    let is_in_order = || is_total && is_top_k(&input) && !calls.iter().any(has_lookup);
+    if !calls.iter().any(wants_order) || calls.iter().any(takes_peers) || is_in_order() {
         return Ok(input);
     }
     let (sorted, order) = match numbered(&input).map_err(from_datafusion)? {
@@ -32,7 +34,7 @@ pub(super) fn numbered_for(input: LogicalPlan, calls: &mut [Expr], is_total: boo
             (sorted, order)
         }
         // Numbering all rows of a joined subquery would keep the join from reading only some by an index.
-        None => match with_sort_keys(&input)? {
+        None => match with_sort_keys(&input, calls)? {
             Some(carried) => carried,
             None => return Ok(input),
         },

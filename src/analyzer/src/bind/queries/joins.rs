@@ -29,17 +29,19 @@ pub(super) fn kind_of(operator: &JoinOperator) -> Result<(JoinType, &JoinConstra
 impl Analyzer<'_> {
     pub(super) fn join(
         &mut self,
-        left: FromItem,
+        mut left: FromItem,
         kind: JoinType,
-        right: FromItem,
+        mut right: FromItem,
         constraint: &JoinConstraint,
     ) -> Result<FromItem> {
         let mut padded = Vec::new();
         if matches!(kind, JoinType::Left | JoinType::Full) {
             padded.extend_from_slice(&right.visible.relations);
+            right = self.with_presence(right)?;
         }
         if matches!(kind, JoinType::Right | JoinType::Full) {
             padded.extend_from_slice(&left.visible.relations);
+            left = self.with_presence(left)?;
         }
         let (merged, alias) = match constraint {
             JoinConstraint::Using(names) => using_clause(names),

@@ -2,7 +2,8 @@
 //! windows, set-returning functions, the output columns, DISTINCT, ORDER BY. A query that locks rows sorts them, locks them, and then
 //! computes its output columns.
 
-use super::inherited_order::inherited_order;
+use super::inherited_order::{inherited_order, loses_order, order_of_window};
+use super::padded_rows::WholeRows;
 use super::scores::{is_distance_over_join, lift_scores, number_by_distance};
 use super::set_operations::distinct;
 use super::set_returning::{has_set, lift_sets, lift_sets_in_order};
@@ -86,6 +87,7 @@ impl Analyzer<'_> {
         check_clauses(select)?;
         self.scope.locked = std::mem::take(&mut self.next_locked);
         self.scope.locked.is_sorted = !order.is_empty();
+        self.scope.whole_rows = WholeRows::of(select, order);
         let plan = self.relations_of(&select.from)?;
         self.define_windows(&select.named_window)?;
         let mut targets = Targets::of(self.select_list(&select.projection, Clause::Select)?);
@@ -112,6 +114,15 @@ impl Analyzer<'_> {
         }
         self.settle_locks(select)?;
         let is_grouped = groups.is_some() || having.is_some() || self.scope.has.aggregates;
+        let is_one_row = select.from.is_empty() && select.selection.is_none() && !is_grouped;
+        if self.scope.has.sets
+            && is_one_row
+            && !self.scope.has.windows
+            && distinct_keys == 0
+            && let Some(rows) = self.series_of_targets(&mut targets.exprs)?
+        {
+            (plan, self.scope.has.sets) = (rows, false);
+        }
         let sorts_its_input = !is_grouped
             && !is_distinct
             && distinct_keys == 0
@@ -134,7 +145,12 @@ impl Analyzer<'_> {
                 let key = first.sort(targets.exprs[first.target].clone())?;
                 number_by_distance(&mut targets.exprs, &key, &self.binder.typing(plan.schema().as_ref()))?;
             }
+            let keeps_order =
+                sorts_its_input && !is_ordered && select.qualify.is_none() && loses_order(&plan, &targets)?;
             plan = lift_windows(plan, &mut targets.exprs)?;
+            if keeps_order {
+                (plan, order) = order_of_window(&plan, &mut targets)?;
+            }
         }
         if let Some(condition) = targets.exprs.pop_if(|_| select.qualify.is_some()) {
             plan = filter(plan, condition)?;

@@ -1,0 +1,21 @@
+-- A series in a select list without FROM makes its rows on demand.
+SELECT generate_series(1, 3) LIMIT 2;
+SELECT generate_series(1, 2000000000) LIMIT 2;
+SELECT generate_series(5, 9000000000, 2) * 2 AS n, 'x' OFFSET 1 LIMIT 2;
+SELECT pg_typeof(generate_series(1, 1)), generate_series(1, 1) AS value;
+SELECT generate_series(3, 1, -1) AS generate_series, generate_series(3, 1, -1) + 1 AS value ORDER BY 1;
+SELECT generate_series(1, 2), generate_series(1, 3);
+SELECT generate_series(1, 2), count(*);
+SELECT generate_series(1, 2), row_number() OVER ();
+SELECT DISTINCT generate_series(1, 5) % 2 ORDER BY 1;
+SELECT 1 ORDER BY generate_series(1, 2);
+SELECT generate_series(1, 2, 0);
+SELECT generate_series(2, 1);
+SELECT generate_series(1, generate_series(1, 2));
+SELECT g, ARRAY(SELECT generate_series(1, 2) + g), g IN (SELECT generate_series(2, 3)) FROM generate_series(1, 2) g ORDER BY 1;
+SELECT g, s FROM generate_series(1, 2) g, LATERAL (SELECT generate_series(1, 2) * g AS s) x ORDER BY 1, 2;
+CREATE TABLE t (id serial, n int, label text);
+INSERT INTO t (n, label) SELECT generate_series(1, 20000), 'same';
+SELECT count(*) FROM t WHERE id = n;
+CREATE VIEW numbers AS SELECT generate_series(1, 2) AS n;
+SELECT * FROM numbers;
