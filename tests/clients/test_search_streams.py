@@ -136,6 +136,30 @@ def test_pages_are_in_order_and_reach_every_row(db):
     assert len(ids(db, f"{sql} LIMIT 10 OFFSET {ROWS - 10}")) == 10
 
 
+@pytest.fixture(scope="module")
+def lists(db):
+    """A table on which one probe of ivfflat misses most of the nearest rows."""
+    db.execute("CREATE TABLE lists AS SELECT id, v FROM chunks WHERE id < 2000")
+    db.execute("CREATE INDEX ON lists USING ivfflat (v vector_l2_ops) WITH (lists = 20)")
+    db.execute("VACUUM lists")
+
+
+OVER_LISTS = {
+    "two keys": ("SELECT id FROM lists ORDER BY {near}, id", 100, 16),
+    "joined": ("SELECT l.id FROM lists l JOIN chunks c ON c.id = l.id ORDER BY l.{near}", 100, 16),
+    "grouped": ("SELECT id / 3 FROM lists GROUP BY 1 ORDER BY min({near})", 50, 11),
+    "fused": ("SELECT id FROM lists ORDER BY rrf(id % 700, {near})", 10, 12),
+}
+
+
+@pytest.mark.usefixtures("lists")
+@pytest.mark.parametrize("kind", OVER_LISTS)
+def test_rows_that_ivfflat_finds_late_do_not_shift_the_pages(db, kind):
+    sql, size, pages = OVER_LISTS[kind]
+    found = [id for page in range(pages) for id in ids(db, f"{sql.format(near=near(0))} LIMIT {size} OFFSET {size * page}")]
+    assert len(set(found)) == size * pages
+
+
 def visited(db, sql):
     """The vectors that the searches of a statement compare."""
     counts = re.findall(r"rows_visited=([\d.]+)( K)?", plan(db, f"ANALYZE {sql}"))

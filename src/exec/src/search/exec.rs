@@ -142,9 +142,7 @@ impl SearchExec {
 
     /// The search for the candidates of a later round; `None` unless this is the search of a first round.
     pub(super) fn for_round(&self, round: Round) -> Option<SearchExec> {
-        let mut later = self.is_for_rounds().then(|| self.with_k(round.candidates))?;
-        later.search.wanted.earlier_round = round.previous;
-        Some(later)
+        self.is_for_rounds().then(|| self.with_k(round.candidates))
     }
 
     fn is_for_rounds(&self) -> bool {

@@ -48,6 +48,8 @@ pub(super) struct Sequence {
     searched: usize,
     /// Whether there are no further rows.
     pub(super) is_complete: bool,
+    /// The rows at the end that were found too late.
+    late: usize,
     traversals: Option<Arc<Traversals>>,
 }
 
@@ -112,8 +114,8 @@ impl Sequence {
         let (late, in_order): (Vec<usize>, Vec<usize>) = self
             .new_in(&found)
             .partition(|at| !is_exhaustive && compare_distances(found.distance(*at), last).is_lt());
-        let late = late.into_iter().filter(|_| self.is_complete);
-        self.hits.append(&found, in_order.into_iter().chain(late));
+        self.late = if self.is_complete { late.len() } else { 0 };
+        self.hits.append(&found, in_order.into_iter().chain(late.into_iter().take(self.late)));
         Ok(())
     }
 
@@ -169,7 +171,8 @@ pub(super) struct Resumption {
 struct Kept {
     /// Counts the executions, so that a cancelled search that ends late leaves nothing to the next one.
     execution: u64,
-    sequence: Option<Sequence>,
+    /// The sequence, and how many of its rows the rounds have returned.
+    sequence: Option<(Sequence, usize)>,
     is_exhausted: bool,
 }
 
@@ -190,17 +193,20 @@ impl Resumption {
             (kept.execution, kept.sequence.take())
         };
         let new = || Sequence { traversals: Some(Arc::default()), ..Sequence::default() };
-        let mut sequence = sequence.filter(|_| wanted.k > wanted.first_stage).unwrap_or_else(new);
+        let (mut sequence, returned) =
+            sequence.filter(|_| wanted.k > wanted.first_stage).unwrap_or_else(|| (new(), 0));
         sequence.reach(wanted, search)?;
-        let earlier = Some(wanted.earlier_round).filter(|k| *k > 0 && self.is_incremental());
-        let (start, end) =
-            (earlier.map_or(0, |k| sequence.count(Wanted { k, ..wanted })), sequence.count(wanted));
+        // The sort above would put late rows onto earlier pages, so they wait until all other rows have proved too few.
+        let in_order = sequence.hits.len() - sequence.late;
+        let end =
+            if returned < in_order { sequence.count(wanted).min(in_order) } else { sequence.count(wanted) };
+        let start = if self.is_incremental() { returned.min(end) } else { 0 };
         let mut hits = Hits::default();
         hits.append(&sequence.hits, start..end);
         let mut kept = self.kept.lock();
         if kept.execution == execution {
             kept.is_exhausted = sequence.is_complete && end == sequence.hits.len();
-            kept.sequence = Some(sequence);
+            kept.sequence = Some((sequence, end));
         }
         Ok(hits)
     }

@@ -145,8 +145,6 @@ pub(crate) struct Wanted {
     pub(crate) page: usize,
     /// The rows that the first stage of a vector search finds. They are more than a page if operators above may reject them.
     pub(crate) first_stage: usize,
-    /// The k of the round before this one, or 0 if there is none.
-    pub(crate) earlier_round: usize,
     /// Whether the search goes on for as long as its rows are read.
     pub(crate) is_on_demand: bool,
     /// Whether it must miss no row.
@@ -169,7 +167,6 @@ impl Wanted {
             unranked_rows_tie: true,
             page,
             first_stage: page,
-            earlier_round: 0,
             is_on_demand: false,
             is_exhaustive: false,
             stops_at_nulls: false,

@@ -25,6 +25,9 @@ const NEAR_CENTRE_MARGIN: f32 = 0.5;
 const COUNTED_LISTS_MAX: f64 = 4.0;
 /// How many times as many rows as are wanted the lists of a filtered search are expected to hold.
 const SPARE: f64 = 2.0;
+/// The lists of any search hold at least this many times the wanted rows. The last of k rows from hardly more than k is a distant one, and
+/// the next page would have to skip all nearer rows in other lists.
+const ROWS_PER_K_MIN: f64 = 4.0;
 /// If the nearest lists hold less than this share of the allowed rows that were expected, those rows lie elsewhere, and more lists are read.
 const FOUND_SHARE_MIN: f64 = 0.8;
 /// The chance that an allowed row is among the nearest falls with this power of the allowed rows in nearer lists, as measured on WordNet.
@@ -146,10 +149,10 @@ pub(super) fn candidates_max(k: usize) -> usize {
     k.saturating_mul(CANDIDATES_PER_K).saturating_add(CANDIDATES_MORE)
 }
 
-/// How many of the nearest lists, `probes` at least, are likely to hold enough rows that a filter lets through.
+/// How many of the nearest lists, `probes` at least, are likely to hold enough allowed rows.
 fn enough(head: &Head, order: &[u32], probes: usize, k: usize, survivors: usize) -> usize {
     let share = survivors as f64 / f64::from(head.header.linked);
-    let mut wanted = if share < 1.0 { SPARE * k as f64 / share } else { 0.0 };
+    let mut wanted = k as f64 * ROWS_PER_K_MIN.max(SPARE / share);
     // The lists of the longest vectors come first and are short, so a probe stands for the rows of an average list.
     if head.header.metric == Metric::InnerProduct && !has_unit_centres(head) {
         wanted = wanted.max(f64::from(head.header.linked) * probes as f64 / f64::from(head.header.lists));

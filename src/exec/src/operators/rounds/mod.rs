@@ -53,11 +53,10 @@ pub(crate) fn next_round(k: usize, passed: usize, tested: usize) -> usize {
     }
 }
 
-/// The numbers of candidates of a later round, of the one before it and of the first.
+/// The numbers of candidates of a later round and of the first.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Round {
     pub(crate) candidates: usize,
-    pub(crate) previous: usize,
     pub(crate) first: usize,
 }
 
@@ -242,7 +241,7 @@ impl TopKRoundsExec {
         if candidates > limit {
             return Ok(None);
         }
-        let round = Round { candidates, previous, first: candidates_for(self.page, 1, 1) };
+        let round = Round { candidates, first: candidates_for(self.page, 1, 1) };
         Ok((self.widen)([&self.candidates, &self.complete], round)?.map(|plan| (plan, candidates)))
     }
 }

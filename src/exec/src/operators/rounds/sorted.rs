@@ -112,7 +112,7 @@ impl Run {
         let rows = rows.iter().map(|rows| self.operator.between(rows, &self.start, end.as_deref()));
         let rows = stream::iter(rows.collect::<Vec<_>>()).boxed();
         let Some(end) = end else { return Ok((rows, None)) };
-        let next = Round { candidates: candidates * GROWTH, previous: candidates, first: rounds.first };
+        let next = Round { candidates: candidates * GROWTH, first: rounds.first };
         if next.candidates <= rounds.limit
             && let Some(plan) = (rounds.widen)(inputs.each_ref(), next)?
         {

@@ -123,7 +123,7 @@ pub(crate) fn is_repeatable(plan: &Plan) -> bool {
 pub(crate) fn may_vary(expr: &Expression) -> bool {
     let varies = |part: &Expression| {
         let call = part.downcast_ref::<ScalarFunctionExpr>();
-        Ok(part.is_volatile_node() && !call.is_some_and(|call| Properties::is_declared_stable(call.fun())))
+        Ok(call.map_or_else(|| part.is_volatile_node(), |call| Properties::varies_in_statement(call.fun())))
     };
     is_volatile(expr) && all_inlined(expr.clone()).and_then(|it| it.exists(varies)).unwrap_or(true)
 }

@@ -1,13 +1,16 @@
-//! Finds the rows that have a rank by any key of `rrf`, for inputs such as joins. Each row before such a row has a rank too, so the
-//! window function computes the same scores over these candidates as over all rows.
+//! Computes `rrf` from the first rows by each key, for inputs such as joins.
+//!
+//! A row is ranked only within the list that has it. If all candidates were ranked by all keys, a row that an approximate search has
+//! missed would change the ranks of the others as soon as a later page finds it by another key.
 
-use super::function::{comparable, ranked_rows};
+use super::function::{Parameters, Score, comparable, ranked_rows};
 use super::wants_unranked;
 use crate::context::BATCH_ROWS;
 use crate::plan_nodes::{Expression, Plan};
 use crate::search::exec::properties;
-use arrow::array::{BooleanArray, UInt32Array};
+use arrow::array::{BooleanArray, Float64Array, UInt32Array};
 use arrow::compute::{concat_batches, filter_record_batch, take_record_batch};
+use arrow::datatypes::SchemaRef;
 use arrow::record_batch::RecordBatch;
 use datafusion::common::internal_err;
 use datafusion::common::tree_node::TreeNodeRecursion;
@@ -22,18 +25,27 @@ use datafusion::physical_plan::{
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
 use quiver_base::batch_bytes;
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::fmt;
 use std::sync::Arc;
 
-/// Returns the rows whose rank by some key is at most the depth, or all rows if those are too few.
+/// A key of the fusion.
+#[derive(Clone, Debug)]
+pub(super) struct Key {
+    /// Its position among the arguments of `rrf`, which decides its weight.
+    pub(super) number: usize,
+    pub(super) expr: Expression,
+    /// Whether it is a `<@>`.
+    pub(super) is_score: bool,
+}
+
+/// Returns the rows that have a rank by some key, or all rows if those are too few. The last column has their scores.
 #[derive(Clone, Debug)]
 pub(super) struct FusionCandidatesExec {
     /// For each key a plan whose rows include its first ones, and then the plan of all rows.
     inputs: Vec<Plan>,
-    /// Each key, and whether it is a `<@>`.
-    keys: Vec<(Expression, bool)>,
-    depth: usize,
+    keys: Vec<Key>,
+    parameters: Parameters,
     /// The number of rows that the sort above needs.
     k: usize,
     /// Whether rows without a rank are wanted too. It reads no column.
@@ -41,43 +53,54 @@ pub(super) struct FusionCandidatesExec {
     properties: Arc<PlanProperties>,
 }
 
+/// The scores of the rows that have a rank, by all their values.
+type Scores = HashMap<Box<[u8]>, Score>;
+
 impl FusionCandidatesExec {
     pub(super) fn new(
         inputs: Vec<Plan>,
-        keys: Vec<(Expression, bool)>,
-        depth: usize,
+        keys: Vec<Key>,
+        parameters: Parameters,
         k: usize,
         wants_all: Expression,
+        schema: SchemaRef,
     ) -> Self {
-        let properties = properties(EquivalenceProperties::new(inputs[keys.len()].schema()));
-        FusionCandidatesExec { inputs, keys, depth, k, wants_all, properties }
+        let properties = properties(EquivalenceProperties::new(schema));
+        FusionCandidatesExec { inputs, keys, parameters, k, wants_all, properties }
     }
 
     async fn rows(self, task: Arc<TaskContext>) -> Result<BoxStream<'static, Result<RecordBatch>>> {
-        let (mut found, mut seen) = (Vec::new(), HashSet::<Box<[u8]>>::new());
-        for key in 0..self.keys.len() {
-            // Rows that are equal in all columns tie by each key, so a list has all of them or none.
-            let rows = self.first_rows(key, &task).await?;
+        let (mut found, mut scores) = (Vec::new(), Scores::new());
+        for (at, key) in self.keys.iter().enumerate() {
+            let (rows, ranks) = self.first_rows(at, &task).await?;
             let values = comparable(rows.columns())?;
-            let is_new: BooleanArray = values.iter().map(|row| Some(!seen.contains(row.data()))).collect();
-            seen.extend(values.iter().map(|row| row.data().into()));
+            let is_new: BooleanArray =
+                values.iter().map(|row| Some(!scores.contains_key(row.data()))).collect();
+            // Rows that are equal in all columns tie by each key, and share one score.
+            let mut seen = HashSet::new();
+            for (row, rank) in values.iter().zip(ranks).filter(|(row, _)| seen.insert(row.data())) {
+                scores.entry(row.data().into()).or_default().add(&self.parameters, key.number, rank);
+            }
             found.push(filter_record_batch(&rows, &is_new)?);
         }
-        if found.iter().map(RecordBatch::num_rows).sum::<usize>() < self.k && wants_unranked(&self.wants_all)
-        {
-            return Ok(crate::spill::execute(self.inputs[self.keys.len()].clone(), task)?.boxed());
-        }
-        Ok(stream::iter(found.into_iter().map(Ok)).boxed())
+        let are_few = found.iter().map(RecordBatch::num_rows).sum::<usize>() < self.k;
+        let rows = match are_few && wants_unranked(&self.wants_all) {
+            true => crate::spill::execute(self.inputs[self.keys.len()].clone(), task)?.boxed(),
+            false => stream::iter(found.into_iter().map(Ok)).boxed(),
+        };
+        let schema = self.schema();
+        Ok(rows.map(move |rows| with_scores(&rows?, &scores, &schema)).boxed())
     }
 
-    /// The rows that have a rank by key number `key`.
-    async fn first_rows(&self, key: usize, task: &Arc<TaskContext>) -> Result<RecordBatch> {
-        let (expr, is_score) = &self.keys[key];
-        let ranked = |batches: &[RecordBatch]| -> Result<RecordBatch> {
-            let rows = concat_batches(&self.schema(), batches)?;
+    /// The rows that have a rank by the key at a position, and their ranks.
+    async fn first_rows(&self, key: usize, task: &Arc<TaskContext>) -> Result<(RecordBatch, Vec<usize>)> {
+        let Key { expr, is_score, .. } = &self.keys[key];
+        let ranked = |batches: &[RecordBatch]| -> Result<(RecordBatch, Vec<usize>)> {
+            let rows = concat_batches(&self.inputs[self.keys.len()].schema(), batches)?;
             let keys = expr.evaluate(&rows)?.into_array(rows.num_rows())?;
-            let first = ranked_rows(&keys, *is_score, self.depth)?.into_iter().map(|(row, _)| row as u32);
-            Ok(take_record_batch(&rows, &UInt32Array::from_iter_values(first))?)
+            let first = ranked_rows(&keys, *is_score, self.parameters.reach)?;
+            let positions = UInt32Array::from_iter_values(first.iter().map(|(row, _)| *row as u32));
+            Ok((take_record_batch(&rows, &positions)?, first.into_iter().map(|(_, rank)| rank).collect()))
         };
         let memory = MemoryConsumer::new("FusionCandidates").register(task.memory_pool());
         let mut input = execute_stream(self.inputs[key].clone(), task.clone())?;
@@ -87,7 +110,7 @@ impl FusionCandidatesExec {
             rows += batch.num_rows();
             batches.push(batch);
             if rows > room {
-                let kept = ranked(&batches)?;
+                let (kept, _) = ranked(&batches)?;
                 memory.try_resize(batch_bytes(&kept))?;
                 (rows, room) = (kept.num_rows(), 2 * kept.num_rows() + BATCH_ROWS);
                 batches = vec![kept];
@@ -97,9 +120,17 @@ impl FusionCandidatesExec {
     }
 }
 
+fn with_scores(rows: &RecordBatch, scores: &Scores, schema: &SchemaRef) -> Result<RecordBatch> {
+    let values = comparable(rows.columns())?;
+    let scores = values.iter().map(|row| scores.get(row.data()).map_or(0.0, Score::value));
+    let mut columns = rows.columns().to_vec();
+    columns.push(Arc::new(Float64Array::from_iter_values(scores)));
+    Ok(RecordBatch::try_new(schema.clone(), columns)?)
+}
+
 impl DisplayAs for FusionCandidatesExec {
     fn fmt_as(&self, _style: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "FusionCandidates: depth={}", self.depth)?;
+        write!(f, "FusionCandidates: depth={}", self.parameters.reach)?;
         if self.k < usize::MAX { write!(f, ", k={}", self.k) } else { Ok(()) }
     }
 }
@@ -128,7 +159,7 @@ impl ExecutionPlan for FusionCandidatesExec {
         &self,
         f: &mut dyn FnMut(&Expression) -> Result<TreeNodeRecursion>,
     ) -> Result<TreeNodeRecursion> {
-        for key in self.keys.iter().map(|(key, _)| key).chain([&self.wants_all]) {
+        for key in self.keys.iter().map(|key| &key.expr).chain([&self.wants_all]) {
             if f(key)? == TreeNodeRecursion::Stop {
                 return Ok(TreeNodeRecursion::Stop);
             }

@@ -79,7 +79,7 @@ fn function(are_scores: Vec<bool>) -> Arc<WindowUDF> {
 }
 
 /// The checked values of the arguments before the keys.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Parameters {
     k: f64,
     pub(super) weights: Vec<f64>,
@@ -131,6 +131,29 @@ impl Parameters {
     }
 }
 
+/// What the ranks of one row amount to.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Score {
+    /// The negated sum of the shares within the depth.
+    within: f64,
+    /// The negated best share beyond it.
+    beyond: f64,
+}
+
+impl Score {
+    pub(super) fn add(&mut self, parameters: &Parameters, key: usize, rank: usize) {
+        let share = parameters.share(key, rank);
+        match rank <= parameters.depth {
+            true => self.within -= share,
+            false => self.beyond = self.beyond.min(0.0 - share),
+        }
+    }
+
+    pub(super) fn value(&self) -> f64 {
+        self.within.min(self.beyond)
+    }
+}
+
 /// The function of one call.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Rrf {
@@ -148,18 +171,14 @@ impl Rrf {
         let first = values[..PARAMETERS].iter().map(|values| ScalarValue::try_from_array(values, 0));
         let parameters = Parameters::new(&first.collect::<DfResult<Vec<_>>>()?, self.are_scores.len());
         let parameters = parameters.map_err(to_datafusion)?;
-        let (mut scores, mut beyond) = (vec![0.0; rows], Vec::new());
+        let mut scores = vec![Score::default(); rows];
         for (key, (values, is_score)) in values[PARAMETERS..].iter().zip(&self.are_scores).enumerate() {
             check_interrupts().map_err(to_datafusion)?;
             for (row, rank) in ranked_rows(values, *is_score, parameters.reach)? {
-                match rank <= parameters.depth {
-                    true => scores[row] -= parameters.share(key, rank),
-                    false => beyond.push((row, -parameters.share(key, rank))),
-                }
+                scores[row].add(&parameters, key, rank);
             }
         }
-        beyond.into_iter().for_each(|(row, alone)| scores[row] = alone.min(scores[row]));
-        Ok(scores)
+        Ok(scores.iter().map(Score::value).collect())
     }
 }
 

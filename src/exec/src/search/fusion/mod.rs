@@ -5,7 +5,7 @@
 //! |---|---|
 //! | `function.rs` | the window function, and its parameters |
 //! | `searches.rs` | replaces the function if each key is a search of one table |
-//! | `candidates.rs` | narrows the function's input otherwise |
+//! | `candidates.rs` | replaces it for other inputs, with the first rows by each key |
 
 mod candidates;
 mod function;
@@ -26,7 +26,7 @@ use crate::operators::rounds::has_volatile;
 use crate::plan_nodes::{Expression, Plan};
 use arrow::compute::SortOptions;
 use arrow::row::{RowConverter, SortField};
-use candidates::FusionCandidatesExec;
+use candidates::{FusionCandidatesExec, Key};
 use datafusion::common::ScalarValue;
 use datafusion::error::Result;
 use datafusion::physical_expr::expressions::{Column, Literal, lit};
@@ -150,7 +150,7 @@ impl<'a> Call<'a> {
         }
         match (self.as_one_search(wanted, wants_all.clone())?, parameters) {
             (Some(search), _) => Ok(Some(search)),
-            (None, Some(parameters)) => self.over_candidates(&parameters, wanted, wants_all),
+            (None, Some(parameters)) => self.over_candidates(parameters, wanted, wants_all),
             (None, None) => Ok(None),
         }
     }
@@ -192,10 +192,10 @@ impl<'a> Call<'a> {
         Ok(Some(Arc::new(goal.planned(pipeline, ranking, None, self.top.schema())?)))
     }
 
-    /// The window and the projections over the rows that have a rank.
+    /// The projections over the rows that have a rank.
     fn over_candidates(
         &self,
-        parameters: &Parameters,
+        parameters: Parameters,
         wanted: Wanted,
         wants_all: Expression,
     ) -> Result<Option<Plan>> {
@@ -206,15 +206,16 @@ impl<'a> Call<'a> {
             return Ok(None);
         }
         // A key without weight adds nothing to any score.
-        let weighted = self
-            .keys
-            .iter()
-            .zip(&parameters.weights)
-            .filter(|((key, _), weight)| **weight > 0.0 && !is_null(key));
-        let keys: Vec<(Expression, bool)> = weighted.map(|(key, _)| key.clone()).collect();
-        let (depth, mut inputs, mut has_search) = (parameters.reach, Vec::new(), false);
-        for (key, is_score) in &keys {
-            let wanted = Wanted::paged(depth, parameters.depth, true);
+        let keys = self.keys.iter().cloned().enumerate().map(|(number, (expr, is_score))| Key {
+            number,
+            expr,
+            is_score,
+        });
+        let keys: Vec<Key> =
+            keys.filter(|key| parameters.weights[key.number] > 0.0 && !is_null(&key.expr)).collect();
+        let (mut inputs, mut has_search) = (Vec::new(), false);
+        for Key { expr: key, is_score, .. } in &keys {
+            let wanted = Wanted::paged(parameters.reach, parameters.depth, true);
             let searched = branches::searched(
                 self.input,
                 key,
@@ -228,9 +229,10 @@ impl<'a> Call<'a> {
             return Ok(None);
         }
         inputs.push(self.input.clone());
-        let candidates: Plan = Arc::new(FusionCandidatesExec::new(inputs, keys, depth, wanted.k, wants_all));
-        let mut above =
-            std::iter::once(self.window).chain(self.projections.iter().rev().map(|(plan, _)| *plan));
+        let candidates =
+            FusionCandidatesExec::new(inputs, keys, parameters, wanted.k, wants_all, self.window.schema());
+        let (candidates, mut above): (Plan, _) =
+            (Arc::new(candidates), self.projections.iter().rev().map(|(plan, _)| *plan));
         above
             .try_fold(candidates, |input, plan| replace_children_if_necessary(plan.clone(), vec![input]))
             .map(Some)
