@@ -41,6 +41,44 @@ MERGE = """MERGE INTO notes USING {} AS s (id) ON notes.id = s.id
 TEMPORARY = "CREATE TEMP TABLE hits ON COMMIT DROP AS SELECT generate_series(1, 100) AS id; SELECT sum(id) FROM hits"
 LINES = "".join(f"{id}\tnote {id}\n" for id in range(ROWS))
 
+# Each trigger runs beside an UPDATE of all rows of a small table, and each step in a loop of as many turns.
+FEW = 2_000
+ACCOUNTS = f"""
+CREATE TABLE accounts AS SELECT id, mod(id, 50) AS team, 'name ' || id AS name, 0 AS n FROM generate_series(1, {FEW}) AS id;
+ALTER TABLE accounts ADD PRIMARY KEY (id);
+CREATE TABLE teams AS SELECT id, 0 AS changes FROM generate_series(0, 49) AS id;
+ALTER TABLE teams ADD PRIMARY KEY (id);
+CREATE TABLE audit (id bigserial PRIMARY KEY, at timestamptz DEFAULT now(), action text, old jsonb, new jsonb);
+"""
+TRIGGERS = {
+    "an audit trigger": ("AFTER", "INSERT INTO audit (action, old, new) VALUES (TG_OP, to_jsonb(OLD), to_jsonb(NEW))"),
+    "an audit of changed fields": (
+        "AFTER",
+        "INSERT INTO audit (new) SELECT jsonb_object_agg(key, value) FROM jsonb_each(to_jsonb(NEW))"
+        " WHERE to_jsonb(OLD) -> key IS DISTINCT FROM value",
+    ),
+    "a trigger that counts": ("AFTER", "UPDATE teams SET changes = changes + 1 WHERE id = NEW.team"),
+    "a trigger that upserts": (
+        "AFTER",
+        "INSERT INTO teams VALUES (NEW.team, 1) ON CONFLICT (id) DO UPDATE SET changes = teams.changes + 1",
+    ),
+    "a trigger that looks up": (
+        "BEFORE",
+        "IF NOT EXISTS (SELECT FROM teams WHERE id = NEW.team) THEN RAISE 'no such team'; END IF",
+    ),
+    "a trigger that compares rows": ("BEFORE", "IF NEW IS DISTINCT FROM OLD THEN NEW.name := 'changed'; END IF"),
+}
+TRIGGER = """
+CREATE OR REPLACE FUNCTION fire() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN {1}; RETURN NEW; END $$;
+CREATE OR REPLACE TRIGGER fire {0} UPDATE ON accounts FOR EACH ROW EXECUTE FUNCTION fire();
+"""
+STATEMENT_STEPS = {
+    "INSERT": "INSERT INTO audit (action) VALUES ('step ' || turn)",
+    "SELECT": "SELECT name INTO label FROM accounts WHERE id = turn",
+    "UPDATE": "UPDATE accounts SET n = n + 1 WHERE id = turn",
+}
+STATEMENT_LOOP = f"DO $$ DECLARE label text; BEGIN FOR turn IN 1..{FEW} LOOP {{}}; END LOOP; END $$"
+
 
 def milliseconds(work: Callable[[], object], turns: int) -> float:
     spent = []
@@ -53,7 +91,8 @@ def milliseconds(work: Callable[[], object], turns: int) -> float:
 
 def measure(connection: psycopg.Connection) -> dict[str, float]:
     connection.execute(SCHEMA, prepare=False)
-    connection.execute("VACUUM ANALYZE docs")
+    connection.execute(ACCOUNTS, prepare=False)
+    connection.execute("VACUUM ANALYZE docs, accounts, teams")
     query = wire.Vector(np.random.default_rng(1).random(DIM, dtype=np.float32))
 
     def statement(sql: str, turns: int, *values: object) -> float:
@@ -63,6 +102,10 @@ def measure(connection: psycopg.Connection) -> dict[str, float]:
         connection.execute("TRUNCATE notes")
         with connection.cursor().copy("COPY notes (id, body) FROM STDIN") as copy:
             copy.write(LINES)
+
+    def with_trigger(timing: str, body: str) -> float:
+        connection.execute(TRIGGER.format(timing, body), prepare=False)
+        return statement("UPDATE accounts SET n = n + 1", 7)
 
     return {
         "search": statement(SEARCH.format(query="%b::vector", count=10), 1_000, query),
@@ -76,6 +119,11 @@ def measure(connection: psycopg.Connection) -> dict[str, float]:
         "MERGE of one row with a trigger": statement(MERGE.format("(VALUES (%s::int))"), 1_000, 7),
         f"MERGE of {ROWS:,} rows with a trigger": statement(MERGE.format(f"generate_series(1, {ROWS})"), 5),
         "a temporary table of 100 rows": milliseconds(lambda: connection.execute(TEMPORARY, prepare=False), 200),
+        **{
+            f"loop of {FEW:,} times {name}": statement(STATEMENT_LOOP.format(step), 7)
+            for name, step in STATEMENT_STEPS.items()
+        },
+        **{f"{FEW:,} rows, {name}": with_trigger(*trigger) for name, trigger in TRIGGERS.items()},
     }
 
 
