@@ -50,13 +50,13 @@ CREATE TABLE teams AS SELECT id, 0 AS changes FROM generate_series(0, 49) AS id;
 ALTER TABLE teams ADD PRIMARY KEY (id);
 CREATE TABLE audit (id bigserial PRIMARY KEY, at timestamptz DEFAULT now(), action text, old jsonb, new jsonb);
 """
+AUDIT_OF_CHANGES = """
+INSERT INTO audit (new) SELECT jsonb_object_agg(key, value) FROM jsonb_each(to_jsonb(NEW))
+WHERE to_jsonb(OLD) -> key IS DISTINCT FROM value
+"""
 TRIGGERS = {
     "an audit trigger": ("AFTER", "INSERT INTO audit (action, old, new) VALUES (TG_OP, to_jsonb(OLD), to_jsonb(NEW))"),
-    "an audit of changed fields": (
-        "AFTER",
-        "INSERT INTO audit (new) SELECT jsonb_object_agg(key, value) FROM jsonb_each(to_jsonb(NEW))"
-        " WHERE to_jsonb(OLD) -> key IS DISTINCT FROM value",
-    ),
+    "an audit of changed fields": ("AFTER", AUDIT_OF_CHANGES),
     "a trigger that counts": ("AFTER", "UPDATE teams SET changes = changes + 1 WHERE id = NEW.team"),
     "a trigger that upserts": (
         "AFTER",

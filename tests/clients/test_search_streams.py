@@ -156,7 +156,9 @@ OVER_LISTS = {
 @pytest.mark.parametrize("kind", OVER_LISTS)
 def test_rows_that_ivfflat_finds_late_do_not_shift_the_pages(db, kind):
     sql, size, pages = OVER_LISTS[kind]
-    found = [id for page in range(pages) for id in ids(db, f"{sql.format(near=near(0))} LIMIT {size} OFFSET {size * page}")]
+    found = [
+        id for page in range(pages) for id in ids(db, f"{sql.format(near=near(0))} LIMIT {size} OFFSET {size * page}")
+    ]
     assert len(set(found)) == size * pages
 
 
