@@ -38,9 +38,7 @@ impl CollectionScanExec {
         let values = distinct(&filter(&narrow, &is_not_null(&narrow)?)?)?;
         let wanted = self.wanted_partners.clone().filter(|_| is_exact).or_else(|| self.wanted.clone());
         let scan = CollectionScanExec { wanted, first: Default::default(), ..self.clone() };
-        if let Some(column) = key.downcast_ref::<Column>()
-            && let ScanColumn::Stored(id) = self.table_columns[column.index()]
-            && let Some(index) = unique_key(&self.table, id)
+        if let Some(index) = self.unique_key_of(key)
             && let lookup = KeyLookup::of_values(index, values.clone())
             && !lookup.is_too_long()
         {
@@ -49,6 +47,18 @@ impl CollectionScanExec {
         let Some(is_partner) = Listed::of_values(key, &values, &self.table_schema)? else { return Ok(None) };
         let own = self.predicate.iter().map(|predicate| predicate.expr().clone());
         scan.with_predicate(Some(conjunction(own.chain([is_partner])))).map(Some)
+    }
+
+    /// Whether [`Self::with_partners_of`] finds its rows by an index or a unique key.
+    pub(crate) fn looks_up(&self, key: &Expression) -> bool {
+        self.leads_index(key) || self.unique_key_of(key).is_some()
+    }
+
+    fn unique_key_of(&self, key: &Expression) -> Option<&Index> {
+        match self.table_columns[key.downcast_ref::<Column>()?.index()] {
+            ScanColumn::Stored(id) => unique_key(&self.table, id),
+            _ => None,
+        }
     }
 
     /// Whether a key over the output is a column in which each row has a value of its own.

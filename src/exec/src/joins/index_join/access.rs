@@ -50,12 +50,12 @@ impl Access {
             with_scans(&join.right, key.clone(), false, Change::of_scans(&accept))
                 .is_ok_and(|changed| changed.transformed)
         };
-        let indexed = join.on.iter().position(|(_, key)| takes(key, &|scan, key, _| scan.leads_index(key)));
+        let indexed = join.on.iter().position(|(_, key)| takes(key, &|scan, key, _| scan.looks_up(key)));
         let key = indexed
             .or_else(|| join.on.iter().position(|(_, key)| takes(key, &|_, _, is_grouped| is_grouped)));
         // One scan for all keys finds the first partners in an index's order, which a scan for each key would not.
-        let prefers_one_scan = indexed.is_some()
-            && table_below(&join.right).is_some_and(|(scan, _)| scan.needs_first_partners());
+        let prefers_one_scan = table_below(&join.right).is_some_and(|(scan, _)| scan.needs_first_partners())
+            && join.on.iter().any(|(_, key)| takes(key, &|scan, key, _| scan.leads_index(key)));
         let condition = condition_of(join).ok().flatten().filter(|_| !prefers_one_scan);
         let has_index = indexed.is_some() || condition.is_some();
         (has_index || key.is_some()).then_some(Access { condition, key, has_index })
@@ -75,7 +75,7 @@ impl Access {
                 join.on[at].1.clone(),
                 false,
                 Change::of_scans(&|scan, key, _| {
-                    Ok(scan.leads_index(key).then(|| scan.with_join_keys(std::slice::from_ref(key))))
+                    Ok(scan.looks_up(key).then(|| scan.with_join_keys(std::slice::from_ref(key))))
                 }),
             ),
             (None, None) => Ok(Transformed::no(join.right.clone())),
