@@ -14,3 +14,9 @@ EXECUTE others('!');
 PREPARE of_bytes(bytea) AS SELECT 'a%'::bytea LIKE 'a#%'::bytea ESCAPE $1;
 EXECUTE of_bytes('#');
 PREPARE of_number(int) AS SELECT 'a' LIKE 'a' ESCAPE $1;
+
+-- A cast belongs to the escape character, and not to the match.
+PREPARE cast_escape(text) AS SELECT 'a%' LIKE 'a#%' ESCAPE $1::text, 'a%' NOT ILIKE 'A#%' ESCAPE $1::varchar;
+EXECUTE cast_escape('#');
+EXECUTE cast_escape('!');
+SELECT 1 WHERE 'a_' SIMILAR TO 'a#_' ESCAPE '#'::text AND ('a_' LIKE 'a#_' ESCAPE '#')::text = 'true';

@@ -51,3 +51,19 @@ SELECT string_agg(concat_ws(':', id, place, children), ' ') FROM (
     SELECT s.id, row_number() OVER (PARTITION BY 1) AS place, (SELECT count(*) FROM nodes WHERE parent = s.id) AS children
     FROM (SELECT * FROM nodes ORDER BY score DESC LIMIT 8) s) t;
 SELECT k, row_number() OVER (), count(*) OVER (), (SELECT name FROM users WHERE id = k) FROM unnest(ARRAY[3, 7, 1, 2]) k;
+
+-- The partners of one row keep their own order, so that pages do not overlap.
+CREATE FUNCTION one() RETURNS int LANGUAGE plpgsql STABLE AS 'BEGIN RETURN 1; END';
+CREATE FUNCTION countdown(n int) RETURNS SETOF int LANGUAGE plpgsql STABLE AS 'BEGIN RETURN QUERY SELECT generate_series(n, 1, -1); END';
+SELECT id FROM nodes, one() LIMIT 3 OFFSET 3;
+SELECT k, s.id, (SELECT name FROM users WHERE id = k)
+FROM unnest(ARRAY[3, 1, 2]) k, LATERAL (SELECT id FROM nodes WHERE parent = k ORDER BY id DESC LIMIT 20) s LIMIT 4 OFFSET 18;
+SELECT r, s.id FROM countdown(2) r JOIN users u ON u.id = r, LATERAL (SELECT id FROM nodes WHERE parent = r ORDER BY id DESC LIMIT 20) s LIMIT 5;
+SELECT r, name FROM users, countdown(3) r WHERE users.id = r ORDER BY r;
+SELECT count(DISTINCT id) FROM (
+    (SELECT n.id FROM countdown(2) r JOIN nodes n ON n.parent = r LIMIT 30)
+    UNION ALL (SELECT n.id FROM countdown(2) r JOIN nodes n ON n.parent = r LIMIT 30 OFFSET 30)) pages;
+
+-- A join without a key ends at its limit.
+SET statement_timeout = '60s';
+SELECT EXISTS (SELECT FROM generate_series(1, 200000) a, countdown(200000) b WHERE a <> b);

@@ -73,3 +73,9 @@ SELECT count(l.*), count(l) FROM projects p LEFT JOIN loose l ON l.project = p.i
 RESET ROLE;
 DROP OWNED BY reader_of_whole_rows;
 DROP ROLE reader_of_whole_rows;
+
+-- A function of the row, written as its field.
+CREATE TABLE remarks (k int, note text);
+INSERT INTO remarks VALUES (NULL, NULL);
+CREATE FUNCTION is_there(remarks) RETURNS boolean LANGUAGE sql STRICT AS 'SELECT true';
+SELECT n, r.is_there FROM generate_series(1, 2) n LEFT JOIN remarks r ON n = 1 ORDER BY n;

@@ -62,3 +62,16 @@ SELECT * FROM seen ORDER BY 1;
 ROLLBACK TO renamed;
 COMMIT;
 SELECT * FROM seen ORDER BY 1;
+
+-- A waiting trigger sees the new names even if a column's enum has changed too.
+CREATE TYPE phase AS ENUM ('open');
+CREATE TABLE steps (a int, phase phase);
+CREATE TABLE seen_steps (step jsonb);
+CREATE FUNCTION note_step() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN INSERT INTO seen_steps VALUES (to_jsonb(NEW)); RETURN NULL; END';
+CREATE CONSTRAINT TRIGGER note_step AFTER INSERT ON steps DEFERRABLE INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION note_step();
+BEGIN;
+INSERT INTO steps VALUES (1, 'open');
+ALTER TABLE steps RENAME a TO b;
+ALTER TYPE phase RENAME VALUE 'open' TO 'started';
+COMMIT;
+SELECT * FROM seen_steps;

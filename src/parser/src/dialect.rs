@@ -2,7 +2,7 @@
 //! what sqlparser tries in several ways is given up when it has tried too long.
 
 use datafusion::sql::sqlparser::ast::{
-    BinaryOperator, ColumnOption, Expr, KeyOrIndexDisplay, NullsDistinctOption, UniqueConstraint,
+    BinaryOperator, ColumnOption, DataType, Expr, KeyOrIndexDisplay, NullsDistinctOption, UniqueConstraint,
 };
 use datafusion::sql::sqlparser::dialect::{Dialect, PostgreSqlDialect, Precedence};
 use datafusion::sql::sqlparser::keywords::Keyword;
@@ -162,6 +162,12 @@ impl Dialect for Bounded {
         expr: &Expr,
         precedence: u8,
     ) -> Option<Result<Expr, ParserError>> {
+        if has_escape(expr)
+            && precedence > self.prec_value(Precedence::Like)
+            && !parser.peek_keyword(Keyword::COLLATE)
+        {
+            return Some(rest_of_escape(parser).map(|()| expr.clone()));
+        }
         if let Some(read) = super::operators::infix(parser, expr, precedence) {
             return Some(read);
         }
@@ -268,6 +274,21 @@ impl Dialect for Bounded {
         supports_xml_expressions,
         supports_comment_optimizer_hint,
     );
+}
+
+fn has_escape(expr: &Expr) -> bool {
+    use Expr::{ILike, Like, SimilarTo};
+    matches!(expr, Like { escape_char, .. } | ILike { escape_char, .. } | SimilarTo { escape_char, .. } if escape_char.is_some())
+}
+
+/// sqlparser reads only a single value after ESCAPE, and would apply an operator that follows it to the whole match. A cast to text,
+/// which drivers add to their parameters, changes nothing and is skipped. Any other operator is an error.
+fn rest_of_escape(parser: &mut Parser<'_>) -> Result<(), ParserError> {
+    parser.expect_token(&Token::DoubleColon)?;
+    match parser.parse_data_type()? {
+        DataType::Text | DataType::Varchar(None) | DataType::CharacterVarying(None) => Ok(()),
+        _ => parser.expected_ref("a cast to text", parser.peek_token_ref()),
+    }
 }
 
 /// BETWEEN SYMMETRIC: inside, whichever of the bounds is the lower.

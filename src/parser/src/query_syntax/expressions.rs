@@ -126,9 +126,9 @@ impl Cursor<'_> {
                 self.skip_right_operand(place)?;
             } else if may_escape && self.take("escape") {
                 may_escape = false;
-                if !(self.is_kind(0, Kind::String) || self.is_kind(0, Kind::Parameter))
-                    || self.is_ahead(1, "::")
-                {
+                let is_value = self.is_kind(0, Kind::String) || self.is_kind(0, Kind::Parameter);
+                let is_cast = self.is_ahead(1, "::") && !matches!(self.keyword(2), "text" | "varchar");
+                if !is_value || is_cast || self.is_ahead(1, "||") {
                     self.lacks(start, "ESCAPE with an expression");
                 }
                 self.skip_prefixed(place)?;

@@ -165,7 +165,7 @@ fn like_pattern(like: Like, escape: Option<Expr>, typing: &Typing<'_>) -> Result
     if let Some(escape) = escape {
         pattern = call(like_escape(), vec![pattern, escape_of_type(escape, &SqlType::Text, typing)?]);
     }
-    Ok(Like { expr: boxed(expr), pattern: boxed(pattern), escape_char: None, case_insensitive, ..like })
+    Ok(Like { expr: boxed(expr), pattern: boxed(pattern), case_insensitive, ..like })
 }
 
 fn escape_of_type(escape: Expr, ty: &SqlType, typing: &Typing<'_>) -> Result<Expr> {

@@ -163,7 +163,7 @@ impl Analyzer<'_> {
             let is_in_all_sets = |key: &Expr| sets.iter().all(|set| set.iter().any(|at| keys[*at] == *key));
             let (relation, at) =
                 self.scope.owner(&column).ok_or_else(|| Error::internal("a column is not in scope"))?;
-            // Released versions accept the whole row of an outer-joined relation if all its columns are keys.
+            // The whole row of an outer-joined relation may be read if all its columns are keys. Its hidden column then needs no key.
             let is_presence = column.name == PRESENT_COLUMN;
             if !is_presence {
                 let key = primary_key_among(relation, is_in_all_sets).filter(|_| !sets.is_empty());

@@ -5,7 +5,7 @@
 //! them. The subquery's keys are therefore carried up as hidden columns, and the outer query sorts by them. Rows that
 //! have an order without a sort, such as those of a function, are numbered for this purpose (`positions.rs`).
 
-use super::positions::{Position, has_lookup, lateral_query, may_become_join};
+use super::positions::{Position, has_few_rows, has_join_key, has_lookup, lateral_query, may_become_join};
 use super::set_returning::has_set;
 use super::sorting::SortKey;
 use super::targets::Targets;
@@ -31,6 +31,18 @@ struct Carried {
     may_reorder: bool,
     /// Set if the key is the position of a row in its source.
     position: Option<Position>,
+    /// The most that the joins so far may have repeated a row.
+    copies: Copies,
+}
+
+/// How often joins may repeat a row of the source.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Copies {
+    One,
+    /// Once for each row with an equal key.
+    ByKey,
+    /// Once for each row of the other side. Sorting such a join would be costly, above all under a LIMIT.
+    Any,
 }
 
 /// The kind of order that is looked for.
@@ -52,7 +64,19 @@ impl Carried {
             return Ok(Some(sorted).filter(is_needed));
         }
         let numbered = carried(rows, Origin::Position, false)?;
-        Ok(numbered.filter(|it| it.may_reorder || exprs.iter().any(has_lookup)))
+        let is_kept =
+            |it: &Carried| it.copies != Copies::Any && (it.may_reorder || exprs.iter().any(has_lookup));
+        numbered.filter(is_kept).map(Carried::stable).transpose()
+    }
+
+    /// Adds a last key that keeps the copies of a row in their order, because the engine's sort is not stable.
+    fn stable(self) -> Result<Carried> {
+        if self.copies == Copies::One {
+            return Ok(self);
+        }
+        let last = numbered(&self.plan, Position::Listed)?;
+        let (keys, names) = ([self.keys, last.keys].concat(), [self.names, last.names].concat());
+        Ok(Carried { plan: last.plan, keys, names, ..self })
     }
 
     fn into_order(self, targets: &mut Targets) -> (LogicalPlan, Vec<SortKey>) {
@@ -146,7 +170,7 @@ fn numbered(rows: &LogicalPlan, position: Position) -> Result<Carried> {
     let plan =
         LogicalPlan::Window(Window::try_new(vec![number], Arc::new(rows.clone())).map_err(from_datafusion)?);
     let keys = key_columns(&plan, &names).into_iter().map(|key| key.sort(true, false)).collect();
-    Ok(Carried { plan, keys, names, may_reorder: false, position: Some(position) })
+    Ok(Carried { plan, keys, names, may_reorder: false, position: Some(position), copies: Copies::One })
 }
 
 /// Follows the rows of a plan down to the first node whose order they can have. `is_limited`: a LIMIT above chooses among them.
@@ -172,14 +196,25 @@ fn carried(plan: &LogicalPlan, origin: Origin, is_limited: bool) -> Result<Optio
             let names = key_names(rows, sort.expr.len());
             let keys = sort.expr.iter().zip(&names).map(|(key, name)| key.expr.clone().alias(name));
             let plan = project(rows.clone(), columns(rows).into_iter().chain(keys).collect())?;
-            Ok(Some(Carried { plan, keys: sort.expr.clone(), names, may_reorder: false, position: None }))
+            Ok(Some(Carried {
+                plan,
+                keys: sort.expr.clone(),
+                names,
+                may_reorder: false,
+                position: None,
+                copies: Copies::One,
+            }))
         }
         LogicalPlan::Limit(limit) => over(&limit.input, false, &|input, _| {
             Ok(LogicalPlan::Limit(Limit { input: Arc::new(input), ..limit.clone() }))
         }),
         LogicalPlan::SubqueryAlias(it) => over(&it.input, false, &|input, _| alias(input, it.alias.clone())),
         LogicalPlan::Filter(it) => {
-            over(&it.input, reorders(&it.predicate), &|input, _| filter(input, it.predicate.clone()))
+            let rows =
+                over(&it.input, reorders(&it.predicate), &|input, _| filter(input, it.predicate.clone()))?;
+            // The condition of a join may stand in WHERE.
+            let most = if has_join_key(&it.predicate) { Copies::ByKey } else { Copies::Any };
+            Ok(rows.map(|rows| Carried { copies: rows.copies.min(most), ..rows }))
         }
         LogicalPlan::Projection(list) => {
             over(&list.input, list.expr.iter().any(reorders), &|input, names| {
@@ -189,7 +224,7 @@ fn carried(plan: &LogicalPlan, origin: Origin, is_limited: bool) -> Result<Optio
         }
         LogicalPlan::Join(it) if it.on.is_empty() => {
             let joined = |left, right| join(left, it.join_type, right, it.filter.clone());
-            // PostgreSQL's joins do not keep the order of an array either, and a long series would be costly to sort.
+            // PostgreSQL keeps the order of an array in a lateral join, but usually not in any other.
             let is_kept = |side: &Carried| side.position != Some(Position::Listed);
             let lateral = lateral_query(&it.right);
             let may_reorder = origin == Origin::Sort || lateral.is_none_or(may_become_join);
@@ -199,12 +234,16 @@ fn carried(plan: &LogicalPlan, origin: Origin, is_limited: bool) -> Result<Optio
                 }
                 _ => None,
             };
-            match (by_left.filter(|left| is_kept(left) || lateral.is_some()), it.join_type) {
+            let found = match (by_left.filter(|left| is_kept(left) || lateral.is_some()), it.join_type) {
                 (None, JoinType::Inner | JoinType::Right) => {
-                    Ok(over(&it.right, true, &|right, _| joined((*it.left).clone(), right))?.filter(is_kept))
+                    over(&it.right, true, &|right, _| joined((*it.left).clone(), right))?.filter(is_kept)
                 }
-                (found, _) => Ok(found),
-            }
+                (found, _) => found,
+            };
+            let is_by_key = it.filter.as_ref().is_some_and(has_join_key)
+                || lateral.is_some_and(|query| !may_become_join(query) || has_few_rows(query));
+            let copies = if is_by_key { Copies::ByKey } else { Copies::Any };
+            Ok(found.map(|rows| Carried { copies: rows.copies.max(copies), ..rows }))
         }
         _ => Ok(None),
     }

@@ -7,7 +7,7 @@ use super::from::FromItem;
 use super::positions::lateral_query;
 use crate::bind::analyzer::Analyzer;
 use crate::bind::build::{alias, columns, project, subquery};
-use crate::bind::names::scope::{PRESENT_COLUMN, Source};
+use crate::bind::names::scope::{PRESENT_COLUMN, Relation, Source};
 use datafusion::common::TableReference;
 use datafusion::logical_expr::{LogicalPlan, lit};
 use datafusion::sql::sqlparser::ast::{
@@ -24,12 +24,12 @@ pub(in crate::bind) enum WholeRows {
     /// The expressions are not known yet, as in the FROM clause of an UPDATE.
     #[default]
     Any,
-    /// Most of these names belong to columns.
-    Named(HashSet<String>),
+    /// The names that may mean a row, and those that qualify another name, which may mean a function of the row.
+    Named(HashSet<(String, Option<String>)>),
 }
 
 impl WholeRows {
-    /// Collects the names that stand alone, or before `.*`, in the expressions of a query with joins.
+    /// Collects the names in the expressions of a query with joins.
     pub(super) fn of(select: &Select, order: &[OrderByExpr]) -> WholeRows {
         let mut names = HashSet::new();
         let has_join = |item: &ast::TableWithJoins| {
@@ -42,19 +42,26 @@ impl WholeRows {
         WholeRows::Named(names)
     }
 
-    fn include(&self, name: &str) -> bool {
+    fn include(&self, relation: &Relation) -> bool {
+        let Some(own) = &relation.name else { return false };
+        let is_column = |name: &String| relation.find(name).next().is_some();
         match self {
             WholeRows::Any => true,
-            WholeRows::Named(names) => names.contains(name),
+            WholeRows::Named(names) => {
+                names.iter().any(|(name, field)| name == own && !field.as_ref().is_some_and(is_column))
+            }
         }
     }
 }
 
-fn add_names(tree: &impl ast::Visit, names: &mut HashSet<String>) {
-    let last = |name: &ast::ObjectName| name.0.last()?.as_ident().map(folded);
+fn add_names(tree: &impl ast::Visit, names: &mut HashSet<(String, Option<String>)>) {
+    let last = |name: &ast::ObjectName| name.0.last()?.as_ident().map(|it| (folded(it), None));
     let _ = ast::visit_expressions(tree, |expr| {
         match expr {
-            ast::Expr::Identifier(name) => names.extend([folded(name)]),
+            ast::Expr::Identifier(name) => names.extend([(folded(name), None)]),
+            ast::Expr::CompoundIdentifier(path) => {
+                names.extend(path.last_chunk().map(|[row, field]| (folded(row), Some(folded(field)))));
+            }
             ast::Expr::QualifiedWildcard(name, _) => names.extend(last(name)),
             ast::Expr::Function(ast::Function { args: FunctionArguments::List(list), .. }) => {
                 names.extend(list.args.iter().filter_map(|arg| match arg {
@@ -77,7 +84,7 @@ impl Analyzer<'_> {
     pub(super) fn with_presence(&mut self, mut side: FromItem) -> Result<FromItem> {
         for at in &side.visible.relations {
             let relation = &mut self.scope.relations[*at];
-            let is_needed = relation.name.as_ref().is_some_and(|name| self.scope.whole_rows.include(name))
+            let is_needed = self.scope.whole_rows.include(relation)
                 && !relation.is_nullable
                 && !matches!(relation.source, Source::Value)
                 && relation.never_null().is_none();

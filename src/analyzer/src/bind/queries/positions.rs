@@ -4,11 +4,13 @@
 //! array. Here such a subquery may become a hash join.
 
 use crate::bind::build::contains;
-use crate::bind::routines::has_call;
+use crate::bind::routines::callee_of;
+use crate::context::CallKind;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::datasource::source_as_provider;
 use datafusion::functions_table::generate_series::GenerateSeriesTable;
-use datafusion::logical_expr::{Expr, LogicalPlan};
+use datafusion::logical_expr::utils::split_conjunction;
+use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator};
 use quiver_exec::is_correlated;
 
 /// What the position of a row in its source means.
@@ -36,11 +38,21 @@ impl Position {
             LogicalPlan::Unnest(unnest) => Position::of_lists(&unnest.input),
             LogicalPlan::Projection(list) => {
                 let below = Position::of_lists(&list.input)?;
-                Some(if list.expr.iter().any(has_call) { Position::Returned } else { below })
+                let returns_set = |part: &Expr| callee_of(part).is_some_and(|(it, _)| it.routine.returns_set);
+                match list.expr.iter().any(|it| contains(it, returns_set)) {
+                    true => Some(Position::Returned),
+                    // A function that returns a single row is also read as a list.
+                    false if list.expr.iter().any(|it| contains(it, returns_rows)) => None,
+                    false => Some(below),
+                }
             }
             _ => None,
         }
     }
+}
+
+fn returns_rows(expr: &Expr) -> bool {
+    callee_of(expr).is_some_and(|(callee, _)| callee.kind == CallKind::Rows)
 }
 
 fn is_series(node: &LogicalPlan) -> bool {
@@ -63,6 +75,28 @@ pub(super) fn may_become_join(query: &LogicalPlan) -> bool {
 /// Whether an expression has a scalar subquery that may become a join.
 pub(super) fn has_lookup(expr: &Expr) -> bool {
     contains(expr, |part| matches!(part, Expr::ScalarSubquery(it) if may_become_join(&it.subquery)))
+}
+
+/// Whether a condition equates values of different relations, so that a join by it is unlikely to be large.
+pub(super) fn has_join_key(condition: &Expr) -> bool {
+    split_conjunction(condition).into_iter().any(|part| match part {
+        Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq, right }) => {
+            let (left, right) = (left.column_refs(), right.column_refs());
+            left.iter().any(|own| right.iter().any(|other| own.relation != other.relation))
+        }
+        _ => false,
+    })
+}
+
+/// Whether a lateral query finds its rows by a value of the outer row, or sums them up in groups.
+pub(super) fn has_few_rows(lateral: &LogicalPlan) -> bool {
+    let is_key =
+        |part: &&Expr| matches!(part, Expr::BinaryExpr(it) if it.op == Operator::Eq && part.contains_outer());
+    let is_few = |node: &LogicalPlan| match node {
+        LogicalPlan::Filter(it) => Ok(split_conjunction(&it.predicate).iter().any(is_key)),
+        _ => Ok(matches!(node, LogicalPlan::Aggregate(_))),
+    };
+    lateral.exists(is_few).unwrap_or(false)
 }
 
 /// The query of a join's right side, if that is lateral.
