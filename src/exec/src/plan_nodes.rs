@@ -6,6 +6,7 @@ use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::datasource::memory::{DataSourceExec, MemorySourceConfig};
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_expr::window::WindowExpr;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
@@ -131,6 +132,12 @@ impl Node {
 /// The role of the top operator of a plan.
 pub(crate) fn role(plan: &Plan) -> Role {
     Node::of(plan).role
+}
+
+/// The windows that an operator computes, if it is of that kind.
+pub(crate) fn windows_of(plan: &Plan) -> Option<&[Arc<dyn WindowExpr>]> {
+    let bounded = plan.downcast_ref().map(BoundedWindowAggExec::window_expr);
+    bounded.or_else(|| plan.downcast_ref().map(WindowAggExec::window_expr))
 }
 
 /// Whether the top node of a plan locks rows.

@@ -10,8 +10,12 @@
 //!                                           Join: events, accounts
 //! ```
 //!
+//! The rounds can also take the first groups of an aggregate or a window (`pages/groups.rs`).
+//!
 //! A filter that calls a user-defined function is as costly as a join. Over a single table it pulls sorted rows until the page is full,
 //! so that it sees each row once, as it does above an index scan in PostgreSQL.
+
+mod groups;
 
 use super::first_rows::{Needed, with_first_rows};
 use crate::expressions::columns::shifted;
@@ -71,14 +75,25 @@ impl PhysicalOptimizerRule for PagesInRounds {
 
 /// The first rows of a table that a round joins.
 struct Candidates<'a> {
-    /// Set if a round reads a whole other table, which is worth only one attempt.
-    is_costly: &'a Cell<bool>,
+    /// The most candidates of a later round. It is zero if a round reads a whole other table, which is worth only one attempt.
+    limit: &'a Cell<usize>,
     rows: usize,
     /// The directions of all keys of the sort.
-    options: Vec<SortOptions>,
+    options: &'a [SortOptions],
     /// Whether to take the other table's rows if the order is by a join key. The table with fewer values of the key has fewer rows
     /// without a partner, so the two attempts together do what a merge join does for a page.
     by_partner: bool,
+    /// Whether an operator above may reject rows.
+    is_filtered: bool,
+}
+
+impl Candidates<'_> {
+    fn sorted(&self, keys: &[Expression]) -> Vec<PhysicalSortExpr> {
+        keys.iter()
+            .zip(self.options)
+            .map(|(key, options)| PhysicalSortExpr::new(key.clone(), *options))
+            .collect()
+    }
 }
 
 fn in_rounds(page: &Plan) -> Result<Option<Plan>> {
@@ -108,17 +123,21 @@ fn in_rounds(page: &Plan) -> Result<Option<Plan>> {
     let mut rounds: Option<Plan> = None;
     // The attempt that is added last runs first.
     for by_partner in [true, false] {
-        let is_costly = &Cell::new(false);
-        let wanted =
-            Candidates { is_costly, rows: candidates_for(k, 1, 1), options: options.clone(), by_partner };
+        let limit = &Cell::new(CANDIDATES_MAX.max(k * CANDIDATES_PER_ROW));
+        let wanted = Candidates {
+            limit,
+            rows: candidates_for(k, 1, 1),
+            options: &options,
+            by_partner,
+            is_filtered: false,
+        };
         if let Some(candidates) = over_first(input, &keys, &wanted)?.filter(|_| is_repeatable(page)) {
-            let limit = if is_costly.get() { 0 } else { CANDIDATES_MAX.max(k * CANDIDATES_PER_ROW) };
             let complete = rounds.map_or_else(|| first(input.clone()), Ok)?;
             // The copies of an operator must not share its state.
             rounds = Some(Arc::new(TopKRoundsExec::new(
                 [reset_plan_states(first(candidates)?)?, complete],
                 k,
-                limit,
+                limit.get(),
                 widened,
                 crate::spill::execute,
             )));
@@ -165,17 +184,11 @@ fn over_first(plan: &Plan, keys: &[Expression], wanted: &Candidates<'_>) -> Resu
     if let Some((scan, stored)) = table_of(plan, keys)?
         && (keys.is_empty() || !has_costly_filter(plan)?)
     {
-        let sorted = |keys: &[Expression]| -> Vec<_> {
-            keys.iter()
-                .zip(&wanted.options)
-                .map(|(key, options)| PhysicalSortExpr::new(key.clone(), *options))
-                .collect()
-        };
         // Keys of other tables only sort the partners of one row if a unique key comes before them.
         let is_total =
             keys.len() == wanted.options.len() || stored.iter().any(|key| scan.identifies_rows(key));
-        let in_order = scan.with_first_rows(Needed::of_sort(sorted(&stored), wanted.rows));
-        return Ok(match LexOrdering::new(sorted(keys)) {
+        let in_order = scan.with_first_rows(Needed::of_sort(wanted.sorted(&stored), wanted.rows));
+        return Ok(match LexOrdering::new(wanted.sorted(keys)) {
             _ if wanted.by_partner || !is_total || scan.lookup.is_some() => None,
             None => Some(Arc::new(GlobalLimitExec::new(plan.clone(), 0, Some(wanted.rows)))),
             Some(order) => (in_order.and_then(|scan| scan.order_index()))
@@ -185,18 +198,22 @@ fn over_first(plan: &Plan, keys: &[Expression], wanted: &Candidates<'_>) -> Resu
     if let Some(partner) =
         keys.first().filter(|_| wanted.by_partner).map(|key| partner_of(plan, key)).transpose()?.flatten()
     {
-        let wanted = Candidates { by_partner: false, options: wanted.options.clone(), ..*wanted };
+        let wanted = Candidates { by_partner: false, ..*wanted };
         return over_first(plan, &[&[partner], &keys[1..]].concat(), &wanted);
     }
-    let Some(step) = Step::of(plan, keys)? else { return Ok(None) };
+    let Some(step) = Step::of(plan, keys)? else { return groups::over_first_groups(plan, keys, wanted) };
     // Without an order the complete plan stops early too, so rounds pay only if they read the other side quickly.
     if let Some(other) = plan.children().get(1 - step.side).filter(|_| keys.is_empty())
         && (table_of(other, &[])?.is_none() || !plan.is::<HashJoinExec>())
     {
         return Ok(None);
     }
-    wanted.is_costly.set(wanted.is_costly.get() || !is_cheap_for_few_rows(plan, step.side));
-    over_first(step.input(), &step.keys, wanted)?.map(|input| step.over(input)).transpose()
+    if !is_cheap_for_few_rows(plan, step.side) {
+        wanted.limit.set(0);
+    }
+    let is_filtered = wanted.is_filtered || !step.keeps_rows;
+    let wanted = Candidates { is_filtered, ..*wanted };
+    over_first(step.input(), &step.keys, &wanted)?.map(|input| step.over(input)).transpose()
 }
 
 /// The scan of a plan that reads one table, and the keys over its columns.

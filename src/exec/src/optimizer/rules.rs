@@ -21,6 +21,7 @@ use crate::operators::subqueries::SubqueryErrorsOnDemand;
 use crate::optimizer::calls_after_top_k::CallsAfterTopK;
 use crate::optimizer::collected_values::CollectedValuesAsParameters;
 use crate::optimizer::constant_row::ConstantsBesideRows;
+use crate::optimizer::distinct_keys::DistinctAsAggregate;
 use crate::optimizer::kept_sorts::KeepObservedSorts;
 use crate::optimizer::operands_once::OperandsOnce;
 use crate::optimizer::top_k_pushdown::PushDownTopK;
@@ -62,7 +63,6 @@ use datafusion::optimizer::extract_equijoin_predicate::ExtractEquijoinPredicate;
 use datafusion::optimizer::optimize_projections::OptimizeProjections;
 use datafusion::optimizer::optimize_unions::OptimizeUnions;
 use datafusion::optimizer::push_down_limit::PushDownLimit;
-use datafusion::optimizer::replace_distinct_aggregate::ReplaceDistinctWithAggregate;
 use datafusion::optimizer::{AnalyzerRule, OptimizerRule};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_optimizer::aggregate_statistics::AggregateStatistics;
@@ -106,7 +106,7 @@ pub(crate) fn logical(set: RuleSet) -> Vec<Logical> {
     let rules: Vec<(RuleSet, Logical)> = vec![
         (Basic, Arc::new(OptimizeUnions::new())),
         (Basic, Arc::new(SimplifyExpressions(set))),
-        (Basic, without_dependencies(Arc::new(ReplaceDistinctWithAggregate::new()))),
+        (Basic, without_dependencies(Arc::new(DistinctAsAggregate::default()))),
         (All, without_dependencies(Arc::new(EliminateJoin::new()))),
         (Basic, Arc::new(DecorrelatePredicateSubquery::new())),
         (Basic, Arc::new(CarefulJoinKeys(Arc::new(ExtractEquijoinPredicate::new())))),

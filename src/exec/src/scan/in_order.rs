@@ -40,7 +40,8 @@ impl CollectionScanExec {
                     // A join of an int with a bigint sorts by the widened column, which has the order of the column's index.
                     let cast = expr.downcast_ref::<CastExpr>()?;
                     let narrow = cast.expr().data_type(&self.table_schema).ok()?;
-                    indexed_column(cast.expr(), layout, &ids).filter(|_| widens(&narrow, cast.cast_type()))
+                    let keeps_order = narrow == *cast.cast_type() || widens(&narrow, cast.cast_type());
+                    indexed_column(cast.expr(), layout, &ids).filter(|_| keeps_order)
                 })?,
             };
             let SortOptions { descending, nulls_first } = key.options;

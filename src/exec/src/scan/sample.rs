@@ -83,6 +83,16 @@ impl CollectionScanExec {
         })
     }
 
+    /// Estimates the groups of the whole table, if an index gives the scan the first `groups` of them.
+    pub(crate) fn groups_in_order(&self, groups: usize) -> Option<f64> {
+        let wanted = self.wanted.as_ref().filter(|it| it.groups == groups && self.order_index().is_some())?;
+        let column = wanted.group_by.first()?.column;
+        match unique_key(&self.table, column) {
+            Some(_) => self.table_rows().map(|rows| rows as f64),
+            None => self.distinct_values(column),
+        }
+    }
+
     fn sample(&self, statement: &dyn Statement, columns: &[ColumnId]) -> Option<RecordBatch> {
         let tables = &self.sampler.as_ref()?.tables;
         let of_table = |table: &Arc<Table>| {

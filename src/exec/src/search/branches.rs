@@ -18,11 +18,10 @@ use super::sequence::Resumption;
 use super::shards::Wanted;
 use super::words::WeightedWords;
 use super::{Goal, Pipeline, SearchExec, fusion};
-use crate::index_plans::first_rows::windows_of;
 use crate::operators::rounds::{
     Resumable, Round, Rounds, SortedRoundsExec, Step, TopKRoundsExec, candidates_for, has_volatile,
 };
-use crate::plan_nodes::{Expression, Plan};
+use crate::plan_nodes::{Expression, Plan, windows_of};
 use datafusion::common::JoinType;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::error::Result;

@@ -5,9 +5,8 @@
 //! way, so they begin with the columns that all of them have.
 
 use crate::expressions::columns::same;
-use crate::index_plans::first_rows::windows_of;
 use crate::operators::rounds::Step;
-use crate::plan_nodes::{Expression, Plan};
+use crate::plan_nodes::{Expression, Plan, windows_of};
 use arrow::datatypes::DataType;
 use datafusion::error::Result;
 use datafusion::physical_expr::PhysicalSortExpr;

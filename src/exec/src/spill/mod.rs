@@ -41,6 +41,8 @@ mod window_inputs;
 mod window_peers;
 mod window_totals;
 
+pub(crate) use stand_in::as_planned;
+
 use crate::context::{BATCH_ROWS, with_config};
 use crate::memory::{SMALL_SHARE, budget_of};
 use crate::plan_nodes::{LOCK_ROWS, Node, Plan, Role, SHARED_QUERY, SMALL_BATCHES, SPILLING_AGGREGATE, role};

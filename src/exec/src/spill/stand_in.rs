@@ -1,7 +1,7 @@
 //! The operator that takes the place of a planned one, such as a window. It has the plan's inputs and promises, and computes each
 //! partition by a method that needs less memory.
 
-use crate::plan_nodes::{Expression, Plan, SMALL_BATCHES, SPILLING_AGGREGATE, SPILLING_WINDOW};
+use crate::plan_nodes::{Expression, Plan, SMALL_BATCHES, SPILLING_AGGREGATE, SPILLING_WINDOW, windows_of};
 use arrow::record_batch::RecordBatch;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::error::Result;
@@ -12,7 +12,6 @@ use datafusion::physical_plan::metrics::{
     BaselineMetrics, ExecutionPlanMetricsSet, MetricsSet, RecordOutput, SpillMetrics,
 };
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
-use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
 use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, replace_children_if_necessary,
 };
@@ -50,10 +49,14 @@ impl StandInExec {
     }
 }
 
+/// The planned operator whose place this one has taken, or else the operator itself.
+pub(crate) fn as_planned(plan: &Plan) -> &Plan {
+    plan.downcast_ref::<StandInExec>().map_or(plan, |it| &it.planned)
+}
+
 /// The functions of a window. Any other operator has none.
 pub(super) fn window_functions(plan: &Plan) -> &[Arc<dyn WindowExpr>] {
-    let bounded = plan.downcast_ref().map(BoundedWindowAggExec::window_expr);
-    bounded.or_else(|| plan.downcast_ref().map(WindowAggExec::window_expr)).unwrap_or_default()
+    windows_of(plan).unwrap_or_default()
 }
 
 impl DisplayAs for StandInExec {

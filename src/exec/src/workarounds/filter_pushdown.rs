@@ -1,8 +1,8 @@
-//! Keeps DataFusion's physical pushdown of filters away from plans in which two columns have the same name, as they can in the
-//! output of a join. The rule finds columns by name.
+//! Keeps DataFusion's physical pushdown of filters away from operators in which two columns have the same name, as they can in the
+//! output of a join. The rule finds columns by name. It still runs on the inputs of such operators.
 
 use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
 use datafusion::error::Result;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_optimizer::filter_pushdown::FilterPushdown;
@@ -10,7 +10,7 @@ use datafusion::physical_plan::ExecutionPlan;
 use std::collections::HashSet;
 use std::sync::Arc;
 
-/// The rule, for plans whose columns its names tell apart.
+/// The rule, for each part of a plan whose columns have distinct names.
 #[derive(Debug)]
 pub(crate) struct CarefulPushdown(pub(crate) FilterPushdown);
 
@@ -21,7 +21,7 @@ impl PhysicalOptimizerRule for CarefulPushdown {
         config: &ConfigOptions,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         match has_namesakes(&plan)? {
-            true => Ok(plan),
+            true => plan.map_children(|input| self.optimize(input, config).map(Transformed::yes)).data(),
             false => self.0.optimize(plan, config),
         }
     }

@@ -3,7 +3,7 @@
 //! | operator | needs |
 //! |---|---|
 //! | a sort with a limit | the first rows |
-//! | the same above an aggregate, by keys of its groups | the rows of the first groups |
+//! | the same above an aggregate or a window, by keys of its groups or partitions | the rows of the first groups |
 //! | `DISTINCT ON`, `DISTINCT`, `min` or `max` of groups | the first row of each group |
 //! | a semi-join | one row of each key |
 //! | a condition on `row_number()` or `rank()` | the first rows of each partition |
@@ -12,11 +12,11 @@
 
 mod windows;
 
-pub(crate) use self::windows::{is_lag, last_number, looks_back, rank_bound, windows_of};
+pub(crate) use self::windows::{is_lag, last_number, looks_back, rank_bound};
 use self::windows::{of_ranked, of_windowed};
 use crate::expressions::columns::{outputs_of, substitute};
 use crate::index_plans::sort_bounds::with_sort_bounds;
-use crate::plan_nodes::{Role, is_transparent, role};
+use crate::plan_nodes::{Role, is_transparent, role, windows_of};
 use crate::scan::CollectionScanExec;
 use arrow::compute::SortOptions;
 use datafusion::common::config::ConfigOptions;
@@ -33,6 +33,7 @@ use datafusion::physical_plan::joins::HashJoinExec;
 use datafusion::physical_plan::limit::{GlobalLimitExec, LocalLimitExec};
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
+use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
 use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties};
 use quiver_functions::under_numeric_key;
 use quiver_storage::FirstRows;
@@ -149,7 +150,8 @@ fn of_limited(plan: &Arc<dyn ExecutionPlan>, rows: usize) -> Option<Needed> {
     if let Some(sort) = plan.downcast_ref::<SortExec>() {
         return Some(Needed::of_sort(sort.expr().to_vec(), rows));
     }
-    let skip = plan.downcast_ref().map(GlobalLimitExec::skip).or(plan.is::<LocalLimitExec>().then_some(0))?;
+    let skips_nothing = plan.is::<LocalLimitExec>() || plan.is::<SortPreservingMergeExec>();
+    let skip = plan.downcast_ref().map(GlobalLimitExec::skip).or(skips_nothing.then_some(0))?;
     let order = plan.children()[0].output_ordering()?.to_vec();
     Some(Needed { has_more_keys: true, ..Needed::of_sort(order, rows.saturating_add(skip)) })
 }
@@ -170,6 +172,15 @@ fn one_of_each<'a>(
     Needed { group_by, groups: usize::MAX, order_by, has_more_keys: false, rows: 1 }
 }
 
+/// The keys by which the needed rows are sorted first, and the most values that these have. The first k rows have at most k.
+fn leading_groups(needed: Needed) -> Option<(Vec<PhysicalSortExpr>, usize)> {
+    let (keys, groups) = match needed.group_by.is_empty() {
+        true => (needed.order_by, needed.rows),
+        false => (needed.group_by, needed.groups),
+    };
+    (!keys.is_empty() && groups < usize::MAX).then_some((keys, groups))
+}
+
 fn of_aggregated(aggregate: &AggregateExec, needed: Option<Needed>) -> Option<Needed> {
     let keys = aggregate.group_expr().expr();
     if keys.is_empty() || !aggregate.group_expr().is_single() {
@@ -185,13 +196,7 @@ fn of_aggregated(aggregate: &AggregateExec, needed: Option<Needed>) -> Option<Ne
         }
         None => Some(keys.get(key.downcast_ref::<Column>()?.index())?.0.clone()),
     };
-    // The first k results have at most k values of the keys that they are sorted by first.
-    let groups =
-        needed.and_then(|needed| translated(needed, below)).map(|needed| match needed.group_by.is_empty() {
-            true => (needed.order_by, needed.rows),
-            false => (needed.group_by, needed.groups),
-        });
-    let groups = groups.filter(|(group_by, groups)| !group_by.is_empty() && *groups < usize::MAX);
+    let groups = needed.and_then(|needed| translated(needed, below)).and_then(leading_groups);
     let each = deciding_order(aggregate).map(|order| one_of_each(keys.iter().map(|(key, _)| key), order));
     let Some((group_by, groups)) = groups else { return each };
     let is_by_all = keys.iter().all(|(key, _)| group_by.iter().any(|sorted| sorted.expr.eq(key)));

@@ -1,6 +1,7 @@
 //! The rows that windows need: a value that depends on no later row is the same over the first rows of its partition.
 
-use super::Needed;
+use super::{Needed, leading_groups};
+use crate::plan_nodes::windows_of;
 use arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::functions_window::nth_value::NthValue;
@@ -12,14 +13,8 @@ use datafusion::physical_expr::{PhysicalExpr, PhysicalSortExpr};
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::projection::ProjectionExec;
-use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec, WindowUDFExpr};
+use datafusion::physical_plan::windows::WindowUDFExpr;
 use std::sync::Arc;
-
-/// The windows that an operator computes, if it is of that kind.
-pub(crate) fn windows_of(plan: &Arc<dyn ExecutionPlan>) -> Option<&[Arc<dyn WindowExpr>]> {
-    let bounded = plan.downcast_ref().map(BoundedWindowAggExec::window_expr);
-    bounded.or_else(|| plan.downcast_ref().map(WindowAggExec::window_expr))
-}
 
 /// `WHERE row_number() OVER (PARTITION BY … ORDER BY …) <= k` needs the first k rows of each partition, and `rank()` those that tie with them.
 /// The keys are over the rows of the window operator, whatever a projection above it keeps.
@@ -66,8 +61,21 @@ fn computed_by<'a>(
     windows.get(at.checked_sub(plan.schema().fields().len() - windows.len())?)
 }
 
-/// What windows need to give the needed rows: the same, with all that tie with the last one, if they are first in the order of each window.
-pub(super) fn of_windowed(windows: &[Arc<dyn WindowExpr>], mut needed: Needed) -> Option<Needed> {
+/// What windows need to give the needed rows.
+pub(super) fn of_windowed(windows: &[Arc<dyn WindowExpr>], needed: Needed) -> Option<Needed> {
+    first_of_partitions(windows, needed.clone()).or_else(|| first_partitions(windows, needed))
+}
+
+/// All rows of the first partitions, if the needed rows are sorted by keys of every window's partitions.
+fn first_partitions(windows: &[Arc<dyn WindowExpr>], needed: Needed) -> Option<Needed> {
+    let (mut group_by, groups) = leading_groups(needed)?;
+    let is_shared = |key: &&PhysicalSortExpr| windows.iter().all(|it| it.partition_by().contains(&key.expr));
+    group_by.truncate(group_by.iter().take_while(is_shared).count());
+    (!group_by.is_empty()).then(|| Needed { group_by, groups, ..Needed::of_sort(Vec::new(), usize::MAX) })
+}
+
+/// The needed rows and all that tie with the last one, if they are first in the order of each window.
+fn first_of_partitions(windows: &[Arc<dyn WindowExpr>], mut needed: Needed) -> Option<Needed> {
     let groups: Vec<&Arc<dyn PhysicalExpr>> = needed.group_by.iter().map(|key| &key.expr).collect();
     for window in windows {
         if !window.partition_by().iter().eq(groups.iter().copied()) || !looks_back(window) {

@@ -4,10 +4,12 @@ use super::IndexJoinExec;
 use crate::expressions::columns::{Output, outputs_of, shifted, substitute};
 use crate::joins::Join;
 use crate::operators::cancel::Asking;
-use crate::plan_nodes::{Expression, Plan, Role, is_transparent, role};
+use crate::operators::rounds::Step;
+use crate::plan_nodes::{Expression, Plan, Role, is_transparent, role, windows_of};
 use crate::scan::CollectionScanExec;
 use crate::scan::parameterized::{IndexCondition, uncast};
 use crate::short_circuit::may_fail_on_ordinary_values;
+use crate::spill::as_planned;
 use crate::spill::join::SpillingJoinExec;
 use arrow::array::ArrayRef;
 use datafusion::common::tree_node::{Transformed, TreeNode};
@@ -21,6 +23,7 @@ use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::replace_children_if_necessary;
+use datafusion::physical_plan::unnest::UnnestExec;
 use std::sync::Arc;
 
 /// The ways in which a join can avoid reading all of its right side.
@@ -28,7 +31,7 @@ use std::sync::Arc;
 pub(in crate::joins) struct Access {
     /// The condition for a parameterised scan, if the right side is a table with an index for it.
     pub(super) condition: Option<IndexCondition>,
-    /// The position of a join key that scans below the right side can be confined to, through aggregates, unions and joins too.
+    /// The position of a join key that scans below the right side can be confined to, through aggregates, windows, unions and joins too.
     pub(super) key: Option<usize>,
     /// Without an index, the keys only spare an aggregate the groups that have no partner.
     pub(in crate::joins) has_index: bool,
@@ -199,7 +202,7 @@ fn with_scans(
         let changed = (change.scan)(scan, uncast(&key, &scan.table_schema), is_grouped)?;
         return changed.map_or(unchanged, |scan| Ok(Transformed::yes(Arc::new(scan))));
     }
-    let aggregate = plan.downcast_ref::<AggregateExec>().filter(|it| it.group_expr().is_single());
+    let aggregate = as_planned(plan).downcast_ref::<AggregateExec>().filter(|it| it.group_expr().is_single());
     let key = if plan.fetch().is_some() {
         return unchanged;
     } else if role(plan) == Role::Joins {
@@ -225,6 +228,16 @@ fn with_scans(
         let column = uncast(&key, &plan.schema()).downcast_ref::<Column>().map(Column::index);
         let Some((group, _)) = column.and_then(|at| groups.get(at)) else { return unchanged };
         group.clone()
+    } else if let Some(windows) = windows_of(as_planned(plan)) {
+        // A window has the same values if other partitions are left out.
+        let key = uncast(&key, &plan.schema());
+        if !windows.iter().all(|window| window.partition_by().contains(key)) {
+            return unchanged;
+        }
+        key.clone()
+    } else if plan.is::<UnnestExec>() {
+        let Some(mut step) = Step::of(plan, &[key])? else { return unchanged };
+        step.keys.swap_remove(0)
     } else if matches!(role(plan), Role::Passes | Role::Moves | Role::Sorts | Role::Filters | Role::Unites) {
         key
     } else {

@@ -108,8 +108,7 @@ fn with_index(node: Plan) -> Result<Transformed<Plan>> {
 /// the sides are exchanged.
 fn led_by(join: Plan, side: usize) -> Result<Plan> {
     let plain = access::plain_join(&join);
-    let has_index =
-        |parts: Join| Access::of(&parts.swapped()).is_some_and(|access| access.condition.is_some());
+    let has_index = |parts: Join| Access::of(&parts.swapped()).is_some_and(|access| access.has_index);
     let may_swap = |hash: &&HashJoinExec| {
         hash.join_type().supports_swap() && hash.fetch().is_none() && promises_nothing(plain)
     };

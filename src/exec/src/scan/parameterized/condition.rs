@@ -309,7 +309,8 @@ pub(crate) fn uncast<'a>(expr: &'a Expression, table: &Schema) -> &'a Expression
         let is_of_table = collect_columns(inner).iter().all(|column| column.index() < table.fields().len());
         let types =
             is_of_table.then(|| inner.data_type(table).ok().zip(expr.data_type(table).ok())).flatten();
-        types.is_some_and(|(narrow, wide)| widens_exactly(&narrow, &wide))
+        // A branch of UNION ALL has a cast that changes only the description of its column.
+        types.is_some_and(|(narrow, wide)| widens_exactly(&narrow, &wide) || narrow == wide && call.is_none())
     };
     // An index has one key for both zeros, too.
     let keeps_order =

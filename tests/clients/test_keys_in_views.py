@@ -1,0 +1,99 @@
+"""Conditions, join keys and pages reach the tables of a view, through its joins, groups, windows and unions. The answers
+are compared with those of the same queries planned without the optional rules."""
+
+import collections
+import re
+from collections.abc import Iterator
+
+import psycopg
+import pytest
+
+USERS = 4000
+SETUP = f"""
+CREATE TABLE users (id int PRIMARY KEY, name text, boss int, tags int[]);
+CREATE TABLE posts (id int PRIMARY KEY, author int, title text, at int);
+CREATE INDEX ON posts (author, at);
+INSERT INTO users SELECT g, 'name ' || g % 50, nullif(g / 3, 0), ARRAY[g, g % 7] FROM generate_series(1, {USERS}) g;
+INSERT INTO posts SELECT g, CASE WHEN g % 100 > 0 AND g / 2 % 5 > 0 THEN g / 2 + g % 3 END, 'title ' || g, g * 7919 % 10007
+FROM generate_series(1, {2 * USERS}) g;
+CREATE TABLE few AS SELECT g AS n, nullif(g * g * 31, 124) AS id FROM generate_series(1, 12) g;
+VACUUM;
+INSERT INTO posts VALUES (-1, 31, 'in memory', -1), (-2, 2, 'in memory', -2);
+DELETE FROM posts WHERE id % 37 = 0
+"""
+RANKED = "SELECT author AS k, title, row_number() OVER (PARTITION BY author ORDER BY at) AS place FROM posts"
+LATEST = "SELECT DISTINCT ON (author) author AS k, title FROM posts ORDER BY author, at DESC"
+JOINED = "users u JOIN posts p ON p.author = u.id"
+VIEWS = {
+    "count": "SELECT id AS k, name, (SELECT count(*) FROM posts p WHERE p.author = u.id) FROM users u",
+    "lookup": "SELECT id AS k, (SELECT name FROM users b WHERE b.id = u.boss) FROM users u",
+    "array": "SELECT id AS k, ARRAY(SELECT title FROM posts WHERE author = u.id ORDER BY at)::text FROM users u",
+    "having": "SELECT author AS k, count(*) FROM posts GROUP BY 1 HAVING count(*) > 1",
+    "window": RANKED,
+    "share": "SELECT author AS k, title, count(*) OVER (PARTITION BY author) FROM posts",
+    "first": f"SELECT * FROM ({RANKED}) r WHERE place = 1",
+    "latest": LATEST,
+    "union": "SELECT id AS k, name FROM users UNION ALL SELECT author, title FROM posts",
+    "with_first": f"SELECT id AS k, title FROM users LEFT JOIN ({RANKED}) r ON k = id AND place = 1",
+    "with_latest": f"SELECT id AS k, title FROM users LEFT JOIN ({LATEST}) r ON k = id",
+    "groups": f"SELECT u.id AS k, u.name, count(*) FROM {JOINED} GROUP BY u.id HAVING count(*) > 1",
+    "distinct": f"SELECT DISTINCT u.id AS k, u.name FROM {JOINED} WHERE p.at % 2 = 0",
+}
+# These need rows with other keys, so a key must not reach their tables.
+WHOLE = {
+    "rank": "SELECT id AS k, rank() OVER (PARTITION BY name ORDER BY id) FROM users",
+    "two_windows": "SELECT author AS k, count(*) OVER (PARTITION BY author), sum(at) OVER () FROM posts",
+    "other_key": "SELECT DISTINCT ON (name) id AS k FROM users ORDER BY name, id DESC",
+    "items": "SELECT id, unnest(tags) AS k FROM users",
+    "shared_groups": f"SELECT u.boss AS k, count(*) FROM {JOINED} GROUP BY u.boss",
+}
+QUERIES = [
+    "SELECT * FROM v WHERE k = 31",
+    "SELECT * FROM v WHERE k = (SELECT min(id) FROM few)",
+    "SELECT * FROM v WHERE k IN (SELECT id FROM few)",
+    "SELECT * FROM few LEFT JOIN v ON v.k = few.id",
+    "SELECT * FROM (SELECT * FROM v ORDER BY k LIMIT 9) page WHERE k < 5",
+]
+
+
+@pytest.fixture
+def connection(server) -> Iterator[psycopg.Connection]:
+    with psycopg.connect(server.url(), autocommit=True) as connection:
+        for statement in SETUP.split(";"):
+            connection.execute(statement)
+        yield connection
+        connection.execute("DROP TABLE users, posts, few")
+
+
+def rows_read(connection: psycopg.Connection, query: str) -> int:
+    plan = "\n".join(line for (line,) in connection.execute(f"EXPLAIN ANALYZE {query}"))
+    return sum(map(int, re.findall(r"CollectionScan: (?:users|posts) .*\brows=(\d+)", plan)))
+
+
+def test_answers_do_not_depend_on_the_rows_that_are_left_out(connection: psycopg.Connection) -> None:
+    pages = [
+        "SELECT k FROM v ORDER BY k DESC LIMIT 7 OFFSET 3",
+        "SELECT count(*) FROM (SELECT * FROM v LIMIT 9) page WHERE page::text IN (SELECT v::text FROM v)",
+    ]
+    for name, view in (VIEWS | WHOLE).items():
+        # The ties of these views reach beyond the page.
+        queries = QUERIES[:-1] if name in ("items", "shared_groups") else QUERIES
+        for query in (f"WITH v AS NOT MATERIALIZED ({view}) {it}" for it in queries + pages):
+            connection.execute("SET quiver.enable_optional_rules = off")
+            expected = collections.Counter(map(str, connection.execute(query)))
+            connection.execute("RESET quiver.enable_optional_rules")
+            for _ in range(3):
+                assert collections.Counter(map(str, connection.execute(query, prepare=True))) == expected, query
+
+
+def test_few_rows_are_read(connection: psycopg.Connection) -> None:
+    queries = [f"WITH v AS ({view}) {query}" for view in VIEWS.values() for query in QUERIES]
+    queries.append("WITH v AS (SELECT id AS k, unnest(tags) FROM users) " + QUERIES[3])
+    read = {query: rows_read(connection, query) for query in queries}
+    assert {query: rows for query, rows in read.items() if not 0 < rows < USERS / 4} == {}
+
+
+def test_a_page_of_few_groups_has_no_rounds(connection: psycopg.Connection) -> None:
+    page = f"SELECT u.id, count(*) FROM {JOINED} GROUP BY u.id ORDER BY u.id LIMIT "
+    plans = [str(connection.execute(f"EXPLAIN {page} {rows}").fetchall()) for rows in (10, USERS)]
+    assert ["TopKRounds" in plan for plan in plans] == [True, False]
