@@ -21,6 +21,7 @@ mod resolution;
 mod roles;
 mod routine;
 mod routine_copy;
+mod row_layout;
 mod row_security;
 mod schema_object;
 mod sequence;
@@ -264,20 +265,6 @@ pub struct Table {
     /// PARTITION OF.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub partition_of: Option<Box<PartitionOf>>,
-}
-
-impl Table {
-    /// Whether the rows of another version of this table have the same columns and types, whatever their names and labels.
-    pub fn has_layout_of(&self, other: &Table) -> bool {
-        let is_alike = |(own, other): (&Column, &Column)| {
-            let has_type = match (&own.ty, &other.ty) {
-                (SqlType::Enum(own), SqlType::Enum(other)) => own.oid == other.oid,
-                (own, other) => own == other,
-            };
-            has_type && own.id == other.id && own.dropped == other.dropped
-        };
-        self.columns.len() == other.columns.len() && self.columns.iter().zip(&other.columns).all(is_alike)
-    }
 }
 
 /// A column.
