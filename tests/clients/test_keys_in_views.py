@@ -16,7 +16,7 @@ CREATE INDEX ON posts (author, at);
 INSERT INTO users SELECT g, 'name ' || g % 50, nullif(g / 3, 0), ARRAY[g, g % 7] FROM generate_series(1, {USERS}) g;
 INSERT INTO posts SELECT g, CASE WHEN g % 100 > 0 AND g / 2 % 5 > 0 THEN g / 2 + g % 3 END, 'title ' || g, g * 7919 % 10007
 FROM generate_series(1, {2 * USERS}) g;
-CREATE TABLE few AS SELECT g AS n, nullif(g * g * 31, 124) AS id FROM generate_series(1, 12) g;
+CREATE TABLE few AS SELECT g AS n, nullif(g * g * 31, 124) AS id, ARRAY[g, g * 9] AS ids FROM generate_series(1, 12) g;
 VACUUM;
 INSERT INTO posts VALUES (-1, 31, 'in memory', -1), (-2, 2, 'in memory', -2);
 DELETE FROM posts WHERE id % 37 = 0
@@ -89,6 +89,9 @@ def test_answers_do_not_depend_on_the_rows_that_are_left_out(connection: psycopg
 def test_few_rows_are_read(connection: psycopg.Connection) -> None:
     queries = [f"WITH v AS ({view}) {query}" for view in VIEWS.values() for query in QUERIES]
     queries.append("WITH v AS (SELECT id AS k, unnest(tags) FROM users) " + QUERIES[3])
+    for condition in ["v.k = ANY (few.ids)", "v.k = few.id OR v.k = few.n"]:
+        view = "SELECT u.id AS k, b.name FROM users u LEFT JOIN users b ON b.id = u.boss"
+        queries.append(f"SELECT * FROM few JOIN ({view}) v ON {condition}")
     read = {query: rows_read(connection, query) for query in queries}
     assert {query: rows for query, rows in read.items() if not 0 < rows < USERS / 4} == {}
 

@@ -179,6 +179,9 @@ impl Properties {
             "collation_compare" | "collation_key" | "collation_value" | "show_trgm" | "similarity" | "strict_word_similarity"
             | "unaccent" | "word_similarity" => INFALLIBLE,
 
+            // The executor wraps these two, which hides their family.
+            "= any" | "<> all" => INFALLIBLE,
+
             "abs" | "numeric_uminus" | "round" => Properties { fails: Fails::OutOfRange, ..DEFAULT },
 
             "array_to_string" | "concat" | "concat_ws" | "date_part" | "date_trunc" | "timezone" => {

@@ -179,7 +179,11 @@ impl Estimator {
         let (left, right) = (self.of(&join.left), self.of(&join.right));
         if join.on.is_empty() {
             let all = left.rows * right.rows;
-            return if join.filter.is_some() { all * PASSING_SHARE } else { all };
+            if join.filter.is_none() {
+                return all;
+            }
+            let share = self.reads_samples.then(|| Access::matching_share(join)).flatten();
+            return all * share.map_or(PASSING_SHARE, |share| share.min(PASSING_SHARE));
         }
         let (mut product, mut least) = (1.0, 1.0_f64);
         for (of_left, of_right) in &join.on {

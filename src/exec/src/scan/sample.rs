@@ -73,6 +73,9 @@ impl CollectionScanExec {
 
     /// Estimates the distinct values of a column in the whole table.
     pub(crate) fn distinct_values(&self, column: ColumnId) -> Option<f64> {
+        if unique_key(&self.table, column).is_some() {
+            return self.table_rows().map(|rows| rows as f64);
+        }
         let sampler = self.sampler.as_ref()?;
         *sampler.distinct.lock().entry(column).or_insert_with(|| {
             let sample = self.sample(sampler.statement.upgrade()?.as_ref(), &[column])?;
@@ -86,11 +89,7 @@ impl CollectionScanExec {
     /// Estimates the groups of the whole table, if an index gives the scan the first `groups` of them.
     pub(crate) fn groups_in_order(&self, groups: usize) -> Option<f64> {
         let wanted = self.wanted.as_ref().filter(|it| it.groups == groups && self.order_index().is_some())?;
-        let column = wanted.group_by.first()?.column;
-        match unique_key(&self.table, column) {
-            Some(_) => self.table_rows().map(|rows| rows as f64),
-            None => self.distinct_values(column),
-        }
+        self.distinct_values(wanted.group_by.first()?.column)
     }
 
     fn sample(&self, statement: &dyn Statement, columns: &[ColumnId]) -> Option<RecordBatch> {

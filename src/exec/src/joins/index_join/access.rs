@@ -4,7 +4,7 @@ use super::IndexJoinExec;
 use crate::expressions::columns::{Output, outputs_of, shifted, substitute};
 use crate::joins::Join;
 use crate::operators::cancel::Asking;
-use crate::operators::rounds::Step;
+use crate::operators::rounds::{Step, has_effects, is_repeatable};
 use crate::plan_nodes::{Expression, Plan, Role, is_transparent, role, windows_of};
 use crate::scan::CollectionScanExec;
 use crate::scan::parameterized::{IndexCondition, uncast};
@@ -62,6 +62,12 @@ impl Access {
         let condition = condition_of(join).ok().flatten().filter(|_| !prefers_one_scan);
         let has_index = indexed.is_some() || condition.is_some();
         (has_index || key.is_some()).then_some(Access { condition, key, has_index })
+    }
+
+    /// Estimates the share of all pairs that meet the condition of a join without keys, if an index answers it by equalities.
+    pub(in crate::joins) fn matching_share(join: &Join) -> Option<f64> {
+        let of_right = |join: &Join| condition_of(join).ok()??.found_share(table_below(&join.right)?.0);
+        of_right(join).or_else(|| of_right(&join.swapped()))
     }
 
     /// The right side with scans that EXPLAIN shows as receiving values.
@@ -203,7 +209,11 @@ fn with_scans(
         return changed.map_or(unchanged, |scan| Ok(Transformed::yes(Arc::new(scan))));
     }
     let aggregate = as_planned(plan).downcast_ref::<AggregateExec>().filter(|it| it.group_expr().is_single());
-    let key = if plan.fetch().is_some() {
+    let windows = windows_of(as_planned(plan));
+    // PostgreSQL makes the volatile calls of such a subquery for all its rows.
+    let needs_all_rows =
+        (windows.is_some() || plan.is::<UnnestExec>()) && has_effects(plan) && !is_repeatable(plan);
+    let key = if plan.fetch().is_some() || needs_all_rows {
         return unchanged;
     } else if role(plan) == Role::Joins {
         let Some((side, key)) = Join::of(plain_join(plan)).and_then(|join| join.confined_side(&key)) else {
@@ -228,7 +238,7 @@ fn with_scans(
         let column = uncast(&key, &plan.schema()).downcast_ref::<Column>().map(Column::index);
         let Some((group, _)) = column.and_then(|at| groups.get(at)) else { return unchanged };
         group.clone()
-    } else if let Some(windows) = windows_of(as_planned(plan)) {
+    } else if let Some(windows) = windows {
         // A window has the same values if other partitions are left out.
         let key = uncast(&key, &plan.schema());
         if !windows.iter().all(|window| window.partition_by().contains(key)) {

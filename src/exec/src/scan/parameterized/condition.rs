@@ -26,6 +26,8 @@ use std::sync::Arc;
 
 /// A condition with more alternatives is simplified, because each is a search for every outer row.
 const ALTERNATIVES_MAX: usize = 32;
+/// The items of an array of the outer row, as PostgreSQL assumes them.
+const GUESSED_ITEMS: f64 = 10.0;
 
 /// A join condition that indexes answer.
 #[derive(Debug)]
@@ -88,6 +90,20 @@ impl IndexCondition {
             }
         }
         compared
+    }
+
+    /// Estimates the share of the table's rows that one outer row finds, if each alternative has an equality.
+    pub(crate) fn found_share(&self, scan: &CollectionScanExec) -> Option<f64> {
+        let share = |comparison: &Comparison| {
+            let values = match comparison.test {
+                Test::Compare(Operator::Eq) => 1.0,
+                Test::OneOf => GUESSED_ITEMS,
+                _ => return None,
+            };
+            let is_stored = comparison.indexed.is::<Column>();
+            Some(values / is_stored.then(|| scan.distinct_values(comparison.column))??.max(1.0))
+        };
+        self.alternatives.iter().map(|all| all.iter().filter_map(share).reduce(f64::min)).sum()
     }
 
     /// Evaluates the comparisons for some outer rows. The result gives the numbered alternatives that a row can meet.
