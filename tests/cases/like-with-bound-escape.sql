@@ -20,3 +20,4 @@ PREPARE cast_escape(text) AS SELECT 'a%' LIKE 'a#%' ESCAPE $1::text, 'a%' NOT IL
 EXECUTE cast_escape('#');
 EXECUTE cast_escape('!');
 SELECT 1 WHERE 'a_' SIMILAR TO 'a#_' ESCAPE '#'::text AND ('a_' LIKE 'a#_' ESCAPE '#')::text = 'true';
+SELECT 'a%' LIKE 'a!%' ESCAPE '!'::varchar(1), 'a%' LIKE 'a!%' ESCAPE '!'::char(1), 'a%' LIKE 'a!%' ESCAPE '!'::pg_catalog.text;

@@ -67,3 +67,4 @@ SELECT count(DISTINCT id) FROM (
 -- A join without a key ends at its limit.
 SET statement_timeout = '60s';
 SELECT EXISTS (SELECT FROM generate_series(1, 200000) a, countdown(200000) b WHERE a <> b);
+SELECT count(*) FROM (SELECT FROM countdown(1500) r, nodes, generate_series(1, 200000) g WHERE nodes.id = r LIMIT 2) page;

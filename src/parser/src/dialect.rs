@@ -1,8 +1,11 @@
 //! sqlparser's PostgreSQL, except that parsing takes a time in proportion to the text: an argument of a call is read once, and
 //! what sqlparser tries in several ways is given up when it has tried too long.
 
+use crate::names::folded;
+use crate::tree::idents;
 use datafusion::sql::sqlparser::ast::{
-    BinaryOperator, ColumnOption, DataType, Expr, KeyOrIndexDisplay, NullsDistinctOption, UniqueConstraint,
+    BinaryOperator, ColumnOption, DataType, Expr, Ident, KeyOrIndexDisplay, NullsDistinctOption,
+    UniqueConstraint,
 };
 use datafusion::sql::sqlparser::dialect::{Dialect, PostgreSqlDialect, Precedence};
 use datafusion::sql::sqlparser::keywords::Keyword;
@@ -284,9 +287,12 @@ fn has_escape(expr: &Expr) -> bool {
 /// sqlparser reads only a single value after ESCAPE, and would apply an operator that follows it to the whole match. A cast to text,
 /// which drivers add to their parameters, changes nothing and is skipped. Any other operator is an error.
 fn rest_of_escape(parser: &mut Parser<'_>) -> Result<(), ParserError> {
+    use DataType::{Char, CharVarying, Character, CharacterVarying, Custom, Text, Varchar};
+    let is_text = |name: &Ident| ["text", "varchar", "bpchar"].contains(&folded(name).as_str());
     parser.expect_token(&Token::DoubleColon)?;
     match parser.parse_data_type()? {
-        DataType::Text | DataType::Varchar(None) | DataType::CharacterVarying(None) => Ok(()),
+        Text | Varchar(_) | CharacterVarying(_) | CharVarying(_) | Char(_) | Character(_) => Ok(()),
+        Custom(name, _) if idents(&name).last().is_some_and(is_text) => Ok(()),
         _ => parser.expected_ref("a cast to text", parser.peek_token_ref()),
     }
 }

@@ -25,15 +25,18 @@ impl OptimizerRule for DistinctAsAggregate {
         let LogicalPlan::Distinct(Distinct::On(distinct)) = &plan else {
             return self.0.rewrite(plan, config);
         };
-        // If equal values can differ in their bytes, the key is a function of the output and not the output itself.
+        // A volatile output has to be computed for every group.
+        let is_volatile = distinct.select_expr.iter().any(Expr::is_volatile);
         let key_of = |output: &Expr| {
             let value = output.clone().unalias();
-            distinct.on_expr.iter().position(|key| *key == value && !key.is_volatile())
+            distinct.on_expr.iter().position(|key| *key == value && !is_volatile)
         };
         let keys: Vec<Option<usize>> = distinct.select_expr.iter().map(key_of).collect();
         self.0.rewrite(plan, config)?.map_data(|plan| {
             let LogicalPlan::Projection(Projection { mut expr, input, .. }) = plan else { return Ok(plan) };
             for (output, key) in expr.iter_mut().zip(keys) {
+                // A group shows -0 as 0. Other types whose equal values differ in their bytes have a function of the value as their key.
+                let key = key.filter(|at| !input.schema().field(*at).data_type().is_floating());
                 if let (Expr::Alias(named), Some(at)) = (output, key) {
                     *named.expr = Expr::from(input.schema().qualified_field(at));
                 }

@@ -127,7 +127,8 @@ impl Cursor<'_> {
             } else if may_escape && self.take("escape") {
                 may_escape = false;
                 let is_value = self.is_kind(0, Kind::String) || self.is_kind(0, Kind::Parameter);
-                let is_cast = self.is_ahead(1, "::") && !matches!(self.keyword(2), "text" | "varchar");
+                let is_cast = self.is_ahead(1, "::")
+                    && !matches!(self.keyword(2), "text" | "varchar" | "char" | "character");
                 if !is_value || is_cast || self.is_ahead(1, "||") {
                     self.lacks(start, "ESCAPE with an expression");
                 }

@@ -5,7 +5,7 @@
 //! them. The subquery's keys are therefore carried up as hidden columns, and the outer query sorts by them. Rows that
 //! have an order without a sort, such as those of a function, are numbered for this purpose (`positions.rs`).
 
-use super::positions::{Position, has_few_rows, has_join_key, has_lookup, lateral_query, may_become_join};
+use super::positions::{Position, has_few_rows, has_lookup, joins_by_key, lateral_query, may_become_join};
 use super::set_returning::has_set;
 use super::sorting::SortKey;
 use super::targets::Targets;
@@ -31,18 +31,10 @@ struct Carried {
     may_reorder: bool,
     /// Set if the key is the position of a row in its source.
     position: Option<Position>,
-    /// The most that the joins so far may have repeated a row.
-    copies: Copies,
-}
-
-/// How often joins may repeat a row of the source.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Copies {
-    One,
-    /// Once for each row with an equal key.
-    ByKey,
-    /// Once for each row of the other side. Sorting such a join would be costly, above all under a LIMIT.
-    Any,
+    /// Whether a join may have repeated a row.
+    is_joined: bool,
+    /// The number of joins that pair each row with all rows of their other side. Sorting those would be costly, above all under a LIMIT.
+    products: usize,
 }
 
 /// The kind of order that is looked for.
@@ -64,14 +56,13 @@ impl Carried {
             return Ok(Some(sorted).filter(is_needed));
         }
         let numbered = carried(rows, Origin::Position, false)?;
-        let is_kept =
-            |it: &Carried| it.copies != Copies::Any && (it.may_reorder || exprs.iter().any(has_lookup));
+        let is_kept = |it: &Carried| it.products == 0 && (it.may_reorder || exprs.iter().any(has_lookup));
         numbered.filter(is_kept).map(Carried::stable).transpose()
     }
 
     /// Adds a last key that keeps the copies of a row in their order, because the engine's sort is not stable.
     fn stable(self) -> Result<Carried> {
-        if self.copies == Copies::One {
+        if !self.is_joined {
             return Ok(self);
         }
         let last = numbered(&self.plan, Position::Listed)?;
@@ -170,7 +161,15 @@ fn numbered(rows: &LogicalPlan, position: Position) -> Result<Carried> {
     let plan =
         LogicalPlan::Window(Window::try_new(vec![number], Arc::new(rows.clone())).map_err(from_datafusion)?);
     let keys = key_columns(&plan, &names).into_iter().map(|key| key.sort(true, false)).collect();
-    Ok(Carried { plan, keys, names, may_reorder: false, position: Some(position), copies: Copies::One })
+    Ok(Carried {
+        plan,
+        keys,
+        names,
+        may_reorder: false,
+        position: Some(position),
+        is_joined: false,
+        products: 0,
+    })
 }
 
 /// Follows the rows of a plan down to the first node whose order they can have. `is_limited`: a LIMIT above chooses among them.
@@ -202,7 +201,8 @@ fn carried(plan: &LogicalPlan, origin: Origin, is_limited: bool) -> Result<Optio
                 names,
                 may_reorder: false,
                 position: None,
-                copies: Copies::One,
+                is_joined: false,
+                products: 0,
             }))
         }
         LogicalPlan::Limit(limit) => over(&limit.input, false, &|input, _| {
@@ -213,8 +213,8 @@ fn carried(plan: &LogicalPlan, origin: Origin, is_limited: bool) -> Result<Optio
             let rows =
                 over(&it.input, reorders(&it.predicate), &|input, _| filter(input, it.predicate.clone()))?;
             // The condition of a join may stand in WHERE.
-            let most = if has_join_key(&it.predicate) { Copies::ByKey } else { Copies::Any };
-            Ok(rows.map(|rows| Carried { copies: rows.copies.min(most), ..rows }))
+            let keys = joins_by_key(&it.predicate);
+            Ok(rows.map(|rows| Carried { products: rows.products.saturating_sub(keys), ..rows }))
         }
         LogicalPlan::Projection(list) => {
             over(&list.input, list.expr.iter().any(reorders), &|input, names| {
@@ -240,10 +240,13 @@ fn carried(plan: &LogicalPlan, origin: Origin, is_limited: bool) -> Result<Optio
                 }
                 (found, _) => found,
             };
-            let is_by_key = it.filter.as_ref().is_some_and(has_join_key)
+            let is_by_key = it.filter.as_ref().is_some_and(|on| joins_by_key(on) > 0)
                 || lateral.is_some_and(|query| !may_become_join(query) || has_few_rows(query));
-            let copies = if is_by_key { Copies::ByKey } else { Copies::Any };
-            Ok(found.map(|rows| Carried { copies: rows.copies.max(copies), ..rows }))
+            Ok(found.map(|rows| Carried {
+                is_joined: true,
+                products: rows.products + usize::from(!is_by_key),
+                ..rows
+            }))
         }
         _ => Ok(None),
     }

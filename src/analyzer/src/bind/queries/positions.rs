@@ -12,6 +12,7 @@ use datafusion::functions_table::generate_series::GenerateSeriesTable;
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator};
 use quiver_exec::is_correlated;
+use std::collections::BTreeSet;
 
 /// What the position of a row in its source means.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,15 +78,14 @@ pub(super) fn has_lookup(expr: &Expr) -> bool {
     contains(expr, |part| matches!(part, Expr::ScalarSubquery(it) if may_become_join(&it.subquery)))
 }
 
-/// Whether a condition equates values of different relations, so that a join by it is unlikely to be large.
-pub(super) fn has_join_key(condition: &Expr) -> bool {
-    split_conjunction(condition).into_iter().any(|part| match part {
-        Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq, right }) => {
-            let (left, right) = (left.column_refs(), right.column_refs());
-            left.iter().any(|own| right.iter().any(|other| own.relation != other.relation))
-        }
-        _ => false,
-    })
+/// The number of pairs of relations whose values a condition equates. A join of such a pair is unlikely to be large.
+pub(super) fn joins_by_key(condition: &Expr) -> usize {
+    let pair = |part: &Expr| {
+        let Expr::BinaryExpr(BinaryExpr { op: Operator::Eq, left, right }) = part else { return None };
+        let relations: BTreeSet<_> = part.column_refs().into_iter().map(|it| it.relation.clone()).collect();
+        (left.any_column_refs() && right.any_column_refs() && relations.len() > 1).then_some(relations)
+    };
+    split_conjunction(condition).into_iter().filter_map(pair).collect::<BTreeSet<_>>().len()
 }
 
 /// Whether a lateral query finds its rows by a value of the outer row, or sums them up in groups.

@@ -178,7 +178,7 @@ pub(in crate::bind) fn in_window(
     }
     let key = |expr| match typing.of(&expr) {
         Ok(SqlType::Vector(_) | SqlType::Halfvec(_)) => vectors::sort_key(expr, typing),
-        _ => with_one_zero(keyed(expr, typing)?, typing),
+        _ => with_one_zero(keyed(typing.in_one_form(expr)?, typing)?, typing),
     };
     function.params.partition_by =
         function.params.partition_by.into_iter().map(key).collect::<Result<_>>()?;
