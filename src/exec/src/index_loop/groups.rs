@@ -28,7 +28,10 @@ const COLLECTORS: [&str; 3] = ["array_agg", "json_collect", "string_agg"];
 /// Translates an aggregate or a window operator.
 pub(super) fn operator(plan: &Plan, scope: &Scope<'_>) -> Option<Node> {
     match plan.downcast_ref() {
-        Some(last) => aggregate(over_raw_rows(last)?, plan.schema(), scope),
+        Some(last) => {
+            let first = over_raw_rows(last)?;
+            aggregate(first, scope.translate(first.input())?, plan.schema(), scope)
+        }
         None => windows(plan, scope),
     }
 }
@@ -51,7 +54,13 @@ struct Call {
     filter: Option<Computed>,
 }
 
-fn aggregate(first: &AggregateExec, schema: SchemaRef, scope: &Scope<'_>) -> Option<Node> {
+/// Translates the stage of an aggregate that reads raw rows, and gives it the `schema` of the last stage.
+pub(super) fn aggregate(
+    first: &AggregateExec,
+    input: Node,
+    schema: SchemaRef,
+    scope: &Scope<'_>,
+) -> Option<Node> {
     let (groups, over) = (first.group_expr(), first.input().schema());
     let keys = Computed::of(&groups.input_exprs(), &over, scope)?;
     let column = |(at, (_, name)): (usize, &Output)| (Arc::new(Column::new(name, at)) as _, name.clone());
@@ -83,7 +92,7 @@ fn aggregate(first: &AggregateExec, schema: SchemaRef, scope: &Scope<'_>) -> Opt
         })
     };
     let calls = first.aggr_expr().iter().zip(first.filter_expr()).map(call).collect::<Option<_>>()?;
-    Some(Node::of(Aggregate { input: scope.translate(first.input())?, keys, sets, calls, schema }))
+    Some(Node::of(Aggregate { input, keys, sets, calls, schema }))
 }
 
 /// The form of a call that receives its rows in its order.

@@ -3,19 +3,25 @@
 
 use super::rows::{Node, Operator, Outer, Rows, Run, encoded_within, or_nulls, picked};
 use super::scope::{Computed, Scope};
-use super::{columns, scans};
-use crate::expressions::columns::{outputs_of, substitute};
+use super::{columns, groups, scans};
+use crate::expressions::columns::{outputs_of, shifted, substitute};
 use crate::joins::Join;
 use crate::joins::index_join::{IndexJoinExec, table_below};
-use crate::plan_nodes::{Expression, Plan, Role, role};
+use crate::plan_nodes::{Expression, Plan, Role, is_transparent, role};
 use crate::scan::CollectionScanExec;
+use crate::scan::parameterized::uncast;
+use crate::workarounds::one_group_aggregates::over_raw_rows;
 use arrow::array::{Array, ArrayRef, BooleanArray, UInt32Array};
 use arrow::buffer::NullBuffer;
-use arrow::datatypes::SchemaRef;
+use arrow::datatypes::{FieldRef, SchemaRef};
 use datafusion::common::tree_node::TreeNode;
 use datafusion::common::{JoinSide, JoinType};
 use datafusion::error::Result;
+use datafusion::physical_expr::expressions::Column;
+use datafusion::physical_plan::aggregates::AggregateExec;
+use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::joins::utils::{ColumnIndex, JoinFilter};
+use datafusion::physical_plan::projection::ProjectionExec;
 use hashbrown::HashMap;
 use std::sync::Arc;
 
@@ -36,7 +42,7 @@ struct Joined {
 
 #[derive(Debug)]
 enum Partners {
-    /// A scan whose outer rows are the driving rows, with their keys behind their own outer values.
+    /// A scan, perhaps below groups, whose outer rows are the driving rows, with their keys behind their own outer values.
     Indexed(Node),
     Hashed {
         side: Node,
@@ -99,19 +105,44 @@ fn is_large_scan(node: &Plan) -> bool {
     scan.is_some_and(|scan| scan.table_rows().is_none_or(|rows| rows > SMALL_TABLE_ROWS))
 }
 
-/// The right side as a scan for the keys of the left one, if it is a table with an index for them.
+/// The right side for the keys of the left one, if it reads a table with an index for them.
 fn indexed(join: &Join, scope: &Scope<'_>) -> Option<Node> {
-    let (scan, projections) =
-        table_below(&join.right).filter(|_| !join.matches_nulls && !join.on.is_empty())?;
-    let over_table = |key: &Expression| {
-        let key = projections.iter().rev().try_fold(key.clone(), |key, it| substitute(key, &outputs_of(it)));
-        substitute(key?, &scan.outputs_over_table())
-    };
     let key = |(of_left, of_right): &(Expression, Expression)| {
-        over_table(of_right).ok().zip(of_left.return_field(&join.left.schema()).ok())
+        Some((of_right.clone(), of_left.return_field(&join.left.schema()).ok()?))
     };
-    let scan = scans::with_keys(scan, &join.on.iter().map(key).collect::<Option<Vec<_>>>()?, scope)?;
-    projections.iter().try_fold(scan, |input, projection| columns::projection(projection, input, scope))
+    let keys = join.on.iter().map(key).collect::<Option<Vec<_>>>()?;
+    if join.matches_nulls || keys.is_empty() { None } else { with_keys(&join.right, &keys, scope) }
+}
+
+/// The rows of a plan whose keys equal the values behind those of `scope`. The keys pass through projections, filters and groups.
+fn with_keys(plan: &Plan, keys: &[(Expression, FieldRef)], scope: &Scope<'_>) -> Option<Node> {
+    let below = |over_input: &dyn Fn(&Expression) -> Option<Expression>| {
+        keys.iter().map(|(key, field)| Some((over_input(key)?, field.clone()))).collect::<Option<Vec<_>>>()
+    };
+    if plan.fetch().is_some() {
+        None
+    } else if let Some(scan) = plan.downcast_ref::<CollectionScanExec>() {
+        let keys = below(&|key| substitute(key.clone(), &scan.outputs_over_table()).ok())?;
+        table_below(plan).and_then(|_| scans::with_keys(scan, &keys, scope))
+    } else if let Some(projection) = plan.downcast_ref::<ProjectionExec>() {
+        let keys = below(&|key| substitute(key.clone(), &outputs_of(projection)).ok())?;
+        columns::projection(projection, with_keys(projection.input(), &keys, scope)?, scope)
+    } else if let Some(filter) = plan.downcast_ref::<FilterExec>() {
+        let place = |at: usize| filter.projection().as_ref().map_or(at, |kept| kept[at]);
+        let keys = below(&|key| shifted(key, place).ok())?;
+        columns::filter(filter, with_keys(filter.input(), &keys, scope)?, scope)
+    } else if let Some(last) = plan.downcast_ref::<AggregateExec>() {
+        let first = over_raw_rows(last).filter(|it| it.group_expr().is_single())?;
+        let groups = first.group_expr().expr();
+        // Another expression might tell apart the rows of one group.
+        let is_group = |key: &Expression| {
+            uncast(key, &plan.schema()).downcast_ref::<Column>().is_some_and(|it| it.index() < groups.len())
+        };
+        let keys = below(&|key| is_group(key).then(|| substitute(key.clone(), groups).ok())?)?;
+        groups::aggregate(first, with_keys(first.input(), &keys, scope)?, plan.schema(), scope)
+    } else {
+        is_transparent(plan).then(|| with_keys(plan.children()[0], keys, scope))?
+    }
 }
 
 /// The rows of both sides, and the positions of the pairs with equal keys, in the order of the driving rows.
