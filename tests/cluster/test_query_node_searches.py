@@ -101,9 +101,9 @@ def log_of(cluster: nodes.Cluster, number: int) -> str:
 
 
 def warnings_of_query_nodes(cluster: nodes.Cluster) -> list[str]:
-    """On a busy machine, another node may give up a connection before its handshake ends, which says nothing about a search."""
+    """A caller may close its connection during the handshake. The warning for that says nothing about a search."""
     lines = (log_of(cluster, 11) + log_of(cluster, 12)).splitlines()
-    return [line for line in lines if "WARN" in line and not line.endswith("was lost: early eof")]
+    return [line for line in lines if "WARN" in line and "RPC: an incoming connection" not in line]
 
 
 @pytest.mark.share(2)
