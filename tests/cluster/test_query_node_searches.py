@@ -100,12 +100,6 @@ def log_of(cluster: nodes.Cluster, number: int) -> str:
     return pathlib.Path((cluster.nodes | cluster.stateless)[number].folder, "log").read_text()
 
 
-def warnings_of_query_nodes(cluster: nodes.Cluster) -> list[str]:
-    """A caller may close its connection during the handshake. The warning for that says nothing about a search."""
-    lines = (log_of(cluster, 11) + log_of(cluster, 12)).splitlines()
-    return [line for line in lines if "WARN" in line and "RPC: an incoming connection" not in line]
-
-
 @pytest.mark.share(2)
 @pytest.mark.parametrize("ranking", RANKINGS)
 def test_query_nodes_evaluate_filters(cluster: nodes.Cluster, db: psycopg.Connection, ranking: str) -> None:
@@ -114,7 +108,7 @@ def test_query_nodes_evaluate_filters(cluster: nodes.Cluster, db: psycopg.Connec
     for condition in SENT:
         assert assert_as_alone(db, search(condition, ranking))
     assert "bitmap on query nodes" in plan(db, search("tenant = 3 AND id % 50 = 3", ranking))
-    assert warnings_of_query_nodes(cluster) == []
+    assert "WARN" not in log_of(cluster, 11) + log_of(cluster, 12)
 
 
 def test_a_filter_that_needs_the_catalog_travels_as_a_bitmap(db: psycopg.Connection) -> None:
@@ -165,7 +159,7 @@ def test_an_index_may_compare_with_an_array_of_labels(db: psycopg.Connection) ->
 def test_policies_and_errors_hold_on_query_nodes(cluster: nodes.Cluster, db: psycopg.Connection) -> None:
     with pytest.raises(psycopg.errors.DivisionByZero):
         db.execute(search("1 / (tenant - 2) = 7"))
-    assert warnings_of_query_nodes(cluster) == []
+    assert "WARN" not in log_of(cluster, 11) + log_of(cluster, 12)
     db.execute("CREATE TABLE guarded CLONE docs; CREATE ROLE reader; GRANT SELECT ON guarded TO reader")
     db.execute("ALTER TABLE guarded ENABLE ROW LEVEL SECURITY")
     db.execute("CREATE POLICY own ON guarded USING (tenant = current_setting('app.tenant')::int); SET ROLE reader")

@@ -84,14 +84,12 @@ impl Link {
     }
 
     /// Sends a request to a query node. It may take as long as the node's heartbeats go on: a cold node fetches gigabytes.
-    pub(super) async fn ask(&self, endpoint: &Endpoint, request: &SearchRequest) -> Result<SearchReply> {
+    pub(super) async fn ask(&self, endpoint: &Arc<Endpoint>, request: &SearchRequest) -> Result<SearchReply> {
         let asked = async {
             let idle = self.idle.lock().pop();
             let mut stream = match idle {
                 Some(stream) => stream,
-                None => {
-                    BufReader::new(endpoint.call(&self.address, Purpose::Search as u8, Vec::new()).await?)
-                }
+                None => BufReader::new(self.connect(endpoint.clone()).await?),
             };
             write(&mut stream, request).await?;
             let reply = read_up_to(&mut stream, MESSAGE_BYTES_MAX)
@@ -104,6 +102,14 @@ impl Link {
             Ok(reply)
         };
         self.while_heard(asked).await
+    }
+
+    /// Opens a connection for searches. The handshake has a task of its own, so that it also ends properly for a hedged request that
+    /// is cancelled. The query node would otherwise warn of a failed connection.
+    async fn connect(&self, endpoint: Arc<Endpoint>) -> Result<Stream> {
+        let address = self.address.clone();
+        let call = async move { endpoint.call(&address, Purpose::Search as u8, Vec::new()).await };
+        tokio::spawn(call).await.map_err(|_| lost("its handshake was stopped"))?
     }
 
     /// Awaits an exchange with the node, unless the node's heartbeats end first.
