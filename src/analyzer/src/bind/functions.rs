@@ -22,3 +22,4 @@ pub(super) mod trigram;
 mod valid_input;
 pub(super) mod vectors;
 pub(super) mod windows;
+pub(super) mod xid_age;

@@ -96,6 +96,17 @@ fn read(text: &str) -> Fixed {
         fixed.tables.entry(name.to_owned()).or_default().rows.push(row.split('\t').map(unescape).collect());
     }
     renumber_information_schema(&mut fixed.tables);
+    if let Some(classes) = fixed.tables.get_mut("pg_class") {
+        // No relation has a transaction id that could wrap around.
+        let ids = classes
+            .columns
+            .iter()
+            .enumerate()
+            .filter(|(_, it)| matches!(it.name.as_str(), "relfrozenxid" | "relminmxid"));
+        for (at, _) in ids {
+            classes.rows.iter_mut().for_each(|row| row[at] = Some("0".to_owned()));
+        }
+    }
     if let Some(collations) = fixed.tables.get_mut("pg_collation") {
         super::collations::add_locales(collations);
     }
@@ -168,7 +179,7 @@ fn type_named(name: &str) -> SqlType {
         "float4" => SqlType::Float4,
         "float8" => SqlType::Float8,
         "numeric" => SqlType::Numeric(None),
-        "oid" => SqlType::Oid,
+        "oid" | "xid" => SqlType::Oid,
         "regproc" => SqlType::Regproc,
         "regtype" => SqlType::Regtype,
         "regclass" => SqlType::Regclass,

@@ -5,6 +5,7 @@ use crate::bind::analyzer::Analyzer;
 use crate::bind::build::untyped;
 use crate::bind::functions::current_time;
 use crate::bind::functions::resolve::no_function;
+use crate::bind::functions::{current_time, xid_age};
 use crate::bind::names::types::{can_be_hidden, constructed_type};
 use crate::bind::operators::binary::binary;
 use crate::bind::operators::{choices, records};
@@ -366,6 +367,9 @@ impl Analyzer<'_> {
         };
         if INTERNAL.contains(&name) {
             return Err(crate::bind::functions::resolve::undefined_function(name, &typing.all_of(&args)?));
+        }
+        if let Some(age) = xid_age::call(name, &args, &typing)? {
+            return Ok(age);
         }
         if name == "row" {
             return records::anonymous_row(args, &typing);

@@ -3,9 +3,9 @@
 use super::columns::seen_from_within;
 use super::scope::{Relation, Source, XMAX_COLUMN};
 use crate::bind::analyzer::Analyzer;
-use crate::bind::build::untyped;
+use crate::bind::build::{boxed, untyped};
 use crate::bind::types::casts::labelled;
-use datafusion::logical_expr::{Expr, lit};
+use datafusion::logical_expr::{Case, Expr, lit};
 use quiver_base::{Error, Result, SqlType};
 use quiver_exec::{ROW_COLUMN, SHARD_COLUMN, TABLE_COLUMN};
 use quiver_functions::quote_ident;
@@ -22,21 +22,21 @@ impl Analyzer<'_> {
         let value = match (name, &relation.source) {
             ("tableoid", _) if let Some(column) = hidden(TABLE_COLUMN) => Ok(column),
             ("tableoid", Source::Table(table)) if table.is_partitioned() => return None,
-            ("tableoid", Source::Table(table)) => self.oid_of(table.id.to_string()),
-            ("tableoid", _) => self.oid_of(stored_name(relation)?),
+            ("tableoid", Source::Table(table)) => self.oid_of(relation, table.id.to_string()),
+            ("tableoid", _) => self.oid_of(relation, stored_name(relation)?),
             // pgAdmin reads it to notice changes, and works with a constant.
             ("xmin", _)
                 if relation.stored.is_some()
                     && !matches!(relation.source, Source::Table(_) | Source::View(_)) =>
             {
-                self.typing().cast(untyped("1"), &SqlType::Oid)
+                self.in_found_rows(relation, untyped("1"))
             }
             ("xmin", Source::Table(_)) => match hidden(SHARD_COLUMN).zip(hidden(ROW_COLUMN)) {
                 Some((shard, row)) => Ok(version_number(shard, row)),
                 None => Err(Error::unsupported("xmin in this clause")),
             },
             ("xmax", _) if let Some(column) = hidden(XMAX_COLUMN) => Ok(column),
-            ("xmax", Source::Table(_)) => self.typing().cast(untyped("0"), &SqlType::Oid),
+            ("xmax", Source::Table(_)) => self.in_found_rows(relation, untyped("0")),
             ("ctid", Source::Table(table)) => match hidden(SHARD_COLUMN).zip(hidden(ROW_COLUMN)) {
                 Some((shard, row)) => {
                     let leaves = self.binder.database.leaves(table);
@@ -53,9 +53,16 @@ impl Analyzer<'_> {
         })
     }
 
-    fn oid_of(&self, name: String) -> Result<Expr> {
-        let typing = self.typing();
-        typing.cast(typing.cast(untyped(name), &SqlType::Regclass)?, &SqlType::Oid)
+    fn oid_of(&self, relation: &Relation, name: String) -> Result<Expr> {
+        self.in_found_rows(relation, self.typing().cast(untyped(name), &SqlType::Regclass)?)
+    }
+
+    /// A constant as an oid, or NULL where an outer join has found no row of the relation.
+    fn in_found_rows(&self, relation: &Relation, constant: Expr) -> Result<Expr> {
+        let oid = self.typing().cast(constant, &SqlType::Oid)?;
+        let Some(witness) = relation.never_null().filter(|_| relation.is_nullable) else { return Ok(oid) };
+        let is_found = Expr::Column(relation.column(witness)).is_not_null();
+        Ok(labelled(Expr::Case(Case::new(None, vec![(boxed(is_found), boxed(oid))], None)), &SqlType::Oid))
     }
 }
 

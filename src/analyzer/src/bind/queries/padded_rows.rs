@@ -44,12 +44,13 @@ impl WholeRows {
 
     fn include(&self, relation: &Relation) -> bool {
         let Some(own) = &relation.name else { return false };
+        let is_system_column = |name: &str| matches!(name, "tableoid" | "xmin" | "xmax");
         let is_column = |name: &String| relation.find(name).next().is_some();
         match self {
             WholeRows::Any => true,
-            WholeRows::Named(names) => {
-                names.iter().any(|(name, field)| name == own && !field.as_ref().is_some_and(is_column))
-            }
+            WholeRows::Named(names) => names.iter().any(|(name, field)| {
+                name == own && !field.as_ref().is_some_and(is_column) || is_system_column(name)
+            }),
         }
     }
 }
