@@ -8,6 +8,7 @@ use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState};
 use quiver_catalog::Table;
 use quiver_parser::MaintenanceCommand;
+use quiver_wire::notice::Notice;
 use std::sync::Arc;
 
 /// Runs a maintenance statement.
@@ -16,7 +17,7 @@ pub(crate) async fn execute(ctx: &mut StatementContext<'_>, command: &Maintenanc
     match command {
         MaintenanceCommand::Vacuum { full, tables, .. } => {
             let database = ctx.session.database_id;
-            for table in named(ctx, tables)? {
+            for table in named(ctx, tables, "vacuum")? {
                 if !may_maintain(ctx, &table, "vacuum") {
                     continue;
                 }
@@ -28,7 +29,7 @@ pub(crate) async fn execute(ctx: &mut StatementContext<'_>, command: &Maintenanc
             Ok(Outcome::Done("VACUUM".to_owned()))
         }
         MaintenanceCommand::Analyze(tables) => {
-            for table in named(ctx, tables)? {
+            for table in named(ctx, tables, "analyze")? {
                 may_maintain(ctx, &table, "analyze");
             }
             Ok(Outcome::Done("ANALYZE".to_owned()))
@@ -82,17 +83,30 @@ fn has_committed_shards(ctx: &StatementContext<'_>, table: &Table) -> bool {
 }
 
 /// The named tables and their partitions; all tables if none is named.
-fn named(ctx: &StatementContext<'_>, names: &[ObjectName]) -> Result<Vec<Arc<Table>>> {
+fn named(ctx: &mut StatementContext<'_>, names: &[ObjectName], verb: &str) -> Result<Vec<Arc<Table>>> {
     let database = ctx.txn.database();
     if names.is_empty() {
         return Ok(database.tables.values().cloned().collect());
     }
-    let tables = names
-        .iter()
-        .filter(|name| !is_system(ctx, name))
-        .map(|name| one(ctx, name))
-        .collect::<Result<Vec<_>>>()?;
-    Ok(tables.iter().flat_map(|table| database.with_descendants(table)).collect())
+    let mut tables = Vec::new();
+    for name in names {
+        match one(ctx, name) {
+            Ok(table) => tables.extend(database.with_descendants(&table)),
+            Err(_) if is_system(ctx, name) => {}
+            Err(error) => {
+                let name = relation_name(name, &database.name)?;
+                let path = name.schema.clone().map_or_else(|| ctx.settings.search_path(), |it| vec![it]);
+                let mut schemas = path.iter().filter_map(|schema| database.schema_named(schema));
+                schemas.find_map(|schema| database.relation_named(schema.id, &name.name)).ok_or(error)?;
+                let message = format!(
+                    "skipping \"{}\" --- cannot {verb} non-tables or special system tables",
+                    name.name
+                );
+                ctx.notices.push(Notice::warning(SqlState::WARNING, message));
+            }
+        }
+    }
+    Ok(tables)
 }
 
 /// Whether a name is that of a system catalog. Its rows are computed, so it has nothing to maintain.
