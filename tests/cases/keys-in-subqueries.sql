@@ -9,6 +9,8 @@ VACUUM ANALYZE many;
 CREATE SEQUENCE calls;
 SELECT count(total) FROM few LEFT JOIN (SELECT k, sum(nextval('calls')) OVER (PARTITION BY k) AS total FROM many) v USING (k);
 SELECT currval('calls');
+SELECT count(n) FROM few LEFT JOIN (SELECT k, nextval('calls') AS n FROM many) v USING (k);
+SELECT currval('calls');
 
 -- Blanks at the end do not divide a partition.
 SELECT count(*) OVER (PARTITION BY x) FROM (VALUES ('a'::bpchar), ('a ')) v(x);

@@ -195,3 +195,11 @@ fn role_in_datafusion(plan: &Plan) -> Option<Role> {
     let listed = ROLES.iter().find(|(listed, _)| *listed == id).map(|(_, role)| *role);
     listed.or_else(|| plan.downcast_ref().is_some_and(is_values).then_some(Role::Constant))
 }
+
+/// Whether an expression of the top operator passes a test.
+pub(crate) fn has_expression(plan: &Plan, test: impl Fn(&Expression) -> bool) -> bool {
+    let visited = plan.apply_expressions(&mut |expr| {
+        Ok(if test(expr) { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
+    });
+    !matches!(visited, Ok(TreeNodeRecursion::Continue))
+}

@@ -18,6 +18,7 @@ use arrow::datatypes::{Float32Type, Float64Type, IntervalMonthDayNano, IntervalM
 use arrow::row::{RowConverter, SortField};
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{Expr, ScalarUDF, Volatility};
+use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use quiver_base::numeric::trimmed_documents;
 use quiver_base::ranges::Range;
 use quiver_base::{MultiArrays, Result, SqlType};
@@ -118,22 +119,14 @@ fn folded(text: &str) -> String {
 
 /// Whether an expression is the key of another.
 pub fn is_key(expr: &Expr) -> bool {
-    match expr {
-        Expr::ScalarFunction(function) => {
-            matches!(
-                function.func.name(),
-                CITEXT_KEY
-                    | INTERVAL_KEY
-                    | JSONB_KEY
-                    | QUERY_KEY
-                    | ARRAY_KEY
-                    | ROW_KEY
-                    | NUMERIC_KEY
-                    | RANGE_KEY
-            )
-        }
-        _ => false,
-    }
+    matches!(expr, Expr::ScalarFunction(call) if is_key_function(call.name()))
+}
+
+pub(crate) fn is_key_function(name: &str) -> bool {
+    matches!(
+        name,
+        CITEXT_KEY | INTERVAL_KEY | JSONB_KEY | QUERY_KEY | ARRAY_KEY | ROW_KEY | NUMERIC_KEY | RANGE_KEY
+    )
 }
 
 /// The key by which values are grouped if equal ones can differ in their bytes, as 1.0 and 1.00, or `1 day` and `24:00:00` do.
@@ -409,8 +402,18 @@ pub(super) fn comparable(values: ArrayRef, ty: &SqlType) -> Result<ArrayRef> {
 
 /// A float whose zero has no sign.
 pub fn one_zero(value: Expr) -> ScalarFunction {
+    ScalarFunction::new_udf(one_zero_function(), vec![value])
+}
+
+/// The function that [`one_zero`] calls.
+pub fn one_zero_function() -> Arc<ScalarUDF> {
     static UDF: LazyLock<Arc<ScalarUDF>> = LazyLock::new(|| unsigned_zero().udf());
-    ScalarFunction::new_udf(UDF.clone(), vec![value])
+    UDF.clone()
+}
+
+/// The argument of a call of [`one_zero`].
+pub fn under_one_zero(expr: &Arc<dyn PhysicalExpr>) -> Option<&Arc<dyn PhysicalExpr>> {
+    expr.downcast_ref::<ScalarFunctionExpr>().filter(|call| call.name() == "one_zero")?.args().first()
 }
 
 pub(crate) fn unsigned_zero() -> Function {

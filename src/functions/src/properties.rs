@@ -3,10 +3,12 @@
 //! A function that is not named here gets the cautious defaults: it can fail, and its result is never reused in a later statement unless
 //! it is immutable. Volatility is part of a function's signature, and strictness comes from PostgreSQL's catalog.
 
+use crate::ordering::is_key_function;
 use crate::pgvector::{Distance, Measure, VECTOR_VIEW};
 use crate::recipe::{Recipe, Symbol};
 use crate::{Function, MAXSIM, PgCast};
 use datafusion::logical_expr::{ScalarUDF, Volatility};
+use quiver_types::catalog::is_strict as is_strict_in_catalog;
 
 /// The properties of one function.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -94,6 +96,30 @@ impl Properties {
             Volatility::Immutable => Properties { reads: Reads::Arguments, ..properties },
             Volatility::Volatile => Properties { reads: Reads::Anything, ..properties },
             Volatility::Stable => properties,
+        }
+    }
+
+    /// Whether a call returns NULL if any argument is NULL.
+    pub fn is_strict(function: &ScalarUDF) -> bool {
+        let Some(own) = function.inner().downcast_ref::<Function>() else {
+            return function.is_strict()
+                || function.inner().is::<PgCast>()
+                || is_strict_in_catalog(function.name());
+        };
+        match own.recipe {
+            // The result for an empty array does not depend on the other operand.
+            Some(Recipe::CompareArray(..)) => false,
+            Some(
+                Recipe::Extract(..)
+                | Recipe::FirstInstant(..)
+                | Recipe::Key(_)
+                | Recipe::Label(_)
+                | Recipe::Neighbour(..)
+                | Recipe::OneZero
+                | Recipe::TrimmedJsonb
+                | Recipe::TypedAs(_),
+            ) => true,
+            _ => own.strict || own.operator.is_some() || is_key_function(&own.name),
         }
     }
 

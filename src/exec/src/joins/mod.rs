@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `estimate.rs` | estimates the rows and the cost of a plan |
 //! | `order.rs` | reorders joins |
+//! | `outer_joins.rs` | turns outer joins into inner ones |
 //! | `reduction.rs` | removes rows without a partner before functions run for them |
 //! | `index_join` | joins by a parameterised index scan |
 //! | `sorts.rs` | keeps sorts above joins |
@@ -13,6 +14,7 @@ mod estimate;
 pub(crate) mod index_join;
 pub(crate) mod merge_join;
 mod order;
+pub(crate) mod outer_joins;
 mod reduction;
 pub(crate) mod removal;
 pub(crate) mod sorts;

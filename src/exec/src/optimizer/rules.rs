@@ -12,6 +12,7 @@ use crate::index_plans::pages::PagesInRounds;
 use crate::joins::PlanJoins;
 use crate::joins::index_join::IndexJoins;
 use crate::joins::merge_join::ChooseMergeJoins;
+use crate::joins::outer_joins::ReduceOuterJoins;
 use crate::joins::removal::RemoveUnusedJoins;
 use crate::joins::sorts::SortsAboveJoins;
 use crate::logical_passes::distinct_counts::DistinctCounts;
@@ -58,7 +59,6 @@ use datafusion::optimizer::eliminate_filter::EliminateFilter;
 use datafusion::optimizer::eliminate_group_by_constant::EliminateGroupByConstant;
 use datafusion::optimizer::eliminate_join::EliminateJoin;
 use datafusion::optimizer::eliminate_limit::EliminateLimit;
-use datafusion::optimizer::eliminate_outer_join::EliminateOuterJoin;
 use datafusion::optimizer::extract_equijoin_predicate::ExtractEquijoinPredicate;
 use datafusion::optimizer::optimize_projections::OptimizeProjections;
 use datafusion::optimizer::optimize_unions::OptimizeUnions;
@@ -115,7 +115,7 @@ pub(crate) fn logical(set: RuleSet) -> Vec<Logical> {
         (Basic, Arc::new(CarefulJoinOrder(Arc::new(EliminateCrossJoin::new())))),
         (Basic, Arc::new(EliminateLimit::new())),
         (All, Arc::new(PruneEmptyUnionInputs::default())),
-        (All, Arc::new(EliminateOuterJoin::new())),
+        (All, Arc::new(ReduceOuterJoins)),
         (Basic, Arc::new(PushDownLimit::new())),
         (Basic, Arc::new(FiltersBeforeSubqueries)),
         (Basic, Arc::new(PushDownFiltersInOrder::default())),
@@ -226,6 +226,8 @@ mod tests {
             "decorrelate_lateral_join",
             // DataFusion disables this rule by default.
             "filter_null_join_keys",
+            // `ReduceOuterJoins` replaces it.
+            "eliminate_outer_join",
             // These two move fields of structs to a scan that can read them alone, and ours reads whole columns.
             "extract_leaf_expressions",
             "push_down_leaf_projections",

@@ -13,7 +13,7 @@ mod slots;
 mod values;
 
 use crate::operators::subqueries::SubqueriesExec;
-use crate::plan_nodes::{Expression, Node, Plan, Role, SHARED_QUERY, role};
+use crate::plan_nodes::{Expression, Node, Plan, Role, SHARED_QUERY, has_expression, role};
 use generic::{Execution, Scanned};
 pub use generic::{GenericPlan, Rows};
 use reusable::ReusablePlan;
@@ -274,14 +274,6 @@ fn may_change_something(plan: &Plan) -> bool {
     };
     has_expression(plan, |expr| expr.exists(may_change).unwrap_or(true))
         || plan.children().into_iter().any(may_change_something)
-}
-
-/// Whether an expression of the top operator passes a test.
-fn has_expression(plan: &Plan, test: impl Fn(&Expression) -> bool) -> bool {
-    let visited = plan.apply_expressions(&mut |expr| {
-        Ok(if test(expr) { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
-    });
-    !matches!(visited, Ok(TreeNodeRecursion::Continue))
 }
 
 #[cfg(test)]

@@ -30,6 +30,7 @@ pub(crate) use failure::{Columns, Failure, failure, failure_on_row, may_fail_on_
 pub(crate) use in_order::{InOrder, in_order};
 pub(crate) use lazy::{all_inlined, inlined, with_plain_logic};
 pub(crate) use lower::{lowered, lowered_expr};
+pub(crate) use order_mark::is_mark;
 pub(crate) use projection::ProjectionsAboveFilters;
 pub(crate) use pushdown::PushDownFiltersInOrder;
 

@@ -50,7 +50,7 @@ pub(super) fn marked(condition: Expr, guards: &[Column]) -> Expr {
     Expr::ScalarFunction(ScalarFunction::new_udf(MARK.clone(), args))
 }
 
-pub(super) fn is_mark(call: &ScalarFunction) -> bool {
+pub(crate) fn is_mark(call: &ScalarFunction) -> bool {
     call.func.inner().is::<InTurn>()
 }
 

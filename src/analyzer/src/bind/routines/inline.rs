@@ -66,9 +66,7 @@ fn is_null_with(expr: &Expr, arg: &Expr) -> bool {
             is_null_with(&it.left, arg) || is_null_with(&it.right, arg)
         }
         Expr::ScalarFunction(call) => {
-            let is_arithmetic = ["_+", "_-", "_*", "_/"].iter().any(|end| call.name().ends_with(end));
-            (call.func.is_strict() || is_arithmetic && !Properties::is_user_defined(&call.func))
-                && call.args.iter().any(|it| is_null_with(it, arg))
+            Properties::is_strict(&call.func) && call.args.iter().any(|it| is_null_with(it, arg))
         }
         _ => false,
     }

@@ -155,6 +155,10 @@ impl ScalarUDFImpl for Invocation {
         &self.signature
     }
 
+    fn is_strict(&self) -> bool {
+        self.callee.kind == CallKind::Value && self.callee.routine.is_strict
+    }
+
     fn return_type(&self, _: &[DataType]) -> DfResult<DataType> {
         Ok(self.callee.value_type().arrow_type())
     }

@@ -2,10 +2,12 @@
 
 use super::IndexJoinExec;
 use crate::expressions::columns::{Output, outputs_of, shifted, substitute};
+use crate::expressions::effects::calls;
 use crate::joins::Join;
+use crate::operators::apply::LateralApplyExec;
 use crate::operators::cancel::Asking;
-use crate::operators::rounds::{Step, has_effects, is_repeatable};
-use crate::plan_nodes::{Expression, Plan, Role, is_transparent, role, windows_of};
+use crate::operators::rounds::{Step, has_effects, is_repeatable, may_vary};
+use crate::plan_nodes::{Expression, Plan, Role, has_expression, is_transparent, role, windows_of};
 use crate::scan::CollectionScanExec;
 use crate::scan::parameterized::{IndexCondition, uncast};
 use crate::short_circuit::may_fail_on_ordinary_values;
@@ -24,6 +26,7 @@ use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::replace_children_if_necessary;
 use datafusion::physical_plan::unnest::UnnestExec;
+use quiver_functions::Effect;
 use std::sync::Arc;
 
 /// The ways in which a join can avoid reading all of its right side.
@@ -210,9 +213,11 @@ fn with_scans(
     }
     let aggregate = as_planned(plan).downcast_ref::<AggregateExec>().filter(|it| it.group_expr().is_single());
     let windows = windows_of(as_planned(plan));
-    // PostgreSQL makes the volatile calls of such a subquery for all its rows.
-    let needs_all_rows =
-        (windows.is_some() || plan.is::<UnnestExec>()) && has_effects(plan) && !is_repeatable(plan);
+    // PostgreSQL makes the volatile calls of a subquery for all its rows.
+    let apply = plan.downcast_ref::<LateralApplyExec>();
+    let needs_all_rows = apply.is_some_and(LateralApplyExec::is_volatile)
+        || has_expression(plan, |expr| calls(expr, Effect::Changes) && may_vary(expr))
+        || (windows.is_some() || plan.is::<UnnestExec>()) && has_effects(plan) && !is_repeatable(plan);
     let key = if plan.fetch().is_some() || needs_all_rows {
         return unchanged;
     } else if role(plan) == Role::Joins {
@@ -245,7 +250,7 @@ fn with_scans(
             return unchanged;
         }
         key.clone()
-    } else if plan.is::<UnnestExec>() {
+    } else if plan.is::<UnnestExec>() || apply.is_some() {
         let Some(mut step) = Step::of(plan, &[key])? else { return unchanged };
         step.keys.swap_remove(0)
     } else if matches!(role(plan), Role::Passes | Role::Moves | Role::Sorts | Role::Filters | Role::Unites) {
