@@ -4,11 +4,12 @@
 use super::barrier::split_at_barrier;
 use super::failure::{Columns, Failure, failure, failure_on_row};
 use super::order_mark::{is_marked, marked};
+use crate::expressions::distances::is_distance_function;
 use crate::expressions::effects::{may_change, varies_in_statement};
 use crate::plan_nodes::SHARED_QUERY;
 use crate::workarounds::merged_bounds::with_comparable_bounds;
-use datafusion::common::Column;
 use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::{Column, DFSchema, ExprSchema};
 use datafusion::error::Result;
 use datafusion::logical_expr::expr::Case;
 use datafusion::logical_expr::utils::{conjunction, split_conjunction, split_conjunction_owned};
@@ -16,6 +17,7 @@ use datafusion::logical_expr::{BinaryExpr, Expr, Filter, Join, JoinType, Logical
 use datafusion::optimizer::optimizer::ApplyOrder;
 use datafusion::optimizer::push_down_filter::PushDownFilter;
 use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
+use quiver_base::SqlType;
 use std::sync::Arc;
 
 /// The rule, in the place of DataFusion's.
@@ -52,7 +54,11 @@ impl OptimizerRule for PushDownFiltersInOrder {
             && let Some([Some(above), below]) =
                 split_at_barrier(filter).or_else(|| split_behind_subquery(filter))
         {
-            let Some(below) = below else { return Ok(Transformed::no(plan)) };
+            let Some(below) = below else {
+                let is_reordered = split_conjunction(&above) != split_conjunction(&filter.predicate);
+                let filter = Filter::try_new(above, filter.input.clone())?;
+                return Ok(Transformed::new_transformed(LogicalPlan::Filter(filter), is_reordered));
+            };
             let below =
                 self.0.rewrite(LogicalPlan::Filter(Filter::try_new(below, filter.input.clone())?), config)?;
             return below.map_data(|below| Filter::try_new(above, Arc::new(below)).map(LogicalPlan::Filter));
@@ -86,9 +92,10 @@ fn split_behind_subquery(filter: &Filter) -> Option<[Option<Expr>; 2]> {
     }
     let is_value =
         |part: &Expr| Ok(matches!(part, Expr::ScalarSubquery(it) if it.outer_ref_columns.is_empty()));
-    let (mut above, mut below, mut guards) = (Vec::new(), Vec::new(), 0);
+    let (mut above, mut below, mut distances, mut guards) = (Vec::new(), Vec::new(), Vec::new(), 0);
     for condition in split_conjunction(&filter.predicate) {
-        let is_guard = condition.exists(is_value).ok()?;
+        let is_distance = measures_any_dimensions(condition, filter.input.schema());
+        let is_guard = !is_distance && condition.exists(is_value).ok()?;
         let can_fail = || match condition {
             Expr::ScalarFunction(mark) if is_marked(condition) => {
                 failure_on_row(&mark.args[0], filter.input.schema()) == Failure::Common
@@ -96,10 +103,36 @@ fn split_behind_subquery(filter: &Filter) -> Option<[Option<Expr>; 2]> {
             _ => false,
         };
         guards += usize::from(is_guard);
-        if is_guard || guards > 0 && can_fail() { above.push(condition) } else { below.push(condition) }
+        if is_distance {
+            distances.push(condition);
+        } else if is_guard || guards > 0 && can_fail() {
+            above.push(condition);
+        } else {
+            below.push(condition);
+        }
     }
-    (above.len() > guards && !filter.predicate.is_volatile())
+    // PostgreSQL evaluates a distance after the cheaper conditions, wherever it is written.
+    let waits = above.len() + distances.len() > guards && !above.is_empty();
+    above.append(&mut distances);
+    (waits && !filter.predicate.is_volatile())
         .then(|| [above, below].map(|it| conjunction(it.into_iter().cloned())))
+}
+
+/// Whether a condition has the distance of a vector column without a declared dimension, which fails on the vectors of another model.
+fn measures_any_dimensions(condition: &Expr, schema: &DFSchema) -> bool {
+    let has_any_dimension = |arg: &Expr| {
+        let field = arg.try_as_col().and_then(|column| schema.field_from_column(column).ok());
+        matches!(
+            field.and_then(|it| SqlType::of_field(it)),
+            Some(SqlType::Vector(None) | SqlType::Halfvec(None) | SqlType::Sparsevec(None))
+        )
+    };
+    let is_one = |part: &Expr| {
+        Ok(
+            matches!(part, Expr::ScalarFunction(call) if is_distance_function(&call.func) && call.args.iter().any(has_any_dimension)),
+        )
+    };
+    condition.exists(is_one).unwrap_or(false)
 }
 
 /// Whether an aggregate has a row where it had none to read: a condition on groups without a column of them (`HAVING $1 > 1`) would

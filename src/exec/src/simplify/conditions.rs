@@ -32,6 +32,17 @@ pub(super) fn and_or_with_constant(expr: &mut Expr, _: &Simplifier) -> Result<Op
     })
 }
 
+/// `CASE 'a' WHEN x …` becomes `CASE WHEN 'a' = x …`, whose conditions can be folded.
+pub(super) fn case_with_constant_operand(expr: &mut Expr, _: &Simplifier) -> Result<Option<Expr>> {
+    let Expr::Case(case) = expr else { return Ok(None) };
+    let is_constant = |value: &Expr| value.as_literal().is_some_and(|it| !it.data_type().is_nested());
+    let Some(operand) = case.expr.take_if(|it| is_constant(it)) else { return Ok(None) };
+    for (when, _) in &mut case.when_then_expr {
+        **when = operand.as_ref().clone().eq(take(&mut **when));
+    }
+    Ok(Some(take(expr)))
+}
+
 /// Removes the branches of a CASE whose conditions are false or NULL, and those after one that is true.
 pub(super) fn case_with_constant_condition(expr: &mut Expr, simplifier: &Simplifier) -> Result<Option<Expr>> {
     let Expr::Case(case) = expr else { return Ok(None) };

@@ -30,7 +30,7 @@ use datafusion::logical_expr::{Expr, ScalarUDF, Volatility};
 type Rewrite = fn(&mut Expr, &Simplifier) -> Result<Option<Expr>>;
 
 /// The rewrites in the order in which they are tried, each with the smallest rule set that has it.
-const REWRITES: [(Rewrite, RuleSet); 18] = [
+const REWRITES: [(Rewrite, RuleSet); 19] = [
     (calls::expand_placeholder_function, RuleSet::Basic),
     (calls::simplify_own_function, RuleSet::Basic),
     (calls::remove_repeated_sort_keys, RuleSet::Basic),
@@ -38,6 +38,7 @@ const REWRITES: [(Rewrite, RuleSet); 18] = [
     (conditions::case_with_constant_condition, RuleSet::Basic),
     (lists::separate_computed_items, RuleSet::Basic),
     (comparisons::expand_between, RuleSet::Basic),
+    (conditions::case_with_constant_operand, RuleSet::All),
     (calls::field_of_new_row, RuleSet::All),
     (comparisons::constant_to_the_right, RuleSet::All),
     (comparisons::null_operand, RuleSet::All),
