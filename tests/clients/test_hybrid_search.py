@@ -237,3 +237,41 @@ def test_naming_an_index_needs_select_on_its_columns(db: psycopg.Connection) -> 
     db.execute("GRANT SELECT (body) ON docs TO hybrid_reader")
     db.execute("SET ROLE hybrid_reader")
     assert db.execute(*probe).fetchone() == score
+
+
+def ranks_of_all_rows(db: psycopg.Connection, keys: str, source: str, given: dict[str, str]) -> list:
+    """The first page of a fusion whose window has seen every row."""
+    ranked = f"SELECT id, rrf({keys}, depth => 40) AS score FROM {source}"
+    return sorted(db.execute(ranked, given).fetchall(), key=lambda row: (row[1], row[0]))[:10]
+
+
+def test_a_stable_function_filters_the_searches_of_a_fusion(db: psycopg.Connection) -> None:
+    create(db)
+    body = "BEGIN RETURN EXISTS (SELECT FROM tenants WHERE tenant = $1 AND active); END"
+    db.execute(f"CREATE FUNCTION may_read(int) RETURNS bool LANGUAGE plpgsql STABLE AS '{body}'", prepare=False)
+    keys, source = f"{WORDS}, {DENSE}", "docs WHERE may_read(tenant)"
+    query = f"SELECT id, rrf({keys}) AS score FROM {source} ORDER BY score, id LIMIT 10"
+    for given in map(parameters, range(len(QUERIES))):
+        assert db.execute(query, given).fetchall() == ranks_of_all_rows(db, keys, source, given)
+    plan = str(db.execute(f"EXPLAIN {query}", parameters(0)).fetchall())
+    assert "index=words" in plan
+    assert "index=dense" in plan
+    db.execute("DROP FUNCTION may_read")
+
+
+def test_an_ordered_index_serves_a_key_of_a_fusion(db: psycopg.Connection) -> None:
+    create(db)
+    db.execute("ALTER TABLE docs ADD votes int, ADD at timestamptz, ADD weight float8")
+    db.execute("""UPDATE docs SET votes = nullif(id * 7 % 101, 100), at = timestamptz '2020-01-01' + id / 3 * interval '1 h',
+        weight = CASE WHEN id % 9 = 0 THEN 'NaN' ELSE id::float8 END""")
+    for column in ("votes", "at", "weight"):
+        db.execute(f"CREATE INDEX by_{column} ON docs ({column})")
+    db.execute("VACUUM docs")
+    db.execute("UPDATE docs SET votes = 99 WHERE id < 3")
+    indexes = {"-votes": "votes", "now() - at": "at", "-extract(epoch FROM at)": "at", "weight": "weight", "-weight": ""}
+    for key, index in indexes.items():
+        keys = f"{WORDS}, {DENSE}, {key}"
+        query = f"SELECT id, rrf({keys}) AS score FROM docs ORDER BY score, id LIMIT 10"
+        for given in map(parameters, range(len(QUERIES))):
+            assert db.execute(query, given).fetchall() == ranks_of_all_rows(db, keys, "docs", given), key
+        assert (f"by_{index}" in str(db.execute(f"EXPLAIN {query}", parameters(0)).fetchall())) == bool(index), key

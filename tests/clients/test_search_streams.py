@@ -528,3 +528,17 @@ def test_the_idioms_for_an_exact_search_give_one(db, search):
     for number in range(QUERIES):
         exact = np.argsort(np.linalg.norm(VECTORS - VECTORS[number], axis=1))[:20]
         assert ids(db, search.format(near(number))) == exact.tolist()
+
+
+def test_a_generous_limit_costs_only_the_rows_within_the_bound(db):
+    for number, rows in enumerate([1, 20, 150, 900]):
+        order = by_distance(number)
+        distances = np.linalg.norm(VECTORS[order[rows - 1 : rows + 1]].astype(float) - VECTORS[number], axis=1)
+        query = f"SELECT id FROM chunks WHERE {near(number)} < {distances.mean()} ORDER BY {near(number)} LIMIT 5000"
+        assert ids(db, query) == order[:rows]
+        assert ids(db, f"{query} OFFSET 10") == order[10:rows]
+
+
+def test_a_constant_chooses_the_distance(db):
+    key = f"CASE 'l2' WHEN 'none' THEN id WHEN 'l2' THEN {near(0)} END"
+    assert "index=near" in plan(db, f"SELECT id FROM chunks ORDER BY {key} LIMIT 5")

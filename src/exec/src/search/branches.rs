@@ -20,6 +20,7 @@ use super::words::WeightedWords;
 use super::{Goal, Pipeline, SearchExec, fusion};
 use crate::operators::rounds::{
     Resumable, Round, Rounds, SortedRoundsExec, Step, TopKRoundsExec, candidates_for, has_volatile,
+    is_repeatable,
 };
 use crate::plan_nodes::{Expression, Plan, windows_of};
 use datafusion::common::JoinType;
@@ -132,10 +133,11 @@ pub(super) fn searched(plan: &Plan, key: &Expression, goal: Goal) -> Result<Opti
     }
     let best = |Branch { all, first, candidates, resumption, fallback_rows }| {
         let complete = first.unwrap_or(all);
-        let is_volatile = candidates.as_ref().is_some_and(has_volatile);
         // A volatile function may see each row only once, so its rounds must be incremental, and go on to the table's last row.
         let is_incremental = resumption.as_deref().is_some_and(Resumption::is_incremental);
-        let rounds = Option::zip(candidates, fallback_rows).filter(|_| is_incremental || !is_volatile);
+        let is_volatile = is_incremental && candidates.as_ref().is_some_and(has_volatile);
+        let rounds =
+            Option::zip(candidates, fallback_rows).filter(|(it, _)| is_incremental || is_repeatable(it));
         let plan = match rounds {
             Some((candidates, rows)) => {
                 let rounds = TopKRoundsExec::new(
@@ -162,9 +164,8 @@ pub(super) fn sorted(sort: &SortExec, goal: Goal) -> Result<Option<Plan>> {
         return Ok(None);
     };
     // Each round runs the operators above the search again, and must find the rows of the earlier rounds unchanged.
-    let is_repeatable = !has_volatile(sort.input()) && !sort.input().exists(|node| Ok(has_limit(node)))?;
-    let Some((candidates, search)) = branch.candidates.zip(branch.resumption).filter(|_| is_repeatable)
-    else {
+    let is_stable = !has_volatile(sort.input()) && !sort.input().exists(|node| Ok(has_limit(node)))?;
+    let Some((candidates, search)) = branch.candidates.zip(branch.resumption).filter(|_| is_stable) else {
         return Ok(None);
     };
     search.repeat_earlier_rows();

@@ -55,6 +55,7 @@ mod vectors;
 mod words;
 
 pub(crate) use exec::SearchExec;
+pub(crate) use fusion::FusionCandidatesExec;
 pub use fusion::{FusionOptions, is_rank_fusion, rank_fusion, with_fusion_limit};
 pub(crate) use pattern::Pipeline;
 pub(crate) use rule::VectorTopK;

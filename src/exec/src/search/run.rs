@@ -9,6 +9,7 @@ use super::ranking::Ranking;
 use super::sequence::{Resumption, Sequence, Stage};
 use super::shards::{Nearest, ShardHit, Source, Wanted};
 use super::vectors::{QueryVector, VectorRanking};
+use super::words::WordRanking;
 use crate::context::{BATCH_ROWS, Statement};
 use crate::operators::rounds::Resumable;
 use crate::scan::filter::Predicate;
@@ -22,6 +23,12 @@ use quiver_base::{IndexId, Result};
 use quiver_storage::Hit;
 use quiver_types::from_datafusion;
 use std::sync::Arc;
+
+/// The first number of rows for which a search with a large limit tests whether they exceed its bound, and the factor by which it grows.
+const PROBED_ROWS_MIN: usize = 32;
+const PROBE_GROWTH: usize = 8;
+/// A larger page is probed as if it had this size.
+const PROBED_PAGE_MAX: usize = 1 << 14;
 
 /// What a hit takes in memory until its columns are fetched.
 const HIT_BYTES: usize = 64;
@@ -140,12 +147,16 @@ impl Execution<'_> {
             Some(nulls) => wanted.k -= nulls.num_rows(),
             None => {}
         }
+        let best_texts = |words: &WordRanking| match &search.resumption {
+            Some(rounds) => rounds.repeated_round(wanted.k, || words.hits(self, wanted)),
+            None => words.hits(self, wanted),
+        };
         let (rows, remaining) = match (&search.ranking, &vector) {
             _ if wanted.is_on_demand => {
                 self.next_rows(Remaining { sequence: Sequence::default(), next: 0 })?
             }
             (Ranking::Vectors(vectors), Some(query)) => (self.nearest_rows(vectors, query, wanted)?, None),
-            (Ranking::Words(words), _) if let Some(hits) = words.hits(self, wanted)? => in_batches(hits)?,
+            (Ranking::Words(words), _) if let Some(hits) = best_texts(words)? => in_batches(hits)?,
             (Ranking::WeightedWords(words), _) => in_batches(words.hits(self, wanted)?)?,
             (Ranking::Fusion(fusion), _) => in_batches(fusion.hits(self, wanted)?)?,
             _ => return any_rows(),
@@ -196,6 +207,9 @@ impl Execution<'_> {
         let mut sequence = Sequence::default();
         let is_approximate =
             self.statement.search().use_index && self.groups.iter().any(|it| it.index.is_some());
+        if is_approximate && let Some(rows) = self.all_within_bound(vectors, query, wanted.page)? {
+            return Ok(rows.slice(0, rows.num_rows().min(wanted.rows_if_unranked())));
+        }
         // An exact search misses no row, so a later page needs no stages.
         let first_stage = wanted.limit().filter(|_| !is_approximate).unwrap_or(wanted.first_stage);
         sequence.reach(Wanted { first_stage, ..wanted }, &search)?;
@@ -211,6 +225,38 @@ impl Execution<'_> {
         }
         sequence.sort_page(wanted);
         sequence.hits.fetch(source, 0..sequence.count(wanted), fetched)
+    }
+
+    /// The nearest rows up to the first ones beyond the bound on the distance, if they are far fewer than a page. A generous LIMIT then
+    /// costs no more than the rows within the bound.
+    fn all_within_bound(
+        &self,
+        vectors: &VectorRanking,
+        query: &QueryVector,
+        page: usize,
+    ) -> Result<Option<RecordBatch>> {
+        let ends_beyond_bound = |wanted: Wanted| -> Result<Option<RecordBatch>> {
+            let mut sequence = Sequence::default();
+            let first_stage = wanted.k + usize::from(wanted.is_exhaustive);
+            sequence.reach(Wanted { first_stage, ..wanted }, &|stage| {
+                vectors.hits(self, query, wanted.page, stage)
+            })?;
+            let rows = sequence.hits.fetch(
+                &self.search.source,
+                0..sequence.count(wanted),
+                self.outputs.fetched(),
+            )?;
+            let within = self.outputs.rows_within(&rows).map_err(from_datafusion)?;
+            Ok((within < rows.num_rows()).then_some(rows))
+        };
+        let mut rows = PROBED_ROWS_MIN;
+        while self.search.within.is_some() && rows <= page.min(PROBED_PAGE_MAX) / PROBE_GROWTH {
+            if ends_beyond_bound(Wanted::first(rows, false))?.is_some() {
+                return ends_beyond_bound(Wanted { is_exhaustive: true, ..Wanted::first(2 * rows, false) });
+            }
+            rows *= PROBE_GROWTH;
+        }
+        Ok(None)
     }
 
     /// Reserves the memory for the first k hits of each group.

@@ -186,6 +186,20 @@ impl Resumption {
         self.is_incremental.store(false, Ordering::Relaxed);
     }
 
+    /// Runs a round of a ranking that has no sequence, and so finds its first k rows anew.
+    pub(super) fn repeated_round(
+        &self,
+        k: usize,
+        search: impl FnOnce() -> Result<Option<Hits>>,
+    ) -> Result<Option<Hits>> {
+        let execution = self.kept.lock().execution;
+        let (hits, mut kept) = (search()?, self.kept.lock());
+        if kept.execution == execution {
+            kept.is_exhausted = hits.as_ref().is_some_and(|hits| hits.len() < k);
+        }
+        Ok(hits)
+    }
+
     /// Runs a round, and returns its rows.
     pub(super) fn round(&self, wanted: Wanted, search: StageSearch<'_>) -> Result<Hits> {
         let (execution, sequence) = {

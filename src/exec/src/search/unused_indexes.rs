@@ -3,9 +3,9 @@
 use super::SearchExec;
 use super::fusion::computes_fusion;
 use super::keys::{computed, is_fixed};
-use super::pattern::{NearestOrder, is_constant, under_order};
+use super::pattern::{NearestOrder, Pipeline, is_constant, under_order};
 use crate::expressions::distances::is_distance_function;
-use crate::operators::rounds::{SortedRoundsExec, TopKRoundsExec, has_volatile};
+use crate::operators::rounds::{SortedRoundsExec, TopKRoundsExec, has_volatile, is_repeatable};
 use crate::plan_nodes::{Expression, Plan, Role, role, windows_of};
 use crate::scan::CollectionScanExec;
 use crate::spill::join::SpillingJoinExec;
@@ -94,9 +94,9 @@ fn why_all_rows(node: &Plan) -> Option<String> {
             false => return None,
         }
     } else if computes_fusion(node) {
-        match has_volatile(node) {
-            true => "rrf ranks all rows that pass a volatile filter",
-            false => {
+        match is_repeatable(node) {
+            false => "rrf ranks all rows that pass a volatile filter",
+            true => {
                 "rrf ranks all rows unless it has an indexed key and a LIMIT or a depth, and is the first sort key or has a bound"
             }
         }
@@ -131,6 +131,8 @@ fn why_sorted(sort: &SortExec) -> Option<String> {
             "the query is volatile or differs from row to row"
         }
         Some(_) if NearestOrder::of_call(inner, descending).is_none() => "the farthest rows are sorted first",
+        // A bound on the distance uses the index's codes.
+        Some(_) if sort.fetch().is_none() && has_node(sort.input(), has_bound) => return None,
         Some(_) if sort.fetch().is_none() => "the sort has no LIMIT",
         // That line names the aggregate or the join.
         Some(_) if has_node(sort.input(), |node| why_all_rows(node).is_some()) => return None,
@@ -148,6 +150,11 @@ fn why_sorted(sort: &SortExec) -> Option<String> {
         Some(_) => "no index on this expression and distance covers the rows of the query",
     };
     Some(unused(&table, reason))
+}
+
+fn has_bound(node: &Plan) -> bool {
+    let filters = Pipeline::below(node).ok().flatten().map(|it| it.filters).unwrap_or_default();
+    filters.iter().any(|filter| NearestOrder::of_bound(filter).is_some())
 }
 
 fn has_node(plan: &Plan, test: impl Fn(&Plan) -> bool) -> bool {

@@ -6,6 +6,7 @@
 //! | the same above an aggregate or a window, by keys of its groups or partitions | the rows of the first groups |
 //! | `DISTINCT ON`, `DISTINCT`, `min` or `max` of groups | the first row of each group |
 //! | a semi-join | one row of each key |
+//! | `rrf` | the first rows by each key |
 //! | a condition on `row_number()` or `rank()` | the first rows of each partition |
 //!
 //! The operators stay in the plan: a scan may give more rows than they need, and gives all where no index helps.
@@ -18,6 +19,7 @@ use crate::expressions::columns::{outputs_of, substitute};
 use crate::index_plans::sort_bounds::with_sort_bounds;
 use crate::plan_nodes::{Role, is_transparent, role, windows_of};
 use crate::scan::CollectionScanExec;
+use crate::search::FusionCandidatesExec;
 use arrow::compute::SortOptions;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
@@ -123,6 +125,9 @@ fn pushed_for_keys(
 fn of_input(plan: &Arc<dyn ExecutionPlan>, input: usize, needed: Option<Needed>) -> Option<Needed> {
     if let Some(rows) = plan.fetch() {
         return of_limited(plan, rows);
+    }
+    if let Some(fusion) = plan.downcast_ref::<FusionCandidatesExec>() {
+        return fusion.needed(input);
     }
     if let Some(windows) = windows_of(plan) {
         return of_windowed(windows, needed?);

@@ -4,8 +4,10 @@
 //! missed would change the ranks of the others as soon as a later page finds it by another key.
 
 use super::function::{Parameters, Score, comparable, ranked_rows};
+use super::keys::Key;
 use super::wants_unranked;
 use crate::context::BATCH_ROWS;
+use crate::index_plans::first_rows::Needed;
 use crate::plan_nodes::{Expression, Plan};
 use crate::search::exec::properties;
 use arrow::array::{BooleanArray, Float64Array, UInt32Array};
@@ -29,19 +31,9 @@ use std::collections::{HashMap, HashSet};
 use std::fmt;
 use std::sync::Arc;
 
-/// A key of the fusion.
-#[derive(Clone, Debug)]
-pub(super) struct Key {
-    /// Its position among the arguments of `rrf`, which decides its weight.
-    pub(super) number: usize,
-    pub(super) expr: Expression,
-    /// Whether it is a `<@>`.
-    pub(super) is_score: bool,
-}
-
 /// Returns the rows that have a rank by some key, or all rows if those are too few. The last column has their scores.
 #[derive(Clone, Debug)]
-pub(super) struct FusionCandidatesExec {
+pub(crate) struct FusionCandidatesExec {
     /// For each key a plan whose rows include its first ones, and then the plan of all rows.
     inputs: Vec<Plan>,
     keys: Vec<Key>,
@@ -69,6 +61,12 @@ impl FusionCandidatesExec {
         FusionCandidatesExec { inputs, keys, parameters, k, wants_all, properties }
     }
 
+    /// The rows that are needed of an input, which are the first ones by its key and their ties.
+    pub(crate) fn needed(&self, input: usize) -> Option<Needed> {
+        let order = self.keys.get(input)?.column_order(&self.inputs[input].schema())?;
+        Some(Needed { has_more_keys: true, ..Needed::of_sort(vec![order], self.parameters.reach) })
+    }
+
     async fn rows(self, task: Arc<TaskContext>) -> Result<BoxStream<'static, Result<RecordBatch>>> {
         let (mut found, mut scores) = (Vec::new(), Scores::new());
         for (at, key) in self.keys.iter().enumerate() {
@@ -94,9 +92,9 @@ impl FusionCandidatesExec {
 
     /// The rows that have a rank by the key at a position, and their ranks.
     async fn first_rows(&self, key: usize, task: &Arc<TaskContext>) -> Result<(RecordBatch, Vec<usize>)> {
-        let Key { expr, is_score, .. } = &self.keys[key];
+        let Key { expr, is_score, outputs, .. } = &self.keys[key];
         let ranked = |batches: &[RecordBatch]| -> Result<(RecordBatch, Vec<usize>)> {
-            let rows = concat_batches(&self.inputs[self.keys.len()].schema(), batches)?;
+            let rows = concat_batches(&self.inputs[key].schema(), batches)?;
             let keys = expr.evaluate(&rows)?.into_array(rows.num_rows())?;
             let first = ranked_rows(&keys, *is_score, self.parameters.reach)?;
             let positions = UInt32Array::from_iter_values(first.iter().map(|(row, _)| *row as u32));
@@ -116,7 +114,13 @@ impl FusionCandidatesExec {
                 batches = vec![kept];
             }
         }
-        ranked(&batches)
+        let (rows, ranks) = ranked(&batches)?;
+        let values = |output: &Expression| output.evaluate(&rows)?.into_array(rows.num_rows());
+        let columns = match outputs {
+            Some(outputs) => outputs.iter().map(values).collect::<Result<_>>()?,
+            None => rows.columns().to_vec(),
+        };
+        Ok((RecordBatch::try_new(self.inputs[self.keys.len()].schema(), columns)?, ranks))
     }
 }
 
@@ -159,7 +163,8 @@ impl ExecutionPlan for FusionCandidatesExec {
         &self,
         f: &mut dyn FnMut(&Expression) -> Result<TreeNodeRecursion>,
     ) -> Result<TreeNodeRecursion> {
-        for key in self.keys.iter().map(|key| &key.expr).chain([&self.wants_all]) {
+        let outputs = self.keys.iter().flat_map(|key| key.outputs.iter().flatten());
+        for key in self.keys.iter().map(|key| &key.expr).chain(outputs).chain([&self.wants_all]) {
             if f(key)? == TreeNodeRecursion::Stop {
                 return Ok(TreeNodeRecursion::Stop);
             }

@@ -6,11 +6,14 @@
 //! | `function.rs` | the window function, and its parameters |
 //! | `searches.rs` | replaces the function if each key is a search of one table |
 //! | `candidates.rs` | replaces it for other inputs, with the first rows by each key |
+//! | `keys.rs` | the keys of that operator, which an ordered index may serve |
 
 mod candidates;
 mod function;
+mod keys;
 mod searches;
 
+pub(crate) use candidates::FusionCandidatesExec;
 pub(super) use function::with_score_keys;
 pub use function::{FusionOptions, is_rank_fusion, rank_fusion, with_fusion_limit};
 pub(super) use searches::{Fusion, Sums, fill};
@@ -21,11 +24,10 @@ use super::shards::Wanted;
 use super::{Goal, SearchExec, branches};
 use crate::expressions::columns::{Output, outputs_of, substitute};
 use crate::expressions::resolve::{Unknowns, without_rows};
-use crate::operators::rounds::has_volatile;
+use crate::operators::rounds::is_repeatable;
 use crate::plan_nodes::{Expression, Plan, windows_of};
 use arrow::compute::SortOptions;
 use arrow::row::{RowConverter, SortField};
-use candidates::{FusionCandidatesExec, Key};
 use datafusion::common::ScalarValue;
 use datafusion::error::Result;
 use datafusion::physical_expr::expressions::{Column, Literal, lit};
@@ -38,6 +40,7 @@ use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::replace_children_if_necessary;
 use datafusion::physical_plan::windows::{WindowAggExec, WindowUDFExpr};
 use function::{PARAMETERS, Parameters, Rrf};
+use keys::Key;
 use std::sync::Arc;
 
 const ASCENDING: SortOptions = SortOptions { descending: false, nulls_first: false };
@@ -144,7 +147,7 @@ impl<'a> Call<'a> {
     fn searched(&self, wanted: Wanted, wants_all: Expression) -> Result<Option<Plan>> {
         let parameters = self.known_parameters();
         // Every row has a rank then.
-        if parameters.as_ref().is_some_and(|it| it.depth == usize::MAX) || has_volatile(self.window) {
+        if parameters.as_ref().is_some_and(|it| it.depth == usize::MAX) || !is_repeatable(self.window) {
             return Ok(None);
         }
         match (self.as_one_search(wanted, wants_all.clone())?, parameters) {
@@ -209,20 +212,21 @@ impl<'a> Call<'a> {
             number,
             expr,
             is_score,
+            outputs: None,
         });
-        let keys: Vec<Key> =
+        let mut keys: Vec<Key> =
             keys.filter(|key| parameters.weights[key.number] > 0.0 && !is_null(&key.expr)).collect();
         let (mut inputs, mut has_search) = (Vec::new(), false);
-        for Key { expr: key, is_score, .. } in &keys {
+        for key in &mut keys {
             let wanted = Wanted::paged(parameters.reach, parameters.depth, true);
             let searched = branches::searched(
                 self.input,
-                key,
-                Goal { options: ASCENDING, wanted, matches_only: *is_score },
+                &key.expr,
+                Goal { options: ASCENDING, wanted, matches_only: key.is_score },
             )?;
             has_search |= searched.is_some();
             // The copies of an operator must not share its state.
-            inputs.push(searched.map_or_else(|| reset_plan_states(self.input.clone()), Ok)?);
+            inputs.push(searched.map_or_else(|| reset_plan_states(key.below_projections(self.input)?), Ok)?);
         }
         if !has_search {
             return Ok(None);
