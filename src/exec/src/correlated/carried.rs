@@ -2,6 +2,7 @@
 
 use super::grouped::of_no_rows;
 use super::row_numbers::row_number_within;
+use crate::optimizer::float_keys::with_equal_zeros;
 use arrow::datatypes::FieldRef;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema, DFSchemaRef, JoinType, NullEquality, ScalarValue};
@@ -215,7 +216,9 @@ impl Carried<'_> {
 
     /// The rows in an order, with one more column: the number of each among those of its outer row.
     fn numbered(&self, rows: Arc<LogicalPlan>, order: &[SortExpr], name: &str) -> Result<LogicalPlan> {
-        let number = row_number_within(row_number(), self.bound_keys(order)?).alias(name);
+        let number =
+            row_number_within(row_number(), with_equal_zeros(self.bound_keys(order)?, rows.schema())?)
+                .alias(name);
         let numbered = LogicalPlan::Window(Window::try_new(vec![number], rows)?);
         if order.is_empty() {
             return Ok(numbered);

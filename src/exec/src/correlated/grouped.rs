@@ -3,6 +3,7 @@
 
 use super::flat::{Asked, Flat, column, flat, joined, name, over};
 use crate::expressions::distances::is_distance;
+use crate::optimizer::float_keys::with_equal_zeros;
 use crate::short_circuit::{Failure, failure};
 use arrow::array::{Array, AsArray, BooleanArray};
 use arrow::datatypes::{DataType, Int64Type};
@@ -51,6 +52,7 @@ pub(super) fn only_value(
     let key = |sort: &Sort| Some(Sort { expr: over_source(&sort.expr)?, ..sort.clone() });
     let order = order.iter().map(key).collect::<Option<Vec<Sort>>>();
     let (Some(value), Some(order)) = (over_source(&value), order) else { return Ok(None) };
+    let order = with_equal_zeros(order, &source)?;
     let value = AggregateFunction::new_udf(first_value_udaf(), vec![value], false, None, order, None);
     let mut aggregates = vec![Expr::AggregateFunction(value)];
     if !first {

@@ -6,7 +6,7 @@ use datafusion::physical_expr::expressions::{BinaryExpr, CastExpr, Column, Liter
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use datafusion::physical_plan::projection::ProjectionExec;
 use quiver_base::ColumnId;
-use quiver_functions::under_numeric_key;
+use quiver_functions::{under_numeric_key, under_one_zero};
 use std::sync::Arc;
 
 /// Where a column of a scan comes from.
@@ -55,11 +55,16 @@ pub(crate) fn outputs_of(projection: &ProjectionExec) -> Vec<Output> {
     projection.expr().iter().map(|output| (output.expr.clone(), output.alias.clone())).collect()
 }
 
-/// A predicate with numeric columns in the place of their keys, for indexes and statistics, which compare numerics by value. The
-/// result must not be evaluated on rows.
-pub(crate) fn without_numeric_keys(predicate: &Arc<dyn PhysicalExpr>) -> Result<Arc<dyn PhysicalExpr>> {
+/// The numeric or float whose comparison key an expression is.
+pub(crate) fn under_number_key(expr: &Arc<dyn PhysicalExpr>) -> Option<&Arc<dyn PhysicalExpr>> {
+    under_numeric_key(expr).or_else(|| under_one_zero(expr))
+}
+
+/// A predicate with numeric and float columns in the place of their keys, for indexes and statistics, which compare numbers by value.
+/// The result must not be evaluated on rows.
+pub(crate) fn without_number_keys(predicate: &Arc<dyn PhysicalExpr>) -> Result<Arc<dyn PhysicalExpr>> {
     let stripped = predicate.clone().transform_up(|expr| {
-        let column = under_numeric_key(&expr).filter(|value| value.is::<Column>()).cloned();
+        let column = under_number_key(&expr).filter(|value| value.is::<Column>()).cloned();
         Ok(column.map_or(Transformed::no(expr), Transformed::yes))
     })?;
     Ok(stripped.data)

@@ -5,13 +5,33 @@ use crate::expressions::columns::{outputs_of, substitute};
 use crate::plan_nodes::{Role, is_transparent, role};
 use crate::scan::CollectionScanExec;
 use crate::scan::sort_bound::SortBound;
+use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::error::Result;
+use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::execution_plan::replace_children_if_necessary;
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use std::sync::Arc;
+
+/// The rule. It serves the sorts whose order no index has.
+#[derive(Debug)]
+pub(crate) struct SortBounds;
+
+impl PhysicalOptimizerRule for SortBounds {
+    fn optimize(&self, plan: Arc<dyn ExecutionPlan>, _: &ConfigOptions) -> Result<Arc<dyn ExecutionPlan>> {
+        with_sort_bounds(plan)
+    }
+
+    fn name(&self) -> &str {
+        "sort_bounds"
+    }
+
+    fn schema_check(&self) -> bool {
+        true
+    }
+}
 
 /// The plan with scans that know of the sorts above them. A plan that is to run again has new ones.
 pub(crate) fn with_sort_bounds(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {

@@ -9,6 +9,7 @@ use crate::effects::on_demand::EffectsOnDemand;
 use crate::index_plans::first_rows::FirstRowsByIndex;
 use crate::index_plans::min_max::ExtremesByOrder;
 use crate::index_plans::pages::PagesInRounds;
+use crate::index_plans::sort_bounds::SortBounds;
 use crate::joins::PlanJoins;
 use crate::joins::index_join::IndexJoins;
 use crate::joins::merge_join::ChooseMergeJoins;
@@ -23,6 +24,7 @@ use crate::optimizer::calls_after_top_k::CallsAfterTopK;
 use crate::optimizer::collected_values::CollectedValuesAsParameters;
 use crate::optimizer::constant_row::ConstantsBesideRows;
 use crate::optimizer::distinct_keys::DistinctAsAggregate;
+use crate::optimizer::float_keys::EqualZerosInSorts;
 use crate::optimizer::kept_sorts::KeepObservedSorts;
 use crate::optimizer::operands_once::OperandsOnce;
 use crate::optimizer::top_k_pushdown::PushDownTopK;
@@ -176,6 +178,8 @@ pub(crate) fn physical(set: RuleSet, memory_limit_bytes: usize) -> Vec<Physical>
         (Basic, Arc::new(SanityCheckPlan::new())),
         (Basic, Arc::new(UnionsInOrder)),
         (All, Arc::new(FirstRowsByIndex)),
+        (Basic, Arc::new(EqualZerosInSorts)),
+        (All, Arc::new(SortBounds)),
         (Basic, Arc::new(AggregatesForEachGroup)),
         (Basic, Arc::new(EffectsOnDemand)),
         (Basic, Arc::new(KeepItemLabels)),

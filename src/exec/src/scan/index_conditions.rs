@@ -1,7 +1,7 @@
 //! Extracts from a predicate the values and ranges to which it confines each column, for use by indexes. Conditions of other
 //! forms are left out.
 
-use crate::expressions::columns::without_numeric_keys;
+use crate::expressions::columns::without_number_keys;
 use crate::expressions::lists::Listed;
 use crate::scan::term_conditions::TermCondition;
 use arrow::array::{Array, ArrayRef, AsArray};
@@ -47,7 +47,7 @@ pub(crate) fn of(
 ) -> Result<Constraints> {
     let mut ranges: Vec<(usize, Range)> = Vec::new();
     let mut found = Constraints { is_exact: true, ..Constraints::default() };
-    for conjunct in split_conjunction(&without_numeric_keys(predicate)?) {
+    for conjunct in split_conjunction(&without_number_keys(predicate)?) {
         found.all.extend(TermCondition::of(conjunct).iter().find_map(|condition| terms(condition, columns)));
         if let Some((column, range)) = range(conjunct, schema) {
             match ranges.iter_mut().find(|(other, _)| *other == column) {

@@ -4,6 +4,7 @@ use super::cpu_time::{Moment, Pace};
 use super::index_choice::has_index_for_custom_plans;
 use super::metrics::SearchMetrics;
 use super::output::Outputs;
+use super::pattern::under_order;
 use super::ranking::Ranking;
 use super::run::{Execution, Remaining, Search};
 use super::sequence::Resumption;
@@ -116,6 +117,13 @@ impl SearchExec {
 
     pub(super) fn has_index(&self) -> bool {
         self.search.ranking.has_index()
+    }
+
+    /// Whether an output column follows the distance or score that the search computes.
+    pub(super) fn returns_ranking_at(&self, at: usize) -> bool {
+        let source = &self.search.source;
+        let outputs = self.outputs.over_table(&source.row_schema);
+        outputs.is_ok_and(|it| same(under_order(&it[at].0, false).0, &score_column(&source.table_schema)))
     }
 
     pub(super) fn is_fusion(&self) -> bool {

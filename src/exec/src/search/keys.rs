@@ -1,12 +1,16 @@
 //! Traces sort keys and grouping keys down to the expressions and the table that they stem from.
 
-use super::pattern::{Pipeline, is_constant};
+use super::pattern::{Pipeline, is_constant, under_order};
+use super::{FusionCandidatesExec, SearchExec};
 use crate::expressions::columns::{ScanColumn, same};
+use crate::expressions::distances::is_distance_function;
 use crate::operators::rounds::Step;
 use crate::plan_nodes::{Expression, Plan};
 use datafusion::error::Result;
 use datafusion::logical_expr::Operator;
+use datafusion::physical_expr::ScalarFunctionExpr;
 use datafusion::physical_expr::expressions::{BinaryExpr, Column};
+use datafusion::physical_plan::union::UnionExec;
 use quiver_catalog::Index;
 use std::slice;
 
@@ -20,6 +24,28 @@ pub(super) fn computed(key: &Expression, input: &Plan) -> Expression {
             computed(key, below)
         }
         _ => key.clone(),
+    }
+}
+
+/// Whether a key over a plan is a distance or a score, or follows the order of one. Two such values that are equal have the same sign.
+pub(crate) fn is_ranking(key: &Expression, plan: &Plan) -> bool {
+    let key = under_order(key, false).0;
+    if let Some(call) = key.downcast_ref::<ScalarFunctionExpr>() {
+        return is_distance_function(call.fun());
+    }
+    let Some(column) = key.downcast_ref::<Column>() else { return false };
+    if let Some(search) = plan.downcast_ref::<SearchExec>() {
+        return search.returns_ranking_at(column.index());
+    }
+    if plan.is::<FusionCandidatesExec>() {
+        return column.index() + 1 == plan.schema().fields().len();
+    }
+    match (Step::of(plan, slice::from_ref(key)), plan.children().first()) {
+        (Ok(Some(step)), _) => is_ranking(&step.keys[0], step.input()),
+        (_, Some(input)) => {
+            !plan.is::<UnionExec>() && input.schema() == plan.schema() && is_ranking(key, input)
+        }
+        _ => false,
     }
 }
 

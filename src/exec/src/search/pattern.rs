@@ -21,8 +21,8 @@ use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
 use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::joins::HashJoinExec;
 use datafusion::physical_plan::projection::ProjectionExec;
-use quiver_functions::MAXSIM;
 use quiver_functions::pgvector::{Distance, Measure};
+use quiver_functions::{MAXSIM, under_one_zero};
 use quiver_index::Metric;
 use std::sync::Arc;
 
@@ -221,9 +221,7 @@ pub(super) fn under_order(key: &Arc<dyn PhysicalExpr>, descending: bool) -> (&Ar
         return under_order(cast.expr(), descending);
     }
     // It makes -0 equal to 0, as a search does.
-    if let Some(call) = key.downcast_ref::<ScalarFunctionExpr>()
-        && let ("one_zero", [value]) = (call.name(), call.args())
-    {
+    if let Some(value) = under_one_zero(key) {
         return under_order(value, descending);
     }
     let Some((op, left, right)) = operands(key) else { return (key, descending) };

@@ -9,6 +9,7 @@ use crate::bind::build::{
 use crate::bind::clause::Clause;
 use crate::bind::names::columns::seen_from_within;
 use crate::bind::types::casts::can_assign;
+use crate::bind::types::keys::with_one_zero;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::expr::WindowFunction;
 use datafusion::logical_expr::{Expr, JoinType, Limit, LogicalPlan, Sort, WindowFrame, cast, lit, when};
@@ -100,6 +101,10 @@ impl Analyzer<'_> {
         }
         let mut rank = WindowFunction::new(rank, Vec::new());
         (rank.params.order_by, rank.params.window_frame) = (sort.expr.clone(), WindowFrame::new(Some(true)));
+        let typing = self.binder.typing(sort.input.schema().as_ref());
+        for key in &mut rank.params.order_by {
+            key.expr = with_one_zero(std::mem::take(&mut key.expr), &typing)?;
+        }
         let mut rank = cast(Expr::WindowFunction(Box::new(rank)), SqlType::Int8.arrow_type());
         let ranked = lift_windows(sort.input.as_ref().clone(), std::slice::from_mut(&mut rank))?;
         let skip = limit.skip.as_deref().cloned().unwrap_or_else(|| lit(0_i64));

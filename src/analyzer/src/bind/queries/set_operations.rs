@@ -178,8 +178,10 @@ fn check_equality(plan: &LogicalPlan) -> Result<()> {
 fn numbered(input: LogicalPlan, binder: &Binder) -> Result<LogicalPlan> {
     check_equality(&input)?;
     let input = in_one_form(input, binder)?;
+    let typing = binder.typing(input.schema().as_ref());
+    let partitions = row_keys(&input, equality_key).into_iter().map(|key| keys::with_one_zero(key, &typing));
     let number =
-        row_number().partition_by(row_keys(&input, equality_key)).build().map_err(from_datafusion)?;
+        row_number().partition_by(partitions.collect::<Result<_>>()?).build().map_err(from_datafusion)?;
     let mut outputs = columns(&input);
     outputs.push(number.alias(UniqueNames::beside(&input).claim("occurrence")));
     project(lift_windows(input, &mut outputs)?, outputs)

@@ -150,11 +150,14 @@ pub(super) fn distinct_on(
 ) -> Result<LogicalPlan> {
     let typing = binder.typing(input.schema().as_ref());
     // The keys of the groups stay as they are, unless equal values differ in their bytes. DataFusion wants them at the head of the order.
-    let choosing = keys::sorted(order.split_off(count), &typing)?;
+    let choosing = keys::sorted_in_group(order.split_off(count), &typing)?;
     for key in &mut order {
         key.expr = typing.in_one_form(std::mem::take(&mut key.expr))?;
         if let Some(grouped) = equality_key(&key.expr, &typing.of(&key.expr)?) {
             key.expr = grouped;
+        }
+        if !choosing.is_empty() {
+            key.expr = keys::with_one_zero(std::mem::take(&mut key.expr), &typing)?;
         }
     }
     let on = order.iter().map(|key| key.expr.clone()).collect();

@@ -58,6 +58,15 @@ pub(in crate::bind) fn sorted(order_by: Vec<Sort>, typing: &Typing<'_>) -> Resul
     order_by.into_iter().map(|sort| Ok(Sort { expr: keyed(sort.expr, typing)?, ..sort })).collect()
 }
 
+/// The order within an aggregate or a group of DISTINCT ON. The optimizer does the same for the zeros in the keys of sorts.
+pub(in crate::bind) fn sorted_in_group(order_by: Vec<Sort>, typing: &Typing<'_>) -> Result<Vec<Sort>> {
+    let mut order_by = sorted(order_by, typing)?;
+    for key in order_by.iter_mut().rev().skip(1) {
+        key.expr = with_one_zero(std::mem::take(&mut key.expr), typing)?;
+    }
+    Ok(order_by)
+}
+
 fn refused(what: &str) -> Error {
     Error::unsupported(format!("{what} of intervals"))
 }
@@ -87,7 +96,7 @@ fn own_sum(name: &str, args: &[Expr], typing: &Typing<'_>) -> Result<Option<Arc<
 pub(in crate::bind) fn in_aggregate(mut function: AggregateFunction, typing: &Typing<'_>) -> Result<Expr> {
     // The keys of a DISTINCT must be its arguments themselves, where it is the engine that finds what is different.
     if !function.params.distinct || is_collected(function.func.name()) {
-        function.params.order_by = sorted(function.params.order_by, typing)?;
+        function.params.order_by = sorted_in_group(function.params.order_by, typing)?;
     }
     if let Some(sum) = own_sum(called(function.func.name()), &function.params.args, typing)? {
         function.func = sum;
@@ -185,8 +194,8 @@ pub(in crate::bind) fn in_window(
     Ok(function)
 }
 
-/// Windows and counts of distinct values take a float's two zeros for different ones.
-fn with_one_zero(expr: Expr, typing: &Typing<'_>) -> Result<Expr> {
+/// Sorts, windows and counts of distinct values take a float's two zeros for different ones.
+pub(in crate::bind) fn with_one_zero(expr: Expr, typing: &Typing<'_>) -> Result<Expr> {
     Ok(match typing.of(&expr) {
         Ok(SqlType::Float4 | SqlType::Float8) => Expr::ScalarFunction(one_zero(expr)),
         _ => expr,

@@ -16,7 +16,6 @@ mod windows;
 pub(crate) use self::windows::{is_lag, last_number, looks_back, rank_bound};
 use self::windows::{of_ranked, of_windowed};
 use crate::expressions::columns::{outputs_of, substitute};
-use crate::index_plans::sort_bounds::with_sort_bounds;
 use crate::plan_nodes::{Role, is_transparent, role, windows_of};
 use crate::scan::CollectionScanExec;
 use crate::search::FusionCandidatesExec;
@@ -45,13 +44,13 @@ use std::sync::Arc;
 /// The rows that are needed of an operator, by expressions over its output.
 pub(crate) type Needed = FirstRows<PhysicalSortExpr>;
 
-/// The rule. It also connects each top-k sort to the scan below it, for the case that no index has the order.
+/// The rule.
 #[derive(Debug)]
 pub(crate) struct FirstRowsByIndex;
 
 impl PhysicalOptimizerRule for FirstRowsByIndex {
     fn optimize(&self, plan: Arc<dyn ExecutionPlan>, _: &ConfigOptions) -> Result<Arc<dyn ExecutionPlan>> {
-        with_sort_bounds(with_first_rows(plan)?)
+        with_first_rows(plan)
     }
 
     fn name(&self) -> &str {

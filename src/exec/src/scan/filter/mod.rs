@@ -10,7 +10,7 @@ mod partitions;
 mod scores;
 
 use crate::context::Statement;
-use crate::expressions::columns::{ScanColumn, same, shifted, without_numeric_keys};
+use crate::expressions::columns::{ScanColumn, same, shifted, under_number_key, without_number_keys};
 use crate::expressions::implication::implies;
 use crate::expressions::lists::Listed;
 use crate::expressions::resolve::Unknowns;
@@ -270,7 +270,7 @@ impl ExprFilter {
     fn pruning(&self) -> Option<&PruningPredicate> {
         let build = || {
             let builder = PruningPredicateBuilder::new().with_file_schema(self.of.schema.clone());
-            builder.build(without_numeric_keys(&self.of.predicate).ok()?)
+            builder.build(without_number_keys(&self.of.predicate).ok()?)
         };
         self.pruning.get_or_init(build).as_deref()
     }
@@ -282,7 +282,7 @@ pub(crate) fn indexed_column(
     layout: &TableLayout,
     ids: &[Option<ColumnId>],
 ) -> Option<ColumnId> {
-    let expr = quiver_functions::under_numeric_key(expr).unwrap_or(expr);
+    let expr = under_number_key(expr).unwrap_or(expr);
     let has_index = |id: &ColumnId| {
         layout.lookups.iter().any(|def| def.column == *id && def.kind == LookupKind::Values)
             || layout.orders.iter().flat_map(|order| &order.keys).any(|key| key.column == *id)

@@ -1,0 +1,81 @@
+//! Makes sorts treat -0 and 0 as equal, so that their later keys order such rows. Arrow's order puts -0 first.
+//!
+//! The rule runs after those that recognise sort keys, which therefore see the keys as the query wrote them.
+
+use crate::expressions::distances::is_distance;
+use crate::plan_nodes::Plan;
+use crate::search::is_ranking;
+use datafusion::common::DFSchema;
+use datafusion::common::config::ConfigOptions;
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
+use datafusion::error::Result;
+use datafusion::logical_expr::{Expr, ExprSchemable, SortExpr};
+use datafusion::physical_expr::{LexOrdering, ScalarFunctionExpr};
+use datafusion::physical_optimizer::PhysicalOptimizerRule;
+use datafusion::physical_plan::sorts::sort::SortExec;
+use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
+use quiver_functions::{one_zero, one_zero_function, under_one_zero};
+use std::sync::Arc;
+
+/// The rule.
+#[derive(Debug)]
+pub(crate) struct EqualZerosInSorts;
+
+impl PhysicalOptimizerRule for EqualZerosInSorts {
+    fn optimize(&self, plan: Plan, config: &ConfigOptions) -> Result<Plan> {
+        let rewritten = |node: Plan| -> Result<Transformed<Plan>> {
+            if let Some(sort) = node.downcast_ref::<SortExec>()
+                && let Some(order) = with_equal_zeros_in_sort(sort.expr(), sort.input(), config)?
+            {
+                let new = SortExec::new(order, sort.input().clone())
+                    .with_preserve_partitioning(sort.preserve_partitioning());
+                return Ok(Transformed::yes(Arc::new(new.with_fetch(sort.fetch()))));
+            }
+            if let Some(merge) = node.downcast_ref::<SortPreservingMergeExec>()
+                && let Some(order) = with_equal_zeros_in_sort(merge.expr(), merge.input(), config)?
+            {
+                let new = SortPreservingMergeExec::new(order, merge.input().clone());
+                return Ok(Transformed::yes(Arc::new(new.with_fetch(merge.fetch()))));
+            }
+            Ok(Transformed::no(node))
+        };
+        plan.transform_up(rewritten).data()
+    }
+
+    fn name(&self) -> &str {
+        "equal_zeros_in_sorts"
+    }
+
+    fn schema_check(&self) -> bool {
+        true
+    }
+}
+
+/// Returns `None` if no key has to change. The last key never does, because equal rows may come in any order.
+fn with_equal_zeros_in_sort(
+    order: &LexOrdering,
+    input: &Plan,
+    config: &ConfigOptions,
+) -> Result<Option<LexOrdering>> {
+    let (schema, mut keys, mut is_changed) = (input.schema(), order.to_vec(), false);
+    for key in keys.iter_mut().take(order.len() - 1) {
+        let is_float = key.expr.data_type(&schema)?.is_floating();
+        if !is_float || under_one_zero(&key.expr).is_some() || is_ranking(&key.expr, input) {
+            continue;
+        }
+        let (value, config) = (vec![key.expr.clone()], Arc::new(config.clone()));
+        key.expr = Arc::new(ScalarFunctionExpr::try_new(one_zero_function(), value, &schema, config)?);
+        is_changed = true;
+    }
+    Ok(LexOrdering::new(keys).filter(|_| is_changed))
+}
+
+/// The keys of a logical sort that is about to become the order of an aggregate or a window, where the rule does not see it.
+pub(crate) fn with_equal_zeros(mut order: Vec<SortExpr>, schema: &DFSchema) -> Result<Vec<SortExpr>> {
+    for key in order.iter_mut().rev().skip(1) {
+        if !is_distance(&key.expr) && key.expr.get_type(schema)?.is_floating() {
+            key.expr = Expr::ScalarFunction(one_zero(std::mem::take(&mut key.expr)));
+        }
+    }
+    Ok(order)
+}
