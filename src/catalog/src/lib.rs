@@ -564,6 +564,9 @@ pub struct View {
     /// The positions of the columns whose collation is not the default one, each with the stored form of that collation.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub collations: Vec<(usize, String)>,
+    /// The positions of the columns whose type is a domain or an array of one, each with the oid of that type.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub domains: Vec<(usize, u32)>,
     /// The defaults of columns, as SQL text.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub defaults: Vec<(ColumnId, String)>,

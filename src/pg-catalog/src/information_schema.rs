@@ -79,8 +79,7 @@ pub(super) fn columns(context: &CatalogContext, rows: &mut Rows<'_>) {
         }
     }
     for view in rows.selection().views(context) {
-        for (column, is_updatable) in view
-            .with_defaults(&super::declared_columns(view))
+        for (column, is_updatable) in super::described_columns(&context.database, view)
             .into_iter()
             .zip(updatable_columns(&context.database, view))
         {

@@ -26,7 +26,7 @@ pub use definitions::schema_objects;
 pub use definitions::simple_views;
 pub use definitions::text_search::templates;
 pub use definitions::user_routines::{routine_signature, variadic_item};
-pub use definitions::views::declared_columns;
+pub use definitions::views::{declared_columns, described_columns};
 pub use deparse::key_name;
 pub use deparse::qualified::qualify_statement;
 pub use extensions::btree_gist::ScalarClass;

@@ -4,6 +4,7 @@ use super::access::target::WriteTarget;
 use super::build::UniqueNames;
 use super::clause::Clause;
 use super::context::Binder;
+use super::expressions::declared_domains::Domains;
 use super::names::scope::{Cte, Relation, Scope, Source, Visible, collations_in};
 use super::queries::locking::Locked;
 use super::types::collations::Derivation;
@@ -14,6 +15,7 @@ use datafusion::logical_expr::{Expr, LogicalPlan};
 use quiver_base::Result;
 use quiver_catalog::Table;
 use quiver_exec::LockedScan;
+use std::collections::HashMap;
 use std::sync::Arc;
 
 /// Analyses one statement, or one expression that stands alone.
@@ -36,6 +38,8 @@ pub struct Analyzer<'a> {
     pub(super) passed_scans: Vec<LockedScan>,
     /// Whether the text is a definition that the catalog stores already, possibly since a version that checked less.
     pub(super) is_stored: bool,
+    /// The domains that calls and subqueries return, by the addresses of their nodes.
+    pub(super) result_domains: HashMap<usize, u32>,
 }
 
 /// A query after analysis.
@@ -48,12 +52,17 @@ pub(super) struct AnalyzedQuery {
     pub(super) untyped: Vec<(usize, Expr)>,
     /// The collations of the first columns. The others have the default.
     pub(super) collations: Vec<Derivation>,
+    pub(super) domains: Domains,
 }
 
 impl AnalyzedQuery {
     /// A query whose columns all have a type, and the default collation.
     pub(super) fn new(plan: LogicalPlan, names: Vec<String>) -> AnalyzedQuery {
-        AnalyzedQuery { plan, names, untyped: Vec::new(), collations: Vec::new() }
+        AnalyzedQuery { plan, names, untyped: Vec::new(), collations: Vec::new(), domains: Vec::new() }
+    }
+
+    pub(super) fn domain_at(&self, at: usize) -> Option<u32> {
+        *self.domains.get(at)?
     }
 
     pub(super) fn collation_at(&self, at: usize) -> &Derivation {
@@ -89,6 +98,7 @@ impl<'a> Analyzer<'a> {
             next_locked: Locked::default(),
             passed_scans: Vec::new(),
             is_stored: false,
+            result_domains: HashMap::new(),
         }
     }
 

@@ -6,6 +6,7 @@ pub(super) mod calls;
 mod casts;
 mod collate;
 mod conditions;
+pub(super) mod declared_domains;
 mod fusion;
 mod json_constructors;
 pub(super) mod literals;

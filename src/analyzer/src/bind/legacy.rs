@@ -60,8 +60,8 @@ impl Analyzer<'_> {
                 self.binder.params.defer(&parameter.id);
             }
         }
-        let collations = std::mem::take(&mut rows.collations);
-        Ok(AnalyzedQuery { plan: rows.typed_as(&[], self.binder)?, names, untyped, collations })
+        let (collations, domains) = (std::mem::take(&mut rows.collations), std::mem::take(&mut rows.domains));
+        Ok(AnalyzedQuery { plan: rows.typed_as(&[], self.binder)?, names, untyped, collations, domains })
     }
 
     /// The condition of QUALIFY, which may call window functions and name output columns.
@@ -142,7 +142,11 @@ fn with_columns(arm: AnalyzedQuery, names: &[String]) -> Result<AnalyzedQuery> {
         untyped.extend(own.map_or(Some(null()), |own| arm.untyped_at(own).cloned()).map(|value| (at, value)));
         outputs.push(own.map_or_else(|| null().alias(taken.claim(name)), |own| column(&arm.plan, own)));
     }
-    Ok(AnalyzedQuery { plan: project(arm.plan, outputs)?, names: names.to_vec(), untyped, collations })
+    Ok(AnalyzedQuery {
+        untyped,
+        collations,
+        ..AnalyzedQuery::new(project(arm.plan, outputs)?, names.to_vec())
+    })
 }
 
 /// Two operands, of which a computed array of `varchar` values has that type again if the other one has it. As in released versions,

@@ -47,6 +47,10 @@ impl RoutineCall {
         &self.callee.result
     }
 
+    pub(super) fn result_oid(&self) -> u32 {
+        self.callee.routine.result
+    }
+
     pub(super) fn is_aggregate(&self) -> bool {
         self.callee.routine.aggregate.is_some()
     }
@@ -100,7 +104,10 @@ impl Binder {
             call.callee.row_type().fields.iter().map(|(name, ty)| ty.field(name, true)).collect();
         let outputs = std::mem::take(&mut call.outputs);
         let plan = analyzer.routine_rows(call, &[], String::new(), false)?.plan;
-        Ok(BoundCall { query: BoundQuery { plan, schema: Arc::new(Schema::new(fields)) }, outputs })
+        Ok(BoundCall {
+            query: BoundQuery { plan, schema: Arc::new(Schema::new(fields)), domains: Vec::new() },
+            outputs,
+        })
     }
 }
 

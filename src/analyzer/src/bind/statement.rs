@@ -34,6 +34,8 @@ pub struct BoundQuery {
     pub plan: LogicalPlan,
     /// What a client is told about the columns.
     pub schema: SchemaRef,
+    /// For each of the first columns, the oid of its type if that is a domain or an array of one.
+    pub domains: Vec<Option<u32>>,
 }
 
 impl Binder {
@@ -63,14 +65,14 @@ impl Binder {
         let untyped = if columns.is_empty() { Untyped::AsText } else { Untyped::Kept };
         let mut rows =
             Analyzer { next_locked: Locked::of_statement(), ..Analyzer::new(self) }.query(query, untyped)?;
-        let names = std::mem::take(&mut rows.names);
+        let (names, domains) = (std::mem::take(&mut rows.names), std::mem::take(&mut rows.domains));
         let mut collations = rows.outer_collations().into_iter();
         let plan = rows.stored_in(columns, self)?;
         let fields = plan.schema().fields().iter().zip(&names).map(|(field, name)| {
             collations.next().unwrap_or_default().mark(shown_type(field).field(name, true))
         });
         let schema = modifiers::marked(Arc::new(Schema::new(fields.collect::<Vec<_>>())), &plan);
-        Ok(BoundQuery { plan, schema })
+        Ok(BoundQuery { plan, schema, domains })
     }
 
     /// Analyses an expression that stands alone, over the columns of a schema. That of a default or an index is taken to be stored already.

@@ -249,7 +249,7 @@ pub(crate) fn pg_attribute(context: &CatalogContext, rows: &mut Rows<'_>) {
         .selection()
         .views(context)
         .into_iter()
-        .map(|it| (it.id.0, it.with_defaults(&crate::declared_columns(it))));
+        .map(|it| (it.id.0, crate::described_columns(&context.database, it)));
     let composites = rows
         .selection()
         .composites(context)
@@ -258,7 +258,7 @@ pub(crate) fn pg_attribute(context: &CatalogContext, rows: &mut Rows<'_>) {
     for (relation, columns) in views.chain(composites).collect::<Vec<_>>() {
         let composite = context.database.composites.get(&oids::row_type(relation));
         for mut column in columns {
-            column.domain = composite.and_then(|it| it.domains.get(&column.name).copied());
+            column.domain = composite.map_or(column.domain, |it| it.domains.get(&column.name).copied());
             push_column(context, rows, relation, column.id.0.into(), &column, &ColumnSettings::default());
         }
     }

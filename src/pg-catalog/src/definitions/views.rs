@@ -7,7 +7,7 @@ use crate::deparse::{qualified, visible};
 use crate::privileges::Visibility;
 use futures::future::BoxFuture;
 use quiver_base::{Result, SqlType};
-use quiver_catalog::{Privileges, Securable, TriggerEvent, View};
+use quiver_catalog::{Column, Database, Privileges, Securable, TriggerEvent, View, domain_of};
 use quiver_types::Clock;
 use quiver_types::oids;
 
@@ -18,6 +18,21 @@ pub fn declared_columns(view: &View) -> Vec<(String, SqlType)> {
         columns.iter_mut().enumerate().filter(|(at, _)| view.computed.contains(at)).map(|(_, it)| it)
     {
         *ty = quiver_types::without_modifier(ty);
+    }
+    columns
+}
+
+/// The columns of a view as the system catalogs describe them.
+pub fn described_columns(database: &Database, view: &View) -> Vec<Column> {
+    let mut columns = view.with_defaults(&declared_columns(view));
+    // A replacement of a view below this one may have given up a domain, which can then be dropped.
+    for (at, oid) in view.domains.iter().filter(|(_, oid)| database.domains.contains_key(&domain_of(*oid))) {
+        let column = &mut columns[*at];
+        column.domain = Some(*oid);
+        // An array of a domain has an oid of its own.
+        if let Some(domain) = database.domains.get(oid) {
+            column.ty = domain.base.clone();
+        }
     }
     columns
 }

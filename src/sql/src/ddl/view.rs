@@ -126,6 +126,7 @@ pub(super) fn define(
     let collation = |at| Some((at, collation_of_field(bound.schema.field(at))?.to_owned()));
     Ok(View {
         collations: (0..columns.len()).filter_map(collation).collect(),
+        domains: bound.domains.iter().enumerate().filter_map(|(at, it)| Some((at, (*it)?))).collect(),
         computed: (0..columns.len()).filter(is_computed).collect(),
         id,
         schema,

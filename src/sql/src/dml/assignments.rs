@@ -161,7 +161,7 @@ pub(super) fn bind_partial_query(
     }
     let plan =
         LogicalPlan::Projection(Projection::try_new(outputs, Arc::new(rows)).map_err(from_datafusion)?);
-    Ok((positions, BoundQuery { plan, schema: Arc::new(Schema::new(fields)) }))
+    Ok((positions, BoundQuery { plan, schema: Arc::new(Schema::new(fields)), domains: Vec::new() }))
 }
 
 /// Binds `INSERT INTO t (a[1], a[2], c.field) VALUES …`. Returns the positions of the columns, and rows with one cell for each.

@@ -194,7 +194,7 @@ pub(crate) fn bind_insert(binder: &Binder, insert: &ast::Insert) -> Result<Bound
         let mut plan = query.plan.clone();
         let values =
             postponed.insert(PostponedValues::take_from(&mut plan, &query.schema, (binder, &table))?);
-        *query = BoundQuery { plan, schema: values.plan_schema() }.into();
+        *query = BoundQuery { plan, schema: values.plan_schema(), domains: Vec::new() }.into();
     }
     let alias = match &insert.table_alias {
         Some(alias) => folded(&alias.alias),

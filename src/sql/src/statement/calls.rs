@@ -111,7 +111,11 @@ impl LeadingCall {
             }
             other => Ok(Transformed::no(other)),
         });
-        let rest = has_rows.then_some(BoundQuery { plan: plan.ok()?.data, schema: query.schema.clone() });
+        let rest = has_rows.then_some(BoundQuery {
+            plan: plan.ok()?.data,
+            schema: query.schema.clone(),
+            domains: Vec::new(),
+        });
         Some(LeadingCall {
             callee: callee.clone(),
             args: args.collect::<Option<_>>()?,

@@ -16,6 +16,7 @@ use quiver_base::{Error, Result, SqlState};
 
 use quiver_catalog::{CheckOption, Table, TriggerEvent, View};
 use quiver_exec::{CollectionTable, ROW_COLUMN, SHARD_COLUMN};
+use quiver_pg_catalog::described_columns;
 use quiver_pg_catalog::simple_views::SimpleView;
 use quiver_types::from_datafusion;
 use std::sync::Arc;
@@ -310,9 +311,10 @@ impl<'a> Analyzer<'a> {
             }
             (self.scope.relations, self.qualifiers) = (inside.scope.relations, inside.qualifiers);
             let fields = view.columns.iter().map(|(name, ty)| ty.field(name, true)).collect();
+            let domains = described_columns(&self.binder.database, view).iter().map(|it| it.domain).collect();
             let relation =
                 Relation::new(name, Some(self.qualifier(&view.name)), fields, Source::View(view.clone()));
-            self.scope.relations.push(Relation { untyped, used: Some(*used), ..relation });
+            self.scope.relations.push(Relation { untyped, used: Some(*used), domains, ..relation });
             at = self.scope.relations.len() - 1;
         }
         Ok((at, conditions))

@@ -3,7 +3,6 @@
 use super::{literals, set_returning};
 use crate::bind::analyzer::Analyzer;
 use crate::bind::build::untyped;
-use crate::bind::functions::current_time;
 use crate::bind::functions::resolve::no_function;
 use crate::bind::functions::{current_time, xid_age};
 use crate::bind::names::types::{can_be_hidden, constructed_type};
@@ -237,6 +236,7 @@ impl Analyzer<'_> {
                         false,
                     )? =>
             {
+                self.note_result_type(node, Some(found.result_oid()));
                 match found.is_aggregate() {
                     true => self.defined_aggregate(&call),
                     false => call.check_plain().and_then(|()| self.routine_value(found)),
@@ -254,6 +254,9 @@ impl Analyzer<'_> {
             _ if self.is_aggregate(&call) => {
                 self.binder.use_function(&call.name, None);
                 self.aggregate_call(&call)
+            }
+            _ if call.name == "pg_typeof" => {
+                self.scalar_call(&call).and_then(|it| self.with_domain_as_type(call.args, it))
             }
             _ => {
                 self.scalar_call(&call).and_then(|it| self.with_written_subscripts(&call.name, call.args, it))

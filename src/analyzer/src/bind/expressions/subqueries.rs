@@ -81,6 +81,7 @@ impl Analyzer<'_> {
     fn one_column(&mut self, query: &ast::Query) -> Result<LogicalPlan> {
         let rows = self.subquery_rows(query)?;
         self.meet(rows.collation_at(0).seen_from_outside())?;
+        self.note_result_type(query, rows.domain_at(0));
         match rows.plan.schema().fields().len() {
             1 => Ok(rows.plan),
             _ => Err(Error::new(SqlState::SYNTAX_ERROR, "subquery must return only one column")),

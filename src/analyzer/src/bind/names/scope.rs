@@ -3,6 +3,7 @@
 use super::relations::RelationName;
 use crate::bind::analyzer::AnalyzedQuery;
 use crate::bind::clause::Clause;
+use crate::bind::expressions::declared_domains::Domains;
 use crate::bind::queries::locking::Locked;
 use crate::bind::queries::padded_rows::WholeRows;
 use crate::bind::types::collations::Derivation;
@@ -79,6 +80,8 @@ pub(in crate::bind) struct Relation {
     pub used: Option<usize>,
     /// The collations of the first columns. The others have the default.
     pub collations: Vec<Derivation>,
+    /// The domains of the columns of a query or a view. See [`Relation::domain`].
+    pub domains: Domains,
     /// Its position among the notes, if a definition is being resolved.
     pub noted: Option<usize>,
 }
@@ -109,6 +112,7 @@ impl Relation {
             qualifier,
             fields,
             names: Vec::new(),
+            domains: Vec::new(),
             source,
             stored: None,
             has_alias: true,
@@ -126,6 +130,16 @@ impl Relation {
 
     pub(in crate::bind) fn column_name(&self, at: usize) -> &str {
         self.names.get(at).map_or_else(|| self.fields[at].name().as_str(), String::as_str)
+    }
+
+    /// The oid of a column's type, if that is a domain or an array of one.
+    pub(in crate::bind) fn domain(&self, at: usize) -> Option<u32> {
+        match &self.source {
+            Source::Table(table) => {
+                table.columns.iter().find(|it| !it.dropped && it.name == *self.fields[at].name())?.domain
+            }
+            _ => *self.domains.get(at)?,
+        }
     }
 
     /// A column as the plan has it.

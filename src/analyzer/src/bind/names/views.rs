@@ -78,6 +78,6 @@ impl Binder {
         self.check_privileges()?;
         let fields: Vec<_> =
             plan.schema().fields().iter().map(|field| shown_type(field).field(field.name(), true)).collect();
-        Ok(BoundQuery { plan, schema: arrow::datatypes::Schema::new(fields).into() })
+        Ok(BoundQuery { plan, schema: arrow::datatypes::Schema::new(fields).into(), domains: Vec::new() })
     }
 }

@@ -8,6 +8,7 @@ use super::set_operations::{common_types, keeps_duplicates};
 use crate::bind::analyzer::{AnalyzedQuery, Analyzer, Untyped};
 use crate::bind::build::{call, columns, in_place_of, project};
 use crate::bind::context::Binder;
+use crate::bind::expressions::declared_domains::common_domain;
 use crate::bind::legacy::{casts_recursive_term, recursive_term_by_name};
 use crate::bind::names::scope::Cte;
 use crate::bind::types::{keys, modifiers};
@@ -173,9 +174,12 @@ impl Analyzer<'_> {
         };
         let (types, names) =
             ((0..first.names.len()).map(own_scales).collect::<Vec<_>>(), first.names.clone());
-        let collations = first.outer_collations();
-        first =
-            AnalyzedQuery { collations, ..AnalyzedQuery::new(first.typed_as(&types, self.binder)?, names) };
+        let (collations, domains) = (first.outer_collations(), first.domains.clone());
+        first = AnalyzedQuery {
+            collations,
+            domains,
+            ..AnalyzedQuery::new(first.typed_as(&types, self.binder)?, names)
+        };
         let has_union = first.plan.exists(|node| Ok(matches!(node, LogicalPlan::Union(_)))).unwrap_or(true);
         first.plan = with_plain_fields(first.plan, has_union)?;
         // Later rounds may have NULL where the first has none.
@@ -186,7 +190,11 @@ impl Analyzer<'_> {
         let plan =
             scan(table, Arc::new(WorkTable::new(&own, Arc::new(Schema::new(fields.collect::<Vec<_>>())))))?;
         let names = renamed(first.names.clone(), first.names.len(), &cte.alias, "WITH query")?;
-        let rows = AnalyzedQuery { collations: first.collations.clone(), ..AnalyzedQuery::new(plan, names) };
+        let rows = AnalyzedQuery {
+            collations: first.collations.clone(),
+            domains: first.domains.clone(),
+            ..AnalyzedQuery::new(plan, names)
+        };
         self.ctes.push(Cte { name: name.to_owned(), rows, is_step: true, once: None });
         let next = self.body(right, &[], Untyped::Kept)?;
         if !check_term(&next.plan, right, &own, name).map_err(from_datafusion)? {
@@ -226,6 +234,9 @@ impl Analyzer<'_> {
                 keys::check_equality(&own)?;
             }
             *both = Some(own);
+        }
+        for (at, domain) in first.domains.iter_mut().enumerate() {
+            *domain = common_domain([*domain, next.domain_at(at)]);
         }
         let next = with_plain_fields(next.typed_as(&types, self.binder)?, true)?;
         let plan = RecursiveQuery::try_new(own, Arc::new(first.plan), Arc::new(next), is_distinct);

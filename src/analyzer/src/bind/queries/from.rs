@@ -252,7 +252,7 @@ impl Analyzer<'_> {
             return self.derived(rows, Some(called), given, Source::Query);
         }
         let qualifier = self.qualifier(&called);
-        let (mut used, mut collations) = (None, Vec::new());
+        let (mut used, mut collations, mut domains) = (None, Vec::new(), Vec::new());
         let (plan, source, names) = match self
             .binder
             .stored(&written, needs_places || self.scope.locked.of(Some(&called)).is_some())
@@ -272,7 +272,7 @@ impl Analyzer<'_> {
             Stored::View(view) => {
                 let names = view.columns.iter().map(|(name, _)| name.clone()).collect();
                 let (rows, at) = self.view_rows(&view, qualifier.clone(), &called)?;
-                (used, collations) = (Some(at), rows.outer_collations());
+                (used, collations, domains) = (Some(at), rows.outer_collations(), rows.domains);
                 (rows.plan, Source::View(view), names)
             }
         };
@@ -281,7 +281,7 @@ impl Analyzer<'_> {
         relation.collations.extend(collations);
         self.add_relation(
             plan,
-            Relation { names, used, stored: Some(written), has_alias: given.is_some(), ..relation },
+            Relation { names, used, domains, stored: Some(written), has_alias: given.is_some(), ..relation },
             given,
         )
     }
@@ -319,7 +319,13 @@ impl Analyzer<'_> {
         let relation = Relation::new(name, Some(qualifier), plan.schema().fields().clone(), source);
         self.add_relation(
             plan,
-            Relation { names: rows.names, untyped: rows.untyped, collations, ..relation },
+            Relation {
+                names: rows.names,
+                untyped: rows.untyped,
+                collations,
+                domains: rows.domains,
+                ..relation
+            },
             given,
         )
     }

@@ -163,7 +163,13 @@ impl Analyzer<'_> {
             0 => self.outputs_in_order(plan, &mut targets, is_distinct, &order)?,
             count => self.distinct_outputs(plan, &mut targets, &order, count, is_ordered)?,
         };
-        Ok(AnalyzedQuery { plan, names: targets.names, untyped, collations: targets.collations })
+        Ok(AnalyzedQuery {
+            plan,
+            names: targets.names,
+            untyped,
+            collations: targets.collations,
+            domains: targets.domains,
+        })
     }
 
     /// Whether the query has a LIMIT and reads a table with a vector index.
@@ -253,10 +259,11 @@ impl Analyzer<'_> {
         rows: AnalyzedQuery,
         order: &[OrderByExpr],
     ) -> Result<AnalyzedQuery> {
-        let (names, collations) = (rows.names.clone(), rows.outer_collations());
+        let (names, collations, domains) =
+            (rows.names.clone(), rows.outer_collations(), rows.domains.clone());
         let item = self.derived(rows, None, None, Source::Query)?;
         self.scope.visible = item.visible;
-        let mut targets = Targets { exprs: columns(&item.plan), names, collations };
+        let mut targets = Targets { exprs: columns(&item.plan), names, collations, domains };
         let order = self.order_by(order, &mut targets)?;
         let mut plan = item.plan;
         if self.scope.has.aggregates {
@@ -264,7 +271,13 @@ impl Analyzer<'_> {
         }
         let plan =
             self.outputs_in_order(lift_windows(plan, &mut targets.exprs)?, &mut targets, false, &order)?;
-        Ok(AnalyzedQuery { plan, names: targets.names, untyped: Vec::new(), collations: targets.collations })
+        Ok(AnalyzedQuery {
+            plan,
+            names: targets.names,
+            untyped: Vec::new(),
+            collations: targets.collations,
+            domains: targets.domains,
+        })
     }
 
     /// Makes text of the output columns that have no type, or takes them out for the query's reader.

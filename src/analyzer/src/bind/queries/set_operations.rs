@@ -4,6 +4,7 @@ use super::windows::lift_windows;
 use crate::bind::analyzer::{AnalyzedQuery, Analyzer, Untyped};
 use crate::bind::build::{UniqueNames, alias, column, columns, in_place_of, null, project, union};
 use crate::bind::context::Binder;
+use crate::bind::expressions::declared_domains::common_domain;
 use crate::bind::legacy::aligned_by_name;
 use crate::bind::operators::choices::meeting;
 use crate::bind::types::casts::labelled;
@@ -141,6 +142,9 @@ impl Analyzer<'_> {
             Ok(both.seen_from_outside())
         };
         let collations = (0..names.len()).map(collation).collect::<Result<_>>()?;
+        let domains = (0..left.domains.len())
+            .map(|at| common_domain([left.domain_at(at), right.domain_at(at)]))
+            .collect();
         let (left, right) = (left.typed_as(&types, self.binder)?, right.typed_as(&types, self.binder)?);
         let plan = match (op, keeps_duplicates(quantifier)?) {
             (SetOperator::Union, true) => union(vec![left, right])?,
@@ -162,7 +166,7 @@ impl Analyzer<'_> {
                 if is_all { project(join, outputs)? } else { join }
             }
         };
-        Ok(AnalyzedQuery { plan, names, untyped, collations })
+        Ok(AnalyzedQuery { plan, names, untyped, collations, domains })
     }
 }
 

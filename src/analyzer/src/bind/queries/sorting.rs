@@ -101,7 +101,12 @@ impl Analyzer<'_> {
         if order.is_empty() {
             return Ok(rows);
         }
-        let targets = Targets { exprs: columns(&rows.plan), names: rows.names, collations: rows.collations };
+        let targets = Targets {
+            exprs: columns(&rows.plan),
+            names: rows.names,
+            collations: rows.collations,
+            domains: rows.domains,
+        };
         let mut keys = Vec::with_capacity(order.len());
         for key in order {
             let Some(at) = output_named(&key.expr, &targets, Clause::OrderBy, &self.binder.params)? else {
@@ -126,6 +131,7 @@ impl Analyzer<'_> {
             names: targets.names,
             untyped: rows.untyped,
             collations: targets.collations,
+            domains: targets.domains,
         })
     }
 }

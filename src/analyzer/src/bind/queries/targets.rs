@@ -4,6 +4,7 @@
 use crate::bind::analyzer::Analyzer;
 use crate::bind::clause::Clause;
 use crate::bind::expressions::bare;
+use crate::bind::expressions::declared_domains::Domains;
 use crate::bind::expressions::literals::number_text;
 use crate::bind::names::scope::Match;
 use crate::bind::operators::records;
@@ -25,6 +26,7 @@ pub(super) struct Targets {
     pub names: Vec<String>,
     /// The collations of the output columns.
     pub collations: Vec<Derivation>,
+    pub domains: Domains,
 }
 
 /// A column of a select list or a RETURNING list.
@@ -35,6 +37,7 @@ pub struct Output {
     /// The column's value.
     pub value: Expr,
     pub(in crate::bind) collation: Derivation,
+    domain: Option<u32>,
 }
 
 impl Output {
@@ -46,9 +49,10 @@ impl Output {
 
 impl Targets {
     pub(super) fn of(outputs: Vec<Output>) -> Targets {
+        let domains = outputs.iter().map(|output| output.domain).collect();
         let parts = outputs.into_iter().map(|output| (output.value, output.name, output.collation));
         let (exprs, names, collations) = parts.collect();
-        Targets { exprs, names, collations }
+        Targets { exprs, names, collations, domains }
     }
 }
 
@@ -74,11 +78,16 @@ impl Analyzer<'_> {
                     if !matches!(expr, ast::Expr::Identifier(_) | ast::Expr::CompoundIdentifier(_)) {
                         self.binder.params.note_implicit_name(&name);
                     }
-                    outputs.push(Output { name, value, collation });
+                    outputs.push(Output { name, value, collation, domain: self.declared_domain(expr) });
                 }
                 SelectItem::ExprWithAlias { expr, alias } => {
                     let (value, collation) = self.collated_expression(expr, clause)?;
-                    outputs.push(Output { name: folded(alias), value, collation });
+                    outputs.push(Output {
+                        name: folded(alias),
+                        value,
+                        collation,
+                        domain: self.declared_domain(expr),
+                    });
                 }
                 SelectItem::Wildcard(_) if self.scope.relations.is_empty() => {
                     return Err(Error::new(
@@ -128,12 +137,22 @@ impl Analyzer<'_> {
         }
         let fields = records::fields(value, &self.typing())?.into_iter().enumerate();
         Ok(fields
-            .map(|(at, (name, value))| Output { name, value, collation: of_row.field(at).clone() })
+            .map(|(at, (name, value))| Output {
+                name,
+                value,
+                collation: of_row.field(at).clone(),
+                domain: None,
+            })
             .collect())
     }
 
     fn as_outputs(&self, columns: Vec<(String, Expr)>) -> impl Iterator<Item = Output> {
-        columns.into_iter().map(|(name, value)| Output { name, collation: self.collation_of(&value), value })
+        columns.into_iter().map(|(name, value)| Output {
+            name,
+            collation: self.collation_of(&value),
+            domain: self.domain_of_column(&value),
+            value,
+        })
     }
 
     /// The target that a key of ORDER BY, GROUP BY or DISTINCT ON means; it is added if there is none. By itself a name may be an output

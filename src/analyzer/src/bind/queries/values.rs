@@ -3,6 +3,7 @@
 use crate::bind::analyzer::{AnalyzedQuery, Analyzer, Untyped};
 use crate::bind::build::{call, has_subquery, null, one_row, project, union};
 use crate::bind::clause::Clause;
+use crate::bind::expressions::declared_domains::common_domain;
 use crate::bind::types::casts::{is_untold, labelled};
 use crate::bind::types::collations::Derivation;
 use datafusion::common::DFSchema;
@@ -74,7 +75,13 @@ impl Analyzer<'_> {
             if arms.len() == 1 { arms.swap_remove(0) } else { union(arms)? }
         };
         let collations = collations.iter().map(Derivation::seen_from_outside).collect();
-        Ok(AnalyzedQuery { plan, names, untyped, collations })
+        // After a star, the written values do not stand at the positions of their columns.
+        let written = |at| {
+            values.rows.iter().map(move |row| row.content.get(at).filter(|_| row.content.len() == width))
+        };
+        let domains =
+            (0..width).map(|at| common_domain(written(at).map(|it| self.declared_domain(it?)))).collect();
+        Ok(AnalyzedQuery { plan, names, untyped, collations, domains })
     }
 
     /// The values of one row, in which `relation.*` stands for the relation's columns. A definition is stored with these columns spelled

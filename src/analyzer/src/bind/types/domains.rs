@@ -1,6 +1,7 @@
 //! Domains: what a value has to fulfil to be of one. It is asked of the rows that are written, and of casts.
 
 use crate::bind::analyzer::Analyzer;
+use crate::bind::build::contains;
 use crate::bind::clause::Clause;
 use crate::bind::context::Binder;
 use arrow::array::{Array, ArrayRef, AsArray, RecordBatch, UInt32Array};
@@ -88,6 +89,12 @@ impl DomainChecks {
         compiled(binder, domain, sql, false).map(drop)
     }
 
+    /// The highest volatility among the conditions.
+    fn volatility(&self) -> Volatility {
+        let own = self.own.iter().map(|own| own.volatility);
+        own.chain(self.parts.iter().map(|(_, part)| part.volatility())).max().unwrap_or(Volatility::Immutable)
+    }
+
     /// 23502 and 23514 for values that are not of the type.
     pub fn check(&self, values: &ArrayRef) -> Result<()> {
         self.check_with(values, Self::check)
@@ -122,23 +129,32 @@ struct Conditions {
     /// Of one column, which conditions call VALUE.
     schema: SchemaRef,
     checks: Vec<(String, Arc<dyn PhysicalExpr>)>,
+    volatility: Volatility,
 }
 
 impl Conditions {
     fn new(binder: &Binder, domain: &Arc<Domain>) -> Result<Conditions> {
         let chain: Vec<_> =
             std::iter::once(domain).chain(binder.database.domain_chain(domain.parent)).collect();
-        let mut checks = Vec::new();
+        let (mut checks, mut volatility) = (Vec::new(), Volatility::Immutable);
         // PostgreSQL checks those of the innermost domain first, and those of one domain in the order of their names.
         for level in chain.iter().rev() {
             let first = checks.len();
             for check in &level.checks {
-                checks.push((check.name.clone(), compiled(binder, domain, &check.sql, true)?));
+                let (condition, own) = compiled(binder, domain, &check.sql, true)?;
+                checks.push((check.name.clone(), condition));
+                volatility = volatility.max(own);
             }
             checks[first..].sort_by(|a, b| a.0.cmp(&b.0));
         }
         let not_null = chain.iter().any(|it| it.not_null);
-        Ok(Conditions { domain: domain.clone(), not_null, schema: Arc::new(value_schema(domain)), checks })
+        Ok(Conditions {
+            domain: domain.clone(),
+            not_null,
+            schema: Arc::new(value_schema(domain)),
+            checks,
+            volatility,
+        })
     }
 
     fn check(&self, values: &ArrayRef) -> Result<()> {
@@ -168,7 +184,12 @@ fn value_schema(domain: &Domain) -> Schema {
     Schema::new(vec![domain.base.field("value", true)])
 }
 
-fn compiled(binder: &Binder, domain: &Domain, sql: &str, is_stored: bool) -> Result<Arc<dyn PhysicalExpr>> {
+fn compiled(
+    binder: &Binder,
+    domain: &Domain,
+    sql: &str,
+    is_stored: bool,
+) -> Result<(Arc<dyn PhysicalExpr>, Volatility)> {
     let schema = DFSchema::try_from(value_schema(domain)).map_err(from_datafusion)?;
     // As in PostgreSQL, VALUE has the collation of the base type, not that of the domain.
     let mut analyzer = Analyzer { is_stored, ..Analyzer::over(binder, &schema) };
@@ -181,7 +202,15 @@ fn compiled(binder: &Binder, domain: &Domain, sql: &str, is_stored: bool) -> Res
     *depth.lock() += 1;
     let expr = analyzer.expression(&condition, Clause::Check);
     *depth.lock() -= 1;
-    binder.engine.bind_expr(&binder.state, binder.boolean(expr?, &schema, "CHECK")?, &schema)
+    let expr = binder.boolean(expr?, &schema, "CHECK")?;
+    let has_call = |wanted| {
+        contains(
+            &expr,
+            |part| matches!(part, Expr::ScalarFunction(call) if call.func.signature().volatility == wanted),
+        )
+    };
+    let volatility = [Volatility::Volatile, Volatility::Stable].into_iter().find(|it| has_call(*it));
+    Ok((binder.engine.bind_expr(&binder.state, expr, &schema)?, volatility.unwrap_or(Volatility::Immutable)))
 }
 
 /// The first word in the names of the functions that [`checked`] calls.
@@ -201,7 +230,7 @@ pub(in crate::bind) fn checked(
     let Some(checks) = DomainChecks::of_new_value(binder, ty, declared)? else { return Ok(value) };
     // A check that calls the interpreter must stay out of the filter cache and of storage's threads.
     let has_call = binder.reads.calls.lock().len() > calls;
-    let volatility = if has_call { Volatility::Volatile } else { Volatility::Immutable };
+    let volatility = if has_call { Volatility::Volatile } else { checks.volatility() };
     let name = format!("{CHECK_PREFIX}{}", declared.unwrap_or_else(|| quiver_types::oids::told_oid(ty)));
     let function = Function::new(&name, volatility, ty.clone(), move |args| {
         let values = args.array(0).clone();

@@ -13,6 +13,7 @@ impl Stored for View {
             columns,
             computed: _,
             collations: _,
+            domains: _,
             defaults,
             sql: _,
             search_path: _,

@@ -156,7 +156,11 @@ fn query_columns(
     }
     for (position, field) in bound.schema.fields().iter().enumerate() {
         let name = names.get(position).map_or_else(|| field.name().clone(), folded);
-        let id = maker.push_column(name, own_type(field))?;
+        let domain = bound.domains.get(position).copied().flatten();
+        // The modifier of a domain's base type belongs to the domain, also in a computed column.
+        let base = domain.and_then(|oid| Some(ctx.txn.database().domains.get(&oid)?.base.clone()));
+        let id = maker.push_column(name, base.unwrap_or_else(|| own_type(field)))?;
+        maker.column_mut(id).domain = domain;
         maker.column_mut(id).collation = quiver_analyzer::bind::collation_of_field(field).map(str::to_owned);
     }
     Ok(bound)

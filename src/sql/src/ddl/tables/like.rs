@@ -44,11 +44,10 @@ pub(in crate::ddl) fn copy(
             copying.maker.edits.extend(statistics);
         }
         (Err(_), Some(source)) => {
-            for (position, column) in
-                (1..).zip(source.with_defaults(&quiver_pg_catalog::declared_columns(&source)))
-            {
+            for (position, column) in (1..).zip(quiver_pg_catalog::described_columns(&database, &source)) {
                 let id = copying.maker.push_column(column.name, column.ty)?;
-                copying.maker.column_mut(id).collation = column.collation;
+                let copy = copying.maker.column_mut(id);
+                (copy.collation, copy.domain) = (column.collation, column.domain);
                 copying.copies.push(((PG_CLASS, source.id.0, position), copying.column_comment(id)));
             }
         }

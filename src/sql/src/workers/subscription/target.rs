@@ -46,10 +46,10 @@ impl Apply<'_> {
                     let wanted = remote
                         .local_type(&self.worker.host.database()?, &mut Vec::new())
                         .unwrap_or_else(|| "text".to_owned());
-                    let same = format!(
-                        "SELECT 1 WHERE pg_catalog.pg_typeof(NULL::{wanted}) = pg_catalog.pg_typeof(NULL::{})",
-                        own.declared_type
-                    );
+                    // Beside an untyped NULL, a domain becomes its base type.
+                    let base_type = |ty: &str| format!("pg_catalog.pg_typeof(COALESCE(NULL::{ty}, NULL))");
+                    let same =
+                        format!("SELECT 1 WHERE {} = {}", base_type(&wanted), base_type(&own.declared_type));
                     let holds_all =
                         modifier(&own.declared_type).is_none_or(|it| Some(it) == modifier(&remote.ty));
                     if !holds_all || self.local.query(&same).await?.count == 0 {
