@@ -4,3 +4,4 @@
 pub mod bind;
 pub mod constraints;
 pub mod context;
+pub mod routine_words;

@@ -62,8 +62,6 @@ pub enum Effect {
     None,
     /// It changes something, so the number and the order of calls matter.
     Changes,
-    /// It reads what another call in the same row has changed.
-    Observes,
 }
 
 const DEFAULT: Properties = Properties {
@@ -240,7 +238,7 @@ impl Properties {
             "current_catalog" | "current_database" | "current_date" | "current_role" | "current_timestamp" | "current_user"
             | "localtimestamp" | "now" | "pg_backend_pid" | "session_user" | "statement_timestamp" | "transaction_timestamp"
             | "user" | "version" => Properties { reads: Reads::Statement, ..INFALLIBLE },
-            "current_setting" => Properties { effect: Effect::Observes, reads: Reads::Statement, ..DEFAULT },
+            "current_setting" => Properties { reads: Reads::Statement, ..DEFAULT },
 
             "numnode" | "strip" | "ts_match_vq" | "tsquery_key" | "tsvector_length" => INFALLIBLE,
             "phraseto_tsquery" | "plainto_tsquery" | "to_tsvector" | "tsvector_concat" | "websearch_to_tsquery" => {
@@ -268,8 +266,7 @@ impl Properties {
             | "pg_cancel_backend" | "pg_reload_conf" | "pg_terminate_backend" => {
                 Properties { effect: Effect::Changes, ..ON_LEADER }
             }
-            "currval" | "lastval" => Properties { effect: Effect::Observes, ..ON_LEADER },
-            "pg_blocking_pids" | "pg_notification_queue_usage" | "pg_sequence_last_value"
+            "currval" | "lastval" | "pg_blocking_pids" | "pg_notification_queue_usage" | "pg_sequence_last_value"
             | "pg_isolation_test_session_is_blocked" | "pg_export_snapshot" | "pg_current_snapshot" | "txid_current_snapshot" => ON_LEADER,
 
             _ => DEFAULT,

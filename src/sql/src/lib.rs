@@ -20,7 +20,6 @@ mod plan_cache;
 mod privileges;
 mod publisher;
 mod quotas;
-mod routine_words;
 mod routines;
 mod server;
 mod session;

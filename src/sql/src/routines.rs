@@ -122,7 +122,7 @@ impl Interpreter for Instances {
     }
 
     fn is_repeatable(&self, database: &Database, routine: &Routine) -> bool {
-        crate::routine_words::is_repeatable(database, routine)
+        quiver_analyzer::routine_words::is_repeatable(database, routine)
     }
 
     fn validate<'a>(

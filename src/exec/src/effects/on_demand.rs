@@ -3,7 +3,7 @@
 
 use super::growing_filter::GrowingFilterExec;
 use super::lock_exec::LockRowsExec;
-use crate::expressions::effects::{calls, observe_changes};
+use crate::expressions::effects::{calls, footprint};
 use crate::operators::apply::LateralApplyExec;
 use crate::operators::rounds::is_repeatable;
 use crate::plan_nodes::{GROWING_FILTER, Plan, Role, SHARED_QUERY, role};
@@ -13,6 +13,7 @@ use datafusion::error::Result;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
+use datafusion::physical_plan::aggregates::{AggregateExec, AggregateInputMode};
 use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
 use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::projection::ProjectionExec;
@@ -20,11 +21,11 @@ use datafusion::physical_plan::scalar_subquery::ScalarSubqueryExec;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::unnest::UnnestExec;
 use datafusion::physical_plan::{
-    DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, PlanProperties,
+    DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, Partitioning, PlanProperties,
     replace_children_if_necessary,
 };
 use futures::{StreamExt, TryStreamExt};
-use quiver_functions::Effect;
+use quiver_functions::{Effect, Footprint};
 use std::fmt;
 use std::sync::Arc;
 
@@ -34,7 +35,7 @@ pub(crate) struct EffectsOnDemand;
 
 impl PhysicalOptimizerRule for EffectsOnDemand {
     fn optimize(&self, plan: Plan, _: &ConfigOptions) -> Result<Plan> {
-        Ok(paced(plan.clone(), Demand::All, &plan)?.0)
+        Ok(paced(plan.clone(), Demand::All, Footprint::default(), &plan)?.0)
     }
 
     fn name(&self) -> &str {
@@ -48,7 +49,7 @@ impl PhysicalOptimizerRule for EffectsOnDemand {
 
 /// The plan of a cursor, whose client may stop after any row.
 pub(crate) fn for_cursor(plan: Plan) -> Result<Plan> {
-    Ok(paced(plan.clone(), Demand::Unknown, &plan)?.0)
+    Ok(paced(plan.clone(), Demand::Unknown, Footprint::default(), &plan)?.0)
 }
 
 /// How many of an operator's rows are taken.
@@ -61,20 +62,30 @@ enum Demand {
     Unknown,
 }
 
-/// The plan with single rows where its effects need them, and whether it now works row by row. `whole` is the plan that it is a part of.
-fn paced(node: Plan, demand: Demand, whole: &Plan) -> Result<(Plan, bool)> {
+/// The plan with single rows where its effects need them, and whether it now works row by row. `above` describes the calls that the
+/// operators above make for each of its rows, and `whole` is the plan that it is a part of.
+fn paced(node: Plan, demand: Demand, above: Footprint, whole: &Plan) -> Result<(Plan, bool)> {
     let demand = if node.fetch().is_some() { demand.max(Demand::Counted) } else { demand };
-    let (mut inputs, mut is_paced) = (Vec::new(), false);
+    let (mut inputs, mut is_paced, own) = (Vec::new(), false, footprint(&node));
     for (at, input) in node.children().into_iter().enumerate() {
-        let of_input = of_input(&node, at, demand);
-        let (input, is_input_paced) = paced(input.clone(), of_input, whole)?;
-        is_paced |= is_input_paced && of_input != Demand::All;
+        let streams = of_input(&node, at, Demand::Unknown) != Demand::All;
+        let calls = if streams { own.beside(above) } else { own };
+        let (input, is_input_paced) = paced(input.clone(), of_input(&node, at, demand), calls, whole)?;
+        is_paced |= is_input_paced && streams;
         inputs.push(input);
     }
-    if wants_single_rows(&node, demand) && !inputs[0].is::<RowByRowExec>() {
+    let has_conflict = match node.downcast_ref::<AggregateExec>() {
+        Some(aggregate) => aggregate.mode().input_mode() == AggregateInputMode::Raw && own.has_conflict(),
+        None => {
+            matches!(role(&node), Role::Projects | Role::Filters)
+                && (own.has_conflict() || own.conflicts_with(above))
+        }
+    };
+    if (has_conflict || wants_single_rows(&node, demand)) && !inputs[0].is::<RowByRowExec>() {
         let mut input = inputs.remove(0);
-        // Each partition of a filter would go on to the limit by itself.
-        if node.is::<FilterExec>()
+        // Each partition of a filter would go on to the limit by itself, and the calls of several partitions would interleave.
+        let is_hashed = matches!(input.output_partitioning(), Partitioning::Hash(..));
+        if (node.is::<FilterExec>() && demand != Demand::All || has_conflict && !is_hashed)
             && input.output_partitioning().partition_count() > 1
             && input.output_ordering().is_none()
         {
@@ -90,9 +101,10 @@ fn paced(node: Plan, demand: Demand, whole: &Plan) -> Result<(Plan, bool)> {
     }
     is_paced |= node.name() == GROWING_FILTER;
     let node = replace_children_if_necessary(node, inputs)?;
+    let is_awaited = demand != Demand::All || above != Footprint::default();
     Ok(match node.downcast_ref::<FilterExec>() {
         // A filter would read on until it has a whole batch.
-        Some(filter) if is_paced && demand != Demand::All => (Arc::new(filter.with_batch_size(1)?), true),
+        Some(filter) if is_paced && is_awaited => (Arc::new(filter.with_batch_size(1)?), true),
         _ => (node, is_paced),
     })
 }
@@ -117,16 +129,14 @@ fn wants_single_rows(node: &Plan, demand: Demand) -> bool {
         return demand == Demand::Unknown || demand == Demand::Counted && !locks.has_limit();
     }
     if let Some(filter) = node.downcast_ref::<FilterExec>() {
-        let condition = filter.predicate();
-        return demand != Demand::All && calls(condition, Effect::Changes) || observe_changes(&[condition]);
+        return demand != Demand::All && calls(filter.predicate(), Effect::Changes);
     }
     if let Some(apply) = node.downcast_ref::<LateralApplyExec>() {
         return demand != Demand::All && apply.has_effects();
     }
     node.downcast_ref::<ProjectionExec>().is_some_and(|projection| {
-        let outputs: Vec<_> = projection.expr().iter().map(|output| &output.expr).collect();
-        demand == Demand::Unknown && outputs.iter().any(|output| calls(output, Effect::Changes))
-            || observe_changes(&outputs)
+        demand == Demand::Unknown
+            && projection.expr().iter().any(|output| calls(&output.expr, Effect::Changes))
     })
 }
 

@@ -1,19 +1,18 @@
 //! Finds the calls in an expression whose number and order matter.
 
-use datafusion::common::tree_node::TreeNode;
+use crate::plan_nodes::Plan;
+use crate::short_circuit::lazy_expression;
+use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::logical_expr::{Expr, ScalarUDF, Volatility};
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
-use quiver_functions::{Effect, Properties};
+use quiver_functions::{Effect, Footprint, Properties};
 use std::sync::Arc;
 
 /// The name of a lazy function is the text of the expression that it computes.
-fn is_volatile_with(function: &ScalarUDF, is_wanted: impl Fn(&str) -> bool) -> bool {
-    let mut words = function.name().split(|c: char| !c.is_alphanumeric() && c != '_');
-    function.signature().volatility == Volatility::Volatile && words.any(is_wanted)
-}
-
 fn has_effect(function: &ScalarUDF, effect: Effect) -> bool {
-    is_volatile_with(function, |word| Properties::named(word).effect == effect)
+    let mut words = function.name().split(|c: char| !c.is_alphanumeric() && c != '_');
+    function.signature().volatility == Volatility::Volatile
+        && words.any(|word| Properties::named(word).effect == effect)
 }
 
 /// Whether a logical expression calls a function that changes something.
@@ -30,17 +29,21 @@ pub(crate) fn calls(expr: &Arc<dyn PhysicalExpr>, effect: Effect) -> bool {
     expr.exists(|part| Ok(part.downcast_ref::<ScalarFunctionExpr>().is_some_and(is_one))).unwrap_or(false)
 }
 
-/// Whether one of these expressions may read what another call in the same row has changed.
-pub(crate) fn observe_changes(exprs: &[&Arc<dyn PhysicalExpr>]) -> bool {
-    let has_effect = |effect| exprs.iter().any(|expr| calls(expr, effect));
-    let has_name = |name: &str| {
-        let is_one = |call: &ScalarFunctionExpr| is_volatile_with(call.fun(), |word| word == name);
-        let has_one = |part: &Arc<dyn PhysicalExpr>| Ok(part.downcast_ref().is_some_and(is_one));
-        exprs.iter().any(|expr| expr.exists(has_one).unwrap_or(false))
-    };
-    // Any user-defined function may read a setting.
-    has_effect(Effect::Changes) && has_effect(Effect::Observes)
-        || has_name("set_config") && has_name("user_function")
+/// The state that the calls of one operator use.
+pub(crate) fn footprint(plan: &Plan) -> Footprint {
+    let mut all = Footprint::default();
+    // The closures do not fail.
+    let _ = plan.apply_expressions(&mut |expr| {
+        expr.apply(|part| {
+            if let Some(function) = part.downcast_ref().map(ScalarFunctionExpr::fun) {
+                all = all.beside(
+                    lazy_expression(function).map_or_else(|| Footprint::of_call(function), Footprint::of),
+                );
+            }
+            Ok(TreeNodeRecursion::Continue)
+        })
+    });
+    all
 }
 
 /// Whether a logical expression may give another value, or have effects, when it is computed again in the same statement.

@@ -3,7 +3,6 @@
 //! vectors among the keys.
 
 use crate::plan_nodes::{Expression, Plan};
-use crate::search::SearchExec;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
 use datafusion::error::Result;
@@ -64,8 +63,7 @@ fn by_keys(plan: &Plan, config: &ConfigOptions) -> Result<Option<Plan>> {
             *name = format!("key of {name}");
         }
     }
-    // A search has few rows, and may repeat the operators above it as they are.
-    if calls.len() == first.aggr_expr().len() || plan.exists(|node| Ok(node.is::<SearchExec>()))? {
+    if calls.len() == first.aggr_expr().len() {
         return Ok(None);
     }
     let (keys, input) = (PhysicalGroupBy::new_single(keys), first.input().clone());

@@ -86,6 +86,11 @@ pub(super) fn lazy(
     Ok(Expr::ScalarFunction(ScalarFunction::new_udf(Arc::new(ScalarUDF::new_from_impl(function)), args)))
 }
 
+/// The expression that a function computes, if it is such a wrapper.
+pub(crate) fn lazy_expression(function: &ScalarUDF) -> Option<&Expr> {
+    function.inner().downcast_ref::<Lazy>().map(|lazy| &lazy.expr)
+}
+
 fn argument(at: usize) -> Expr {
     Expr::Column(Column::new_unqualified(at.to_string()))
 }

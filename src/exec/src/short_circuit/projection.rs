@@ -2,7 +2,7 @@
 //! and could fail, for rows that a filter rejects. It also keeps a call with a side effect apart from a call that observes the effect,
 //! because merging two projections can reverse the order of their calls.
 
-use crate::expressions::effects::calls;
+use crate::expressions::effects::footprint;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
 use datafusion::error::Result;
@@ -10,7 +10,7 @@ use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::projection::{ProjectionExec, all_columns, remove_unnecessary_projections};
-use quiver_functions::Effect;
+use quiver_functions::Footprint;
 use std::sync::Arc;
 
 /// Wraps the rule.
@@ -23,7 +23,7 @@ impl PhysicalOptimizerRule for ProjectionsAboveFilters {
         plan: Arc<dyn ExecutionPlan>,
         config: &ConfigOptions,
     ) -> Result<Arc<dyn ExecutionPlan>> {
-        if has_call(&plan, Effect::Observes)? && has_call(&plan, Effect::Changes)? {
+        if all_calls(&plan).has_conflict() {
             return Ok(plan);
         }
         // Operators between the two let projections through.
@@ -47,10 +47,9 @@ impl PhysicalOptimizerRule for ProjectionsAboveFilters {
     }
 }
 
-/// Whether a projection anywhere in the plan calls a function with this effect.
-fn has_call(plan: &Arc<dyn ExecutionPlan>, effect: Effect) -> Result<bool> {
-    let is_caller = |list: &ProjectionExec| list.expr().iter().any(|output| calls(&output.expr, effect));
-    plan.exists(|node| Ok(node.downcast_ref().is_some_and(is_caller)))
+/// The footprint of the calls anywhere in a plan.
+fn all_calls(plan: &Arc<dyn ExecutionPlan>) -> Footprint {
+    plan.children().into_iter().map(all_calls).fold(footprint(plan), Footprint::beside)
 }
 
 fn computes(plan: &Arc<dyn ExecutionPlan>) -> bool {

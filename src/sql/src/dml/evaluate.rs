@@ -17,7 +17,7 @@ use futures::{FutureExt, TryStreamExt};
 use quiver_analyzer::bind::{LateBinder, has_subquery};
 use quiver_base::{Error, Result, SqlType};
 use quiver_exec::WorkTable;
-use quiver_functions::{Effect, Properties};
+use quiver_functions::Footprint;
 use quiver_types::from_datafusion;
 use std::borrow::Cow;
 use std::sync::{Arc, OnceLock};
@@ -45,9 +45,7 @@ pub(super) struct RowExpr {
     over_params: OnceLock<Option<Arc<OverParams>>>,
     /// The query of its first evaluation, if it has a subquery. `None` if each evaluation makes its own.
     query: Option<OnceLock<Arc<RowQuery>>>,
-    /// Whether it calls a function that changes something, and one that reads such a change.
-    changes: bool,
-    observes: bool,
+    footprint: Footprint,
 }
 
 /// A query that returns the value of an expression for each of some rows, in their order.
@@ -63,18 +61,13 @@ impl RowExpr {
     pub(super) fn new(expr: Expr) -> RowExpr {
         let has_subquery = has_subquery(&expr);
         let has_params = expr.exists(|expr| Ok(matches!(expr, Expr::Placeholder(_)))).unwrap_or(true);
-        let has_effect = |effect| {
-            let has_it = |part: &Expr| matches!(part, Expr::ScalarFunction(call) if Properties::of(&call.func).effect == effect);
-            expr.is_volatile() && expr.exists(|part| Ok(has_it(part))).unwrap_or(true)
-        };
         RowExpr {
             has_subquery,
             is_fixed: !has_subquery && !has_params,
             ready: OnceLock::new(),
             over_params: OnceLock::new(),
             query: Some(OnceLock::new()),
-            changes: has_effect(Effect::Changes),
-            observes: has_effect(Effect::Observes),
+            footprint: Footprint::of(&expr),
             expr,
         }
     }
@@ -195,7 +188,9 @@ pub(super) async fn evaluate_over(
     schema: &DFSchemaRef,
     rows: &RecordBatch,
 ) -> Result<Vec<ArrayRef>> {
-    if rows.num_rows() < 2 || !exprs.clone().any(|it| it.changes) || !exprs.clone().any(|it| it.observes) {
+    if rows.num_rows() < 2
+        || !exprs.clone().fold(Footprint::default(), |all, it| all.beside(it.footprint)).has_conflict()
+    {
         return by_columns(run, exprs, schema, rows).await;
     }
     // In `nextval('s'), currval('s')`, the second call must see the first one of its own row.

@@ -6,7 +6,6 @@
 use super::evaluate::{RowExpr, Run, evaluate_over};
 use crate::conform::conform;
 use crate::plan_cache::Reuse;
-use crate::routine_words::{may_read, reached_words};
 use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions};
 use arrow::datatypes::{Field, Schema, SchemaRef};
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
@@ -14,6 +13,7 @@ use datafusion::common::{Column, DFSchema, DFSchemaRef, Result as DfResult, Scal
 use datafusion::logical_expr::{Expr, ExprSchemable, Limit, LogicalPlan, Projection, Sort};
 use quiver_analyzer::bind::{Binder, callee_of, has_call, has_subquery};
 use quiver_analyzer::context::StatementContext;
+use quiver_analyzer::routine_words::{may_read, reached_words};
 use quiver_base::Result;
 use quiver_catalog::{Database, Routine, Table, TriggerEvent};
 use quiver_types::from_datafusion;

@@ -7,13 +7,15 @@ mod transition_tables;
 use super::insert::batch_of;
 use super::store::check_undisturbed;
 use super::target::{column_position, row_schema};
-use crate::routine_words::{has_repeatable_words, may_read, may_write, reached_words, words_reached_from};
 use arrow::array::{Array, AsArray, RecordBatch, new_null_array};
 use arrow::compute::kernels::merge::merge;
 use arrow::compute::{concat_batches, filter, is_not_null};
 use call::{Call, as_records};
 use quiver_analyzer::constraints::{PendingTriggers, Triggered, WrittenRows};
 use quiver_analyzer::context::StatementContext;
+use quiver_analyzer::routine_words::{
+    has_repeatable_words, may_read, may_write, reached_words, words_reached_from,
+};
 use quiver_base::{ColumnId, Result};
 use quiver_catalog::{Database, Table, Trigger, TriggerEvent, TriggerFiring};
 use quiver_cluster::RowRef;

@@ -10,6 +10,7 @@ use datafusion::common::DFSchema;
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, Values};
 use datafusion::sql::sqlparser::ast;
 use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_functions::Footprint;
 use quiver_functions::typed_as;
 use quiver_parser::expanded_row;
 use quiver_types::{from_datafusion, without_modifier};
@@ -32,9 +33,10 @@ impl Analyzer<'_> {
             }
         }
         let width = columns.len();
-        // DataFusion evaluates its own node while it plans, before a subquery has run or an outer row is there.
-        let is_constant =
-            !columns.iter().flatten().any(|value| has_subquery(value) || value.contains_outer());
+        // DataFusion evaluates its own node while it plans, before a subquery has run or an outer row is there, and column by column.
+        let calls = columns.iter().flatten().map(Footprint::of).fold(Footprint::default(), Footprint::beside);
+        let is_constant = !(calls.has_conflict() && width > 1)
+            && !columns.iter().flatten().any(|value| has_subquery(value) || value.contains_outer());
         let names: Vec<String> = (1..=width).map(|number| format!("column{number}")).collect();
         let (typing, mut untyped) = (self.typing(), Vec::new());
         let (mut rows, mut fields) =

@@ -12,7 +12,7 @@ use datafusion::logical_expr::{
     ScalarUDFImpl, Signature, TypeSignature, Volatility, Window,
 };
 use quiver_base::{Result, SqlType};
-use quiver_functions::{Effect, Function, Properties};
+use quiver_functions::{Effect, Footprint, Function, Properties};
 use quiver_types::{only_value, to_datafusion};
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
@@ -45,9 +45,11 @@ impl Analyzer<'_> {
             Volatility::Stable
         };
         let schema = self.binder.database.schemas.get(&routine.schema).map_or("", |it| &it.name);
+        let declared_stable = (!routine.is_volatile()).then(|| Properties::DECLARED_STABLE.to_owned());
+        let footprint = Footprint::alias(crate::routine_words::footprints(&self.binder.database, routine));
         let invocation = Invocation {
             name: format!("user_function {schema}.{}", routine.name),
-            aliases: Vec::from_iter((!routine.is_volatile()).then(|| Properties::DECLARED_STABLE.to_owned())),
+            aliases: declared_stable.into_iter().chain([footprint]).collect(),
             callee: Arc::new(Callee { kind, ..callee }),
             site: self.binder.site.clone().unwrap_or_default(),
             signature: Signature::one_of(

@@ -1,18 +1,19 @@
 //! Tells from the words of a routine's body what it may do when it runs.
 
 use quiver_catalog::{Database, Routine, Table};
+use quiver_functions::Footprint;
 use quiver_types::catalog::fixed;
 use std::collections::HashSet;
 use std::sync::LazyLock;
 
 /// A body resolves its names only when it runs, so all that is known of it are the words in it and in the routines and views that it
 /// may use. Returns `None` if one of them cannot be read.
-pub(crate) fn reached_words(database: &Database, routine: &Routine) -> Option<HashSet<String>> {
+pub fn reached_words(database: &Database, routine: &Routine) -> Option<HashSet<String>> {
     words_reached_from(database, vec![&routine.body])
 }
 
 /// As [`reached_words`], for any texts.
-pub(crate) fn words_reached_from<'a>(
+pub fn words_reached_from<'a>(
     database: &'a Database,
     mut bodies: Vec<&'a String>,
 ) -> Option<HashSet<String>> {
@@ -30,7 +31,7 @@ pub(crate) fn words_reached_from<'a>(
 }
 
 /// Whether a body with these words may read the rows of a table.
-pub(crate) fn may_read(database: &Database, words: &HashSet<String>, table: &Table) -> bool {
+pub fn may_read(database: &Database, words: &HashSet<String>, table: &Table) -> bool {
     let is_in_tree = |table: &Table| table.is_partitioned() || table.partition_of.is_some();
     // A policy can lead from one table to any other.
     let may_show = |named: &Table| {
@@ -40,7 +41,7 @@ pub(crate) fn may_read(database: &Database, words: &HashSet<String>, table: &Tab
 }
 
 /// Whether a body with these words may change rows or the catalog.
-pub(crate) fn may_write(words: &HashSet<String>) -> bool {
+pub fn may_write(words: &HashSet<String>) -> bool {
     const COMMANDS: [&str; 11] = [
         "alter", "call", "create", "delete", "drop", "execute", "insert", "merge", "refresh", "truncate",
         "update",
@@ -48,14 +49,30 @@ pub(crate) fn may_write(words: &HashSet<String>) -> bool {
     COMMANDS.iter().any(|command| words.contains(*command))
 }
 
+/// The state that the parts of a routine's body may use. A function that is not volatile sees no change of its statement, and makes none.
+pub(crate) fn footprints(database: &Database, routine: &Routine) -> Vec<Footprint> {
+    let mut parts = vec![Footprint::READS_SETTINGS];
+    if !routine.is_volatile() {
+        return parts;
+    }
+    let words = reached_words(database, routine);
+    parts.extend(words.iter().flatten().map(|word| Footprint::named(word)));
+    if words.as_ref().is_none_or(may_write) {
+        parts.push(Footprint::WRITES_ROWS);
+    } else if words.is_some_and(|words| words.contains("from") || words.contains("table")) {
+        parts.push(Footprint::READS_ROWS);
+    }
+    parts
+}
+
 /// Whether calls with equal arguments cannot be told apart. Some functions are declared STABLE although they draw random numbers, and
 /// others report each call with RAISE. What EXECUTE will run is not known.
-pub(crate) fn is_repeatable(database: &Database, routine: &Routine) -> bool {
+pub fn is_repeatable(database: &Database, routine: &Routine) -> bool {
     reached_words(database, routine).is_some_and(|words| has_repeatable_words(database, &words))
 }
 
 /// As [`is_repeatable`], for a body with these words.
-pub(crate) fn has_repeatable_words(database: &Database, words: &HashSet<String>) -> bool {
+pub fn has_repeatable_words(database: &Database, words: &HashSet<String>) -> bool {
     static VOLATILE: LazyLock<HashSet<&str>> = LazyLock::new(|| {
         let Some(functions) = fixed().tables.get("pg_proc") else { return HashSet::new() };
         let volatile = functions.rows.iter().filter(|row| functions.value(row, "provolatile") == Some("v"));
