@@ -25,3 +25,9 @@ SELECT DISTINCT ON (x) id FROM many ORDER BY x, id;
 SELECT o.id, s.id FROM f o, LATERAL (SELECT id FROM f WHERE g <= o.g ORDER BY x, id LIMIT 2) s WHERE o.id IN (1, 4) ORDER BY 1, 2;
 SELECT count(*) FROM (VALUES (0::float8), (0) EXCEPT ALL VALUES (0::float8), ('-0')) s;
 SELECT count(*) FROM (SELECT r FROM f INTERSECT ALL SELECT -r FROM f) s;
+
+-- Windows keep the sort keys that they know.
+SELECT id, rank() OVER w, lag(id) OVER w FROM f WINDOW w AS (PARTITION BY x ORDER BY id) ORDER BY x, id;
+SELECT id, sum(g) OVER w, count(*) OVER w FROM f WINDOW w AS (PARTITION BY x, g) ORDER BY id;
+SELECT id, sum(g) OVER (PARTITION BY x), rank() OVER (ORDER BY x, id), row_number() OVER (PARTITION BY x ORDER BY x, id) FROM f ORDER BY id;
+SELECT id, count(*) OVER (PARTITION BY g) FROM f ORDER BY g, x, id;

@@ -78,6 +78,7 @@ pub use generated_rows::GeneratedRows;
 pub use index_plans::indexed_keys::parameters_of_indexed_keys;
 pub use operators::apply::plan_for_each_row;
 pub use operators::work_table::WorkTable;
+pub use optimizer::float_keys::with_equal_zeros;
 pub use optimizer::top_k_pushdown::bounds_rank;
 pub use plan_cache::read_ahead::may_read_ahead;
 pub use plan_cache::shared::{SharedPlan, SharedPlans};

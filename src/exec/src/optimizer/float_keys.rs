@@ -3,15 +3,15 @@
 //! The rule runs after those that recognise sort keys, which therefore see the keys as the query wrote them.
 
 use crate::expressions::distances::is_distance;
-use crate::plan_nodes::Plan;
+use crate::plan_nodes::{Plan, Role, role};
 use crate::search::is_ranking;
 use datafusion::common::DFSchema;
 use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
 use datafusion::error::Result;
 use datafusion::logical_expr::{Expr, ExprSchemable, SortExpr};
 use datafusion::physical_expr::{LexOrdering, ScalarFunctionExpr};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
+use datafusion::physical_plan::replace_children_if_necessary;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
 use quiver_functions::{one_zero, one_zero_function, under_one_zero};
@@ -23,23 +23,7 @@ pub(crate) struct EqualZerosInSorts;
 
 impl PhysicalOptimizerRule for EqualZerosInSorts {
     fn optimize(&self, plan: Plan, config: &ConfigOptions) -> Result<Plan> {
-        let rewritten = |node: Plan| -> Result<Transformed<Plan>> {
-            if let Some(sort) = node.downcast_ref::<SortExec>()
-                && let Some(order) = with_equal_zeros_in_sort(sort.expr(), sort.input(), config)?
-            {
-                let new = SortExec::new(order, sort.input().clone())
-                    .with_preserve_partitioning(sort.preserve_partitioning());
-                return Ok(Transformed::yes(Arc::new(new.with_fetch(sort.fetch()))));
-            }
-            if let Some(merge) = node.downcast_ref::<SortPreservingMergeExec>()
-                && let Some(order) = with_equal_zeros_in_sort(merge.expr(), merge.input(), config)?
-            {
-                let new = SortPreservingMergeExec::new(order, merge.input().clone());
-                return Ok(Transformed::yes(Arc::new(new.with_fetch(merge.fetch()))));
-            }
-            Ok(Transformed::no(node))
-        };
-        plan.transform_up(rewritten).data()
+        rewritten(plan, 0, config)
     }
 
     fn name(&self) -> &str {
@@ -51,14 +35,50 @@ impl PhysicalOptimizerRule for EqualZerosInSorts {
     }
 }
 
+/// `required` is the number of leading keys by which a window, a join or an aggregate above needs the rows. These keys must keep the
+/// form in which that operator knows them.
+fn rewritten(node: Plan, required: usize, config: &ConfigOptions) -> Result<Plan> {
+    let (requirements, keeps_order) = (node.required_input_ordering(), node.maintains_input_order());
+    let input = |(at, input): (usize, &Plan)| {
+        let own = requirements
+            .get(at)
+            .and_then(Option::as_ref)
+            .filter(|_| role(&node) != Role::Sorts)
+            .map_or(0, |it| it.first().len());
+        rewritten(
+            input.clone(),
+            if keeps_order.get(at) == Some(&true) { own.max(required) } else { own },
+            config,
+        )
+    };
+    let inputs = node.children().into_iter().enumerate().map(input).collect::<Result<_>>()?;
+    let node = replace_children_if_necessary(node, inputs)?;
+    if let Some(sort) = node.downcast_ref::<SortExec>()
+        && let Some(order) = with_equal_zeros_in_sort(sort.expr(), required, sort.input(), config)?
+    {
+        let new = SortExec::new(order, sort.input().clone())
+            .with_preserve_partitioning(sort.preserve_partitioning());
+        return Ok(Arc::new(new.with_fetch(sort.fetch())));
+    }
+    if let Some(merge) = node.downcast_ref::<SortPreservingMergeExec>()
+        && let Some(order) = with_equal_zeros_in_sort(merge.expr(), required, merge.input(), config)?
+    {
+        return Ok(Arc::new(
+            SortPreservingMergeExec::new(order, merge.input().clone()).with_fetch(merge.fetch()),
+        ));
+    }
+    Ok(node)
+}
+
 /// Returns `None` if no key has to change. The last key never does, because equal rows may come in any order.
 fn with_equal_zeros_in_sort(
     order: &LexOrdering,
+    required: usize,
     input: &Plan,
     config: &ConfigOptions,
 ) -> Result<Option<LexOrdering>> {
     let (schema, mut keys, mut is_changed) = (input.schema(), order.to_vec(), false);
-    for key in keys.iter_mut().take(order.len() - 1) {
+    for key in keys.iter_mut().take(order.len() - 1).skip(required) {
         let is_float = key.expr.data_type(&schema)?.is_floating();
         if !is_float || under_one_zero(&key.expr).is_some() || is_ranking(&key.expr, input) {
             continue;
@@ -71,7 +91,7 @@ fn with_equal_zeros_in_sort(
 }
 
 /// The keys of a logical sort that is about to become the order of an aggregate or a window, where the rule does not see it.
-pub(crate) fn with_equal_zeros(mut order: Vec<SortExpr>, schema: &DFSchema) -> Result<Vec<SortExpr>> {
+pub fn with_equal_zeros(mut order: Vec<SortExpr>, schema: &DFSchema) -> Result<Vec<SortExpr>> {
     for key in order.iter_mut().rev().skip(1) {
         if !is_distance(&key.expr) && key.expr.get_type(schema)?.is_floating() {
             key.expr = Expr::ScalarFunction(one_zero(std::mem::take(&mut key.expr)));

@@ -111,7 +111,10 @@ fn numbered(plan: &LogicalPlan) -> DfResult<Option<LogicalPlan>> {
     };
     Ok(Some(match plan {
         LogicalPlan::Sort(sort) => {
-            let number = row_number().order_by(sort.expr.clone()).build()?.alias(PLACE);
+            let number = row_number()
+                .order_by(quiver_exec::with_equal_zeros(sort.expr.clone(), sort.input.schema())?)
+                .build()?
+                .alias(PLACE);
             let input = LogicalPlanBuilder::from((*sort.input).clone()).window(vec![number])?.build()?;
             match sort.fetch {
                 Some(_) => LogicalPlan::Sort(SortPlan { input: Arc::new(input), ..sort.clone() }),
