@@ -7,6 +7,7 @@ SELECT id FROM m WHERE model = (SELECT 2) AND v <=> '[1,0,0]' < 0.5;
 SELECT id FROM m WHERE v <=> '[1,0,0]' < 0.5 AND model = (SELECT id FROM models WHERE name = 'new');
 SELECT id FROM m WHERE model = (SELECT 2) AND 1 - (h <=> '[1,0,0]') > 0.5 ORDER BY h <=> '[1,0,0]' LIMIT 5;
 SELECT id FROM m WHERE model = (SELECT 2) AND v <-> (SELECT v FROM m WHERE id = 3) < 1;
+SELECT id FROM m WHERE CASE WHEN model = (SELECT 2) THEN v <-> '[1,0,0]' < 1 ELSE false END AND 1 / (id - 1) = 1;
 VACUUM m;
 SELECT id FROM m WHERE v <=> '[1,0,0]' < 0.5 AND model = (SELECT 2) ORDER BY v <=> '[1,0,0]' LIMIT 5;
 SELECT id FROM m WHERE model >= (SELECT 1) AND v <=> '[1,0,0]' < 0.5;

@@ -268,7 +268,13 @@ def test_an_ordered_index_serves_a_key_of_a_fusion(db: psycopg.Connection) -> No
         db.execute(f"CREATE INDEX by_{column} ON docs ({column})")
     db.execute("VACUUM docs")
     db.execute("UPDATE docs SET votes = 99 WHERE id < 3")
-    indexes = {"-votes": "votes", "now() - at": "at", "-extract(epoch FROM at)": "at", "weight": "weight", "-weight": ""}
+    indexes = {
+        "-votes": "votes",
+        "now() - at": "at",
+        "-extract(epoch FROM at)": "at",
+        "weight": "weight",
+        "-weight": "",
+    }
     for key, index in indexes.items():
         keys = f"{WORDS}, {DENSE}, {key}"
         query = f"SELECT id, rrf({keys}) AS score FROM docs ORDER BY score, id LIMIT 10"

@@ -36,6 +36,10 @@ fn join(outer: &LogicalPlan, subquery: &LogicalPlan, join_type: JoinType) -> Res
     let source = rows.source.schema().clone();
     let mut inner = renamed(rows.source, &prefix)?;
     if join_type == JoinType::LeftMark {
+        // The mark takes its qualifier from the columns of that side.
+        if source.fields().is_empty() {
+            return Ok(None);
+        }
         inner = LogicalPlan::SubqueryAlias(SubqueryAlias::try_new(Arc::new(inner), MARKS)?);
     }
     // DataFusion finds a computed key by its text, in which the columns have their qualifiers.

@@ -10,7 +10,7 @@ use datafusion::common::{Column, DFSchema, JoinType, NullEquality};
 use datafusion::error::Result;
 use datafusion::logical_expr::expr::InList;
 use datafusion::logical_expr::utils::split_binary;
-use datafusion::logical_expr::{BinaryExpr, Expr, Join, LogicalPlan, Operator};
+use datafusion::logical_expr::{BinaryExpr, Expr, Filter, Join, LogicalPlan, Operator};
 use datafusion::optimizer::optimizer::ApplyOrder;
 use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
 use quiver_functions::Properties;
@@ -77,7 +77,7 @@ fn reduce(plan: &mut Arc<LogicalPlan>, rejects: &Rejects<'_>) -> bool {
 fn reduced(plan: &LogicalPlan, rejects: &Rejects<'_>) -> Option<LogicalPlan> {
     let below = |input: &LogicalPlan, rejects: &Rejects<'_>| reduced(input, rejects).map(Arc::new);
     let input = match plan {
-        LogicalPlan::Join(join) => return reduced_join(join, rejects).map(LogicalPlan::Join),
+        LogicalPlan::Join(join) => return reduced_join(join, rejects),
         // Such a call must still be made for the padded rows.
         LogicalPlan::Filter(filter) if !filter.predicate.is_volatile() => below(&filter.input, rejects)?,
         LogicalPlan::Projection(list) if !list.expr.iter().any(Expr::is_volatile) => {
@@ -97,7 +97,7 @@ fn reduced(plan: &LogicalPlan, rejects: &Rejects<'_>) -> Option<LogicalPlan> {
     plan.clone().map_children(replace).ok().map(|it| it.data)
 }
 
-fn reduced_join(join: &Join, rejects: &Rejects<'_>) -> Option<Join> {
+fn reduced_join(join: &Join, rejects: &Rejects<'_>) -> Option<LogicalPlan> {
     let is_padded = |side: &DFSchema| !rejects(&|column| side.has_column(column));
     let join_type = match join.join_type {
         JoinType::Left if !is_padded(join.right.schema()) => JoinType::Inner,
@@ -119,7 +119,22 @@ fn reduced_join(join: &Join, rejects: &Rejects<'_>) -> Option<Join> {
     };
     let (mut left, mut right) = (join.left.clone(), join.right.clone());
     let is_changed = (of_left && reduce(&mut left, rejects)) | (of_right && reduce(&mut right, rejects));
-    (is_changed || join_type != join.join_type).then(|| Join { left, right, join_type, ..join.clone() })
+    let mut new = (is_changed || join_type != join.join_type).then(|| Join {
+        left,
+        right,
+        join_type,
+        ..join.clone()
+    })?;
+    // As a filter of its own, the condition stays ahead of those above it, which it may protect from errors.
+    match new
+        .filter
+        .take_if(|it| join_type == JoinType::Inner && join_type != join.join_type && !it.is_volatile())
+    {
+        Some(condition) => {
+            Filter::try_new(condition, Arc::new(LogicalPlan::Join(new))).ok().map(LogicalPlan::Filter)
+        }
+        None => Some(LogicalPlan::Join(new)),
+    }
 }
 
 /// Whether a condition is false or NULL if the padded columns are NULL.

@@ -92,10 +92,9 @@ fn split_behind_subquery(filter: &Filter) -> Option<[Option<Expr>; 2]> {
     }
     let is_value =
         |part: &Expr| Ok(matches!(part, Expr::ScalarSubquery(it) if it.outer_ref_columns.is_empty()));
-    let (mut above, mut below, mut distances, mut guards) = (Vec::new(), Vec::new(), Vec::new(), 0);
+    let (mut above, mut below, mut last, mut guards) = (Vec::new(), Vec::new(), Vec::new(), 0);
     for condition in split_conjunction(&filter.predicate) {
-        let is_distance = measures_any_dimensions(condition, filter.input.schema());
-        let is_guard = !is_distance && condition.exists(is_value).ok()?;
+        let is_guard = condition.exists(is_value).ok()?;
         let can_fail = || match condition {
             Expr::ScalarFunction(mark) if is_marked(condition) => {
                 failure_on_row(&mark.args[0], filter.input.schema()) == Failure::Common
@@ -103,17 +102,17 @@ fn split_behind_subquery(filter: &Filter) -> Option<[Option<Expr>; 2]> {
             _ => false,
         };
         guards += usize::from(is_guard);
-        if is_distance {
-            distances.push(condition);
+        // PostgreSQL evaluates a distance after the cheaper conditions, wherever it is written.
+        if measures_any_dimensions(condition, filter.input.schema()) || !last.is_empty() && can_fail() {
+            last.push(condition);
         } else if is_guard || guards > 0 && can_fail() {
             above.push(condition);
         } else {
             below.push(condition);
         }
     }
-    // PostgreSQL evaluates a distance after the cheaper conditions, wherever it is written.
-    let waits = above.len() + distances.len() > guards && !above.is_empty();
-    above.append(&mut distances);
+    let waits = guards > 0 && (above.len() + last.len() > guards || !above.is_empty() && !last.is_empty());
+    above.append(&mut last);
     (waits && !filter.predicate.is_volatile())
         .then(|| [above, below].map(|it| conjunction(it.into_iter().cloned())))
 }
