@@ -50,3 +50,12 @@ SELECT 'a'::mine;
 SELECT 'a'::mine;
 SET app.name = 'b';
 SELECT 'a'::mine;
+CREATE DOMAIN past AS timestamptz CHECK (VALUE <= now());
+CREATE TABLE generated (t timestamptz, g timestamptz GENERATED ALWAYS AS (t::past) STORED);
+INSERT INTO generated VALUES ('2020-01-01');
+INSERT INTO generated VALUES ('3020-01-01');
+
+-- A column that USING merges has a domain only if both sides have it.
+SELECT pg_typeof(p), pg_typeof(d.p) FROM d LEFT JOIN (SELECT 1 AS p) z USING (p);
+SELECT pg_typeof(p) FROM (SELECT * FROM d JOIN (SELECT 1 AS p) z USING (p)) s;
+SELECT pg_typeof(p) FROM d FULL JOIN d e USING (p) JOIN d f USING (p);

@@ -62,7 +62,7 @@ pub use statement::BoundQuery;
 pub use types::casts::literal;
 pub use types::casts::{about_literal, can_assign, cast_scalar, has_time_literal, names_time};
 pub use types::collations::{collation_of_field, orders_by_language};
-pub use types::domains::DomainChecks;
+pub use types::domains::{DomainChecks, checked_type};
 pub use types::modifiers::of_expression;
 pub use types::params::index as param_index;
 pub use types::typing::fixed_size;

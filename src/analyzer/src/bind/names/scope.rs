@@ -15,6 +15,7 @@ use datafusion::sql::sqlparser::ast::{Query, WindowSpec};
 use quiver_catalog::{Table, View};
 use quiver_exec::{LockedScan, ROW_COLUMN, SHARD_COLUMN, TABLE_COLUMN};
 use quiver_parser::cut;
+use std::collections::HashMap;
 use std::sync::Arc;
 
 /// Hidden column of the rows that an upsert returns: their `xmax`.
@@ -214,6 +215,8 @@ pub(in crate::bind) struct Scope {
     pub visible: Visible,
     /// Relations that are visible but may not be used: the left side of a RIGHT or FULL JOIN, for its right side.
     pub barred: Vec<usize>,
+    /// The names of the columns that USING has merged, each with the domain that all its sides have.
+    pub merged_domains: HashMap<String, Option<u32>>,
     /// The clause that is being read.
     pub clause: Clause,
     /// The windows of its WINDOW clause, each with what it inherits.
@@ -250,6 +253,7 @@ impl Default for Scope {
             relations: Vec::new(),
             visible: Visible::default(),
             barred: Vec::new(),
+            merged_domains: HashMap::new(),
             clause: Clause::Select,
             windows: Vec::new(),
             has: Calls::default(),

@@ -86,13 +86,12 @@ impl Analyzer<'_> {
 
     /// What is visible of two sides whose columns of these names are merged, and the condition that they are equal.
     fn merge(
-        &self,
+        &mut self,
         mut left: Visible,
         kind: JoinType,
         mut right: Visible,
         names: &[Ident],
     ) -> Result<(Visible, Option<Expr>)> {
-        let typing = self.typing();
         let (mut merged, mut conditions) = (Vec::new(), Vec::new());
         for (at, ident) in names.iter().enumerate() {
             let name = folded(ident);
@@ -104,6 +103,8 @@ impl Analyzer<'_> {
                 take(&self.scope, &mut left.columns, ident, "left")?,
                 take(&self.scope, &mut right.columns, ident, "right")?,
             ];
+            self.note_merged_domain(&name, &sides);
+            let typing = self.typing();
             let values = [self.value_of(0, &sides[0])?, self.value_of(0, &sides[1])?];
             conditions.push(binary(&BinaryOperator::Eq, values[0].clone(), values[1].clone(), &typing)?);
             let alike = typing.unify(values.to_vec(), "JOIN/USING")?;

@@ -245,8 +245,8 @@ pub(in crate::bind) fn table_of<'a>(binder: &'a Binder, ty: &SqlType) -> Option<
     binder.database.tables.get(&TableId(relation_of_row_type(row.oid?)?.0))
 }
 
-/// The oid of the type whose domains an expression checks, if it is a result of [`checked`].
-pub(in crate::bind) fn checked_type(value: &Expr) -> Option<u32> {
+/// The oid of the type whose domains an expression checks, if it is the result of a cast to that type.
+pub fn checked_type(value: &Expr) -> Option<u32> {
     let Expr::ScalarFunction(call) = value else { return None };
     call.name().strip_prefix(CHECK_PREFIX)?.parse().ok()
 }

@@ -7,7 +7,7 @@ use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::common::{DFSchema, DFSchemaRef, TableReference};
 use datafusion::logical_expr::{Expr, Volatility};
 use datafusion::sql::sqlparser::ast;
-use quiver_analyzer::bind::{Binder, Clause, callee_of};
+use quiver_analyzer::bind::{Binder, Clause, callee_of, checked_type};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, Result, SqlState, SqlType};
 use quiver_catalog::{Column, Index, IndexText, KeyColumn, Privileges, RoutineVolatility, Securable, Table};
@@ -280,6 +280,12 @@ fn refused(expr: &Expr, place: Clause) -> Option<Error> {
         _ if place == Clause::Generation
             && callee_of(expr)
                 .is_some_and(|(it, _)| it.routine.volatility == RoutineVolatility::Immutable) =>
+        {
+            None
+        }
+        // As in PostgreSQL, the checks of a domain do not count.
+        Expr::ScalarFunction(call)
+            if checked_type(expr).is_some() && call.func.signature().volatility == Volatility::Stable =>
         {
             None
         }
