@@ -100,3 +100,10 @@ def test_a_page_of_few_groups_has_no_rounds(connection: psycopg.Connection) -> N
     page = f"SELECT u.id, count(*) FROM {JOINED} GROUP BY u.id ORDER BY u.id LIMIT "
     plans = [str(connection.execute(f"EXPLAIN {page} {rows}").fetchall()) for rows in (10, USERS)]
     assert ["TopKRounds" in plan for plan in plans] == [True, False]
+
+
+def test_a_page_of_distinct_rows_has_rounds_in_any_order_of_its_tables(connection: psycopg.Connection) -> None:
+    for tables in (JOINED, "posts p JOIN users u ON p.author = u.id"):
+        query = f"SELECT DISTINCT u.id, u.name FROM {tables} ORDER BY u.id LIMIT 5"
+        assert [id for id, _ in connection.execute(query)] == [1, 2, 3, 4, 6]
+        assert 0 < rows_read(connection, query) < USERS / 4

@@ -38,11 +38,11 @@ use crate::simplify::has_count;
 use crate::spill::widths::{computed_bytes, wide_projections};
 use crate::{Engine, QueryContext};
 use datafusion::common::ScalarValue;
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::error::Result as DfResult;
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::utils::split_conjunction;
-use datafusion::logical_expr::{Expr, LogicalPlan};
+use datafusion::logical_expr::{Case, Expr, LogicalPlan};
 use datafusion::physical_expr::ScalarFunctionExpr;
 use datafusion::physical_expr::scalar_subquery::ScalarSubqueryExpr;
 use datafusion::physical_expr::utils::collect_columns;
@@ -79,7 +79,10 @@ impl Engine {
         let waits = may_wait(plan);
         let (bound, scorers) = self.with_scores(state, plan)?.unzip();
         let optimized = optimized(state, bound.as_ref().unwrap_or(plan)).map_err(from_datafusion)?;
-        if optimized.exists(|node| Ok(parameters_may_remove(node))).map_err(from_datafusion)? {
+        if optimized
+            .exists(|node| Ok(parameters_may_remove(node) || parameters_choose_order(node)))
+            .map_err(from_datafusion)?
+        {
             return Ok(None);
         }
         let mut reusable = ReusablePlan::of(state, optimized, expected).await.map_err(from_datafusion)?;
@@ -191,12 +194,31 @@ fn needs_custom_plan(plan: &LogicalPlan) -> DfResult<bool> {
 /// plan would compute the aggregate first.
 fn parameters_may_remove(node: &LogicalPlan) -> bool {
     let LogicalPlan::Filter(filter) = node else { return false };
-    let is_of_parameters = |part: &Expr| {
-        !part.any_column_refs()
-            && part.exists(|it| Ok(matches!(it, Expr::Placeholder(_)))).unwrap_or_default()
-    };
     split_conjunction(&filter.predicate).into_iter().any(is_of_parameters)
         && filter.input.exists(|it| Ok(matches!(it, LogicalPlan::Aggregate(_)))).unwrap_or_default()
+}
+
+/// Whether a top-k sort has a key such as `CASE WHEN $1 = 'new' THEN created END`. With the parameter's value, an index may have its order.
+fn parameters_choose_order(node: &LogicalPlan) -> bool {
+    let LogicalPlan::Sort(sort) = node else { return false };
+    let is_chosen = |part: &Expr| match part {
+        Expr::Case(Case { expr: Some(operand), .. }) => is_of_parameters(operand),
+        Expr::Case(case) => case.when_then_expr.iter().any(|(when, _)| is_of_parameters(when)),
+        _ => false,
+    };
+    // The key, and a parameter that it has twice, may be columns of a projection.
+    let computed = |part: Expr| match (&part, sort.input.as_ref()) {
+        (Expr::Column(column), LogicalPlan::Projection(list)) => {
+            Ok(Transformed::yes(list.expr[list.schema.index_of_column(column)?].clone()))
+        }
+        _ => Ok(Transformed::no(part)),
+    };
+    let has_choice = |key: &Expr| key.clone().transform_up(computed)?.data.exists(|part| Ok(is_chosen(part)));
+    sort.fetch.is_some() && sort.expr.iter().any(|key| has_choice(&key.expr).unwrap_or_default())
+}
+
+fn is_of_parameters(expr: &Expr) -> bool {
+    !expr.any_column_refs() && expr.exists(|it| Ok(matches!(it, Expr::Placeholder(_)))).unwrap_or_default()
 }
 
 /// How often a plan runs.

@@ -59,6 +59,9 @@ impl<'a> Step<'a> {
             plan.is::<CrossJoinExec>().then_some(JoinType::Inner)
         };
         let Some(kind) = kind.filter(|_| plan.fetch().is_none()) else { return Ok(None) };
+        if matches!(kind, JoinType::RightSemi | JoinType::RightAnti) {
+            return Ok(Some(Step { plan, side: 1, keys: keys.to_vec(), keeps_rows: false }));
+        }
         let left = plan.children()[0].schema().fields().len();
         let is_of = |key: &Expression, side| {
             collect_columns(key).iter().all(|it| usize::from(it.index() >= left) == side)
