@@ -2,7 +2,7 @@
 
 use super::Function;
 use crate::recipe::{Recipe, Style, Type};
-use arrow::array::{ArrayRef, AsArray};
+use arrow::array::{Array, ArrayRef, AsArray, TimestampMicrosecondArray};
 use arrow::datatypes::{DataType, Date32Type, FieldRef, TimestampMicrosecondType};
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::{
@@ -221,7 +221,16 @@ pub fn first_instant(to: &SqlType, style: &Arc<CastStyle>) -> Function {
         let days = args.array(0).as_primitive::<Date32Type>();
         let first = |day: i32| i64::from(day).checked_mul(DAY_US).unwrap_or_else(|| beyond_timestamps(day));
         let times: ArrayRef = Arc::new(days.unary::<_, TimestampMicrosecondType>(first));
-        cast_array(&times, &SqlType::Timestamp(None), &ty, CastContext::Explicit, &style)
+        let instants = cast_array(&times, &SqlType::Timestamp(None), &ty, CastContext::Explicit, &style)?;
+        // The offset of a zone must not move a day that is beyond the timestamps to infinity.
+        let mut instants = instants.as_primitive::<TimestampMicrosecondType>().values().to_vec();
+        for (instant, day) in instants.iter_mut().zip(days.values()) {
+            if i64::from(*day).checked_mul(DAY_US).is_none() {
+                *instant = beyond_timestamps(*day);
+            }
+        }
+        let instants = TimestampMicrosecondArray::new(instants.into(), days.nulls().cloned());
+        Ok(Arc::new(instants.with_data_type(ty.arrow_type())))
     })
     .made_by(recipe)
 }

@@ -27,6 +27,7 @@ mod sampling;
 mod steady;
 mod strings;
 pub mod text_search;
+mod widening;
 mod windows;
 
 pub use extensions::fuzzystrmatch;
@@ -80,6 +81,7 @@ pub use strings::regex::{check_pattern, plain_pattern, regex_operator, required_
 pub use strings::text::quote_literal;
 pub use vectors::maxsim::{MAXSIM, VectorItems};
 pub use vectors::vector_key;
+pub use widening::Widening;
 pub use windows::framed::{Edge, Exclusion, Frame, framed};
 pub use windows::row_arguments::with_row_arguments;
 pub use windows::sliding::windowed;

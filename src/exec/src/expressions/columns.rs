@@ -60,16 +60,6 @@ pub(crate) fn under_number_key(expr: &Arc<dyn PhysicalExpr>) -> Option<&Arc<dyn 
     under_numeric_key(expr).or_else(|| under_one_zero(expr))
 }
 
-/// A predicate with numeric and float columns in the place of their keys, for indexes and statistics, which compare numbers by value.
-/// The result must not be evaluated on rows.
-pub(crate) fn without_number_keys(predicate: &Arc<dyn PhysicalExpr>) -> Result<Arc<dyn PhysicalExpr>> {
-    let stripped = predicate.clone().transform_up(|expr| {
-        let column = under_number_key(&expr).filter(|value| value.is::<Column>()).cloned();
-        Ok(column.map_or(Transformed::no(expr), Transformed::yes))
-    })?;
-    Ok(stripped.data)
-}
-
 /// Whether two expressions over the table are the same. Names of columns do not matter, places do.
 pub(crate) fn same(a: &Arc<dyn PhysicalExpr>, b: &Arc<dyn PhysicalExpr>) -> bool {
     if let (Some(a), Some(b)) = (a.downcast_ref::<Column>(), b.downcast_ref::<Column>()) {

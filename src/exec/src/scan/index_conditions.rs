@@ -1,7 +1,7 @@
 //! Extracts from a predicate the values and ranges to which it confines each column, for use by indexes. Conditions of other
 //! forms are left out.
 
-use crate::expressions::columns::without_number_keys;
+use super::stored_form::in_stored_form;
 use crate::expressions::lists::Listed;
 use crate::scan::term_conditions::TermCondition;
 use arrow::array::{Array, ArrayRef, AsArray};
@@ -23,7 +23,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 /// More values than this are cheaper to find by a scan.
-const VALUES_MAX: usize = 1000;
+pub(super) const VALUES_MAX: usize = 1000;
 
 /// An OR with more sides says nothing.
 const ALTERNATIVES_MAX: usize = 64;
@@ -47,7 +47,7 @@ pub(crate) fn of(
 ) -> Result<Constraints> {
     let mut ranges: Vec<(usize, Range)> = Vec::new();
     let mut found = Constraints { is_exact: true, ..Constraints::default() };
-    for conjunct in split_conjunction(&without_number_keys(predicate)?) {
+    for conjunct in split_conjunction(&in_stored_form(predicate, schema)?) {
         found.all.extend(TermCondition::of(conjunct).iter().find_map(|condition| terms(condition, columns)));
         if let Some((column, range)) = range(conjunct, schema) {
             match ranges.iter_mut().find(|(other, _)| *other == column) {
@@ -155,11 +155,13 @@ pub(crate) fn bounds<T>(op: Operator, value: T) -> Option<(Bound<T>, Bound<T>)> 
     }
 }
 
-/// `c < 1`, `1 <= c`, `c IS NOT NULL`, `c LIKE 'a%'`, `c && '[1,5)'`; and `c = 'a'` of a `char(n)`, which is stored with blanks that the
-/// comparison leaves out.
+/// `c < 1`, `1 <= c`, `c IS NOT NULL`, `c LIKE 'a%'`, `c ~ '^a'`, `c && '[1,5)'`.
 fn range(expr: &Arc<dyn PhysicalExpr>, schema: &Schema) -> Option<(usize, Range)> {
-    if let Some(like) = expr.downcast_ref::<LikeExpr>() {
-        return prefix(like);
+    if let Some((column, start)) = prefix(expr) {
+        let (at, last) = start.char_indices().next_back()?;
+        let next = (last..=char::MAX).nth(1).map(|next| format!("{}{next}", &start[..at]).into());
+        let high = next.map_or(Bound::Unbounded, Bound::Excluded);
+        return Some((column, Range { low: Bound::Included(start.into()), high, is_exact: false }));
     }
     if let Some((column, [low, high])) = super::range_conditions::bounds(expr) {
         return Some((column, Range { low, high, is_exact: false }));
@@ -168,32 +170,45 @@ fn range(expr: &Arc<dyn PhysicalExpr>, schema: &Schema) -> Option<(usize, Range)
         let column = known.arg().downcast_ref::<Column>()?.index();
         return Some((column, Range { low: Bound::Unbounded, high: Bound::Unbounded, is_exact: true }));
     }
-    match comparison(expr, schema)? {
-        (Operand::Padded(column), Operator::Eq, ScalarValue::Utf8(Some(text))) => {
-            // The character behind the blank.
-            let high = Bound::Excluded(format!("{text}!").into());
-            Some((column, Range { low: Bound::Included(text.into()), high, is_exact: false }))
-        }
-        (Operand::Plain(column), op, value) if !value.is_null() => {
-            let (low, high) = bounds(op, value)?;
-            Some((column, Range { low, high, is_exact: true }))
-        }
-        _ => None,
-    }
+    let (column, op, value) = comparison(expr, schema).filter(|(.., value)| !value.is_null())?;
+    let (low, high) = bounds(op, value)?;
+    Some((column, Range { low, high, is_exact: true }))
 }
 
-/// Text that begins with what stands before the first wildcard of a pattern.
-fn prefix(like: &LikeExpr) -> Option<(usize, Range)> {
-    let column = like.expr().downcast_ref::<Column>()?.index();
-    let Some(ScalarValue::Utf8(Some(pattern))) = literal(like.pattern()) else { return None };
-    let start = pattern.split(['%', '_', '\\']).next()?;
-    if like.negated() || like.case_insensitive() {
-        return None;
+/// A column, and the text with which it must begin to match a pattern.
+fn prefix(expr: &Arc<dyn PhysicalExpr>) -> Option<(usize, String)> {
+    let (kind, column, pattern) = match expr.downcast_ref::<LikeExpr>() {
+        Some(like) if !like.negated() && !like.case_insensitive() => ("like", like.expr(), like.pattern()),
+        _ => {
+            let call = expr.downcast_ref::<ScalarFunctionExpr>()?;
+            let [column, pattern] = call.args() else { return None };
+            (call.name(), column, pattern)
+        }
+    };
+    let column = column.downcast_ref::<Column>()?.index();
+    let Some(ScalarValue::Utf8(Some(pattern))) = literal(pattern) else { return None };
+    let start = match kind {
+        "like" => pattern.split(['%', '_', '\\']).next()?,
+        "starts_with" => &pattern,
+        "textregexeq" => regex_prefix(&pattern)?,
+        _ => return None,
+    };
+    Some((column, start.to_owned()))
+}
+
+/// The plain characters after the `^` of a regular expression without alternatives. SIMILAR TO makes the form `^(?:…)$`.
+fn regex_prefix(pattern: &str) -> Option<&str> {
+    let group = pattern
+        .strip_prefix("^(?:")
+        .and_then(|it| it.strip_suffix(")$"))
+        .filter(|it| !it.contains(['(', ')']));
+    let rest = group.or(pattern.strip_prefix('^')).filter(|it| !it.contains('|'))?;
+    let (plain, special) = rest.split_at(rest.find(|c| "\\.[](){}*+?^$".contains(c)).unwrap_or(rest.len()));
+    // A quantifier may leave out the last character, and a comment may stand before it.
+    match special.starts_with(['*', '?', '{', '(']) {
+        true => Some(&plain[..plain.char_indices().next_back()?.0]),
+        false => Some(plain),
     }
-    let (at, last) = start.char_indices().next_back()?;
-    let next = (last..=char::MAX).nth(1).map(|next| format!("{}{next}", &start[..at]).into());
-    let high = next.map_or(Bound::Unbounded, Bound::Excluded);
-    Some((column, Range { low: Bound::Included(start.into()), high, is_exact: false }))
 }
 
 /// `c = 1`, `c IN (1, 2)`, `c = 1 OR c = 2`.
@@ -216,7 +231,7 @@ fn values(expr: &Arc<dyn PhysicalExpr>, schema: &Schema) -> Option<(usize, Vec<S
         return Some((column.index(), vec![negated.is_none().into()]));
     }
     match comparison(expr, schema)? {
-        (Operand::Plain(column), Operator::Eq, value) => Some((column, vec![value])),
+        (column, Operator::Eq, value) => Some((column, vec![value])),
         _ => None,
     }
 }
@@ -330,16 +345,8 @@ fn near(expr: &Arc<dyn PhysicalExpr>) -> Option<(usize, Allowed)> {
     Some((column, Allowed::Near(Near { metric: distance.metric(), query, radius })))
 }
 
-/// A column in a comparison.
-enum Operand {
-    /// The column's value, compared in its own sort order.
-    Plain(usize),
-    /// The column's text without trailing blanks.
-    Padded(usize),
-}
-
 /// A column compared with a value of its type, the column at the left.
-fn comparison(expr: &Arc<dyn PhysicalExpr>, schema: &Schema) -> Option<(Operand, Operator, ScalarValue)> {
+fn comparison(expr: &Arc<dyn PhysicalExpr>, schema: &Schema) -> Option<(usize, Operator, ScalarValue)> {
     let binary = expr.downcast_ref::<BinaryExpr>()?;
     let (operand, op, value) = match (literal(binary.left()), literal(binary.right())) {
         (None, Some(value)) => (binary.left(), *binary.op(), value),
@@ -347,21 +354,13 @@ fn comparison(expr: &Arc<dyn PhysicalExpr>, schema: &Schema) -> Option<(Operand,
         _ => return None,
     };
     if let Some(column) = operand.downcast_ref::<Column>() {
-        return Some((Operand::Plain(column.index()), op, value));
+        return Some((column.index(), op, value));
     }
     let call = operand.downcast_ref::<ScalarFunctionExpr>()?;
     let [argument] = call.args() else { return None };
     let column = argument.downcast_ref::<Column>()?.index();
-    let (from, to) = (SqlType::of_field(schema.field(column)), call.return_field(schema).ok()?);
-    match (from?, SqlType::of_field(&to)?) {
-        (SqlType::Bpchar(_), SqlType::Text) if call.name() == "cast" => {
-            Some((Operand::Padded(column), op, value))
-        }
-        (SqlType::Interval(_), _) if call.name() == "interval_key" => {
-            Some((Operand::Plain(column), op, interval(&value)?))
-        }
-        _ => None,
-    }
+    let is_interval = matches!(SqlType::of_field(schema.field(column))?, SqlType::Interval(_));
+    (is_interval && call.name() == "interval_key").then_some((column, op, interval(&value)?))
 }
 
 /// An interval of so many nanoseconds; none if there is none.
@@ -429,6 +428,24 @@ mod tests {
         let late = col("n").is_null().or(col("n").gt(lit(3)));
         assert_eq!(constraints(late.clone()), ["1: NULL or (3).."]);
         assert_eq!(constraints(late.and(col("n").lt(lit(9)))), ["1: NULL or (3)..", "1: ..(9)"]);
+    }
+
+    #[test]
+    fn a_regular_expression_has_a_prefix_only_if_every_match_begins_with_it() {
+        let with_prefix = [
+            ("^ab.c", "ab"),
+            ("^(?:a-b.*)$", "a-b"),
+            ("^abc*", "ab"),
+            ("^aé{0}", "a"),
+            ("^ab+", "ab"),
+            ("^ab(?#x)?", "a"),
+        ];
+        for (pattern, prefix) in with_prefix {
+            assert_eq!(regex_prefix(pattern), Some(prefix), "{pattern}");
+        }
+        for pattern in ["ab", "^a|b", "^(?:a|b)$", "^(?:a)?(b)$", "^a?", "^[ab]", "(?i)^a"] {
+            assert_eq!(regex_prefix(pattern).unwrap_or_default(), "", "{pattern}");
+        }
     }
 
     #[test]

@@ -18,6 +18,7 @@ mod read;
 pub(crate) mod recorded_reads;
 mod sample;
 pub(crate) mod sort_bound;
+mod stored_form;
 pub(crate) mod table;
 mod term_conditions;
 pub(crate) mod value_widths;

@@ -321,6 +321,10 @@ fn json(typing: &Typing<'_>, op: &Op, left: Expr, right: Expr) -> Result<Expr> {
         _ => SqlType::Text,
     };
     let right = typing.adapt(right, &operand)?;
+    // Indexes and filters on fields know only this direction.
+    if *op == Op::ArrowAt {
+        return Ok(call(quiver_functions::json_operator("@>")?, vec![right, left]));
+    }
     Ok(call(quiver_functions::json_operator(&symbol)?, vec![left, right]))
 }
 

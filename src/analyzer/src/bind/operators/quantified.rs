@@ -12,6 +12,7 @@ use datafusion::common::ScalarValue;
 use datafusion::logical_expr::expr::{Cast, InList, Placeholder, ScalarFunction};
 use datafusion::logical_expr::type_coercion::binary::comparison_coercion;
 use datafusion::logical_expr::{Expr, ExprSchemable};
+use datafusion::sql::sqlparser::ast::BinaryOperator;
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_exec::one_of;
 use quiver_functions::{Quantifier, compare_array, each_item, grouping_key};
@@ -35,6 +36,14 @@ pub(in crate::bind) fn quantified(
         .into_iter()
         .find(|name| *name == operator || (*name == "<>" && operator == "!="));
     let Some(name) = name else {
+        // An index can serve each side of an OR.
+        if let (Quantifier::Any, Expr::Column(_), "@>" | "&&" | "@@" | "?") = (quantifier, &left, operator)
+            && let Some(items) = written(without_relabelling(&right, typing)?)
+        {
+            let op = BinaryOperator::PGCustomBinaryOperator(vec![operator.to_owned()]);
+            let tests = items.into_iter().map(|item| super::binary::binary(&op, left.clone(), item, typing));
+            return tests.collect::<Result<_>>().map(conditions::any_of);
+        }
         return super::pairwise::quantified(left, operator, quantifier, right, typing);
     };
     let left_type = typing.of(&left)?;
@@ -188,6 +197,19 @@ fn comparable(
     }
     let made = typing.of(&each)?;
     Ok((left, call(each_item(each, ITEM, item, made)?, vec![right])))
+}
+
+/// `ARRAY[…]::type[]` without its cast or label, if its items have that type already.
+fn without_relabelling<'e>(array: &'e Expr, typing: &Typing<'_>) -> Result<&'e Expr> {
+    Ok(match array {
+        Expr::ScalarFunction(call)
+            if let ("cast" | "label", [inner]) = (call.name(), call.args.as_slice())
+                && typing.of(inner)? == typing.of(array)? =>
+        {
+            without_relabelling(inner, typing)?
+        }
+        other => other,
+    })
 }
 
 /// The items of an array that is written out, if they are few constants and parameters.

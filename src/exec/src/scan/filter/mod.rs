@@ -10,12 +10,13 @@ mod partitions;
 mod scores;
 
 use crate::context::Statement;
-use crate::expressions::columns::{ScanColumn, same, shifted, under_number_key, without_number_keys};
+use crate::expressions::columns::{ScanColumn, same, shifted, under_number_key};
 use crate::expressions::implication::implies;
 use crate::expressions::lists::Listed;
 use crate::expressions::resolve::Unknowns;
 use crate::scalar::one_row::compared;
 use crate::scan::index_conditions::{self, Constraints};
+use crate::scan::stored_form::in_stored_form;
 use crate::short_circuit::has_fence;
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, BooleanBufferBuilder};
 use arrow::buffer::BooleanBuffer;
@@ -270,7 +271,7 @@ impl ExprFilter {
     fn pruning(&self) -> Option<&PruningPredicate> {
         let build = || {
             let builder = PruningPredicateBuilder::new().with_file_schema(self.of.schema.clone());
-            builder.build(without_number_keys(&self.of.predicate).ok()?)
+            builder.build(in_stored_form(&self.of.predicate, &self.of.schema).ok()?)
         };
         self.pruning.get_or_init(build).as_deref()
     }

@@ -20,8 +20,9 @@ use datafusion::physical_expr::expressions::{BinaryExpr, CastExpr, Column, InLis
 use datafusion::physical_expr::utils::collect_columns;
 use datafusion::physical_expr_common::physical_expr::is_volatile;
 use quiver_base::{ColumnId, SqlType};
-use quiver_functions::{Neighbour, is_numeric_neighbour};
+use quiver_functions::{Neighbour, Widening, is_numeric_neighbour};
 use quiver_storage::{Allowed, Constraint, LookupKind};
+use std::ops::Bound::{Included, Unbounded};
 use std::sync::Arc;
 
 /// A condition with more alternatives is simplified, because each is a search for every outer row.
@@ -56,6 +57,8 @@ pub(crate) struct Comparison {
 enum Test {
     /// `column op value`.
     Compare(Operator),
+    /// The same for a column that is converted first.
+    Widened(Operator, Widening),
     /// `column = ANY (value)`.
     OneOf,
     /// A call that a gin index answers, with the position of the column among its two arguments.
@@ -96,7 +99,7 @@ impl IndexCondition {
     pub(crate) fn found_share(&self, scan: &CollectionScanExec) -> Option<f64> {
         let share = |comparison: &Comparison| {
             let values = match comparison.test {
-                Test::Compare(Operator::Eq) => 1.0,
+                Test::Compare(Operator::Eq) | Test::Widened(Operator::Eq, _) => 1.0,
                 Test::OneOf => GUESSED_ITEMS,
                 _ => return None,
             };
@@ -210,7 +213,10 @@ impl Comparison {
         let schema = &scan.table_schema;
         let of_side = |side: &Expression, op: Operator, value: &Expression| {
             let indexed = uncast(side, schema);
-            let comparison = Self::new(indexed, Test::Compare(op), value, scan)?;
+            let Some(comparison) = Self::new(indexed, Test::Compare(op), value, scan) else {
+                let (widening, stored) = Widening::of(indexed)?;
+                return Self::new(stored, Test::Widened(op, widening), value, scan);
+            };
             let is_narrowed = widens(comparison.field.data_type(), &side.data_type(schema).ok()?);
             Some(Comparison {
                 is_exact: Arc::ptr_eq(indexed, side) || op == Operator::Eq && is_narrowed,
@@ -273,6 +279,14 @@ impl Comparison {
                         .map_or(Allowed::Values(value), |(low, high)| Allowed::Between(low, high)),
                 )
             }
+            Test::Widened(Operator::Eq, widening) if let Some(sources) = widening.sources(&value) => {
+                Some(Allowed::Values(sources))
+            }
+            Test::Widened(op, widening) => widening.bounds(&value).map(|[low, high]| match op {
+                Operator::Gt | Operator::GtEq => Allowed::Between(Included(low), Unbounded),
+                Operator::Lt | Operator::LtEq => Allowed::Between(Unbounded, Included(high)),
+                _ => Allowed::Between(Included(low), Included(high)),
+            }),
             Test::OneOf => (value.as_list_opt::<i32>())
                 .and_then(|list| self.fitted(&leaves(list.value(0), self.field.data_type())))
                 .map(Allowed::Values),

@@ -1,0 +1,74 @@
+"""A column keeps its index and its partitions when a comparison converts it. `tests/cases/indexes-across-types.sql` has the answers."""
+
+from collections.abc import Iterator
+
+import psycopg
+import pytest
+
+SETUP = """
+CREATE TABLE jobs AS SELECT i AS id, timestamp '2024-01-01' + i * interval '1 hour' AS at, date '2000-01-01' + i AS day,
+    ('c' || i)::char(6) AS code, 'job-' || i AS name, jsonb_build_object('n', i) AS meta FROM generate_series(1, 5000) i;
+CREATE INDEX ON jobs (at);
+CREATE INDEX ON jobs (day);
+CREATE INDEX ON jobs (code);
+CREATE INDEX ON jobs (name);
+CREATE INDEX ON jobs USING gin (meta);
+CREATE TABLE events (at timestamp) PARTITION BY RANGE (at);
+CREATE TABLE old_events PARTITION OF events FOR VALUES FROM (MINVALUE) TO ('2020-01-01');
+CREATE TABLE new_events PARTITION OF events FOR VALUES FROM ('2020-01-01') TO (MAXVALUE);
+CREATE TABLE hours AS SELECT timestamptz '2024-02-01' + i * interval '1 hour' AS hour, ('c' || i)::char(4) AS code
+    FROM generate_series(1, 5) i;
+VACUUM;
+SET TimeZone = 'Europe/Berlin'
+"""
+
+
+@pytest.fixture(scope="module")
+def db(server, admin) -> Iterator[psycopg.Connection]:
+    admin.execute("CREATE DATABASE converted")
+    with psycopg.connect(server.url(), dbname="converted", autocommit=True) as db:
+        for statement in SETUP.split(";"):
+            db.execute(statement)
+        yield db
+    admin.execute("DROP DATABASE converted WITH (FORCE)")
+
+
+def plan(db: psycopg.Connection, query: str) -> str:
+    return "\n".join(line for (line,) in db.execute(f"EXPLAIN ANALYZE {query}"))
+
+
+@pytest.mark.parametrize(
+    ("condition", "column"),
+    [
+        ("at > now() - interval '1 day'", "at"),
+        ("at = timestamptz '2024-02-01 12:00+00'", "at"),
+        ("day >= now()", "day"),
+        ("day < date '2000-01-05' + interval '1 day'", "day"),
+        ("code IN ('c5', 'c9')", "code"),
+        ("code BETWEEN 'c51' AND 'c511'", "code"),
+        ("name ~ '^job-77.'", "name"),
+        ("name SIMILAR TO 'job-77%'", "name"),
+        ("'{\"n\": 7}' <@ meta", "meta"),
+        ("meta @> ANY (ARRAY['{\"n\": 5}', '{\"n\": 7}']::jsonb[])", "meta"),
+    ],
+)
+def test_a_filter_uses_the_index(db: psycopg.Connection, condition: str, column: str) -> None:
+    assert f"jobs_{column}_idx" in plan(db, f"SELECT id FROM jobs WHERE {condition}")
+
+
+@pytest.mark.parametrize("condition", ["at >= hour AND at < hour + interval '1 hour'", "at = hour", "j.code = h.code"])
+def test_a_join_uses_the_index(db: psycopg.Connection, condition: str) -> None:
+    assert "rows_by_index" in plan(db, f"SELECT id FROM hours h LEFT JOIN jobs j ON {condition}")
+
+
+def test_partitions_are_pruned(db: psycopg.Connection) -> None:
+    assert "partitions=1 of 2" in plan(db, "SELECT * FROM events WHERE at > now() - interval '1 day'")
+
+
+def test_a_parameter_chooses_the_order(db: psycopg.Connection) -> None:
+    db.execute("""PREPARE page(text) AS SELECT id FROM jobs
+        ORDER BY CASE WHEN $1 = 'old' THEN at END, CASE WHEN $1 = 'new' THEN at END DESC LIMIT 2""")
+    for _ in range(3):
+        assert db.execute("EXECUTE page('old')").fetchall() == [(1,), (2,)]
+        assert db.execute("EXECUTE page('new')").fetchall() == [(5000,), (4999,)]
+    assert db.execute("SELECT generic_plans FROM pg_prepared_statements WHERE name = 'page'").fetchone() == (0,)
