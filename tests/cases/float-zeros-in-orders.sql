@@ -31,3 +31,7 @@ SELECT id, rank() OVER w, lag(id) OVER w FROM f WINDOW w AS (PARTITION BY x ORDE
 SELECT id, sum(g) OVER w, count(*) OVER w FROM f WINDOW w AS (PARTITION BY x, g) ORDER BY id;
 SELECT id, sum(g) OVER (PARTITION BY x), rank() OVER (ORDER BY x, id), row_number() OVER (PARTITION BY x ORDER BY x, id) FROM f ORDER BY id;
 SELECT id, count(*) OVER (PARTITION BY g) FROM f ORDER BY g, x, id;
+SELECT sum(id) FROM (SELECT * FROM f WHERE x = 0 ORDER BY x, id LIMIT 1) s GROUP BY x;
+SELECT DISTINCT ON (x) id FROM (SELECT * FROM f WHERE x = 0 ORDER BY x, id LIMIT 1 OFFSET 1) s;
+SELECT id, rank() OVER (PARTITION BY x) FROM (SELECT * FROM f WHERE x = 0 ORDER BY x, id LIMIT 1) s;
+SELECT array_agg(id ORDER BY x, id), array_agg(g ORDER BY x, id) FROM f;

@@ -25,6 +25,8 @@ SELECT sum(w('s' || i)), sum(c()) FROM few;
 SELECT logged();
 SELECT * FROM (VALUES (w('a'), c()), (w('b'), c())) v;
 SELECT logged();
+SELECT sum(n) FROM (SELECT w('x'), c() AS n FROM (SELECT generate_series(1, 50) UNION SELECT generate_series(41, 90)) u) s;
+SELECT length(logged());
 PREPARE twice(text) AS SELECT w($1 || i), w('z' || i) FROM few;
 EXECUTE twice('a');
 EXECUTE twice('b');
@@ -40,6 +42,8 @@ SELECT logged();
 CREATE SEQUENCE s;
 SELECT setval('s', i * 10), nextval('s') FROM few;
 SELECT pg_try_advisory_lock(7), pg_advisory_unlock(7), pg_advisory_unlock(7) FROM few;
+CREATE FUNCTION remember(n int) RETURNS int LANGUAGE plpgsql AS $$ BEGIN EXECUTE format('SET LOCAL app.n = %s', n); RETURN n; END $$;
+SELECT remember(i), current_setting('app.n'), nextval('s'), pg_sequence_last_value('s') FROM few;
 -- A table of this size is otherwise read by several threads.
 CREATE TABLE many AS SELECT i FROM generate_series(1, 33000) i;
 VACUUM many;

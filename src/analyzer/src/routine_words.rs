@@ -57,11 +57,14 @@ pub(crate) fn footprints(database: &Database, routine: &Routine) -> Vec<Footprin
     }
     let words = reached_words(database, routine);
     parts.extend(words.iter().flatten().map(|word| Footprint::named(word)));
-    if words.as_ref().is_none_or(may_write) {
-        parts.push(Footprint::WRITES_ROWS);
-    } else if words.is_some_and(|words| words.contains("from") || words.contains("table")) {
-        parts.push(Footprint::READS_ROWS);
-    }
+    let has = |word: &str| words.as_ref().is_none_or(|words| words.contains(word));
+    parts.extend(words.as_ref().is_none_or(may_write).then_some(Footprint::WRITES_ROWS));
+    parts.extend((has("from") || has("table")).then_some(Footprint::READS_ROWS));
+    parts.extend(has("last_value").then(|| Footprint::named("currval")));
+    parts.extend(
+        (has("execute") || has("reset") || has("set") && !has("update"))
+            .then(|| Footprint::named("set_config")),
+    );
     parts
 }
 

@@ -39,7 +39,7 @@ impl Footprint {
             // Its values are unique in any order, so two calls of it do not conflict.
             "nextval" => Footprint::new(0, SEQUENCES),
             "setval" => Footprint::new(SEQUENCES, SEQUENCES),
-            "currval" | "lastval" => Footprint::new(SEQUENCES, 0),
+            "currval" | "lastval" | "pg_sequence_last_value" => Footprint::new(SEQUENCES, 0),
             "set_config" => Footprint::new(SETTINGS, SETTINGS),
             "current_setting" => Footprint::READS_SETTINGS,
             "pg_notify" => Footprint::new(NOTIFICATIONS, NOTIFICATIONS),

@@ -74,7 +74,7 @@ impl Analyzer<'_> {
         let known = self.scope.visible.columns.len();
         for (name, output) in names.iter().zip(outputs) {
             if matches!(self.scope.column(name), Match::None) {
-                let output = Reference::Merged(Box::new((name.clone(), output.clone())));
+                let output = Reference::Merged(Box::new((name.clone(), output.clone(), None)));
                 self.scope.visible.columns.push(Item::One(output));
             }
         }

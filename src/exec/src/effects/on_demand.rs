@@ -35,7 +35,7 @@ pub(crate) struct EffectsOnDemand;
 
 impl PhysicalOptimizerRule for EffectsOnDemand {
     fn optimize(&self, plan: Plan, _: &ConfigOptions) -> Result<Plan> {
-        Ok(paced(plan.clone(), Demand::All, Footprint::default(), &plan)?.0)
+        Ok(paced(plan.clone(), Demand::All, Above::default(), &plan)?.0)
     }
 
     fn name(&self) -> &str {
@@ -49,7 +49,7 @@ impl PhysicalOptimizerRule for EffectsOnDemand {
 
 /// The plan of a cursor, whose client may stop after any row.
 pub(crate) fn for_cursor(plan: Plan) -> Result<Plan> {
-    Ok(paced(plan.clone(), Demand::Unknown, Footprint::default(), &plan)?.0)
+    Ok(paced(plan.clone(), Demand::Unknown, Above::default(), &plan)?.0)
 }
 
 /// How many of an operator's rows are taken.
@@ -62,15 +62,25 @@ enum Demand {
     Unknown,
 }
 
-/// The plan with single rows where its effects need them, and whether it now works row by row. `above` describes the calls that the
-/// operators above make for each of its rows, and `whole` is the plan that it is a part of.
-fn paced(node: Plan, demand: Demand, above: Footprint, whole: &Plan) -> Result<(Plan, bool)> {
+/// What the operators above a plan do with its rows.
+#[derive(Clone, Copy, Default)]
+struct Above {
+    /// The calls that they make for each row.
+    calls: Footprint,
+    /// Whether one of them pairs the plan's partitions with those of another input.
+    pairs_partitions: bool,
+}
+
+/// The plan with single rows where its effects need them, and whether it now works row by row. `whole` is the plan that it is a part of.
+fn paced(node: Plan, demand: Demand, above: Above, whole: &Plan) -> Result<(Plan, bool)> {
     let demand = if node.fetch().is_some() { demand.max(Demand::Counted) } else { demand };
     let (mut inputs, mut is_paced, own) = (Vec::new(), false, footprint(&node));
+    let pairs_partitions = node.children().len() > 1 || above.pairs_partitions && role(&node) != Role::Moves;
     for (at, input) in node.children().into_iter().enumerate() {
         let streams = of_input(&node, at, Demand::Unknown) != Demand::All;
-        let calls = if streams { own.beside(above) } else { own };
-        let (input, is_input_paced) = paced(input.clone(), of_input(&node, at, demand), calls, whole)?;
+        let calls = if streams { own.beside(above.calls) } else { own };
+        let (input, is_input_paced) =
+            paced(input.clone(), of_input(&node, at, demand), Above { calls, pairs_partitions }, whole)?;
         is_paced |= is_input_paced && streams;
         inputs.push(input);
     }
@@ -78,14 +88,15 @@ fn paced(node: Plan, demand: Demand, above: Footprint, whole: &Plan) -> Result<(
         Some(aggregate) => aggregate.mode().input_mode() == AggregateInputMode::Raw && own.has_conflict(),
         None => {
             matches!(role(&node), Role::Projects | Role::Filters)
-                && (own.has_conflict() || own.conflicts_with(above))
+                && (own.has_conflict() || own.conflicts_with(above.calls))
         }
     };
     if (has_conflict || wants_single_rows(&node, demand)) && !inputs[0].is::<RowByRowExec>() {
         let mut input = inputs.remove(0);
         // Each partition of a filter would go on to the limit by itself, and the calls of several partitions would interleave.
-        let is_hashed = matches!(input.output_partitioning(), Partitioning::Hash(..));
-        if (node.is::<FilterExec>() && demand != Demand::All || has_conflict && !is_hashed)
+        let is_paired =
+            above.pairs_partitions && matches!(input.output_partitioning(), Partitioning::Hash(..));
+        if (node.is::<FilterExec>() && demand != Demand::All || has_conflict && !is_paired)
             && input.output_partitioning().partition_count() > 1
             && input.output_ordering().is_none()
         {
@@ -101,7 +112,7 @@ fn paced(node: Plan, demand: Demand, above: Footprint, whole: &Plan) -> Result<(
     }
     is_paced |= node.name() == GROWING_FILTER;
     let node = replace_children_if_necessary(node, inputs)?;
-    let is_awaited = demand != Demand::All || above != Footprint::default();
+    let is_awaited = demand != Demand::All || above.calls != Footprint::default();
     Ok(match node.downcast_ref::<FilterExec>() {
         // A filter would read on until it has a whole batch.
         Some(filter) if is_paced && is_awaited => (Arc::new(filter.with_batch_size(1)?), true),

@@ -11,6 +11,7 @@ use datafusion::error::Result;
 use datafusion::logical_expr::{Expr, ExprSchemable, SortExpr};
 use datafusion::physical_expr::{LexOrdering, ScalarFunctionExpr};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
+use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::replace_children_if_necessary;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
@@ -35,15 +36,15 @@ impl PhysicalOptimizerRule for EqualZerosInSorts {
     }
 }
 
-/// `required` is the number of leading keys by which a window, a join or an aggregate above needs the rows. These keys must keep the
-/// form in which that operator knows them.
+/// `required` is the number of leading keys by which a window or a join above needs the rows. These keys must keep the form in which
+/// that operator knows them. An aggregate only makes use of the order that it finds.
 fn rewritten(node: Plan, required: usize, config: &ConfigOptions) -> Result<Plan> {
     let (requirements, keeps_order) = (node.required_input_ordering(), node.maintains_input_order());
     let input = |(at, input): (usize, &Plan)| {
         let own = requirements
             .get(at)
             .and_then(Option::as_ref)
-            .filter(|_| role(&node) != Role::Sorts)
+            .filter(|_| role(&node) != Role::Sorts && !node.is::<AggregateExec>())
             .map_or(0, |it| it.first().len());
         rewritten(
             input.clone(),

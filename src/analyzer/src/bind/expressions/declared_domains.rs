@@ -74,28 +74,12 @@ impl Analyzer<'_> {
             }
         };
         match self.levels().map(|scope| (scope, find(scope))).find(|(_, it)| !matches!(it, Match::None))? {
-            (scope, _) if let (None, Some(merged)) = (&relation, scope.merged_domains.get(&column)) => {
-                *merged
-            }
-            (scope, Match::One(Reference::Column(of, at))) => scope.relations[of].domain(at),
+            (scope, Match::One(reference)) => scope.domain_of(&reference),
             _ => None,
         }
     }
 
-    /// Records the domain of the column that USING makes of two.
-    pub(in crate::bind) fn note_merged_domain(&mut self, name: &str, sides: &[Reference; 2]) {
-        if !self.binder.database.domains.is_empty() {
-            let earlier = self.scope.merged_domains.get(name).copied();
-            let of_side = |side: &Reference| match side {
-                Reference::Column(of, at) => self.scope.relations[*of].domain(*at),
-                Reference::Merged(_) => earlier.flatten(),
-            };
-            let common = common_domain(sides.iter().map(of_side).chain(earlier));
-            self.scope.merged_domains.insert(name.to_owned(), common);
-        }
-    }
-
-    /// The domain of a value that a star stands for.
+    /// The domain of a value that `relation.*` stands for.
     pub(in crate::bind) fn domain_of_column(&self, value: &Expr) -> Option<u32> {
         match value {
             _ if self.binder.database.domains.is_empty() => None,

@@ -15,7 +15,6 @@ use datafusion::sql::sqlparser::ast::{Query, WindowSpec};
 use quiver_catalog::{Table, View};
 use quiver_exec::{LockedScan, ROW_COLUMN, SHARD_COLUMN, TABLE_COLUMN};
 use quiver_parser::cut;
-use std::collections::HashMap;
 use std::sync::Arc;
 
 /// Hidden column of the rows that an upsert returns: their `xmax`.
@@ -137,7 +136,11 @@ impl Relation {
     pub(in crate::bind) fn domain(&self, at: usize) -> Option<u32> {
         match &self.source {
             Source::Table(table) => {
-                table.columns.iter().find(|it| !it.dropped && it.name == *self.fields[at].name())?.domain
+                table
+                    .columns
+                    .iter()
+                    .find(|it| it.domain.is_some() && !it.dropped && it.name == *self.fields[at].name())?
+                    .domain
             }
             _ => *self.domains.get(at)?,
         }
@@ -182,8 +185,8 @@ pub(in crate::bind) enum Item {
 pub(in crate::bind) enum Reference {
     /// A relation and a column of it, by their positions.
     Column(usize, usize),
-    /// The name and the value of what USING has made of two columns.
-    Merged(Box<(String, Expr)>),
+    /// The name, the value and the domain of the column that USING has made of two.
+    Merged(Box<(String, Expr, Option<u32>)>),
 }
 
 /// What a part of a statement sees of a FROM clause.
@@ -215,8 +218,6 @@ pub(in crate::bind) struct Scope {
     pub visible: Visible,
     /// Relations that are visible but may not be used: the left side of a RIGHT or FULL JOIN, for its right side.
     pub barred: Vec<usize>,
-    /// The names of the columns that USING has merged, each with the domain that all its sides have.
-    pub merged_domains: HashMap<String, Option<u32>>,
     /// The clause that is being read.
     pub clause: Clause,
     /// The windows of its WINDOW clause, each with what it inherits.
@@ -253,7 +254,6 @@ impl Default for Scope {
             relations: Vec::new(),
             visible: Visible::default(),
             barred: Vec::new(),
-            merged_domains: HashMap::new(),
             clause: Clause::Select,
             windows: Vec::new(),
             has: Calls::default(),
@@ -310,6 +310,13 @@ impl Scope {
         match reference {
             Reference::Column(relation, at) => self.relations[*relation].column_name(*at),
             Reference::Merged(merged) => &merged.0,
+        }
+    }
+
+    pub(in crate::bind) fn domain_of(&self, reference: &Reference) -> Option<u32> {
+        match reference {
+            Reference::Column(relation, at) => self.relations[*relation].domain(*at),
+            Reference::Merged(merged) => merged.2,
         }
     }
 

@@ -5,6 +5,7 @@ use super::from::FromItem;
 use crate::bind::analyzer::Analyzer;
 use crate::bind::build::join;
 use crate::bind::clause::Clause;
+use crate::bind::expressions::declared_domains::common_domain;
 use crate::bind::names::scope::{Item, Match, Reference, Relation, Scope, Source, Visible};
 use crate::bind::operators::binary::binary;
 use datafusion::common::JoinType;
@@ -86,12 +87,13 @@ impl Analyzer<'_> {
 
     /// What is visible of two sides whose columns of these names are merged, and the condition that they are equal.
     fn merge(
-        &mut self,
+        &self,
         mut left: Visible,
         kind: JoinType,
         mut right: Visible,
         names: &[Ident],
     ) -> Result<(Visible, Option<Expr>)> {
+        let typing = self.typing();
         let (mut merged, mut conditions) = (Vec::new(), Vec::new());
         for (at, ident) in names.iter().enumerate() {
             let name = folded(ident);
@@ -103,8 +105,6 @@ impl Analyzer<'_> {
                 take(&self.scope, &mut left.columns, ident, "left")?,
                 take(&self.scope, &mut right.columns, ident, "right")?,
             ];
-            self.note_merged_domain(&name, &sides);
-            let typing = self.typing();
             let values = [self.value_of(0, &sides[0])?, self.value_of(0, &sides[1])?];
             conditions.push(binary(&BinaryOperator::Eq, values[0].clone(), values[1].clone(), &typing)?);
             let alike = typing.unify(values.to_vec(), "JOIN/USING")?;
@@ -115,10 +115,12 @@ impl Analyzer<'_> {
                 JoinType::Inner if alike[0] != values[0] && alike[1] == values[1] => Some(1),
                 _ => Some(0),
             };
+            let domains = sides.each_ref().map(|side| self.scope.domain_of(side));
+            let domain = common_domain(domains);
             merged.push(Item::One(match chosen {
-                Some(side) if alike[side] == values[side] => sides[side].clone(),
-                Some(side) => Reference::Merged(Box::new((name, alike[side].clone()))),
-                None => Reference::Merged(Box::new((name, typing.call("coalesce", alike)?))),
+                Some(side) if alike[side] == values[side] && domains[side] == domain => sides[side].clone(),
+                Some(side) => Reference::Merged(Box::new((name, alike[side].clone(), domain))),
+                None => Reference::Merged(Box::new((name, typing.call("coalesce", alike)?, domain))),
             }));
         }
         left.append(right);

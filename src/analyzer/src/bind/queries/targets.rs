@@ -105,10 +105,10 @@ impl Analyzer<'_> {
                         self.note_star(Some(place), 0, items);
                         self.named_values(0, items)?
                     };
-                    outputs.extend(self.as_outputs(columns).map(|it| Output {
-                        domain: self.scope.merged_domains.get(&it.name).copied().unwrap_or(it.domain),
-                        ..it
-                    }));
+                    let listed = self.as_outputs(columns).zip(self.scope.listed(items));
+                    outputs.extend(
+                        listed.map(|(it, column)| Output { domain: self.scope.domain_of(&column), ..it }),
+                    );
                 }
                 SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::ObjectName(name), _) => {
                     outputs.extend(self.as_outputs(self.fields_named(name)?));

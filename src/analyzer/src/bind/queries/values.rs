@@ -35,7 +35,8 @@ impl Analyzer<'_> {
         let width = columns.len();
         // DataFusion evaluates its own node while it plans, before a subquery has run or an outer row is there, and column by column.
         let calls = columns.iter().flatten().map(Footprint::of).fold(Footprint::default(), Footprint::beside);
-        let is_constant = !(calls.has_conflict() && width > 1)
+        let may_run_by_columns = width == 1 || !calls.has_conflict();
+        let is_constant = may_run_by_columns
             && !columns.iter().flatten().any(|value| has_subquery(value) || value.contains_outer());
         let names: Vec<String> = (1..=width).map(|number| format!("column{number}")).collect();
         let (typing, mut untyped) = (self.typing(), Vec::new());

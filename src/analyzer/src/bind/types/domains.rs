@@ -203,14 +203,10 @@ fn compiled(
     let expr = analyzer.expression(&condition, Clause::Check);
     *depth.lock() -= 1;
     let expr = binder.boolean(expr?, &schema, "CHECK")?;
-    let has_call = |wanted| {
-        contains(
-            &expr,
-            |part| matches!(part, Expr::ScalarFunction(call) if call.func.signature().volatility == wanted),
-        )
-    };
-    let volatility = [Volatility::Volatile, Volatility::Stable].into_iter().find(|it| has_call(*it));
-    Ok((binder.engine.bind_expr(&binder.state, expr, &schema)?, volatility.unwrap_or(Volatility::Immutable)))
+    let varies = |part: &Expr| matches!(part, Expr::ScalarFunction(call) if call.func.signature().volatility != Volatility::Immutable);
+    // PostgreSQL takes no check for volatile.
+    let volatility = if contains(&expr, varies) { Volatility::Stable } else { Volatility::Immutable };
+    Ok((binder.engine.bind_expr(&binder.state, expr, &schema)?, volatility))
 }
 
 /// The first word in the names of the functions that [`checked`] calls.
