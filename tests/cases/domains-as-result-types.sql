@@ -61,7 +61,7 @@ SELECT pg_typeof(p) FROM (SELECT * FROM d JOIN (SELECT 1 AS p) z USING (p)) s;
 SELECT pg_typeof(p) FROM d FULL JOIN d e USING (p) JOIN d f USING (p);
 CREATE TABLE merged (a, b) AS SELECT * FROM (SELECT 1.6 AS p) n, (SELECT p FROM d) l JOIN (SELECT p FROM d) r USING (p);
 SELECT a, pg_typeof(a), pg_typeof(b) FROM merged;
-CREATE VIEW one_sided AS SELECT p, count(*) FROM d JOIN (SELECT 1 AS p) z USING (p) GROUP BY d.p;
+CREATE VIEW one_sided AS SELECT p, count(*) FROM d JOIN (SELECT 1 AS p) z USING (p) GROUP BY p;
 ALTER TABLE d RENAME p TO q;
 SELECT pg_typeof(p), * FROM one_sided;
 CREATE DOMAIN zoned AS int CHECK (current_setting('TimeZone') <> '');
