@@ -72,3 +72,21 @@ def test_a_parameter_chooses_the_order(db: psycopg.Connection) -> None:
         assert db.execute("EXECUTE page('old')").fetchall() == [(1,), (2,)]
         assert db.execute("EXECUTE page('new')").fetchall() == [(5000,), (4999,)]
     assert db.execute("SELECT generic_plans FROM pg_prepared_statements WHERE name = 'page'").fetchone() == (0,)
+
+
+def test_conversions_of_text_keep_their_plans(db: psycopg.Connection) -> None:
+    db.execute("CREATE TYPE mood AS ENUM ('sad', 'ok')")
+    values = ["'ok'::mood::text || name", "(meta ->> 'at')::timestamptz", "jsonb_populate_record(NULL::hours, meta)"]
+    for value in values:
+        db.execute(f"PREPARE converts(int) AS SELECT {value} FROM jobs WHERE id = $1")
+        for _ in range(3):
+            db.execute("EXECUTE converts(1)")
+        plans = db.execute("SELECT generic_plans FROM pg_prepared_statements WHERE name = 'converts'").fetchone()
+        assert plans == (2,), value
+        db.execute("DEALLOCATE converts")
+
+
+def test_a_branch_that_is_not_taken_reads_no_rows(db: psycopg.Connection) -> None:
+    query = "SELECT CASE WHEN EXISTS (SELECT FROM hours) THEN 0 ELSE (SELECT count(DISTINCT name) FROM jobs) END"
+    assert db.execute(query).fetchone() == (0,)
+    assert not any("jobs" in line and "rows=" in line for line in plan(db, query).splitlines())

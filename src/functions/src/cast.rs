@@ -110,6 +110,11 @@ impl PgCast {
         Recipe::Cast(Type::of(&self.from), Type::of(&self.to), is_explicit, Style(self.style.clone()))
     }
 
+    /// Whether its result may be a time with the offset that the session's zone has today.
+    pub(crate) fn reads_date(&self) -> bool {
+        matches!(self.to.leaf(), SqlType::Timetz(_))
+    }
+
     /// Whether it depends only on its argument and on what the statement was analysed by. This holds for a time as another kind of time or as text,
     /// and for oids and their names. A text may contain the word for the current time, and the labels of enums change.
     pub fn is_by_style(&self) -> bool {

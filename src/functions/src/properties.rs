@@ -46,6 +46,8 @@ pub enum Reads {
     /// Also the session's time zone, output formats and search path, or the definitions in the catalog. A statement
     /// is analysed again when these change.
     Style,
+    /// As `Style`, but the function holds the labels of enums, and reads the clock if a text has a word such as `now`.
+    Input,
     /// Also state that is fixed during a statement, such as the current user. The function reads that state when it is called, so a
     /// cached plan can call it once for each execution.
     Statement,
@@ -87,6 +89,8 @@ impl Properties {
             INFALLIBLE
         } else if inner.downcast_ref::<PgCast>().is_some_and(PgCast::is_by_style) {
             Properties { reads: Reads::Style, ..DEFAULT }
+        } else if inner.downcast_ref::<PgCast>().is_some_and(|cast| !cast.reads_date()) {
+            Properties { reads: Reads::Input, ..DEFAULT }
         } else {
             Properties::named(function.name())
         };
@@ -239,6 +243,8 @@ impl Properties {
             | "localtimestamp" | "now" | "pg_backend_pid" | "session_user" | "statement_timestamp" | "transaction_timestamp"
             | "user" | "version" => Properties { reads: Reads::Statement, ..INFALLIBLE },
             "current_setting" => Properties { reads: Reads::Statement, ..DEFAULT },
+
+            "populate_record" => Properties { reads: Reads::Input, ..DEFAULT },
 
             "numnode" | "strip" | "ts_match_vq" | "tsquery_key" | "tsvector_length" => INFALLIBLE,
             "phraseto_tsquery" | "plainto_tsquery" | "to_tsvector" | "tsvector_concat" | "websearch_to_tsquery" => {

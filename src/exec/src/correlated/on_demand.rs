@@ -1,4 +1,4 @@
-//! Runs a subquery that locks rows or changes something only if its branch of CASE, COALESCE, AND or OR is taken.
+//! Runs a subquery that locks rows, changes something or aggregates a table only if its branch of CASE, COALESCE, AND or OR is taken.
 //!
 //! DataFusion runs every uncorrelated subquery before its statement, so `coalesce((… FOR UPDATE), (… FOR UPDATE))` would lock two rows.
 //! A choice that reads no column becomes one subquery instead, which runs the original ones in turn.
@@ -36,10 +36,7 @@ impl AnalyzerRule for SubqueriesOnDemand {
                 Ok(expr.transform_down(as_one_subquery)?.update_data(|expr| name.restore(expr)))
             })
         };
-        match locks_rows(&plan) || has_effects(&plan) {
-            true => plan.transform_up_with_subqueries(rewrite).data(),
-            false => Ok(plan),
-        }
+        plan.transform_up_with_subqueries(rewrite).data()
     }
 }
 
@@ -61,7 +58,7 @@ fn as_one_subquery(expr: Expr) -> Result<Transformed<Expr>> {
             other => other.is_volatile_node() && !is_coalesce(other) || subquery_of(other).is_some(),
         })
     };
-    if !is_choice || !expr.exists(acts)? || expr.exists(needs_rows)? {
+    if !is_choice || !(may_skip_aggregate(&expr)? || expr.exists(acts)?) || expr.exists(needs_rows)? {
         return Ok(Transformed::no(expr));
     }
     let mut row = Row(LogicalPlanBuilder::empty(true).build()?);
@@ -69,6 +66,31 @@ fn as_one_subquery(expr: Expr) -> Result<Transformed<Expr>> {
     let subquery = Arc::new(LogicalPlan::Projection(Projection::try_new(vec![value], Arc::new(row.0))?));
     let subquery = Subquery { subquery, outer_ref_columns: Vec::new(), spans: Spans::new() };
     Ok(Transformed::new(Expr::ScalarSubquery(subquery), true, TreeNodeRecursion::Jump))
+}
+
+/// Whether a CASE or COALESCE has a subquery that aggregates a table in a part that it may not evaluate. Cheaper subqueries are not
+/// worth a plan of their own.
+fn may_skip_aggregate(choice: &Expr) -> Result<bool> {
+    let optional: Vec<&Expr> = match choice {
+        Expr::Case(case) => case
+            .when_then_expr
+            .iter()
+            .map(|(_, then)| then)
+            .chain(&case.else_expr)
+            .map(AsRef::as_ref)
+            .collect(),
+        Expr::ScalarFunction(coalesce) => coalesce.args.iter().skip(1).collect(),
+        _ => Vec::new(),
+    };
+    let reads_table =
+        |node: &LogicalPlan| node.exists(|below| Ok(matches!(below, LogicalPlan::TableScan(_))));
+    let aggregates = |part: &Expr| match part {
+        Expr::ScalarSubquery(it) => {
+            it.subquery.exists(|node| Ok(matches!(node, LogicalPlan::Aggregate(_)) && reads_table(node)?))
+        }
+        _ => Ok(false),
+    };
+    optional.into_iter().try_fold(false, |found, part| Ok(found || part.exists(aggregates)?))
 }
 
 /// A single row that gains a column for each subquery.

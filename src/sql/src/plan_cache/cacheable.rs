@@ -13,7 +13,7 @@ use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{
     ColumnarValue, Expr, ExprSchemable, LogicalPlan, ScalarFunctionArgs, ScalarUDF, Volatility,
 };
-use quiver_analyzer::bind::{param_index, subquery_of};
+use quiver_analyzer::bind::{names_time, param_index, subquery_of};
 use quiver_base::{Result, SqlType};
 use quiver_exec::{CollectionTable, WorkTable};
 use quiver_functions::{Function, PgCast, Properties, Reads};
@@ -37,7 +37,7 @@ pub(crate) enum Reuse {
 impl Reuse {
     /// The reuse that all scans and calls of a plan allow.
     pub(crate) fn of(plan: &LogicalPlan) -> Reuse {
-        let mut reuse = Reuse::UntilItsObjectsChange;
+        let (mut reuse, mut reads_input) = (Reuse::UntilItsObjectsChange, false);
         let visited = plan.apply_with_subqueries(|node| {
             if let LogicalPlan::TableScan(scan) = node {
                 let provider = source_as_provider(&scan.source)?;
@@ -49,6 +49,7 @@ impl Reuse {
             node.apply_expressions(|expr| {
                 expr.apply(|part| {
                     reuse = reuse.min(Reuse::of_part(part));
+                    reads_input |= matches!(part, Expr::ScalarFunction(call) if Properties::of(&call.func).reads == Reads::Input);
                     Ok(if reuse == Reuse::Never {
                         TreeNodeRecursion::Stop
                     } else {
@@ -57,7 +58,7 @@ impl Reuse {
                 })
             })
         });
-        reuse.only_if(visited.is_ok())
+        reuse.only_if(visited.is_ok() && !(reads_input && has_word_for_time(plan)))
     }
 
     /// The reuse that the subqueries of an expression allow. Its other calls are evaluated in each execution, without a plan.
@@ -88,6 +89,7 @@ impl Reuse {
         };
         match Properties::of(&call.func).reads {
             Reads::Arguments | Reads::Style | Reads::Snapshot => Reuse::UntilItsObjectsChange,
+            Reads::Input => Reuse::UntilAnyDdl,
             Reads::Statement => Reuse::UntilItsObjectsChange.only_if(StableCall::of(expr).is_some()),
             // Planning never calls a volatile function, but it would replace a stable one with its result.
             Reads::Anything => {
@@ -95,6 +97,24 @@ impl Reuse {
             }
         }
     }
+}
+
+/// Whether a plan has a text such as `now`, which planning could convert to the time of its own statement.
+fn has_word_for_time(plan: &LogicalPlan) -> bool {
+    let is_one = |part: &Expr| {
+        Ok(match part.as_literal() {
+            Some(value @ (ScalarValue::List(_) | ScalarValue::Struct(_))) => names_time(&value.to_string()),
+            Some(value) => value.try_as_str().flatten().is_some_and(names_time),
+            None => false,
+        })
+    };
+    let stop_at_one = |expr: &Expr| {
+        Ok(if expr.exists(is_one)? { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
+    };
+    !matches!(
+        plan.apply_with_subqueries(|node| node.apply_expressions(stop_at_one)),
+        Ok(TreeNodeRecursion::Continue)
+    )
 }
 
 /// A call whose result is fixed during a statement. Its arguments are constants, parameters, or such calls in turn.

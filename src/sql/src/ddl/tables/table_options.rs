@@ -153,7 +153,7 @@ fn depends_on_session(expr: &Expr, binder: &Binder, schema: &DFSchema) -> bool {
     match Properties::of(&call.func).reads {
         Reads::Arguments => false,
         Reads::Style => !is_time(expr) && !call.args.iter().any(is_time),
-        Reads::Statement | Reads::Snapshot | Reads::Anything => true,
+        Reads::Input | Reads::Statement | Reads::Snapshot | Reads::Anything => true,
     }
 }
 
