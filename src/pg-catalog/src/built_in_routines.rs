@@ -145,7 +145,7 @@ fn stat_get_activity() -> Routine {
         ("datid", Oid), ("pid", Int4), ("usesysid", Oid), ("application_name", Text), ("state", Text), ("query", Text),
         ("wait_event_type", Text), ("wait_event", Text), ("xact_start", Timestamptz(None)), ("query_start", Timestamptz(None)),
         ("backend_start", Timestamptz(None)), ("state_change", Timestamptz(None)), ("client_addr", Text), ("client_hostname", Text),
-        ("client_port", Int4), ("backend_xid", Oid), ("backend_xmin", Oid), ("backend_type", Text), ("ssl", Bool),
+        ("client_port", Int4), ("backend_xid", Text), ("backend_xmin", Text), ("backend_type", Text), ("ssl", Bool),
         ("sslversion", Text), ("sslcipher", Text), ("sslbits", Int4), ("ssl_client_dn", Text), ("ssl_client_serial", Numeric(None)),
         ("ssl_issuer_dn", Text), ("gss_auth", Bool), ("gss_princ", Text), ("gss_enc", Bool), ("gss_delegation", Bool),
         ("leader_pid", Int4), ("query_id", Int8),

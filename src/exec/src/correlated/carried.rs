@@ -2,7 +2,7 @@
 
 use super::grouped::of_no_rows;
 use super::row_numbers::row_number_within;
-use crate::optimizer::float_keys::with_equal_zeros;
+use crate::expressions::float_order::with_equal_zeros;
 use arrow::datatypes::FieldRef;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema, DFSchemaRef, JoinType, NullEquality, ScalarValue};

@@ -3,7 +3,7 @@
 
 use super::flat::{Asked, Flat, column, flat, joined, name, over};
 use crate::expressions::distances::is_distance;
-use crate::optimizer::float_keys::with_equal_zeros;
+use crate::expressions::float_order::with_equal_zeros;
 use crate::short_circuit::{Failure, failure};
 use arrow::array::{Array, AsArray, BooleanArray};
 use arrow::datatypes::{DataType, Int64Type};

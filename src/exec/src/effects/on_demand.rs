@@ -3,10 +3,11 @@
 
 use super::growing_filter::GrowingFilterExec;
 use super::lock_exec::LockRowsExec;
-use crate::expressions::effects::{calls, footprint};
+use crate::expressions::effects::calls;
 use crate::operators::apply::LateralApplyExec;
 use crate::operators::rounds::is_repeatable;
 use crate::plan_nodes::{GROWING_FILTER, Plan, Role, SHARED_QUERY, role};
+use crate::short_circuit::footprint;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::error::Result;

@@ -1,11 +1,9 @@
 //! Finds the calls in an expression whose number and order matter.
 
-use crate::plan_nodes::Plan;
-use crate::short_circuit::lazy_expression;
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::TreeNode;
 use datafusion::logical_expr::{Expr, ScalarUDF, Volatility};
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
-use quiver_functions::{Effect, Footprint, Properties};
+use quiver_functions::{Effect, Properties};
 use std::sync::Arc;
 
 /// The name of a lazy function is the text of the expression that it computes.
@@ -27,23 +25,6 @@ pub(crate) fn may_change(expr: &Expr) -> bool {
 pub(crate) fn calls(expr: &Arc<dyn PhysicalExpr>, effect: Effect) -> bool {
     let is_one = |call: &ScalarFunctionExpr| has_effect(call.fun(), effect);
     expr.exists(|part| Ok(part.downcast_ref::<ScalarFunctionExpr>().is_some_and(is_one))).unwrap_or(false)
-}
-
-/// The state that the calls of one operator use.
-pub(crate) fn footprint(plan: &Plan) -> Footprint {
-    let mut all = Footprint::default();
-    // The closures do not fail.
-    let _ = plan.apply_expressions(&mut |expr| {
-        expr.apply(|part| {
-            if let Some(function) = part.downcast_ref().map(ScalarFunctionExpr::fun) {
-                all = all.beside(
-                    lazy_expression(function).map_or_else(|| Footprint::of_call(function), Footprint::of),
-                );
-            }
-            Ok(TreeNodeRecursion::Continue)
-        })
-    });
-    all
 }
 
 /// Whether a logical expression may give another value, or have effects, when it is computed again in the same statement.

@@ -2,20 +2,17 @@
 //!
 //! The rule runs after those that recognise sort keys, which therefore see the keys as the query wrote them.
 
-use crate::expressions::distances::is_distance;
 use crate::plan_nodes::{Plan, Role, role};
 use crate::search::is_ranking;
-use datafusion::common::DFSchema;
 use datafusion::common::config::ConfigOptions;
 use datafusion::error::Result;
-use datafusion::logical_expr::{Expr, ExprSchemable, SortExpr};
 use datafusion::physical_expr::{LexOrdering, ScalarFunctionExpr};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::replace_children_if_necessary;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
-use quiver_functions::{one_zero, one_zero_function, under_one_zero};
+use quiver_functions::{one_zero_function, under_one_zero};
 use std::sync::Arc;
 
 /// The rule.
@@ -89,14 +86,4 @@ fn with_equal_zeros_in_sort(
         is_changed = true;
     }
     Ok(LexOrdering::new(keys).filter(|_| is_changed))
-}
-
-/// The keys of a logical sort that is about to become the order of an aggregate or a window, where the rule does not see it.
-pub fn with_equal_zeros(mut order: Vec<SortExpr>, schema: &DFSchema) -> Result<Vec<SortExpr>> {
-    for key in order.iter_mut().rev().skip(1) {
-        if !is_distance(&key.expr) && key.expr.get_type(schema)?.is_floating() {
-            key.expr = Expr::ScalarFunction(one_zero(std::mem::take(&mut key.expr)));
-        }
-    }
-    Ok(order)
 }

@@ -5,7 +5,7 @@ pub(crate) mod calls_after_top_k;
 pub(crate) mod collected_values;
 pub(crate) mod constant_row;
 mod distinct_keys;
-pub(crate) mod float_keys;
+mod float_keys;
 pub(crate) mod interruptible;
 mod kept_sorts;
 mod one_row_joins;

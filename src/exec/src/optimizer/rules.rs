@@ -31,7 +31,7 @@ use crate::optimizer::top_k_pushdown::PushDownTopK;
 use crate::optimizer::vector_groups::VectorGroupsByKey;
 use crate::optimizer::volatile_after_sort::SortsBeforeVolatile;
 use crate::recursion::Recursions;
-use crate::search::VectorTopK;
+use crate::search::{FirstRowsOfFusion, VectorTopK};
 use crate::settings::RuleSet;
 use crate::short_circuit::{
     BelowFences, FiltersBeforeArguments, ProjectionsAboveFilters, PushDownFiltersInOrder,
@@ -178,6 +178,7 @@ pub(crate) fn physical(set: RuleSet, memory_limit_bytes: usize) -> Vec<Physical>
         (Basic, Arc::new(SanityCheckPlan::new())),
         (Basic, Arc::new(UnionsInOrder)),
         (All, Arc::new(FirstRowsByIndex)),
+        (All, Arc::new(FirstRowsOfFusion)),
         (Basic, Arc::new(EqualZerosInSorts)),
         (All, Arc::new(SortBounds)),
         (Basic, Arc::new(AggregatesForEachGroup)),

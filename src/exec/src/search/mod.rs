@@ -55,7 +55,7 @@ mod vectors;
 mod words;
 
 pub(crate) use exec::SearchExec;
-pub(crate) use fusion::FusionCandidatesExec;
+pub(crate) use fusion::{FirstRowsOfFusion, FusionCandidatesExec};
 pub use fusion::{FusionOptions, is_rank_fusion, rank_fusion, with_fusion_limit};
 pub(crate) use keys::is_ranking;
 pub(crate) use pattern::Pipeline;

@@ -87,7 +87,7 @@ pub(super) fn lazy(
 }
 
 /// The expression that a function computes, if it is such a wrapper.
-pub(crate) fn lazy_expression(function: &ScalarUDF) -> Option<&Expr> {
+pub(super) fn lazy_expression(function: &ScalarUDF) -> Option<&Expr> {
     function.inner().downcast_ref::<Lazy>().map(|lazy| &lazy.expr)
 }
 

@@ -28,10 +28,10 @@ pub(crate) use barrier::{BelowFences, fence_function, has_fence, is_policy_mark,
 pub use barrier::{behind_barrier, with_policy};
 pub(crate) use failure::{Columns, Failure, failure, failure_on_row, may_fail_on_ordinary_values};
 pub(crate) use in_order::{InOrder, in_order};
-pub(crate) use lazy::{all_inlined, inlined, lazy_expression, with_plain_logic};
+pub(crate) use lazy::{all_inlined, inlined, with_plain_logic};
 pub(crate) use lower::{lowered, lowered_expr};
 pub(crate) use order_mark::is_mark;
-pub(crate) use projection::ProjectionsAboveFilters;
+pub(crate) use projection::{ProjectionsAboveFilters, footprint};
 pub(crate) use pushdown::PushDownFiltersInOrder;
 
 #[cfg(test)]

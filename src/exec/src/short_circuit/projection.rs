@@ -2,10 +2,11 @@
 //! and could fail, for rows that a filter rejects. It also keeps a call with a side effect apart from a call that observes the effect,
 //! because merging two projections can reverse the order of their calls.
 
-use crate::expressions::effects::footprint;
+use super::lazy::lazy_expression;
 use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
 use datafusion::error::Result;
+use datafusion::physical_expr::ScalarFunctionExpr;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::filter::FilterExec;
@@ -45,6 +46,23 @@ impl PhysicalOptimizerRule for ProjectionsAboveFilters {
     fn schema_check(&self) -> bool {
         self.0.schema_check()
     }
+}
+
+/// The state that the calls of one operator use.
+pub(crate) fn footprint(plan: &Arc<dyn ExecutionPlan>) -> Footprint {
+    let mut all = Footprint::default();
+    // The closures do not fail.
+    let _ = plan.apply_expressions(&mut |expr| {
+        expr.apply(|part| {
+            if let Some(function) = part.downcast_ref().map(ScalarFunctionExpr::fun) {
+                all = all.beside(
+                    lazy_expression(function).map_or_else(|| Footprint::of_call(function), Footprint::of),
+                );
+            }
+            Ok(TreeNodeRecursion::Continue)
+        })
+    });
+    all
 }
 
 /// The footprint of the calls anywhere in a plan.

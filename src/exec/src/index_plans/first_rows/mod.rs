@@ -6,7 +6,6 @@
 //! | the same above an aggregate or a window, by keys of its groups or partitions | the rows of the first groups |
 //! | `DISTINCT ON`, `DISTINCT`, `min` or `max` of groups | the first row of each group |
 //! | a semi-join | one row of each key |
-//! | `rrf` | the first rows by each key |
 //! | a condition on `row_number()` or `rank()` | the first rows of each partition |
 //!
 //! The operators stay in the plan: a scan may give more rows than they need, and gives all where no index helps.
@@ -18,7 +17,6 @@ use self::windows::{of_ranked, of_windowed};
 use crate::expressions::columns::{outputs_of, substitute};
 use crate::plan_nodes::{Role, is_transparent, role, windows_of};
 use crate::scan::CollectionScanExec;
-use crate::search::FusionCandidatesExec;
 use arrow::compute::SortOptions;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
@@ -67,8 +65,8 @@ pub(crate) fn with_first_rows(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn Ex
     pushed(plan, None).data()
 }
 
-/// `needed`: of this plan's rows; `None`: all.
-fn pushed(
+/// Tells the scans of a plan which of its rows are needed. `None` stands for all rows.
+pub(crate) fn pushed(
     plan: Arc<dyn ExecutionPlan>,
     needed: Option<Needed>,
 ) -> Result<Transformed<Arc<dyn ExecutionPlan>>> {
@@ -124,9 +122,6 @@ fn pushed_for_keys(
 fn of_input(plan: &Arc<dyn ExecutionPlan>, input: usize, needed: Option<Needed>) -> Option<Needed> {
     if let Some(rows) = plan.fetch() {
         return of_limited(plan, rows);
-    }
-    if let Some(fusion) = plan.downcast_ref::<FusionCandidatesExec>() {
-        return fusion.needed(input);
     }
     if let Some(windows) = windows_of(plan) {
         return of_windowed(windows, needed?);

@@ -62,7 +62,7 @@ impl FusionCandidatesExec {
     }
 
     /// The rows that are needed of an input, which are the first ones by its key and their ties.
-    pub(crate) fn needed(&self, input: usize) -> Option<Needed> {
+    pub(super) fn needed(&self, input: usize) -> Option<Needed> {
         let order = self.keys.get(input)?.column_order(&self.inputs[input].schema())?;
         Some(Needed { has_more_keys: true, ..Needed::of_sort(vec![order], self.parameters.reach) })
     }

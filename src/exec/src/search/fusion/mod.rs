@@ -7,13 +7,16 @@
 //! | `searches.rs` | replaces the function if each key is a search of one table |
 //! | `candidates.rs` | replaces it for other inputs, with the first rows by each key |
 //! | `keys.rs` | the keys of that operator, which an ordered index may serve |
+//! | `first_rows.rs` | tells the scans below that operator which rows it needs |
 
 mod candidates;
+mod first_rows;
 mod function;
 mod keys;
 mod searches;
 
 pub(crate) use candidates::FusionCandidatesExec;
+pub(crate) use first_rows::FirstRowsOfFusion;
 pub(super) use function::with_score_keys;
 pub use function::{FusionOptions, is_rank_fusion, rank_fusion, with_fusion_limit};
 pub(super) use searches::{Fusion, Sums, fill};
