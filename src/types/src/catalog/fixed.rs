@@ -179,7 +179,7 @@ fn type_named(name: &str) -> SqlType {
         "float4" => SqlType::Float4,
         "float8" => SqlType::Float8,
         "numeric" => SqlType::Numeric(None),
-        "oid" | "xid" => SqlType::Oid,
+        "oid" => SqlType::Oid,
         "regproc" => SqlType::Regproc,
         "regtype" => SqlType::Regtype,
         "regclass" => SqlType::Regclass,
