@@ -5,7 +5,7 @@ use super::partitions::PartitionConstraint;
 use super::policies::RowPolicies;
 use super::target::{qualified, row_schema};
 use arrow::array::{Array, ArrayRef, AsArray, RecordBatch, RecordBatchOptions};
-use arrow::compute::{cast, filter_record_batch};
+use arrow::compute::{cast, filter, filter_record_batch, is_not_null};
 use arrow::datatypes::SchemaRef;
 use datafusion::physical_expr::utils::collect_columns;
 use datafusion::physical_plan::PhysicalExpr;
@@ -33,6 +33,8 @@ pub(crate) struct RowChecks {
     checks: Vec<(String, Arc<dyn PhysicalExpr>)>,
     /// Of columns of domains, by their place.
     domains: Vec<(usize, DomainChecks)>,
+    /// The places of those columns whose new values have the domain already, so that they may be the NULLs of an outer join.
+    copied_domains: Vec<usize>,
     /// Generated columns by their place.
     generated: Vec<(usize, Arc<dyn PhysicalExpr>)>,
     /// The generated columns that models fill, by their place.
@@ -91,6 +93,7 @@ impl RowChecks {
             schema: schema.map(|schema| schema.name.clone()).unwrap_or_default(),
             checks,
             domains,
+            copied_domains: Vec::new(),
             generated,
             embedded,
             indexes,
@@ -99,6 +102,15 @@ impl RowChecks {
             style: binder.style.clone(),
             policies: None,
         })
+    }
+
+    /// Notes the domains of the columns of a query whose rows are inserted at `positions`. PostgreSQL does not check a value that has
+    /// the column's domain already. Only its NULLs pass here, because a replaced view can report a domain that its values do not have.
+    pub(super) fn copy_from(&mut self, positions: &[usize], domains: &[Option<u32>]) {
+        let columns = live_columns(&self.table);
+        let same =
+            positions.iter().zip(domains).filter(|(at, it)| it.is_some() && columns[**at].domain == **it);
+        self.copied_domains = same.map(|(at, _)| *at).collect();
     }
 
     /// Whole rows of the table, from a column each.
@@ -154,8 +166,13 @@ impl RowChecks {
     ) -> Result<RecordBatch> {
         let batch = self.with_generated(batch)?;
         let is_new = |place: usize| is_set(place) || self.generated.iter().any(|(it, _)| *it == place);
-        let mut set = self.domains.iter().filter(|(place, _)| is_new(*place));
-        set.try_for_each(|(place, domain)| domain.check(batch.column(*place)))?;
+        for (place, domain) in self.domains.iter().filter(|(place, _)| is_new(*place)) {
+            let values = batch.column(*place);
+            match self.copied_domains.contains(place) {
+                true => domain.check(&filter(values, &is_not_null(values)?)?)?,
+                false => domain.check(values)?,
+            }
+        }
         // Each partition checks the rows that it receives, so that errors name it.
         if !self.table.is_partitioned() {
             self.check_rows(&batch)?;

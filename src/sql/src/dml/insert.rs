@@ -230,12 +230,19 @@ pub(crate) fn bind_insert(binder: &Binder, insert: &ast::Insert) -> Result<Bound
         of_views.iter().all(|(position, _)| *position != written[at])
             && matches!(&source, Source::Values(rows) if rows.iter().any(|row| matches!(row[at], Cell::Default)))
     };
-    let checks = RowChecks::of_insert(
+    // A trigger or an upsert may assign other values than the source has.
+    let keeps_values = table.triggers.is_empty() && updated.is_none();
+    let mut checks = RowChecks::of_insert(
         binder,
         &target,
         Insertion { columns: &written, arbiters, updated },
         has_default,
     )?;
+    if let Source::Query(query) = &source
+        && keeps_values
+    {
+        checks.copy_from(&bound_positions, &query.domains);
+    }
     Ok(BoundInsert {
         returning,
         positions: bound_positions,
