@@ -31,3 +31,5 @@ PREPARE counted(bool) AS SELECT CASE WHEN $1 THEN (SELECT count(*) FROM t) END, 
 SELECT format('EXECUTE counted(%L)', i % 2 = 0) FROM generate_series(1, 4) i \gexec
 SELECT id FROM t WHERE id = CASE WHEN EXISTS (SELECT FROM t WHERE id = 9) THEN (SELECT sum(id / 0) FROM t) ELSE (SELECT max(id) FROM t) END;
 SELECT CASE (SELECT 1) WHEN 1 THEN (SELECT max(m) FROM t) END, count(*) FROM t GROUP BY 1;
+SELECT $$SELECT ('no' || 'w')::timestamptz = now(), btrim(x, 'x')::timestamptz = now() FROM (SELECT 'xnowx' AS x) s$$ FROM generate_series(1, 4) \gexec
+SELECT $$SELECT ('{"a": "\tnow"}'::jsonb ->> 'a')::timestamptz = now()$$ FROM generate_series(1, 4) \gexec

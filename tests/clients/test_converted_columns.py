@@ -90,3 +90,9 @@ def test_a_branch_that_is_not_taken_reads_no_rows(db: psycopg.Connection) -> Non
     query = "SELECT CASE WHEN EXISTS (SELECT FROM hours) THEN 0 ELSE (SELECT count(DISTINCT name) FROM jobs) END"
     assert db.execute(query).fetchone() == (0,)
     assert not any("jobs" in line and "rows=" in line for line in plan(db, query).splitlines())
+
+
+def test_a_choice_by_a_setting_is_folded(db: psycopg.Connection) -> None:
+    db.execute("SET app.job = '3'")
+    query = "SELECT * FROM jobs WHERE id = coalesce(current_setting('app.job')::int, (SELECT max(id) FROM jobs))"
+    assert "filter=id = 3" in plan(db, query)

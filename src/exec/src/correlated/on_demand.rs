@@ -69,17 +69,26 @@ fn as_one_subquery(expr: Expr) -> Result<Transformed<Expr>> {
 }
 
 /// Whether a CASE or COALESCE has a subquery that aggregates a table in a part that it may not evaluate. Cheaper subqueries are not
-/// worth a plan of their own.
+/// worth a plan of their own. A subquery must also make the choice, because planning folds any other choice that reads no column.
 fn may_skip_aggregate(choice: &Expr) -> Result<bool> {
     let optional: Vec<&Expr> = match choice {
-        Expr::Case(case) => case
-            .when_then_expr
-            .iter()
-            .map(|(_, then)| then)
-            .chain(&case.else_expr)
-            .map(AsRef::as_ref)
-            .collect(),
-        Expr::ScalarFunction(coalesce) => coalesce.args.iter().skip(1).collect(),
+        Expr::Case(case)
+            if case
+                .expr
+                .iter()
+                .chain(case.when_then_expr.iter().map(|(when, _)| when))
+                .any(|it| has_subquery(it)) =>
+        {
+            case.when_then_expr
+                .iter()
+                .map(|(_, then)| then)
+                .chain(&case.else_expr)
+                .map(AsRef::as_ref)
+                .collect()
+        }
+        Expr::ScalarFunction(coalesce) if coalesce.args.first().is_some_and(has_subquery) => {
+            coalesce.args.iter().skip(1).collect()
+        }
         _ => Vec::new(),
     };
     let reads_table =

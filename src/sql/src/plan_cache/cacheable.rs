@@ -99,13 +99,28 @@ impl Reuse {
     }
 }
 
-/// Whether a plan has a text such as `now`, which planning could convert to the time of its own statement.
+/// Whether a plan has a text such as `now`, which planning could convert to the time of its own statement. Any text that planning
+/// computes from constants counts as one.
 fn has_word_for_time(plan: &LogicalPlan) -> bool {
+    let varies = |part: &Expr| {
+        Ok(matches!(part, Expr::Column(_) | Expr::OuterReferenceColumn(..) | Expr::Placeholder(_))
+            || subquery_of(part).is_some())
+    };
+    // The text of a cast constant, such as the label of an enum, is judged by that constant.
+    let is_cast =
+        |part: &Expr| matches!(part, Expr::ScalarFunction(call) if call.func.inner().is::<PgCast>());
+    let is_text = |part: &Expr| part.get_type(&DFSchema::empty()).is_ok_and(|it| it.is_string());
     let is_one = |part: &Expr| {
         Ok(match part.as_literal() {
             Some(value @ (ScalarValue::List(_) | ScalarValue::Struct(_))) => names_time(&value.to_string()),
             Some(value) => value.try_as_str().flatten().is_some_and(names_time),
-            None => false,
+            None => {
+                let is_computed = match part {
+                    Expr::ScalarFunction(call) => !call.args.is_empty(),
+                    other => matches!(other, Expr::BinaryExpr(_) | Expr::Case(_)),
+                };
+                is_computed && !part.exists(varies)? && is_text(part) && !is_cast(part)
+            }
         })
     };
     let stop_at_one = |expr: &Expr| {
