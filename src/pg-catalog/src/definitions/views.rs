@@ -25,7 +25,7 @@ pub fn declared_columns(view: &View) -> Vec<(String, SqlType)> {
 /// The columns of a view as the system catalogs describe them.
 pub fn described_columns(database: &Database, view: &View) -> Vec<Column> {
     let mut columns = view.with_defaults(&declared_columns(view));
-    // A replacement of a view below this one may have given up a domain, which can then be dropped.
+    // A leader of an earlier release may have replaced a view below this one, and then dropped the domain.
     for (at, oid) in view.domains.iter().filter(|(_, oid)| database.domains.contains_key(&domain_of(*oid))) {
         let column = &mut columns[*at];
         column.domain = Some(*oid);

@@ -12,6 +12,7 @@
 //! | `record.rs` | Resolves new definitions to ids, and locks their objects |
 //! | `earlier.rs` | Follows the changes since a backup or a moment of the past |
 //! | `indexes.rs` | Rebuilds the indexes whose functions have changed |
+//! | `view_domains.rs` | Takes the domains that a replaced view has lost from the views above it |
 
 mod altered;
 mod cascade;
@@ -21,6 +22,7 @@ mod earlier;
 mod indexes;
 mod record;
 mod references;
+mod view_domains;
 
 pub(crate) use earlier::{adopt_definitions, redirect_sequences};
 pub(super) use record::record;
@@ -102,6 +104,7 @@ pub(super) async fn follow(
     }
     super::text_search::renew_indexes(ctx, before).await?;
     indexes::renew(ctx, before).await?;
+    view_domains::follow(ctx, before).await?;
     record(ctx, before).await?;
     let edits = cascade::orphaned_comments(ctx, before);
     if edits.is_empty() { Ok(()) } else { ctx.txn.edit(edits).await }

@@ -69,6 +69,11 @@ impl Analyzer<'_> {
 }
 
 impl Binder {
+    /// The domains that the query of a view gives its columns. It needs no privileges.
+    pub fn domains_of_view(&self, view: &View) -> Result<Vec<Option<u32>>> {
+        Ok(Analyzer::new(self).view(view, &Locked::default())?.domains)
+    }
+
     /// Plans the query of a materialized view, which reads as its owner.
     pub fn bind_view(&self, view: &View) -> Result<BoundQuery> {
         let plan = self

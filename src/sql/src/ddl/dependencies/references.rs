@@ -78,7 +78,7 @@ pub(super) fn lost(
     for view in now.views.values() {
         let read = view.reads.iter().find_map(|id| finder.gone(Object::Relation(*id)));
         let of_types = || view.columns.iter().find_map(|(_, ty)| finder.of_type(ty));
-        // A materialized view keeps the domains of its columns even if a view below it is replaced with one that has other domains.
+        // A materialized view keeps the domains of its columns if a leader of an earlier release replaces a view below it.
         let of_stored =
             || now.tables.get(&view.id)?.columns.iter().find_map(|it| finder.of_declared(it.domain, &it.ty));
         finder.add(Dependent::View(view.id), read.or_else(of_types).or_else(of_stored));
