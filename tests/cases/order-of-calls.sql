@@ -53,3 +53,7 @@ SELECT count(*) FROM (SELECT set_config('app.row', i::text, true) AS a, current_
 CREATE TABLE v (id int, v vector(2));
 INSERT INTO v VALUES (1, '[0,1]'), (2, '[-0,1]'), (3, '[5,5]');
 SELECT count(*) FROM ((SELECT v FROM v ORDER BY v <-> '[0,0]' LIMIT 2) UNION SELECT v FROM v WHERE id = 3) s;
+-- A setting that a routine changes is read afterwards.
+CREATE FUNCTION choose_tenant(v text) RETURNS text LANGUAGE plpgsql AS $$ BEGIN RETURN set_config('app.chosen', v, false); END $$;
+SELECT choose_tenant('1'), current_setting('app.chosen');
+SELECT choose_tenant('2'), current_setting('app.chosen');

@@ -61,11 +61,19 @@ pub(crate) fn footprints(database: &Database, routine: &Routine) -> Vec<Footprin
     parts.extend(words.as_ref().is_none_or(may_write).then_some(Footprint::WRITES_ROWS));
     parts.extend((has("from") || has("table")).then_some(Footprint::READS_ROWS));
     parts.extend(has("last_value").then(|| Footprint::named("currval")));
-    parts.extend(
-        (has("execute") || has("reset") || has("set") && !has("update"))
-            .then(|| Footprint::named("set_config")),
-    );
+    let may_set = has("execute") || words.as_ref().is_some_and(has_setting_words);
+    parts.extend(may_set.then(|| Footprint::named("set_config")));
     parts
+}
+
+/// Whether a routine changes a setting for its caller, other than through EXECUTE.
+pub(crate) fn changes_setting(database: &Database, routine: &Routine) -> bool {
+    routine.is_volatile() && reached_words(database, routine).is_some_and(|words| has_setting_words(&words))
+}
+
+fn has_setting_words(words: &HashSet<String>) -> bool {
+    let has = |word: &str| words.contains(word);
+    has("set_config") || has("reset") || has("set") && !has("update")
 }
 
 /// Whether calls with equal arguments cannot be told apart. Some functions are declared STABLE although they draw random numbers, and

@@ -54,12 +54,18 @@ impl FunctionSet {
     }
 
     /// Runs `bind` on the assumption that the statement changes no setting, so that `current_setting()` is stable and can be used by
-    /// indexes and cached plans. If the statement turns out to call `set_config()`, it is bound again without the assumption.
+    /// indexes and cached plans. If the statement turns out to call `set_config()` or a routine that
+    /// changes settings, it is bound again without the assumption.
     pub fn assuming_fixed_settings<T>(&self, bind: impl Fn() -> Result<T>) -> Result<T> {
         self.has_fixed_settings.store(true, Ordering::Relaxed);
         let bound = bind()?;
         let was_right = self.has_fixed_settings.swap(false, Ordering::Relaxed);
         if was_right || !self.relies_on_fixed_settings.load(Ordering::Relaxed) { Ok(bound) } else { bind() }
+    }
+
+    /// Notes that the statement calls a function that changes a setting.
+    pub fn note_changed_setting(&self) {
+        self.has_fixed_settings.store(false, Ordering::Relaxed);
     }
 
     /// The stable form of a function for these arguments, if it has one. `current_setting()` stays volatile if each row can name
@@ -86,7 +92,7 @@ impl FunctionSet {
             return Some(function.clone());
         }
         if name == "set_config" {
-            self.has_fixed_settings.store(false, Ordering::Relaxed);
+            self.note_changed_setting();
         }
         let context = &self.context;
         if name == "pg_stat_statements_reset"

@@ -33,6 +33,9 @@ impl Analyzer<'_> {
         let RoutineCall { callee, args, .. } = call;
         let routine = &callee.routine;
         self.binder.reads.calls.lock().push(routine.clone());
+        if crate::routine_words::changes_setting(&self.binder.database, routine) {
+            self.binder.functions.note_changed_setting();
+        }
         // A stable call with constant arguments is evaluated during planning, so that an index can use its value. Every other call counts
         // as volatile, which keeps it out of storage's threads and of the filter cache.
         let varies = |arg: &Expr| arg.any_column_refs() || arg.contains_outer() || has_subquery(arg);
