@@ -16,6 +16,10 @@ enum Stored {
         rounded: SqlType,
         precision: u8,
     },
+    /// An array whose items have a precision or fields, in the form of [`SqlType::metadata`].
+    Array {
+        array: String,
+    },
     Plain(SqlType),
 }
 
@@ -28,6 +32,7 @@ pub fn serialize<S: Serializer>(ty: &SqlType, serializer: S) -> Result<S::Ok, S:
         (SqlType::Interval(Some(modifier)), precision) if modifier.fields.is_some() => {
             Stored::WithFields { rounded: ty.clone(), precision: precision.unwrap_or(6), modifier: *modifier }
         }
+        _ if ty.is_array() && ty.leaf().has_time_modifier() => Stored::Array { array: ty.metadata() },
         (_, Some(precision)) => Stored::Rounded { rounded: ty.clone(), precision },
         (_, None) => Stored::Plain(ty.clone()),
     };
@@ -42,6 +47,9 @@ pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<SqlType
     Ok(match Stored::deserialize(deserializer)? {
         Stored::WithFields { modifier, .. } => SqlType::Interval(Some(modifier)),
         Stored::Rounded { rounded, precision } => rounded.with_precision(Some(precision)),
+        Stored::Array { array } => {
+            SqlType::parse(&array).ok_or_else(|| serde::de::Error::custom(format!("unknown type {array}")))?
+        }
         Stored::Plain(ty) => ty,
     })
 }

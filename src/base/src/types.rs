@@ -292,6 +292,11 @@ impl SqlType {
         }
     }
 
+    /// Whether this is a type of times with a precision or fields.
+    pub fn has_time_modifier(&self) -> bool {
+        self.precision().is_some() || self.interval_fields().is_some()
+    }
+
     /// A type of times with other digits of its seconds; whatever else as it is. An interval loses its fields.
     pub fn with_precision(self, precision: Option<u8>) -> SqlType {
         match self {

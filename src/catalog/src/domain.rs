@@ -100,7 +100,7 @@ mod base_type {
     }
 
     pub(super) fn serialize<S: Serializer>(base: &SqlType, serializer: S) -> Result<S::Ok, S::Error> {
-        let has_modifier = base.precision().is_some() || base.interval_fields().is_some();
+        let has_modifier = base.leaf().has_time_modifier();
         Keys { base: base.clone(), base_text: has_modifier.then(|| base.metadata()) }.serialize(serializer)
     }
 

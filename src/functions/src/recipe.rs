@@ -54,15 +54,14 @@ pub(crate) struct Type(
 
 impl Type {
     pub(crate) fn of(ty: &SqlType) -> Type {
-        match ty {
-            SqlType::Array(item) => Type(ty.clone(), Type::of(item).1, None),
-            ty => Type(ty.clone(), ty.precision(), ty.interval_fields()),
-        }
+        Type(ty.clone(), ty.leaf().precision(), ty.leaf().interval_fields())
     }
 
     pub(crate) fn get(&self) -> SqlType {
+        let of_items = |item: &SqlType| Box::new(Type(item.clone(), self.1, self.2).get());
         match &self.0 {
-            SqlType::Array(item) => SqlType::Array(Box::new(Type(item.as_ref().clone(), self.1, None).get())),
+            SqlType::Array(item) => SqlType::Array(of_items(item)),
+            SqlType::MultiArray(item) => SqlType::MultiArray(of_items(item)),
             SqlType::Interval(_) => SqlType::Interval(IntervalModifier::new(self.2, self.1)),
             ty => ty.clone().with_precision(self.1),
         }

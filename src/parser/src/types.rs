@@ -94,8 +94,7 @@ fn named_type(ty: &DataType, made: Made<'_>) -> Result<SqlType> {
         ) => match sql_type_or(item, made)? {
             // PostgreSQL does not tell arrays of arrays from arrays.
             array @ SqlType::Array(_) => array,
-            // Items of arrays keep all digits of their seconds.
-            item => SqlType::Array(Box::new(item.with_precision(None))),
+            item => SqlType::Array(Box::new(item)),
         },
         DataType::GeometricType(_) if let Some(ty) = SqlType::parse(&ty.to_string().to_lowercase()) => ty,
         DataType::Custom(name, modifiers) => return custom(name, modifiers, made),

@@ -95,8 +95,7 @@ pub fn cast_array(
     if *from == SqlType::Unknown && to.interval_fields().is_some() && array.data_type().is_string() {
         return from_text(array, to, style);
     }
-    let is_restricted = |ty: &SqlType| ty.precision().is_some() || ty.interval_fields().is_some();
-    if is_restricted(from) || is_restricted(to) {
+    if from.has_time_modifier() || to.has_time_modifier() {
         let (from, all_digits) = (from.clone().with_precision(None), to.clone().with_precision(None));
         return Ok(rounded(cast_array(array, &from, &all_digits, context, style)?, to));
     }
@@ -122,7 +121,10 @@ pub fn cast_array(
         | (SqlType::Array(_), SqlType::Int2Vector | SqlType::OidVector) => native(array, to),
         _ if is_string(from) && is_string(to) => string_to_string(array, from, to, context, style),
         // Read as it is written, then cut or padded.
-        _ if is_string(from) && has_length(to) && without_modifier(to) != *to => {
+        _ if is_string(from)
+            && (has_length(to) || to.leaf().has_time_modifier())
+            && without_modifier(to) != *to =>
+        {
             let any_length = without_modifier(to);
             let read = from_text(array, &any_length, style)?;
             cast_array(&read, &any_length, to, context, style)

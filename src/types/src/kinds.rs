@@ -30,6 +30,12 @@ pub fn holds_numerics(ty: &SqlType) -> bool {
     }
 }
 
+/// The types whose modifier rounds values and is part of their Arrow type: [numerics](holds_numerics), and arrays of times. Values with
+/// different modifiers meet in the type without one.
+pub fn rounds_by_modifier(ty: &SqlType) -> bool {
+    holds_numerics(ty) || ty.is_array() && ty.leaf().clone().with_precision(Some(0)).has_time_modifier()
+}
+
 /// Numbers with a binary fraction.
 pub fn is_float(ty: &SqlType) -> bool {
     matches!(ty, SqlType::Float4 | SqlType::Float8)

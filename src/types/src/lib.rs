@@ -31,5 +31,5 @@ pub use decode::jsonpath;
 pub use errors::{from_datafusion, out_of_range, to_datafusion};
 pub use kinds::{
     holds_numerics, is_float, is_integer, is_number, is_oid, is_text, is_unknown_field, is_vector_like,
-    literal_type, only_value, without_modifier,
+    literal_type, only_value, rounds_by_modifier, without_modifier,
 };

@@ -38,7 +38,8 @@ pub(crate) enum Version {
     /// BM25 indexes of technical text. A suspended time to live. BRIN indexes, btree indexes over `jsonb`, and `fuzzystrmatch`. Models and
     /// subscriptions. Exclusion constraints, `btree_gist`, and gist and spgist indexes over ranges and scalars. Multiranges, `money`, MAC
     /// addresses and geometric types. Aggregates, domains over user-defined types, and disabled foreign keys.
-    /// User-defined collations and operators, and statistics objects. Indexes that call functions of enum types.
+    /// User-defined collations and operators, and statistics objects. Indexes that call functions of enum types. Arrays of times with
+    /// a precision.
     Ninth,
 }
 

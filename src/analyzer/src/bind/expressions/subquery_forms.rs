@@ -25,7 +25,7 @@ use quiver_functions::{
     typed_as,
 };
 use quiver_types::{
-    CastContext, from_datafusion, holds_numerics, is_float, is_number, is_text, to_datafusion,
+    CastContext, from_datafusion, is_float, is_number, is_text, rounds_by_modifier, to_datafusion,
     without_modifier,
 };
 use std::sync::Arc;
@@ -102,7 +102,7 @@ pub(super) fn within(operand: Expr, plan: LogicalPlan, negated: bool, typing: &T
         true => Ok(numeric_comparison::anchor(expr, &own, Neighbour::Equal)),
         false => numeric_comparison::neighbour(expr, Neighbour::Equal, &own),
     };
-    let differ_in_scale = |of: &SqlType| holds_numerics(of) && own != ty;
+    let differ_in_scale = |of: &SqlType| rounds_by_modifier(of) && own != ty;
     let has_key = |of: &&SqlType| equality_key(&operand, of).is_some() || differ_in_scale(of);
     let with_key = [&own, &ty].into_iter().find(has_key).map(without_modifier);
     // Beside another string type, citext compares as text.

@@ -14,7 +14,9 @@ use quiver_functions::one_zero;
 use quiver_parser::{is_lost_in_choice, needs_label};
 use quiver_types::catalog::{Reach, can_coerce, common};
 use quiver_types::oids::{type_of_oid, type_oid};
-use quiver_types::{from_datafusion, holds_numerics, is_float, is_number, is_vector_like, without_modifier};
+use quiver_types::{
+    from_datafusion, is_float, is_number, is_vector_like, rounds_by_modifier, without_modifier,
+};
 
 impl Typing<'_> {
     /// Brings several expressions to one type, as CASE, COALESCE, VALUES and UNION do; 42804 in the name of `construct`.
@@ -36,7 +38,8 @@ impl Typing<'_> {
             target = without_modifier(&target);
         }
         // Numerics of different types meet in the one in which each value keeps its scale.
-        if holds_numerics(&target) && !exprs.iter().zip(&types).all(|(expr, ty)| *ty == target || null(expr))
+        if rounds_by_modifier(&target)
+            && !exprs.iter().zip(&types).all(|(expr, ty)| *ty == target || null(expr))
         {
             target = without_modifier(&target);
         }
@@ -45,12 +48,12 @@ impl Typing<'_> {
             .map(|expr| {
                 let ty = self.of(&expr)?;
                 if ty == SqlType::Unknown {
-                    let as_it_is = holds_numerics(&target) || (strings(&target) && null(&expr));
+                    let as_it_is = rounds_by_modifier(&target) || (strings(&target) && null(&expr));
                     let to = if as_it_is { target.clone() } else { without_modifier(&target) };
                     return self.adapt(expr, &to);
                 }
                 let has_any_size =
-                    (strings(&target) || holds_numerics(&target)) && without_modifier(&target) == target;
+                    (strings(&target) || rounds_by_modifier(&target)) && without_modifier(&target) == target;
                 let open = has_any_size && ty != target;
                 match open || without_modifier(&ty) != without_modifier(&target) {
                     true => self.cast(expr, &without_modifier(&target)),

@@ -29,7 +29,7 @@ use quiver_exec::{
 };
 use quiver_functions::typed_as;
 use quiver_parser::{at_span, folded, in_dependency_order, relations_read};
-use quiver_types::{from_datafusion, holds_numerics, to_datafusion, without_modifier};
+use quiver_types::{from_datafusion, rounds_by_modifier, to_datafusion, without_modifier};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -168,7 +168,7 @@ impl Analyzer<'_> {
         // Later rounds may have other scales than the first, unless the statement has given the column one.
         let own_scales = |at| {
             Some(first.type_at(at))
-                .filter(|ty| holds_numerics(ty) && !modifiers::keeps(&first.plan, at))
+                .filter(|ty| rounds_by_modifier(ty) && !modifiers::keeps(&first.plan, at))
                 .as_ref()
                 .map(without_modifier)
         };

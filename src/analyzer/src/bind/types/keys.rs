@@ -13,7 +13,7 @@ use quiver_functions::{
     labelled_aggregate, one_zero, real_sum, windowed,
 };
 use quiver_parser::needs_label;
-use quiver_types::{holds_numerics, is_vector_like, without_modifier};
+use quiver_types::{is_vector_like, rounds_by_modifier, without_modifier};
 use std::sync::Arc;
 
 /// The value under its key; whatever else as it is.
@@ -37,7 +37,7 @@ pub(in crate::bind) fn both(
     let rows = |ty: &SqlType| matches!(ty, SqlType::Record(_));
     let alike = without_modifier(a) == without_modifier(b) || rows(a) && rows(b);
     // Where equal values are stored alike, what is stored is compared: keys and joins can be looked up then.
-    let is_stored_alike = !has_several_forms(a) && (a == b || !holds_numerics(a));
+    let is_stored_alike = !has_several_forms(a) && (a == b || !rounds_by_modifier(a));
     if !alike || is_stored_alike && matches!(operator, "=" | "<>" | "!=") || matches!(a, SqlType::Numeric(_))
     {
         return None;

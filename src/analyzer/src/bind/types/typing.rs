@@ -14,7 +14,7 @@ use quiver_types::catalog::{Choice, chosen_operator};
 use quiver_types::decode::value_from_text;
 use quiver_types::oids::{shows_name, type_oid};
 use quiver_types::{
-    CastContext, CastStyle, from_datafusion, holds_numerics, is_number, is_oid, is_text, without_modifier,
+    CastContext, CastStyle, from_datafusion, is_number, is_oid, is_text, rounds_by_modifier, without_modifier,
 };
 use std::sync::Arc;
 
@@ -244,10 +244,10 @@ impl Typing<'_> {
         cast_expr(expr, &from, to, CastContext::Explicit, style)
     }
 
-    /// Numerics, or arrays of them, in the type in which each value has its own scale. Other values stay as they are.
+    /// Numerics, arrays of them and arrays of times, in the type in which each value has its own scale. Other values stay as they are.
     pub(crate) fn with_own_scales(&self, expr: Expr) -> Result<Expr> {
         match self.of(&expr)? {
-            ty if holds_numerics(&ty) => self.cast(expr, &without_modifier(&ty)),
+            ty if rounds_by_modifier(&ty) => self.cast(expr, &without_modifier(&ty)),
             _ => Ok(expr),
         }
     }

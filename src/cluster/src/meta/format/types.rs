@@ -73,7 +73,7 @@ impl Stored for DomainCheck {
 impl Stored for SqlType {
     fn format(&self) -> Version {
         match self {
-            SqlType::Array(item) => item.format(),
+            SqlType::Array(item) => item.format().max(Version::Ninth.when(item.has_time_modifier())),
             SqlType::Enum(ty) => ty.format(),
             SqlType::Timetz(_)
             | SqlType::Hstore
