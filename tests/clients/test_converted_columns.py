@@ -7,11 +7,14 @@ import pytest
 
 SETUP = """
 CREATE TABLE jobs AS SELECT i AS id, timestamp '2024-01-01' + i * interval '1 hour' AS at, date '2000-01-01' + i AS day,
-    ('c' || i)::char(6) AS code, 'job-' || i AS name, jsonb_build_object('n', i) AS meta FROM generate_series(1, 5000) i;
+    ('c' || i)::char(6) AS code, 'job-' || i AS name, jsonb_build_object('n', i) AS meta,
+    ('10.0.0.0'::inet + i)::cidr AS net, ARRAY[i] AS tags FROM generate_series(1, 5000) i;
 CREATE INDEX ON jobs (at);
 CREATE INDEX ON jobs (day);
 CREATE INDEX ON jobs (code);
 CREATE INDEX ON jobs (name);
+CREATE INDEX ON jobs (net);
+CREATE INDEX ON jobs USING gin (tags);
 CREATE INDEX ON jobs USING gin (meta);
 CREATE TABLE events (at timestamp) PARTITION BY RANGE (at);
 CREATE TABLE old_events PARTITION OF events FOR VALUES FROM (MINVALUE) TO ('2020-01-01');
@@ -46,6 +49,9 @@ def plan(db: psycopg.Connection, query: str) -> str:
         ("day < date '2000-01-05' + interval '1 day'", "day"),
         ("code IN ('c5', 'c9')", "code"),
         ("code BETWEEN 'c51' AND 'c511'", "code"),
+        ("net << '10.0.1.0/28'", "net"),
+        ("net >>= '10.0.1.7'", "net"),
+        ("tags = '{7}'", "tags"),
         ("name ~ '^job-77.'", "name"),
         ("name SIMILAR TO 'job-77%'", "name"),
         ("'{\"n\": 7}' <@ meta", "meta"),
@@ -74,9 +80,10 @@ def test_a_parameter_chooses_the_order(db: psycopg.Connection) -> None:
     assert db.execute("SELECT generic_plans FROM pg_prepared_statements WHERE name = 'page'").fetchone() == (0,)
 
 
-def test_conversions_of_text_keep_their_plans(db: psycopg.Connection) -> None:
+def test_conversions_keep_their_plans(db: psycopg.Connection) -> None:
     db.execute("CREATE TYPE mood AS ENUM ('sad', 'ok')")
-    values = ["'ok'::mood::text || name", "(meta ->> 'at')::timestamptz", "jsonb_populate_record(NULL::hours, meta)"]
+    values = ["day < now()", "at::timestamptz >= current_date", "age(at)", "enum_range(NULL::mood)"]
+    values += ["'ok'::mood::text || name", "(meta ->> 'at')::timestamptz", "jsonb_populate_record(NULL::hours, meta)"]
     for value in values:
         db.execute(f"PREPARE converts(int) AS SELECT {value} FROM jobs WHERE id = $1")
         for _ in range(3):
@@ -96,3 +103,9 @@ def test_a_choice_by_a_setting_is_folded(db: psycopg.Connection) -> None:
     db.execute("SET app.job = '3'")
     query = "SELECT * FROM jobs WHERE id = coalesce(current_setting('app.job')::int, (SELECT max(id) FROM jobs))"
     assert "filter=id = 3" in plan(db, query)
+
+
+@pytest.mark.parametrize("condition", ["day = timestamp '2001-01-01 12:00'", "day > timestamp '2013-09-09'"])
+def test_the_bounds_of_a_date_leave_out_the_day_that_fails(db: psycopg.Connection, condition: str) -> None:
+    assert "rows_by_index=1" not in plan(db, f"SELECT id FROM jobs WHERE {condition}")
+    assert db.execute(f"SELECT id FROM jobs WHERE {condition}").fetchall() == []

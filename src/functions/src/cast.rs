@@ -100,6 +100,11 @@ impl PgCast {
         )
     }
 
+    /// Whether the cast is that of a `cidr` to an `inet`, which has the same bytes.
+    pub fn is_of_cidr(&self) -> bool {
+        (&self.from, &self.to) == (&SqlType::Cidr, &SqlType::Inet)
+    }
+
     /// A cast of an array to its own type, after which its items say what they are.
     pub fn relabelling(ty: &SqlType, style: &Arc<CastStyle>) -> Arc<ScalarUDF> {
         PgCast::udf(ty, ty, CastContext::Explicit, style)

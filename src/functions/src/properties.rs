@@ -186,7 +186,9 @@ impl Properties {
             | Recipe::Neighbour(..)
             | Recipe::TrimmedJsonb
             | Recipe::CompareArray(..) => INFALLIBLE,
-            Recipe::Extract(..) | Recipe::IntervalMath(..) => Properties { reads: Reads::Style, ..DEFAULT },
+            Recipe::Extract(..) | Recipe::IntervalMath(..) | Recipe::FirstInstant(..) => {
+                Properties { reads: Reads::Style, ..DEFAULT }
+            }
             _ => return None,
         })
     }
@@ -200,7 +202,7 @@ impl Properties {
             | "character_length" | "coalesce" | "ends_with" | "floor" | "greatest" | "initcap" | "interval_key" | "isfinite"
             | "json_get" | "json_get_text" | "json_path" | "json_path_text" | "jsonb_contains" | "jsonb_exists"
             | "jsonb_exists_all" | "jsonb_exists_any" | "jsonb_key" | "label" | "least" | "left" | "length" | "lower" | "ltrim"
-            | "md5" | "nullif" | "num_nonnulls" | "num_nulls" | "octet_length" | "one_zero" | "order_key" | "pg_typeof"
+            | "md5" | "nullif" | "num_nonnulls" | "num_nulls" | "octet_length" | "one_zero" | "order_key"
             | "position" | "quote_ident" | "quote_literal" | "replace" | "reverse" | "right" | "rtrim" | "sign" | "starts_with"
             | "strpos" | "translate" | "upper" => INFALLIBLE,
 
@@ -212,7 +214,7 @@ impl Properties {
 
             "abs" | "numeric_uminus" | "round" => Properties { fails: Fails::OutOfRange, ..DEFAULT },
 
-            "array_to_string" | "concat" | "concat_ws" | "date_part" | "date_trunc" | "timezone" => {
+            "array_to_string" | "concat" | "concat_ws" | "date_part" | "date_trunc" | "pg_typeof" | "timezone" => {
                 Properties { reads: Reads::Style, ..INFALLIBLE }
             }
             "array_to_json" | "format" | "generate_series_list" | "json_build_array" | "json_build_object" | "json_object"
@@ -244,7 +246,8 @@ impl Properties {
             | "user" | "version" => Properties { reads: Reads::Statement, ..INFALLIBLE },
             "current_setting" => Properties { reads: Reads::Statement, ..DEFAULT },
 
-            "populate_record" => Properties { reads: Reads::Input, ..DEFAULT },
+            "age" | "date_add" | "date_subtract" | "enum_first" | "enum_last" | "enum_range"
+            | "populate_record" => Properties { reads: Reads::Input, ..DEFAULT },
 
             "numnode" | "strip" | "ts_match_vq" | "tsquery_key" | "tsvector_length" => INFALLIBLE,
             "phraseto_tsquery" | "plainto_tsquery" | "to_tsvector" | "tsvector_concat" | "websearch_to_tsquery" => {

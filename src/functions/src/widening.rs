@@ -5,6 +5,7 @@ use crate::recipe::Recipe;
 use crate::{Function, PgCast};
 use arrow::array::{ArrayRef, AsArray, Date32Array, StringArray, TimestampMicrosecondArray};
 use arrow::datatypes::TimestampMicrosecondType;
+use datafusion::logical_expr::Operator;
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use quiver_base::SqlType;
 use quiver_types::calendar::{DAY_US, Zone, offset_at_s};
@@ -51,13 +52,17 @@ impl Widening {
         Some((widening, operand))
     }
 
-    /// Inclusive bounds for the one value in an array. A stored value is at least the first bound if its conversion is at least that
-    /// value, and at most the second bound if its conversion is at most that value.
-    pub fn bounds(self, value: &ArrayRef) -> Option<[ArrayRef; 2]> {
+    /// Inclusive bounds for `conversion op value`, with the one value in an array. The stored values that pass `>`, `>=` or `=` are at
+    /// least the first bound, and those that pass `<`, `<=` or `=` are at most the second.
+    pub fn bounds(self, op: Operator, value: &ArrayRef) -> Option<[ArrayRef; 2]> {
         match self {
             Widening::Local { is_date, zone } => {
                 let instant = value.as_primitive_opt::<TimestampMicrosecondType>()?.iter().next()??;
-                Some(local_times(instant, zone)?.map(|local| stored_times([local], is_date)))
+                // The bounds are tight, because an ordered scan would otherwise begin with a whole day of rows that fail.
+                let step = i64::from(matches!(op, Operator::Gt | Operator::Lt));
+                let [first, last] = local_times(instant, zone)?;
+                let rounding = if is_date { DAY_US - 1 } else { 0 };
+                Some([first + step + rounding, last - step].map(|local| stored_times([local], is_date)))
             }
             Widening::Unpadded(_) => {
                 let text = value.as_string_opt::<i32>()?.iter().next()??;
@@ -76,6 +81,7 @@ impl Widening {
                 let mut times =
                     instants.map(|it| local_times(it, zone)).collect::<Option<Vec<_>>>()?.concat();
                 times.dedup();
+                times.retain(|local| !is_date || local % DAY_US == 0);
                 Some(stored_times(times, is_date))
             }
             Widening::Unpadded(length) => {

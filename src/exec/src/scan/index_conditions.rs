@@ -67,6 +67,7 @@ pub(crate) fn of(
         let is_exact = matches!(said, Some(Constraint { allowed: Allowed::Values(_) | Allowed::Null, .. }));
         found.is_exact &= is_exact;
         found.all.extend(said);
+        found.all.extend(equal_items(conjunct, schema, columns));
         if !is_exact && found.alternatives.is_empty() {
             found.alternatives = alternatives(conjunct, schema, columns).unwrap_or_default();
         }
@@ -90,6 +91,13 @@ fn alternatives(
     schema: &Schema,
     columns: &[ColumnId],
 ) -> Option<Vec<Vec<Constraint>>> {
+    if let Some((column, ranges)) = super::network_conditions::ranges(expr) {
+        let side = |[low, high]: [ScalarValue; 2]| {
+            let [low, high] = [low.to_array().ok()?, high.to_array().ok()?].map(Bound::Included);
+            Some(vec![Constraint { column: *columns.get(column)?, allowed: Allowed::Between(low, high) }])
+        };
+        return ranges.into_iter().map(side).collect();
+    }
     let (mut found, mut sides) = (Vec::new(), Vec::from(either(expr)?));
     while let Some(side) = sides.pop() {
         match either(side) {
@@ -155,7 +163,7 @@ pub(crate) fn bounds<T>(op: Operator, value: T) -> Option<(Bound<T>, Bound<T>)> 
     }
 }
 
-/// `c < 1`, `1 <= c`, `c IS NOT NULL`, `c LIKE 'a%'`, `c ~ '^a'`, `c && '[1,5)'`.
+/// `c < 1`, `1 <= c`, `c IS NOT NULL`, `c LIKE 'a%'`, `c ~ '^a'`, `c && '[1,5)'`, `c << '10/8'`.
 fn range(expr: &Arc<dyn PhysicalExpr>, schema: &Schema) -> Option<(usize, Range)> {
     if let Some((column, start)) = prefix(expr) {
         let (at, last) = start.char_indices().next_back()?;
@@ -164,6 +172,12 @@ fn range(expr: &Arc<dyn PhysicalExpr>, schema: &Schema) -> Option<(usize, Range)
         return Some((column, Range { low: Bound::Included(start.into()), high, is_exact: false }));
     }
     if let Some((column, [low, high])) = super::range_conditions::bounds(expr) {
+        return Some((column, Range { low, high, is_exact: false }));
+    }
+    if let Some((column, ranges)) = super::network_conditions::ranges(expr)
+        && let Ok([ends]) = <[_; 1]>::try_from(ranges)
+    {
+        let [low, high] = ends.map(Bound::Included);
         return Some((column, Range { low, high, is_exact: false }));
     }
     if let Some(known) = expr.downcast_ref::<IsNotNullExpr>() {
@@ -310,6 +324,16 @@ fn items(expr: &Arc<dyn PhysicalExpr>) -> Option<(usize, Allowed)> {
         _ => return None,
     };
     Some((column, allowed))
+}
+
+/// What `c = ARRAY[1, 2]` tells a gin index: the column has all of these items.
+fn equal_items(expr: &Arc<dyn PhysicalExpr>, schema: &Schema, columns: &[ColumnId]) -> Option<Constraint> {
+    let (column, Operator::Eq, ScalarValue::List(list)) = comparison(expr, schema)? else { return None };
+    let items = list.iter().next()??;
+    let is_plain = !items.is_empty() && items.null_count() == 0 && !items.data_type().is_nested();
+    let is_array = SqlType::of_field(schema.field(column))?.is_array();
+    let allowed = Allowed::Items(items, Share::All);
+    (is_plain && is_array).then_some(Constraint { column: *columns.get(column)?, allowed })
 }
 
 /// The non-NULL strings of a list.

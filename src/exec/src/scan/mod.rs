@@ -9,6 +9,7 @@ mod inline;
 pub(crate) mod join_keys;
 mod json_paths;
 pub(crate) mod key_lookup;
+mod network_conditions;
 mod ordered;
 pub(crate) mod parameterized;
 pub(crate) mod partitions;

@@ -57,7 +57,7 @@ fn of_widened(condition: &Expression, schema: &Schema) -> Option<Expression> {
         let items = (0..sources.len()).map(|row| constant(&sources, row)).collect::<Option<_>>()?;
         return Some(conjunction([in_list(column.clone(), items, &false, schema).ok()?, rest]));
     }
-    let [low, high] = widening.bounds(&values).filter(|_| values.len() == 1)?;
+    let [low, high] = widening.bounds(op, &values).filter(|_| values.len() == 1)?;
     let (above, below) = (compare(Operator::GtEq, &low)?, compare(Operator::LtEq, &high)?);
     match op {
         Operator::Gt | Operator::GtEq => Some(conjunction([above, rest])),

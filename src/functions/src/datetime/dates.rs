@@ -308,12 +308,6 @@ pub fn extract(name: &str, zone: Zone) -> Function {
 pub(crate) fn functions(context: &Arc<SessionContext>) -> Vec<Function> {
     let zone = context.style.input.time_zone;
     let style = context.style.clone();
-    let session = context.session.clone();
-    let midnight = move || {
-        let now = session.transaction_start_us();
-        let local = now + i64::from(offset_at_s(zone, now)) * 1_000_000;
-        local.div_euclid(DAY_US) * DAY_US
-    };
     let local_style = style.clone();
     let local_session = context.session.clone();
     vec![
@@ -359,7 +353,6 @@ pub(crate) fn functions(context: &Arc<SessionContext>) -> Vec<Function> {
             super::date_trunc::binned,
         ),
         Function::new("age", Volatility::Stable, SqlType::Interval(None), move |args| {
-            let now = TimestampMicrosecondArray::from(vec![midnight(); args.rows()]);
             let at = |index: usize| -> Result<TimestampMicrosecondArray> {
                 let ty = match args.ty(index) {
                     SqlType::Unknown | SqlType::Text => &SqlType::Text,
@@ -370,11 +363,11 @@ pub(crate) fn functions(context: &Arc<SessionContext>) -> Vec<Function> {
                     ty,
                     &SqlType::Timestamp(None),
                     CastContext::Explicit,
-                    &local_style,
+                    &local_style.at_run(),
                 )?;
                 Ok(local.as_primitive::<TimestampMicrosecondType>().clone())
             };
-            let (later, earlier) = if args.count() == 1 { (now, at(0)?) } else { (at(0)?, at(1)?) };
+            let (later, earlier) = (at(0)?, at(1)?);
             let ages = later.iter().zip(&earlier).map(|pair| match pair {
                 (Some(later), Some(earlier)) => Ok(Some(age(aged(later)?, aged(earlier)?))),
                 _ => Ok(None),

@@ -142,7 +142,7 @@ fn moved(name: &str, sign: i32, context: &Arc<SessionContext>) -> Function {
             args.ty(0),
             &SqlType::Timestamptz(None),
             CastContext::Explicit,
-            &style,
+            &style.at_run(),
         )?;
         let times = times.as_primitive::<TimestampMicrosecondType>();
         let steps = args.cast(1, &SqlType::Interval(None))?;

@@ -120,6 +120,10 @@ impl Typing<'_> {
                 let args = args.into_iter().map(|arg| self.with_own_scales(arg)).collect::<Result<_>>()?;
                 resolved("array_replace", func, args, self)
             }
+            "age" if args.len() == 1 => {
+                let today = self.cast(self.call("current_date", Vec::new())?, &SqlType::Timestamp(None))?;
+                Ok(called(func, [vec![today], resolve::arguments("age", args, self)?.args].concat()))
+            }
             "pg_typeof" if args.first().is_some_and(is_untyped) => Ok(called(func, vec![null()])),
             // The engine has one function for both, PostgreSQL has patterns for this name only.
             _ if name == "substring" => resolved(name, func, args, self),

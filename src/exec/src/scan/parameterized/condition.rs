@@ -282,7 +282,7 @@ impl Comparison {
             Test::Widened(Operator::Eq, widening) if let Some(sources) = widening.sources(&value) => {
                 Some(Allowed::Values(sources))
             }
-            Test::Widened(op, widening) => widening.bounds(&value).map(|[low, high]| match op {
+            Test::Widened(op, widening) => widening.bounds(*op, &value).map(|[low, high]| match op {
                 Operator::Gt | Operator::GtEq => Allowed::Between(Included(low), Unbounded),
                 Operator::Lt | Operator::LtEq => Allowed::Between(Unbounded, Included(high)),
                 _ => Allowed::Between(Included(low), Included(high)),
