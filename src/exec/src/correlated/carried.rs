@@ -1,7 +1,10 @@
 //! Rewrites a subquery that reads no table into one over many outer rows: each of its nodes carries their columns behind its own.
 
 use super::grouped::of_no_rows;
+use super::join::on;
 use super::row_numbers::row_number_within;
+use super::scope::reads_no_table;
+use super::siblings::{equates, is_independent};
 use crate::expressions::float_order::with_equal_zeros;
 use arrow::datatypes::FieldRef;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
@@ -9,6 +12,7 @@ use datafusion::common::{Column, DFSchema, DFSchemaRef, JoinType, NullEquality, 
 use datafusion::error::Result;
 use datafusion::logical_expr::expr::{Case, Placeholder, Sort as SortExpr};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
+use datafusion::logical_expr::utils::split_conjunction_owned;
 use datafusion::logical_expr::{
     Aggregate, Distinct, Expr, ExprSchemable, FetchType, Filter, Join, JoinConstraint, Limit, LogicalPlan,
     LogicalPlanBuilder, Projection, SkipType, Sort, TableSource, Union, Unnest, Values, Window, lit,
@@ -17,6 +21,8 @@ use std::sync::Arc;
 
 /// The column with an outer row's number.
 pub(super) const ROW: &str = "$outer_row";
+/// The same on the right side of a join.
+const RIGHT_ROW: &str = "$right_outer_row";
 /// The column with an inner row's number, while a limit is applied.
 const NUMBER: &str = "$inner_row";
 
@@ -24,13 +30,18 @@ pub(super) fn row_number() -> Expr {
     Expr::Column(Column::new_unqualified(ROW))
 }
 
-/// Whether a plan reads no table, in subqueries neither.
-fn reads_no_table(plan: &LogicalPlan) -> bool {
-    let scan = |node: &LogicalPlan| match node {
-        LogicalPlan::TableScan(_) => Ok(TreeNodeRecursion::Stop),
-        _ => Ok(TreeNodeRecursion::Continue),
-    };
-    matches!(plan.apply_with_subqueries(scan), Ok(TreeNodeRecursion::Continue))
+/// The conditions of all filters and joins of a plan.
+fn conditions_of(plan: &LogicalPlan) -> Result<Vec<Expr>> {
+    let mut conditions = Vec::new();
+    plan.apply(|node| {
+        conditions.extend(match node {
+            LogicalPlan::Filter(filter) => Some(filter.predicate.clone()),
+            LogicalPlan::Join(join) => on(join),
+            _ => None,
+        });
+        Ok(TreeNodeRecursion::Continue)
+    })?;
+    Ok(conditions.into_iter().flat_map(split_conjunction_owned).collect())
 }
 
 /// The outer rows that a subquery is rewritten for.
@@ -64,10 +75,18 @@ impl Carried<'_> {
         if !reads_no_table(subquery) {
             return Ok(None);
         }
+        let conditions = conditions_of(subquery)?;
         // Its own subqueries and lateral joins read the carried columns as they read any outer row.
         let referring = subquery.clone().transform_up(|node| {
             let node = node.map_subqueries(|inner| self.by_references(inner).map(Transformed::yes))?.data;
             let LogicalPlan::Join(join) = node else { return Ok(Transformed::yes(node)) };
+            // An equality pairs the sides faster than a run of the right one for each row of the left one.
+            if conditions.iter().any(|it| equates(it, join.left.schema(), join.right.schema()))
+                && is_independent(&join.right, &join.left)
+                && self.plan(&join.right)?.is_some()
+            {
+                return Ok(Transformed::yes(LogicalPlan::Join(join)));
+            }
             let right = Arc::new(self.by_references(Arc::unwrap_or_clone(join.right))?);
             Ok(Transformed::yes(LogicalPlan::Join(Join { right, ..join })))
         });
@@ -90,6 +109,12 @@ impl Carried<'_> {
             })
         });
         changed.data()
+    }
+
+    /// Whether a plan still reads the outer row by a placeholder, and not [by references](Self::by_references).
+    fn has_placeholder(&self, plan: &LogicalPlan) -> Result<bool> {
+        let is_one = |part: &Expr| Ok(matches!(part, Expr::Placeholder(it) if self.names.contains(&it.id)));
+        plan.exists(|node| Ok(node.expressions().iter().any(|expr| expr.exists(is_one).unwrap_or(true))))
     }
 
     fn plan(&self, plan: &LogicalPlan) -> Result<Option<LogicalPlan>> {
@@ -147,10 +172,18 @@ impl Carried<'_> {
             }
             LogicalPlan::Join(join) => {
                 let on = join.on.iter().map(|(left, right)| Ok((self.filled(left)?, self.filled(right)?)));
+                let (mut on, mut right) = (on.collect::<Result<Vec<_>>>()?, join.right.clone());
+                if self.has_placeholder(&right)? {
+                    let Some(rows) = self.plan(&right)? else { return Ok(None) };
+                    let own = right.schema().columns().into_iter().map(Expr::Column);
+                    let columns = own.chain([row_number().alias(RIGHT_ROW)]).collect();
+                    right = Arc::new(LogicalPlan::Projection(Projection::try_new(columns, Arc::new(rows))?));
+                    on.push((row_number(), Expr::Column(Column::new_unqualified(RIGHT_ROW))));
+                }
                 let joined = Join::try_new(
                     input,
-                    join.right.clone(),
-                    on.collect::<Result<_>>()?,
+                    right,
+                    on,
                     join.filter.as_ref().map(|filter| self.filled(filter)).transpose()?,
                     join.join_type,
                     join.join_constraint,

@@ -38,7 +38,7 @@ fn is_correlated(filter: &Expr, join: &Join) -> bool {
 }
 
 /// What must hold of a pair of rows.
-fn on(join: &Join) -> Option<Expr> {
+pub(super) fn on(join: &Join) -> Option<Expr> {
     let equalities = join.on.iter().map(|(left, right)| left.clone().eq(right.clone()));
     let on = conjunction(equalities.chain(join.filter.clone()));
     on.filter(|on| !matches!(on, Expr::Literal(value, _) if *value == true.into()))

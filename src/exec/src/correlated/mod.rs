@@ -18,6 +18,7 @@ mod row_numbers;
 mod rule;
 mod scope;
 mod semi;
+mod siblings;
 mod values;
 
 pub(crate) use batched::{BatchedQuery, OuterRows};

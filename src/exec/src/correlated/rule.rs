@@ -5,7 +5,7 @@ use super::guards::{Reach, SubqueryColumns};
 use super::scope::{unwrapped, with_current_subqueries, with_own_schema};
 use super::semi::rows_with;
 use super::values::{Wider, has_correlated, reads_only};
-use super::{LateralApply, columns_of, join};
+use super::{LateralApply, columns_of, join, siblings};
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
 use datafusion::error::Result;
@@ -31,7 +31,7 @@ impl AnalyzerRule for CorrelatedToJoins {
             return Ok(plan);
         }
         let join = |node| {
-            let node = without_wrappers(node)?;
+            let node = without_wrappers(siblings::paired(&node)?.unwrap_or(node))?;
             Ok(match joined(&node)? {
                 Some(joined) => Transformed::yes(joined),
                 None => Transformed::yes(node),

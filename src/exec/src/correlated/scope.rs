@@ -17,6 +17,15 @@ pub(super) fn free(plan: &LogicalPlan) -> Vec<Column> {
     found
 }
 
+/// Whether a plan reads no table, in subqueries neither.
+pub(super) fn reads_no_table(plan: &LogicalPlan) -> bool {
+    let scan = |node: &LogicalPlan| match node {
+        LogicalPlan::TableScan(_) => Ok(TreeNodeRecursion::Stop),
+        _ => Ok(TreeNodeRecursion::Continue),
+    };
+    matches!(plan.apply_with_subqueries(scan), Ok(TreeNodeRecursion::Continue))
+}
+
 fn collect(plan: &LogicalPlan, found: &mut Vec<Column>) {
     // The closure never fails.
     let _ = plan.apply_expressions(|expr| {

@@ -6,6 +6,7 @@ use crate::bind::build::{columns, contains, filter, has_subquery};
 use crate::context::{CallKind, CallSite, Callee};
 use arrow::array::{BooleanArray, Int32Array, new_empty_array};
 use arrow::datatypes::{DataType, FieldRef};
+use datafusion::common::tree_node::TreeNode;
 use datafusion::common::{Column, Result as DfResult};
 use datafusion::logical_expr::{
     Aggregate, ColumnarValue, Expr, LogicalPlan, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF,
@@ -90,6 +91,10 @@ fn effects(plan: &LogicalPlan) -> Vec<bool> {
     let width = plan.schema().fields().len();
     let by_position = |at: usize| inputs.iter().any(|(_, effects)| effects.get(at) == Some(&true));
     match plan {
+        // An aggregate without groups is removed together with its input if nothing reads its values.
+        LogicalPlan::Aggregate(all) if all.group_expr.is_empty() && calls_changing_function(plan) => {
+            vec![true; width]
+        }
         LogicalPlan::Projection(list) => list.expr.iter().map(has_effect).collect(),
         LogicalPlan::Aggregate(Aggregate { aggr_expr: last, .. })
         | LogicalPlan::Window(Window { window_expr: last, .. }) => {
@@ -101,6 +106,12 @@ fn effects(plan: &LogicalPlan) -> Vec<bool> {
         }
         _ => plan.schema().columns().iter().map(is_effect).collect(),
     }
+}
+
+fn calls_changing_function(plan: &LogicalPlan) -> bool {
+    let changes =
+        |part: &Expr| may_change(part) || callee_of(part).is_some_and(|(it, _)| it.routine.is_volatile());
+    plan.exists(|node| Ok(node.expressions().iter().any(|expr| contains(expr, changes)))).unwrap_or(true)
 }
 
 fn may_change(expr: &Expr) -> bool {
