@@ -113,7 +113,7 @@ fn unicode(mut rest: &str, escape: char) -> Result<String> {
 }
 
 /// The value of the text between the quotes of `E'…'`.
-fn escaped(mut rest: &str) -> Result<String> {
+pub(super) fn escaped(mut rest: &str) -> Result<String> {
     let mut value = Decoded::default();
     while let Some(c) = take_char(&mut rest) {
         if c != '\\' && c != '\'' {

@@ -38,8 +38,11 @@ pub(super) fn read(text: &Text<'_>, tokens: Vec<TokenWithSpan>) -> Result<Vec<To
                 if !line_break || last_form == Form::Whole || form != Form::Plain {
                     return Err(errors::near(text, &token));
                 }
+                if last_form == Form::Unicode && second.contains('\\') {
+                    return Err(Error::unsupported("a Unicode string whose escapes go on in the next line"));
+                }
                 if last_form == Form::Escaped && second.contains('\\') {
-                    return Err(Error::unsupported("a string with escapes that goes on in the next line"));
+                    *second = continued(second)?;
                 }
                 first.push_str(second);
                 span.end = token.span.end;
@@ -80,6 +83,17 @@ pub(super) fn read(text: &Text<'_>, tokens: Vec<TokenWithSpan>) -> Result<Vec<To
     Ok(out)
 }
 
+/// The value of the continuation of an `E'…'` string. The lexer has read it as a plain string, which ends at an escaped quote.
+fn continued(plain: &str) -> Result<String> {
+    let ends_in_escape = |piece: &str| piece.bytes().rev().take_while(|it| *it == b'\\').count() % 2 == 1;
+    if plain.split('\'').any(ends_in_escape) {
+        return Err(
+            Error::unsupported("\\' in the continuation of a string").with_hint("Use '' to write a quote.")
+        );
+    }
+    super::escapes::escaped(&plain.replace('\'', "''"))
+}
+
 /// 0A000 for the tokens of PostgreSQL that sqlparser's lexer takes for others.
 fn refuse_misread(token: &TokenWithSpan) -> Result<()> {
     match &token.token {
@@ -95,8 +109,10 @@ fn refuse_misread(token: &TokenWithSpan) -> Result<()> {
 #[derive(Clone, Copy, PartialEq)]
 enum Form {
     Plain,
-    /// With backslashes that mean something.
+    /// `E'…'`.
     Escaped,
+    /// `U&'…'`.
+    Unicode,
     /// It ends where it ends.
     Whole,
 }
@@ -105,7 +121,8 @@ enum Form {
 fn as_plain(token: &mut Token) -> Form {
     let (text, form) = match token {
         Token::DollarQuotedString(DollarQuotedString { value, .. }) => (value, Form::Whole),
-        Token::EscapedStringLiteral(text) | Token::UnicodeStringLiteral(text) => (text, Form::Escaped),
+        Token::EscapedStringLiteral(text) => (text, Form::Escaped),
+        Token::UnicodeStringLiteral(text) => (text, Form::Unicode),
         _ => return Form::Plain,
     };
     *token = Token::SingleQuotedString(std::mem::take(text));

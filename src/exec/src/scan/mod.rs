@@ -244,15 +244,19 @@ fn has_parts(keys: &[&Arc<dyn PhysicalExpr>]) -> bool {
     keys.iter().any(|key| keys.iter().any(|of| is_part(key, of)))
 }
 
+impl CollectionScanExec {
+    /// The partitions that EXPLAIN shows, if the table has any.
+    pub(crate) fn pruned(&self) -> Option<PrunedNames> {
+        PrunedNames::of(self.planning_statement()?.upgrade()?.as_ref(), &self.table, self.predicate.as_ref())
+    }
+}
+
 impl DisplayAs for CollectionScanExec {
     fn fmt_as(&self, _style: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let schema = self.schema();
         let columns: Vec<&str> = schema.fields().iter().map(|field| field.name().as_str()).collect();
         write!(f, "CollectionScan: {} columns=[{}]", self.table.name, columns.join(", "))?;
-        let statement = self.planning_statement().and_then(|statement| statement.upgrade());
-        let pruned =
-            statement.and_then(|it| PrunedNames::of(it.as_ref(), &self.table, self.predicate.as_ref()));
-        pruned.iter().try_for_each(|pruned| write!(f, "{pruned}"))?;
+        self.pruned().iter().try_for_each(|pruned| write!(f, "{pruned}"))?;
         if let Some(lookup) = &self.lookup {
             write!(f, ", key lookup={} ({} keys)", lookup.name, lookup.rows())?;
         }

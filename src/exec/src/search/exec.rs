@@ -289,14 +289,21 @@ pub(super) fn properties(equivalences: EquivalenceProperties) -> Arc<PlanPropert
     Arc::new(properties.with_scheduling_type(SchedulingType::Cooperative))
 }
 
+impl SearchExec {
+    /// The table, and the partitions that EXPLAIN shows if it has any.
+    pub(crate) fn pruned(&self) -> (&quiver_catalog::Table, Option<PrunedNames>) {
+        let (statement, table) =
+            (self.planned_by.as_ref().and_then(Weak::upgrade), &self.search.source.table);
+        (table, statement.and_then(|it| PrunedNames::of(it.as_ref(), table, self.search.predicate.as_ref())))
+    }
+}
+
 impl DisplayAs for SearchExec {
     fn fmt_as(&self, _style: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let search = &self.search;
         write!(f, "{}: {} ", self.name().trim_end_matches("Exec"), search.source.table.name)?;
         let statement = self.planned_by.as_ref().and_then(Weak::upgrade);
-        let pruned = statement
-            .as_deref()
-            .and_then(|it| PrunedNames::of(it, &search.source.table, search.predicate.as_ref()));
+        let (_, pruned) = self.pruned();
         let has_own_indexes = |vectors: &VectorRanking| {
             let has_index = |partition: &Selected| {
                 let index = |it| vectors.index_of(it, &search.source, &partition.table);

@@ -245,6 +245,20 @@ pub(crate) fn pg_attribute(context: &CatalogContext, rows: &mut Rows<'_>) {
             }
         }
     }
+    let state = [("last_value", SqlType::Int8), ("log_cnt", SqlType::Int8), ("is_called", SqlType::Bool)];
+    let state = Column::of_fields(&state.map(|(name, ty)| (name.to_owned(), ty)));
+    for sequence in rows.selection().sequences(context) {
+        for column in state.iter().map(|it| Column { not_null: true, ..it.clone() }) {
+            push_column(
+                context,
+                rows,
+                sequence.id.0,
+                column.id.0.into(),
+                &column,
+                &ColumnSettings::default(),
+            );
+        }
+    }
     let views = rows
         .selection()
         .views(context)

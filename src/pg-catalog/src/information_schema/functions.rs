@@ -1,6 +1,6 @@
 //! The functions with which PostgreSQL's `information_schema` reads type modifiers. Tools that inspect schemas call them too.
 
-use quiver_base::SqlType::{Int4, Oid};
+use quiver_base::SqlType::{Int2, Int4, Oid, Text};
 use quiver_catalog::{
     Language, PG_CATALOG_SCHEMA, ParameterMode, Routine, RoutineParameter, RoutineVolatility,
 };
@@ -55,8 +55,25 @@ pub(crate) fn all() -> impl Iterator<Item = Routine> {
             "CASE WHEN ($2).typtype = 'd' THEN ($2).typtypmod ELSE ($1).atttypmod END",
         ),
     ];
-    let functions =
-        OF_MODIFIERS.map(|(name, value)| (name, [oid, int], int, value)).into_iter().chain(of_rows);
+    let others = [
+        (
+            "_pg_interval_type",
+            [oid, int],
+            type_oid(&Text),
+            "CASE WHEN $1 = 1186 THEN pg_catalog.upper(pg_catalog.substring(pg_catalog.format_type($1, $2), '^interval[()0-9]* (.*)')) END",
+        ),
+        (
+            "_pg_index_position",
+            [oid, type_oid(&Int2)],
+            int,
+            "n::int FROM pg_catalog.pg_index, pg_catalog.unnest(indkey) WITH ORDINALITY k(number, n) WHERE indexrelid = $1 AND number = $2",
+        ),
+    ];
+    let functions = OF_MODIFIERS
+        .map(|(name, value)| (name, [oid, int], int, value))
+        .into_iter()
+        .chain(of_rows)
+        .chain(others);
     functions.zip(FIRST_OID..).map(|((name, parameters, result, value), oid)| Routine {
         oid,
         schema: PG_CATALOG_SCHEMA,
@@ -67,7 +84,11 @@ pub(crate) fn all() -> impl Iterator<Item = Routine> {
         result,
         language: Language::Sql,
         body: format!("SELECT {value}"),
-        volatility: RoutineVolatility::Immutable,
+        volatility: if value.contains(" FROM ") {
+            RoutineVolatility::Stable
+        } else {
+            RoutineVolatility::Immutable
+        },
         is_strict: true,
         ..Routine::default()
     })

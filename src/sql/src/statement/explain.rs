@@ -23,7 +23,7 @@ use futures::TryStreamExt;
 use quiver_analyzer::bind::Binder;
 use quiver_analyzer::context::{ParamValue, StatementContext};
 use quiver_base::{Error, Result, SqlState, SqlType};
-use quiver_exec::{Rows, plan_for_each_row, unused_indexes};
+use quiver_exec::{Rows, plan_for_each_row, relation_read, unused_indexes};
 use quiver_types::from_datafusion;
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -500,7 +500,16 @@ impl Explained {
                 value[metric.value().name()] = json!(metric.value().as_usize());
             }
         }
-        let children: Vec<Value> = node.children().into_iter().map(|child| self.node(child)).collect();
+        let mut children: Vec<Value> = node.children().into_iter().map(|child| self.node(child)).collect();
+        match relation_read(node) {
+            Some((_, Some(partitions))) => {
+                children.extend(
+                    partitions.iter().map(|name| json!({ "Node Type": "Partition", "Relation Name": name })),
+                );
+            }
+            Some((name, None)) => value["Relation Name"] = json!(name),
+            None => {}
+        }
         if !children.is_empty() {
             value["Plans"] = Value::Array(children);
         }

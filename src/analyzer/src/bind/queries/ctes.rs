@@ -180,8 +180,7 @@ impl Analyzer<'_> {
             domains,
             ..AnalyzedQuery::new(first.typed_as(&types, self.binder)?, names)
         };
-        let has_union = first.plan.exists(|node| Ok(matches!(node, LogicalPlan::Union(_)))).unwrap_or(true);
-        first.plan = with_plain_fields(first.plan, has_union)?;
+        first.plan = with_plain_fields(first.plan)?;
         // Later rounds may have NULL where the first has none.
         let fields =
             first.plan.schema().fields().iter().map(|field| field.as_ref().clone().with_nullable(true));
@@ -238,7 +237,7 @@ impl Analyzer<'_> {
         for (at, domain) in first.domains.iter_mut().enumerate() {
             *domain = common_domain([*domain, next.domain_at(at)]);
         }
-        let next = with_plain_fields(next.typed_as(&types, self.binder)?, true)?;
+        let next = with_plain_fields(next.typed_as(&types, self.binder)?)?;
         let plan = RecursiveQuery::try_new(own, Arc::new(first.plan), Arc::new(next), is_distinct);
         Ok(AnalyzedQuery { plan: LogicalPlan::RecursiveQuery(plan.map_err(from_datafusion)?), ..first })
     }
@@ -262,19 +261,15 @@ fn misplaced_reference(error: Error, query: &Query, name: &str) -> Error {
     Error::new(SqlState::INVALID_RECURSION, message)
 }
 
-/// The fields of both terms must be alike in all that they say: each says its SQL type and nothing more. A term that may have a
-/// union is forced to, as the union's operator keeps what its logical fields have dropped.
-fn with_plain_fields(term: LogicalPlan, is_forced: bool) -> Result<LogicalPlan> {
-    let (mut outputs, mut is_changed) = (columns(&term), false);
+/// The fields of both terms must be alike in all their metadata, so each gets its SQL type and nothing more. The logical fields do not
+/// tell whether that is so already: the operator of a union, and the value that replaces a parameter, can have further metadata.
+fn with_plain_fields(term: LogicalPlan) -> Result<LogicalPlan> {
+    let mut outputs = columns(&term);
     for (at, field) in term.schema().fields().iter().enumerate() {
         let Some(ty) = SqlType::of_field(field) else { continue };
-        let plain = ty.field(field.name(), true);
-        if is_forced || plain.data_type() != field.data_type() || plain.metadata() != field.metadata() {
-            outputs[at] = in_place_of(call(typed_as(&ty), vec![outputs[at].clone()]), &term, at);
-            is_changed = true;
-        }
+        outputs[at] = in_place_of(call(typed_as(&ty), vec![outputs[at].clone()]), &term, at);
     }
-    if is_changed { project(term, outputs) } else { Ok(term) }
+    project(term, outputs)
 }
 
 /// Whether a term reads the work table of this name. 42P19 where PostgreSQL cannot say what the rows of one step are: each of them has to be used once, by itself.
