@@ -1,7 +1,10 @@
 """LOCK TABLE, exported snapshots and sequences as relations, on which a consistent dump depends."""
 
+from concurrent.futures import ThreadPoolExecutor
+
 import psycopg
 import pytest
+from harness.waiting import until_blocked
 from psycopg import errors
 
 REPEATABLE = "BEGIN ISOLATION LEVEL REPEATABLE READ"
@@ -88,3 +91,21 @@ def test_refusals(one, statements, state):
     with pytest.raises(psycopg.Error) as raised:
         one.execute(statements)
     assert raised.value.sqlstate == state
+
+
+@pytest.mark.parametrize("action", ["VALIDATE CONSTRAINT positive", "VALIDATE CONSTRAINT known", "SET (fillfactor = 70)"])
+def test_writers_pass_an_online_alteration_that_waits(server, one, other, action):
+    one.execute("""CREATE TABLE online (id int PRIMARY KEY, parent int); INSERT INTO online VALUES (1, 1), (2, 2);
+        ALTER TABLE online ADD CONSTRAINT positive CHECK (id > 0) NOT VALID,
+            ADD CONSTRAINT known FOREIGN KEY (parent) REFERENCES online NOT VALID""")
+    one.execute("BEGIN; DELETE FROM online WHERE id = 1")
+    with psycopg.connect(server.url(), autocommit=True) as migration, ThreadPoolExecutor() as pool:
+        [(pid,)] = migration.execute("SELECT pg_backend_pid()")
+        altered = pool.submit(migration.execute, f"ALTER TABLE online {action}")
+        try:
+            until_blocked(one, pid, altered)
+            other.execute("SET lock_timeout = '20s'; DELETE FROM online WHERE id = 2")
+        finally:
+            one.commit()
+        altered.result()
+    one.execute("DROP TABLE online")

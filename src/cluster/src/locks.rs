@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use quiver_base::{DatabaseId, Error, IndexId, Reservation, Result, SqlState, TableId};
 use quiver_catalog::CatalogObject;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use table::{Attempt, LockTable};
 
@@ -57,6 +57,9 @@ const LOCKS_AT_ONCE: usize = 4_096;
 
 /// A set packs its locks whenever it has gained this many.
 const LOCKS_BEFORE_PACKING: usize = 8_192;
+
+/// The time for which a yielding request first makes later ones wait. It doubles whenever that was not long enough to get the lock.
+const FIRST_INSISTENCE: Duration = Duration::from_millis(100);
 
 /// All locks of a node.
 #[derive(Debug, Default)]
@@ -129,6 +132,8 @@ pub(crate) struct LockSet {
     held: Mutex<Held>,
     /// A set is in one queue at a time.
     turn_to_wait: tokio::sync::Mutex<()>,
+    /// See [`LockSet::set_yielding`].
+    is_yielding: AtomicBool,
 }
 
 #[derive(Debug, Default)]
@@ -190,7 +195,19 @@ pub(crate) enum Grant {
 
 impl LockSet {
     fn new(locks: Arc<Locks>, owner: Owner, held: Held) -> LockSet {
-        LockSet { locks, owner, held: Mutex::new(held), turn_to_wait: tokio::sync::Mutex::default() }
+        LockSet {
+            locks,
+            owner,
+            held: Mutex::new(held),
+            turn_to_wait: tokio::sync::Mutex::default(),
+            is_yielding: AtomicBool::default(),
+        }
+    }
+
+    /// Says whether its requests for tables yield. Such a request lets later ones pass until the holders that it has found are gone, so that
+    /// one long transaction does not stop all others. It then keeps its place for a limited time, and yields again if that is not enough.
+    pub(crate) fn set_yielding(&self, is_yielding: bool) {
+        self.is_yielding.store(is_yielding, Ordering::Relaxed);
     }
 
     /// Counts the memory of the locks in this reservation.
@@ -274,8 +291,22 @@ impl LockSet {
             held.push(resource, mode);
             (resource, granted)
         };
-        let Some(granted) = granted else { return Ok(Grant::New(resource)) };
+        let Some(mut granted) = granted else { return Ok(Grant::New(resource)) };
         let _guard = WaitGuard(self, resource);
+        let granted = async {
+            if !(matches!(resource, Resource::Table(..)) && self.is_yielding.load(Ordering::Relaxed)) {
+                return granted.await;
+            }
+            let mut insistence = FIRST_INSISTENCE / 2;
+            loop {
+                if self.locks.table.lock().give_way(self.owner, resource) {
+                    insistence *= 2;
+                }
+                if let Ok(granted) = tokio::time::timeout(insistence, &mut granted).await {
+                    return granted;
+                }
+            }
+        };
         let granted = match timeout {
             Some(limit) => tokio::time::timeout(limit, granted).await.map_err(|_| {
                 Error::new(SqlState::LOCK_NOT_AVAILABLE, "canceling statement due to lock timeout")

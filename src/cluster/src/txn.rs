@@ -284,6 +284,7 @@ impl Txn {
         if self.is_reader {
             return self.follow_current_rules();
         }
+        self.locks.set.set_yielding(false);
         self.advance_clock();
         self.check_temporary_space()?;
         self.begin_footprint();

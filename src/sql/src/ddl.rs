@@ -39,13 +39,16 @@ use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState};
 use quiver_catalog::Table;
 use quiver_parser::admin::RoleSpec;
-use quiver_parser::ddl::{Ddl, DropObjects, ObjectKind, TableKind};
+use quiver_parser::ddl::{Ddl, DetachMode, DropObjects, ObjectKind, RelationKind, TableAction, TableKind};
 use std::sync::Arc;
 
 /// Runs a DDL statement if the current role may.
 pub(crate) async fn execute(ctx: &mut StatementContext<'_>, statement: &Ddl) -> Result<Outcome> {
     temporary::prepare(ctx, statement).await?;
     let authorization = Authorization::begin(ctx, statement)?;
+    if is_online(statement) {
+        ctx.txn.let_writers_pass();
+    }
     let before = ctx.txn.database();
     let outcome = Box::pin(change_named(ctx, statement)).await?;
     Box::pin(dependencies::follow(ctx, Intent::of(statement), &before)).await?;
@@ -53,6 +56,23 @@ pub(crate) async fn execute(ctx: &mut StatementContext<'_>, statement: &Ddl) -> 
     temporary::refuse_permanent_dependents(ctx)?;
     authorization.finish(ctx, statement).await?;
     Ok(outcome)
+}
+
+/// Whether PostgreSQL runs a statement beside the writers of its table, so that migrations count on it not to stop them.
+fn is_online(statement: &Ddl) -> bool {
+    use TableAction::{AttachPartition, DetachPartition, Storage, ValidateConstraint};
+    let is_online_action = |action: &TableAction| {
+        matches!(action, ValidateConstraint(_) | Storage(_) | AttachPartition { .. })
+            || matches!(action, DetachPartition { mode: DetachMode::Concurrently | DetachMode::Finalize, .. })
+    };
+    match statement {
+        Ddl::CreateIndex(create) => create.concurrently,
+        Ddl::Drop(objects) => objects.concurrently,
+        Ddl::AlterRelation(alter) => {
+            alter.kind == RelationKind::Index || alter.actions.iter().all(is_online_action)
+        }
+        _ => false,
+    }
 }
 
 /// Changes the objects that an authorised statement names, with their partitions and the copies of their types.

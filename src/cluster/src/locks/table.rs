@@ -15,6 +15,8 @@ struct Waiter {
     owner: Owner,
     mode: Mode,
     granted: oneshot::Sender<()>,
+    /// Later requests may pass this one for as long as one of these holders remains.
+    yields_for: Vec<Owner>,
 }
 
 /// A locked resource. Most have one holder and no queue, and there may be millions of them.
@@ -72,8 +74,14 @@ impl Slot {
         position: usize,
     ) -> impl Iterator<Item = Owner> + '_ {
         let ahead = self.queue().take(if matches!(resource, Resource::Row(_)) { 0 } else { position });
-        let ahead = ahead.filter(move |it| Modes::default().with(it.mode).conflict_with(mode));
+        let ahead = ahead
+            .filter(move |it| Modes::default().with(it.mode).conflict_with(mode) && !self.is_yielding(it));
         self.conflicting_holders(owner, mode).chain(ahead.map(|it| it.owner))
+    }
+
+    fn is_yielding(&self, waiter: &Waiter) -> bool {
+        !waiter.yields_for.is_empty()
+            && self.conflicting_holders(waiter.owner, waiter.mode).any(|it| waiter.yields_for.contains(&it))
     }
 
     fn queue(&self) -> impl Iterator<Item = &Waiter> {
@@ -198,7 +206,7 @@ impl LockTable {
     ) -> Result<oneshot::Receiver<()>, Error> {
         let (granted, receiver) = oneshot::channel();
         if let Some(slot) = self.slots.get_mut(&resource) {
-            slot.more().queue.insert(position, Waiter { owner, mode, granted });
+            slot.more().queue.insert(position, Waiter { owner, mode, granted, yields_for: Vec::new() });
             self.waiting.insert(owner, resource);
         }
         while let Some(cycle) = self.cycle(owner.session) {
@@ -209,6 +217,16 @@ impl LockTable {
             }
         }
         Ok(receiver)
+    }
+
+    /// Lets later requests pass a waiting one until the holders that block it now have all left. Returns false if they may pass already.
+    pub(super) fn give_way(&mut self, owner: Owner, resource: Resource) -> bool {
+        let Some(slot) = self.slots.get_mut(&resource) else { return false };
+        let found = slot.queue().enumerate().find(|(_, it)| it.owner == owner && !slot.is_yielding(it));
+        let Some((at, mode)) = found.map(|(at, it)| (at, it.mode)) else { return false };
+        slot.more().queue[at].yields_for = slot.conflicting_holders(owner, mode).collect();
+        self.admit(resource);
+        true
     }
 
     /// Grants the request of a session that waits only because of the order of a queue. That breaks a cycle without an error.

@@ -182,3 +182,23 @@ fn packed_locks_conflict_as_others_do_and_end_with_their_savepoint() {
     drop(large);
     assert_eq!(are_free(), [true; 3]);
 }
+
+#[tokio::test]
+async fn a_yielding_request_lets_others_pass_until_the_holders_that_it_found_are_gone() {
+    use quiver_base::TableLock::{RowExclusive, ShareRowExclusive};
+    let (locks, table) = (Arc::new(Locks::default()), Resource::Table(DatabaseId(1), TableId(1)));
+    let [old, young, late, ddl] = [(); 4].map(|()| locks.new_set(0));
+    old.acquire([table], RowExclusive.into(), None).await.unwrap();
+    ddl.set_yielding(true);
+    let mut ddl_waits = Box::pin(ddl.acquire([table], ShareRowExclusive.into(), None));
+    assert!(soon(&mut ddl_waits).await.is_none());
+    assert!(young.try_acquire(table, RowExclusive.into()).is_some());
+    drop(old);
+    // The request keeps its place now, but only for a while, because `young` turns out to be a long transaction too.
+    let mut late_waits = Box::pin(late.acquire([table], RowExclusive.into(), None));
+    assert!(soon(&mut late_waits).await.is_none());
+    assert!(tokio::time::timeout(FIRST_INSISTENCE, &mut ddl_waits).await.is_err());
+    assert!(soon(late_waits).await.is_some());
+    drop((young, late));
+    assert!(soon(ddl_waits).await.unwrap().unwrap());
+}

@@ -53,6 +53,12 @@ impl Txn {
         }
     }
 
+    /// Lets other transactions pass while the current statement waits for a table. This is for the statements that do not block writers
+    /// in PostgreSQL.
+    pub fn let_writers_pass(&self) {
+        self.locks.set.set_yielding(true);
+    }
+
     /// What became of a table that somebody else has changed since the statement began, if somebody has.
     fn changed(&self, table: &Table) -> Option<Option<Arc<Table>>> {
         let newest = self.cluster.replica.meta.catalog();

@@ -25,6 +25,8 @@ pub enum KeyCheck {
     Due,
     /// A new constraint is validated against the newest state, whatever the isolation level.
     Validation,
+    /// The same for a constraint that other transactions enforce already, so that no row has to be locked.
+    Unlocked,
 }
 
 impl Txn {
@@ -39,6 +41,9 @@ impl Txn {
         check: KeyCheck,
     ) -> Result<Vec<bool>> {
         let table = &self.referenced_table(table, index).await?;
+        if check == KeyCheck::Unlocked {
+            return self.has_keys(table, index, keys).await;
+        }
         let isolation =
             if check == KeyCheck::Validation { Isolation::ReadCommitted } else { self.options.isolation };
         let has_one_snapshot = isolation != Isolation::ReadCommitted;

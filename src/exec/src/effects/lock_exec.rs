@@ -1,6 +1,7 @@
 //! The physical operator of [`LockRows`]. One execution of it is a [`LockingRun`].
 
 use super::keeping_order;
+use super::lock_order::LockOrder;
 use super::lock_rows::LockRows;
 use super::locking_run::{LatePlans, Locking, LockingRun, Target};
 use crate::QueryContext;
@@ -34,6 +35,8 @@ use std::sync::{Arc, OnceLock};
 pub(crate) struct LockRowsExec {
     input: Plan,
     locking: Arc<Locking>,
+    /// Whether the operators above may stop after any row.
+    is_paced: bool,
     properties: Arc<PlanProperties>,
 }
 
@@ -56,6 +59,7 @@ impl LockRowsExec {
             targets.push(Target {
                 table: table.clone(),
                 place: [schema.index_of_column(&leaf.columns[0])?, schema.index_of_column(&leaf.columns[1])?],
+                key: leaf.columns[2..].iter().map(|it| schema.index_of_column(it)).collect::<Result<_>>()?,
                 only_where: scan.only_where.as_ref().map(|it| schema.index_of_column(it)).transpose()?,
                 scan,
             });
@@ -81,12 +85,23 @@ impl LockRowsExec {
             (EquivalenceProperties::new(input.schema()), Partitioning::UnknownPartitioning(1));
         let properties =
             Arc::new(PlanProperties::new(promises, one, EmissionType::Incremental, Boundedness::Bounded));
-        LockRowsExec { input, locking, properties }
+        LockRowsExec { input, locking, is_paced: false, properties }
     }
 
     /// Whether it knows how many rows are taken from it.
     pub(super) fn has_limit(&self) -> bool {
         self.locking.wanted.is_some()
+    }
+
+    /// The same operator for a reader that may stop after any row.
+    pub(super) fn paced(&self) -> Plan {
+        Arc::new(LockRowsExec { is_paced: true, ..self.clone() })
+    }
+
+    /// Whether the rows are locked in a [`LockOrder`], which is only right if all of them will be pulled.
+    fn locks_by_key(&self, context: &QueryContext) -> bool {
+        let are_all_pulled = !self.is_paced && !self.has_limit() && context.cursor.is_none();
+        are_all_pulled && !self.locking.targets[0].key.is_empty()
     }
 
     /// All rows, if `input` finds the candidates and nothing has to wait. Otherwise it leaves no new locks.
@@ -100,35 +115,50 @@ impl LockRowsExec {
             return Ok(None);
         }
         let Some(candidates) = input(&self.input)? else { return Ok(None) };
-        let (mark, candidates) = (context.view.locker().mark(), stream::iter(candidates).map(Ok).boxed());
-        let mut run = LockingRun::new(self.locking.clone(), self.schema(), context.clone(), task, candidates);
-        let mut rows = Vec::new();
-        while let Some(next) = run.next().now_or_never() {
-            match next? {
-                Some(batch) => rows.push(batch),
-                None => return Ok(Some(rows)),
+        let (locking, mark) = (&self.locking, context.view.locker().mark());
+        let lock_all = async {
+            if self.locks_by_key(context) && candidates.iter().map(RecordBatch::num_rows).sum::<usize>() > 1 {
+                locking
+                    .lock_in_advance(context, candidates.iter().cloned().map(Ok))
+                    .await
+                    .map_err(to_datafusion)?;
             }
+            let candidates = stream::iter(candidates).map(Ok).boxed();
+            let mut run = LockingRun::new(locking.clone(), self.schema(), context.clone(), task, candidates);
+            let mut rows = Vec::new();
+            while let Some(batch) = run.next().await? {
+                rows.push(batch);
+            }
+            Ok(rows)
+        };
+        let rows = lock_all.now_or_never();
+        if rows.is_none() {
+            context.view.locker().release_rows_since(mark);
         }
-        context.view.locker().release_rows_since(mark);
-        Ok(None)
+        rows.transpose()
     }
 
-    /// The candidates of a statement that writes, in the order in which they are stored. Several tasks may have scanned them, and two
-    /// statements that lock the same rows in different orders would deadlock.
-    async fn in_stored_order(
-        self,
-        task: Arc<TaskContext>,
-    ) -> Result<BoxStream<'static, Result<RecordBatch>>> {
-        let (mut store, mut order) = (row_store(&task, "rows to change"), Vec::new());
-        let mut input = self.input.execute(0, task)?;
-        while let Some(batch) = input.try_next().await? {
+    /// The candidates, which are locked already if that is [done by their keys](LockOrder). A statement that writes gets them in their
+    /// stored order, although several tasks may have scanned them.
+    async fn read_ahead(self, task: Arc<TaskContext>) -> Result<BoxStream<'static, Result<RecordBatch>>> {
+        let (context, target) = (query_context(&task)?, &self.locking.targets[0]);
+        let (mut store, mut order, mut count) = (row_store(&task, "rows to change"), Vec::new(), 0);
+        let (writes, mut input) = (target.scan.lock.writes(), self.input.execute(0, task)?.fuse());
+        while (writes || count <= LockOrder::ROWS_MAX)
+            && let Some(batch) = input.try_next().await?
+        {
             if batch.num_rows() > 0 {
-                order.push((self.locking.targets[0].row(&batch, 0), store.len()));
+                count += batch.num_rows();
+                order.push((target.row(&batch, 0).filter(|_| writes), store.len()));
                 store.push(batch).map_err(to_datafusion)?;
             }
         }
         order.sort_unstable();
-        Ok(stream::iter(order).map(move |(_, at)| store.take(at).map_err(to_datafusion)).boxed())
+        if self.locks_by_key(&context) && (2..=LockOrder::ROWS_MAX).contains(&count) {
+            let batches = order.iter().map(|(_, at)| store.get(*at));
+            self.locking.lock_in_advance(&context, batches).await.map_err(to_datafusion)?;
+        }
+        Ok(stream::iter(order).map(move |(_, at)| store.take(at).map_err(to_datafusion)).chain(input).boxed())
     }
 }
 
@@ -168,7 +198,10 @@ impl ExecutionPlan for LockRowsExec {
         let Ok([input]) = <[Plan; 1]>::try_from(children) else {
             return internal_err!("LockRows has one input");
         };
-        Ok(Arc::new(LockRowsExec::over(input, self.locking.clone())))
+        Ok(Arc::new(LockRowsExec {
+            is_paced: self.is_paced,
+            ..LockRowsExec::over(input, self.locking.clone())
+        }))
     }
 
     fn apply_expressions(
@@ -179,17 +212,13 @@ impl ExecutionPlan for LockRowsExec {
     }
 
     fn execute(&self, _partition: usize, task: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
-        let candidates = match self.locking.targets[0].scan.lock.writes() {
-            true => stream::once(self.clone().in_stored_order(task.clone())).try_flatten().boxed(),
+        let context = query_context(&task)?;
+        let candidates = match self.locking.targets[0].scan.lock.writes() || self.locks_by_key(&context) {
+            true => stream::once(self.clone().read_ahead(task.clone())).try_flatten().boxed(),
             false => self.input.execute(0, task.clone())?.boxed(),
         };
-        let run = LockingRun::new(
-            self.locking.clone(),
-            self.schema(),
-            query_context(&task)?,
-            move || task.clone(),
-            candidates,
-        );
+        let run =
+            LockingRun::new(self.locking.clone(), self.schema(), context, move || task.clone(), candidates);
         let rows = stream::try_unfold(run, async |mut run| Ok(run.next().await?.map(|batch| (batch, run))));
         Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), rows)))
     }

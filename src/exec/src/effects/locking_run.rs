@@ -1,5 +1,6 @@
 //! One execution of the operator that locks rows: it takes candidates, locks them, and rechecks those that have changed.
 
+use super::lock_order::LockOrder;
 use super::lock_rows::{LockedScan, Rounds};
 use super::recheck::{Leaf, Recheck};
 use crate::QueryContext;
@@ -64,6 +65,8 @@ pub(super) struct Target {
     pub(super) scan: LockedScan,
     /// The shard and the row id.
     pub(super) place: [usize; 2],
+    /// The key by which the rows are locked, if there is one.
+    pub(super) key: Vec<usize>,
     pub(super) only_where: Option<usize>,
 }
 
@@ -223,6 +226,22 @@ fn conformed(columns: &[ArrayRef], schema: &SchemaRef) -> Result<RecordBatch> {
 impl Locking {
     fn parameter_values(&self) -> Result<Vec<(Placeholder, ScalarValue)>> {
         self.parameters.iter().map(|(name, value)| Ok((name.clone(), without_rows(value)?))).collect()
+    }
+
+    /// Locks all candidates by their keys. The run then finds each of them locked, or gone.
+    pub(super) async fn lock_in_advance(
+        &self,
+        context: &QueryContext,
+        candidates: impl Iterator<Item = quiver_base::Result<RecordBatch>>,
+    ) -> quiver_base::Result<()> {
+        let (target, mut order) = (&self.targets[0], LockOrder::default());
+        for batch in candidates {
+            let batch = batch?;
+            let keys = target.key.iter().map(|at| batch.column(*at).clone()).collect();
+            order.push(keys, (0..batch.num_rows()).map(|at| target.row(&batch, at)));
+        }
+        let Target { table, scan, .. } = target;
+        context.view.locker().lock(table, &order.into_rows()?, scan.lock, scan.wait).await.map(drop)
     }
 
     async fn lock(&self, context: &QueryContext, batch: &RecordBatch) -> Result<(Vec<Fate>, Versions)> {

@@ -3,6 +3,7 @@
 
 mod growing_filter;
 pub(crate) mod lock_exec;
+pub(crate) mod lock_order;
 pub(crate) mod lock_rows;
 pub(crate) mod lock_rules;
 pub(crate) mod locking_run;

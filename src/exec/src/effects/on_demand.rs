@@ -73,7 +73,7 @@ struct Above {
 }
 
 /// The plan with single rows where its effects need them, and whether it now works row by row. `whole` is the plan that it is a part of.
-fn paced(node: Plan, demand: Demand, above: Above, whole: &Plan) -> Result<(Plan, bool)> {
+fn paced(mut node: Plan, demand: Demand, above: Above, whole: &Plan) -> Result<(Plan, bool)> {
     let demand = if node.fetch().is_some() { demand.max(Demand::Counted) } else { demand };
     let (mut inputs, mut is_paced, own) = (Vec::new(), false, footprint(&node));
     let pairs_partitions = node.children().len() > 1 || above.pairs_partitions && role(&node) != Role::Moves;
@@ -108,6 +108,7 @@ fn paced(node: Plan, demand: Demand, above: Above, whole: &Plan) -> Result<(Plan
             let filter = replace_children_if_necessary(node, vec![input])?;
             return Ok((Arc::new(GrowingFilterExec(filter)), true));
         }
+        node = node.downcast_ref().map(LockRowsExec::paced).unwrap_or(node);
         inputs.push(Arc::new(RowByRowExec { input }));
         is_paced = true;
     }

@@ -4,6 +4,7 @@
 //! rows, and every other relation gives the very rows that they were joined with. Each leaf numbers its rows, and joins pair only equal
 //! numbers, so that one run rechecks many rows.
 
+use super::lock_order::LockOrder;
 use super::lock_rows::LockedScan;
 use crate::correlated::outer_columns;
 use crate::expressions::subqueries::subquery_of;
@@ -19,6 +20,7 @@ use datafusion::logical_expr::utils::{conjunction, split_conjunction};
 use datafusion::logical_expr::{
     Expr, Filter, Join, LogicalPlan, LogicalPlanBuilder, Projection, SubqueryAlias, TableScan, when,
 };
+use quiver_base::{LockWait, RowLock};
 use quiver_catalog::Table;
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -43,7 +45,8 @@ pub(super) struct Leaf {
     pub(super) schema: SchemaRef,
     /// The table and the position among the locked scans, if it is one of them.
     pub(super) locked: Option<(Arc<Table>, usize)>,
-    /// The columns of the input that have the shard and the row id of a locked scan, or else all columns of the relation.
+    /// The columns of the input that have the shard and the row id of a locked scan, and the key by which its rows are locked if there is
+    /// one. For any other relation, these are all its columns.
     pub(super) columns: Vec<Column>,
 }
 
@@ -81,6 +84,7 @@ struct Carrier<'a> {
     /// The columns that the nodes above the current one read.
     read: HashSet<Column>,
     has_outer_join: bool,
+    locks_by_key: bool,
 }
 
 impl Carrier<'_> {
@@ -139,9 +143,12 @@ impl Carrier<'_> {
         let schema = Arc::new(Schema::new(given.chain([number]).collect::<Vec<_>>()));
         let (locked, columns) = match (plan, position(self.scans, plan)) {
             (LogicalPlan::TableScan(scan), Some(at)) => {
-                let place =
-                    [SHARD_COLUMN, ROW_COLUMN].map(|name| Column::new(Some(scan.table_name.clone()), name));
-                (Some((table_of(scan)?, at)), place.to_vec())
+                let table = table_of(scan)?;
+                let key = if self.locks_by_key { LockOrder::key_of(&table) } else { Vec::new() };
+                let names =
+                    [SHARD_COLUMN, ROW_COLUMN].into_iter().chain(key.iter().map(|it| it.name.as_str()));
+                let columns = names.map(|name| Column::new(Some(scan.table_name.clone()), name)).collect();
+                (Some((table, at)), columns)
             }
             _ => (None, plan.schema().columns()),
         };
@@ -149,6 +156,15 @@ impl Carrier<'_> {
         self.leaves.push(Leaf { schema, locked, columns });
         Ok(())
     }
+}
+
+/// Whether the rows are locked in a [`LockOrder`]. A sort prescribes its own, and a statement that never waits needs none. FOR KEY SHARE
+/// waits only for deletes, and must not lock a row twice, because its result depends on whether it has waited.
+fn locks_by_key(input: &LogicalPlan, scans: &[LockedScan]) -> Result<bool> {
+    let [LockedScan { lock, wait: LockWait::Block, .. }] = scans else { return Ok(false) };
+    let is_sorted =
+        |node: &LogicalPlan| Ok(matches!(node, LogicalPlan::Sort(_)) && has_locked_scan(scans, node));
+    Ok(*lock != RowLock::KeyShare && !input.exists(is_sorted)?)
 }
 
 fn table_of(scan: &TableScan) -> Result<Arc<Table>> {
@@ -197,6 +213,7 @@ impl Recheck {
             is_needed: Vec::new(),
             read: HashSet::new(),
             has_outer_join: false,
+            locks_by_key: locks_by_key(input, scans)?,
         };
         let input = carrier.carried(input)?;
         let Carrier { leaves, is_needed, has_outer_join, .. } = carrier;

@@ -18,3 +18,4 @@ pub(in crate::ddl) mod storage_parameters;
 pub(in crate::ddl) mod table_options;
 pub(in crate::ddl) mod truncate;
 pub(in crate::ddl) mod typed;
+pub(in crate::ddl) mod validation;

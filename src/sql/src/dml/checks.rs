@@ -113,6 +113,12 @@ impl RowChecks {
         self.copied_domains = same.map(|(at, _)| *at).collect();
     }
 
+    /// Leaves out the check constraints that have other names. Old rows may violate those that are NOT VALID.
+    pub(crate) fn with_only_checks(mut self, names: &[String]) -> RowChecks {
+        self.checks.retain(|(name, _)| names.contains(name));
+        self
+    }
+
     /// Whole rows of the table, from a column each.
     pub(crate) fn rows(&self, columns: Vec<ArrayRef>, rows: usize) -> Result<RecordBatch> {
         let options = RecordBatchOptions::new().with_row_count(Some(rows));
@@ -226,14 +232,8 @@ impl RowChecks {
         self.domains.iter().try_for_each(|(place, domain)| domain.check(batch.column(*place)))
     }
 
-    /// 23502 and 23514, and what an indexed expression fails with.
-    pub(crate) fn check(&self, batch: &RecordBatch) -> Result<()> {
-        self.check_domains(batch)?;
-        self.check_rows(batch)
-    }
-
     /// Checks rows except for domains: 23502, 23514, and errors of indexed expressions.
-    fn check_rows(&self, batch: &RecordBatch) -> Result<()> {
+    pub(crate) fn check_rows(&self, batch: &RecordBatch) -> Result<()> {
         for (column, array) in live_columns(&self.table).into_iter().zip(batch.columns()) {
             if !column.not_null || array.null_count() == 0 {
                 continue;

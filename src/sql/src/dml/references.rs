@@ -7,8 +7,10 @@ mod lookup;
 mod merging;
 mod referring;
 mod settle;
+mod validation;
 
-pub(crate) use settle::{settle, settle_transaction, verify};
+pub(crate) use settle::{settle, settle_transaction};
+pub(crate) use validation::{holds_for_old_rows, verify};
 
 use arrow::array::{Array, ArrayRef, BooleanArray, RecordBatch, UInt32Array};
 use arrow::compute::is_not_null;

@@ -2,7 +2,8 @@
 
 use super::attach::{attach, detach};
 use super::key::{key_columns, no_storage_parameters};
-use crate::ddl::tables::alter::{alter_found, verify_referrers};
+use crate::ddl::tables::alter::alter_found;
+use crate::ddl::tables::validation::verify_referrers;
 use datafusion::sql::sqlparser::ast::{DataType, Ident};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState, SqlType};

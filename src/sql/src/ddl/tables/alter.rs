@@ -2,17 +2,19 @@
 
 use super::alter_column::alter_column;
 use super::retype::{Conversion, move_rows, rewrite};
+use super::validation::{
+    check_rows, has_rows, no_constraint, validate, validate_beside_writers, verify_referrers,
+};
 use crate::ddl::constraint::foreign_key::forget;
 use crate::ddl::constraint::{TableMaker, skipping};
 use crate::ddl::done;
 use crate::ddl::drop::{drop_column_objects, drop_referrers_of_index};
 use crate::ddl::names::{check_row_type, cut, is_taken};
-use crate::dml::{DefaultValues, Defaults, RowChecks, default_of, verify};
+use crate::dml::{DefaultValues, Defaults, default_of, verify};
 use crate::outcome::Outcome;
 use arrow::array::{Array, StringArray};
 use datafusion::common::DFSchema;
 use datafusion::sql::sqlparser::ast::Ident;
-use futures::StreamExt;
 use quiver_analyzer::bind::{Binder, Clause};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::TableLock;
@@ -22,7 +24,6 @@ use quiver_parser::ddl::{ColumnAction, ConstraintDefinition, TableAction, TableC
 use quiver_parser::folded;
 use quiver_pg_catalog::live_columns;
 use quiver_types::{CastContext, from_datafusion};
-use std::sync::Arc;
 
 /// ALTER TABLE: every action in turn, then one edit, then checks over the rows that are there.
 pub(in crate::ddl) async fn alter_found(
@@ -33,6 +34,12 @@ pub(in crate::ddl) async fn alter_found(
     if !actions.iter().all(only_renames) {
         refuse_pending(ctx, found, "ALTER TABLE")?;
     }
+    let is_validated = match actions {
+        [TableAction::ValidateConstraint(name)] => {
+            Box::pin(validate_beside_writers(ctx, found, &folded(name))).await?
+        }
+        _ => false,
+    };
     ctx.txn.lock_table(found.id, TableLock::AccessExclusive).await?;
     ctx.txn.delete_expired(found).await?;
     let mut maker = TableMaker::new(ctx, found.clone());
@@ -59,7 +66,7 @@ pub(in crate::ddl) async fn alter_found(
     ctx.txn.edit(edits).await?;
     let database = ctx.txn.database();
     let table = database.tables.get(&id).cloned().ok_or_else(|| Error::internal("a table is gone"))?;
-    if table.is_partitioned() {
+    if table.is_partitioned() || is_validated {
         return done("ALTER TABLE");
     }
     if let Some(before) = before {
@@ -371,19 +378,6 @@ fn as_kept(ty: &SqlType) -> SqlType {
     }
 }
 
-/// Whether there is any row. The statement's snapshot may be older than the lock.
-pub(in crate::ddl) fn has_rows(ctx: &StatementContext<'_>, table: &Table) -> Result<bool> {
-    let snapshots = ctx.txn.newest_view().snapshots(table)?;
-    Ok(snapshots.iter().any(|snapshot| snapshot.row_count() > 0))
-}
-
-fn no_constraint(table: &Table, name: &str) -> Error {
-    Error::new(
-        SqlState::UNDEFINED_OBJECT,
-        format!("constraint \"{name}\" of relation \"{}\" does not exist", table.name),
-    )
-}
-
 fn rename_constraint(maker: &mut TableMaker, old: &str, new: &str) -> Result<()> {
     let table = &mut maker.table;
     if table.constraints.iter().any(|constraint| constraint.name == new) {
@@ -431,93 +425,6 @@ fn drop_constraint(
         let what = format!("constraint {name} on table {}", table.name);
         drop_referrers_of_index(ctx, maker, index, what, cascade)?;
         maker.table.indexes.retain(|found| found.id != index);
-    }
-    Ok(())
-}
-
-/// VALIDATE CONSTRAINT: all rows are checked.
-fn validate(maker: &mut TableMaker, name: &str) -> Result<()> {
-    let missing = no_constraint(&maker.table, name);
-    let constraint = maker.table.constraints.iter_mut().find(|it| it.name == name).ok_or(missing)?;
-    match &mut constraint.kind {
-        ConstraintKind::ForeignKey(key) => {
-            if !std::mem::replace(&mut key.validated, true) {
-                maker.new_foreign_keys.push(constraint.id);
-            }
-            Ok(())
-        }
-        ConstraintKind::Check { not_valid, .. } => {
-            if std::mem::replace(not_valid, false) {
-                maker.new_checks.push(name.to_owned());
-            }
-            Ok(())
-        }
-        _ => {
-            let message = format!(
-                "constraint \"{name}\" of relation \"{}\" is not a foreign key or check constraint",
-                maker.table.name
-            );
-            Err(Error::new(SqlState::WRONG_OBJECT_TYPE, message))
-        }
-    }
-}
-
-/// Foreign keys that refer to a table whose values have changed.
-pub(in crate::ddl) async fn verify_referrers(ctx: &mut StatementContext<'_>, table: &Table) -> Result<()> {
-    for referrer in table.referrers.iter().filter(|referrer| referrer.table != table.id) {
-        let found = ctx.txn.database().tables.get(&referrer.table).cloned();
-        if let Some(found) = found {
-            verify(ctx, &found, referrer.constraint).await?;
-        }
-    }
-    Ok(())
-}
-
-/// NOT NULL and CHECK over the rows that are there.
-pub(in crate::ddl) async fn check_rows(
-    ctx: &mut StatementContext<'_>,
-    table: &Arc<Table>,
-    not_null: &[ColumnId],
-    checks: &[String],
-    domains: bool,
-) -> Result<()> {
-    if (not_null.is_empty() && checks.is_empty() && !domains) || !has_rows(ctx, table)? {
-        return Ok(());
-    }
-    let binder = Binder::of_newest(ctx);
-    // As the rows are, not as they are said to be from now on.
-    let mut lenient = (**table).clone();
-    lenient.columns.iter_mut().for_each(|column| column.not_null = false);
-    let plan = binder.scan(&Arc::new(lenient))?;
-    let mut stream = binder.start(&plan).await?;
-    let row_checks = RowChecks::new(&binder, table)?;
-    while let Some(batch) = stream.next().await {
-        let batch = batch.map_err(from_datafusion)?;
-        for (column, array) in live_columns(table).into_iter().zip(batch.columns()) {
-            if not_null.contains(&column.id) && array.null_count() > 0 {
-                return Err(Error::new(
-                    SqlState::NOT_NULL_VIOLATION,
-                    format!("column \"{}\" of relation \"{}\" contains null values", column.name, table.name),
-                )
-                .with_column(&column.name));
-            }
-        }
-        if domains {
-            row_checks.check_domains(&batch)?;
-        }
-        if !checks.is_empty() {
-            row_checks.check(&batch).map_err(|error| match error.constraint() {
-                Some(name) => Error::new(
-                    SqlState::CHECK_VIOLATION,
-                    format!(
-                        "check constraint \"{name}\" of relation \"{}\" is violated by some row",
-                        table.name
-                    ),
-                )
-                .with_constraint(name),
-                None => error,
-            })?;
-        }
     }
     Ok(())
 }

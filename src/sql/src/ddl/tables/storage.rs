@@ -1,8 +1,9 @@
 //! Sets the storage parameters of a table and the storage settings of its columns. They are checked and shown as in PostgreSQL, so that
 //! migrations and dumps keep them. Apart from `shards` and those in `table_options`, they tune mechanisms that Quiver does not have and change nothing.
 
-use super::alter::{column_id, has_rows};
+use super::alter::column_id;
 use super::storage_parameters::{SHARDS, check_of_column, check_of_table, is_of_column, shard_count};
+use super::validation::has_rows;
 use crate::ddl::constraint::TableMaker;
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, Result, SqlState, SqlType};

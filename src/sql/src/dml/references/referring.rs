@@ -6,7 +6,8 @@ use super::{pick, places};
 use crate::dml::insert::take_rows;
 use crate::dml::row_at;
 use crate::dml::write::unread_columns::batch_with_unread;
-use arrow::array::{ArrayRef, RecordBatch};
+use arrow::array::{ArrayRef, RecordBatch, UInt32Array};
+use arrow::compute::take_arrays;
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Result, RowStore};
 use quiver_cluster::RowRef;
@@ -27,6 +28,14 @@ pub(super) struct Matches {
     pub keys: Vec<usize>,
     /// Their positions in the batch.
     positions: Vec<usize>,
+}
+
+impl Matches {
+    /// Some columns of the matching rows among `candidates`.
+    pub(super) fn values(&self, candidates: &RecordBatch, columns: &[usize]) -> Result<Vec<ArrayRef>> {
+        let positions: UInt32Array = self.positions.iter().map(|at| *at as u32).collect();
+        Ok(take_arrays(&pick(candidates, columns), &positions, None)?)
+    }
 }
 
 impl<'a> Referring<'a> {

@@ -13,17 +13,17 @@ use crate::dml::write::{Destination, Update, kept_columns, sets_keys};
 use crate::dml::{DefaultValues, Defaults, Router, RowChecks, exclusions, triggers};
 use arrow::array::{Array, ArrayRef, BooleanArray, RecordBatch, UInt32Array, new_null_array};
 use arrow::compute::take;
-use futures::TryStreamExt;
+use arrow::datatypes::SchemaRef;
 use quiver_analyzer::bind::Binder;
 use quiver_analyzer::constraints::{Change, Event};
 use quiver_analyzer::context::StatementContext;
-use quiver_base::{ColumnId, Error, Result, SqlState};
-use quiver_base::{LockWait, RowLock, TableLock};
+use quiver_base::{ColumnId, Error, Result, RowStore, SqlState};
+use quiver_base::{LockWait, RowLock};
 use quiver_catalog::{Constraint, ForeignKey, ReferentialAction, Referrer, Table, TriggerEvent};
 use quiver_cluster::{KeyCheck, Locked, ShardReplaced};
+use quiver_exec::LockOrder;
 use quiver_pg_catalog::live_columns;
 use quiver_settings::NestedSettings;
-use quiver_types::from_datafusion;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -57,31 +57,6 @@ pub(crate) async fn settle_transaction(ctx: &mut StatementContext<'_>) -> Result
     ctx.pending.call_in(|_| true);
     triggers::call_in_deferred(ctx)?;
     settle(ctx).await
-}
-
-/// Whether all rows of a table obey a foreign key of it; nobody else writes to either table meanwhile.
-pub(crate) async fn verify(
-    ctx: &mut StatementContext<'_>,
-    table: &Arc<Table>,
-    constraint: u32,
-) -> Result<()> {
-    let references = References::of(&ctx.txn.database(), table)?;
-    let Some(own) = references.own.iter().find(|own| own.constraint.id == constraint) else { return Ok(()) };
-    // A statement that names a partition deletes from it without a lock on the referenced table.
-    for partition in ctx.txn.database().descendants(own.parent.id) {
-        ctx.txn.lock_table(partition.id, TableLock::ShareRowExclusive).await?;
-    }
-    let binder = Binder::of_newest(ctx);
-    let mut rows = binder.start(&binder.scan(table)?).await?;
-    while let Some(batch) = rows.try_next().await.map_err(from_datafusion)? {
-        let values = super::pick(&batch, &own.places);
-        let values = some_of(&values, &own.referring(&values)?)?;
-        let missing = own.missing(ctx, &values, KeyCheck::Validation).await?;
-        if missing.first().is_some_and(|keys| !keys.is_empty()) {
-            return Err(own.not_present(ctx, &missing, 0));
-        }
-    }
-    Ok(())
 }
 
 /// A foreign key that something happened to.
@@ -309,31 +284,49 @@ impl Subject {
     ) -> Result<Option<Pieces>> {
         let lock = if kept.is_some() { RowLock::Replace } else { RowLock::Remove };
         let sets_keys = kept.is_some_and(|kept| sets_keys(&self.table, kept));
-        'search: loop {
+        loop {
             let candidates = referring.candidates(ctx, store_for_changes(ctx, sets_keys)).await?;
-            let (mut schema, mut are_current) = (None, true);
-            for at in 0..candidates.len() {
-                let batch = candidates.get(at)?;
-                let rows = referring.matches(&batch)?.rows;
-                if rows.is_empty() {
-                    continue;
+            match self.lock_candidates(ctx, referring, &candidates, lock).await {
+                Ok((schema, true)) => return Ok(schema.map(|schema| Pieces::new(ctx, candidates, schema))),
+                Ok((_, false)) => {}
+                Err(error) if ShardReplaced::has_caused(&error) && ctx.txn.reads_committed() => {
+                    ctx.txn.refresh_catalog().await?;
                 }
-                schema = Some(batch.schema());
-                ctx.txn.refuse_unseen_rows(&rows)?;
-                match ctx.txn.lock_rows(&self.table, &rows, lock, LockWait::Block).await {
-                    Ok(locked) if locked.iter().any(|it| *it != Locked::Same) => are_current = false,
-                    Ok(_) => ctx.txn.refresh_partitions(&self.table, &rows).await?,
-                    Err(error) if ShardReplaced::has_caused(&error) && ctx.txn.reads_committed() => {
-                        ctx.txn.refresh_catalog().await?;
-                        continue 'search;
-                    }
-                    Err(error) => return Err(error),
-                }
-            }
-            if are_current {
-                return Ok(schema.map(|schema| Pieces::new(ctx, candidates, schema)));
+                Err(error) => return Err(error),
             }
         }
+    }
+
+    /// Locks the candidates that match. Returns their schema if there are any, and whether none of them has changed.
+    async fn lock_candidates(
+        &self,
+        ctx: &mut StatementContext<'_>,
+        referring: &Referring<'_>,
+        candidates: &RowStore,
+        lock: RowLock,
+    ) -> Result<(Option<SchemaRef>, bool)> {
+        let (mut schema, mut order, mut matching) = (None, LockOrder::default(), Vec::new());
+        let key: Vec<ColumnId> = LockOrder::key_of(&self.table).iter().map(|it| it.id).collect();
+        let key = places(&self.table, &key)?;
+        for at in 0..candidates.len() {
+            let batch = candidates.get(at)?;
+            let matches = referring.matches(&batch)?;
+            if !matches.rows.is_empty() {
+                schema = Some(batch.schema());
+                ctx.txn.refuse_unseen_rows(&matches.rows)?;
+                order.push(matches.values(&batch, &key)?, matches.rows.iter().copied().map(Some));
+                matching.push(matches.rows);
+            }
+        }
+        let (by_key, mut are_current) = (order.into_rows()?, true);
+        for rows in if by_key.is_empty() { matching } else { vec![by_key] } {
+            let locked = ctx.txn.lock_rows(&self.table, &rows, lock, LockWait::Block).await?;
+            match locked.iter().all(|it| *it == Locked::Same) {
+                true => ctx.txn.refresh_partitions(&self.table, &rows).await?,
+                false => are_current = false,
+            }
+        }
+        Ok((schema, are_current))
     }
 
     fn with_values(
@@ -378,7 +371,7 @@ fn schema_name(ctx: &StatementContext<'_>, table: &Table) -> String {
 
 impl OwnKey {
     /// 23503 for one of the keys.
-    fn not_present(&self, ctx: &StatementContext<'_>, keys: &[ArrayRef], row: usize) -> Error {
+    pub(super) fn not_present(&self, ctx: &StatementContext<'_>, keys: &[ArrayRef], row: usize) -> Error {
         let style = quiver_analyzer::bind::cast_style(ctx);
         let shown = shown(&self.table, &self.key.columns, keys, row, &style);
         self.violated()

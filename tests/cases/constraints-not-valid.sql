@@ -1,0 +1,20 @@
+-- A constraint is validated by itself, whatever other constraints are NOT VALID.
+CREATE TABLE parents (id int PRIMARY KEY);
+CREATE TABLE t (a int, b int, c int, parent int);
+INSERT INTO parents VALUES (1);
+INSERT INTO t VALUES (1, -1, NULL, 1), (2, 2, 2, 2), (3, 3, 3, NULL);
+ALTER TABLE t ADD CONSTRAINT a CHECK (a > 0) NOT VALID, ADD CONSTRAINT b CHECK (b > 0) NOT VALID, ADD CONSTRAINT p FOREIGN KEY (parent) REFERENCES parents NOT VALID;
+ALTER TABLE t VALIDATE CONSTRAINT a;
+ALTER TABLE t VALIDATE CONSTRAINT b;
+ALTER TABLE t VALIDATE CONSTRAINT p;
+ALTER TABLE t ADD CONSTRAINT small CHECK (a < 10), ALTER a SET NOT NULL;
+ALTER TABLE t ALTER b SET NOT NULL, ALTER c SET NOT NULL;
+SELECT conname, convalidated FROM pg_constraint WHERE conrelid = 't'::regclass ORDER BY 1;
+BEGIN;
+INSERT INTO parents VALUES (2);
+DELETE FROM t WHERE b < 0;
+ALTER TABLE t VALIDATE CONSTRAINT p;
+ALTER TABLE t VALIDATE CONSTRAINT b;
+ALTER TABLE t ALTER c SET NOT NULL;
+COMMIT;
+SELECT conname, convalidated FROM pg_constraint WHERE conrelid = 't'::regclass ORDER BY 1;
