@@ -5,7 +5,7 @@ use super::growing_filter::GrowingFilterExec;
 use super::lock_exec::LockRowsExec;
 use crate::expressions::effects::calls;
 use crate::operators::apply::LateralApplyExec;
-use crate::operators::rounds::is_repeatable;
+use crate::operators::rounds::{SortedRoundsExec, is_repeatable};
 use crate::plan_nodes::{GROWING_FILTER, Plan, Role, SHARED_QUERY, role};
 use crate::short_circuit::footprint;
 use datafusion::common::config::ConfigOptions;
@@ -112,7 +112,7 @@ fn paced(mut node: Plan, demand: Demand, above: Above, whole: &Plan) -> Result<(
         inputs.push(Arc::new(RowByRowExec { input }));
         is_paced = true;
     }
-    is_paced |= node.name() == GROWING_FILTER;
+    is_paced |= node.name() == GROWING_FILTER || node.is::<SortedRoundsExec>();
     let node = replace_children_if_necessary(node, inputs)?;
     let is_awaited = demand != Demand::All || above.calls != Footprint::default();
     Ok(match node.downcast_ref::<FilterExec>() {

@@ -12,8 +12,8 @@
 //!
 //! The rounds can also take the first groups of an aggregate or a window (`pages/groups.rs`).
 //!
-//! A filter that calls a user-defined function is as costly as a join. Over a single table it pulls sorted rows until the page is full,
-//! so that it sees each row once, as it does above an index scan in PostgreSQL.
+//! A volatile filter, or one that calls a user-defined function, must see each row once. Over a single table it pulls sorted rows until
+//! the page is full, as it does above an index scan in PostgreSQL. So do the row locks of a job queue that has such a filter.
 
 mod groups;
 
@@ -24,7 +24,7 @@ use crate::joins::is_cheap_for_few_rows;
 use crate::operators::rounds::{
     Round, Rounds, SortedRoundsExec, Step, TopKRoundsExec, candidates_for, has_volatile, is_repeatable,
 };
-use crate::plan_nodes::{Expression, Plan, Role, role};
+use crate::plan_nodes::{Expression, LOCK_ROWS, Plan, Role, role};
 use crate::scan::CollectionScanExec;
 use crate::scan::parameterized::uncast;
 use arrow::compute::SortOptions;
@@ -36,6 +36,7 @@ use datafusion::physical_expr::expressions::Column;
 use datafusion::physical_expr::{LexOrdering, PhysicalSortExpr};
 use datafusion::physical_expr_common::physical_expr::is_volatile;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
+use datafusion::physical_optimizer::output_requirements::OutputRequirementExec;
 use datafusion::physical_plan::execution_plan::reset_plan_states;
 use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::joins::HashJoinExec;
@@ -111,8 +112,13 @@ fn in_rounds(page: &Plan) -> Result<Option<Plan>> {
         order.iter().map(|key| (key.expr.clone(), key.options)).unzip();
     if k > u32::MAX as usize {
         return Ok(None);
+    } else if let Some(rows) =
+        order.is_empty().then(|| with_pulled_sort(input, k, false)).transpose()?.flatten()
+    {
+        return replace_children_if_necessary(page.clone(), vec![rows]).map(Some);
     } else if table_of(input, &keys)?.is_some() {
-        let Some(rows) = on_demand(input, order, k)? else { return Ok(None) };
+        let rows = has_volatile_filter(input)?.then(|| on_demand(input, order, k)).transpose()?;
+        let Some(rows) = rows.flatten() else { return Ok(None) };
         let first = Arc::new(GlobalLimitExec::new(rows, 0, Some(k)));
         return replace_children_if_necessary(page.clone(), vec![first]).map(Some);
     }
@@ -146,43 +152,62 @@ fn in_rounds(page: &Plan) -> Result<Option<Plan>> {
     rounds.map(|rounds| replace_children_if_necessary(page.clone().reset_state()?, vec![rounds])).transpose()
 }
 
-/// Whether a filter of a plan calls a user-defined function, or another one with effects.
-fn has_costly_filter(plan: &Plan) -> Result<bool> {
-    let is_costly = |filter: &FilterExec| calls(filter.predicate(), Effect::Changes);
-    plan.exists(|node| Ok(node.downcast_ref().is_some_and(is_costly)))
+/// Whether a filter of a plan is volatile, or calls a user-defined function. A scan cannot evaluate such a filter.
+fn has_volatile_filter(plan: &Plan) -> Result<bool> {
+    let is_one =
+        |filter: &FilterExec| is_volatile(filter.predicate()) || calls(filter.predicate(), Effect::Changes);
+    plan.exists(|node| Ok(node.downcast_ref().is_some_and(is_one)))
 }
 
-/// A plan over one table whose costly filters receive the rows in an order, as they ask for them. Returns `None` if it has no such
-/// filter, or if no index has the order.
-fn on_demand(plan: &Plan, order: &[PhysicalSortExpr], k: usize) -> Result<Option<Plan>> {
-    let keys: Vec<Expression> = order.iter().map(|key| key.expr.clone()).collect();
-    if keys.is_empty() || keys.iter().any(is_volatile) || !has_costly_filter(plan)? {
+/// A plan in which filters or row locks stand between a limit of `k` rows and a sort, with that sort's rows made on demand.
+fn with_pulled_sort(plan: &Plan, k: usize, may_drop_rows: bool) -> Result<Option<Plan>> {
+    if plan.fetch().is_some() && !plan.is::<LocalLimitExec>() {
         return Ok(None);
     }
-    let Some(step) = Step::of(plan, &keys)? else { return Ok(None) };
+    if let Some(sort) = plan.downcast_ref::<SortExec>() {
+        return if may_drop_rows { on_demand(sort.input(), sort.expr(), k) } else { Ok(None) };
+    }
+    let drops_rows = role(plan) == Role::Filters || plan.name() == LOCK_ROWS;
+    let keeps_rows = matches!(role(plan), Role::Projects | Role::Passes | Role::Limits)
+        || plan.is::<OutputRequirementExec>();
+    if !drops_rows && !keeps_rows {
+        return Ok(None);
+    }
+    let input = with_pulled_sort(plan.children()[0], k, may_drop_rows || drops_rows)?;
+    input.map(|input| replace_children_if_necessary(plan.clone(), vec![input])).transpose()
+}
+
+/// A plan over one table that gives its rows in an order as they are asked for, and only then passes them to its volatile filters.
+/// Returns `None` if no index has the order.
+fn on_demand(plan: &Plan, order: &[PhysicalSortExpr], k: usize) -> Result<Option<Plan>> {
+    let keys: Vec<Expression> = order.iter().map(|key| key.expr.clone()).collect();
     let sorted = |keys: Vec<Expression>| -> Vec<_> {
         keys.into_iter().zip(order).map(|(key, own)| PhysicalSortExpr::new(key, own.options)).collect()
     };
-    let (input, order) = (step.input(), sorted(step.keys.clone()));
-    if has_costly_filter(input)? {
-        return on_demand(input, &order, k)?.map(|input| step.over(input)).transpose();
+    let Some((scan, stored)) = table_of(plan, &keys)?.filter(|_| !keys.iter().any(is_volatile)) else {
+        return Ok(None);
+    };
+    if has_volatile_filter(plan)? {
+        let Some(step) = Step::of(plan, &keys)? else { return Ok(None) };
+        return on_demand(step.input(), &sorted(step.keys.clone()), k)?
+            .map(|input| step.over(input))
+            .transpose();
     }
     let first = candidates_for(k, 1, 1);
-    let in_order = table_of(input, &step.keys)?
-        .and_then(|(scan, keys)| scan.with_first_rows(Needed::of_sort(sorted(keys), first)));
-    let is_indexed = in_order.is_some_and(|scan| scan.order_index().is_some()) && !has_volatile(input);
-    let Some(order) = LexOrdering::new(order).filter(|_| is_indexed) else { return Ok(None) };
+    let in_order = scan.with_first_rows(Needed::of_sort(sorted(stored), first));
+    let is_indexed = in_order.is_some_and(|scan| scan.order_index().is_some()) && !has_volatile(plan);
+    let Some(order) = LexOrdering::new(order.to_vec()).filter(|_| is_indexed) else { return Ok(None) };
     let sort =
-        |fetch| reset_plan_states(Arc::new(SortExec::new(order.clone(), input.clone()).with_fetch(fetch)));
+        |fetch| reset_plan_states(Arc::new(SortExec::new(order.clone(), plan.clone()).with_fetch(fetch)));
     let limit = CANDIDATES_MAX.max(k) * CANDIDATES_PER_ROW;
     let rounds = Rounds { first, limit, search: None, widen: widened, execute: crate::spill::execute };
-    step.over(Arc::new(SortedRoundsExec::new([sort(Some(first))?, sort(None)?], order, rounds))).map(Some)
+    Ok(Some(Arc::new(SortedRoundsExec::new([sort(Some(first))?, sort(None)?], order, rounds))))
 }
 
 /// The plan over the first rows of the table that the keys read; `None` unless an index has these rows in order.
 fn over_first(plan: &Plan, keys: &[Expression], wanted: &Candidates<'_>) -> Result<Option<Plan>> {
     if let Some((scan, stored)) = table_of(plan, keys)?
-        && (keys.is_empty() || !has_costly_filter(plan)?)
+        && (keys.is_empty() || !has_volatile_filter(plan)?)
     {
         // Keys of other tables only sort the partners of one row if a unique key comes before them.
         let is_total =
