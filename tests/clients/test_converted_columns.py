@@ -67,6 +67,17 @@ def test_a_join_uses_the_index(db: psycopg.Connection, condition: str) -> None:
     assert "rows_by_index" in plan(db, f"SELECT id FROM hours h LEFT JOIN jobs j ON {condition}")
 
 
+def test_a_ctid_is_looked_up(db: psycopg.Connection) -> None:
+    assert "key lookup=ctid" in plan(db, "SELECT id FROM jobs WHERE ctid IN (SELECT ctid FROM jobs LIMIT 3)")
+
+
+@pytest.mark.parametrize("condition", ["at < clock_timestamp()", "pg_try_advisory_xact_lock(id)"])
+def test_a_queue_with_a_volatile_condition_reads_its_index(db: psycopg.Connection, condition: str) -> None:
+    claim = f"SELECT id FROM jobs WHERE id > 700 AND {condition} ORDER BY at LIMIT 2 FOR UPDATE SKIP LOCKED"
+    assert "in order of=jobs_at_idx" in plan(db, f"VERBOSE {claim}")
+    assert db.execute(claim).fetchall() == [(701,), (702,)]
+
+
 def test_partitions_are_pruned(db: psycopg.Connection) -> None:
     assert "partitions=1 of 2" in plan(db, "SELECT * FROM events WHERE at > now() - interval '1 day'")
 

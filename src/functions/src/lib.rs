@@ -27,6 +27,7 @@ mod sampling;
 mod steady;
 mod strings;
 pub mod text_search;
+mod tuple_id;
 mod widening;
 mod windows;
 
@@ -35,6 +36,7 @@ pub use extensions::hstore_rows;
 pub use extensions::pgcrypto;
 pub use extensions::uuid_ossp;
 pub use sampling::sampled;
+pub use tuple_id::{TUPLE_ID, row_id_of};
 mod vectors;
 
 pub use aggregates::bit_aggregate::bit_aggregate;
@@ -452,6 +454,7 @@ pub fn fixed() -> &'static HashMap<String, Arc<ScalarUDF>> {
             text_search::functions(),
             vec![
                 between::between_once(),
+                tuple_id::function(),
                 json::validity::function(),
                 strings::chunks::chunk_text(),
                 strings::pattern::unchecked_like_escape(),

@@ -204,7 +204,7 @@ impl Properties {
             | "jsonb_exists_all" | "jsonb_exists_any" | "jsonb_key" | "label" | "least" | "left" | "length" | "lower" | "ltrim"
             | "md5" | "nullif" | "num_nonnulls" | "num_nulls" | "octet_length" | "one_zero" | "order_key"
             | "position" | "quote_ident" | "quote_literal" | "replace" | "reverse" | "right" | "rtrim" | "sign" | "starts_with"
-            | "strpos" | "translate" | "upper" => INFALLIBLE,
+            | "strpos" | "translate" | "tuple id" | "upper" => INFALLIBLE,
 
             "collation_compare" | "collation_key" | "collation_value" | "show_trgm" | "similarity" | "strict_word_similarity"
             | "unaccent" | "word_similarity" => INFALLIBLE,

@@ -3,17 +3,21 @@
 use crate::expressions::lists::{Listed, OneOf, distinct, leaves, widens};
 use crate::expressions::params::{Param, ParamReader};
 use crate::expressions::resolve::{narrowed, narrowed_all, without_rows};
-use arrow::array::{Array, ArrayRef, UInt32Array, new_empty_array};
+use arrow::array::{Array, ArrayRef, AsArray, UInt32Array, new_empty_array};
 use arrow::compute::{concat, filter, is_not_null, take};
-use arrow::datatypes::{DataType, Field, Schema};
+use arrow::datatypes::{DataType, Field, Int64Type, Schema};
 use datafusion::catalog::Session;
 use datafusion::common::{DFSchema, ScalarValue, internal_err};
 use datafusion::error::Result;
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
-use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_expr::expressions::{self, InListExpr};
+use datafusion::physical_expr::utils::collect_columns;
+use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
+use datafusion::physical_expr_common::physical_expr::is_volatile;
 use quiver_base::IndexId;
 use quiver_catalog::Index;
+use quiver_functions::{TUPLE_ID, row_id_of};
 use std::collections::HashSet;
 use std::sync::Arc;
 
@@ -49,6 +53,8 @@ enum KeyValue {
     Computed(Arc<dyn PhysicalExpr>),
     /// Any item of the list that the other one is.
     Items(Box<KeyValue>),
+    /// The row ids that the other one names as values of `ctid`, in a table with this number of shards.
+    Places(Box<KeyValue>, i64),
 }
 
 /// How many values a list is taken to have that is not known yet.
@@ -60,7 +66,7 @@ impl KeyValue {
             KeyValue::Constant(value) => Ok(value.clone()),
             KeyValue::Param(reader) => Ok(reader.value()),
             KeyValue::Computed(expr) => without_rows(expr),
-            KeyValue::AnyOf(_) | KeyValue::Items(_) => {
+            KeyValue::AnyOf(_) | KeyValue::Items(_) | KeyValue::Places(..) => {
                 internal_err!("expected a single value, but found several")
             }
         }
@@ -71,6 +77,12 @@ impl KeyValue {
         let values = match self {
             KeyValue::AnyOf(values) => return Ok(values.clone()),
             KeyValue::Constant(value) => value.to_array()?,
+            KeyValue::Places(places, shards) => {
+                let places = places.values(ty)?;
+                Arc::new(
+                    places.as_primitive::<Int64Type>().unary::<_, Int64Type>(|it| row_id_of(it, *shards)),
+                )
+            }
             KeyValue::Items(list) => match list.known()? {
                 ScalarValue::List(list) if list.is_valid(0) => narrowed_all(&leaves(list.value(0), ty), ty)?,
                 _ => new_empty_array(ty),
@@ -83,16 +95,24 @@ impl KeyValue {
         }
     }
 
+    /// The length of a list, or a guess while it is not known.
+    fn items(&self) -> usize {
+        match self.known() {
+            Ok(ScalarValue::List(list)) if list.is_valid(0) => list.value(0).len(),
+            _ => LISTED_GUESS,
+        }
+    }
+
     /// How many, or about how many.
     fn count(&self) -> usize {
         match self {
             KeyValue::AnyOf(values) => values.len(),
-            KeyValue::Items(list) => match list.as_ref() {
-                KeyValue::Param(reader) => match reader.value() {
-                    ScalarValue::List(list) if list.is_valid(0) => list.value(0).len(),
-                    _ => LISTED_GUESS,
-                },
-                _ => LISTED_GUESS,
+            KeyValue::Items(list) if matches!(**list, KeyValue::Param(_)) => list.items(),
+            KeyValue::Items(_) => LISTED_GUESS,
+            // A subquery can return any number of places, so its list is worth computing.
+            KeyValue::Places(places, _) => match places.as_ref() {
+                KeyValue::Items(list) => list.items(),
+                other => other.count(),
             },
             _ => 1,
         }
@@ -130,6 +150,12 @@ impl KeyLookup {
             is_all: false,
             routed: None,
         })
+    }
+
+    /// The row ids that a condition on `ctid` allows. The condition must still be tested, because each shard may have such rows.
+    pub(crate) fn of_places(condition: &Arc<dyn PhysicalExpr>) -> Option<KeyLookup> {
+        let (allowed, types) = (vec![places(condition)?], vec![DataType::Int64]);
+        Some(KeyLookup { index: None, name: "ctid".to_owned(), allowed, types, is_all: false, routed: None })
     }
 
     /// How many keys.
@@ -181,6 +207,36 @@ impl KeyLookup {
         };
         allowed.into_iter().map(of_keys).collect::<Result<_>>().map(Some)
     }
+}
+
+/// `ctid = value`, `ctid IN (…)`, `ctid = ANY (list)`, and OR of these.
+fn places(condition: &Arc<dyn PhysicalExpr>) -> Option<Vec<KeyValue>> {
+    let fixed = |expr: &Arc<dyn PhysicalExpr>| {
+        (collect_columns(expr).is_empty() && !is_volatile(expr)).then(|| KeyValue::Computed(expr.clone()))
+    };
+    let (operand, values) = if let Some(binary) = condition.downcast_ref::<expressions::BinaryExpr>() {
+        let (left, right) = (binary.left(), binary.right());
+        match binary.op() {
+            Operator::Or => return Some([places(left)?, places(right)?].concat()),
+            Operator::Eq => {
+                fixed(right).map(|it| (left, vec![it])).or_else(|| Some((right, vec![fixed(left)?])))?
+            }
+            _ => return None,
+        }
+    } else if let Some(list) = condition.downcast_ref::<InListExpr>().filter(|it| !it.negated()) {
+        (list.expr(), list.list().iter().map(fixed).collect::<Option<_>>()?)
+    } else if let Some((operand, members)) = Listed::of(condition) {
+        (operand, vec![KeyValue::AnyOf(members.values().clone())])
+    } else {
+        let is_plain = |call: &ScalarFunctionExpr| {
+            call.fun().inner().downcast_ref().is_some_and(|it: &OneOf| !it.negated)
+        };
+        let (call, list) = OneOf::of(condition).filter(|(call, _)| is_plain(call))?;
+        (call.args().first()?, vec![KeyValue::Items(Box::new(fixed(list)?))])
+    };
+    let call = operand.downcast_ref::<ScalarFunctionExpr>().filter(|call| call.name() == TUPLE_ID)?;
+    let ScalarValue::Int64(Some(shards)) = without_rows(call.args().last()?).ok()? else { return None };
+    Some(values.into_iter().map(|it| KeyValue::Places(Box::new(it), shards)).collect())
 }
 
 /// How many keys are made of one value of each column.

@@ -375,7 +375,12 @@ impl ExecutionPlan for CollectionScanExec {
             pushed.parent_filters.iter().map(|pushed| self.over_table(pushed.filter.clone())).collect();
         let takes = phase == FilterPushdownPhase::Pre && self.limit.is_none() && !filters.is_empty();
         if !takes || filters.iter().any(|filter| filter.is_none()) {
-            return Ok(FilterPushdownPropagation::if_all(pushed));
+            let places = pushed.parent_filters.iter().find_map(|it| KeyLookup::of_places(&it.filter));
+            let refused = FilterPushdownPropagation::if_all(pushed);
+            return Ok(match places.filter(|_| takes && self.lookup.is_none()) {
+                None => refused,
+                places => refused.with_updated_node(Arc::new(self.clone().with_lookup(places))),
+            });
         }
         let own = self.predicate.iter().map(|predicate| predicate.expr().clone());
         let all = conjunction(own.chain(filters.into_iter().flatten()));

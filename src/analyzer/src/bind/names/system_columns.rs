@@ -8,7 +8,7 @@ use crate::bind::types::casts::labelled;
 use datafusion::logical_expr::{Case, Expr, lit};
 use quiver_base::{Error, Result, SqlType};
 use quiver_exec::{ROW_COLUMN, SHARD_COLUMN, TABLE_COLUMN};
-use quiver_functions::quote_ident;
+use quiver_functions::{TUPLE_ID, fixed, quote_ident};
 
 impl Analyzer<'_> {
     /// The value of a system column, if the relation has one of this name.
@@ -40,7 +40,8 @@ impl Analyzer<'_> {
             ("ctid", Source::Table(table)) => match hidden(SHARD_COLUMN).zip(hidden(ROW_COLUMN)) {
                 Some((shard, row)) => {
                     let leaves = self.binder.database.leaves(table);
-                    Ok(tuple_id(shard, row, leaves.iter().map(|it| it.shards.len()).max().unwrap_or(1)))
+                    let shards = leaves.iter().map(|it| it.shards.len()).max().unwrap_or(1);
+                    Ok(fixed().get(TUPLE_ID)?.call(vec![shard, row, lit(shards as i64)]))
                 }
                 None => Err(Error::unsupported("ctid in this clause")),
             },
@@ -64,14 +65,6 @@ impl Analyzer<'_> {
         let is_found = Expr::Column(relation.column(witness)).is_not_null();
         Ok(labelled(Expr::Case(Case::new(None, vec![(boxed(is_found), boxed(oid))], None)), &SqlType::Oid))
     }
-}
-
-/// Numbers the rows of a table's shards alternately, in blocks of 256. The shards of a table have consecutive identifiers.
-fn tuple_id(shard: Expr, row: Expr, shards: usize) -> Expr {
-    let (shards, per_block) = (lit(shards.max(1) as i64), lit(256_i64));
-    let position = row * shards.clone() + shard % shards - lit(1_i64);
-    let block = position.clone() / per_block.clone();
-    labelled(block * lit(1_i64 << 16) + position % per_block + lit(1_i64), &SqlType::Tid)
 }
 
 /// A number that differs between the versions of a row, because each version has a row id of its own. The shards begin far apart, since
