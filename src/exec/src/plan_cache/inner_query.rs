@@ -9,7 +9,7 @@ use crate::correlated::{BatchedQuery, LateralApply, OuterRows, is_volatile};
 use crate::index_loop::{IndexLoop, SLICE_ROWS, Slices};
 use crate::memory::budget_of;
 use crate::operators::apply::{InnerQuery, InnerRows, InnerRuns, Pieces};
-use crate::operators::rounds::has_effects;
+use crate::operators::rounds::has_effects_beyond_locks;
 use crate::recursion::rows_in_task;
 use crate::search::SearchExec;
 use crate::simplify::{has_count, with_first_row_only};
@@ -362,7 +362,7 @@ impl Runs {
             return Found::begun(spill::execute(plan, self.task.clone())?.boxed(), self.piece_bytes).await;
         };
         plan.0.bind(&self.template.names, values);
-        let needs_stream = self.template.is_volatile && has_effects(&plan.0.plan);
+        let needs_stream = self.template.is_volatile && has_effects_beyond_locks(&plan.0.plan);
         if !needs_stream && let Some(rows) = rows_in_task(&plan.0.plan, &self.task, None)? {
             self.give_back(plan);
             return Ok(Found::all(rows));

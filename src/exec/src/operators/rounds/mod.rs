@@ -9,7 +9,7 @@ mod sorted;
 mod step;
 
 pub(crate) use sorted::{Rounds, SortedRoundsExec};
-pub(crate) use step::{Step, has_effects, has_volatile, is_repeatable, may_vary};
+pub(crate) use step::{Step, has_effects, has_effects_beyond_locks, has_volatile, is_repeatable, may_vary};
 
 use crate::plan_nodes::Plan;
 use arrow::record_batch::RecordBatch;

@@ -3,7 +3,7 @@
 use crate::expressions::columns::{outputs_of, shifted, substitute};
 use crate::expressions::effects::calls;
 use crate::operators::apply::LateralApplyExec;
-use crate::plan_nodes::{Expression, LOCK_ROWS, Plan, SHARED_QUERY};
+use crate::plan_nodes::{Expression, LOCK_ROWS, Plan, SHARED_QUERY, has_expression};
 use crate::short_circuit::all_inlined;
 use datafusion::common::JoinType;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
@@ -134,6 +134,15 @@ pub(crate) fn may_vary(expr: &Expression) -> bool {
 /// Whether a plan may have effects. It must not run inline then, because the inline executor may give up halfway.
 pub(crate) fn has_effects(plan: &Plan) -> bool {
     has_call(plan, |expr| calls(expr, Effect::Changes))
+}
+
+/// Whether a plan has other effects than row locks. Taking a lock again changes nothing, so an attempt at such a plan may be given up.
+pub(crate) fn has_effects_beyond_locks(plan: &Plan) -> bool {
+    let has_one = |node: &Plan| {
+        Ok(node.downcast_ref().is_some_and(LateralApplyExec::is_volatile)
+            || has_expression(node, |expr| calls(expr, Effect::Changes)))
+    };
+    plan.exists(has_one).unwrap_or(true)
 }
 
 /// Whether an expression of a plan meets a test, or the plan locks rows or runs a volatile subquery for each row. A
