@@ -78,7 +78,7 @@ def test_joins_are_tried_on_candidates(docs):
     join = "SELECT d.id, name FROM docs d JOIN owners o ON o.id = d.owner"
     assert strategies(docs, join) == ["candidates"]
     rounds, search = strategies(docs, f"{join} WHERE name = 'owner 700'")
-    assert rounds.endswith("then complete plan")
+    assert rounds == "candidates, then complete plan"
     assert search == "bitmap"
     assert strategies(
         docs, "SELECT id FROM docs d WHERE id = 1 OR EXISTS (SELECT FROM owners o WHERE o.id = d.owner)"

@@ -59,11 +59,20 @@ struct Branch {
     resumption: Option<Arc<Resumption>>,
     /// The number of rows that are read if the candidates are not enough, where an operator above the search rejects rows.
     fallback_rows: Option<usize>,
+    /// Whether the rounds are expected to end before they have filled a page.
+    is_selective: bool,
 }
 
 impl Branch {
     fn of(all: &Plan) -> Branch {
-        Branch { all: all.clone(), first: None, candidates: None, resumption: None, fallback_rows: None }
+        Branch {
+            all: all.clone(),
+            first: None,
+            candidates: None,
+            resumption: None,
+            fallback_rows: None,
+            is_selective: false,
+        }
     }
 
     /// Makes all operators of the branch a part of one search, if they are filters, projections and a join with a subquery.
@@ -82,7 +91,7 @@ impl Branch {
                 first_round.map(|(search, resumption)| (Arc::new(search) as Plan, resumption)).unzip()
             }
         };
-        Ok(Branch { all: self.all, first: Some(Arc::new(search)), candidates, resumption, fallback_rows })
+        Ok(Branch { first: Some(Arc::new(search)), candidates, resumption, fallback_rows, ..self })
     }
 
     /// Takes the candidates from several BM25 indexes, if the key is a weighted sum of their scores.
@@ -91,7 +100,7 @@ impl Branch {
         let (search, resumption) = search.for_first_round();
         let known: Plan = Arc::new(FilterExec::try_new(is_not_null(key.clone())?, Arc::new(search))?);
         let (candidates, resumption) = (Some(known), Some(resumption));
-        Ok(Branch { all: self.all, first: None, candidates, resumption, fallback_rows: Some(usize::MAX) })
+        Ok(Branch { first: None, candidates, resumption, fallback_rows: Some(usize::MAX), ..self })
     }
 
     /// The branch of a plan that computes the key by `rrf`. Its candidates are the rows that have a rank.
@@ -131,7 +140,7 @@ pub(super) fn searched(plan: &Plan, key: &Expression, goal: Goal) -> Result<Opti
     if !branches.iter().any(Branch::has_search) {
         return Ok(None);
     }
-    let best = |Branch { all, first, candidates, resumption, fallback_rows }| {
+    let best = |Branch { all, first, candidates, resumption, fallback_rows, is_selective }| {
         let complete = first.unwrap_or(all);
         // A volatile function may see each row only once, so its rounds must be incremental, and go on to the table's last row.
         let is_incremental = resumption.as_deref().is_some_and(Resumption::is_incremental);
@@ -140,13 +149,14 @@ pub(super) fn searched(plan: &Plan, key: &Expression, goal: Goal) -> Result<Opti
             Option::zip(candidates, fallback_rows).filter(|(it, _)| is_incremental || is_repeatable(it));
         let plan = match rounds {
             Some((candidates, rows)) => {
-                let rounds = TopKRoundsExec::new(
-                    [candidates, complete],
-                    k,
-                    if is_volatile { VOLATILE_CANDIDATES_MAX } else { candidates_max(rows, page) },
-                    widened,
-                    crate::spill::execute,
-                );
+                let limit = match (is_volatile, is_selective) {
+                    (true, _) => VOLATILE_CANDIDATES_MAX,
+                    // A cached plan also runs with other parameters, so it still finds out whether many rows pass.
+                    (_, true) => candidates_for(page, 1, 4),
+                    _ => candidates_max(rows, page),
+                };
+                let rounds =
+                    TopKRoundsExec::new([candidates, complete], k, limit, widened, crate::spill::execute);
                 Arc::new(rounds.resuming(page, resumption.map(|it| it as _)))
             }
             None => complete,
@@ -251,6 +261,7 @@ impl Step<'_> {
             branch.loses_rows();
             if may_copy && let Some((search, members)) = self.among_partners(&branch.all, goal)? {
                 branch.candidates = branch.candidates.filter(|_| finds_by_index(&members));
+                branch.is_selective |= is_selective(&members, goal.wanted.page);
                 (branch.first, branch.fallback_rows) = (Some(search), Some(members.expected()));
             }
         }
@@ -287,6 +298,14 @@ fn finds_by_index(members: &Members) -> bool {
         let uncast = value.downcast_ref::<CastExpr>().map(CastExpr::expr);
         table.scan.is_indexed(&value) || uncast.is_some_and(|value| table.scan.is_indexed(value))
     })
+}
+
+/// Whether so few rows of a joined table pass its filter that the rounds would end before they have filled a page.
+fn is_selective(members: &Members, page: usize) -> bool {
+    let Ok(Some(table)) = Pipeline::below(&members.plan) else { return false };
+    table.scan.sample_filter();
+    let (passing, all) = (members.expected().max(1), table.scan.table_rows().unwrap_or(0));
+    candidates_for(page, passing, all as usize) > candidates_max(passing, page)
 }
 
 /// The plan of a later round. A fusion has none, because its first round has all rows with a rank.
