@@ -18,6 +18,16 @@ SELECT id, ARRAY(SELECT y FROM unnest('{2,7}'::int[]) x JOIN unnest(b) y ON x = 
 SELECT id FROM pairs WHERE EXISTS (SELECT FROM unnest(a) x, unnest(b) y WHERE x = y) ORDER BY id;
 SELECT id, (SELECT count(*) FROM pairs q, unnest(q.a) x, unnest(p.b || q.id) y WHERE x = y) FROM pairs p ORDER BY id;
 SELECT id, x, n FROM pairs, unnest(a) x, LATERAL (SELECT y, count(*) AS n FROM unnest(b) y GROUP BY y) c WHERE c.y = x ORDER BY 1, 2;
+-- The pairs have the order of the first set.
+SELECT id, ARRAY(SELECT x FROM unnest(b) x LEFT JOIN unnest(a) y ON x = y), ARRAY(SELECT x FROM unnest(b) x JOIN unnest(a) y ON x = y) FROM pairs ORDER BY id;
+SELECT id, string_agg(concat(x, '/', y), ' ') FROM pairs CROSS JOIN unnest(b) WITH ORDINALITY u(x, i) LEFT JOIN unnest(a) WITH ORDINALITY v(y, j) ON i = j AND y <> 2 WHERE id = 1 GROUP BY id;
+SELECT id, (SELECT x FROM unnest(b) x JOIN unnest(a) y ON x = y LIMIT 1) FROM pairs ORDER BY id;
+-- The second set is not computed for a row whose first set has no candidate.
+CREATE TABLE documents AS SELECT * FROM (VALUES (1, '{a}'::text[], '{"a": 1}'::jsonb), (2, '{}', '[1]'), (3, '{list}', '[2]')) v(id, keys, doc);
+SELECT id, k FROM documents, unnest(keys) k, jsonb_each(doc) e WHERE e.key = k AND k <> 'list';
+SELECT id FROM documents WHERE id < 3 AND EXISTS (SELECT FROM unnest(keys) k, jsonb_each(doc) e WHERE e.key = k);
+SELECT id, ARRAY(SELECT e.value FROM unnest(keys) k, jsonb_each(doc) e WHERE e.key = k AND k <> 'list') FROM documents WHERE id < 3 ORDER BY id;
+SELECT id, x FROM pairs CROSS JOIN unnest(a) x JOIN generate_series(1, 6 / cardinality(a)) y ON x = y ORDER BY 1, 2;
 CREATE TABLE queue (id serial, message int);
 CREATE FUNCTION send(messages int[]) RETURNS SETOF int LANGUAGE sql AS 'INSERT INTO queue (message) SELECT unnest(messages) RETURNING id';
 SELECT x, sent FROM pairs, unnest(a) WITH ORDINALITY u(x, i), send(a) WITH ORDINALITY s(sent, j) WHERE i = j AND id = 1 ORDER BY x;

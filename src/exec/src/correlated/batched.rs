@@ -66,18 +66,12 @@ impl PartitionStream for OuterRows {
 impl BatchedQuery {
     /// `None` if the subquery reads tables, or has to see the inner rows of one outer row by themselves.
     pub(crate) fn of(apply: &LateralApply) -> Result<Option<BatchedQuery>> {
-        let mut fields: Vec<FieldRef> = vec![Arc::new(Field::new(ROW, DataType::UInt32, false))];
+        let mut fields: Vec<FieldRef> = Vec::new();
         for (name, binding) in apply.names.iter().zip(&apply.bindings) {
             let (_, field) = binding.to_field(apply.outer.schema())?;
             fields.push(Arc::new(field.as_ref().clone().with_name(name).with_nullable(true)));
         }
-        let schema = Arc::new(Schema::new(fields));
-        let source = source(&OuterRows { schema: schema.clone(), rows: Mutex::default() }.into())?;
-        let carried = Carried {
-            names: &apply.names,
-            schema: Arc::new(DFSchema::from_unqualified_fields(schema.fields().clone(), Default::default())?),
-            source,
-        };
+        let carried = carried(&apply.names, fields)?;
         let inner = match (apply.gives, apply.inner()) {
             // One row is as good as many.
             (Gives::Existence, LogicalPlan::Limit(limit))
@@ -94,6 +88,11 @@ impl BatchedQuery {
         Ok(Some(BatchedQuery {
             plan: LogicalPlan::Projection(Projection::try_new(columns, Arc::new(plan))?),
         }))
+    }
+
+    /// Whether a subquery can be rewritten for many outer rows.
+    pub(super) fn is_possible(subquery: &LogicalPlan) -> bool {
+        matches!(carried(&[], Vec::new()).and_then(|it| it.of(subquery)), Ok(Some(_)))
     }
 
     /// The optimised plan with rows of its own to read.
@@ -113,6 +112,15 @@ impl BatchedQuery {
         });
         Ok((plan, rows))
     }
+}
+
+/// The rewriter for outer rows that have a number and these values.
+fn carried(names: &[String], mut fields: Vec<FieldRef>) -> Result<Carried<'_>> {
+    fields.insert(0, Arc::new(Field::new(ROW, DataType::UInt32, false)));
+    let schema = Arc::new(Schema::new(fields));
+    let source = source(&OuterRows { schema: schema.clone(), rows: Mutex::default() }.into())?;
+    let schema = Arc::new(DFSchema::from_unqualified_fields(schema.fields().clone(), Default::default())?);
+    Ok(Carried { names, schema, source, only: None })
 }
 
 fn source(rows: &Arc<OuterRows>) -> Result<Arc<dyn TableSource>> {

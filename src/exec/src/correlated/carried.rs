@@ -1,10 +1,11 @@
 //! Rewrites a subquery that reads no table into one over many outer rows: each of its nodes carries their columns behind its own.
 
 use super::grouped::of_no_rows;
+use super::is_volatile;
 use super::join::on;
 use super::row_numbers::row_number_within;
 use super::scope::reads_no_table;
-use super::siblings::{equates, is_independent};
+use super::siblings::{equates, is_independent, reads_only};
 use crate::expressions::float_order::with_equal_zeros;
 use arrow::datatypes::FieldRef;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
@@ -12,7 +13,7 @@ use datafusion::common::{Column, DFSchema, DFSchemaRef, JoinType, NullEquality, 
 use datafusion::error::Result;
 use datafusion::logical_expr::expr::{Case, Placeholder, Sort as SortExpr};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
-use datafusion::logical_expr::utils::split_conjunction_owned;
+use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
 use datafusion::logical_expr::{
     Aggregate, Distinct, Expr, ExprSchemable, FetchType, Filter, Join, JoinConstraint, Limit, LogicalPlan,
     LogicalPlanBuilder, Projection, SkipType, Sort, TableSource, Union, Unnest, Values, Window, lit,
@@ -25,9 +26,15 @@ pub(super) const ROW: &str = "$outer_row";
 const RIGHT_ROW: &str = "$right_outer_row";
 /// The column with an inner row's number, while a limit is applied.
 const NUMBER: &str = "$inner_row";
+/// The columns with the positions of the rows of a join's two sides.
+const POSITIONS: [&str; 2] = ["$left_row", "$right_row"];
+
+fn named(name: &str) -> Expr {
+    Expr::Column(Column::new_unqualified(name))
+}
 
 pub(super) fn row_number() -> Expr {
-    Expr::Column(Column::new_unqualified(ROW))
+    named(ROW)
 }
 
 /// The conditions of all filters and joins of a plan.
@@ -50,6 +57,8 @@ pub(super) struct Carried<'a> {
     pub(super) names: &'a [String],
     pub(super) schema: DFSchemaRef,
     pub(super) source: Arc<dyn TableSource>,
+    /// If this is set, only the outer rows whose numbers it has take part.
+    pub(super) only: Option<Arc<LogicalPlan>>,
 }
 
 impl Carried<'_> {
@@ -61,7 +70,12 @@ impl Carried<'_> {
         let scan = LogicalPlanBuilder::scan("$outer_rows", self.source.clone(), None)?.build()?;
         let columns = scan.schema().columns().into_iter().zip(self.schema.columns());
         let columns = columns.map(|(from, to)| Expr::Column(from).alias(to.name)).collect();
-        Ok(LogicalPlan::Projection(Projection::try_new(columns, Arc::new(scan))?))
+        let rows = LogicalPlan::Projection(Projection::try_new(columns, Arc::new(scan))?);
+        let Some(only) = &self.only else { return Ok(rows) };
+        let numbers = Projection::try_new(vec![row_number().alias(RIGHT_ROW)], only.clone())?;
+        let is_among = row_number().eq(named(RIGHT_ROW));
+        let rows = LogicalPlanBuilder::from(rows);
+        rows.join_on(LogicalPlan::Projection(numbers), JoinType::LeftSemi, [is_among])?.build()
     }
 
     /// The columns of a node, then those of the outer rows, out of a plan that has them.
@@ -83,6 +97,7 @@ impl Carried<'_> {
             // An equality pairs the sides faster than a run of the right one for each row of the left one.
             if conditions.iter().any(|it| equates(it, join.left.schema(), join.right.schema()))
                 && is_independent(&join.right, &join.left)
+                && !is_volatile(&join.left)
                 && self.plan(&join.right)?.is_some()
             {
                 return Ok(Transformed::yes(LogicalPlan::Join(join)));
@@ -111,10 +126,54 @@ impl Carried<'_> {
         changed.data()
     }
 
-    /// Whether a plan still reads the outer row by a placeholder, and not [by references](Self::by_references).
-    fn has_placeholder(&self, plan: &LogicalPlan) -> Result<bool> {
+    /// Whether the right side of a join still reads the outer row by a placeholder, and not [by references](Self::by_references).
+    fn is_paired(&self, join: &Join) -> Result<bool> {
         let is_one = |part: &Expr| Ok(matches!(part, Expr::Placeholder(it) if self.names.contains(&it.id)));
-        plan.exists(|node| Ok(node.expressions().iter().any(|expr| expr.exists(is_one).unwrap_or(true))))
+        let has_one =
+            |node: &LogicalPlan| node.expressions().iter().any(|it| it.exists(is_one).unwrap_or(true));
+        Ok(matches!(join.join_type, JoinType::Inner | JoinType::Left)
+            && join.right.exists(|it| Ok(has_one(it)))?)
+    }
+
+    /// A join of two sets of the outer row, with the results of a nested loop: the right set is computed only for the outer rows whose
+    /// left set has a candidate, and the pairs keep the order of both sets. `above` is the condition of a filter above the join.
+    fn paired(&self, join: &Join, above: Option<&Expr>) -> Result<Option<LogicalPlan>> {
+        let Some(left) = self.plan(&join.left)?.map(Arc::new) else { return Ok(None) };
+        let conditions = above.cloned().into_iter().chain(on(join)).flat_map(split_conjunction_owned);
+        let of_left = conditions.filter(|it| reads_only(it, join.left.schema())).map(|it| self.filled(&it));
+        let only = match conjunction(of_left.collect::<Result<Vec<_>>>()?) {
+            Some(condition) => Arc::new(LogicalPlan::Filter(Filter::try_new(condition, left.clone())?)),
+            None => left.clone(),
+        };
+        let (schema, source) = (self.schema.clone(), self.source.clone());
+        let with_candidates = Carried { names: self.names, schema, source, only: Some(only) };
+        let Some(right) = with_candidates.plan(&join.right)?.map(Arc::new) else { return Ok(None) };
+        let (left, right) =
+            (self.numbered(left, &[], POSITIONS[0])?, self.numbered(right, &[], POSITIONS[1])?);
+        let own = join.right.schema().columns().into_iter().map(Expr::Column);
+        let columns = own.chain([named(POSITIONS[1]), row_number().alias(RIGHT_ROW)]).collect();
+        let right = LogicalPlan::Projection(Projection::try_new(columns, Arc::new(right))?);
+        let pairs =
+            self.joined(join, Arc::new(left), Arc::new(right), Some((row_number(), named(RIGHT_ROW))))?;
+        let expr = [ROW].into_iter().chain(POSITIONS).map(|it| named(it).sort(true, false)).collect();
+        let sorted = LogicalPlan::Sort(Sort { expr, input: Arc::new(pairs), fetch: None });
+        self.columns_of(&join.schema, sorted).map(Some)
+    }
+
+    /// A join between rewritten sides, with one more pair of keys if that is given.
+    fn joined(
+        &self,
+        join: &Join,
+        left: Arc<LogicalPlan>,
+        right: Arc<LogicalPlan>,
+        key: Option<(Expr, Expr)>,
+    ) -> Result<LogicalPlan> {
+        let on = join.on.iter().map(|(left, right)| Ok((self.filled(left)?, self.filled(right)?)));
+        let on = on.chain(key.map(Ok)).collect::<Result<_>>()?;
+        let filter = join.filter.as_ref().map(|filter| self.filled(filter)).transpose()?;
+        let Join { join_type, join_constraint, null_equality, null_aware, .. } = *join;
+        Join::try_new(left, right, on, filter, join_type, join_constraint, null_equality, null_aware)
+            .map(LogicalPlan::Join)
     }
 
     fn plan(&self, plan: &LogicalPlan) -> Result<Option<LogicalPlan>> {
@@ -134,6 +193,13 @@ impl Carried<'_> {
             LogicalPlan::Subquery(lateral) => return self.plan(&lateral.subquery),
             LogicalPlan::Values(values) => return self.values(plan, values).map(Some),
             LogicalPlan::Limit(limit) => return self.limited(limit),
+            LogicalPlan::Filter(Filter { predicate, input, .. })
+                if let LogicalPlan::Join(join) = input.as_ref()
+                    && self.is_paired(join)? =>
+            {
+                self.paired(join, Some(predicate))?
+            }
+            LogicalPlan::Join(join) if self.is_paired(join)? => return self.paired(join, None),
             LogicalPlan::Join(join) if matches!(join.join_type, JoinType::Inner | JoinType::Left) => {
                 self.plan(&join.left)?
             }
@@ -171,26 +237,7 @@ impl Carried<'_> {
                 LogicalPlan::Sort(Sort { expr: self.bound_keys(&sort.expr)?, input, fetch: None })
             }
             LogicalPlan::Join(join) => {
-                let on = join.on.iter().map(|(left, right)| Ok((self.filled(left)?, self.filled(right)?)));
-                let (mut on, mut right) = (on.collect::<Result<Vec<_>>>()?, join.right.clone());
-                if self.has_placeholder(&right)? {
-                    let Some(rows) = self.plan(&right)? else { return Ok(None) };
-                    let own = right.schema().columns().into_iter().map(Expr::Column);
-                    let columns = own.chain([row_number().alias(RIGHT_ROW)]).collect();
-                    right = Arc::new(LogicalPlan::Projection(Projection::try_new(columns, Arc::new(rows))?));
-                    on.push((row_number(), Expr::Column(Column::new_unqualified(RIGHT_ROW))));
-                }
-                let joined = Join::try_new(
-                    input,
-                    right,
-                    on,
-                    join.filter.as_ref().map(|filter| self.filled(filter)).transpose()?,
-                    join.join_type,
-                    join.join_constraint,
-                    join.null_equality,
-                    join.null_aware,
-                )?;
-                self.columns_of(&join.schema, LogicalPlan::Join(joined))?
+                self.columns_of(&join.schema, self.joined(join, input, join.right.clone(), None)?)?
             }
             LogicalPlan::Window(window) => {
                 let [expr] = window.window_expr.as_slice() else { return Ok(None) };
@@ -240,7 +287,7 @@ impl Carried<'_> {
             other => (other, &[][..]),
         };
         let Some(rows) = self.plan(input)? else { return Ok(None) };
-        let number = Expr::Column(Column::new_unqualified(NUMBER));
+        let number = named(NUMBER);
         let last = fetch.map_or(usize::MAX, |fetch| fetch.saturating_add(skip));
         let is_left = number.clone().gt(lit(skip as u64)).and(number.lt_eq(lit(last as u64)));
         let left = Filter::try_new(is_left, Arc::new(self.numbered(Arc::new(rows), order, NUMBER)?))?;
@@ -256,7 +303,7 @@ impl Carried<'_> {
         if order.is_empty() {
             return Ok(numbered);
         }
-        let expr = vec![Expr::Column(Column::new_unqualified(name)).sort(true, false)];
+        let expr = vec![named(name).sort(true, false)];
         Ok(LogicalPlan::Sort(Sort { expr, input: Arc::new(numbered), fetch: None }))
     }
 

@@ -2,8 +2,10 @@
 //! `t, unnest(a) WITH ORDINALITY x, unnest(b) WITH ORDINALITY y WHERE x.ordinality = y.ordinality`. Running the second for each row of
 //! the first would take quadratic time, so both become one lateral query, in which a hash join pairs them.
 
+use super::batched::BatchedQuery;
+use super::is_volatile;
 use super::join::{on, referring};
-use super::scope::{free, reads_no_table};
+use super::scope::free;
 use crate::expressions::subqueries::has_subquery;
 use datafusion::common::DFSchema;
 use datafusion::error::Result;
@@ -14,11 +16,16 @@ use std::sync::Arc;
 /// Whether a condition equates a value of one relation with a value of another.
 pub(super) fn equates(condition: &Expr, one: &DFSchema, other: &DFSchema) -> bool {
     let Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq, right }) = condition else { return false };
-    let is_of = |value: &Expr, side: &DFSchema| {
-        value.any_column_refs() && value.column_refs().iter().all(|column| side.has_column(column))
-    };
-    let is_plain = !condition.is_volatile() && !has_subquery(condition);
-    is_plain && (is_of(left, one) && is_of(right, other) || is_of(left, other) && is_of(right, one))
+    [(one, other), (other, one)].iter().any(|(a, b)| reads_only(left, a) && reads_only(right, b))
+}
+
+/// Whether an expression reads only one relation, and may be evaluated twice.
+pub(super) fn reads_only(expr: &Expr, relation: &DFSchema) -> bool {
+    let columns = expr.column_refs();
+    !columns.is_empty()
+        && columns.iter().all(|column| relation.has_column(column))
+        && !expr.is_volatile()
+        && !has_subquery(expr)
 }
 
 /// Whether the right side of a join can be computed once for all rows of the left one.
@@ -37,7 +44,7 @@ pub(super) fn paired(plan: &LogicalPlan) -> Result<Option<LogicalPlan>> {
     }))
 }
 
-/// Takes the equalities that it uses from `conditions`, which hold for all rows of the plan.
+/// Takes the conditions that it uses from `conditions`, which hold for all rows of the plan.
 fn with_pairs(plan: &LogicalPlan, conditions: &mut Vec<Expr>) -> Result<Option<LogicalPlan>> {
     let LogicalPlan::Join(join @ Join { join_type: JoinType::Inner | JoinType::Left, .. }) = plan else {
         return Ok(None);
@@ -54,7 +61,8 @@ fn as_one_query(join: &Join, conditions: &mut Vec<Expr>) -> Result<Option<Join>>
         return Ok(None);
     };
     let (outer, first, second) = (&earlier.left, &earlier.right, &join.right);
-    let is_set_of_outer_row = |side: &LogicalPlan| !is_independent(side, outer) && reads_no_table(side);
+    let is_set_of_outer_row =
+        |side: &LogicalPlan| !is_independent(side, outer) && BatchedQuery::is_possible(side);
     if !is_set_of_outer_row(first) || !is_set_of_outer_row(second) || !is_independent(second, first) {
         return Ok(None);
     }
@@ -62,17 +70,20 @@ fn as_one_query(join: &Join, conditions: &mut Vec<Expr>) -> Result<Option<Join>>
     let is_key = |condition: &Expr| equates(condition, first.schema(), second.schema());
     let has_key =
         own.iter().flat_map(split_conjunction).any(is_key) || is_inner && conditions.iter().any(is_key);
-    if !has_key || on(earlier).is_some() || own.iter().any(has_subquery) {
+    if !has_key || is_volatile(first) || on(earlier).is_some() || own.iter().any(has_subquery) {
         return Ok(None);
     }
     let keys = conditions.extract_if(.., |it| is_inner && is_key(it));
     let condition =
         conjunction(own.into_iter().chain(keys)).map(|it| referring(it, outer, first)).transpose()?;
     let Join { join_type, join_constraint, null_equality, .. } = *join;
-    let (first, second) = (first.clone(), second.clone());
+    let first = match conjunction(conditions.extract_if(.., |it| reads_only(it, first.schema()))) {
+        Some(condition) => Arc::new(LogicalPlan::Filter(Filter::try_new(condition, first.clone())?)),
+        None => first.clone(),
+    };
     let pairs = Join::try_new(
         first,
-        second,
+        second.clone(),
         Vec::new(),
         condition,
         join_type,
