@@ -27,3 +27,6 @@ SELECT id FROM slots WHERE a IN (SELECT e FROM slots) ORDER BY 1;
 WITH RECURSIVE r(a) AS (SELECT c::time[] FROM slots WHERE id = 3 UNION ALL SELECT a || time '01:00:00.123' FROM r WHERE cardinality(a) < 2) TABLE r;
 UPDATE slots SET c = CASE WHEN id = 1 THEN c ELSE ARRAY[time '01:00:00.123'] END, d = array_fill(timestamptz '2020-01-01 10:00:00.55+00', '{1}');
 SELECT c, d[1] AT TIME ZONE 'UTC', ARRAY[c, ARRAY[time '01:00:00.123']] FROM slots ORDER BY id;
+CREATE TABLE extremes (id int, a timestamp(3)[], b time(0)[]);
+INSERT INTO extremes VALUES (1, '{2020-01-02}', '{10:00}'), (2, '{2020-01-01,2021-01-01}', '{09:00}');
+SELECT max(a) OVER (), min(a) OVER (ORDER BY id), min(b) OVER () FROM extremes ORDER BY id;

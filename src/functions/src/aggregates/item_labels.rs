@@ -29,8 +29,13 @@ pub fn keeping_item_labels(mut call: Expr, first: Option<&SqlType>) -> Expr {
     let values: &[usize] = match name {
         "any_value" | "first_value" | "last_value" | "nth_value" => &[0],
         "lag" | "lead" => &[0, 2],
-        // These compare the values themselves, which without their labels sort as texts: no other type's order.
-        "min" | "max" if matches!(item, SqlType::Varchar(_)) => &[0],
+        // These compare the values themselves, and only these types have the same order without their labels.
+        "min" | "max"
+            if matches!(item, SqlType::Varchar(_))
+                || item.precision().is_some() && !matches!(item, SqlType::Interval(_)) =>
+        {
+            &[0]
+        }
         _ => return call,
     };
     for at in values {
