@@ -423,7 +423,7 @@ pub(crate) fn unsigned_zero() -> Function {
 }
 
 /// Floats whose zeros and NaNs have no sign; anything else as it is. Earlier releases stored NaNs of both signs.
-pub(super) fn unsigned_zeros(values: &ArrayRef) -> ArrayRef {
+pub fn unsigned_zeros(values: &ArrayRef) -> ArrayRef {
     if let Some(reals) = values.as_primitive_opt::<Float32Type>() {
         return Arc::new(reals.unary::<_, Float32Type>(|value| canonical_float4(value + 0.0)));
     }

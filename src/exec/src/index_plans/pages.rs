@@ -15,6 +15,7 @@
 //! A volatile filter, or one that calls a user-defined function, must see each row once. Over a single table it pulls sorted rows until
 //! the page is full, as it does above an index scan in PostgreSQL. So do the row locks of a job queue that has such a filter.
 
+mod clock_conditions;
 mod groups;
 
 use super::first_rows::{Needed, with_first_rows};
@@ -28,6 +29,7 @@ use crate::plan_nodes::{Expression, LOCK_ROWS, Plan, Role, role};
 use crate::scan::CollectionScanExec;
 use crate::scan::parameterized::uncast;
 use arrow::compute::SortOptions;
+use clock_conditions::before_complete_sorts;
 use datafusion::common::JoinType;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
@@ -115,11 +117,11 @@ fn in_rounds(page: &Plan) -> Result<Option<Plan>> {
     } else if let Some(rows) =
         order.is_empty().then(|| with_pulled_sort(input, k, false)).transpose()?.flatten()
     {
-        return replace_children_if_necessary(page.clone(), vec![rows]).map(Some);
+        return replace_children_if_necessary(page.clone(), vec![before_complete_sorts(rows)?]).map(Some);
     } else if table_of(input, &keys)?.is_some() {
         let rows = has_volatile_filter(input)?.then(|| on_demand(input, order, k)).transpose()?;
         let Some(rows) = rows.flatten() else { return Ok(None) };
-        let first = Arc::new(GlobalLimitExec::new(rows, 0, Some(k)));
+        let first = Arc::new(GlobalLimitExec::new(before_complete_sorts(rows)?, 0, Some(k)));
         return replace_children_if_necessary(page.clone(), vec![first]).map(Some);
     }
     let first = |rows: Plan| match order {

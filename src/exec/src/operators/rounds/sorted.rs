@@ -23,6 +23,7 @@ use datafusion::physical_plan::{
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
 use quiver_base::batch_bytes;
+use quiver_functions::unsigned_zeros;
 use std::fmt;
 use std::sync::Arc;
 
@@ -67,7 +68,7 @@ impl SortedRoundsExec {
     fn keys(&self, rows: &RecordBatch) -> Result<Rows> {
         let (mut fields, mut columns) = (Vec::new(), Vec::new());
         for key in self.order.iter().take(if self.rounds.search.is_some() { 1 } else { usize::MAX }) {
-            let values = key.evaluate_to_sort_column(rows)?.values;
+            let values = unsigned_zeros(&key.evaluate_to_sort_column(rows)?.values);
             fields.push(SortField::new_with_options(values.data_type().clone(), key.options));
             columns.push(values);
         }
