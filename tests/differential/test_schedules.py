@@ -11,7 +11,7 @@ from harness.schedules import Sessions, Step
 
 # PostgreSQL's outcome depends on the order in which its plan visits rows, and on which waiting session wakes first.
 PLANS = ["SET enable_seqscan = on; SET enable_indexscan = off", "SET enable_seqscan = off; SET enable_indexscan = on"]
-ATTEMPTS = 8
+ATTEMPTS = 24
 # The share of schedules that may stay undecided, because PostgreSQL has several outcomes and did not show Quiver's, or
 # because they meet a documented difference.
 UNDECIDED_MAX = 0.02
