@@ -109,3 +109,43 @@ def test_writers_pass_an_online_alteration_that_waits(server, one, other, action
             one.commit()
         altered.result()
     one.execute("DROP TABLE online")
+
+
+def test_a_writer_can_truncate_the_table_for_which_a_validation_waits(server, one):
+    one.execute("CREATE TABLE checked (n int); ALTER TABLE checked ADD CONSTRAINT positive CHECK (n > 0) NOT VALID")
+    one.execute("BEGIN; INSERT INTO checked VALUES (1)")
+    with psycopg.connect(server.url(), autocommit=True) as migration, ThreadPoolExecutor() as pool:
+        [(pid,)] = migration.execute("SELECT pg_backend_pid()")
+        validated = pool.submit(migration.execute, "ALTER TABLE checked VALIDATE CONSTRAINT positive")
+        try:
+            until_blocked(one, pid, validated)
+            one.execute("TRUNCATE checked")
+        finally:
+            one.commit()
+        validated.result()
+    assert one.execute("SELECT convalidated FROM pg_constraint WHERE conname = 'positive'").fetchall() == [(True,)]
+    one.execute("DROP TABLE checked")
+
+
+def test_a_new_label_does_not_deadlock_with_a_writer_of_two_tables(server, one):
+    one.execute("CREATE TYPE phase AS ENUM ('a'); CREATE TABLE early (s phase); CREATE TABLE late (s phase)")
+    one.execute("BEGIN; INSERT INTO late VALUES ('a')")
+    with psycopg.connect(server.url(), autocommit=True) as migration, ThreadPoolExecutor() as pool:
+        [(pid,)] = migration.execute("SELECT pg_backend_pid()")
+        altered = pool.submit(migration.execute, "ALTER TYPE phase ADD VALUE 'b'")
+        try:
+            until_blocked(one, pid, altered)
+            one.execute("INSERT INTO early VALUES ('a')")
+        finally:
+            one.commit()
+        altered.result()
+    assert one.execute("INSERT INTO early VALUES ('b') RETURNING s::text").fetchall() == [("b",)]
+    one.execute("DROP TABLE early, late; DROP TYPE phase")
+
+
+def test_a_table_can_be_altered_after_rows_whose_deferred_parents_exist(one):
+    one.execute("CREATE TABLE tree (id int PRIMARY KEY, parent int REFERENCES tree DEFERRABLE INITIALLY DEFERRED)")
+    one.execute("BEGIN; INSERT INTO tree VALUES (1, 1); ALTER TABLE tree ALTER parent TYPE bigint; COMMIT")
+    with pytest.raises(errors.ObjectInUse):
+        one.execute("BEGIN; INSERT INTO tree VALUES (2, 9); ALTER TABLE tree ADD note text")
+    one.execute("ROLLBACK; DROP TABLE tree")

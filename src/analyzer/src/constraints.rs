@@ -86,6 +86,8 @@ pub struct Event {
 pub enum Change {
     /// Rows refer to keys that were not there when they were written.
     Missing(Vec<ArrayRef>),
+    /// Rows refer to keys that have not been looked up yet, because their constraint is deferred.
+    Unchecked(Vec<ArrayRef>),
     /// Keys have gone.
     Gone(Vec<ArrayRef>),
     /// Keys have gone, or have become others, and rows may be left that refer to them.
@@ -106,7 +108,9 @@ impl Change {
     pub fn bytes(&self) -> usize {
         let of_keys = |keys: &[ArrayRef]| keys.iter().map(|it| it.get_array_memory_size()).sum::<usize>();
         match self {
-            Change::Missing(keys) | Change::Gone(keys) | Change::Left(keys) => of_keys(keys),
+            Change::Missing(keys) | Change::Unchecked(keys) | Change::Gone(keys) | Change::Left(keys) => {
+                of_keys(keys)
+            }
             Change::Moved { from, to } => of_keys(from) + of_keys(to),
             Change::Written(rows) => quiver_base::batch_bytes(rows),
         }
@@ -181,6 +185,19 @@ impl PendingChecks {
         self.statement.extend(due);
     }
 
+    /// The number of events that wait for the end of the transaction.
+    pub fn deferred_events(&self) -> usize {
+        self.transaction.len()
+    }
+
+    /// Removes the [unchecked](Change::Unchecked) keys that wait for the end of the transaction.
+    pub fn take_unchecked(&mut self) -> Vec<Event> {
+        let is_unchecked = |event: &Event| matches!(event.change, Change::Unchecked(_));
+        let unchecked = self.transaction.iter().filter(|it| is_unchecked(it)).cloned().collect();
+        self.transaction.retain(|it| !is_unchecked(it));
+        unchecked
+    }
+
     /// Takes the triggers that wait for the end of the transaction out of `rows`, and keeps them.
     pub fn defer_triggers(&mut self, rows: &mut WrittenRows) {
         let waits = |it: &mut Arc<Trigger>| self.modes.defers([it.oid], it.constraint.unwrap_or_default());
@@ -208,7 +225,7 @@ impl PendingChecks {
     pub fn concerns(&self, table: TableId, parent: impl Fn(&Referrer) -> Option<TableId>) -> bool {
         self.deferred_rows.iter().any(|it| it.triggered.table.id == table)
             || self.transaction.iter().any(|event| match event.change {
-                Change::Missing(_) => event.referrer.table == table,
+                Change::Missing(_) | Change::Unchecked(_) => event.referrer.table == table,
                 // This check goes by values, and stays right if the table is altered.
                 Change::Written(_) => false,
                 Change::Gone(_) | Change::Left(_) | Change::Moved { .. } => {

@@ -3,6 +3,7 @@
 
 pub(crate) mod advisory;
 pub(crate) mod modes;
+mod online;
 mod packs;
 mod table;
 
@@ -15,7 +16,7 @@ use parking_lot::Mutex;
 use quiver_base::{DatabaseId, Error, IndexId, Reservation, Result, SqlState, TableId};
 use quiver_catalog::CatalogObject;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use table::{Attempt, LockTable};
 
@@ -58,8 +59,16 @@ const LOCKS_AT_ONCE: usize = 4_096;
 /// A set packs its locks whenever it has gained this many.
 const LOCKS_BEFORE_PACKING: usize = 8_192;
 
-/// The time for which a yielding request first makes later ones wait. It doubles whenever that was not long enough to get the lock.
-const FIRST_INSISTENCE: Duration = Duration::from_millis(100);
+/// How a request waits. `online.rs` explains the two that yield.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Waiting {
+    InTurn,
+    /// It keeps its turn, but is withdrawn if that resolves a deadlock.
+    Tentative,
+    Yielding,
+    /// It yields, and is withdrawn if that resolves a deadlock.
+    Retreating,
+}
 
 /// All locks of a node.
 #[derive(Debug, Default)]
@@ -132,8 +141,6 @@ pub(crate) struct LockSet {
     held: Mutex<Held>,
     /// A set is in one queue at a time.
     turn_to_wait: tokio::sync::Mutex<()>,
-    /// See [`LockSet::set_yielding`].
-    is_yielding: AtomicBool,
 }
 
 #[derive(Debug, Default)]
@@ -195,19 +202,7 @@ pub(crate) enum Grant {
 
 impl LockSet {
     fn new(locks: Arc<Locks>, owner: Owner, held: Held) -> LockSet {
-        LockSet {
-            locks,
-            owner,
-            held: Mutex::new(held),
-            turn_to_wait: tokio::sync::Mutex::default(),
-            is_yielding: AtomicBool::default(),
-        }
-    }
-
-    /// Says whether its requests for tables yield. Such a request lets later ones pass until the holders that it has found are gone, so that
-    /// one long transaction does not stop all others. It then keeps its place for a limited time, and yields again if that is not enough.
-    pub(crate) fn set_yielding(&self, is_yielding: bool) {
-        self.is_yielding.store(is_yielding, Ordering::Relaxed);
+        LockSet { locks, owner, held: Mutex::new(held), turn_to_wait: tokio::sync::Mutex::default() }
     }
 
     /// Counts the memory of the locks in this reservation.
@@ -276,6 +271,29 @@ impl LockSet {
         mode: Mode,
         timeout: Option<Duration>,
     ) -> Result<Grant> {
+        let grant = self.wait(wanted, mode, timeout, Waiting::InTurn).await?;
+        grant.ok_or_else(|| Error::new(SqlState::QUERY_CANCELED, "the request for a lock was withdrawn"))
+    }
+
+    /// As [`LockSet::wait_for`], but if the request becomes part of a deadlock, it is the one that fails, whichever closes the cycle.
+    pub(crate) async fn wait_tentatively(
+        &self,
+        wanted: Resource,
+        mode: Mode,
+        timeout: Option<Duration>,
+    ) -> Result<Grant> {
+        let grant = self.wait(wanted, mode, timeout, Waiting::Tentative).await?;
+        grant.ok_or_else(|| Error::new(SqlState::DEADLOCK_DETECTED, "deadlock detected"))
+    }
+
+    /// Returns `None` if the request has been withdrawn.
+    async fn wait(
+        &self,
+        wanted: Resource,
+        mode: Mode,
+        timeout: Option<Duration>,
+        waiting: Waiting,
+    ) -> Result<Option<Grant>> {
         let _turn = self.turn_to_wait.lock().await;
         let (resource, granted) = {
             let (mut held, mut table) = (self.held.lock(), self.locks.table.lock());
@@ -284,27 +302,22 @@ impl LockSet {
             }
             let resource = table.resolve(wanted);
             let granted = match table.attempt(self.owner, resource, mode) {
-                Attempt::Held => return Ok(Grant::Held),
+                Attempt::Held => return Ok(Some(Grant::Held)),
                 Attempt::Granted => None,
-                Attempt::Busy(position) => Some(table.enqueue((self.owner, mode), resource, position)?),
+                Attempt::Busy(position) => {
+                    Some(table.enqueue((self.owner, mode), resource, position, waiting)?)
+                }
             };
             held.push(resource, mode);
             (resource, granted)
         };
-        let Some(mut granted) = granted else { return Ok(Grant::New(resource)) };
+        let Some(granted) = granted else { return Ok(Some(Grant::New(resource))) };
         let _guard = WaitGuard(self, resource);
         let granted = async {
-            if !(matches!(resource, Resource::Table(..)) && self.is_yielding.load(Ordering::Relaxed)) {
-                return granted.await;
-            }
-            let mut insistence = FIRST_INSISTENCE / 2;
-            loop {
-                if self.locks.table.lock().give_way(self.owner, resource) {
-                    insistence *= 2;
-                }
-                if let Ok(granted) = tokio::time::timeout(insistence, &mut granted).await {
-                    return granted;
-                }
+            if matches!(waiting, Waiting::InTurn | Waiting::Tentative) {
+                granted.await
+            } else {
+                self.yielding(resource, granted).await
             }
         };
         let granted = match timeout {
@@ -313,8 +326,7 @@ impl LockSet {
             })?,
             None => granted.await,
         };
-        granted.map_err(|_| Error::new(SqlState::QUERY_CANCELED, "the request for a lock was withdrawn"))?;
-        Ok(Grant::New(resource))
+        Ok(granted.ok().map(|()| Grant::New(resource)))
     }
 
     /// Packs the locks on rows and keys that were taken since the last savepoint, if they are many. From then on, only a rollback or

@@ -145,6 +145,8 @@ pub struct Txn {
     made_from: BTreeMap<CatalogObject, Option<u64>>,
     /// Others have changed the catalog before the statement had its locks.
     catalog_changed_meanwhile: bool,
+    /// Set if the current statement [lets writers pass](Txn::let_writers_pass).
+    online: Option<edits::OnlineStatement>,
     /// The committed catalog that `catalog` was made from.
     base: Arc<Catalog>,
     catalog: Arc<Catalog>,
@@ -244,6 +246,7 @@ impl Txn {
             edits_before: 0,
             made_from: BTreeMap::new(),
             catalog_changed_meanwhile: false,
+            online: None,
             catalog: base.clone(),
             base,
             database,
@@ -284,7 +287,7 @@ impl Txn {
         if self.is_reader {
             return self.follow_current_rules();
         }
-        self.locks.set.set_yielding(false);
+        self.online = None;
         self.advance_clock();
         self.check_temporary_space()?;
         self.begin_footprint();

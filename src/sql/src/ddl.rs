@@ -39,11 +39,14 @@ use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState};
 use quiver_catalog::Table;
 use quiver_parser::admin::RoleSpec;
-use quiver_parser::ddl::{Ddl, DetachMode, DropObjects, ObjectKind, RelationKind, TableAction, TableKind};
+use quiver_parser::ddl::{
+    Ddl, DetachMode, DomainChange, DropObjects, ObjectKind, RelationKind, TableAction, TableKind, TypeChange,
+};
 use std::sync::Arc;
 
 /// Runs a DDL statement if the current role may.
 pub(crate) async fn execute(ctx: &mut StatementContext<'_>, statement: &Ddl) -> Result<Outcome> {
+    Box::pin(crate::dml::look_up_deferred_keys(ctx)).await?;
     temporary::prepare(ctx, statement).await?;
     let authorization = Authorization::begin(ctx, statement)?;
     if is_online(statement) {
@@ -70,6 +73,12 @@ fn is_online(statement: &Ddl) -> bool {
         Ddl::Drop(objects) => objects.concurrently,
         Ddl::AlterRelation(alter) => {
             alter.kind == RelationKind::Index || alter.actions.iter().all(is_online_action)
+        }
+        Ddl::AlterType(_, change) => {
+            matches!(change, TypeChange::AddValue { .. } | TypeChange::RenameValue { .. })
+        }
+        Ddl::AlterDomain(_, change) => {
+            !matches!(change, DomainChange::NotNull(true) | DomainChange::AddCheck(_, _, true))
         }
         _ => false,
     }

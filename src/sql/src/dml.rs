@@ -37,7 +37,9 @@ pub(crate) use held::{Held, all_rows};
 pub(crate) use insert::{BoundInsert, bind_insert, placeholder_params, run_insert, take_rows};
 pub(crate) use merge::{BoundMerge, bind_merge};
 pub(crate) use partitions::{PartitionConstraint, Router};
-pub(crate) use references::{References, holds_for_old_rows, settle, settle_transaction, verify};
+pub(crate) use references::{
+    References, holds_for_old_rows, look_up_deferred_keys, settle, settle_transaction, verify,
+};
 pub(crate) use row_by_row::{has_trigger_that_reads_sequences, is_observed, reads_moving_sequence};
 pub(crate) use target::{row_schema, target_columns};
 pub(crate) use write::Destination;

@@ -2,7 +2,7 @@
 
 use super::modes::{Mode, Modes};
 use super::packs::{Pack, packed_bytes};
-use super::{Owner, Resource};
+use super::{Owner, Resource, Waiting};
 use crate::RowRef;
 use hashbrown::HashMap;
 use hashbrown::hash_map::Entry;
@@ -15,6 +15,7 @@ struct Waiter {
     owner: Owner,
     mode: Mode,
     granted: oneshot::Sender<()>,
+    waiting: Waiting,
     /// Later requests may pass this one for as long as one of these holders remains.
     yields_for: Vec<Owner>,
 }
@@ -203,14 +204,17 @@ impl LockTable {
         (owner, mode): (Owner, Mode),
         resource: Resource,
         position: usize,
+        waiting: Waiting,
     ) -> Result<oneshot::Receiver<()>, Error> {
         let (granted, receiver) = oneshot::channel();
         if let Some(slot) = self.slots.get_mut(&resource) {
-            slot.more().queue.insert(position, Waiter { owner, mode, granted, yields_for: Vec::new() });
+            slot.more()
+                .queue
+                .insert(position, Waiter { owner, mode, granted, waiting, yields_for: Vec::new() });
             self.waiting.insert(owner, resource);
         }
         while let Some(cycle) = self.cycle(owner.session) {
-            if !cycle.iter().any(|session| self.let_overtake(*session)) {
+            if !cycle.iter().any(|it| self.let_overtake(*it)) && !cycle.iter().any(|it| self.withdraw(*it)) {
                 let error = self.deadlock(&cycle);
                 self.leave_queue(owner, resource);
                 return Err(error);
@@ -237,6 +241,18 @@ impl LockTable {
             self.wake(resource, at);
         }
         is_free
+    }
+
+    /// Withdraws the request of a session that can retreat. That breaks a cycle without an error.
+    fn withdraw(&mut self, session: u64) -> bool {
+        let found = self
+            .waits_of(session)
+            .find(|(.., it)| matches!(it.waiting, Waiting::Tentative | Waiting::Retreating));
+        let Some((owner, resource)) = found.map(|(resource, _, _, it)| (it.owner, resource)) else {
+            return false;
+        };
+        self.leave_queue(owner, resource);
+        true
     }
 
     fn wake(&mut self, resource: Resource, position: usize) {

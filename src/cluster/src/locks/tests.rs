@@ -189,16 +189,32 @@ async fn a_yielding_request_lets_others_pass_until_the_holders_that_it_found_are
     let (locks, table) = (Arc::new(Locks::default()), Resource::Table(DatabaseId(1), TableId(1)));
     let [old, young, late, ddl] = [(); 4].map(|()| locks.new_set(0));
     old.acquire([table], RowExclusive.into(), None).await.unwrap();
-    ddl.set_yielding(true);
-    let mut ddl_waits = Box::pin(ddl.acquire([table], ShareRowExclusive.into(), None));
+    let mut ddl_waits = Box::pin(ddl.acquire_online([table], ShareRowExclusive.into(), None, None));
     assert!(soon(&mut ddl_waits).await.is_none());
     assert!(young.try_acquire(table, RowExclusive.into()).is_some());
     drop(old);
     // The request keeps its place now, but only for a while, because `young` turns out to be a long transaction too.
     let mut late_waits = Box::pin(late.acquire([table], RowExclusive.into(), None));
     assert!(soon(&mut late_waits).await.is_none());
-    assert!(tokio::time::timeout(FIRST_INSISTENCE, &mut ddl_waits).await.is_err());
+    assert!(tokio::time::timeout(online::FIRST_INSISTENCE, &mut ddl_waits).await.is_err());
     assert!(soon(late_waits).await.is_some());
     drop((young, late));
     assert!(soon(ddl_waits).await.unwrap().unwrap());
+}
+
+#[tokio::test]
+async fn an_online_statement_retreats_from_a_deadlock_and_keeps_the_table_that_it_waited_for() {
+    let (locks, [one, other]) =
+        (Arc::new(Locks::default()), [1, 2].map(|id| Resource::Table(DatabaseId(1), TableId(id))));
+    let (writer, ddl) = (locks.new_set(0), locks.new_set(0));
+    writer.acquire([other], Mode::SHARED, None).await.unwrap();
+    let mut ddl_waits = Box::pin(ddl.acquire_online([one, other], Mode::EXCLUSIVE, None, Some(0)));
+    assert!(soon(&mut ddl_waits).await.is_none());
+    let mut writer_waits = Box::pin(writer.acquire([one], Mode::SHARED, None));
+    assert!(soon(&mut writer_waits).await.is_none());
+    assert!(soon(&mut ddl_waits).await.is_none());
+    assert!(soon(writer_waits).await.unwrap().unwrap());
+    drop(writer);
+    assert!(!soon(ddl_waits).await.unwrap().unwrap());
+    assert!(ddl.holds(other, Mode::EXCLUSIVE) && !ddl.holds(one, Mode::EXCLUSIVE));
 }

@@ -12,7 +12,24 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+/// A statement that keeps running into deadlocks reports the next one.
+const RETREATS_MAX: u32 = 100;
+
+/// A statement that gives way to writers while it waits for its tables.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct OnlineStatement {
+    /// The position of its first lock among those of the transaction.
+    mark: usize,
+    retreats: u32,
+}
+
 impl Txn {
+    /// Lets other transactions pass while the current statement waits for a table. This is for the statements that do not block writers
+    /// in PostgreSQL.
+    pub fn let_writers_pass(&mut self) {
+        self.online.get_or_insert(OnlineStatement { mark: self.locks.set.mark(), retreats: 0 });
+    }
+
     /// Locks a table for a statement that changes it and looks at its rows before. An error may mean that the statement is to be bound
     /// anew: ask [`Txn::restart_if_catalog_changed`].
     pub async fn lock_table(&mut self, table: TableId, lock: TableLock) -> Result<()> {
@@ -96,10 +113,21 @@ impl Txn {
         self.pin_term()?;
         self.pin_meta_term()?;
         let gained = self.locks.set.gained();
-        self.acquire(resources, mode).await?;
-        if self.locks.set.gained() == gained
-            || self.cluster.replica.meta.catalog().version == self.base.version
-        {
+        let has_all = match &mut self.online {
+            None => self.acquire(resources, mode).await.map(|_| true)?,
+            Some(OnlineStatement { mark, retreats }) => {
+                // Rows that were written under an exclusive lock on their table have no locks of their own.
+                let may_retreat =
+                    *retreats < RETREATS_MAX && self.staged.is_none() && self.buffer.is_flushed();
+                let (set, mark) = (&self.locks.set, may_retreat.then_some(*mark));
+                let has_all =
+                    Box::pin(set.acquire_online(resources, mode, self.locks.timeout(), mark)).await?;
+                *retreats += u32::from(!has_all);
+                has_all
+            }
+        };
+        let is_current = self.cluster.replica.meta.catalog().version == self.base.version;
+        if has_all && (self.locks.set.gained() == gained || is_current) {
             return Ok(());
         }
         self.catalog_changed_meanwhile = true;
@@ -113,7 +141,9 @@ impl Txn {
             return Ok(false);
         }
         self.undo_edits(self.edits_before);
+        let online = self.online;
         self.begin_statement().await?;
+        self.online = online;
         Ok(true)
     }
 

@@ -53,12 +53,6 @@ impl Txn {
         }
     }
 
-    /// Lets other transactions pass while the current statement waits for a table. This is for the statements that do not block writers
-    /// in PostgreSQL.
-    pub fn let_writers_pass(&self) {
-        self.locks.set.set_yielding(true);
-    }
-
     /// What became of a table that somebody else has changed since the statement began, if somebody has.
     fn changed(&self, table: &Table) -> Option<Option<Arc<Table>>> {
         let newest = self.cluster.replica.meta.catalog();
@@ -120,6 +114,11 @@ impl Txn {
         wait: LockWait,
     ) -> Result<Vec<Locked>> {
         self.locker(&self.source()).lock(table, rows, lock, wait).await
+    }
+
+    /// See [`RowLocker::lock_in_advance`].
+    pub async fn lock_rows_in_advance(&self, table: &Table, rows: &[RowRef], lock: RowLock) -> Result<()> {
+        self.locker(&self.source()).lock_in_advance(table, rows, lock).await
     }
 
     /// The version by which other transactions know a row: itself, or the committed one that it stems from.

@@ -193,6 +193,8 @@ struct Request<'a> {
     table: &'a Table,
     lock: RowLock,
     wait: LockWait,
+    /// Whether the caller can do without the locks if they lead to a deadlock.
+    is_tentative: bool,
     term: Term,
 }
 
@@ -205,13 +207,36 @@ impl RowLocker<'_> {
         lock: RowLock,
         wait: LockWait,
     ) -> Result<Vec<Locked>> {
+        self.lock_all(table, rows, lock, wait, false).await
+    }
+
+    /// Locks the rows of a statement in an order of its own, before the statement locks them one by one. If that order leads to a
+    /// deadlock, it releases them again, and no transaction fails.
+    pub async fn lock_in_advance(&self, table: &Table, rows: &[RowRef], lock: RowLock) -> Result<()> {
+        let mark = self.mark();
+        match self.lock_all(table, rows, lock, LockWait::Block, true).await {
+            Err(error) if error.state() == SqlState::DEADLOCK_DETECTED => self.release_rows_since(mark),
+            locked => drop(locked?),
+        }
+        Ok(())
+    }
+
+    async fn lock_all(
+        &self,
+        table: &Table,
+        rows: &[RowRef],
+        lock: RowLock,
+        wait: LockWait,
+        is_tentative: bool,
+    ) -> Result<Vec<Locked>> {
         if table.is_temporary() {
             return Ok(vec![Locked::Same; rows.len()]);
         }
         if self.locks.is_read_only {
             return Err(read_only());
         }
-        let request = Request { table, lock, wait, term: self.locks.pin_term(&self.source.group)? };
+        let request =
+            Request { table, lock, wait, is_tentative, term: self.locks.pin_term(&self.source.group)? };
         let mut locked = Vec::with_capacity(rows.len());
         for rows in rows.chunk_by(|one, other| one.shard == other.shard) {
             match self.lock_tables(request, rows[0].shard).await? {
@@ -356,11 +381,14 @@ impl RowLocker<'_> {
     /// Takes the lock on one version. Returns `None` if the row is skipped.
     async fn take(
         &self,
-        Request { table, lock, wait, .. }: Request<'_>,
+        Request { table, lock, wait, is_tentative, .. }: Request<'_>,
         row: RowRef,
     ) -> Result<Option<Grant>> {
         let (set, resource) = (&self.locks.set, Resource::Row(row));
         match (set.try_acquire(resource, lock.into()), wait) {
+            (None, LockWait::Block) if is_tentative => {
+                set.wait_tentatively(resource, lock.into(), self.locks.timeout()).await.map(Some)
+            }
             (None, LockWait::Block) => {
                 set.wait_for(resource, lock.into(), self.locks.timeout()).await.map(Some)
             }

@@ -241,7 +241,7 @@ impl Locking {
             order.push(keys, (0..batch.num_rows()).map(|at| target.row(&batch, at)));
         }
         let Target { table, scan, .. } = target;
-        context.view.locker().lock(table, &order.into_rows()?, scan.lock, scan.wait).await.map(drop)
+        context.view.locker().lock_in_advance(table, &order.into_rows()?, scan.lock).await
     }
 
     async fn lock(&self, context: &QueryContext, batch: &RecordBatch) -> Result<(Vec<Fate>, Versions)> {

@@ -158,13 +158,15 @@ impl Carrier<'_> {
     }
 }
 
-/// Whether the rows are locked in a [`LockOrder`]. A sort prescribes its own, and a statement that never waits needs none. FOR KEY SHARE
-/// waits only for deletes, and must not lock a row twice, because its result depends on whether it has waited.
+/// Whether the rows are locked in a [`LockOrder`]. A sort prescribes its own, and so does a joined list, which applications sort to avoid
+/// deadlocks. A statement that never waits needs none. FOR KEY SHARE waits only for deletes, and must not lock a row twice, because its
+/// result depends on whether it has waited.
 fn locks_by_key(input: &LogicalPlan, scans: &[LockedScan]) -> Result<bool> {
     let [LockedScan { lock, wait: LockWait::Block, .. }] = scans else { return Ok(false) };
-    let is_sorted =
-        |node: &LogicalPlan| Ok(matches!(node, LogicalPlan::Sort(_)) && has_locked_scan(scans, node));
-    Ok(*lock != RowLock::KeyShare && !input.exists(is_sorted)?)
+    let has_order = |node: &LogicalPlan| {
+        Ok(matches!(node, LogicalPlan::Sort(_) | LogicalPlan::Values(_) | LogicalPlan::Unnest(_)))
+    };
+    Ok(*lock != RowLock::KeyShare && !input.exists(has_order)?)
 }
 
 fn table_of(scan: &TableScan) -> Result<Arc<Table>> {

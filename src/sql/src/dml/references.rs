@@ -23,6 +23,10 @@ use quiver_cluster::KeyCheck;
 use quiver_pg_catalog::live_columns;
 use std::sync::Arc;
 
+/// A deferred constraint locks the referenced rows only at the commit, for up to this many writes of as many rows. Further keys are looked up
+/// at once, so that a large load need not keep them.
+const UNCHECKED_MAX: usize = 1_000;
+
 /// The foreign keys of a table, and those that refer to it. Most tables have none.
 #[derive(Debug, Default)]
 pub(crate) struct References {
@@ -155,11 +159,11 @@ impl References {
             if referring.true_count() == 0 || is_replica(ctx) {
                 continue;
             }
-            let missing = Box::pin(own.missing(ctx, &some_of(&values, &referring)?, KeyCheck::Early)).await?;
-            if missing.first().is_some_and(|keys| !keys.is_empty()) {
-                let referrer = Referrer { table: own.table.id, constraint: own.constraint.id };
-                let deferred = ctx.pending.is_deferred(own.constraint.id, &own.key);
-                push(ctx, referrer, Change::Missing(missing), deferred)?;
+            let keys = some_of(&values, &referring)?;
+            let may_wait = ctx.pending.deferred_events().max(referring.true_count()) <= UNCHECKED_MAX;
+            match may_wait && ctx.pending.is_deferred(own.constraint.id, &own.key) {
+                true => push(ctx, own.referrer(), Change::Unchecked(keys), true)?,
+                false => Box::pin(own.check_early(ctx, &keys)).await?,
             }
         }
         Ok(())
@@ -192,6 +196,22 @@ impl References {
     }
 }
 
+/// Looks up the keys that deferred constraints have left for the commit. DDL begins with this, because only those that are missing may keep
+/// a table from being altered.
+pub(crate) async fn look_up_deferred_keys(ctx: &mut StatementContext<'_>) -> Result<()> {
+    for Event { referrer, change, .. } in ctx.pending.take_unchecked() {
+        let database = ctx.txn.database();
+        let (Change::Unchecked(keys), Some(table)) = (change, database.tables.get(&referrer.table)) else {
+            continue;
+        };
+        let references = References::of(&database, table)?;
+        if let Some(own) = references.own.iter().find(|own| own.referrer() == referrer) {
+            own.check_early(ctx, &keys).await?;
+        }
+    }
+    Ok(())
+}
+
 /// Whether the session loads what was checked elsewhere.
 pub(super) fn is_replica(ctx: &StatementContext<'_>) -> bool {
     ctx.settings.with("session_replication_role", |role| role == "replica")
@@ -219,6 +239,20 @@ fn none_null(arrays: &[ArrayRef]) -> Result<BooleanArray> {
 }
 
 impl OwnKey {
+    fn referrer(&self) -> Referrer {
+        Referrer { table: self.table.id, constraint: self.constraint.id }
+    }
+
+    /// Locks the rows of the parent that have some keys, and leaves the other keys for when the constraint is due.
+    async fn check_early(&self, ctx: &mut StatementContext<'_>, keys: &[ArrayRef]) -> Result<()> {
+        let missing = self.missing(ctx, keys, KeyCheck::Early).await?;
+        if missing.first().is_none_or(|keys| keys.is_empty()) {
+            return Ok(());
+        }
+        let deferred = ctx.pending.is_deferred(self.constraint.id, &self.key);
+        push(ctx, self.referrer(), Change::Missing(missing), deferred)
+    }
+
     /// Which rows refer to something: those without NULLs. MATCH FULL allows no others but those that are all NULL.
     fn referring(&self, values: &[ArrayRef]) -> Result<BooleanArray> {
         let whole = none_null(values)?;

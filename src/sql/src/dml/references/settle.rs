@@ -90,7 +90,9 @@ async fn act(ctx: &mut StatementContext<'_>, event: Event) -> Result<()> {
             return Box::pin(exclusions::check_due(ctx, event.referrer, &rows)).await;
         }
         (_, None) => return Ok(()),
-        (Change::Missing(keys), Some(subject)) => return subject.check_missing(ctx, &keys).await,
+        (Change::Missing(keys) | Change::Unchecked(keys), Some(subject)) => {
+            return subject.check_missing(ctx, &keys).await;
+        }
         (Change::Left(keys), Some(subject)) => return subject.refuse_dangling(ctx, &keys).await,
         (Change::Gone(keys), Some(subject)) => (keys, None, subject.key.on_delete, subject),
         (Change::Moved { from, to }, Some(subject)) => (from, Some(to), subject.key.on_update, subject),
@@ -318,8 +320,9 @@ impl Subject {
                 matching.push(matches.rows);
             }
         }
-        let (by_key, mut are_current) = (order.into_rows()?, true);
-        for rows in if by_key.is_empty() { matching } else { vec![by_key] } {
+        ctx.txn.lock_rows_in_advance(&self.table, &order.into_rows()?, lock).await?;
+        let mut are_current = true;
+        for rows in matching {
             let locked = ctx.txn.lock_rows(&self.table, &rows, lock, LockWait::Block).await?;
             match locked.iter().all(|it| *it == Locked::Same) {
                 true => ctx.txn.refresh_partitions(&self.table, &rows).await?,
