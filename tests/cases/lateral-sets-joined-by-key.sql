@@ -25,6 +25,7 @@ SELECT id, (SELECT x FROM unnest(b) x JOIN unnest(a) y ON x = y LIMIT 1) FROM pa
 -- The second set is not computed for a row whose first set has no candidate.
 CREATE TABLE documents AS SELECT * FROM (VALUES (1, '{a}'::text[], '{"a": 1}'::jsonb), (2, '{}', '[1]'), (3, '{list}', '[2]')) v(id, keys, doc);
 SELECT id, k FROM documents, unnest(keys) k, jsonb_each(doc) e WHERE e.key = k AND k <> 'list';
+SELECT id, k FROM documents, unnest(keys) k, jsonb_each(doc) e WHERE e.key = k AND length(k) <= id;
 SELECT id FROM documents WHERE id < 3 AND EXISTS (SELECT FROM unnest(keys) k, jsonb_each(doc) e WHERE e.key = k);
 SELECT id, ARRAY(SELECT e.value FROM unnest(keys) k, jsonb_each(doc) e WHERE e.key = k AND k <> 'list') FROM documents WHERE id < 3 ORDER BY id;
 SELECT id, x FROM pairs CROSS JOIN unnest(a) x JOIN generate_series(1, 6 / cardinality(a)) y ON x = y ORDER BY 1, 2;

@@ -77,8 +77,12 @@ fn as_one_query(join: &Join, conditions: &mut Vec<Expr>) -> Result<Option<Join>>
     let condition =
         conjunction(own.into_iter().chain(keys)).map(|it| referring(it, outer, first)).transpose()?;
     let Join { join_type, join_constraint, null_equality, .. } = *join;
-    let first = match conjunction(conditions.extract_if(.., |it| reads_only(it, first.schema()))) {
-        Some(condition) => Arc::new(LogicalPlan::Filter(Filter::try_new(condition, first.clone())?)),
+    let is_of_first = |it: &mut Expr| reads_only(it, &earlier.schema) && !reads_only(it, outer.schema());
+    let first = match conjunction(conditions.extract_if(.., is_of_first)) {
+        Some(condition) => Arc::new(LogicalPlan::Filter(Filter::try_new(
+            referring(condition, outer, first)?,
+            first.clone(),
+        )?)),
         None => first.clone(),
     };
     let pairs = Join::try_new(
