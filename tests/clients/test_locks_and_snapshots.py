@@ -1,5 +1,6 @@
 """LOCK TABLE, exported snapshots and sequences as relations, on which a consistent dump depends."""
 
+import contextlib
 from concurrent.futures import ThreadPoolExecutor
 
 import psycopg
@@ -93,7 +94,9 @@ def test_refusals(one, statements, state):
     assert raised.value.sqlstate == state
 
 
-@pytest.mark.parametrize("action", ["VALIDATE CONSTRAINT positive", "VALIDATE CONSTRAINT known", "SET (fillfactor = 70)"])
+@pytest.mark.parametrize(
+    "action", ["VALIDATE CONSTRAINT positive", "VALIDATE CONSTRAINT known", "SET (fillfactor = 70)"]
+)
 def test_writers_pass_an_online_alteration_that_waits(server, one, other, action):
     one.execute("""CREATE TABLE online (id int PRIMARY KEY, parent int); INSERT INTO online VALUES (1, 1), (2, 2);
         ALTER TABLE online ADD CONSTRAINT positive CHECK (id > 0) NOT VALID,
@@ -109,6 +112,27 @@ def test_writers_pass_an_online_alteration_that_waits(server, one, other, action
             one.commit()
         altered.result()
     one.execute("DROP TABLE online")
+
+
+def test_a_branch_that_gives_way_keeps_the_locks_of_the_other_branch(server, one, other):
+    one.execute("CREATE TABLE reversed (id int PRIMARY KEY, n int); INSERT INTO reversed VALUES (3), (2), (1)")
+    one.execute("CREATE TABLE beside (id int PRIMARY KEY); INSERT INTO beside VALUES (7), (8)")
+    one.execute("BEGIN; UPDATE reversed SET n = 1 WHERE id = 3")
+    both = " UNION ".join(f"SELECT id FROM (SELECT id FROM {it} FOR UPDATE) s" for it in ("reversed", "beside"))
+    with psycopg.connect(server.url()) as reader, ThreadPoolExecutor() as pool:
+        [(pid,)] = reader.execute("SELECT pg_backend_pid()")
+        read = pool.submit(reader.execute, both)
+        try:
+            until_blocked(one, pid, read)
+            # Either transaction may lose the deadlock that this closes.
+            with contextlib.suppress(errors.DeadlockDetected):
+                one.execute("UPDATE reversed SET n = 1 WHERE id = 1")
+        finally:
+            one.commit()
+        if not isinstance(read.exception(), errors.DeadlockDetected):
+            assert sorted(read.result()) == [(1,), (2,), (3,), (7,), (8,)]
+            assert other.execute("SELECT id FROM beside FOR UPDATE SKIP LOCKED").fetchall() == []
+    one.execute("DROP TABLE reversed, beside")
 
 
 def test_a_writer_can_truncate_the_table_for_which_a_validation_waits(server, one):

@@ -104,6 +104,7 @@ pub use stats::{GroupStats, Statistics, TableStats};
 pub use txn::exclusions::{ExclusionConflict, can_exclude_by};
 pub use txn::handle::TxnHandle;
 pub use txn::ids::SnapshotMoment;
+pub use txn::lock_attempts::LockAttempt;
 pub use txn::new_indexes::NewIndex;
 pub use txn::read::ReadView;
 pub use txn::references::KeyCheck;

@@ -14,6 +14,7 @@ pub(crate) mod handle;
 pub(crate) mod ids;
 mod import;
 mod insert;
+pub(crate) mod lock_attempts;
 mod locking;
 mod logging;
 mod mapping;

@@ -6,7 +6,7 @@
 //! - If a statement that needs several tables becomes part of a deadlock, it releases its locks, and no transaction fails.
 
 use super::{LockSet, Mode, Resource, Waiting};
-use quiver_base::Result;
+use quiver_base::{Result, TableLock};
 use std::time::Duration;
 use tokio::sync::oneshot::{Receiver, error::RecvError};
 
@@ -32,7 +32,13 @@ impl LockSet {
                 _ => Waiting::InTurn,
             };
             if self.wait(busy, mode, timeout, waiting).await?.is_none() {
-                self.release_since(mark.unwrap_or(usize::MAX), |_, _| true);
+                // The statement may run in a routine, beside a part of the calling query that locks rows.
+                let is_for_rows = |resource, mode| {
+                    matches!(resource, Resource::Row(_))
+                        || mode == Mode::from(TableLock::RowShare)
+                        || mode == Mode::from(TableLock::RowExclusive)
+                };
+                self.release_since(mark.unwrap_or(usize::MAX), |resource, mode| !is_for_rows(resource, mode));
                 self.wait(busy, mode, timeout, Waiting::Yielding).await?;
                 return Ok(false);
             }

@@ -194,8 +194,10 @@ impl Txn {
                 rows.iter().copied().filter(|row| !is_alone && !self.is_own(row)).collect();
             self.locks.set.reserve(others.len())?;
             let probe = Mode::from(RowLock::Probe);
-            let busy =
-                self.locks.set.try_acquire_each(&mut others.iter().copied().map(Resource::Row), probe, drop);
+            let busy = {
+                let _running = self.locks.attempts.request(None);
+                self.locks.set.try_acquire_each(&mut others.iter().copied().map(Resource::Row), probe, drop)
+            };
             let is_settled = busy.is_none() && self.are_live(&others);
             let expired =
                 if is_settled { self.expired_among(table, rows.iter().copied())? } else { Vec::new() };

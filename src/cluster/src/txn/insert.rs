@@ -348,6 +348,7 @@ impl Txn {
         mark: usize,
         patient: bool,
     ) -> Result<bool> {
+        let _running = self.locks.attempts.request(None);
         self.locks.set.reserve(resources.len())?;
         if patient {
             return self.acquire(resources.iter().copied(), mode).await.map(|_| true);

@@ -73,6 +73,7 @@ impl Txn {
         resources: impl IntoIterator<Item = Resource, IntoIter: Send>,
         mode: Mode,
     ) -> Result<bool> {
+        let _running = self.locks.attempts.request(None);
         self.locks.set.acquire(resources, mode, self.locks.timeout()).await
     }
 
@@ -102,6 +103,7 @@ impl Txn {
             catalog: &self.catalog,
             isolation: self.options.isolation,
             read_ts: self.lease.read_ts,
+            attempt: None,
         }
     }
 

@@ -165,7 +165,7 @@ impl ReadView {
     /// Locks rows of this snapshot for the transaction.
     pub fn locker(&self) -> RowLocker<'_> {
         let Inner { locks, source, catalog, isolation, .. } = &*self.0;
-        RowLocker { locks, source, catalog, isolation: *isolation, read_ts: self.read_ts() }
+        RowLocker { locks, source, catalog, isolation: *isolation, read_ts: self.read_ts(), attempt: None }
     }
 
     /// The table that stores some locked rows of one shard, and columns of these rows. They may be newer than the snapshot.

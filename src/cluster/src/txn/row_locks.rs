@@ -4,6 +4,7 @@
 //! state that both need is therefore shared.
 
 use super::ids::RunningId;
+use super::lock_attempts::{LockAttempt, LockAttempts};
 use super::read::SnapshotSource;
 use super::{RowRef, TxnOptions, concurrent_update, outdated, read_only};
 use crate::Cluster;
@@ -60,6 +61,7 @@ impl std::error::Error for ShardReplaced {}
 #[derive(Debug)]
 pub(crate) struct TxnLocks {
     pub(super) set: LockSet,
+    pub(super) attempts: LockAttempts,
     pub(super) cluster: Arc<Cluster>,
     pub(super) group: Arc<DataGroup>,
     pub(super) database: DatabaseId,
@@ -87,6 +89,7 @@ impl TxnLocks {
         set.count_in(cluster.memory().empty());
         Arc::new(TxnLocks {
             set,
+            attempts: LockAttempts::default(),
             cluster: cluster.clone(),
             group: group.clone(),
             database,
@@ -185,6 +188,7 @@ pub struct RowLocker<'a> {
     pub(super) catalog: &'a Catalog,
     pub(super) isolation: Isolation,
     pub(super) read_ts: Timestamp,
+    pub(super) attempt: Option<LockAttempt>,
 }
 
 /// How the rows of one table are locked.
@@ -211,11 +215,11 @@ impl RowLocker<'_> {
     }
 
     /// Locks the rows of a statement in an order of its own, before the statement locks them one by one. If that order leads to a
-    /// deadlock, it releases them again, and no transaction fails.
+    /// deadlock, it [gives them back](RowLocker::undo), so that no transaction has to fail.
     pub async fn lock_in_advance(&self, table: &Table, rows: &[RowRef], lock: RowLock) -> Result<()> {
-        let mark = self.mark();
-        match self.lock_all(table, rows, lock, LockWait::Block, true).await {
-            Err(error) if error.state() == SqlState::DEADLOCK_DETECTED => self.release_rows_since(mark),
+        let attempt = self.attempt.unwrap_or_else(|| self.begin_attempt());
+        match self.within(Some(attempt)).lock_all(table, rows, lock, LockWait::Block, true).await {
+            Err(error) if error.state() == SqlState::DEADLOCK_DETECTED => self.undo(attempt),
             locked => drop(locked?),
         }
         Ok(())
@@ -237,6 +241,7 @@ impl RowLocker<'_> {
         }
         let request =
             Request { table, lock, wait, is_tentative, term: self.locks.pin_term(&self.source.group)? };
+        let _running = self.locks.attempts.request(self.attempt);
         let mut locked = Vec::with_capacity(rows.len());
         for rows in rows.chunk_by(|one, other| one.shard == other.shard) {
             match self.lock_tables(request, rows[0].shard).await? {
@@ -439,13 +444,20 @@ impl RowLocker<'_> {
         Ok(self.source.snapshot(row.shard, self.read_ts).find(&[row.row])?.iter().all(Option::is_some))
     }
 
-    /// The position of the transaction's next lock, for [`RowLocker::release_rows_since`].
-    pub fn mark(&self) -> usize {
-        self.locks.set.mark()
+    /// Begins an attempt whose locks may be [given back](RowLocker::undo).
+    pub fn begin_attempt(&self) -> LockAttempt {
+        self.locks.attempts.begin(|| self.locks.set.mark())
     }
 
-    /// Releases the row locks that were taken after a mark, by an attempt that is given up.
-    pub fn release_rows_since(&self, mark: usize) {
-        self.locks.set.release_since(mark, |resource, _| matches!(resource, Resource::Row(_)));
+    /// The same locker, with its locks counting as those of an attempt.
+    pub fn within(self, attempt: Option<LockAttempt>) -> Self {
+        RowLocker { attempt, ..self }
+    }
+
+    /// Releases the row locks of an attempt. They stay if another part of the statement has asked for locks meanwhile.
+    pub fn undo(&self, attempt: LockAttempt) {
+        let release =
+            |mark| self.locks.set.release_since(mark, |resource, _| matches!(resource, Resource::Row(_)));
+        self.locks.attempts.undo(attempt, release);
     }
 }

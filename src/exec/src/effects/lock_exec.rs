@@ -104,7 +104,7 @@ impl LockRowsExec {
         are_all_pulled && !self.locking.targets[0].key.is_empty()
     }
 
-    /// All rows, if `input` finds the candidates and nothing has to wait. Otherwise it leaves no new locks.
+    /// All rows, if `input` finds the candidates and nothing has to wait. Otherwise it gives its locks back.
     pub(crate) fn rows_inline(
         &self,
         context: &Arc<QueryContext>,
@@ -115,16 +115,18 @@ impl LockRowsExec {
             return Ok(None);
         }
         let Some(candidates) = input(&self.input)? else { return Ok(None) };
-        let (locking, mark) = (&self.locking, context.view.locker().mark());
+        let (locking, locker) = (&self.locking, context.view.locker());
+        let attempt = locker.begin_attempt();
         let lock_all = async {
             if self.locks_by_key(context) && candidates.iter().map(RecordBatch::num_rows).sum::<usize>() > 1 {
                 locking
-                    .lock_in_advance(context, candidates.iter().cloned().map(Ok))
+                    .lock_in_advance(locker.within(Some(attempt)), candidates.iter().cloned().map(Ok))
                     .await
                     .map_err(to_datafusion)?;
             }
             let candidates = stream::iter(candidates).map(Ok).boxed();
             let mut run = LockingRun::new(locking.clone(), self.schema(), context.clone(), task, candidates);
+            run.attempt = Some(attempt);
             let mut rows = Vec::new();
             while let Some(batch) = run.next().await? {
                 rows.push(batch);
@@ -133,7 +135,7 @@ impl LockRowsExec {
         };
         let rows = lock_all.now_or_never();
         if rows.is_none() {
-            context.view.locker().release_rows_since(mark);
+            locker.undo(attempt);
         }
         rows.transpose()
     }
@@ -156,7 +158,7 @@ impl LockRowsExec {
         order.sort_unstable();
         if self.locks_by_key(&context) && (2..=LockOrder::ROWS_MAX).contains(&count) {
             let batches = order.iter().map(|(_, at)| store.get(*at));
-            self.locking.lock_in_advance(&context, batches).await.map_err(to_datafusion)?;
+            self.locking.lock_in_advance(context.view.locker(), batches).await.map_err(to_datafusion)?;
         }
         Ok(stream::iter(order).map(move |(_, at)| store.take(at).map_err(to_datafusion)).chain(input).boxed())
     }

@@ -22,7 +22,7 @@ use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
 use quiver_base::{RowId, ShardId};
 use quiver_catalog::Table;
-use quiver_cluster::{Locked, RowRef};
+use quiver_cluster::{LockAttempt, Locked, RowLocker, RowRef};
 use quiver_types::to_datafusion;
 use std::collections::HashMap;
 use std::fmt;
@@ -109,6 +109,8 @@ pub(super) struct LockingRun<T> {
     round: (usize, Vec<RecordBatch>),
     /// How often the earlier rounds have had each combination of rows.
     tried: HashMap<Vec<Option<RowRef>>, usize>,
+    /// Set if the execution may be given up.
+    pub(super) attempt: Option<LockAttempt>,
 }
 
 impl<T: Fn() -> Arc<TaskContext>> LockingRun<T> {
@@ -122,6 +124,7 @@ impl<T: Fn() -> Arc<TaskContext>> LockingRun<T> {
         let left = locking.wanted.unwrap_or(usize::MAX);
         let round = (locking.rounds.as_ref().map_or(usize::MAX, |it| it.first_limit), Vec::new());
         LockingRun {
+            attempt: None,
             locking,
             schema,
             context,
@@ -145,7 +148,8 @@ impl<T: Fn() -> Arc<TaskContext>> LockingRun<T> {
                 self.untried = Some(batch.slice(count, batch.num_rows() - count));
                 batch = batch.slice(0, count);
             }
-            let (fates, versions) = self.locking.lock(&self.context, &batch).await?;
+            let (fates, versions) =
+                self.locking.lock(self.context.view.locker().within(self.attempt), &batch).await?;
             if fates.contains(&Fate::Changed) {
                 let task = (self.task)();
                 batch =
@@ -231,7 +235,7 @@ impl Locking {
     /// Locks all candidates by their keys. The run then finds each of them locked, or gone.
     pub(super) async fn lock_in_advance(
         &self,
-        context: &QueryContext,
+        locker: RowLocker<'_>,
         candidates: impl Iterator<Item = quiver_base::Result<RecordBatch>>,
     ) -> quiver_base::Result<()> {
         let (target, mut order) = (&self.targets[0], LockOrder::default());
@@ -241,10 +245,10 @@ impl Locking {
             order.push(keys, (0..batch.num_rows()).map(|at| target.row(&batch, at)));
         }
         let Target { table, scan, .. } = target;
-        context.view.locker().lock_in_advance(table, &order.into_rows()?, scan.lock).await
+        locker.lock_in_advance(table, &order.into_rows()?, scan.lock).await
     }
 
-    async fn lock(&self, context: &QueryContext, batch: &RecordBatch) -> Result<(Vec<Fate>, Versions)> {
+    async fn lock(&self, locker: RowLocker<'_>, batch: &RecordBatch) -> Result<(Vec<Fate>, Versions)> {
         let count = batch.num_rows();
         let of_target = |target: &Target| (0..count).map(|at| target.row(batch, at)).collect();
         let (mut fates, mut versions): (_, Versions) =
@@ -256,12 +260,7 @@ impl Locking {
                 let wanted = (first..first + together).filter(|at| fates[*at] != Fate::Dropped);
                 let (positions, rows): (Vec<usize>, Vec<RowRef>) =
                     wanted.filter_map(|at| Some((at, versions[at]?))).unzip();
-                let locked = context
-                    .view
-                    .locker()
-                    .lock(table, &rows, scan.lock, scan.wait)
-                    .await
-                    .map_err(to_datafusion)?;
+                let locked = locker.lock(table, &rows, scan.lock, scan.wait).await.map_err(to_datafusion)?;
                 for (at, locked) in positions.into_iter().zip(locked) {
                     (fates[at], versions[at]) = match locked {
                         Locked::Same => continue,
