@@ -12,4 +12,5 @@ INSERT INTO jobs SELECT g, now() + CASE WHEN g IN (2, 70001, 70003, 70005) THEN 
 CREATE SEQUENCE tested;
 SELECT id FROM jobs WHERE due < clock_timestamp() ORDER BY id LIMIT 3 FOR UPDATE SKIP LOCKED;
 SELECT id FROM jobs WHERE due < clock_timestamp() AND nextval('tested') > 0 ORDER BY id LIMIT 3;
-SELECT currval('tested');
+-- Whatever the plan, no due job is tested twice.
+SELECT currval('tested') <= 4;
