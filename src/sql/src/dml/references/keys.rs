@@ -1,8 +1,8 @@
 //! Keys of foreign keys as arrays: in the types of either table, in the order of an index, as text, and rows by them.
 
-use arrow::array::{Array, ArrayRef, BooleanArray, StringArray, new_null_array};
+use arrow::array::{Array, ArrayRef, BooleanArray, StringArray, make_comparator, new_null_array};
 use arrow::compute::kernels::cmp::distinct;
-use arrow::compute::{concat, nullif, or};
+use arrow::compute::{SortOptions, concat, nullif, or};
 use hashbrown::HashMap;
 use quiver_base::{ColumnId, Error, Result, SqlType};
 use quiver_catalog::{ForeignKey, Table};
@@ -39,9 +39,18 @@ pub(super) fn converted(
             return Ok(nullif(&there, &distinct(&bare(&there, &wanted)?, &bare(array, &own)?)?)?);
         }
         let back = cast_or_null(&there, &wanted, &own, style)?;
-        Ok(nullif(&there, &distinct(&in_one_form(&back, &own)?, &in_one_form(array, &own)?)?)?)
+        Ok(nullif(&there, &unequal(&in_one_form(&back, &own)?, &in_one_form(array, &own)?)?)?)
     };
     keys.iter().zip(columns).zip(others).map(convert).collect()
+}
+
+/// Which values of two arrays differ. Arrow's kernel does not compare lists and rows.
+fn unequal(one: &ArrayRef, other: &ArrayRef) -> Result<BooleanArray> {
+    if !one.data_type().is_nested() {
+        return Ok(distinct(one, other)?);
+    }
+    let compare = make_comparator(one, other, SortOptions::default())?;
+    Ok((0..one.len()).map(|at| Some(compare(at, at).is_ne())).collect())
 }
 
 /// A text whose blanks at the end mean nothing.
