@@ -97,7 +97,7 @@ impl GenericPlan {
 
     /// Gives up the values of the last run, which may be long lists, and its snapshots.
     pub fn forget_values(&self) {
-        self.reusable.fill(Vec::new());
+        self.reusable.forget_values();
         if let Some(scorers) = &self.scorers {
             scorers.set_statement(None);
         }

@@ -273,7 +273,7 @@ impl Runs {
     }
 
     fn give_back(&self, plan: RowPlan) {
-        plan.0.fill(Vec::new());
+        plan.0.forget_values();
         if let Some(plans) = self.template.plans.lock().as_mut() {
             plans.push(plan);
         }
@@ -336,7 +336,7 @@ impl Runs {
             pieces => pieces.map_err(to_datafusion)?,
         };
         outer.forget();
-        plan.fill(Vec::new());
+        plan.forget_values();
         self.template.plans_at_once.lock().push((plan, outer));
         Ok(Some(pieces))
     }

@@ -76,7 +76,7 @@ impl LatePlans for CachedLatePlans {
                 Some(rows) => rows,
                 None => collected(plan.restarted()?, task).await?,
             };
-            plan.fill(Vec::new());
+            plan.forget_values();
             if can_run_again(&plan.plan, Reuse::ForEachStatement, &mut Vec::new()) {
                 self.idle.lock().insert(key, plan);
             }

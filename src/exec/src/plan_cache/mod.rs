@@ -242,7 +242,8 @@ fn can_run_again(plan: &Arc<dyn ExecutionPlan>, reuse: Reuse, scanned: &mut Vec<
     }
     Node::of(plan).is_reusable
         && !sorts_distances(plan)
-        && !asks_lists(plan, reuse)
+        // For the list of an outer row, a set for each batch costs less than a plan.
+        && (reuse == Reuse::ForEachRow || !has_parameter_list(plan))
         && plan.children().into_iter().all(|child| can_run_again(child, reuse, scanned))
 }
 
@@ -264,15 +265,15 @@ fn scans_table(plan: &Plan) -> bool {
         || plan.name() != SHARED_QUERY && plan.children().into_iter().any(scans_table)
 }
 
-/// Whether an operator compares rows with a list that a run gives: planned for the run, it makes a set of it once. Scans do so by themselves.
-/// A cached plan would also keep the set of a subquery in memory. For the list of an outer row, a set for each batch costs less than a plan.
-fn asks_lists(plan: &Plan, reuse: Reuse) -> bool {
-    let is_costly = |list: &Expression| match reuse {
-        Reuse::ForEachStatement => collect_columns(list).is_empty(),
-        Reuse::ForEachRow => list.exists(|part| Ok(part.is::<ScalarSubqueryExpr>())).unwrap_or(true),
+/// Whether an operator compares rows with a list of parameters, of which a custom plan makes a set once. Scans do so by themselves,
+/// and so does a comparison with the list of a subquery.
+fn has_parameter_list(plan: &Plan) -> bool {
+    let is_of_parameters = |list: &Expression| {
+        collect_columns(list).is_empty()
+            && !list.exists(|it| Ok(it.is::<ScalarSubqueryExpr>())).unwrap_or(false)
     };
-    let asks = |expr: &Expression| OneOf::of(expr).is_some_and(|(_, list)| is_costly(list));
-    has_expression(plan, |expr| expr.exists(|part| Ok(asks(part))).unwrap_or(true))
+    let has_one = |expr: &Expression| OneOf::of(expr).is_some_and(|(_, list)| is_of_parameters(list));
+    has_expression(plan, |expr| expr.exists(|part| Ok(has_one(part))).unwrap_or(true))
 }
 
 fn measures(plan: &Plan) -> bool {

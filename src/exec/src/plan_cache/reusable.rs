@@ -1,10 +1,13 @@
 //! The one kind of cached physical plan. Statements and correlated subqueries both fill its slots and run it again.
 
 use super::slots::{Slot, with_slots};
+use crate::expressions::lists::OneOf;
 use crate::expressions::params::{Expected, Slots};
 use crate::index_plans::sort_bounds::with_sort_bounds;
-use crate::plan_nodes::Plan;
+use crate::operators::subqueries::SubqueriesExec;
+use crate::plan_nodes::{Expression, Plan};
 use datafusion::common::ScalarValue;
+use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::error::Result;
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::LogicalPlan;
@@ -17,6 +20,10 @@ pub(super) struct ReusablePlan {
     pub(super) plan: Plan,
     pub(super) parameters: Vec<Slot>,
     slots: Arc<Slots>,
+    /// The operators that hold the values of its scalar subqueries.
+    subqueries: Vec<SubqueriesExec>,
+    /// The calls that may hold a set of such a value.
+    list_tests: Vec<Expression>,
 }
 
 impl ReusablePlan {
@@ -33,12 +40,29 @@ impl ReusablePlan {
             planning.config_mut().set_extension(Arc::new(Expected { slots: slots.clone(), values }));
         }
         let plan = state.query_planner().create_physical_plan(&query, &planning).await?;
-        Ok(ReusablePlan { plan, parameters, slots })
+        let (mut subqueries, mut list_tests) = (Vec::new(), Vec::new());
+        plan.apply(|node| {
+            subqueries.extend(node.downcast_ref::<SubqueriesExec>().cloned());
+            node.apply_expressions(&mut |expr| {
+                expr.apply(|part| {
+                    list_tests.extend(OneOf::of(part).map(|_| part.clone()));
+                    Ok(TreeNodeRecursion::Continue)
+                })
+            })
+        })?;
+        Ok(ReusablePlan { plan, parameters, slots, subqueries, list_tests })
     }
 
-    /// Gives the parameters their values, in order. An empty list drops the values of the last execution, which may be long.
+    /// Gives the parameters their values, in order.
     pub(super) fn fill(&self, values: Vec<ScalarValue>) {
         self.slots.fill(values);
+    }
+
+    /// Drops the values of the last execution, which may be long lists.
+    pub(super) fn forget_values(&self) {
+        self.slots.fill(Vec::new());
+        self.subqueries.iter().for_each(|it| it.parts.results().clear());
+        self.list_tests.iter().for_each(OneOf::forget_set);
     }
 
     /// Fills the slots of a subquery, whose own parameters have these names and values.

@@ -21,6 +21,10 @@ impl LastList {
         }
         Ok(last.as_ref().map(|(_, _, members)| members.clone()))
     }
+
+    pub(super) fn clear(&self) {
+        *self.0.lock() = None;
+    }
 }
 
 impl PartialEq for LastList {

@@ -59,6 +59,12 @@ impl OneOf {
         Some((call, call.args().get(1)?))
     }
 
+    /// Drops the set that a call in a physical plan has made of a subquery's list.
+    pub(crate) fn forget_set(expr: &Arc<dyn PhysicalExpr>) {
+        let own = Self::of(expr).and_then(|(call, _)| call.fun().inner().downcast_ref::<OneOf>());
+        own.and_then(|own| own.subquery.as_ref()).into_iter().for_each(LastList::clear);
+    }
+
     /// A call in a physical plan whose list has become a literal, with the set in its place. `None` if it is none, or its values make no set.
     pub(crate) fn with_set(
         expr: &Arc<dyn PhysicalExpr>,
