@@ -229,7 +229,8 @@ fn number<'a>(found: &mut Found, pattern: &str, text: &'a str, width: usize) -> 
         // Digits of a fraction: `5` is half a second.
         _ => {
             let missing = u32::try_from(6_usize.saturating_sub(digits)).unwrap_or(0);
-            found.micros = if digits <= 6 { value * 10_i64.pow(missing) } else { value / 10_i64.pow(3) };
+            // MS and US add up.
+            found.micros += if digits <= 6 { value * 10_i64.pow(missing) } else { value / 10_i64.pow(3) };
         }
     }
     Ok(&text[end..])

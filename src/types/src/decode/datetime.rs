@@ -63,9 +63,15 @@ fn within_range(us: i64, text: &str) -> Result<i64> {
     if (FIRST_DAY * DAY_US..i64::MAX).contains(&us) { Ok(us) } else { Err(overflow(text)) }
 }
 
+/// Whether a character is skipped between fields. PostgreSQL skips all punctuation that cannot begin a number, and so reads `now()`.
+pub(super) fn is_separator(character: char) -> bool {
+    matches!(character, ' ' | '\t'..='\r')
+        || character.is_ascii_punctuation() && !matches!(character, '+' | '-' | '.')
+}
+
 /// Whether a text is `infinity`, or false for `-infinity`.
 fn infinity(text: &str) -> Option<bool> {
-    let text = trim(text);
+    let text = text.trim_matches(is_separator);
     let word = text.strip_prefix(['-', '+']).unwrap_or(text);
     word.eq_ignore_ascii_case("infinity").then(|| !text.starts_with('-'))
 }
@@ -135,7 +141,7 @@ impl Fields {
         }
         while let Some(first) = rest.chars().next() {
             rest = match first {
-                c if c.is_ascii_whitespace() || c == ',' || c == '_' => &rest[1..],
+                c if is_separator(c) => &rest[1..],
                 c if c.is_ascii_alphabetic() => {
                     // Before the date is whole, such a word is taken for the date: `Feb-29-2024`.
                     let zone = zone_like(rest).filter(|_| {

@@ -1,6 +1,6 @@
 //! Intervals from text: PostgreSQL's words, ISO 8601 durations, the standard's `1-2` and clock forms.
 
-use super::datetime::{fraction_us, invalid};
+use super::datetime::{fraction_us, invalid, is_separator};
 use super::number::trim;
 use arrow::datatypes::IntervalMonthDayNano;
 use quiver_base::{Error, IntervalFields, Result, SqlState};
@@ -11,10 +11,11 @@ pub(super) fn parse_interval(
     fields: Option<IntervalFields>,
     spreads_sign: bool,
 ) -> Result<IntervalMonthDayNano> {
-    let completed = fields.map(|fields| with_units(text, fields.first.name(), fields.last.name()));
-    let trimmed = trim(completed.as_deref().unwrap_or(text));
+    let plain = without_punctuation(text);
+    let completed = fields.map(|fields| with_units(&plain, fields.first.name(), fields.last.name()));
+    let trimmed = trim(completed.as_deref().unwrap_or(&plain));
     let mut sum = Sum::default();
-    let understood = match trimmed.strip_prefix(['P', 'p']) {
+    let understood = match trim(text).strip_prefix(['P', 'p']) {
         Some(iso) => sum.iso(iso),
         None if spreads_sign
             && let Some(rest) = trimmed.strip_prefix('-')
@@ -31,9 +32,21 @@ pub(super) fn parse_interval(
     }
 }
 
+/// Replaces the separators between fields with spaces, such as the comma of Python's `1 day, 2:03:04`.
+fn without_punctuation(text: &str) -> String {
+    let previous = std::iter::once(' ').chain(text.chars());
+    let blanked = |(previous, character): (char, char)| match character {
+        ':' if previous.is_ascii_digit() || matches!(previous, ':' | '.') => character,
+        '/' if previous.is_ascii_alphanumeric() => character,
+        _ if is_separator(character) => ' ',
+        _ => character,
+    };
+    previous.zip(text.chars()).map(blanked).collect()
+}
+
 /// Adds the units that the fields `first` to `last` give to the bare numbers of a text: `1 2` becomes `1 day 2 hour` for `day to hour`.
 pub fn with_units(text: &str, first: &str, last: &str) -> String {
-    let mut words: Vec<String> = text.split_whitespace().map(str::to_owned).collect();
+    let mut words: Vec<String> = without_punctuation(text).split_whitespace().map(str::to_owned).collect();
     let is_number = |word: &String| word.parse::<f64>().is_ok();
     match words.as_mut_slice() {
         [.., days, hours] if last == "hour" && is_number(days) && is_number(hours) => {
@@ -131,7 +144,6 @@ impl Sum {
     fn words(&mut self, text: &str) -> Option<()> {
         let (mut rest, mut ago) = (text, false);
         while !rest.is_empty() {
-            rest = rest.strip_prefix('@').unwrap_or(rest).trim_start();
             let (negative, number, after) = signed_number(rest)?;
             let sign = if negative { -1.0 } else { 1.0 };
             if after.starts_with(':') {
@@ -160,6 +172,12 @@ impl Sum {
                 self.once(unit.bit())?;
                 self.add(value, unit);
                 rest = after[end..].trim_start();
+            }
+            // A unit without a number has no effect, as in `2 day(s)`.
+            while let (word, after) = rest.split_once(' ').unwrap_or((rest, ""))
+                && Unit::named(&word.to_ascii_lowercase()).is_some()
+            {
+                rest = after.trim_start();
             }
             if rest.eq_ignore_ascii_case("ago") {
                 ago = true;
