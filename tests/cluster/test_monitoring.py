@@ -67,11 +67,12 @@ def test_the_storage_of_a_table_is_shown_to_roles_that_may_count_its_rows(cluste
         connection.execute("DELETE FROM t WHERE id IN (1, 101)")
         assert rows("SELECT state, live_rows, dead_rows FROM quiver.segments") == [("sealed", 99, 1), ("growing", 2, 1)]
         assert rows("SELECT live_rows, growing_rows, segments, dead_rows FROM quiver.tables") == [(101, 2, 1, 2)]
-        assert rows("SELECT bytes + growing_bytes, index_bytes FROM quiver.tables") == rows(
-            "SELECT pg_total_relation_size('t'), pg_indexes_size('t')"
+        assert rows("SELECT ceil((bytes + growing_bytes - index_bytes) / 8192.0) * 8192 FROM quiver.tables") == rows(
+            "SELECT pg_table_size('t')"
         )
         assert rows(
-            "SELECT method, indexed_segments FROM quiver.indexes WHERE bytes = pg_relation_size(indexrelid) ORDER BY 1"
+            "SELECT method, indexed_segments FROM quiver.indexes"
+            " WHERE ceil(bytes / 8192.0) * 8192 = pg_relation_size(indexrelid) ORDER BY 1"
         ) == [("btree", 1), ("hnsw", 0)]
         assert rows("SELECT recall FROM quiver.measure_recall('graph', 2, 2, ef_search => '{10}')") == [(1,)]
         for change, is_shown in [

@@ -33,6 +33,18 @@ struct Counters {
     deleted: AtomicU64,
     vacuums: AtomicU64,
     last_vacuum_us: AtomicI64,
+    analyzes: AtomicU64,
+    last_analyze_us: AtomicI64,
+    /// The value of [`Counters::changed`] at the last ANALYZE.
+    changed_before_analyze: AtomicU64,
+    /// The value of `inserted` at the last VACUUM.
+    inserted_before_vacuum: AtomicU64,
+}
+
+impl Counters {
+    fn changed(&self) -> u64 {
+        [&self.inserted, &self.updated, &self.deleted].iter().map(|it| it.load(Ordering::Relaxed)).sum()
+    }
 }
 
 /// What was counted of a table or an index.
@@ -52,6 +64,14 @@ pub struct RelationUsage {
     pub vacuums: u64,
     /// When it was done last.
     pub last_vacuum_us: Option<i64>,
+    /// The rows that were inserted since then.
+    pub inserted_since_vacuum: u64,
+    /// How often ANALYZE has run.
+    pub analyzes: u64,
+    /// When it ran last.
+    pub last_analyze_us: Option<i64>,
+    /// The rows that were inserted, updated or deleted since then.
+    pub changed_since_analyze: u64,
 }
 
 impl Default for Usage {
@@ -96,6 +116,18 @@ impl Usage {
         self.count(key(database, table.0), |counters| {
             counters.vacuums.fetch_add(1, Ordering::Relaxed);
             counters.last_vacuum_us.store(now_us(), Ordering::Relaxed);
+            counters
+                .inserted_before_vacuum
+                .store(counters.inserted.load(Ordering::Relaxed), Ordering::Relaxed);
+        });
+    }
+
+    /// Records an ANALYZE. The planner needs none, but maintenance scripts repeat it until the statistics show it.
+    pub fn analyzed(&self, database: DatabaseId, table: TableId) {
+        self.count(key(database, table.0), |counters| {
+            counters.analyzes.fetch_add(1, Ordering::Relaxed);
+            counters.last_analyze_us.store(now_us(), Ordering::Relaxed);
+            counters.changed_before_analyze.store(counters.changed(), Ordering::Relaxed);
         });
     }
 
@@ -158,7 +190,7 @@ impl Usage {
         let Some(counters) = relations.get(&key) else { return RelationUsage::default() };
         let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         let last = |times: u64, last: &AtomicI64| (times > 0).then(|| last.load(Ordering::Relaxed));
-        let (scans, vacuums) = (count(&counters.scans), count(&counters.vacuums));
+        let [scans, vacuums, analyzes] = [&counters.scans, &counters.vacuums, &counters.analyzes].map(count);
         RelationUsage {
             scans,
             last_scan_us: last(scans, &counters.last_scan_us),
@@ -167,6 +199,11 @@ impl Usage {
             deleted: count(&counters.deleted),
             vacuums,
             last_vacuum_us: last(vacuums, &counters.last_vacuum_us),
+            inserted_since_vacuum: count(&counters.inserted)
+                .saturating_sub(count(&counters.inserted_before_vacuum)),
+            analyzes,
+            last_analyze_us: last(analyzes, &counters.last_analyze_us),
+            changed_since_analyze: counters.changed().saturating_sub(count(&counters.changed_before_analyze)),
         }
     }
 }

@@ -55,6 +55,8 @@ pub enum MaintenanceCommand {
     Vacuum {
         /// Into one segment a shard.
         full: bool,
+        /// Whether it also counts as an ANALYZE.
+        analyze: bool,
         /// Named tables.
         tables: Vec<ast::ObjectName>,
     },

@@ -15,7 +15,7 @@ use std::sync::Arc;
 pub(crate) async fn execute(ctx: &mut StatementContext<'_>, command: &MaintenanceCommand) -> Result<Outcome> {
     authorize_maintenance(ctx, command)?;
     match command {
-        MaintenanceCommand::Vacuum { full, tables, .. } => {
+        MaintenanceCommand::Vacuum { full, analyze, tables } => {
             let database = ctx.session.database_id;
             for table in named(ctx, tables, "vacuum")? {
                 if !may_maintain(ctx, &table, "vacuum") {
@@ -24,13 +24,18 @@ pub(crate) async fn execute(ctx: &mut StatementContext<'_>, command: &Maintenanc
                 if has_committed_shards(ctx, &table) {
                     ctx.cluster.maintenance().compact(database, table.id, *full).await?;
                 }
-                ctx.cluster.usage().vacuumed(ctx.session.database_id, table.id);
+                ctx.cluster.usage().vacuumed(database, table.id);
+                if *analyze {
+                    ctx.cluster.usage().analyzed(database, table.id);
+                }
             }
             Ok(Outcome::Done("VACUUM".to_owned()))
         }
         MaintenanceCommand::Analyze(tables) => {
             for table in named(ctx, tables, "analyze")? {
-                may_maintain(ctx, &table, "analyze");
+                if may_maintain(ctx, &table, "analyze") {
+                    ctx.cluster.usage().analyzed(ctx.session.database_id, table.id);
+                }
             }
             Ok(Outcome::Done("ANALYZE".to_owned()))
         }

@@ -16,12 +16,14 @@ fn is_on(options: &[CopyOption], name: &str) -> bool {
 
 impl Cursor<'_> {
     pub(super) fn vacuum(&mut self) -> Result<MaintenanceCommand> {
-        let mut full = is_on(&self.generic_options()?, "full");
-        // Statistics are kept up as rows arrive, so ANALYZE has nothing to add.
+        let options = self.generic_options()?;
+        let (mut full, mut analyze) =
+            (is_on(&options, "full"), is_on(&options, "analyze") || is_on(&options, "analyse"));
         while let Some(option) = self.take_any(&["full", "analyze", "analyse", "freeze", "verbose"]) {
             full |= option == "full";
+            analyze |= matches!(option, "analyze" | "analyse");
         }
-        Ok(MaintenanceCommand::Vacuum { full, tables: self.maintained_tables()? })
+        Ok(MaintenanceCommand::Vacuum { full, analyze, tables: self.maintained_tables()? })
     }
 
     pub(super) fn analyze(&mut self) -> Result<MaintenanceCommand> {

@@ -2,6 +2,7 @@
 
 use super::class_types::class_type_oid;
 use super::partitions::{Member, bound_text};
+use super::schema_objects::collation_named;
 use super::sizes::{index_pages, table_pages};
 use crate::context::CatalogContext;
 use crate::context::fixed_rows::rows_with;
@@ -15,6 +16,7 @@ use crate::privileges::{acl_cell, acl_of};
 use crate::table_options;
 use crate::table_options::ColumnSettings;
 use datafusion::common::ScalarValue;
+use datafusion::sql::sqlparser::ast::Expr;
 use quiver_base::{ColumnId, SqlType, TableId};
 use quiver_catalog::{
     Column, ConstraintKind, Index, IndexMethod, KeyColumn, Securable, Sequence, TEMPORARY_SCHEMA, Table,
@@ -335,9 +337,6 @@ fn push_column(
     settings: &ColumnSettings,
 ) {
     let length = oids::type_len(&column.ty);
-    let is_text = matches!(column.ty, SqlType::Text | SqlType::Varchar(_) | SqlType::Bpchar(_))
-        || *column.ty.leaf() == SqlType::Citext
-        || column.collation.is_some();
     let dropped_name = format!("........pg.dropped.{number}........");
     let identity = column.identity.map_or("", |it| if it.always { "a" } else { "d" });
     let key = Securable::Column(TableId(relation), column.id);
@@ -373,8 +372,27 @@ fn push_column(
         ("attinhcount", i32::from(settings.is_inherited).into()),
         ("attstattarget", settings.statistics()),
         ("attoptions", settings.parameters()),
-        ("attcollation", if is_text { Collation::oid_of(column.collation.as_deref()) } else { 0 }.into()),
+        ("attcollation", collation_oid(column).into()),
     ]);
+}
+
+/// The oid of a column's collation, or 0 if its type has none.
+fn collation_oid(column: &Column) -> u32 {
+    let is_text = matches!(column.ty, SqlType::Text | SqlType::Varchar(_) | SqlType::Bpchar(_))
+        || *column.ty.leaf() == SqlType::Citext
+        || column.collation.is_some();
+    if is_text { Collation::oid_of(column.collation.as_deref()) } else { 0 }
+}
+
+/// The oid of the collation that an index key names, or else that of its column.
+fn key_collation_oid(context: &CatalogContext, table: &Table, key: &KeyColumn) -> u32 {
+    match key.expression.as_ref().map(|it| parse_expression(&it.sql)) {
+        Some(Ok(Expr::Collate { collation, .. })) => {
+            collation_named(&context.database, &context.settings.search_path(), &collation)
+                .map_or(0, |it| it.oid())
+        }
+        _ => index_column(table, key).map_or(0, |column| collation_oid(&column)),
+    }
 }
 
 /// `typalign` of a type. Rows are aligned as doubles are, and other user-defined types as integers.
@@ -483,7 +501,13 @@ pub(crate) fn pg_index(context: &CatalogContext, rows: &mut Rows<'_>) {
                 ("indisready", true.into()),
                 ("indislive", true.into()),
                 ("indisreplident", (replica_identity == Some(index.id)).into()),
-                ("indcollation", vec![0; keys.len()].into()),
+                rows.if_wanted("indcollation", || {
+                    index
+                        .columns
+                        .iter()
+                        .map(|key| i64::from(key_collation_oid(context, table, key)))
+                        .collect::<Vec<_>>()
+                }),
                 rows.if_wanted("indclass", || types.collect::<Vec<_>>()),
                 ("indoption", flags.collect::<Vec<_>>().into()),
                 ("indkey", keys.into_iter().chain(numbers(&index.include)).collect::<Vec<_>>().into()),

@@ -7,10 +7,10 @@ use crate::context::names::{quote_ident, type_text};
 use crate::context::rows::Rows;
 use crate::deparse::index_text::expression_text;
 use crate::deparse::{column_name, qualified};
-use datafusion::sql::sqlparser::ast::Expr;
+use datafusion::sql::sqlparser::ast::{Expr, ObjectName};
 use quiver_base::Result;
-use quiver_catalog::{ExtendedStatistics, SchemaObject, SchemaObjectKind, Table};
-use quiver_parser::parse_expression;
+use quiver_catalog::{Database, ExtendedStatistics, SchemaObject, SchemaObjectKind, Table};
+use quiver_parser::{folded, idents, parse_expression};
 use quiver_types::catalog::{Collation, fixed};
 
 /// The number of UTF8 among PostgreSQL's encodings.
@@ -57,6 +57,18 @@ pub fn built_in_operator(symbol: &str, operands: [u32; 2]) -> Option<u32> {
 /// The names of the types of the operands that an operator has.
 pub fn operand_names(context: &CatalogContext, operands: [u32; 2]) -> Vec<String> {
     operands.into_iter().filter(|ty| *ty != 0).map(|ty| type_text(context, ty, None)).collect()
+}
+
+/// The collation that a name means along a search path.
+pub fn collation_named(database: &Database, path: &[String], name: &ObjectName) -> Option<Collation> {
+    let parts: Vec<String> = idents(name).iter().map(folded).collect();
+    let (own, schema) = parts.split_last().map(|(own, others)| (own, others.last()))?;
+    Collation::named(own).filter(|_| schema.is_none_or(|it| it == "pg_catalog")).or_else(|| {
+        collation_of(database.find_object(
+            schema.map_or(path, std::slice::from_ref),
+            (SchemaObjectKind::Collation, own, None),
+        )?)
+    })
 }
 
 /// A collation of the catalog as expressions use it.

@@ -23,7 +23,7 @@ pub(crate) const FUNCTIONS: &[(&str, Returns, Body)] = &[
 /// PostgreSQL's pages, which clients reckon in.
 const PAGE_BYTES: u64 = 8_192;
 
-/// Bytes of a relation.
+/// The bytes of a relation, in whole pages. Estimates of row counts divide a size by that of a page, and then by `relpages`.
 #[derive(Clone, Copy, Default)]
 struct Size {
     /// Of a table's rows, those in memory included; of an index by itself.
@@ -34,12 +34,22 @@ struct Size {
 
 fn table_size(cluster: &Cluster, table: &Table) -> Size {
     let all = cluster.statistics().table_stats(table).bytes();
-    let indexes = cluster.statistics().index_bytes(table).into_values().sum();
-    Size { own: all.saturating_sub(indexes), indexes }
+    let indexes = cluster.statistics().index_bytes(table);
+    Size {
+        own: in_pages(all.saturating_sub(indexes.values().sum())),
+        indexes: indexes.into_values().map(in_pages).sum(),
+    }
 }
 
 fn index_size(cluster: &Cluster, table: &Table, index: &Index) -> Size {
-    Size { own: cluster.statistics().index_bytes(table).get(&index.id).copied().unwrap_or(0), indexes: 0 }
+    Size {
+        own: cluster.statistics().index_bytes(table).get(&index.id).copied().map_or(0, in_pages),
+        indexes: 0,
+    }
+}
+
+fn in_pages(bytes: u64) -> u64 {
+    bytes.next_multiple_of(PAGE_BYTES)
 }
 
 /// Of a relation by oid or name; `None` if there is none with this oid.
@@ -88,7 +98,7 @@ pub(crate) fn index_pages(cluster: &Cluster, table: &Table, index: &Index) -> i6
 }
 
 fn pages(size: Size) -> i64 {
-    i64::try_from(size.own.div_ceil(PAGE_BYTES)).unwrap_or(i64::MAX)
+    i64::try_from(size.own / PAGE_BYTES).unwrap_or(i64::MAX)
 }
 
 fn database_bytes(cluster: &Cluster, database: &Database) -> u64 {

@@ -13,6 +13,7 @@ pub(crate) fn routines(context: &CatalogContext, rows: &mut Rows<'_>) {
     let database = context.database.name.as_str();
     for function in functions().chain(user_defined(context)) {
         let (data_type, udt_schema, udt_name) = type_names(context, function.returns);
+        let has_result = !function.routine.is_some_and(|it| it.is_procedure);
         rows.push([
             ("specific_catalog", database.into()),
             ("specific_schema", function.schema.into()),
@@ -21,11 +22,11 @@ pub(crate) fn routines(context: &CatalogContext, rows: &mut Rows<'_>) {
             ("routine_schema", function.schema.into()),
             ("routine_name", function.name.into()),
             ("routine_type", function.routine.map_or("function", Routine::noun).to_uppercase().into()),
-            ("data_type", data_type.into()),
-            ("type_udt_catalog", database.into()),
-            ("type_udt_schema", udt_schema.into()),
-            ("type_udt_name", udt_name.into()),
-            ("dtd_identifier", "0".into()),
+            ("data_type", has_result.then_some(data_type).into()),
+            ("type_udt_catalog", has_result.then_some(database).into()),
+            ("type_udt_schema", has_result.then_some(udt_schema).into()),
+            ("type_udt_name", has_result.then_some(udt_name).into()),
+            ("dtd_identifier", has_result.then_some("0").into()),
             ("routine_body", if function.language == "14" { "SQL" } else { "EXTERNAL" }.into()),
             ("routine_definition", function.source.into()),
             ("external_name", (function.language == "13").then_some(function.source).into()),

@@ -26,10 +26,21 @@ pub(crate) const FUNCTIONS: &[(&str, Returns, Body)] = &[
     ("pg_stat_get_last_vacuum_time", Returns::Timestamptz, |context, args| {
         at(context, args, |it| it.last_vacuum_us)
     }),
+    ("pg_stat_get_ins_since_vacuum", Returns::Int8, |context, args| {
+        of_relation(context, args, |it| it.inserted_since_vacuum)
+    }),
+    ("pg_stat_get_analyze_count", Returns::Int8, |context, args| {
+        of_relation(context, args, |it| it.analyzes)
+    }),
+    ("pg_stat_get_last_analyze_time", Returns::Timestamptz, |context, args| {
+        at(context, args, |it| it.last_analyze_us)
+    }),
+    ("pg_stat_get_mod_since_analyze", Returns::Int8, |context, args| {
+        of_relation(context, args, |it| it.changed_since_analyze)
+    }),
     ("pg_stat_get_live_tuples", Returns::Int8, |context, args| rows_of(context, args, TableStats::live_rows)),
     ("pg_stat_get_dead_tuples", Returns::Int8, |context, args| rows_of(context, args, TableStats::dead_rows)),
     ("pg_stat_get_last_autovacuum_time", Returns::Timestamptz, unknown),
-    ("pg_stat_get_last_analyze_time", Returns::Timestamptz, unknown),
     ("pg_stat_get_last_autoanalyze_time", Returns::Timestamptz, unknown),
     ("pg_stat_get_tuples_returned", Returns::Int8, unknown),
     ("pg_stat_get_tuples_fetched", Returns::Int8, unknown),
@@ -109,6 +120,10 @@ pub(crate) fn tables(context: &CatalogContext, rows: &mut Rows<'_>) {
             ("n_dead_tup", number(stats.dead_rows()).into()),
             ("last_vacuum", own.last_vacuum_us.into()),
             ("vacuum_count", number(own.vacuums).into()),
+            ("n_ins_since_vacuum", number(own.inserted_since_vacuum).into()),
+            ("last_analyze", own.last_analyze_us.into()),
+            ("analyze_count", number(own.analyzes).into()),
+            ("n_mod_since_analyze", number(own.changed_since_analyze).into()),
         ]);
     }
 }

@@ -4,7 +4,6 @@
 use super::printer::qualified;
 use crate::bind::names::relations::relation_name;
 use crate::bind::names::types::{TypeNames, can_be_hidden, constructed_type};
-use crate::bind::types::collations::collation_named;
 use datafusion::sql::sqlparser::ast::{
     self, ArrayElemTypeDef, DataType, Expr, TableFactor, VisitMut, VisitorMut,
 };
@@ -15,6 +14,7 @@ use quiver_parser::{
     NamedConstant, folded, idents, visit_named_constants, visit_relation_constants, visit_text_search_names,
 };
 use quiver_pg_catalog::dependencies::{Object, type_of_routine};
+use quiver_pg_catalog::schema_objects::collation_named;
 use quiver_types::catalog::is_function;
 use quiver_types::oids::told_oid;
 use std::collections::BTreeSet;

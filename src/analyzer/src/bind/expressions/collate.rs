@@ -5,11 +5,12 @@
 
 use crate::bind::analyzer::Analyzer;
 use crate::bind::clause::Clause;
-use crate::bind::types::collations::{Derivation, collation_named, is_collatable};
+use crate::bind::types::collations::{Derivation, is_collatable};
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast;
 use quiver_base::{Error, Result, SqlType};
+use quiver_pg_catalog::schema_objects::collation_named;
 
 impl Analyzer<'_> {
     /// Runs `read` apart from the current node, and returns the collation of the expressions that it has analysed.

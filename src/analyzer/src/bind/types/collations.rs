@@ -11,10 +11,9 @@ use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{Expr, lit};
 use datafusion::sql::sqlparser::ast::ObjectName;
 use quiver_base::{Error, Result, SqlState, SqlType};
-use quiver_catalog::{Database, SchemaObjectKind};
 use quiver_functions::{exact, quote_ident};
 use quiver_parser::{at_name, folded, idents};
-use quiver_pg_catalog::schema_objects::collation_of;
+use quiver_pg_catalog::schema_objects::collation_named;
 use quiver_types::catalog::Collation;
 use quiver_types::{is_text, without_modifier};
 use std::sync::Arc;
@@ -179,22 +178,6 @@ pub(in crate::bind) fn is_collatable(ty: &SqlType) -> bool {
         SqlType::Array(item) | SqlType::MultiArray(item) => is_collatable(item),
         ty => *ty == SqlType::Unknown || is_text(ty) && *ty != SqlType::Char,
     }
-}
-
-/// The collation that a name means along a search path.
-pub(in crate::bind) fn collation_named(
-    database: &Database,
-    path: &[String],
-    name: &ObjectName,
-) -> Option<Collation> {
-    let parts: Vec<String> = idents(name).iter().map(folded).collect();
-    let (own, schema) = parts.split_last().map(|(own, others)| (own, others.last()))?;
-    Collation::named(own).filter(|_| schema.is_none_or(|it| it == "pg_catalog")).or_else(|| {
-        collation_of(database.find_object(
-            schema.map_or(path, std::slice::from_ref),
-            (SchemaObjectKind::Collation, own, None),
-        )?)
-    })
 }
 
 impl Binder {
