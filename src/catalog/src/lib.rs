@@ -68,8 +68,8 @@ pub use routine::{
 pub use routine_copy::RoutineCopy;
 pub use row_security::{Policy, PolicyCommand, PolicyCondition, RowSecurity};
 pub use schema_object::{
-    ExtendedStatistics, ObjectDefinition, SchemaObject, SchemaObjectKey, SchemaObjectKind, UserCollation,
-    UserOperator,
+    CastUse, ExtendedStatistics, ObjectDefinition, SchemaObject, SchemaObjectKey, SchemaObjectKind, UserCast,
+    UserCollation, UserOperator,
 };
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;

@@ -28,7 +28,7 @@ pub enum CatalogObject {
     Routine(DatabaseId, u32),
     /// A model or a subscription.
     External(DatabaseId, u32),
-    /// A collation, a statistics object or an operator.
+    /// A collation, a statistics object, an operator or a cast.
     SchemaObject(DatabaseId, u32),
 }
 

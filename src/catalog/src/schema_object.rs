@@ -1,11 +1,12 @@
-//! Collations, statistics objects and operators: the objects of a schema that have an owner, but neither rows nor privileges.
+//! Collations, statistics objects, operators and casts: the objects that have neither rows nor privileges. SQL gives a cast no name,
+//! schema or owner, so it is stored in `pg_catalog` with an empty name, and belongs to the bootstrap role.
 
 use super::{Database, Resolutions};
 use quiver_base::{ColumnId, TableId};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// A collation, a statistics object or an operator that a statement has created.
+/// A collation, a statistics object, an operator or a cast that a statement has created.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SchemaObject {
     /// The object's oid.
@@ -30,6 +31,7 @@ pub enum ObjectDefinition {
     Collation(UserCollation),
     Statistics(ExtendedStatistics),
     Operator(UserOperator),
+    Cast(UserCast),
 }
 
 /// The rules of a collation. They never change, so columns and plans carry copies of them.
@@ -86,6 +88,28 @@ pub struct UserOperator {
     pub merges: bool,
 }
 
+/// A conversion between two types.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UserCast {
+    /// The oids of the source type and of the target type.
+    pub types: [u32; 2],
+    /// The oid of a user-defined function, or `None` for a conversion through text.
+    pub function: Option<u32>,
+    /// The first of the contexts in which it applies.
+    pub context: CastUse,
+}
+
+/// A context in which a cast may apply. A cast for one context also applies in the later ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum CastUse {
+    /// An operand or an argument.
+    Implicit,
+    /// A value that is written into a column.
+    Assignment,
+    /// `CAST` or `::`.
+    Explicit,
+}
+
 /// A kind of [`SchemaObject`]. Each has its own names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs)] // the variants are named after the objects
@@ -93,6 +117,7 @@ pub enum SchemaObjectKind {
     Collation,
     Statistics,
     Operator,
+    Cast,
 }
 
 impl SchemaObjectKind {
@@ -102,6 +127,7 @@ impl SchemaObjectKind {
             SchemaObjectKind::Collation => "collation",
             SchemaObjectKind::Statistics => "statistics object",
             SchemaObjectKind::Operator => "operator",
+            SchemaObjectKind::Cast => "cast",
         }
     }
 
@@ -111,11 +137,12 @@ impl SchemaObjectKind {
             SchemaObjectKind::Collation => 3456,
             SchemaObjectKind::Statistics => 3381,
             SchemaObjectKind::Operator => 2617,
+            SchemaObjectKind::Cast => 2605,
         }
     }
 }
 
-/// The properties that tell the objects of a schema apart: the kind, the name, and the operands of an operator.
+/// The properties that tell the objects of a schema apart: the kind, the name, and the types of an operator or a cast.
 pub type SchemaObjectKey<'a> = (SchemaObjectKind, &'a str, Option<[u32; 2]>);
 
 impl SchemaObject {
@@ -125,12 +152,28 @@ impl SchemaObject {
             ObjectDefinition::Collation(_) => SchemaObjectKind::Collation,
             ObjectDefinition::Statistics(_) => SchemaObjectKind::Statistics,
             ObjectDefinition::Operator(_) => SchemaObjectKind::Operator,
+            ObjectDefinition::Cast(_) => SchemaObjectKind::Cast,
         }
     }
 
     /// The object's key in its schema.
     pub fn key(&self) -> SchemaObjectKey<'_> {
-        (self.kind(), &self.name, self.operator().map(|it| it.operands))
+        (self.kind(), &self.name, self.operator().map(|it| it.operands).or(self.cast().map(|it| it.types)))
+    }
+
+    /// The oid of the function that an operator or a cast calls.
+    pub fn function(&self) -> Option<u32> {
+        self.operator().map(|it| it.function).or_else(|| self.cast()?.function)
+    }
+
+    /// The types of a cast. An operator needs its types through its function.
+    pub fn needed_types(&self) -> impl Iterator<Item = u32> {
+        self.cast().into_iter().flat_map(|it| it.types)
+    }
+
+    /// The definition, if this is a cast.
+    pub fn cast(&self) -> Option<&UserCast> {
+        if let ObjectDefinition::Cast(it) = &self.definition { Some(it) } else { None }
     }
 
     /// The definition, if this is a collation.
@@ -150,6 +193,11 @@ impl SchemaObject {
 }
 
 impl Database {
+    /// The user-defined casts, with their oids.
+    pub fn casts(&self) -> impl Iterator<Item = (u32, &UserCast)> {
+        self.objects.values().filter_map(|it| Some((it.oid, it.cast()?)))
+    }
+
     /// The object with a key in a schema.
     pub fn object_in(&self, schema: u32, key: SchemaObjectKey<'_>) -> Option<&Arc<SchemaObject>> {
         self.objects.values().find(|it| it.schema == schema && it.key() == key)

@@ -252,7 +252,8 @@ fn source(is_pg_catalog: bool, name: &str) -> Option<Source> {
         "pg_collation" => Source::Extended(schema_objects::pg_collation),
         "pg_operator" => Source::Extended(schema_objects::pg_operator),
         "pg_statistic_ext" => Source::Made(schema_objects::pg_statistic_ext),
-        "pg_cast" | "pg_opfamily"
+        "pg_cast" => Source::Extended(schema_objects::pg_cast),
+        "pg_opfamily"
         | "pg_amop" | "pg_amproc" | "pg_language"
         | "pg_tablespace" | "pg_conversion" => FixedRows::of(name).map(|_| Source::Fixed)?,
         // Things that cannot be made here, or of which there are none.

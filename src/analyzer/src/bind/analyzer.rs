@@ -150,6 +150,7 @@ impl<'a> Analyzer<'a> {
         Typing {
             collation: &self.scope.collation,
             is_stored: self.is_stored,
+            clause: self.scope.clause,
             ..self.binder.typing(&self.scope)
         }
     }

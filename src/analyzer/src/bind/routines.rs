@@ -1,8 +1,9 @@
 //! Calls of user-defined functions and procedures. `resolve` chooses the overload, `inline` replaces calls of simple SQL functions with
 //! their bodies, and the calls that remain become an `invocation` of the interpreter. A function that an index calls is `compiled`.
-//! `aggregates` runs the functions of a user-defined aggregate.
+//! `aggregates` runs the functions of a user-defined aggregate, and `operators` and `casts` apply those objects.
 
 mod aggregates;
+mod casts;
 mod compiled;
 mod inline;
 mod invocation;
@@ -121,7 +122,7 @@ impl Analyzer<'_> {
         }
         let (binder, routine) = (self.binder, &call.callee.routine);
         if !routine.returns_set && binder.is_resolving() {
-            return Ok(self.invocation(call, CallKind::Value));
+            return Ok(self.binder.invocation(call, CallKind::Value));
         }
         if !routine.returns_set {
             let is_immutable = routine.volatility == RoutineVolatility::Immutable;
@@ -129,7 +130,7 @@ impl Analyzer<'_> {
                 return if is_immutable {
                     binder.compiled_call(&call)
                 } else {
-                    Ok(self.invocation(call, CallKind::Value))
+                    Ok(self.binder.invocation(call, CallKind::Value))
                 };
             }
             if is_immutable
@@ -139,12 +140,14 @@ impl Analyzer<'_> {
             {
                 return Ok(value);
             }
-            return Ok(self.inlined_value(&call).unwrap_or_else(|| self.invocation(call, CallKind::Value)));
+            return Ok(self
+                .inlined_value(&call)
+                .unwrap_or_else(|| self.binder.invocation(call, CallKind::Value)));
         }
         self.scope.clause.allow_set()?;
         self.scope.has.sets = true;
         let (typing, gives_rows) = (self.typing(), call.gives_records());
-        let row = unnested(self.invocation(call, CallKind::Rows), &typing)?;
+        let row = unnested(self.binder.invocation(call, CallKind::Rows), &typing)?;
         if gives_rows { Ok(row) } else { Ok(records::fields(row, &typing)?.swap_remove(0).1) }
     }
 
@@ -186,7 +189,7 @@ impl Analyzer<'_> {
     ) -> Result<(Expr, Option<String>)> {
         let name = call.callee.routine.name.clone();
         let only_name = self.define_columns(&mut call, definitions, name)?;
-        Ok((self.invocation(call, CallKind::Rows), only_name))
+        Ok((self.binder.invocation(call, CallKind::Rows), only_name))
     }
 
     /// A call in FROM, which the query knows as `relation`.
@@ -201,7 +204,7 @@ impl Analyzer<'_> {
         let mut rows =
             match (!ordinality && !self.binder.is_resolving()).then(|| self.inlined_rows(&call)).flatten() {
                 Some(rows) => rows,
-                None => self.rows_of_array(self.invocation(call, CallKind::Rows), ordinality)?,
+                None => self.rows_of_array(self.binder.invocation(call, CallKind::Rows), ordinality)?,
             };
         if let Some(name) = only_name {
             rows.names[0] = name;

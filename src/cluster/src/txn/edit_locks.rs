@@ -283,9 +283,8 @@ impl Claims {
                     claims
                         .needs
                         .extend(it.statistics().map(|it| CatalogObject::Relation(database, it.table)));
-                    claims
-                        .needs
-                        .extend(it.operator().map(|it| CatalogObject::Routine(database, it.function)));
+                    claims.needs.extend(it.function().map(|oid| CatalogObject::Routine(database, oid)));
+                    claims.needs.extend(it.needed_types().map(|ty| CatalogObject::Type(database, ty)));
                 }
             }
             CatalogObject::Extensions(_) => {}

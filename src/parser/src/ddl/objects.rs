@@ -286,8 +286,8 @@ pub struct DropObjects {
 pub struct AbsentObject {
     /// Its name, or that of its server or language.
     pub name: ObjectName,
-    /// The types of a cast or a transform.
-    pub types: Vec<DataType>,
+    /// The type of a transform.
+    pub ty: Option<DataType>,
     /// The relation of a rule.
     pub relation: Option<ObjectName>,
     /// The access method of an operator class or family.

@@ -1,17 +1,19 @@
-//! The syntax trees of statements about collations, statistics objects and operators.
+//! The syntax trees of statements about collations, statistics objects, operators and casts.
 
+use super::Routine;
 use super::routines::TypeReference;
 use crate::admin::RoleSpec;
 use datafusion::sql::sqlparser::ast::{Expr, ObjectName};
-use quiver_catalog::SchemaObjectKind;
+use quiver_catalog::{CastUse, SchemaObjectKind};
 
-/// A statement about collations, statistics objects or operators.
+/// A statement about collations, statistics objects, operators or casts.
 #[derive(Clone, Debug)]
 #[allow(missing_docs)] // the variants are named after the statements, and the fields after the clauses
 pub enum ObjectStatement {
     CreateCollation { name: ObjectName, if_not_exists: bool, options: Vec<ObjectOption> },
     CreateStatistics(CreateStatistics),
     CreateOperator { operator: ObjectReference, options: Vec<ObjectOption> },
+    CreateCast { cast: ObjectReference, function: Option<Routine>, context: CastUse },
     Alter { object: ObjectReference, if_exists: bool, change: ObjectChange },
     Drop { kind: SchemaObjectKind, objects: Vec<ObjectReference>, if_exists: bool, cascade: bool },
     Comment(ObjectReference, Option<String>),
@@ -42,7 +44,7 @@ pub struct ObjectReference {
     pub kind: SchemaObjectKind,
     /// The object's name. The symbol of an operator is its last part.
     pub name: ObjectName,
-    /// The types of an operator's operands.
+    /// The types of an operator's operands, or the source and the target of a cast.
     pub operands: [Option<TypeReference>; 2],
 }
 

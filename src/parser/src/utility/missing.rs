@@ -3,14 +3,12 @@
 use crate::Statement;
 use crate::cursor::Cursor;
 use crate::ddl::{AbsentObject, Ddl};
-use datafusion::sql::sqlparser::ast::Ident;
 use quiver_base::{Error, Result};
 
 /// A kind comes before any other kind whose name begins its own.
-const KINDS: [&str; 19] = [
+const KINDS: [&str; 18] = [
     "access method",
     "assertion",
-    "cast",
     "conversion",
     "event trigger",
     "foreign data wrapper",
@@ -51,28 +49,23 @@ impl Cursor<'_> {
     }
 
     fn absent_object(&mut self, kind: &str) -> Result<AbsentObject> {
-        let mut type_after = |word: &str| self.expect(word).and_then(|()| self.data_type());
-        let types = match kind {
-            "cast" => vec![type_after("(")?, type_after("as")?],
-            "transform" => vec![type_after("for")?],
-            _ => Vec::new(),
-        };
+        let ty =
+            (kind == "transform").then(|| self.expect("for").and_then(|()| self.data_type())).transpose()?;
         match kind {
-            "cast" => self.expect(")")?,
             "transform" => self.expect("language")?,
             "user mapping" => {
                 self.expect("for").and_then(|()| self.name()).and_then(|_| self.expect("server"))?
             }
             _ => {}
         }
-        let name = if kind == "cast" { vec![Ident::new(kind)].into() } else { self.object_name()? };
+        let name = self.object_name()?;
         let relation =
             (kind == "rule").then(|| self.expect("on").and_then(|()| self.object_name())).transpose()?;
         let method = kind
             .starts_with("operator")
             .then(|| self.expect("using").and_then(|()| self.name()))
             .transpose()?;
-        Ok(AbsentObject { name, types, relation, method })
+        Ok(AbsentObject { name, ty, relation, method })
     }
 
     /// Fails with 0A000 if a kind of object that Quiver lacks comes next.

@@ -1,18 +1,20 @@
-//! Parses the statements about collations, statistics objects and operators.
+//! Parses the statements about collations, statistics objects, operators and casts.
 
 use crate::cursor::{Cursor, is_operator};
 use crate::ddl::{CreateStatistics, Ddl, ObjectChange, ObjectOption, ObjectReference, ObjectStatement};
 use datafusion::sql::sqlparser::ast::{Ident, ObjectName};
 use quiver_base::{Error, Result, SqlState};
-use quiver_catalog::SchemaObjectKind::{self, Collation, Operator, Statistics};
+use quiver_catalog::CastUse;
+use quiver_catalog::SchemaObjectKind::{self, Cast, Collation, Operator, Statistics};
 
 impl Cursor<'_> {
     /// The rest of a statement that begins with `verb`, if it is about such an object.
     pub(super) fn schema_object(&mut self, verb: &str) -> Result<Option<Ddl>> {
-        if self.is_any(&["operator class", "operator family"]) {
+        if self.is_any(&["operator class", "operator family"]) || verb == "alter" && self.is("cast") {
             return Ok(None);
         }
-        let kinds = [("collation", Collation), ("statistics", Statistics), ("operator", Operator)];
+        let kinds =
+            [("collation", Collation), ("statistics", Statistics), ("operator", Operator), ("cast", Cast)];
         let Some(kind) = self.choose(&kinds) else { return Ok(None) };
         let statement = match (verb, kind) {
             ("create", Collation) => {
@@ -25,6 +27,7 @@ impl Cursor<'_> {
             }
             ("create", Statistics) => self.create_statistics()?,
             ("create", Operator) => self.create_operator()?,
+            ("create", Cast) => self.create_cast()?,
             ("alter", _) => self.alter_object(kind)?,
             ("drop", _) => {
                 let (if_exists, objects) =
@@ -80,6 +83,18 @@ impl Cursor<'_> {
         })
     }
 
+    fn create_cast(&mut self) -> Result<ObjectStatement> {
+        let cast = self.object_reference(Cast)?;
+        let function = match self.expect_any(&["with function", "with inout", "without function"])? {
+            "with function" => Some(self.routine()?),
+            "with inout" => None,
+            _ => return Err(Error::unsupported("a cast WITHOUT FUNCTION")),
+        };
+        let context =
+            self.choose(&[("as implicit", CastUse::Implicit), ("as assignment", CastUse::Assignment)]);
+        Ok(ObjectStatement::CreateCast { cast, function, context: context.unwrap_or(CastUse::Explicit) })
+    }
+
     fn alter_object(&mut self, kind: SchemaObjectKind) -> Result<ObjectStatement> {
         let (if_exists, object) =
             (kind == Statistics && self.take("if exists"), self.object_reference(kind)?);
@@ -88,6 +103,7 @@ impl Cursor<'_> {
             Statistics => &["owner to", "set schema", "rename to", "set statistics"],
             Collation => &["owner to", "set schema", "rename to", "refresh version"],
             Operator => &["owner to", "set schema", "set"],
+            Cast => &[],
         };
         let change = match self.expect_any(actions)? {
             "owner to" => ObjectChange::Owner(self.role_spec()?),
@@ -101,6 +117,16 @@ impl Cursor<'_> {
     }
 
     fn object_reference(&mut self, kind: SchemaObjectKind) -> Result<ObjectReference> {
+        if kind == Cast {
+            let mut type_after =
+                |word: &str| self.expect(word).and_then(|()| self.type_reference()).map(Some);
+            let operands = [type_after("(")?, type_after("as")?];
+            return self.expect(")").map(|()| ObjectReference {
+                kind,
+                name: ObjectName(Vec::new()),
+                operands,
+            });
+        }
         if kind != Operator {
             return Ok(ObjectReference { kind, name: self.object_name()?, operands: [None, None] });
         }

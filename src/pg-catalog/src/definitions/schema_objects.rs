@@ -1,4 +1,4 @@
-//! Collations, statistics objects and operators in the system catalogs, and the functions that print them.
+//! Collations, statistics objects, operators and casts in the system catalogs, and the functions that print them.
 
 use crate::context::CatalogContext;
 use crate::context::call::{self, Arguments, Body, Returns, Value};
@@ -9,7 +9,7 @@ use crate::deparse::index_text::expression_text;
 use crate::deparse::{column_name, qualified};
 use datafusion::sql::sqlparser::ast::{Expr, ObjectName};
 use quiver_base::Result;
-use quiver_catalog::{Database, ExtendedStatistics, SchemaObject, SchemaObjectKind, Table};
+use quiver_catalog::{CastUse, Database, ExtendedStatistics, SchemaObject, SchemaObjectKind, Table};
 use quiver_parser::{folded, idents, parse_expression};
 use quiver_types::catalog::{Collation, fixed};
 
@@ -108,8 +108,16 @@ fn visibility(
     }
 }
 
+/// The words that follow `cast` in a message.
+pub fn cast_name(context: &CatalogContext, types: [u32; 2]) -> String {
+    format!("from {}", operand_names(context, types).join(" to "))
+}
+
 /// An object's name, with its schema unless the search path finds it, and with the operands of an operator.
 pub fn shown_name(context: &CatalogContext, object: &SchemaObject) -> String {
+    if let Some(it) = object.cast() {
+        return cast_name(context, it.types);
+    }
     let name = match object.operator() {
         Some(it) => format!("{}({})", object.name, operand_names(context, it.operands).join(",")),
         None => quote_ident(&object.name),
@@ -135,6 +143,24 @@ pub(crate) fn pg_collation(context: &CatalogContext, rows: &mut Rows<'_>) {
             ("collcollate", libc(0).into()),
             ("collctype", libc(1).into()),
             ("colliculocale", it.language_tag.as_deref().filter(|_| it.libc.is_none()).into()),
+        ]);
+    }
+}
+
+pub(crate) fn pg_cast(context: &CatalogContext, rows: &mut Rows<'_>) {
+    for (oid, it) in context.database.casts() {
+        let letter = match it.context {
+            CastUse::Implicit => "i",
+            CastUse::Assignment => "a",
+            CastUse::Explicit => "e",
+        };
+        rows.push([
+            ("oid", oid.into()),
+            ("castsource", it.types[0].into()),
+            ("casttarget", it.types[1].into()),
+            ("castfunc", it.function.unwrap_or(0).into()),
+            ("castcontext", letter.into()),
+            ("castmethod", if it.function.is_some() { "f" } else { "i" }.into()),
         ]);
     }
 }

@@ -63,7 +63,7 @@ impl<'r, 'a> Entry<'r, 'a> {
         columns.iter().for_each(|column| self.push(PG_CLASS, table.0, *column, kind));
     }
 
-    /// Adds a row for a user-defined collation or operator.
+    /// Adds a row for a user-defined collation, operator or cast.
     fn on_object(&mut self, context: &CatalogContext, oid: u32) {
         if let Some(object) = context.database.objects.get(&oid) {
             self.on(object.kind().class(), oid, NORMAL);
@@ -259,12 +259,15 @@ pub(crate) fn pg_depend(context: &CatalogContext, rows: &mut Rows<'_>) {
 fn of_schema_objects(context: &CatalogContext, rows: &mut Rows<'_>) {
     for object in context.database.objects.values() {
         let mut entry = Entry::new(rows, object.kind().class(), object.oid);
-        entry.on(PG_NAMESPACE, object.schema, NORMAL);
+        if object.cast().is_none() {
+            entry.on(PG_NAMESPACE, object.schema, NORMAL);
+        }
+        object.needed_types().for_each(|ty| entry.on_type(ty));
         if let Some(it) = object.statistics() {
             entry.on_columns(it.table, &it.columns, AUTOMATIC);
         }
-        if let Some(it) = object.operator().filter(|it| it.function >= FIRST_USER_OID) {
-            entry.on(Routine::CLASS, it.function, NORMAL);
+        if let Some(function) = object.function().filter(|it| *it >= FIRST_USER_OID) {
+            entry.on(Routine::CLASS, function, NORMAL);
         }
         of_definitions(context, rows, Holder::Object(object));
     }

@@ -7,7 +7,6 @@ use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState};
 use quiver_parser::ddl::AbsentObject;
 use quiver_pg_catalog::schema_objects::fixed_value;
-use quiver_types::oids::told_oid;
 
 /// The system catalog and the column that have the names of the built-in objects of a kind.
 const NAMED_IN: [(&str, &str, &str); 6] = [
@@ -47,26 +46,21 @@ pub(super) fn drop_absent(
 /// Fails unless there is such an object.
 fn find(ctx: &StatementContext<'_>, kind: &str, object: &AbsentObject) -> Result<()> {
     let name = split(ctx, &object.name)?;
-    let types = object.types.iter().map(|ty| type_names(ctx).sql_type(ty)).collect::<Result<Vec<_>>>()?;
+    object.ty.iter().try_for_each(|ty| type_names(ctx).sql_type(ty).map(drop))?;
     let mut shown = match kind {
         "user mapping" => format!("server \"{name}\""),
         kind => format!("{} \"{name}\"", kind.replace("foreign data", "foreign-data")),
     };
-    let exists = match (kind, &types[..], &object.relation) {
-        ("cast", [from, to], _) => {
-            shown = format!("cast from type {from} to type {to}");
-            let [from, to] = [from, to].map(|ty| told_oid(ty).to_string());
-            fixed_value("pg_cast", &[("castsource", &from), ("casttarget", &to)], "oid").is_some()
-        }
-        ("rule", _, Some(relation)) => {
+    let exists = match (kind, &object.relation) {
+        ("rule", Some(relation)) => {
             let relation = split(ctx, relation)?;
             shown = format!("{shown} for relation \"{relation}\"");
             (view(ctx, &relation).is_some() || table(ctx, &relation)?.is_materialized())
                 && name.name == "_RETURN"
         }
-        ("foreign table", ..) => table(ctx, &name).is_ok() || view(ctx, &name).is_some(),
-        ("text search parser", ..) => quiver_text::PARSERS.iter().any(|it| it.1 == name.name),
-        ("text search template", ..) => {
+        ("foreign table", _) => table(ctx, &name).is_ok() || view(ctx, &name).is_some(),
+        ("text search parser", _) => quiver_text::PARSERS.iter().any(|it| it.1 == name.name),
+        ("text search template", _) => {
             quiver_pg_catalog::templates(&ctx.txn.database()).any(|it| it.0 == name.name)
         }
         _ => NAMED_IN.iter().any(|(own, table, column)| {

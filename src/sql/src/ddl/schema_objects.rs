@@ -1,6 +1,7 @@
-//! The statements about collations, statistics objects and operators. Their names, owners and comments work alike, and each kind has a
+//! The statements about collations, statistics objects, operators and casts. Their names, owners and comments work alike, and each kind has a
 //! module for its definition.
 
+mod casts;
 pub(crate) mod collations;
 mod lookup;
 mod operators;
@@ -10,7 +11,7 @@ use super::constraint::skipping;
 use super::names::{creation_schema, new_owner, split};
 use crate::outcome::Outcome;
 use crate::privileges::{access, denied};
-use quiver_analyzer::bind::RelationName;
+use quiver_analyzer::bind::{RelationName, catalog_context};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, Result, SqlState};
 use quiver_catalog::{
@@ -18,6 +19,7 @@ use quiver_catalog::{
     TEMPORARY_SCHEMA,
 };
 use quiver_parser::ddl::{ObjectChange, ObjectReference, ObjectStatement};
+use quiver_pg_catalog::schema_objects::cast_name;
 use quiver_wire::notice::Notice;
 use std::sync::Arc;
 
@@ -37,6 +39,9 @@ pub(super) async fn execute(ctx: &mut StatementContext<'_>, statement: &ObjectSt
             target_schema(ctx, &name)?;
             let definition = operators::define(ctx, operator, options)?;
             create(ctx, name, ObjectDefinition::Operator(definition), false)?
+        }
+        ObjectStatement::CreateCast { cast, function, context } => {
+            (tag("CREATE", cast.kind), vec![casts::create(ctx, cast, function.as_ref(), *context)?])
         }
         ObjectStatement::Alter { object, if_exists, change } => {
             let edits = alter(ctx, object, change);
@@ -128,6 +133,9 @@ fn create(
 
 /// The object that a statement names, or `None` for a built-in one; 42501 unless the current role owns it.
 fn owned(ctx: &StatementContext<'_>, object: &ObjectReference) -> Result<Option<Arc<SchemaObject>>> {
+    if object.kind == SchemaObjectKind::Cast {
+        return casts::find(ctx, object);
+    }
     let found = lookup::find(ctx, object, false)?;
     match access(ctx).has_privileges_of(found.as_ref().map_or(BOOTSTRAP_ROLE, |it| it.owner)) {
         true => Ok(found),
@@ -191,14 +199,22 @@ fn drop_object(
     object: &ObjectReference,
     if_exists: bool,
 ) -> Result<Vec<CatalogEdit>> {
-    let (found, database) = (lookup::find(ctx, object, if_exists)?, ctx.txn.database());
+    let found = match object.kind {
+        SchemaObjectKind::Cast => casts::find(ctx, object)?,
+        _ => lookup::find(ctx, object, if_exists)?,
+    };
+    let database = ctx.txn.database();
     // The owner of a schema may drop any object in it.
     let schema = found.as_ref().and_then(|it| database.protected(Securable::Schema(it.schema)));
     if !schema.is_some_and(|it| access(ctx).has_privileges_of(it.owner)) {
         owned(ctx, object)?;
     }
     let Some(found) = found else {
-        let (noun, name) = (object.kind.noun(), &object.name);
+        let name = match object.kind {
+            SchemaObjectKind::Cast => cast_name(&catalog_context(ctx), lookup::operands(ctx, object)?),
+            _ => object.name.to_string(),
+        };
+        let noun = object.kind.noun();
         let message = format!("cannot drop {noun} {name} because it is required by the database system");
         return Err(Error::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message));
     };

@@ -150,6 +150,7 @@ pub(super) fn bind_partial_query(
             let path = &parts[*at].1;
             let given = analyzer.expression(&given, Clause::Update)?;
             value = Some(if path.is_empty() {
+                let given = binder.with_assignment_cast(given, rows.schema(), &column.ty)?;
                 binder.assigned(given, rows.schema(), &column.ty, &column.name, CastContext::Assignment)?
             } else {
                 check_part(false, &mut count)?;
@@ -355,13 +356,8 @@ fn new_value(
     let value = match (value.is_default(), default_of(&binder.database, column)) {
         (true, _) if identity.is_some() => next_of_identity(binder, identity.map(|it| it.sequence))?,
         (false, _) => {
-            return binder.assigned(
-                value.bind(analyzer)?,
-                schema,
-                &column.ty,
-                &column.name,
-                CastContext::Assignment,
-            );
+            let value = binder.with_assignment_cast(value.bind(analyzer)?, schema, &column.ty)?;
+            return binder.assigned(value, schema, &column.ty, &column.name, CastContext::Assignment);
         }
         (true, Some(default)) => parse_expression(default)?,
         (true, None) => ast::Expr::value(ast::Value::Null),

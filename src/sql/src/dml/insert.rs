@@ -318,6 +318,7 @@ fn bind_source(
         _ => binder.bind(query)?,
     };
     fit_columns(target, positions, bound.schema.fields().len(), named)?;
+    let bound = binder.with_assignment_casts(bound, positions.iter().map(|position| &live[*position].ty))?;
     for (field, position) in bound.schema.fields().iter().zip(positions.iter()) {
         let from = SqlType::of_field(field).unwrap_or(SqlType::Text);
         let column = live[*position];

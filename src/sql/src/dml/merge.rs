@@ -226,6 +226,7 @@ fn inserted_values(
                     && takes_value(column, binder.extensions.overriding(&insert.insert_token.0))? =>
             {
                 let value = analyzer.expression(value, Clause::Values)?;
+                let value = binder.with_assignment_cast(value, schema, &column.ty)?;
                 values.push((
                     position,
                     binder.assigned(value, schema, &column.ty, &column.name, CastContext::Assignment)?,

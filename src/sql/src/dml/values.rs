@@ -50,6 +50,7 @@ pub(super) fn bind_cell(binder: &Binder, expr: &ast::Expr, ty: &SqlType, column:
     }
     let schema = DFSchema::empty();
     let bound = binder.expression(expr, &schema, Clause::Values)?;
+    let bound = binder.with_assignment_cast(bound, &schema, ty)?;
     let bound = binder.assigned(bound, &schema, ty, column, CastContext::Assignment)?;
     Ok(Cell::Expression(Arc::new(RowExpr::new(bound))))
 }

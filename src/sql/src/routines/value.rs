@@ -10,6 +10,7 @@ use datafusion::common::ScalarValue;
 use quiver_analyzer::bind::{can_assign, cast_style};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ArrayPicks, Error, MultiArrays, Result, SqlState, SqlType};
+use quiver_catalog::{CastUse, UserCast};
 use quiver_types::{CastContext, cast_array, from_datafusion, is_text, only_value, to_text_array};
 use std::sync::Arc;
 
@@ -18,6 +19,14 @@ use std::sync::Arc;
 pub(super) struct Value {
     pub ty: Arc<SqlType>,
     pub array: ArrayRef,
+}
+
+/// Whether PostgreSQL would call a function for an assignment that otherwise converts through text.
+fn has_cast_function(ctx: &StatementContext<'_>, from: &SqlType, to: &SqlType) -> bool {
+    let types = [from, to].map(|ty| quiver_types::oids::told_oid(ty.leaf()));
+    let applies =
+        |it: &UserCast| it.types == types && it.context <= CastUse::Assignment && it.function.is_some();
+    ctx.txn.database().casts().any(|(_, it)| applies(it))
 }
 
 pub(super) fn mismatch(message: impl Into<String>) -> Error {
@@ -167,6 +176,10 @@ impl Value {
             SqlType::Record(row) if row.oid.is_none() || !is_text(from) => {
                 Err(mismatch("cannot assign non-composite value to a record variable"))
             }
+            _ if (is_text(to) || !can_assign(from, to)) && has_cast_function(ctx, from, to) => Err(
+                Error::unsupported("an assignment to a variable through the function of a user-defined cast")
+                    .with_hint("Cast the value explicitly."),
+            ),
             _ if can_assign(from, to) => {
                 cast_array(&self.array, from, to, CastContext::Assignment, &cast_style(ctx))
             }

@@ -224,6 +224,14 @@ impl Binder {
         });
     }
 
+    /// Notes a user-defined cast and its function. No word of the text names them.
+    pub(in crate::bind) fn note_cast(&self, cast: u32, routine: Option<u32>) {
+        let used = routine.map(Object::Routine).into_iter().chain([Object::InSchema(cast)]);
+        self.note(|notes| {
+            notes.uses.extend(used.map(|it| Use { relation: None, target: Target::Object(it) }))
+        });
+    }
+
     /// Notes that a name selects the field at a position of a record.
     pub(in crate::bind) fn note_attribute(&self, name: &Ident, record: &RecordType, at: usize) {
         self.note(|notes| {

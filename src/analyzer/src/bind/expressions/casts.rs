@@ -13,6 +13,7 @@ use datafusion::logical_expr::{Expr, TryCast};
 use datafusion::sql::sqlparser::ast::{self, ArrayElemTypeDef, DataType};
 use quiver_base::numeric::Fixed;
 use quiver_base::{Result, SqlType};
+use quiver_catalog::CastUse;
 use quiver_types::{is_float, is_text, is_vector_like};
 
 impl Analyzer<'_> {
@@ -105,6 +106,7 @@ impl Analyzer<'_> {
             _ => self.expr(operand)?,
         };
         let typing = self.typing();
+        let value = typing.with_defined_cast(value, to, CastUse::Explicit)?;
         typing.cast_keeping_dimensions(current_time::cast_operand(value, to, &typing)?, to)
     }
 
@@ -119,7 +121,7 @@ impl Analyzer<'_> {
             _ => {
                 let (value, typing) = (self.expr(item)?, self.typing());
                 let to = if typing.of(&value)?.is_array() { to } else { to.leaf() };
-                typing.cast_keeping_dimensions(value, to)
+                typing.cast_keeping_dimensions(typing.with_defined_cast(value, to, CastUse::Explicit)?, to)
             }
         }
     }

@@ -27,7 +27,10 @@ pub(in crate::bind) fn operands(
     let (a, b) = (without_modifier(&typing.of(&left)?), without_modifier(&typing.of(&right)?));
     match chosen_operator(symbol, &[type_oid(&a), type_oid(&b)]) {
         None => Ok((left, right)),
-        Some(Choice::None) => Err(no_operator(symbol, &a, &b)),
+        Some(Choice::None) => match typing.converted_operands(symbol, &left, &right)? {
+            Some([left, right]) => operands(symbol, left, right, typing),
+            None => Err(no_operator(symbol, &a, &b)),
+        },
         Some(Choice::Ambiguous) => Err(ambiguous_operator(symbol, &a, &b)),
         Some(Choice::One(Signature { args, .. }) | Choice::Undetermined(Signature { args, .. })) => {
             let [to_left, to_right] = args.as_slice() else { return Ok((left, right)) };
@@ -117,7 +120,10 @@ pub(in crate::bind) fn arguments(name: &str, args: Vec<Expr>, typing: &Typing<'_
     let name = if name == "strpos" && types.iter().any(has_position) { "position" } else { name };
     let signature = match chosen_function(name, &oids) {
         None => return Ok(Resolved { args, result: None, strict: false, function: None }),
-        Some(Choice::None) => return Err(no_function(name, &types)),
+        Some(Choice::None) => {
+            let args = typing.converted_arguments(name, &args)?.ok_or_else(|| no_function(name, &types))?;
+            return arguments(name, args, typing);
+        }
         Some(Choice::Ambiguous) => return Err(ambiguous_function(name, &types)),
         Some(Choice::Undetermined(_)) if all_untyped(&args, &types) => return Err(undetermined()),
         Some(Choice::One(signature) | Choice::Undetermined(signature)) => signature,

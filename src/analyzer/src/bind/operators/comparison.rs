@@ -40,7 +40,10 @@ impl Typing<'_> {
         };
         let (a, b) = (self.of(&left)?, self.of(&right)?);
         if !comparable(operator, &a, &b) {
-            return Err(no_operator(operator, &a, &b));
+            let [left, right] = self
+                .converted_operands(operator, &left, &right)?
+                .ok_or_else(|| no_operator(operator, &a, &b))?;
+            return self.pair(left, right, operator);
         }
         // The operators of figures compare their measures, which the stored bytes do not tell.
         if matches!(a.leaf(), SqlType::Geometry(_)) {

@@ -11,6 +11,7 @@ use datafusion::logical_expr::expr::{InList, Like, ScalarFunction};
 use datafusion::logical_expr::utils::{conjunction, disjunction};
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
 use quiver_base::{Error, Result, SqlType};
+use quiver_catalog::CastUse;
 use quiver_functions::{exact, like_escape, one_zero, regex_operator, similar_to_escape};
 use quiver_types::{is_float, is_number, is_text, without_modifier};
 
@@ -149,7 +150,11 @@ fn like_of_bytes(like: Like, escape: Option<Expr>, typing: &Typing<'_>) -> Resul
 
 fn like_pattern(like: Like, escape: Option<Expr>, typing: &Typing<'_>) -> Result<Like> {
     let text = |expr: Expr| -> Result<Expr> {
-        let expr = typing.adapt(expr, &SqlType::Text)?;
+        let expr = typing.with_defined_cast(
+            typing.adapt(expr, &SqlType::Text)?,
+            &SqlType::Text,
+            CastUse::Implicit,
+        )?;
         let ty = typing.of(&expr)?;
         match is_text(&ty) {
             true => Ok(without_text_label(expr)),

@@ -15,7 +15,9 @@ fn text_pair(typing: &Typing<'_>, left: Expr, right: Expr, symbol: &str) -> Resu
     let right = typing.adapt(typing.settle(right), &SqlType::Text)?;
     let (a, b) = (typing.of(&left)?, typing.of(&right)?);
     if !is_text(&a) || !is_text(&b) {
-        return Err(no_operator(symbol, &a, &b));
+        let [left, right] =
+            typing.converted_operands(symbol, &left, &right)?.ok_or_else(|| no_operator(symbol, &a, &b))?;
+        return text_pair(typing, left, right, symbol);
     }
     Ok((left, right))
 }

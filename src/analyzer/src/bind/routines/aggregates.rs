@@ -171,7 +171,7 @@ impl Analyzer<'_> {
             Call { name: "array_agg".to_owned(), distinct: false, given: Some((row, last_keys)), ..*call };
         let invoked = |this: &Self, callee: Callee, own: Vec<Expr>| {
             let args = own.into_iter().chain(inputs.clone()).collect();
-            this.invocation(RoutineCall { callee, args, outputs: Vec::new() }, CallKind::Value)
+            this.binder.invocation(RoutineCall { callee, args, outputs: Vec::new() }, CallKind::Value)
         };
         let folded = match (&call.node.over, initial) {
             (None, initial) => {

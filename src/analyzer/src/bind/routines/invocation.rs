@@ -1,6 +1,7 @@
 //! The node of an expression that calls the interpreter.
 
 use super::RoutineCall;
+use crate::bind::Binder;
 use crate::bind::analyzer::Analyzer;
 use crate::bind::build::{columns, contains, filter, has_subquery};
 use crate::context::{CallKind, CallSite, Callee};
@@ -29,33 +30,33 @@ struct Invocation {
 
 quiver_base::opaque_debug!(Invocation);
 
-impl Analyzer<'_> {
+impl Binder {
     pub(super) fn invocation(&self, call: RoutineCall, kind: CallKind) -> Expr {
         let RoutineCall { callee, args, .. } = call;
         let routine = &callee.routine;
-        self.binder.reads.calls.lock().push(routine.clone());
-        if crate::routine_words::changes_setting(&self.binder.database, routine) {
-            self.binder.functions.note_changed_setting();
+        self.reads.calls.lock().push(routine.clone());
+        if crate::routine_words::changes_setting(&self.database, routine) {
+            self.functions.note_changed_setting();
         }
         // A stable call with constant arguments is evaluated during planning, so that an index can use its value. Every other call counts
         // as volatile, which keeps it out of storage's threads and of the filter cache.
         let varies = |arg: &Expr| arg.any_column_refs() || arg.contains_outer() || has_subquery(arg);
         // Planning also evaluates branches that are not taken, and tries a failed call again, so a recursion would take exponential time.
-        let may_recurse = self.binder.nesting >= super::inline::NESTING_MAX
-            || self.binder.site.as_ref().is_some_and(|site| site.callers.lock().contains(&routine.oid));
+        let may_recurse = self.nesting >= super::inline::NESTING_MAX
+            || self.site.as_ref().is_some_and(|site| site.callers.lock().contains(&routine.oid));
         let volatility = if routine.is_volatile() || may_recurse || args.iter().any(varies) {
             Volatility::Volatile
         } else {
             Volatility::Stable
         };
-        let schema = self.binder.database.schemas.get(&routine.schema).map_or("", |it| &it.name);
+        let schema = self.database.schemas.get(&routine.schema).map_or("", |it| &it.name);
         let declared_stable = (!routine.is_volatile()).then(|| Properties::DECLARED_STABLE.to_owned());
-        let footprint = Footprint::alias(crate::routine_words::footprints(&self.binder.database, routine));
+        let footprint = Footprint::alias(crate::routine_words::footprints(&self.database, routine));
         let invocation = Invocation {
             name: format!("user_function {schema}.{}", routine.name),
             aliases: declared_stable.into_iter().chain([footprint]).collect(),
             callee: Arc::new(Callee { kind, ..callee }),
-            site: self.binder.site.clone().unwrap_or_default(),
+            site: self.site.clone().unwrap_or_default(),
             signature: Signature::one_of(
                 vec![TypeSignature::VariadicAny, TypeSignature::Nullary],
                 volatility,
@@ -63,7 +64,9 @@ impl Analyzer<'_> {
         };
         ScalarUDF::new_from_impl(invocation).call(args)
     }
+}
 
+impl Analyzer<'_> {
     /// Makes a subquery compute the columns that call a function which may change something, even if nothing reads them.
     pub(in crate::bind) fn keeping_effects(&self, plan: LogicalPlan) -> Result<LogicalPlan> {
         let kept = columns(&plan).into_iter().zip(effects(&plan)).filter(|(_, has_effect)| *has_effect);

@@ -117,12 +117,11 @@ impl Analyzer<'_> {
             binder.use_schema_of(&name)?;
         }
         let noted = binder.noted_uses();
-        let args = self.given_arguments(args)?;
-        let types = args
-            .iter()
-            .map(|it| Ok(without_modifier(&self.typing().of(&it.value)?)))
-            .collect::<Result<Vec<_>>>()?;
-        let mut candidates = found.into_iter().filter_map(|it| candidate(it, &args)).collect();
+        let mut args = self.given_arguments(args)?;
+        let mut candidates: Vec<Candidate> =
+            found.into_iter().filter_map(|it| candidate(it, &args)).collect();
+        self.apply_implicit_casts(&name, &candidates, &mut args)?;
+        let types = self.argument_types(&args)?;
         self.prefer_by_cursors(&mut candidates, &args, &types);
         let Some(chosen) = self.choose(&name, candidates, &types, args.iter().any(|it| it.name.is_some()))?
         else {
@@ -135,6 +134,34 @@ impl Analyzer<'_> {
             binder.note_call(written, chosen.0.oid, &types, &self.signature(&chosen, &types).args);
         }
         self.arranged(&chosen, &args, &types).map(Some)
+    }
+
+    fn argument_types(&self, args: &[Argument]) -> Result<Vec<SqlType>> {
+        args.iter().map(|it| Ok(without_modifier(&self.typing().of(&it.value)?))).collect()
+    }
+
+    /// Converts the arguments by user-defined casts, if no function of the name takes them otherwise.
+    fn apply_implicit_casts(
+        &self,
+        name: &RelationName,
+        candidates: &[Candidate],
+        args: &mut [Argument],
+    ) -> Result<()> {
+        if self.binder.database.casts().next().is_none() {
+            return Ok(());
+        }
+        let types = self.argument_types(args)?;
+        let signatures: Vec<Signature> = candidates.iter().map(|it| self.signature(it, &types)).collect();
+        let parameters =
+            |given: &[u32]| best_candidates(&signatures, given).first().map(|it| it.args.clone());
+        let given: Vec<u32> = types.iter().map(told_oid).collect();
+        let is_built_in = chosen_function(&name.name, &given).is_some_and(|it| it != Choice::None);
+        if parameters(&given).is_none() && !(is_built_in && name.schema.is_none()) {
+            let values: Vec<Expr> = args.iter().map(|it| it.value.clone()).collect();
+            let converted = self.typing().with_implicit_casts(&values, parameters)?;
+            args.iter_mut().zip(converted.into_iter().flatten()).for_each(|(arg, value)| arg.value = value);
+        }
+        Ok(())
     }
 
     /// The call of the function behind an operator.

@@ -3,6 +3,7 @@
 use super::casts::{cast_expr, literal};
 use super::collations::Derivation;
 use super::params::Params;
+use crate::bind::clause::Clause;
 use crate::bind::context::Binder;
 use datafusion::common::{ExprSchema, ScalarValue};
 use datafusion::logical_expr::expr::{Alias, Cast, Placeholder, ScalarFunction};
@@ -41,13 +42,23 @@ pub(crate) struct Typing<'a> {
     pub collation: &'a Derivation,
     /// Whether the expression is part of a definition that the catalog stores already.
     pub is_stored: bool,
+    /// Where the expression stands.
+    pub clause: Clause,
 }
 
 impl Binder {
     /// The rules of types over some columns.
     pub(in crate::bind) fn typing<'a>(&'a self, schema: &'a dyn ExprSchema) -> Typing<'a> {
         let collation = &Derivation::Default;
-        Typing { schema, params: &self.params, style: &self.style, binder: self, collation, is_stored: false }
+        Typing {
+            schema,
+            params: &self.params,
+            style: &self.style,
+            binder: self,
+            collation,
+            is_stored: false,
+            clause: Clause::Select,
+        }
     }
 }
 

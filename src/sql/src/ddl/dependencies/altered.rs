@@ -101,6 +101,11 @@ impl Altered {
                 self.concerns_all |= change.now.has_other_members(oid, change.before);
                 false
             }
+            // A new cast may take the place of any conversion between its types.
+            Object::InSchema(oid) => {
+                self.concerns_all |= old.is_none() && change.now.casts().any(|(it, _)| it == oid);
+                false
+            }
             _ => false,
         };
         if has_changed || old != new {

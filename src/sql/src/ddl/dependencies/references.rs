@@ -62,8 +62,10 @@ pub(super) fn lost(
         finder.add(Dependent::Range(*oid), pair.chain(difference).find_map(|it| finder.gone(it)));
     }
     for object in now.objects.values() {
-        let function = object.operator().and_then(|it| finder.gone(Object::Routine(it.function)));
-        finder.add(Dependent::InSchema(object.oid), finder.gone(Object::InSchema(object.oid)).or(function));
+        let gone = (finder.gone(Object::InSchema(object.oid)))
+            .or_else(|| object.needed_types().find_map(|oid| finder.of_type_oid(oid)))
+            .or_else(|| finder.gone(Object::Routine(object.function()?)));
+        finder.add(Dependent::InSchema(object.oid), gone);
     }
     for object in now.text_search.iter() {
         let of_template = match object.definition {
@@ -215,18 +217,21 @@ impl Finder<'_, '_> {
             .or_else(|| called.find_map(|it| self.gone(Object::Routine(it.oid))))
     }
 
-    fn routine(&mut self, routine: &Routine) -> Result<()> {
+    fn of_type_oid(&self, oid: u32) -> Option<String> {
         let before = self.change.before;
-        let of_type = |oid| match Object::of_type(before, oid) {
+        match Object::of_type(before, oid) {
             Some(object) => self.gone(object),
             None => self
                 .extension(quiver_types::oids::extension_of(oid)?)
                 .and_then(|_| self.of_type(&type_of_routine(before, oid)?)),
-        };
+        }
+    }
+
+    fn routine(&mut self, routine: &Routine) -> Result<()> {
         let body = routine.calls.iter().map(|oid| Object::Routine(*oid));
         let body: Vec<Object> = body.chain(routine.reads.iter().map(|id| Object::Relation(*id))).collect();
         let gone = (self.gone(Object::Routine(routine.oid)))
-            .or_else(|| routine.needed_types().find_map(of_type))
+            .or_else(|| routine.needed_types().find_map(|oid| self.of_type_oid(oid)))
             .or_else(|| routine.supports().find_map(|oid| self.gone(Object::Routine(oid))))
             .or_else(|| body.iter().find_map(|it| self.gone(*it)));
         if gone.is_none()

@@ -27,7 +27,7 @@ pub(super) fn may_be_built_in(name: &RelationName) -> bool {
     name.schema.as_ref().is_none_or(|it| it == "pg_catalog")
 }
 
-/// The oids of the types of an operator's operands, with 0 for NONE.
+/// The oids of the types of a cast or of an operator's operands, with 0 for NONE.
 pub(super) fn operands(ctx: &StatementContext<'_>, operator: &ObjectReference) -> Result<[u32; 2]> {
     let binder = Binder::new(ctx, &[]);
     let oid = |side: usize| {

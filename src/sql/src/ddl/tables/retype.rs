@@ -256,6 +256,7 @@ fn value(
         Some(using) => key::bound(ctx, table, using, Clause::Transform)?,
         None => (column_of(table, name), key::row(table)?),
     };
+    let expr = binder.with_assignment_cast(expr, &schema, to)?;
     let from = binder.type_of(&expr, &schema)?;
     if from != SqlType::Unknown && !can_assign(&from, to) {
         let base = without_modifier(to);
