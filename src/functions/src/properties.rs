@@ -34,6 +34,8 @@ pub enum Fails {
     OutOfRange,
     /// As `OutOfRange`, and if its second argument is zero.
     OnZeroDivisor,
+    /// As `OutOfRange`, and if an argument after the first, such as a pattern or a format, is invalid for any first one.
+    OnInvalidOption,
     /// On ordinary values, too.
     Often,
 }
@@ -74,6 +76,8 @@ const DEFAULT: Properties = Properties {
     needs_leader: false,
 };
 const INFALLIBLE: Properties = Properties { fails: Fails::Never, ..DEFAULT };
+const OUT_OF_RANGE: Properties = Properties { fails: Fails::OutOfRange, ..DEFAULT };
+const ON_INVALID_OPTION: Properties = Properties { fails: Fails::OnInvalidOption, ..DEFAULT };
 const ON_LEADER: Properties = Properties { needs_leader: true, ..DEFAULT };
 
 impl Properties {
@@ -84,8 +88,8 @@ impl Properties {
         let properties = if let Some(of_family) = recipe.and_then(Properties::of_family) {
             of_family
         } else if inner.is::<Distance>() || inner.is::<Measure>() || inner.name() == MAXSIM {
-            Properties { fails: Fails::OutOfRange, ..DEFAULT }
-        } else if inner.name() == VECTOR_VIEW {
+            OUT_OF_RANGE
+        } else if inner.name() == VECTOR_VIEW || Self::is_list_test(function) {
             INFALLIBLE
         } else if inner.downcast_ref::<PgCast>().is_some_and(PgCast::is_by_style) {
             Properties { reads: Reads::Style, ..DEFAULT }
@@ -133,6 +137,13 @@ impl Properties {
     /// The alias of such a call if its function is STABLE or IMMUTABLE.
     pub const DECLARED_STABLE: &str = "stable user_function";
 
+    /// The alias of the executor's test against the set of a long constant list, whose name varies with the list.
+    pub const LIST_TEST: &str = "list test";
+
+    fn is_list_test(function: &ScalarUDF) -> bool {
+        function.aliases().iter().any(|alias| alias == Self::LIST_TEST)
+    }
+
     /// The alias of a `row_number()` whose values only have to differ.
     pub const ROW_IDENTITY: &str = "row identity";
 
@@ -163,7 +174,7 @@ impl Properties {
         match function.inner().downcast_ref::<Function>().and_then(|own| own.recipe.as_ref()) {
             Some(Recipe::TypedAs(_) | Recipe::Key(_) | Recipe::Neighbour(..) | Recipe::TrimmedJsonb) => true,
             Some(Recipe::CompareArray(Symbol(operator), _)) => matches!(*operator, "=" | "<>" | "<" | "<=" | ">" | ">="),
-            _ => matches!(
+            _ => Self::is_list_test(function) || matches!(
                 function.name(),
                 "array_key" | "array_length" | "array_or_empty" | "arraycontains" | "arrayoverlap" | "btrim" | "cardinality"
                 | "char_length" | "character_length" | "coalesce" | "interval_key" | "json_get" | "json_get_text" | "json_path"
@@ -180,15 +191,17 @@ impl Properties {
     fn of_family(recipe: &Recipe) -> Option<Properties> {
         Some(match recipe {
             Recipe::IntMath(Symbol("/" | "%"), _) => Properties { fails: Fails::OnZeroDivisor, ..DEFAULT },
-            Recipe::IntMath(..) | Recipe::DateMath(..) => Properties { fails: Fails::OutOfRange, ..DEFAULT },
+            Recipe::IntMath(..) | Recipe::DateMath(..) => OUT_OF_RANGE,
             Recipe::TypedAs(_)
             | Recipe::Key(_)
             | Recipe::Neighbour(..)
             | Recipe::TrimmedJsonb
             | Recipe::CompareArray(..) => INFALLIBLE,
-            Recipe::Extract(..) | Recipe::IntervalMath(..) | Recipe::FirstInstant(..) => {
-                Properties { reads: Reads::Style, ..DEFAULT }
+            Recipe::FirstInstant(..) | Recipe::IntervalMath(..) => {
+                Properties { reads: Reads::Style, ..OUT_OF_RANGE }
             }
+            // The unit may not suit the type.
+            Recipe::Extract(..) => Properties { reads: Reads::Style, ..ON_INVALID_OPTION },
             _ => return None,
         })
     }
@@ -212,15 +225,23 @@ impl Properties {
             // The executor wraps these two, which hides their family.
             "= any" | "<> all" => INFALLIBLE,
 
-            "abs" | "numeric_uminus" | "round" => Properties { fails: Fails::OutOfRange, ..DEFAULT },
+            "array_subscript" | "hashtext" | "jsonb_extract_path" | "jsonb_extract_path_text" | "jsonb_typeof" | "sha256"
+            | "string_to_array" | "vector_dims" => INFALLIBLE,
+
+            "encode" | "jsonb_path_exists_opr" | "jsonb_path_match_opr" | "lpad" | "regexp_like" | "regexp_replace" | "rpad"
+            | "split_part" | "substr" | "texticregexeq" | "texticregexne" | "textregexeq" | "textregexne" | "ts_rank"
+            | "ts_rank_cd" => ON_INVALID_OPTION,
+
+            "abs" | "numeric_uminus" | "round" => OUT_OF_RANGE,
 
             "array_to_string" | "concat" | "concat_ws" | "date_part" | "date_trunc" | "pg_typeof" | "timezone" => {
                 Properties { reads: Reads::Style, ..INFALLIBLE }
             }
+            "to_char" => Properties { reads: Reads::Style, ..ON_INVALID_OPTION },
             "array_to_json" | "format" | "generate_series_list" | "json_build_array" | "json_build_object" | "json_object"
             | "json_build_array_without_nulls" | "json_build_object_without_nulls" | "jsonb_build_array_without_nulls"
             | "jsonb_build_object_without_nulls"
-            | "jsonb_build_array" | "jsonb_build_object" | "jsonb_object" | "row_to_json" | "to_char" | "to_date" | "to_json"
+            | "jsonb_build_array" | "jsonb_build_object" | "jsonb_object" | "row_to_json" | "to_date" | "to_json"
             | "date_bin" | "hstore of row" | "make_timestamptz" | "overlaps"
             | "to_jsonb" | "to_number" | "to_timestamp" => Properties { reads: Reads::Style, ..DEFAULT },
 
@@ -251,7 +272,7 @@ impl Properties {
 
             "numnode" | "strip" | "ts_match_vq" | "tsquery_key" | "tsvector_length" => INFALLIBLE,
             "phraseto_tsquery" | "plainto_tsquery" | "to_tsvector" | "tsvector_concat" | "websearch_to_tsquery" => {
-                Properties { fails: Fails::OutOfRange, ..DEFAULT }
+                OUT_OF_RANGE
             }
             "embed" | "embed_async" | "embed_query" | "rerank" => Properties { reads: Reads::Statement, ..DEFAULT },
             "quiver.wait_for_lsn" => Properties { effect: Effect::Changes, waits: true, ..ON_LEADER },
@@ -278,7 +299,12 @@ impl Properties {
             "currval" | "lastval" | "pg_blocking_pids" | "pg_notification_queue_usage" | "pg_sequence_last_value"
             | "pg_isolation_test_session_is_blocked" | "pg_export_snapshot" | "pg_current_snapshot" | "txid_current_snapshot" => ON_LEADER,
 
-            _ => DEFAULT,
+            // The name of an overload for ranges, addresses, figures or `hstore` ends with its types.
+            _ => match name.split_once('(').map(|(name, _)| name) {
+                Some("@>" | "<@" | "&&" | "<<" | "<<=" | ">>" | ">>=" | "&<" | "&>" | "-|-" | "<->" | "?" | "?|" | "?&" | "->" | "isempty"
+                    | "lower" | "lower_inc" | "lower_inf" | "upper" | "upper_inc" | "upper_inf") => OUT_OF_RANGE,
+                _ => DEFAULT,
+            },
         }
     }
 }

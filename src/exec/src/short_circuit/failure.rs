@@ -50,6 +50,18 @@ pub(crate) fn failure_on_row(expr: &Expr, columns: &dyn ExprSchema) -> Failure {
     if visited.is_ok() { worst } else { Failure::Common }
 }
 
+/// Whether the values of a row decide if an expression fails. A constant pattern is invalid for all rows or for none.
+pub(super) fn fails_on_some_rows(expr: &Expr, columns: &dyn ExprSchema) -> bool {
+    let has_fixed_options = |part: &Expr| {
+        matches!(part, Expr::ScalarFunction(call) if Properties::of(&call.func).fails == Fails::OnInvalidOption
+            && !call.args.iter().skip(1).any(reads_rows))
+    };
+    let fails = |part: &Expr| {
+        Ok(of_part(part, columns) == Failure::Common && reads_rows(part) && !has_fixed_options(part))
+    };
+    expr.exists(fails).unwrap_or(true)
+}
+
 /// Whether an expression may differ from row to row.
 pub(super) fn reads_rows(expr: &Expr) -> bool {
     let reads = |part: &Expr| {
@@ -134,7 +146,7 @@ fn of_call(expr: &Expr, call: &ScalarFunction, columns: &dyn ExprSchema) -> Fail
         (Fails::Never, _) => Failure::Never,
         (Fails::OutOfRange, _) => Failure::Rare,
         (Fails::OnZeroDivisor, [_, divisor]) => of_divisor(divisor),
-        (Fails::OnZeroDivisor | Fails::Often, _) => Failure::Common,
+        (Fails::OnZeroDivisor | Fails::OnInvalidOption | Fails::Often, _) => Failure::Common,
     }
 }
 

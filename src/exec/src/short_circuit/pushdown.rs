@@ -2,7 +2,7 @@
 //! it, so that it neither overtakes them nor moves where they cannot follow.
 
 use super::barrier::split_at_barrier;
-use super::failure::{Columns, Failure, failure, failure_on_row};
+use super::failure::{Columns, Failure, fails_on_some_rows, failure, failure_on_row};
 use super::order_mark::{is_marked, marked};
 use crate::expressions::distances::is_distance_function;
 use crate::expressions::effects::{may_change, varies_in_statement};
@@ -210,7 +210,9 @@ fn in_turn(conditions: &Expr, columns: &Columns<'_>) -> Option<Expr> {
         }
         let new = part.column_refs().into_iter().filter(|column| !guards.contains(column));
         let new: Vec<Column> = new.cloned().collect();
-        changed.push(if fails(&part) { marked(part, &guards) } else { part });
+        // No condition on other rows protects a part that fails on all rows or none, so it may go down to its own table.
+        let own_guards = if fails_on_some_rows(&part, columns) { &guards[..] } else { &[] };
+        changed.push(if fails(&part) { marked(part, own_guards) } else { part });
         guards.extend(new);
     }
     conjunction(changed)

@@ -21,6 +21,7 @@ use datafusion::logical_expr::{
 use datafusion::physical_expr::expressions::{CastExpr, Literal, lit};
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use last_list::LastList;
+use quiver_functions::Properties;
 use std::sync::{Arc, LazyLock};
 
 /// Lists of so few values become IN, of which the engine knows more.
@@ -254,6 +255,16 @@ impl ScalarUDFImpl for Listed {
 
     fn return_type(&self, _args: &[DataType]) -> Result<DataType> {
         Ok(DataType::Boolean)
+    }
+
+    fn aliases(&self) -> &[String] {
+        static ALIASES: LazyLock<[String; 1]> = LazyLock::new(|| [Properties::LIST_TEST.to_owned()]);
+        &*ALIASES
+    }
+
+    /// An empty list decides the result without its operand.
+    fn is_strict(&self) -> bool {
+        !self.members.is_empty()
     }
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
