@@ -35,6 +35,7 @@ impl CollectionScanExec {
             batch_rows: BATCH_ROWS,
             room: usize::MAX,
             is_full: false,
+            has_begun: false,
         }
     }
 

@@ -59,6 +59,7 @@ pub(super) fn start(
         batch_rows: context.session_config().batch_size(),
         room: usize::MAX,
         is_full: false,
+        has_begun: false,
     };
     if let Some(snapshots) = at_hand(scan, query.as_ref()).map_err(to_datafusion)? {
         let reader = Reader { snapshots: Some(snapshots), ..reader(query, Out::Kept(Vec::new())) };
@@ -112,6 +113,18 @@ pub(super) fn joined(parts: Vec<ScanPart>) -> Vec<ScanPart> {
     groups.into_iter().map(join).collect()
 }
 
+/// The least rows on which a scan with a limit first tests its filter, and the factor by which the tested rows then grow.
+const FIRST_SLICE_ROWS: usize = 32;
+const SLICE_GROWTH: usize = 8;
+
+/// Some of the rows of a part, or of its candidates if it has any.
+fn sliced(part: &ScanPart, rows: std::ops::Range<usize>) -> ScanPart {
+    match &part.candidates {
+        Some(candidates) => ScanPart { candidates: Some(candidates[rows].into()), ..part.clone() },
+        None => ScanPart { start: part.start + rows.start as u32, rows: rows.len() as u32, ..part.clone() },
+    }
+}
+
 /// Where batches go.
 pub(super) enum Out {
     Sent(Sender<datafusion::error::Result<RecordBatch>>),
@@ -136,6 +149,8 @@ pub(super) struct Reader<'a> {
     pub(super) room: usize,
     /// There was more to keep.
     pub(super) is_full: bool,
+    /// Whether it has read a part.
+    pub(super) has_begun: bool,
 }
 
 /// What EXPLAIN ANALYZE shows.
@@ -305,7 +320,33 @@ impl Reader<'_> {
         Ok(())
     }
 
+    /// Sends the rows of a part. Under a limit, the filter is tested on growing slices of the first part, which may have enough rows.
     pub(super) fn read_part(
+        &mut self,
+        layout: &TableLayout,
+        request: &ScanRequest,
+        shard: ShardId,
+        snapshot: &Snapshot,
+        part: &ScanPart,
+    ) -> Result<Flow> {
+        let (is_first, wanted) = (!std::mem::replace(&mut self.has_begun, true), self.left);
+        let rows = part.candidates.as_ref().map_or(part.rows as usize, |it| it.len());
+        let mut slice = 0..wanted.saturating_mul(2).max(FIRST_SLICE_ROWS);
+        if !is_first || request.filter.is_none() || slice.end >= rows / 2 {
+            return self.send_part(layout, request, shard, snapshot, part);
+        }
+        while !slice.is_empty() {
+            if self.send_part(layout, request, shard, snapshot, &sliced(part, slice.clone()))? == Flow::Stop {
+                return Ok(Flow::Stop);
+            }
+            // A filter that rejects nearly all rows is faster on whole parts, for which JSON fields are cached.
+            let is_promising = slice.start == 0 || self.left < wanted;
+            slice = slice.end..if is_promising { rows.min(slice.end * SLICE_GROWTH) } else { rows };
+        }
+        Ok(Flow::GoOn)
+    }
+
+    fn send_part(
         &mut self,
         layout: &TableLayout,
         request: &ScanRequest,
