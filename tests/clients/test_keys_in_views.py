@@ -107,3 +107,40 @@ def test_a_page_of_distinct_rows_has_rounds_in_any_order_of_its_tables(connectio
         query = f"SELECT DISTINCT u.id, u.name FROM {tables} ORDER BY u.id LIMIT 5"
         assert [id for id, _ in connection.execute(query)] == [1, 2, 3, 4, 6]
         assert 0 < rows_read(connection, query) < USERS / 4
+
+
+def test_a_page_by_keys_of_two_tables_reads_few_rows(connection: psycopg.Connection) -> None:
+    joined = "FROM posts p JOIN users u ON u.id = p.author"
+    for query in [
+        f"SELECT p.id {joined} ORDER BY p.author DESC, u.name, p.id LIMIT 5",
+        f"SELECT DISTINCT ON (p.author) p.id, u.name {joined} ORDER BY p.author, p.at DESC LIMIT 5",
+        f"SELECT p.author, max(u.name) {joined} GROUP BY p.author ORDER BY p.author LIMIT 5",
+    ]:
+        assert 0 < rows_read(connection, query) < USERS / 4, query
+
+
+def test_a_condition_that_fails_on_no_particular_row_reaches_its_table(connection: psycopg.Connection) -> None:
+    def is_in_scan(condition: str) -> bool:
+        query = f"EXPLAIN SELECT 1 FROM users u JOIN posts p ON p.author = u.id WHERE u.boss > 1 AND {condition}"
+        return not any("Join" in line and "filter=" in line for (line,) in connection.execute(query))
+
+    ids = ", ".join(map(str, range(1, 99, 3)))
+    conditions = [f"p.id IN ({ids})", "p.title ~ '7+$'", "int4range(1, 9) @> p.at", "split_part(p.title, ' ', 2) = '7'"]
+    assert [it for it in conditions if not is_in_scan(it)] == []
+    assert [
+        it for it in ["p.title::int = 7", "'title 7' ~ p.title", "substr('ab', 1, p.at) = 'a'"] if is_in_scan(it)
+    ] == []
+
+
+def test_a_distance_between_two_rows_keeps_its_plan(connection: psycopg.Connection) -> None:
+    connection.execute(
+        "CREATE TABLE points AS SELECT g AS id, ARRAY[g * g]::vector(1) AS v FROM generate_series(1, 9) g"
+    )
+    connection.execute(
+        "PREPARE closest (int) AS SELECT a.id FROM points a JOIN points b ON a.id < b.id WHERE a.id >= $1"
+        " ORDER BY a.v <-> b.v LIMIT 1"
+    )
+    assert [connection.execute(f"EXECUTE closest({least})").fetchone() for least in (2, 5, 3)] == [(2,), (5,), (3,)]
+    plans = "SELECT generic_plans FROM pg_prepared_statements WHERE name = 'closest'"
+    assert connection.execute(plans).fetchone() == (2,)
+    connection.execute("DROP TABLE points")

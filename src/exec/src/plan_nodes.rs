@@ -37,6 +37,8 @@ pub(crate) const LOCK_ROWS: &str = "LockRows";
 pub(crate) const SHARED_QUERY: &str = "SharedQuery";
 /// The name of the filter of `effects` that tests growing slices of rows.
 pub(crate) const GROWING_FILTER: &str = "GrowingFilterExec";
+/// The name of the operator that drops the last group of a round's candidates.
+pub(crate) const WHOLE_GROUPS: &str = "WholeGroupsExec";
 /// The name of the operator that runs scalar subqueries, which is also that of DataFusion's.
 pub(crate) const SCALAR_SUBQUERIES: &str = "ScalarSubqueryExec";
 /// The names of the operators of `spill`.
@@ -104,7 +106,7 @@ impl Node {
             SMALL_BATCHES => Node { is_reusable: false, ..plain(Role::Passes) },
             SPILLING_JOIN => Node { is_reusable: false, ..plain(Role::Joins) },
             SPILLING_AGGREGATE | SPILLING_WINDOW => Node { is_reusable: false, ..plain(Role::Other) },
-            LOCK_ROWS | SHARED_QUERY | SCALAR_SUBQUERIES | GROWING_FILTER | "RowByRowExec" => {
+            LOCK_ROWS | SHARED_QUERY | SCALAR_SUBQUERIES | GROWING_FILTER | WHOLE_GROUPS | "RowByRowExec" => {
                 plain(Role::Other)
             }
             "LateralApplyExec" | "RecursionExec" => {

@@ -23,7 +23,8 @@ use crate::expressions::columns::shifted;
 use crate::expressions::effects::calls;
 use crate::joins::is_cheap_for_few_rows;
 use crate::operators::rounds::{
-    Round, Rounds, SortedRoundsExec, Step, TopKRoundsExec, candidates_for, has_volatile, is_repeatable,
+    Round, Rounds, SortedRoundsExec, Step, TopKRoundsExec, WholeGroupsExec, candidates_for, has_volatile,
+    is_repeatable,
 };
 use crate::plan_nodes::{Expression, LOCK_ROWS, Plan, Role, role};
 use crate::scan::CollectionScanExec;
@@ -88,6 +89,8 @@ struct Candidates<'a> {
     by_partner: bool,
     /// Whether an operator above may reject rows.
     is_filtered: bool,
+    /// Whether an aggregate above combines rows of the table whose sort keys are equal.
+    is_grouped: bool,
 }
 
 impl Candidates<'_> {
@@ -138,6 +141,7 @@ fn in_rounds(page: &Plan) -> Result<Option<Plan>> {
             options: &options,
             by_partner,
             is_filtered: false,
+            is_grouped: false,
         };
         if let Some(candidates) = over_first(input, &keys, &wanted)?.filter(|_| is_repeatable(page)) {
             let complete = rounds.map_or_else(|| first(input.clone()), Ok)?;
@@ -211,15 +215,23 @@ fn over_first(plan: &Plan, keys: &[Expression], wanted: &Candidates<'_>) -> Resu
     if let Some((scan, stored)) = table_of(plan, keys)?
         && (keys.is_empty() || !has_volatile_filter(plan)?)
     {
-        // Keys of other tables only sort the partners of one row if a unique key comes before them.
-        let is_total =
-            keys.len() == wanted.options.len() || stored.iter().any(|key| scan.identifies_rows(key));
+        // The rows that tie with the last candidate must not be cut off if keys of other tables or an aggregate follow.
+        let needs_ties = (keys.len() < wanted.options.len() || wanted.is_grouped)
+            && !stored.iter().any(|key| scan.identifies_rows(key));
         let in_order = scan.with_first_rows(Needed::of_sort(wanted.sorted(&stored), wanted.rows));
         return Ok(match LexOrdering::new(wanted.sorted(keys)) {
-            _ if wanted.by_partner || !is_total || scan.lookup.is_some() => None,
-            None => Some(Arc::new(GlobalLimitExec::new(plan.clone(), 0, Some(wanted.rows)))),
-            Some(order) => (in_order.and_then(|scan| scan.order_index()))
-                .map(|_| Arc::new(SortExec::new(order, plan.clone()).with_fetch(Some(wanted.rows))) as Plan),
+            _ if wanted.by_partner || scan.lookup.is_some() => None,
+            None if !needs_ties => Some(Arc::new(GlobalLimitExec::new(plan.clone(), 0, Some(wanted.rows)))),
+            // If every row is kept, the page's own sort gets its rows and their ties from the index.
+            Some(order)
+                if (!needs_ties || wanted.is_filtered)
+                    && in_order.is_some_and(|scan| scan.order_index().is_some()) =>
+            {
+                let first =
+                    Arc::new(SortExec::new(order.clone(), plan.clone()).with_fetch(Some(wanted.rows)));
+                Some(if needs_ties { Arc::new(WholeGroupsExec::new(first, order)) } else { first })
+            }
+            _ => None,
         });
     }
     if let Some(partner) =

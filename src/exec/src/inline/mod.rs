@@ -10,7 +10,7 @@ use crate::effects::shared_query::SharedQueryExec;
 use crate::joins::index_join::OpenLoops;
 use crate::operators::apply::LateralApplyExec;
 use crate::operators::found_rows::in_memory;
-use crate::operators::rounds::TopKRoundsExec;
+use crate::operators::rounds::{TopKRoundsExec, WholeGroupsExec};
 use crate::operators::subqueries::{SubqueriesExec, is_deferrable};
 use crate::operators::work_table::WorkTableExec;
 use crate::plan_nodes::{Plan, Role, role, windows_of};
@@ -132,6 +132,9 @@ fn of_other(plan: &Plan, run: &Run<'_>) -> Result<Option<Vec<RecordBatch>>> {
     }
     if let Some(rounds) = plan.downcast_ref::<TopKRoundsExec>() {
         return rounds.rows_inline(|plan| rows(plan, run));
+    }
+    if let Some(groups) = plan.downcast_ref::<WholeGroupsExec>() {
+        return rows(plan.children()[0], run)?.map(|found| groups.of_input(found)).transpose();
     }
     if let Some(aggregate) = plan.downcast_ref::<AggregateExec>() {
         return aggregated(aggregate, run);

@@ -3,7 +3,7 @@
 use super::Join;
 use super::index_join::Access;
 use crate::known_rows::{series_rows, unnested_rows};
-use crate::plan_nodes::{Expression, Plan, Role, role};
+use crate::plan_nodes::{Expression, Plan, Role, WHOLE_GROUPS, role};
 use crate::scan::CollectionScanExec;
 use crate::scan::parameterized::{ENTRY_COST, SEARCH_COST};
 use crate::settings::RuleSet;
@@ -125,7 +125,9 @@ impl Estimator {
             estimate.origins = origins.take(estimate.origins.len()).collect();
             estimate.is_guess &= !aggregate.group_expr().expr().is_empty();
             (estimate.cost, estimate.rows) = (estimate.cost + estimate.rows, estimate.rows.min(groups));
-        } else if matches!(role(plan), Role::Passes | Role::Moves | Role::Sorts | Role::Limits) {
+        } else if matches!(role(plan), Role::Passes | Role::Moves | Role::Sorts | Role::Limits)
+            || plan.name() == WHOLE_GROUPS
+        {
             estimate.origins = inputs[0].origins.clone();
         } else if role(plan) == Role::Unites {
             estimate.rows = inputs.iter().map(|input| input.rows).sum();

@@ -25,6 +25,7 @@ use crate::effects::shared_query::may_outlive_its_plan;
 use crate::effects::waiting::{in_task_of_its_own, may_wait};
 use crate::expressions::distances::is_distance_function;
 use crate::expressions::lists::OneOf;
+use crate::expressions::params::Param;
 use crate::inline::{self, Run};
 use crate::logical_passes::optimized;
 use crate::operators::apply::LateralApplyExec;
@@ -276,13 +277,29 @@ fn has_parameter_list(plan: &Plan) -> bool {
     has_expression(plan, |expr| expr.exists(|part| Ok(has_one(part))).unwrap_or(true))
 }
 
+/// Whether a column of a plan, or of a plan below it, may be a constant once the parameters are known.
+fn computes_from_parameters(plan: &Plan) -> bool {
+    let is_parameter = |expr: &Expression| {
+        Ok(expr.downcast_ref::<ScalarFunctionExpr>().is_some_and(|call| call.fun().inner().is::<Param>()))
+    };
+    let has_one = |node: &Plan| {
+        Ok(role(node) == Role::Projects
+            && has_expression(node, |expr| expr.exists(is_parameter).unwrap_or(true)))
+    };
+    plan.exists(has_one).unwrap_or(true)
+}
+
 fn measures(plan: &Plan) -> bool {
     // A search has been found there; a bound on a distance is no order.
     if plan.is::<SearchExec>() || plan.is::<CollectionScanExec>() {
         return false;
     }
     let is_measure = |expr: &Expression| {
-        Ok(expr.downcast_ref::<ScalarFunctionExpr>().is_some_and(|call| is_distance_function(call.fun())))
+        let call = expr.downcast_ref::<ScalarFunctionExpr>().filter(|call| is_distance_function(call.fun()));
+        // No value of a parameter makes a search of the distance between two stored vectors.
+        Ok(call.is_some_and(|call| {
+            computes_from_parameters(plan) || call.args().iter().any(|it| collect_columns(it).is_empty())
+        }))
     };
     has_expression(plan, |expr| expr.exists(is_measure).unwrap_or(true))
         || plan.children().into_iter().any(measures)

@@ -1,7 +1,7 @@
 //! Plans the rounds of a page of groups, as in `FROM users JOIN posts … GROUP BY users.id HAVING … ORDER BY users.id LIMIT 20`.
 //!
-//! A round must see all rows of each group that it returns. It either joins the first rows of a table that has one row for each group,
-//! or lets an index find all rows of the first groups.
+//! A round must see all rows of each group that it returns. It joins the first rows of a table that has one row for each group, or lets
+//! an index find all rows of the first groups, or else joins the first rows of a table without those of their last group.
 
 use super::{Candidates, over_first, table_of};
 use crate::index_plans::first_rows::with_first_rows;
@@ -28,11 +28,17 @@ pub(super) fn over_first_groups(
     keys: &[Expression],
     wanted: &Candidates<'_>,
 ) -> Result<Option<Plan>> {
-    if let Some(aggregate) = plan.downcast_ref::<AggregateExec>()
-        && let Some(input) = input_of_first(aggregate, keys, wanted)?
-    {
-        return replace_children_if_necessary(plan.clone(), vec![input]).map(Some);
-    }
+    let over_first_rows = |is_grouped: bool| {
+        let Some(aggregate) = plan.downcast_ref::<AggregateExec>() else { return Ok(None) };
+        let input = input_of_first(aggregate, keys, &Candidates { is_grouped, ..*wanted })?;
+        input.map(|input| replace_children_if_necessary(plan.clone(), vec![input])).transpose()
+    };
+    let found = over_first_rows(false).transpose().or_else(|| by_index(plan, keys, wanted).transpose());
+    found.or_else(|| (!keys.is_empty()).then(|| over_first_rows(true).transpose())?).transpose()
+}
+
+/// The first groups of an aggregate or a window, if an index finds their rows.
+fn by_index(plan: &Plan, keys: &[Expression], wanted: &Candidates<'_>) -> Result<Option<Plan>> {
     // Without a filter above, the page's own sort gets the first groups from the index.
     let is_needed = wanted.is_filtered && (plan.is::<AggregateExec>() || windows_of(plan).is_some());
     let is_possible = is_needed && !wanted.by_partner && keys.len() == wanted.options.len();
@@ -50,7 +56,8 @@ pub(super) fn over_first_groups(
     Ok((is_cheap && is_small_share(wanted, groups)).then_some(first))
 }
 
-/// The input of an aggregate over the first rows of a joined table, if each group stems from a single row of that table.
+/// The input of an aggregate over the first rows of a joined table. Unless the candidates are grouped, each group must stem from a
+/// single row of that table.
 fn input_of_first(
     aggregate: &AggregateExec,
     keys: &[Expression],
@@ -74,7 +81,7 @@ fn input_of_first(
         let source = source_of(input, std::slice::from_ref(key));
         matches!(source, Ok(Some((own, _, key))) if Arc::ptr_eq(own, table) && scan.identifies_rows(&key[0]))
     };
-    if !groups.iter().any(identifies_rows) {
+    if !wanted.is_grouped && !groups.iter().any(identifies_rows) {
         return Ok(None);
     }
     let Some(rows) = over_first(input, &below, wanted)? else { return Ok(None) };

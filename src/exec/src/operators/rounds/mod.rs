@@ -7,9 +7,11 @@
 
 mod sorted;
 mod step;
+mod whole_groups;
 
 pub(crate) use sorted::{Rounds, SortedRoundsExec};
 pub(crate) use step::{Step, has_effects, has_effects_beyond_locks, has_volatile, is_repeatable, may_vary};
+pub(crate) use whole_groups::WholeGroupsExec;
 
 use crate::plan_nodes::Plan;
 use arrow::record_batch::RecordBatch;

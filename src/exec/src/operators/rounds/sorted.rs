@@ -14,7 +14,9 @@ use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::error::Result;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
-use datafusion::physical_expr::{Distribution, EquivalenceProperties, LexOrdering, OrderingRequirements};
+use datafusion::physical_expr::{
+    Distribution, EquivalenceProperties, LexOrdering, OrderingRequirements, PhysicalSortExpr,
+};
 use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType, reset_plan_states};
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{
@@ -64,15 +66,9 @@ impl SortedRoundsExec {
         SortedRoundsExec { inputs, order, rounds, properties }
     }
 
-    /// The sort keys by which the rounds choose their rows, as bytes that compare in the order of the sort.
+    /// The sort keys by which the rounds choose their rows.
     fn keys(&self, rows: &RecordBatch) -> Result<Rows> {
-        let (mut fields, mut columns) = (Vec::new(), Vec::new());
-        for key in self.order.iter().take(if self.rounds.search.is_some() { 1 } else { usize::MAX }) {
-            let values = unsigned_zeros(&key.evaluate_to_sort_column(rows)?.values);
-            fields.push(SortField::new_with_options(values.data_type().clone(), key.options));
-            columns.push(values);
-        }
-        Ok(RowConverter::new(fields)?.convert_columns(&columns)?)
+        sort_keys(if self.rounds.search.is_some() { &self.order[..1] } else { &self.order }, rows)
     }
 
     /// The rows whose key is at least `start` and before `end`.
@@ -81,6 +77,17 @@ impl SortedRoundsExec {
         let wanted: BooleanArray = self.keys(rows)?.iter().map(|key| Some(is_wanted(key.data()))).collect();
         Ok(filter_record_batch(rows, &wanted)?)
     }
+}
+
+/// The keys of some rows, as bytes that compare in the order of the sort.
+pub(super) fn sort_keys(order: &[PhysicalSortExpr], rows: &RecordBatch) -> Result<Rows> {
+    let (mut fields, mut columns) = (Vec::new(), Vec::new());
+    for key in order {
+        let values = unsigned_zeros(&key.evaluate_to_sort_column(rows)?.values);
+        fields.push(SortField::new_with_options(values.data_type().clone(), key.options));
+        columns.push(values);
+    }
+    Ok(RowConverter::new(fields)?.convert_columns(&columns)?)
 }
 
 /// One execution between two rounds.
