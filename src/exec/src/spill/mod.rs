@@ -60,7 +60,7 @@ use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::windows::WindowAggExec;
 use datafusion::prelude::SessionConfig;
 use join::{LOOPED_ROWS_MAX, SpillingJoinExec, build_bytes_max};
-use row_counts::{expected_rows, rows_read};
+use row_counts::{expected_rows, rows_read, rows_sorted};
 use row_in::RowIn;
 use stand_in::{StandInExec, window_functions};
 use std::sync::Arc;
@@ -75,6 +75,9 @@ const BATCH_ROWS_MIN: usize = 32;
 const BATCH_BYTES_MIN: usize = 256 << 10;
 /// A sort keeps the rows of its limit in memory if they take at most this share of the memory limit.
 const TOP_ROWS_SHARE: usize = 32;
+/// A heap of more rows is slower than a full sort, unless the input has this many times as many rows.
+const HEAP_ROWS_MAX: usize = 512;
+const SORTED_PER_KEPT_ROW: usize = 4;
 /// DataFusion may hold the input of a window if that is expected to take at most this share of the memory limit.
 const WINDOW_SHARE: usize = 128;
 /// A join or an aggregate may have to spill if its tables are this many times smaller than its memory, because their rows may be longer
@@ -118,7 +121,8 @@ pub(crate) fn within_memory(plan: Plan, limit_bytes: usize) -> Result<Transforme
         }
         if let Some(sort) = plan.downcast_ref::<SortExec>()
             && let Some(rows) = sort.fetch().filter(|rows| *rows > BATCH_ROWS_MIN)
-            && bytes(rows.min(rows_read(sort.input())), &plan) > limit_bytes / TOP_ROWS_SHARE
+            && (bytes(rows.min(rows_read(sort.input())), &plan) > limit_bytes / TOP_ROWS_SHARE
+                || rows > HEAP_ROWS_MAX && rows_sorted(sort.input()) / SORTED_PER_KEPT_ROW <= rows)
         {
             let whole = SortExec::new(sort.expr().clone(), sort.input().clone())
                 .with_preserve_partitioning(sort.preserve_partitioning());

@@ -4,7 +4,7 @@ use crate::expressions::large_constant::LargeConstant;
 use crate::expressions::params::Param;
 use crate::known_rows::series_rows;
 use crate::operators::work_table::WorkTableExec;
-use crate::plan_nodes::{Expression, Plan};
+use crate::plan_nodes::{Expression, Plan, Role, is_transparent, role};
 use crate::scan::CollectionScanExec;
 use arrow::array::Array;
 use arrow::datatypes::DataType;
@@ -32,6 +32,17 @@ pub(super) fn rows_read(plan: &Plan) -> usize {
         None => 0,
     };
     plan.children().into_iter().map(rows_read).fold(own, usize::saturating_add)
+}
+
+/// As [`rows_read`], for the input of a sort with a limit. An index in the order of the sort confines a scan to the first rows.
+pub(super) fn rows_sorted(input: &Plan) -> usize {
+    match input.downcast_ref::<CollectionScanExec>() {
+        Some(scan) if scan.order_index().is_some() => expected_rows(input).unwrap_or(MANY_ROWS),
+        None if role(input) == Role::Projects || is_transparent(input) => {
+            input.children().into_iter().map(rows_sorted).sum()
+        }
+        _ => rows_read(input),
+    }
 }
 
 /// The rows of a value that is the result of a user-defined function which returns a set. Any other value has none.
