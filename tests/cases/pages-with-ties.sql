@@ -45,3 +45,11 @@ SELECT count(*), count(DISTINCT id) FROM (SELECT id FROM msg WHERE at::text LIKE
 SELECT count(*), sum(id) FROM (SELECT id FROM msg WHERE at::text LIKE '%777' LIMIT 20) s;
 SELECT count(*), sum(id) FROM (SELECT id FROM msg WHERE id::text IN ('32', '33', '256', '257', '2048', '2049') LIMIT 10) s;
 SELECT count(*), sum(id) FROM (SELECT id FROM conv WHERE state = 1 AND id::text LIKE '%99' LIMIT 16) s;
+
+-- The two zeros of a float are equal, so the next key orders their rows.
+CREATE TABLE zeros (id int PRIMARY KEY, f float8, k int);
+INSERT INTO zeros SELECT n, CASE WHEN n <= 20 THEN '-0' WHEN n = 21 THEN '0' ELSE n::float8 END, 5000 - n FROM generate_series(1, 4000) n;
+CREATE INDEX ON zeros (f);
+VACUUM ANALYZE zeros;
+SELECT z.id FROM zeros z JOIN msg m ON m.id = z.id ORDER BY f, k, m.at LIMIT 3;
+SELECT k, count(*) FROM zeros z JOIN msg m ON m.id = z.id GROUP BY f, k ORDER BY f, k LIMIT 3;

@@ -2,7 +2,7 @@
 //!
 //! The rule runs after those that recognise sort keys, which therefore see the keys as the query wrote them.
 
-use crate::operators::rounds::SortedRoundsExec;
+use crate::operators::rounds::{SortedRoundsExec, WholeGroupsExec};
 use crate::plan_nodes::{Plan, Role, role};
 use crate::search::is_ranking;
 use datafusion::common::config::ConfigOptions;
@@ -35,16 +35,15 @@ impl PhysicalOptimizerRule for EqualZerosInSorts {
 }
 
 /// `required` is the number of leading keys by which a window or a join above needs the rows. These keys must keep the form in which
-/// that operator knows them. An aggregate only makes use of the order that it finds, and sorted rounds treat the zeros as equal themselves.
+/// that operator knows them. An aggregate only makes use of the order that it finds, and rounds treat the zeros as equal themselves.
 fn rewritten(node: Plan, required: usize, config: &ConfigOptions) -> Result<Plan> {
     let (requirements, keeps_order) = (node.required_input_ordering(), node.maintains_input_order());
+    let is_round = node.is::<SortedRoundsExec>() || node.is::<WholeGroupsExec>();
     let input = |(at, input): (usize, &Plan)| {
         let own = requirements
             .get(at)
             .and_then(Option::as_ref)
-            .filter(|_| {
-                role(&node) != Role::Sorts && !node.is::<AggregateExec>() && !node.is::<SortedRoundsExec>()
-            })
+            .filter(|_| role(&node) != Role::Sorts && !node.is::<AggregateExec>() && !is_round)
             .map_or(0, |it| it.first().len());
         rewritten(
             input.clone(),

@@ -33,8 +33,13 @@ pub(super) fn over_first_groups(
         let input = input_of_first(aggregate, keys, &Candidates { is_grouped, ..*wanted })?;
         input.map(|input| replace_children_if_necessary(plan.clone(), vec![input])).transpose()
     };
-    let found = over_first_rows(false).transpose().or_else(|| by_index(plan, keys, wanted).transpose());
-    found.or_else(|| (!keys.is_empty()).then(|| over_first_rows(true).transpose())?).transpose()
+    if let Some(found) = over_first_rows(false)? {
+        return Ok(Some(found));
+    }
+    if let Some(found) = by_index(plan, keys, wanted)? {
+        return Ok(Some(found));
+    }
+    if keys.is_empty() { Ok(None) } else { over_first_rows(true) }
 }
 
 /// The first groups of an aggregate or a window, if an index finds their rows.
