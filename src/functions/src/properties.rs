@@ -34,7 +34,7 @@ pub enum Fails {
     OutOfRange,
     /// As `OutOfRange`, and if its second argument is zero.
     OnZeroDivisor,
-    /// As `OutOfRange`, and if an argument after the first, such as a pattern or a format, is invalid for any first one.
+    /// As `OutOfRange`, and if a later argument, such as a pattern, is invalid. That does not depend on the first argument.
     OnInvalidOption,
     /// On ordinary values, too.
     Often,
@@ -228,20 +228,19 @@ impl Properties {
             "array_subscript" | "hashtext" | "jsonb_extract_path" | "jsonb_extract_path_text" | "jsonb_typeof" | "sha256"
             | "string_to_array" | "vector_dims" => INFALLIBLE,
 
-            "encode" | "jsonb_path_exists_opr" | "jsonb_path_match_opr" | "lpad" | "regexp_like" | "regexp_replace" | "rpad"
-            | "split_part" | "substr" | "texticregexeq" | "texticregexne" | "textregexeq" | "textregexne" | "ts_rank"
-            | "ts_rank_cd" => ON_INVALID_OPTION,
+            // Costly functions, such as `regexp_replace` and `ts_rank`, are left out so that they run after a selective join.
+            "jsonb_path_exists_opr" | "jsonb_path_match_opr" | "regexp_like" | "split_part" | "substr" | "texticregexeq"
+            | "texticregexne" | "textregexeq" | "textregexne" => ON_INVALID_OPTION,
 
             "abs" | "numeric_uminus" | "round" => OUT_OF_RANGE,
 
             "array_to_string" | "concat" | "concat_ws" | "date_part" | "date_trunc" | "pg_typeof" | "timezone" => {
                 Properties { reads: Reads::Style, ..INFALLIBLE }
             }
-            "to_char" => Properties { reads: Reads::Style, ..ON_INVALID_OPTION },
             "array_to_json" | "format" | "generate_series_list" | "json_build_array" | "json_build_object" | "json_object"
             | "json_build_array_without_nulls" | "json_build_object_without_nulls" | "jsonb_build_array_without_nulls"
             | "jsonb_build_object_without_nulls"
-            | "jsonb_build_array" | "jsonb_build_object" | "jsonb_object" | "row_to_json" | "to_date" | "to_json"
+            | "jsonb_build_array" | "jsonb_build_object" | "jsonb_object" | "row_to_json" | "to_char" | "to_date" | "to_json"
             | "date_bin" | "hstore of row" | "make_timestamptz" | "overlaps"
             | "to_jsonb" | "to_number" | "to_timestamp" => Properties { reads: Reads::Style, ..DEFAULT },
 
