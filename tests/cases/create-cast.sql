@@ -57,6 +57,13 @@ INSERT INTO old VALUES ('happy');
 ALTER TABLE old ALTER m TYPE mood;
 SELECT m, pg_typeof(m) FROM old;
 
+CREATE TABLE lists (moods mood[]);
+INSERT INTO lists VALUES ('{sad}');
+UPDATE lists SET moods[2] = 'ok'::varchar RETURNING moods;
+SELECT 'happy'::varchar IN (SELECT m FROM old), 'sad'::varchar IN (SELECT m FROM old);
+SELECT m FROM old WHERE m IN (SELECT v::varchar FROM unnest('{happy,sad}'::text[]) v);
+DROP TABLE lists;
+
 -- The catalog.
 COMMENT ON CAST (mood AS int) IS 'the position';
 SELECT castsource::regtype, casttarget::regtype, castfunc::regproc, castcontext, castmethod, obj_description(oid, 'pg_cast'),

@@ -204,9 +204,11 @@ fn drop_object(
         _ => lookup::find(ctx, object, if_exists)?,
     };
     let database = ctx.txn.database();
-    // The owner of a schema may drop any object in it.
+    // The owner of a schema may drop any object in it. A cast belongs to no schema, and its lookup has checked the role.
     let schema = found.as_ref().and_then(|it| database.protected(Securable::Schema(it.schema)));
-    if !schema.is_some_and(|it| access(ctx).has_privileges_of(it.owner)) {
+    if object.kind != SchemaObjectKind::Cast
+        && !schema.is_some_and(|it| access(ctx).has_privileges_of(it.owner))
+    {
         owned(ctx, object)?;
     }
     let Some(found) = found else {

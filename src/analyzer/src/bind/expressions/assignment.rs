@@ -65,6 +65,7 @@ impl Analyzer<'_> {
     /// A value with the type of a part. PL/pgSQL converts through text where there is no assignment cast.
     fn as_part(&self, whole: Whole<'_>, value: Expr, part: &SqlType, schema: &DFSchema) -> Result<Expr> {
         let typing = self.binder.typing(schema);
+        let value = self.binder.with_assignment_cast(value, schema, part)?;
         let from = typing.of(&value)?;
         if whole.is_variable && from != SqlType::Unknown && !can_assign(&from, part) {
             return typing.cast(typing.cast(value, &SqlType::Text)?, part);

@@ -75,7 +75,9 @@ pub(super) fn within(operand: Expr, plan: LogicalPlan, negated: bool, typing: &T
     let operand = typing.adapt(operand, &operand_type(&ty))?;
     let own = typing.of(&operand)?;
     if !comparable("=", &own, &ty) {
-        return Err(no_operator("=", &own, &ty));
+        let (operand, plan) =
+            typing.converted_with_items(&operand, plan, &ty)?.ok_or_else(|| no_operator("=", &own, &ty))?;
+        return within(operand, plan, negated, typing);
     }
     let cast =
         |expr, from: &SqlType, to: &SqlType| cast_expr(expr, from, to, CastContext::Explicit, typing.style);

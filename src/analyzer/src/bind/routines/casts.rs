@@ -5,14 +5,14 @@
 
 use super::RoutineCall;
 use super::types::callee_with;
-use crate::bind::build::{columns, project};
+use crate::bind::build::{column, columns, null, project};
 use crate::bind::clause::Clause;
 use crate::bind::types::typing::Typing;
 use crate::bind::{Binder, BoundQuery};
 use crate::context::CallKind;
 use arrow::datatypes::Schema;
 use datafusion::common::DFSchema;
-use datafusion::logical_expr::Expr;
+use datafusion::logical_expr::{Expr, LogicalPlan};
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_catalog::{CastUse, FIRST_USER_OID, UserCast};
 use quiver_pg_catalog::dependencies::type_of_routine;
@@ -156,6 +156,22 @@ impl Typing<'_> {
         Ok(self
             .with_implicit_casts(&[left.clone(), right.clone()], parameters)?
             .and_then(|it| it.try_into().ok()))
+    }
+
+    /// As [`Self::converted_operands`], for `operand IN (plan)` with items of type `item`.
+    pub(in crate::bind) fn converted_with_items(
+        &self,
+        operand: &Expr,
+        plan: LogicalPlan,
+        item: &SqlType,
+    ) -> Result<Option<(Expr, LogicalPlan)>> {
+        let stand_in = self.adapt(null(), item)?;
+        let Some([operand, converted]) = self.converted_operands("=", operand, &stand_in)? else {
+            return Ok(None);
+        };
+        let (typing, to) = (self.binder.typing(plan.schema()), self.of(&converted)?);
+        let items = typing.with_defined_cast(column(&plan, 0), &to, CastUse::Implicit)?;
+        Ok(Some((operand, project(plan, vec![items.alias("converted item")])?)))
     }
 
     /// The arguments of a built-in function that has no match, if implicit casts give it one.

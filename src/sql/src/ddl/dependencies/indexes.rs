@@ -7,7 +7,10 @@ use std::collections::BTreeMap;
 
 pub(super) async fn renew(ctx: &mut StatementContext<'_>, before: &Database) -> Result<()> {
     let now = ctx.txn.database();
-    if now.routines.ptr_eq(&before.routines)
+    // A function's body may have a conversion that a new cast replaces. That is refused when the body is bound again.
+    let has_new_cast = now.casts().any(|(oid, _)| !before.objects.contains_key(&oid));
+    if !has_new_cast
+        && now.routines.ptr_eq(&before.routines)
         && now.text_search.ptr_eq(&before.text_search)
         && now.types.ptr_eq(&before.types)
         && now.schemas.ptr_eq(&before.schemas)
@@ -23,10 +26,9 @@ pub(super) async fn renew(ctx: &mut StatementContext<'_>, before: &Database) -> 
         let mut changed = Table::clone(table);
         for (index, old) in changed.indexes.iter_mut().zip(&table.indexes) {
             let keys = index.columns.iter_mut().filter_map(|key| key.expression.as_mut());
-            for text in keys
-                .chain(&mut index.predicate)
-                .filter(|it| it.routines.as_ref().is_some_and(|it| it.may_differ(before, &now)))
-            {
+            for text in keys.chain(&mut index.predicate).filter(|it| {
+                it.routines.as_ref().is_some_and(|it| has_new_cast || it.may_differ(before, &now))
+            }) {
                 crate::ddl::index::key::copy_routines(ctx, table, text).map_err(|error| {
                     let state = match error.state() {
                         SqlState::UNDEFINED_OBJECT | SqlState::UNDEFINED_FUNCTION => {

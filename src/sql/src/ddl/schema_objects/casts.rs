@@ -12,6 +12,7 @@ use quiver_catalog::{
 use quiver_parser::ddl::{self, GrantKind, ObjectReference};
 use quiver_pg_catalog::dependencies::{Object, type_of_routine};
 use quiver_pg_catalog::schema_objects::{fixed_value, operand_names};
+use quiver_types::is_text;
 use quiver_types::oids::told_oid;
 use quiver_wire::notice::Notice;
 use std::sync::Arc;
@@ -68,6 +69,12 @@ pub(super) fn create(
     let is_user_defined = Object::of_type(&database, types[0]).is_some() && !has_domain;
     if function.is_some() && is_user_defined && types[1] == told_oid(&SqlType::Json) {
         return Err(Error::unsupported("a cast from a user-defined type to json with a function"));
+    }
+    // Many rules for built-in types convert a value to text, and they would bypass the function.
+    let is_to_string = type_of_routine(&database, types[1]).is_some_and(|it| is_text(&it)) && !has_domain;
+    if function.is_some() && is_to_string {
+        return Err(Error::unsupported("a cast to a string type with a function")
+            .with_hint("Use WITH INOUT, or call the function."));
     }
     let object = SchemaObject {
         oid: ctx.txn.new_oid(),
