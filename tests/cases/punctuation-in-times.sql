@@ -23,3 +23,8 @@ SELECT '()'::date;
 SELECT '"P1D"'::interval;
 SELECT '1/2 day'::interval;
 SELECT to_timestamp('2024-01-05 03:04:05.123.456', 'YYYY-MM-DD HH24:MI:SS.MS.US');
+
+-- A digit in a template stands for any character.
+SELECT to_timestamp('Wed Oct 10 20:19:24 +0000 2018', 'Dy Mon DD HH24:MI:SS +0000 YYYY')::timestamp;
+SELECT to_date('2024-05-01', 'YYYY-MM-01'), to_timestamp('2024-05-06 07:00:00', 'YYYY-MM-DD HH24:00:00')::timestamp;
+SELECT to_timestamp('2024 900 900000', 'YYYY MS US');

@@ -224,7 +224,7 @@ impl Analyzer<'_> {
 
     fn extract(&mut self, field: &ast::DateTimeField, operand: &ast::Expr) -> Result<Expr> {
         let function = quiver_functions::extract(
-            field.to_string().trim_matches('\''),
+            field.to_string().trim_matches(['\'', '"']),
             self.binder.style.input.time_zone,
         );
         let operand = self.expr(operand)?;

@@ -184,8 +184,10 @@ fn read(text: &str, format: &str) -> Result<i64> {
             return Err(Error::unsupported(format!("the template \"{format}\" of to_date or to_timestamp")));
         } else {
             format = &format[first.len_utf8()..];
-            let separator = text.chars().next().is_some_and(|it| !it.is_alphanumeric());
-            text = if separator { skip(text, 1) } else { text };
+            // A digit in the template stands for any character, as in `+0000`.
+            let is_skipped =
+                first.is_alphanumeric() || text.chars().next().is_some_and(|it| !it.is_alphanumeric());
+            text = if is_skipped { skip(text, 1) } else { text };
         }
     }
     found.instant()
@@ -293,7 +295,7 @@ impl Found {
             day.filter(|it| (1..=days_in_month(self.year, month)).contains(it)).ok_or_else(out_of_range)?;
         let fits =
             (0..24).contains(&hour) && (0..60).contains(&self.minute) && (0..60).contains(&self.second);
-        if !fits || self.year > 294_276 {
+        if !fits || self.micros >= 1_000_000 || self.year > 294_276 {
             return Err(out_of_range());
         }
         let days = match self.day_of_year {

@@ -166,6 +166,13 @@ fn temporal(
     (right, b): (Expr, &SqlType),
 ) -> Result<Expr> {
     use SqlType::*;
+    let as_interval = |other: Expr, ty: &SqlType, time: Expr, is_right: bool| {
+        let time = (typing.cast(time, &Interval(None))?, &Interval(None));
+        match is_right {
+            true => temporal(typing, (other, ty), symbol, time),
+            false => temporal(typing, time, symbol, (other, ty)),
+        }
+    };
     match (a, symbol, b) {
         (Date, "+" | "-", Interval(_)) => {
             Ok(moved(typing, symbol, &Timestamp(None), typing.cast(left, &Timestamp(None))?, right))
@@ -193,6 +200,13 @@ fn temporal(
         }
         (Date, "+", Time(_)) => typing.call("date_add_time", vec![left, right]),
         (Time(_), "+", Date) => typing.call("date_add_time", vec![right, left]),
+        // PostgreSQL converts a time to an interval implicitly.
+        (Date | Timestamp(_) | Timestamptz(_) | Interval(_), "+" | "-", Time(_)) => {
+            as_interval(left, a, right, true)
+        }
+        (ty, "*", Time(_)) if is_number(ty) => as_interval(left, a, right, true),
+        (Time(_), "+", Timestamp(_) | Timestamptz(_)) => as_interval(right, b, left, false),
+        (Time(_), "*" | "/", ty) if is_number(ty) => as_interval(right, b, left, false),
         (Date, "-", Timestamp(_) | Timestamptz(_))
         | (Timestamp(_) | Timestamptz(_), "-", Date | Timestamp(_) | Timestamptz(_)) => {
             let ty = if matches!((a, b), (Timestamptz(_), _) | (_, Timestamptz(_))) {
