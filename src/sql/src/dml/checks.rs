@@ -7,6 +7,8 @@ use super::target::{qualified, row_schema};
 use arrow::array::{Array, ArrayRef, AsArray, RecordBatch, RecordBatchOptions};
 use arrow::compute::{cast, filter, filter_record_batch, is_not_null};
 use arrow::datatypes::SchemaRef;
+use datafusion::common::DFSchemaRef;
+use datafusion::logical_expr::Expr;
 use datafusion::physical_expr::utils::collect_columns;
 use datafusion::physical_plan::PhysicalExpr;
 use quiver_analyzer::bind::{Binder, Clause, DomainChecks};
@@ -54,7 +56,12 @@ impl RowChecks {
         let mut checks = Vec::new();
         for constraint in &table.constraints {
             if let ConstraintKind::Check { sql, .. } = &constraint.kind {
-                checks.push((constraint.name.clone(), row_condition(binder, table, sql)?));
+                let (expr, schema) = row_expression(binder, table, sql)?;
+                let condition = binder.boolean(expr, &schema, "CHECK")?;
+                checks.push((
+                    constraint.name.clone(),
+                    binder.engine.bind_expr(&binder.state, condition, &schema)?,
+                ));
             }
         }
         // PostgreSQL checks them in the order of their names.
@@ -327,7 +334,11 @@ fn shortened(text: &str) -> String {
 
 /// A condition over a row of the table, from the text that the catalog keeps.
 pub(super) fn row_condition(binder: &Binder, table: &Arc<Table>, sql: &str) -> Result<Arc<dyn PhysicalExpr>> {
-    let schema = qualified(table, &table.name)?;
-    let expr = binder.stored_row_expression(&parse_expression(sql)?, table, &schema, Clause::Check)?;
+    let (expr, schema) = row_expression(binder, table, sql)?;
     binder.engine.bind_expr(&binder.state, expr, &schema)
+}
+
+fn row_expression(binder: &Binder, table: &Arc<Table>, sql: &str) -> Result<(Expr, DFSchemaRef)> {
+    let schema = qualified(table, &table.name)?;
+    Ok((binder.stored_row_expression(&parse_expression(sql)?, table, &schema, Clause::Check)?, schema))
 }
