@@ -5,7 +5,7 @@ use super::without_effect::WITHOUT_EFFECT;
 use hashbrown::HashMap;
 use std::sync::LazyLock;
 
-const MESSAGE_LEVELS: &[&str] =
+pub(crate) const MESSAGE_LEVELS: &[&str] =
     &["debug5", "debug4", "debug3", "debug2", "debug1", "log", "notice", "warning", "error"];
 const SHARE: Kind = Kind::Real { min: 0.0, max: 1.0 };
 const CPU_SHARE: Kind = Kind::Real { min: 0.001, max: 1.0 };

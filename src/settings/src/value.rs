@@ -1,6 +1,7 @@
 //! Values of settings: checked when set, printed as SHOW prints them.
 
 use super::kind::{Definition, Kind, Special, Unit};
+use super::table::MESSAGE_LEVELS;
 use quiver_base::Cut;
 use quiver_base::{Error, Result, SqlState};
 use quiver_types::calendar::Zone;
@@ -18,6 +19,9 @@ pub(super) fn canonical(definition: &Definition, value: &str) -> Result<String> 
         },
         Kind::Int { min, max, unit } => int(name, value, min, max, unit),
         Kind::Real { min, max } => real(name, value, min, max),
+        // PostgreSQL takes two more message levels, which it does not list.
+        Kind::Enum(MESSAGE_LEVELS) if value.eq_ignore_ascii_case("debug") => Ok("debug2".to_owned()),
+        Kind::Enum(MESSAGE_LEVELS) if value.eq_ignore_ascii_case("info") => Ok("info".to_owned()),
         Kind::Enum(words) => word(name, value, words),
         Kind::Text if name == "application_name" => {
             Ok(value.chars().map(|c| if (' '..='~').contains(&c) { c } else { '?' }).take(63).collect())

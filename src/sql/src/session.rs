@@ -214,7 +214,7 @@ impl Session {
             let least = self.settings.with("client_min_messages", |least| match least {
                 "error" => Severity::Info,
                 "warning" => Severity::Warning,
-                "notice" => Severity::Notice,
+                "notice" | "info" => Severity::Notice,
                 "log" => Severity::Log,
                 _ => Severity::Debug,
             });
