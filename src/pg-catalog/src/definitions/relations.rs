@@ -378,9 +378,13 @@ fn push_column(
 
 /// The oid of a column's collation, or 0 if its type has none.
 fn collation_oid(column: &Column) -> u32 {
-    let is_text = matches!(column.ty, SqlType::Text | SqlType::Varchar(_) | SqlType::Bpchar(_))
-        || *column.ty.leaf() == SqlType::Citext
-        || column.collation.is_some();
+    if *column.ty.leaf() == SqlType::Name && column.collation.is_none() {
+        return Collation::oid_of(Some("C"));
+    }
+    let is_text = matches!(
+        column.ty.leaf(),
+        SqlType::Text | SqlType::Varchar(_) | SqlType::Bpchar(_) | SqlType::Citext
+    ) || column.collation.is_some();
     if is_text { Collation::oid_of(column.collation.as_deref()) } else { 0 }
 }
 
