@@ -60,9 +60,16 @@ SELECT m, pg_typeof(m) FROM old;
 CREATE TABLE lists (moods mood[]);
 INSERT INTO lists VALUES ('{sad}');
 UPDATE lists SET moods[2] = 'ok'::varchar RETURNING moods;
-SELECT 'happy'::varchar IN (SELECT m FROM old), 'sad'::varchar IN (SELECT m FROM old);
-SELECT m FROM old WHERE m IN (SELECT v::varchar FROM unnest('{happy,sad}'::text[]) v);
 DROP TABLE lists;
+
+-- IN converts its operand or the rows of its subquery. No cast leads to the polymorphic operators of enums.
+CREATE TABLE tokens (u uuid, v varchar);
+INSERT INTO tokens VALUES (md5('a')::uuid, upper(md5('b'))), (md5('b')::uuid, md5('c')), (NULL, NULL);
+SELECT u FROM tokens WHERE u IN (SELECT v FROM tokens);
+SELECT v, v IN (SELECT u FROM tokens), v NOT IN (SELECT u FROM tokens WHERE u IS NOT NULL) FROM tokens ORDER BY u;
+SELECT 'happy'::varchar IN (SELECT m FROM old);
+SELECT m FROM old WHERE m IN (SELECT v FROM tokens);
+DROP TABLE tokens;
 
 -- The catalog.
 COMMENT ON CAST (mood AS int) IS 'the position';
