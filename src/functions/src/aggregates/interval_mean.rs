@@ -12,13 +12,13 @@ use quiver_base::Result;
 use quiver_types::to_datafusion;
 use std::sync::Arc;
 
-/// Sums so far: months, days, nanoseconds, and how many intervals they are of.
+/// Sums so far: months, days, microseconds, and how many intervals they are of.
 #[derive(Debug, Default)]
 pub(crate) struct IntervalMean([i64; 4]);
 
 /// What is handed from one part of an aggregation to the next: four bigints.
 pub(crate) fn state_fields() -> Vec<FieldRef> {
-    let names = ["months", "days", "nanoseconds", "count"];
+    let names = ["months", "days", "microseconds", "count"];
     names.into_iter().map(|name| Arc::new(Field::new(name, DataType::Int64, false))).collect()
 }
 
@@ -32,15 +32,15 @@ impl IntervalMean {
 
     fn add_all(&mut self, values: &[ArrayRef], sign: i64) -> DfResult<()> {
         for value in values[0].as_primitive::<IntervalMonthDayNanoType>().iter().flatten() {
-            let nanoseconds = value.nanoseconds.saturating_mul(sign);
-            let parts = [i64::from(value.months) * sign, i64::from(value.days) * sign, nanoseconds, sign];
+            let microseconds = value.nanoseconds / 1000 * sign;
+            let parts = [i64::from(value.months) * sign, i64::from(value.days) * sign, microseconds, sign];
             self.add(parts).map_err(to_datafusion)?;
         }
         Ok(())
     }
 
     fn mean(&self) -> Result<Option<IntervalMonthDayNano>> {
-        let [months, days, nanoseconds, count] = self.0;
+        let [months, days, microseconds, count] = self.0;
         if count == 0 {
             return Ok(None);
         }
@@ -48,7 +48,7 @@ impl IntervalMean {
         let days = i32::try_from(days).map_err(|_| out_of_range())?;
         #[allow(clippy::cast_precision_loss)] // as PostgreSQL computes it
         let count = count as f64;
-        divided(IntervalMonthDayNano::new(months, days, nanoseconds), count).map(Some)
+        divided((months, days, microseconds), count).map(Some)
     }
 }
 

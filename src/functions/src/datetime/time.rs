@@ -103,7 +103,11 @@ fn scaled(name: &str, scale: fn(f64, f64) -> f64) -> Function {
             if by_division && factor == 0.0 {
                 return Err(Error::new(SqlState::DIVISION_BY_ZERO, "division by zero"));
             }
-            out.append_value(scaled_value(value, factor, scale)?);
+            out.append_value(scaled_value(
+                (value.months, value.days, value.nanoseconds / 1000),
+                factor,
+                scale,
+            )?);
         }
         Ok(Arc::new(out.finish()))
     })
@@ -111,13 +115,13 @@ fn scaled(name: &str, scale: fn(f64, f64) -> f64) -> Function {
 
 /// An interval's parts multiplied or divided by a number; 22008 past its range.
 fn scaled_value(
-    value: IntervalMonthDayNano,
+    (months, days, micros): (i32, i32, i64),
     factor: f64,
     scale: fn(f64, f64) -> f64,
 ) -> Result<IntervalMonthDayNano> {
     // Remainders are rounded to microseconds where they go down a unit, as PostgreSQL does.
     let rounded = |x: f64| (x * 1e6).round_ties_even() / 1e6;
-    let (months, days) = (scale(f64::from(value.months), factor), scale(f64::from(value.days), factor));
+    let (months, days) = (scale(f64::from(months), factor), scale(f64::from(days), factor));
     let (whole_months, mut whole_days) = (months.trunc(), days.trunc());
     let extra_days = rounded((months - whole_months) * 30.0);
     let mut seconds = rounded((days - whole_days + extra_days - extra_days.trunc()) * 86_400.0);
@@ -127,7 +131,7 @@ fn scaled_value(
     }
     whole_days += extra_days.trunc();
     #[allow(clippy::cast_precision_loss)] // as PostgreSQL computes it
-    let micros = scale((value.nanoseconds / 1000) as f64, factor) + seconds * 1e6;
+    let micros = scale(micros as f64, factor) + seconds * 1e6;
     let fits = whole_months.abs() <= f64::from(i32::MAX)
         && whole_days.abs() <= f64::from(i32::MAX)
         && micros.abs() < 9.2e15;
@@ -144,12 +148,12 @@ fn scaled_value(
 
 /// An interval multiplied by a number; 22008 past its range.
 pub(crate) fn multiplied(value: IntervalMonthDayNano, factor: f64) -> Result<IntervalMonthDayNano> {
-    scaled_value(value, factor, |part, factor| part * factor)
+    scaled_value((value.months, value.days, value.nanoseconds / 1000), factor, |part, factor| part * factor)
 }
 
-/// An interval divided by a number that is not 0; 22008 past its range.
-pub(crate) fn divided(value: IntervalMonthDayNano, factor: f64) -> Result<IntervalMonthDayNano> {
-    scaled_value(value, factor, |part, factor| part / factor)
+/// Months, days and microseconds divided by a number that is not 0; 22008 if the result is past the range of an interval.
+pub(crate) fn divided(parts: (i32, i32, i64), factor: f64) -> Result<IntervalMonthDayNano> {
+    scaled_value(parts, factor, |part, factor| part / factor)
 }
 
 /// 22008.
