@@ -1,5 +1,6 @@
 //! information_schema: the standard's view of tables, columns, constraints and sequences.
 
+pub(crate) mod elements;
 pub(crate) mod functions;
 pub(crate) mod routines;
 pub(crate) mod types;

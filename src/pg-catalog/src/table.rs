@@ -11,7 +11,7 @@ use crate::definitions::{enum_types, schema_objects, table_views, text_search};
 use crate::definitions::{objects, relations, row_types, shared, views};
 use crate::dependency_views::usage;
 use crate::extensions;
-use crate::information_schema::{routines, types};
+use crate::information_schema::{elements, routines, types};
 use crate::monitoring::{metric_views, models, storage_views, subscriptions};
 use crate::monitoring::{nodes, plans, sessions, settings, stat_statements, statistics};
 use arrow::datatypes::SchemaRef;
@@ -292,6 +292,8 @@ fn source(is_pg_catalog: bool, name: &str) -> Option<Source> {
         | "pg_stat_progress_vacuum"
         | "pg_stat_sys_tables"
         | "pg_stat_sys_indexes"
+        | "pg_statio_sys_tables"
+        | "pg_statio_sys_indexes"
         | "pg_stat_user_functions"
         | "pg_stat_wal_receiver"
         | "pg_stat_replication_slots"
@@ -317,6 +319,8 @@ fn standard_source(name: &str) -> Option<Source> {
         "parameters" => Source::Made(routines::parameters),
         "check_constraints" => Source::Made(routines::check_constraints),
         "information_schema_catalog_name" => Source::Made(routines::catalog_name),
+        "collations" => Source::Made(routines::collations),
+        "element_types" => Source::Made(elements::element_types),
         "character_sets" => Source::Made(routines::character_sets),
         "enabled_roles" => Source::Made(privileges::enabled_roles),
         "applicable_roles" => Source::Made(privileges::applicable_roles::<false>),
@@ -351,6 +355,10 @@ fn standard_source(name: &str) -> Option<Source> {
         | "foreign_data_wrappers"
         | "transforms"
         | "column_options"
+        | "foreign_table_options"
+        | "foreign_server_options"
+        | "foreign_data_wrapper_options"
+        | "user_mapping_options"
         | "user_mappings" => Source::Empty,
         _ => return None,
     })

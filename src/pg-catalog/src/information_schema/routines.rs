@@ -1,5 +1,6 @@
 //! information_schema's views of functions, their parameters, and checks.
 
+use super::elements::Place;
 use crate::context::CatalogContext;
 use crate::context::names;
 use crate::context::rows::Rows;
@@ -88,6 +89,31 @@ pub(crate) fn parameters(context: &CatalogContext, rows: &mut Rows<'_>) {
                     Some(crate::deparse::qualified::text_or(context, None, sql, str::to_owned))
                 }),
             ]);
+        }
+    }
+}
+
+/// The rows that results and parameters have in `element_types`.
+pub(super) fn element_types(context: &CatalogContext, rows: &mut Rows<'_>) {
+    for function in functions().chain(user_defined(context)) {
+        for (ty, position) in std::iter::once(&function.returns).chain(&function.arguments).zip(0..) {
+            let (data_type, udt_schema, udt_name) = match names::made_type(context, *ty) {
+                Some((schema, name, true)) => {
+                    ("USER-DEFINED".to_owned(), context.schema(schema).map_or("", |it| &it.name), name)
+                }
+                _ if let Some(item) = names::types().get(ty).and_then(|it| it.item) => {
+                    type_names(context, item)
+                }
+                _ => continue,
+            };
+            let place = Place {
+                schema: function.schema,
+                name: &function.specific_name(),
+                kind: "ROUTINE",
+                position,
+                collation: None,
+            };
+            place.push(context, rows, [&data_type, udt_schema, &udt_name]);
         }
     }
 }
@@ -210,6 +236,23 @@ pub(crate) fn check_constraints(context: &CatalogContext, rows: &mut Rows<'_>) {
 /// information_schema.information_schema_catalog_name.
 pub(crate) fn catalog_name(context: &CatalogContext, rows: &mut Rows<'_>) {
     rows.push([("catalog_name", context.database.name.as_str().into())]);
+}
+
+/// information_schema.collations.
+pub(crate) fn collations(context: &CatalogContext, rows: &mut Rows<'_>) {
+    let built_in = fixed().tables.get("pg_collation").into_iter().flat_map(|table| {
+        table.rows.iter().filter_map(|row| Some(("pg_catalog".to_owned(), table.value(row, "collname")?)))
+    });
+    let defined = context.database.objects.values().filter(|it| it.collation().is_some());
+    for (schema, name) in built_in.chain(defined.map(|it| (context.schema_name(it.schema), it.name.as_str())))
+    {
+        rows.push([
+            ("collation_catalog", context.database.name.as_str().into()),
+            ("collation_schema", schema.into()),
+            ("collation_name", name.into()),
+            ("pad_attribute", "NO PAD".into()),
+        ]);
+    }
 }
 
 /// information_schema.character_sets.
