@@ -286,7 +286,7 @@ impl Properties {
 
             // The name of each call of a user-defined function in a plan begins with the word `user_function`.
             "set_config" | "user_function" => Properties { effect: Effect::Changes, ..DEFAULT },
-            "pg_prewarm" | "pg_sleep" => Properties { effect: Effect::Changes, waits: true, ..DEFAULT },
+            "pg_prewarm" | "pg_sleep" | "pg_sleep_for" | "pg_sleep_until" => Properties { effect: Effect::Changes, waits: true, ..DEFAULT },
             "pg_advisory_lock" | "pg_advisory_lock_shared" | "pg_advisory_xact_lock" | "pg_advisory_xact_lock_shared" => {
                 Properties { effect: Effect::Changes, waits: true, ..ON_LEADER }
             }

@@ -364,6 +364,9 @@ impl Analyzer<'_> {
                 let format = untyped("Dy Mon DD HH24:MI:SS.US YYYY TZ");
                 return typing.call("to_char", vec![typing.call("clock_timestamp", args)?, format]);
             }
+            "pg_sleep_for" | "pg_sleep_until" if let [_] = args[..] => {
+                return self.sleep(name == "pg_sleep_for", args);
+            }
             "like" => "textlike",
             "notlike" => "textnlike",
             name => name,
@@ -390,6 +393,19 @@ impl Analyzer<'_> {
             }
             (_, args) => typing.call(name, args.map_or_else(|args| args, Vec::from)),
         }
+    }
+
+    /// `pg_sleep_for(interval)` or `pg_sleep_until(timestamptz)` as a call of `pg_sleep`.
+    fn sleep(&self, is_interval: bool, mut args: Vec<Expr>) -> Result<Expr> {
+        let typing = self.typing();
+        let wait = match is_interval {
+            true => typing.adapt(args.swap_remove(0), &SqlType::Interval(None))?,
+            false => {
+                let until = typing.adapt(args.swap_remove(0), &SqlType::Timestamptz(None))?;
+                binary(&BinaryOperator::Minus, until, typing.call("clock_timestamp", args)?, &typing)?
+            }
+        };
+        typing.call("pg_sleep", vec![typing.call("date_part", vec![untyped("epoch"), wait])?])
     }
 
     /// `date(at)` and `current_timestamp(2)`, which are casts.
