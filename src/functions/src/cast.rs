@@ -105,6 +105,12 @@ impl PgCast {
         (&self.from, &self.to) == (&SqlType::Cidr, &SqlType::Inet)
     }
 
+    /// Whether the cast reads a string with the input function of another type, which may reject it.
+    pub fn parses(&self) -> bool {
+        let is_string = |ty: &SqlType| quiver_types::is_text(ty.leaf()) || *ty.leaf() == SqlType::Citext;
+        is_string(&self.from) && !is_string(&self.to)
+    }
+
     /// A cast of an array to its own type, after which its items say what they are.
     pub fn relabelling(ty: &SqlType, style: &Arc<CastStyle>) -> Arc<ScalarUDF> {
         PgCast::udf(ty, ty, CastContext::Explicit, style)

@@ -36,6 +36,8 @@ pub enum Fails {
     OnZeroDivisor,
     /// As `OutOfRange`, and if a later argument, such as a pattern, is invalid. That does not depend on the first argument.
     OnInvalidOption,
+    /// If a unit or a time zone is invalid. These are all its arguments but the second.
+    OnInvalidUnit,
     /// On ordinary values, too.
     Often,
 }
@@ -168,7 +170,7 @@ impl Properties {
     }
 
     /// Whether a function may see a row that its caller must not: it raises no error at all, and its result is not much larger than its
-    /// arguments. This asks more than [`Fails::Never`], which tolerates errors such as an unknown unit of `date_trunc()`.
+    /// arguments. This asks more than [`Fails::Never`], which tolerates errors such as a result that is too long.
     #[rustfmt::skip]
     pub fn is_leakproof(function: &ScalarUDF) -> bool {
         match function.inner().downcast_ref::<Function>().and_then(|own| own.recipe.as_ref()) {
@@ -234,9 +236,8 @@ impl Properties {
 
             "abs" | "numeric_uminus" | "round" => OUT_OF_RANGE,
 
-            "array_to_string" | "concat" | "concat_ws" | "date_part" | "date_trunc" | "pg_typeof" | "timezone" => {
-                Properties { reads: Reads::Style, ..INFALLIBLE }
-            }
+            "array_to_string" | "concat" | "concat_ws" | "pg_typeof" => Properties { reads: Reads::Style, ..INFALLIBLE },
+            "date_part" | "date_trunc" | "timezone" => Properties { fails: Fails::OnInvalidUnit, reads: Reads::Style, ..DEFAULT },
             "array_to_json" | "format" | "generate_series_list" | "json_build_array" | "json_build_object" | "json_object"
             | "json_build_array_without_nulls" | "json_build_object_without_nulls" | "jsonb_build_array_without_nulls"
             | "jsonb_build_object_without_nulls"

@@ -19,6 +19,10 @@ use std::sync::Arc;
 
 /// What a projection makes of some rows.
 pub(crate) fn projected(projection: &ProjectionExec, rows: &RecordBatch) -> Result<RecordBatch> {
+    // An expression over parameters alone would be computed even for no rows, and might fail.
+    if rows.num_rows() == 0 {
+        return Ok(RecordBatch::new_empty(projection.schema()));
+    }
     let values = projection.expr().iter().map(|output| evaluated(&output.expr, rows));
     let options = RecordBatchOptions::new().with_row_count(Some(rows.num_rows()));
     let values = values.collect::<Result<Vec<_>>>()?;

@@ -7,12 +7,13 @@ use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema, ExprSchema, ScalarValue, plan_err};
 use datafusion::error::Result;
 use datafusion::logical_expr::expr::ScalarFunction;
-use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, LogicalPlan, Operator};
+use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, LogicalPlan, Operator, ScalarUDF};
 use datafusion::physical_expr::expressions::{self, CastExpr};
+use datafusion::physical_expr::utils::collect_columns;
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use datafusion::physical_expr_common::physical_expr::is_volatile;
 use quiver_base::numeric::bytes;
-use quiver_functions::{Fails, Properties};
+use quiver_functions::{Fails, PgCast, Properties};
 use std::sync::Arc;
 
 /// How an expression fails.
@@ -139,6 +140,9 @@ fn of_call(expr: &Expr, call: &ScalarFunction, columns: &dyn ExprSchema) -> Fail
     if is_guarded || Param::of_call(expr).is_some() || call.func.inner().is::<OneOf>() {
         return Failure::Never;
     }
+    if parses(&call.func) {
+        return Failure::Common;
+    }
     if let ("cast", [value]) = (call.func.name(), call.args.as_slice()) {
         return call.func.inner().return_type(&[]).map_or(Failure::Common, |to| of_cast(value, &to, columns));
     }
@@ -146,8 +150,21 @@ fn of_call(expr: &Expr, call: &ScalarFunction, columns: &dyn ExprSchema) -> Fail
         (Fails::Never, _) => Failure::Never,
         (Fails::OutOfRange, _) => Failure::Rare,
         (Fails::OnZeroDivisor, [_, divisor]) => of_divisor(divisor),
-        (Fails::OnZeroDivisor | Fails::OnInvalidOption | Fails::Often, _) => Failure::Common,
+        (Fails::OnInvalidUnit, args) if !units(args).any(reads_rows) => Failure::Never,
+        (Fails::OnZeroDivisor | Fails::OnInvalidOption | Fails::OnInvalidUnit | Fails::Often, _) => {
+            Failure::Common
+        }
     }
+}
+
+/// Whether a function is a cast from a string. The Arrow types do not tell, because a `jsonb` is a string for Arrow, too.
+fn parses(function: &ScalarUDF) -> bool {
+    function.inner().downcast_ref().is_some_and(PgCast::parses)
+}
+
+/// The units and time zones among the arguments of a function that fails by them.
+fn units<T>(args: &[T]) -> impl Iterator<Item = &T> {
+    args.iter().take(1).chain(args.iter().skip(2))
 }
 
 /// Whether a physical expression over rows of `schema` is volatile, or may be of the class [`Failure::Common`].
@@ -160,11 +177,13 @@ pub(crate) fn may_fail_on_ordinary_values(expr: &Arc<dyn PhysicalExpr>, schema: 
         if let [value] = part.children()[..]
             && (part.is::<CastExpr>() || call.is_some_and(|call| call.name() == "cast"))
         {
-            return Ok(of_conversion(&value.data_type(schema)?, &part.data_type(schema)?) == Failure::Common);
+            return Ok(call.is_some_and(|call| parses(call.fun()))
+                || of_conversion(&value.data_type(schema)?, &part.data_type(schema)?) == Failure::Common);
         }
         let operator = part.downcast_ref::<expressions::BinaryExpr>().map(expressions::BinaryExpr::op);
-        let is_safe = |call: &ScalarFunctionExpr| {
-            matches!(Properties::of(call.fun()).fails, Fails::Never | Fails::OutOfRange)
+        let is_safe = |call: &ScalarFunctionExpr| match Properties::of(call.fun()).fails {
+            Fails::OnInvalidUnit => units(call.args()).all(|unit| collect_columns(unit).is_empty()),
+            fails => matches!(fails, Fails::Never | Fails::OutOfRange),
         };
         Ok(matches!(
             operator,
