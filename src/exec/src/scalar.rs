@@ -35,6 +35,7 @@ pub enum Kind {
 
 impl Kind {
     /// The kind of a type, if it has one.
+    #[inline]
     pub fn of(ty: &SqlType) -> Option<Kind> {
         Some(match ty {
             SqlType::Bool => Kind::Bool,
@@ -73,6 +74,7 @@ impl Scalar {
     }
 
     /// The value as another kind. `None` if it is out of range, or needs a real cast.
+    #[inline]
     pub fn cast(self, to: Kind) -> Option<Scalar> {
         match (self, to) {
             (Scalar::Int(it), Kind::Int2) => i16::try_from(it).ok().map(|_| self),
@@ -86,6 +88,7 @@ impl Scalar {
         }
     }
 
+    #[inline]
     fn apply(self, operator: Operator, other: Scalar) -> Option<Scalar> {
         let order = match (self, other) {
             (Scalar::Null, _) | (_, Scalar::Null) => return Some(Scalar::Null),
@@ -141,6 +144,11 @@ pub enum Input<'a> {
 pub trait Inputs {
     /// The value of a variable, or `None` if it has none yet.
     fn get(&self, variable: usize) -> Option<Input<'_>>;
+
+    /// The value of a variable that holds a native value of this kind. It is a shortcut for the common case of [`Self::get`].
+    fn scalar(&self, _variable: usize, _kind: Kind) -> Option<Scalar> {
+        None
+    }
 
     /// The number of items, if the variable holds an array of one dimension.
     fn length(&self, _variable: usize) -> Option<usize> {
@@ -222,6 +230,7 @@ impl Native {
     pub fn evaluate(&self, inputs: &dyn Inputs) -> Option<Scalar> {
         match &self.node {
             Node::Constant(value) => Some(*value),
+            Node::Variable(slot) if let Some(value) = inputs.scalar(*slot, self.kind) => Some(value),
             Node::Variable(_) | Node::Item(..) => match self.input(inputs)? {
                 Input::Scalar(kind, value) if kind == self.kind => Some(value),
                 input => self.row(input).and_then(|(array, row)| Scalar::of(array, row)),

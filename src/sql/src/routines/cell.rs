@@ -126,6 +126,13 @@ impl Inputs for Cells<'_> {
         self.0[slot].input()
     }
 
+    fn scalar(&self, slot: usize, kind: Kind) -> Option<Scalar> {
+        match self.0[slot] {
+            Cell::Native(own, value) if own == kind => Some(value),
+            _ => None,
+        }
+    }
+
     fn length(&self, slot: usize) -> Option<usize> {
         match &self.0[slot] {
             Cell::Items(items) => Some(items.len()),

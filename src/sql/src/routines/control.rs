@@ -12,7 +12,7 @@ use futures::future::BoxFuture;
 use quiver_analyzer::context::TransactionControl;
 use quiver_base::{Error, Result, SqlState, SqlType, check_interrupts};
 use quiver_exec::scalar::{Kind, Scalar};
-use quiver_parser::plpgsql::{Action, Block, Iteration, Query, Sql, Step, Target};
+use quiver_parser::plpgsql::{Action, Block, Iteration, Query, Slot, Sql, Step, Target};
 use std::ops::ControlFlow;
 use std::sync::atomic::Ordering;
 
@@ -283,9 +283,26 @@ impl<'a> Frame<'a> {
 
     /// Runs the body of a loop once. Returns where control goes if that ends the loop.
     async fn turn(&mut self, own: Option<&str>, steps: &'a [Step]) -> Result<Option<Flow<'a>>> {
+        let begun = self.begin_turn(steps);
+        self.end_turn(own, steps, begun).await
+    }
+
+    /// Runs the native statements at the beginning of a loop's body.
+    #[inline]
+    fn begin_turn(&mut self, steps: &'a [Step]) -> ControlFlow<Flow<'a>, usize> {
         self.turns = self.turns.wrapping_add(1);
         // `steps` checks for a cancel and yields the thread, so even a native loop takes that way now and then.
-        let flow = match if self.turns == 0 { ControlFlow::Continue(0) } else { self.native_steps(steps) } {
+        if self.turns == 0 { ControlFlow::Continue(0) } else { self.native_steps(steps) }
+    }
+
+    /// Runs what [`Self::begin_turn`] has left of the body.
+    async fn end_turn(
+        &mut self,
+        own: Option<&str>,
+        steps: &'a [Step],
+        begun: ControlFlow<Flow<'a>, usize>,
+    ) -> Result<Option<Flow<'a>>> {
+        let flow = match begun {
             ControlFlow::Break(flow) => flow,
             ControlFlow::Continue(at) => self.steps(&steps[at..]).await?,
         };
@@ -333,13 +350,34 @@ impl<'a> Frame<'a> {
         flow
     }
 
+    /// A FOR loop over integers. A turn whose statements are all native needs no future.
+    async fn count(
+        &mut self,
+        label: Option<&str>,
+        slot: Slot,
+        [from, to, by]: [i64; 3],
+        steps: &'a [Step],
+    ) -> Result<Flow<'a>> {
+        let (mut next, mut end) = (from, None);
+        while end.is_none() && (if by < 0 { next >= to } else { next <= to }) {
+            self.values[slot] = Cell::Native(Kind::Int4, Scalar::Int(next));
+            next += by;
+            match self.begin_turn(steps) {
+                ControlFlow::Break(Flow::Next) => {}
+                begun => end = self.end_turn(label, steps, begun).await?,
+            }
+        }
+        self.set_found(next != from);
+        Ok(end.unwrap_or(Flow::Next))
+    }
+
     async fn repeat(
         &mut self,
         label: Option<&str>,
         over: &'a Iteration,
         steps: &'a [Step],
     ) -> Result<Flow<'a>> {
-        let values: Box<dyn Iterator<Item = Result<Cell>> + Send> = match over {
+        let values: Box<dyn Iterator<Item = Result<Value>> + Send> = match over {
             Iteration::While(condition) => {
                 while self.holds(*condition).await? {
                     if let Some(flow) = self.turn(label, steps).await? {
@@ -348,7 +386,7 @@ impl<'a> Frame<'a> {
                 }
                 return Ok(Flow::Next);
             }
-            Iteration::Range { is_reverse, from, to, by, .. } => {
+            Iteration::Range { slot, is_reverse, from, to, by } => {
                 let (from, to) = (
                     self.integer(*from, "lower bound of FOR loop").await?,
                     self.integer(*to, "upper bound of FOR loop").await?,
@@ -357,18 +395,12 @@ impl<'a> Frame<'a> {
                     Some(by) => self.integer(*by, "BY value of FOR loop").await?,
                     None => 1,
                 };
-                let by = usize::try_from(by).ok().filter(|by| *by > 0).ok_or_else(|| {
-                    Error::new(
-                        SqlState::INVALID_PARAMETER_VALUE,
-                        "BY value of FOR loop must be greater than zero",
-                    )
-                })?;
-                let value = |it: i32| Ok(Cell::Native(Kind::Int4, Scalar::Int(it.into())));
-                if *is_reverse {
-                    Box::new((to..=from).rev().step_by(by).map(value))
-                } else {
-                    Box::new((from..=to).step_by(by).map(value))
+                if by <= 0 {
+                    let message = "BY value of FOR loop must be greater than zero";
+                    return Err(Error::new(SqlState::INVALID_PARAMETER_VALUE, message));
                 }
+                let by = if *is_reverse { -by } else { by };
+                return self.count(label, *slot, [from, to, by].map(i64::from), steps).await;
             }
             Iteration::Rows(targets, query) => {
                 let is_named = matches!(query, Query::OfCursor { .. });
@@ -381,7 +413,7 @@ impl<'a> Frame<'a> {
                 if self.row_count == 0 {
                     self.assign_row(targets, &Value::without_row(&rows.ty)?)?;
                 }
-                Box::new(rows.into_each().map(|row| row.map(Cell::Array)))
+                Box::new(rows.into_each())
             }
             Iteration::Items(targets, array, slice) => {
                 let array = self.value(*array).await?;
@@ -392,17 +424,16 @@ impl<'a> Frame<'a> {
                 if *slice > 0 && !self.read(&targets[0]).is_ok_and(|it| it.ty.is_array()) {
                     return Err(mismatch("FOREACH ... SLICE loop variable must be of an array type"));
                 }
-                Box::new(items.each().map(Cell::Array).map(Ok))
+                Box::new(items.each().map(Ok))
             }
         };
         let (mut found, mut end) = (false, None);
         for value in values {
             match (over, value?) {
-                (Iteration::Range { slot, .. }, value) => self.values[*slot] = value,
-                (Iteration::Items(targets, ..), Cell::Array(value)) if !value.is_record() => {
+                (Iteration::Items(targets, ..), value) if !value.is_record() => {
                     self.assign(&targets[0], &value)?
                 }
-                (Iteration::Rows(targets, _) | Iteration::Items(targets, ..), Cell::Array(value)) => {
+                (Iteration::Rows(targets, _) | Iteration::Items(targets, ..), value) => {
                     self.assign_row(targets, &value)?
                 }
                 _ => {}
