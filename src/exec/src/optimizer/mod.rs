@@ -8,6 +8,7 @@ mod distinct_keys;
 mod float_keys;
 pub(crate) mod interruptible;
 mod kept_sorts;
+pub(crate) mod nested_unions;
 mod one_row_joins;
 pub(crate) mod operands_once;
 pub(crate) mod physical_passes;

@@ -26,6 +26,7 @@ use crate::optimizer::constant_row::ConstantsBesideRows;
 use crate::optimizer::distinct_keys::DistinctAsAggregate;
 use crate::optimizer::float_keys::EqualZerosInSorts;
 use crate::optimizer::kept_sorts::KeepObservedSorts;
+use crate::optimizer::nested_unions::FlattenUnions;
 use crate::optimizer::operands_once::OperandsOnce;
 use crate::optimizer::top_k_pushdown::PushDownTopK;
 use crate::optimizer::vector_groups::VectorGroupsByKey;
@@ -106,6 +107,7 @@ pub(crate) fn logical(set: RuleSet) -> Vec<Logical> {
     use RuleSet::{All, Basic};
     let without_dependencies = |rule: Logical| -> Logical { Arc::new(WithoutDependencies(rule)) };
     let rules: Vec<(RuleSet, Logical)> = vec![
+        (All, Arc::new(FlattenUnions)),
         (Basic, Arc::new(OptimizeUnions::new())),
         (Basic, Arc::new(SimplifyExpressions(set))),
         (Basic, without_dependencies(Arc::new(DistinctAsAggregate::default()))),
