@@ -18,6 +18,7 @@ use datafusion::logical_expr::{
     Aggregate, Distinct, Expr, ExprSchemable, FetchType, Filter, Join, JoinConstraint, Limit, LogicalPlan,
     LogicalPlanBuilder, Projection, SkipType, Sort, TableSource, Union, Unnest, Values, Window, lit,
 };
+use quiver_functions::is_collected;
 use std::sync::Arc;
 
 /// The column with an outer row's number.
@@ -49,6 +50,12 @@ fn conditions_of(plan: &LogicalPlan) -> Result<Vec<Expr>> {
         Ok(TreeNodeRecursion::Continue)
     })?;
     Ok(conditions.into_iter().flat_map(split_conjunction_owned).collect())
+}
+
+/// Whether a join stands for `EXCEPT` or `INTERSECT`, for which NULLs are equal.
+fn is_set_operation(join: &Join) -> bool {
+    matches!(join.join_type, JoinType::LeftSemi | JoinType::LeftAnti)
+        && join.null_equality == NullEquality::NullEqualsNull
 }
 
 /// The outer rows that a subquery is rewritten for.
@@ -95,10 +102,11 @@ impl Carried<'_> {
             let node = node.map_subqueries(|inner| self.by_references(inner).map(Transformed::yes))?.data;
             let LogicalPlan::Join(join) = node else { return Ok(Transformed::yes(node)) };
             // An equality pairs the sides faster than a run of the right one for each row of the left one.
-            if conditions.iter().any(|it| equates(it, join.left.schema(), join.right.schema()))
-                && is_independent(&join.right, &join.left)
-                && !is_volatile(&join.left)
-                && self.plan(&join.right)?.is_some()
+            if is_set_operation(&join)
+                || conditions.iter().any(|it| equates(it, join.left.schema(), join.right.schema()))
+                    && is_independent(&join.right, &join.left)
+                    && !is_volatile(&join.left)
+                    && self.plan(&join.right)?.is_some()
             {
                 return Ok(Transformed::yes(LogicalPlan::Join(join)));
             }
@@ -160,6 +168,18 @@ impl Carried<'_> {
         self.columns_of(&join.schema, sorted).map(Some)
     }
 
+    /// A [set operation](is_set_operation) between the rows of the same outer row.
+    fn set_operation(&self, join: &Join) -> Result<Option<LogicalPlan>> {
+        let (Some(left), Some(right)) = (self.plan(&join.left)?, self.plan(&join.right)?) else {
+            return Ok(None);
+        };
+        let own = join.right.schema().columns().into_iter().map(Expr::Column);
+        let right =
+            Projection::try_new(own.chain([row_number().alias(RIGHT_ROW)]).collect(), Arc::new(right))?;
+        let (right, key) = (Arc::new(LogicalPlan::Projection(right)), (row_number(), named(RIGHT_ROW)));
+        self.joined(join, Arc::new(left), right, Some(key)).map(Some)
+    }
+
     /// A join between rewritten sides, with one more pair of keys if that is given.
     fn joined(
         &self,
@@ -199,6 +219,7 @@ impl Carried<'_> {
             {
                 self.paired(join, Some(predicate))?
             }
+            LogicalPlan::Join(join) if is_set_operation(join) => return self.set_operation(join),
             LogicalPlan::Join(join) if self.is_paired(join)? => return self.paired(join, None),
             LogicalPlan::Join(join) if matches!(join.join_type, JoinType::Inner | JoinType::Left) => {
                 self.plan(&join.left)?
@@ -385,7 +406,10 @@ impl Carried<'_> {
             return self.columns_of(&aggregate.schema, LogicalPlan::Aggregate(grouped)).map(Some);
         }
         // Without groups there is a row for each outer one, also for one without rows.
-        let of_nothing = aggregate.aggr_expr.iter().map(|expr| of_no_rows(&expr.clone().unalias()));
+        let of_nothing = aggregate.aggr_expr.iter().map(|expr| match expr.clone().unalias() {
+            Expr::AggregateFunction(call) if is_collected(call.func.name()) => Some(ScalarValue::Null),
+            call => of_no_rows(&call),
+        });
         let Some(of_nothing) = of_nothing.collect::<Option<Vec<ScalarValue>>>() else { return Ok(None) };
         let value = |at: usize| format!("$value_{at}");
         let found = "$found";

@@ -14,6 +14,7 @@ use datafusion::datasource::source_as_provider;
 use datafusion::error::Result;
 use datafusion::logical_expr::{Aggregate, Expr, Join, LogicalPlan, Projection};
 use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
+use quiver_functions::is_collected;
 use std::sync::Arc;
 
 /// The rule.
@@ -124,8 +125,9 @@ fn as_lateral(plan: &LogicalPlan) -> Result<Option<LogicalPlan>> {
 
 /// Whether a plan is exactly one row, which is computed from an aggregate that collects its values.
 fn collects(plan: &LogicalPlan) -> bool {
+    let is_named = |name: &str| name.contains("_agg") || is_collected(name);
     let is_collecting =
-        |part: &Expr| Ok(matches!(part, Expr::AggregateFunction(call) if call.func.name().contains("_agg")));
+        |part: &Expr| Ok(matches!(part, Expr::AggregateFunction(call) if is_named(call.func.name())));
     match plan {
         LogicalPlan::Projection(list) => collects(&list.input),
         LogicalPlan::SubqueryAlias(alias) => collects(&alias.input),
