@@ -1,6 +1,7 @@
 //! Runs the logical rules. DataFusion repeats all rules until a pass changes nothing. Most statements read one table, and for
 //! them a single pass over a few rules gives the same plan.
 
+mod common_constants;
 pub(crate) mod distinct_counts;
 mod input_sizes;
 mod large_in;
@@ -10,6 +11,7 @@ mod vector_views;
 use crate::correlated::applied;
 use crate::expressions::subqueries::has_subquery;
 use crate::plan_nodes::{is_lock_rows, locks_rows};
+use common_constants::with_constants_in_place;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::error::Result;
 use datafusion::execution::session_state::SessionState;
@@ -47,9 +49,13 @@ pub(crate) const IDLE_WITHOUT_SORT_OR_LIMIT: [&str; 5] = [
 
 /// Analyses and optimises a plan.
 pub(crate) fn optimize(state: &SessionState, plan: &LogicalPlan) -> Result<LogicalPlan> {
-    if !reads_one_table(plan) {
-        return with_all_rules(state, plan);
-    }
+    let optimized =
+        if reads_one_table(plan) { with_few_rules(state, plan) } else { with_all_rules(state, plan) };
+    with_constants_in_place(optimized?)
+}
+
+/// Runs the rules for a query of one table.
+fn with_few_rules(state: &SessionState, plan: &LogicalPlan) -> Result<LogicalPlan> {
     let sorts_or_limits =
         plan.exists(|node| Ok(matches!(node, LogicalPlan::Sort(_) | LogicalPlan::Limit(_))))?;
     let applies = |name: &str| {

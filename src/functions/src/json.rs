@@ -17,6 +17,7 @@ use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_types::decode::Json;
 use raw::{as_text, as_written, elements, members};
 use std::borrow::Cow;
+use std::collections::HashMap;
 use std::sync::Arc;
 
 /// How a part of a document is shown: as it is written, or as text.
@@ -73,8 +74,13 @@ pub fn json_operator(symbol: &str) -> Result<Function> {
     };
     let immutable = Volatility::Immutable;
     let function = match symbol {
-        "->" => Function::typed("json_get", immutable, kept, |args| get(args, as_written)).operator("->"),
+        "->" => Function::typed("json_get", immutable, kept, |args| get(args, as_written))
+            .keeping_constants()
+            .unpaced()
+            .operator("->"),
         "->>" => Function::new("json_get_text", immutable, SqlType::Text, |args| get(args, as_text))
+            .keeping_constants()
+            .unpaced()
             .operator("->>"),
         "#>" => Function::typed("json_path", immutable, kept, |args| path(args, as_written)).operator("#>"),
         "#>>" => Function::new("json_path_text", immutable, SqlType::Text, |args| path(args, as_text))
@@ -117,24 +123,56 @@ fn each(args: &Args<'_>, value: impl Fn(usize, Json) -> Result<Option<String>>) 
     each_text(args, |row, document| Ok(value(row, Json::parse(document)?)?.map(Cow::Owned)))
 }
 
+/// The parts of a document in which many rows look something up.
+#[derive(Default)]
+struct PartsByKey<'a> {
+    members: HashMap<Cow<'a, str>, &'a str>,
+    items: Vec<&'a str>,
+}
+
+impl<'a> PartsByKey<'a> {
+    fn of(document: &'a str) -> PartsByKey<'a> {
+        let named = |(name, value)| Some((as_text(name).ok()??, value));
+        PartsByKey {
+            members: members(document).into_iter().flatten().filter_map(named).collect(),
+            items: elements(document).into_iter().flatten().collect(),
+        }
+    }
+
+    fn item(&self, place: i64) -> Option<&'a str> {
+        let place = if place < 0 { place + self.items.len() as i64 } else { place };
+        self.items.get(usize::try_from(place).ok()?).copied()
+    }
+}
+
 fn get(args: &Args<'_>, show: Show) -> Result<ArrayRef> {
     let by_number = quiver_types::is_integer(args.ty(1));
     let of_jsonb = *args.ty(0) == SqlType::Jsonb;
-    let keys = args.text(1)?;
-    each_text(args, |row, document| {
-        if keys.is_null(row) {
-            return Ok(None);
+    let (documents, keys) = (args.text(0)?, args.text(1)?);
+    let place = |argument: usize, row: usize| if args.is_constant(argument) { 0 } else { row };
+    let known = (args.is_constant(0) && documents.is_valid(0)).then(|| PartsByKey::of(documents.value(0)));
+    let mut out = StringBuilder::new();
+    for row in 0..args.rows() {
+        // The function takes whole batches, so that it reads a constant document once.
+        quiver_base::check_interrupts()?;
+        if documents.is_null(place(0, row)) || keys.is_null(place(1, row)) {
+            out.append_null();
+            continue;
         }
-        let found = match by_number {
+        let (document, key) = (documents.value(place(0, row)), keys.value(place(1, row)));
+        let found = match (by_number, &known) {
             // A jsonb that is no container is an array of one item.
-            true if of_jsonb && !document.starts_with(['[', '{']) => {
-                matches!(keys.value(row), "0" | "-1").then_some(document)
+            (true, _) if of_jsonb && !document.starts_with(['[', '{']) => {
+                matches!(key, "0" | "-1").then_some(document)
             }
-            true => keys.value(row).parse().map_or(Ok(None), |place| item(document, place))?,
-            false => member(document, keys.value(row))?,
+            (true, Some(known)) => key.parse().ok().and_then(|place| known.item(place)),
+            (true, None) => key.parse().map_or(Ok(None), |place| item(document, place))?,
+            (false, Some(known)) => known.members.get(key).copied(),
+            (false, None) => member(document, key)?,
         };
-        found.map_or(Ok(None), show)
-    })
+        out.append_option(found.map_or(Ok(None), show)?);
+    }
+    Ok(Arc::new(out.finish()))
 }
 
 fn path(args: &Args<'_>, show: Show) -> Result<ArrayRef> {

@@ -1,13 +1,14 @@
 //! Inline joins of few rows.
 
-use super::{Run, limited, polled, rows};
+use super::{JOINED_BYTES_MAX, Run, limited, polled, rows};
 use crate::joins::index_join::{FEW_KEYS, IndexJoinExec};
 use crate::operators::found_rows::in_memory;
 use crate::plan_nodes::Plan;
 use arrow::record_batch::RecordBatch;
 use datafusion::error::Result;
-use datafusion::physical_plan::joins::{HashJoinExec, PartitionMode};
+use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec, PartitionMode};
 use datafusion::physical_plan::replace_children_if_necessary;
+use quiver_base::batch_bytes;
 
 /// The most pairs that a nested loop without an index compares inline.
 const PAIRS_MAX: usize = 100_000;
@@ -30,6 +31,10 @@ pub(super) fn joined(plan: &Plan, run: &Run<'_>) -> Result<Option<Vec<RecordBatc
     let confined = by_index.map(|it| it.inner_for(&left)).transpose()?;
     let Some(right) = rows(confined.as_ref().unwrap_or(sides[1]), run)? else { return Ok(None) };
     let pairs = count(&left) * count(&right);
+    let left_bytes: usize = left.iter().map(batch_bytes).sum();
+    if join.is::<CrossJoinExec>() && left_bytes.saturating_mul(count(&right)) > JOINED_BYTES_MAX {
+        return Ok(None);
+    }
     let sides = vec![in_memory(left, sides[0]), in_memory(right, sides[1])];
     match hash.map(|hash| hash.builder().reset_state().with_partition_mode(PartitionMode::CollectLeft)) {
         Some(hash) => polled(&hash.with_new_children(sides)?.build()?, run),

@@ -7,11 +7,14 @@ use super::nested_loop::{BlockLoop, outer_side};
 use super::partitioned_join::PartitionedJoin;
 use super::parts::Divider;
 use super::row_in::RowIn;
+use super::small_batches::cut;
 use super::stand_in::Batches;
+use crate::context::BATCH_ROWS;
 use crate::memory::budget_of;
 use crate::operators::found_rows::{of_stream, without_promises};
 use crate::plan_nodes::{Expression, Plan, SPILLING_JOIN};
 use crate::workarounds::item_labels::joins_keeping_labels;
+use arrow::record_batch::RecordBatch;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::common::{Statistics, internal_datafusion_err};
 use datafusion::error::{DataFusionError, Result};
@@ -33,6 +36,7 @@ use datafusion::physical_plan::{
 };
 use futures::future::{BoxFuture, Shared};
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
+use quiver_base::batch_bytes;
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 
@@ -40,6 +44,18 @@ use std::sync::{Arc, OnceLock};
 const BUILD_SHARE: usize = 8;
 /// With up to this many left rows, the planned loop is quicker than [`RowIn`], and returns its first rows sooner.
 pub(super) const LOOPED_ROWS_MAX: usize = 64;
+
+/// The most bytes that the copies of one row take in a batch of a cross join.
+const COPIED_BYTES_MAX: usize = 16 << 20;
+
+/// The bytes of the longest of some rows. The rows of a small batch count as long as the batch.
+fn longest_row(batches: &[RecordBatch]) -> usize {
+    let of_batch = |rows: &RecordBatch| match batch_bytes(rows) {
+        bytes if bytes <= COPIED_BYTES_MAX / BATCH_ROWS => bytes,
+        _ => (0..rows.num_rows()).map(|at| batch_bytes(&rows.slice(at, 1))).max().unwrap_or(0),
+    };
+    batches.iter().map(of_batch).max().unwrap_or(0)
+}
 
 /// The largest build side that is joined in memory, in bytes.
 pub(crate) fn build_bytes_max(limit_bytes: usize) -> usize {
@@ -96,9 +112,7 @@ impl SpillingJoinExec {
         let (build, fits) = divider.measured(build.boxed()).await?;
         if let Some(cross) = self.join.downcast_ref::<CrossJoinExec>() {
             return match fits {
-                true => {
-                    Ok(Arc::new(CrossJoinExec::new(of_stream(build, cross.left()), cross.right().clone())))
-                }
+                true => self.cross_join(cross, build.try_collect().await?, &divider),
                 false => self.large_cross_join(cross, build, &divider).await,
             };
         }
@@ -162,6 +176,21 @@ impl SpillingJoinExec {
             None => join.rows(outer, inner).await?,
         };
         self.with_promises_kept(without_promises(rows, self.schema()), partitions)
+    }
+
+    /// A cross join copies each left row for a whole batch of right rows, so long left rows need small batches.
+    fn cross_join(&self, cross: &CrossJoinExec, left: Vec<RecordBatch>, divider: &Divider) -> Result<Plan> {
+        let batch_rows = (divider.bytes_max.min(COPIED_BYTES_MAX) / longest_row(&left).max(1)).max(1);
+        let left = of_stream(stream::iter(left).map(Ok).boxed(), cross.left());
+        if batch_rows >= BATCH_ROWS {
+            return Ok(Arc::new(CrossJoinExec::new(left, cross.right().clone())));
+        }
+        let right = CoalescePartitionsExec::new(cross.right().clone()).execute(0, divider.task.clone())?;
+        let right = without_promises(cut(right.boxed(), batch_rows), cross.right().schema());
+        self.with_promises_kept(
+            Arc::new(CrossJoinExec::new(left, right)),
+            cross.right().output_partitioning().partition_count(),
+        )
     }
 
     /// Swaps the sides if the right one fits in memory. If neither does, only a limit can end the join in any reasonable time.

@@ -46,6 +46,7 @@ pub(crate) use stand_in::as_planned;
 use crate::context::{BATCH_ROWS, with_config};
 use crate::memory::{SMALL_SHARE, budget_of};
 use crate::plan_nodes::{LOCK_ROWS, Node, Plan, Role, SHARED_QUERY, SMALL_BATCHES, SPILLING_AGGREGATE, role};
+use crate::scan::value_widths::fixed_width;
 use arrow::datatypes::DataType;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::error::Result;
@@ -96,9 +97,11 @@ pub(crate) fn within_memory(plan: Plan, limit_bytes: usize) -> Result<Transforme
         let input_bytes = |of: &Plan| bytes(rows_read(of.children()[0]), of.children()[0]);
         let may_not_fit = |of: &Plan| input_bytes(of) > build_bytes_max(limit_bytes) / HASH_TABLE_MARGIN;
         // Most cross joins attach a single row, and their cached plans are quicker if they stay as they are.
-        let is_large_cross_join = plan.is::<CrossJoinExec>()
-            && input_bytes(&plan) > build_bytes_max(limit_bytes)
-            && expected_rows(plan.children()[0]) != Some(1);
+        // A value of varying length may be of any size, though.
+        let is_large_cross_join = plan.downcast_ref::<CrossJoinExec>().is_some_and(|join| {
+            input_bytes(&plan) > build_bytes_max(limit_bytes) && expected_rows(join.left()) != Some(1)
+                || join.left().schema().fields().iter().any(|field| fixed_width(field.data_type()).is_none())
+        });
         let is_large_loop = plan.downcast_ref::<NestedLoopJoinExec>().is_some_and(|join| {
             let can_stop_early = first_match::condition(join).is_some()
                 && rows_read(join.left()).saturating_mul(rows_read(join.right())) > first_match::PAIRS_MAX;

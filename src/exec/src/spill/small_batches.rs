@@ -14,7 +14,11 @@ pub(super) fn of(input: Plan) -> Plan {
 }
 
 fn rows(Partition { input, task, .. }: Partition) -> Batches {
-    let size = task.session_config().batch_size();
+    cut(input, task.session_config().batch_size())
+}
+
+/// The same rows, in batches of at most this size.
+pub(super) fn cut(input: Batches, size: usize) -> Batches {
     let slices = input.map_ok(move |batch| {
         let starts = (0..batch.num_rows()).step_by(size);
         stream::iter(
