@@ -1,6 +1,7 @@
 //! Extracts from a predicate the values and ranges to which it confines each column, for use by indexes. Conditions of other
 //! forms are left out.
 
+use super::range_conditions::{self, RangeCondition};
 use super::stored_form::in_stored_form;
 use crate::expressions::lists::Listed;
 use crate::scan::term_conditions::TermCondition;
@@ -49,7 +50,13 @@ pub(crate) fn of(
     let mut found = Constraints { is_exact: true, ..Constraints::default() };
     for conjunct in split_conjunction(&in_stored_form(predicate, schema)?) {
         found.all.extend(TermCondition::of(conjunct).iter().find_map(|condition| terms(condition, columns)));
-        if let Some((column, range)) = range(conjunct, schema) {
+        let mut of_range = |RangeCondition { column, bounds: [low, high], reach }| {
+            found.all.extend(reach.map(|allowed| Constraint { column: columns[column], allowed }));
+            (column, Range { low, high, is_exact: false })
+        };
+        if let Some((column, range)) =
+            range(conjunct, schema).or_else(|| range_conditions::of(conjunct).map(&mut of_range))
+        {
             match ranges.iter_mut().find(|(other, _)| *other == column) {
                 Some((_, all)) => all.narrow(range),
                 None => ranges.push((column, range)),
@@ -163,16 +170,13 @@ pub(crate) fn bounds<T>(op: Operator, value: T) -> Option<(Bound<T>, Bound<T>)> 
     }
 }
 
-/// `c < 1`, `1 <= c`, `c IS NOT NULL`, `c LIKE 'a%'`, `c ~ '^a'`, `c && '[1,5)'`, `c << '10/8'`.
+/// `c < 1`, `1 <= c`, `c IS NOT NULL`, `c LIKE 'a%'`, `c ~ '^a'`, `c << '10/8'`.
 fn range(expr: &Arc<dyn PhysicalExpr>, schema: &Schema) -> Option<(usize, Range)> {
     if let Some((column, start)) = prefix(expr) {
         let (at, last) = start.char_indices().next_back()?;
         let next = (last..=char::MAX).nth(1).map(|next| format!("{}{next}", &start[..at]).into());
         let high = next.map_or(Bound::Unbounded, Bound::Excluded);
         return Some((column, Range { low: Bound::Included(start.into()), high, is_exact: false }));
-    }
-    if let Some((column, [low, high])) = super::range_conditions::bounds(expr) {
-        return Some((column, Range { low, high, is_exact: false }));
     }
     if let Some((column, ranges)) = super::network_conditions::ranges(expr)
         && let Ok([ends]) = <[_; 1]>::try_from(ranges)

@@ -37,9 +37,18 @@ pub(super) fn ranges(expr: &Arc<dyn PhysicalExpr>) -> Option<(usize, Vec<[Scalar
     Some((column_of(column)?, ranges))
 }
 
+/// Whether a call confines either of its arguments once the other is known.
+pub(super) fn confines(call: &ScalarFunctionExpr) -> bool {
+    matches!(call.name().strip_suffix("(inet,inet)"), Some("<<" | "<<=" | ">>" | ">>=" | "&&"))
+}
+
 fn column_of(operand: &Arc<dyn PhysicalExpr>) -> Option<usize> {
+    Some(stored(operand).downcast_ref::<Column>()?.index())
+}
+
+/// An operand without its cast from `cidr`, which keeps the bytes.
+pub(super) fn stored(operand: &Arc<dyn PhysicalExpr>) -> &Arc<dyn PhysicalExpr> {
     let is_of_cidr =
         |call: &&ScalarFunctionExpr| call.fun().inner().downcast_ref().is_some_and(PgCast::is_of_cidr);
-    let stored = operand.downcast_ref().filter(is_of_cidr).map_or(operand, |cast| &cast.args()[0]);
-    Some(stored.downcast_ref::<Column>()?.index())
+    operand.downcast_ref().filter(is_of_cidr).map_or(operand, |cast| &cast.args()[0])
 }

@@ -3,10 +3,11 @@
 use crate::expressions::resolve::without_rows;
 use crate::plan_nodes::Expression;
 use crate::scan::json_paths::required_documents;
+use arrow::array::AsArray;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::Operator;
 use datafusion::physical_expr::ScalarFunctionExpr;
-use datafusion::physical_expr::expressions::{BinaryExpr, CastExpr, LikeExpr};
+use datafusion::physical_expr::expressions::{BinaryExpr, CastExpr, LikeExpr, Literal};
 use datafusion::physical_expr::utils::collect_columns;
 use datafusion::physical_expr_common::physical_expr::is_volatile;
 use quiver_storage::{Allowed, Formula, LexemeQuery, LookupKind};
@@ -33,6 +34,8 @@ enum Test {
     Similar(Expression),
     /// `jsonb @@ jsonpath` or `jsonb @? jsonpath`.
     Path { is_predicate: bool },
+    /// `jsonb @> ANY (array)`.
+    ContainsAny,
 }
 
 impl TermCondition {
@@ -56,6 +59,13 @@ impl TermCondition {
         let Some((name, [left, right])) = call.map(|call| (call.name(), call.args())) else {
             return Vec::new();
         };
+        if let Some(each) = right.downcast_ref::<ScalarFunctionExpr>()
+            && let ("= any", None, "each jsonb_contains($value, $item)", [document, parts]) =
+                (name, threshold, each.name(), each.args())
+            && left.downcast_ref::<Literal>().is_some_and(|it| *it.value() == true.into())
+        {
+            return vec![new(document, parts, Test::ContainsAny)];
+        }
         let test = match (name, threshold) {
             ("ts_match_vq", None) => Test::Match,
             ("textregexeq", None) => Test::Regex { ignores_case: false },
@@ -79,7 +89,7 @@ impl TermCondition {
         match self.test {
             Test::Match => LookupKind::Lexemes,
             Test::Like | Test::Regex { .. } | Test::Similar(_) => LookupKind::Trigrams,
-            Test::Path { .. } => LookupKind::Items,
+            Test::Path { .. } | Test::ContainsAny => LookupKind::Items,
         }
     }
 
@@ -102,6 +112,13 @@ impl TermCondition {
                     _ => return None,
                 };
                 Allowed::Similar(text()?.to_owned(), threshold)
+            }
+            Test::ContainsAny => {
+                let ScalarValue::List(list) = value else { return None };
+                let parts = list.iter().next()??;
+                let one_each =
+                    parts.as_string_opt::<i32>()?.iter().flatten().map(|it| Formula::One(it.to_owned()));
+                Allowed::Documents(Formula::Any(one_each.collect()))
             }
             Test::Path { is_predicate } => Allowed::Documents(required_documents(text()?, *is_predicate)?),
         })

@@ -11,6 +11,7 @@ use arrow::datatypes::{
 };
 use quiver_base::key::{KeyEncoder, interval_nanos, key_hash};
 use quiver_base::numeric::{Fixed, bytes};
+use quiver_base::ranges::{Cut, RangeKind};
 use quiver_base::{ColumnId, IndexId, Result, SqlState};
 use quiver_index::{Metric, VectorIndex, VectorIndexKind, range_segment};
 use serde::{Deserialize, Serialize};
@@ -71,7 +72,7 @@ impl LookupKind {
             Allowed::Lexemes(_) => self == LookupKind::Lexemes,
             Allowed::Patterns(_) | Allowed::Similar(..) => self == LookupKind::Trigrams,
             Allowed::NullOr(other) => self == LookupKind::Values && self.serves(other),
-            Allowed::Near(_) => false,
+            Allowed::Near(_) | Allowed::Reaching(..) => false,
         }
     }
 }
@@ -138,6 +139,8 @@ pub enum Allowed {
     Values(ArrayRef),
     /// Values between two bounds, each one row long; never NULL.
     Between(Bound<ArrayRef>, Bound<ArrayRef>),
+    /// Ranges of this kind whose upper bound is not before the cut.
+    Reaching(RangeKind, Cut),
     /// Lists that have these items: all of them, or one. NULLs are among no list's items.
     Items(ArrayRef, Share),
     /// Documents that contain this one.

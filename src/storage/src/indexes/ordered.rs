@@ -5,6 +5,7 @@
 //! | `key.rs` | values as bytes that compare as the values do |
 //! | `file.rs` | a sorted run: built, stored, searched |
 //! | `ranges.rs` | the ranges of keys that a filter leaves |
+//! | `reach.rs` | the entries whose values of a range type reach a point |
 //! | `choice.rs` | the index that serves an order best |
 //! | `cursor.rs` | the runs of a snapshot, merged |
 
@@ -13,6 +14,7 @@ pub(crate) mod cursor;
 mod file;
 mod key;
 mod ranges;
+mod reach;
 
 pub use choice::{FirstRows, IndexScan};
 pub(crate) use file::{ORDERED, OrderBuilder, OrderIndex, Orders};

@@ -226,7 +226,7 @@ impl<'a> IndexedFilter<'a> {
                 index => index?,
             };
             index.prefetch(&keys.ranges)?;
-            let ranges = keys.ranges.iter().map(|keys| index.between(keys)).collect();
+            let ranges = index.entries(keys).collect();
             let entries = Entries { id: order.id, index, ranges };
             if fewest.as_ref().is_none_or(|fewest| entries.len() < fewest.len()) {
                 fewest = Some(entries);

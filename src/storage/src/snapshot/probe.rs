@@ -208,14 +208,12 @@ impl IndexProbe {
             let order = &self.layout.orders[*position];
             self.used = Some(order.id);
             let first = spans.len();
-            for keys in &KeyRanges::of(&self.layout, order, constraints, &[])?.ranges {
-                for (part, run) in (0..).zip(runs) {
-                    let left = run.between(keys);
-                    run.intact()?;
-                    if !left.is_empty() {
-                        spans.push(Span { part, rows: Positions::Entries(run.clone()), left });
-                    }
+            let keys = KeyRanges::of(&self.layout, order, constraints, &[])?;
+            for (part, run) in (0..).zip(runs) {
+                for left in run.entries(&keys).filter(|entries| !entries.is_empty()) {
+                    spans.push(Span { part, rows: Positions::Entries(run.clone()), left });
                 }
+                run.intact()?;
             }
             if spans[first..].iter().map(|span| span.left.len()).sum::<usize>() >= VERSIONS_MAX
                 && let Some(found) = self.by_key(order.id, constraints)
@@ -287,9 +285,8 @@ impl IndexProbe {
                 Err(error) if error.state() == SqlState::OUT_OF_MEMORY => continue,
                 runs => runs?,
             };
-            let count = |run: &Arc<OrderIndex>| {
-                ranges.ranges.iter().map(|keys| run.between(keys).len()).sum::<usize>()
-            };
+            let count =
+                |run: &Arc<OrderIndex>| run.entries(&ranges).map(|entries| entries.len()).sum::<usize>();
             let entries: usize = if orders.len() > 1 { runs.iter().map(count).sum() } else { 0 };
             let rank = (entries, usize::MAX - ranges.confined_keys());
             if best.as_ref().is_none_or(|(least, _)| rank < *least) {

@@ -5,8 +5,9 @@ use crate::expressions::lists::{OneOf, leaves, widens, widens_exactly};
 use crate::plan_nodes::Expression;
 use crate::scan::CollectionScanExec;
 use crate::scan::filter::{Predicate, gin_index, indexed_column};
-use crate::scan::index_conditions::{self, bounds, indexed_arguments};
+use crate::scan::index_conditions::{self, Constraints, bounds, indexed_arguments};
 use crate::scan::term_conditions::TermCondition;
+use crate::scan::{network_conditions, range_conditions};
 use crate::short_circuit::{InOrder, inlined};
 use arrow::array::{Array, ArrayRef, AsArray};
 use arrow::compute::cast;
@@ -63,6 +64,8 @@ enum Test {
     OneOf,
     /// A call that a gin index answers, with the position of the column among its two arguments.
     Items(Expression, usize),
+    /// The same for an operator of ranges or networks, which an ordered index answers.
+    Overlap(Expression, usize),
     /// A condition on a tsvector, a text or a JSON path that a gin index answers.
     Terms(TermCondition),
 }
@@ -119,7 +122,7 @@ impl IndexCondition {
         move |row| {
             let (mut values, mut found) = (values.iter(), Vec::new());
             for (number, comparisons) in self.alternatives.iter().enumerate() {
-                let (mut constraints, mut is_possible) = (Vec::new(), true);
+                let (mut constraints, mut is_possible) = (Constraints::default(), true);
                 for (comparison, values) in comparisons.iter().zip(&mut values) {
                     // A value that fails confines nothing. The join raises the error, unless another condition guards the value.
                     is_possible &= match values {
@@ -128,7 +131,12 @@ impl IndexCondition {
                             .is_none_or(|value| comparison.constrain(&value, 0, &mut constraints)),
                     };
                 }
-                found.extend(is_possible.then_some((number, constraints)));
+                let Constraints { all, alternatives, .. } = constraints;
+                match is_possible {
+                    true if alternatives.is_empty() => found.push((number, all)),
+                    true => found.extend(alternatives.iter().map(|side| (number, [&all[..], side].concat()))),
+                    false => {}
+                }
             }
             found
         }
@@ -193,6 +201,15 @@ impl Comparison {
         }
         let call = condition.downcast_ref::<ScalarFunctionExpr>()?;
         let args @ [left, right] = call.args() else { return None };
+        let overlap = |at: usize| {
+            let is_confined = range_conditions::confines(call, at) || network_conditions::confines(call);
+            let (indexed, test) =
+                (network_conditions::stored(&args[at]), Test::Overlap(condition.clone(), at));
+            is_confined.then(|| Self::new(indexed, test, &args[1 - at], scan)).flatten()
+        };
+        if let found @ Some(_) = overlap(0).or_else(|| overlap(1)) {
+            return found;
+        }
         let listed = OneOf::of(condition).filter(|_| call.name() == "= any");
         listed.and_then(|_| Self::new(uncast(left, &scan.table_schema), Test::OneOf, right, scan)).or_else(
             || {
@@ -260,7 +277,7 @@ impl Comparison {
     }
 
     /// Appends what the comparison demands for one outer row. Returns false if no row can meet it.
-    pub(crate) fn constrain(&self, values: &Values, row: usize, constraints: &mut Vec<Constraint>) -> bool {
+    pub(crate) fn constrain(&self, values: &Values, row: usize, constraints: &mut Constraints) -> bool {
         if values.given.is_null(row) {
             return false;
         }
@@ -290,24 +307,29 @@ impl Comparison {
             Test::OneOf => (value.as_list_opt::<i32>())
                 .and_then(|list| self.fitted(&leaves(list.value(0), self.field.data_type())))
                 .map(Allowed::Values),
-            Test::Items(call, at) => self.items(call, *at, &value).ok().flatten(),
+            Test::Items(call, at) | Test::Overlap(call, at) => {
+                let Constraints { all, alternatives, .. } =
+                    self.with_constant(call, *at, &value).unwrap_or_default();
+                constraints.all.extend(all);
+                if constraints.alternatives.is_empty() {
+                    constraints.alternatives = alternatives;
+                }
+                None
+            }
             Test::Terms(condition) => {
                 ScalarValue::try_from_array(&value, 0).ok().and_then(|value| condition.allowed(&value))
             }
         };
-        constraints.extend(allowed.map(|allowed| Constraint { column: self.column, allowed }));
+        constraints.all.extend(allowed.map(|allowed| Constraint { column: self.column, allowed }));
         true
     }
 
     /// What a scan would make of the call with a constant in the place of the outer value.
-    fn items(&self, call: &Expression, at: usize, value: &ArrayRef) -> Result<Option<Allowed>> {
+    fn with_constant(&self, call: &Expression, at: usize, value: &ArrayRef) -> Result<Constraints> {
         let mut args = vec![lit(ScalarValue::try_from_array(value, 0)?); 2];
         args[at] = Arc::new(Column::new(self.field.name(), 0));
         let (call, schema) = (call.clone().with_new_children(args)?, Schema::new([self.field.clone()]));
-        Ok(index_conditions::of(&call, &schema, &[self.column])?
-            .all
-            .pop()
-            .map(|constraint| constraint.allowed))
+        index_conditions::of(&call, &schema, &[self.column])
     }
 }
 

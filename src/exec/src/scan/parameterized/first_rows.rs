@@ -6,6 +6,7 @@ use crate::context::Statement;
 use crate::plan_nodes::Expression;
 use crate::scan::CollectionScanExec;
 use crate::scan::in_order::Found;
+use crate::scan::index_conditions::Constraints;
 use arrow::compute::concat_batches;
 use arrow::record_batch::RecordBatch;
 use datafusion::physical_plan::ExecutionPlan;
@@ -50,12 +51,12 @@ impl FirstRowsScan {
             return Ok(None);
         };
         let constraints = |row| {
-            let mut all = Vec::with_capacity(values.len());
+            let mut found = Constraints::default();
             self.comparisons
                 .iter()
                 .zip(&values)
-                .all(|(it, values)| it.constrain(values, row, &mut all))
-                .then_some((row, all))
+                .all(|(it, values)| it.constrain(values, row, &mut found))
+                .then_some((row, found.all))
         };
         let known = (0..outer.num_rows()).filter_map(constraints);
         let Some((_, first)) = known.clone().next() else { return Ok(None) };

@@ -5,6 +5,7 @@
 
 use super::OrderDef;
 use super::key::{KEY_BYTES_MAX, encode};
+use super::reach::UpperBounds;
 use crate::LookupCode;
 use crate::frame::Format;
 use crate::indexes::ranged::{RangedFile, SortedArrays, SortedPages};
@@ -16,7 +17,7 @@ use arrow::array::ArrayRef;
 use bytes::Bytes;
 use quiver_base::{ColumnId, Error, IndexId, MemoryBudget, Reservation, Result};
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 const FORMAT: Format = Format { magic: *b"QVOI", version: 2, name: "ordered index" };
 /// The bytes of a file before its positions.
@@ -214,6 +215,7 @@ pub(crate) struct OrderIndex {
     keys: Bytes,
     positions: Bytes,
     source: Source,
+    pub(super) upper_bounds: OnceLock<UpperBounds>,
 }
 
 impl OrderIndex {
@@ -232,6 +234,7 @@ impl OrderIndex {
             keys,
             positions,
             source: Source::Ranged(Box::new(SortedPages::open(file)?)),
+            upper_bounds: OnceLock::new(),
         })
     }
 
@@ -275,7 +278,7 @@ impl OrderIndex {
         let bytes = ends.last_chunk().map_or(entries * width, |end| u64::from_le_bytes(*end) as usize);
         let keys = frame.slice_ref(reader.bytes(bytes)?);
         reader.end()?;
-        let index = OrderIndex { width, ends, keys, positions, source };
+        let index = OrderIndex { width, ends, keys, positions, source, upper_bounds: OnceLock::new() };
         match (0..index.len()).any(|at| index.position(at) >= rows) {
             true => Err(Error::corrupt("ordered index: reference to a row that is not in the segment")),
             false => Ok(index),
@@ -326,7 +329,7 @@ impl OrderIndex {
     }
 
     /// The entries whose keys are in a range.
-    pub(crate) fn between(&self, keys: &Range<Vec<u8>>) -> Range<usize> {
+    pub(super) fn between(&self, keys: &Range<Vec<u8>>) -> Range<usize> {
         if let Some(pages) = self.pages() {
             pages.prefetch_ends(Some(around(pages, keys)));
             let end = pages.partition_point(0..pages.len(), |key| *key < *keys.end);

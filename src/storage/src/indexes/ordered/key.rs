@@ -169,6 +169,18 @@ fn terminated(bytes: &[u8], out: &mut Vec<u8>) {
     out.push(0);
 }
 
+/// The bytes that [`terminated`] has written at the beginning of a key; `None` if the key was cut.
+pub(super) fn unterminated(key: &[u8]) -> Option<Vec<u8>> {
+    let (mut rest, mut bytes) = (key.iter(), Vec::with_capacity(key.len()));
+    loop {
+        match *rest.next()? {
+            0 => return Some(bytes),
+            1 => bytes.push(rest.next()?.checked_sub(1)?),
+            byte => bytes.push(byte),
+        }
+    }
+}
+
 #[cfg(test)]
 #[allow(clippy::unwrap_used)] // tests
 mod tests {

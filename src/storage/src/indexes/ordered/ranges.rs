@@ -1,6 +1,7 @@
 //! The ranges of an index's keys that a filter leaves: values of its first keys, then bounds of the next one.
 
-use super::key::{KEY_BYTES_MAX, NULL_LAST, PAST, VALUE, encode, encode_null, is_lossless};
+use super::key::{KEY_BYTES_MAX, NULL_LAST, PAST, VALUE, Width, encode, encode_null, is_lossless};
+use super::reach::Reach;
 use super::{OrderDef, OrderKey};
 use crate::columns::definition;
 use crate::{Allowed, Constraint, TableLayout};
@@ -23,6 +24,8 @@ pub(crate) struct KeyRanges {
     pub(super) is_bounded: bool,
     /// A bit for each of the first constraints that all rows in the ranges meet.
     met: u64,
+    /// What the key after the equal ones must reach, if it is a range.
+    pub(super) reach: Option<Reach>,
 }
 
 impl KeyRanges {
@@ -47,11 +50,11 @@ impl KeyRanges {
         }
         let ranges = merged(ranges);
         let is_bounded = common.is_bounded || ranges != common.ranges;
-        Ok(KeyRanges { ranges, equal: common.equal, is_bounded, met: 0 })
+        Ok(KeyRanges { ranges, equal: common.equal, is_bounded, met: 0, reach: common.reach })
     }
 
     fn of_all(layout: &TableLayout, order: &OrderDef, all: &[Constraint]) -> Result<KeyRanges> {
-        let mut found = KeyRanges { ranges: Vec::new(), equal: 0, is_bounded: false, met: 0 };
+        let mut found = KeyRanges { ranges: Vec::new(), equal: 0, is_bounded: false, met: 0, reach: None };
         let (mut prefixes, mut last) = (vec![Vec::new()], Vec::new()..vec![PAST]);
         'keys: for key in &order.keys {
             let ty = definition(layout, key.column)?.field.data_type();
@@ -79,6 +82,14 @@ impl KeyRanges {
                 continue 'keys;
             }
             for (at, constraint) in own {
+                if let (Allowed::Reaching(kind, cut), false) = (&constraint.allowed, key.descending) {
+                    let width = |key: &OrderKey| {
+                        Some((Width::of(layout.column(key.column)?.field.data_type())?, key.descending))
+                    };
+                    let preceding = order.keys[..found.equal].iter().map(width).collect::<Option<_>>();
+                    found.reach =
+                        preceding.map(|preceding| Reach { preceding, kind: kind.clone(), cut: cut.clone() });
+                }
                 let bounds = bounds(key, ty, &constraint.allowed)?;
                 if let Some(bounds) = bounds.filter(|it| it.start.len().max(it.end.len()) < room) {
                     last = last.start.max(bounds.start)..last.end.min(bounds.end);
