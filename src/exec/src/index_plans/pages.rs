@@ -21,7 +21,7 @@ mod groups;
 use super::first_rows::{Needed, with_first_rows};
 use crate::expressions::columns::shifted;
 use crate::expressions::effects::calls;
-use crate::joins::is_cheap_for_few_rows;
+use crate::joins::{expected_cost, is_cheap_for_few_rows};
 use crate::operators::rounds::{
     Round, Rounds, SortedRoundsExec, Step, TopKRoundsExec, WholeGroupsExec, candidates_for, has_volatile,
     is_repeatable,
@@ -82,6 +82,8 @@ struct Candidates<'a> {
     /// The most candidates of a later round. It is zero if a round reads a whole other table, which is worth only one attempt.
     limit: &'a Cell<usize>,
     rows: usize,
+    /// The input of the page.
+    complete: &'a Plan,
     /// The directions of all keys of the sort.
     options: &'a [SortOptions],
     /// Whether to take the other table's rows if the order is by a join key. The table with fewer values of the key has fewer rows
@@ -94,6 +96,18 @@ struct Candidates<'a> {
 }
 
 impl Candidates<'_> {
+    /// Ends the rounds sooner if the complete plan does not scan their table, but finds the rows that pass from the other side. A page of
+    /// k among r such rows needs about k n / r candidates, which are more than r from the square root of k n on.
+    fn limit_by_complete_plan(&self, scan: &CollectionScanExec) -> Result<()> {
+        let rows = scan.table_rows().unwrap_or(0);
+        let even = self.rows.saturating_mul(rows as usize).isqrt();
+        if self.is_filtered && even < self.limit.get() && expected_cost(self.complete)? < scan.cost(rows) / 2
+        {
+            self.limit.set(even);
+        }
+        Ok(())
+    }
+
     fn sorted(&self, keys: &[Expression]) -> Vec<PhysicalSortExpr> {
         keys.iter()
             .zip(self.options)
@@ -138,6 +152,7 @@ fn in_rounds(page: &Plan) -> Result<Option<Plan>> {
         let wanted = Candidates {
             limit,
             rows: candidates_for(k, 1, 1),
+            complete: input,
             options: &options,
             by_partner,
             is_filtered: false,
@@ -227,6 +242,7 @@ fn over_first(plan: &Plan, keys: &[Expression], wanted: &Candidates<'_>) -> Resu
                 if (!needs_ties || wanted.is_filtered)
                     && in_order.is_some_and(|scan| scan.order_index().is_some()) =>
             {
+                wanted.limit_by_complete_plan(scan)?;
                 let first =
                     Arc::new(SortExec::new(order.clone(), plan.clone()).with_fetch(Some(wanted.rows)));
                 Some(if needs_ties { Arc::new(WholeGroupsExec::new(first, order)) } else { first })

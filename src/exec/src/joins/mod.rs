@@ -106,6 +106,11 @@ pub(crate) fn is_cheap_for_few_rows(plan: &Plan, side: usize) -> bool {
         || !join.right.exists(|node| Ok(node.downcast_ref().is_some_and(is_large))).unwrap_or(true)
 }
 
+/// The expected cost of a plan whose joins have not been planned yet, where scanning one row costs 1.
+pub(crate) fn expected_cost(plan: &Plan) -> Result<u64> {
+    Ok(Estimator::new(plan, RuleSet::All)?.of(plan).cost as u64)
+}
+
 /// The rows that a finished plan is expected to return.
 pub(crate) fn expected_rows(plan: &Plan) -> Result<usize> {
     let plain = |node: Plan| match node.downcast_ref::<IndexJoinExec>() {

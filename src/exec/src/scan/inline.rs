@@ -55,7 +55,7 @@ const TIME_AT_ONCE_MAX: Duration = Duration::from_millis(10);
 const SLOW: u32 = 8;
 
 /// Rows that indexes name which are read without a thread of their own.
-const FOUND_AT_ONCE_MAX: usize = 4_096;
+pub(crate) const FOUND_AT_ONCE_MAX: usize = 4_096;
 /// Runs that do not look for few rows after one has found many.
 const SKIPS_AFTER_MANY: u32 = 16;
 

@@ -24,7 +24,8 @@ pub(crate) mod table;
 mod term_conditions;
 pub(crate) mod value_widths;
 
-use self::in_order::FirstFound;
+use self::in_order::{FirstFound, Found};
+pub(crate) use self::inline::FOUND_AT_ONCE_MAX;
 pub(crate) use self::ordered::{ASCENDING, OrderedScanExec};
 use crate::context::Statement;
 use crate::expressions::columns::{Output, ScanColumn, substitute};

@@ -16,7 +16,7 @@ use crate::context::{Statement, running_statement};
 use crate::memory::budget_of;
 use crate::operators::found_rows::{followed_by, in_memory};
 use crate::plan_nodes::{Expression, Plan};
-use crate::scan::CollectionScanExec;
+use crate::scan::{CollectionScanExec, FOUND_AT_ONCE_MAX};
 use crate::spill::join::{SpillingJoinExec, build_bytes_max};
 use arrow::array::Array;
 use arrow::compute::concat;
@@ -62,6 +62,9 @@ const KEPT_ROWS_MIN: usize = 65_536;
 /// The cost and the bytes of a loop that may run inline.
 const INLINE_COST_MAX: usize = 200_000;
 const INLINE_BYTES_MAX: usize = 4 << 20;
+
+/// The cost of running a statement again as a stream, because the inner side of its join is too large to be read inline.
+const RESTART_COST: usize = 60_000;
 
 /// The most loops that a recursion keeps open. Some operators make new joins in each step.
 const OPEN_LOOPS_MAX: usize = 8;
@@ -182,10 +185,14 @@ impl IndexJoinExec {
             .and_then(|open| open.extract_if(.., |(join, _)| Arc::ptr_eq(join, &self.join)).next());
         let pairs = match known {
             Some((_, pairs)) => Some(pairs.restarted()),
-            None => Pairs::open(self, statement)?.filter(|pairs| pairs.scan.is_local()),
+            None => Pairs::open(self, statement)?.filter(|pairs| pairs.scan.is_local()).map(|mut pairs| {
+                let is_large = pairs.scan.cost_of_whole_scan() > FOUND_AT_ONCE_MAX;
+                let cost = pairs.budget.map(|cost| cost + if is_large { RESTART_COST } else { 0 });
+                pairs.budget = Some(cost.map_or(INLINE_COST_MAX, |cost| cost.min(INLINE_COST_MAX)));
+                pairs
+            }),
         };
         let Some(mut pairs) = pairs else { return Ok(None) };
-        pairs.budget = Some(pairs.budget.map_or(INLINE_COST_MAX, |cost| cost.min(INLINE_COST_MAX)));
         outer.iter().for_each(|batch| pairs.pending.push_back(batch.clone()));
         pairs.pending.is_complete = true;
         let (mut found, mut bytes) = (Vec::new(), 0);

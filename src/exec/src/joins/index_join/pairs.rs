@@ -36,6 +36,8 @@ const SLICE_ENTRIES_MAX: usize = 65_536;
 const RUN_ROWS_MIN: usize = 64;
 /// The cost of setting up a hash join.
 const SETUP_COST: usize = 4_000;
+/// Comparing an outer row with this many inner rows costs as much as one search that finds one entry.
+const COMPARED_ROWS_MAX: u64 = 4 * (SEARCH_COST + ENTRY_COST) as u64;
 /// The loop may spend this share of its budget before it looks at how many outer rows there are.
 const SPECULATIVE_SHARE: usize = 16;
 
@@ -106,11 +108,16 @@ struct Slice {
 }
 
 impl Pairs {
-    /// Returns `None` if the join has no parameterised scan.
+    /// Returns `None` if the join has no parameterised scan, or if comparing all pairs costs less.
     pub(super) fn open(exec: &IndexJoinExec, statement: Arc<dyn Statement>) -> Result<Option<Pairs>> {
         let table = table_below(exec.children()[1]).filter(|_| exec.pairing.access.condition.is_some());
         let Some((scan, projections)) = table else { return Ok(None) };
         let scan = ParameterizedScan::open(scan, statement).map_err(to_datafusion)?;
+        if exec.pairing.join.on.is_empty()
+            && scan.rows_by_own_filter().map_err(to_datafusion)?.is_some_and(|rows| rows <= COMPARED_ROWS_MAX)
+        {
+            return Ok(None);
+        }
         Ok(Some(Pairs {
             budget: (!exec.pairing.join.on.is_empty()).then(|| scan.cost_of_whole_scan() + SETUP_COST),
             pairing: exec.pairing.clone(),

@@ -134,6 +134,15 @@ impl ParameterizedScan {
             as usize
     }
 
+    /// The rows that indexes name for the scan's own filter; `None` if it has none that they serve.
+    pub(crate) fn rows_by_own_filter(&self) -> Result<Option<u64>> {
+        let named = |ProbedShard { table, probe, .. }: &ProbedShard| match &table.filter {
+            Some(filter) => probe.snapshot().passing_rows(&table.layout, filter.as_ref()),
+            None => Ok(None),
+        };
+        if self.is_local() { self.shards.iter().map(named).sum() } else { Ok(None) }
+    }
+
     /// Searches for the outer rows in turn, until they have more than `entries_max` candidates. Returns the numbers of outer rows and
     /// of candidates. Candidates of an earlier call are dropped.
     pub(crate) fn search(
