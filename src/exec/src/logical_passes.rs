@@ -5,6 +5,8 @@ mod common_constants;
 pub(crate) mod distinct_counts;
 mod input_sizes;
 mod large_in;
+pub(crate) mod late_columns;
+mod passed_columns;
 mod shared_parts;
 mod vector_views;
 

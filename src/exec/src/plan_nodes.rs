@@ -39,6 +39,10 @@ pub(crate) const SHARED_QUERY: &str = "SharedQuery";
 pub(crate) const GROWING_FILTER: &str = "GrowingFilterExec";
 /// The name of the operator that drops the last group of a round's candidates.
 pub(crate) const WHOLE_GROUPS: &str = "WholeGroupsExec";
+/// The name of the operator that skips an `OFFSET` in an index.
+pub(crate) const INDEX_OFFSET: &str = "IndexOffsetExec";
+/// The name of the operator that fetches long values after a limit.
+pub(crate) const FETCH_COLUMNS: &str = "FetchColumnsExec";
 /// The name of the operator that runs scalar subqueries, which is also that of DataFusion's.
 pub(crate) const SCALAR_SUBQUERIES: &str = "ScalarSubqueryExec";
 /// The names of the operators of `spill`.
@@ -106,9 +110,8 @@ impl Node {
             SMALL_BATCHES => Node { is_reusable: false, ..plain(Role::Passes) },
             SPILLING_JOIN => Node { is_reusable: false, ..plain(Role::Joins) },
             SPILLING_AGGREGATE | SPILLING_WINDOW => Node { is_reusable: false, ..plain(Role::Other) },
-            LOCK_ROWS | SHARED_QUERY | SCALAR_SUBQUERIES | GROWING_FILTER | WHOLE_GROUPS | "RowByRowExec" => {
-                plain(Role::Other)
-            }
+            LOCK_ROWS | SHARED_QUERY | SCALAR_SUBQUERIES | GROWING_FILTER | WHOLE_GROUPS | INDEX_OFFSET
+            | FETCH_COLUMNS | "RowByRowExec" => plain(Role::Other),
             "LateralApplyExec" | "RecursionExec" => {
                 Node { is_reusable: true, runs_first_input_once: true, ..unknown }
             }

@@ -3,5 +3,6 @@
 pub(crate) mod first_rows;
 pub(crate) mod indexed_keys;
 pub(crate) mod min_max;
+pub(crate) mod offsets;
 pub(crate) mod pages;
 pub(crate) mod sort_bounds;

@@ -7,8 +7,10 @@ use self::joins::joined;
 use crate::QueryContext;
 use crate::effects::lock_exec::LockRowsExec;
 use crate::effects::shared_query::SharedQueryExec;
+use crate::index_plans::offsets::IndexOffsetExec;
 use crate::joins::index_join::OpenLoops;
 use crate::operators::apply::LateralApplyExec;
+use crate::operators::fetch_columns::FetchColumnsExec;
 use crate::operators::found_rows::in_memory;
 use crate::operators::rounds::{TopKRoundsExec, WholeGroupsExec};
 use crate::operators::subqueries::{SubqueriesExec, is_deferrable};
@@ -132,6 +134,13 @@ fn of_other(plan: &Plan, run: &Run<'_>) -> Result<Option<Vec<RecordBatch>>> {
     }
     if let Some(rounds) = plan.downcast_ref::<TopKRoundsExec>() {
         return rounds.rows_inline(|plan| rows(plan, run));
+    }
+    if let Some(fetch) = plan.downcast_ref::<FetchColumnsExec>() {
+        let Some(found) = rows(plan.children()[0], run)? else { return Ok(None) };
+        return fetch.rows_inline(&found, context.as_ref());
+    }
+    if let Some(offset) = plan.downcast_ref::<IndexOffsetExec>() {
+        return offset.plan_inline(context.as_ref())?.map_or(Ok(None), |page| rows(&page, run));
     }
     if let Some(groups) = plan.downcast_ref::<WholeGroupsExec>() {
         return rows(plan.children()[0], run)?.map(|found| groups.of_input(found)).transpose();

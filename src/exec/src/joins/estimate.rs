@@ -3,7 +3,7 @@
 use super::Join;
 use super::index_join::Access;
 use crate::known_rows::{series_rows, unnested_rows};
-use crate::plan_nodes::{Expression, Plan, Role, WHOLE_GROUPS, role};
+use crate::plan_nodes::{Expression, INDEX_OFFSET, Plan, Role, WHOLE_GROUPS, role};
 use crate::scan::CollectionScanExec;
 use crate::scan::parameterized::{ENTRY_COST, SEARCH_COST};
 use crate::settings::RuleSet;
@@ -126,7 +126,7 @@ impl Estimator {
             estimate.is_guess &= !aggregate.group_expr().expr().is_empty();
             (estimate.cost, estimate.rows) = (estimate.cost + estimate.rows, estimate.rows.min(groups));
         } else if matches!(role(plan), Role::Passes | Role::Moves | Role::Sorts | Role::Limits)
-            || plan.name() == WHOLE_GROUPS
+            || [WHOLE_GROUPS, INDEX_OFFSET].contains(&plan.name())
         {
             estimate.origins = inputs[0].origins.clone();
         } else if role(plan) == Role::Unites {

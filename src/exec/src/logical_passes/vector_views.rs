@@ -12,11 +12,12 @@
 //!                                    Projection: vector_view(b.v) AS view_2
 //! ```
 
+use super::passed_columns::{among_inputs, columns, over, source};
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema, ExprSchema};
 use datafusion::error::Result;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
-use datafusion::logical_expr::{Expr, Filter, Join, LogicalPlan, Projection, SubqueryAlias};
+use datafusion::logical_expr::{Expr, LogicalPlan, Projection};
 use quiver_base::SqlType;
 use quiver_functions::pgvector::{Distance, vector_view};
 use std::sync::Arc;
@@ -187,21 +188,6 @@ fn with_view(plan: &LogicalPlan, at: usize, name: &str, is_joined: bool) -> Resu
     over(plan, inputs).map(Some)
 }
 
-/// The input from which a node passes on the column at a position, and the position there.
-fn source(plan: &LogicalPlan, at: usize) -> Option<(usize, usize)> {
-    match plan {
-        LogicalPlan::Join(_) => among_inputs(plan, &plan.schema().qualified_field(at).into()),
-        LogicalPlan::Filter(_) | LogicalPlan::SubqueryAlias(_) => Some((0, at)),
-        LogicalPlan::Projection(list) => among_inputs(plan, list.expr[at].clone().unalias().try_as_col()?),
-        _ => None,
-    }
-}
-
-fn among_inputs(node: &LogicalPlan, column: &Column) -> Option<(usize, usize)> {
-    let mut inputs = node.inputs().into_iter().enumerate();
-    inputs.find_map(|(side, input)| Some((side, input.schema().maybe_index_of_column(column)?)))
-}
-
 /// Whether two columns of a node's inputs come from the two sides of the node, or of the next join below it. Otherwise one of them may
 /// be a constant, by which a later rule can search an index.
 fn meet_in_join(mut node: &LogicalPlan, columns: [&Column; 2]) -> bool {
@@ -216,48 +202,12 @@ fn meet_in_join(mut node: &LogicalPlan, columns: [&Column; 2]) -> bool {
     false
 }
 
-/// A node over inputs that have further columns.
-fn over(node: LogicalPlan, inputs: Vec<LogicalPlan>) -> Result<LogicalPlan> {
-    let mut inputs = inputs.into_iter().map(Arc::new);
-    let mut next = |old: Arc<LogicalPlan>| inputs.next().unwrap_or(old);
-    Ok(match node {
-        LogicalPlan::Projection(list) => {
-            LogicalPlan::Projection(Projection::try_new(list.expr, next(list.input))?)
-        }
-        LogicalPlan::Filter(filter) => {
-            LogicalPlan::Filter(Filter::try_new(filter.predicate, next(filter.input))?)
-        }
-        LogicalPlan::SubqueryAlias(it) => {
-            LogicalPlan::SubqueryAlias(SubqueryAlias::try_new(next(it.input), it.alias)?)
-        }
-        LogicalPlan::Join(it) => LogicalPlan::Join(Join::try_new(
-            next(it.left),
-            next(it.right),
-            it.on,
-            it.filter,
-            it.join_type,
-            it.join_constraint,
-            it.null_equality,
-            it.null_aware,
-        )?),
-        node => {
-            let node =
-                node.map_children(|old| Ok(Transformed::yes(Arc::unwrap_or_clone(next(Arc::new(old))))))?;
-            node.data.recompute_schema()?
-        }
-    })
-}
-
 /// A rewritten node without the columns that the original lacks.
 fn with_columns_of(new: LogicalPlan, original: &LogicalPlan) -> Result<LogicalPlan> {
     if new.schema().fields().len() == original.schema().fields().len() {
         return Ok(new);
     }
     Ok(LogicalPlan::Projection(Projection::try_new(columns(original.schema()), Arc::new(new))?))
-}
-
-fn columns(schema: &DFSchema) -> Vec<Expr> {
-    schema.columns().into_iter().map(Expr::Column).collect()
 }
 
 fn named(schema: &DFSchema, name: &str) -> Result<Column> {

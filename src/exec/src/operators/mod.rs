@@ -3,6 +3,7 @@
 pub(crate) mod append;
 pub(crate) mod apply;
 pub(crate) mod cancel;
+pub(crate) mod fetch_columns;
 pub(crate) mod found_rows;
 pub(crate) mod rounds;
 pub(crate) mod subqueries;

@@ -8,6 +8,7 @@ use crate::effects::lock_rows::LockRows;
 use crate::effects::on_demand::for_cursor;
 use crate::effects::shared_query::{SharedQuery, SharedQueryExec};
 use crate::operators::apply::LateralApplyExec;
+use crate::operators::fetch_columns::FetchColumns;
 use crate::operators::work_table::WorkTable;
 use crate::plan_cache::inner_query::Template;
 use crate::plan_cache::late_plans::CachedLatePlans;
@@ -61,7 +62,7 @@ impl QueryPlanner for EngineQueryPlanner {
     }
 }
 
-/// Plans [`LateralApply`], [`LockRows`] and [`SharedQuery`].
+/// Plans [`FetchColumns`], [`LateralApply`], [`LockRows`] and [`SharedQuery`].
 #[derive(Debug)]
 pub(crate) struct OwnNodes;
 
@@ -82,6 +83,9 @@ impl ExtensionPlanner for OwnNodes {
         let (node, config) = (node.as_any(), state.config_options());
         if let Some(shared) = node.downcast_ref::<SharedQuery>() {
             return Ok(Some(Arc::new(SharedQueryExec::new(shared, physical_inputs[0].clone(), config)?)));
+        }
+        if let Some(fetch) = node.downcast_ref::<FetchColumns>() {
+            return fetch.over(physical_inputs[0].clone()).map(Some);
         }
         if let Some(locks) = node.downcast_ref::<LockRows>() {
             let compile = |value: &Expr| {

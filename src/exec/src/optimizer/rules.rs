@@ -8,6 +8,7 @@ use crate::effects::lock_rules::{NarrowLocks, PrepareRechecks};
 use crate::effects::on_demand::EffectsOnDemand;
 use crate::index_plans::first_rows::FirstRowsByIndex;
 use crate::index_plans::min_max::ExtremesByOrder;
+use crate::index_plans::offsets::OffsetsByIndex;
 use crate::index_plans::pages::PagesInRounds;
 use crate::index_plans::sort_bounds::SortBounds;
 use crate::joins::PlanJoins;
@@ -188,6 +189,7 @@ pub(crate) fn physical(set: RuleSet, memory_limit_bytes: usize) -> Vec<Physical>
         (Basic, Arc::new(KeepItemLabels)),
         (Basic, Arc::new(Stops)),
         (All, Arc::new(IndexJoins)),
+        (All, Arc::new(OffsetsByIndex)),
         (Basic, Arc::new(SubqueryErrorsOnDemand)),
     ];
     set.choose(rules)

@@ -90,6 +90,11 @@ impl GenericPlan {
         Ok(true)
     }
 
+    /// The rows that the limit at the top of the plan returns, if an execution can choose others in their place.
+    pub fn page(&self) -> Option<std::ops::Range<usize>> {
+        super::pages::page_of(&self.reusable.plan)
+    }
+
     /// Whether it is a row of expressions over nothing, as of `SELECT 1`: see [`Self::row`].
     pub fn reads_nothing(&self) -> bool {
         self.projection.is_some() && self.scorers.is_none() && self.reusable.plan.is::<PlaceholderRowExec>()

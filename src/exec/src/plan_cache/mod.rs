@@ -6,7 +6,7 @@ mod generic;
 pub(crate) mod inner_query;
 mod inner_rows;
 pub(crate) mod late_plans;
-pub(crate) mod read_ahead;
+pub(crate) mod pages;
 mod reusable;
 pub(crate) mod shared;
 mod slots;
@@ -27,6 +27,7 @@ use crate::expressions::distances::is_distance_function;
 use crate::expressions::lists::OneOf;
 use crate::expressions::params::Param;
 use crate::inline::{self, Run};
+use crate::logical_passes::late_columns::fetched_late;
 use crate::logical_passes::optimized;
 use crate::operators::apply::LateralApplyExec;
 use crate::recursion::short_recursion;
@@ -60,6 +61,7 @@ use quiver_catalog::Table;
 use quiver_functions::Properties;
 use quiver_types::from_datafusion;
 
+use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 
 /// The inline executor projects all its rows at once, so their computed values must fit in this share of the memory limit.
@@ -86,6 +88,7 @@ impl Engine {
         {
             return Ok(None);
         }
+        let optimized = fetched_late(state, optimized).map_err(from_datafusion)?;
         let mut reusable = ReusablePlan::of(state, optimized, expected).await.map_err(from_datafusion)?;
         let plan = reusable.plan.clone();
         let mut scans = Vec::new();
@@ -129,14 +132,19 @@ impl Engine {
         Ok(Some((generic, wanted)))
     }
 
-    /// Runs a plan for a statement; one value a slot.
+    /// Runs a plan for a statement; one value a slot. A `page` takes the place of [the plan's own](GenericPlan::page).
     pub fn run_generic(
         &self,
         generic: &GenericPlan,
         context: Arc<QueryContext>,
         values: Vec<ScalarValue>,
+        page: Option<Range<usize>>,
     ) -> Result<Rows> {
         generic.reusable.fill(values);
+        let paged = |plan: &Plan| match &page {
+            Some(page) => pages::with_page(plan, page).map_err(from_datafusion),
+            None => Ok(plan.clone()),
+        };
         if let Some(scorers) = &generic.scorers {
             scorers.set_statement(Some(context.clone()));
         }
@@ -150,11 +158,12 @@ impl Engine {
         let row_bytes: usize = generic.wide.iter().map(computed_bytes).sum();
         if generic.execution == Execution::InlineFirst
             && row_bytes * inline::SOURCE_ROWS_MAX <= self.memory().limit_bytes() / INLINE_SHARE
-            && let Some(rows) = inline::rows(&generic.reusable.plan, &run).map_err(from_datafusion)?
+            && let Some(rows) =
+                inline::rows(&paged(&generic.reusable.plan)?, &run).map_err(from_datafusion)?
         {
             return generic.project(rows);
         }
-        let mut plan = generic.reusable.restarted().map_err(from_datafusion)?;
+        let mut plan = paged(&generic.reusable.restarted().map_err(from_datafusion)?)?;
         // The batches have to suit a projection of long values, so it becomes a part of the plan again.
         let mut projection = generic.projection.clone();
         if let Some(wide) = projection.take_if(|_| row_bytes > 0) {

@@ -1,6 +1,7 @@
 //! Uses an ordered index to find the first rows that the operators above a scan need.
 
 use super::CollectionScanExec;
+use crate::context::Statement;
 use crate::expressions::lists::widens;
 use crate::scan::filter::{Predicate, indexed_column};
 use arrow::compute::SortOptions;
@@ -9,12 +10,14 @@ use datafusion::physical_expr::expressions::{CastExpr, Column};
 use datafusion::physical_expr::utils::collect_columns;
 use quiver_base::{IndexId, Result, RowId, ShardId};
 use quiver_storage::{FirstRows, IndexScan, Locator, OrderKey, RowFilter, Snapshot, TableLayout};
+use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 
 /// Rows that an index has named.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Found {
-    pub(super) index: IndexId,
+    /// It is `None` if the rows were found at the beginning of the table instead.
+    pub(super) index: Option<IndexId>,
     /// The rows of each shard, in the table's order of shards.
     pub(super) rows: Vec<Vec<(RowId, Locator)>>,
 }
@@ -70,7 +73,7 @@ impl CollectionScanExec {
         layout: &TableLayout,
         filter: Option<&dyn RowFilter>,
     ) -> Option<&Found> {
-        if self.wanted.is_none() && self.ranking.is_none() {
+        if self.wanted.is_none() && self.ranking.is_none() && self.limit().is_none() {
             return None;
         }
         self.first.0.get_or_init(|| self.find_first(shards, layout, filter)).as_ref()
@@ -83,6 +86,12 @@ impl CollectionScanExec {
         layout: &TableLayout,
         filter: Option<&dyn RowFilter>,
     ) -> Option<Found> {
+        if let Some(page) = &self.page {
+            return Some(Found::clone(page));
+        }
+        if let found @ Some(_) = filter.and_then(|filter| self.find_near_at_start(shards, layout, filter)) {
+            return found;
+        }
         let Some(wanted) = &self.wanted else { return self.find_best(shards, layout, filter) };
         let scan = IndexScan::choose(layout, wanted, filter, &[]).ok()??;
         if shards.len() > 1 {
@@ -91,7 +100,41 @@ impl CollectionScanExec {
         let rows = |(_, snapshot): &(ShardId, Arc<Snapshot>)| snapshot.index_reader(&scan)?.first_rows(&scan);
         // The filter may fail on a row that would not be looked at otherwise.
         let rows = shards.iter().map(rows).collect::<Result<Option<_>>>().ok()??;
-        Some(Found { index: scan.index(), rows })
+        Some(Found { index: Some(scan.index()), rows })
+    }
+
+    /// The number of rows that a sort with a limit needs, if the scan looks for them in the only shard of its table.
+    pub(crate) fn sorted_rows(&self) -> Option<usize> {
+        let is_one_shard = !self.table.is_partitioned() && self.table.shards.len() == 1;
+        let is_plain = is_one_shard && self.limit().is_none() && self.join_keys.is_none();
+        self.wanted.as_ref().filter(|it| is_plain && it.group_by.is_empty()).map(|it| it.rows)
+    }
+
+    /// Whether no read can wait for another machine.
+    pub(crate) fn is_local(&self, statement: &dyn Statement) -> Result<bool> {
+        Ok(self.local_shards(statement)?.is_some())
+    }
+
+    /// The scan for a page of its [sorted rows](Self::sorted_rows), and the number of rows before the page that it leaves out. Blocks.
+    pub(crate) fn of_page(
+        &self,
+        statement: &dyn Statement,
+        page: Range<usize>,
+    ) -> Result<(CollectionScanExec, usize)> {
+        let whole = CollectionScanExec { wanted: None, first: FirstFound::default(), ..self.clone() };
+        let (snapshots, layout) = (self.snapshots(statement)?, statement.layout(&self.table));
+        let ([snapshot], Some(wanted)) = (&snapshots[..], &self.wanted) else { return Ok((whole, 0)) };
+        let wanted = &FirstRows { rows: page.end, ..FirstRows::clone(wanted) };
+        let filter = self.predicate.as_ref().map(|it| it.prepare(statement)).transpose()?;
+        // As in `find_first`, an error is left to the scan of the whole table.
+        let found =
+            IndexScan::choose(&layout, wanted, filter.as_deref(), &[]).ok().flatten().and_then(|scan| {
+                Some((scan.index(), snapshot.index_reader(&scan).ok()?.rows_after(&scan, page.start).ok()??))
+            });
+        let Some((index, (skipped, rows))) = found else { return Ok((whole, 0)) };
+        let wanted = Some(Arc::new(FirstRows { rows: page.end - skipped, ..wanted.clone() }));
+        let page = Some(Arc::new(Found { index: Some(index), rows: vec![rows] }));
+        Ok((CollectionScanExec { wanted, page, ..whole }, skipped))
     }
 
     /// The index in whose order the needed rows are read and whether from its end, as far as is known when it is planned.

@@ -9,6 +9,7 @@ mod inline;
 pub(crate) mod join_keys;
 mod json_paths;
 pub(crate) mod key_lookup;
+mod near_at_start;
 mod network_conditions;
 mod ordered;
 pub(crate) mod parameterized;
@@ -89,6 +90,8 @@ pub(crate) struct CollectionScanExec {
     ranking: Option<Arc<Ranking>>,
     /// The rows that come first, by an index, once a partition has looked.
     first: FirstFound,
+    /// The rows that come first after an offset, in the copy of the scan that one execution runs.
+    page: Option<Arc<Found>>,
     /// Runs that are not to try to read its rows at once: an earlier one has found too many.
     skips: Arc<AtomicU32>,
     /// How long it has taken to read them, lately.
@@ -138,6 +141,7 @@ impl CollectionScanExec {
             wanted_partners: None,
             ranking: None,
             first: FirstFound::default(),
+            page: None,
             skips: Arc::default(),
             slowness: Arc::default(),
             limit: None,

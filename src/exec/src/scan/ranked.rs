@@ -78,7 +78,7 @@ impl CollectionScanExec {
             BestRanks { index, query: &query, rank: &rank, rows: ranking.rows, with_ties: ranking.with_ties };
         let rows = shards.iter().map(|(_, snapshot)| snapshot.best_ranked(layout, filter, &wanted));
         // The key may fail on a row that the filter rejects. If an error is real, the full scan raises it again.
-        Some(Found { index: index.id, rows: rows.collect::<Result<Option<_>>>().ok()?? })
+        Some(Found { index: Some(index.id), rows: rows.collect::<Result<Option<_>>>().ok()?? })
     }
 
     /// The index from which the ranks are computed, as far as is known when the scan is planned.

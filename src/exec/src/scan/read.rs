@@ -389,7 +389,7 @@ impl Reader<'_> {
         layout: &TableLayout,
         found: &Found,
     ) -> Result<()> {
-        self.query.count_scan(&self.scan.table, Some(found.index));
+        self.query.count_scan(&self.scan.table, found.index);
         let wanted = self.stored_columns();
         for ((shard, snapshot), rows) in shards.iter().zip(&found.rows) {
             if let Some(Measured { found, .. }) = &self.measured {

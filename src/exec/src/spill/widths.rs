@@ -1,6 +1,7 @@
 //! Estimates the size of the rows that an operator returns.
 
 use crate::expressions::params::Param;
+use crate::operators::fetch_columns::FetchColumnsExec;
 use crate::operators::work_table::WorkTableExec;
 use crate::plan_nodes::{Expression, Plan, Role, role};
 use crate::scan::CollectionScanExec;
@@ -47,6 +48,7 @@ pub(crate) fn long_value_bytes(plan: &Plan) -> usize {
     let passed = if role(plan) == Role::Joins { inputs.sum() } else { inputs.max().unwrap_or(0) };
     passed
         + viewed_bytes(plan)
+        + plan.downcast_ref().map_or(0, FetchColumnsExec::long_value_bytes)
         + computed_values(
             plan,
             |ty, value| if fixed_width(ty).is_none() { generated_bytes(value) } else { 0 },

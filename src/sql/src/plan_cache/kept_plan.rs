@@ -3,7 +3,7 @@
 
 use super::cacheable::{Reuse, StableCall, call_index, without_stable_calls};
 use super::caller::Caller;
-use super::page::{Page, rows_for, serves, sliced};
+use super::page::{Page, rows_for, serves};
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::error::Result as DfResult;
@@ -23,6 +23,7 @@ use quiver_exec::{
 };
 use quiver_functions::PgCast;
 use quiver_types::{CastContext, from_datafusion, to_datafusion, without_modifier};
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -62,7 +63,7 @@ struct Kept {
     slots: Vec<SlotType>,
     /// Parameters of LIMIT and OFFSET, bounds of ranks, and those that an index depends on: their values are part of the plan.
     limits: Vec<(usize, ScalarValue)>,
-    /// The query's own OFFSET and LIMIT if they vary, and how many rows the plan gives in their place.
+    /// The query's own OFFSET and LIMIT if they vary, and the number of rows among which the plan can find a page.
     page: Option<(Page, usize)>,
     /// Parameters that the plan takes for one, as they had the same vector.
     equal: Vec<(usize, usize)>,
@@ -118,16 +119,12 @@ impl KeptPlan {
         }
         let Some(values) = kept.values(caller, values, types)? else { return Ok(Err(Miss::NeedsCustomPlan)) };
         self.kept.fetch_add(1, Ordering::Relaxed);
-        let rows = match context {
+        Ok(Ok(match context {
             None => Rows::Batches(vec![kept.ready.row(values)?]),
-            Some(context) => match caller.engine().run_generic(&kept.ready, context, values)? {
+            Some(context) => match caller.engine().run_generic(&kept.ready, context, values, page)? {
                 Rows::Stream(stream) => Rows::Stream(guard.until_end_of(stream)),
                 all => all,
             },
-        };
-        Ok(Ok(match page {
-            Some(page) => sliced(rows, page),
-            None => rows,
         }))
     }
 
@@ -308,13 +305,16 @@ async fn make(
     if values.len() > PARAMS_MAX || Reuse::of(plan) == Reuse::Never {
         return None;
     }
+    if let Some((for_pages, page, last)) = limits_vary.then(|| for_pages(plan, values)).flatten() {
+        let kept = Box::pin(make(caller, &for_pages, values, types, false)).await?;
+        // The optimizer may have merged the limit with another one, or removed it.
+        if kept.ready.page().as_ref() == Some(&last) {
+            return Some(Kept { page: Some((page, last.end)), ..kept });
+        }
+    }
     let binder = caller.binder();
     let equal = equal_vectors(values, types);
-    let (plan, page) = match limits_vary.then(|| for_pages(plan, values)).flatten() {
-        Some((plan, page)) => (plan, Some(page)),
-        None => (plan.clone(), None),
-    };
-    let plan = with_one_for_equal(plan, &equal).ok()?;
+    let plan = with_one_for_equal(plan.clone(), &equal).ok()?;
     let (plan, mut limits) = with_limits(&binder, plan, values, types).ok()?;
     let plan = with_indexed_constants(&binder, plan, (values, types), &mut limits).ok()?;
     let (plan, calls) = without_stable_calls(plan).ok()?;
@@ -334,16 +334,18 @@ async fn make(
     let expected = |slot: &Slot| slot_type(slot)?.value(caller, values, types).ok()?;
     let (ready, slots) = caller.engine().plan_generic(&binder.state, &plan, &expected).await.ok()??;
     let slots = slots.iter().map(slot_type).collect::<Option<Vec<_>>>()?;
-    Some(Kept { ready, slots, limits, page, equal, rules: Binder::methods(caller.settings()).rules })
+    Some(Kept { ready, slots, limits, page: None, equal, rules: Binder::methods(caller.settings()).rules })
 }
 
-/// A query with a limit as one for the rows up to its page and some more, if these cost little and change nothing.
-fn for_pages(plan: &LogicalPlan, values: &[ScalarValue]) -> Option<(LogicalPlan, (Page, usize))> {
+/// A query with a limit as one for a later page, whose rows come with it, if the rows up to there cost little and change nothing.
+fn for_pages(plan: &LogicalPlan, values: &[ScalarValue]) -> Option<(LogicalPlan, Page, Range<usize>)> {
     let LogicalPlan::Limit(limit) = plan else { return None };
     let page = Page::of(limit).filter(|_| may_read_ahead(&limit.input))?;
-    let rows = rows_for(&page.rows(values).ok()?);
-    let fetch = Some(Box::new(lit(i64::try_from(rows).ok()?)));
-    Some((LogicalPlan::Limit(Limit { skip: None, fetch, input: limit.input.clone() }), (page, rows)))
+    let own = page.rows(values).ok()?;
+    let last = rows_for(&own) - own.len().max(1)..rows_for(&own);
+    let [skip, fetch] = [last.start, last.len()].map(|rows| Some(Box::new(lit(i64::try_from(rows).ok()?))));
+    let limit = Limit { skip: Some(skip?), fetch: Some(fetch?), input: limit.input.clone() };
+    Some((LogicalPlan::Limit(limit), page, last))
 }
 
 /// Parameters with the same vector as an earlier one, and that one. Drivers send a vector for each place where a query has it, while a rank, a limit and a

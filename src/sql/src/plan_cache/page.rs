@@ -1,13 +1,9 @@
-//! OFFSET and LIMIT that are applied to the rows of a plan, so that one plan serves several pages.
+//! OFFSET and LIMIT that each execution gives to its plan, so that one plan serves several pages.
 
-use arrow::array::RecordBatch;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{Expr, Limit};
-use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
-use futures::{StreamExt, TryStreamExt, future};
 use quiver_analyzer::bind::param_index;
 use quiver_base::{Error, Result, SqlState};
-use quiver_exec::Rows;
 use std::ops::Range;
 
 /// Rows that a plan for a page has in addition, beside a quarter of those up to it: the next pages find theirs there.
@@ -87,22 +83,4 @@ pub(super) fn rows_for(page: &Range<usize>) -> usize {
 /// Whether a plan for so many rows has a page, and not many more.
 pub(super) fn serves(planned: usize, page: &Range<usize>) -> bool {
     page.end <= planned && planned <= rows_for(&(0..rows_for(page)))
-}
-
-/// The rows of a page, out of those from the first one on.
-pub(super) fn sliced(rows: Rows, page: Range<usize>) -> Rows {
-    let mut seen = 0;
-    let slice = move |batch: RecordBatch| {
-        let [start, end] = [page.start, page.end].map(|row| row.saturating_sub(seen).min(batch.num_rows()));
-        seen += batch.num_rows();
-        batch.slice(start, end - start)
-    };
-    match rows {
-        Rows::Batches(batches) => Rows::Batches(batches.into_iter().map(slice).collect()),
-        Rows::Stream(stream) => {
-            let schema = stream.schema();
-            let batches = stream.map_ok(slice).try_filter(|batch| future::ready(batch.num_rows() > 0));
-            Rows::Stream(Box::pin(RecordBatchStreamAdapter::new(schema, batches.boxed())))
-        }
-    }
 }

@@ -19,6 +19,8 @@ const ENTRIES_PER_SEEK: usize = 8;
 /// More rows are left to a scan, which need not list them in memory.
 const FOUND_MAX: usize = 1 << 18;
 
+type Rows = Vec<(RowId, Locator)>;
+
 /// One index of a snapshot, open for any number of scans.
 #[derive(Debug)]
 pub struct IndexReader<'a> {
@@ -82,13 +84,29 @@ impl Snapshot {
 impl IndexReader<'_> {
     /// The wanted rows in the index's order, and all that the index cannot tell from the last one of a group. `None` if it does not know the
     /// order, or another way is quicker.
-    pub fn first_rows(&self, scan: &IndexScan<'_>) -> Result<Option<Vec<(RowId, Locator)>>> {
+    pub fn first_rows(&self, scan: &IndexScan<'_>) -> Result<Option<Rows>> {
+        Ok(self.rows_after(scan, 0)?.map(|(_, rows)| rows))
+    }
+
+    /// The [first rows](Self::first_rows) without up to `offset` of them, and the number that are left out. These are fewer if the index
+    /// cannot tell them from the row after the offset.
+    pub fn rows_after(&self, scan: &IndexScan<'_>, offset: usize) -> Result<Option<(usize, Rows)>> {
         let cursor = Cursor::new(scan, &self.runs);
         let (snapshot, filter) = (self.snapshot, scan.residual());
-        let mut read = Read { snapshot, scan, filter, cursor, found: Vec::new(), work: 0, named: None };
+        let mut read = Read {
+            snapshot,
+            scan,
+            filter,
+            cursor,
+            found: Vec::new(),
+            offset,
+            skipped: 0,
+            work: 0,
+            named: None,
+        };
         let is_done = read.groups();
         self.runs.iter().try_for_each(|run| run.index.intact())?;
-        Ok(is_done?.then_some(read.found))
+        Ok(is_done?.then_some((read.skipped, read.found)))
     }
 }
 
@@ -98,8 +116,11 @@ struct Read<'a> {
     scan: &'a IndexScan<'a>,
     filter: Option<&'a dyn RowFilter>,
     cursor: Cursor<'a>,
-    found: Vec<(RowId, Locator)>,
-    /// In entries.
+    found: Rows,
+    /// The most leading rows that may be left out of `found`, and the number that have been.
+    offset: usize,
+    skipped: usize,
+    /// In entries. Those of skipped rows do not count, because any other way would fetch and sort their rows.
     work: usize,
     /// The rows that another index names, or `usize::MAX` if none does. They are counted once the scan turns out to be long.
     named: Option<usize>,
@@ -146,6 +167,11 @@ impl<'a> Read<'a> {
                 if left == 0 && (is_sorted || Some(rank) != last) {
                     break;
                 }
+                if (is_sorted || Some(rank) != last) && self.skipped + self.found.len() <= self.offset {
+                    (self.skipped, self.work) =
+                        (self.skipped + self.found.len(), self.work - self.found.len());
+                    self.found.clear();
+                }
                 self.found.extend(self.snapshot.part(row.part)?.row_id(row.row)?.map(|id| (id, row)));
                 (left, last) = (left.saturating_sub(1), Some(rank));
             }
@@ -168,6 +194,7 @@ impl<'a> Read<'a> {
 
     /// Whether the work so far is less than that of a scan, or of the rows that another index names.
     fn is_worth_going_on(&mut self) -> Result<bool> {
+        check_interrupts()?;
         if self.work < ENTRIES_BEFORE_COUNT {
             return Ok(true);
         }
@@ -179,7 +206,6 @@ impl<'a> Read<'a> {
             return Ok(false);
         }
         let Some(work) = self.work.checked_sub(ENTRIES_MIN) else { return Ok(true) };
-        check_interrupts()?;
         let scan = self.snapshot.rows_estimate() as usize / ROWS_PER_ENTRY;
         // Where every group is wanted, the first ones show whether they are large enough to be skipped.
         let skips_enough = self.scan.wanted.groups < usize::MAX || work <= self.cursor.skipped;

@@ -65,7 +65,7 @@ impl FirstRowsScan {
         let Some(mut scan) = IndexScan::choose(&layout, wanted, filter.as_deref(), &first)? else {
             return Ok(None);
         };
-        let (mut of, mut found) = (Vec::new(), Found { index: scan.index(), rows: Vec::new() });
+        let (mut of, mut found) = (Vec::new(), Found { index: Some(scan.index()), rows: Vec::new() });
         for (_, snapshot) in &shards {
             let (index, mut all) = (snapshot.index_reader(&scan)?, Vec::new());
             for (row, constraints) in known.clone() {

@@ -71,7 +71,7 @@ impl Lookup<'_> {
         if let Some((generic, slots)) = &plan.generic
             && let Some(values) = slots.iter().map(|slot| value_of(slot, lists)).collect()
         {
-            store.extend(ctx.engine.run_generic(generic, context, values)?).await?;
+            store.extend(ctx.engine.run_generic(generic, context, values, None)?).await?;
             has_run = true;
         }
         plans.put(query, plan);
