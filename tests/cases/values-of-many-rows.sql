@@ -17,3 +17,5 @@ SELECT id, CASE WHEN id = 2 THEN (SELECT jsonb_object_agg(e, e) FROM unnest(a) e
 SELECT avg(interval '20 hours' + i % 2 * interval '1 microsecond') FROM generate_series(1, 150000) i;
 SELECT * FROM (SELECT 1 UNION ALL SELECT 1 UNION SELECT 2 UNION SELECT 2.5 UNION ALL SELECT 2 UNION ALL (SELECT 3 UNION SELECT 3)) s ORDER BY 1;
 SELECT pg_sleep_for('1 ms'), pg_sleep_until('2000-01-01');
+SELECT pg_sleep_until('-infinity'), pg_sleep_until(date '2000-01-01');
+SELECT pg_sleep_for(1);

@@ -365,7 +365,7 @@ impl Analyzer<'_> {
                 return typing.call("to_char", vec![typing.call("clock_timestamp", args)?, format]);
             }
             "pg_sleep_for" | "pg_sleep_until" if let [_] = args[..] => {
-                return self.sleep(name == "pg_sleep_for", args);
+                return self.sleep(name, args);
             }
             "like" => "textlike",
             "notlike" => "textnlike",
@@ -396,16 +396,26 @@ impl Analyzer<'_> {
     }
 
     /// `pg_sleep_for(interval)` or `pg_sleep_until(timestamptz)` as a call of `pg_sleep`.
-    fn sleep(&self, is_interval: bool, mut args: Vec<Expr>) -> Result<Expr> {
+    fn sleep(&self, name: &str, args: Vec<Expr>) -> Result<Expr> {
         let typing = self.typing();
-        let wait = match is_interval {
-            true => typing.adapt(args.swap_remove(0), &SqlType::Interval(None))?,
-            false => {
-                let until = typing.adapt(args.swap_remove(0), &SqlType::Timestamptz(None))?;
-                binary(&BinaryOperator::Minus, until, typing.call("clock_timestamp", args)?, &typing)?
-            }
+        let is_interval = name == "pg_sleep_for";
+        let ty = if is_interval { SqlType::Interval(None) } else { SqlType::Timestamptz(None) };
+        let time = typing.adapt(args[0].clone(), &ty)?;
+        let fits = match typing.of(&time)? {
+            SqlType::Interval(_) | SqlType::Time(_) => is_interval,
+            SqlType::Timestamptz(_) | SqlType::Timestamp(_) | SqlType::Date => !is_interval,
+            _ => false,
         };
-        typing.call("pg_sleep", vec![typing.call("date_part", vec![untyped("epoch"), wait])?])
+        if !fits {
+            return Err(crate::bind::functions::resolve::undefined_function(name, &typing.all_of(&args)?));
+        }
+        let epoch = |time: Expr| typing.call("date_part", vec![untyped("epoch"), time]);
+        let mut seconds = epoch(typing.cast(time, &ty)?)?;
+        if !is_interval {
+            let now = epoch(typing.call("clock_timestamp", Vec::new())?)?;
+            seconds = binary(&BinaryOperator::Minus, seconds, now, &typing)?;
+        }
+        typing.call("pg_sleep", vec![seconds])
     }
 
     /// `date(at)` and `current_timestamp(2)`, which are casts.
