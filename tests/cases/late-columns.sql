@@ -66,3 +66,7 @@ SELECT id, brief(body, v) FROM docs ORDER BY id LIMIT 2 OFFSET 200;
 SELECT id, brief(body, v) FROM docs ORDER BY id LIMIT 2 OFFSET 200 FOR UPDATE;
 ROLLBACK;
 EXECUTE page(50);
+-- The names that plans make up do not clash with those of the user.
+CREATE TABLE pages AS SELECT g AS id, repeat(md5(g::text), 12) AS body, 'today'::text AS "fetched body" FROM generate_series(1, 1500) g;
+SELECT * FROM pages ORDER BY id LIMIT 1 OFFSET 100;
+SELECT 'x'::text AS __common_expr_1, 1;

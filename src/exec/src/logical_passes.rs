@@ -53,7 +53,7 @@ pub(crate) const IDLE_WITHOUT_SORT_OR_LIMIT: [&str; 5] = [
 pub(crate) fn optimize(state: &SessionState, plan: &LogicalPlan) -> Result<LogicalPlan> {
     let optimized =
         if reads_one_table(plan) { with_few_rules(state, plan) } else { with_all_rules(state, plan) };
-    with_constants_in_place(optimized?)
+    with_constants_in_place(optimized?, plan)
 }
 
 /// Runs the rules for a query of one table.

@@ -15,11 +15,9 @@ use std::collections::HashMap;
 const PREFIX: &str = "__common_expr_";
 
 /// Rewrites an optimised plan. It is no rule, because the next pass of the optimizer would undo it.
-pub(super) fn with_constants_in_place(plan: LogicalPlan) -> Result<LogicalPlan> {
-    // Walking the plan rebuilds its nodes, which most statements should not pay for.
-    let has_common =
-        |node: &LogicalPlan| node.schema().fields().iter().any(|it| it.name().starts_with(PREFIX));
-    if plan.apply_with_subqueries(|node| Ok(if has_common(node) { Stop } else { Continue }))? != Stop {
+pub(super) fn with_constants_in_place(plan: LogicalPlan, original: &LogicalPlan) -> Result<LogicalPlan> {
+    // A column of the original that has such a name is the user's.
+    if !has_common_columns(&plan)? || has_common_columns(original)? {
         return Ok(plan);
     }
     let mut constants: HashMap<String, Expr> = HashMap::new();
@@ -44,6 +42,11 @@ pub(super) fn with_constants_in_place(plan: LogicalPlan) -> Result<LogicalPlan> 
         })
     };
     plan.transform_up_with_subqueries(rewrite).data()
+}
+
+fn has_common_columns(plan: &LogicalPlan) -> Result<bool> {
+    let has_one = |node: &LogicalPlan| node.schema().fields().iter().any(|it| it.name().starts_with(PREFIX));
+    Ok(plan.apply_with_subqueries(|node| Ok(if has_one(node) { Stop } else { Continue }))? == Stop)
 }
 
 /// Moves the long common constants of a select list into `constants`.

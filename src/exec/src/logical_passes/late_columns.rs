@@ -60,7 +60,7 @@ pub(crate) fn fetched_late(state: &SessionState, plan: LogicalPlan) -> Result<Lo
     rewritten(plan, false, statement.as_ref()).data()
 }
 
-/// Groups stay as they are below a limit, which may find its first groups through an index.
+/// Puts a fetch above the topmost limits and groups that gain by it. Groups stay as they are below a limit, which may find its first groups through an index.
 fn rewritten(
     node: LogicalPlan,
     is_limited: bool,

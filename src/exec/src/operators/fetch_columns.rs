@@ -104,7 +104,10 @@ impl FetchColumns {
     ) -> Result<FetchColumns> {
         let field = |column: &FetchedColumn| {
             let (table, field) = values.qualified_field(column.reference);
-            (table.cloned(), Arc::new(field.as_ref().clone().with_name(format!("fetched {}", field.name()))))
+            (
+                table.cloned(),
+                Arc::new(field.as_ref().clone().with_name(format!("$fetched_{}", column.reference))),
+            )
         };
         let fetched = DFSchema::new_with_metadata(columns.iter().map(field).collect(), Default::default())?;
         Ok(FetchColumns { schema: Arc::new(input.schema().join(&fetched)?), input, columns, order })

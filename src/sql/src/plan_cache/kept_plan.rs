@@ -337,7 +337,8 @@ async fn make(
     Some(Kept { ready, slots, limits, page: None, equal, rules: Binder::methods(caller.settings()).rules })
 }
 
-/// A query with a limit as one for a later page, whose rows come with it, if the rows up to there cost little and change nothing.
+/// Rewrites a query with a limit for a later page, so that its plan also serves the pages up to there. Returns the query, its original
+/// limit and that page, or `None` if further rows are costly or have effects.
 fn for_pages(plan: &LogicalPlan, values: &[ScalarValue]) -> Option<(LogicalPlan, Page, Range<usize>)> {
     let LogicalPlan::Limit(limit) = plan else { return None };
     let page = Page::of(limit).filter(|_| may_read_ahead(&limit.input))?;

@@ -64,7 +64,7 @@ enum Test {
     OneOf,
     /// A call that a gin index answers, with the position of the column among its two arguments.
     Items(Expression, usize),
-    /// The same for an operator of ranges or networks, which an ordered index answers.
+    /// An operator of ranges or networks that an ordered index answers, with the position of the column among its two arguments.
     Overlap(Expression, usize),
     /// A condition on a tsvector, a text or a JSON path that a gin index answers.
     Terms(TermCondition),
