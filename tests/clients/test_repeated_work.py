@@ -75,3 +75,20 @@ def test_a_join_in_a_subquery_reads_only_the_rows_of_few_outer_keys(db, value):
     for _ in range(3):
         assert len(db.execute(f"SELECT {value} FROM users u WHERE id < 4").fetchall()) == 3
     assert db.execute(whole_scans).fetchone() == before
+
+
+@pytest.mark.parametrize(
+    "body",
+    [
+        "LANGUAGE sql STABLE AS 'SELECT count(*) FROM orders WHERE item + day = u'",
+        "LANGUAGE sql SECURITY DEFINER AS 'SELECT id FROM orders WHERE id = $1'",
+        "LANGUAGE plpgsql AS 'DECLARE n int; BEGIN SELECT day INTO n FROM orders WHERE id = u; RETURN n; END'",
+    ],
+)
+def test_the_query_of_a_function_runs_once_for_many_calls(db, body):
+    db.execute(f"CREATE OR REPLACE FUNCTION looked_up(u int) RETURNS bigint {body}")
+    assert scans_of_orders(db, "SELECT looked_up(id) FROM users") < USERS / 2
+    with db.transaction():
+        db.execute("SET TRANSACTION ISOLATION LEVEL SERIALIZABLE")
+        singly = db.execute("SELECT looked_up(id) FROM users ORDER BY id").fetchall()
+    assert db.execute("SELECT looked_up(id) FROM users ORDER BY id").fetchall() == singly

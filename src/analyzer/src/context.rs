@@ -10,7 +10,9 @@ pub use calls::{
     TransactionControl,
 };
 pub use cursors::{CursorPlace, Cursors, OpenCursor};
-pub use variables::{ScannedTable, VariableUse, Variables, transition_variable};
+pub use variables::{
+    ARGUMENTS_TABLE, ScannedTable, VariableUse, Variables, argument_column, transition_variable,
+};
 
 use crate::constraints::PendingChecks;
 use arrow::array::RecordBatch;

@@ -82,6 +82,17 @@ pub fn is_repeatable(database: &Database, routine: &Routine) -> bool {
     reached_words(database, routine).is_some_and(|words| has_repeatable_words(database, &words))
 }
 
+/// Whether a call of a routine may be abandoned and made again: it is [repeatable](is_repeatable), changes nothing, and sends no request
+/// to a model, which may cost money.
+pub fn is_restartable(database: &Database, routine: &Routine) -> bool {
+    reached_words(database, routine).is_some_and(|words| {
+        let may_change = routine.is_volatile() && (may_write(&words) || has_setting_words(&words));
+        let asks_model =
+            ["embed", "embed_async", "embed_query", "rerank"].iter().any(|it| words.contains(*it));
+        has_repeatable_words(database, &words) && !may_change && !asks_model
+    })
+}
+
 /// As [`is_repeatable`], for a body with these words.
 pub fn has_repeatable_words(database: &Database, words: &HashSet<String>) -> bool {
     static VOLATILE: LazyLock<HashSet<&str>> = LazyLock::new(|| {

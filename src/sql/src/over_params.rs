@@ -48,17 +48,12 @@ impl OverParams {
         Some(OverParams { value, read, row: row.inner().clone() })
     }
 
-    /// The value for parameters that are arrays of one item.
-    pub(crate) fn evaluate(&self, params: &[ArrayRef]) -> Result<ArrayRef> {
-        self.evaluate_rows(params, 1)
-    }
-
     /// The values for several executions. Each parameter is an array with an item for each of them.
     pub(crate) fn evaluate_rows(&self, params: &[ArrayRef], rows: usize) -> Result<ArrayRef> {
         self.over(self.read.iter().map(|(at, _)| params[*at].clone()).collect(), rows)
     }
 
-    /// As [`Self::evaluate`]. Returns `None` if a parameter has another type, or another Arrow layout, than was compiled for.
+    /// The value for one execution. Returns `None` if a parameter has another type, or another Arrow layout, than was compiled for.
     pub(crate) fn evaluate_scalars(
         &self,
         params: &[ScalarValue],

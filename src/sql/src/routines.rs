@@ -7,6 +7,7 @@
 //! | `sql.rs` | The SQL statements and expressions of a body, and their cached plans |
 //! | `dynamic.rs` | EXECUTE |
 //! | `insert_batch.rs` | The rows of a repeated INSERT, which are written together |
+//! | `lockstep.rs` | Calls that run together, with an array of values in each variable |
 //! | `items.rs` | Array variables that are changed item by item |
 //! | `cell.rs` | The contents of variables, in the form that the scalar evaluator reads |
 //! | `cursors.rs` | OPEN, FETCH, MOVE and CLOSE |
@@ -22,6 +23,7 @@ mod dynamic;
 mod frame;
 mod insert_batch;
 mod items;
+mod lockstep;
 mod messages;
 mod results;
 mod sql;
@@ -34,17 +36,22 @@ use arrow::datatypes::DataType;
 use frame::{Compiled, Frame};
 use futures::future::BoxFuture;
 use insert_batch::InsertBatch;
+use lockstep::{Costs, Returned};
 use parking_lot::Mutex;
 use quiver_analyzer::bind::has_time_literal;
 use quiver_analyzer::context::{CallKind, CallSite, Callee, Calls, Interpreter, StatementContext};
-use quiver_base::{Error, Reservation, Result, SqlState};
+use quiver_analyzer::routine_words::is_restartable;
+use quiver_base::{Error, Reservation, Result, SqlState, check_interrupts};
 use quiver_catalog::{Database, Definitions, Language, Privileges, Routine, Securable};
-use quiver_parser::plpgsql::{self, Program};
+use quiver_parser::plpgsql::{self, Program, Slot};
 use quiver_pg_catalog::built_in_routines;
 use quiver_settings::NestedSettings;
 use results::Results;
 use std::cell::Cell;
+use std::ops::Range;
 use std::sync::Arc;
+use std::time::Instant;
+use value::Value;
 
 /// The most calls within each other. Each may block a thread.
 const DEPTH_MAX: usize = 100;
@@ -74,6 +81,8 @@ struct Instance {
     site: Arc<CallSite>,
     /// Whether later calls may use it. The plans over a scanned table hold its rows, and an SQL function reads `'now'` anew.
     is_reusable: bool,
+    /// Whether its calls may run together, once that has been asked.
+    is_restartable: Option<bool>,
     _memory: Reservation,
 }
 
@@ -190,6 +199,7 @@ impl Instance {
             is_reusable: callee.kind != CallKind::Block
                 && callee.scanned.is_empty()
                 && !(callee.routine.language == Language::Sql && has_time_literal(&callee.routine.body)),
+            is_restartable: None,
             _memory,
         })
     }
@@ -228,7 +238,7 @@ impl Instance {
         args: &[ArrayRef],
         rows: usize,
     ) -> Result<ArrayRef> {
-        let (mut calls, mut results) =
+        let (mut calls, results) =
             (ctx.calls.nested(self.site.clone(), Some(&self.callee)), Results::new(ctx));
         calls.control =
             ctx.calls.control.as_ref().and_then(|it| it.within(&self.callee, &self.settings.settings));
@@ -237,27 +247,113 @@ impl Instance {
         for (_, value) in all.iter_mut().filter(|(_, it)| it.array.len() > 1 && it.is_null()) {
             *value = value.row(0);
         }
-        let (mut arguments, mut ends, mut batch) = (all.clone(), vec![0], None);
-        for row in 0..rows {
-            for ((_, one), (_, all)) in arguments.iter_mut().zip(&all) {
-                if all.array.len() > 1 {
-                    *one = all.row(row);
-                }
-            }
-            self.frame(ctx, &calls, &mut results, &mut batch)?.call(&arguments, row + 1 == rows).await?;
-            if self.callee.kind == CallKind::Rows {
-                let too_many =
-                    |_| Error::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "a function returns too many rows");
-                ends.push(i32::try_from(results.len()).map_err(too_many)?);
-            }
-            self.settings.leave(ctx.settings, &self.callee.routine.settings);
+        let mut run = Run { calls, results, arguments: all.clone(), all, rows, ends: vec![0], batch: None };
+        if Costs::is_batch(rows) && self.may_run_in_lockstep(ctx) {
+            Box::pin(self.run_in_lockstep(ctx, &mut run)).await?;
+        } else {
+            self.run_singly(ctx, &mut run, 0..rows).await?;
         }
+        let Run { results, ends, .. } = run;
         match &self.compiled.value_type {
             DataType::List(row) if self.callee.kind == CallKind::Rows => {
                 let rows = results.finish(row.data_type(), ctx)?;
                 Ok(Arc::new(ListArray::try_new(row.clone(), OffsetBuffer::new(ends.into()), rows, None)?))
             }
             ty => results.finish(ty, ctx),
+        }
+    }
+
+    async fn run_singly(
+        &mut self,
+        ctx: &mut StatementContext<'_>,
+        run: &mut Run,
+        rows: Range<usize>,
+    ) -> Result<()> {
+        for row in rows {
+            run.select(row..row + 1);
+            let Run { calls, results, arguments, batch, .. } = run;
+            self.frame(ctx, calls, results, batch)?.call(arguments, row + 1 == run.rows).await?;
+            if self.callee.kind == CallKind::Rows {
+                let too_many =
+                    |_| Error::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "a function returns too many rows");
+                run.ends.push(i32::try_from(run.results.len()).map_err(too_many)?);
+            }
+            self.settings.leave(ctx.settings, &self.callee.routine.settings);
+        }
+        Ok(())
+    }
+
+    fn may_run_in_lockstep(&mut self, ctx: &StatementContext<'_>) -> bool {
+        let Callee { routine, kind, .. } = &*self.callee;
+        *self.is_restartable.get_or_insert_with(|| {
+            *kind != CallKind::Rows && !routine.returns_set && is_restartable(&ctx.txn.database(), routine)
+        })
+    }
+
+    /// Runs the calls together as far as that pays, and the others one by one.
+    async fn run_in_lockstep(&mut self, ctx: &mut StatementContext<'_>, run: &mut Run) -> Result<()> {
+        let mut row = 0;
+        while row < run.rows {
+            let start = Instant::now();
+            let Some(count) = self.compiled.costs.attempt(run.rows - row) else {
+                let count = self.compiled.costs.singles().min(run.rows - row);
+                self.run_singly(ctx, run, row..row + count).await?;
+                self.compiled.costs.note_singles(count, start.elapsed());
+                row += count;
+                continue;
+            };
+            run.select(row..row + count);
+            let (Run { calls, results, arguments, batch, .. }, notices) = (&mut *run, ctx.notices.len());
+            let attempt = self.frame(ctx, calls, results, batch)?.call_in_lockstep(arguments, count).await;
+            check_interrupts()?;
+            // A function that the body does not name, such as that of a policy, may have raised notices. Single calls keep their order.
+            let has_notices = ctx.notices.drain(notices..).count() > 0;
+            let Some(Returned { results, unfinished, bytes_per_call }) =
+                attempt.ok().filter(|_| !has_notices)
+            else {
+                self.compiled.costs.note_attempt(count, 0, 0, start.elapsed());
+                continue;
+            };
+            self.compiled.costs.note_attempt(
+                count,
+                count - unfinished.len(),
+                bytes_per_call,
+                start.elapsed(),
+            );
+            let mut next = 0;
+            for call in unfinished.into_iter().chain([count]) {
+                if next < call {
+                    run.results.push(results.slice(next, call - next), ctx)?;
+                }
+                next = count.min(call + 1);
+                self.run_singly(ctx, run, row + call..row + next).await?;
+            }
+            row += count;
+        }
+        Ok(())
+    }
+}
+
+/// The calls of a routine for a batch of rows.
+struct Run {
+    calls: Calls,
+    rows: usize,
+    /// The arguments of all calls, and those of the running ones. A single value serves all calls.
+    all: Vec<(Slot, Value)>,
+    arguments: Vec<(Slot, Value)>,
+    results: Results,
+    /// The number of results after each call, if they are rows.
+    ends: Vec<i32>,
+    batch: Option<InsertBatch>,
+}
+
+impl Run {
+    /// Makes some calls the running ones.
+    fn select(&mut self, rows: Range<usize>) {
+        for ((_, some), (_, all)) in self.arguments.iter_mut().zip(&self.all) {
+            if all.array.len() > 1 {
+                some.array = all.array.slice(rows.start, rows.len());
+            }
         }
     }
 }

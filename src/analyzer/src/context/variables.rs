@@ -29,6 +29,9 @@ pub struct Variables {
     pub scanned: Vec<ScannedTable>,
     /// Whether EXECUTE runs the statement, so that `$1` is a value of its USING and no variable.
     pub is_dynamic: bool,
+    /// The type of `$1`, if the statement runs for many calls at once. That array holds the rows of [`ARGUMENTS_TABLE`], which has a column
+    /// for each used variable.
+    pub arguments: Option<SqlType>,
     /// The meaning of `$1`, `$2` and so on in the plan.
     pub used: Mutex<Vec<VariableUse>>,
 }
@@ -55,6 +58,14 @@ impl PartialEq for ScannedTable {
     fn eq(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.rows, &other.rows)
     }
+}
+
+/// The relation that has a row for each call, in a statement that runs for many calls at once.
+pub const ARGUMENTS_TABLE: &str = "$calls";
+
+/// The name of a column of [`ARGUMENTS_TABLE`]. The last one is the number of the call, counted from 1.
+pub fn argument_column(at: usize) -> String {
+    format!("$argument_{at}")
 }
 
 /// The name of the variable that holds the rows of a small transition table as an array.

@@ -25,11 +25,13 @@ const WAIT_MAX: Duration = Duration::from_secs(10);
 const BARRIER_PAUSE: Duration = Duration::from_millis(100);
 
 impl Txn {
+    /// Whether the commit checks that no other transaction has changed what this one has read.
+    pub fn is_serializable(&self) -> bool {
+        self.options.isolation == Isolation::Serializable
+    }
+
     pub(super) fn begin_footprint(&mut self) {
-        if self.options.isolation == Isolation::Serializable
-            && !self.options.read_only
-            && self.footprint.is_none()
-        {
+        if self.is_serializable() && !self.options.read_only && self.footprint.is_none() {
             self.footprint = Some(Arc::new(Mutex::new(Footprint {
                 term: self.group.leader_term().ok(),
                 database: self.database_id,

@@ -4,6 +4,7 @@ use super::cell::{Cell, Cells};
 use super::control::Flow;
 use super::dynamic::KeptStatements;
 use super::insert_batch::InsertBatch;
+use super::lockstep::{Costs, Joined};
 use super::results::Results;
 use super::sql::{Prepared, ResultRows};
 use super::value::{Value, fields_of, mismatch};
@@ -66,6 +67,9 @@ pub(super) struct Compiled {
     pub natives: Vec<Option<Native>>,
     /// For each that appends one item to a variable, the variable and the native form of the item.
     pub appended_items: Vec<Option<(Slot, Native)>>,
+    /// The form of each query for many calls, and what decides whether calls run together.
+    pub joined: Vec<Joined>,
+    pub costs: Costs,
     pub executed: KeptStatements,
     /// The Arrow type of what a call gives.
     pub value_type: DataType,
@@ -114,6 +118,8 @@ impl Compiled {
             row_type: Arc::new(SqlType::Record(Box::new(callee.row_type()))),
             natives: vec![None; program.fragments.len()],
             appended_items: vec![None; program.fragments.len()],
+            joined: vec![Joined::default(); program.fragments.len()],
+            costs: Costs::default(),
             executed: KeptStatements::default(),
         })
     }
@@ -196,11 +202,9 @@ impl<'a> Frame<'a> {
     /// Runs the body, and adds its value or its rows to the results. `is_last` says that no other call of the batch follows.
     pub(super) async fn call(&mut self, arguments: &[(Slot, Value)], is_last: bool) -> Result<()> {
         let routine = &self.callee.routine;
-        let is_skipped = routine.is_strict
-            && self.callee.kind != CallKind::Trigger
-            && arguments.iter().any(|(_, it)| it.is_null());
+        let is_skipped = self.is_strict() && arguments.iter().any(|(_, it)| it.is_null());
         let mut result = match is_skipped {
-            true => Ok(self.compiled.result.null.clone()),
+            true => Ok(self.null_result()),
             false => self.run(arguments).await,
         };
         // An INSERT that is not written yet would have failed first.
@@ -216,17 +220,30 @@ impl<'a> Frame<'a> {
         }
     }
 
-    async fn run(&mut self, arguments: &[(Slot, Value)]) -> Result<Value> {
+    /// Whether a NULL argument makes the result NULL.
+    pub(super) fn is_strict(&self) -> bool {
+        self.callee.routine.is_strict && self.callee.kind != CallKind::Trigger
+    }
+
+    pub(super) fn null_result(&self) -> Value {
+        self.compiled.result.null.clone()
+    }
+
+    /// Assigns the arguments to their variables.
+    pub(super) fn begin(&mut self, arguments: &[(Slot, Value)]) -> Result<()> {
         for (slot, value) in arguments {
             self.values[*slot] = Cell::Array(self.admitted(*slot, value)?);
         }
         self.set_found(false);
+        Ok(())
+    }
+
+    async fn run(&mut self, arguments: &[(Slot, Value)]) -> Result<Value> {
+        self.begin(arguments)?;
         let routine = &self.callee.routine;
         match self.block(&self.program.block).await? {
             Flow::Return(Some(value)) => self.result(&value),
-            _ if routine.returns_set || routine.language == Language::Sql => {
-                Ok(self.compiled.result.null.clone())
-            }
+            _ if routine.returns_set || routine.language == Language::Sql => Ok(self.null_result()),
             _ if routine.result == Routine::VOID || routine.outputs().next().is_some() => self.outputs(),
             _ => Err(Error::new(
                 SqlState::FUNCTION_EXECUTED_NO_RETURN_STATEMENT,
@@ -256,7 +273,7 @@ impl<'a> Frame<'a> {
     /// The value of RETURN as the type of the result.
     pub(super) fn result(&self, value: &Value) -> Result<Value> {
         match &self.callee.result {
-            SqlType::Void => Ok(self.compiled.result.null.clone()),
+            SqlType::Void => Ok(self.null_result()),
             SqlType::Record(row) if !value.is_null() && fields_of(&value.ty).len() != row.fields.len() => {
                 Err(mismatch("returned record type does not match expected record type"))
             }
@@ -334,9 +351,14 @@ impl<'a> Frame<'a> {
         Err(mismatch("structure of query does not match function result type").with_detail(detail))
     }
 
+    /// The variable FOUND.
+    pub(super) fn found_slot(&self) -> Slot {
+        self.callee.parameters.len() + self.callee.predefined.len()
+    }
+
     pub(super) fn set_found(&mut self, found: bool) {
-        self.values[self.callee.parameters.len() + self.callee.predefined.len()] =
-            Cell::Native(Kind::Bool, Scalar::Bool(found));
+        let slot = self.found_slot();
+        self.values[slot] = Cell::Native(Kind::Bool, Scalar::Bool(found));
     }
 
     /// The value of an expression as a kind, if it can be computed natively.
@@ -380,15 +402,21 @@ impl<'a> Frame<'a> {
         Ok(())
     }
 
-    pub(super) async fn declare(&mut self, declaration: &Declaration) -> Result<()> {
+    /// Empties a variable for its declaration. Returns the NULL of its type, unless it is a `record`.
+    pub(super) fn undeclare(&mut self, declaration: &Declaration) -> Result<Option<Value>> {
         self.resolve(declaration)?;
+        self.values[declaration.slot] = Cell::Unassigned;
+        Ok(self.compiled.declared[declaration.slot].as_ref().map(|it| it.null.clone()))
+    }
+
+    pub(super) async fn declare(&mut self, declaration: &Declaration) -> Result<()> {
+        let null = self.undeclare(declaration)?;
         if self.compiled.declared[declaration.slot].as_ref().is_some_and(|it| it.calls_routine) {
             self.end_batch().await?;
         }
-        self.values[declaration.slot] = Cell::Unassigned;
-        let value = match (declaration.default, &self.compiled.declared[declaration.slot]) {
+        let value = match (declaration.default, null) {
             (Some(default), _) => self.value(default).await?,
-            (None, Some(declared)) => declared.null.clone(),
+            (None, Some(null)) => null,
             (None, None) => return Ok(()),
         };
         self.set(declaration.slot, &value)
@@ -396,7 +424,7 @@ impl<'a> Frame<'a> {
 
     fn admitted(&self, slot: Slot, value: &Value) -> Result<Value> {
         match (&self.compiled.declared[slot], self.values[slot].ty()) {
-            _ if self.program.not_null.contains(&slot) && value.is_null() => {
+            _ if self.program.not_null.contains(&slot) && value.array.logical_null_count() > 0 => {
                 let message = format!(
                     "null value cannot be assigned to variable \"{}\" declared NOT NULL",
                     self.program.variables[slot]
@@ -452,15 +480,20 @@ impl<'a> Frame<'a> {
         }
     }
 
-    /// Assigns a row to one record variable, or field by field to several targets.
-    pub(super) fn assign_row(&mut self, targets: &[Target], row: &Value) -> Result<()> {
-        let (record, wanted) = match targets {
+    /// The record variable, if the targets are a single one, and the number of fields that they take from a row of some type.
+    pub(super) fn wanted_fields(&self, targets: &[Target], row: &Arc<SqlType>) -> (Option<Slot>, usize) {
+        match targets {
             [Target { slot, field: None }] => match &self.compiled.declared[*slot] {
                 Some(it) if !it.null.is_record() => (None, 1),
-                it => (Some(*slot), fields_of(it.as_ref().map_or(&row.ty, |it| &it.null.ty)).len()),
+                it => (Some(*slot), fields_of(it.as_ref().map_or(row, |it| &it.null.ty)).len()),
             },
             _ => (None, targets.len()),
-        };
+        }
+    }
+
+    /// Assigns a row to one record variable, or field by field to several targets.
+    pub(super) fn assign_row(&mut self, targets: &[Target], row: &Value) -> Result<()> {
+        let (record, wanted) = self.wanted_fields(targets, &row.ty);
         if !targets.is_empty() && wanted != fields_of(&row.ty).len() {
             let message = "number of source and target fields in assignment does not match";
             self.extra_check("strict_multi_assignment", SqlState::DATATYPE_MISMATCH, message)?;

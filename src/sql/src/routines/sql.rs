@@ -4,6 +4,7 @@
 use super::cell::Cell;
 use super::frame::Frame;
 use super::items::Append;
+use super::lockstep::Joined;
 use super::value::{Value, detached, fields_of, scalar};
 use crate::outcome::Outcome;
 use crate::statement::{self, Analyzed, without_hidden_values, writing_command};
@@ -33,18 +34,20 @@ use quiver_types::from_datafusion;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
+pub(super) const QUERY_ROWS: &str = "the rows of a query in a function";
+
 /// An analysed statement.
 pub(super) struct Prepared {
     pub analyzed: Analyzed,
-    variables: Option<Arc<Variables>>,
-    used: Vec<VariableUse>,
+    pub variables: Option<Arc<Variables>>,
+    pub used: Vec<VariableUse>,
     /// The variable, if the statement is an expression that consists of nothing else, as in `RETURN NEW`.
     only_variable: Option<Slot>,
     /// Set if the statement is an expression that appends to a variable.
     pub append: Option<Append>,
     /// The type of the statement's rows, and that of their first column.
     pub row_type: Arc<SqlType>,
-    first_type: Arc<SqlType>,
+    pub first_type: Arc<SqlType>,
 }
 
 impl Prepared {
@@ -110,8 +113,8 @@ impl Prepared {
 
     /// The query with a LIMIT, if it has none and would otherwise lock rows, or call a function for rows, that are then discarded.
     fn limited(&self, rows: usize) -> Option<Parsed> {
-        let Some(ast::Statement::Query(query)) = self.tree() else { return None };
-        let is_unlimited = self.is_query() && query.limit_clause.is_none() && query.fetch.is_none();
+        let query = self.plain_query()?;
+        let is_unlimited = query.limit_clause.is_none() && query.fetch.is_none();
         let has_from = query.body.as_select().is_none_or(|it| !it.from.is_empty());
         let Prepared { analyzed, .. } = self;
         let has_effects = analyzed.calls_volatile() || analyzed.has_effects() || analyzed.is_locking_query();
@@ -121,6 +124,14 @@ impl Prepared {
             return None;
         }
         parse(&format!("{} LIMIT {rows}", self.analyzed.parsed.sql)).ok()?.pop()
+    }
+
+    /// The syntax tree of a query that does not write.
+    pub(super) fn plain_query(&self) -> Option<&ast::Query> {
+        match self.tree()? {
+            ast::Statement::Query(query) if self.is_query() => Some(query),
+            _ => None,
+        }
     }
 
     pub(super) fn is_insert(&self) -> bool {
@@ -161,7 +172,7 @@ pub(super) struct ResultRows {
     pub rest: Option<SendableRecordBatchStream>,
     /// The stored rows behind those of a locking cursor.
     pub locked: Option<Arc<CursorRows>>,
-    count: usize,
+    pub count: usize,
     statement: Arc<Prepared>,
 }
 
@@ -250,6 +261,7 @@ impl Frame<'_> {
         self.compiled.appended_items[at] =
             prepared.append.as_ref().and_then(|it| Some((it.slot, native(it.item.as_ref()?)?)));
         self.compiled.statements[at] = Some(prepared.clone());
+        self.compiled.joined[at] = Joined::NotAnalyzed;
         Ok(prepared)
     }
 
@@ -286,6 +298,7 @@ impl Frame<'_> {
             aggregate: self.callee.routine.aggregate.as_ref().map(|_| self.callee.routine.clone()),
             scanned: self.callee.scanned.clone(),
             is_dynamic: false,
+            arguments: None,
             used: Default::default(),
         })))
     }
@@ -316,6 +329,14 @@ impl Frame<'_> {
         prepared.used.iter().zip(&prepared.analyzed.params).map(value).collect()
     }
 
+    /// The value of an expression that is nothing but a record variable.
+    pub(super) fn only_record(&self, expression: &Prepared) -> Option<Value> {
+        match &self.values[expression.only_variable?] {
+            Cell::Array(value) if value.is_record() => Some(value.clone()),
+            _ => None,
+        }
+    }
+
     /// The value of an expression.
     pub(super) async fn value(&mut self, sql: Sql) -> Result<Value> {
         if let Some(native) = &self.compiled.natives[sql.0]
@@ -323,15 +344,12 @@ impl Frame<'_> {
         {
             return Ok(value);
         }
-        if let Some(slot) = self.compiled.statements[sql.0].as_ref().and_then(|it| it.only_variable)
-            && let Cell::Array(value) = &self.values[slot]
-            && value.is_record()
-        {
-            return Ok(value.clone());
+        if let Some(record) = self.compiled.statements[sql.0].as_ref().and_then(|it| self.only_record(it)) {
+            return Ok(record);
         }
         let prepared = self.prepare(sql, Wanted::All).await?;
         let params = self.parameters(&prepared)?;
-        if let Some(array) = prepared.analyzed.evaluate(&mut self.ctx, &params)? {
+        if let Some(array) = prepared.analyzed.evaluate(&mut self.ctx, &params, 1)? {
             return Ok(Value { ty: prepared.first_type.clone(), array });
         }
         let rows = Box::pin(self.execute(prepared, &params, Wanted::Rows(2))).await?;
@@ -383,7 +401,7 @@ impl Frame<'_> {
         self.ctx.cursor = None;
         let outcome = outcome.map_err(|error| without_hidden_values(&self.ctx, error))?;
         let (most, mut rest) = (if let Wanted::Rows(most) = wanted { most } else { usize::MAX }, None);
-        let (mut held, mut count) = (self.ctx.row_store("the rows of a query in a function"), 0);
+        let (mut held, mut count) = (self.ctx.row_store(QUERY_ROWS), 0);
         match outcome {
             Outcome::Rows { rows: Rows::Stream(rows), .. } if locked.is_some() => rest = Some(rows),
             Outcome::Rows { rows, .. } => {

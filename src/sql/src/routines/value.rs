@@ -14,7 +14,7 @@ use quiver_catalog::{CastUse, UserCast};
 use quiver_types::{CastContext, cast_array, from_datafusion, is_text, only_value, to_text_array};
 use std::sync::Arc;
 
-/// Values of one type. A variable holds exactly one.
+/// Values of one type. A variable holds exactly one, unless many calls run together.
 #[derive(Clone, Debug)]
 pub(super) struct Value {
     pub ty: Arc<SqlType>,
@@ -118,9 +118,13 @@ impl Value {
 
     /// The record with another value in one field.
     pub(super) fn with_field(&self, at: usize, value: &Value, ctx: &StatementContext<'_>) -> Result<Value> {
-        let record = if self.is_null() { Value::null(&self.ty).array } else { self.array.clone() };
-        let (fields, mut columns, _) = record.as_struct().clone().into_parts();
-        columns[at] = value.cast(&fields_of(&self.ty)[at].1, ctx)?;
+        let rows = self.array.len().max(value.array.len());
+        let record = Value { ty: self.ty.clone(), array: repeated(&self.array, rows)? };
+        let (fields, mut columns, nulls) = record.array.as_struct().clone().into_parts();
+        if nulls.is_some_and(|it| it.null_count() > 0) {
+            columns = (0..columns.len()).map(|at| Ok(record.field(at)?.array)).collect::<Result<_>>()?;
+        }
+        columns[at] = repeated(&value.cast(&fields_of(&self.ty)[at].1, ctx)?, rows)?;
         Ok(Value { ty: self.ty.clone(), array: Arc::new(StructArray::try_new(fields, columns, None)?) })
     }
 
@@ -198,6 +202,15 @@ impl Value {
             .is_valid(0)
             .then(|| if *self.ty == SqlType::Bool { &text.value(0)[..1] } else { text.value(0) }.to_owned()))
     }
+}
+
+/// An array that has so many values already, or as many copies of its only one.
+pub(super) fn repeated(array: &ArrayRef, rows: usize) -> Result<ArrayRef> {
+    Ok(if array.len() == rows {
+        array.clone()
+    } else {
+        take(array, &UInt32Array::from_value(0, rows), None)?
+    })
 }
 
 /// A copy of a single value that no longer holds the buffers of the batch that it came from.

@@ -134,7 +134,7 @@ impl LeadingCall {
         });
         let row = row.collect::<Result<Vec<_>>>()?;
         let loan = ctx.lend();
-        let args = self.args.iter().map(|it| it.evaluate(&row)).collect::<Result<Vec<_>>>()?;
+        let args = self.args.iter().map(|it| it.evaluate(&row, 1)).collect::<Result<Vec<_>>>()?;
         drop(loan);
         let result = ctx.calls.interpreter.call(ctx, &self.callee, &args, 1).await?;
         let Some(rest) = &self.rest else { return Ok(Outcome::Done("CALL".to_owned())) };
@@ -185,8 +185,8 @@ impl Expression {
         Some(Expression { value: OverParams::new(&Binder::new(ctx, &[]), value, types)?, result })
     }
 
-    fn evaluate(&self, params: &[ArrayRef]) -> Result<ArrayRef> {
-        let value = self.value.evaluate(params)?;
+    fn evaluate(&self, params: &[ArrayRef], rows: usize) -> Result<ArrayRef> {
+        let value = self.value.evaluate_rows(params, rows)?;
         if value.data_type() == self.result.field(0).data_type() {
             return Ok(value);
         }
@@ -283,11 +283,12 @@ impl Analyzed {
             .is_some_and(|plan| matches!(plan.expression.get(), Some(Some(_))) && !plan.may_call())
     }
 
-    /// The value of a current statement of the form `SELECT expression`. `None` if it has to be executed as a query.
+    /// The values of a current statement of the form `SELECT expression` for so many rows of parameters. `None` if it has to be executed as a query.
     pub(crate) fn evaluate(
         &self,
         ctx: &mut StatementContext<'_>,
         params: &[ArrayRef],
+        rows: usize,
     ) -> Result<Option<ArrayRef>> {
         let Some(plan) = self.plan.lock().clone() else { return Ok(None) };
         let Some(expression) = plan.expression.get_or_init(|| Expression::of(ctx, &plan.bound, &self.params))
@@ -297,7 +298,7 @@ impl Analyzed {
         plan.authorize(ctx)?;
         let _calls = ctx.open_any_calls(plan.may_call());
         let _loan = ctx.lend();
-        expression.evaluate(params).map(Some)
+        expression.evaluate(params, rows).map(Some)
     }
 
     /// The arguments for the output parameters, if the statement is a CALL.

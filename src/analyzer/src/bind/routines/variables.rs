@@ -6,7 +6,7 @@ use crate::bind::definitions::notes::place_of;
 use crate::bind::names::scope::Item;
 use crate::bind::operators::records;
 use crate::bind::queries::from::scan;
-use crate::context::{VariableUse, Variables, transition_variable};
+use crate::context::{ARGUMENTS_TABLE, VariableUse, Variables, argument_column, transition_variable};
 use datafusion::logical_expr::{Expr, placeholder};
 use datafusion::sql::sqlparser::ast::{Ident, ObjectName};
 use quiver_base::{Error, Result, SqlState, SqlType};
@@ -81,6 +81,10 @@ impl Analyzer<'_> {
             used.push(own);
             used.len() - 1
         });
+        if variables.arguments.is_some() {
+            let path = [ARGUMENTS_TABLE.to_owned(), argument_column(at)];
+            return self.column(&path.map(|name| Ident::with_quote('"', name))).map(Some);
+        }
         self.typing().adapt(placeholder(format!("${}", at + 1)), &without_modifier(ty)).map(Some)
     }
 
@@ -102,9 +106,14 @@ impl Analyzer<'_> {
         self.columns_of(distance, relation)
     }
 
-    /// The rows of the trigger's transition table with this name, if there is one.
+    /// The rows of the trigger's transition table with this name, or those of [`ARGUMENTS_TABLE`].
     pub(in crate::bind) fn transition_table(&mut self, name: &str) -> Result<Option<AnalyzedQuery>> {
         let Some(variables) = self.variables() else { return Ok(None) };
+        if let Some(ty) = variables.arguments.as_ref().filter(|_| name == ARGUMENTS_TABLE) {
+            let mut calls = self.rows_of_array(self.typing().adapt(placeholder("$1"), ty)?, true)?;
+            calls.names = (0..calls.names.len()).map(argument_column).collect();
+            return Ok(Some(calls));
+        }
         if let Some(rows) = variables.scanned.iter().find(|it| it.name == name).map(|it| it.rows.clone()) {
             let plan = scan(self.qualifier("transition table"), rows)?;
             let names = plan.schema().fields().iter().map(|field| field.name().clone()).collect();
