@@ -39,11 +39,7 @@ impl OptimizerRule for PushDownFiltersInOrder {
 
     fn rewrite(&self, plan: LogicalPlan, config: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
         let plan = match plan {
-            LogicalPlan::Filter(filter)
-                if has_row_of_nothing(&filter.input)
-                    || has_volatile_keys(&filter.input)
-                    || is_shared(&filter.input) =>
-            {
+            LogicalPlan::Filter(filter) if stops_conditions(&filter.input) => {
                 return Ok(Transformed::no(LogicalPlan::Filter(filter)));
             }
             LogicalPlan::Filter(filter) => in_filter(filter)?,
@@ -132,6 +128,14 @@ fn measures_any_dimensions(condition: &Expr, schema: &DFSchema) -> bool {
         )
     };
     condition.exists(is_one).unwrap_or(false)
+}
+
+/// Whether no condition may move into a plan. DataFusion merges a filter with those below it before it moves them.
+fn stops_conditions(plan: &LogicalPlan) -> bool {
+    match plan {
+        LogicalPlan::Filter(filter) => stops_conditions(&filter.input),
+        _ => has_row_of_nothing(plan) || has_volatile_keys(plan) || is_shared(plan),
+    }
 }
 
 /// Whether an aggregate has a row where it had none to read: a condition on groups without a column of them (`HAVING $1 > 1`) would
