@@ -40,6 +40,7 @@ use crate::short_circuit::{
 };
 use crate::simplify::SimplifyExpressions;
 use crate::workarounds::distinct_aggregates::DistinctAsGroups;
+use crate::workarounds::effects_at_offsets::OffsetsAboveEffects;
 use crate::workarounds::empty_unions::PruneEmptyUnionInputs;
 use crate::workarounds::filter_pushdown::CarefulPushdown;
 use crate::workarounds::functional_dependencies::WithoutDependencies;
@@ -66,7 +67,6 @@ use datafusion::optimizer::eliminate_limit::EliminateLimit;
 use datafusion::optimizer::extract_equijoin_predicate::ExtractEquijoinPredicate;
 use datafusion::optimizer::optimize_projections::OptimizeProjections;
 use datafusion::optimizer::optimize_unions::OptimizeUnions;
-use datafusion::optimizer::push_down_limit::PushDownLimit;
 use datafusion::optimizer::{AnalyzerRule, OptimizerRule};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_optimizer::aggregate_statistics::AggregateStatistics;
@@ -121,7 +121,7 @@ pub(crate) fn logical(set: RuleSet) -> Vec<Logical> {
         (Basic, Arc::new(EliminateLimit::new())),
         (All, Arc::new(PruneEmptyUnionInputs::default())),
         (All, Arc::new(ReduceOuterJoins)),
-        (Basic, Arc::new(PushDownLimit::new())),
+        (Basic, Arc::new(OffsetsAboveEffects::default())),
         (Basic, Arc::new(FiltersBeforeSubqueries)),
         (Basic, Arc::new(PushDownFiltersInOrder::default())),
         (Basic, Arc::new(NarrowLocks)),

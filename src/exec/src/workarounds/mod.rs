@@ -5,6 +5,7 @@
 //! upgrade corrects the defect, the test `datafusion_defects` fails and names the workaround that can be removed.
 
 pub(crate) mod distinct_aggregates;
+pub(crate) mod effects_at_offsets;
 pub(crate) mod empty_unions;
 pub(crate) mod filter_pushdown;
 pub(crate) mod functional_dependencies;

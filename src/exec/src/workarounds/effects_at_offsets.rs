@@ -1,0 +1,54 @@
+//! Evaluates a select list with effects for the rows that an OFFSET skips, as PostgreSQL does. DataFusion moves the OFFSET below the
+//! list, so `SELECT nextval('s') FROM t LIMIT 1 OFFSET 5` would return 1 instead of 6. It leaves an OFFSET without a LIMIT in its place.
+
+use crate::expressions::effects::may_change;
+use datafusion::common::tree_node::Transformed;
+use datafusion::error::Result;
+use datafusion::logical_expr::{FetchType, Limit, LogicalPlan, SkipType, lit};
+use datafusion::optimizer::optimizer::ApplyOrder;
+use datafusion::optimizer::push_down_limit::PushDownLimit;
+use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
+use std::sync::Arc;
+
+/// The rule, in the place of DataFusion's.
+#[derive(Debug, Default)]
+pub(crate) struct OffsetsAboveEffects(PushDownLimit);
+
+impl OptimizerRule for OffsetsAboveEffects {
+    fn name(&self) -> &str {
+        self.0.name()
+    }
+
+    fn apply_order(&self) -> Option<ApplyOrder> {
+        self.0.apply_order()
+    }
+
+    fn supports_rewrite(&self) -> bool {
+        true
+    }
+
+    fn rewrite(&self, plan: LogicalPlan, config: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
+        let pushed = self.0.rewrite(plan, config)?;
+        if pushed.transformed { pushed.map_data(with_offset_on_top) } else { Ok(pushed) }
+    }
+}
+
+/// Takes back the OFFSET of a limit that has just moved below a select list with effects.
+fn with_offset_on_top(plan: LogicalPlan) -> Result<LogicalPlan> {
+    let LogicalPlan::Projection(list) = &plan else { return Ok(plan) };
+    let LogicalPlan::Limit(limit) = list.input.as_ref() else { return Ok(plan) };
+    let (SkipType::Literal(skip @ 1..), FetchType::Literal(Some(fetch))) =
+        (limit.get_skip_type()?, limit.get_fetch_type()?)
+    else {
+        return Ok(plan);
+    };
+    if !list.expr.iter().any(may_change) {
+        return Ok(plan);
+    }
+    let end = lit(i64::try_from(skip + fetch).unwrap_or(i64::MAX));
+    let mut list = list.clone();
+    let rows = Limit { skip: None, fetch: Some(Box::new(end)), input: limit.input.clone() };
+    list.input = Arc::new(LogicalPlan::Limit(rows));
+    let input = Arc::new(LogicalPlan::Projection(list));
+    Ok(LogicalPlan::Limit(Limit { skip: limit.skip.clone(), fetch: None, input }))
+}

@@ -1,0 +1,22 @@
+-- The select list takes values from a sequence, and writes, for the rows that an OFFSET skips.
+CREATE TABLE t (id int PRIMARY KEY, v vector(2));
+INSERT INTO t SELECT i, ARRAY[i, 0] FROM generate_series(1, 500) i;
+CREATE SEQUENCE s;
+SELECT nextval('s'), id FROM t ORDER BY id LIMIT 2 OFFSET 5;
+SELECT nextval('s'), id FROM t ORDER BY id DESC OFFSET 498;
+SELECT nextval('s'), id FROM t ORDER BY v <-> '[0,0]' LIMIT 1 OFFSET 3;
+SELECT n + 1 FROM (SELECT nextval('s') AS n FROM t) u LIMIT 1 OFFSET 10;
+SELECT * FROM (SELECT nextval('s'), id FROM t ORDER BY id LIMIT 50 OFFSET 3) u LIMIT 1 OFFSET 1;
+SELECT nextval('s'), id FROM t ORDER BY id LIMIT 1 OFFSET 4 FOR UPDATE;
+PREPARE page(int, int) AS SELECT nextval('s'), id FROM t ORDER BY id LIMIT $1 OFFSET $2;
+EXECUTE page(1, 0);
+EXECUTE page(1, 2);
+EXECUTE page(2, 2);
+EXECUTE page(0, 9);
+EXECUTE page(1, 100);
+EXECUTE page(1, 600);
+SELECT currval('s');
+CREATE TABLE seen (id int);
+CREATE FUNCTION noted(id int) RETURNS int LANGUAGE sql AS 'INSERT INTO seen VALUES (id) RETURNING id';
+SELECT noted(id) FROM t ORDER BY id LIMIT 1 OFFSET 2;
+SELECT array_agg(id ORDER BY id) FROM seen;
