@@ -79,6 +79,18 @@ STATEMENT_STEPS = {
 }
 STATEMENT_LOOP = f"DO $$ DECLARE label text; BEGIN FOR turn IN 1..{FEW} LOOP {{}}; END LOOP; END $$"
 
+# One statement calls each function for all rows of the small table.
+BODIES = {
+    "branches": "IF n % 3 = 0 THEN label := 'low'; ELSE label := to_char(date '2024-01-01' + n, 'Mon'); END IF",
+    "loops": "WHILE n > 0 LOOP label := chr(97 + n % 4) || label; n := n / 4; END LOOP",
+    "looks up": "SELECT name INTO label FROM accounts WHERE id = n",
+    "walks a tree": "WHILE n > 1 LOOP SELECT id / 8, label || name INTO n, label FROM accounts WHERE id = n; END LOOP",
+}
+FUNCTION = """
+CREATE OR REPLACE FUNCTION labelled(n int) RETURNS text LANGUAGE plpgsql STABLE
+AS $$ DECLARE label text := ''; BEGIN {}; RETURN label; END $$
+"""
+
 
 def milliseconds(work: Callable[[], object], turns: int) -> float:
     spent = []
@@ -107,6 +119,10 @@ def measure(connection: psycopg.Connection) -> dict[str, float]:
         connection.execute(TRIGGER.format(timing, body), prepare=False)
         return statement("UPDATE accounts SET n = n + 1", 7)
 
+    def with_function(body: str) -> float:
+        connection.execute(FUNCTION.format(body), prepare=False)
+        return statement("SELECT max(labelled(id)) FROM accounts", 9)
+
     return {
         "search": statement(SEARCH.format(query="%b::vector", count=10), 1_000, query),
         "search in an SQL function": statement("SELECT * FROM in_sql(%b::vector, 10)", 1_000, query),
@@ -123,6 +139,7 @@ def measure(connection: psycopg.Connection) -> dict[str, float]:
             f"loop of {FEW:,} times {name}": statement(STATEMENT_LOOP.format(step), 7)
             for name, step in STATEMENT_STEPS.items()
         },
+        **{f"{FEW:,} calls, a function that {name}": with_function(body) for name, body in BODIES.items()},
         **{f"{FEW:,} rows, {name}": with_trigger(*trigger) for name, trigger in TRIGGERS.items()},
     }
 
@@ -135,9 +152,9 @@ def main() -> None:
         with start as server, wire.connect(server.url()) as connection:
             figures.append(measure(connection))
     own, other = figures
-    print(f"{'ms':40}{'Quiver':>10}{'PostgreSQL':>12}{'ratio':>8}")
+    print(f"{'ms':44}{'Quiver':>10}{'PostgreSQL':>12}{'ratio':>8}")
     for name, spent in own.items():
-        print(f"{name:40}{spent:10.3f}{other[name]:12.3f}{spent / other[name]:8.2f}")
+        print(f"{name:44}{spent:10.3f}{other[name]:12.3f}{spent / other[name]:8.2f}")
 
 
 if __name__ == "__main__":

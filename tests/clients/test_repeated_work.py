@@ -83,6 +83,10 @@ def test_a_join_in_a_subquery_reads_only_the_rows_of_few_outer_keys(db, value):
         "LANGUAGE sql STABLE AS 'SELECT count(*) FROM orders WHERE item + day = u'",
         "LANGUAGE sql SECURITY DEFINER AS 'SELECT id FROM orders WHERE id = $1'",
         "LANGUAGE plpgsql AS 'DECLARE n int; BEGIN SELECT day INTO n FROM orders WHERE id = u; RETURN n; END'",
+        "LANGUAGE plpgsql AS 'BEGIN PERFORM FROM orders WHERE id = u; RETURN FOUND::int; END'",
+        """LANGUAGE plpgsql AS 'BEGIN
+            FOR turn IN 1..3 LOOP SELECT day INTO u FROM orders WHERE id = u; END LOOP; RETURN u;
+        END'""",
     ],
 )
 def test_the_query_of_a_function_runs_once_for_many_calls(db, body):

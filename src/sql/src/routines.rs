@@ -306,7 +306,7 @@ impl Instance {
             let (Run { calls, results, arguments, batch, .. }, notices) = (&mut *run, ctx.notices.len());
             let attempt = self.frame(ctx, calls, results, batch)?.call_in_lockstep(arguments, count).await;
             check_interrupts()?;
-            // A function that the body does not name, such as that of a policy, may have raised notices. Single calls keep their order.
+            // An extra check or the function of a policy may have raised notices. Single calls keep their number and order.
             let has_notices = ctx.notices.drain(notices..).count() > 0;
             let Some(Returned { results, unfinished, bytes_per_call }) =
                 attempt.ok().filter(|_| !has_notices)

@@ -7,7 +7,7 @@ use super::insert_batch::InsertBatch;
 use super::lockstep::{Costs, Joined};
 use super::results::Results;
 use super::sql::{Prepared, ResultRows};
-use super::value::{Value, fields_of, mismatch};
+use super::value::{Value, fields_of, mismatch, repeated};
 use arrow::array::ArrayRef;
 use arrow::datatypes::DataType;
 use quiver_analyzer::bind::{Binder, DomainChecks, catalog_context, result_columns};
@@ -240,15 +240,22 @@ impl<'a> Frame<'a> {
 
     async fn run(&mut self, arguments: &[(Slot, Value)]) -> Result<Value> {
         self.begin(arguments)?;
-        let routine = &self.callee.routine;
         match self.block(&self.program.block).await? {
             Flow::Return(Some(value)) => self.result(&value),
-            _ if routine.returns_set || routine.language == Language::Sql => Ok(self.null_result()),
-            _ if routine.result == Routine::VOID || routine.outputs().next().is_some() => self.outputs(),
-            _ => Err(Error::new(
-                SqlState::FUNCTION_EXECUTED_NO_RETURN_STATEMENT,
-                "control reached end of function without RETURN",
-            )),
+            _ => self.implicit_result(),
+        }
+    }
+
+    /// The result of a body that has ended without returning a value.
+    pub(super) fn implicit_result(&self) -> Result<Value> {
+        let routine = &self.callee.routine;
+        if routine.returns_set || routine.language == Language::Sql {
+            Ok(self.null_result())
+        } else if routine.result == Routine::VOID || routine.outputs().next().is_some() {
+            self.outputs()
+        } else {
+            let message = "control reached end of function without RETURN";
+            Err(Error::new(SqlState::FUNCTION_EXECUTED_NO_RETURN_STATEMENT, message))
         }
     }
 
@@ -292,7 +299,10 @@ impl<'a> Frame<'a> {
             .filter_map(|(_, cell)| cell.value());
         match routine.result {
             Routine::RECORD => {
-                Value::records(&self.compiled.row_type, values.map(|it| it.array).collect(), None, 1)
+                let values: Vec<Value> = values.collect();
+                let rows = values.iter().map(|it| it.array.len()).max().unwrap_or(1);
+                let columns = values.iter().map(|it| repeated(&it.array, rows)).collect::<Result<_>>()?;
+                Value::records(&self.compiled.row_type, columns, None, rows)
             }
             _ => Ok(values.next().unwrap_or_else(|| Value::text(Some("")))),
         }
@@ -480,20 +490,15 @@ impl<'a> Frame<'a> {
         }
     }
 
-    /// The record variable, if the targets are a single one, and the number of fields that they take from a row of some type.
-    pub(super) fn wanted_fields(&self, targets: &[Target], row: &Arc<SqlType>) -> (Option<Slot>, usize) {
-        match targets {
-            [Target { slot, field: None }] => match &self.compiled.declared[*slot] {
-                Some(it) if !it.null.is_record() => (None, 1),
-                it => (Some(*slot), fields_of(it.as_ref().map_or(row, |it| &it.null.ty)).len()),
-            },
-            _ => (None, targets.len()),
-        }
-    }
-
     /// Assigns a row to one record variable, or field by field to several targets.
     pub(super) fn assign_row(&mut self, targets: &[Target], row: &Value) -> Result<()> {
-        let (record, wanted) = self.wanted_fields(targets, &row.ty);
+        let (record, wanted) = match targets {
+            [Target { slot, field: None }] => match &self.compiled.declared[*slot] {
+                Some(it) if !it.null.is_record() => (None, 1),
+                it => (Some(*slot), fields_of(it.as_ref().map_or(&row.ty, |it| &it.null.ty)).len()),
+            },
+            _ => (None, targets.len()),
+        };
         if !targets.is_empty() && wanted != fields_of(&row.ty).len() {
             let message = "number of source and target fields in assignment does not match";
             self.extra_check("strict_multi_assignment", SqlState::DATATYPE_MISMATCH, message)?;

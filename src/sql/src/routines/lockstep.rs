@@ -5,6 +5,7 @@
 
 mod costs;
 mod groups;
+mod loops;
 mod queries;
 
 pub(super) use costs::Costs;
@@ -13,11 +14,12 @@ pub(super) use queries::Joined;
 use super::cell::Cell;
 use super::frame::Frame;
 use super::sql::{Prepared, Wanted};
-use super::value::{Value, fields_of, repeated};
+use super::value::{Value, check_size, fields_of, repeated};
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, UInt32Array};
-use arrow::compute::{interleave, is_not_null, not};
+use arrow::compute::{interleave, is_not_null, not, prep_null_mask_filter};
 use futures::future::BoxFuture;
 use groups::Group;
+use loops::{Allowance, Exit};
 use quiver_analyzer::bind::result_columns;
 use quiver_base::{Result, SqlType, array_bytes, check_interrupts};
 use quiver_parser::plpgsql::{Action, Block, Query, Slot, Sql, Step, Target};
@@ -39,6 +41,11 @@ struct Lockstep<'f, 'a> {
     frame: &'f mut Frame<'a>,
     /// The positions of those calls.
     calls: UInt32Array,
+    /// The number of all calls.
+    total: usize,
+    /// The calls that are on their way to the end of a block or of a turn.
+    exits: Vec<Exit<'a>>,
+    allowance: Allowance,
     /// The positions and the results of the calls that have returned.
     returned: Vec<(UInt32Array, ArrayRef)>,
     bytes_per_call: usize,
@@ -51,14 +58,21 @@ impl Frame<'_> {
         arguments: &[(Slot, Value)],
         calls: usize,
     ) -> Result<Returned> {
-        let positions = UInt32Array::from_iter_values(0..calls as u32);
-        let mut run = Lockstep { frame: self, calls: positions, returned: Vec::new(), bytes_per_call: 0 };
+        let mut run = Lockstep {
+            allowance: Allowance::new(calls, self.compiled.costs.time_limit(calls)),
+            frame: self,
+            calls: UInt32Array::from_iter_values(0..calls as u32),
+            total: calls,
+            exits: Vec::new(),
+            returned: Vec::new(),
+            bytes_per_call: 0,
+        };
         run.body(arguments).await?;
         let null = run.frame.null_result();
         let (mut parts, mut sources) = (vec![null.array.as_ref()], vec![(0, 0); calls]);
         for (positions, results) in &run.returned {
             for (at, call) in positions.values().iter().enumerate() {
-                sources[*call as usize] = (parts.len(), at.min(results.len() - 1));
+                sources[*call as usize] = (parts.len(), at);
             }
             parts.push(results.as_ref());
         }
@@ -81,10 +95,12 @@ impl<'a> Lockstep<'_, 'a> {
             for (slot, _) in arguments {
                 let Some(value) = self.frame.values[*slot].value() else { continue };
                 let skipped = self.keep(&is_not_null(&value.array)?)?;
-                self.returned.push((skipped.calls, self.frame.null_result().array));
+                let nulls = repeated(&self.frame.null_result().array, skipped.calls.len())?;
+                self.returned.push((skipped.calls, nulls));
             }
         }
-        self.block(&self.frame.program.block).await
+        self.block(&self.frame.program.block).await?;
+        self.finish_without_value()
     }
 
     /// Runs a block as if it had no handlers.
@@ -98,7 +114,11 @@ impl<'a> Lockstep<'_, 'a> {
             };
             self.assign(&Target { slot: declaration.slot, field: None }, value)?;
         }
-        self.steps(&block.steps).await
+        let earlier = std::mem::take(&mut self.exits);
+        self.steps(&block.steps).await?;
+        let exited = self.take_exits(|it| it.label.is_some() && it.label == block.label.as_deref());
+        self.exits.extend(earlier);
+        self.rejoin(exited)
     }
 
     fn steps(&mut self, steps: &'a [Step]) -> BoxFuture<'_, Result<()>> {
@@ -131,6 +151,17 @@ impl<'a> Lockstep<'_, 'a> {
                 }
                 self.choose(branches, otherwise.as_deref()).await
             }
+            Action::Loop { label, over, steps } => self.repeat(label.as_deref(), over, steps).await,
+            Action::Exit { continues, label, condition } => {
+                let rest = self.keep_where(*condition).await?;
+                let group = self.replace(rest);
+                if !group.calls.is_empty() {
+                    self.exits.push(Exit { continues: *continues, label: label.as_deref(), group });
+                }
+                Ok(())
+            }
+            Action::Assert { condition, .. } => self.keep_where(Some(*condition)).await.map(drop),
+            Action::Return(None) => self.finish_without_value(),
             Action::Return(Some(value)) => {
                 let value = self.value(*value).await?;
                 self.finish(value)
@@ -146,6 +177,7 @@ impl<'a> Lockstep<'_, 'a> {
             Action::Run { query: Query::Static(sql), into, is_strict } if !into.is_empty() => {
                 self.select_into(*sql, into, *is_strict).await
             }
+            Action::Perform(sql) => self.select_into(*sql, &[], false).await,
             _ => self.dismiss(),
         }
     }
@@ -158,9 +190,7 @@ impl<'a> Lockstep<'_, 'a> {
     ) -> Result<()> {
         let mut ended = Vec::new();
         for (condition, steps) in branches {
-            let Some(value) = self.value(*condition).await? else { break };
-            let holds = value.cast(&SqlType::Bool, &self.frame.ctx)?;
-            let rest = self.keep(&holds.as_boolean().iter().map(|it| Some(it == Some(true))).collect())?;
+            let rest = self.keep_where(Some(*condition)).await?;
             self.steps(steps).await?;
             ended.push(self.replace(rest));
         }
@@ -168,17 +198,11 @@ impl<'a> Lockstep<'_, 'a> {
             Some(steps) => self.steps(steps).await?,
             None => self.dismiss()?,
         }
-        ended.push(self.replace(Group::default()));
-        self.replace(Group::merged(ended)?);
-        Ok(())
+        self.rejoin(ended)
     }
 
     async fn select_into(&mut self, sql: Sql, into: &[Target], is_strict: bool) -> Result<()> {
         let Some(statement) = self.prepare(sql).await? else { return Ok(()) };
-        // A mismatch may raise a warning in each call.
-        if self.frame.wanted_fields(into, &statement.row_type).1 != fields_of(&statement.row_type).len() {
-            return self.dismiss();
-        }
         let Some(rows) = self.first_rows(sql, &statement, 2).await? else { return Ok(()) };
         let found = is_not_null(&rows.array)?;
         let fields = (0..fields_of(&rows.ty).len()).map(|at| Ok(rows.field(at)?.array));
@@ -213,7 +237,8 @@ impl<'a> Lockstep<'_, 'a> {
         let params = self.parameters(&statement)?;
         let rows = params.first().map_or(1, |it| it.len());
         if let Some(array) = statement.analyzed.evaluate(&mut self.frame.ctx, &params, rows)? {
-            return Ok(Some(self.measured(Value { ty: statement.first_type.clone(), array })));
+            self.measure(&array)?;
+            return Ok(Some(Value { ty: statement.first_type.clone(), array }));
         }
         if fields_of(&statement.row_type).len() != 1 {
             return self.dismiss();
@@ -222,15 +247,17 @@ impl<'a> Lockstep<'_, 'a> {
     }
 
     /// The parameters of a statement. Either all of them have a value for each call, or all have a single one.
-    fn parameters(&self, statement: &Prepared) -> Result<Vec<ArrayRef>> {
+    fn parameters(&mut self, statement: &Prepared) -> Result<Vec<ArrayRef>> {
         let params = self.frame.parameters(statement)?;
         let rows = params.iter().map(|it| it.len()).max().unwrap_or(1);
-        params.iter().map(|it| repeated(it, rows)).collect()
+        params.iter().map(|it| self.measure(it).and_then(|()| repeated(it, rows))).collect()
     }
 
-    fn measured(&mut self, value: Value) -> Value {
-        self.bytes_per_call = self.bytes_per_call.max(array_bytes(&value.array) / value.array.len());
-        value
+    /// Notes the size of some values, which limits the calls of the next attempt.
+    fn measure(&mut self, values: &ArrayRef) -> Result<()> {
+        let bytes = array_bytes(values);
+        self.bytes_per_call = self.bytes_per_call.max(bytes / values.len());
+        check_size(bytes)
     }
 
     fn assign(&mut self, target: &Target, value: Option<Value>) -> Result<()> {
@@ -243,8 +270,16 @@ impl<'a> Lockstep<'_, 'a> {
     /// Returns from the current calls.
     fn finish(&mut self, value: Option<Value>) -> Result<()> {
         let Some(value) = value else { return Ok(()) };
-        let results = self.frame.result(&value)?.array;
+        self.return_results(&self.frame.result(&value)?)
+    }
+
+    fn finish_without_value(&mut self) -> Result<()> {
+        if self.calls.is_empty() { Ok(()) } else { self.return_results(&self.frame.implicit_result()?) }
+    }
+
+    fn return_results(&mut self, results: &Value) -> Result<()> {
         let Group { calls, .. } = self.replace(Group::default());
+        let results = repeated(&results.array, calls.len())?;
         self.returned.push((calls, results));
         Ok(())
     }
@@ -253,6 +288,24 @@ impl<'a> Lockstep<'_, 'a> {
     fn dismiss<T: Default>(&mut self) -> Result<T> {
         self.replace(Group::default());
         Ok(T::default())
+    }
+
+    /// As [`Self::keep`], for an expression. Without one, all calls are kept.
+    async fn keep_where(&mut self, condition: Option<Sql>) -> Result<Group> {
+        let Some(condition) = condition else { return Ok(Group::default()) };
+        let Some(value) = self.value(condition).await? else { return Ok(Group::default()) };
+        let holds = value.cast(&SqlType::Bool, &self.frame.ctx)?;
+        let holds = holds.as_boolean();
+        self.keep(&if holds.null_count() > 0 { prep_null_mask_filter(holds) } else { holds.clone() })
+    }
+
+    /// Continues with the current calls and with those of some groups.
+    fn rejoin(&mut self, mut groups: Vec<Group>) -> Result<()> {
+        if groups.iter().any(|it| !it.calls.is_empty()) {
+            groups.push(self.replace(Group::default()));
+            self.replace(Group::merged(groups)?);
+        }
+        Ok(())
     }
 
     /// Continues with the calls for which a condition holds, and returns the others.

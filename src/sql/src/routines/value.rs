@@ -9,7 +9,7 @@ use arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use quiver_analyzer::bind::{can_assign, cast_style};
 use quiver_analyzer::context::StatementContext;
-use quiver_base::{ArrayPicks, Error, MultiArrays, Result, SqlState, SqlType};
+use quiver_base::{ArrayPicks, Error, MultiArrays, Result, SqlState, SqlType, array_bytes};
 use quiver_catalog::{CastUse, UserCast};
 use quiver_types::{CastContext, cast_array, from_datafusion, is_text, only_value, to_text_array};
 use std::sync::Arc;
@@ -206,11 +206,20 @@ impl Value {
 
 /// An array that has so many values already, or as many copies of its only one.
 pub(super) fn repeated(array: &ArrayRef, rows: usize) -> Result<ArrayRef> {
-    Ok(if array.len() == rows {
-        array.clone()
-    } else {
-        take(array, &UInt32Array::from_value(0, rows), None)?
-    })
+    if array.len() == rows {
+        return Ok(array.clone());
+    }
+    check_size(array_bytes(array) * rows)?;
+    Ok(take(array, &UInt32Array::from_value(0, rows), None)?)
+}
+
+/// Fails if the values of calls that run together are too large. The calls then run one by one.
+pub(super) fn check_size(bytes: usize) -> Result<()> {
+    const BYTES_MAX: usize = 32 << 20;
+    match bytes > BYTES_MAX {
+        true => Err(Error::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "the values of many calls are too large")),
+        false => Ok(()),
+    }
 }
 
 /// A copy of a single value that no longer holds the buffers of the batch that it came from.

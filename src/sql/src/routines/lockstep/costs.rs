@@ -59,7 +59,7 @@ impl Costs {
         if self.timed < PLANNING_CALLS + TIMED_CALLS { 1 } else { CALLS_AFTER_FAILURE }
     }
 
-    /// The time after which a query for so many calls is given up.
+    /// The time after which a query or a loop of so many calls is given up.
     pub(super) fn time_limit(&self, calls: usize) -> Duration {
         self.single * calls as u32 * 2 + PLANNING_MAX
     }

@@ -5,7 +5,7 @@ use crate::routines::cell::Cell;
 use crate::routines::value::{Value, repeated};
 use arrow::array::{Array, AsArray, BooleanArray, UInt32Array};
 use arrow::compute::filter;
-use quiver_base::{Error, Result};
+use quiver_base::{Error, Result, SqlType};
 use std::sync::Arc;
 
 /// Calls that are at the same statement.
@@ -42,6 +42,13 @@ impl Group {
         let variable = |(slot, own): (usize, &Cell)| {
             if groups.iter().all(|group| is_shared(own, &group.values[slot])) {
                 return Ok(own.clone());
+            }
+            // The counter of a loop or the operand of a CASE that some calls have not entered is out of scope.
+            let types = || groups.iter().map(|group| group.values[slot].ty());
+            if types().any(|it| it.is_none())
+                && types().flatten().all(|it| !matches!(**it, SqlType::Record(_)))
+            {
+                return Ok(Cell::Unassigned);
             }
             let differs = || Error::internal("a variable has another type in each branch");
             let ty = own.ty().ok_or_else(differs)?.clone();

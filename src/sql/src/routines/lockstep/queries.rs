@@ -4,21 +4,19 @@ use super::Lockstep;
 use crate::conform::{joined, list_of};
 use crate::routines::frame::Frame;
 use crate::routines::sql::{Prepared, QUERY_ROWS, ResultRows, Wanted};
-use crate::routines::value::{Value, fields_of};
+use crate::routines::value::{Value, check_size, fields_of};
 use arrow::array::{ArrayRef, AsArray, BooleanArray, RecordBatch, UInt32Array};
 use arrow::compute::{filter, take};
 use arrow::datatypes::Int64Type;
 use datafusion::common::runtime::SpawnedTask;
 use quiver_analyzer::context::{ARGUMENTS_TABLE, Variables, argument_column};
-use quiver_base::{Error, InterruptFlag, Interruptible, RecordType, Result, SqlState, SqlType, batch_bytes};
+use quiver_base::{InterruptFlag, Interruptible, RecordType, Result, SqlType, batch_bytes};
 use quiver_parser::parse;
 use quiver_parser::plpgsql::Sql;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-/// The limit for the rows of all calls.
-const BYTES_MAX: usize = 32 << 20;
 /// How often the time limit of a query and the cancel of its statement are checked.
 const CANCEL_CHECK: Duration = Duration::from_millis(10);
 
@@ -69,7 +67,8 @@ impl Lockstep<'_, '_> {
             return Ok(None);
         }
         let array = take(&rows.array, &filter(&UInt32Array::from(places), &is_only)?, None)?;
-        Ok(Some(self.measured(Value { array, ..rows })))
+        self.measure(&array)?;
+        Ok(Some(Value { array, ..rows }))
     }
 
     /// The rows of all calls, and the number of the call for each.
@@ -88,12 +87,7 @@ impl Lockstep<'_, '_> {
         for batch in found.held.into_batches() {
             let batch = batch?;
             memory.try_grow(QUERY_ROWS, batch_bytes(&batch))?;
-            if memory.bytes() > BYTES_MAX {
-                return Err(Error::new(
-                    SqlState::PROGRAM_LIMIT_EXCEEDED,
-                    "the rows of many calls are too large",
-                ));
-            }
+            check_size(memory.bytes())?;
             batches.push(batch);
         }
         let column = |at: usize, ty: &SqlType| {
