@@ -91,6 +91,15 @@ def test_sockets_have_keepalives_as_postgresql_sets_them(server):
         assert shown("tcp_keepalives_count") == "9"
 
 
+def test_a_session_knows_the_address_that_its_client_has_reached(server):
+    address = "SELECT host(inet_server_addr()), inet_server_port()"
+    with psycopg.connect(server.url()) as connection:
+        assert connection.execute(address).fetchone() == (server.host, server.port)
+        # A follower passes the rest of this transaction on to the leader.
+        connection.execute("CREATE TEMP TABLE written (id int)")
+        assert connection.execute(address).fetchone() == (server.host, server.port)
+
+
 def certificate(folder: pathlib.Path, name: str) -> None:
     """A certificate that signs itself, and its key, as `tls.crt` and `tls.key`: both replaced as a whole."""
     command = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -days 2"

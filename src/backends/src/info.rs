@@ -36,6 +36,8 @@ pub struct SessionInfo {
     pub secret: Secret<Vec<u8>>,
     /// inet_client_addr().
     pub client: Option<SocketAddr>,
+    /// inet_server_addr().
+    pub server: Option<SocketAddr>,
     /// How the connection is encrypted.
     pub encryption: Option<Encryption>,
     /// When it connected, in microseconds since 1970.
@@ -226,6 +228,8 @@ pub struct Identity {
     pub database_id: DatabaseId,
     /// The client's address.
     pub client: Option<SocketAddr>,
+    /// The address to which the client has connected.
+    pub server: Option<SocketAddr>,
     /// How the connection is encrypted.
     pub encryption: Option<Encryption>,
     /// What a cancel request must know.
@@ -254,6 +258,7 @@ impl SessionInfo {
             pid,
             secret: identity.secret,
             client: identity.client,
+            server: identity.server,
             encryption: identity.encryption,
             started_us: now,
             backends,
@@ -287,6 +292,7 @@ impl SessionInfo {
             database: database.name.clone(),
             database_id: database.id,
             client: None,
+            server: None,
             encryption: None,
             secret: Secret::default(),
             role_limit: -1,

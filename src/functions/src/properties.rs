@@ -276,8 +276,8 @@ impl Properties {
             }
             "embed" | "embed_async" | "embed_query" | "rerank" => Properties { reads: Reads::Statement, ..DEFAULT },
             "quiver.wait_for_lsn" => Properties { effect: Effect::Changes, waits: true, ..ON_LEADER },
-            "get_current_ts_config" | "inet_client_addr" | "inet_client_port" | "localtime" | "pg_postmaster_start_time"
-            | "pg_trigger_depth" => Properties { reads: Reads::Statement, ..DEFAULT },
+            "get_current_ts_config" | "inet_client_addr" | "inet_client_port" | "inet_server_addr" | "inet_server_port"
+            | "localtime" | "pg_postmaster_start_time" | "pg_trigger_depth" => Properties { reads: Reads::Statement, ..DEFAULT },
             "pg_current_xact_id" | "txid_current" => Properties { reads: Reads::Statement, ..ON_LEADER },
             // With two arguments, ts_rewrite() waits for a query, as ts_stat() does.
             "ts_rewrite" | "ts_stat_list" => Properties { waits: true, ..DEFAULT },

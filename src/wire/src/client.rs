@@ -13,6 +13,8 @@ use std::net::SocketAddr;
 pub struct Client {
     /// The client's address.
     pub peer: SocketAddr,
+    /// The address to which it has connected, unless it uses the console or a node of an earlier version.
+    pub server: Option<SocketAddr>,
     /// The parameters of TLS, if the connection uses it.
     pub encryption: Option<Encryption>,
     /// The hash of the certificate that the client has seen.
@@ -42,7 +44,8 @@ impl Client {
     pub fn encode(&self) -> Vec<u8> {
         let encryption = self.encryption.as_ref().map(|it| json!([it.version, it.cipher]));
         let end_point = self.end_point.as_ref().map(|hash| STANDARD.encode(hash));
-        json!({"peer": self.peer, "encryption": encryption, "end_point": end_point, "login": self.login})
+        let Client { peer, server, login, .. } = self;
+        json!({"peer": peer, "server": server, "encryption": encryption, "end_point": end_point, "login": login})
             .to_string()
             .into_bytes()
     }
@@ -62,7 +65,8 @@ impl Client {
             };
             // Nodes of version 0.1.0 say nothing of it.
             let login = serde_json::from_value(value["login"].clone()).ok()?;
-            Some(Client { peer: value["peer"].as_str()?.parse().ok()?, encryption, end_point, login })
+            let address = |name: &str| value[name].as_str()?.parse().ok();
+            Some(Client { peer: address("peer")?, server: address("server"), encryption, end_point, login })
         };
         parse().ok_or_else(|| {
             Error::internal("could not decode the client information forwarded by another node")
@@ -86,8 +90,8 @@ mod tests {
                 secret: Secret::new(vec![0, 200]),
                 role: Some(10),
             };
-            let client =
-                Client { peer: "[::1]:5".parse().unwrap(), encryption, end_point, login: Some(login) };
+            let (peer, server) = ("[::1]:5".parse().unwrap(), "10.0.0.1:5433".parse().ok());
+            let client = Client { peer, server, encryption, end_point, login: Some(login) };
             let decoded = Client::decode(&client.encode()).unwrap();
             assert_eq!(format!("{decoded:?}"), format!("{client:?}"));
             assert_eq!(decoded.login.unwrap().secret.expose(), &[0, 200]);

@@ -49,6 +49,8 @@ pub struct Connection {
     pub output: Output,
     /// The client's address.
     pub peer: SocketAddr,
+    /// The address to which the client has connected, which may be that of another node.
+    pub server: Option<SocketAddr>,
     /// How it is encrypted.
     pub encryption: Option<Encryption>,
     /// What SCRAM can bind a login to.
@@ -90,7 +92,8 @@ impl Connection {
         message_bytes_max: usize,
         memory: &Arc<MemoryBudget>,
     ) -> Connection {
-        let client = Client { peer, encryption: None, end_point: None, login: None };
+        let client =
+            Client { peer, server: stream.local_addr().ok(), encryption: None, end_point: None, login: None };
         let socket = stream.as_raw_fd();
         keepalive::enable(socket);
         let conn = Connection::of(socket::plain(stream), client, socket, message_bytes_max, memory);
@@ -157,6 +160,7 @@ impl Connection {
                 flushes: 0,
             },
             peer: client.peer,
+            server: client.server,
             encryption: client.encryption,
             end_point: client.end_point,
             is_passed: false,
@@ -190,7 +194,7 @@ impl Connection {
     /// What another node would have to know.
     pub fn client(&self) -> Client {
         let (encryption, end_point) = (self.encryption.clone(), self.end_point.clone());
-        Client { peer: self.peer, encryption, end_point, login: None }
+        Client { peer: self.peer, server: self.server, encryption, end_point, login: None }
     }
 
     /// Goes on encrypted. A client that was not told to begin its handshake, but did so by itself, must have asked for this protocol.

@@ -12,6 +12,7 @@ use quiver_cluster::Cluster;
 use quiver_functions::{Args, Function};
 use quiver_settings::{SetScope, Settings};
 use quiver_types::CastStyle;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -146,22 +147,28 @@ pub(super) fn functions(context: &Arc<FunctionContext>) -> Vec<Function> {
     list.push(Function::new("pg_stat_clear_snapshot", Volatility::Volatile, SqlType::Void, |args| {
         Ok(constant(args, ""))
     }));
-    let client = session.client;
-    list.push(Function::new("inet_client_addr", Volatility::Stable, SqlType::Inet, move |args| {
-        let address = client.map(|client| client.ip().to_string());
-        let texts: ArrayRef = Arc::new(StringArray::from(vec![address; args.rows()]));
-        quiver_types::from_text(&texts, &SqlType::Inet, &CastStyle::utc())
-    }));
-    list.push(Function::new("inet_client_port", Volatility::Stable, SqlType::Int4, move |args| {
-        let port = client.map(|client| i32::from(client.port()));
-        Ok(Arc::new(Int32Array::from(vec![port; args.rows()])))
-    }));
+    list.extend(address_and_port(["inet_client_addr", "inet_client_port"], session.client));
+    list.extend(address_and_port(["inet_server_addr", "inet_server_port"], session.server));
     for name in ["current_user", "user", "current_role"] {
         list.push(user(name, context, Settings::current_user));
     }
     list.push(user("session_user", context, Settings::session_user));
     list.push(quiver_functions::array_of_nothing());
     list
+}
+
+/// The two functions that describe one end of the connection.
+fn address_and_port([address, port]: [&str; 2], end: Option<SocketAddr>) -> [Function; 2] {
+    [
+        Function::new(address, Volatility::Stable, SqlType::Inet, move |args| {
+            let address = end.map(|end| end.ip().to_string());
+            let texts: ArrayRef = Arc::new(StringArray::from(vec![address; args.rows()]));
+            quiver_types::from_text(&texts, &SqlType::Inet, &CastStyle::utc())
+        }),
+        Function::new(port, Volatility::Stable, SqlType::Int4, move |args| {
+            Ok(Arc::new(Int32Array::from(vec![end.map(|end| i32::from(end.port())); args.rows()])))
+        }),
+    ]
 }
 
 /// txid_current() and pg_current_xact_id().

@@ -45,7 +45,7 @@ impl Gateway {
                 .with_hint("Set --listen to an address that other machines can reach."));
         }
         let Visitor { peer, encryption } = visitor.clone();
-        self.open(Client { peer, encryption, end_point: None, login: None }).await
+        self.open(Client { peer, server: None, encryption, end_point: None, login: None }).await
     }
 
     /// The function with which the workers of this server open their sessions.
@@ -66,7 +66,7 @@ impl Gateway {
             role: Some(role),
         };
         let peer = SocketAddr::from(([127, 0, 0, 1], 0));
-        self.open(Client { peer, encryption: None, end_point: None, login: Some(login) }).await
+        self.open(Client { peer, server: None, encryption: None, end_point: None, login: Some(login) }).await
     }
 
     async fn open(&self, client: Client) -> Result<UnixStream> {
