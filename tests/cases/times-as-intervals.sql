@@ -7,3 +7,5 @@ SELECT (at::timestamptz + length)::timestamp, pg_typeof(at::timestamptz - length
 SELECT length + length FROM shifts;
 SELECT length - at FROM shifts;
 SELECT EXTRACT("epoch" FROM length), EXTRACT("hour" FROM at) FROM shifts ORDER BY day;
+SELECT sum(t), avg(t), pg_typeof(sum(t)) FROM (VALUES (time '10:00'), ('23:30:01'), (NULL)) v(t);
+SELECT avg(t) OVER (ORDER BY t), sum(t) FILTER (WHERE t > '11:00') OVER () FROM (VALUES (time '10:00'), ('23:30')) v(t);

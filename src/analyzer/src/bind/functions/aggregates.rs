@@ -120,6 +120,9 @@ pub(super) fn overloaded(
             name if takes_doubles(name) && matches!(typing.of(arg)?, SqlType::Numeric(_)) => {
                 typing.cast(std::mem::take(arg), &SqlType::Float8)?
             }
+            "sum" | "avg" if matches!(typing.of(arg)?, SqlType::Time(_)) => {
+                typing.cast(std::mem::take(arg), &SqlType::Interval(None))?
+            }
             name if !is_function(name) && name != "grouping" => {
                 as_released_decimal(std::mem::take(arg), typing)?
             }
