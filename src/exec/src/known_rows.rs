@@ -13,7 +13,8 @@ use datafusion::physical_plan::unnest::UnnestExec;
 pub(crate) fn series_rows(plan: &Plan) -> Option<usize> {
     let generator = plan.downcast_ref::<LazyMemoryExec>()?.generators().first()?.read();
     let series = generator.as_any().downcast_ref::<GenericSeriesState<i64>>()?;
-    usize::try_from(series.end().saturating_sub(*series.start()).checked_div(*series.step())?).ok()
+    let steps = series.end().saturating_sub(*series.start()).checked_div(*series.step())?;
+    usize::try_from(steps.saturating_add(1)).ok()
 }
 
 /// The number of rows that each input row of `Unnest` becomes, if all its arrays are constants.

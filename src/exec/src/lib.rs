@@ -79,6 +79,7 @@ pub use expressions::large_constant::hide_if_large;
 pub use expressions::lists::one_of;
 pub use generated_rows::GeneratedRows;
 pub use index_plans::indexed_keys::parameters_of_indexed_keys;
+pub use joins::RowEstimates;
 pub use operators::apply::plan_for_each_row;
 pub use operators::work_table::WorkTable;
 pub use optimizer::top_k_pushdown::bounds_rank;

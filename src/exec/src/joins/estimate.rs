@@ -1,7 +1,7 @@
-//! Estimates the rows and the cost of the plans below a join. The unit of cost is the time to scan one row.
+//! Estimates the rows and the cost of plans, for the planning of joins and for EXPLAIN. The unit of cost is the time to scan one row.
 
 use super::Join;
-use super::index_join::Access;
+use super::index_join::{Access, IndexJoinExec};
 use crate::known_rows::{series_rows, unnested_rows};
 use crate::plan_nodes::{Expression, INDEX_OFFSET, Plan, Role, WHOLE_GROUPS, role};
 use crate::scan::CollectionScanExec;
@@ -12,8 +12,10 @@ use datafusion::common::{JoinSide, JoinType, Statistics};
 use datafusion::error::Result;
 use datafusion::physical_expr::utils::collect_columns;
 use datafusion::physical_plan::aggregates::AggregateExec;
+use datafusion::physical_plan::empty::EmptyExec;
 use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::joins::utils::build_join_schema;
+use datafusion::physical_plan::limit::GlobalLimitExec;
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::statistics::StatisticsArgs;
 use datafusion::physical_plan::unnest::UnnestExec;
@@ -52,6 +54,28 @@ pub(super) struct Estimator {
     uses_indexes: bool,
 }
 
+/// The rows that each operator of some finished plans is expected to return.
+#[derive(Default)]
+pub struct RowEstimates(HashMap<usize, (Plan, usize)>);
+
+impl RowEstimates {
+    /// Adds the operators of a plan. Samples are of no use once the plan's statement has changed the rows.
+    pub fn add(&mut self, plan: &Plan, reads_samples: bool) {
+        let mut estimator = Estimator { known: HashMap::new(), reads_samples, uses_indexes: true };
+        let mut left = vec![plan];
+        while let Some(node) = left.pop() {
+            left.extend(node.children());
+            let rows = if node.is::<EmptyExec>() { 0 } else { estimator.of(node).rows.round() as usize };
+            self.0.insert(Arc::as_ptr(node).addr(), (node.clone(), rows));
+        }
+    }
+
+    /// The rows of an operator, if its plan has been added.
+    pub fn of(&self, node: &Plan) -> Option<usize> {
+        self.0.get(&Arc::as_ptr(node).addr()).map(|(_, rows)| *rows)
+    }
+}
+
 impl Estimate {
     fn origin(&self, expr: &Expression) -> Option<(Plan, usize)> {
         let columns = collect_columns(expr);
@@ -86,10 +110,12 @@ impl Estimator {
         if let Some((_, known)) = self.known.get(&address) {
             return known.clone();
         }
-        let mut estimate = match Join::of(plan) {
+        let plain = plan.downcast_ref::<IndexJoinExec>().map_or(plan, |indexed| &indexed.join);
+        let mut estimate = match Join::of(plain) {
             Some(join) => self.of_join(&join),
             None => self.of_operator(plan),
         };
+        estimate.rows -= plan.downcast_ref::<GlobalLimitExec>().map_or(0.0, |limit| limit.skip() as f64);
         let limit = plan.fetch().map_or(f64::MAX, |rows| rows as f64);
         estimate.is_guess &= limit > GUESSED_ROWS_IN_MEMORY;
         estimate.rows = estimate.rows.min(limit).max(1.0);

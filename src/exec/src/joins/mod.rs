@@ -32,7 +32,8 @@ use datafusion::physical_plan::joins::{
     CrossJoinExec, HashJoinExec, JoinOn, NestedLoopJoinExec, PartitionMode,
 };
 use estimate::Estimator;
-use index_join::{Access, IndexJoinExec};
+pub use estimate::RowEstimates;
+use index_join::Access;
 use std::sync::Arc;
 
 /// From this many rows on, several tasks build a hash table, which is worth repartitioning both sides.
@@ -113,12 +114,7 @@ pub(crate) fn expected_cost(plan: &Plan) -> Result<u64> {
 
 /// The rows that a finished plan is expected to return.
 pub(crate) fn expected_rows(plan: &Plan) -> Result<usize> {
-    let plain = |node: Plan| match node.downcast_ref::<IndexJoinExec>() {
-        Some(indexed) => Ok(Transformed::yes(indexed.join.clone())),
-        None => Ok(Transformed::no(node)),
-    };
-    let plan = plan.clone().transform_down(plain).data()?;
-    Ok(Estimator::new(&plan, RuleSet::All)?.of(&plan).rows as usize)
+    Ok(Estimator::new(plan, RuleSet::All)?.of(plan).rows as usize)
 }
 
 /// The parts of one of DataFusion's hash, nested-loop and cross joins.

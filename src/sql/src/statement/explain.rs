@@ -15,7 +15,6 @@ use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
 use datafusion::physical_plan::coop::CooperativeExec;
 use datafusion::physical_plan::metrics::MetricValue;
 use datafusion::physical_plan::repartition::RepartitionExec;
-use datafusion::physical_plan::statistics::{StatisticsArgs, StatisticsContext};
 use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
 use datafusion::physical_plan::{DisplayFormatType, ExecutionPlan};
 use datafusion::sql::sqlparser::ast::{self, UtilityOption};
@@ -23,7 +22,7 @@ use futures::TryStreamExt;
 use quiver_analyzer::bind::Binder;
 use quiver_analyzer::context::{ParamValue, StatementContext};
 use quiver_base::{Error, Result, SqlState, SqlType};
-use quiver_exec::{Rows, plan_for_each_row, relation_read, unused_indexes};
+use quiver_exec::{RowEstimates, Rows, plan_for_each_row, relation_read, unused_indexes};
 use quiver_types::from_datafusion;
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -168,6 +167,8 @@ struct Explained {
     _state: Option<Arc<SessionState>>,
     /// Operators that run a plan for each row, with that plan.
     inner: Vec<[Arc<dyn ExecutionPlan>; 2]>,
+    /// It stays empty if the estimates are hidden.
+    estimates: RowEstimates,
     analyzed: bool,
     verbose: bool,
     hides_estimates: bool,
@@ -193,6 +194,7 @@ async fn explain(
         nodes: None,
         _state: None,
         inner: Vec::new(),
+        estimates: RowEstimates::default(),
         analyzed: options.analyze,
         verbose: options.verbose,
         hides_estimates: options.hides_estimates,
@@ -220,7 +222,7 @@ async fn run(
     let physical =
         binder.engine.for_one_run(&binder.state, binder.engine.plan(&binder.state, &plan).await?)?;
     explained.planning_ms = start.elapsed().as_secs_f64() * 1000.0;
-    explained.show(binder.state.clone(), physical.clone()).await?;
+    explained.show((physical.clone(), binder.state.clone()), false).await?;
     if explained.analyzed {
         // Operators describe what they have seen, so those that are shown must not run.
         let physical = match explained.hides_counts {
@@ -258,8 +260,8 @@ fn rows_written(outcome: &Outcome) -> usize {
     tag.rsplit(' ').next().and_then(|count| count.parse().ok()).unwrap_or_default()
 }
 
-/// A plan that has run, with its state.
-type PlanThatRan = (Arc<dyn ExecutionPlan>, Arc<SessionState>);
+/// A plan, and the state that keeps its statement alive.
+type PlanWithState = (Arc<dyn ExecutionPlan>, Arc<SessionState>);
 
 /// The node, or the one below it if it only gives others a turn or cuts batches.
 fn shown(node: &Arc<dyn ExecutionPlan>) -> &Arc<dyn ExecutionPlan> {
@@ -270,25 +272,22 @@ fn shown(node: &Arc<dyn ExecutionPlan>) -> &Arc<dyn ExecutionPlan> {
     }
 }
 
-/// How many rows a node was expected to have, if anything was known of that.
-fn expected_rows(node: &Arc<dyn ExecutionPlan>) -> Option<usize> {
-    let statistics = StatisticsContext::new().compute(node.as_ref(), &StatisticsArgs::new()).ok()?;
-    statistics.num_rows.get_value().copied()
-}
-
-fn describe(node: &Arc<dyn ExecutionPlan>, analyzed: bool, verbose: bool) -> String {
+fn describe(node: &Arc<dyn ExecutionPlan>, verbose: bool) -> String {
     struct One<'a>(&'a dyn ExecutionPlan);
     impl std::fmt::Display for One<'_> {
         fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
             self.0.fmt_as(DisplayFormatType::Default, f)
         }
     }
-    let mut text = describe_windows(node).unwrap_or_else(|| One(node.as_ref()).to_string());
-    if !verbose {
-        text = without_long_lists(&text);
-    }
-    if analyzed && let Some(metrics) = node.metrics() {
-        if let Some(rows) = expected_rows(node) {
+    let text = describe_windows(node).unwrap_or_else(|| One(node.as_ref()).to_string());
+    if verbose { text } else { without_long_lists(&text) }
+}
+
+/// A node's line of the verbose text format.
+fn describe_verbosely(node: &Arc<dyn ExecutionPlan>, how: &Explained) -> String {
+    let mut text = describe(node, true);
+    if let Some(metrics) = node.metrics().filter(|_| how.shows_counts()) {
+        if let Some(rows) = how.estimates.of(node) {
             text.push_str(&format!("  (expected rows={rows})"));
         }
         let metrics = metrics.aggregate_by_name().sorted_for_display().timestamps_removed();
@@ -311,12 +310,11 @@ fn describe_windows(node: &Arc<dyn ExecutionPlan>) -> Option<String> {
 /// A node's line of the plain text format, and those with what a scan or a search has counted.
 fn describe_briefly(node: &Arc<dyn ExecutionPlan>, how: &Explained, width: usize) -> (String, Vec<String>) {
     let metrics = node.metrics().filter(|_| how.shows_counts()).unwrap_or_default().aggregate_by_name();
-    let rows =
-        [("expected", expected_rows(node).filter(|_| !how.hides_estimates)), ("rows", metrics.output_rows())];
+    let rows = [("expected", how.estimates.of(node)), ("rows", metrics.output_rows())];
     let rows: Vec<String> =
         rows.iter().filter_map(|(name, rows)| Some(format!("{name}={}", (*rows)?))).collect();
     let rows = if rows.is_empty() { String::new() } else { format!("  ({})", rows.join(" ")) };
-    let mut text = describe(node, false, true);
+    let mut text = describe(node, true);
     if let Some(at) = text.find(", run=[").filter(|_| how.inner_of(node).is_some()) {
         text.truncate(at);
     }
@@ -359,7 +357,7 @@ impl Explained {
     }
 
     /// Makes a plan the one to show, together with the plans that its operators run for each row.
-    async fn show(&mut self, state: Arc<SessionState>, plan: Arc<dyn ExecutionPlan>) -> Result<()> {
+    async fn show(&mut self, (plan, state): PlanWithState, has_run: bool) -> Result<()> {
         (self.nodes, self.inner) = (Some(plan.clone()), Vec::new());
         let mut left = vec![plan];
         while let Some(node) = left.pop() {
@@ -369,15 +367,20 @@ impl Explained {
                 self.inner.push([node, inner]);
             }
         }
+        if !self.hides_estimates {
+            for plan in self.nodes.iter().chain(self.inner.iter().map(|[_, inner]| inner)) {
+                self.estimates.add(plan, !has_run);
+            }
+        }
         self._state = Some(state);
         Ok(())
     }
 
     /// Shows the result of an execution in place of the estimates.
-    async fn show_run(&mut self, rows: usize, plan: Option<PlanThatRan>) -> Result<()> {
+    async fn show_run(&mut self, rows: usize, plan: Option<PlanWithState>) -> Result<()> {
         (self.rows, self.analyzed) = (rows, true);
         match plan {
-            Some((plan, state)) => self.show(state, plan).await,
+            Some(plan) => self.show(plan, true).await,
             None => Ok(()),
         }
     }
@@ -438,7 +441,7 @@ impl Explained {
         }
         let indent = self.indent(depth);
         let (line, counts) = match self.verbose {
-            true => (describe(node, self.shows_counts(), true), Vec::new()),
+            true => (describe_verbosely(node, self), Vec::new()),
             false => describe_briefly(node, self, WIDTH.saturating_sub(indent.len()).max(WIDTH / 2)),
         };
         lines.push(format!("{indent}{line}"));
@@ -489,8 +492,8 @@ impl Explained {
 
     fn node(&self, node: &Arc<dyn ExecutionPlan>) -> Value {
         let node = shown(node);
-        let mut value = json!({ "Node Type": node.name(), "Detail": describe(node, false, self.verbose) });
-        if let Some(rows) = expected_rows(node).filter(|_| !self.hides_estimates) {
+        let mut value = json!({ "Node Type": node.name(), "Detail": describe(node, self.verbose) });
+        if let Some(rows) = self.estimates.of(node) {
             value["Plan Rows"] = json!(rows);
         }
         if self.shows_counts()
