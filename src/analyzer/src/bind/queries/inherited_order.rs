@@ -5,14 +5,16 @@
 //! them. The subquery's keys are therefore carried up as hidden columns, and the outer query sorts by them. Rows that
 //! have an order without a sort, such as those of a function, are numbered for this purpose (`positions.rs`).
 
-use super::positions::{Position, has_few_rows, has_lookup, joins_by_key, lateral_query, may_become_join};
+use super::positions::{
+    Position, has_few_rows, has_lookup, joins_by_key, lateral_query, may_become_join, reads_table,
+};
 use super::set_returning::has_set;
 use super::sorting::SortKey;
 use super::targets::Targets;
-use crate::bind::build::{alias, calls_only_stable, columns, filter, has_subquery, join, project};
+use crate::bind::build::{alias, calls_only_stable, columns, filter, has_subquery, join, project, subquery};
 use datafusion::functions_window::row_number::row_number_udwf;
 use datafusion::logical_expr::expr::Sort;
-use datafusion::logical_expr::{Expr, JoinType, Limit, LogicalPlan, Window};
+use datafusion::logical_expr::{Expr, Join, JoinType, Limit, LogicalPlan, Window};
 use quiver_base::Result;
 use quiver_types::from_datafusion;
 use std::sync::Arc;
@@ -129,15 +131,17 @@ pub(super) fn is_sort_key(column: &str) -> bool {
 
 /// Keeps the sort of a lateral subquery, which the engine drops if it can run the subquery as a join. It cannot if there is a LIMIT.
 pub(super) fn with_sort_kept(plan: LogicalPlan) -> LogicalPlan {
-    fn is_sorted(plan: &LogicalPlan) -> bool {
-        match plan {
-            LogicalPlan::Projection(list) => is_sorted(&list.input),
-            other => matches!(other, LogicalPlan::Sort(_)),
-        }
-    }
-    match is_sorted(&plan) {
+    match matches!(below_lists(&plan), LogicalPlan::Sort(_)) {
         true => LogicalPlan::Limit(Limit { skip: None, fetch: None, input: Arc::new(plan) }),
         false => plan,
+    }
+}
+
+/// The first node of a plan that is not a select list.
+fn below_lists(plan: &LogicalPlan) -> &LogicalPlan {
+    match plan {
+        LogicalPlan::Projection(list) => below_lists(&list.input),
+        other => other,
     }
 }
 
@@ -149,13 +153,13 @@ fn key_columns(plan: &LogicalPlan, names: &[String]) -> Vec<Expr> {
 type Rebuild<'a> = &'a dyn Fn(LogicalPlan, &[String]) -> Result<LogicalPlan>;
 
 /// The names for some hidden columns. The rows may already have those of a subquery further in.
-fn key_names(rows: &LogicalPlan, count: usize) -> Vec<String> {
-    let names = (0..).map(|at| format!("{KEY} {at}"));
-    names.filter(|name| !rows.schema().has_column_with_unqualified_name(name)).take(count).collect()
+fn key_names(sides: &[&LogicalPlan], count: usize) -> Vec<String> {
+    let is_free = |name: &String| !sides.iter().any(|it| it.schema().has_column_with_unqualified_name(name));
+    (0..).map(|at| format!("{KEY} {at}")).filter(is_free).take(count).collect()
 }
 
 fn numbered(rows: &LogicalPlan, position: Position) -> Result<Carried> {
-    let names = key_names(rows, 1);
+    let names = key_names(&[rows], 1);
     // DataFusion cannot plan the same call in two windows, so this one differs from the query's own `row_number() OVER ()`.
     let number = row_number_udwf().as_ref().clone().with_aliases([KEY]).call(Vec::new()).alias(&names[0]);
     let plan =
@@ -170,6 +174,42 @@ fn numbered(rows: &LogicalPlan, position: Position) -> Result<Carried> {
         is_joined: false,
         products: 0,
     })
+}
+
+/// A join with a sorted lateral query, in the order of a nested loop: by the left row, and then by the keys of that query.
+fn with_lateral_order(pair: &Join, is_limited: bool) -> Result<Option<Carried>> {
+    let (LogicalPlan::SubqueryAlias(named), Some(query)) = (pair.right.as_ref(), lateral_query(&pair.right))
+    else {
+        return Ok(None);
+    };
+    // A query with a LIMIT or without a table is run for each row in turn.
+    let is_run_in_turn = matches!(below_lists(query), LogicalPlan::Limit(_)) || !reads_table(query);
+    if is_run_in_turn || !pair.on.is_empty() || !matches!(pair.join_type, JoinType::Inner | JoinType::Left) {
+        return Ok(None);
+    }
+    let Some(inner) = carried(query, Origin::Sort, true)? else { return Ok(None) };
+    let left = match carried(&pair.left, Origin::Sort, is_limited)? {
+        // Rows with equal keys must not mix their partners.
+        Some(sorted) => Carried { is_joined: true, ..sorted }.stable()?,
+        None => match carried(&pair.left, Origin::Position, is_limited)? {
+            Some(listed) => listed.stable()?,
+            None => numbered(&pair.left, Position::Listed)?,
+        },
+    };
+    let names = key_names(&[&left.plan, &inner.plan], inner.names.len());
+    let keys =
+        key_columns(&inner.plan, &inner.names).into_iter().zip(&names).map(|(key, name)| key.alias(name));
+    let right = project(inner.plan.clone(), columns(query).into_iter().chain(keys).collect())?;
+    let right = alias(LogicalPlan::Subquery(subquery(right)), named.alias.clone())?;
+    Ok(Some(Carried {
+        plan: join(left.plan, pair.join_type, right, pair.filter.clone())?,
+        keys: [left.keys, inner.keys].concat(),
+        names: [left.names, names].concat(),
+        may_reorder: true,
+        position: None,
+        is_joined: false,
+        products: 0,
+    }))
 }
 
 /// Follows the rows of a plan down to the first node whose order they can have. `is_limited`: a LIMIT above chooses among them.
@@ -192,7 +232,7 @@ fn carried(plan: &LogicalPlan, origin: Origin, is_limited: bool) -> Result<Optio
         }
         LogicalPlan::Sort(sort) if origin == Origin::Sort => {
             let rows = if is_limited || sort.fetch.is_some() { plan } else { &sort.input };
-            let names = key_names(rows, sort.expr.len());
+            let names = key_names(&[rows], sort.expr.len());
             let keys = sort.expr.iter().zip(&names).map(|(key, name)| key.expr.clone().alias(name));
             let plan = project(rows.clone(), columns(rows).into_iter().chain(keys).collect())?;
             Ok(Some(Carried {
@@ -221,6 +261,12 @@ fn carried(plan: &LogicalPlan, origin: Origin, is_limited: bool) -> Result<Optio
                 let outputs = list.expr.iter().cloned().chain(key_columns(&input, names)).collect();
                 project(input, outputs)
             })
+        }
+        LogicalPlan::Join(it)
+            if origin == Origin::Sort
+                && let Some(both) = with_lateral_order(it, is_limited)? =>
+        {
+            Ok(Some(both))
         }
         LogicalPlan::Join(it) if it.on.is_empty() => {
             let joined = |left, right| join(left, it.join_type, right, it.filter.clone());

@@ -63,14 +63,19 @@ fn is_series(node: &LogicalPlan) -> bool {
 
 /// Whether a subquery may be joined with its outer rows. One with a LIMIT, or without a table, is run for them in their order.
 pub(super) fn may_become_join(query: &LogicalPlan) -> bool {
+    let is_limited = query.exists(|node| Ok(matches!(node, LogicalPlan::Limit(_)))).unwrap_or(false);
+    reads_table(query) && !is_limited && is_correlated(query)
+}
+
+/// Whether a query reads a table or a VALUES list.
+pub(super) fn reads_table(query: &LogicalPlan) -> bool {
     let mut reads_table = false;
     // The closure never fails.
     let _ = query.apply_with_subqueries(|node| {
         reads_table |= matches!(node, LogicalPlan::TableScan(_) | LogicalPlan::Values(_)) && !is_series(node);
         Ok(TreeNodeRecursion::Continue)
     });
-    let is_limited = query.exists(|node| Ok(matches!(node, LogicalPlan::Limit(_)))).unwrap_or(false);
-    reads_table && !is_limited && is_correlated(query)
+    reads_table
 }
 
 /// Whether an expression has a scalar subquery that may become a join.
