@@ -16,6 +16,8 @@ EXECUTE page(0, 9);
 EXECUTE page(1, 100);
 EXECUTE page(1, 600);
 SELECT currval('s');
+SELECT nextval('s'), id FROM t ORDER BY id LIMIT (SELECT 1) OFFSET (SELECT 5);
+SELECT i, n FROM generate_series(1, 3) i, LATERAL (SELECT nextval('s') AS n FROM t LIMIT 1 OFFSET i) u;
 CREATE TABLE seen (id int);
 CREATE FUNCTION noted(id int) RETURNS int LANGUAGE sql AS 'INSERT INTO seen VALUES (id) RETURNING id';
 SELECT noted(id) FROM t ORDER BY id LIMIT 1 OFFSET 2;

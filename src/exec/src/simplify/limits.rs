@@ -1,6 +1,7 @@
 //! Turns the expressions of LIMIT and OFFSET into numbers, which is the only form that DataFusion plans.
 
 use super::constants::value_of;
+use crate::workarounds::effects_at_offsets::split_at_effects;
 use arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
@@ -38,7 +39,7 @@ pub(crate) fn with_evaluated_counts(
     let changed = plan.clone().transform_up_with_subqueries(|node| match node {
         LogicalPlan::Limit(_) => node
             .map_expressions(evaluated)?
-            .map_data(|node| with_checked_counts(node).map(without_limit_zero)),
+            .map_data(|node| split_at_effects(without_limit_zero(with_checked_counts(node)?))),
         _ => Ok(Transformed::no(node)),
     })?;
     Ok(Some(changed.data))

@@ -1,13 +1,14 @@
 //! Evaluates a select list with effects for the rows that an OFFSET skips, as PostgreSQL does. DataFusion moves the OFFSET below the
 //! list, so `SELECT nextval('s') FROM t LIMIT 1 OFFSET 5` would return 1 instead of 6. It leaves an OFFSET without a LIMIT in its place.
 
+use crate::correlated::has_effects;
 use crate::expressions::effects::may_change;
-use datafusion::common::tree_node::Transformed;
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
 use datafusion::error::Result;
 use datafusion::logical_expr::{FetchType, Limit, LogicalPlan, SkipType, lit};
 use datafusion::optimizer::optimizer::ApplyOrder;
 use datafusion::optimizer::push_down_limit::PushDownLimit;
-use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
+use datafusion::optimizer::{OptimizerConfig, OptimizerContext, OptimizerRule};
 use std::sync::Arc;
 
 /// The rule, in the place of DataFusion's.
@@ -31,6 +32,16 @@ impl OptimizerRule for OffsetsAboveEffects {
         let pushed = self.0.rewrite(plan, config)?;
         if pushed.transformed { pushed.map_data(with_offset_on_top) } else { Ok(pushed) }
     }
+}
+
+/// A limit whose counts have become known after the logical rules, split as those would have split it.
+pub(crate) fn split_at_effects(plan: LogicalPlan) -> Result<LogicalPlan> {
+    let LogicalPlan::Limit(limit) = &plan else { return Ok(plan) };
+    if !matches!(limit.get_skip_type()?, SkipType::Literal(1..)) || !has_effects(&limit.input) {
+        return Ok(plan);
+    }
+    let (rule, config) = (OffsetsAboveEffects::default(), OptimizerContext::new());
+    plan.transform_down(|node| rule.rewrite(node, &config)).data()
 }
 
 /// Takes back the OFFSET of a limit that has just moved below a select list with effects.
