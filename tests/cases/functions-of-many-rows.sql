@@ -158,3 +158,27 @@ BEGIN
   RETURN (WITH RECURSIVE t(i) AS (SELECT x UNION ALL SELECT i / 8 FROM t WHERE i NOT BETWEEN 1 AND 7) SELECT count(*) FROM t);
 END $$;
 SELECT sum(guarded(x)) FROM calls;
+-- The error of an earlier call comes before an endless nested call or query of a later one.
+CREATE FUNCTION spun(x int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS 'BEGIN WHILE x = 612 LOOP END LOOP; RETURN x; END';
+CREATE FUNCTION divided(x int) RETURNS int LANGUAGE plpgsql AS $$
+BEGIN
+  IF x = 1502 THEN RETURN (WITH RECURSIVE t(i) AS (SELECT x UNION ALL SELECT i FROM t) SELECT count(*) FROM t); END IF;
+  x := spun(x);
+  RETURN 1 / (x - 610) + 1 / (x - 1500);
+END $$;
+SELECT sum(divided(x)) FROM generate_series(1, 1000) x;
+SELECT sum(divided(x)) FROM generate_series(1000, 2000) x;
+-- Effects that the body does not name happen once, and in the order of the calls.
+CREATE SEQUENCE ticks;
+CREATE FUNCTION tick(a int, b int) RETURNS bigint STABLE LANGUAGE plpgsql AS $$ BEGIN RETURN nextval('ticks'); END $$;
+CREATE OPERATOR ### (LEFTARG = int, RIGHTARG = int, FUNCTION = tick);
+CREATE DOMAIN ticking AS int CHECK (nextval('ticks') > 0);
+CREATE FUNCTION by_operator(x int) RETURNS bigint LANGUAGE plpgsql AS 'DECLARE a bigint := x ### 1; BEGIN RETURN (x ### 2) - a; END';
+CREATE FUNCTION by_domain(x int) RETURNS int LANGUAGE plpgsql AS 'DECLARE v ticking := 0; BEGIN v := x; RETURN v; END';
+SELECT max(by_operator(x)) FROM generate_series(1, 500) x;
+SELECT sum(by_domain(x)) FROM generate_series(1, 500) x;
+SELECT last_value FROM ticks;
+CREATE FUNCTION opened(x int) RETURNS refcursor STABLE LANGUAGE plpgsql AS $$
+DECLARE own refcursor := 'c' || x; BEGIN OPEN own FOR SELECT 1; RETURN own; END $$;
+CREATE FUNCTION closed(x int) RETURNS int LANGUAGE plpgsql AS 'DECLARE own refcursor := opened(x); BEGIN CLOSE own; RETURN 1; END';
+SELECT sum(closed(x)) FROM generate_series(1, 500) x;

@@ -89,3 +89,41 @@ BEGIN
   RETURN octet_length(filler);
 END $$;
 SELECT sum(doubled(x)) FROM calls;
+-- Loops over queries, and functions that return sets, keep the order of the rows within each call.
+UPDATE tree SET parent = 366 WHERE id = 1100;
+CREATE INDEX ON tree (parent);
+CREATE FUNCTION children(node int) RETURNS text STABLE LANGUAGE plpgsql AS $$
+DECLARE child record; one int := -1; twice numeric(6, 1); names text := '';
+BEGIN
+  FOR child IN SELECT id, id, 'n' || id AS name FROM tree WHERE parent = node ORDER BY name DESC LOOP
+    CONTINUE WHEN child.name LIKE '%7';
+    FOR one, twice IN SELECT id, id * 2 FROM tree WHERE parent = substr(child.name, 2)::int ORDER BY -id LOOP
+      names := names || one || twice;
+    END LOOP;
+    names := names || child.name || FOUND;
+  END LOOP;
+  FOR twice IN SELECT * FROM generate_series(3, 1, -1) LOOP EXIT WHEN twice = node % 4; names := names || twice; END LOOP;
+  RETURN concat(names, child, one, FOUND);
+END $$;
+SELECT md5(string_agg(children(x), ',' ORDER BY x)) FROM calls;
+CREATE FUNCTION family(node int) RETURNS TABLE (id int, role text) STABLE STRICT LANGUAGE plpgsql AS $$
+BEGIN
+  RETURN QUERY SELECT t.id, 'child' FROM tree t WHERE t.parent = node ORDER BY t.id DESC;
+  IF NOT FOUND AND node % 2 = 0 THEN RETURN; END IF;
+  FOR turn IN 1 .. node % 3 LOOP id := turn; role := 'turn'; RETURN NEXT; END LOOP;
+  IF node % 50 = 0 THEN GET DIAGNOSTICS id = ROW_COUNT; RETURN NEXT; END IF;
+  RETURN QUERY VALUES (0, 'all'), (NULL, NULL);
+END $$;
+SELECT count(*), md5(string_agg(concat_ws(' ', x, id, role), ',' ORDER BY x, n))
+FROM calls LEFT JOIN family(x) WITH ORDINALITY AS f(id, role, n) ON true;
+CREATE FUNCTION below(node int) RETURNS SETOF tree LANGUAGE sql AS 'SELECT * FROM tree WHERE parent = node ORDER BY id % 2, id';
+CREATE FUNCTION digits(n int) RETURNS SETOF int IMMUTABLE LANGUAGE plpgsql AS $$
+BEGIN WHILE n > 0 LOOP RETURN NEXT n % 10; n := n / 10; END LOOP; END $$;
+SELECT count(*), sum(x * id * n) FROM calls, below(x) WITH ORDINALITY AS b(id, parent, n);
+SELECT count(*), sum(x * digit * n) FROM calls, digits(x) WITH ORDINALITY AS d(digit, n);
+SELECT sum(digit) FROM (SELECT digits(x) AS digit FROM calls) d;
+SELECT sum(total), count(kind) FROM calls, folded((ARRAY[x, 2])[1:x % 3], '{}') WHERE x > 0;
+-- A user-defined aggregate folds many groups together.
+CREATE FUNCTION hashed(state bigint, x int) RETURNS bigint IMMUTABLE STRICT LANGUAGE plpgsql AS 'BEGIN RETURN (state * 31 + x) % 1000003; END';
+CREATE AGGREGATE hash_of(int) (SFUNC = hashed, STYPE = bigint, INITCOND = '7');
+SELECT sum(a), sum(b) FROM (SELECT hash_of(nullif(x, x / 7 * 7) ORDER BY x) AS a, hash_of(DISTINCT x % 4) AS b FROM calls GROUP BY x % 211) g;

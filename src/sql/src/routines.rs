@@ -274,9 +274,7 @@ impl Instance {
             let Run { calls, results, arguments, batch, .. } = run;
             self.frame(ctx, calls, results, batch)?.call(arguments, row + 1 == run.rows).await?;
             if self.callee.kind == CallKind::Rows {
-                let too_many =
-                    |_| Error::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "a function returns too many rows");
-                run.ends.push(i32::try_from(run.results.len()).map_err(too_many)?);
+                run.end_call(run.results.len())?;
             }
             self.settings.leave(ctx.settings, &self.callee.routine.settings);
         }
@@ -286,7 +284,7 @@ impl Instance {
     fn may_run_in_lockstep(&mut self, ctx: &StatementContext<'_>) -> bool {
         let Callee { routine, kind, .. } = &*self.callee;
         *self.is_restartable.get_or_insert_with(|| {
-            *kind != CallKind::Rows && !routine.returns_set && is_restartable(&ctx.txn.database(), routine)
+            (*kind == CallKind::Rows || !routine.returns_set) && is_restartable(&ctx.txn.database(), routine)
         })
     }
 
@@ -304,31 +302,48 @@ impl Instance {
             };
             run.select(row..row + count);
             let (Run { calls, results, arguments, batch, .. }, notices) = (&mut *run, ctx.notices.len());
+            let was_tentative = std::mem::replace(&mut calls.is_tentative, true);
             let attempt = self.frame(ctx, calls, results, batch)?.call_in_lockstep(arguments, count).await;
+            calls.is_tentative = was_tentative;
             check_interrupts()?;
             // An extra check or the function of a policy may have raised notices. Single calls keep their number and order.
             let has_notices = ctx.notices.drain(notices..).count() > 0;
-            let Some(Returned { results, unfinished, bytes_per_call }) =
-                attempt.ok().filter(|_| !has_notices)
-            else {
+            let Some(returned) = attempt.ok().filter(|_| !has_notices) else {
                 self.compiled.costs.note_attempt(count, 0, 0, start.elapsed());
                 continue;
             };
-            self.compiled.costs.note_attempt(
-                count,
-                count - unfinished.len(),
-                bytes_per_call,
-                start.elapsed(),
-            );
-            let mut next = 0;
-            for call in unfinished.into_iter().chain([count]) {
-                if next < call {
-                    run.results.push(results.slice(next, call - next), ctx)?;
-                }
-                next = count.min(call + 1);
-                self.run_singly(ctx, run, row + call..row + next).await?;
-            }
+            let finished = returned.counts.iter().flatten().count();
+            self.compiled.costs.note_attempt(count, finished, returned.bytes_per_call, start.elapsed());
+            self.complete(ctx, run, row, returned).await?;
             row += count;
+        }
+        Ok(())
+    }
+
+    /// Adds the results of an attempt that began at `row`, and runs the dismissed calls in their places.
+    async fn complete(
+        &mut self,
+        ctx: &mut StatementContext<'_>,
+        run: &mut Run,
+        mut row: usize,
+        Returned { results, counts, .. }: Returned,
+    ) -> Result<()> {
+        let mut next = 0;
+        for counts in counts.chunk_by(|a, b| a.is_some() == b.is_some()) {
+            if counts[0].is_none() {
+                self.run_singly(ctx, run, row..row + counts.len()).await?;
+            } else {
+                let mut added = 0;
+                for count in counts.iter().flatten() {
+                    added += count;
+                    if self.callee.kind == CallKind::Rows {
+                        run.end_call(run.results.len() + added)?;
+                    }
+                }
+                run.results.push(results.slice(next, added), ctx)?;
+                next += added;
+            }
+            row += counts.len();
         }
         Ok(())
     }
@@ -348,6 +363,13 @@ struct Run {
 }
 
 impl Run {
+    /// Notes that the rows of a call end after so many results.
+    fn end_call(&mut self, results: usize) -> Result<()> {
+        let too_many = |_| Error::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "a function returns too many rows");
+        self.ends.push(i32::try_from(results).map_err(too_many)?);
+        Ok(())
+    }
+
     /// Makes some calls the running ones.
     fn select(&mut self, rows: Range<usize>) {
         for ((_, some), (_, all)) in self.arguments.iter_mut().zip(&self.all) {

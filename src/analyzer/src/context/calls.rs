@@ -132,6 +132,8 @@ pub struct Calls {
     pub cursors: Arc<Mutex<Cursors>>,
     /// Present if a routine that the statement runs may end the transaction.
     pub control: Option<TransactionControl>,
+    /// Whether a call around the statement may be abandoned and made again, so that the statement must have no effect.
+    pub is_tentative: bool,
     /// The innermost routine around the statement.
     running: Option<Arc<Running>>,
 }
@@ -155,6 +157,7 @@ impl Calls {
             depth: 0,
             cursors: Arc::default(),
             control: None,
+            is_tentative: false,
             running: None,
         }
     }
@@ -203,6 +206,7 @@ impl Calls {
             depth: self.depth + 1,
             cursors: self.cursors.clone(),
             control: None,
+            is_tentative: self.is_tentative,
         }
     }
 }

@@ -3,6 +3,7 @@
 use super::cell::Cell;
 use super::cursors::Opening;
 use super::frame::Frame;
+use super::lockstep::check_effect;
 use super::messages::is_caught;
 use super::sql::{ResultRows, Wanted};
 use super::value::{Value, mismatch};
@@ -162,6 +163,9 @@ impl<'a> Frame<'a> {
         {
             self.end_batch().await?;
         }
+        check_effect(&self.ctx, || {
+            matches!(action, Action::Open { .. } | Action::Fetch { .. } | Action::Close(_))
+        })?;
         match action {
             Action::Block(block) => return self.block(block).await,
             Action::Assign { target, subscript, value } => {

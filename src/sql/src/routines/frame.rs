@@ -4,7 +4,7 @@ use super::cell::{Cell, Cells};
 use super::control::Flow;
 use super::dynamic::KeptStatements;
 use super::insert_batch::InsertBatch;
-use super::lockstep::{Costs, Joined};
+use super::lockstep::{Costs, Joined, check_effect};
 use super::results::Results;
 use super::sql::{Prepared, ResultRows};
 use super::value::{Value, fields_of, mismatch, repeated};
@@ -33,6 +33,8 @@ struct Declared {
     domain: Option<Arc<DomainChecks>>,
     /// Whether a check of the domain calls a routine, which may read any table.
     calls_routine: bool,
+    /// Whether a check calls a function that may change something.
+    has_effects: bool,
 }
 
 impl Declared {
@@ -40,18 +42,25 @@ impl Declared {
     fn new(ctx: &StatementContext<'_>, site: &Arc<CallSite>, ty: &SqlType, oid: u32) -> Result<Declared> {
         let database = ctx.txn.database();
         let declared = database.domains.contains_key(&quiver_catalog::domain_of(oid)).then_some(oid);
-        let (mut domain, mut calls_routine) = (None, false);
+        let (mut domain, mut calls_routine, mut has_effects) = (None, false, false);
         if declared.is_some() || !database.inner_domains(ty, None).is_empty() {
             let binder = Binder::new(ctx, &[]).calling_through(site.clone());
             domain = DomainChecks::of(&binder, ty, declared)?;
             calls_routine = binder.reads.calls(|_| true);
+            has_effects = binder.reads.has_effects() || binder.reads.calls(Routine::is_volatile);
         }
-        Ok(Declared { null: Value::null(&Arc::new(ty.clone())), domain: domain.map(Arc::new), calls_routine })
+        Ok(Declared {
+            null: Value::null(&Arc::new(ty.clone())),
+            domain: domain.map(Arc::new),
+            calls_routine,
+            has_effects,
+        })
     }
 
     fn admit(&self, value: &Value, ctx: &StatementContext<'_>) -> Result<Value> {
         let array = value.cast(&self.null.ty, ctx)?;
         if let Some(domain) = &self.domain {
+            check_effect(ctx, || self.has_effects)?;
             let _calls = ctx.open_calls(true);
             domain.check_assigned(&array)?;
         }
@@ -310,25 +319,24 @@ impl<'a> Frame<'a> {
 
     /// Adds values of the result's type to the rows that the call returns.
     pub(super) fn add_rows(&mut self, values: Value) -> Result<()> {
+        self.results.push(self.as_rows(values)?, &self.ctx)
+    }
+
+    /// Values of the result's type as the rows of a function in FROM.
+    pub(super) fn as_rows(&self, values: Value) -> Result<ArrayRef> {
         let count = values.array.len();
-        let rows = match values.is_record() {
-            true => values,
-            false => Value::records(&self.compiled.row_type, vec![values.array], None, count)?,
-        };
-        self.results.push(rows.array, &self.ctx)
+        Ok(match values.is_record() {
+            true => values.array,
+            false => Value::records(&self.compiled.row_type, vec![values.array], None, count)?.array,
+        })
     }
 
     /// Returns the rows of RETURN QUERY, or of the last statement of an SQL function.
     pub(super) fn return_rows(&mut self, rows: &ResultRows) -> Result<Flow<'a>> {
-        let given: Vec<SqlType> = fields_of(&rows.ty).iter().map(|(_, ty)| ty.clone()).collect();
-        let wanted = match self.callee.routine.language {
-            Language::Sql => result_columns(self.callee, &given)?,
-            Language::Plpgsql if rows.columns().is_none() => {
-                return Err(Error::new(SqlState::SYNTAX_ERROR, "query does not return tuples"));
-            }
-            Language::Plpgsql => self.exact_columns(&given)?,
-        };
-        let is_one_value = wanted == std::slice::from_ref(&self.callee.result);
+        if self.callee.routine.language == Language::Plpgsql && rows.columns().is_none() {
+            return Err(Error::new(SqlState::SYNTAX_ERROR, "query does not return tuples"));
+        }
+        let is_one_value = self.returns_only_field(&rows.ty)?;
         let value = |records: Value| if is_one_value { records.field(0) } else { Ok(records) };
         if !self.callee.routine.returns_set {
             return Ok(Flow::Return(Some(value(rows.first()?)?)));
@@ -338,6 +346,16 @@ impl<'a> Frame<'a> {
         }
         self.set_found(self.row_count > 0);
         Ok(Flow::Next)
+    }
+
+    /// Checks that a query's rows fit the result. Returns whether the result is their only field instead of the whole row.
+    pub(super) fn returns_only_field(&self, row: &SqlType) -> Result<bool> {
+        let given: Vec<SqlType> = fields_of(row).iter().map(|(_, ty)| ty.clone()).collect();
+        let wanted = match self.callee.routine.language {
+            Language::Sql => result_columns(self.callee, &given)?,
+            Language::Plpgsql => self.exact_columns(&given)?,
+        };
+        Ok(wanted == std::slice::from_ref(&self.callee.result))
     }
 
     /// The columns of the result. RETURN QUERY must give exactly their types.

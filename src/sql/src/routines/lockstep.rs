@@ -1,39 +1,45 @@
 //! Runs many calls of a function together. Each variable holds an array with a value for each call, so each statement runs only once.
 //!
-//! The function must have no effects, so that a call can be started again without anybody noticing. A call that reaches a statement which is
+//! A call can be started again without anybody noticing, because a statement with an effect fails while an attempt runs. A call that reaches a statement which is
 //! not supported here leaves its group, and runs by itself later. After an error all calls do, and so report or handle it as usual.
 
 mod costs;
 mod groups;
 mod loops;
 mod queries;
+mod results;
 
 pub(super) use costs::Costs;
 pub(super) use queries::Joined;
+pub(super) use results::Returned;
 
 use super::cell::Cell;
 use super::frame::Frame;
 use super::sql::{Prepared, Wanted};
 use super::value::{Value, check_size, fields_of, repeated};
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, UInt32Array};
-use arrow::compute::{interleave, is_not_null, not, prep_null_mask_filter};
+use arrow::compute::{is_not_null, not, prep_null_mask_filter};
+use datafusion::common::runtime::SpawnedTask;
 use futures::future::BoxFuture;
 use groups::Group;
-use loops::{Allowance, Exit};
-use quiver_analyzer::bind::result_columns;
-use quiver_base::{Result, SqlType, array_bytes, check_interrupts};
+use loops::Exit;
+use quiver_analyzer::context::StatementContext;
+use quiver_base::{Error, InterruptFlag, Interruptible, Result, SqlType, array_bytes, check_interrupts};
 use quiver_parser::plpgsql::{Action, Block, Query, Slot, Sql, Step, Target};
+use results::Gathered;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
 
-/// The outcome of consecutive calls.
-pub(super) struct Returned {
-    /// A result for each call.
-    pub results: ArrayRef,
-    /// The positions of the calls that have yet to run by themselves, in ascending order. Their results are NULL.
-    pub unfinished: Vec<usize>,
-    /// The size of the largest variable or result, divided by the number of its calls.
-    pub bytes_per_call: usize,
+/// How often the time limit of an attempt and the cancel of its statement are checked.
+const CANCEL_CHECK: Duration = Duration::from_millis(10);
+
+/// Refuses to have an effect within an attempt, also in the functions that it calls. The words of a body do not show all of those.
+pub(super) fn check_effect(ctx: &StatementContext<'_>, has_effect: impl FnOnce() -> bool) -> Result<()> {
+    match ctx.calls.is_tentative && has_effect() {
+        true => Err(Error::internal("calls that run together must have no effects")),
+        false => Ok(()),
+    }
 }
 
 struct Lockstep<'f, 'a> {
@@ -45,46 +51,41 @@ struct Lockstep<'f, 'a> {
     total: usize,
     /// The calls that are on their way to the end of a block or of a turn.
     exits: Vec<Exit<'a>>,
-    allowance: Allowance,
-    /// The positions and the results of the calls that have returned.
-    returned: Vec<(UInt32Array, ArrayRef)>,
+    /// The turns of loops that only a few calls have taken.
+    small_turns: usize,
+    results: Gathered,
     bytes_per_call: usize,
 }
 
 impl Frame<'_> {
     /// Runs the body for so many calls. An argument with a single value serves all of them.
+    ///
+    /// The attempt has a time limit, because it may be endless for a call that the error of an earlier one would have prevented. A timer of
+    /// this task would not do, because queries and nested calls compute without yielding.
     pub(super) async fn call_in_lockstep(
         &mut self,
         arguments: &[(Slot, Value)],
         calls: usize,
     ) -> Result<Returned> {
+        let (own, end) = (InterruptFlag::default(), Instant::now() + self.compiled.costs.time_limit(calls));
+        let (of_statement, raised) = (std::mem::replace(&mut self.ctx.cancel, own.clone()), own.clone());
+        let _watch = SpawnedTask::spawn(async move {
+            while Instant::now() < end && !of_statement.load(Ordering::Relaxed) {
+                tokio::time::sleep(CANCEL_CHECK).await;
+            }
+            raised.store(true, Ordering::Relaxed);
+        });
         let mut run = Lockstep {
-            allowance: Allowance::new(calls, self.compiled.costs.time_limit(calls)),
+            small_turns: 0,
             frame: self,
             calls: UInt32Array::from_iter_values(0..calls as u32),
             total: calls,
             exits: Vec::new(),
-            returned: Vec::new(),
+            results: Gathered::new(calls),
             bytes_per_call: 0,
         };
-        run.body(arguments).await?;
-        let null = run.frame.null_result();
-        let (mut parts, mut sources) = (vec![null.array.as_ref()], vec![(0, 0); calls]);
-        for (positions, results) in &run.returned {
-            for (at, call) in positions.values().iter().enumerate() {
-                sources[*call as usize] = (parts.len(), at);
-            }
-            parts.push(results.as_ref());
-        }
-        let is_in_order = sources.iter().enumerate().all(|(call, source)| *source == (parts.len() - 1, call));
-        Ok(Returned {
-            results: match run.returned.last() {
-                Some((_, results)) if is_in_order => results.clone(),
-                _ => interleave(&parts, &sources)?,
-            },
-            unfinished: (0..calls).filter(|call| sources[*call].0 == 0).collect(),
-            bytes_per_call: run.bytes_per_call,
-        })
+        Interruptible::new(Some(own), Box::pin(run.body(arguments))).await?;
+        run.returned()
     }
 }
 
@@ -95,12 +96,11 @@ impl<'a> Lockstep<'_, 'a> {
             for (slot, _) in arguments {
                 let Some(value) = self.frame.values[*slot].value() else { continue };
                 let skipped = self.keep(&is_not_null(&value.array)?)?;
-                let nulls = repeated(&self.frame.null_result().array, skipped.calls.len())?;
-                self.returned.push((skipped.calls, nulls));
+                self.finish(skipped.calls, &self.frame.null_result())?;
             }
         }
         self.block(&self.frame.program.block).await?;
-        self.finish_without_value()
+        self.return_implicitly()
     }
 
     /// Runs a block as if it had no handlers.
@@ -124,9 +124,8 @@ impl<'a> Lockstep<'_, 'a> {
     fn steps(&mut self, steps: &'a [Step]) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
             for step in steps {
-                // The check of a domain may call any function.
-                if self.calls.is_empty() || self.frame.compiled.has_calling_checks() {
-                    return self.dismiss();
+                if self.calls.is_empty() {
+                    break;
                 }
                 check_interrupts()?;
                 self.frame.ctx.calls.site.line.store(step.line, Ordering::Relaxed);
@@ -160,25 +159,26 @@ impl<'a> Lockstep<'_, 'a> {
                 }
                 Ok(())
             }
+            // The calls that are not kept are dismissed.
             Action::Assert { condition, .. } => self.keep_where(Some(*condition)).await.map(drop),
-            Action::Return(None) => self.finish_without_value(),
+            Action::Return(None) => self.return_implicitly(),
             Action::Return(Some(value)) => {
-                let value = self.value(*value).await?;
-                self.finish(value)
+                self.value(*value).await?.map_or(Ok(()), |it| self.return_values(&self.frame.result(&it)?))
             }
-            Action::Result(sql) => {
-                let Some(statement) = self.prepare(*sql).await? else { return Ok(()) };
-                let Some(rows) = self.first_rows(*sql, &statement, 1).await? else { return Ok(()) };
-                let given: Vec<SqlType> = fields_of(&rows.ty).iter().map(|(_, ty)| ty.clone()).collect();
-                let callee = self.frame.callee;
-                let is_one_value = result_columns(callee, &given)? == std::slice::from_ref(&callee.result);
-                self.finish(Some(if is_one_value { rows.field(0)? } else { rows }))
+            Action::ReturnNext(None) => self.add_results(self.calls.clone(), &self.frame.outputs()?),
+            Action::ReturnNext(Some(value)) => {
+                let Some(value) = self.value(*value).await? else { return Ok(()) };
+                self.add_results(self.calls.clone(), &self.frame.result(&value)?)
             }
+            Action::ReturnQuery(Query::Static(sql)) | Action::Result(sql) => self.return_query(*sql).await,
             Action::Run { query: Query::Static(sql), into, is_strict } if !into.is_empty() => {
                 self.select_into(*sql, into, *is_strict).await
             }
             Action::Perform(sql) => self.select_into(*sql, &[], false).await,
-            _ => self.dismiss(),
+            _ => {
+                self.dismiss();
+                Ok(())
+            }
         }
     }
 
@@ -196,7 +196,7 @@ impl<'a> Lockstep<'_, 'a> {
         }
         match otherwise {
             Some(steps) => self.steps(steps).await?,
-            None => self.dismiss()?,
+            None => self.dismiss(),
         }
         self.rejoin(ended)
     }
@@ -209,21 +209,24 @@ impl<'a> Lockstep<'_, 'a> {
         let rows = Value::records(&rows.ty, fields.collect::<Result<_>>()?, None, rows.array.len())?;
         // A variable may reject the NULLs of the calls that STRICT dismisses, which only ends the attempt.
         self.frame.assign_row(into, &rows)?;
-        let slot = self.frame.found_slot();
-        self.frame.values[slot] = Cell::Array(Value::new(SqlType::Bool, Arc::new(found.clone())));
+        self.set_found(found.clone());
         if is_strict { self.keep(&found).map(drop) } else { Ok(()) }
     }
 
-    /// Analyses a statement. Returns `None` if no call remains, or if they are dismissed because the statement may have an effect.
+    fn set_found(&mut self, found: BooleanArray) {
+        let slot = self.frame.found_slot();
+        self.frame.values[slot] = Cell::Array(Value::new(SqlType::Bool, Arc::new(found)));
+    }
+
+    /// Analyses a statement. Returns `None` if no call remains, or if they are dismissed because the statement is no query.
     async fn prepare(&mut self, sql: Sql) -> Result<Option<Arc<Prepared>>> {
         if self.calls.is_empty() {
             return Ok(None);
         }
         let statement = self.frame.prepare(sql, Wanted::All).await?;
-        let analyzed = &statement.analyzed;
-        let has_effect = analyzed.calls_volatile() || analyzed.has_effects() || analyzed.is_locking_query();
-        if has_effect || statement.plain_query().is_none() {
-            return self.dismiss();
+        if statement.plain_query().is_none() {
+            self.dismiss();
+            return Ok(None);
         }
         Ok(Some(statement))
     }
@@ -236,12 +239,13 @@ impl<'a> Lockstep<'_, 'a> {
         }
         let params = self.parameters(&statement)?;
         let rows = params.first().map_or(1, |it| it.len());
-        if let Some(array) = statement.analyzed.evaluate(&mut self.frame.ctx, &params, rows)? {
+        if let Some(array) = self.frame.evaluate(&statement, &params, rows)? {
             self.measure(&array)?;
             return Ok(Some(Value { ty: statement.first_type.clone(), array }));
         }
         if fields_of(&statement.row_type).len() != 1 {
-            return self.dismiss();
+            self.dismiss();
+            return Ok(None);
         }
         self.first_rows(sql, &statement, 2).await?.map(|rows| rows.field(0)).transpose()
     }
@@ -267,27 +271,9 @@ impl<'a> Lockstep<'_, 'a> {
         }
     }
 
-    /// Returns from the current calls.
-    fn finish(&mut self, value: Option<Value>) -> Result<()> {
-        let Some(value) = value else { return Ok(()) };
-        self.return_results(&self.frame.result(&value)?)
-    }
-
-    fn finish_without_value(&mut self) -> Result<()> {
-        if self.calls.is_empty() { Ok(()) } else { self.return_results(&self.frame.implicit_result()?) }
-    }
-
-    fn return_results(&mut self, results: &Value) -> Result<()> {
-        let Group { calls, .. } = self.replace(Group::default());
-        let results = repeated(&results.array, calls.len())?;
-        self.returned.push((calls, results));
-        Ok(())
-    }
-
-    /// Leaves the current calls to run by themselves, and returns the outcome of a statement without calls.
-    fn dismiss<T: Default>(&mut self) -> Result<T> {
+    /// Leaves the current calls to run by themselves.
+    fn dismiss(&mut self) {
         self.replace(Group::default());
-        Ok(T::default())
     }
 
     /// As [`Self::keep`], for an expression. Without one, all calls are kept.

@@ -4,7 +4,7 @@
 use super::cell::Cell;
 use super::frame::Frame;
 use super::items::Append;
-use super::lockstep::Joined;
+use super::lockstep::{Joined, check_effect};
 use super::value::{Value, detached, fields_of, scalar};
 use crate::outcome::Outcome;
 use crate::statement::{self, Analyzed, without_hidden_values, writing_command};
@@ -116,14 +116,17 @@ impl Prepared {
         let query = self.plain_query()?;
         let is_unlimited = query.limit_clause.is_none() && query.fetch.is_none();
         let has_from = query.body.as_select().is_none_or(|it| !it.from.is_empty());
-        let Prepared { analyzed, .. } = self;
-        let has_effects = analyzed.calls_volatile() || analyzed.has_effects() || analyzed.is_locking_query();
         // A function may fail on a later row. A sort reads all rows anyway.
-        let may_fail = query.order_by.is_none() && analyzed.calls_routine();
-        if !is_unlimited || !has_from || !(has_effects || may_fail) {
+        let may_fail = query.order_by.is_none() && self.analyzed.calls_routine();
+        if !is_unlimited || !has_from || !(self.has_effects() || may_fail) {
             return None;
         }
         parse(&format!("{} LIMIT {rows}", self.analyzed.parsed.sql)).ok()?.pop()
+    }
+
+    /// Whether a query locks rows, or calls a function that may change something.
+    fn has_effects(&self) -> bool {
+        self.analyzed.calls_volatile() || self.analyzed.has_effects() || self.analyzed.is_locking_query()
     }
 
     /// The syntax tree of a query that does not write.
@@ -349,7 +352,7 @@ impl Frame<'_> {
         }
         let prepared = self.prepare(sql, Wanted::All).await?;
         let params = self.parameters(&prepared)?;
-        if let Some(array) = prepared.analyzed.evaluate(&mut self.ctx, &params, 1)? {
+        if let Some(array) = self.evaluate(&prepared, &params, 1)? {
             return Ok(Value { ty: prepared.first_type.clone(), array });
         }
         let rows = Box::pin(self.execute(prepared, &params, Wanted::Rows(2))).await?;
@@ -358,6 +361,17 @@ impl Frame<'_> {
             (1, _) => Err(Error::new(SqlState::CARDINALITY_VIOLATION, "query returned more than one row")),
             (columns, _) => Err(syntax_error(format!("query returned {columns} columns"))),
         }
+    }
+
+    /// The values of an expression for so many rows of parameters, unless it has to be executed as a query.
+    pub(super) fn evaluate(
+        &mut self,
+        expression: &Prepared,
+        params: &[ArrayRef],
+        rows: usize,
+    ) -> Result<Option<ArrayRef>> {
+        check_effect(&self.ctx, || expression.has_effects())?;
+        expression.analyzed.evaluate(&mut self.ctx, params, rows)
     }
 
     /// Runs a statement until it has given the `wanted` number of rows.
@@ -393,6 +407,7 @@ impl Frame<'_> {
         params: &[ArrayRef],
         wanted: Wanted,
     ) -> Result<ResultRows> {
+        check_effect(&self.ctx, || !prepared.is_query() || prepared.has_effects())?;
         let locked = (matches!(wanted, Wanted::AsLoop | Wanted::AsCursor)
             && prepared.analyzed.is_locking_query())
         .then(Arc::default);

@@ -84,6 +84,7 @@ impl Value {
         )
     }
 
+    /// Whether all values are NULL.
     pub(super) fn is_null(&self) -> bool {
         self.array.logical_null_count() == self.array.len()
     }

@@ -18,8 +18,8 @@ const PLANNING: Duration = Duration::from_millis(1);
 const PLANNING_MAX: Duration = Duration::from_millis(100);
 /// Attempts that do not pay off may take one part in so many of the time of the single calls.
 const WASTE_SHARE: u32 = 16;
-/// A failed attempt is followed by at least so many single calls.
-const CALLS_AFTER_FAILURE: usize = 64;
+/// The single calls between two decisions, once their time is known.
+const SINGLE_CALLS: usize = 64;
 
 /// What is known of the costs of one function.
 #[derive(Default)]
@@ -56,10 +56,10 @@ impl Costs {
 
     /// How many calls are to run singly before the next decision.
     pub(in crate::routines) fn singles(&self) -> usize {
-        if self.timed < PLANNING_CALLS + TIMED_CALLS { 1 } else { CALLS_AFTER_FAILURE }
+        if self.timed < PLANNING_CALLS + TIMED_CALLS { 1 } else { SINGLE_CALLS }
     }
 
-    /// The time after which a query or a loop of so many calls is given up.
+    /// The time after which an attempt of so many calls is given up.
     pub(super) fn time_limit(&self, calls: usize) -> Duration {
         self.single * calls as u32 * 2 + PLANNING_MAX
     }

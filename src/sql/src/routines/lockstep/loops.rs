@@ -5,15 +5,15 @@ use super::groups::Group;
 use crate::routines::cell::Cell;
 use crate::routines::control::null_not_allowed;
 use crate::routines::value::{Value, repeated};
-use arrow::array::{Array, AsArray, BooleanArray, Int32Array, Int64Array};
+use arrow::array::{Array, AsArray, BooleanArray, Int32Array, UInt32Array};
 use arrow::buffer::BooleanBuffer;
 use arrow::compute::take;
 use arrow::datatypes::Int32Type;
 use quiver_base::{MultiArrays, Result, SqlType, check_interrupts};
 use quiver_exec::scalar::{Kind, Scalar};
-use quiver_parser::plpgsql::{Iteration, Slot, Sql, Step, Target};
+use quiver_parser::plpgsql::{Iteration, Query, Slot, Sql, Step, Target};
+use std::ops::Range;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 /// A turn for fewer calls than this may take longer than their single turns.
 const FEW_CALLS: usize = 8;
@@ -27,27 +27,6 @@ pub(super) struct Exit<'a> {
     pub group: Group,
 }
 
-/// What the loops of an attempt may still use. A loop may be endless for a call that an earlier call's error would have prevented.
-pub(super) struct Allowance {
-    end: Instant,
-    small_turns: usize,
-}
-
-impl Allowance {
-    pub(super) fn new(calls: usize, time: Duration) -> Allowance {
-        Allowance { end: Instant::now() + time, small_turns: calls / CALLS_PER_SMALL_TURN }
-    }
-
-    /// Whether so many calls may take another turn.
-    fn take_turn(&mut self, calls: usize) -> bool {
-        if calls < FEW_CALLS {
-            let Some(left) = self.small_turns.checked_sub(1) else { return false };
-            self.small_turns = left;
-        }
-        Instant::now() < self.end
-    }
-}
-
 /// The numbers that one call goes through.
 #[derive(Clone, Copy, Default)]
 struct Series {
@@ -56,11 +35,17 @@ struct Series {
     count: i64,
 }
 
+impl From<Range<usize>> for Series {
+    fn from(positions: Range<usize>) -> Series {
+        Series { first: positions.start as i64, step: 1, count: positions.len() as i64 }
+    }
+}
+
 /// What begins each turn. There is a series for the position of each call.
 enum Turns<'a> {
     While(Option<Sql>),
     Counter(Slot, Vec<Series>),
-    /// The series are positions in the items of all arrays.
+    /// The series are positions in the items of all arrays, or in the rows of all queries.
     Items(&'a [Target], Value, Vec<Series>),
 }
 
@@ -71,7 +56,10 @@ impl<'a> Lockstep<'_, 'a> {
         over: &'a Iteration,
         steps: &'a [Step],
     ) -> Result<()> {
-        let Some(turns) = self.turns(over).await? else { return self.dismiss() };
+        let Some(turns) = self.turns(over).await? else {
+            self.dismiss();
+            return Ok(());
+        };
         let found = self.frame.found_slot();
         let set_found = |group: &mut Group, value: bool| {
             if !matches!(turns, Turns::While(_)) && !group.calls.is_empty() {
@@ -86,8 +74,11 @@ impl<'a> Lockstep<'_, 'a> {
             let mut done = self.begin_turn(&turns, turn).await?;
             set_found(&mut done, turn > 0);
             ended.extend(Some(done).filter(|it| !it.calls.is_empty()));
-            if !self.calls.is_empty() && !self.allowance.take_turn(self.calls.len()) {
-                self.dismiss::<()>()?;
+            if (1..FEW_CALLS).contains(&self.calls.len()) {
+                self.small_turns += 1;
+                if self.small_turns > self.total / CALLS_PER_SMALL_TURN {
+                    self.dismiss();
+                }
             }
             self.steps(steps).await?;
             let continuing = self.take_exits(|it| it.continues && is_own(it));
@@ -128,14 +119,21 @@ impl<'a> Lockstep<'_, 'a> {
                 }
                 let arrays = MultiArrays::of(&array, &ty)?;
                 for (at, call) in self.positions().enumerate() {
-                    let places = arrays.places(at.min(array.len() - 1));
-                    series[call] = Series { first: places.start as i64, step: 1, count: places.len() as i64 };
+                    series[call] = arrays.places(at.min(array.len() - 1)).into();
                 }
                 Ok(Some(Turns::Items(
                     targets,
                     Value::new(ty.leaf().clone(), arrays.values().clone()),
                     series,
                 )))
+            }
+            Iteration::Rows(targets, Query::Static(sql)) => {
+                let Some((rows, ranges)) = self.all_rows(*sql).await? else { return Ok(None) };
+                if ranges.iter().any(Range::is_empty) {
+                    self.frame.assign_row(targets, &Value::without_row(&rows.ty)?)?;
+                }
+                self.positions().zip(ranges).for_each(|(call, range)| series[call] = range.into());
+                Ok(Some(Turns::Items(targets, rows, series)))
             }
             Iteration::Items(..) | Iteration::Rows(..) => Ok(None),
         }
@@ -166,7 +164,10 @@ impl<'a> Lockstep<'_, 'a> {
                 self.frame.values[*slot] = Cell::Array(Value::new(SqlType::Int4, Arc::new(counters)));
             }
             Turns::Items(targets, all, _) if !self.calls.is_empty() => {
-                let array = take(&all.array, &Int64Array::from_iter_values(numbers), None)?;
+                let places: Vec<u32> = numbers.map(|it| it as u32).collect();
+                let is_shared = places.iter().all(|it| *it == places[0]);
+                let places = UInt32Array::from(if is_shared { vec![places[0]] } else { places });
+                let array = take(&all.array, &places, None)?;
                 match (Value { ty: all.ty.clone(), array }) {
                     items if items.is_record() => self.frame.assign_row(targets, &items)?,
                     items => self.frame.assign(&targets[0], &items)?,
