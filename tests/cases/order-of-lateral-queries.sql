@@ -13,3 +13,9 @@ FROM authors a, posts_of(a.id) p, LATERAL (SELECT id FROM posts WHERE score % 3 
 SELECT * FROM (SELECT a.id, p.score FROM authors a, posts_of(a.id) p) s LIMIT 4;
 SELECT a.id, p.id FROM authors a, LATERAL (SELECT * FROM (SELECT * FROM posts ORDER BY id LIMIT 6) s WHERE author = a.id ORDER BY -id) p;
 SELECT a.id, p.* FROM authors a, LATERAL (SELECT score % 2, count(*) FROM posts WHERE author = a.id GROUP BY 1 ORDER BY 1 DESC) p;
+-- Conditions still reach the outer rows first.
+SELECT n, p.id FROM (SELECT id, 4 / (id - 2) AS n FROM authors) a, posts_of(a.id) p WHERE a.id = 3;
+-- Pages over sorted outer rows do not overlap.
+INSERT INTO posts SELECT i, i % 2 + 1, i, 'p' FROM generate_series(20, 99) i;
+SELECT p.id FROM (SELECT * FROM authors ORDER BY team, id) a, posts_of(a.id) p LIMIT 5 OFFSET 5;
+SELECT string_agg(p.id::text, ' ') FROM (SELECT * FROM authors ORDER BY -id) a, LATERAL (SELECT id FROM posts WHERE author = a.id ORDER BY -id LIMIT 30) p;

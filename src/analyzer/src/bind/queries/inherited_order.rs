@@ -12,11 +12,15 @@ use super::set_returning::has_set;
 use super::sorting::SortKey;
 use super::targets::Targets;
 use crate::bind::build::{alias, calls_only_stable, columns, filter, has_subquery, join, project, subquery};
+use crate::bind::types::keys::check_order;
+use arrow::datatypes::FieldRef;
+use datafusion::common::tree_node::TreeNode;
+use datafusion::common::{Column, TableReference};
 use datafusion::functions_window::row_number::row_number_udwf;
 use datafusion::logical_expr::expr::Sort;
 use datafusion::logical_expr::{Expr, Join, JoinType, Limit, LogicalPlan, Window};
-use quiver_base::Result;
-use quiver_types::from_datafusion;
+use quiver_base::{Result, SqlType};
+use quiver_types::{from_datafusion, is_vector_like};
 use std::sync::Arc;
 
 /// Begins the names of the hidden columns. No name in a statement is this long.
@@ -129,7 +133,7 @@ pub(super) fn is_sort_key(column: &str) -> bool {
     column.starts_with(KEY)
 }
 
-/// Keeps the sort of a lateral subquery, which the engine drops if it can run the subquery as a join. It cannot if there is a LIMIT.
+/// Has the engine run a sorted lateral subquery for each row in turn, so that a LIMIT around the join can stop it early.
 pub(super) fn with_sort_kept(plan: LogicalPlan) -> LogicalPlan {
     match matches!(below_lists(&plan), LogicalPlan::Sort(_)) {
         true => LogicalPlan::Limit(Limit { skip: None, fetch: None, input: Arc::new(plan) }),
@@ -177,39 +181,72 @@ fn numbered(rows: &LogicalPlan, position: Position) -> Result<Carried> {
 }
 
 /// A join with a sorted lateral query, in the order of a nested loop: by the left row, and then by the keys of that query.
+///
+/// Numbers for the left rows would keep conditions from reaching their tables. Unless those rows come from a list, the values that the query
+/// reads of them therefore stand for their position.
 fn with_lateral_order(pair: &Join, is_limited: bool) -> Result<Option<Carried>> {
     let (LogicalPlan::SubqueryAlias(named), Some(query)) = (pair.right.as_ref(), lateral_query(&pair.right))
     else {
         return Ok(None);
     };
-    // A query with a LIMIT or without a table is run for each row in turn.
-    let is_run_in_turn = matches!(below_lists(query), LogicalPlan::Limit(_)) || !reads_table(query);
-    if is_run_in_turn || !pair.on.is_empty() || !matches!(pair.join_type, JoinType::Inner | JoinType::Left) {
+    let is_paired = pair.on.is_empty() && matches!(pair.join_type, JoinType::Inner | JoinType::Left);
+    if !is_paired || query.max_rows() == Some(1) {
         return Ok(None);
     }
     let Some(inner) = carried(query, Origin::Sort, true)? else { return Ok(None) };
     let left = match carried(&pair.left, Origin::Sort, is_limited)? {
-        // Rows with equal keys must not mix their partners.
-        Some(sorted) => Carried { is_joined: true, ..sorted }.stable()?,
-        None => match carried(&pair.left, Origin::Position, is_limited)? {
-            Some(listed) => listed.stable()?,
-            None => numbered(&pair.left, Position::Listed)?,
-        },
+        // The engine runs a query with a LIMIT or without a table for each row in turn.
+        None if matches!(below_lists(query), LogicalPlan::Limit(_)) || !reads_table(query) => {
+            return Ok(None);
+        }
+        None => carried(&pair.left, Origin::Position, is_limited)?,
+        sorted => sorted,
     };
-    let names = key_names(&[&left.plan, &inner.plan], inner.names.len());
-    let keys =
-        key_columns(&inner.plan, &inner.names).into_iter().zip(&names).map(|(key, name)| key.alias(name));
-    let right = project(inner.plan.clone(), columns(query).into_iter().chain(keys).collect())?;
+    let is_lateral = |node: &LogicalPlan| Ok(matches!(node, LogicalPlan::Subquery(_)));
+    let read = match &left {
+        Some(listed) if listed.position.is_some() && !listed.is_joined => Vec::new(),
+        // The rows of another lateral query may have an order for which there are no keys.
+        None if pair.left.exists(is_lateral).map_err(from_datafusion)? => return Ok(None),
+        _ => keys_read(query, &pair.left),
+    };
+    let (left, mut keys, mut names) = match left {
+        Some(Carried { plan, keys, names, .. }) => (plan, keys, names),
+        None => (pair.left.as_ref().clone(), Vec::new(), Vec::new()),
+    };
+    let free = key_names(&[&left, &inner.plan], read.len() + inner.names.len());
+    let of_right = &free[read.len()..];
+    let with_keys = |rows: LogicalPlan, own: Vec<Expr>, keys: Vec<Expr>, names: &[String]| {
+        project(
+            rows,
+            own.into_iter().chain(keys.into_iter().zip(names).map(|(key, name)| key.alias(name))).collect(),
+        )
+    };
+    let inner_keys = key_columns(&inner.plan, &inner.names);
+    let right = with_keys(inner.plan, columns(query), inner_keys, of_right)?;
     let right = alias(LogicalPlan::Subquery(subquery(right)), named.alias.clone())?;
-    Ok(Some(Carried {
-        plan: join(left.plan, pair.join_type, right, pair.filter.clone())?,
-        keys: [left.keys, inner.keys].concat(),
-        names: [left.names, names].concat(),
-        may_reorder: true,
-        position: None,
-        is_joined: false,
-        products: 0,
-    }))
+    let pairs = join(left, pair.join_type, right, pair.filter.clone())?;
+    // Hidden columns are found in the order of the schema, so those of the right side move behind the new ones.
+    let (own, last): (Vec<Expr>, Vec<Expr>) = columns(&pairs)
+        .into_iter()
+        .partition(|it| it.try_as_col().is_none_or(|it| !of_right.contains(&it.name)));
+    keys.extend(read.iter().map(|it| it.clone().sort(true, false)).chain(inner.keys));
+    let plan = with_keys(pairs, own, [read, last].concat(), &free)?;
+    names.extend(free);
+    Ok(Some(Carried { plan, keys, names, may_reorder: true, position: None, is_joined: false, products: 0 }))
+}
+
+/// The columns of some rows that a lateral query reads, as far as they are cheap to sort by.
+fn keys_read(query: &LogicalPlan, rows: &LogicalPlan) -> Vec<Expr> {
+    let read = query.all_out_ref_exprs();
+    let is_read = |column: &Column| {
+        read.iter().any(|it| matches!(it, Expr::OuterReferenceColumn(_, it) if it == column))
+    };
+    let is_plain =
+        |ty: SqlType| !ty.arrow_type().is_nested() && !is_vector_like(&ty) && check_order(&ty).is_ok();
+    let is_key = |it: &(Option<&TableReference>, &FieldRef)| {
+        is_read(&Column::from(*it)) && SqlType::of_field(it.1).is_some_and(is_plain)
+    };
+    rows.schema().iter().filter(is_key).map(Expr::from).collect()
 }
 
 /// Follows the rows of a plan down to the first node whose order they can have. `is_limited`: a LIMIT above chooses among them.
