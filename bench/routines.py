@@ -81,13 +81,14 @@ STATEMENT_LOOP = f"DO $$ DECLARE label text; BEGIN FOR turn IN 1..{FEW} LOOP {{}
 
 # One statement calls each function for all rows of the small table.
 BODIES = {
-    "branches": "IF n % 3 = 0 THEN label := 'low'; ELSE label := to_char(date '2024-01-01' + n, 'Mon'); END IF",
-    "loops": "WHILE n > 0 LOOP label := chr(97 + n % 4) || label; n := n / 4; END LOOP",
-    "looks up": "SELECT name INTO label FROM accounts WHERE id = n",
-    "walks a tree": "WHILE n > 1 LOOP SELECT id / 8, label || name INTO n, label FROM accounts WHERE id = n; END LOOP",
+    "branches": "IF node % 3 > 0 THEN label := to_char(date '2024-01-01' + node, 'Mon'); END IF",
+    "loops": "WHILE node > 0 LOOP label := chr(97 + node % 4) || label; node := node / 4; END LOOP",
+    "looks up": "SELECT name INTO label FROM accounts WHERE id = node",
+    "walks a tree": "WHILE node > 1 LOOP SELECT id / 8 INTO node FROM accounts WHERE id = node; END LOOP",
+    "loops over rows": "FOR label IN SELECT name FROM accounts WHERE id IN (node, node + 1) ORDER BY id LOOP END LOOP",
 }
 FUNCTION = """
-CREATE OR REPLACE FUNCTION labelled(n int) RETURNS text LANGUAGE plpgsql STABLE
+CREATE OR REPLACE FUNCTION labelled(node int) RETURNS text LANGUAGE plpgsql STABLE
 AS $$ DECLARE label text := ''; BEGIN {}; RETURN label; END $$
 """
 

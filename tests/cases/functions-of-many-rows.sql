@@ -182,3 +182,10 @@ CREATE FUNCTION opened(x int) RETURNS refcursor STABLE LANGUAGE plpgsql AS $$
 DECLARE own refcursor := 'c' || x; BEGIN OPEN own FOR SELECT 1; RETURN own; END $$;
 CREATE FUNCTION closed(x int) RETURNS int LANGUAGE plpgsql AS 'DECLARE own refcursor := opened(x); BEGIN CLOSE own; RETURN 1; END';
 SELECT sum(closed(x)) FROM generate_series(1, 500) x;
+-- A handler does not notice that its function is called by others that run together.
+CREATE FUNCTION fetched(x int) RETURNS int STABLE LANGUAGE plpgsql AS $$
+DECLARE own CURSOR FOR SELECT x; value int;
+BEGIN OPEN own; FETCH own INTO value; CLOSE own; RETURN value; EXCEPTION WHEN OTHERS OR query_canceled THEN RETURN -1; END $$;
+CREATE FUNCTION passed(x int) RETURNS int STABLE LANGUAGE plpgsql AS 'BEGIN RETURN fetched(x) + 0; END';
+CREATE FUNCTION passed_again(x int) RETURNS int STABLE LANGUAGE plpgsql AS 'BEGIN RETURN passed(x) + 0; END';
+SELECT sum(passed(x)), sum(passed_again(x + 1000)) FROM generate_series(1, 500) x;

@@ -1,7 +1,7 @@
 //! Runs many calls of a function together. Each variable holds an array with a value for each call, so each statement runs only once.
 //!
-//! A call can be started again without anybody noticing, because a statement with an effect fails while an attempt runs. A call that reaches a statement which is
-//! not supported here leaves its group, and runs by itself later. After an error all calls do, and so report or handle it as usual.
+//! A call can be started again without anybody noticing, because an attempt ends before any effect. A call that reaches a statement which
+//! is not supported here leaves its group, and runs by itself later. After an error all calls do, and so report or handle it as usual.
 
 mod costs;
 mod groups;
@@ -34,12 +34,14 @@ use std::time::{Duration, Instant};
 /// How often the time limit of an attempt and the cancel of its statement are checked.
 const CANCEL_CHECK: Duration = Duration::from_millis(10);
 
-/// Refuses to have an effect within an attempt, also in the functions that it calls. The words of a body do not show all of those.
+/// Cancels an attempt before it has an effect, also in the functions that it calls. The words of a body do not show all of those.
+/// A handler of such a function could catch an ordinary error.
 pub(super) fn check_effect(ctx: &StatementContext<'_>, has_effect: impl FnOnce() -> bool) -> Result<()> {
-    match ctx.calls.is_tentative && has_effect() {
-        true => Err(Error::internal("calls that run together must have no effects")),
-        false => Ok(()),
+    if ctx.calls.is_tentative && has_effect() {
+        ctx.cancel.store(true, Ordering::Relaxed);
+        return Err(Error::internal("calls that run together must have no effects"));
     }
+    Ok(())
 }
 
 struct Lockstep<'f, 'a> {
@@ -84,7 +86,8 @@ impl Frame<'_> {
             results: Gathered::new(calls),
             bytes_per_call: 0,
         };
-        Interruptible::new(Some(own), Box::pin(run.body(arguments))).await?;
+        let body = async { run.body(arguments).await.and_then(|()| check_interrupts()) };
+        Interruptible::new(Some(own), Box::pin(body)).await?;
         run.returned()
     }
 }

@@ -25,7 +25,7 @@ pub(in crate::routines) enum Joined {
 
 impl Lockstep<'_, '_> {
     /// The first row of a query for each call, which is NULL if it has none. The calls would read up to `wanted` rows. Those that find
-    /// several are dismissed, because the join loses their order. Returns `None` if no call remains.
+    /// several are dismissed, because the join changes the order of an unsorted query. Returns `None` if no call remains.
     pub(super) async fn first_rows(
         &mut self,
         sql: Sql,
@@ -73,7 +73,7 @@ impl Lockstep<'_, '_> {
             return Ok(None);
         };
         self.bytes_per_call = self.bytes_per_call.max(array_bytes(&rows.array) / self.calls.len());
-        // The join keeps the order of a sorted query within each call.
+        // The analyser keeps the order of a sorted lateral query for each outer row (`inherited_order.rs`).
         let mut order: Vec<u32> = (0..calls.len() as u32).collect();
         order.sort_by_key(|at| calls[*at as usize]);
         let start = |call: usize| order.partition_point(|at| calls[*at as usize] < call);
