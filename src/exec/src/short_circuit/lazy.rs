@@ -2,6 +2,7 @@
 //! then move and renumber the columns without seeing the expression.
 
 use super::in_order::{InOrder, in_order};
+use super::long_values::{consumes_long_value, in_pieces};
 use super::order_mark::{is_mark, unmarked};
 use crate::expressions::columns::substitute;
 use crate::expressions::params::Param;
@@ -31,6 +32,7 @@ struct Lazy {
     /// Over columns `0`, `1`, …: the arguments.
     expr: Expr,
     program: Arc<dyn PhysicalExpr>,
+    has_long_values: bool,
     schema: SchemaRef,
     field: FieldRef,
     signature: Signature,
@@ -51,6 +53,7 @@ pub(super) fn lazy(
         None => expr.to_field(columns)?.1,
     };
     let (text, volatile) = (expr.to_string(), expr.is_volatile());
+    let has_long_values = !volatile && expr.exists(|part| Ok(consumes_long_value(part, columns)))?;
     let mut args: Vec<Expr> = Vec::new();
     let expr = expr.transform_down(|part| {
         // What is known once the plan runs must be seen by who looks for it.
@@ -75,6 +78,7 @@ pub(super) fn lazy(
         text,
         expr: expr.data,
         program: in_order(program, filters)?,
+        has_long_values,
         schema: schema.inner().clone(),
         field: Arc::new(field.as_ref().clone().with_nullable(true)),
         signature: Signature::one_of(
@@ -204,7 +208,7 @@ impl ScalarUDFImpl for Lazy {
         let fields: Vec<FieldRef> = self.schema.fields().iter().zip(&columns).map(as_it_is).collect();
         let options = RecordBatchOptions::new().with_row_count(Some(args.number_rows));
         let batch = RecordBatch::try_new_with_options(Arc::new(Schema::new(fields)), columns, &options)?;
-        program.evaluate(&batch)
+        if self.has_long_values { in_pieces(&program, &batch) } else { program.evaluate(&batch) }
     }
 }
 

@@ -3,6 +3,7 @@
 use super::barrier::is_fence;
 use super::failure::{Columns, Failure, failure, failure_on_row, reads_rows};
 use super::lazy::{is_lazy, lazy};
+use super::long_values::consumes_long_value;
 use super::order_mark::{is_mark, unmarked};
 use crate::workarounds::volatile_coalesce::is_coalesce_once;
 use datafusion::common::ExprSchema;
@@ -41,7 +42,7 @@ fn is_to_do(expr: &Expr, columns: &dyn ExprSchema) -> Result<bool> {
             Expr::BinaryExpr(_) => has_later_failure(part, columns),
             Expr::ScalarFunction(call) => is_mark(call) || is_coalesce_once(&call.func),
             _ => false,
-        })
+        } || consumes_long_value(part, columns))
     })
 }
 
@@ -140,7 +141,7 @@ fn of_value(expr: Expr, columns: &dyn ExprSchema, props: &ExecutionProps) -> Res
             return Ok(Transformed::new(part, false, TreeNodeRecursion::Jump));
         }
         let is_coalesce = matches!(&part, Expr::ScalarFunction(call) if is_coalesce_once(&call.func));
-        if is_coalesce || has_deep_failure(&part, columns)? {
+        if is_coalesce || consumes_long_value(&part, columns) || has_deep_failure(&part, columns)? {
             return Ok(Transformed::new(
                 lazy(part, false, None, columns, props)?,
                 true,

@@ -8,6 +8,7 @@
 //! |---|---|
 //! | `pushdown.rs`, `order_mark.rs` | A condition that is pushed down stays behind the conditions that precede it. |
 //! | `lower.rs`, `lazy.rs`, `in_order.rs` | In the finished plan, AND and OR evaluate their right side only for undecided rows. |
+//! | `long_values.rs` | A lazy function also computes long intermediate values for a few rows at a time. |
 //! | `barrier.rs`, `leakproof.rs` | A condition that could reveal a row does not see the rows that a policy hides. |
 //! | `projection.rs` | A computed column stays above the filters below it. |
 //! | `aggregate_filters.rs` | The FILTER of an aggregate is evaluated before its arguments. |
@@ -18,6 +19,7 @@ mod failure;
 mod in_order;
 mod lazy;
 mod leakproof;
+mod long_values;
 mod lower;
 mod order_mark;
 mod projection;

@@ -1,0 +1,47 @@
+"""An expression may compute a value from much longer ones, although those of a whole batch of rows would exceed the memory limit."""
+
+import hashlib
+import os
+
+import psycopg
+import pytest
+from harness import servers
+
+ROWS, COPIES = 3_000, 1_000
+BODIES = {id: hashlib.md5(str(id).encode()).hexdigest() for id in range(1, ROWS + 1)}
+
+
+@pytest.fixture(scope="module")
+def db():
+    if "QUIVER_BIN" not in os.environ:
+        pytest.skip("it needs a server of its own")
+    with (
+        servers.quiver(os.environ["QUIVER_BIN"], options=["--memory-limit", "64MB"]) as server,
+        psycopg.connect(server.url(), autocommit=True) as db,
+    ):
+        db.execute(
+            f"CREATE TABLE t AS SELECT id, md5(id::text) AS body, {COPIES} AS n FROM generate_series(1, {ROWS}) id"
+        )
+        yield db
+
+
+@pytest.mark.parametrize(
+    ("query", "answer"),
+    [
+        ("SELECT sum(octet_length(repeat(body, n) || '.')) FROM t", ROWS * (32 * COPIES + 1)),
+        (
+            "SELECT count(*) FROM t WHERE id > 0 AND repeat(body, n) LIKE 'a%'",
+            sum(it[0] == "a" for it in BODIES.values()),
+        ),
+        (f"SELECT id FROM t ORDER BY right(repeat(body, {COPIES}), 32) LIMIT 1", min(BODIES, key=BODIES.get)),
+        ("SELECT count(DISTINCT octet_length(repeat(body, 100 * n))) FROM t WHERE id <= 100", 1),
+    ],
+)
+def test_long_values_are_computed_for_a_few_rows_at_a_time(db, query, answer):
+    for _ in range(3):
+        assert db.execute(query, prepare=True).fetchone() == (answer,)
+
+
+def test_a_single_value_beyond_the_limit_is_refused(db):
+    with pytest.raises(psycopg.errors.OutOfMemory):
+        db.execute("SELECT sum(octet_length(repeat(body, 10000 * n))) FROM t")
