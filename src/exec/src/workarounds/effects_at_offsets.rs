@@ -1,7 +1,6 @@
 //! Evaluates a select list with effects for the rows that an OFFSET skips, as PostgreSQL does. DataFusion moves the OFFSET below the
 //! list, so `SELECT nextval('s') FROM t LIMIT 1 OFFSET 5` would return 1 instead of 6. It leaves an OFFSET without a LIMIT in its place.
 
-use crate::correlated::has_effects;
 use crate::expressions::effects::may_change;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
 use datafusion::error::Result;
@@ -37,7 +36,8 @@ impl OptimizerRule for OffsetsAboveEffects {
 /// A limit whose counts have become known after the logical rules, split as those would have split it.
 pub(crate) fn split_at_effects(plan: LogicalPlan) -> Result<LogicalPlan> {
     let LogicalPlan::Limit(limit) = &plan else { return Ok(plan) };
-    if !matches!(limit.get_skip_type()?, SkipType::Literal(1..)) || !has_effects(&limit.input) {
+    let has_effects = |node: &LogicalPlan| Ok(node.expressions().iter().any(may_change));
+    if !matches!(limit.get_skip_type()?, SkipType::Literal(1..)) || !limit.input.exists(has_effects)? {
         return Ok(plan);
     }
     let (rule, config) = (OffsetsAboveEffects::default(), OptimizerContext::new());
