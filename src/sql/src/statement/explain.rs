@@ -318,7 +318,9 @@ fn describe_briefly(node: &Arc<dyn ExecutionPlan>, how: &Explained, width: usize
     if let Some(at) = text.find(", run=[").filter(|_| how.inner_of(node).is_some()) {
         text.truncate(at);
     }
-    let (text, searched) = match text.rfind(", searched=[") {
+    // What a search or a repeated attempt reports stands below the line, where it is never cut.
+    let repeats = || text.find(", segments_asked_again=").filter(|_| node.name() == "SpreadExec");
+    let (text, searched) = match text.rfind(", searched=[").or_else(repeats) {
         Some(at) => (&text[..at], &text[at + 2..]),
         None if node.name() == "SpreadExec" => {
             text.split_at(text.find(", query node ").unwrap_or(text.len()))
