@@ -1,71 +1,128 @@
-//! The hashes and random bytes of the extension `pgcrypto`.
+//! The functions of the extension `pgcrypto` and their signatures. The submodules have the algorithms.
+
+mod armor;
+mod ciphers;
+mod hashes;
+mod passwords;
+mod pgp;
+mod pgp_options;
+mod pgp_packets;
+
+pub use hashes::md5_hex;
 
 use crate::{Args, Function};
-use arrow::array::{Array, ArrayRef, AsArray, BinaryArray};
+use arrow::array::{Array, ArrayRef, AsArray, BinaryBuilder, StringArray};
 use arrow::datatypes::DataType;
+use ciphers::Direction::{Decrypt, Encrypt};
 use datafusion::logical_expr::Volatility::{Immutable, Volatile};
-use hmac::digest::Digest;
-use hmac::digest::core_api::BlockSizeUser;
-use hmac::{Mac, SimpleHmac};
-use quiver_base::{Error, Result, SqlState, SqlType};
+use pgp::Content::{Bytes, Text};
+use quiver_base::{Error, Result, SqlState, SqlType, check_interrupts};
 use std::sync::Arc;
 
-const RANDOM_BYTES_MAX: i64 = 1_024;
+const RANDOM_BYTES_MAX: i32 = 1_024;
 
-/// `digest(data, algorithm)` or `hmac(data, key, algorithm)`, over text or bytea.
-pub fn hash(name: &str) -> Function {
-    Function::new(name, Immutable, SqlType::Bytea, hashes)
+/// The most bytes of the results for a batch of rows.
+const BATCH_BYTES_MAX: usize = 1 << 30;
+
+/// Computes the result of a row from the bytes of its arguments.
+type Body = fn(&[&[u8]]) -> Result<Vec<u8>>;
+
+/// The function of a name and the types of its parameters, for arguments of the given types. The caller checks that those fit.
+pub fn function(name: &str, types: &[SqlType]) -> Option<(Function, Vec<SqlType>)> {
+    const B: SqlType = SqlType::Bytea;
+    const I: SqlType = SqlType::Int4;
+    const T: SqlType = SqlType::Text;
+    let hashed = || if types.contains(&B) { B } else { T };
+    let with_options = |data| if types.len() == 3 { vec![data, T, T] } else { vec![data, T] };
+    let (parameters, result, body): (Vec<SqlType>, SqlType, Body) = match name {
+        "digest" => (vec![hashed(), T], B, |it| Ok(hashes::named(it[1])?.digest(it[0]))),
+        "hmac" => (vec![hashed(), hashed(), T], B, |it| Ok(hashes::named(it[2])?.hmac(it[0], it[1]))),
+        "gen_random_bytes" => (vec![I], B, |it| match integer(it[0]) {
+            count @ 1..=RANDOM_BYTES_MAX => Ok(random_bytes(count as usize)),
+            _ => Err(failure("Length not in range")),
+        }),
+        "gen_salt" if types.len() == 2 => (vec![T, I], T, |it| passwords::salt(it[0], integer(it[1]))),
+        "gen_salt" => (vec![T], T, |it| passwords::salt(it[0], 0)),
+        "crypt" => (vec![T, T], T, |it| passwords::hash(it[0], it[1])),
+        "encrypt" => (vec![B, B, T], B, |it| ciphers::apply(Encrypt, it[0], it[1], &[], it[2])),
+        "decrypt" => (vec![B, B, T], B, |it| ciphers::apply(Decrypt, it[0], it[1], &[], it[2])),
+        "encrypt_iv" => (vec![B, B, B, T], B, |it| ciphers::apply(Encrypt, it[0], it[1], it[2], it[3])),
+        "decrypt_iv" => (vec![B, B, B, T], B, |it| ciphers::apply(Decrypt, it[0], it[1], it[2], it[3])),
+        "pgp_sym_encrypt" => (with_options(T), B, |it| pgp::encrypt(Text, it[0], it[1], it.get(2).copied())),
+        "pgp_sym_decrypt" => (with_options(B), T, |it| pgp::decrypt(Text, it[0], it[1], it.get(2).copied())),
+        "pgp_sym_encrypt_bytea" => {
+            (with_options(B), B, |it| pgp::encrypt(Bytes, it[0], it[1], it.get(2).copied()))
+        }
+        "pgp_sym_decrypt_bytea" => {
+            (with_options(B), B, |it| pgp::decrypt(Bytes, it[0], it[1], it.get(2).copied()))
+        }
+        "armor" if types.len() != 3 => (vec![B], T, |it| Ok(armor::encode(it[0]))),
+        "dearmor" => (vec![T], B, |it| armor::decode(it[0])),
+        _ => return None,
+    };
+    let is_random = name.starts_with("gen_") || name.starts_with("pgp_sym_encrypt");
+    let returns_text = result == T;
+    let function = Function::new(name, if is_random { Volatile } else { Immutable }, result, move |args| {
+        for_each_row(args, body, returns_text)
+    });
+    Some((function, parameters))
 }
 
-/// `gen_random_bytes(count)`, from a cryptographic generator that the operating system seeds.
-pub fn random_bytes() -> Function {
-    let bytes = |count: i64| match count {
-        1..=RANDOM_BYTES_MAX => Ok(rand::random_iter().take(count as usize).collect::<Vec<u8>>()),
-        _ => Err(Error::new(SqlState::EXTERNAL_ROUTINE_INVOCATION_EXCEPTION, "Length not in range")),
+fn for_each_row(args: &Args<'_>, body: Body, returns_text: bool) -> Result<ArrayRef> {
+    let bytes = |at| {
+        let array =
+            if *args.ty(at) == SqlType::Bytea { args.array(at).clone() } else { Arc::new(args.text(at)?) };
+        Ok(arrow::compute::cast(&array, &DataType::Binary)?.as_binary::<i32>().clone())
     };
-    Function::new("gen_random_bytes", Volatile, SqlType::Bytea, move |args| {
-        Ok(Arc::new(
-            args.int8(0)?
-                .iter()
-                .map(|count| count.map(bytes).transpose())
-                .collect::<Result<BinaryArray>>()?,
-        ))
+    let columns = (0..args.count()).map(bytes).collect::<Result<Vec<_>>>()?;
+    let mut results = BinaryBuilder::with_capacity(args.rows(), 0);
+    let mut values = Vec::with_capacity(columns.len());
+    for row in 0..args.rows() {
+        check_interrupts()?;
+        if columns.iter().any(|it| it.is_null(row)) {
+            results.append_null();
+            continue;
+        }
+        values.clear();
+        values.extend(columns.iter().map(|it| it.value(row)));
+        let result = body(&values)?;
+        if returns_text {
+            quiver_types::decode::utf8(&result)?;
+        }
+        if results.values_slice().len() + result.len() > BATCH_BYTES_MAX {
+            return Err(Error::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "requested length too large"));
+        }
+        results.append_value(result);
+    }
+    Ok(match returns_text {
+        true => Arc::new(StringArray::try_from_binary(results.finish())?),
+        false => Arc::new(results.finish()),
     })
 }
 
-fn hashes(args: &Args<'_>) -> Result<ArrayRef> {
-    let bytes =
-        |at| arrow::compute::cast(args.array(at), &DataType::Binary).map(|it| it.as_binary::<i32>().clone());
-    let (data, keys) = (bytes(0)?, (args.count() == 3).then(|| bytes(1)).transpose()?);
-    let algorithms = args.text(args.count() - 1)?;
-    let hash = |row: usize| {
-        if (0..args.count()).any(|at| args.array(at).is_null(row)) {
-            return Ok(None);
-        }
-        let compute = match algorithms.value(row).to_ascii_lowercase().replace("sha-", "sha").as_str() {
-            "md5" => computed::<md5::Md5>,
-            "sha1" => computed::<sha1::Sha1>,
-            "sha224" => computed::<sha2::Sha224>,
-            "sha256" => computed::<sha2::Sha256>,
-            "sha384" => computed::<sha2::Sha384>,
-            "sha512" => computed::<sha2::Sha512>,
-            other => {
-                let message = format!("Cannot use \"{other}\": No such hash algorithm");
-                return Err(Error::new(SqlState::INVALID_PARAMETER_VALUE, message));
-            }
-        };
-        Ok(Some(compute(data.value(row), keys.as_ref().map(|keys| keys.value(row)))))
-    };
-    Ok(Arc::new((0..args.rows()).map(hash).collect::<Result<BinaryArray>>()?))
+/// Reads the integer at the start of a text, or 0 if there is none, as `pgcrypto` does with the values of options.
+fn integer(text: &[u8]) -> i32 {
+    let digits = text
+        .iter()
+        .enumerate()
+        .take_while(|(at, it)| it.is_ascii_digit() || (*at == 0 && b"+-".contains(it)));
+    String::from_utf8_lossy(&text[..digits.count()]).parse().unwrap_or(0)
 }
 
-fn computed<D: Digest + BlockSizeUser>(data: &[u8], key: Option<&[u8]>) -> Vec<u8> {
-    let Some(key) = key else { return D::digest(data).to_vec() };
-    let mac = SimpleHmac::<D>::new_from_slice(key).expect("HMAC takes a key of any length");
-    mac.chain_update(data).finalize().into_bytes().to_vec()
+/// The name of an algorithm in lower case.
+fn lowered(name: &[u8]) -> String {
+    String::from_utf8_lossy(name).to_ascii_lowercase()
 }
 
-/// Computes `md5(text)` for a single value.
-pub fn md5_hex(text: &str) -> String {
-    format!("{:x}", md5::Md5::digest(text))
+/// Bytes from a cryptographic generator that the operating system seeds.
+fn random_bytes(count: usize) -> Vec<u8> {
+    rand::random_iter().take(count).collect()
+}
+
+fn failure(message: &str) -> Error {
+    Error::new(SqlState::EXTERNAL_ROUTINE_INVOCATION_EXCEPTION, message)
+}
+
+fn invalid(message: impl Into<String>) -> Error {
+    Error::new(SqlState::INVALID_PARAMETER_VALUE, message.into())
 }

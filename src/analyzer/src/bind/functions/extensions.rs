@@ -11,9 +11,6 @@ use quiver_types::catalog::{Reach, can_coerce};
 use quiver_types::oids::type_oid;
 use quiver_types::without_modifier;
 
-const MISSING_OF_PGCRYPTO: [&str; 8] =
-    ["armor", "crypt", "dearmor", "decrypt", "decrypt_iv", "encrypt", "encrypt_iv", "gen_salt"];
-
 /// The call of a function of `uuid-ossp`, `pgcrypto`, `fuzzystrmatch` or `pg_prewarm`, or `None` if no installed extension has the name.
 pub(super) fn function(written: &str, args: &[Expr], typing: &Typing<'_>) -> Result<Option<Expr>> {
     let (schema, name) = split_schema(written);
@@ -23,18 +20,11 @@ pub(super) fn function(written: &str, args: &[Expr], typing: &Typing<'_>) -> Res
             return typing.call(name, args.to_vec()).map(Some);
         }
         "pg_prewarm" if is_installed(name, schema, typing) => return prewarm(written, args, typing),
-        "gen_random_bytes" if has_pgcrypto() => (pgcrypto::random_bytes(), vec![SqlType::Int4]),
-        "digest" | "hmac" if has_pgcrypto() => {
-            let data = if argument_types(args, typing)?.contains(&SqlType::Bytea) {
-                SqlType::Bytea
-            } else {
-                SqlType::Text
-            };
-            let mut parameters = vec![data; if name == "hmac" { 2 } else { 1 }];
-            parameters.push(SqlType::Text);
-            (pgcrypto::hash(name), parameters)
+        _ if pgcrypto::function(name, &[]).is_some() && has_pgcrypto() => {
+            let found = pgcrypto::function(name, &argument_types(args, typing)?);
+            found.ok_or_else(|| Error::unsupported(format!("this form of the function {name}")))?
         }
-        _ if (name.starts_with("pgp_") || MISSING_OF_PGCRYPTO.contains(&name)) && has_pgcrypto() => {
+        _ if name.starts_with("pgp_") && has_pgcrypto() => {
             return Err(Error::unsupported(format!("the function {name}")));
         }
         "metaphone" | "dmetaphone" | "dmetaphone_alt" | "daitch_mokotoff"
