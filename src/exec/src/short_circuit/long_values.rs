@@ -9,6 +9,7 @@ use arrow::record_batch::RecordBatch;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::common::{ExprSchema, ScalarValue};
 use datafusion::error::Result;
+use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{ColumnarValue, Expr, ExprSchemable};
 use datafusion::physical_expr::PhysicalExpr;
 use quiver_base::SqlState;
@@ -34,13 +35,25 @@ fn has_long_operand(expr: &Expr, columns: &dyn ExprSchema) -> bool {
         && expr.apply_children(stop_at_long).is_ok_and(|it| it == TreeNodeRecursion::Stop)
 }
 
+/// Whether an expression is a call whose result may be far longer than its arguments.
+pub fn makes_long_value(expr: &Expr) -> bool {
+    matches!(expr, Expr::ScalarFunction(call) if makes_long_text(call) || call.name() == "array_fill")
+}
+
+fn makes_long_text(call: &ScalarFunction) -> bool {
+    let count = || call.args.get(1)?.as_literal()?.cast_to(&DataType::Int64).ok();
+    let exceeds = |most| !matches!(count(), Some(ScalarValue::Int64(Some(count))) if count <= most);
+    match call.name() {
+        "repeat" => exceeds(SHORT_REPETITIONS),
+        "lpad" | "rpad" => exceeds(SHORT_PADDING),
+        _ => false,
+    }
+}
+
 fn is_long(expr: &Expr, columns: &dyn ExprSchema) -> bool {
     if let Expr::ScalarFunction(call) = expr {
-        let count = || call.args.get(1)?.as_literal()?.cast_to(&DataType::Int64).ok();
-        let exceeds = |most| !matches!(count(), Some(ScalarValue::Int64(Some(count))) if count <= most);
         match call.name() {
-            "repeat" if exceeds(SHORT_REPETITIONS) => return reads_rows(expr),
-            "lpad" | "rpad" if exceeds(SHORT_PADDING) => return reads_rows(expr),
+            _ if makes_long_text(call) => return reads_rows(expr),
             "left" | "md5" | "right" | "sha256" | "split_part" | "substr" => return false,
             _ => {}
         }

@@ -31,6 +31,7 @@ pub use barrier::{behind_barrier, with_policy};
 pub(crate) use failure::{Columns, Failure, failure, failure_on_row, may_fail_on_ordinary_values};
 pub(crate) use in_order::{InOrder, in_order};
 pub(crate) use lazy::{all_inlined, inlined, with_plain_logic};
+pub use long_values::makes_long_value;
 pub(crate) use lower::{lowered, lowered_expr};
 pub(crate) use order_mark::is_mark;
 pub(crate) use projection::{ProjectionsAboveFilters, footprint};

@@ -242,6 +242,11 @@ impl<'a> Lockstep<'_, 'a> {
         }
         let params = self.parameters(&statement)?;
         let rows = params.first().map_or(1, |it| it.len());
+        // The size of such values is known only when their memory is taken already.
+        if rows > 1 && statement.makes_long_values {
+            self.dismiss();
+            return Ok(None);
+        }
         if let Some(array) = self.frame.evaluate(&statement, &params, rows)? {
             self.measure(&array)?;
             return Ok(Some(Value { ty: statement.first_type.clone(), array }));

@@ -10,6 +10,7 @@ use crate::outcome::Outcome;
 use crate::statement::{self, Analyzed, without_hidden_values, writing_command};
 use arrow::array::ArrayRef;
 use arrow::datatypes::SchemaRef;
+use datafusion::common::tree_node::TreeNode;
 use datafusion::execution::SendableRecordBatchStream;
 use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast;
@@ -22,7 +23,7 @@ use quiver_base::RowStore;
 use quiver_base::{Error, RecordType, Result, SqlState, SqlType};
 use quiver_catalog::Database;
 use quiver_exec::scalar::{Kind, NATIVE_FUNCTIONS, Native, Variable};
-use quiver_exec::{CursorRows, Rows};
+use quiver_exec::{CursorRows, Rows, makes_long_value};
 use quiver_functions::{quote_ident, quote_literal};
 use quiver_parser::ddl::Ddl;
 use quiver_parser::plpgsql::{Query, Slot, Sql, Target};
@@ -45,6 +46,8 @@ pub(super) struct Prepared {
     only_variable: Option<Slot>,
     /// Set if the statement is an expression that appends to a variable.
     pub append: Option<Append>,
+    /// Whether the statement is an expression whose values may be far longer than its variables.
+    pub makes_long_values: bool,
     /// The type of the statement's rows, and that of their first column.
     pub row_type: Arc<SqlType>,
     pub first_type: Arc<SqlType>,
@@ -70,8 +73,11 @@ impl Prepared {
             }
             _ => None,
         };
+        let makes_long_values = (analyzed.only_expression())
+            .is_some_and(|value| matches!(value.exists(|it| Ok(makes_long_value(it))), Ok(true)));
         Arc::new(Prepared {
             only_variable,
+            makes_long_values,
             append: Append::of(&analyzed, &used),
             analyzed,
             variables,
