@@ -21,11 +21,12 @@ COPY t (plain) FROM STDIN (DEFAULT '\D');
 \D
 \.
 COPY t TO STDOUT (DEFAULT '\D');
-COPY t FROM STDIN (FORMAT binary, DEFAULT '\D');
-COPY t FROM STDIN (DEFAULT '\N');
-COPY t FROM STDIN (DEFAULT E'\n');
-COPY t FROM STDIN (FORMAT csv, DEFAULT 'a,b');
-COPY t FROM STDIN (FORMAT csv, DEFAULT 'a"b');
+-- Recent versions of psql would skip the rest of this file as the data of a COPY FROM STDIN that fails.
+\copy t FROM '/dev/null' (FORMAT binary, DEFAULT '\D')
+\copy t FROM '/dev/null' (DEFAULT '\N')
+\copy t FROM '/dev/null' (DEFAULT E'\n')
+\copy t FROM '/dev/null' (FORMAT csv, DEFAULT 'a,b')
+\copy t FROM '/dev/null' (FORMAT csv, DEFAULT 'a"b')
 
 -- A default that reads the table sees the earlier rows.
 CREATE TABLE counted (n bigint);
