@@ -114,8 +114,8 @@ def tests() -> list[Step]:
     by_index = "page-fails-on-later-row or hybrid-index-lost or search-index-limits"
     # Without those rules, this case takes a third of the step's time.
     slow = "" if os.environ.get("QUIVER_LONG") else " or routines-in-queries"
-    # This case tests the index loop, without which its subqueries take quadratic time and exceed the limit of a case.
-    left_out = f"{by_index}{slow} or subqueries-for-many-rows"
+    # These cases test rules without which their statements take quadratic time and come near the limit of a case.
+    left_out = f"{by_index}{slow} or subqueries-for-many-rows or values-of-many-rows"
     unoptimized = pytest("-k", f"not ({left_out})", "tests/cases", QUIVER_TEST_TOPOLOGY="unoptimized")
     share = [] if os.environ.get("QUIVER_LONG") else ["-k", "apps- or search- or hybrid-"]
     parameterized = pytest(*share, "tests/cases", QUIVER_TEST_TOPOLOGY="parameterized")

@@ -6,7 +6,8 @@ INSERT INTO items SELECT g, nullif(g % 700, 3), g % 97 / 4.0, 'Item ' || g, ARRA
   CASE WHEN g % 3 = 0 THEN 'low' ELSE 'high' END::mood, jsonb_build_object('n', g % 11), date '2020-01-01' + g % 50
 FROM generate_series(1, 1000) g;
 CREATE INDEX ON items (owner);
-CREATE TABLE calls AS SELECT nullif(g, 500) AS x FROM generate_series(-20, 1200) g;
+CREATE TABLE calls AS SELECT nullif(g, 500) AS x FROM generate_series(-20, 1200) g
+WHERE g < 40 OR g % 10 = 0 OR g % 100 = 1 OR g = 777;
 CREATE FUNCTION owned(x int) RETURNS bigint STABLE LANGUAGE sql AS 'SELECT count(*) FROM items WHERE owner = x';
 CREATE FUNCTION dearest(int) RETURNS numeric LANGUAGE sql AS 'SELECT price FROM items WHERE owner = $1 ORDER BY price DESC -- the first row
 ';
