@@ -57,3 +57,20 @@ SELECT 'cipher-algo=aes256, compress-algo=1', pgp_sym_decrypt('\xc30d04090302572
 SELECT 'sess-key=1, s2k-cipher-algo=aes192, s2k-digest-algo=md5, compress-algo=2', pgp_sym_decrypt('\xc31e04080301949ef13a415682b0694856358644a14654bb8d3c42d009c5c574d24301fbe4b54eb0769acfd839b35cd57f24a960fb937d0a98a5abdbd5b0e9d8742ac91f58596caae950b61b56719b216cd5a2d957c8e5fce0c488c7cb53c1ed543ce239ad', 'pw');
 SELECT 'disable-mdc=1, s2k-mode=1', pgp_sym_decrypt('\xc30c04070102ab379a05f125e116c921ba9b6e9fc1a6eda9f988ac5c3b3fb88981f0b45fa98479d7ea99a06188e482d240', 'pw');
 SELECT 's2k-mode=0', pgp_sym_decrypt('\xc30404070002d23801691cfdcffbe0090d25d9de4915c4a8224135c32c3be3ea1c1790ce9ec518d7e9be18acb0ed64e9538b911c114f39d302678bc4b3320bc0', 'pw');
+-- A function that draws salts or tokens runs for each row, even if it is declared STABLE.
+CREATE FUNCTION hashed(password text) RETURNS text LANGUAGE plpgsql STABLE AS $$ BEGIN RETURN crypt(password, gen_salt('bf', 4)); END $$;
+CREATE FUNCTION sealed(secret text) RETURNS bytea LANGUAGE sql STABLE AS $$ SELECT pgp_sym_encrypt(secret, 'pw', 's2k-mode=1') $$;
+CREATE FUNCTION token() RETURNS text LANGUAGE sql STABLE AS $$ SELECT gen_random_uuid()::text $$;
+SELECT count(DISTINCT hashed((id % 2)::text)), count(DISTINCT sealed((id % 2)::text)), count(DISTINCT token()) FROM accounts;
+UPDATE accounts SET password = hashed('same');
+SELECT count(DISTINCT password), count(DISTINCT own) FROM (SELECT password, token() AS own FROM accounts) AS drawn;
+CREATE TABLE sessions (id int, token text UNIQUE DEFAULT token());
+INSERT INTO sessions (id) VALUES (1), (2), (3);
+INSERT INTO sessions (id) SELECT generate_series(4, 6);
+INSERT INTO sessions VALUES (7, token()), (8, token());
+COPY sessions (id) FROM STDIN;
+9
+10
+\.
+ALTER TABLE sessions ADD other text DEFAULT token();
+SELECT count(DISTINCT token), count(DISTINCT other) FROM sessions;

@@ -1,7 +1,7 @@
 //! Tells from the words of a routine's body what it may do when it runs.
 
 use quiver_catalog::{Database, Routine, Table};
-use quiver_functions::Footprint;
+use quiver_functions::{Footprint, pgcrypto};
 use quiver_types::catalog::fixed;
 use std::collections::HashSet;
 use std::sync::LazyLock;
@@ -82,6 +82,17 @@ pub fn is_repeatable(database: &Database, routine: &Routine) -> bool {
     reached_words(database, routine).is_some_and(|words| has_repeatable_words(database, &words))
 }
 
+/// Whether each call of a routine is likely to return a new random number, id or salt, whatever its volatility says.
+pub(crate) fn draws_values(database: &Database, routine: &Routine) -> bool {
+    reached_words(database, routine).is_some_and(|words| words.iter().any(|word| draws_value(word)))
+}
+
+fn draws_value(function: &str) -> bool {
+    matches!(function, "random" | "random_normal" | "nextval" | "gen_random_uuid")
+        || ["uuid_generate_v1", "uuid_generate_v4"].iter().any(|prefix| function.starts_with(prefix))
+        || pgcrypto::is_random(function)
+}
+
 /// Whether a call of a routine may be abandoned and made again: it is [repeatable](is_repeatable), changes nothing, and sends no request
 /// to a model, which may cost money.
 pub fn is_restartable(database: &Database, routine: &Routine) -> bool {
@@ -102,7 +113,7 @@ pub fn has_repeatable_words(database: &Database, words: &HashSet<String>) -> boo
     });
     let is_volatile = |word: &String| {
         VOLATILE.contains(word.as_str())
-            || ["uuid_generate_", "gen_random_"].iter().any(|prefix| word.starts_with(prefix))
+            || draws_value(word)
             || database.routines.named(word).any(|it| it.is_volatile())
     };
     let has_level = ["debug", "log", "info", "notice", "warning"].iter().any(|level| words.contains(*level));

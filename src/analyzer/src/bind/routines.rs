@@ -140,9 +140,7 @@ impl Analyzer<'_> {
             {
                 return Ok(value);
             }
-            return Ok(self
-                .inlined_value(&call)
-                .unwrap_or_else(|| self.binder.invocation(call, CallKind::Value)));
+            return Ok(self.inlined_value(&call).unwrap_or_else(|| self.value_invocation(call)));
         }
         self.scope.clause.allow_set()?;
         self.scope.has.sets = true;

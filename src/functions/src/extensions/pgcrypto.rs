@@ -60,12 +60,17 @@ pub fn function(name: &str, types: &[SqlType]) -> Option<(Function, Vec<SqlType>
         "dearmor" => (vec![T], B, |it| armor::decode(it[0])),
         _ => return None,
     };
-    let is_random = name.starts_with("gen_") || name.starts_with("pgp_sym_encrypt");
     let returns_text = result == T;
-    let function = Function::new(name, if is_random { Volatile } else { Immutable }, result, move |args| {
-        for_each_row(args, body, returns_text)
-    });
+    let function =
+        Function::new(name, if is_random(name) { Volatile } else { Immutable }, result, move |args| {
+            for_each_row(args, body, returns_text)
+        });
     Some((function, parameters))
+}
+
+/// Whether the function of this name returns another result in each call.
+pub fn is_random(name: &str) -> bool {
+    matches!(name, "gen_random_bytes" | "gen_salt" | "pgp_sym_encrypt" | "pgp_sym_encrypt_bytea")
 }
 
 fn for_each_row(args: &Args<'_>, body: Body, returns_text: bool) -> Result<ArrayRef> {

@@ -4,6 +4,7 @@ use super::RoutineCall;
 use crate::bind::Binder;
 use crate::bind::analyzer::Analyzer;
 use crate::bind::build::{columns, contains, filter, has_subquery};
+use crate::bind::clause::Clause;
 use crate::context::{CallKind, CallSite, Callee};
 use arrow::array::{BooleanArray, Int32Array, new_empty_array};
 use arrow::datatypes::{DataType, FieldRef};
@@ -14,6 +15,7 @@ use datafusion::logical_expr::{
     ScalarUDFImpl, Signature, TypeSignature, Volatility, Window,
 };
 use quiver_base::{Result, SqlType};
+use quiver_catalog::RoutineVolatility;
 use quiver_functions::{Effect, Footprint, Function, Properties};
 use quiver_types::{only_value, to_datafusion};
 use std::hash::{Hash, Hasher};
@@ -26,12 +28,19 @@ struct Invocation {
     callee: Arc<Callee>,
     site: Arc<CallSite>,
     signature: Signature,
+    /// Whether constant arguments may give another result in each row.
+    is_for_each_row: bool,
 }
 
 quiver_base::opaque_debug!(Invocation);
 
 impl Binder {
     pub(super) fn invocation(&self, call: RoutineCall, kind: CallKind) -> Expr {
+        self.invocation_with(call, kind, false)
+    }
+
+    /// With `is_for_each_row`, a call is not folded into a constant even if its arguments are constants.
+    fn invocation_with(&self, call: RoutineCall, kind: CallKind, is_for_each_row: bool) -> Expr {
         let RoutineCall { callee, args, .. } = call;
         let routine = &callee.routine;
         self.reads.calls.lock().push(routine.clone());
@@ -44,7 +53,8 @@ impl Binder {
         // Planning also evaluates branches that are not taken, and tries a failed call again, so a recursion would take exponential time.
         let may_recurse = self.nesting >= super::inline::NESTING_MAX
             || self.site.as_ref().is_some_and(|site| site.callers.lock().contains(&routine.oid));
-        let volatility = if routine.is_volatile() || may_recurse || args.iter().any(varies) {
+        let volatility = if routine.is_volatile() || is_for_each_row || may_recurse || args.iter().any(varies)
+        {
             Volatility::Volatile
         } else {
             Volatility::Stable
@@ -54,6 +64,7 @@ impl Binder {
         let footprint = Footprint::alias(crate::routine_words::footprints(&self.database, routine));
         let invocation = Invocation {
             name: format!("user_function {schema}.{}", routine.name),
+            is_for_each_row: is_for_each_row || routine.is_volatile(),
             aliases: declared_stable.into_iter().chain([footprint]).collect(),
             callee: Arc::new(Callee { kind, ..callee }),
             site: self.site.clone().unwrap_or_default(),
@@ -67,6 +78,20 @@ impl Binder {
 }
 
 impl Analyzer<'_> {
+    /// A call that returns one value. PostgreSQL calls a STABLE function for each row of a result, and some that generate tokens or
+    /// hashes rely on that. In a condition it calls the function once if an index takes the value, so there the call stays a constant.
+    pub(super) fn value_invocation(&self, call: RoutineCall) -> Expr {
+        use Clause::{AggregateArgument, Default, Returning, Select, Transform, Update, Values};
+        let routine = &call.callee.routine;
+        let is_for_each_row = routine.volatility == RoutineVolatility::Stable
+            && matches!(
+                self.scope.clause,
+                AggregateArgument | Default | Returning | Select | Transform | Update | Values
+            )
+            && crate::routine_words::draws_values(&self.binder.database, routine);
+        self.binder.invocation_with(call, CallKind::Value, is_for_each_row)
+    }
+
     /// Makes a subquery compute the columns that call a function which may change something, even if nothing reads them.
     pub(in crate::bind) fn keeping_effects(&self, plan: LogicalPlan) -> Result<LogicalPlan> {
         let kept = columns(&plan).into_iter().zip(effects(&plan)).filter(|(_, has_effect)| *has_effect);
@@ -190,8 +215,8 @@ impl ScalarUDFImpl for Invocation {
         if call.number_rows == 0 {
             return Ok(ColumnarValue::Array(new_empty_array(call.return_field.data_type())));
         }
-        let is_constant = !self.callee.routine.is_volatile()
-            && call.args.iter().all(|arg| matches!(arg, ColumnarValue::Scalar(_)));
+        let is_constant =
+            !self.is_for_each_row && call.args.iter().all(|arg| matches!(arg, ColumnarValue::Scalar(_)));
         let args = call.args.iter().map(|arg| arg.to_array(1)).collect::<DfResult<Vec<_>>>()?;
         let results = self
             .site

@@ -335,7 +335,7 @@ async fn add_missing(
     if let Some(default) = default_of(&binder.database, &column) {
         let schema = DFSchema::empty();
         let expr = binder.expression(&quiver_parser::parse_expression(default)?, &schema, Clause::Default)?;
-        if expr.is_volatile() {
+        if quiver_exec::varies_in_statement(&expr) {
             let value = binder.assigned(expr, &schema, &column.ty, &column.name, CastContext::Assignment)?;
             if has_rows {
                 maker.conversions.push(Conversion::of_new(&maker.table, column.id, value));
