@@ -1,6 +1,7 @@
 //! The extensions that are built in, and the system relations that list them. `vector` and `plpgsql` come from the fixed rows.
 
 pub(crate) mod btree_gist;
+pub mod functions;
 pub(crate) mod members;
 pub(crate) mod operator_classes;
 pub(crate) mod types;

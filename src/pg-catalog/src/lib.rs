@@ -30,6 +30,7 @@ pub use definitions::views::{declared_columns, described_columns};
 pub use deparse::key_name;
 pub use deparse::qualified::qualify_statement;
 pub use extensions::btree_gist::ScalarClass;
+pub use extensions::functions as extension_functions;
 pub use extensions::{EXTENSIONS, Extension, extension, extension_version, extension_views, is_of_extension};
 pub use functions::function;
 pub use functions::oid_names::CatalogNames;

@@ -16,10 +16,11 @@ pub(crate) use listing::*;
 pub(crate) use visibility::Visibility;
 
 use crate::context::fixed_rows::rows_with;
+use crate::extensions::functions::{self as of_extensions, Member};
 use quiver_base::{Result, TableId};
 use quiver_catalog::{
-    Access, Acl, AclItem, BOOTSTRAP_ROLE, Database, FIRST_USER_OID, ObjectKind, PUBLIC_ROLE, PredefinedRole,
-    Privileges, Protected, Securable,
+    Access, Acl, AclItem, BOOTSTRAP_ROLE, Database, FIRST_USER_OID, ObjectKind, PG_CATALOG_SCHEMA,
+    PUBLIC_ROLE, PredefinedRole, Privileges, Protected, Securable,
 };
 use quiver_types::catalog::{Choice, chosen_function, fixed};
 use std::sync::Arc;
@@ -95,6 +96,7 @@ impl BuiltIn {
 pub fn protected(database: &Database, object: Securable) -> Option<Protected> {
     database.protected(object).or_else(|| match object {
         Securable::Relation(TableId(oid)) if oid < FIRST_USER_OID => RELATIONS.find(database, oid),
+        Securable::Function(oid) if let Some(member) = Member::of(oid) => member.protected(database),
         Securable::Function(oid) => FUNCTIONS.find(database, oid),
         Securable::Type(oid) => TYPES.find(database, oid),
         _ => None,
@@ -128,7 +130,9 @@ pub fn functions_named(database: &Database, name: &str, arguments: Option<&[u32]
 /// The functions of a schema.
 pub fn functions_in(database: &Database, schema: u32) -> Vec<Protected> {
     let rows = rows_with("pg_proc", "pronamespace", &schema.to_string());
-    rows.filter_map(|row| FUNCTIONS.protected(database, row)).collect()
+    rows.filter_map(|row| FUNCTIONS.protected(database, row))
+        .chain(of_extensions::in_schema(database, schema))
+        .collect()
 }
 
 /// Raises 42501 unless the role has `wanted` on the system relation with this name. A name that is no system relation passes.
@@ -144,7 +148,8 @@ pub fn require_system_relation(access: &Access, schema: u32, name: &str, wanted:
 }
 
 /// Raises 42501 unless the role may execute the function that `name` means for arguments of these types. Where the types do not single
-/// out one function, the role needs EXECUTE on all that are left. A name that pg_proc does not list passes.
+/// out one function, the role needs EXECUTE on all that are left, apart from pgvector's overloads of a name in pg_catalog. A name that
+/// pg_proc does not list passes.
 pub fn require_function(access: &Access, name: &str, arguments: Option<&[u32]>) -> Result<()> {
     if access.is_superuser() {
         return Ok(());
@@ -159,7 +164,12 @@ pub fn require_function(access: &Access, name: &str, arguments: Option<&[u32]>) 
         Some(Choice::One(signature)) => functions_named(database, name, Some(&signature.args)),
         _ => Vec::new(),
     };
-    let candidates = if chosen.is_empty() { all } else { chosen };
+    let is_of_catalog = |function: &Protected| function.schema == Some(PG_CATALOG_SCHEMA);
+    let candidates = match chosen.is_empty() {
+        true if all.iter().any(is_of_catalog) => all.into_iter().filter(is_of_catalog).collect(),
+        true => all,
+        false => chosen,
+    };
     candidates.iter().find(|it| is_denied(it)).map_or(Ok(()), |function| Err(function.denied()))
 }
 

@@ -6,7 +6,7 @@ pub(super) mod bm25;
 mod call;
 mod citext;
 pub(super) mod current_time;
-mod extensions;
+pub(super) mod extensions;
 pub(super) mod hstore;
 pub(super) mod maxsim;
 mod models;

@@ -7,7 +7,7 @@ use arrow::array::{
 };
 use datafusion::logical_expr::Volatility;
 use quiver_base::{Error, Result, SqlState, SqlType};
-use quiver_catalog::{Access, Database};
+use quiver_catalog::{Access, Database, Privileges, Securable};
 use quiver_cluster::Cluster;
 use quiver_functions::{Args, Function};
 use quiver_settings::{SetScope, Settings};
@@ -69,6 +69,19 @@ impl FunctionContext {
     /// The replica. A query or data node binds only index expressions, whose immutable functions never ask for it.
     pub fn cluster(&self) -> &Arc<Cluster> {
         self.cluster.as_ref().expect("only a replica runs functions that are not immutable")
+    }
+
+    /// Fails unless the current role is a superuser or has been granted the function with this oid, which PUBLIC may not call at first.
+    pub(super) fn require_grant(&self, oid: u32, name: &str) -> Result<()> {
+        let access = self.access();
+        let granted = access.database().acls.get(&Securable::Function(oid));
+        let mut items = granted.iter().flat_map(|acl| &acl.items);
+        let is_granted = items
+            .any(|it| it.privileges.contains(Privileges::EXECUTE) && access.has_privileges_of(it.grantee));
+        if access.is_superuser() || is_granted {
+            return Ok(());
+        }
+        Err(Error::new(SqlState::INSUFFICIENT_PRIVILEGE, format!("permission denied for function {name}")))
     }
 
     /// The privileges of the current role. A cached plan outlives SET ROLE and REVOKE, so a function asks for them when it runs.

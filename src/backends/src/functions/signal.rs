@@ -7,7 +7,7 @@ use arrow::array::BooleanArray;
 use datafusion::logical_expr::Volatility;
 use futures::FutureExt;
 use quiver_base::{Error, Result, SqlState, SqlType};
-use quiver_catalog::{PredefinedRole, Privileges, Securable};
+use quiver_catalog::PredefinedRole;
 use quiver_functions::Function;
 use std::sync::Arc;
 
@@ -26,15 +26,7 @@ pub(super) fn functions(context: &Arc<FunctionContext>) -> Vec<Function> {
 fn reload_conf(context: &Arc<FunctionContext>) -> Function {
     let context = context.clone();
     Function::new("pg_reload_conf", Volatility::Volatile, SqlType::Bool, move |args| {
-        let access = context.access();
-        let granted = access.database().acls.get(&Securable::Function(PG_RELOAD_CONF));
-        let mut items = granted.iter().flat_map(|acl| &acl.items);
-        let is_granted = items
-            .any(|it| it.privileges.contains(Privileges::EXECUTE) && access.has_privileges_of(it.grantee));
-        if !access.is_superuser() && !is_granted {
-            let message = "permission denied for function pg_reload_conf";
-            return Err(Error::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
-        }
+        context.require_grant(PG_RELOAD_CONF, "pg_reload_conf")?;
         // SAFETY: a signal to this process, which listens for it.
         let is_sent = unsafe { libc::kill(libc::getpid(), libc::SIGHUP) } == 0;
         Ok(Arc::new(BooleanArray::from(vec![is_sent; args.rows()])))

@@ -10,6 +10,9 @@ use quiver_functions::{Args, Function};
 use quiver_stat_statements::KeyPattern;
 use std::sync::Arc;
 
+/// The oid of the function in pg_proc.
+const RESET_OID: u32 = 14_202;
+
 pub(super) fn functions(context: &Arc<FunctionContext>) -> Vec<Function> {
     let context = context.clone();
     vec![Function::typed("pg_stat_statements_reset", Volatility::Volatile, result, move |args| {
@@ -28,10 +31,7 @@ fn result(types: &[SqlType]) -> Result<SqlType> {
 
 /// `(userid, dbid, queryid)`: 0, and what is left out, means any.
 fn reset(context: &FunctionContext, args: &Args<'_>) -> Result<arrow::array::ArrayRef> {
-    if !context.access().is_superuser() {
-        let message = "permission denied for function pg_stat_statements_reset";
-        return Err(Error::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
-    }
+    context.require_grant(RESET_OID, "pg_stat_statements_reset")?;
     let given = (0..args.count()).map(|place| args.int8(place)).collect::<Result<Vec<_>>>()?;
     let (mut done, mut patterns) = (Vec::with_capacity(args.rows()), Vec::new());
     for row in 0..args.rows() {

@@ -1,9 +1,11 @@
-//! User-defined functions and procedures in the system catalogs: pg_proc, `regproc` names, and the functions that print their definitions.
+//! User-defined routines and the functions of extensions in the system catalogs: pg_proc, `regproc` names, and the functions that print
+//! their definitions.
 
 use crate::context::CatalogContext;
 use crate::context::call::{Arguments, Value, int, oid};
 use crate::context::names::{quote_ident, regtype, split_name, type_text};
 use crate::context::rows::{Cell, Rows};
+use crate::extensions::functions::{self as of_extensions, Member};
 use crate::privileges::acl_of;
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_catalog::{
@@ -11,6 +13,25 @@ use quiver_catalog::{
 };
 use quiver_functions::quote_literal;
 use quiver_types::oids::{type_of_oid, type_oid};
+use std::sync::Arc;
+
+/// The user-defined routine or the function of an extension with this oid.
+pub(crate) fn listed(context: &CatalogContext, oid: u32) -> Option<Arc<Routine>> {
+    context.database.routines.get(oid).cloned().or_else(|| Member::of(oid)?.listed(&context.database))
+}
+
+/// Those with this name in some schemas, in the order of these schemas.
+fn listed_along(context: &CatalogContext, schemas: &[u32], name: &str) -> Vec<Arc<Routine>> {
+    let named = context
+        .database
+        .routines
+        .named(name)
+        .cloned()
+        .chain(of_extensions::listed_as(&context.database, name));
+    let mut found: Vec<_> = named.filter(|it| schemas.contains(&it.schema)).collect();
+    found.sort_by_key(|it| schemas.iter().position(|schema| *schema == it.schema));
+    found
+}
 
 /// The letter of a mode in pg_proc, and its keyword.
 pub(crate) fn mode_names(mode: ParameterMode) -> (&'static str, &'static str) {
@@ -26,6 +47,7 @@ pub(crate) fn mode_names(mode: ParameterMode) -> (&'static str, &'static str) {
 pub(crate) fn language_name(routine: &Routine) -> &'static str {
     match routine.language {
         _ if routine.aggregate.is_some() => "internal",
+        _ if Member::of(routine.oid).is_some() => "c",
         Language::Sql => "sql",
         Language::Plpgsql => "plpgsql",
     }
@@ -43,7 +65,9 @@ pub fn variadic_item(array: u32) -> Option<u32> {
 }
 
 pub(crate) fn pg_proc(context: &CatalogContext, rows: &mut Rows<'_>) {
-    for it in context.database.routines.iter() {
+    let database = &context.database;
+    for it in of_extensions::listed(database).map(|(_, it)| it).chain(database.routines.iter().cloned()) {
+        let it = &*it;
         let all = || it.parameters.iter();
         let language = crate::context::fixed_rows::rows_with("pg_language", "lanname", language_name(it))
             .find_map(|row| row.first()?.as_deref()?.parse::<u32>().ok());
@@ -60,7 +84,9 @@ pub(crate) fn pg_proc(context: &CatalogContext, rows: &mut Rows<'_>) {
         };
         let names: Vec<String> = all().map(|it| it.name.clone()).collect();
         let modes: Vec<String> = all().map(|it| mode_names(it.mode).0.to_owned()).collect();
-        let acl = context.database.acls.get(&Securable::Function(it.oid));
+        let member = Member::of(it.oid);
+        let acl = database.acls.get(&Securable::Function(it.oid)).cloned();
+        let acl = acl.or_else(|| member?.initial_acl().map(Arc::new));
         rows.push([
             ("oid", it.oid.into()),
             ("proname", it.name.as_str().into()),
@@ -87,17 +113,17 @@ pub(crate) fn pg_proc(context: &CatalogContext, rows: &mut Rows<'_>) {
             ("proargnames", all().any(|it| !it.name.is_empty()).then_some(names).into()),
             ("proargdefaults", (!defaults.is_empty()).then(|| defaults.join(", ")).into()),
             ("prosrc", if it.aggregate.is_some() { "aggregate_dummy" } else { &it.body }.into()),
-            ("probin", Cell::Null),
+            ("probin", member.map(|it| format!("$libdir/{}", it.extension)).into()),
             ("prosqlbody", standard_body(it).into()),
             ("proconfig", (!settings.is_empty()).then_some(settings).into()),
-            ("proacl", acl_of(context, acl.map(AsRef::as_ref))),
+            ("proacl", acl_of(context, acl.as_deref())),
         ]);
     }
 }
 
 /// The answer of the catalog function `name`, if it is about functions and its first argument is a user-defined one.
 pub(crate) fn answer(context: &CatalogContext, name: &str, args: Arguments<'_>) -> Option<Value> {
-    let routine = context.database.routines.get(oid(args, 0)?)?;
+    let routine = &*listed(context, oid(args, 0)?)?;
     let text = match name {
         "pg_function_is_visible" => return Some(Value::Bool(is_visible(context, routine))),
         "pg_get_function_arguments" => arguments(context, routine, true),
@@ -143,7 +169,7 @@ pub(crate) fn pg_aggregate(context: &CatalogContext, rows: &mut Rows<'_>) {
 }
 
 fn is_visible(context: &CatalogContext, routine: &Routine) -> bool {
-    let found = context.database.routines.along(&context.search_path(), &routine.name);
+    let found = listed_along(context, &context.search_path(), &routine.name);
     found.iter().find(|it| it.input_types() == routine.input_types()).is_some_and(|it| it.oid == routine.oid)
 }
 
@@ -165,7 +191,6 @@ pub fn routine_signature(context: &CatalogContext, routine: &Routine) -> String 
 /// The routine that the text of a `regproc` or a `regprocedure` names.
 pub(crate) fn find(context: &CatalogContext, ty: &SqlType, text: &str) -> Result<Option<u32>> {
     let (name, types) = match (ty, text.trim().strip_suffix(')').and_then(|it| it.split_once('('))) {
-        _ if context.database.routines.is_empty() => return Ok(None),
         (SqlType::Regproc, _) => (text, None),
         (SqlType::Regprocedure, Some((name, types))) => (name, Some(types)),
         _ => return Ok(None),
@@ -176,12 +201,15 @@ pub(crate) fn find(context: &CatalogContext, ty: &SqlType, text: &str) -> Result
         || context.search_path(),
         |it| Vec::from_iter(context.database.schema_named(&it).map(|it| it.id)),
     );
-    let found = context.database.routines.along(&schemas, &name);
+    let mut found = listed_along(context, &schemas, &name);
     if let Some(types) = types.filter(|_| !found.is_empty()) {
         let types = crate::context::names::type_list(types).map(|it| regtype(context, it));
         let types = types.collect::<Result<Option<Vec<u32>>>>()?;
         return Ok(found.iter().find(|it| Some(it.input_types()) == types).map(|it| it.oid));
     }
+    // The bare name of a function of pg_catalog keeps its meaning if an extension overloads it.
+    let is_built_in = crate::context::fixed_rows::rows_with("pg_proc", "proname", &name).next().is_some();
+    found.retain(|it| !is_built_in || Member::of(it.oid).is_none());
     if found.iter().any(|it| it.input_types() != found[0].input_types()) {
         return Err(Error::new(
             SqlState::AMBIGUOUS_FUNCTION,

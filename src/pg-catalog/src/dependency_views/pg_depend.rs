@@ -153,6 +153,7 @@ pub(crate) fn pg_depend(context: &CatalogContext, rows: &mut Rows<'_>) {
     crate::extensions::operator_classes::pg_depend(context, rows);
     crate::definitions::text_search::pg_depend(context, rows);
     crate::extensions::types::pg_depend(context, rows);
+    crate::extensions::functions::pg_depend(context, rows);
     for composite in context.database.composites.values() {
         let declared =
             |(name, ty): &(String, SqlType)| composite.domains.get(name).copied().unwrap_or(told_oid(ty));

@@ -172,8 +172,10 @@ fn describe_object(context: &CatalogContext, args: Arguments<'_>) -> Result<Valu
         PG_CONSTRAINT | PG_ATTRDEF | PG_POLICY | PG_REWRITE | PG_TRIGGER => {
             describe_part(context, class, object)
         }
-        quiver_catalog::Routine::CLASS if let Some(it) = context.database.routines.get(object) => {
-            Some(format!("function {}", crate::routine_signature(context, it)))
+        quiver_catalog::Routine::CLASS
+            if let Some(it) = crate::definitions::user_routines::listed(context, object) =>
+        {
+            Some(format!("function {}", crate::routine_signature(context, &it)))
         }
         _ => match names::relation(context, class) {
             Some((_, name)) if name == "pg_namespace" => {

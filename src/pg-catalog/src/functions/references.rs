@@ -8,6 +8,7 @@ use crate::context::names::{
 };
 use crate::definitions::schema_objects::shown_name;
 use crate::definitions::text_search;
+use crate::definitions::user_routines;
 use quiver_base::TextSearchKind;
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_types::catalog::{FixedTable, PG_CATALOG, fixed};
@@ -42,7 +43,7 @@ pub(crate) fn find(context: &CatalogContext, ty: &SqlType, name: &str) -> Result
     if let Ok(oid) = name.trim().parse() {
         return Ok(Some(oid));
     }
-    if let Some(oid) = crate::definitions::user_routines::find(context, ty, name)? {
+    if let Some(oid) = user_routines::find(context, ty, name)? {
         return Ok(Some(oid));
     }
     // Built-in functions and operators are in these schemas only.
@@ -104,11 +105,11 @@ pub(crate) fn object_name(context: &CatalogContext, ty: &SqlType, oid: i64) -> O
         }
         SqlType::Regclass => Some(regclass_name(context, oid)),
         SqlType::Regtype => Some(regtype_name(context, oid)),
-        SqlType::Regproc if let Some(it) = context.database.routines.get(oid) => {
-            Some(crate::definitions::user_routines::shown_name(context, it))
+        SqlType::Regproc if let Some(it) = user_routines::listed(context, oid) => {
+            Some(user_routines::shown_name(context, &it))
         }
-        SqlType::Regprocedure if let Some(it) = context.database.routines.get(oid) => {
-            Some(crate::routine_signature(context, it))
+        SqlType::Regprocedure if let Some(it) = user_routines::listed(context, oid) => {
+            Some(crate::routine_signature(context, &it))
         }
         SqlType::Regproc => Some(regproc_name(oid)),
         SqlType::Regconfig => text_search::name(context, TextSearchKind::Configuration, oid),

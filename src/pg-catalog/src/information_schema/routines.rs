@@ -5,14 +5,15 @@ use crate::context::CatalogContext;
 use crate::context::names;
 use crate::context::rows::Rows;
 use crate::definitions::user_routines::{language_name, mode_names};
-use crate::privileges::Visibility;
+use crate::extension_functions;
+use crate::privileges::{Visibility, protected};
 use quiver_catalog::{ConstraintKind, Language, Privileges, Routine, RoutineVolatility, Securable};
 use quiver_types::catalog::{PG_CATALOG, fixed};
 
-/// information_schema.routines: the built-in functions, and the user-defined ones that the role may execute.
+/// information_schema.routines: the built-in functions, and those of users and extensions that the role may execute.
 pub(crate) fn routines(context: &CatalogContext, rows: &mut Rows<'_>) {
     let database = context.database.name.as_str();
-    for function in functions().chain(user_defined(context)) {
+    for function in functions().chain(of_database(context)) {
         let (data_type, udt_schema, udt_name) = type_names(context, function.returns);
         let has_result = !function.routine.is_some_and(|it| it.is_procedure);
         rows.push([
@@ -58,7 +59,7 @@ pub(crate) fn routines(context: &CatalogContext, rows: &mut Rows<'_>) {
 /// information_schema.parameters. For built-in functions it lists only the input parameters.
 pub(crate) fn parameters(context: &CatalogContext, rows: &mut Rows<'_>) {
     let database = context.database.name.as_str();
-    for function in functions().chain(user_defined(context)) {
+    for function in functions().chain(of_database(context)) {
         for (position, ty) in function.arguments.iter().enumerate() {
             let (data_type, udt_schema, udt_name) = type_names(context, *ty);
             let name = function.names.get(position).filter(|name| !name.is_empty() && **name != "\"\"");
@@ -95,7 +96,7 @@ pub(crate) fn parameters(context: &CatalogContext, rows: &mut Rows<'_>) {
 
 /// The rows that results and parameters have in `element_types`.
 pub(super) fn element_types(context: &CatalogContext, rows: &mut Rows<'_>) {
-    for function in functions().chain(user_defined(context)) {
+    for function in functions().chain(of_database(context)) {
         for (ty, position) in std::iter::once(&function.returns).chain(&function.arguments).zip(0..) {
             let (data_type, udt_schema, udt_name) = match names::made_type(context, *ty) {
                 Some((schema, name, true)) => {
@@ -138,17 +139,20 @@ impl Function<'_> {
     }
 }
 
-fn user_defined(context: &CatalogContext) -> impl Iterator<Item = Function<'_>> {
+fn of_database(context: &CatalogContext) -> impl Iterator<Item = Function<'_>> {
     let access = context.access();
-    let visible = context
-        .database
-        .routines
-        .iter()
-        .filter(move |it| access.has(Securable::Function(it.oid), Privileges::EXECUTE));
-    visible.map(|it| Function {
+    let database = &context.database;
+    let of_extensions =
+        extension_functions::listed(database).map(|(member, it)| (&member.routine, it.schema));
+    let all = of_extensions.chain(database.routines.iter().map(|it| (&**it, it.schema)));
+    let visible = all.filter(move |(it, _)| {
+        protected(database, Securable::Function(it.oid))
+            .is_some_and(|it| access.privileges(&it).contains(Privileges::EXECUTE))
+    });
+    visible.map(|(it, schema)| Function {
         oid: it.oid,
         name: &it.name,
-        schema: context.schema(it.schema).map_or("", |schema| &schema.name),
+        schema: context.schema(schema).map_or("", |schema| &schema.name),
         returns: it.result,
         arguments: it.parameters.iter().map(|it| it.ty).collect(),
         names: it.parameters.iter().map(|it| it.name.as_str()).collect(),

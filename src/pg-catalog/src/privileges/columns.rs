@@ -73,6 +73,9 @@ pub(crate) fn pg_init_privs(context: &CatalogContext, rows: &mut Rows<'_>) {
             }
         }
     }
+    for (member, routine) in crate::extension_functions::listed(&context.database) {
+        member.initial_acl().inspect(|acl| push(1255, Some(routine.oid), acl));
+    }
     let Database { id, owner, group, .. } = *context.database;
     let new = Database::new(id, "", owner, group).with_open_access(false);
     for schema in [PG_CATALOG_SCHEMA, PUBLIC_SCHEMA, INFORMATION_SCHEMA] {

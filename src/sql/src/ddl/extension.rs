@@ -14,7 +14,9 @@ use quiver_catalog::{CatalogEdit, Database, PG_CATALOG_SCHEMA, TextSearchObject}
 use quiver_functions::quote_ident;
 use quiver_parser::ddl::{CreateExtension, Ddl, ExtensionChange, TableAction};
 use quiver_parser::{Statement, folded};
-use quiver_pg_catalog::{EXTENSIONS, extension, extension_version, extension_views, is_of_extension};
+use quiver_pg_catalog::{
+    EXTENSIONS, extension, extension_functions, extension_version, extension_views, is_of_extension,
+};
 use quiver_types::without_modifier;
 use quiver_wire::notice::Notice;
 use std::sync::Arc;
@@ -153,7 +155,7 @@ pub(super) async fn drop_extension(
             edits.extend(drop_comments(ctx, view.id.0));
             edits.push(CatalogEdit::DropView(database.id, view.id));
         }
-        edits.push(CatalogEdit::DropExtension(database.id, name));
+        edits.extend(extension_functions::dropped(&database, &name));
         ctx.txn.edit(edits).await?;
     }
     done("DROP EXTENSION")
@@ -170,10 +172,12 @@ pub(super) fn leave_schema(database: &Database, schema: u32) -> Vec<CatalogEdit>
     let public = database.schema_named("public").map(|public| public.id).filter(|id| *id != schema);
     let inside = database.extensions.iter().filter(|(_, home)| **home == schema);
     let edit = |(name, _): (&String, &u32)| match name.as_str() {
-        "vector" => public.map(|public| CatalogEdit::PutExtension(database.id, name.clone(), public)),
-        _ => Some(CatalogEdit::DropExtension(database.id, name.clone())),
+        "vector" => {
+            Vec::from_iter(public.map(|public| CatalogEdit::PutExtension(database.id, name.clone(), public)))
+        }
+        _ => extension_functions::dropped(database, name),
     };
-    inside.filter_map(edit).collect()
+    inside.flat_map(edit).collect()
 }
 
 fn column_of_vectors(database: &Database) -> Option<String> {

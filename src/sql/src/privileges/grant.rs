@@ -177,7 +177,10 @@ fn objects(
                     );
                     continue;
                 }
-                let function = names.function(routine)?;
+                let function = match names.function(routine) {
+                    Ok(function) => function,
+                    Err(error) => names.extension_function(routine)?.ok_or(error)?,
+                };
                 if kind == GrantKind::Procedure {
                     return Err(wrong_kind(&function.name, "procedure"));
                 }

@@ -10,6 +10,7 @@ use quiver_catalog::{
     TEMPORARY_SCHEMA_NAME,
 };
 use quiver_parser::ddl::Routine;
+use quiver_pg_catalog::extension_functions;
 use quiver_pg_catalog::privileges::{functions_named, protected, system_relation, type_named};
 use quiver_types::oids::told_oid;
 
@@ -153,17 +154,27 @@ impl<'a> Names<'a> {
         }
     }
 
-    /// The function that GRANT names.
+    /// The function of an extension that GRANT names, if it names one.
+    pub(super) fn extension_function(&self, routine: &Routine) -> Result<Option<Protected>> {
+        let name = self.usable(&routine.name)?;
+        let arguments: Option<Vec<_>> =
+            routine.arguments.as_ref().map(|all| all.iter().map(|ty| self.argument_type(ty).ok()).collect());
+        let database = self.access.database();
+        only_function(
+            extension_functions::granted(database, &self.schemas(&name), &name.name, arguments.as_deref()),
+            &name,
+        )
+    }
+
+    /// The function of PostgreSQL or pgvector that GRANT names.
     pub(super) fn function(&self, routine: &Routine) -> Result<Protected> {
         let (name, database) = (self.usable(&routine.name)?, self.access.database());
         let schema = name.schema.as_deref().map(|it| self.schema(it)).transpose()?.map(|it| it.securable);
-        let types = TypeNames::new(database.clone(), self.search_path.clone());
-        let oid_of = |ty: &DataType| match types.sql_type(ty) {
-            Ok(ty) => Ok(told_oid(&ty)),
-            Err(error) => self.listed_type(ty, "").ok_or(error),
-        };
-        let arguments: Option<Vec<u32>> =
-            routine.arguments.as_ref().map(|all| all.iter().map(oid_of).collect()).transpose()?;
+        let arguments: Option<Vec<u32>> = routine
+            .arguments
+            .as_ref()
+            .map(|all| all.iter().map(|ty| self.argument_type(ty)).collect())
+            .transpose()?;
         let mut found = functions_named(database, &name.name, arguments.as_deref());
         // The functions of pgvector are listed in `public`. Like its types, they are found under the schema that a dump has installed it in.
         let schema = schema.map(|schema| match schema {
@@ -171,14 +182,7 @@ impl<'a> Names<'a> {
             _ => PUBLIC_SCHEMA,
         });
         found.retain(|function| schema.is_none() || function.schema == schema);
-        if found.len() > 1 {
-            return Err(Error::new(
-                SqlState::AMBIGUOUS_FUNCTION,
-                format!("function name \"{name}\" is not unique"),
-            )
-            .with_hint("Specify the argument list to select the function unambiguously."));
-        }
-        found.pop().ok_or_else(|| {
+        only_function(found, &name)?.ok_or_else(|| {
             let message = match &routine.arguments {
                 Some(all) => {
                     let all: Vec<String> = all.iter().map(|ty| ty.to_string().to_lowercase()).collect();
@@ -188,6 +192,13 @@ impl<'a> Names<'a> {
             };
             Error::new(SqlState::UNDEFINED_FUNCTION, message)
         })
+    }
+
+    fn argument_type(&self, ty: &DataType) -> Result<u32> {
+        match TypeNames::new(self.access.database().clone(), self.search_path.clone()).sql_type(ty) {
+            Ok(ty) => Ok(told_oid(&ty)),
+            Err(error) => self.listed_type(ty, "").ok_or(error),
+        }
     }
 
     /// The oid of a type that pg_type lists although no value can have it here, such as `cstring`. `prefix` precedes its name there.
@@ -215,4 +226,15 @@ impl<'a> Names<'a> {
             _ => Ok(()),
         }
     }
+}
+
+fn only_function(mut found: Vec<Protected>, name: &RelationName) -> Result<Option<Protected>> {
+    if found.len() > 1 {
+        return Err(Error::new(
+            SqlState::AMBIGUOUS_FUNCTION,
+            format!("function name \"{name}\" is not unique"),
+        )
+        .with_hint("Specify the argument list to select the function unambiguously."));
+    }
+    Ok(found.pop())
 }

@@ -8,6 +8,7 @@ use crate::bind::reads::Relation;
 use parking_lot::Mutex;
 use quiver_base::{ColumnId, Error, INFORMATION_SCHEMA, Result, TableId};
 use quiver_catalog::{Access, Column, PG_CATALOG_SCHEMA, Privileges, Securable, Table};
+use quiver_pg_catalog::extension_functions;
 use quiver_pg_catalog::live_columns;
 use quiver_pg_catalog::privileges::{require_function, require_sequence_value, require_system_relation};
 use std::sync::Arc;
@@ -45,6 +46,8 @@ enum Need {
     SystemRelation(u32, String),
     /// EXECUTE on a function, with the types of its arguments if they are known.
     Function(String, Option<Vec<u32>>),
+    /// EXECUTE on the function of an extension, if a name and the types of its arguments mean one.
+    ExtensionFunction(String, Vec<u32>),
     /// The next value of a sequence.
     Sequence(TableId),
     /// A sequence that is read as a relation.
@@ -151,6 +154,7 @@ impl Need {
                 require_system_relation(access, *schema, name, Privileges::SELECT)
             }
             Need::Function(name, args) => require_function(access, name, args.as_deref()),
+            Need::ExtensionFunction(name, args) => extension_functions::require(access, name, args),
             Need::SequenceRow(sequence) => access.require(Securable::Relation(*sequence), Privileges::SELECT),
             Need::Routine(oid) => access.require(Securable::Function(*oid), Privileges::EXECUTE),
             Need::Sequence(sequence) => require_sequence_value(access, *sequence),
@@ -209,6 +213,18 @@ impl Binder {
     /// Records a call. As in PostgreSQL, the current role needs the privilege even if a view makes the call.
     pub(in crate::bind) fn use_function(&self, name: &str, args: Option<&[u32]>) {
         self.reads.requirements.add(None, Need::Function(name.to_owned(), args.map(<[u32]>::to_vec)));
+    }
+
+    /// As [`Self::use_function`], for a name that may belong to a contrib extension.
+    pub(in crate::bind) fn use_extension_function(
+        &self,
+        name: &str,
+        args: impl FnOnce() -> Result<Vec<u32>>,
+    ) -> Result<()> {
+        if extension_functions::is_installed(&self.database, name) {
+            self.reads.requirements.add(None, Need::ExtensionFunction(name.to_owned(), args()?));
+        }
+        Ok(())
     }
 
     pub(in crate::bind) fn use_routine(&self, oid: u32) {

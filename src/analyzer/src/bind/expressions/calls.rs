@@ -3,6 +3,7 @@
 use super::{literals, set_returning};
 use crate::bind::analyzer::Analyzer;
 use crate::bind::build::untyped;
+use crate::bind::functions::extensions::split_schema;
 use crate::bind::functions::resolve::no_function;
 use crate::bind::functions::{current_time, xid_age};
 use crate::bind::names::types::{can_be_hidden, constructed_type};
@@ -18,7 +19,8 @@ use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_functions::{exact, extension_function};
 use quiver_parser::{at_name, folded, idents};
 use quiver_types::catalog::operator_function;
-use quiver_types::oids::type_of_oid;
+use quiver_types::is_vector_like;
+use quiver_types::oids::{type_of_oid, type_oid};
 
 /// Types whose names are called to cast: `date(at)`.
 const CALLED_TYPES: [&str; 35] = [
@@ -252,8 +254,7 @@ impl Analyzer<'_> {
                 self.window_call(&call, function)
             }
             _ if self.is_aggregate(&call) => {
-                self.binder.use_function(&call.name, None);
-                self.aggregate_call(&call)
+                self.aggregate_call(&call).inspect(|value| self.use_aggregate(&call.name, value))
             }
             _ if call.name == "pg_typeof" => {
                 self.scalar_call(&call).and_then(|it| self.with_domain_as_type(call.args, it))
@@ -285,6 +286,18 @@ impl Analyzer<'_> {
             }
             _ => error,
         })
+    }
+
+    /// Records the privilege that a call of a built-in aggregate needs. pgvector's `avg` and `sum` return the type that they take.
+    fn use_aggregate(&self, name: &str, value: &Expr) {
+        let vector = self.typing().of(value).ok().filter(is_vector_like).map(|ty| [type_oid(&ty)]);
+        self.binder.use_function(name, vector.as_ref().map(|it| &it[..]));
+    }
+
+    /// Records the privilege that a call needs if its function belongs to a contrib extension.
+    pub(in crate::bind) fn use_extension_function(&self, written: &str, args: &[Expr]) -> Result<()> {
+        let types = || Ok(self.typing().all_of(args)?.iter().map(type_oid).collect());
+        self.binder.use_extension_function(split_schema(written).1, types)
     }
 
     /// `normalize(text, NFC)`, whose second argument is a keyword.
@@ -334,6 +347,7 @@ impl Analyzer<'_> {
         if set_returning::returns_set(name) {
             self.scope.clause.allow_set()?;
             self.scope.has.sets = true;
+            self.use_extension_function(name, &args)?;
             return set_returning::value(name, args, &self.typing());
         }
         if self.scope.has.sets && name == "coalesce" {
@@ -355,6 +369,7 @@ impl Analyzer<'_> {
 
     /// A call of a function that returns one value, or of the operator behind its name.
     pub(in crate::bind) fn named_call(&self, name: &str, args: Vec<Expr>) -> Result<Expr> {
+        self.use_extension_function(name, &args)?;
         let typing = self.typing();
         // DataFusion's functions of these names know neither the session's transaction nor its time zone.
         let name = match name {

@@ -54,7 +54,7 @@ fn prewarm(written: &str, args: &[Expr], typing: &Typing<'_>) -> Result<Option<E
     Ok(typing.binder.function("pg_prewarm").map(|function| function.call(all)))
 }
 
-pub(super) fn split_schema(written: &str) -> (Option<&str>, &str) {
+pub(in crate::bind) fn split_schema(written: &str) -> (Option<&str>, &str) {
     written.rsplit_once('.').map_or((None, written), |(schema, name)| (Some(schema), name))
 }
 

@@ -281,6 +281,7 @@ impl Analyzer<'_> {
 
     fn outputs(&self, call: &Call<'_>, args: Vec<Expr>) -> Result<Outputs> {
         let (name, typing) = (call.name.as_str(), self.typing());
+        self.use_extension_function(name, &args)?;
         if returns_records(name) {
             return self.records(call, args);
         }
