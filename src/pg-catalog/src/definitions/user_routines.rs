@@ -113,7 +113,7 @@ pub(crate) fn pg_proc(context: &CatalogContext, rows: &mut Rows<'_>) {
             ("proargnames", all().any(|it| !it.name.is_empty()).then_some(names).into()),
             ("proargdefaults", (!defaults.is_empty()).then(|| defaults.join(", ")).into()),
             ("prosrc", if it.aggregate.is_some() { "aggregate_dummy" } else { &it.body }.into()),
-            ("probin", member.map(|it| format!("$libdir/{}", it.extension)).into()),
+            ("probin", member.map(Member::library).into()),
             ("prosqlbody", standard_body(it).into()),
             ("proconfig", (!settings.is_empty()).then_some(settings).into()),
             ("proacl", acl_of(context, acl.as_deref())),
@@ -171,6 +171,7 @@ pub(crate) fn pg_aggregate(context: &CatalogContext, rows: &mut Rows<'_>) {
 fn is_visible(context: &CatalogContext, routine: &Routine) -> bool {
     let found = listed_along(context, &context.search_path(), &routine.name);
     found.iter().find(|it| it.input_types() == routine.input_types()).is_some_and(|it| it.oid == routine.oid)
+        && !Member::of(routine.oid).is_some_and(Member::is_hidden)
 }
 
 fn qualified_name(context: &CatalogContext, routine: &Routine) -> String {
@@ -197,19 +198,23 @@ pub(crate) fn find(context: &CatalogContext, ty: &SqlType, text: &str) -> Result
     };
     let mut path = split_name(name)?;
     let name = path.pop().unwrap_or_default();
+    let is_bare = path.is_empty();
     let schemas = path.pop().map_or_else(
         || context.search_path(),
         |it| Vec::from_iter(context.database.schema_named(&it).map(|it| it.id)),
     );
     let mut found = listed_along(context, &schemas, &name);
+    found.retain(|it| !(is_bare && Member::of(it.oid).is_some_and(Member::is_hidden)));
     if let Some(types) = types.filter(|_| !found.is_empty()) {
         let types = crate::context::names::type_list(types).map(|it| regtype(context, it));
         let types = types.collect::<Result<Option<Vec<u32>>>>()?;
         return Ok(found.iter().find(|it| Some(it.input_types()) == types).map(|it| it.oid));
     }
-    // The bare name of a function of pg_catalog keeps its meaning if an extension overloads it.
+    // The name of a built-in or user-defined function keeps the meaning that it had before the extensions' functions were listed.
     let is_built_in = crate::context::fixed_rows::rows_with("pg_proc", "proname", &name).next().is_some();
-    found.retain(|it| !is_built_in || Member::of(it.oid).is_none());
+    if is_bare && is_built_in || found.iter().any(|it| Member::of(it.oid).is_none()) {
+        found.retain(|it| Member::of(it.oid).is_none());
+    }
     if found.iter().any(|it| it.input_types() != found[0].input_types()) {
         return Err(Error::new(
             SqlState::AMBIGUOUS_FUNCTION,
@@ -280,5 +285,6 @@ fn definition(context: &CatalogContext, it: &Routine) -> String {
     while it.body.contains(&tag) {
         tag.push('x');
     }
-    format!("{}\nAS {tag}${}{tag}$\n", lines.join("\n"), it.body)
+    let library = Member::of(it.oid).map_or(String::new(), |it| format!("'{}', ", it.library()));
+    format!("{}\nAS {library}{tag}${}{tag}$\n", lines.join("\n"), it.body)
 }

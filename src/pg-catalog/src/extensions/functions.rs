@@ -9,13 +9,14 @@ use quiver_catalog::{
     Access, Acl, AclItem, BOOTSTRAP_ROLE, CatalogEdit, Database, ObjectKind, ParameterMode, Privileges,
     Protected, Routine, RoutineParameter, RoutineVolatility, Securable,
 };
+use quiver_types::catalog::{Reach, can_coerce, fixed};
 use quiver_types::oids::{EXTENSION_TYPES, extension_of, type_oid};
 use std::collections::HashMap;
 use std::sync::{Arc, LazyLock};
 
 /// A function of an extension.
 pub(crate) struct Member {
-    pub(crate) extension: &'static str,
+    extension: &'static str,
     /// Its signature and traits, without a schema.
     pub(crate) routine: Routine,
     /// Whether Quiver has all its types. The support functions of an index method may take one that only PostgreSQL needs.
@@ -92,8 +93,42 @@ impl Member {
         ALL.get(oid.checked_sub(ALL[0].routine.oid)? as usize)
     }
 
-    fn named(name: &str) -> impl Iterator<Item = &'static Member> + use<> {
+    fn named(name: &str) -> impl Iterator<Item = &'static Member> + Clone + use<> {
         BY_NAME.get(name).into_iter().flatten().copied()
+    }
+
+    /// How well some arguments fit: the number of those with the type of their parameter, and then the number of those that are converted
+    /// to `text`, which is the preferred type. `None` if they do not fit.
+    fn closeness(&self, arguments: &[u32]) -> Option<(usize, usize)> {
+        let required = self.routine.inputs().filter(|it| it.default.is_none()).count();
+        let pairs = || arguments.iter().copied().zip(self.routine.input_types());
+        let fits = (required..=self.routine.inputs().count()).contains(&arguments.len())
+            && pairs().all(|(from, to)| can_coerce(from, to, Reach::Implicit));
+        let exact = pairs().filter(|(from, to)| from == to).count();
+        fits.then(|| (exact, pairs().filter(|(_, to)| *to == type_oid(&SqlType::Text)).count()))
+    }
+
+    /// `citext` overloads functions of pg_catalog such as `replace`, which take every call whose types would have to be converted.
+    fn is_chosen_over_built_in(&self, arguments: &[u32]) -> bool {
+        let is_exact = |(from, to): (&u32, u32)| *from == to || *from == type_oid(&SqlType::Unknown);
+        arguments.iter().any(|ty| extension_of(*ty) == Some(self.extension))
+            && arguments.len() == self.routine.inputs().count()
+            && arguments.iter().zip(self.routine.input_types()).all(is_exact)
+    }
+
+    /// Whether pg_catalog has a function with the same signature, as it has `gen_random_uuid()`.
+    pub(crate) fn is_hidden(&self) -> bool {
+        let types: Vec<String> = self.routine.inputs().map(|it| it.ty.to_string()).collect();
+        let has_types = |row: &Vec<_>| {
+            fixed().tables.get("pg_proc").and_then(|it| it.value(row, "proargtypes"))
+                == Some(&types.join(" "))
+        };
+        rows_with("pg_proc", "proname", &self.routine.name).any(has_types)
+    }
+
+    /// The file that has its code in PostgreSQL.
+    pub(crate) fn library(&self) -> String {
+        format!("$libdir/{}", self.extension)
     }
 
     /// Its schema, if its extension is installed.
@@ -172,21 +207,16 @@ pub fn is_installed(database: &Database, name: &str) -> bool {
 }
 
 /// Raises 42501 unless the role may execute the function of an extension that a call with these arguments means, if it means one. Where
-/// the types do not single out one function, the role needs EXECUTE on all of the name.
+/// the types do not single out one function, the role needs EXECUTE on all that fit equally well.
 pub fn require(access: &Access, name: &str, arguments: &[u32]) -> Result<()> {
-    // `citext` and `hstore` overload functions of pg_catalog, such as `replace`.
-    let is_overload = rows_with("pg_proc", "proname", name).next().is_some();
-    let operand = arguments.first().and_then(|ty| extension_of(*ty));
-    let mut candidates: Vec<_> =
-        Member::named(name).filter(|it| !is_overload || operand == Some(it.extension)).collect();
-    let unknown_as_text =
-        |ty: &u32| if *ty == type_oid(&SqlType::Unknown) { type_oid(&SqlType::Text) } else { *ty };
-    let types: Vec<u32> = arguments.iter().map(unknown_as_text).collect();
-    if let Some(exact) = candidates.iter().find(|it| it.routine.input_types() == types) {
-        candidates = vec![exact];
-    }
-    let mut candidates = candidates.iter().filter_map(|it| it.protected(access.database()));
-    candidates
+    let overloads_built_in = rows_with("pg_proc", "proname", name).next().is_some();
+    let candidates =
+        Member::named(name).filter(|it| !overloads_built_in || it.is_chosen_over_built_in(arguments));
+    let best = candidates.clone().map(|it| it.closeness(arguments)).max().flatten();
+    let mut chosen = candidates
+        .filter(|it| it.closeness(arguments) == best)
+        .filter_map(|it| it.protected(access.database()));
+    chosen
         .find(|it| !access.privileges(it).contains(Privileges::EXECUTE))
         .map_or(Ok(()), |it| Err(it.denied()))
 }

@@ -139,7 +139,10 @@ pub(crate) fn udt_privileges<const WITH_PUBLIC: bool>(context: &CatalogContext, 
 pub(crate) fn routine_privileges<const WITH_PUBLIC: bool>(context: &CatalogContext, rows: &mut Rows<'_>) {
     let grants = Grants::<WITH_PUBLIC>::new(context);
     let all = fixed().tables.get("pg_proc").into_iter().flat_map(|table| &table.rows);
-    for it in all.filter_map(|row| FUNCTIONS.protected(&context.database, row)) {
+    let database = &context.database;
+    let of_extensions =
+        crate::extension_functions::listed(database).filter_map(|(it, _)| it.protected(database));
+    for it in all.filter_map(|row| FUNCTIONS.protected(database, row)).chain(of_extensions) {
         let Securable::Function(oid) = it.securable else { continue };
         let specific = Protected { name: format!("{}_{oid}", it.name), ..it.clone() };
         let mut identity = grants.identity(&it, ["routine_catalog", "routine_schema", "routine_name"]);

@@ -250,8 +250,7 @@ impl Analyzer<'_> {
             _ if node.over.is_some()
                 && let Some(function) = self.window_function(&call.name) =>
             {
-                self.binder.use_function(&call.name, None);
-                self.window_call(&call, function)
+                self.window_call(&call, function).inspect(|value| self.use_aggregate(&call.name, value))
             }
             _ if self.is_aggregate(&call) => {
                 self.aggregate_call(&call).inspect(|value| self.use_aggregate(&call.name, value))
@@ -288,7 +287,7 @@ impl Analyzer<'_> {
         })
     }
 
-    /// Records the privilege that a call of a built-in aggregate needs. pgvector's `avg` and `sum` return the type that they take.
+    /// Records the privilege that a call of a built-in aggregate or window function needs. pgvector's `avg` and `sum` return the type that they take.
     fn use_aggregate(&self, name: &str, value: &Expr) {
         let vector = self.typing().of(value).ok().filter(is_vector_like).map(|ty| [type_oid(&ty)]);
         self.binder.use_function(name, vector.as_ref().map(|it| &it[..]));

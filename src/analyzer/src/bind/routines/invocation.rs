@@ -81,12 +81,21 @@ impl Analyzer<'_> {
     /// A call that returns one value. PostgreSQL calls a STABLE function for each row of a result, and some that generate tokens or
     /// hashes rely on that. In a condition it calls the function once if an index takes the value, so there the call stays a constant.
     pub(super) fn value_invocation(&self, call: RoutineCall) -> Expr {
-        use Clause::{AggregateArgument, Default, Returning, Select, Transform, Update, Values};
+        use Clause::{
+            AggregateArgument, Default, Returning, Select, Transform, Update, Values, WindowArgument,
+        };
         let routine = &call.callee.routine;
         let is_for_each_row = routine.volatility == RoutineVolatility::Stable
             && matches!(
                 self.scope.clause,
-                AggregateArgument | Default | Returning | Select | Transform | Update | Values
+                AggregateArgument
+                    | Default
+                    | Returning
+                    | Select
+                    | Transform
+                    | Update
+                    | Values
+                    | WindowArgument
             )
             && crate::routine_words::draws_values(&self.binder.database, routine);
         self.binder.invocation_with(call, CallKind::Value, is_for_each_row)
