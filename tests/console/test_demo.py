@@ -50,7 +50,7 @@ def test_every_page(tab, demo_port):
     expect(page.get_by_label("Distance")).to_have_value("Euclidean (indexed)")
     check_layout(page, "explore")
     console.click("noun.animal")
-    page.get_by_label("Find in the sample").fill("dog")
+    page.get_by_label("Find in the sample").fill("an")
     console.card("Rows").get_by_role("button").first.click()
     expect(page.get_by_label("Nearest neighbours").get_by_role("listitem")).to_have_count(10)
     check_layout(page, "neighbours")
