@@ -66,3 +66,18 @@ def test_the_calls_of_a_function_do_not_hold_their_long_values_together(limited,
     query = "SELECT sum(filled(CASE WHEN id <= 200 THEN 1 ELSE 1000000 END)) FROM generate_series(1, 400) id"
     assert db.execute(query).fetchone() == (200_000_200,)
     assert peak_megabytes(limited) - before < 200
+
+
+def test_decompressed_messages_count_against_the_limit(limited, db):
+    db.execute("CREATE EXTENSION pgcrypto")
+    db.execute("CREATE TABLE sealed (id int, message bytea)")
+    db.execute(
+        """WITH m AS MATERIALIZED (SELECT pgp_sym_encrypt(repeat('a', 4000000), 'key', 'compress-algo=1') AS message)
+        INSERT INTO sealed SELECT id, message FROM m, generate_series(1, 40) id"""
+    )
+    before = peak_megabytes(limited)
+    lengths = "SELECT sum(octet_length(pgp_sym_decrypt(message, 'key'))) FROM sealed"
+    assert db.execute(lengths).fetchone() == (160_000_000,)
+    with pytest.raises(psycopg.errors.OutOfMemory):
+        db.execute("SELECT max(pgp_sym_decrypt(message, 'key')) FROM sealed")
+    assert peak_megabytes(limited) - before < 150

@@ -204,7 +204,7 @@ impl Engine {
     }
 
     /// The budget behind the memory pool.
-    pub(crate) fn memory(&self) -> &Arc<MemoryBudget> {
+    pub fn memory(&self) -> &Arc<MemoryBudget> {
         &self.pool.budget
     }
 

@@ -95,7 +95,7 @@ use datafusion::logical_expr::{
     ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
 use pieces::Pace;
-use quiver_base::{Result, SqlType, check_interrupts};
+use quiver_base::{MemoryBudget, Result, SqlType, check_interrupts};
 use quiver_types::nan::with_canonical_nans;
 use quiver_types::{CastContext, CastStyle, Clock, cast_array, is_unknown_field, only_value, to_datafusion};
 use recipe::{Recipe, Style, Type};
@@ -126,6 +126,8 @@ pub struct Function {
     pace: Option<Pace>,
     /// How another node makes it, if it is in no table of functions and needs no catalog.
     recipe: Option<Recipe>,
+    /// Where the results for the pieces of a batch are reserved, if they may be long.
+    memory: Option<Arc<MemoryBudget>>,
 }
 
 impl Function {
@@ -158,11 +160,18 @@ impl Function {
             signature: Signature::variadic_any(volatility),
             pace: Some(Pace::default()),
             recipe: None,
+            memory: None,
         }
     }
 
     fn made_by(mut self, recipe: Recipe) -> Function {
         self.recipe = Some(recipe);
+        self
+    }
+
+    /// Counts long results against a memory limit.
+    fn counted_in(mut self, memory: &Arc<MemoryBudget>) -> Function {
+        self.memory = Some(memory.clone());
         self
     }
 
@@ -290,7 +299,7 @@ impl ScalarUDFImpl for Function {
         let repeated = if self.keeps_constants { rows } else { pieces::rows_at_once(&args.args, rows) };
         let at_once = || self.pace.as_ref().map_or(usize::MAX, Pace::rows_at_once).min(repeated);
         if !once && at_once() < rows {
-            return pieces::in_pieces(self, &args, at_once, None);
+            return pieces::in_pieces(self, &args, at_once, self.memory.as_ref());
         }
         check_interrupts().map_err(to_datafusion)?;
         let is_kept = |arg: &ColumnarValue| self.keeps_constants && matches!(arg, ColumnarValue::Scalar(_));

@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 /// What arguments may take at once, constants once a row.
 const BYTES_AT_ONCE: usize = 8 << 20;
 /// Results that are counted.
-const COUNTED_BYTES_MIN: usize = 1 << 20;
+pub(super) const COUNTED_BYTES_MIN: usize = 1 << 20;
 /// Lists that nobody counts, of a batch of rows together.
 const LIST_BYTES_MAX: usize = 400_000_000;
 /// Fewer rows are not worth being timed, or cut into pieces for it.

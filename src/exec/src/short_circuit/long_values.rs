@@ -54,6 +54,8 @@ fn is_long(expr: &Expr, columns: &dyn ExprSchema) -> bool {
     if let Expr::ScalarFunction(call) = expr {
         match call.name() {
             _ if makes_long_text(call) => return reads_rows(expr),
+            // A compressed message can expand a thousandfold.
+            "pgp_sym_decrypt" | "pgp_sym_decrypt_bytea" => return reads_rows(expr),
             "left" | "md5" | "right" | "sha256" | "split_part" | "substr" => return false,
             _ => {}
         }

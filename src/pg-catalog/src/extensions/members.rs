@@ -92,7 +92,7 @@ pub(crate) fn of_function(name: &str, first: Operand) -> Option<&'static str> {
         "each" | "skeys" | "svals" | "populate_record" => Some("hstore"),
         _ if !quiver_functions::hstore_signatures(name).is_empty() => Some("hstore"),
         _ if quiver_functions::fuzzystrmatch::has_function(name) => Some("fuzzystrmatch"),
-        _ if quiver_functions::pgcrypto::function(name, &[]).is_some() => Some("pgcrypto"),
+        _ if quiver_functions::pgcrypto::has_function(name) => Some("pgcrypto"),
         _ if quiver_functions::uuid_ossp::function(name).is_some() => Some("uuid-ossp"),
         _ => {
             let row = rows_with("pg_proc", "proname", name).next()?;

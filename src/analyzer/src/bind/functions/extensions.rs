@@ -20,8 +20,9 @@ pub(super) fn function(written: &str, args: &[Expr], typing: &Typing<'_>) -> Res
             return typing.call(name, args.to_vec()).map(Some);
         }
         "pg_prewarm" if is_installed(name, schema, typing) => return prewarm(written, args, typing),
-        _ if pgcrypto::function(name, &[]).is_some() && has_pgcrypto() => {
-            let found = pgcrypto::function(name, &argument_types(args, typing)?);
+        _ if pgcrypto::has_function(name) && has_pgcrypto() => {
+            let found =
+                pgcrypto::function(name, &argument_types(args, typing)?, typing.binder.engine.memory());
             found.ok_or_else(|| Error::unsupported(format!("this form of the function {name}")))?
         }
         _ if name.starts_with("pgp_") && has_pgcrypto() => {

@@ -10,9 +10,10 @@ use super::pgp_packets::{
 use super::{failure, random_bytes};
 use flate2::Compression;
 use flate2::read::{DeflateDecoder, DeflateEncoder, ZlibDecoder, ZlibEncoder};
-use quiver_base::{Error, Result, SqlState, check_interrupts};
+use quiver_base::{Error, MemoryBudget, Reservation, Result, SqlState, check_interrupts};
 use std::borrow::Cow;
 use std::io::Read;
+use std::sync::Arc;
 
 /// The encrypted data begins with a random block, followed by a copy of its last two bytes.
 const PREFIX: usize = BLOCK + 2;
@@ -63,6 +64,7 @@ pub(super) fn decrypt(
     mut message: &[u8],
     password: &[u8],
     options: Option<&[u8]>,
+    memory: &Arc<MemoryBudget>,
 ) -> Result<Vec<u8>> {
     let options = Options::parse(options)?;
     if password.is_empty() {
@@ -86,7 +88,10 @@ pub(super) fn decrypt(
     }
     let plain = plain.ok_or_else(corrupt)?;
     match only_packet(&plain[PREFIX..])? {
-        (COMPRESSED, body) => read_literal(content, only_packet(&decompress(&body)?)?, &options),
+        (COMPRESSED, body) => {
+            let mut reserved = memory.empty();
+            read_literal(content, only_packet(&decompress(&body, &mut reserved)?)?, &options)
+        }
         packet => read_literal(content, packet, &options),
     }
 }
@@ -223,32 +228,43 @@ fn compress(packet: Vec<u8>, options: &Options) -> Result<Vec<u8>> {
     let mut body = vec![options.compression];
     match options.compression {
         _ if options.compression_level == 0 => return Ok(packet),
-        1 => read_all(DeflateEncoder::new(&packet[..], level), &mut body, usize::MAX)?,
-        2 => read_all(ZlibEncoder::new(&packet[..], level), &mut body, usize::MAX)?,
+        1 => read_all(DeflateEncoder::new(&packet[..], level), &mut body, |_| Ok(()))?,
+        2 => read_all(ZlibEncoder::new(&packet[..], level), &mut body, |_| Ok(()))?,
         _ => return Ok(packet),
     }
     Ok(packets::write(COMPRESSED, &body))
 }
 
-fn decompress(body: &[u8]) -> Result<Vec<u8>> {
+fn decompress(body: &[u8], reserved: &mut Reservation) -> Result<Vec<u8>> {
     let mut packet = Vec::new();
+    let admit = |length: usize| {
+        if length > DECOMPRESSED_BYTES_MAX {
+            let limit = DECOMPRESSED_BYTES_MAX >> 20;
+            let message = format!("a decompressed message exceeds the limit of {limit} MB");
+            return Err(Error::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
+        }
+        // The data is copied out of its packet.
+        reserved.try_grow("a decompressed message", 2 * length - reserved.bytes())
+    };
     match body {
         [0, stored @ ..] => packet.extend_from_slice(stored),
-        [1, stream @ ..] => read_all(DeflateDecoder::new(stream), &mut packet, DECOMPRESSED_BYTES_MAX)?,
-        [2, stream @ ..] => read_all(ZlibDecoder::new(stream), &mut packet, DECOMPRESSED_BYTES_MAX)?,
+        [1, stream @ ..] => read_all(DeflateDecoder::new(stream), &mut packet, admit)?,
+        [2, stream @ ..] => read_all(ZlibDecoder::new(stream), &mut packet, admit)?,
         [3, ..] => return Err(failure("Unsupported compression algorithm")),
         _ => return Err(corrupt()),
     }
     Ok(packet)
 }
 
-fn read_all(mut reader: impl Read, output: &mut Vec<u8>, bytes_max: usize) -> Result<()> {
+/// Reads a megabyte at a time, and passes the length so far to `admit`.
+fn read_all(
+    mut reader: impl Read,
+    output: &mut Vec<u8>,
+    mut admit: impl FnMut(usize) -> Result<()>,
+) -> Result<()> {
     while reader.by_ref().take(1 << 20).read_to_end(output).map_err(|_| corrupt())? > 0 {
         check_interrupts()?;
-        if output.len() > bytes_max {
-            let message = format!("a decompressed message exceeds the limit of {} MB", bytes_max >> 20);
-            return Err(Error::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
-        }
+        admit(output.len())?;
     }
     Ok(())
 }
