@@ -88,8 +88,10 @@ pub(crate) fn draws_values(database: &Database, routine: &Routine) -> bool {
 }
 
 fn draws_value(function: &str) -> bool {
-    matches!(function, "random" | "random_normal" | "nextval" | "gen_random_uuid")
-        || ["uuid_generate_v1", "uuid_generate_v4"].iter().any(|prefix| function.starts_with(prefix))
+    matches!(
+        function,
+        "array_sample" | "array_shuffle" | "random" | "random_normal" | "nextval" | "gen_random_uuid"
+    ) || ["uuid_generate_v1", "uuid_generate_v4"].iter().any(|prefix| function.starts_with(prefix))
         || pgcrypto::is_random(function)
 }
 

@@ -6,6 +6,7 @@ mod models;
 mod nodes;
 mod notify;
 mod prewarm;
+mod random;
 mod sequence;
 mod session;
 mod signal;
@@ -15,6 +16,7 @@ mod verification;
 
 pub(crate) use models::ModelFailure;
 pub use models::{usable_model, vector_array};
+pub use random::RandomNumbers;
 pub use sequence::wait;
 pub use session::FunctionContext;
 
@@ -127,6 +129,7 @@ impl FunctionSet {
 fn session_functions(context: &Arc<FunctionContext>) -> HashMap<String, Arc<ScalarUDF>> {
     let lists = [
         session::functions(context),
+        random::functions(context),
         signal::functions(context),
         advisory::functions(context),
         sequence::functions(context),

@@ -54,6 +54,8 @@ pub struct SessionInfo {
     pub interrupt: Interrupt,
     /// What it has locked by pg_advisory_lock.
     pub advisory: tokio::sync::Mutex<AdvisoryLocks>,
+    /// The state of `random()`.
+    pub random: crate::functions::RandomNumbers,
     transaction: Mutex<TxnHandle>,
     /// What it has prepared and remembers, once it has logged in.
     statements: OnceLock<Arc<dyn ListsStatements>>,
@@ -280,6 +282,7 @@ impl SessionInfo {
             statement_start_us: AtomicI64::new(now),
             exported_snapshots: Mutex::default(),
             sequences: Mutex::default(),
+            random: Default::default(),
             settings: OnceLock::new(),
         }
     }

@@ -165,7 +165,13 @@ impl Properties {
         function.signature().volatility != Volatility::Volatile
             || matches!(
                 function.name(),
-                "clock_timestamp" | "gen_random_uuid" | "random" | "uuid_generate_v4"
+                "array_sample"
+                    | "array_shuffle"
+                    | "clock_timestamp"
+                    | "gen_random_uuid"
+                    | "random"
+                    | "random_normal"
+                    | "uuid_generate_v4"
             )
     }
 
@@ -293,7 +299,7 @@ impl Properties {
             }
             "nextval" | "pg_notify" | "pg_advisory_unlock" | "pg_advisory_unlock_all" | "pg_advisory_unlock_shared" | "pg_try_advisory_lock"
             | "pg_try_advisory_lock_shared" | "pg_try_advisory_xact_lock" | "pg_try_advisory_xact_lock_shared" | "setval"
-            | "pg_cancel_backend" | "pg_reload_conf" | "pg_terminate_backend" => {
+            | "pg_cancel_backend" | "pg_reload_conf" | "setseed" | "pg_terminate_backend" => {
                 Properties { effect: Effect::Changes, ..ON_LEADER }
             }
             "currval" | "lastval" | "pg_blocking_pids" | "pg_notification_queue_usage" | "pg_sequence_last_value"

@@ -147,10 +147,6 @@ pub(super) fn functions(context: &Arc<FunctionContext>) -> Vec<Function> {
         Function::new("gen_random_uuid", Volatility::Volatile, SqlType::Uuid, |args| {
             random_uuids(args.rows())
         }),
-        Function::new("random", Volatility::Volatile, SqlType::Float8, |args| {
-            let values: Vec<f64> = (0..args.rows()).map(|_| rand::random::<f64>()).collect();
-            Ok(Arc::new(arrow::array::Float64Array::from(values)))
-        }),
     ];
     let own = session.clone();
     list.push(Function::new("current_query", Volatility::Volatile, SqlType::Text, move |args| {

@@ -93,6 +93,7 @@ impl Session {
             || self.info.mailbox.is_listening()
             || self.statements.has_from_sql()
             || !self.temporary.is_empty()
+            || self.info.random.is_seeded()
             || self.info.advisory.try_lock().map_or(true, |locks| locks.holds_any());
         if holds {
             return Ok(None);

@@ -187,6 +187,7 @@ fn parameter_names(function: &str) -> Option<(&'static [&'static str], usize)> {
         "jsonb_set_lax" => {
             (&["jsonb_in", "path", "replacement", "create_if_missing", "null_value_treatment"], 3)
         }
+        "random_normal" => (&["mean", "stddev"], 0),
         "make_date" => (&["year", "month", "day"], 3),
         "make_time" => (&["hour", "min", "sec"], 3),
         "make_timestamp" => (&["year", "month", "mday", "hour", "min", "sec"], 6),
@@ -203,6 +204,7 @@ fn default_value(parameter: &str) -> Expr {
         "vars" => untyped("{}"),
         "silent" | "insert_after" => lit(false),
         "create_if_missing" => lit(true),
+        "stddev" => lit(1),
         "null_value_treatment" => untyped("use_json_null"),
         _ => lit(0),
     }
@@ -380,6 +382,16 @@ impl Analyzer<'_> {
             }
             "pg_sleep_for" | "pg_sleep_until" if let [_] = args[..] => {
                 return self.sleep(name, args);
+            }
+            // pgvector's functions of these names take no text, so PostgreSQL reads such a call as a cast.
+            "vector" | "halfvec" | "sparsevec"
+                if let ([value], Some(ty)) = (&args[..], SqlType::parse(name))
+                    && matches!(
+                        typing.of(value)?,
+                        SqlType::Unknown | SqlType::Text | SqlType::Varchar(_)
+                    ) =>
+            {
+                return typing.cast(value.clone(), &ty);
             }
             "like" => "textlike",
             "notlike" => "textnlike",
