@@ -13,6 +13,7 @@ mod vector_views;
 use crate::correlated::applied;
 use crate::expressions::subqueries::has_subquery;
 use crate::plan_nodes::{is_lock_rows, locks_rows};
+use crate::short_circuit::release_indexed_conditions;
 use common_constants::with_constants_in_place;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::error::Result;
@@ -98,12 +99,13 @@ pub(crate) fn optimized(state: &SessionState, plan: &LogicalPlan) -> Result<Logi
     Ok(changed.data)
 }
 
-/// Runs all rules, the two rewrites that depend on the sizes of tables, and the one for vectors in joins.
+/// Runs all rules, the rewrites that depend on the indexes and sizes of tables, and the one for vectors in joins.
 fn with_all_rules(state: &SessionState, plan: &LogicalPlan) -> Result<LogicalPlan> {
     let plan = large_in_as_joins(state, plan)?;
     let plan = state.analyzer().execute_and_check(plan, state.config_options(), |_, _| {})?;
     let optimize = |plan| state.optimizer().optimize(plan, state, |_, _| {});
-    let plan = distinct_counts::for_large_inputs(state, optimize(plan)?)?;
+    let plan = release_indexed_conditions(state, optimize(plan)?)?;
+    let plan = plan.transform_data(|plan| distinct_counts::for_large_inputs(state, plan))?;
     let plan = if plan.transformed { optimize(plan.data)? } else { plan.data };
     // The other rules must see the vectors themselves, to turn distances into searches.
     let pruning = state.optimizers().iter().find(|rule| rule.name() == "optimize_projections");

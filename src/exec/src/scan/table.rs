@@ -3,7 +3,7 @@
 use crate::context::{Statement, statement};
 use crate::expressions::columns::ScanColumn;
 use crate::expressions::params::Expected;
-use crate::scan::filter::Predicate;
+use crate::scan::filter::{Predicate, is_computed_for_all_rows};
 use crate::scan::join_keys::unique_key;
 use crate::scan::key_lookup::{self, KeyLookup};
 use crate::scan::partitions::{SampledPartitions, rough_rows};
@@ -225,6 +225,18 @@ impl CollectionTable {
             (0..self.columns.len()).filter(|at| is_read(self.schema.field(*at).name())).collect();
         let long = tables.first().and_then(|stored| self.long_columns(statement, stored, &columns));
         Some((rows as usize, long.into_iter().flatten().map(|(_, bytes)| bytes).sum()))
+    }
+
+    /// Whether an index that is not partial has the values of an expression over the table's columns.
+    pub(crate) fn computes_for_all_rows(&self, expr: Expr, state: &dyn Session) -> bool {
+        let computes = || {
+            let layout = statement(state.config())?.layout(&self.table);
+            let schema =
+                DFSchema::try_from(self.schema.clone()).ok().filter(|_| !layout.computed.is_empty())?;
+            let expr = state.create_physical_expr(expr, &schema).ok()?;
+            Some(is_computed_for_all_rows(&expr, (&self.table, &layout), &Predicate::ids(&self.columns)))
+        };
+        computes().unwrap_or(false)
     }
 
     /// A scan of some columns of all rows.

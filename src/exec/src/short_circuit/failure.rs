@@ -78,7 +78,7 @@ pub(super) fn reads_rows(expr: &Expr) -> bool {
     expr.is_volatile() || expr.exists(|part| Ok(reads(part))).unwrap_or(true)
 }
 
-fn of_part(part: &Expr, columns: &dyn ExprSchema) -> Failure {
+pub(super) fn of_part(part: &Expr, columns: &dyn ExprSchema) -> Failure {
     match part {
         Expr::BinaryExpr(BinaryExpr { op, right, .. }) => match op {
             Operator::Plus | Operator::Minus | Operator::Multiply => Failure::Rare,

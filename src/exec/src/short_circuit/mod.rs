@@ -7,6 +7,7 @@
 //! | files | job |
 //! |---|---|
 //! | `pushdown.rs`, `order_mark.rs` | A condition that is pushed down stays behind the conditions that precede it. |
+//! | `indexed_conditions.rs` | It need not wait if an index proves that it cannot fail. |
 //! | `lower.rs`, `lazy.rs`, `in_order.rs` | In the finished plan, AND and OR evaluate their right side only for undecided rows. |
 //! | `long_values.rs` | A lazy function also computes long intermediate values for a few rows at a time. |
 //! | `barrier.rs`, `leakproof.rs` | A condition that could reveal a row does not see the rows that a policy hides. |
@@ -17,6 +18,7 @@ mod aggregate_filters;
 mod barrier;
 mod failure;
 mod in_order;
+mod indexed_conditions;
 mod lazy;
 mod leakproof;
 mod long_values;
@@ -30,6 +32,7 @@ pub(crate) use barrier::{BelowFences, fence_function, has_fence, is_policy_mark,
 pub use barrier::{behind_barrier, with_policy};
 pub(crate) use failure::{Columns, Failure, failure, failure_on_row, may_fail_on_ordinary_values};
 pub(crate) use in_order::{InOrder, in_order};
+pub(crate) use indexed_conditions::release_indexed_conditions;
 pub(crate) use lazy::{all_inlined, inlined, with_plain_logic};
 pub use long_values::makes_long_value;
 pub(crate) use lower::{lowered, lowered_expr};

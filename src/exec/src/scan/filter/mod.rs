@@ -299,6 +299,23 @@ pub(crate) fn indexed_column(
     layout.computed.iter().filter(is_same).map(|computed| computed.def.id).find(has_index)
 }
 
+/// Whether an index checks an expression, whose own column `i` is `ids[i]`, for every row that is written. A partial index does not.
+pub(crate) fn is_computed_for_all_rows(
+    expr: &Arc<dyn PhysicalExpr>,
+    (table, layout): (&Table, &TableLayout),
+    ids: &[Option<ColumnId>],
+) -> bool {
+    let place = |id| ids.iter().position(|other| *other == Some(id));
+    // A computed column has the name of its index.
+    let is_complete = |column: &&ComputedColumn| {
+        table.indexes.iter().any(|index| index.name == *column.def.field.name() && index.predicate.is_none())
+    };
+    let key = |column: &ComputedColumn| {
+        (column.of.as_ref() as &dyn Any).downcast_ref::<IndexedValues>()?.over(place)
+    };
+    layout.computed.iter().filter(is_complete).filter_map(key).any(|key| same(&key, expr))
+}
+
 /// The predicate with column `used[i]` as column `i`.
 pub(crate) fn renumber(predicate: Arc<dyn PhysicalExpr>, used: &[usize]) -> DfResult<Arc<dyn PhysicalExpr>> {
     shifted(&predicate, |at| used.binary_search(&at).unwrap_or_default())
