@@ -6,35 +6,29 @@ use crate::config::ClusterConfig;
 use crate::folder::{new_node, open_cache_only};
 use crate::layout::{IndexCompiler, Layouts, ReceivedTables};
 use crate::monitoring::{Metrics, of_process};
-use crate::nodes::ask::{lost, read, read_up_to, write};
+use crate::nodes::ask::{lost, read, write};
 use crate::nodes::clock_offset::clock_ms;
 use crate::nodes::{Purpose, SILENCE_MAX};
-use crate::threads::blocking;
 use crate::workers::{
-    Executor, Failure, Heartbeat, MESSAGE_BYTES_MAX, PLANS_VERSION, Participant, Replicas, SearchReply,
-    SearchRequest, ShardRequest, TaskDecoder, WorkerRole,
+    Executor, Heartbeat, PLANS_VERSION, Participant, Replicas, Searcher, TaskDecoder, WorkerRole,
 };
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use quiver_base::{DiskSpace, Error, InterruptFlag, Result, SqlState};
+use quiver_base::{DiskSpace, Error, Result, SqlState};
 use quiver_rpc::{Endpoint, Hello, Host, LogThrottle, Stream};
 use quiver_storage::objects::ObjectsOptions;
-use quiver_storage::{Objects, RequestedShard, SegmentCache, StorageEnv};
+use quiver_storage::{Objects, SegmentCache, StorageEnv};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use tokio::io::{AsyncBufReadExt, BufReader};
-use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 
 /// Between heartbeats to a replica.
 const HEARTBEAT: Duration = Duration::from_secs(1);
 /// Between tries to reach one, and looks for new ones.
 const RETRY: Duration = Duration::from_millis(250);
-/// Searches at once. More than there are processors, as some wait for the object store.
-const SEARCHES_MAX: usize = 64;
 
 /// A running node without state.
 #[derive(Debug)]
@@ -45,11 +39,8 @@ pub struct StatelessNode {
     env: Arc<StorageEnv>,
     disk: Arc<DiskSpace>,
     segments: Arc<SegmentCache>,
-    tables: Arc<ReceivedTables>,
-    decoder: Arc<dyn TaskDecoder>,
+    searcher: Arc<Searcher>,
     participant: Arc<Participant>,
-    searching: Arc<Semaphore>,
-    searches: AtomicU64,
     layouts: Arc<Layouts>,
     executor: Executor,
     threads: usize,
@@ -107,21 +98,19 @@ impl StatelessNode {
         let layouts = Arc::<Layouts>::default();
         layouts.set_compiler(compiler);
         let tables = Arc::new(ReceivedTables::new(layouts.clone()));
-        let caches = (segments.clone(), tables.clone());
+        let caches = (segments.clone(), tables);
+        let searcher = Searcher::new(caches.clone(), decoder.clone());
         let participant =
-            Participant::new(decoder.clone(), endpoint.clone(), caches, env.memory.clone(), disk.clone())?;
+            Participant::new(decoder, endpoint.clone(), caches, env.memory.clone(), disk.clone())?;
         let node = Arc::new(StatelessNode {
             role,
             endpoint: endpoint.clone(),
             participant,
             segments,
-            tables,
-            decoder,
+            searcher,
             objects,
             env,
             disk,
-            searching: Arc::new(Semaphore::new(SEARCHES_MAX)),
-            searches: AtomicU64::new(0),
             layouts,
             executor: Executor::default(),
             threads: config.background_threads,
@@ -148,7 +137,7 @@ impl StatelessNode {
 
     /// Searches that it has answered since it started.
     pub fn searches(&self) -> u64 {
-        self.searches.load(Ordering::Relaxed)
+        self.searcher.answered()
     }
 
     /// Merges and index builds that it has done since it started.
@@ -249,71 +238,6 @@ impl StatelessNode {
             tokio::time::sleep(HEARTBEAT).await;
         }
     }
-
-    /// Answers one request after the other. A gateway that closes the connection has given up on the search.
-    async fn serve_searches(self: &Arc<Self>, stream: Stream) -> Result<()> {
-        let mut stream = BufReader::new(stream);
-        while let Some(request) = read_up_to(&mut stream, MESSAGE_BYTES_MAX).await? {
-            let (node, interrupt) = (self.clone(), InterruptFlag::default());
-            let answered = async {
-                let (turn, interrupt) = (self.searching.clone().acquire_owned().await, interrupt.clone());
-                blocking(move || {
-                    let _turn = turn;
-                    node.answer(request, interrupt)
-                })
-                .await
-            };
-            let reply = tokio::select! {
-                biased;
-                reply = answered => reply.unwrap_or_else(|error| {
-                    let failure = Failure::from(error.clone());
-                    if !failure.is_of_data() && self.warnings.is_due(error.state().code()) {
-                        tracing::warn!(
-                            %error,
-                            "query node: a search failed; the requesting replica will run it on another node"
-                        );
-                    }
-                    SearchReply::Failed(failure)
-                }),
-                _ = stream.fill_buf() => {
-                    interrupt.store(true, Ordering::Relaxed);
-                    return Ok(());
-                }
-            };
-            write(&mut stream, &reply).await?;
-        }
-        Ok(())
-    }
-
-    fn answer(&self, request: SearchRequest, interrupt: InterruptFlag) -> Result<SearchReply> {
-        let found = match request {
-            SearchRequest::Search { query, filter, shards } => {
-                let mut requested = Vec::with_capacity(shards.len());
-                for ShardRequest { position, table, index, segments } in shards {
-                    let Some((_, layout)) = self.tables.get(&table)? else {
-                        return Ok(SearchReply::UnknownDigest);
-                    };
-                    requested.push(RequestedShard { position, layout, index, segments });
-                }
-                let filter = filter.map(|filter| self.decoder.decode_filter(&filter.0)).transpose()?;
-                self.segments.search(query, filter, &requested, interrupt)?
-            }
-            SearchRequest::Load(objects) => {
-                return self.segments.load(&objects).map(|()| SearchReply::Loaded);
-            }
-        };
-        match found {
-            None => Ok(SearchReply::UnknownDigest),
-            Some(answer) if answer.bytes() > MESSAGE_BYTES_MAX / 2 => Err(Error::new(
-                SqlState::PROGRAM_LIMIT_EXCEEDED,
-                "the search result is too large for one RPC response",
-            )),
-            Some(answer) => {
-                self.searches.fetch_add(1, Ordering::Relaxed);
-                Ok(SearchReply::Found(answer))
-            }
-        }
-    }
 }
 
 impl Host for StatelessNode {
@@ -341,7 +265,7 @@ impl Host for StatelessNode {
                 WorkerRole::Query if hello.purpose == Purpose::Scan as u8 => {
                     self.participant.serve(stream).await
                 }
-                WorkerRole::Query => self.serve_searches(stream).await,
+                WorkerRole::Query => self.searcher.serve(stream).await,
                 WorkerRole::Data => self.executor.serve(&self.env, &self.layouts, self.threads, stream).await,
             };
             if let Err(error) = served {

@@ -8,6 +8,7 @@
 //! | `registry.rs` | the nodes without state that a replica hears |
 //! | `placement.rs` | which query node has which segment |
 //! | `spread.rs` | searches over several query nodes, with second questions |
+//! | `searcher.rs` | a query node's end of those searches |
 //! | `scan.rs` | the division of a scan among query nodes |
 //! | `run.rs` | one node's tasks in a run of a distributed plan |
 //! | `coordinator.rs` | the gateway's end of such a run |
@@ -26,6 +27,7 @@ mod protocol;
 mod registry;
 mod run;
 mod scan;
+mod searcher;
 mod spread;
 
 pub use coordinator::Coordinator;
@@ -33,12 +35,10 @@ pub(crate) use dispatch::Vacancy;
 pub(crate) use executor::Executor;
 pub(crate) use participant::Participant;
 pub use protocol::WorkerRole;
-pub(crate) use protocol::{
-    Failure, Heartbeat, JobOrder, MESSAGE_BYTES_MAX, PLANS_VERSION, Replicas, SearchReply, SearchRequest,
-    ShardRequest,
-};
+pub(crate) use protocol::{Heartbeat, JobOrder, PLANS_VERSION, Replicas};
 pub(crate) use registry::Link;
 pub use registry::Workers;
 pub use run::{Run, Task, TaskBatches, TaskDecoder, TaskRows};
 pub use scan::{ScanShare, Site};
+pub(crate) use searcher::Searcher;
 pub use spread::{NodeShare, QueryNodes, SpreadHits, SpreadMode, SpreadSearch, SpreadStats};

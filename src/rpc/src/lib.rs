@@ -6,6 +6,7 @@
 //!
 //! Knows no Raft, no SQL and no storage: who may come in and what becomes of a stream is its [`Host`]'s business.
 
+mod blocking;
 mod endpoint;
 mod hello;
 mod log_throttle;
@@ -15,6 +16,7 @@ mod socket_owner;
 mod stream;
 mod tls;
 
+pub use blocking::{BlockingStream, SocketWatch};
 pub use endpoint::{Endpoint, Host, RpcConfig};
 pub use hello::Hello;
 pub use log_throttle::LogThrottle;

@@ -156,13 +156,18 @@ pub(crate) async fn ask_on(
 /// Writes one message.
 pub(crate) async fn write<T: Serialize>(stream: &mut (impl AsyncWrite + Unpin), message: &T) -> Result<()> {
     // In one piece: each write is a packet, and wakes the other side.
+    stream.write_all(&encoded(message)?).await.map_err(lost)?;
+    stream.flush().await.map_err(lost)
+}
+
+/// A message after its length.
+pub(crate) fn encoded<T: Serialize>(message: &T) -> Result<Vec<u8>> {
     let mut bytes = vec![0; 4];
     rmp_serde::encode::write_named(&mut bytes, message)
         .map_err(|cause| Error::internal(format!("could not encode an RPC message: {cause}")))?;
     let length = u32::try_from(bytes.len() - 4).map_err(|_| lost("an RPC message is too long"))?;
     bytes[..4].copy_from_slice(&length.to_le_bytes());
-    stream.write_all(&bytes).await.map_err(lost)?;
-    stream.flush().await.map_err(lost)
+    Ok(bytes)
 }
 
 /// Reads one message; `None` at the end of the connection.
@@ -181,9 +186,12 @@ pub(crate) async fn read_up_to<T: DeserializeOwned>(
     }
     let mut bytes = vec![0; length as usize];
     stream.read_exact(&mut bytes).await.map_err(lost)?;
-    rmp_serde::from_slice(&bytes)
-        .map(Some)
-        .map_err(|cause| lost(format!("could not decode an RPC message: {cause}")))
+    decoded(&bytes).map(Some)
+}
+
+/// Decodes the bytes that follow a message's length.
+pub(crate) fn decoded<T: DeserializeOwned>(bytes: &[u8]) -> Result<T> {
+    rmp_serde::from_slice(bytes).map_err(|cause| lost(format!("could not decode an RPC message: {cause}")))
 }
 
 pub(crate) fn lost(why: impl std::fmt::Display) -> Error {

@@ -2,6 +2,7 @@
 
 mod fanout;
 mod latency;
+mod replies;
 
 pub(super) use latency::Latencies;
 

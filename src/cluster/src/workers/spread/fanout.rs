@@ -4,6 +4,7 @@
 //! left, or all that were asked are overdue, the gateway searches it. So an answer is never short, whatever happens to query nodes.
 
 use super::latency::SearchKind;
+use super::replies::Replies;
 use super::{Description, NodeShare, QueryNodes, SpreadHits, SpreadSearch, SpreadStats};
 use crate::workers::placement::owners;
 use crate::workers::protocol::{SearchReply, SearchRequest, ShardRequest};
@@ -13,7 +14,7 @@ use quiver_storage::{
     search_text_each, search_text_partitions,
 };
 use std::collections::HashSet;
-use std::sync::{Arc, mpsc};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::task::AbortHandle;
 
@@ -68,9 +69,6 @@ enum Reason {
     Fetching,
 }
 
-/// A reply, with the position of its call and the moment at which it came.
-type Answered = (usize, Result<SearchReply>, Instant);
-
 /// A spread search under way.
 pub(super) struct Fanout<'a> {
     nodes: &'a QueryNodes,
@@ -81,7 +79,7 @@ pub(super) struct Fanout<'a> {
     calls: Vec<Call>,
     /// By node: it has failed or been late in this search.
     avoided: Vec<bool>,
-    answers: mpsc::Sender<Answered>,
+    replies: Arc<Replies>,
     found: Vec<SpreadHits>,
     /// Answers of a late node and of its rival may overlap.
     seen: HashSet<(usize, RowId)>,
@@ -96,7 +94,6 @@ impl<'a> Fanout<'a> {
         description: &'a Description<'a>,
         segments: Vec<RemoteSegment>,
     ) -> Result<(Vec<SpreadHits>, SpreadStats)> {
-        let (answers, answered) = mpsc::channel();
         let wanted = |segment: RemoteSegment| Wanted { is_done: segment.is_empty(), segment, tries: 0 };
         let mut fanout = Fanout {
             nodes,
@@ -106,16 +103,16 @@ impl<'a> Fanout<'a> {
             segments: segments.into_iter().map(wanted).collect(),
             calls: Vec::new(),
             avoided: vec![false; nodes.links.len()],
-            answers,
+            replies: Arc::default(),
             found: Vec::new(),
             seen: HashSet::new(),
             stats: SpreadStats::default(),
         };
-        fanout.run(&answered)?;
+        fanout.run()?;
         Ok((fanout.found, fanout.stats))
     }
 
-    fn run(&mut self, answered: &mpsc::Receiver<Answered>) -> Result<()> {
+    fn run(&mut self) -> Result<()> {
         let unasked = self.ask(self.open(0..self.segments.len()), Reason::First)?;
         let remote: HashSet<_> = (0..self.segments.len()).map(|at| self.place(at)).collect();
         self.search_here(true, |place| !remote.contains(&place))?;
@@ -123,9 +120,9 @@ impl<'a> Fanout<'a> {
         let late_after = self.nodes.latencies.late_after(self.kind);
         while self.segments.iter().any(|wanted| !wanted.is_done) {
             check_interrupts()?;
-            match answered.recv_timeout(POLL) {
-                Ok((call, reply, at)) => self.take_reply(call, reply, at)?,
-                Err(_) => {
+            match self.replies.next(POLL) {
+                Some((call, reply, at)) => self.take_reply(call, reply, at)?,
+                None => {
                     self.hedge(late_after)?;
                     self.take_over_overdue(OVERDUE_MIN.max(late_after * OVERDUE_FACTOR))?;
                 }
@@ -191,13 +188,11 @@ impl<'a> Fanout<'a> {
         let described: Vec<_> = described().collect();
         let shards = described.chunk_by(|a, b| a.shard == b.shard).map(of_shard).collect::<Result<_>>()?;
         let request = SearchRequest::Search { query: query.clone(), filter: filter.clone(), shards };
-        let (endpoint, answers, call) = (self.nodes.endpoint.clone(), self.answers.clone(), self.calls.len());
+        let (endpoint, replies, call) = (self.nodes.endpoint.clone(), self.replies.clone(), self.calls.len());
         let sent = Instant::now();
-        let task = self.nodes.threads.spawn(async move {
-            let reply = link.ask(&endpoint, &request).await;
-            // The search may be over.
-            let _ = answers.send((call, reply, Instant::now()));
-        });
+        replies.expect(!may_hedge);
+        let task =
+            self.nodes.threads.spawn(async move { replies.add(call, link.ask(&endpoint, &request).await) });
         self.calls.push(Call {
             node,
             segments,
