@@ -3,6 +3,7 @@
 pub(crate) mod bit_aggregate;
 pub(crate) mod checked_sum;
 pub(crate) mod collect;
+pub(crate) mod distinct;
 pub(crate) mod each_group;
 pub(crate) mod extreme_items;
 pub(crate) mod float_extreme;

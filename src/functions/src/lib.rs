@@ -41,6 +41,7 @@ mod vectors;
 
 pub use aggregates::bit_aggregate::bit_aggregate;
 pub use aggregates::collect::{aggregate, array_agg, bytes_collected, is_collected, on_lines};
+pub use aggregates::distinct::over_distinct_values;
 pub use aggregates::each_group::{for_each_group, for_one_group};
 pub use aggregates::extreme_items::extreme_items;
 pub use aggregates::group_value::group_value;

@@ -10,7 +10,7 @@ use datafusion::logical_expr::{AggregateUDF, Expr, WindowFunctionDefinition};
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_functions::{
     called, frame_key, has_key, has_several_forms, interval_extreme_aggregate, is_collected, is_key, key,
-    labelled_aggregate, one_zero, real_sum, windowed,
+    labelled_aggregate, one_zero, over_distinct_values, real_sum, windowed,
 };
 use quiver_parser::needs_label;
 use quiver_types::{is_vector_like, rounds_by_modifier, without_modifier};
@@ -127,6 +127,11 @@ pub(in crate::bind) fn in_aggregate(mut function: AggregateFunction, typing: &Ty
         }
         "count" if function.params.distinct => {
             function.params.args = vec![with_one_zero(typing.in_one_form(argument)?, typing)?];
+        }
+        name if function.params.distinct
+            && (name == "bit_xor" || matches!(called(name), "sum" | "avg") && is_vector_like(&ty)) =>
+        {
+            function.func = over_distinct_values(function.func);
         }
         name if function.params.distinct
             && called(name) == "avg"
