@@ -236,6 +236,8 @@ fn is_of_parameters(expr: &Expr) -> bool {
 enum Reuse {
     ForEachStatement,
     ForEachRow,
+    /// The same, where the plan for the values of one row has shown that they do not turn a sort into a search.
+    ForEachRowWithoutSearch,
 }
 
 /// Whether a plan can run twice once its state is reset, and what it scans.
@@ -251,27 +253,29 @@ fn can_run_again(plan: &Arc<dyn ExecutionPlan>, reuse: Reuse, scanned: &mut Vec<
             && search.children().into_iter().all(|child| can_run_again(child, reuse, scanned));
     }
     Node::of(plan).is_reusable
-        && !sorts_distances(plan)
+        && (reuse == Reuse::ForEachRowWithoutSearch || !sorts_distances(plan))
         // For the list of an outer row, a set for each batch costs less than a plan.
-        && (reuse == Reuse::ForEachRow || !has_parameter_list(plan))
+        && (reuse != Reuse::ForEachStatement || !has_parameter_list(plan))
         && plan.children().into_iter().all(|child| can_run_again(child, reuse, scanned))
 }
 
 /// Whether the nearest rows are sought by a sort alone: with the values of a run there may be a search for them.
 fn sorts_distances(plan: &Arc<dyn ExecutionPlan>) -> bool {
-    let is_search = |node: &Arc<dyn ExecutionPlan>| {
-        node.is::<SearchExec>() || node.downcast_ref().is_some_and(LateralApplyExec::searches)
-    };
-    let searches = || plan.exists(|node| Ok(is_search(node))).unwrap_or_default();
     plan.downcast_ref::<SortExec>().is_some_and(|sort| sort.fetch().is_some())
         && measures(plan)
-        && !searches()
+        && !searches(plan)
         && scans_table(plan)
 }
 
-/// Whether a plan reads a table that a search could read in its place.
+fn searches(plan: &Plan) -> bool {
+    let is_search =
+        |node: &Plan| node.is::<SearchExec>() || node.downcast_ref().is_some_and(LateralApplyExec::searches);
+    plan.exists(|node| Ok(is_search(node))).unwrap_or_default()
+}
+
+/// Whether a plan reads a table that a search could read in its place. No search replaces a lookup by key.
 fn scans_table(plan: &Plan) -> bool {
-    plan.is::<CollectionScanExec>()
+    plan.downcast_ref::<CollectionScanExec>().is_some_and(|scan| scan.lookup.is_none())
         || plan.name() != SHARED_QUERY && plan.children().into_iter().any(scans_table)
 }
 
