@@ -18,7 +18,7 @@ use datafusion::common::tree_node::TreeNode;
 use datafusion::common::{Column, TableReference};
 use datafusion::functions_window::row_number::row_number_udwf;
 use datafusion::logical_expr::expr::Sort;
-use datafusion::logical_expr::{Expr, Join, JoinType, Limit, LogicalPlan, Window};
+use datafusion::logical_expr::{Distinct, DistinctOn, Expr, Join, JoinType, Limit, LogicalPlan, Window};
 use quiver_base::{Result, SqlType};
 use quiver_types::{from_datafusion, is_vector_like};
 use std::sync::Arc;
@@ -47,6 +47,8 @@ struct Carried {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Origin {
     Sort,
+    /// The keys of DISTINCT ON. Only aggregates look for this order, because every join with such a query would need a sort for it.
+    DistinctKeys,
     Position,
 }
 
@@ -121,7 +123,11 @@ pub(super) fn order_of_window(
 
 /// Rows with the keys of their inherited order as hidden columns, and the order by these. `calls` are the functions that take them.
 pub(super) fn with_sort_keys(rows: &LogicalPlan, calls: &[Expr]) -> Result<Option<(LogicalPlan, Vec<Sort>)>> {
-    Ok(Carried::of(rows, calls, |_| true)?.map(|Carried { plan, keys, names, .. }| {
+    let carried = match carried(rows, Origin::DistinctKeys, false)? {
+        None => Carried::of(rows, calls, |_| true)?,
+        by_keys => by_keys,
+    };
+    Ok(carried.map(|Carried { plan, keys, names, .. }| {
         let order =
             keys.iter().zip(key_columns(&plan, &names)).map(|(key, column)| key.with_expr(column)).collect();
         (plan, order)
@@ -178,6 +184,17 @@ fn numbered(rows: &LogicalPlan, position: Position) -> Result<Carried> {
         is_joined: false,
         products: 0,
     })
+}
+
+fn with_distinct_keys(first: &DistinctOn) -> Result<Carried> {
+    let keys: Vec<Sort> = first.sort_expr.iter().flatten().take(first.on_expr.len()).cloned().collect();
+    let names = key_names(&[&first.input, &LogicalPlan::Distinct(Distinct::On(first.clone()))], keys.len());
+    let hidden = keys.iter().zip(&names).map(|(key, name)| key.expr.clone().alias(name));
+    let outputs = first.select_expr.iter().cloned().chain(hidden).collect();
+    let with_keys =
+        DistinctOn::try_new(first.on_expr.clone(), outputs, first.sort_expr.clone(), first.input.clone());
+    let plan = LogicalPlan::Distinct(Distinct::On(with_keys.map_err(from_datafusion)?));
+    Ok(Carried { plan, keys, names, may_reorder: false, position: None, is_joined: false, products: 0 })
 }
 
 /// A join with a sorted lateral query, in the order of a nested loop: by the left row, and then by the keys of that query.
@@ -282,6 +299,9 @@ fn carried(plan: &LogicalPlan, origin: Origin, is_limited: bool) -> Result<Optio
                 products: 0,
             }))
         }
+        LogicalPlan::Distinct(Distinct::On(first)) if origin == Origin::DistinctKeys => {
+            with_distinct_keys(first).map(Some)
+        }
         LogicalPlan::Limit(limit) => over(&limit.input, false, &|input, _| {
             Ok(LogicalPlan::Limit(Limit { input: Arc::new(input), ..limit.clone() }))
         }),
@@ -305,7 +325,7 @@ fn carried(plan: &LogicalPlan, origin: Origin, is_limited: bool) -> Result<Optio
         {
             Ok(Some(both))
         }
-        LogicalPlan::Join(it) if it.on.is_empty() => {
+        LogicalPlan::Join(it) if it.on.is_empty() && origin != Origin::DistinctKeys => {
             let joined = |left, right| join(left, it.join_type, right, it.filter.clone());
             // PostgreSQL keeps the order of an array in a lateral join, but usually not in any other.
             let is_kept = |side: &Carried| side.position != Some(Position::Listed);

@@ -166,7 +166,13 @@ pub(super) fn distinct_on(
             key.expr = keys::with_one_zero(std::mem::take(&mut key.expr), &typing)?;
         }
     }
-    let on = order.iter().map(|key| key.expr.clone()).collect();
+    // Two output columns may be the same expression, which DataFusion cannot group by twice.
+    let mut on: Vec<Expr> = Vec::with_capacity(order.len());
+    order.retain(|key| {
+        let is_new = !on.contains(&key.expr);
+        on.extend(is_new.then(|| key.expr.clone()));
+        is_new
+    });
     order.extend(choosing);
     let node = DistinctOn::try_new(on, outputs, Some(order), Arc::new(input)).map_err(from_datafusion)?;
     Ok(LogicalPlan::Distinct(Distinct::On(node)))
