@@ -13,8 +13,8 @@ mod types;
 mod variables;
 mod variadic;
 
-pub(super) use invocation::trigger_depth;
 pub use invocation::{callee_of, has_call};
+pub(super) use invocation::{is_constant_as_key, trigger_depth};
 pub use types::{declared_callee, result_columns};
 
 use super::analyzer::{AnalyzedQuery, Analyzer};

@@ -17,6 +17,7 @@ use crate::bind::build::{
 use crate::bind::clause::Clause;
 use crate::bind::names::scope::Source;
 use crate::bind::operators::choices;
+use crate::bind::routines::is_constant_as_key;
 use crate::bind::types::typing::is_untyped;
 use datafusion::logical_expr::expr::{Case, Sort};
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
@@ -96,9 +97,9 @@ impl Analyzer<'_> {
             select.having.as_ref().map(|having| self.filter_condition(having, Clause::Having)).transpose()?;
         let mut order = self.order_by(order, &mut targets)?;
         let is_ordered = !order.is_empty();
-        let groups = self.group_by(&select.group_by, &mut targets)?;
-        let is_distinct = select.distinct == Some(Distinct::Distinct);
-        let distinct_keys = match &select.distinct {
+        let mut groups = self.group_by(&select.group_by, &mut targets)?;
+        let mut is_distinct = select.distinct == Some(Distinct::Distinct);
+        let mut distinct_keys = match &select.distinct {
             Some(Distinct::On(keys)) => self.distinct_on_keys(keys, &mut order, &mut targets)?,
             _ if is_distinct && order.iter().any(|key| key.target >= targets.names.len()) => {
                 let message = "for SELECT DISTINCT, ORDER BY expressions must appear in select list";
@@ -108,6 +109,13 @@ impl Analyzer<'_> {
         };
         let untyped =
             self.resolve_untyped(&mut targets, if is_distinct { Untyped::AsText } else { untyped })?;
+        // DISTINCT compares the outputs themselves, while DISTINCT ON can have other keys.
+        if is_distinct && targets.exprs[..targets.names.len()].iter().any(is_constant_as_key) {
+            order.extend((0..targets.names.len()).map(SortKey::ascending));
+            (is_distinct, distinct_keys) = (false, order.len());
+        }
+        let group_keys = groups.iter_mut().filter(|sets| sets.len() == 1).flatten().flatten();
+        targets.fix_constant_keys(order.iter_mut().map(|key| &mut key.target).chain(group_keys));
 
         if let Some(condition) = &select.qualify {
             targets.exprs.push(self.qualify(condition, &targets.names, &targets.exprs)?);

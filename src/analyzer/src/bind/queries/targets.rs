@@ -8,10 +8,11 @@ use crate::bind::expressions::declared_domains::Domains;
 use crate::bind::expressions::literals::number_text;
 use crate::bind::names::scope::Match;
 use crate::bind::operators::records;
+use crate::bind::routines::is_constant_as_key;
 use crate::bind::types::collations::Derivation;
 use crate::bind::types::params::Params;
 use arrow::datatypes::Field;
-use datafusion::logical_expr::Expr;
+use datafusion::logical_expr::{Expr, lit};
 use datafusion::sql::sqlparser::ast::{self, SelectItem, SelectItemQualifiedWildcardKind, Value};
 use datafusion::sql::sqlparser::tokenizer::Span;
 use quiver_base::{Error, Result, SqlState, SqlType};
@@ -48,6 +49,16 @@ impl Output {
 }
 
 impl Targets {
+    /// Points the keys that count as constants to a real constant, so that their own targets are computed for each row of the result.
+    pub(super) fn fix_constant_keys<'k>(&mut self, keys: impl Iterator<Item = &'k mut usize>) {
+        for key in keys {
+            if is_constant_as_key(&self.exprs[*key]) {
+                *key = self.exprs.len();
+                self.exprs.push(lit(""));
+            }
+        }
+    }
+
     pub(super) fn of(outputs: Vec<Output>) -> Targets {
         let domains = outputs.iter().map(|output| output.domain).collect();
         let parts = outputs.into_iter().map(|output| (output.value, output.name, output.collation));

@@ -162,6 +162,18 @@ fn may_change(expr: &Expr) -> bool {
     }
 }
 
+/// Whether an expression differs between rows only because a STABLE function in it draws values. PostgreSQL takes it for a constant when
+/// it groups or sorts by it, and still calls the function for each row of the result.
+pub(in crate::bind) fn is_constant_as_key(expr: &Expr) -> bool {
+    let is_stable_call = |part: &Expr| callee_of(part).is_some_and(|(it, _)| !it.routine.is_volatile());
+    let varies = |part: &Expr| match part {
+        Expr::ScalarFunction(_) => part.is_volatile_node() && !is_stable_call(part),
+        Expr::AggregateFunction(_) | Expr::WindowFunction(_) | Expr::Unnest(_) => true,
+        _ => false,
+    };
+    expr.is_volatile() && !expr.any_column_refs() && !has_subquery(expr) && !contains(expr, varies)
+}
+
 /// Whether an expression calls the interpreter.
 pub fn has_call(expr: &Expr) -> bool {
     contains(expr, |part| callee_of(part).is_some())
