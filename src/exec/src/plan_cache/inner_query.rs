@@ -3,7 +3,7 @@
 
 use super::inner_rows::{Found, Known, PIECE_SHARE, in_pieces, joined, of_batched};
 use super::slots::with_values;
-use super::{ReusablePlan, Reuse, can_run_again, searches};
+use super::{ReusablePlan, Reuse, can_run_again};
 use crate::context::{row_store, running_statement};
 use crate::correlated::{BatchedQuery, LateralApply, OuterRows, is_volatile};
 use crate::index_loop::{IndexLoop, SLICE_ROWS, Slices};
@@ -14,7 +14,7 @@ use crate::recursion::rows_in_task;
 use crate::search::SearchExec;
 use crate::simplify::{has_count, with_first_row_only};
 use crate::spill;
-use arrow::array::{Array, ArrayRef};
+use arrow::array::ArrayRef;
 use datafusion::common::ScalarValue;
 use datafusion::common::tree_node::TreeNode;
 use datafusion::error::Result;
@@ -28,8 +28,8 @@ use futures::{FutureExt, StreamExt, TryFutureExt, TryStreamExt, stream};
 use parking_lot::Mutex;
 use quiver_base::{RowStore, SqlState, batch_bytes};
 use quiver_types::{from_datafusion, only_value, to_datafusion};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
 
 /// Runs at once for one partition of the outer side.
 const RUNS_AT_ONCE: usize = 4;
@@ -61,8 +61,6 @@ pub(crate) struct Template {
     is_volatile: bool,
     /// Plans that no run has at the moment; `None` if each run needs its own.
     plans: Mutex<Option<Vec<RowPlan>>>,
-    /// Whether the plan for the values of an outer row has a search, once such a plan has been made.
-    searches_with_values: OnceLock<bool>,
     /// Idle plans for many outer rows at once, and where each plan reads those rows.
     plans_at_once: Mutex<Vec<PlanAtOnce>>,
 }
@@ -77,7 +75,6 @@ impl Template {
             names: apply.names.clone(),
             state,
             plans: Mutex::new(Some(Vec::new())),
-            searches_with_values: OnceLock::new(),
             plans_at_once: Mutex::default(),
         }
     }
@@ -89,15 +86,13 @@ impl Template {
             return Ok(None);
         }
         let planned = ReusablePlan::of(state, self.inner.as_ref().clone(), &|_| None).await;
-        let reuse = match self.searches_with_values.get() {
-            Some(false) => Reuse::ForEachRowWithoutSearch,
-            _ => Reuse::ForEachRow,
-        };
-        Ok(planned.ok().filter(|it| can_run_again(&it.plan, reuse, &mut Vec::new())).map(|reusable| {
-            let index_loop =
-                (!self.is_volatile).then(|| IndexLoop::of(&reusable.plan, &self.names)).flatten();
-            (reusable, index_loop)
-        }))
+        Ok(planned.ok().filter(|it| can_run_again(&it.plan, Reuse::ForEachRow, &mut Vec::new())).map(
+            |reusable| {
+                let index_loop =
+                    (!self.is_volatile).then(|| IndexLoop::of(&reusable.plan, &self.names)).flatten();
+                (reusable, index_loop)
+            },
+        ))
     }
 }
 
@@ -201,9 +196,6 @@ impl Runs {
             return Ok(pieces);
         }
         self.known.lock().begin_batch();
-        if rows > 0 && !self.template.is_volatile && self.template.searches_with_values.get().is_none() {
-            self.look_for_search(&bindings, rows).await?;
-        }
         let plan = if rows == 0 || self.template.is_volatile { None } else { self.plan().await? };
         let has_loop = plan.as_ref().is_some_and(|(_, index_loop)| index_loop.is_some());
         plan.into_iter().for_each(|plan| self.give_back(plan));
@@ -215,29 +207,6 @@ impl Runs {
             self.clone().of_slice(values).map_ok(move |pieces| pieces.map_ok(move |inner| inner.after(start)))
         });
         Ok(pieces.try_flatten().boxed())
-    }
-
-    /// A generic plan that sorts by a distance is refused, because the values of a row might allow a search instead. If the plan for one
-    /// row has none either, the generic plan gets another chance. A row with a NULL shows nothing, because it makes a distance constant.
-    async fn look_for_search(&self, bindings: &[ArrayRef], rows: usize) -> Result<()> {
-        if let Some(plan) = self.plan().await? {
-            self.give_back(plan);
-        } else if let Some(row) = (0..rows).find(|row| bindings.iter().all(|it| it.is_valid(*row))) {
-            // The run for that row raises the error, if the statement gets so far.
-            let has_search =
-                self.custom_plan(&values_of(bindings, row)?).await.map_or(true, |it| searches(&it));
-            if self.template.searches_with_values.set(has_search).is_ok() && !has_search {
-                *self.template.plans.lock() = Some(Vec::new());
-            }
-        }
-        Ok(())
-    }
-
-    /// Plans the query for the values of one outer row.
-    async fn custom_plan(&self, values: &Values) -> Result<Arc<dyn ExecutionPlan>> {
-        let inner = with_values(self.template.inner.as_ref().clone(), &self.template.names, values)?;
-        let state = self.state();
-        state.query_planner().create_physical_plan(&inner, &state).await
     }
 
     async fn of_slice(self: Arc<Self>, values: Vec<ArrayRef>) -> Result<Pieces> {
@@ -385,7 +354,11 @@ impl Runs {
     async fn run(self: &Arc<Self>, values: &Values) -> Result<Found> {
         running_statement(&self.task)?.check_cancel().map_err(to_datafusion)?;
         let Some(plan) = self.plan().await? else {
-            let plan = self.custom_plan(values).await?;
+            let (inner, state) = (
+                with_values(self.template.inner.as_ref().clone(), &self.template.names, values)?,
+                self.state(),
+            );
+            let plan = state.query_planner().create_physical_plan(&inner, &state).await?;
             return Found::begun(spill::execute(plan, self.task.clone())?.boxed(), self.piece_bytes).await;
         };
         plan.0.bind(&self.template.names, values);

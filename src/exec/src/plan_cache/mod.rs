@@ -35,7 +35,7 @@ use crate::scalar::one_row::projected;
 use crate::scan::CollectionScanExec;
 use crate::scan::PARALLEL_SCAN_ROWS_MIN;
 use crate::scan::partitions::rough_rows;
-use crate::search::SearchExec;
+use crate::search::{SearchExec, computed};
 use crate::simplify::has_count;
 use crate::spill::widths::{computed_bytes, wide_projections};
 use crate::{Engine, QueryContext};
@@ -46,6 +46,7 @@ use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{Case, Expr, LogicalPlan};
 use datafusion::physical_expr::ScalarFunctionExpr;
+use datafusion::physical_expr::expressions::{CaseExpr, Column};
 use datafusion::physical_expr::scalar_subquery::ScalarSubqueryExpr;
 use datafusion::physical_expr::utils::collect_columns;
 use datafusion::physical_expr_common::physical_expr::is_volatile;
@@ -236,8 +237,6 @@ fn is_of_parameters(expr: &Expr) -> bool {
 enum Reuse {
     ForEachStatement,
     ForEachRow,
-    /// The same, where the plan for the values of one row has shown that they do not turn a sort into a search.
-    ForEachRowWithoutSearch,
 }
 
 /// Whether a plan can run twice once its state is reset, and what it scans.
@@ -253,30 +252,52 @@ fn can_run_again(plan: &Arc<dyn ExecutionPlan>, reuse: Reuse, scanned: &mut Vec<
             && search.children().into_iter().all(|child| can_run_again(child, reuse, scanned));
     }
     Node::of(plan).is_reusable
-        && (reuse == Reuse::ForEachRowWithoutSearch || !sorts_distances(plan))
+        && !sorts_distances(plan, reuse)
         // For the list of an outer row, a set for each batch costs less than a plan.
-        && (reuse != Reuse::ForEachStatement || !has_parameter_list(plan))
+        && (reuse == Reuse::ForEachRow || !has_parameter_list(plan))
         && plan.children().into_iter().all(|child| can_run_again(child, reuse, scanned))
 }
 
 /// Whether the nearest rows are sought by a sort alone: with the values of a run there may be a search for them.
-fn sorts_distances(plan: &Arc<dyn ExecutionPlan>) -> bool {
-    plan.downcast_ref::<SortExec>().is_some_and(|sort| sort.fetch().is_some())
+fn sorts_distances(plan: &Arc<dyn ExecutionPlan>, reuse: Reuse) -> bool {
+    let is_search = |node: &Arc<dyn ExecutionPlan>| {
+        node.is::<SearchExec>() || node.downcast_ref().is_some_and(LateralApplyExec::searches)
+    };
+    let searches = || plan.exists(|node| Ok(is_search(node))).unwrap_or_default();
+    plan.downcast_ref::<SortExec>().is_some_and(|sort| sort.fetch().is_some() && !has_mixed_score(sort))
         && measures(plan)
-        && !searches(plan)
-        && scans_table(plan)
+        && !searches()
+        && scans_table(plan, reuse)
 }
 
-fn searches(plan: &Plan) -> bool {
-    let is_search =
-        |node: &Plan| node.is::<SearchExec>() || node.downcast_ref().is_some_and(LateralApplyExec::searches);
-    plan.exists(|node| Ok(is_search(node))).unwrap_or_default()
+/// Whether the first key of a sort combines a distance with another column, as `distance - 0.1 * popularity` does. No search has that order.
+fn has_mixed_score(sort: &SortExec) -> bool {
+    let (mut has_distance, mut has_column) = (false, false);
+    let visited = computed(&sort.expr().first().expr, sort.input()).apply(|part| {
+        let call = part.downcast_ref::<ScalarFunctionExpr>();
+        let is_distance = call.is_some_and(|call| is_distance_function(call.fun()));
+        has_distance |= is_distance;
+        has_column |= part.is::<Column>();
+        // A parameter may choose one operand of these, and drop the others.
+        let is_choice = part.is::<CaseExpr>() || call.is_some_and(|call| call.name() == "coalesce");
+        Ok(if is_distance || is_choice { TreeNodeRecursion::Jump } else { TreeNodeRecursion::Continue })
+    });
+    let mut rows = sort.input();
+    while let Some(projection) = rows.downcast_ref::<ProjectionExec>() {
+        rows = projection.input();
+    }
+    visited.is_ok() && has_distance && has_column && !computes_from_parameters(rows)
 }
 
-/// Whether a plan reads a table that a search could read in its place. No search replaces a lookup by key.
-fn scans_table(plan: &Plan) -> bool {
-    plan.downcast_ref::<CollectionScanExec>().is_some_and(|scan| scan.lookup.is_none())
-        || plan.name() != SHARED_QUERY && plan.children().into_iter().any(scans_table)
+/// Whether a plan reads a table that a search could read in its place. No search replaces a lookup by key. An exact search of some rows
+/// of a table gains too little to pay for a plan for each outer row.
+fn scans_table(plan: &Plan, reuse: Reuse) -> bool {
+    let Some(scan) = plan.downcast_ref::<CollectionScanExec>() else {
+        return plan.name() != SHARED_QUERY && plan.children().into_iter().any(|it| scans_table(it, reuse));
+    };
+    let may_have_index = scan.table.is_partitioned() || scan.table.indexes.iter().any(|it| it.is_vector());
+    let reads_all_rows = scan.predicate.is_none() && scan.join_keys.is_none();
+    scan.lookup.is_none() && (reuse == Reuse::ForEachStatement || may_have_index || reads_all_rows)
 }
 
 /// Whether an operator compares rows with a list of parameters, of which a custom plan makes a set once. Scans do so by themselves,

@@ -15,7 +15,7 @@ use quiver_catalog::Index;
 use std::slice;
 
 /// A sort key with the expressions that projections below have computed for it.
-pub(super) fn computed(key: &Expression, input: &Plan) -> Expression {
+pub(crate) fn computed(key: &Expression, input: &Plan) -> Expression {
     match Step::of(input, slice::from_ref(key)) {
         Ok(Some(step)) => computed(&step.keys[0], step.input()),
         _ if let [below] = input.children()[..]
