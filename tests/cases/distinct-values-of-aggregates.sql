@@ -14,6 +14,7 @@ SELECT g, bit_xor(DISTINCT b) FROM t GROUP BY g ORDER BY g;
 SELECT k, (SELECT sum(DISTINCT e) FROM t WHERE g = k) FROM generate_series(1, 4) k ORDER BY k;
 SELECT i % 3, sum(DISTINCT ARRAY[i % 3000, 1]::vector), bit_xor(DISTINCT i % 3001), count(*) FROM generate_series(1, 40000) i GROUP BY 1 ORDER BY 1;
 SELECT sum(DISTINCT v), count(*) FROM (VALUES ('[1]'::vector), ('[1,2]')) s (v);
+SELECT sum(DISTINCT e) OVER () FROM t;
 
 -- The name of a vector type can be called as a cast from text.
 SELECT vector('[1,2]'), halfvec('[1,2]'::text), sparsevec('{1:1}/2'::varchar), vector(NULL::text);

@@ -26,6 +26,8 @@ INSERT INTO draws (id) SELECT generate_series(1, 10);
 SELECT id FROM draws ORDER BY x;
 SELECT setseed(0.25);
 SELECT id FROM draws ORDER BY random() LIMIT 4;
+SELECT setseed(0.5);
+SELECT id FROM draws ORDER BY -ln(1 - random()) / id LIMIT 4;
 
 SELECT array(SELECT unnest(array_shuffle(ARRAY[3, NULL, 1, 2])) ORDER BY 1);
 SELECT count(DISTINCT array_shuffle(ARRAY['a', 'b', 'c'])) FROM generate_series(1, 1000);

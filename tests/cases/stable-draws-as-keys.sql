@@ -16,3 +16,4 @@ SELECT count(*) FROM (SELECT DISTINCT fresh() FROM t) s;
 SELECT count(*) FROM (SELECT token() || fresh() FROM t GROUP BY 1) s;
 SELECT count(*) FROM (SELECT token() || id FROM t GROUP BY 1) s;
 SELECT count(*) FROM (SELECT DISTINCT token(), token() || 'a', k, k AS again FROM t) s;
+SELECT DISTINCT token(), to_json(id) FROM t;

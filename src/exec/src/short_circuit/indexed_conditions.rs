@@ -1,5 +1,6 @@
 //! Lets a condition go down to its table if an index has computed every part of it that can fail. An index on `(meta->>'year')::int`
-//! proves that the cast succeeds for all rows, so the condition need not wait for the conditions on other tables.
+//! proves that the cast succeeds for all current rows, so the condition need not wait for the conditions on other tables. A snapshot that is
+//! older than the index may still have a row on which it fails, as in PostgreSQL.
 
 use super::failure::{Failure, failure, of_part, reads_rows};
 use super::order_mark::is_mark;

@@ -18,10 +18,11 @@ use crate::bind::clause::Clause;
 use crate::bind::names::scope::Source;
 use crate::bind::operators::choices;
 use crate::bind::routines::is_constant_as_key;
+use crate::bind::types::keys::check_equality;
 use crate::bind::types::typing::is_untyped;
 use datafusion::logical_expr::expr::{Case, Sort};
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
-use datafusion::logical_expr::{Expr, LogicalPlan, lit};
+use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::sql::sqlparser::ast::{Distinct, OrderByExpr, Select};
 use quiver_base::{Error, Result, SqlState, SqlType};
 use std::collections::HashSet;
@@ -111,10 +112,20 @@ impl Analyzer<'_> {
             self.resolve_untyped(&mut targets, if is_distinct { Untyped::AsText } else { untyped })?;
         // DISTINCT compares the outputs themselves, while DISTINCT ON can have other keys.
         if is_distinct && targets.exprs[..targets.names.len()].iter().any(is_constant_as_key) {
+            targets
+                .exprs
+                .iter()
+                .take(targets.names.len())
+                .try_for_each(|it| check_equality(&self.typing().of(it)?))?;
             order.extend((0..targets.names.len()).map(SortKey::ascending));
             (is_distinct, distinct_keys) = (false, order.len());
         }
-        let group_keys = groups.iter_mut().filter(|sets| sets.len() == 1).flatten().flatten();
+        // Grouping sets and GROUPING() refer to the keys as they are written.
+        let is_grouping =
+            |part: &Expr| matches!(part, Expr::AggregateFunction(it) if it.func.name() == "grouping");
+        let names_keys = || targets.exprs.iter().chain(&having).any(|it| contains(it, is_grouping));
+        let is_plain_group = groups.as_ref().is_some_and(|sets| sets.len() == 1 && !names_keys());
+        let group_keys = groups.iter_mut().filter(|_| is_plain_group).flatten().flatten();
         targets.fix_constant_keys(order.iter_mut().map(|key| &mut key.target).chain(group_keys));
 
         if let Some(condition) = &select.qualify {
@@ -220,14 +231,14 @@ impl Analyzer<'_> {
     }
 
     /// DataFusion takes a call with constant arguments for a constant, and drops a sort by `nextval('s')`. It keeps one by an
-    /// expression that also calls `random()`.
+    /// expression that also has a volatile call without arguments. `random()` would use up the numbers of a seeded session.
     fn keep_volatile_keys(&self, order: &[SortKey], targets: &mut Targets) -> Result<()> {
         for key in order {
             let expr = &mut targets.exprs[key.target];
             let has_arguments =
                 contains(expr, |part| matches!(part, Expr::Literal(..) | Expr::Placeholder(_)));
             if has_arguments && expr.is_volatile() && !has_set(expr) {
-                let always = self.typing().call("random", Vec::new())?.lt(lit(1.0));
+                let always = self.typing().call("clock_timestamp", Vec::new())?.is_not_null();
                 let branch = (boxed(always), boxed(std::mem::take(expr)));
                 *expr = choices::case(Case::new(None, vec![branch], None), &self.typing())?;
             }

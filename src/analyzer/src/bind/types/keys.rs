@@ -173,6 +173,12 @@ pub(in crate::bind) fn in_window(
                 "{name} of multidimensional arrays as a window function"
             )));
         }
+        if let ("sum" | "avg", Some(argument)) = (called(name), function.params.args.first())
+            && function.params.distinct
+            && is_vector_like(&typing.of(argument)?)
+        {
+            return Err(Error::unsupported("DISTINCT in a window function over vectors"));
+        }
         let aggregate = match of_interval && matches!(name, "min" | "max") {
             true => interval_extreme_aggregate(name == "max"),
             false => aggregate,
