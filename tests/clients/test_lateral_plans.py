@@ -30,7 +30,8 @@ def test_an_outer_row_without_an_index_does_not_take_it_from_the_others(tables):
 
 
 @pytest.mark.parametrize(
-    "rest", ["WHERE i.id IN (a.id, 7) ORDER BY i.v <-> a.v", "WHERE i.id < a.id * 5 ORDER BY (i.v <-> a.v) + 0.1 * i.id"]
+    "rest",
+    ["WHERE i.id IN (a.id, 7) ORDER BY i.v <-> a.v", "WHERE i.id < a.id * 5 ORDER BY (i.v <-> a.v) + 0.1 * i.id"],
 )
 def test_a_sort_that_no_search_can_replace_has_one_plan(tables, rest):
     plan = [line for (line,) in tables.execute(f"EXPLAIN {lateral(rest)}")]
