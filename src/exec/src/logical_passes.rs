@@ -3,6 +3,7 @@
 
 mod common_constants;
 pub(crate) mod distinct_counts;
+mod indexed_conditions;
 mod input_sizes;
 mod large_in;
 pub(crate) mod late_columns;
@@ -13,13 +14,13 @@ mod vector_views;
 use crate::correlated::applied;
 use crate::expressions::subqueries::has_subquery;
 use crate::plan_nodes::{is_lock_rows, locks_rows};
-use crate::short_circuit::release_indexed_conditions;
 use common_constants::with_constants_in_place;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::error::Result;
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::{Expr, Extension, LogicalPlan};
 use datafusion::optimizer::ApplyOrder;
+use indexed_conditions::release_indexed_conditions;
 use large_in::large_in_as_joins;
 use std::sync::Arc;
 

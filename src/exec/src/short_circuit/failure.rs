@@ -64,7 +64,7 @@ pub(super) fn fails_on_some_rows(expr: &Expr, columns: &dyn ExprSchema) -> bool 
 }
 
 /// Whether an expression may differ from row to row.
-pub(super) fn reads_rows(expr: &Expr) -> bool {
+pub(crate) fn reads_rows(expr: &Expr) -> bool {
     let reads = |part: &Expr| {
         matches!(
             part,
@@ -78,7 +78,8 @@ pub(super) fn reads_rows(expr: &Expr) -> bool {
     expr.is_volatile() || expr.exists(|part| Ok(reads(part))).unwrap_or(true)
 }
 
-pub(super) fn of_part(part: &Expr, columns: &dyn ExprSchema) -> Failure {
+/// How an operator or a call itself fails, apart from its operands.
+pub(crate) fn of_part(part: &Expr, columns: &dyn ExprSchema) -> Failure {
     match part {
         Expr::BinaryExpr(BinaryExpr { op, right, .. }) => match op {
             Operator::Plus | Operator::Minus | Operator::Multiply => Failure::Rare,

@@ -7,7 +7,6 @@
 //! | files | job |
 //! |---|---|
 //! | `pushdown.rs`, `order_mark.rs` | A condition that is pushed down stays behind the conditions that precede it. |
-//! | `indexed_conditions.rs` | It need not wait if an index proves that it cannot fail. |
 //! | `lower.rs`, `lazy.rs`, `in_order.rs` | In the finished plan, AND and OR evaluate their right side only for undecided rows. |
 //! | `long_values.rs` | A lazy function also computes long intermediate values for a few rows at a time. |
 //! | `barrier.rs`, `leakproof.rs` | A condition that could reveal a row does not see the rows that a policy hides. |
@@ -18,7 +17,6 @@ mod aggregate_filters;
 mod barrier;
 mod failure;
 mod in_order;
-mod indexed_conditions;
 mod lazy;
 mod leakproof;
 mod long_values;
@@ -30,9 +28,10 @@ mod pushdown;
 pub(crate) use aggregate_filters::FiltersBeforeArguments;
 pub(crate) use barrier::{BelowFences, fence_function, has_fence, is_policy_mark, with_fences};
 pub use barrier::{behind_barrier, with_policy};
-pub(crate) use failure::{Columns, Failure, failure, failure_on_row, may_fail_on_ordinary_values};
+pub(crate) use failure::{
+    Columns, Failure, failure, failure_on_row, may_fail_on_ordinary_values, of_part, reads_rows,
+};
 pub(crate) use in_order::{InOrder, in_order};
-pub(crate) use indexed_conditions::release_indexed_conditions;
 pub(crate) use lazy::{all_inlined, inlined, with_plain_logic};
 pub use long_values::makes_long_value;
 pub(crate) use lower::{lowered, lowered_expr};

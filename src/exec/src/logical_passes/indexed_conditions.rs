@@ -2,9 +2,8 @@
 //! proves that the cast succeeds for all current rows, so the condition need not wait for the conditions on other tables. A snapshot that is
 //! older than the index may still have a row on which it fails, as in PostgreSQL.
 
-use super::failure::{Failure, failure, of_part, reads_rows};
-use super::order_mark::is_mark;
 use crate::scan::table::CollectionTable;
+use crate::short_circuit::{Failure, failure, is_mark, of_part, reads_rows};
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column, JoinType, plan_err};
 use datafusion::datasource::source_as_provider;
@@ -13,7 +12,7 @@ use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::{Expr, LogicalPlan, TableScan};
 
 /// Removes the guards from the marks of such conditions. The rules then have to run again.
-pub(crate) fn release_indexed_conditions(
+pub(super) fn release_indexed_conditions(
     state: &SessionState,
     plan: LogicalPlan,
 ) -> Result<Transformed<LogicalPlan>> {
