@@ -289,15 +289,15 @@ fn has_mixed_score(sort: &SortExec) -> bool {
     visited.is_ok() && has_distance && has_column && !computes_from_parameters(rows)
 }
 
-/// Whether a plan reads a table that a search could read in its place. No search replaces a lookup by key. An exact search of some rows
-/// of a table gains too little to pay for a plan for each outer row.
+/// Whether a plan reads a table that a search could read in its place. A plan for each outer row does not pay for a lookup by key, which no
+/// search replaces, or for an exact search of some rows. A statement is still planned again, so that its ties keep the order of its first run.
 fn scans_table(plan: &Plan, reuse: Reuse) -> bool {
     let Some(scan) = plan.downcast_ref::<CollectionScanExec>() else {
         return plan.name() != SHARED_QUERY && plan.children().into_iter().any(|it| scans_table(it, reuse));
     };
     let may_have_index = scan.table.is_partitioned() || scan.table.indexes.iter().any(|it| it.is_vector());
     let reads_all_rows = scan.predicate.is_none() && scan.join_keys.is_none();
-    scan.lookup.is_none() && (reuse == Reuse::ForEachStatement || may_have_index || reads_all_rows)
+    reuse == Reuse::ForEachStatement || scan.lookup.is_none() && (may_have_index || reads_all_rows)
 }
 
 /// Whether an operator compares rows with a list of parameters, of which a custom plan makes a set once. Scans do so by themselves,
