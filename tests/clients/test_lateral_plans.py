@@ -36,3 +36,16 @@ def test_an_outer_row_without_an_index_does_not_take_it_from_the_others(tables):
 def test_a_sort_that_no_search_can_replace_has_one_plan(tables, rest):
     plan = [line for (line,) in tables.execute(f"EXPLAIN {lateral(rest)}")]
     assert any("CollectionScan: items" in line for line in plan), plan
+
+
+def test_a_prepared_sort_of_looked_up_rows_keeps_its_plan_and_its_ties(tables):
+    tables.execute("UPDATE items SET v = NULL WHERE id % 7 = 0")
+    tables.execute("PREPARE among (int[]) AS SELECT id FROM items WHERE id = ANY ($1) ORDER BY v <-> '[0,0]' LIMIT 6")
+    for _ in range(3):
+        found = tables.execute("EXECUTE among('{100,700,70,7,1,14,21,101}')").fetchall()
+        assert [id for (id,) in found] == [1, 100, 101, 7, 14, 21]
+    counts = "SELECT generic_plans, custom_plans FROM pg_prepared_statements WHERE name = 'among'"
+    assert tables.execute(counts).fetchone() == (2, 1)
+    # So many keys are not looked up, and a custom plan may search an index for them.
+    tables.execute(f"EXECUTE among(ARRAY{list(range(10_001))})")
+    assert tables.execute(counts).fetchone() == (2, 2)

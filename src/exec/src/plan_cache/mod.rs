@@ -35,7 +35,7 @@ use crate::scalar::one_row::projected;
 use crate::scan::CollectionScanExec;
 use crate::scan::PARALLEL_SCAN_ROWS_MIN;
 use crate::scan::partitions::rough_rows;
-use crate::search::{SearchExec, computed};
+use crate::search::{SearchExec, computed, sorts_looked_up_rows};
 use crate::simplify::has_count;
 use crate::spill::widths::{computed_bytes, wide_projections};
 use crate::{Engine, QueryContext};
@@ -107,6 +107,8 @@ impl Engine {
         };
         let scanned = scans.into_iter().map(scanned).collect::<Result<_>>()?;
         let depends_on_sizes = plan.exists(|node| Ok(depends_on_sizes(node))).map_err(from_datafusion)?;
+        let ranks_looked_up_rows =
+            plan.exists(|node| Ok(ranks_looked_up_rows(node))).map_err(from_datafusion)?;
         let is_constant = reusable.parameters.is_empty() && !has_expression(&plan, is_volatile);
         let wide = wide_projections(&plan);
         let projection = plan.downcast_ref::<ProjectionExec>().filter(|_| !waits).cloned().map(Arc::new);
@@ -127,6 +129,7 @@ impl Engine {
             scanned,
             intermediate: context.intermediate_counts().collect(),
             depends_on_sizes,
+            ranks_looked_up_rows,
             merge_joins: context.merge_joins(),
             tasks: state.config().target_partitions(),
         };
@@ -270,6 +273,11 @@ fn sorts_distances(plan: &Arc<dyn ExecutionPlan>, reuse: Reuse) -> bool {
         && scans_table(plan, reuse)
 }
 
+/// Whether an operator keeps the nearest of some rows that were found by their keys.
+fn ranks_looked_up_rows(plan: &Plan) -> bool {
+    plan.downcast_ref::<SortExec>().is_some_and(|sort| sort.fetch().is_some() && sorts_looked_up_rows(sort))
+}
+
 /// Whether the first key of a sort combines a distance with another column, as `distance - 0.1 * popularity` does. No search has that order.
 fn has_mixed_score(sort: &SortExec) -> bool {
     let (mut has_distance, mut has_column) = (false, false);
@@ -289,15 +297,15 @@ fn has_mixed_score(sort: &SortExec) -> bool {
     visited.is_ok() && has_distance && has_column && !computes_from_parameters(rows)
 }
 
-/// Whether a plan reads a table that a search could read in its place. A plan for each outer row does not pay for a lookup by key, which no
-/// search replaces, or for an exact search of some rows. A statement is still planned again, so that its ties keep the order of its first run.
+/// Whether a plan reads a table that a search could read in its place. No search replaces a lookup by key. An exact search of some rows
+/// of a table gains too little to pay for a plan for each outer row.
 fn scans_table(plan: &Plan, reuse: Reuse) -> bool {
     let Some(scan) = plan.downcast_ref::<CollectionScanExec>() else {
         return plan.name() != SHARED_QUERY && plan.children().into_iter().any(|it| scans_table(it, reuse));
     };
     let may_have_index = scan.table.is_partitioned() || scan.table.indexes.iter().any(|it| it.is_vector());
     let reads_all_rows = scan.predicate.is_none() && scan.join_keys.is_none();
-    reuse == Reuse::ForEachStatement || scan.lookup.is_none() && (may_have_index || reads_all_rows)
+    scan.lookup.is_none() && (reuse == Reuse::ForEachStatement || may_have_index || reads_all_rows)
 }
 
 /// Whether an operator compares rows with a list of parameters, of which a custom plan makes a set once. Scans do so by themselves,

@@ -22,7 +22,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 /// More keys than this are cheaper to find by a scan.
-const KEYS_MAX: usize = 10_000;
+pub(crate) const KEYS_MAX: usize = 10_000;
 
 /// Keys to look up. Unless they are [all](Self::is_all) that it says, the whole predicate is still checked on the rows found.
 #[derive(Clone, Debug)]
@@ -154,8 +154,17 @@ impl KeyLookup {
 
     /// The row ids that a condition on `ctid` allows. The condition must still be tested, because each shard may have such rows.
     pub(crate) fn of_places(condition: &Arc<dyn PhysicalExpr>) -> Option<KeyLookup> {
-        let (allowed, types) = (vec![places(condition)?], vec![DataType::Int64]);
-        Some(KeyLookup { index: None, name: "ctid".to_owned(), allowed, types, is_all: false, routed: None })
+        places(condition).map(Self::at_places)
+    }
+
+    /// The row ids that may have one of these values of `ctid`, in a table with so many shards.
+    pub(crate) fn of_ctids(values: ArrayRef, shards: i64) -> KeyLookup {
+        Self::at_places(vec![KeyValue::Places(Box::new(KeyValue::AnyOf(values)), shards)])
+    }
+
+    fn at_places(places: Vec<KeyValue>) -> KeyLookup {
+        let (allowed, types) = (vec![places], vec![DataType::Int64]);
+        KeyLookup { index: None, name: "ctid".to_owned(), allowed, types, is_all: false, routed: None }
     }
 
     /// How many keys.
@@ -234,9 +243,14 @@ fn places(condition: &Arc<dyn PhysicalExpr>) -> Option<Vec<KeyValue>> {
         let (call, list) = OneOf::of(condition).filter(|(call, _)| is_plain(call))?;
         (call.args().first()?, vec![KeyValue::Items(Box::new(fixed(list)?))])
     };
-    let call = operand.downcast_ref::<ScalarFunctionExpr>().filter(|call| call.name() == TUPLE_ID)?;
-    let ScalarValue::Int64(Some(shards)) = without_rows(call.args().last()?).ok()? else { return None };
+    let shards = shards_of_ctid(operand)?;
     Some(values.into_iter().map(|it| KeyValue::Places(Box::new(it), shards)).collect())
+}
+
+/// The number of its table's shards, if an expression is `ctid`.
+pub(crate) fn shards_of_ctid(expr: &Arc<dyn PhysicalExpr>) -> Option<i64> {
+    let call = expr.downcast_ref::<ScalarFunctionExpr>().filter(|call| call.name() == TUPLE_ID)?;
+    if let ScalarValue::Int64(shards) = without_rows(call.args().last()?).ok()? { shards } else { None }
 }
 
 /// How many keys are made of one value of each column.

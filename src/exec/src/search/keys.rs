@@ -6,10 +6,13 @@ use crate::expressions::columns::{ScanColumn, same};
 use crate::expressions::distances::is_distance_function;
 use crate::operators::rounds::Step;
 use crate::plan_nodes::{Expression, Plan};
+use crate::scan::CollectionScanExec;
+use datafusion::common::tree_node::TreeNode;
 use datafusion::error::Result;
 use datafusion::logical_expr::Operator;
 use datafusion::physical_expr::ScalarFunctionExpr;
 use datafusion::physical_expr::expressions::{BinaryExpr, Column};
+use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::union::UnionExec;
 use quiver_catalog::Index;
 use std::slice;
@@ -47,6 +50,14 @@ pub(crate) fn is_ranking(key: &Expression, plan: &Plan) -> bool {
         }
         _ => false,
     }
+}
+
+/// Whether a sort ranks rows of which some were found by their keys.
+pub(crate) fn sorts_looked_up_rows(sort: &SortExec) -> bool {
+    let is_lookup =
+        |node: &Plan| Ok(node.downcast_ref::<CollectionScanExec>().is_some_and(|scan| scan.lookup.is_some()));
+    sort.expr().iter().any(|key| is_ranking(&key.expr, sort.input()))
+        && sort.input().exists(is_lookup).unwrap_or_default()
 }
 
 /// Whether a key has the same value in all rows of a plan, as a constant has, or a column that a filter equates with one.

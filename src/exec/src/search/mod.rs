@@ -57,7 +57,7 @@ mod words;
 pub(crate) use exec::SearchExec;
 pub(crate) use fusion::{FirstRowsOfFusion, FusionCandidatesExec};
 pub use fusion::{FusionOptions, is_rank_fusion, rank_fusion, with_fusion_limit};
-pub(crate) use keys::{computed, is_ranking};
+pub(crate) use keys::{computed, is_ranking, sorts_looked_up_rows};
 pub(crate) use pattern::Pipeline;
 pub(crate) use rule::VectorTopK;
 pub use unused_indexes::unused_indexes;

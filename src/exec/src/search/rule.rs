@@ -1,6 +1,6 @@
 //! The optimizer rule that finds the operators which need only the first rows by a distance, and plans searches below them.
 
-use super::keys::{computed, is_fixed};
+use super::keys::{computed, is_fixed, sorts_looked_up_rows};
 use super::pattern::{NearestOrder, Pipeline};
 use super::shards::Wanted;
 use super::tie_breakers::{RepeatedSorts, with_total_order};
@@ -178,6 +178,8 @@ fn below_sort(sort: &SortExec, demand: Demand, shared: &[Expression]) -> Result<
         }
         // A bound has asked for the fusion, whose equal scores need the same order on every page.
         None if sort.input().exists(|node| Ok(fusion::searches_for_fusion(node)))? => sort.input().clone(),
+        // Without a total order, the inline executor and the pages would each order equal distances in their own way.
+        None if sorts_looked_up_rows(sort) => sort.input().clone(),
         None => return Ok(None),
     };
     Ok(Some(match input.downcast_ref::<SearchExec>().filter(|_| !ties && !is_repeated) {

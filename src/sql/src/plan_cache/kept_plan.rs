@@ -84,7 +84,7 @@ enum SlotType {
 enum Miss {
     /// There is no plan yet, or it was made for other limits or sizes.
     NoSuitablePlan,
-    /// Another generic plan would not help, because the cache is turned off or a stable call has failed.
+    /// Another generic plan would not help, because the cache is turned off, a stable call has failed, or a list is too long.
     NeedsCustomPlan,
 }
 
@@ -117,7 +117,8 @@ impl KeptPlan {
         if !context.as_ref().map_or(Ok(true), |context| kept.ready.fits(context))? {
             return Ok(Err(Miss::NoSuitablePlan));
         }
-        let Some(values) = kept.values(caller, values, types)? else { return Ok(Err(Miss::NeedsCustomPlan)) };
+        let values = kept.values(caller, values, types)?.filter(|values| kept.ready.suits(values));
+        let Some(values) = values else { return Ok(Err(Miss::NeedsCustomPlan)) };
         self.kept.fetch_add(1, Ordering::Relaxed);
         Ok(Ok(match context {
             None => Rows::Batches(vec![kept.ready.row(values)?]),
