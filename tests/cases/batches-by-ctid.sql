@@ -25,3 +25,13 @@ EXECUTE at('(0,0)');
 EXECUTE at(:'place');
 SELECT id FROM events WHERE ctid = :'place';
 COMMIT;
+
+-- Joins by ctid.
+WITH c AS (SELECT ctid FROM events WHERE kind = 0 ORDER BY id LIMIT 3 FOR UPDATE SKIP LOCKED),
+  changed AS (UPDATE events SET kind = 4 FROM c WHERE events.ctid = c.ctid RETURNING id) SELECT array_agg(id ORDER BY id) FROM changed;
+DELETE FROM events e USING (SELECT max(ctid) AS last FROM events WHERE id IN (10, 2000) GROUP BY id HAVING id = 10) d WHERE e.ctid = d.last RETURNING id;
+SELECT count(*), count(e.id), sum(e.id) FROM (SELECT ctid AS place FROM events WHERE id < 20 UNION ALL SELECT ctid FROM events WHERE id < 9
+  UNION ALL VALUES (NULL::tid), ('(0,0)'), ('(4000000000,65535)')) s LEFT JOIN events e ON e.ctid = s.place AND e.kind <> 4;
+SELECT count(*) FROM events a WHERE id < 30 AND NOT EXISTS (SELECT FROM events b WHERE b.ctid = a.ctid AND b.kind = 1);
+SELECT count(*), sum(p.id) FROM (SELECT tableoid, ctid FROM parts WHERE id < 8) s JOIN parts p ON (p.tableoid, p.ctid) = (s.tableoid, s.ctid);
+SELECT e.id FROM events s JOIN events e ON e.ctid = s.ctid WHERE s.id < 30 ORDER BY e.id DESC LIMIT 2;

@@ -68,7 +68,10 @@ def test_a_join_uses_the_index(db: psycopg.Connection, condition: str) -> None:
 
 
 def test_a_ctid_is_looked_up(db: psycopg.Connection) -> None:
-    assert "key lookup=ctid" in plan(db, "SELECT id FROM jobs WHERE ctid IN (SELECT ctid FROM jobs LIMIT 3)")
+    assert "key lookup=ctid" in plan(db, "SELECT id FROM jobs WHERE ctid = ANY (ARRAY(SELECT ctid FROM jobs LIMIT 3))")
+    assert "join keys=ctid" in plan(db, "SELECT id FROM jobs WHERE ctid IN (SELECT ctid FROM jobs LIMIT 3)")
+    locked = "WITH c AS (SELECT ctid FROM jobs LIMIT 3 FOR UPDATE)"
+    assert "join keys=ctid" in plan(db, f"{locked} SELECT id FROM jobs JOIN c ON jobs.ctid = c.ctid")
 
 
 @pytest.mark.parametrize("condition", ["at < clock_timestamp()", "pg_try_advisory_xact_lock(id)"])

@@ -4,7 +4,7 @@ use super::CollectionScanExec;
 use crate::expressions::columns::ScanColumn;
 use crate::expressions::lists::{Listed, distinct};
 use crate::plan_nodes::Expression;
-use crate::scan::key_lookup::KeyLookup;
+use crate::scan::key_lookup::{KeyLookup, shards_of_ctid};
 use crate::scan::parameterized::fitted;
 use arrow::array::ArrayRef;
 use arrow::compute::{filter, is_not_null};
@@ -18,8 +18,10 @@ use quiver_catalog::{Index, Table};
 impl CollectionScanExec {
     /// A copy of the scan that EXPLAIN shows as receiving values for these expressions over the table.
     pub(crate) fn with_join_keys(&self, keys: &[Expression]) -> CollectionScanExec {
-        let name = |key: &Expression| {
-            key.downcast_ref::<Column>().map_or_else(|| key.to_string(), |it| it.name().to_owned())
+        let name = |key: &Expression| match key.downcast_ref::<Column>() {
+            Some(column) => column.name().to_owned(),
+            None if shards_of_ctid(key).is_some() => "ctid".to_owned(),
+            None => key.to_string(),
         };
         let names = keys.iter().map(name).collect::<Vec<_>>().join(", ");
         let names = if keys.len() > 1 { format!("[{names}]") } else { names };
@@ -32,6 +34,10 @@ impl CollectionScanExec {
         key: &Expression,
         values: &ArrayRef,
     ) -> Result<Option<CollectionScanExec>> {
+        if let Some(shards) = shards_of_ctid(key) {
+            let lookup = KeyLookup::of_ctids(filter(values, &is_not_null(values)?)?, shards);
+            return Ok((!lookup.is_too_long()).then(|| self.clone().with_lookup(Some(lookup))));
+        }
         let narrow = fitted(values, Operator::Eq, &key.data_type(&self.table_schema)?)?;
         // A value that was rounded has no partner, so a row that is found for it must not count among the first rows.
         let is_exact = narrow.data_type() == values.data_type() || values.data_type().is_integer();
@@ -49,9 +55,9 @@ impl CollectionScanExec {
         scan.with_predicate(Some(conjunction(own.chain([is_partner])))).map(Some)
     }
 
-    /// Whether [`Self::with_partners_of`] finds its rows by an index or a unique key.
+    /// Whether [`Self::with_partners_of`] finds its rows by an index, a unique key or their `ctid`.
     pub(crate) fn looks_up(&self, key: &Expression) -> bool {
-        self.leads_index(key) || self.unique_key_of(key).is_some()
+        shards_of_ctid(key).is_some() || self.leads_index(key) || self.unique_key_of(key).is_some()
     }
 
     fn unique_key_of(&self, key: &Expression) -> Option<&Index> {

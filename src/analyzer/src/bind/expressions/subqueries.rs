@@ -8,7 +8,6 @@ use crate::bind::build::{
 use crate::bind::clause::Clause;
 use crate::bind::functions::aggregates;
 use crate::bind::names::columns::seen_from_within;
-use crate::bind::operators::quantified::is_one_of;
 use crate::bind::operators::records;
 use crate::bind::queries::grouping::total;
 use crate::bind::types::collations::Derivation;
@@ -17,7 +16,7 @@ use datafusion::logical_expr::expr::{AggregateFunctionParams, Case, Exists};
 use datafusion::logical_expr::{Distinct, DistinctOn, Expr, LogicalPlan, lit};
 use datafusion::sql::sqlparser::ast::{self, BinaryOperator};
 use quiver_base::{Error, Result, SqlState, SqlType};
-use quiver_functions::{TUPLE_ID, array_agg, array_of_nothing, extreme_items, typed_as};
+use quiver_functions::{array_agg, array_of_nothing, extreme_items, typed_as};
 use quiver_types::{from_datafusion, is_number, without_modifier};
 use std::sync::Arc;
 
@@ -129,14 +128,6 @@ impl Analyzer<'_> {
         }
         let plan = self.subplan(query, 1)?;
         let operand = self.expr(operand)?;
-        // A scan looks up a list of places, whereas a join would read the whole table for each batch of a DELETE.
-        if matches!(&operand, Expr::ScalarFunction(call) if call.name() == TUPLE_ID)
-            && (query.limit_clause.is_some() || query.fetch.is_some())
-            && SqlType::of_field(plan.schema().field(0)) == Some(SqlType::Tid)
-            && !quiver_exec::is_correlated(&plan)
-        {
-            return Ok(is_one_of(operand, self.array_of(plan)?, negated));
-        }
         self.for_clause(subquery_forms::within(operand, plan, negated, &self.typing())?)
     }
 

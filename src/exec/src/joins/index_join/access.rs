@@ -9,6 +9,7 @@ use crate::operators::cancel::Asking;
 use crate::operators::rounds::{Step, has_effects, is_repeatable, may_vary};
 use crate::plan_nodes::{Expression, Plan, Role, has_expression, is_transparent, role, windows_of};
 use crate::scan::CollectionScanExec;
+use crate::scan::key_lookup::shards_of_ctid;
 use crate::scan::parameterized::{IndexCondition, uncast};
 use crate::short_circuit::may_fail_on_ordinary_values;
 use crate::spill::as_planned;
@@ -194,6 +195,17 @@ impl Change<'_> {
     }
 }
 
+/// A key over the output of a scan in the form that can confine it: over the table's columns, unless it is `ctid`.
+fn key_of_table(scan: &CollectionScanExec, key: Expression) -> Option<Expression> {
+    if shards_of_ctid(&key).is_some() {
+        return Some(key);
+    }
+    let key = scan.over_table(key)?;
+    // A filter above the scan may be there to protect the key.
+    (!may_fail_on_ordinary_values(&key, &scan.table_schema) || scan.leads_index(&key))
+        .then(|| uncast(&key, &scan.table_schema).clone())
+}
+
 /// Traces a key down to the scans that it stems from, and changes them.
 fn with_scans(
     plan: &Plan,
@@ -203,12 +215,8 @@ fn with_scans(
 ) -> Result<Transformed<Plan>> {
     let unchanged = Ok(Transformed::no(plan.clone()));
     if let Some(scan) = plan.downcast_ref::<CollectionScanExec>() {
-        let Some(key) = scan.over_table(key).filter(|_| takes_values(scan)) else { return unchanged };
-        // A filter above the scan may be there to protect the key.
-        if may_fail_on_ordinary_values(&key, &scan.table_schema) && !scan.leads_index(&key) {
-            return unchanged;
-        }
-        let changed = (change.scan)(scan, uncast(&key, &scan.table_schema), is_grouped)?;
+        let Some(key) = key_of_table(scan, key).filter(|_| takes_values(scan)) else { return unchanged };
+        let changed = (change.scan)(scan, &key, is_grouped)?;
         return changed.map_or(unchanged, |scan| Ok(Transformed::yes(Arc::new(scan))));
     }
     let aggregate = as_planned(plan).downcast_ref::<AggregateExec>().filter(|it| it.group_expr().is_single());
