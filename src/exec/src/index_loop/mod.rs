@@ -77,7 +77,8 @@ fn operator(plan: &Plan, scope: &Scope<'_>) -> Option<Node> {
             order::sort(plan, plan.downcast_ref().map(SortExec::expr).or_else(merged)?, input()?, scope)
         }
         // All rows are in one partition here, which has no order if it stands for several sorted ones.
-        Role::Limits if is_single(plan) => input(),
+        // A limit for each unordered partition may leave any rows, because the same limit for all of them follows.
+        Role::Limits if is_single(plan) || plan.output_ordering().is_none() => input(),
         Role::Moves if plan.output_ordering().is_none() || is_single(inputs[0]) => input(),
         Role::Passes => input(),
         // The second input is the complete plan.

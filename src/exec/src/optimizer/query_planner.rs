@@ -109,7 +109,7 @@ impl ExtensionPlanner for OwnNodes {
         let optimized = apply.optimized(|inner| crate::logical_passes::optimized_for_rows(state, inner))?;
         let exec = LateralApplyExec::new(
             physical_inputs[0].clone(),
-            Arc::new(Template::new(&optimized, without_context(state))),
+            Arc::new(Template::new(&optimized, without_context(state))?),
             bindings,
             apply.gives,
             when,

@@ -1,8 +1,8 @@
-//! The query that runs for each outer row. It is planned once if it has a generic plan, and its results are reused for equal
-//! values.
+//! The query that runs for each outer row. It is planned once if it has a generic plan, or once for each LIMIT and OFFSET that the outer
+//! rows give it. Its results are reused for equal values.
 
 use super::inner_rows::{Found, Known, PIECE_SHARE, in_pieces, joined, of_batched};
-use super::slots::with_values;
+use super::slots::{expression_with_values, with_values};
 use super::{ReusablePlan, Reuse, can_run_again};
 use crate::context::{row_store, running_statement};
 use crate::correlated::{BatchedQuery, LateralApply, OuterRows, is_volatile};
@@ -12,7 +12,7 @@ use crate::operators::apply::{InnerQuery, InnerRows, InnerRuns, Pieces};
 use crate::operators::rounds::has_effects_beyond_locks;
 use crate::recursion::rows_in_task;
 use crate::search::SearchExec;
-use crate::simplify::{has_count, with_first_row_only};
+use crate::simplify::{computed_counts, evaluated_count, has_count, with_counts, with_first_row_only};
 use crate::spill;
 use arrow::array::ArrayRef;
 use datafusion::common::ScalarValue;
@@ -28,6 +28,7 @@ use futures::{FutureExt, StreamExt, TryFutureExt, TryStreamExt, stream};
 use parking_lot::Mutex;
 use quiver_base::{RowStore, SqlState, batch_bytes};
 use quiver_types::{from_datafusion, only_value, to_datafusion};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -39,6 +40,9 @@ const RUNS_WITHOUT_TASKS_MAX: usize = 64;
 
 /// The most bytes that those runs may find.
 const WITHOUT_TASKS_BYTES_MAX: usize = 1 << 20;
+
+/// A query keeps the plans for so many different values of its counts.
+const COUNTS_KEPT_MAX: usize = 32;
 
 /// The errors of a run for many outer rows that runs for single ones may not have.
 const TOO_MUCH_AT_ONCE: [SqlState; 4] = [
@@ -59,38 +63,62 @@ pub(crate) struct Template {
     state: SessionState,
     /// Whether runs with equal placeholder values may return different rows.
     is_volatile: bool,
-    /// Plans that no run has at the moment; `None` if each run needs its own.
-    plans: Mutex<Option<Vec<RowPlan>>>,
+    /// The expressions of LIMIT and OFFSET that depend on the outer row. There are none if one of them is volatile.
+    counts: Vec<Expr>,
+    /// For the values of those counts, the plans that no run has at the moment; `None` if each run needs its own.
+    plans: Mutex<HashMap<Vec<Expr>, Option<Vec<RowPlan>>>>,
     /// Idle plans for many outer rows at once, and where each plan reads those rows.
     plans_at_once: Mutex<Vec<PlanAtOnce>>,
 }
 
 impl Template {
     /// `state` has no statement: a plan may be kept longer.
-    pub(crate) fn new(apply: &LateralApply, state: SessionState) -> Template {
-        Template {
+    pub(crate) fn new(apply: &LateralApply, state: SessionState) -> Result<Template> {
+        let mut counts = computed_counts(&apply.inner)?;
+        if counts.iter().any(Expr::is_volatile) {
+            counts.clear();
+        }
+        Ok(Template {
             is_volatile: is_volatile(&apply.inner),
             inner: apply.inner.clone(),
             batched: apply.batched.clone(),
             names: apply.names.clone(),
             state,
-            plans: Mutex::new(Some(Vec::new())),
+            counts,
+            plans: Mutex::default(),
             plans_at_once: Mutex::default(),
-        }
+        })
     }
 
-    /// Plans the query for any outer row; `None` if each row needs a plan of its own.
-    async fn plan(&self, state: &SessionState) -> Result<Option<RowPlan>> {
-        // Planning evaluates LIMIT and OFFSET, and fails if they need the values of a row.
-        if has_count(&self.inner, Expr::is_volatile)? {
+    /// The values of the counts for an outer row.
+    fn counts_for(&self, values: &Values) -> Result<Vec<Expr>> {
+        let number = |count: &Expr| {
+            let count = expression_with_values(count.clone(), &self.names, values)?;
+            evaluated_count(&count, self.state.execution_props())
+        };
+        self.counts.iter().map(number).collect()
+    }
+
+    /// Plans the query for any outer row that gives the counts these values; `None` if each row needs a plan of its own.
+    async fn plan(&self, state: &SessionState, counts: &[Expr]) -> Result<Option<RowPlan>> {
+        // Planning evaluates LIMIT and OFFSET.
+        if counts.len() < self.counts.len() || has_count(&self.inner, Expr::is_volatile)? {
             return Ok(None);
         }
-        let planned = ReusablePlan::of(state, self.inner.as_ref().clone(), &|_| None).await;
+        let number = |count: Expr| match self.counts.iter().position(|it| *it == count) {
+            Some(at) => Ok(counts[at].clone()),
+            None => Ok(count),
+        };
+        let inner = match counts {
+            [] => self.inner.as_ref().clone(),
+            _ => with_counts(&self.inner, number)?,
+        };
+        let planned = ReusablePlan::of(state, inner, &|_| None).await;
         Ok(planned.ok().filter(|it| can_run_again(&it.plan, Reuse::ForEachRow, &mut Vec::new())).map(
             |reusable| {
-                let index_loop =
-                    (!self.is_volatile).then(|| IndexLoop::of(&reusable.plan, &self.names)).flatten();
-                (reusable, index_loop)
+                let has_loop = !self.is_volatile && counts.is_empty();
+                let index_loop = has_loop.then(|| IndexLoop::of(&reusable.plan, &self.names)).flatten();
+                RowPlan { reusable, index_loop, counts: counts.to_vec() }
             },
         ))
     }
@@ -113,8 +141,8 @@ impl InnerQuery for Template {
             if self.batched.is_some() {
                 return Ok(None);
             }
-            if let Some((reusable, _)) = self.plan(state).await? {
-                return Ok(Some(reusable.plan));
+            if let Some(plan) = self.plan(state, &[]).await? {
+                return Ok(Some(plan.reusable.plan));
             }
             // The counts of a row are unknown, but they do not change the kind of a search.
             let Some(first_row) = with_first_row_only(&self.inner)? else { return Ok(None) };
@@ -149,8 +177,16 @@ fn slices_of(bindings: &[ArrayRef], rows: usize) -> impl Iterator<Item = (u32, V
     (0..rows).step_by(SLICE_ROWS).map(move |start| (start as u32, slice(start)))
 }
 
-/// The plan for one outer row, and its form that handles many in one run, if it has one.
-type RowPlan = (ReusablePlan, Option<IndexLoop>);
+/// The plan for one outer row.
+#[derive(Debug)]
+struct RowPlan {
+    reusable: ReusablePlan,
+    /// Its form that handles many outer rows in one run, if it has one.
+    index_loop: Option<IndexLoop>,
+    /// The values of the counts for which it was made.
+    counts: Vec<Expr>,
+}
+
 type PlanAtOnce = (ReusablePlan, Arc<OuterRows>);
 
 /// The runs for one partition of the outer side.
@@ -180,11 +216,11 @@ impl InnerRuns for Runs {
             let mut next = || pieces.as_mut()?.next().now_or_never()?;
             return next().filter(|_| next().is_none()).transpose();
         }
-        let Some(plan) = self.plan().now_or_never().transpose()?.flatten() else { return Ok(None) };
+        let Some(plan) = self.plan(&[]).now_or_never().transpose()?.flatten() else { return Ok(None) };
         let slices = slices_of(bindings, rows)
             .map(|(start, values)| Some(self.by_index(&plan, &values)?.after(start)));
         let inner = slices.collect::<Option<Vec<_>>>().map(InnerRows::concatenated);
-        let inner = inner.or_else(|| self.one_by_one(&plan.0, bindings, rows).transpose());
+        let inner = inner.or_else(|| self.one_by_one(&plan.reusable, bindings, rows).transpose());
         self.give_back(plan);
         inner.transpose()
     }
@@ -196,8 +232,8 @@ impl Runs {
             return Ok(pieces);
         }
         self.known.lock().begin_batch();
-        let plan = if rows == 0 || self.template.is_volatile { None } else { self.plan().await? };
-        let has_loop = plan.as_ref().is_some_and(|(_, index_loop)| index_loop.is_some());
+        let plan = if rows == 0 || self.template.is_volatile { None } else { self.plan(&[]).await? };
+        let has_loop = plan.as_ref().is_some_and(|plan| plan.index_loop.is_some());
         plan.into_iter().for_each(|plan| self.give_back(plan));
         if !has_loop || bindings.is_empty() {
             return self.for_each_row(&bindings, rows);
@@ -211,7 +247,7 @@ impl Runs {
 
     async fn of_slice(self: Arc<Self>, values: Vec<ArrayRef>) -> Result<Pieces> {
         let mut inner = None;
-        if let Some(plan) = self.plan().await? {
+        if let Some(plan) = self.plan(&[]).await? {
             inner = self.by_index(&plan, &values);
             self.give_back(plan);
         }
@@ -246,9 +282,9 @@ impl Runs {
     }
 
     /// The inner rows of a slice of outer rows, if the plan's index loop finds them.
-    fn by_index(&self, (plan, index_loop): &RowPlan, values: &[ArrayRef]) -> Option<InnerRows> {
-        let index_loop = index_loop.as_ref()?;
-        plan.bind(&[], &[]);
+    fn by_index(&self, plan: &RowPlan, values: &[ArrayRef]) -> Option<InnerRows> {
+        let index_loop = plan.index_loop.as_ref()?;
+        plan.reusable.bind(&[], &[]);
         self.slices.lock().next(index_loop, values, &self.task)
     }
 
@@ -273,8 +309,8 @@ impl Runs {
     }
 
     fn give_back(&self, plan: RowPlan) {
-        plan.0.forget_values();
-        if let Some(plans) = self.template.plans.lock().as_mut() {
+        plan.reusable.forget_values();
+        if let Some(Some(plans)) = self.template.plans.lock().get_mut(&plan.counts) {
             plans.push(plan);
         }
     }
@@ -353,7 +389,7 @@ impl Runs {
     /// Runs the query for one outer row, until it has ended or has found a piece of rows.
     async fn run(self: &Arc<Self>, values: &Values) -> Result<Found> {
         running_statement(&self.task)?.check_cancel().map_err(to_datafusion)?;
-        let Some(plan) = self.plan().await? else {
+        let Some(plan) = self.plan(&self.template.counts_for(values)?).await? else {
             let (inner, state) = (
                 with_values(self.template.inner.as_ref().clone(), &self.template.names, values)?,
                 self.state(),
@@ -361,30 +397,32 @@ impl Runs {
             let plan = state.query_planner().create_physical_plan(&inner, &state).await?;
             return Found::begun(spill::execute(plan, self.task.clone())?.boxed(), self.piece_bytes).await;
         };
-        plan.0.bind(&self.template.names, values);
-        let needs_stream = self.template.is_volatile && has_effects_beyond_locks(&plan.0.plan);
-        if !needs_stream && let Some(rows) = rows_in_task(&plan.0.plan, &self.task, None)? {
+        plan.reusable.bind(&self.template.names, values);
+        let needs_stream = self.template.is_volatile && has_effects_beyond_locks(&plan.reusable.plan);
+        if !needs_stream && let Some(rows) = rows_in_task(&plan.reusable.plan, &self.task, None)? {
             self.give_back(plan);
             return Ok(Found::all(rows));
         }
-        let (rows, runs) = (spill::execute(plan.0.restarted()?, self.task.clone())?, self.clone());
+        let (rows, runs) = (spill::execute(plan.reusable.restarted()?, self.task.clone())?, self.clone());
         // The plan's slots are in use until its rows have ended.
         let end = stream::once(async move { runs.give_back(plan) }).filter_map(|()| std::future::ready(None));
         Found::begun(rows.chain(end).boxed(), self.piece_bytes).await
     }
 
-    /// A plan that runs again, if there can be one.
-    async fn plan(&self) -> Result<Option<RowPlan>> {
-        let idle = match self.template.plans.lock().as_mut() {
-            Some(plans) => plans.pop(),
-            None => return Ok(None),
-        };
-        let plan = match idle {
-            Some(idle) => Some(idle),
-            None => self.template.plan(&self.state()).await?,
-        };
-        if plan.is_none() {
-            *self.template.plans.lock() = None;
+    /// A plan that runs again, if there can be one for these values of the counts.
+    async fn plan(&self, counts: &[Expr]) -> Result<Option<RowPlan>> {
+        match self.template.plans.lock().get_mut(counts) {
+            Some(Some(plans)) if !plans.is_empty() => return Ok(plans.pop()),
+            Some(None) => return Ok(None),
+            _ => {}
+        }
+        let plan = self.template.plan(&self.state(), counts).await?;
+        let mut plans = self.template.plans.lock();
+        if !plans.contains_key(counts) {
+            if plans.len() > COUNTS_KEPT_MAX {
+                plans.extract_if(|counts, _| !counts.is_empty()).next();
+            }
+            plans.insert(counts.to_vec(), plan.as_ref().map(|_| Vec::new()));
         }
         Ok(plan)
     }

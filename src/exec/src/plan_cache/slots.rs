@@ -34,6 +34,24 @@ impl Slot {
         let own = || values.get(names.iter().position(|name| *name == self.id)?).cloned();
         self.inherited.as_ref().map(ParamReader::value).or_else(own)
     }
+
+    fn constant_among(&self, names: &[String], values: &[ScalarValue]) -> Expr {
+        let metadata = (!self.field.metadata().is_empty()).then(|| FieldMetadata::from(self.field.as_ref()));
+        Expr::Literal(self.value_among(names, values).unwrap_or(ScalarValue::Null), metadata)
+    }
+
+    /// The parameter that an expression is, unless it is one of the placeholders in `kept`.
+    fn of(expr: &Expr, kept: &[String]) -> Option<Slot> {
+        match (expr, Param::of_call(expr)) {
+            (Expr::Placeholder(Placeholder { id, field: Some(field) }), _) if !kept.contains(id) => {
+                Some(Slot { id: id.clone(), field: field.clone(), inherited: None })
+            }
+            (_, Some(it)) => {
+                Some(Slot { id: it.id().to_owned(), field: it.field().clone(), inherited: Some(it.reader()) })
+            }
+            _ => None,
+        }
+    }
 }
 
 /// The plan with a slot for each parameter, and the parameters in the order of their slots.
@@ -56,11 +74,16 @@ pub(super) fn with_values(
     names: &[String],
     values: &[ScalarValue],
 ) -> Result<LogicalPlan> {
-    let mut constant = |slot: Slot| {
-        let metadata = (!slot.field.metadata().is_empty()).then(|| FieldMetadata::from(slot.field.as_ref()));
-        Expr::Literal(slot.value_among(names, values).unwrap_or(ScalarValue::Null), metadata)
+    substituted(plan, &[], &mut |slot| slot.constant_among(names, values), LogicalPlan::recompute_schema)
+}
+
+/// As [`with_values`], for one expression of the subquery.
+pub(super) fn expression_with_values(expr: Expr, names: &[String], values: &[ScalarValue]) -> Result<Expr> {
+    let constant = |part: Expr| match Slot::of(&part, &[]) {
+        Some(slot) => Ok(Transformed::yes(slot.constant_among(names, values))),
+        None => Ok(Transformed::no(part)),
     };
-    substituted(plan, &[], &mut constant, LogicalPlan::recompute_schema)
+    expr.transform_up(constant).data()
 }
 
 /// Replaces each parameter except the placeholders in `kept`, which take the values of the rows for which a part of the plan runs.
@@ -78,19 +101,9 @@ fn substituted(
         let names = NamePreserver::new(&node);
         let changed = node.map_expressions(|expr| {
             let name = names.save(&expr);
-            let changed = expr.transform_up(|expr| {
-                let slot = match (&expr, Param::of_call(&expr)) {
-                    (Expr::Placeholder(Placeholder { id, field: Some(field) }), _) if !kept.contains(id) => {
-                        Slot { id: id.clone(), field: field.clone(), inherited: None }
-                    }
-                    (_, Some(it)) => Slot {
-                        id: it.id().to_owned(),
-                        field: it.field().clone(),
-                        inherited: Some(it.reader()),
-                    },
-                    _ => return Ok(Transformed::no(expr)),
-                };
-                Ok(Transformed::yes(replacement(slot)))
+            let changed = expr.transform_up(|expr| match Slot::of(&expr, kept) {
+                Some(slot) => Ok(Transformed::yes(replacement(slot))),
+                None => Ok(Transformed::no(expr)),
             })?;
             Ok(changed.update_data(|expr| name.restore(expr)))
         })?;

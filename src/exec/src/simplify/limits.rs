@@ -32,17 +32,39 @@ pub(crate) fn with_evaluated_counts(
     if !has_count(plan, |count| !is_number(count))? && !plan.exists(|node| Ok(is_limit_zero(node)))? {
         return Ok(None);
     }
-    let evaluated = |count: Expr| match value_of(&count, props)? {
-        Expr::Literal(value, _) => Ok(Transformed::yes(lit(value.cast_to(&DataType::Int64)?))),
-        other => Ok(Transformed::yes(other)),
-    };
+    with_counts(plan, |count| evaluated_count(&count, props)).map(Some)
+}
+
+/// The value of a count that reads no parameter.
+pub(crate) fn evaluated_count(count: &Expr, props: &ExecutionProps) -> Result<Expr> {
+    match value_of(count, props)? {
+        Expr::Literal(value, _) => Ok(lit(value.cast_to(&DataType::Int64)?)),
+        other => Ok(other),
+    }
+}
+
+/// The plan with the `number` of each count in its place.
+pub(crate) fn with_counts(plan: &LogicalPlan, number: impl Fn(Expr) -> Result<Expr>) -> Result<LogicalPlan> {
     let changed = plan.clone().transform_up_with_subqueries(|node| match node {
         LogicalPlan::Limit(_) => node
-            .map_expressions(evaluated)?
+            .map_expressions(|count| number(count).map(Transformed::yes))?
             .map_data(|node| split_at_effects(without_limit_zero(with_checked_counts(node)?))),
         _ => Ok(Transformed::no(node)),
     })?;
-    Ok(Some(changed.data))
+    Ok(changed.data)
+}
+
+/// The counts of a plan that are not constants.
+pub(crate) fn computed_counts(plan: &LogicalPlan) -> Result<Vec<Expr>> {
+    let mut counts = Vec::new();
+    plan.apply_with_subqueries(|node| {
+        if let LogicalPlan::Limit(limit) = node {
+            let own = limit.skip.iter().chain(&limit.fetch).map(|count| count.as_ref());
+            counts.extend(own.filter(|count| !matches!(count, Expr::Literal(..))).cloned());
+        }
+        Ok(TreeNodeRecursion::Continue)
+    })?;
+    Ok(counts)
 }
 
 /// The plan with `LIMIT 1` in the place of the counts that are no constants; `None` if it has none.

@@ -15,7 +15,9 @@ mod limits;
 mod lists;
 mod rule;
 
-pub(crate) use limits::{has_count, with_evaluated_counts, with_first_row_only};
+pub(crate) use limits::{
+    computed_counts, evaluated_count, has_count, with_counts, with_evaluated_counts, with_first_row_only,
+};
 pub(crate) use rule::SimplifyExpressions;
 
 use crate::settings::RuleSet;
