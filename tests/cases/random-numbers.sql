@@ -37,3 +37,36 @@ FROM (VALUES (ARRAY[1, 2, 3], 0), (ARRAY[4, 5], 2), (NULL, 7), (ARRAY[6], NULL),
 SELECT array_sample(ARRAY[1, 2], 3);
 SELECT array_sample(ARRAY[1, 2], -1);
 SELECT array_shuffle('{}'::int[]), array_shuffle(NULL::text[]), pg_typeof(array_shuffle(ARRAY[now()]));
+
+-- Loops draw the same numbers, also in expressions that are evaluated natively for some of them only.
+CREATE FUNCTION token(n int) RETURNS text LANGUAGE plpgsql AS $$
+DECLARE chars text := 'abcdefghij'; words text[] := '{x,y,z}'; s text := ''; total float8 := 0; counts int[] := '{0,0,0}'; k int;
+BEGIN
+  FOR i IN 1..n LOOP
+    s := s || substr(chars, 1 + floor(random() * length(chars))::int, 1) || chr(65 + (random() * 25)::int);
+    s := s || words[1 + random() * 2] || substring(chars FROM ceiling(random() * 10)::int FOR 1) || right(chars, trunc(random() * 3)::int);
+    s := s || upper(substr('aé', 1 + round(random())::int, 1));
+    k := random() * 2 + 1;
+    counts[k] := counts[k] + 1;
+    IF random() < 0.3 THEN total := total + random(); total := total * 2;
+    ELSIF random() < 0.5 THEN total := exp(random());
+    ELSIF sqrt(random()) > 0.5 THEN s := s || '.';
+    END IF;
+  END LOOP;
+  RETURN concat_ws(' ', s, round(total::numeric, 9), counts);
+END $$;
+SELECT setseed(0.25);
+SELECT token(12);
+SELECT md5(token(500));
+SELECT token(2) FROM generate_series(1, 12);
+SELECT random();
+CREATE FUNCTION rounded(x float8) RETURNS text LANGUAGE plpgsql AS $$
+DECLARE small smallint; n int; r float8; t float8;
+BEGIN
+  FOR i IN 1..3 LOOP n := x; small := (x * i)::int; r := round(x); t := trunc(x); END LOOP;
+  RETURN concat_ws(' ', n, small, r, t);
+END $$;
+SELECT rounded(x) FROM unnest('{0.5,1.5,2.5,-0.5,-2.5,-0.2,7.7,NULL}'::float8[]) x;
+SELECT rounded(20000);
+DO $$ DECLARE n int; f float8 := 1; BEGIN LOOP n := f; f := f * 10; END LOOP; END $$;
+DO $$ DECLARE s text; BEGIN FOR i IN REVERSE 3..0 LOOP s := chr(i); END LOOP; END $$;

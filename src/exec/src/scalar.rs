@@ -1,8 +1,8 @@
 //! Evaluates an expression for single values, without an Arrow array for each of them. PL/pgSQL and statements over one row use this
 //! evaluator, because a call of a function over a batch takes many times as long as an addition.
 //!
-//! These expressions have no effects and raise no errors. Where the result is not obvious, as on an overflow, evaluation gives up, and
-//! DataFusion computes the value or reports the error.
+//! These expressions raise no errors, and their only effect is to draw random numbers. Where the result is not obvious, as on an overflow,
+//! evaluation gives up, and DataFusion computes the value or reports the error.
 
 mod calls;
 mod from_logical;
@@ -80,6 +80,10 @@ impl Scalar {
             (Scalar::Int(it), Kind::Int2) => i16::try_from(it).ok().map(|_| self),
             (Scalar::Int(it), Kind::Int4) => i32::try_from(it).ok().map(|_| self),
             (Scalar::Int(it), Kind::Float8) => Some(Scalar::Float(it as f64)),
+            // The bound keeps the conversion exact, and excludes NaN.
+            (Scalar::Float(it), Kind::Int2 | Kind::Int4 | Kind::Int8) if it.abs() < 1e18 => {
+                Scalar::Int(it.round_ties_even() as i64).cast(to)
+            }
             (Scalar::Null, _)
             | (Scalar::Bool(_), Kind::Bool)
             | (Scalar::Int(_), Kind::Int8)
@@ -157,6 +161,12 @@ pub trait Inputs {
 
     /// The item of such an array at a position before its end.
     fn item(&self, _variable: usize, _at: usize) -> Option<Input<'_>> {
+        None
+    }
+
+    /// Draws the next value of `random()`. If the evaluation then gives up, the general path must get the same numbers, because new ones
+    /// would make the results for which it gives up less likely.
+    fn random(&self) -> Option<f64> {
         None
     }
 }

@@ -20,12 +20,28 @@ const FRACTION_BITS: u32 = 52;
 
 /// A session's source of `random()`. After `setseed` it gives the numbers that PostgreSQL gives for that seed.
 #[derive(Debug, Default)]
-pub struct RandomNumbers(Mutex<Option<Xoroshiro128StarStar>>);
+pub struct RandomNumbers(Mutex<Source>);
+
+#[derive(Debug, Default)]
+struct Source {
+    seeded: Option<Xoroshiro128StarStar>,
+    /// Numbers that were drawn but not used. The last one is the next to be drawn again.
+    returned: Vec<f64>,
+}
+
+impl Source {
+    fn next(&mut self) -> f64 {
+        self.returned.pop().unwrap_or_else(|| {
+            let bits = self.seeded.as_mut().map_or_else(rand::random, RngCore::next_u64);
+            (bits >> (64 - FRACTION_BITS)) as f64 / (1_u64 << FRACTION_BITS) as f64
+        })
+    }
+}
 
 impl RandomNumbers {
     /// Whether the session has called `setseed`.
     pub fn is_seeded(&self) -> bool {
-        self.0.lock().is_some()
+        self.0.lock().seeded.is_some()
     }
 
     fn seed(&self, seed: f64) -> Result<()> {
@@ -34,17 +50,24 @@ impl RandomNumbers {
             return Err(Error::new(SqlState::INVALID_PARAMETER_VALUE, message));
         }
         let scaled = (((1_u64 << FRACTION_BITS) - 1) as f64 * seed) as i64;
-        *self.0.lock() = Some(Xoroshiro128StarStar::seed_from_u64(scaled.cast_unsigned()));
+        let seeded = Some(Xoroshiro128StarStar::seed_from_u64(scaled.cast_unsigned()));
+        *self.0.lock() = Source { seeded, returned: Vec::new() };
         Ok(())
     }
 
-    /// Draws numbers that are at least 0 and less than 1.
+    /// Draws a number that is at least 0 and less than 1.
+    pub fn fraction(&self) -> f64 {
+        self.0.lock().next()
+    }
+
+    /// Takes back numbers that were drawn in this order, so that the next draws repeat them.
+    pub fn put_back(&self, fractions: &[f64]) {
+        self.0.lock().returned.extend(fractions.iter().rev());
+    }
+
     fn fractions(&self, count: usize) -> Vec<f64> {
-        let fraction = |bits: u64| (bits >> (64 - FRACTION_BITS)) as f64 / (1_u64 << FRACTION_BITS) as f64;
-        if let Some(seeded) = self.0.lock().as_mut() {
-            return (0..count).map(|_| fraction(seeded.next_u64())).collect();
-        }
-        rand::random_iter().take(count).map(fraction).collect()
+        let mut source = self.0.lock();
+        (0..count).map(|_| source.next()).collect()
     }
 }
 

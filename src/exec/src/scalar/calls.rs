@@ -12,8 +12,10 @@ pub const NATIVE_FUNCTIONS: &[&str] = &[
     "btrim",
     "cardinality",
     "ceil",
+    "ceiling",
     "char_length",
     "character_length",
+    "chr",
     "coalesce",
     "floor",
     "greatest",
@@ -23,9 +25,14 @@ pub const NATIVE_FUNCTIONS: &[&str] = &[
     "lower",
     "md5",
     "mod",
+    "random",
+    "right",
+    "round",
     "sqrt",
     "strpos",
     "substr",
+    "substring",
+    "trunc",
     "upper",
 ];
 
@@ -56,7 +63,10 @@ impl Call {
             ("abs", [Float8]) => Call::Scalar(|args, inputs| of_float(args, inputs, f64::abs)),
             ("sqrt", [Float8]) => Call::Scalar(|args, inputs| of_float(args, inputs, f64::sqrt)),
             ("floor", [Float8]) => Call::Scalar(|args, inputs| of_float(args, inputs, f64::floor)),
-            ("ceil", [Float8]) => Call::Scalar(|args, inputs| of_float(args, inputs, f64::ceil)),
+            ("ceil" | "ceiling", [Float8]) => Call::Scalar(|args, inputs| of_float(args, inputs, f64::ceil)),
+            ("round", [Float8]) => Call::Scalar(|args, inputs| of_float(args, inputs, f64::round_ties_even)),
+            ("trunc", [Float8]) => Call::Scalar(|args, inputs| of_float(args, inputs, f64::trunc)),
+            ("random", []) => Call::Scalar(|_, inputs| inputs.random().map(Scalar::Float)),
             ("length" | "char_length" | "character_length", [Text]) => {
                 Call::Scalar(|args, inputs| Some(Scalar::Int(args[0].text(inputs)?.chars().count() as i64)))
             }
@@ -79,10 +89,20 @@ impl Call {
             ("left", [Text, Int8]) => Call::Text(|args, inputs| {
                 Some(args[0].text(inputs)?.chars().take(args[1].count(inputs)?).collect())
             }),
-            ("substr", [Text, Int8] | [Text, Int8, Int8]) => Call::Text(|args, inputs| {
+            ("right", [Text, Int8]) => Call::Text(|args, inputs| {
+                let text = args[0].text(inputs)?;
+                let skipped = text.chars().count().saturating_sub(args[1].count(inputs)?);
+                Some(text.chars().skip(skipped).collect())
+            }),
+            ("chr", [Int8]) => Call::Text(|args, inputs| {
+                let code = u32::try_from(args[0].integer(inputs)?).ok().filter(|code| *code != 0)?;
+                char::from_u32(code).map(String::from)
+            }),
+            ("substr" | "substring", [Text, Int8] | [Text, Int8, Int8]) => Call::Text(|args, inputs| {
+                let text = args[0].text(inputs)?;
                 let skipped = args[1].count(inputs)?.checked_sub(1)?;
                 let taken = args.get(2).map_or(Some(usize::MAX), |length| length.count(inputs))?;
-                Some(args[0].text(inputs)?.chars().skip(skipped).take(taken).collect())
+                Some(text.chars().skip(skipped).take(taken).collect())
             }),
             _ => return None,
         })

@@ -38,6 +38,8 @@ impl Native {
                 Variable::Whole(slot) => Node::Variable(slot),
                 Variable::Field(slot, ty, at) => Node::Field(slot, ty, at),
             },
+            // DataFusion's own cast of a float does not round.
+            Expr::Cast(cast) if kind != Kind::Float8 && kind_of(&cast.expr)? == Kind::Float8 => return None,
             Expr::Cast(cast) => Node::Cast(Box::new(of(&cast.expr)?)),
             Expr::Not(value) => not(of(value)?),
             Expr::IsNull(value) => Node::IsNull(Box::new(of(value)?)),

@@ -5,6 +5,8 @@ use super::value::Value;
 use arrow::array::{
     Array, ArrayRef, AsArray, BooleanArray, Float64Array, Int16Array, Int32Array, Int64Array, StringArray,
 };
+use parking_lot::Mutex;
+use quiver_backends::functions::RandomNumbers;
 use quiver_base::numeric::{Numeric, NumericBuilder};
 use quiver_base::{SqlType, array_bytes};
 use quiver_exec::scalar::{Input, Inputs, Kind, Native, Scalar};
@@ -28,8 +30,7 @@ pub(super) enum Cell {
 impl Cell {
     /// The value of an expression as the content of a variable of some kind, unless it takes DataFusion to compute it.
     #[inline]
-    pub(super) fn computed(expr: &Native, cells: &[Cell], to: Kind) -> Option<Cell> {
-        let inputs = &Cells(cells);
+    pub(super) fn computed(expr: &Native, inputs: &Cells<'_>, to: Kind) -> Option<Cell> {
         Some(match to {
             Kind::Text => Cell::Text(expr.text(inputs)?.into_owned()),
             Kind::Numeric(None) => Cell::Numeric(type_of(to).clone(), expr.number(inputs)?),
@@ -119,22 +120,28 @@ impl Cell {
 }
 
 /// The variables of a call, by their slots.
-pub(super) struct Cells<'a>(pub(super) &'a [Cell]);
+pub(super) struct Cells<'a> {
+    pub values: &'a [Cell],
+    /// The session's numbers. An attempt to run calls in lockstep has none, because it must have no effects.
+    pub random: Option<&'a RandomNumbers>,
+    /// The numbers that the current statement has drawn.
+    pub drawn: &'a Mutex<Vec<f64>>,
+}
 
 impl Inputs for Cells<'_> {
     fn get(&self, slot: usize) -> Option<Input<'_>> {
-        self.0[slot].input()
+        self.values[slot].input()
     }
 
     fn scalar(&self, slot: usize, kind: Kind) -> Option<Scalar> {
-        match self.0[slot] {
+        match self.values[slot] {
             Cell::Native(own, value) if own == kind => Some(value),
             _ => None,
         }
     }
 
     fn length(&self, slot: usize) -> Option<usize> {
-        match &self.0[slot] {
+        match &self.values[slot] {
             Cell::Items(items) => Some(items.len()),
             Cell::Array(Value { ty, array }) if matches!(&**ty, SqlType::Array(item) if !item.is_array()) => {
                 array.as_list_opt::<i32>().filter(|it| it.is_valid(0)).map(|it| it.value_length(0) as usize)
@@ -144,7 +151,7 @@ impl Inputs for Cells<'_> {
     }
 
     fn item(&self, slot: usize, at: usize) -> Option<Input<'_>> {
-        match &self.0[slot] {
+        match &self.values[slot] {
             Cell::Items(items) => items.get(at),
             Cell::Array(Value { ty, array }) if let SqlType::Array(item) = &**ty => {
                 let list = array.as_list_opt::<i32>()?;
@@ -152,6 +159,12 @@ impl Inputs for Cells<'_> {
             }
             _ => None,
         }
+    }
+
+    fn random(&self) -> Option<f64> {
+        let fraction = self.random?.fraction();
+        self.drawn.lock().push(fraction);
+        Some(fraction)
     }
 }
 

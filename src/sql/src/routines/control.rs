@@ -112,7 +112,7 @@ impl<'a> Frame<'a> {
     /// Runs statements for as long as they are native. Continues with the position of the first one that is not.
     fn native_steps(&mut self, steps: &'a [Step]) -> ControlFlow<Flow<'a>, usize> {
         for (at, step) in steps.iter().enumerate() {
-            match self.native_action(&step.action) {
+            match self.natively(|frame| frame.native_action(&step.action)) {
                 Some(Flow::Next) => {}
                 Some(flow) => return ControlFlow::Break(flow),
                 None => return ControlFlow::Continue(at),
@@ -273,7 +273,7 @@ impl<'a> Frame<'a> {
 
     /// Whether a condition is true or absent.
     pub(super) async fn holds(&mut self, condition: Option<Sql>) -> Result<bool> {
-        if let Some(holds) = self.holds_natively(condition) {
+        if let Some(holds) = self.natively(|frame| frame.holds_natively(condition)) {
             return Ok(holds);
         }
         let Some(condition) = condition else { return Ok(true) };

@@ -10,6 +10,7 @@ use super::sql::{Prepared, ResultRows};
 use super::value::{Value, fields_of, mismatch, repeated};
 use arrow::array::ArrayRef;
 use arrow::datatypes::DataType;
+use parking_lot::Mutex;
 use quiver_analyzer::bind::{Binder, DomainChecks, catalog_context, result_columns};
 use quiver_analyzer::context::{CallKind, CallSite, Callee, StatementContext};
 use quiver_base::{Error, Reservation, Result, SqlState, SqlType, array_bytes, check_interrupts};
@@ -174,6 +175,8 @@ pub(super) struct Frame<'a> {
     results: &'a mut Results,
     /// The memory of the large variables.
     pub memory: BTreeMap<Slot, Reservation>,
+    /// The random numbers that the scalar evaluator has drawn for the current statement.
+    drawn: Mutex<Vec<f64>>,
 }
 
 impl<'a> Frame<'a> {
@@ -205,6 +208,7 @@ impl<'a> Frame<'a> {
             has_handler: false,
             batch,
             memory: BTreeMap::new(),
+            drawn: Mutex::default(),
         }
     }
 
@@ -389,9 +393,27 @@ impl<'a> Frame<'a> {
         self.values[slot] = Cell::Native(Kind::Bool, Scalar::Bool(found));
     }
 
+    /// What the scalar evaluator reads.
+    pub(super) fn cells(&self) -> Cells<'_> {
+        let random = (!self.ctx.calls.is_tentative).then_some(&self.ctx.session.random);
+        Cells { values: &self.values, random, drawn: &self.drawn }
+    }
+
+    /// Makes an attempt with the scalar evaluator. If it gives up, the general path gets the random numbers that it has drawn.
+    #[inline]
+    pub(super) fn natively<T>(&mut self, attempt: impl FnOnce(&mut Self) -> Option<T>) -> Option<T> {
+        let result = attempt(self);
+        let drawn = self.drawn.get_mut();
+        if result.is_none() && !drawn.is_empty() {
+            self.ctx.session.random.put_back(drawn);
+        }
+        drawn.clear();
+        result
+    }
+
     /// The value of an expression as a kind, if it can be computed natively.
     pub(super) fn native(&self, Sql(at): Sql, kind: Kind) -> Option<Scalar> {
-        self.compiled.natives[at].as_ref()?.evaluate(&Cells(&self.values))?.cast(kind)
+        self.compiled.natives[at].as_ref()?.evaluate(&self.cells())?.cast(kind)
     }
 
     /// The type of a variable, unless it is a `record` or has constraints to check.
@@ -404,7 +426,7 @@ impl<'a> Frame<'a> {
         let Some(kind) = Kind::of(self.unconstrained_type(slot)?) else {
             return self.append_natively(slot, Sql(at));
         };
-        let value = Cell::computed(self.compiled.natives[at].as_ref()?, &self.values, kind)?;
+        let value = Cell::computed(self.compiled.natives[at].as_ref()?, &self.cells(), kind)?;
         match value {
             Cell::Native(_, Scalar::Null) if self.program.not_null.contains(&slot) => return None,
             Cell::Native(..) => {}

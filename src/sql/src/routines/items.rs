@@ -233,7 +233,7 @@ impl Frame<'_> {
         let Scalar::Int(subscript) = self.native(subscript, Kind::Int4)? else { return None };
         let items = self.items(slot)?;
         let (at, kind) = (items.position(subscript).ok()?, Kind::of(&items.item_type)?);
-        let item = Cell::computed(self.compiled.natives[value].as_ref()?, &self.values, kind)?;
+        let item = Cell::computed(self.compiled.natives[value].as_ref()?, &self.cells(), kind)?;
         self.write_item(slot, at, item).ok()
     }
 
@@ -242,7 +242,7 @@ impl Frame<'_> {
         self.compiled.appended_items[value].as_ref().filter(|(array, _)| *array == slot)?;
         let items = self.items(slot)?;
         let (at, kind) = (items.len(), Kind::of(&items.item_type)?);
-        let item = Cell::computed(&self.compiled.appended_items[value].as_ref()?.1, &self.values, kind)?;
+        let item = Cell::computed(&self.compiled.appended_items[value].as_ref()?.1, &self.cells(), kind)?;
         self.write_item(slot, at, item).ok()
     }
 

@@ -348,9 +348,11 @@ impl Frame<'_> {
 
     /// The value of an expression.
     pub(super) async fn value(&mut self, sql: Sql) -> Result<Value> {
-        if let Some(native) = &self.compiled.natives[sql.0]
-            && let Some(value) = Cell::computed(native, &self.values, native.kind).and_then(|it| it.value())
-        {
+        let computed = |frame: &mut Self| {
+            let native = frame.compiled.natives[sql.0].as_ref()?;
+            Cell::computed(native, &frame.cells(), native.kind)?.value()
+        };
+        if let Some(value) = self.natively(computed) {
             return Ok(value);
         }
         if let Some(record) = self.compiled.statements[sql.0].as_ref().and_then(|it| self.only_record(it)) {
