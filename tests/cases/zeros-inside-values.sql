@@ -22,3 +22,11 @@ SELECT id, a IN (SELECT a FROM t WHERE id = 1) FROM t ORDER BY id;
 SELECT id FROM t WHERE a IN (SELECT a FROM t WHERE id = 3) ORDER BY id;
 SELECT cardinality(array_agg(DISTINCT v)), cardinality(array_agg(DISTINCT h)) FROM t;
 SELECT v, a, id::numeric, count(*) FROM t WHERE id < 0 GROUP BY ROLLUP (v, a, 3);
+SELECT id, CASE v WHEN '[0,1]' THEN 'zero' WHEN '[2,2]' THEN 'two' END, CASE h WHEN '[-0,1]' THEN 'zero' END FROM t ORDER BY id;
+SELECT count(DISTINCT (v, 1)), count(DISTINCT (h, v)) FROM t;
+SELECT min(id), count(*) FROM t GROUP BY ROW(ROW(v, 1)) ORDER BY 1;
+SELECT json_array_length(json_agg(DISTINCT a[1])), jsonb_array_length(jsonb_agg(DISTINCT v)), json_array_length(json_agg(DISTINCT a)) FROM t;
+SELECT json_agg(DISTINCT x), jsonb_agg(DISTINCT x ORDER BY x DESC) ->> 1 FROM (VALUES (interval '1 day'), ('24 hours'), ('2 days'), (NULL)) v (x);
+WITH RECURSIVE r (a, c) AS (SELECT a, c FROM t WHERE id = 1 UNION SELECT t.a, t.c FROM r, t WHERE id < 4) SELECT count(*) FROM r;
+WITH RECURSIVE r (i) AS (SELECT interval '1 day' UNION SELECT x FROM r, (VALUES (interval '24 hours'), ('30 days'), ('1 mon')) v (x))
+SELECT count(*) FROM r;

@@ -12,7 +12,7 @@ use crate::operators::rounds::has_effects;
 use crate::operators::work_table::{StepRows, WorkTableExec, coalesced};
 use arrow::array::{ArrayRef, BooleanArray};
 use arrow::compute::filter_record_batch;
-use arrow::datatypes::{FieldRef, SchemaRef};
+use arrow::datatypes::{Field, FieldRef, Schema, SchemaRef};
 use arrow::record_batch::RecordBatch;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::internal_err;
@@ -36,7 +36,7 @@ use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
 use kept_rows::KeptRows;
 use quiver_base::{SqlType, batch_bytes};
-use quiver_functions::in_one_form;
+use quiver_functions::equality_keys;
 use quiver_types::to_datafusion;
 use std::fmt;
 use std::sync::Arc;
@@ -135,7 +135,7 @@ impl RecursionExec {
     }
 
     fn short_steps(&self, run: &Run<'_>) -> Result<Option<Vec<RecordBatch>>> {
-        let mut seen = self.is_distinct.then(|| Seen::new(self.schema(), &(run.task)())).transpose()?;
+        let mut seen = self.is_distinct.then(|| Seen::new(self.schema(), &(run.task)()));
         let (mut all, mut bytes, mut term, began) = (Vec::new(), 0, &self.first, Instant::now());
         for _ in 0..AT_ONCE_STEPS_MAX {
             let Some(found) = rows(term, run)? else { return Ok(None) };
@@ -292,26 +292,35 @@ impl Steps {
 /// Rows that UNION gives once.
 struct Seen {
     schema: SchemaRef,
-    values: Box<dyn GroupValues>,
+    /// It is made for the first rows, which show the types of their keys.
+    values: Option<Box<dyn GroupValues>>,
     memory: MemoryReservation,
 }
 
 impl Seen {
-    fn new(schema: SchemaRef, task: &TaskContext) -> Result<Seen> {
+    fn new(schema: SchemaRef, task: &TaskContext) -> Seen {
         let memory = MemoryConsumer::new("rows of a recursive query").register(task.memory_pool());
-        Ok(Seen { values: new_group_values(schema.clone(), &GroupOrdering::None)?, schema, memory })
+        Seen { values: None, schema, memory }
     }
 
     fn new_rows(&mut self, batch: &RecordBatch) -> Result<RecordBatch> {
-        let (known, mut numbers) = (self.values.len(), Vec::with_capacity(batch.num_rows()));
         let key = |(column, field): (&ArrayRef, &FieldRef)| match SqlType::of_field(field) {
-            Some(ty) => in_one_form(column, &ty).map_err(to_datafusion),
+            Some(ty) => equality_keys(column, &ty).map_err(to_datafusion),
             None => Ok(column.clone()),
         };
         let keys = batch.columns().iter().zip(self.schema.fields()).map(key).collect::<Result<Vec<_>>>()?;
-        self.values.intern(&keys, &mut numbers)?;
-        self.memory.try_resize(self.values.size())?;
-        let mut seen = vec![false; self.values.len() - known];
+        let values = match &mut self.values {
+            Some(values) => values,
+            none => {
+                let fields = keys.iter().map(|key| Field::new("key", key.data_type().clone(), true));
+                let schema = Arc::new(Schema::new(fields.collect::<Vec<_>>()));
+                none.insert(new_group_values(schema, &GroupOrdering::None)?)
+            }
+        };
+        let (known, mut numbers) = (values.len(), Vec::with_capacity(batch.num_rows()));
+        values.intern(&keys, &mut numbers)?;
+        self.memory.try_resize(values.size())?;
+        let mut seen = vec![false; values.len() - known];
         let mut is_new = |number: &usize| {
             number.checked_sub(known).is_some_and(|number| !std::mem::replace(&mut seen[number], true))
         };
@@ -377,7 +386,7 @@ impl ExecutionPlan for RecursionExec {
             steps_together: 1,
             loops: OpenLoops::default(),
             kept: KeptRows::new(&task),
-            seen: self.is_distinct.then(|| Seen::new(self.schema(), &task)).transpose()?,
+            seen: self.is_distinct.then(|| Seen::new(self.schema(), &task)),
             metrics: BaselineMetrics::new(&self.metrics, partition),
             exec: self.clone(),
             task,

@@ -70,8 +70,8 @@ pub use numeric::{
 };
 pub use ordering::locale::language_tag;
 pub use ordering::{
-    canonical_form, equality_key, extreme, frame_key, grouping_key, has_key, has_several_forms, in_one_form,
-    is_key, key, one_zero, one_zero_function, under_one_zero, unsigned_zeros,
+    canonical_form, equality_key, equality_keys, extreme, frame_key, grouping_key, has_key,
+    has_several_forms, in_one_form, is_key, key, one_zero, one_zero_function, under_one_zero, unsigned_zeros,
 };
 pub use overloads::{has_overloads, hstore_signatures, overload, range_constructors};
 pub use portable::{PortableAggregate, PortableFunction, PortableWindow};

@@ -9,6 +9,7 @@ use super::{Args, Function};
 use crate::json::sort_key::push_document_key;
 use crate::recipe::{Recipe, Type};
 use crate::text_search::query_keys;
+use crate::vectors::order_keys;
 use arrow::array::{
     Array, ArrayRef, AsArray, BinaryArray, BinaryBuilder, Decimal128Builder, Float64Array, ListArray,
     StringArray, StructArray, UInt32Array, make_comparator,
@@ -135,7 +136,9 @@ pub fn grouping_key(value: &Expr, ty: &SqlType) -> Option<Expr> {
     fn needs_key(ty: &SqlType) -> bool {
         match ty {
             SqlType::Array(item) => needs_key_inside(item),
-            SqlType::Record(record) => record.fields.iter().any(|(_, ty)| needs_key_inside(ty)),
+            SqlType::Record(record) => (record.fields.iter()).any(|(_, ty)| {
+                matches!(ty, SqlType::Vector(_) | SqlType::Halfvec(_)) || needs_key_inside(ty)
+            }),
             ty => has_key(ty),
         }
     }
@@ -393,11 +396,21 @@ pub(super) fn comparable(values: ArrayRef, ty: &SqlType) -> Result<ArrayRef> {
             let floats: Float64Array = floats.as_primitive::<Float64Type>().unary(one_form);
             Arc::new(floats)
         }
+        SqlType::Vector(_) | SqlType::Halfvec(_) => order_keys(&values, ty)?,
         SqlType::Record(_) => row_keys(&values, ty)?,
         SqlType::MultiArray(_) => array_keys(&values, ty)?,
         SqlType::Array(item) if !quiver_types::is_vector_like(item) => array_keys(&values, ty)?,
         _ => values,
     })
+}
+
+/// Values that have the same bytes if they are equal. Unlike those of [`comparable`], they need not sort.
+pub fn equality_keys(values: &ArrayRef, ty: &SqlType) -> Result<ArrayRef> {
+    match ty {
+        // Documents need not be parsed to find the equal ones.
+        SqlType::Jsonb => in_one_form(values, ty),
+        ty => comparable(values.clone(), ty),
+    }
 }
 
 /// A float whose zero has no sign.

@@ -17,7 +17,8 @@ use datafusion::logical_expr::{
     Accumulator, AggregateUDF, AggregateUDFImpl, GroupsAccumulator, Signature, Volatility,
 };
 use datafusion::physical_expr::PhysicalSortExpr;
-use groups::{Collected, Made, Plan, Single, state_items};
+use datafusion::physical_expr_common::physical_expr::is_volatile;
+use groups::{Collected, Distinct, Made, Plan, Single, state_items};
 use quiver_base::SqlType;
 use std::sync::Arc;
 use written::Shape;
@@ -69,13 +70,17 @@ pub fn is_collected(name: &str) -> bool {
 /// What the rows of a call are like.
 fn plan(made: Made, args: &AccumulatorArgs<'_>) -> DfResult<Plan> {
     let key = |key: &PhysicalSortExpr| Ok((key.expr.data_type(args.schema)?, key.options));
+    // The sort key of DISTINCT is its only argument, but a volatile one is evaluated a second time for it.
+    let has_key = !args.order_bys.is_empty() && !args.exprs.iter().any(is_volatile);
+    let distinct = args.is_distinct.then(|| match made {
+        Made::Written(Shape::Array { .. }) if has_key => Distinct::SortKeys,
+        _ => Distinct::Arguments(SqlType::of_field(&args.expr_fields[0]).unwrap_or(SqlType::Unknown)),
+    });
     Ok(Plan {
         made,
         arguments: args.expr_fields.iter().map(|field| field.data_type().clone()).collect(),
         keys: args.order_bys.iter().map(key).collect::<DfResult<_>>()?,
-        distinct: args
-            .is_distinct
-            .then(|| SqlType::of_field(&args.expr_fields[0]).unwrap_or(SqlType::Unknown)),
+        distinct,
     })
 }
 

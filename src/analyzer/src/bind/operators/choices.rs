@@ -10,7 +10,7 @@ use datafusion::common::ScalarValue;
 use datafusion::logical_expr::expr::Case;
 use datafusion::logical_expr::{Expr, ExprSchemable};
 use quiver_base::{Error, Result, SqlState, SqlType};
-use quiver_functions::one_zero;
+use quiver_functions::{one_zero, vector_key};
 use quiver_parser::{is_lost_in_choice, needs_label};
 use quiver_types::catalog::{Reach, can_coerce, common};
 use quiver_types::oids::{type_of_oid, type_oid};
@@ -232,8 +232,14 @@ fn compared_operand(
     for (when, _) in branches.iter_mut() {
         let (mut form, mut value, ..) = typing.pair(operand.clone(), std::mem::take(when), "=")?;
         // The engine looks floats up by their bits, of which zero has two.
-        if matches!(typing.of(&form)?, SqlType::Float4 | SqlType::Float8) {
-            [form, value] = [form, value].map(|it| Expr::ScalarFunction(one_zero(it)));
+        match typing.of(&form)? {
+            SqlType::Float4 | SqlType::Float8 => {
+                [form, value] = [form, value].map(|it| Expr::ScalarFunction(one_zero(it)));
+            }
+            SqlType::Vector(_) | SqlType::Halfvec(_) => {
+                [form, value] = [form, value].map(|it| vector_key().call(vec![it]));
+            }
+            _ => {}
         }
         **when = value;
         forms.push(form);

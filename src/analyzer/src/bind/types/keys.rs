@@ -98,6 +98,13 @@ pub(in crate::bind) fn in_aggregate(mut function: AggregateFunction, typing: &Ty
     if !function.params.distinct || is_collected(function.func.name()) {
         function.params.order_by = sorted_in_group(function.params.order_by, typing)?;
     }
+    // A JSON aggregate finds its equal values by their sort key.
+    if function.params.distinct
+        && function.func.name().starts_with("json")
+        && let Some(key) = function.params.order_by.last_mut()
+    {
+        key.expr = with_one_zero(std::mem::take(&mut key.expr), typing)?;
+    }
     if let Some(sum) = own_sum(called(function.func.name()), &function.params.args, typing)? {
         function.func = sum;
     }

@@ -2,8 +2,7 @@
 
 use super::rows::{Grouped, Piece, Rows};
 use super::written::{Shape, written};
-use crate::ordering::{comparable, in_one_form};
-use crate::vectors::order_keys;
+use crate::ordering::equality_keys;
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, ListArray, UInt32Array, new_empty_array};
 use arrow::buffer::{NullBuffer, OffsetBuffer};
 use arrow::compute::{SortOptions, cast, filter, take};
@@ -35,8 +34,16 @@ pub(super) struct Plan {
     pub(super) arguments: Vec<DataType>,
     /// An ORDER BY: its keys come after the arguments.
     pub(super) keys: Vec<(DataType, SortOptions)>,
-    /// With DISTINCT, the type of the first argument.
-    pub(super) distinct: Option<SqlType>,
+    pub(super) distinct: Option<Distinct>,
+}
+
+/// How DISTINCT finds the equal rows.
+#[derive(Clone, Debug)]
+pub(super) enum Distinct {
+    /// By their arguments, of which the first has this type.
+    Arguments(SqlType),
+    /// By their sort keys. These stem from the values before they became JSON, in which equal ones can differ.
+    SortKeys,
 }
 
 /// The rows of all groups.
@@ -115,17 +122,13 @@ impl Collected {
         };
         let (columns, groups) = chosen(columns, groups, wanted)?;
         let is_new = match self.seen.as_mut().zip(self.plan.distinct.as_ref()) {
-            Some((seen, ty)) => {
+            Some((seen, Distinct::SortKeys)) => {
+                Some(seen.new_ones(&columns[self.plan.arguments.len()..], &groups)?)
+            }
+            Some((seen, Distinct::Arguments(ty))) => {
                 let mut arguments = columns[..self.plan.arguments.len()].to_vec();
                 arguments[0] = match (&self.plan.made, ty) {
-                    // Documents need not be parsed to find the equal ones.
-                    (Made::Items(_), SqlType::Jsonb) => {
-                        in_one_form(&arguments[0], ty).map_err(to_datafusion)?
-                    }
-                    (Made::Items(_), SqlType::Vector(_) | SqlType::Halfvec(_)) => {
-                        order_keys(&arguments[0], ty).map_err(to_datafusion)?
-                    }
-                    (Made::Items(_), ty) => comparable(arguments[0].clone(), ty).map_err(to_datafusion)?,
+                    (Made::Items(_), ty) => equality_keys(&arguments[0], ty).map_err(to_datafusion)?,
                     (Made::Written(_), SqlType::Json | SqlType::Jsonb) => {
                         let documents = cast(&arguments[0], &DataType::Utf8)?;
                         cast(&trimmed_documents(documents.as_string()), &DataType::Binary)?
