@@ -59,6 +59,10 @@ STATEMENTS = {
         """SELECT max(body), sum(total), sum(total * id), max(last) FROM (SELECT id, body, sum(owner) OVER w total,
         last_value(id / 100000) OVER w last FROM event WINDOW w AS (ORDER BY id / 100000)) s"""
     ],
+    "collected frames": [
+        """SELECT sum(length(near)), max(near) FROM (
+        SELECT string_agg(body, ' ') OVER (ORDER BY id ROWS BETWEEN 1 PRECEDING AND 1 FOLLOWING) near FROM event) s"""
+    ],
     "collected groups": [
         """SELECT id % 100, md5(string_agg(body, ',' ORDER BY id)), percentile_disc(0.5) WITHIN GROUP (ORDER BY body),
         count(*) FILTER (WHERE owner > 9) FROM event GROUP BY 1 ORDER BY 1"""

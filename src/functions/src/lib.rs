@@ -85,7 +85,8 @@ pub use strings::text::quote_literal;
 pub use vectors::maxsim::{MAXSIM, VectorItems};
 pub use vectors::vector_key;
 pub use widening::Widening;
-pub use windows::framed::{Edge, Exclusion, Frame, framed};
+pub use windows::collecting::{Collecting, FoundFrame};
+pub use windows::framed::{Edge, Exclusion, Frame, filter_of_framed, framed};
 pub use windows::row_arguments::with_row_arguments;
 pub use windows::sliding::windowed;
 

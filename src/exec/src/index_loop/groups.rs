@@ -5,10 +5,12 @@ use super::rows::{Node, Operator, Outer, Rows, Run, batch_of, encoded_within, pi
 use super::scope::{Computed, Scope};
 use crate::expressions::columns::Output;
 use crate::plan_nodes::{Plan, windows_of};
+use crate::spill::may_collect_much;
 use crate::workarounds::one_group_aggregates::over_raw_rows;
 use arrow::array::{ArrayRef, AsArray, UInt32Array, new_empty_array, new_null_array};
 use arrow::compute::{concat, concat_batches, interleave, take_arrays};
 use arrow::datatypes::{Field, Schema, SchemaRef};
+use datafusion::common::resources_err;
 use datafusion::error::Result;
 use datafusion::logical_expr::EmitTo;
 use datafusion::physical_expr::aggregate::{AggregateExprBuilder, AggregateFunctionExpr};
@@ -248,7 +250,11 @@ impl Operator for Windows {
             let (_, mut starts) = numbered(&rows.of, &partition_by.values(&rows, outer, run)?)?;
             starts.push(rows.of.len() as u32);
             let partition = |ends: &[u32]| rows.batch.slice(ends[0] as usize, (ends[1] - ends[0]) as usize);
-            let results = starts.windows(2).map(|ends| function.evaluate(&partition(ends)));
+            let results =
+                starts.windows(2).map(partition).map(|rows| match may_collect_much(function, &rows) {
+                    true => resources_err!("the frames of a window are too large for an index loop"),
+                    false => function.evaluate(&rows),
+                });
             let results = results.collect::<Result<Vec<_>>>()?;
             columns.push(match results.is_empty() {
                 true => new_empty_array(self.schema.field(columns.len()).data_type()),

@@ -21,6 +21,7 @@ use crate::scan::CollectionScanExec;
 use crate::scan::filter::passes;
 use crate::search::SearchExec;
 use crate::spill::long_lists::unnested_bytes;
+use crate::spill::may_collect_much;
 use crate::system::SystemScanExec;
 use crate::workarounds::one_group_aggregates::over_raw_rows;
 use arrow::compute::{concat_batches, filter_record_batch};
@@ -151,8 +152,11 @@ fn of_other(plan: &Plan, run: &Run<'_>) -> Result<Option<Vec<RecordBatch>>> {
     if let Some(windows) = windows_of(plan) {
         let input = plan.children()[0];
         let Some(found) = rows(input, run)? else { return Ok(None) };
+        let found = concat_batches(&input.schema(), &found)?;
+        if windows.iter().any(|window| may_collect_much(window, &found)) {
+            return Ok(None);
+        }
         if windows.iter().all(|window| window.partition_by().is_empty()) {
-            let found = concat_batches(&input.schema(), &found)?;
             if found.num_rows() == 0 {
                 return Ok(Some(Vec::new()));
             }
@@ -161,7 +165,7 @@ fn of_other(plan: &Plan, run: &Run<'_>) -> Result<Option<Vec<RecordBatch>>> {
             let options = RecordBatchOptions::new().with_row_count(Some(found.num_rows()));
             return Ok(Some(vec![RecordBatch::try_new_with_options(plan.schema(), columns, &options)?]));
         }
-        return over(found, plan, run);
+        return over(vec![found], plan, run);
     }
     if let Some(unnest) = plan.downcast_ref::<UnnestExec>() {
         let Some(found) = rows(unnest.input(), run)? else { return Ok(None) };

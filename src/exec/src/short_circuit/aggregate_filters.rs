@@ -13,6 +13,7 @@ use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan};
 use datafusion::optimizer::optimizer::ApplyOrder;
 use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
+use quiver_functions::filter_of_framed;
 
 /// The rule.
 #[derive(Debug)]
@@ -72,6 +73,9 @@ fn in_call(call: Expr, columns: &dyn ExprSchema) -> Result<Transformed<Expr>> {
         Expr::WindowFunction(mut function) => {
             if let Some(filter) = function.params.filter.clone() {
                 function.params.args.iter_mut().try_for_each(|arg| guard(arg, &filter))?;
+            } else if let Some(at) = filter_of_framed(&function.fun) {
+                let (args, rest) = function.params.args.split_at_mut(at);
+                args.iter_mut().try_for_each(|arg| guard(arg, &rest[0]))?;
             }
             Expr::WindowFunction(function)
         }

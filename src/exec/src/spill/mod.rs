@@ -18,6 +18,7 @@
 //! | `stand_in.rs` | is the operator that replaces an aggregate or a window |
 //! | `widths.rs` | estimates the size of an operator's rows |
 //! | `window.rs` | computes window functions one partition at a time |
+//! | `window_collections.rs` | computes window functions that collect their frames, a few results at a time |
 //! | `window_inputs.rs` | reduces rows to what those functions read |
 //! | `window_peers.rs` | computes running window functions without holding the rows of peers |
 //! | `window_totals.rs` | aggregates whole partitions without holding their values |
@@ -37,11 +38,13 @@ mod small_batches;
 mod stand_in;
 pub(crate) mod widths;
 mod window;
+mod window_collections;
 mod window_inputs;
 mod window_peers;
 mod window_totals;
 
 pub(crate) use stand_in::as_planned;
+pub(crate) use window_collections::may_collect_much;
 
 use crate::context::{BATCH_ROWS, with_config};
 use crate::memory::{SMALL_SHARE, budget_of};
@@ -114,13 +117,14 @@ pub(crate) fn within_memory(plan: Plan, limit_bytes: usize) -> Result<Transforme
         if let Some(whole) = aggregate::in_one_stage(&plan).filter(may_not_fit) {
             return Ok(Transformed::yes(StandInExec::over(whole, aggregate::rows)));
         }
-        if !window_functions(&plan).is_empty() && input_bytes(&plan) > limit_bytes / WINDOW_SHARE {
-            if plan.is::<WindowAggExec>() {
-                return Ok(Transformed::yes(StandInExec::over(plan, window::rows)));
+        if !window_functions(&plan).is_empty() {
+            let is_large = input_bytes(&plan) > limit_bytes / WINDOW_SHARE;
+            let spilling = move |plan: &Plan| is_large.then(|| spilling_window(plan)).flatten();
+            if window_collections::applies(&plan) {
+                let rows = move |it| window_collections::rows(it, |plan| spilling(&plan).unwrap_or(plan));
+                return Ok(Transformed::yes(StandInExec::over(plan, rows)));
             }
-            if window_peers::applies(&plan) {
-                return Ok(Transformed::yes(StandInExec::over(plan, window_peers::rows)));
-            }
+            return Ok(spilling(&plan).map_or(Transformed::no(plan), Transformed::yes));
         }
         if let Some(sort) = plan.downcast_ref::<SortExec>()
             && let Some(rows) = sort.fetch().filter(|rows| *rows > BATCH_ROWS_MIN)
@@ -148,6 +152,14 @@ pub(crate) fn within_memory(plan: Plan, limit_bytes: usize) -> Result<Transforme
         }
         Ok(Transformed::no(plan))
     })
+}
+
+/// The operator for a window over many rows, unless the planned one holds only a few of them.
+fn spilling_window(plan: &Plan) -> Option<Plan> {
+    match plan.is::<WindowAggExec>() {
+        true => Some(StandInExec::over(plan.clone(), window::rows)),
+        false => window_peers::applies(plan).then(|| StandInExec::over(plan.clone(), window_peers::rows)),
+    }
 }
 
 /// Runs a plan that an operator starts by itself, as for an outer row or a step of a recursion. Such a plan is fitted only now.

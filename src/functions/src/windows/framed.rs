@@ -1,14 +1,17 @@
 //! Window functions over frames of RANGE with offsets, by PostgreSQL's arithmetic of every type, and over frames whose offsets are
 //! computed. A partition is computed at once: its rows come sorted, with their sort key and the offsets beside the arguments.
 
+use super::collecting::NUMBERS_OF_FRAME;
 use crate::datetime::series::later;
 use crate::ordering::length;
 use crate::relabelled;
-use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, UInt32Array, new_empty_array};
+use arrow::array::{
+    Array, ArrayRef, AsArray, BooleanArray, FixedSizeListArray, UInt32Array, UInt64Array, new_empty_array,
+};
 use arrow::compute::{filter, partition, take};
 use arrow::datatypes::{
-    FieldRef, Float64Type, Int64Type, IntervalMonthDayNano, IntervalMonthDayNanoType, Schema,
-    Time64MicrosecondType, TimestampMicrosecondType,
+    DataType, Field, FieldRef, Float64Type, Int64Type, IntervalMonthDayNano, IntervalMonthDayNanoType,
+    Schema, Time64MicrosecondType, TimestampMicrosecondType, UInt64Type,
 };
 use datafusion::common::ScalarValue;
 use datafusion::error::Result as DfResult;
@@ -93,29 +96,41 @@ pub fn framed(
     Some(WindowFunctionDefinition::WindowUDF(Arc::new(WindowUDF::new_from_impl(framed))))
 }
 
+/// The position of the argument that is the condition of FILTER, if a function is the result of [`framed`] and has one.
+pub fn filter_of_framed(function: &WindowFunctionDefinition) -> Option<usize> {
+    let WindowFunctionDefinition::WindowUDF(function) = function else { return None };
+    function.inner().downcast_ref::<Framed>().filter(|it| it.has_filter).map(|it| it.args)
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-enum Inner {
+pub(super) enum Inner {
     Aggregate(Arc<AggregateUDF>),
     First,
     Last,
     Nth,
+    /// The frames themselves, for a function that [collects](super::collecting).
+    Frames,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct Framed {
-    inner: Inner,
-    frame: Frame,
+pub(super) struct Framed {
+    pub inner: Inner,
+    pub frame: Frame,
     /// How many arguments are the function's own.
-    args: usize,
+    pub args: usize,
     /// Whether the one after them says which rows count.
-    has_filter: bool,
-    signature: Signature,
+    pub has_filter: bool,
+    pub signature: Signature,
 }
 
 impl Framed {
     fn result_field(&self, fields: &[FieldRef]) -> DfResult<FieldRef> {
         match &self.inner {
             Inner::Aggregate(aggregate) => aggregate.return_field(&fields[..self.args]),
+            Inner::Frames => {
+                let numbers = DataType::new_fixed_size_list(DataType::UInt64, NUMBERS_OF_FRAME, false);
+                Ok(Arc::new(Field::new("frames", numbers, true)))
+            }
             _ => Ok(Arc::new(fields[0].as_ref().clone().with_nullable(true))),
         }
     }
@@ -128,6 +143,7 @@ impl WindowUDFImpl for Framed {
             Inner::First => "first_value",
             Inner::Last => "last_value",
             Inner::Nth => "nth_value",
+            Inner::Frames => "frames",
         }
     }
 
@@ -176,6 +192,14 @@ impl PartitionEvaluator for Evaluator {
         let frames = peers.map(|(row, peers)| pieces(&ranges[row], frame.exclusion, row, peers));
         let made = match &self.function.inner {
             Inner::Aggregate(aggregate) => self.aggregated(aggregate, values, frames)?,
+            Inner::Frames => {
+                let first = values[0].as_primitive::<UInt64Type>().value(0);
+                let numbers =
+                    frames.flat_map(|[a, b, c]| [0, a.start, a.end, b.start, b.end, c.start, c.end]);
+                let numbers = Arc::new(UInt64Array::from_iter_values(numbers.map(|it| first + it as u64)));
+                let item = Arc::new(Field::new_list_field(DataType::UInt64, false));
+                Arc::new(FixedSizeListArray::try_new(item, NUMBERS_OF_FRAME, numbers, None)?)
+            }
             inner => {
                 let places = frames
                     .enumerate()
@@ -189,7 +213,7 @@ impl PartitionEvaluator for Evaluator {
 }
 
 /// A frame as three ranges of rows, in order. Without EXCLUDE, only the first has rows.
-type Pieces = [Range<usize>; 3];
+pub(super) type Pieces = [Range<usize>; 3];
 
 fn pieces(frame: &Range<usize>, exclusion: Option<Exclusion>, row: usize, peers: &Range<usize>) -> Pieces {
     let within = |at: usize| at.max(frame.start).min(frame.end);

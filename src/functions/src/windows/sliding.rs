@@ -7,7 +7,7 @@ use arrow::datatypes::{DataType, FieldRef, Schema};
 use datafusion::common::ScalarValue;
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
-use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, Signature};
+use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, GroupsAccumulator, Signature};
 use datafusion::physical_expr::{PhysicalExpr, PhysicalSortExpr};
 use quiver_base::{SqlType, check_interrupts};
 use quiver_types::to_datafusion;
@@ -72,6 +72,10 @@ impl AggregateUDFImpl for Windowed {
             true => Ok(own),
             false => Ok(Box::new(Replayed { maker, rows: VecDeque::new() })),
         }
+    }
+
+    fn create_groups_accumulator(&self, args: AccumulatorArgs<'_>) -> DfResult<Box<dyn GroupsAccumulator>> {
+        self.other.create_groups_accumulator(args)
     }
 
     fn default_value(&self, ty: &DataType) -> DfResult<ScalarValue> {
