@@ -1,6 +1,7 @@
 //! Aggregates over a moving frame: those that cannot take a row back are computed anew from the rows of each frame. Says too
 //! what the result's type is, where DataFusion's aggregate does not.
 
+use super::booleans::Counted;
 use arrow::array::ArrayRef;
 use arrow::compute::concat;
 use arrow::datatypes::{DataType, FieldRef, Schema};
@@ -63,6 +64,9 @@ impl AggregateUDFImpl for Windowed {
     }
 
     fn create_sliding_accumulator(&self, args: AccumulatorArgs<'_>) -> DfResult<Box<dyn Accumulator>> {
+        if let Some(counted) = Counted::of(self.name()) {
+            return Ok(Box::new(counted));
+        }
         let maker = Maker::new(self.other.clone(), &args);
         // To subtract a float does not undo its addition: NaN would stay, and a large value would take the small ones with it.
         let adds_floats = args.expr_fields.iter().any(|field| field.data_type().is_floating())
