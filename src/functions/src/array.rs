@@ -384,10 +384,11 @@ fn subscript(args: &Args<'_>) -> Result<ArrayRef> {
     let subscripts = args.int8(1)?;
     let first = first_subscript(args.ty(0));
     let mut indices = UInt32Builder::with_capacity(args.rows());
-    for row in 0..list.len() {
-        let position = if subscripts.is_valid(row) { subscripts.value(row) - first } else { -1 };
+    let place = |argument, row| if args.is_constant(argument) { 0 } else { row };
+    for (row, at) in (0..args.rows()).map(|row| (place(0, row), place(1, row))) {
+        let position = if subscripts.is_valid(at) { subscripts.value(at).saturating_sub(first) } else { -1 };
         let inside = list.is_valid(row) && position >= 0 && position < i64::from(list.value_length(row));
-        let index = i64::from(list.value_offsets()[row]) + position;
+        let index = i64::from(list.value_offsets()[row]).saturating_add(position);
         indices.append_option(if inside { u32::try_from(index).ok() } else { None });
     }
     Ok(take(list.values(), &indices.finish(), None)?)
@@ -494,7 +495,8 @@ pub(super) fn functions() -> Vec<Function> {
             Volatility::Immutable,
             |types| check_subscriptable(&types[0]).map(|()| item_type(&types[0])),
             subscript,
-        ),
+        )
+        .keeping_constants(),
         Function::typed(
             "array_slice_pg",
             Volatility::Immutable,

@@ -95,6 +95,8 @@ fn text_of(text: &str) -> String {
 fn arrow(error: &ArrowError) -> Error {
     match error {
         ArrowError::DivideByZero => division_by_zero(),
+        ArrowError::OffsetOverflowError(_) => Error::new(SqlState::OUT_OF_MEMORY, "out of memory")
+            .with_detail("The values of a column exceed 2 GB in one batch of rows."),
         ArrowError::ArithmeticOverflow(text) => overflow(text),
         ArrowError::ComputeError(text) if text.contains("verflow") => overflow(text),
         ArrowError::ComputeError(text) if text.starts_with("Regular expression did not compile") => {

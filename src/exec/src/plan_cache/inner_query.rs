@@ -26,7 +26,7 @@ use futures::future::BoxFuture;
 use futures::future::try_join_all;
 use futures::{FutureExt, StreamExt, TryFutureExt, TryStreamExt, stream};
 use parking_lot::Mutex;
-use quiver_base::{RowStore, SqlState, batch_bytes};
+use quiver_base::{RowStore, SqlState, batch_bytes, check_interrupts};
 use quiver_types::{from_datafusion, only_value, to_datafusion};
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -381,6 +381,7 @@ impl Runs {
         let mut store = row_store(&self.task, "the rows of a lateral join");
         let mut rows = spill::execute(plan, self.task.clone())?;
         while let Some(batch) = rows.try_next().await? {
+            check_interrupts().map_err(to_datafusion)?;
             store.push(batch).map_err(to_datafusion)?;
         }
         Ok(store)

@@ -10,7 +10,7 @@ use datafusion::common::ScalarValue;
 use datafusion::error::Result;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
-use quiver_base::{RowStore, batch_bytes};
+use quiver_base::{RowStore, batch_bytes, check_interrupts};
 use quiver_types::to_datafusion;
 use std::collections::HashMap;
 
@@ -143,6 +143,7 @@ fn numbered(batch: &RecordBatch) -> InnerRows {
 fn ascend(rows: &RowStore) -> Result<bool> {
     let mut last = 0;
     for batch in rows.batches() {
+        check_interrupts().map_err(to_datafusion)?;
         let of = numbered(&batch.map_err(to_datafusion)?).of;
         if !of.is_sorted() || of.first().is_some_and(|first| *first < last) {
             return Ok(false);

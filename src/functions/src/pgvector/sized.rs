@@ -14,7 +14,7 @@ use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 /// The longest value, in bytes, as in PostgreSQL.
-const MAX_VALUE: usize = 0x3fff_ffff;
+pub(crate) const MAX_VALUE: usize = 0x3fff_ffff;
 
 /// The longest character of UTF-8, by which PostgreSQL reckons what padding takes.
 const MAX_CHARACTER: usize = 4;

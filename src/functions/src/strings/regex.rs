@@ -1,6 +1,7 @@
 //! Regular-expression functions and operators in PostgreSQL's forms.
 
 use super::pattern::marked_expression;
+use crate::pgvector::sized::MAX_VALUE;
 use crate::recipe::{Recipe, Symbol};
 use crate::regexp::{Regex, Spans, compiled};
 use crate::{Args, Function};
@@ -243,7 +244,9 @@ fn place_of(text: &str, start: usize) -> Option<usize> {
 fn replace(args: &Args<'_>) -> Result<ArrayRef> {
     let news = args.text(2)?;
     let by_number = args.count() > 3 && quiver_types::is_integer(args.ty(3));
-    let mut out = StringBuilder::new();
+    /// The most bytes by which the texts of one call may grow together.
+    const GROWTH_BYTES_MAX: usize = 128 << 20;
+    let (mut out, mut growth) = (StringBuilder::new(), 0);
     let numbers = [Number::new("start", 3, 1), Number::new("n", 4, 0)];
     let (flags_at, numbers) = if by_number { (5, &numbers[..]) } else { (3, &[][..]) };
     each_numbered_row(args, flags_at, None, numbers, |row| {
@@ -257,7 +260,13 @@ fn replace(args: &Args<'_>) -> Result<ArrayRef> {
             true => row.numbers[1],
             false => usize::from(!row.is_global()),
         };
-        out.append_value(replaced(&row, news.value(row.at), start, nth)?);
+        let result = replaced(&row, news.value(row.at), start, nth)?;
+        growth += result.len().saturating_sub(row.text.len());
+        if growth > GROWTH_BYTES_MAX && args.rows() > 1 {
+            let detail = format!("regexp_replace needs more than {growth} bytes for a batch of rows.");
+            return Err(Error::new(SqlState::OUT_OF_MEMORY, "out of memory").with_detail(detail));
+        }
+        out.append_value(result);
         Ok(())
     })?;
     Ok(Arc::new(out.finish()))
@@ -276,7 +285,14 @@ fn replaced(row: &Row<'_>, new: &str, start: usize, nth: usize) -> Result<String
             out.push_str(&row.text[copied..start]);
             copied = end;
         }
+        let megabytes = out.len() >> 20;
         put_replacement(row, new, spans, &mut out);
+        if out.len() >> 20 > megabytes {
+            quiver_base::check_interrupts()?;
+        }
+        if out.len() > MAX_VALUE {
+            return Err(Error::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "requested length too large"));
+        }
         Ok(nth == 0)
     })?;
     out.push_str(&row.text[copied..]);
