@@ -35,3 +35,17 @@ SELECT sum(id * a[1]::bigint), sum(cardinality(a)), sum(length(b)), sum(length(c
   string_agg(word, '') OVER (w RANGE 5 PRECEDING) c FROM many WINDOW w AS (PARTITION BY large ORDER BY id)) s;
 SELECT sum(length(a)) FROM (SELECT string_agg(CASE WHEN id % 1000 = 0 THEN word END, '') OVER (PARTITION BY large ORDER BY id) a FROM many) s;
 SELECT sum(a[cardinality(a)]) FROM (SELECT (array_agg(id) FILTER (WHERE id % 1000 = 1) OVER (ORDER BY id)) a FROM many) s;
+
+-- The first and last values of whole partitions, and conditions over moving frames.
+SELECT id, first_value(word) OVER w, last_value(word) OVER w, last_value(tags) OVER w, first_value(v) OVER w, first_value(id * 1.5) OVER w,
+  nth_value(word, 2) OVER w, first_value(ROW(id, word)) OVER w, last_value(word::char(4)) OVER w
+FROM t WINDOW w AS (PARTITION BY g ORDER BY id ROWS BETWEEN 1 FOLLOWING AND UNBOUNDED FOLLOWING) ORDER BY id;
+SELECT id, first_value(word) OVER (ORDER BY id), last_value(word) OVER (ORDER BY id DESC), ntile(2) OVER (ORDER BY id),
+  last_value(word) OVER (ORDER BY id RANGE BETWEEN 1 PRECEDING AND 1 FOLLOWING EXCLUDE GROUP),
+  first_value(word) OVER (ORDER BY id DESC ROWS BETWEEN CURRENT ROW AND UNBOUNDED FOLLOWING)
+FROM t ORDER BY id;
+SELECT id, bool_or(word > 'w6') OVER w, bool_and(word > 'w2') OVER w, every(word IS NOT NULL) FILTER (WHERE id <> 7) OVER w,
+  bool_or(word = 'w4') OVER (ORDER BY id RANGE BETWEEN 1 FOLLOWING AND 1 FOLLOWING)
+FROM t WINDOW w AS (ORDER BY id ROWS BETWEEN 2 PRECEDING AND 1 PRECEDING) ORDER BY id;
+SELECT count(*) FILTER (WHERE any_found), count(*) FILTER (WHERE all_found) FROM (
+  SELECT bool_or(id % 9000 = 0) OVER w AS any_found, bool_and(id % 9000 > 0) OVER w AS all_found FROM many WINDOW w AS (ORDER BY id ROWS 5000 PRECEDING)) s;

@@ -81,3 +81,60 @@ def test_decompressed_messages_count_against_the_limit(limited, db):
     with pytest.raises(psycopg.errors.OutOfMemory):
         db.execute("SELECT max(pgp_sym_decrypt(message, 'key')) FROM sealed")
     assert peak_megabytes(limited) - before < 150
+
+
+# Each of the three groups has 1,000 rows and a text of 320 kB, so the copies of the texts take 960 MB.
+GROUPS = "(SELECT id % 3 AS part, string_agg(repeat(body, 10), '') AS text FROM t GROUP BY 1) g"
+COPIED = ROWS * 320_000
+
+
+@pytest.mark.parametrize(
+    ("query", "answer"),
+    [
+        (f"SELECT sum(octet_length(text)) FROM t JOIN {GROUPS} ON part = id % 3", COPIED),
+        (
+            f"SELECT sum(octet_length(text)) FROM t LEFT JOIN {GROUPS} ON part = id % 3 WHERE coalesce(part, 0) < id + 2",
+            COPIED,
+        ),
+        (f"SELECT sum(octet_length(text)) FROM t JOIN {GROUPS} ON part < id % 3", COPIED),
+        (
+            """SELECT sum(octet_length((SELECT string_agg(repeat(body, 1000), '') FROM t s WHERE s.id < 11 AND s.n = t.n)))
+            FROM t""",
+            COPIED,
+        ),
+        (
+            "SELECT sum(octet_length(text)) FROM (SELECT string_agg(repeat(body, 10), '') OVER (PARTITION BY id % 3) AS text FROM t) s",
+            COPIED,
+        ),
+        (
+            "SELECT sum(octet_length(text)) FROM (SELECT string_agg(repeat(body, 4), '') OVER (ORDER BY id) AS text FROM t) s",
+            128 * ROWS * (ROWS + 1) // 2,
+        ),
+        (
+            """SELECT sum(octet_length(text)) FROM (
+            SELECT last_value(long) OVER (ORDER BY id DESC ROWS BETWEEN CURRENT ROW AND UNBOUNDED FOLLOWING) AS text
+            FROM (SELECT id, CASE WHEN id = 1 THEN repeat('a', 320000) END AS long FROM t) l) s""",
+            COPIED,
+        ),
+        (
+            "SELECT sum(cardinality(ARRAY(SELECT generate_series(2, 40000::bigint)) || id::bigint)) FROM t",
+            ROWS * 40_000,
+        ),
+        ("SELECT sum(cardinality(array_fill(0::bigint, ARRAY[40 * n]))) FROM t", ROWS * 40_000),
+    ],
+)
+def test_a_long_value_is_not_copied_for_a_whole_batch(limited, db, query, answer):
+    # The kernel forgets the peak of earlier tests.
+    pathlib.Path(f"/proc/{limited.pid}/clear_refs").write_text("5")
+    before = peak_megabytes(limited)
+    for _ in range(2):
+        assert db.execute(query, prepare=True).fetchone() == (answer,)
+    assert peak_megabytes(limited) - before < 200
+
+
+@pytest.mark.parametrize("frame", ["ROWS 100000 PRECEDING", "RANGE 100000 PRECEDING"])
+def test_a_window_over_wide_frames_ends_at_its_timeout(db, frame):
+    frames = f"SELECT array_agg(i) OVER (ORDER BY i {frame}) AS items FROM generate_series(1, 200000) i"
+    with pytest.raises(psycopg.errors.QueryCanceled), db.transaction():
+        db.execute("SET LOCAL statement_timeout = 300")
+        db.execute(f"SELECT sum(cardinality(items)) FROM ({frames}) s")

@@ -5,7 +5,7 @@ use super::rows::{Node, Operator, Outer, Rows, Run, batch_of, encoded_within, pi
 use super::scope::{Computed, Scope};
 use crate::expressions::columns::Output;
 use crate::plan_nodes::{Plan, windows_of};
-use crate::spill::may_collect_much;
+use crate::spill::may_exceed_a_batch;
 use crate::workarounds::one_group_aggregates::over_raw_rows;
 use arrow::array::{ArrayRef, AsArray, UInt32Array, new_empty_array, new_null_array};
 use arrow::compute::{concat, concat_batches, interleave, take_arrays};
@@ -251,7 +251,7 @@ impl Operator for Windows {
             starts.push(rows.of.len() as u32);
             let partition = |ends: &[u32]| rows.batch.slice(ends[0] as usize, (ends[1] - ends[0]) as usize);
             let results =
-                starts.windows(2).map(partition).map(|rows| match may_collect_much(function, &rows) {
+                starts.windows(2).map(partition).map(|rows| match may_exceed_a_batch(function, &rows) {
                     true => resources_err!("the frames of a window are too large for an index loop"),
                     false => function.evaluate(&rows),
                 });

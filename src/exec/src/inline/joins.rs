@@ -1,9 +1,11 @@
 //! Inline joins of few rows.
 
 use super::{JOINED_BYTES_MAX, Run, limited, polled, rows};
+use crate::context::BATCH_ROWS;
 use crate::joins::index_join::{FEW_KEYS, IndexJoinExec};
 use crate::operators::found_rows::in_memory;
 use crate::plan_nodes::Plan;
+use crate::spill::widths::has_large_copies;
 use arrow::record_batch::RecordBatch;
 use datafusion::error::Result;
 use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec, PartitionMode};
@@ -33,6 +35,9 @@ pub(super) fn joined(plan: &Plan, run: &Run<'_>) -> Result<Option<Vec<RecordBatc
     let pairs = count(&left) * count(&right);
     let left_bytes: usize = left.iter().map(batch_bytes).sum();
     if join.is::<CrossJoinExec>() && left_bytes.saturating_mul(count(&right)) > JOINED_BYTES_MAX {
+        return Ok(None);
+    }
+    if [&left, &right].iter().any(|side| has_large_copies(side, pairs.min(BATCH_ROWS))) {
         return Ok(None);
     }
     let sides = vec![in_memory(left, sides[0]), in_memory(right, sides[1])];

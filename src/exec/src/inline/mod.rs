@@ -21,7 +21,7 @@ use crate::scan::CollectionScanExec;
 use crate::scan::filter::passes;
 use crate::search::SearchExec;
 use crate::spill::long_lists::unnested_bytes;
-use crate::spill::may_collect_much;
+use crate::spill::may_exceed_a_batch;
 use crate::system::SystemScanExec;
 use crate::workarounds::one_group_aggregates::over_raw_rows;
 use arrow::compute::{concat_batches, filter_record_batch};
@@ -153,7 +153,7 @@ fn of_other(plan: &Plan, run: &Run<'_>) -> Result<Option<Vec<RecordBatch>>> {
         let input = plan.children()[0];
         let Some(found) = rows(input, run)? else { return Ok(None) };
         let found = concat_batches(&input.schema(), &found)?;
-        if windows.iter().any(|window| may_collect_much(window, &found)) {
+        if windows.iter().any(|window| may_exceed_a_batch(window, &found)) {
             return Ok(None);
         }
         if windows.iter().all(|window| window.partition_by().is_empty()) {

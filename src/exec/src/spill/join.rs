@@ -2,16 +2,18 @@
 //! planned. Otherwise both sides are joined in parts, and the order and the partitioning that the plan has promised are restored.
 //! A cross join has no keys to divide its rows by, and keeps its other side in memory instead. A nested loop runs in blocks.
 
+use super::collected_values::{sides_with_collected, with_first_measured};
 use super::first_match::{self, FirstMatch};
 use super::nested_loop::{BlockLoop, outer_side};
 use super::partitioned_join::PartitionedJoin;
 use super::parts::Divider;
 use super::row_in::RowIn;
-use super::small_batches::cut;
+use super::small_batches::{self, cut};
 use super::stand_in::Batches;
-use crate::context::BATCH_ROWS;
+use super::widths::longest_row;
+use crate::context::{BATCH_ROWS, with_config};
 use crate::memory::budget_of;
-use crate::operators::found_rows::{of_stream, without_promises};
+use crate::operators::found_rows::{in_memory, of_stream, without_promises};
 use crate::plan_nodes::{Expression, Plan, SPILLING_JOIN};
 use crate::workarounds::item_labels::joins_keeping_labels;
 use arrow::record_batch::RecordBatch;
@@ -36,7 +38,6 @@ use datafusion::physical_plan::{
 };
 use futures::future::{BoxFuture, Shared};
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
-use quiver_base::batch_bytes;
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 
@@ -45,16 +46,12 @@ const BUILD_SHARE: usize = 8;
 /// With up to this many left rows, the planned loop is quicker than [`RowIn`], and returns its first rows sooner.
 pub(super) const LOOPED_ROWS_MAX: usize = 64;
 
-/// The most bytes that the copies of one row take in a batch of a cross join.
+/// The most bytes that the copies of one row take in a batch of a join.
 const COPIED_BYTES_MAX: usize = 16 << 20;
 
-/// The bytes of the longest of some rows. The rows of a small batch count as long as the batch.
-fn longest_row(batches: &[RecordBatch]) -> usize {
-    let of_batch = |rows: &RecordBatch| match batch_bytes(rows) {
-        bytes if bytes <= COPIED_BYTES_MAX / BATCH_ROWS => bytes,
-        _ => (0..rows.num_rows()).map(|at| batch_bytes(&rows.slice(at, 1))).max().unwrap_or(0),
-    };
-    batches.iter().map(of_batch).max().unwrap_or(0)
+/// The rows of a batch whose rows may have this size.
+fn batch_rows(row_bytes: usize, divider: &Divider) -> usize {
+    (divider.bytes_max.min(COPIED_BYTES_MAX) / row_bytes.max(1)).max(1)
 }
 
 /// The largest build side that is joined in memory, in bytes.
@@ -63,7 +60,10 @@ pub(crate) fn build_bytes_max(limit_bytes: usize) -> usize {
 }
 
 /// Gives the chosen plan, or the error that all partitions report. Any partition can drive it, so none depends on another being read.
-type Choice = OnceLock<Shared<BoxFuture<'static, Result<Plan, Arc<DataFusionError>>>>>;
+type Choice = OnceLock<Shared<BoxFuture<'static, Result<Chosen, Arc<DataFusionError>>>>>;
+
+/// A plan, with the size of its batches if they must be smaller than those of the run.
+type Chosen = (Plan, Option<usize>);
 
 /// The operator. It can be executed once.
 #[derive(Clone, Debug)]
@@ -72,12 +72,19 @@ pub(crate) struct SpillingJoinExec {
     pub(crate) join: Plan,
     /// The plans that run instead: one for all partitions, or one for each if both sides are partitioned by their keys.
     chosen: Arc<[Choice]>,
+    /// For each side, whether it may have collected values.
+    has_collected: [bool; 2],
     metrics: ExecutionPlanMetricsSet,
 }
 
 impl SpillingJoinExec {
     /// Other joins stay as they are. So does a correlated NOT IN, for which the NULLs that count differ from row to row.
     pub(crate) fn over(join: Plan) -> Plan {
+        Self::with_collected(sides_with_collected(&join), join)
+    }
+
+    /// As [`Self::over`], for a join whose sides no longer show whether they have collected values.
+    pub(crate) fn with_collected(has_collected: [bool; 2], join: Plan) -> Plan {
         let hash = join.downcast_ref::<HashJoinExec>().filter(|it| !it.null_aware || it.filter().is_none());
         if hash.is_none() && !join.is::<CrossJoinExec>() && !join.is::<NestedLoopJoinExec>() {
             return join;
@@ -85,7 +92,7 @@ impl SpillingJoinExec {
         let is_partitioned = hash.is_some_and(|it| *it.partition_mode() == PartitionMode::Partitioned);
         let count = if is_partitioned { join.output_partitioning().partition_count() } else { 1 };
         let chosen = (0..count).map(|_| OnceLock::new()).collect();
-        Arc::new(SpillingJoinExec { join, chosen, metrics: ExecutionPlanMetricsSet::new() })
+        Arc::new(SpillingJoinExec { join, chosen, has_collected, metrics: ExecutionPlanMetricsSet::new() })
     }
 
     async fn rows(self, partition: usize, task: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
@@ -96,14 +103,18 @@ impl SpillingJoinExec {
             let (exec, task) = (SpillingJoinExec { chosen, ..self.clone() }, task.clone());
             async move { exec.choose(unit, &task).await.map_err(Arc::new) }.boxed().shared()
         };
-        let plan = self.chosen[unit].get_or_init(choose).clone().await.map_err(DataFusionError::Shared)?;
+        let (plan, rows) =
+            self.chosen[unit].get_or_init(choose).clone().await.map_err(DataFusionError::Shared)?;
+        let task = rows.map_or(task.clone(), |rows| {
+            with_config(&task, task.session_config().clone().with_batch_size(rows))
+        });
         match within < plan.output_partitioning().partition_count() {
             true => plan.execute(within, task),
             false => Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), stream::empty()))),
         }
     }
 
-    async fn choose(&self, unit: usize, task: &Arc<TaskContext>) -> Result<Plan> {
+    async fn choose(&self, unit: usize, task: &Arc<TaskContext>) -> Result<Chosen> {
         let bytes_max =
             build_bytes_max(budget_of(task.memory_pool()).spill_limit_bytes()) / self.chosen.len();
         let metrics = SpillMetrics::new(&self.metrics, unit);
@@ -111,10 +122,11 @@ impl SpillingJoinExec {
         let build = self.join.children()[0].execute(unit, task.clone())?;
         let (build, fits) = divider.measured(build.boxed()).await?;
         if let Some(cross) = self.join.downcast_ref::<CrossJoinExec>() {
-            return match fits {
+            let join = match fits {
                 true => self.cross_join(cross, build.try_collect().await?, &divider),
                 false => self.large_cross_join(cross, build, &divider).await,
             };
+            return Ok((join?, None));
         }
         if let Some(looped) = self.join.downcast_ref::<NestedLoopJoinExec>() {
             return self.nested_loop(looped, build, fits, divider).await;
@@ -126,9 +138,9 @@ impl SpillingJoinExec {
             _ => of_stream(hash.right().execute(unit, task.clone())?.boxed(), hash.right()),
         };
         if fits {
-            let sides = vec![of_stream(build, hash.left()), probe];
+            let (sides, rows) = self.measured(build, probe, &divider).await?;
             let join = hash.builder().reset_state().with_partition_mode(PartitionMode::CollectLeft);
-            return join.with_new_children(sides)?.build_exec();
+            return Ok((join.with_new_children(sides)?.build_exec()?, rows));
         }
         let partitioning = probe.output_partitioning().partition_count();
         let probe = CoalescePartitionsExec::new(probe).execute(0, task.clone())?.boxed();
@@ -138,7 +150,30 @@ impl SpillingJoinExec {
         };
         let join = PartitionedJoin { join, divider };
         let rows = without_promises(join.rows(build, probe), self.schema());
-        self.with_promises_kept(rows, partitioning)
+        Ok((self.with_promises_kept(rows, partitioning)?, None))
+    }
+
+    /// The two sides of a join whose left one fits in memory, and the size of its batches if collected values are long.
+    async fn measured(
+        &self,
+        left: Batches,
+        right: Plan,
+        divider: &Divider,
+    ) -> Result<(Vec<Plan>, Option<usize>)> {
+        let planned = self.join.children()[0];
+        if self.has_collected == [false; 2] {
+            return Ok((vec![of_stream(left, planned), right], None));
+        }
+        let left: Vec<RecordBatch> = left.try_collect().await?;
+        let of_left = left.iter().filter(|_| self.has_collected[0]).map(longest_row).max().unwrap_or(0);
+        let size = divider.task.session_config().batch_size();
+        if !self.has_collected[1] && batch_rows(of_left, divider) >= size {
+            return Ok((vec![in_memory(left, planned), right], None));
+        }
+        // The right side begins here, so that it keeps the batches of the run.
+        let (right, of_right) = with_first_measured(&right, &divider.task).await?;
+        let rows = batch_rows(of_left + if self.has_collected[1] { of_right } else { 0 }, divider);
+        Ok((vec![in_memory(left, planned), right], (rows < size).then_some(rows)))
     }
 
     async fn nested_loop(
@@ -147,7 +182,7 @@ impl SpillingJoinExec {
         mut left: Batches,
         fits: bool,
         divider: Divider,
-    ) -> Result<Plan> {
+    ) -> Result<Chosen> {
         let mut row_in = RowIn::of(planned);
         if fits && row_in.is_some() {
             let batches: Vec<_> = left.try_collect().await?;
@@ -159,13 +194,18 @@ impl SpillingJoinExec {
         if fits && row_in.is_none() {
             if let Some(condition) = first_match::condition(planned) {
                 let join = FirstMatch::new(planned, condition.clone(), left, divider.task).await?;
-                return match outer_side(*planned.join_type()) {
+                let join = match outer_side(*planned.join_type()) {
                     0 => self.with_promises_kept(join.left_rows().await?, partitions),
                     _ => join.right_rows(),
                 };
+                return Ok((join?, None));
             }
-            let sides = vec![of_stream(left, planned.left()), planned.right().clone()];
-            return replace_children_if_necessary(self.join.clone().reset_state()?, sides);
+            let (mut sides, rows) = self.measured(left, planned.right().clone(), &divider).await?;
+            // The loop copies a left row for a whole batch of right rows.
+            if rows.is_some() {
+                sides[1] = small_batches::of(sides[1].clone());
+            }
+            return Ok((replace_children_if_necessary(self.join.clone().reset_state()?, sides)?, rows));
         }
         let right =
             CoalescePartitionsExec::new(planned.right().clone()).execute(0, divider.task.clone())?.boxed();
@@ -175,12 +215,12 @@ impl SpillingJoinExec {
             Some(row_in) => row_in.rows(join, outer, inner).await?,
             None => join.rows(outer, inner).await?,
         };
-        self.with_promises_kept(without_promises(rows, self.schema()), partitions)
+        Ok((self.with_promises_kept(without_promises(rows, self.schema()), partitions)?, None))
     }
 
     /// A cross join copies each left row for a whole batch of right rows, so long left rows need small batches.
     fn cross_join(&self, cross: &CrossJoinExec, left: Vec<RecordBatch>, divider: &Divider) -> Result<Plan> {
-        let batch_rows = (divider.bytes_max.min(COPIED_BYTES_MAX) / longest_row(&left).max(1)).max(1);
+        let batch_rows = batch_rows(left.iter().map(longest_row).max().unwrap_or(0), divider);
         let left = of_stream(stream::iter(left).map(Ok).boxed(), cross.left());
         if batch_rows >= BATCH_ROWS {
             return Ok(Arc::new(CrossJoinExec::new(left, cross.right().clone())));
@@ -245,7 +285,10 @@ impl ExecutionPlan for SpillingJoinExec {
     }
 
     fn with_new_children(self: Arc<Self>, children: Vec<Plan>) -> Result<Plan> {
-        replace_children_if_necessary(self.join.clone(), children).map(SpillingJoinExec::over)
+        Ok(Self::with_collected(
+            self.has_collected,
+            replace_children_if_necessary(self.join.clone(), children)?,
+        ))
     }
 
     fn apply_expressions(

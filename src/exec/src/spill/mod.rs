@@ -4,6 +4,7 @@
 //! | file | job |
 //! |---|---|
 //! | `aggregate.rs` | computes collecting aggregates over a large input in parts |
+//! | `collected_values.rs` | finds the joins that copy the results of collecting aggregates |
 //! | `files.rs` | gives DataFusion's operators the session's temporary files |
 //! | `first_match.rs` | ends the nested loop of EXISTS at the first match of each row |
 //! | `join.rs` | is the join that looks at the size of its build side first |
@@ -24,6 +25,7 @@
 //! | `window_totals.rs` | aggregates whole partitions without holding their values |
 
 mod aggregate;
+pub(crate) mod collected_values;
 pub(crate) mod files;
 mod first_match;
 pub(crate) mod join;
@@ -44,7 +46,7 @@ mod window_peers;
 mod window_totals;
 
 pub(crate) use stand_in::as_planned;
-pub(crate) use window_collections::may_collect_much;
+pub(crate) use window_collections::may_exceed_a_batch;
 
 use crate::context::{BATCH_ROWS, with_config};
 use crate::memory::{SMALL_SHARE, budget_of};
@@ -111,7 +113,13 @@ pub(crate) fn within_memory(plan: Plan, limit_bytes: usize) -> Result<Transforme
             (can_stop_early || may_not_fit(&plan)) && expected_rows(join.left()) != Some(1)
                 || RowIn::of(join).is_some() && rows_read(join.left()) > LOOPED_ROWS_MAX
         });
-        if plan.is::<HashJoinExec>() && may_not_fit(&plan) || is_large_cross_join || is_large_loop {
+        let copies_collected = (plan.is::<HashJoinExec>() || plan.is::<NestedLoopJoinExec>())
+            && collected_values::sides_with_collected(&plan).contains(&true);
+        if plan.is::<HashJoinExec>() && may_not_fit(&plan)
+            || is_large_cross_join
+            || is_large_loop
+            || copies_collected
+        {
             return Ok(Transformed::yes(SpillingJoinExec::over(plan)));
         }
         if let Some(whole) = aggregate::in_one_stage(&plan).filter(may_not_fit) {
@@ -135,7 +143,12 @@ pub(crate) fn within_memory(plan: Plan, limit_bytes: usize) -> Result<Transforme
                 .with_preserve_partitioning(sort.preserve_partitioning());
             return Ok(Transformed::yes(Arc::new(LocalLimitExec::new(Arc::new(whole), rows)) as Plan));
         }
-        // A filter gathers its rows into batches of a size that is fixed when it is planned.
+        // A filter gathers its rows into batches of a size that is fixed when it is planned. It passes on larger ones as they are.
+        if let Some(filter) =
+            plan.downcast_ref::<FilterExec>().filter(|_| collected_values::has_copies(&plan))
+        {
+            return Ok(Transformed::yes(Arc::new(filter.with_batch_size(1)?) as Plan));
+        }
         if let Some(filter) = plan.downcast_ref::<FilterExec>()
             && let rows = (limit_bytes / BATCH_SHARE * STREAMED_FACTOR).max(BATCH_BYTES_MIN)
                 / output_bytes(&plan).max(1)

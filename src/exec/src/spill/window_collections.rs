@@ -3,11 +3,13 @@
 //! for as long as a frame may need them, and the results are returned in batches of a bounded size.
 
 use super::stand_in::{Batches, Partition, window_functions};
+use super::widths::{bytes_of_rows, has_large_copies};
 use super::window_inputs::has_filter;
 use crate::memory::budget_of;
 use crate::operators::found_rows::with_more_columns;
 use crate::plan_nodes::{Expression, Plan};
-use arrow::array::{Array, ArrayRef, AsArray, UInt32Array, UInt64Array};
+use crate::scan::value_widths::{VARYING_BYTES, fixed_width};
+use arrow::array::{Array, ArrayRef, UInt32Array, UInt64Array};
 use arrow::compute::{concat_batches, take};
 use arrow::datatypes::{DataType, Field, FieldRef, Schema, SchemaRef};
 use arrow::record_batch::RecordBatch;
@@ -23,7 +25,7 @@ use datafusion::physical_plan::windows::{
 };
 use futures::{StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
-use quiver_base::{Reservation, array_bytes, batch_bytes, check_interrupts, with_compact_views};
+use quiver_base::{Reservation, batch_bytes, check_interrupts, with_compact_views};
 use quiver_functions::{Collecting, FoundFrame};
 use quiver_types::to_datafusion;
 use std::ops::Range;
@@ -35,12 +37,33 @@ const BATCH_BYTES: usize = 2 << 20;
 /// The memory that a row of a frame needs besides its values.
 const COLLECTED_ROW_BYTES: usize = 40;
 
+/// Whether a function is an aggregate that collects its frame.
+pub(super) fn collects(function: &Arc<dyn WindowExpr>) -> bool {
+    collecting(function).is_some()
+}
+
+/// Recognises a function of a window whose results are computed here. DataFusion would copy the first or last value of a whole partition
+/// for all its rows at once, so these functions count too if the value may be long.
+fn divided(function: &Arc<dyn WindowExpr>, window: &Plan) -> Option<Collecting> {
+    collecting(function).or_else(|| {
+        let own = own_function(function).filter(|_| window.is::<WindowAggExec>())?;
+        let ty = own.args().first()?.data_type(&window.children()[0].schema()).ok()?;
+        let may_be_long = fixed_width(&ty).is_none_or(|bytes| bytes > VARYING_BYTES);
+        // DataFusion shows IGNORE NULLS in its debug output only.
+        Collecting::of_one_row(own.fun())
+            .filter(|_| may_be_long && format!("{own:?}").ends_with("ignore_nulls: false }"))
+    })
+}
+
+fn own_function(function: &Arc<dyn WindowExpr>) -> Option<&WindowUDFExpr> {
+    function.as_any().downcast_ref::<StandardWindowExpr>()?.get_standard_func_expr().as_any().downcast_ref()
+}
+
 fn collecting(function: &Arc<dyn WindowExpr>) -> Option<Collecting> {
-    let any = function.as_any();
-    if let Some(standard) = any.downcast_ref::<StandardWindowExpr>() {
-        let own = standard.get_standard_func_expr().as_any().downcast_ref::<WindowUDFExpr>()?;
+    if let Some(own) = own_function(function) {
         return Collecting::of_function(own.fun());
     }
+    let any = function.as_any();
     let plain = any.downcast_ref().map(PlainAggregateWindowExpr::get_aggregate_expr);
     let call = plain.or_else(|| any.downcast_ref().map(SlidingAggregateWindowExpr::get_aggregate_expr))?;
     Collecting::of_aggregate(call.fun(), call.expressions().len(), call.is_distinct())
@@ -50,19 +73,19 @@ fn collecting(function: &Arc<dyn WindowExpr>) -> Option<Collecting> {
 /// Whether an operator has such a function, and gets the rows of each partition together.
 pub(super) fn applies(plan: &Plan) -> bool {
     let bounded = plan.downcast_ref::<BoundedWindowAggExec>();
-    window_functions(plan).iter().any(|function| collecting(function).is_some())
+    window_functions(plan).iter().any(|function| divided(function, plan).is_some())
         && bounded.is_none_or(|window| window.input_order_mode == InputOrderMode::Sorted)
 }
 
-/// Whether the results of a function for one partition are too large to be computed at once.
-pub(crate) fn may_collect_much(function: &Arc<dyn WindowExpr>, partition: &RecordBatch) -> bool {
+/// Whether the results of a function for one partition may be too large to be computed at once.
+pub(crate) fn may_exceed_a_batch(function: &Arc<dyn WindowExpr>, partition: &RecordBatch) -> bool {
     /// The most rows of all frames together, and the most bytes.
     const ROWS_MAX: usize = 1 << 14;
     const BYTES_MAX: usize = 1 << 20;
     let rows = partition.num_rows();
+    let is_quadratic = rows * rows > ROWS_MAX || rows * batch_bytes(partition) > BYTES_MAX;
     rows > 1
-        && (rows * rows > ROWS_MAX || rows * batch_bytes(partition) > BYTES_MAX)
-        && collecting(function).is_some()
+        && (is_quadratic && collects(function) || has_large_copies(std::slice::from_ref(partition), rows))
 }
 
 /// The rows of a window that [applies]. `fitted` gives the operator that takes the place of one that finds the frames.
@@ -73,7 +96,7 @@ pub(super) fn rows(partition: Partition, fitted: impl Fn(Plan) -> Plan) -> Resul
     let numbered = Arc::new(Schema::new([schema.fields().as_ref(), &[number]].concat()));
     let (mut functions, mut collections) = (window_functions(&planned).to_vec(), Vec::new());
     for (at, function) in functions.iter_mut().enumerate() {
-        let Some(collecting) = collecting(function) else { continue };
+        let Some(collecting) = divided(function, &planned) else { continue };
         let mut args = function.expressions();
         let values: Vec<Expression> =
             args.splice(..collecting.values, [Arc::new(Column::new("row", width)) as Expression]).collect();
@@ -90,6 +113,7 @@ pub(super) fn rows(partition: Partition, fitted: impl Fn(Plan) -> Plan) -> Resul
             held: RecordBatch::new_empty(Arc::new(Schema::new(fields))),
             first: 0,
             arrived: Vec::new(),
+            repeated: None,
             memory: budget_of(task.memory_pool()).empty(),
         });
     }
@@ -126,6 +150,8 @@ struct Collection {
     held: RecordBatch,
     first: usize,
     arrived: Vec<RecordBatch>,
+    /// The frame and the result of the last batch, if all its rows had the same.
+    repeated: Option<([Range<usize>; 3], ArrayRef)>,
     memory: Reservation,
 }
 
@@ -152,21 +178,22 @@ impl Collection {
             with_compact_views(&concat_batches(&self.held.schema(), &std::mem::take(&mut self.arrived))?)
                 .map_err(to_datafusion)?;
         self.first += forgotten;
+        self.repeated = None;
         self.memory.resize_unchecked(batch_bytes(&self.held));
         Ok(())
     }
 
-    /// The positions in `held` of the rows of a frame.
+    /// The positions in `held` of the rows that the result for a frame needs.
     fn pieces(&self, frames: &dyn Array, row: usize) -> [Range<usize>; 3] {
         let moved =
             |it: Range<usize>| if it.is_empty() { 0..0 } else { it.start - self.first..it.end - self.first };
-        FoundFrame::of(frames, row).pieces.map(moved)
+        self.collecting.rows_read(FoundFrame::of(frames, row).pieces).map(moved)
     }
 
     /// The number of frames whose results fit in a batch, which is at least one.
     fn fitting(&self, frames: &dyn Array) -> usize {
         let sizes: Vec<_> = self.held.columns().iter().map(bytes_of_rows).collect();
-        let (mut bytes, mut last) = (0, None);
+        let (mut bytes, mut last) = (0, self.repeated.as_ref().map(|(pieces, _)| pieces.clone()));
         let exceeds = |row: &usize| {
             let pieces = self.pieces(frames, *row);
             let overhead = if last.as_ref() == Some(&pieces) { 0 } else { COLLECTED_ROW_BYTES };
@@ -181,7 +208,7 @@ impl Collection {
     }
 
     /// Peers have the same frame, whose result is computed once.
-    fn results(&self, frames: &dyn Array, result: &FieldRef) -> Result<ArrayRef> {
+    fn results(&mut self, frames: &dyn Array, result: &FieldRef) -> Result<ArrayRef> {
         let mut distinct = Vec::new();
         let positions = UInt32Array::from_iter_values((0..frames.len()).map(|row| {
             let pieces = self.pieces(frames, row);
@@ -191,23 +218,14 @@ impl Collection {
             distinct.len() as u32 - 1
         }));
         let (values, fields) = (self.held.columns(), self.held.schema_ref().fields());
-        let results = self.collecting.results(values, fields, result, &distinct)?;
+        let results = match self.repeated.take() {
+            Some((pieces, known)) if distinct == std::slice::from_ref(&pieces) => known,
+            _ => self.collecting.results(values, fields, result, &distinct)?,
+        };
+        self.repeated =
+            distinct.pop().filter(|_| distinct.is_empty()).map(|pieces| (pieces, results.clone()));
         Ok(if results.len() == frames.len() { results } else { take(&results, &positions, None)? })
     }
-}
-
-/// Estimates the size of some rows of an array.
-fn bytes_of_rows(values: &ArrayRef) -> impl Fn(&Range<usize>) -> usize + '_ {
-    let mean = |values: &dyn Array| array_bytes(values) / values.len().max(1);
-    let (offsets, unit) = match values.data_type() {
-        DataType::Utf8 => (Some(values.as_string::<i32>().value_offsets()), 1),
-        DataType::Binary => (Some(values.as_binary::<i32>().value_offsets()), 1),
-        DataType::List(_) => {
-            (Some(values.as_list::<i32>().value_offsets()), mean(values.as_list::<i32>().values()))
-        }
-        _ => (None, mean(values)),
-    };
-    move |rows| rows.len() + unit * offsets.map_or(rows.len(), |it| (it[rows.end] - it[rows.start]) as usize)
 }
 
 /// Puts the results in the place of the frames.
@@ -243,7 +261,7 @@ impl Execution {
             count = it.fitting(&rows.column(it.column).slice(0, count));
         }
         let mut columns = rows.slice(0, count).columns().to_vec();
-        for it in collections.iter() {
+        for it in collections.iter_mut() {
             columns[it.column] = it.results(&columns[it.column], &self.schema.fields()[it.column])?;
         }
         Ok(RecordBatch::try_new(self.schema.clone(), columns)?)

@@ -1,11 +1,11 @@
 //! Window functions that collect the values of their frames, such as `array_agg` and `string_agg`. All results together can be
 //! quadratic in the number of rows, so the executor divides such a function into two steps. A window function finds the rows of each frame,
-//! and the results are then computed for a few frames at a time.
+//! and the results are then computed for a few frames at a time. The same serves `first_value` and `last_value`, which may repeat a long value.
 
 use super::framed::{Framed, Inner, Pieces};
 use crate::{is_collected, relabelled};
 use arrow::array::{Array, ArrayRef, AsArray, UInt32Array};
-use arrow::compute::take_arrays;
+use arrow::compute::{take, take_arrays};
 use arrow::datatypes::{DataType, Decimal128Type, Field, FieldRef, Schema, UInt64Type};
 use datafusion::common::ScalarValue;
 use datafusion::error::Result;
@@ -25,7 +25,8 @@ pub(super) const NUMBERS_OF_FRAME: i32 = 7;
 /// A window function that collects.
 #[derive(Clone, Debug)]
 pub struct Collecting {
-    aggregate: AggregateUDF,
+    /// An aggregate, or the choice of the first or the last row.
+    inner: Inner,
     is_distinct: bool,
     has_filter: bool,
     /// So many of the first arguments are those of the aggregate, followed by the condition of its FILTER if it has one.
@@ -37,30 +38,59 @@ pub struct Collecting {
 impl Collecting {
     /// Recognises an aggregate with so many arguments over one of DataFusion's frames.
     pub fn of_aggregate(aggregate: &AggregateUDF, values: usize, is_distinct: bool) -> Option<Collecting> {
-        is_collected(aggregate.name()).then(|| Collecting {
-            aggregate: aggregate.clone(),
-            is_distinct,
-            has_filter: false,
-            values,
-            frames: Arc::new(WindowUDF::new_from_impl(PlainFrames(Signature::any(1, Volatility::Immutable)))),
-        })
+        let inner = || Inner::Aggregate(Arc::new(aggregate.clone()));
+        is_collected(aggregate.name())
+            .then(|| Collecting { is_distinct, ..Self::over_plain_frames(inner(), values) })
     }
 
     /// Recognises an aggregate over one of Quiver's own frames.
     pub fn of_function(function: &WindowUDF) -> Option<Collecting> {
         let framed = function.inner().downcast_ref::<Framed>()?;
-        let Inner::Aggregate(aggregate) = &framed.inner else { return None };
-        let frames = || Framed { inner: Inner::Frames, args: 1, has_filter: false, ..framed.clone() };
-        is_collected(aggregate.name()).then(|| Collecting {
-            aggregate: aggregate.as_ref().clone(),
+        matches!(&framed.inner, Inner::Aggregate(it) if is_collected(it.name()))
+            .then(|| Self::over_own_frames(framed))
+    }
+
+    /// Recognises `first_value` and `last_value` over any frame.
+    pub fn of_one_row(function: &WindowUDF) -> Option<Collecting> {
+        match (function.inner().downcast_ref::<Framed>(), function.name()) {
+            (Some(framed), _) => {
+                matches!(framed.inner, Inner::First | Inner::Last).then(|| Self::over_own_frames(framed))
+            }
+            (None, "first_value") => Some(Self::over_plain_frames(Inner::First, 1)),
+            (None, "last_value") => Some(Self::over_plain_frames(Inner::Last, 1)),
+            (None, _) => None,
+        }
+    }
+
+    fn over_plain_frames(inner: Inner, values: usize) -> Collecting {
+        let frames =
+            Arc::new(WindowUDF::new_from_impl(PlainFrames(Signature::any(1, Volatility::Immutable))));
+        Collecting { inner, is_distinct: false, has_filter: false, values, frames }
+    }
+
+    fn over_own_frames(framed: &Framed) -> Collecting {
+        let frames = Framed { inner: Inner::Frames, args: 1, has_filter: false, ..framed.clone() };
+        Collecting {
+            inner: framed.inner.clone(),
             is_distinct: false,
             has_filter: framed.has_filter,
             values: framed.args + usize::from(framed.has_filter),
-            frames: Arc::new(WindowUDF::new_from_impl(frames())),
-        })
+            frames: Arc::new(WindowUDF::new_from_impl(frames)),
+        }
     }
 
-    /// The result for each of some frames, whose pieces are positions in `values`.
+    /// The rows of a frame on which its result depends.
+    pub fn rows_read(&self, frame: Pieces) -> Pieces {
+        let mut rows = frame.clone().into_iter().flatten();
+        let only = match self.inner {
+            Inner::First => rows.next(),
+            Inner::Last => rows.next_back(),
+            _ => return frame,
+        };
+        [only.map_or(0..0, |row| row..row + 1), 0..0, 0..0]
+    }
+
+    /// The result for each of some frames, given the positions in `values` of the [rows that it reads](Self::rows_read).
     pub fn results(
         &self,
         values: &[ArrayRef],
@@ -68,6 +98,11 @@ impl Collecting {
         result: &FieldRef,
         frames: &[Pieces],
     ) -> Result<ArrayRef> {
+        let Inner::Aggregate(aggregate) = &self.inner else {
+            let rows: UInt32Array =
+                frames.iter().map(|[only, ..]| only.clone().next().map(|it| it as u32)).collect();
+            return relabelled(take(&values[0], &rows, None)?, result.data_type());
+        };
         let (mut rows, mut groups) = (Vec::new(), Vec::new());
         for (group, pieces) in frames.iter().enumerate() {
             pieces.iter().for_each(|piece| rows.extend(piece.start as u32..piece.end as u32));
@@ -77,13 +112,13 @@ impl Collecting {
         let filter = values.pop_if(|_| self.has_filter);
         let fields = &fields[..values.len()];
         let column = |(at, field): (usize, &FieldRef)| Arc::new(Column::new(field.name(), at)) as _;
-        let mut collected = self.aggregate.create_groups_accumulator(AccumulatorArgs {
+        let mut collected = aggregate.create_groups_accumulator(AccumulatorArgs {
             return_field: result.clone(),
             schema: &Schema::new(fields.to_vec()),
             ignore_nulls: false,
             order_bys: &[],
             is_reversed: false,
-            name: self.aggregate.name(),
+            name: aggregate.name(),
             is_distinct: self.is_distinct,
             exprs: &fields.iter().enumerate().map(column).collect::<Vec<_>>(),
             expr_fields: fields,

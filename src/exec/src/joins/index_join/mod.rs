@@ -17,6 +17,7 @@ use crate::memory::budget_of;
 use crate::operators::found_rows::{followed_by, in_memory};
 use crate::plan_nodes::{Expression, Plan};
 use crate::scan::{CollectionScanExec, FOUND_AT_ONCE_MAX};
+use crate::spill::collected_values::sides_with_collected;
 use crate::spill::join::{SpillingJoinExec, build_bytes_max};
 use arrow::array::Array;
 use arrow::compute::concat;
@@ -326,18 +327,24 @@ impl Driver {
         }
         let outer =
             if pending.is_complete { in_memory(rows, sides[0]) } else { followed_by(rows, outer, sides[0]) };
+        let [of_outer, of_inner] = sides_with_collected(&exec.join);
         let is_larger = !pending.is_complete && pending.rows > inner_rows;
         let may_swap =
             |hash: &&HashJoinExec| promises_nothing(&exec.join) && hash.join_type().supports_swap();
         if let Some(hash) = exec.join.downcast_ref().filter(|_| is_larger).filter(may_swap) {
             let sides = vec![outer, Arc::new(CoalescePartitionsExec::new(inner)) as Plan];
             let join = hash.builder().reset_state().with_new_children(sides)?.build()?;
-            return Ok(
-                execute_stream(spilling(join.swap_inputs(PartitionMode::CollectLeft)?)?, task)?.boxed()
-            );
+            return Ok(execute_stream(
+                spilling(join.swap_inputs(PartitionMode::CollectLeft)?, [of_inner, of_outer])?,
+                task,
+            )?
+            .boxed());
         }
         let join = replace_children_if_necessary(exec.join.clone().reset_state()?, vec![outer, inner])?;
-        let join = if pending.is_complete { join } else { SpillingJoinExec::over(join) };
+        let join = match pending.is_complete && !of_outer && !of_inner {
+            true => join,
+            false => SpillingJoinExec::with_collected([of_outer, of_inner], join),
+        };
         // No other partition may be waiting.
         drop(sender.send(join.clone()));
         Ok(join.execute(partition, task)?.boxed())
@@ -345,10 +352,11 @@ impl Driver {
 }
 
 /// A join with exchanged sides, which may stand below a projection, as one that can spill.
-fn spilling(swapped: Plan) -> Result<Plan> {
+fn spilling(swapped: Plan, has_collected: [bool; 2]) -> Result<Plan> {
+    let over = |join| SpillingJoinExec::with_collected(has_collected, join);
     match swapped.is::<HashJoinExec>() {
-        true => Ok(SpillingJoinExec::over(swapped)),
-        false => swapped.map_children(|join| Ok(Transformed::yes(SpillingJoinExec::over(join)))).data(),
+        true => Ok(over(swapped)),
+        false => swapped.map_children(|join| Ok(Transformed::yes(over(join)))).data(),
     }
 }
 

@@ -1,0 +1,72 @@
+//! Finds the joins that copy collected values, such as the result of `string_agg`, for each partner of their row. No estimate tells how
+//! long these values are, so such a join measures them, and then chooses the size of its batches.
+
+use super::stand_in::{as_planned, window_functions};
+use super::widths::longest_row;
+use crate::operators::found_rows::of_stream;
+use crate::plan_nodes::{Plan, Role, role};
+use crate::scan::value_widths::fixed_width;
+use datafusion::common::tree_node::TreeNode;
+use datafusion::error::Result;
+use datafusion::execution::TaskContext;
+use datafusion::physical_plan::ExecutionPlanProperties;
+use datafusion::physical_plan::aggregates::AggregateExec;
+use datafusion::physical_plan::union::UnionExec;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use quiver_functions::is_collected;
+use std::sync::Arc;
+
+/// Whether the rows of a plan may have collected values.
+fn has_collected(plan: &Plan) -> bool {
+    let collects = |node: &Plan| {
+        let node = as_planned(node);
+        let calls = node.downcast_ref().map(AggregateExec::aggr_expr).unwrap_or_default();
+        Ok(calls.iter().any(|call| is_collected(call.fun().name()))
+            || window_functions(node).iter().any(super::window_collections::collects))
+    };
+    plan.schema().fields().iter().any(|field| fixed_width(field.data_type()).is_none())
+        && plan.exists(collects).unwrap_or_default()
+}
+
+/// For each side of a join, whether it may have collected values.
+pub(crate) fn sides_with_collected(join: &Plan) -> [bool; 2] {
+    match join.children()[..] {
+        [left, right] if role(join) == Role::Joins => [left, right].map(has_collected),
+        _ => [false; 2],
+    }
+}
+
+/// Whether the rows of a plan may have copies of collected values. An operator must not gather them into larger batches.
+pub(super) fn has_copies(plan: &Plan) -> bool {
+    has_collected(plan)
+        && plan.exists(|node| Ok(sides_with_collected(node).contains(&true))).unwrap_or_default()
+}
+
+/// Reads the first rows of a plan. Returns a plan with all rows, and the bytes of the longest one so far.
+pub(super) async fn with_first_measured(plan: &Plan, task: &Arc<TaskContext>) -> Result<(Plan, usize)> {
+    let begin = |partition| Ok(Box::pin(plan.execute(partition, task.clone())?.peekable()));
+    let mut partitions =
+        (0..plan.output_partitioning().partition_count()).map(begin).collect::<Result<Vec<_>>>()?;
+    let mut firsts: FuturesUnordered<_> = partitions.iter_mut().map(|rows| rows.as_mut().peek()).collect();
+    let mut longest = 0;
+    while let Some(first) = firsts.next().await {
+        if let Some(Ok(rows)) = first {
+            longest = longest.max(longest_row(rows));
+        }
+        // One partition of a join may wait until another one has been read to its end.
+        if first.is_some() && !is_of_groups(plan) {
+            break;
+        }
+    }
+    drop(firsts);
+    let partitions = partitions.into_iter().map(|rows| of_stream(rows.boxed(), plan));
+    Ok((UnionExec::try_new(partitions.collect())?, longest))
+}
+
+fn is_of_groups(plan: &Plan) -> bool {
+    match role(plan) {
+        Role::Projects | Role::Filters | Role::Passes => is_of_groups(plan.children()[0]),
+        _ => as_planned(plan).is::<AggregateExec>(),
+    }
+}
