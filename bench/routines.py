@@ -34,6 +34,7 @@ OTHER_STEPS = {
     "numeric": "total := total + n * 1.5",
     "text": "label := 'row ' || n",
     "md5": "label := md5(n::text)",
+    "random": "label := chr(97 + floor(random() * 26)::int)",
 }
 OTHER_LOOP = f"DO $$ DECLARE total numeric := 0; label text; BEGIN FOR n IN 1..{ROWS} LOOP {{}}; END LOOP; END $$"
 MERGE = """MERGE INTO notes USING {} AS s (id) ON notes.id = s.id

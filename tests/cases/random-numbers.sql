@@ -48,6 +48,7 @@ BEGIN
     s := s || upper(substr('aé', 1 + round(random())::int, 1));
     k := random() * 2 + 1;
     counts[k] := counts[k] + 1;
+    counts[1 + (random() * 2)::int] := counts[1] + random() * 9;
     IF random() < 0.3 THEN total := total + random(); total := total * 2;
     ELSIF random() < 0.5 THEN total := exp(random());
     ELSIF sqrt(random()) > 0.5 THEN s := s || '.';

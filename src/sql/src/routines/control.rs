@@ -183,8 +183,8 @@ impl<'a> Frame<'a> {
                     None => self.value(*value).await?,
                     // Loops fill arrays item by item, so this form needs no plan.
                     Some((at, _)) if is_array(self)? => {
-                        let value = self.value(*value).await?;
                         let at = self.integer(*at, "array subscript in assignment").await?;
+                        let value = self.value(*value).await?;
                         if variable.map_or(Ok(false), |slot| self.assign_item(slot, at, &value))? {
                             return Ok(Flow::Next);
                         }

@@ -14,7 +14,7 @@ use datafusion::sql::sqlparser::ast::{
     WindowType,
 };
 use quiver_base::{Error, Result, SqlState, SqlType};
-use quiver_functions::{Edge, Exclusion, is_collected};
+use quiver_functions::{Edge, Exclusion};
 use quiver_parser::{FRAME_EXCLUDES, at_span, folded};
 use quiver_types::from_datafusion;
 
@@ -123,14 +123,10 @@ impl Analyzer<'_> {
         let (partition_by, mut order_by) = self.in_clause(Clause::Window, |this| this.window_keys(&spec))?;
         let mut window_frame = WindowFrame::new((!order_by.is_empty()).then_some(false));
         let mut own_frame = None;
-        // DataFusion does not reveal the FILTER of a window function, which the executor needs to collect a frame.
-        let is_own =
-            own.filter.is_some() && is_collected(fun.name()) && !own.distinct && own.null_treatment.is_none();
-        if let Some(frame) = &spec.window_frame.clone().or_else(|| is_own.then(ast::WindowFrame::default)) {
+        if let Some(frame) = &spec.window_frame {
             check_frame(frame, &order_by)?;
             let excluded = spec.partition_by.iter().find_map(exclusion);
-            own_frame =
-                self.in_clause(Clause::Window, |this| this.own_frame(frame, &order_by, excluded, is_own))?;
+            own_frame = self.in_clause(Clause::Window, |this| this.own_frame(frame, &order_by, excluded))?;
             if own_frame.is_none() {
                 window_frame = frame.clone().try_into().map_err(from_datafusion)?;
                 window_frame.regularize_order_bys(&mut order_by).map_err(from_datafusion)?;
@@ -175,13 +171,12 @@ impl Analyzer<'_> {
         Ok((partition_by, order_by))
     }
 
-    /// The frame with its offsets, unless the engine computes it. `is_own` says that it must not.
+    /// The frame with its offsets, unless the engine computes it.
     fn own_frame(
         &mut self,
         frame: &ast::WindowFrame,
         order_by: &[Sort],
         excluded: Option<Exclusion>,
-        is_own: bool,
     ) -> Result<Option<OwnFrame>> {
         let bounds = [&frame.start_bound, frame.end_bound.as_ref().unwrap_or(&WindowFrameBound::CurrentRow)];
         let edges = bounds.map(|bound| match bound {
@@ -202,7 +197,6 @@ impl Analyzer<'_> {
             _ => false,
         };
         if excluded.is_none()
-            && !is_own
             && !is_empty
             && offsets().all(|offset| frame.units != WindowFrameUnits::Range && is_count(offset))
         {
