@@ -49,3 +49,14 @@ def test_a_prepared_sort_of_looked_up_rows_keeps_its_plan_and_its_ties(tables):
     # So many keys are not looked up, and a custom plan may search an index for them.
     tables.execute(f"EXECUTE among(ARRAY{list(range(10_001))})")
     assert tables.execute(counts).fetchone() == (2, 2)
+
+
+def test_a_computed_list_that_is_too_long_to_look_up_gets_a_custom_plan(tables):
+    tables.execute(
+        """PREPARE listed (text) AS
+        SELECT id FROM items WHERE id = ANY (string_to_array($1, ',')::int[]) ORDER BY v <-> '[0,0]' LIMIT 1"""
+    )
+    for count in [5, 5, 10_001, 5]:
+        assert tables.execute(f"EXECUTE listed('{','.join(map(str, range(count)))}')").fetchall() == [(1,)]
+    counts = "SELECT generic_plans, custom_plans FROM pg_prepared_statements WHERE name = 'listed'"
+    assert tables.execute(counts).fetchone() == (2, 2)

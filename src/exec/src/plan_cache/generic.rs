@@ -6,7 +6,7 @@ use crate::context::Statement;
 use crate::plan_nodes::Plan;
 use crate::scalar::one_row::projected;
 use crate::scan::PARALLEL_SCAN_ROWS_MIN;
-use crate::scan::key_lookup::KEYS_MAX;
+use crate::scan::key_lookup::KeyLookup;
 use crate::scan::partitions::rough_rows;
 use crate::{MergeJoins, QueryContext};
 use arrow::datatypes::Schema;
@@ -44,8 +44,8 @@ pub struct GenericPlan {
     pub(super) intermediate: Vec<usize>,
     /// Whether the tables' sizes have shaped the plan, as they choose the side of a join that is kept in memory.
     pub(super) depends_on_sizes: bool,
-    /// Whether it sorts looked-up rows by a distance. If they are too many to look up, a custom plan searches an index instead.
-    pub(super) ranks_looked_up_rows: bool,
+    /// The look-ups whose rows it sorts by a distance. If they have too many keys, a custom plan searches an index instead.
+    pub(super) ranked_lookups: Vec<Arc<KeyLookup>>,
     /// When the session that planned it wanted merge joins.
     pub(super) merge_joins: MergeJoins,
     /// Of which a scan may have as many.
@@ -95,9 +95,10 @@ impl GenericPlan {
 
     /// Whether the plan is as good as a custom plan for these values of its slots.
     pub fn suits(&self, values: &[ScalarValue]) -> bool {
-        let is_long =
-            |value: &ScalarValue| matches!(value, ScalarValue::List(list) if list.values().len() > KEYS_MAX);
-        !(self.ranks_looked_up_rows && values.iter().any(is_long))
+        self.ranked_lookups.is_empty() || {
+            self.reusable.fill(values.to_vec());
+            !self.ranked_lookups.iter().any(|lookup| lookup.has_too_many_keys())
+        }
     }
 
     /// The rows that the limit at the top of the plan returns, if an execution can choose others in their place.

@@ -99,7 +99,8 @@ impl Template {
         self.counts.iter().map(number).collect()
     }
 
-    /// Plans the query for any outer row that gives the counts these values; `None` if each row needs a plan of its own.
+    /// Plans the query for any outer row that gives the counts these values; `None` if each row needs a plan of its own, or if the
+    /// query has counts and no values are given.
     async fn plan(&self, state: &SessionState, counts: &[Expr]) -> Result<Option<RowPlan>> {
         // Planning evaluates LIMIT and OFFSET.
         if counts.len() < self.counts.len() || has_count(&self.inner, Expr::is_volatile)? {
@@ -420,7 +421,7 @@ impl Runs {
         let plan = self.template.plan(&self.state(), counts).await?;
         let mut plans = self.template.plans.lock();
         if !plans.contains_key(counts) {
-            if plans.len() > COUNTS_KEPT_MAX {
+            if plans.len() >= COUNTS_KEPT_MAX {
                 plans.extract_if(|counts, _| !counts.is_empty()).next();
             }
             plans.insert(counts.to_vec(), plan.as_ref().map(|_| Vec::new()));

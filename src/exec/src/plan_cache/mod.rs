@@ -34,6 +34,7 @@ use crate::recursion::short_recursion;
 use crate::scalar::one_row::projected;
 use crate::scan::CollectionScanExec;
 use crate::scan::PARALLEL_SCAN_ROWS_MIN;
+use crate::scan::key_lookup::KeyLookup;
 use crate::scan::partitions::rough_rows;
 use crate::search::{SearchExec, computed, sorts_looked_up_rows};
 use crate::simplify::has_count;
@@ -107,8 +108,7 @@ impl Engine {
         };
         let scanned = scans.into_iter().map(scanned).collect::<Result<_>>()?;
         let depends_on_sizes = plan.exists(|node| Ok(depends_on_sizes(node))).map_err(from_datafusion)?;
-        let ranks_looked_up_rows =
-            plan.exists(|node| Ok(ranks_looked_up_rows(node))).map_err(from_datafusion)?;
+        let ranked_lookups = ranked_lookups(&plan, false);
         let is_constant = reusable.parameters.is_empty() && !has_expression(&plan, is_volatile);
         let wide = wide_projections(&plan);
         let projection = plan.downcast_ref::<ProjectionExec>().filter(|_| !waits).cloned().map(Arc::new);
@@ -129,7 +129,7 @@ impl Engine {
             scanned,
             intermediate: context.intermediate_counts().collect(),
             depends_on_sizes,
-            ranks_looked_up_rows,
+            ranked_lookups,
             merge_joins: context.merge_joins(),
             tasks: state.config().target_partitions(),
         };
@@ -273,9 +273,13 @@ fn sorts_distances(plan: &Arc<dyn ExecutionPlan>, reuse: Reuse) -> bool {
         && scans_table(plan, reuse)
 }
 
-/// Whether an operator keeps the nearest of some rows that were found by their keys.
-fn ranks_looked_up_rows(plan: &Plan) -> bool {
-    plan.downcast_ref::<SortExec>().is_some_and(|sort| sort.fetch().is_some() && sorts_looked_up_rows(sort))
+/// The look-ups below the operators that keep the nearest rows. `is_ranked` says that there is one above the plan.
+fn ranked_lookups(plan: &Plan, is_ranked: bool) -> Vec<Arc<KeyLookup>> {
+    let ranks = |sort: &SortExec| sort.fetch().is_some() && sorts_looked_up_rows(sort);
+    let is_ranked = is_ranked || plan.downcast_ref().is_some_and(ranks);
+    let own =
+        plan.downcast_ref::<CollectionScanExec>().filter(|_| is_ranked).and_then(|scan| scan.lookup.clone());
+    plan.children().into_iter().flat_map(|input| ranked_lookups(input, is_ranked)).chain(own).collect()
 }
 
 /// Whether the first key of a sort combines a distance with another column, as `distance - 0.1 * popularity` does. No search has that order.

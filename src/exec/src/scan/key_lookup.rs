@@ -22,7 +22,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 /// More keys than this are cheaper to find by a scan.
-pub(crate) const KEYS_MAX: usize = 10_000;
+const KEYS_MAX: usize = 10_000;
 
 /// Keys to look up. Unless they are [all](Self::is_all) that it says, the whole predicate is still checked on the rows found.
 #[derive(Clone, Debug)]
@@ -175,6 +175,14 @@ impl KeyLookup {
     /// Whether there are more keys than are worth to be looked up: lists that were not known when it was planned may be long.
     pub(crate) fn is_too_long(&self) -> bool {
         self.rows() > KEYS_MAX
+    }
+
+    /// As [`Self::is_too_long`], but it also evaluates the lists that are computed from parameters.
+    pub(crate) fn has_too_many_keys(&self) -> bool {
+        let count =
+            |value: &KeyValue| if let KeyValue::Items(list) = value { list.items() } else { value.count() };
+        let of_column = |values: &Vec<KeyValue>| values.iter().map(count).fold(0, usize::saturating_add);
+        self.allowed.iter().map(of_column).fold(1, usize::saturating_mul) > KEYS_MAX
     }
 
     /// Whether the predicate says no more than the keys do: then rows that have them need not be looked at again.
