@@ -6,6 +6,7 @@ use super::widths::longest_row;
 use crate::operators::found_rows::of_stream;
 use crate::plan_nodes::{Plan, Role, role};
 use crate::scan::value_widths::fixed_width;
+use arrow::record_batch::RecordBatch;
 use datafusion::common::tree_node::TreeNode;
 use datafusion::error::Result;
 use datafusion::execution::TaskContext;
@@ -14,6 +15,7 @@ use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::union::UnionExec;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use quiver_base::batch_bytes;
 use quiver_functions::is_collected;
 use std::sync::Arc;
 
@@ -43,16 +45,31 @@ pub(super) fn has_copies(plan: &Plan) -> bool {
         && plan.exists(|node| Ok(sides_with_collected(node).contains(&true))).unwrap_or_default()
 }
 
-/// Reads the first rows of a plan. Returns a plan with all rows, and the bytes of the longest one so far.
-pub(super) async fn with_first_measured(plan: &Plan, task: &Arc<TaskContext>) -> Result<(Plan, usize)> {
+/// The rows of a batch of a join that copies some rows and may use `bytes_max`. A single long row may have few partners or none, so
+/// its copies may take more than a usual batch.
+pub(super) fn batch_rows(rows: &[RecordBatch], bytes_max: usize) -> usize {
+    const USUAL_BYTES: usize = 16 << 20;
+    const LARGEST_BYTES: usize = 256 << 20;
+    let count: usize = rows.iter().map(RecordBatch::num_rows).sum();
+    let mean = rows.iter().map(batch_bytes).sum::<usize>() / count.max(1);
+    let longest = rows.iter().map(longest_row).max().unwrap_or(0);
+    let fitting = |bytes: usize, row_bytes: usize| bytes.min(bytes_max / 2) / row_bytes.max(1);
+    fitting(USUAL_BYTES, mean).min(fitting(LARGEST_BYTES, longest)).max(1)
+}
+
+/// Begins to run a plan. Returns a plan with all its rows, and some of the first ones.
+pub(super) async fn with_first_rows(
+    plan: &Plan,
+    task: &Arc<TaskContext>,
+) -> Result<(Plan, Vec<RecordBatch>)> {
     let begin = |partition| Ok(Box::pin(plan.execute(partition, task.clone())?.peekable()));
     let mut partitions =
         (0..plan.output_partitioning().partition_count()).map(begin).collect::<Result<Vec<_>>>()?;
     let mut firsts: FuturesUnordered<_> = partitions.iter_mut().map(|rows| rows.as_mut().peek()).collect();
-    let mut longest = 0;
+    let mut seen = Vec::new();
     while let Some(first) = firsts.next().await {
         if let Some(Ok(rows)) = first {
-            longest = longest.max(longest_row(rows));
+            seen.push(rows.clone());
         }
         // One partition of a join may wait until another one has been read to its end.
         if first.is_some() && !is_of_groups(plan) {
@@ -61,7 +78,7 @@ pub(super) async fn with_first_measured(plan: &Plan, task: &Arc<TaskContext>) ->
     }
     drop(firsts);
     let partitions = partitions.into_iter().map(|rows| of_stream(rows.boxed(), plan));
-    Ok((UnionExec::try_new(partitions.collect())?, longest))
+    Ok((UnionExec::try_new(partitions.collect())?, seen))
 }
 
 fn is_of_groups(plan: &Plan) -> bool {

@@ -2,7 +2,7 @@
 //! planned. Otherwise both sides are joined in parts, and the order and the partitioning that the plan has promised are restored.
 //! A cross join has no keys to divide its rows by, and keeps its other side in memory instead. A nested loop runs in blocks.
 
-use super::collected_values::{sides_with_collected, with_first_measured};
+use super::collected_values::{batch_rows, sides_with_collected, with_first_rows};
 use super::first_match::{self, FirstMatch};
 use super::nested_loop::{BlockLoop, outer_side};
 use super::partitioned_join::PartitionedJoin;
@@ -46,13 +46,8 @@ const BUILD_SHARE: usize = 8;
 /// With up to this many left rows, the planned loop is quicker than [`RowIn`], and returns its first rows sooner.
 pub(super) const LOOPED_ROWS_MAX: usize = 64;
 
-/// The most bytes that the copies of one row take in a batch of a join.
+/// The most bytes that the copies of one row take in a batch of a cross join.
 const COPIED_BYTES_MAX: usize = 16 << 20;
-
-/// The rows of a batch whose rows may have this size.
-fn batch_rows(row_bytes: usize, divider: &Divider) -> usize {
-    (divider.bytes_max.min(COPIED_BYTES_MAX) / row_bytes.max(1)).max(1)
-}
 
 /// The largest build side that is joined in memory, in bytes.
 pub(crate) fn build_bytes_max(limit_bytes: usize) -> usize {
@@ -165,14 +160,18 @@ impl SpillingJoinExec {
             return Ok((vec![of_stream(left, planned), right], None));
         }
         let left: Vec<RecordBatch> = left.try_collect().await?;
-        let of_left = left.iter().filter(|_| self.has_collected[0]).map(longest_row).max().unwrap_or(0);
         let size = divider.task.session_config().batch_size();
-        if !self.has_collected[1] && batch_rows(of_left, divider) >= size {
+        let fitting = |side: usize, rows: &[RecordBatch]| match self.has_collected[side] {
+            true => batch_rows(rows, divider.bytes_max),
+            false => size,
+        };
+        let rows = fitting(0, &left);
+        if left.iter().all(|rows| rows.num_rows() == 0) || !self.has_collected[1] && rows >= size {
             return Ok((vec![in_memory(left, planned), right], None));
         }
         // The right side begins here, so that it keeps the batches of the run.
-        let (right, of_right) = with_first_measured(&right, &divider.task).await?;
-        let rows = batch_rows(of_left + if self.has_collected[1] { of_right } else { 0 }, divider);
+        let (right, first) = with_first_rows(&right, &divider.task).await?;
+        let rows = rows.min(fitting(1, &first));
         Ok((vec![in_memory(left, planned), right], (rows < size).then_some(rows)))
     }
 
@@ -220,7 +219,9 @@ impl SpillingJoinExec {
 
     /// A cross join copies each left row for a whole batch of right rows, so long left rows need small batches.
     fn cross_join(&self, cross: &CrossJoinExec, left: Vec<RecordBatch>, divider: &Divider) -> Result<Plan> {
-        let batch_rows = batch_rows(left.iter().map(longest_row).max().unwrap_or(0), divider);
+        let batch_rows = (divider.bytes_max.min(COPIED_BYTES_MAX)
+            / left.iter().map(longest_row).max().unwrap_or(0).max(1))
+        .max(1);
         let left = of_stream(stream::iter(left).map(Ok).boxed(), cross.left());
         if batch_rows >= BATCH_ROWS {
             return Ok(Arc::new(CrossJoinExec::new(left, cross.right().clone())));
