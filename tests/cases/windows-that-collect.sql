@@ -49,3 +49,12 @@ SELECT id, bool_or(word > 'w6') OVER w, bool_and(word > 'w2') OVER w, every(word
 FROM t WINDOW w AS (ORDER BY id ROWS BETWEEN 2 PRECEDING AND 1 PRECEDING) ORDER BY id;
 SELECT count(*) FILTER (WHERE any_found), count(*) FILTER (WHERE all_found) FROM (
   SELECT bool_or(id % 9000 = 0) OVER w AS any_found, bool_and(id % 9000 > 0) OVER w AS all_found FROM many WINDOW w AS (ORDER BY id ROWS 5000 PRECEDING)) s;
+
+-- Rows that no result has cost nothing.
+SELECT sum(length(a)), sum(length(b)), sum(json_array_length(c)) FROM (SELECT string_agg(word, ',') FILTER (WHERE id < 5) OVER (ORDER BY id) a,
+  string_agg(nullif(word, word), ',') FILTER (WHERE id > 5) OVER () b, json_agg(id) FILTER (WHERE id % 7000 = 3) OVER (ORDER BY small) c FROM many) s;
+PREPARE filtered AS SELECT id, array_agg(word) FILTER (WHERE g > 0) OVER w, array_agg(tags) FILTER (WHERE g > 0) OVER w,
+  string_agg(word, '-') FILTER (WHERE g > 0) OVER w, jsonb_object_agg(id, v) FILTER (WHERE g > 0) OVER (ORDER BY id), array_agg(tags[1]) FILTER (WHERE g > 0) OVER w
+FROM t WHERE id IN (3, 4, 5, 6) WINDOW w AS (ORDER BY id ROWS 1 PRECEDING) ORDER BY id;
+EXECUTE filtered;
+EXECUTE filtered;

@@ -63,6 +63,10 @@ STATEMENTS = {
         """SELECT sum(length(near)), max(near) FROM (
         SELECT string_agg(body, ' ') OVER (ORDER BY id ROWS BETWEEN 1 PRECEDING AND 1 FOLLOWING) near FROM event) s"""
     ],
+    "collected frames with a filter": [
+        """SELECT sum(length(near)), max(near) FROM (
+        SELECT string_agg(body, ' ') FILTER (WHERE id % 5 > 0) OVER (ORDER BY id ROWS 2 PRECEDING) near FROM event) s"""
+    ],
     "collected groups": [
         """SELECT id % 100, md5(string_agg(body, ',' ORDER BY id)), percentile_disc(0.5) WITHIN GROUP (ORDER BY body),
         count(*) FILTER (WHERE owner > 9) FROM event GROUP BY 1 ORDER BY 1"""

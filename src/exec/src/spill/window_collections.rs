@@ -4,14 +4,13 @@
 
 use super::stand_in::{Batches, Partition, window_functions};
 use super::widths::{bytes_of_rows, has_large_copies};
-use super::window_inputs::has_filter;
 use crate::memory::budget_of;
 use crate::operators::found_rows::with_more_columns;
 use crate::plan_nodes::{Expression, Plan};
 use crate::scan::value_widths::{VARYING_BYTES, fixed_width};
-use arrow::array::{Array, ArrayRef, UInt32Array, UInt64Array};
-use arrow::compute::{concat_batches, take};
-use arrow::datatypes::{DataType, Field, FieldRef, Schema, SchemaRef};
+use arrow::array::{Array, ArrayRef, AsArray, UInt32Array, UInt64Array};
+use arrow::compute::{concat_batches, filter_record_batch, take};
+use arrow::datatypes::{DataType, Field, FieldRef, Schema, SchemaRef, UInt64Type};
 use arrow::record_batch::RecordBatch;
 use datafusion::error::Result;
 use datafusion::execution::SendableRecordBatchStream;
@@ -66,8 +65,7 @@ fn collecting(function: &Arc<dyn WindowExpr>) -> Option<Collecting> {
     let any = function.as_any();
     let plain = any.downcast_ref().map(PlainAggregateWindowExpr::get_aggregate_expr);
     let call = plain.or_else(|| any.downcast_ref().map(SlidingAggregateWindowExpr::get_aggregate_expr))?;
-    Collecting::of_aggregate(call.fun(), call.expressions().len(), call.is_distinct())
-        .filter(|_| !call.ignore_nulls() && !has_filter(function))
+    Collecting::of_aggregate(call)
 }
 
 /// Whether an operator has such a function, and gets the rows of each partition together.
@@ -79,13 +77,12 @@ pub(super) fn applies(plan: &Plan) -> bool {
 
 /// Whether the results of a function for one partition may be too large to be computed at once.
 pub(crate) fn may_exceed_a_batch(function: &Arc<dyn WindowExpr>, partition: &RecordBatch) -> bool {
-    /// The most rows of all frames together, and the most bytes.
-    const ROWS_MAX: usize = 1 << 14;
-    const BYTES_MAX: usize = 1 << 20;
+    /// The most bytes of all frames together, if each has the whole partition.
+    const BYTES_MAX: usize = 16 << 20;
     let rows = partition.num_rows();
-    let is_quadratic = rows * rows > ROWS_MAX || rows * batch_bytes(partition) > BYTES_MAX;
     rows > 1
-        && (is_quadratic && collects(function) || has_large_copies(std::slice::from_ref(partition), rows))
+        && (rows * batch_bytes(partition) > BYTES_MAX && collects(function)
+            || has_large_copies(std::slice::from_ref(partition), rows))
 }
 
 /// The rows of a window that [applies]. `fitted` gives the operator that takes the place of one that finds the frames.
@@ -93,7 +90,7 @@ pub(super) fn rows(partition: Partition, fitted: impl Fn(Plan) -> Plan) -> Resul
     let Partition { planned, input, task, .. } = partition;
     let (schema, width) = (input.schema(), input.schema().fields().len());
     let number = Arc::new(Field::new("row", DataType::UInt64, false));
-    let numbered = Arc::new(Schema::new([schema.fields().as_ref(), &[number]].concat()));
+    let numbered = Arc::new(Schema::new([schema.fields().as_ref(), std::slice::from_ref(&number)].concat()));
     let (mut functions, mut collections) = (window_functions(&planned).to_vec(), Vec::new());
     for (at, function) in functions.iter_mut().enumerate() {
         let Some(collecting) = divided(function, &planned) else { continue };
@@ -105,13 +102,15 @@ pub(super) fn rows(partition: Partition, fitted: impl Fn(Plan) -> Plan) -> Resul
         let frame = function.get_window_frame().clone();
         *function =
             Arc::new(StandardWindowExpr::new(frames, function.partition_by(), function.order_by(), frame));
-        let fields = values.iter().map(|value| nullable(value, &schema)).collect::<Result<Vec<_>>>()?;
+        let field =
+            |it: &Expression| Ok(Arc::new(it.return_field(&schema)?.as_ref().clone().with_nullable(true)));
+        let own = &values[..values.len() - usize::from(collecting.has_filter)];
+        let fields = own.iter().map(field).chain([Ok(number.clone())]).collect::<Result<Vec<_>>>()?;
         collections.push(Collection {
             column: width + at,
             collecting,
             values,
             held: RecordBatch::new_empty(Arc::new(Schema::new(fields))),
-            first: 0,
             arrived: Vec::new(),
             repeated: None,
             memory: budget_of(task.memory_pool()).empty(),
@@ -121,9 +120,9 @@ pub(super) fn rows(partition: Partition, fitted: impl Fn(Plan) -> Plan) -> Resul
     let (receivers, output, mut count) = (collections.clone(), numbered.clone(), 0);
     let input = input.map(move |rows| {
         let (rows, first) = (rows?, count);
-        receivers.lock().iter_mut().try_for_each(|it| it.receive(&rows))?;
         count += rows.num_rows() as u64;
-        let numbers = Arc::new(UInt64Array::from_iter_values(first..count));
+        let numbers: ArrayRef = Arc::new(UInt64Array::from_iter_values(first..count));
+        receivers.lock().iter_mut().try_for_each(|it| it.receive(&rows, &numbers))?;
         Ok(RecordBatch::try_new(output.clone(), [rows.columns(), &[numbers]].concat())?)
     });
     let input = with_more_columns(input.boxed(), planned.children()[0], numbered)?;
@@ -136,19 +135,14 @@ pub(super) fn rows(partition: Partition, fitted: impl Fn(Plan) -> Plan) -> Resul
     Ok(stream::try_unfold(execution, Execution::next).boxed())
 }
 
-fn nullable(value: &Expression, schema: &Schema) -> Result<Field> {
-    Ok(value.return_field(schema)?.as_ref().clone().with_nullable(true))
-}
-
 /// One function in one task.
 struct Collection {
     /// The position of its result.
     column: usize,
     collecting: Collecting,
     values: Vec<Expression>,
-    /// The values of the rows from the number `first` on, and those of later rows that have not been appended yet.
+    /// The values of the rows that count, followed by their numbers, and the same for later rows that have not been appended yet.
     held: RecordBatch,
-    first: usize,
     arrived: Vec<RecordBatch>,
     /// The frame and the result of the last batch, if all its rows had the same.
     repeated: Option<([Range<usize>; 3], ArrayRef)>,
@@ -156,14 +150,36 @@ struct Collection {
 }
 
 impl Collection {
-    fn receive(&mut self, rows: &RecordBatch) -> Result<()> {
-        if rows.num_rows() > 0 {
-            let values = self.values.iter().map(|value| value.evaluate(rows)?.into_array(rows.num_rows()));
-            let values = RecordBatch::try_new(self.held.schema(), values.collect::<Result<_>>()?)?;
-            self.memory.try_grow(WHAT, batch_bytes(&values)).map_err(to_datafusion)?;
-            self.arrived.push(values);
+    fn receive(&mut self, rows: &RecordBatch, numbers: &ArrayRef) -> Result<()> {
+        if rows.num_rows() == 0 {
+            return Ok(());
         }
+        let values = self.values.iter().map(|value| value.evaluate(rows)?.into_array(rows.num_rows()));
+        let mut values = values.collect::<Result<Vec<_>>>()?;
+        let counted = self.collecting.counted_rows(&mut values)?;
+        values.push(numbers.clone());
+        let mut values = RecordBatch::try_new(self.held.schema(), values)?;
+        if let Some(counted) = counted {
+            values = filter_record_batch(&values, &counted)?;
+        }
+        self.memory.try_grow(WHAT, batch_bytes(&values)).map_err(to_datafusion)?;
+        self.arrived.push(values);
         Ok(())
+    }
+
+    fn values(&self) -> &[ArrayRef] {
+        &self.held.columns()[..self.held.num_columns() - 1]
+    }
+
+    /// The position in `held` of the first row with at least this number.
+    fn position(&self, number: usize) -> usize {
+        let numbers = self.held.column(self.held.num_columns() - 1).as_primitive::<UInt64Type>().values();
+        match (numbers.first(), numbers.last()) {
+            (Some(first), Some(last)) if (last - first) as usize + 1 == numbers.len() => {
+                number.saturating_sub(*first as usize).min(numbers.len())
+            }
+            _ => numbers.partition_point(|held| *held < number as u64),
+        }
     }
 
     /// Forgets the rows before `earliest`, and appends those that have arrived.
@@ -171,13 +187,11 @@ impl Collection {
         if self.arrived.is_empty() {
             return Ok(());
         }
-        let forgotten = earliest.saturating_sub(self.first).min(self.held.num_rows());
+        let forgotten = self.position(earliest);
         self.arrived.insert(0, self.held.slice(forgotten, self.held.num_rows() - forgotten));
         self.memory.try_grow(WHAT, self.arrived.iter().map(batch_bytes).sum()).map_err(to_datafusion)?;
-        self.held =
-            with_compact_views(&concat_batches(&self.held.schema(), &std::mem::take(&mut self.arrived))?)
-                .map_err(to_datafusion)?;
-        self.first += forgotten;
+        let all = concat_batches(&self.held.schema(), &std::mem::take(&mut self.arrived))?;
+        self.held = with_compact_views(&all).map_err(to_datafusion)?;
         self.repeated = None;
         self.memory.resize_unchecked(batch_bytes(&self.held));
         Ok(())
@@ -185,14 +199,15 @@ impl Collection {
 
     /// The positions in `held` of the rows that the result for a frame needs.
     fn pieces(&self, frames: &dyn Array, row: usize) -> [Range<usize>; 3] {
-        let moved =
-            |it: Range<usize>| if it.is_empty() { 0..0 } else { it.start - self.first..it.end - self.first };
-        self.collecting.rows_read(FoundFrame::of(frames, row).pieces).map(moved)
+        let held = |it: Range<usize>| {
+            if it.is_empty() { 0..0 } else { self.position(it.start)..self.position(it.end) }
+        };
+        self.collecting.rows_read(FoundFrame::of(frames, row).pieces).map(held)
     }
 
     /// The number of frames whose results fit in a batch, which is at least one.
     fn fitting(&self, frames: &dyn Array) -> usize {
-        let sizes: Vec<_> = self.held.columns().iter().map(bytes_of_rows).collect();
+        let sizes: Vec<_> = self.values().iter().map(bytes_of_rows).collect();
         let (mut bytes, mut last) = (0, self.repeated.as_ref().map(|(pieces, _)| pieces.clone()));
         let exceeds = |row: &usize| {
             let pieces = self.pieces(frames, *row);
@@ -217,10 +232,11 @@ impl Collection {
             }
             distinct.len() as u32 - 1
         }));
-        let (values, fields) = (self.held.columns(), self.held.schema_ref().fields());
         let results = match self.repeated.take() {
             Some((pieces, known)) if distinct == std::slice::from_ref(&pieces) => known,
-            _ => self.collecting.results(values, fields, result, &distinct)?,
+            _ => {
+                self.collecting.results(self.values(), self.held.schema_ref().fields(), result, &distinct)?
+            }
         };
         self.repeated =
             distinct.pop().filter(|_| distinct.is_empty()).map(|pieces| (pieces, results.clone()));

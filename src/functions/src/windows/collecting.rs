@@ -3,18 +3,23 @@
 //! and the results are then computed for a few frames at a time. The same serves `first_value` and `last_value`, which may repeat a long value.
 
 use super::framed::{Framed, Inner, Pieces};
+use super::sliding::collected_arguments;
 use crate::{is_collected, relabelled};
-use arrow::array::{Array, ArrayRef, AsArray, UInt32Array};
-use arrow::compute::{take, take_arrays};
+use arrow::array::{
+    Array, ArrayRef, AsArray, BooleanArray, ListArray, MutableArrayData, UInt32Array, make_array,
+};
+use arrow::buffer::OffsetBuffer;
+use arrow::compute::{and, is_not_null, take};
 use arrow::datatypes::{DataType, Decimal128Type, Field, FieldRef, Schema, UInt64Type};
 use datafusion::common::ScalarValue;
 use datafusion::error::Result;
 use datafusion::logical_expr::function::{AccumulatorArgs, PartitionEvaluatorArgs, WindowUDFFieldArgs};
 use datafusion::logical_expr::window_state::WindowAggState;
 use datafusion::logical_expr::{
-    AggregateUDF, EmitTo, LimitEffect, PartitionEvaluator, Signature, Volatility, WindowUDF, WindowUDFImpl,
+    EmitTo, LimitEffect, PartitionEvaluator, Signature, Volatility, WindowUDF, WindowUDFImpl,
 };
 use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_expr::aggregate::AggregateFunctionExpr;
 use datafusion::physical_expr::expressions::Column;
 use std::ops::Range;
 use std::sync::Arc;
@@ -28,7 +33,8 @@ pub struct Collecting {
     /// An aggregate, or the choice of the first or the last row.
     inner: Inner,
     is_distinct: bool,
-    has_filter: bool,
+    /// Whether the call has a FILTER.
+    pub has_filter: bool,
     /// So many of the first arguments are those of the aggregate, followed by the condition of its FILTER if it has one.
     pub values: usize,
     /// The function that finds the [frames](FoundFrame). It takes the number of the row in place of those arguments.
@@ -36,11 +42,12 @@ pub struct Collecting {
 }
 
 impl Collecting {
-    /// Recognises an aggregate with so many arguments over one of DataFusion's frames.
-    pub fn of_aggregate(aggregate: &AggregateUDF, values: usize, is_distinct: bool) -> Option<Collecting> {
-        let inner = || Inner::Aggregate(Arc::new(aggregate.clone()));
-        is_collected(aggregate.name())
-            .then(|| Collecting { is_distinct, ..Self::over_plain_frames(inner(), values) })
+    /// Recognises a call of an aggregate over one of DataFusion's frames.
+    pub fn of_aggregate(call: &AggregateFunctionExpr) -> Option<Collecting> {
+        let own = collected_arguments(call.fun()).filter(|_| !call.ignore_nulls())?;
+        let (inner, values) = (Inner::Aggregate(Arc::new(call.fun().clone())), call.expressions().len());
+        let plain = Self::over_plain_frames(inner, values);
+        Some(Collecting { is_distinct: call.is_distinct(), has_filter: values > own, ..plain })
     }
 
     /// Recognises an aggregate over one of Quiver's own frames.
@@ -79,6 +86,17 @@ impl Collecting {
         }
     }
 
+    /// Removes the condition of FILTER from the values of some rows. Returns which rows are part of any result, unless all are.
+    pub fn counted_rows(&self, values: &mut Vec<ArrayRef>) -> Result<Option<BooleanArray>> {
+        let filter = values.pop_if(|_| self.has_filter).map(|it| it.as_boolean().clone());
+        let skips_nulls = matches!(&self.inner, Inner::Aggregate(it) if it.name() == "string_agg");
+        if !skips_nulls || values[0].logical_null_count() == 0 {
+            return Ok(filter);
+        }
+        let has_value = is_not_null(&values[0])?;
+        Ok(Some(filter.map_or(Ok(has_value.clone()), |filter| and(&filter, &has_value))?))
+    }
+
     /// The rows of a frame on which its result depends.
     pub fn rows_read(&self, frame: Pieces) -> Pieces {
         let mut rows = frame.clone().into_iter().flatten();
@@ -90,7 +108,8 @@ impl Collecting {
         [only.map_or(0..0, |row| row..row + 1), 0..0, 0..0]
     }
 
-    /// The result for each of some frames, given the positions in `values` of the [rows that it reads](Self::rows_read).
+    /// The result for each of some frames, given the positions in `values` of the [counted rows](Self::counted_rows) that it
+    /// [reads](Self::rows_read).
     pub fn results(
         &self,
         values: &[ArrayRef],
@@ -103,13 +122,19 @@ impl Collecting {
                 frames.iter().map(|[only, ..]| only.clone().next().map(|it| it as u32)).collect();
             return relabelled(take(&values[0], &rows, None)?, result.data_type());
         };
-        let (mut rows, mut groups) = (Vec::new(), Vec::new());
-        for (group, pieces) in frames.iter().enumerate() {
-            pieces.iter().for_each(|piece| rows.extend(piece.start as u32..piece.end as u32));
-            groups.resize(rows.len(), group);
+        let lengths = || frames.iter().map(|pieces| pieces.iter().map(Range::len).sum::<usize>());
+        let values =
+            values.iter().map(|it| gathered(it, frames, lengths().sum())).collect::<Result<Vec<_>>>()?;
+        // An array of arrays needs the checks of its aggregate.
+        if aggregate.name() == "array_agg" && !self.is_distinct && !values[0].data_type().is_nested() {
+            let item = Arc::new(Field::new_list_field(values[0].data_type().clone(), true));
+            let (offsets, nulls) =
+                (OffsetBuffer::from_lengths(lengths()), lengths().map(|it| it > 0).collect());
+            let arrays = ListArray::try_new(item, offsets, values[0].clone(), Some(nulls))?;
+            return relabelled(Arc::new(arrays), result.data_type());
         }
-        let mut values = take_arrays(values, &UInt32Array::from(rows), None)?;
-        let filter = values.pop_if(|_| self.has_filter);
+        let mut groups = Vec::with_capacity(values[0].len());
+        lengths().enumerate().for_each(|(group, length)| groups.resize(groups.len() + length, group));
         let fields = &fields[..values.len()];
         let column = |(at, field): (usize, &FieldRef)| Arc::new(Column::new(field.name(), at)) as _;
         let mut collected = aggregate.create_groups_accumulator(AccumulatorArgs {
@@ -123,9 +148,19 @@ impl Collecting {
             exprs: &fields.iter().enumerate().map(column).collect::<Vec<_>>(),
             expr_fields: fields,
         })?;
-        collected.update_batch(&values, &groups, filter.as_ref().map(AsArray::as_boolean), frames.len())?;
+        collected.update_batch(&values, &groups, None, frames.len())?;
         relabelled(collected.evaluate(EmitTo::All)?, result.data_type())
     }
+}
+
+/// The values of one frame after another, which are so many.
+fn gathered(values: &ArrayRef, frames: &[Pieces], count: usize) -> Result<ArrayRef> {
+    let values = values.to_data();
+    let mut all = MutableArrayData::new(vec![&values], false, count);
+    for piece in frames.iter().flatten().filter(|piece| !piece.is_empty()) {
+        all.try_extend(0, piece.start, piece.end)?;
+    }
+    Ok(make_array(all.freeze()))
 }
 
 /// The rows of a frame, by their numbers.

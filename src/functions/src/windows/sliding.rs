@@ -2,22 +2,39 @@
 //! what the result's type is, where DataFusion's aggregate does not.
 
 use super::booleans::Counted;
+use crate::is_collected;
 use arrow::array::ArrayRef;
 use arrow::compute::concat;
 use arrow::datatypes::{DataType, FieldRef, Schema};
 use datafusion::common::ScalarValue;
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
-use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, GroupsAccumulator, Signature};
+use datafusion::logical_expr::{
+    Accumulator, AggregateUDF, AggregateUDFImpl, GroupsAccumulator, Signature, TypeSignature,
+};
 use datafusion::physical_expr::{PhysicalExpr, PhysicalSortExpr};
 use quiver_base::{SqlType, check_interrupts};
 use quiver_types::to_datafusion;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// An aggregate for windows; `ty` is what its result is, where it does not say it.
+/// An aggregate for windows; `ty` is what its result is, where it does not say it. A call of one that collects may repeat the condition of
+/// its FILTER as a further argument, which its accumulators ignore.
 pub fn windowed(other: Arc<AggregateUDF>, ty: Option<SqlType>) -> Arc<AggregateUDF> {
-    Arc::new(AggregateUDF::new_from_impl(Windowed { other, ty }))
+    let mut signature = other.signature().clone();
+    let collected = match signature.type_signature {
+        TypeSignature::Any(count) if is_collected(other.name()) => Some(count),
+        _ => None,
+    };
+    if let Some(count) = collected {
+        signature.type_signature = TypeSignature::OneOf([count, count + 1].map(TypeSignature::Any).into());
+    }
+    Arc::new(AggregateUDF::new_from_impl(Windowed { other, ty, signature, collected }))
+}
+
+/// The number of its own arguments, if a result of [`windowed`] collects them.
+pub(super) fn collected_arguments(function: &AggregateUDF) -> Option<usize> {
+    function.inner().downcast_ref::<Windowed>()?.collected
 }
 
 /// Undoes [`windowed`].
@@ -29,6 +46,20 @@ pub(crate) fn parts_of(function: &AggregateUDF) -> Option<(&AggregateUDF, Option
 struct Windowed {
     other: Arc<AggregateUDF>,
     ty: Option<SqlType>,
+    signature: Signature,
+    /// The number of arguments, if the aggregate collects them.
+    collected: Option<usize>,
+}
+
+impl Windowed {
+    /// The arguments without the condition of a FILTER.
+    fn own<'a, T>(&self, args: &'a [T]) -> &'a [T] {
+        self.collected.and_then(|count| args.get(..count)).unwrap_or(args)
+    }
+
+    fn of_own<'a>(&self, args: AccumulatorArgs<'a>) -> AccumulatorArgs<'a> {
+        AccumulatorArgs { exprs: self.own(args.exprs), expr_fields: self.own(args.expr_fields), ..args }
+    }
 }
 
 impl AggregateUDFImpl for Windowed {
@@ -37,7 +68,7 @@ impl AggregateUDFImpl for Windowed {
     }
 
     fn signature(&self) -> &Signature {
-        self.other.signature()
+        &self.signature
     }
 
     fn coerce_types(&self, types: &[DataType]) -> DfResult<Vec<DataType>> {
@@ -45,18 +76,18 @@ impl AggregateUDFImpl for Windowed {
     }
 
     fn return_type(&self, args: &[DataType]) -> DfResult<DataType> {
-        self.other.return_type(args)
+        self.other.return_type(self.own(args))
     }
 
     fn return_field(&self, args: &[FieldRef]) -> DfResult<FieldRef> {
         match &self.ty {
             Some(ty) => Ok(Arc::new(ty.field(self.name(), true))),
-            None => self.other.return_field(args),
+            None => self.other.return_field(self.own(args)),
         }
     }
 
     fn accumulator(&self, args: AccumulatorArgs<'_>) -> DfResult<Box<dyn Accumulator>> {
-        self.other.accumulator(args)
+        self.other.accumulator(self.of_own(args))
     }
 
     fn state_fields(&self, args: StateFieldsArgs<'_>) -> DfResult<Vec<FieldRef>> {
@@ -67,7 +98,12 @@ impl AggregateUDFImpl for Windowed {
         if let Some(counted) = Counted::of(self.name()) {
             return Ok(Box::new(counted));
         }
+        let (count, args) = (args.exprs.len(), self.of_own(args));
         let maker = Maker::new(self.other.clone(), &args);
+        // DataFusion's own accumulator would refuse a further argument.
+        if count > args.exprs.len() {
+            return Ok(Box::new(Replayed { maker, rows: VecDeque::new() }));
+        }
         // To subtract a float does not undo its addition: NaN would stay, and a large value would take the small ones with it.
         let adds_floats = args.expr_fields.iter().any(|field| field.data_type().is_floating())
             && !matches!(self.name(), "count" | "min" | "max");
