@@ -51,26 +51,23 @@ fn makes_long_text(call: &ScalarFunction) -> bool {
     }
 }
 
-fn is_array(expr: &Expr, columns: &dyn ExprSchema) -> bool {
-    matches!(expr.get_type(columns), Ok(DataType::List(_)))
-}
-
 fn is_array_of_subquery(expr: &Expr, columns: &dyn ExprSchema) -> bool {
-    !expr.any_column_refs() && has_subquery(expr) && is_array(expr, columns)
+    !expr.any_column_refs() && has_subquery(expr) && matches!(expr.get_type(columns), Ok(DataType::List(_)))
 }
 
 fn is_long(expr: &Expr, columns: &dyn ExprSchema) -> bool {
     if let Expr::ScalarFunction(call) = expr {
         match call.name() {
             _ if makes_long_text(call) => return reads_rows(expr),
-            "array_fill" => return reads_rows(expr),
+            "array_fill" => return expr.any_column_refs(),
             "regexp_replace" if call.args.get(2).is_some_and(Expr::any_column_refs) => return true,
             // A compressed message can expand a thousandfold.
             "pgp_sym_decrypt" | "pgp_sym_decrypt_bytea" => return reads_rows(expr),
             "left" | "md5" | "right" | "sha256" | "split_part" | "substr" => return false,
-            // The array of a subquery is copied for each row.
-            _ if call.args.iter().any(|arg| is_array_of_subquery(arg, columns))
-                && is_array(expr, columns) =>
+            // These copy the array of a subquery for each row.
+            "array_append" | "array_cat" | "array_concat" | "array_prepend" | "array_remove"
+            | "array_replace"
+                if call.args.iter().any(|arg| is_array_of_subquery(arg, columns)) =>
             {
                 return expr.any_column_refs();
             }
