@@ -120,6 +120,11 @@ COPIED = ROWS * 320_000
             "SELECT sum(cardinality(ARRAY(SELECT generate_series(2, 40000::bigint)) || id::bigint)) FROM t",
             ROWS * 40_000,
         ),
+        (
+            """SELECT sum(octet_length(text)) FROM (
+            SELECT id, string_agg(repeat(body, 10), '') OVER (PARTITION BY id % 3) AS text FROM t) s WHERE id > 3""",
+            COPIED - 3 * 320_000,
+        ),
         ("SELECT sum(cardinality(array_fill(0::bigint, ARRAY[40 * n]))) FROM t", ROWS * 40_000),
     ],
 )

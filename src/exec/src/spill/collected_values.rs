@@ -3,6 +3,7 @@
 
 use super::stand_in::{as_planned, window_functions};
 use super::widths::longest_row;
+use super::window_collections;
 use crate::operators::found_rows::of_stream;
 use crate::plan_nodes::{Plan, Role, role};
 use crate::scan::value_widths::fixed_width;
@@ -25,10 +26,13 @@ fn has_collected(plan: &Plan) -> bool {
         let node = as_planned(node);
         let calls = node.downcast_ref().map(AggregateExec::aggr_expr).unwrap_or_default();
         Ok(calls.iter().any(|call| is_collected(call.fun().name()))
-            || window_functions(node).iter().any(super::window_collections::collects))
+            || window_functions(node).iter().any(window_collections::collects))
     };
+    has_varying_width(plan) && plan.exists(collects).unwrap_or_default()
+}
+
+fn has_varying_width(plan: &Plan) -> bool {
     plan.schema().fields().iter().any(|field| fixed_width(field.data_type()).is_none())
-        && plan.exists(collects).unwrap_or_default()
 }
 
 /// For each side of a join, whether it may have collected values.
@@ -39,10 +43,13 @@ pub(crate) fn sides_with_collected(join: &Plan) -> [bool; 2] {
     }
 }
 
-/// Whether the rows of a plan may have copies of collected values. An operator must not gather them into larger batches.
+/// Whether the rows of a plan may have copies of long values, which a join or a window returns in small batches. An operator must not gather
+/// them into larger ones.
 pub(super) fn has_copies(plan: &Plan) -> bool {
-    has_collected(plan)
-        && plan.exists(|node| Ok(sides_with_collected(node).contains(&true))).unwrap_or_default()
+    let copies = |node: &Plan| {
+        Ok(sides_with_collected(node).contains(&true) || window_collections::applies(as_planned(node)))
+    };
+    has_varying_width(plan) && plan.exists(copies).unwrap_or_default()
 }
 
 /// The rows of a batch of a join that copies some rows and may use `bytes_max`. A single long row may have few partners or none, so
