@@ -404,7 +404,7 @@ pub(super) fn comparable(values: ArrayRef, ty: &SqlType) -> Result<ArrayRef> {
     })
 }
 
-/// Values that have the same bytes if they are equal. Unlike those of [`comparable`], they need not sort.
+/// Values that have the same bytes if they are equal. They need not sort as the values do.
 pub fn equality_keys(values: &ArrayRef, ty: &SqlType) -> Result<ArrayRef> {
     match ty {
         // Documents need not be parsed to find the equal ones.
