@@ -68,7 +68,7 @@ pub use context::{FilterEncoder, QueryContext, SessionInputs, off_the_runtime};
 pub use correlated::{is_correlated, is_repeatable, is_volatile, outer_columns};
 pub use cursor_rows::{CursorRows, LockedRows};
 pub use effects::lock_order::LockOrder;
-pub use effects::lock_rows::{LockedScan, lock_rows};
+pub use effects::lock_rows::{LockReader, LockedScan, lock_rows};
 pub use effects::shared_query::{shared_in_one_plan, shared_input, shared_query};
 pub use effects::waiting::{in_task_of_its_own, may_wait};
 pub use engine::{Engine, evaluate};

@@ -34,6 +34,8 @@ pub(crate) type Expression = Arc<dyn PhysicalExpr>;
 
 /// The names of two nodes of `effects`, in logical and in physical plans, by which the modules below it know them.
 pub(crate) const LOCK_ROWS: &str = "LockRows";
+/// The name of its logical node if the rows must be taken in order, and only as far as they are wanted.
+pub(crate) const LOCK_ROWS_IN_ORDER: &str = "LockRowsInOrder";
 pub(crate) const SHARED_QUERY: &str = "SharedQuery";
 /// The name of the filter of `effects` that tests growing slices of rows.
 pub(crate) const GROWING_FILTER: &str = "GrowingFilterExec";
@@ -147,7 +149,7 @@ pub(crate) fn windows_of(plan: &Plan) -> Option<&[Arc<dyn WindowExpr>]> {
 
 /// Whether the top node of a plan locks rows.
 pub fn is_lock_rows(plan: &LogicalPlan) -> bool {
-    matches!(plan, LogicalPlan::Extension(it) if it.node.name() == LOCK_ROWS)
+    matches!(plan, LogicalPlan::Extension(it) if [LOCK_ROWS, LOCK_ROWS_IN_ORDER].contains(&it.node.name()))
 }
 
 /// Whether a plan or one of its subqueries locks rows.

@@ -37,7 +37,7 @@ pub fn is_correlated(subquery: &LogicalPlan) -> bool {
 }
 
 use crate::expressions::params::Param;
-use crate::plan_nodes::{LOCK_ROWS, SHARED_QUERY};
+use crate::plan_nodes::{SHARED_QUERY, is_lock_rows};
 use arrow::datatypes::{DataType, Field};
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema, DFSchemaRef};
@@ -152,6 +152,14 @@ impl LateralApply {
         Some(LogicalPlan::Extension(Extension { node }))
     }
 
+    /// Whether a plan adds the value of a subquery to each row of its input.
+    pub(crate) fn adds_value(plan: &LogicalPlan) -> bool {
+        let LogicalPlan::Extension(Extension { node }) = plan else { return false };
+        node.as_any()
+            .downcast_ref()
+            .is_some_and(|it: &LateralApply| matches!(it.gives, Gives::Value | Gives::Existence))
+    }
+
     /// The inner query.
     fn inner(&self) -> &LogicalPlan {
         &self.inner
@@ -216,7 +224,7 @@ fn has_call(plan: &LogicalPlan, counts_locks: bool, test: fn(&Expr) -> bool) -> 
             LogicalPlan::Extension(it) if it.node.name() == SHARED_QUERY => {
                 return Ok(TreeNodeRecursion::Jump);
             }
-            LogicalPlan::Extension(it) => found |= counts_locks && it.node.name() == LOCK_ROWS,
+            LogicalPlan::Extension(_) => found |= counts_locks && is_lock_rows(node),
             _ => {}
         }
         node.apply_expressions(|expr| {

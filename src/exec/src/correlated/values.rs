@@ -6,6 +6,7 @@ use super::guards::{Reach, SubqueryColumns};
 use super::scope::{bound, free};
 use super::{LateralApply, semi};
 use crate::expressions::subqueries::{has_subquery, subquery_of};
+use crate::plan_nodes::{LOCK_ROWS_IN_ORDER, is_lock_rows};
 use crate::short_circuit::{Failure, failure};
 use datafusion::common::metadata::FieldMetadata;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
@@ -75,7 +76,7 @@ impl Wider {
         let plan = &subquery.subquery;
         let prefix = format!("__row{}", self.plan.schema().fields().len());
         // A join looks at all rows, including those that a CASE keeps from the subquery.
-        let may_join = when.is_none() || !may_fail_on_outer(plan)?;
+        let may_join = !is_locked_in_order(&self.plan) && (when.is_none() || !may_fail_on_outer(plan)?);
         if may_join
             && let Some((joined, mut values)) = only_value(&self.plan, plan, &prefix)?
             && !values.is_empty()
@@ -100,6 +101,10 @@ impl Wider {
 
     fn existence(&mut self, exists: &Exists, when: Option<&Expr>) -> Result<Expr> {
         let plan = &exists.subquery.subquery;
+        if is_locked_in_order(&self.plan) {
+            let found = self.run(plan, true, when)?;
+            return Ok(if exists.negated { !found } else { found });
+        }
         let (outer, joinable) = match when {
             Some(when) if may_fail_on_outer(plan)? => self.masked(plan, when)?,
             _ => (self.plan.clone(), plan.as_ref().clone()),
@@ -142,6 +147,15 @@ impl Wider {
         let outer = std::mem::take(&mut self.plan);
         self.plan = LateralApply::of_value(outer, subquery, exists, when, &name)?;
         Ok(Expr::Column(Column::new_unqualified(name)))
+    }
+}
+
+/// Whether rows are locked as they are read. A join would lose their order, and might lock all of them first.
+fn is_locked_in_order(rows: &LogicalPlan) -> bool {
+    match rows {
+        LogicalPlan::Extension(it) if is_lock_rows(rows) => it.node.name() == LOCK_ROWS_IN_ORDER,
+        LogicalPlan::Aggregate(_) | LogicalPlan::Sort(_) | LogicalPlan::Distinct(_) => false,
+        _ => matches!(rows.inputs()[..], [input] if is_locked_in_order(input)),
     }
 }
 

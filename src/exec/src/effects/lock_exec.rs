@@ -68,7 +68,7 @@ impl LockRowsExec {
         let locking = Locking {
             targets,
             schema: schema.clone(),
-            is_outermost: node.is_outermost,
+            is_outermost: node.reader.is_outermost,
             wanted: node.wanted,
             rounds: node.rounds.clone(),
             recheck,

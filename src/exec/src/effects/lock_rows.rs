@@ -9,6 +9,7 @@
 //! ```
 
 use super::recheck::Recheck;
+use crate::plan_nodes::{LOCK_ROWS, LOCK_ROWS_IN_ORDER};
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchemaRef, TableReference, internal_err};
 use datafusion::error::Result;
@@ -34,13 +35,21 @@ pub struct LockedScan {
     pub only_where: Option<Column>,
 }
 
+/// What becomes of the locked rows.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct LockReader {
+    /// Whether only a select list and a LIMIT without OFFSET stand above, so that the operator knows the current row of a cursor.
+    pub is_outermost: bool,
+    /// Whether their order matters, or only the first may be wanted. No join may then stand between the locks and the select list.
+    pub takes_in_order: bool,
+}
+
 /// The node.
 #[derive(Clone, Debug)]
 pub(crate) struct LockRows {
     pub(super) input: LogicalPlan,
     pub(super) scans: Arc<[LockedScan]>,
-    /// Whether each of its rows is one row of the statement's result, so that it knows the current row of a cursor.
-    pub(super) is_outermost: bool,
+    pub(super) reader: LockReader,
     /// Set by the first rule of the optimizer.
     pub(super) recheck: Option<Recheck>,
     /// The columns of the input that the operator needs itself.
@@ -60,11 +69,10 @@ pub(super) struct Rounds {
     pub(super) unlimited: Arc<LogicalPlan>,
 }
 
-/// The rows of a plan, locked. `is_outermost` says that only a select list and a LIMIT without OFFSET stand above.
-pub fn lock_rows(input: LogicalPlan, scans: Vec<LockedScan>, is_outermost: bool) -> LogicalPlan {
+/// The rows of a plan, locked.
+pub fn lock_rows(input: LogicalPlan, scans: Vec<LockedScan>, reader: LockReader) -> LogicalPlan {
     let (recheck, reads, wanted, rounds, parameters) = Default::default();
-    LockRows { input, scans: scans.into(), is_outermost, recheck, reads, wanted, rounds, parameters }
-        .into_plan()
+    LockRows { input, scans: scans.into(), reader, recheck, reads, wanted, rounds, parameters }.into_plan()
 }
 
 impl LockRows {
@@ -117,7 +125,7 @@ impl PartialOrd for LockRows {
 
 impl UserDefinedLogicalNodeCore for LockRows {
     fn name(&self) -> &str {
-        crate::plan_nodes::LOCK_ROWS
+        if self.reader.takes_in_order { LOCK_ROWS_IN_ORDER } else { LOCK_ROWS }
     }
 
     fn inputs(&self) -> Vec<&LogicalPlan> {

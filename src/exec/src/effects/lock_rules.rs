@@ -2,7 +2,7 @@
 
 use super::lock_rows::{LockRows, Rounds};
 use super::recheck::Recheck;
-use crate::correlated::{columns_of, is_correlated, is_repeatable};
+use crate::correlated::{LateralApply, columns_of, is_correlated, is_repeatable};
 use crate::expressions::subqueries::has_subquery;
 use crate::plan_nodes::locks_rows;
 use datafusion::common::config::ConfigOptions;
@@ -103,7 +103,9 @@ fn with_conditions(filter: &Filter) -> Result<Option<LogicalPlan>> {
 
 /// A plan whose `LockRows` stops after so many rows. `None` if there is nothing to change.
 fn with_limit(plan: &LogicalPlan, wanted: usize) -> Result<Option<LogicalPlan>> {
-    if matches!(plan, LogicalPlan::Projection(_) | LogicalPlan::SubqueryAlias(_)) {
+    if matches!(plan, LogicalPlan::Projection(_) | LogicalPlan::SubqueryAlias(_))
+        || LateralApply::adds_value(plan)
+    {
         let input = with_limit(plan.inputs()[0], wanted)?;
         return input
             .map(|input| plan.clone().map_children(|_| Ok(Transformed::yes(input.clone()))).data())

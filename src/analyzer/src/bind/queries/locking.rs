@@ -10,7 +10,9 @@ use datafusion::sql::sqlparser::ast::{Distinct, GroupByExpr, LimitClause, Query,
 use quiver_base::{Error, Result, SqlState};
 use quiver_base::{LockWait, RowLock};
 use quiver_catalog::Table;
-use quiver_exec::{LockedScan, is_correlated, is_volatile, lock_rows, locks_rows, shared_in_one_plan};
+use quiver_exec::{
+    LockReader, LockedScan, is_correlated, is_volatile, lock_rows, locks_rows, shared_in_one_plan,
+};
 use quiver_parser::{LockingClause, at_span, folded};
 use std::sync::Arc;
 
@@ -136,9 +138,14 @@ impl Analyzer<'_> {
 
     /// The rows of a plan with the scans of this level locked. `are_returned` says that each of them becomes one row of the SELECT.
     pub(super) fn locked(&mut self, plan: LogicalPlan, are_returned: bool) -> LogicalPlan {
+        let Locked { is_statement, is_unskipped, is_sorted, has_limit, .. } = self.scope.locked;
+        let reader = LockReader {
+            is_outermost: are_returned && is_unskipped,
+            takes_in_order: is_sorted || has_limit || !is_statement || self.binder.extensions.is_cursor,
+        };
         match std::mem::take(&mut self.scope.locked_scans) {
             scans if scans.is_empty() => plan,
-            scans => lock_rows(plan, scans, are_returned && self.scope.locked.is_unskipped),
+            scans => lock_rows(plan, scans, reader),
         }
     }
 
@@ -170,9 +177,11 @@ impl Analyzer<'_> {
         only_where: Option<Column>,
     ) -> LogicalPlan {
         match self.scope.relations.first().and_then(|it| it.qualifier.clone()) {
-            Some(name) if !target.is_view() && !target.is_temporary() => {
-                lock_rows(rows, vec![LockedScan { name, lock, wait: LockWait::Block, only_where }], false)
-            }
+            Some(name) if !target.is_view() && !target.is_temporary() => lock_rows(
+                rows,
+                vec![LockedScan { name, lock, wait: LockWait::Block, only_where }],
+                LockReader::default(),
+            ),
             _ => rows,
         }
     }
