@@ -71,6 +71,14 @@ pub(crate) fn changes_setting(database: &Database, routine: &Routine) -> bool {
     routine.is_volatile() && reached_words(database, routine).is_some_and(|words| has_setting_words(&words))
 }
 
+/// Whether the result of a routine may depend on a setting that it reads, or that a policy of one of its tables reads.
+pub(crate) fn reads_setting(database: &Database, routine: &Routine) -> bool {
+    reached_words(database, routine).is_none_or(|words| {
+        ["current_setting", "execute", "pg_settings"].iter().any(|word| words.contains(*word))
+            || database.tables.values().any(|it| it.row_security.enabled && words.contains(&it.name))
+    })
+}
+
 fn has_setting_words(words: &HashSet<String>) -> bool {
     let has = |word: &str| words.contains(word);
     has("set_config") || has("reset") || has("set") && !has("update")

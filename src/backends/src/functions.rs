@@ -40,18 +40,21 @@ pub struct FunctionSet {
     has_fixed_settings: AtomicBool,
     /// Whether a call was bound under that assumption.
     relies_on_fixed_settings: AtomicBool,
+    /// Whether the statement is known to change a setting.
+    changes_setting: AtomicBool,
 }
 
 impl FunctionSet {
     /// The functions of one statement.
     pub fn new(context: Arc<FunctionContext>, engine: Arc<SessionState>) -> FunctionSet {
-        let (has_fixed_settings, relies_on_fixed_settings) = Default::default();
+        let (has_fixed_settings, relies_on_fixed_settings, changes_setting) = Default::default();
         FunctionSet {
             context,
             session: OnceLock::new(),
             engine,
             has_fixed_settings,
             relies_on_fixed_settings,
+            changes_setting,
         }
     }
 
@@ -68,6 +71,13 @@ impl FunctionSet {
     /// Notes that the statement calls a function that changes a setting.
     pub fn note_changed_setting(&self) {
         self.has_fixed_settings.store(false, Ordering::Relaxed);
+        self.changes_setting.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether the statement is known to change a setting. If it turns out to do so later, it is bound again.
+    pub fn changes_setting(&self) -> bool {
+        self.relies_on_fixed_settings.store(true, Ordering::Relaxed);
+        self.changes_setting.load(Ordering::Relaxed)
     }
 
     /// The stable form of a function for these arguments, if it has one. `current_setting()` stays volatile if each row can name

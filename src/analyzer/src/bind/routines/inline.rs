@@ -98,6 +98,7 @@ impl Analyzer<'_> {
             || self.binder.nesting >= NESTING_MAX
             || self.binder.is_for_definition()
             || self.is_checked_at_call()
+            || self.binder.must_see_new_setting(routine)
             || !call.args.iter().all(can_be_repeated)
         {
             return None;

@@ -15,7 +15,7 @@ use datafusion::logical_expr::{
     ScalarUDFImpl, Signature, TypeSignature, Volatility, Window,
 };
 use quiver_base::{Result, SqlType};
-use quiver_catalog::RoutineVolatility;
+use quiver_catalog::{Routine, RoutineVolatility};
 use quiver_functions::{Effect, Footprint, Function, Properties};
 use quiver_types::{only_value, to_datafusion};
 use std::hash::{Hash, Hasher};
@@ -39,6 +39,13 @@ impl Binder {
         self.invocation_with(call, kind, false)
     }
 
+    /// Whether a STABLE function may read a setting that the statement changes, and so cannot run once in advance.
+    pub(super) fn must_see_new_setting(&self, routine: &Routine) -> bool {
+        routine.volatility == RoutineVolatility::Stable
+            && self.functions.changes_setting()
+            && crate::routine_words::reads_setting(&self.database, routine)
+    }
+
     /// With `is_for_each_row`, a call is not folded into a constant even if its arguments are constants.
     fn invocation_with(&self, call: RoutineCall, kind: CallKind, is_for_each_row: bool) -> Expr {
         let RoutineCall { callee, args, .. } = call;
@@ -47,6 +54,7 @@ impl Binder {
         if crate::routine_words::changes_setting(&self.database, routine) {
             self.functions.note_changed_setting();
         }
+        let is_for_each_row = is_for_each_row || self.must_see_new_setting(routine);
         // A stable call with constant arguments is evaluated during planning, so that an index can use its value. Every other call counts
         // as volatile, which keeps it out of storage's threads and of the filter cache.
         let varies = |arg: &Expr| arg.any_column_refs() || arg.contains_outer() || has_subquery(arg);
