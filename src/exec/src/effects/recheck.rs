@@ -83,6 +83,8 @@ struct Carrier<'a> {
     is_needed: Vec<Vec<bool>>,
     /// The columns that the nodes above the current one read.
     read: HashSet<Column>,
+    /// Whether an alias has been passed, so that `read` may have a column under another name.
+    is_renamed: bool,
     has_outer_join: bool,
     locks_by_key: bool,
 }
@@ -94,9 +96,12 @@ impl Carrier<'_> {
             return Ok(plan.clone());
         }
         plan.apply_expressions(|expr| {
-            self.read.extend(columns_read(expr));
+            if self.is_renamed || !matches!((plan, expr), (LogicalPlan::Projection(_), Expr::Column(_))) {
+                self.read.extend(columns_read(expr));
+            }
             Ok(TreeNodeRecursion::Continue)
         })?;
+        self.is_renamed |= matches!(plan, LogicalPlan::SubqueryAlias(_));
         let (first, scan) = (self.leaves.len(), &self.scans[0].name);
         let mut inputs =
             plan.inputs().into_iter().map(|input| self.carried(input)).collect::<Result<Vec<_>>>()?;
@@ -214,6 +219,7 @@ impl Recheck {
             leaves: Vec::new(),
             is_needed: Vec::new(),
             read: HashSet::new(),
+            is_renamed: false,
             has_outer_join: false,
             locks_by_key: locks_by_key(input, scans)?,
         };

@@ -14,7 +14,7 @@ use super::returning::Returning;
 use super::row_by_row::PostponedValues;
 use super::target::target_in;
 use super::triggers;
-use super::write::unread_columns::{deletes_by_keys, with_only_keys};
+use super::write::unread_columns::{deletes_by_keys, with_only_keys, without_unread_sources};
 use super::write::{Destination, Update, kept_columns, sets_keys};
 use crate::outcome::Outcome;
 use crate::plan_cache::Reuse;
@@ -187,6 +187,9 @@ fn finish(
         && table.partition_of.is_none()
         && deletes_by_keys(&analyzer.binder.database, &table);
     let plan = if needs_only_keys { with_only_keys(plan, &table, &found.old)? } else { plan };
+    let plan = without_unread_sources(plan, &found, |column| {
+        returning.as_ref().is_some_and(|it| it.may_read_column(column))
+    })?;
     let references = References::of(&analyzer.binder.database, &table)?;
     let references = match &new {
         None => references,

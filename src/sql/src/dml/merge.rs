@@ -14,6 +14,7 @@ use super::row_by_row::has_stable_observer;
 use super::target::{assigned_column, last_ident, target_columns, target_in, with_stars_expanded};
 use super::triggers;
 use super::values::is_default;
+use super::write::unread_columns::without_unread_sources;
 use super::write::{Destination, Update, kept_columns, sets_keys};
 use crate::outcome::Outcome;
 use crate::plan_cache::Reuse;
@@ -131,6 +132,8 @@ pub(crate) fn bind_merge(
     let kept_columns = kept_columns(&table, |at| updated.as_ref().is_some_and(|it| it.contains(&at)));
     let (plan, policies) =
         analyzer.restrict_merge(plan, &target, [inserted, updated], deleted.is_some(), &*row_of(&table)?)?;
+    let values = || actions.iter().flat_map(|it| it.values.iter().chain(it.shared.exprs()));
+    let plan = without_unread_sources(plan, &places, |column| values().any(|value| value.may_read(column)))?;
     let mut checks = RowChecks::new(binder, &table)?;
     checks.policies = RowPolicies::of(&table, policies)?;
     let mut finder = RowFinder::new(binder, &table, plan);

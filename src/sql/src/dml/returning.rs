@@ -57,8 +57,12 @@ impl Returning {
 
     /// Whether it may read the column at a position, or one of some parameters.
     pub(super) fn may_read(&self, position: usize, params: &dyn Fn(usize) -> bool) -> bool {
-        let column = Column::from(self.input.qualified_field(position));
-        self.exprs.iter().any(|expr| expr.may_read(&column) || expr.may_read_param(params))
+        self.may_read_column(&Column::from(self.input.qualified_field(position)))
+            || self.exprs.iter().any(|expr| expr.may_read_param(params))
+    }
+
+    pub(super) fn may_read_column(&self, column: &Column) -> bool {
+        self.exprs.iter().any(|expr| expr.may_read(column))
     }
 
     /// Evaluates over written rows.

@@ -1,12 +1,12 @@
-//! Keeps a DELETE from reading the values that it does not need, which are mostly long texts and vectors.
+//! Keeps a statement that changes rows from reading the values that it does not need, which are mostly long texts and vectors.
 
-use crate::dml::find::all_columns;
+use crate::dml::find::{Places, all_columns};
 use crate::dml::insert::batch_of;
 use crate::dml::triggers::BeforeRows;
 use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions};
 use arrow::datatypes::{Field, Schema};
-use datafusion::common::ScalarValue;
-use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, lit};
+use datafusion::common::{Column, ScalarValue};
+use datafusion::logical_expr::{LogicalPlan, Projection, lit};
 use quiver_base::Result;
 use quiver_catalog::{Database, Table, TriggerEvent};
 use quiver_pg_catalog::live_columns;
@@ -34,21 +34,39 @@ pub(in crate::dml) fn with_only_keys(
 ) -> Result<LogicalPlan> {
     let mut keys = table.key_columns_except(&[]);
     keys.extend(table.foreign_keys().flat_map(|(_, key)| &key.columns));
-    let (mut outputs, mut is_changed) = (all_columns(&plan), false);
-    for (column, place) in live_columns(table).into_iter().zip(places) {
-        if !keys.contains(&column.id) && !column.ty.arrow_type().is_primitive() {
-            let (qualifier, field) = plan.schema().qualified_field(*place);
-            let null: Expr = lit(ScalarValue::Null);
-            (outputs[*place], is_changed) = (null.alias_qualified(qualifier.cloned(), field.name()), true);
-        }
+    let others = live_columns(table).into_iter().zip(places).filter(|(column, _)| !keys.contains(&column.id));
+    with_nulls(plan, others.map(|(_, place)| *place).collect())
+}
+
+/// Does the same for the columns of the other relations than the target, such as those in FROM, unless `is_read` says that the statement
+/// needs them after it has found its rows.
+pub(in crate::dml) fn without_unread_sources(
+    plan: LogicalPlan,
+    target: &Places,
+    is_read: impl Fn(&Column) -> bool,
+) -> Result<LogicalPlan> {
+    let columns = plan.schema().columns();
+    let own: Vec<_> = target.old.iter().chain(&target.row).map(|at| &columns[*at].relation).collect();
+    let is_unread =
+        |column: &Column| column.relation.is_some() && !own.contains(&&column.relation) && !is_read(column);
+    let unread = (0..columns.len()).filter(|at| is_unread(&columns[*at])).collect();
+    with_nulls(plan, unread)
+}
+
+/// Replaces the columns at some positions, unless their values are short. A select list at the top of the plan stays there.
+fn with_nulls(plan: LogicalPlan, mut positions: Vec<usize>) -> Result<LogicalPlan> {
+    let schema = plan.schema().clone();
+    positions.retain(|at| !schema.field(*at).data_type().is_primitive());
+    let (mut outputs, input) = match plan {
+        _ if positions.is_empty() => return Ok(plan),
+        LogicalPlan::Projection(list) => (list.expr, list.input),
+        other => (all_columns(&other), Arc::new(other)),
+    };
+    for at in positions {
+        let (qualifier, field) = schema.qualified_field(at);
+        outputs[at] = lit(ScalarValue::Null).alias_qualified(qualifier.cloned(), field.name());
     }
-    if !is_changed {
-        return Ok(plan);
-    }
-    LogicalPlanBuilder::from(plan)
-        .project(outputs)
-        .and_then(LogicalPlanBuilder::build)
-        .map_err(from_datafusion)
+    Projection::try_new(outputs, input).map(LogicalPlan::Projection).map_err(from_datafusion)
 }
 
 /// The live columns of rows as a batch, in which unread columns keep their lack of a type.
