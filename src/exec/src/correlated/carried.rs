@@ -18,7 +18,7 @@ use datafusion::logical_expr::{
     Aggregate, Distinct, Expr, ExprSchemable, FetchType, Filter, Join, JoinConstraint, Limit, LogicalPlan,
     LogicalPlanBuilder, Projection, SkipType, Sort, TableSource, Union, Unnest, Values, Window, lit,
 };
-use quiver_functions::is_collected;
+use quiver_functions::{group_value, is_collected};
 use std::sync::Arc;
 
 /// The column with an outer row's number.
@@ -270,7 +270,10 @@ impl Carried<'_> {
                     self.numbered(input, &call.params.order_by, &expr.schema_name().to_string())?;
                 self.columns_of(&window.schema, numbered)?
             }
-            LogicalPlan::Distinct(Distinct::All(_)) => LogicalPlan::Distinct(Distinct::All(input)),
+            LogicalPlan::Distinct(Distinct::All(_)) => {
+                let own = plan.schema().columns().into_iter().map(Expr::Column).collect();
+                self.grouped(plan.schema(), input, own, Vec::new())?
+            }
             LogicalPlan::Unnest(unnest) => {
                 let own = unnest.input.schema().fields().len();
                 let carried = own..own + self.schema.fields().len();
@@ -384,6 +387,27 @@ impl Carried<'_> {
         bound.data()
     }
 
+    /// Groups within each outer row, with the columns of `schema`. The values of that row are no keys, because they may be long lists.
+    /// They are pruned unless a node above reads them.
+    fn grouped(
+        &self,
+        schema: &DFSchema,
+        input: Arc<LogicalPlan>,
+        mut keys: Vec<Expr>,
+        mut calls: Vec<Expr>,
+    ) -> Result<LogicalPlan> {
+        let mut columns: Vec<Expr> =
+            schema.columns().into_iter().map(Expr::Column).chain([row_number()]).collect();
+        keys.push(row_number());
+        for name in self.names {
+            let of_group = format!("{name} of the group");
+            calls.push(group_value().call(vec![named(name)]).alias(&of_group));
+            columns.push(named(&of_group).alias(name));
+        }
+        let groups = LogicalPlan::Aggregate(Aggregate::try_new(input, keys, calls)?);
+        Ok(LogicalPlan::Projection(Projection::try_new(columns, Arc::new(groups))?))
+    }
+
     /// The groups of each outer row.
     fn aggregate(
         &self,
@@ -394,17 +418,12 @@ impl Carried<'_> {
         let names = NamePreserver::new(plan);
         let bound =
             |exprs: &[Expr]| exprs.iter().map(|expr| self.bound(expr, &names)).collect::<Result<Vec<_>>>();
-        let mut groups = bound(&aggregate.group_expr)?;
-        match groups.is_empty() {
-            // The other columns, which may be long lists, are beside it below.
-            true => groups.push(row_number()),
-            false => groups.extend(self.columns()),
+        let (groups, calls) = (bound(&aggregate.group_expr)?, bound(&aggregate.aggr_expr)?);
+        if !groups.is_empty() {
+            return self.grouped(&aggregate.schema, input, groups, calls).map(Some);
         }
-        let grouped = Aggregate::try_new(input, groups, bound(&aggregate.aggr_expr)?)?;
-        let own = aggregate.schema.columns();
-        if !aggregate.group_expr.is_empty() {
-            return self.columns_of(&aggregate.schema, LogicalPlan::Aggregate(grouped)).map(Some);
-        }
+        let (grouped, own) =
+            (Aggregate::try_new(input, vec![row_number()], calls)?, aggregate.schema.columns());
         // Without groups there is a row for each outer one, also for one without rows.
         let of_nothing = aggregate.aggr_expr.iter().map(|expr| match expr.clone().unalias() {
             Expr::AggregateFunction(call) if is_collected(call.func.name()) => Some(ScalarValue::Null),
