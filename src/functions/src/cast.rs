@@ -92,6 +92,11 @@ impl PgCast {
         Arc::new(ScalarUDF::new_from_impl(PgCast { from, to, context, style, signature }))
     }
 
+    /// Whether the cast at most forgets a modifier of its type, such as a length.
+    pub fn keeps_value(&self) -> bool {
+        self.from == self.to || quiver_types::without_modifier(&self.from) == self.to
+    }
+
     /// Whether the cast only forgets the dimensions of a vector.
     pub(crate) fn drops_dimensions(&self) -> bool {
         matches!(

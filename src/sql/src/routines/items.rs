@@ -6,13 +6,15 @@ use super::value::{Value, detached};
 use crate::conform::{joined, list_of};
 use crate::statement::Analyzed;
 use arrow::array::{Array, ArrayRef, new_null_array};
-use datafusion::common::HashMap;
+use arrow::datatypes::DataType;
 use datafusion::common::tree_node::TreeNode;
-use datafusion::logical_expr::Expr;
+use datafusion::common::{DFSchema, HashMap};
+use datafusion::logical_expr::{Expr, ExprSchemable};
 use quiver_analyzer::bind::param_index;
 use quiver_analyzer::context::{StatementContext, VariableUse};
 use quiver_base::{Error, Result, SqlState, SqlType, array_bytes};
 use quiver_exec::scalar::{Input, Kind, Scalar};
+use quiver_functions::{LABEL, PgCast};
 use quiver_parser::plpgsql::{Slot, Sql, Target};
 use std::sync::{Arc, OnceLock};
 
@@ -180,7 +182,8 @@ pub(super) struct Append {
 
 impl Append {
     pub(super) fn of(analyzed: &Analyzed, used: &[VariableUse]) -> Option<Append> {
-        let Expr::ScalarFunction(call) = analyzed.only_expression()?.unalias() else { return None };
+        let whole = analyzed.only_expression()?.unalias();
+        let Expr::ScalarFunction(call) = unlabelled(&whole) else { return None };
         let ("array_append" | "array_concat", [array, value]) = (call.name(), call.args.as_slice()) else {
             return None;
         };
@@ -188,12 +191,38 @@ impl Append {
             Expr::Placeholder(it) => used.get(param_index(&it.id)?).filter(|it| it.field.is_none()),
             _ => None,
         };
-        let slot = slot_of(array)?.slot;
+        let slot = slot_of(unlabelled(array))?.slot;
+        let is_plain = unlabelled(&whole) == &whole && unlabelled(array) == array;
         Some(Append {
             slot,
-            item: (call.name() == "array_append").then(|| value.clone()),
+            item: (is_plain && call.name() == "array_append").then(|| value.clone()),
             reads_variable: value.exists(|it| Ok(slot_of(it).is_some_and(|it| it.slot == slot))).ok()?,
         })
+    }
+}
+
+/// An array without the casts that only change how its type is described, as those of `jsonb[]` and `vector[]` do.
+fn unlabelled(array: &Expr) -> &Expr {
+    let item_type = |ty: &DataType| match ty {
+        DataType::List(item) => Some(item.data_type().clone()),
+        _ => None,
+    };
+    match array {
+        Expr::ScalarFunction(call)
+            if call.name() == LABEL || call.func.inner().downcast_ref().is_some_and(PgCast::keeps_value) =>
+        {
+            unlabelled(&call.args[0])
+        }
+        Expr::Cast(cast)
+            if cast
+                .expr
+                .get_type(&DFSchema::empty())
+                .is_ok_and(|own| item_type(&own) == item_type(cast.field.data_type()))
+                && item_type(cast.field.data_type()).is_some() =>
+        {
+            unlabelled(&cast.expr)
+        }
+        other => other,
     }
 }
 
