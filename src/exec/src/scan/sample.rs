@@ -9,6 +9,10 @@ use crate::scan::join_keys::unique_key;
 use arrow::compute::concat_batches;
 use arrow::record_batch::RecordBatch;
 use arrow::row::{RowConverter, SortField};
+use datafusion::logical_expr::Operator;
+use datafusion::physical_expr::expressions::{BinaryExpr, Column};
+use datafusion::physical_expr::utils::collect_columns;
+use datafusion::physical_expr::{PhysicalExpr, split_conjunction};
 use parking_lot::Mutex;
 use quiver_base::ColumnId;
 use quiver_catalog::Table;
@@ -58,12 +62,26 @@ impl CollectionScanExec {
         sampler.passing_share.get_or_init(|| {
             let statement = sampler.statement.upgrade().filter(|_| self.lookup.is_none())?;
             let prepare = || predicate.prepare(statement.as_ref()).ok();
-            let filter =
-                sampler.expected.upgrade().map_or_else(prepare, |expected| expected.with(prepare))?;
+            let filter = sampler.expected.upgrade().map_or_else(prepare, |expected| expected.with(prepare));
+            let Some(filter) = filter else { return self.share_of_equalities(predicate) };
             // A filter that fails does so again when the query runs.
             let passes = filter.evaluate(&self.sample(statement.as_ref(), filter.columns())?).ok()?;
             Some((passes.true_count() as f64).max(0.5) / passes.len() as f64)
         });
+    }
+
+    /// The share of the rows that pass a filter whose values are not known yet, such as those of an outer row. It is that of an average
+    /// value of the most selective column with an equality.
+    fn share_of_equalities(&self, predicate: &Predicate) -> Option<f64> {
+        let (condition, _, columns) = predicate.over_own_columns();
+        let distinct = |part: &Arc<dyn PhysicalExpr>| {
+            let both = part.downcast_ref::<BinaryExpr>().filter(|it| *it.op() == Operator::Eq)?;
+            let mut sides = [(both.left(), both.right()), (both.right(), both.left())].into_iter();
+            let (column, _) = sides.find(|(_, value)| collect_columns(value).is_empty())?;
+            self.distinct_values(columns[column.downcast_ref::<Column>()?.index()])
+        };
+        let most = split_conjunction(condition).into_iter().filter_map(distinct).reduce(f64::max)?;
+        Some(1.0 / most.max(1.0))
     }
 
     /// The id of a column of the table, and whether it is a unique key by itself.
