@@ -2,6 +2,7 @@
 //! planned. Otherwise both sides are joined in parts, and the order and the partitioning that the plan has promised are restored.
 //! A cross join has no keys to divide its rows by, and keeps its other side in memory instead. A nested loop runs in blocks.
 
+use super::best_partners::BestPartners;
 use super::collected_values::{batch_rows, sides_with_collected, with_first_rows};
 use super::first_match::{self, FirstMatch};
 use super::nested_loop::{BlockLoop, outer_side};
@@ -133,7 +134,10 @@ impl SpillingJoinExec {
             _ => of_stream(hash.right().execute(unit, task.clone())?.boxed(), hash.right()),
         };
         if fits {
-            let (sides, rows) = self.measured(build, probe, &divider).await?;
+            let left: Vec<RecordBatch> = build.try_collect().await?;
+            let (mut sides, rows) =
+                self.measured(stream::iter(left.clone()).map(Ok).boxed(), probe, &divider).await?;
+            BestPartners::of(hash).map(|best| best.reduce(hash, &left, &mut sides)).transpose()?;
             let join = hash.builder().reset_state().with_partition_mode(PartitionMode::CollectLeft);
             return Ok((join.with_new_children(sides)?.build_exec()?, rows));
         }

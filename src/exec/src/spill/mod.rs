@@ -4,6 +4,7 @@
 //! | file | job |
 //! |---|---|
 //! | `aggregate.rs` | computes collecting aggregates over a large input in parts |
+//! | `best_partners.rs` | drops the inner rows that cannot decide an EXISTS with an inequality |
 //! | `collected_values.rs` | finds the joins that copy the results of collecting aggregates |
 //! | `files.rs` | gives DataFusion's operators the session's temporary files |
 //! | `first_match.rs` | ends the nested loop of EXISTS at the first match of each row |
@@ -25,6 +26,7 @@
 //! | `window_totals.rs` | aggregates whole partitions without holding their values |
 
 mod aggregate;
+pub(crate) mod best_partners;
 pub(crate) mod collected_values;
 pub(crate) mod files;
 mod first_match;
@@ -53,6 +55,7 @@ use crate::memory::{SMALL_SHARE, budget_of};
 use crate::plan_nodes::{LOCK_ROWS, Node, Plan, Role, SHARED_QUERY, SMALL_BATCHES, SPILLING_AGGREGATE, role};
 use crate::scan::value_widths::fixed_width;
 use arrow::datatypes::DataType;
+use best_partners::BestPartners;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::error::Result;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
@@ -115,7 +118,12 @@ pub(crate) fn within_memory(plan: Plan, limit_bytes: usize) -> Result<Transforme
         });
         let copies_collected = (plan.is::<HashJoinExec>() || plan.is::<NestedLoopJoinExec>())
             && collected_values::sides_with_collected(&plan).contains(&true);
+        let has_needless_pairs = plan.downcast_ref::<HashJoinExec>().is_some_and(|join| {
+            BestPartners::of(join).is_some()
+                && rows_read(join.left()).saturating_mul(rows_read(join.right())) > first_match::PAIRS_MAX
+        });
         if plan.is::<HashJoinExec>() && may_not_fit(&plan)
+            || has_needless_pairs
             || is_large_cross_join
             || is_large_loop
             || copies_collected
