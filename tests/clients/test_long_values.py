@@ -126,6 +126,25 @@ COPIED = ROWS * 320_000
             COPIED - 3 * 320_000,
         ),
         ("SELECT sum(cardinality(array_fill(0::bigint, ARRAY[40 * n]))) FROM t", ROWS * 40_000),
+        (
+            """SELECT sum(octet_length(text)) FROM (SELECT first_value(long) OVER (ORDER BY id) AS text
+            FROM (SELECT id, CASE WHEN id = 1 THEN repeat('a', 320000) END AS long FROM t) l) s""",
+            COPIED,
+        ),
+        (
+            """SELECT sum(octet_length(text)) FROM (SELECT max(long) FILTER (WHERE id < 9) OVER () AS text
+            FROM (SELECT id, CASE WHEN id = 1 THEN repeat('a', 320000) END AS long FROM t) l) s""",
+            COPIED,
+        ),
+        (
+            "SELECT sum(octet_length(text)) FROM (SELECT lag(body, 1, repeat('a', 320000)) OVER (PARTITION BY id) AS text FROM t) s",
+            COPIED,
+        ),
+        (
+            """SELECT sum(cardinality(ARRAY(SELECT DISTINCT item FROM unnest(items) item)))
+            FROM (SELECT array_agg(id) AS items FROM generate_series(1, 40000) id GROUP BY id % 4) s""",
+            40_000,
+        ),
     ],
 )
 def test_a_long_value_is_not_copied_for_a_whole_batch(limited, db, query, answer):
@@ -135,6 +154,21 @@ def test_a_long_value_is_not_copied_for_a_whole_batch(limited, db, query, answer
     for _ in range(2):
         assert db.execute(query, prepare=True).fetchone() == (answer,)
     assert peak_megabytes(limited) - before < 200
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        "UPDATE t SET n = l.part FROM long l WHERE l.part = id % 3",
+        "DELETE FROM t USING long l WHERE l.part = id % 3",
+        "MERGE INTO t USING long l ON l.part = id % 3 WHEN MATCHED THEN UPDATE SET n = l.part",
+    ],
+)
+def test_a_change_does_not_carry_the_long_values_of_its_source(db, change):
+    with db.transaction(force_rollback=True):
+        db.execute(f"CREATE TABLE long AS SELECT * FROM {GROUPS}")
+        db.execute("SET LOCAL temp_file_limit = 0")
+        assert db.execute(change).rowcount == ROWS
 
 
 @pytest.mark.parametrize("frame", ["ROWS 100000 PRECEDING", "RANGE 100000 PRECEDING"])

@@ -11,6 +11,7 @@
 //! | `index_plans` | Rules that let sorts, limits and aggregates use indexes |
 //! | `joins` | The order, the sides and the methods of joins |
 //! | `spill` | Temporary files, and the operators that use them when memory is short |
+//! | `windows` | Window functions over sorted rows |
 //! | `search` | Vector searches, BM25 searches and rank fusion |
 //! | `effects` | Row locks, and the queries and functions that must run once and only on demand |
 //! | `operators` | General physical operators that DataFusion lacks |
@@ -60,6 +61,7 @@ mod system;
 mod testing;
 #[cfg(test)]
 mod tests;
+mod windows;
 mod workarounds;
 
 pub use bm25::{IndexScope, bm25_score, is_bm25_score, to_bm25query};

@@ -85,10 +85,12 @@ pub use strings::text::quote_literal;
 pub use vectors::maxsim::{MAXSIM, VectorItems};
 pub use vectors::vector_key;
 pub use widening::Widening;
-pub use windows::collecting::{Collecting, FoundFrame};
-pub use windows::framed::{Edge, Exclusion, Frame, filter_of_framed, framed};
+pub use windows::aggregation::{Aggregation, Movement, Pieces, RowFrame};
+pub use windows::framed::{Edge, Exclusion, Frame, Framed, OfFrame, framed, nth_positions, nth_row};
+pub use windows::held_values::{HeldValues, RowSizes};
 pub use windows::row_arguments::with_row_arguments;
-pub use windows::sliding::windowed;
+pub use windows::sliding::{AggregateCall, has_filter, windowed, with_filter};
+pub use windows::window_filter;
 
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Int64Array, ListArray, StringArray, StructArray};
 use arrow::datatypes::{DataType, FieldRef, Float64Type, Int64Type};
@@ -341,7 +343,7 @@ fn null_where_any_is(result: ArrayRef, arguments: &[ArrayRef]) -> DfResult<Array
 }
 
 /// The array with the type that was promised: the same but for metadata of list items, or cast.
-fn relabelled(array: ArrayRef, promised: &DataType) -> DfResult<ArrayRef> {
+pub fn relabelled(array: ArrayRef, promised: &DataType) -> DfResult<ArrayRef> {
     if array.data_type() == promised {
         return Ok(array);
     }

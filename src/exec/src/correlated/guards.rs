@@ -7,6 +7,7 @@ use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
 use datafusion::error::Result;
 use datafusion::logical_expr::expr::Case;
 use datafusion::logical_expr::{Expr, Operator, lit};
+use quiver_functions::window_filter;
 
 /// The rows of a plan for which a part of an expression is evaluated.
 pub(super) struct Reach {
@@ -77,10 +78,10 @@ pub(super) trait SubqueryColumns {
             other => {
                 // A window has all rows in its order and partitions, whether they pass its filter or not.
                 if let Expr::WindowFunction(call) = other
-                    && let Some(filter) = &mut call.params.filter
+                    && let Some((filter, args)) = window_filter(call)
                 {
                     let filter = guard.replace(self, filter, None)?;
-                    for argument in &mut call.params.args {
+                    for argument in args {
                         guard.replace(self, argument, Some(&filter))?;
                     }
                 }

@@ -5,18 +5,17 @@ use crate::expressions::columns::ScanColumn;
 use crate::joins::index_join::IndexJoinExec;
 use crate::plan_nodes::{Expression, Plan, Role, is_transparent, role};
 use crate::scan::CollectionScanExec;
+use crate::windows::{is_reversed, own_aggregate, own_function};
 use crate::workarounds::one_group_aggregates::over_raw_rows;
 use datafusion::common::JoinType;
 use datafusion::physical_expr::LexOrdering;
-use datafusion::physical_expr::window::{
-    PlainAggregateWindowExpr, SlidingAggregateWindowExpr, StandardWindowExpr,
-};
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode};
 use datafusion::physical_plan::joins::HashJoinExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
-use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec, WindowUDFExpr};
+use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
 use datafusion::physical_plan::{ExecutionPlanProperties, InputOrderMode, WindowExpr};
 use quiver_cluster::ScanShare;
+use quiver_functions::has_filter;
 use quiver_functions::{for_one_group, is_collected};
 use std::sync::Arc;
 
@@ -207,18 +206,11 @@ fn functions_of(plan: &Plan) -> Option<&[Arc<dyn WindowExpr>]> {
     }
 }
 
-/// datafusion-proto drops FILTER and IGNORE NULLS from a window function, and forgets that it was reversed. DataFusion shows these only in
-/// its debug output. Should that change, no window is distributed.
+/// datafusion-proto drops IGNORE NULLS from a window function, and forgets that it was reversed. An aggregate with a FILTER has no
+/// description that a query node of an earlier release would understand.
 fn is_encoded_whole(function: &Arc<dyn WindowExpr>) -> bool {
-    let any = function.as_any();
-    if let Some(standard) = any.downcast_ref::<StandardWindowExpr>() {
-        let own = standard.get_standard_func_expr().as_any().downcast_ref::<WindowUDFExpr>();
-        return own
-            .is_some_and(|it| format!("{it:?}").ends_with("is_reversed: false, ignore_nulls: false }"));
+    match own_aggregate(function) {
+        Some(call) => !call.is_reversed() && call.order_bys().is_empty() && !has_filter(call.fun()),
+        None => own_function(function).and_then(is_reversed) == Some(false),
     }
-    let plain = any.downcast_ref::<PlainAggregateWindowExpr>().map(|it| it.get_aggregate_expr());
-    let call =
-        plain.or_else(|| any.downcast_ref::<SlidingAggregateWindowExpr>().map(|it| it.get_aggregate_expr()));
-    call.is_some_and(|call| !call.is_reversed() && call.order_bys().is_empty())
-        && format!("{function:?}").ends_with("filter: None }")
 }

@@ -5,14 +5,15 @@ use super::rows::{Node, Operator, Outer, Rows, Run, batch_of, encoded_within, pi
 use super::scope::{Computed, Scope};
 use crate::expressions::columns::Output;
 use crate::plan_nodes::{Plan, windows_of};
-use crate::spill::may_exceed_a_batch;
+use crate::windows::{self, Window};
 use crate::workarounds::one_group_aggregates::over_raw_rows;
 use arrow::array::{ArrayRef, AsArray, UInt32Array, new_empty_array, new_null_array};
-use arrow::compute::{concat, concat_batches, interleave, take_arrays};
+use arrow::compute::{concat_batches, interleave, take_arrays};
 use arrow::datatypes::{Field, Schema, SchemaRef};
 use datafusion::common::resources_err;
 use datafusion::error::Result;
 use datafusion::logical_expr::EmitTo;
+use datafusion::physical_expr::PhysicalSortExpr;
 use datafusion::physical_expr::aggregate::{AggregateExprBuilder, AggregateFunctionExpr};
 use datafusion::physical_expr::expressions::Column;
 use datafusion::physical_expr::window::WindowExpr;
@@ -221,8 +222,8 @@ impl Call {
 #[derive(Debug)]
 struct Windows {
     input: Node,
-    /// Each function with its `PARTITION BY`, by which the rows are sorted.
-    functions: Vec<(Arc<dyn WindowExpr>, Computed)>,
+    /// Each function with its `PARTITION BY` and its `ORDER BY`, by which the rows are sorted.
+    functions: Vec<(Arc<windows::Call>, Computed, Vec<PhysicalSortExpr>)>,
     schema: SchemaRef,
 }
 
@@ -236,7 +237,8 @@ fn windows(plan: &Plan, scope: &Scope<'_>) -> Option<Node> {
         if all.args.iter().chain(&all.order_by_exprs).any(|expr| scope.is_read_by(expr)) {
             return None;
         }
-        Some((window.clone(), Computed::of(window.partition_by(), &input.schema(), scope)?))
+        let call = Arc::new(windows::Call::of(window, &input.schema()).ok()?);
+        Some((call, Computed::of(window.partition_by(), &input.schema(), scope)?, window.order_by().to_vec()))
     };
     let functions = windows.iter().map(function).collect::<Option<_>>()?;
     Some(Node::of(Windows { input: scope.translate(input)?, functions, schema: plan.schema() }))
@@ -246,20 +248,17 @@ impl Operator for Windows {
     fn rows(&self, outer: &Outer, run: &Run<'_>) -> Result<Rows> {
         let rows = self.input.rows(outer, run)?;
         let mut columns = rows.batch.columns().to_vec();
-        for (function, partition_by) in &self.functions {
-            let (_, mut starts) = numbered(&rows.of, &partition_by.values(&rows, outer, run)?)?;
-            starts.push(rows.of.len() as u32);
-            let partition = |ends: &[u32]| rows.batch.slice(ends[0] as usize, (ends[1] - ends[0]) as usize);
-            let results =
-                starts.windows(2).map(partition).map(|rows| match may_exceed_a_batch(function, &rows) {
-                    true => resources_err!("the frames of a window are too large for an index loop"),
-                    false => function.evaluate(&rows),
-                });
-            let results = results.collect::<Result<Vec<_>>>()?;
-            columns.push(match results.is_empty() {
-                true => new_empty_array(self.schema.field(columns.len()).data_type()),
-                false => concat(&results.iter().map(AsRef::as_ref).collect::<Vec<_>>())?,
-            });
+        for (call, partition_by, order_by) in &self.functions {
+            let (_, starts) = numbered(&rows.of, &partition_by.values(&rows, outer, run)?)?;
+            if starts.is_empty() {
+                columns.push(new_empty_array(self.schema.field(columns.len()).data_type()));
+                continue;
+            }
+            let starts: Vec<usize> = starts.into_iter().map(|at| at as usize).collect();
+            match Window::new(std::slice::from_ref(call), order_by).of_all(&rows.batch, &starts)? {
+                Some(results) => columns.extend(results),
+                None => return resources_err!("the results of a window are too large for an index loop"),
+            }
         }
         Rows::new(rows.of, self.schema.clone(), columns)
     }

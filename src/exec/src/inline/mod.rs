@@ -21,8 +21,8 @@ use crate::scan::CollectionScanExec;
 use crate::scan::filter::passes;
 use crate::search::SearchExec;
 use crate::spill::long_lists::unnested_bytes;
-use crate::spill::may_exceed_a_batch;
 use crate::system::SystemScanExec;
+use crate::windows::{KeyChanges, Window, calls_of};
 use crate::workarounds::one_group_aggregates::over_raw_rows;
 use arrow::compute::{concat_batches, filter_record_batch};
 use arrow::datatypes::SchemaRef;
@@ -153,19 +153,15 @@ fn of_other(plan: &Plan, run: &Run<'_>) -> Result<Option<Vec<RecordBatch>>> {
         let input = plan.children()[0];
         let Some(found) = rows(input, run)? else { return Ok(None) };
         let found = concat_batches(&input.schema(), &found)?;
-        if windows.iter().any(|window| may_exceed_a_batch(window, &found)) {
+        if found.num_rows() == 0 {
+            return Ok(Some(Vec::new()));
+        }
+        let Some(calls) = calls_of(plan)? else { return over(vec![found], plan, run) };
+        let partitions = KeyChanges::of(windows[0].partition_by().to_vec()).starts(&found)?;
+        let Some(results) = Window::new(&calls, windows[0].order_by()).of_all(&found, &partitions)? else {
             return Ok(None);
-        }
-        if windows.iter().all(|window| window.partition_by().is_empty()) {
-            if found.num_rows() == 0 {
-                return Ok(Some(Vec::new()));
-            }
-            let values = windows.iter().map(|window| window.evaluate(&found));
-            let columns = found.columns().iter().cloned().map(Ok).chain(values).collect::<Result<_>>()?;
-            let options = RecordBatchOptions::new().with_row_count(Some(found.num_rows()));
-            return Ok(Some(vec![RecordBatch::try_new_with_options(plan.schema(), columns, &options)?]));
-        }
-        return over(vec![found], plan, run);
+        };
+        return Ok(Some(vec![RecordBatch::try_new(plan.schema(), [found.columns(), &results].concat())?]));
     }
     if let Some(unnest) = plan.downcast_ref::<UnnestExec>() {
         let Some(found) = rows(unnest.input(), run)? else { return Ok(None) };

@@ -32,20 +32,7 @@ pub(crate) fn followed_by(rows: Vec<RecordBatch>, rest: SendableRecordBatchStrea
 
 /// Rows in one partition, of which nothing else is known.
 pub(crate) fn without_promises(rows: BoxStream<'static, Result<RecordBatch>>, schema: SchemaRef) -> Plan {
-    with_promises(rows, EquivalenceProperties::new(schema))
-}
-
-/// The rows of one partition of a plan, with further columns after its own.
-pub(crate) fn with_more_columns(
-    rows: BoxStream<'static, Result<RecordBatch>>,
-    of: &Plan,
-    schema: SchemaRef,
-) -> Result<Plan> {
-    let promises = EquivalenceProperties::new(schema).extend(of.equivalence_properties().clone())?;
-    Ok(with_promises(rows, promises))
-}
-
-fn with_promises(rows: BoxStream<'static, Result<RecordBatch>>, promises: EquivalenceProperties) -> Plan {
+    let promises = EquivalenceProperties::new(schema);
     let one = Partitioning::UnknownPartitioning(1);
     let properties = PlanProperties::new(promises, one, EmissionType::Incremental, Boundedness::Bounded);
     Arc::new(FoundRowsExec { rows: Mutex::new(Some(rows)), properties: Arc::new(properties) })

@@ -8,12 +8,13 @@ use arrow::datatypes::DataType;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
 use datafusion::error::Result;
-use datafusion::logical_expr::expr::{AggregateFunction, Case, WindowFunction};
+use datafusion::logical_expr::expr::{AggregateFunction, Case};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{
     Aggregate, Expr, ExprSchemable, LogicalPlan, Projection, Window, WindowFunctionDefinition, ident,
 };
 use datafusion::optimizer::AnalyzerRule;
+use quiver_functions::window_filter;
 use std::sync::Arc;
 
 /// The rule that moves such operands into a projection.
@@ -134,15 +135,21 @@ fn of_window(node: &LogicalPlan, window: &Window) -> Result<Option<LogicalPlan>>
     let mut operands = Operands::default();
     let calls = changed_calls(node, &window.window_expr, |call| {
         let Expr::WindowFunction(function) = call else { return };
-        let WindowFunction { fun, params } = &mut **function;
+        let params = &mut function.params;
         let keys = params.partition_by.iter_mut().chain(params.order_by.iter_mut().map(|key| &mut key.expr));
         keys.filter(|key| needs_column(key)).for_each(|key| *key = operands.add_key(std::mem::take(key)));
         // PostgreSQL also evaluates the argument of `first_value` or `lag` for each result.
-        let filter = params.filter.as_deref();
-        if matches!(fun, WindowFunctionDefinition::AggregateUDF(_)) && !filter.is_some_and(Expr::is_volatile)
-        {
-            let volatile = params.args.iter_mut().filter(|arg| varies_in_statement(arg));
+        if !matches!(function.fun, WindowFunctionDefinition::AggregateUDF(_)) {
+            return;
+        }
+        let mut add = |args: &mut [Expr], filter: Option<&Expr>| {
+            let volatile = args.iter_mut().filter(|arg| varies_in_statement(arg));
             volatile.for_each(|arg| *arg = operands.add_argument(std::mem::take(arg), filter));
+        };
+        match window_filter(function) {
+            Some((filter, _)) if filter.is_volatile() => {}
+            Some((filter, args)) => add(args, Some(filter)),
+            None => add(&mut function.params.args, None),
         }
     });
     if operands.0.is_empty() {

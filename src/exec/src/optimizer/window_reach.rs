@@ -28,7 +28,7 @@ pub(super) fn rows_ahead(function: &WindowFunction) -> Option<usize> {
         _ if params.null_treatment.is_some() => None,
         ("lag", _) => offset().map(|_| 0),
         ("lead", _) => offset(),
-        ("first_value", _) if reads_frame && frame.start_bound.is_unbounded() && params.filter.is_none() => {
+        ("first_value", _) if reads_frame && frame.start_bound.is_unbounded() && params.args.len() == 1 => {
             Some(0)
         }
         // Any other frame includes the row's peers, of which there may be any number.

@@ -13,7 +13,7 @@ use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan};
 use datafusion::optimizer::optimizer::ApplyOrder;
 use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
-use quiver_functions::filter_of_framed;
+use quiver_functions::window_filter;
 
 /// The rule.
 #[derive(Debug)]
@@ -71,11 +71,8 @@ fn in_call(call: Expr, columns: &dyn ExprSchema) -> Result<Transformed<Expr>> {
         }
         // The rows of a window are in order whether they are filtered or not.
         Expr::WindowFunction(mut function) => {
-            if let Some(filter) = function.params.filter.clone() {
-                function.params.args.iter_mut().try_for_each(|arg| guard(arg, &filter))?;
-            } else if let Some(at) = filter_of_framed(&function.fun) {
-                let (args, rest) = function.params.args.split_at_mut(at);
-                args.iter_mut().try_for_each(|arg| guard(arg, &rest[0]))?;
+            if let Some((filter, args)) = window_filter(&mut function) {
+                args.iter_mut().try_for_each(|arg| guard(arg, filter))?;
             }
             Expr::WindowFunction(function)
         }

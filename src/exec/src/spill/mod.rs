@@ -1,5 +1,5 @@
 //! Fits a plan to the memory limit just before it runs. DataFusion's sorts and aggregates spill by themselves, if their batches are small
-//! enough. Joins, windows, sorts with a limit and aggregates that collect their values do not, so large ones are replaced.
+//! enough. Joins, sorts with a limit and aggregates that collect their values do not, so large ones are replaced. So are windows of any size.
 //!
 //! | file | job |
 //! |---|---|
@@ -19,11 +19,7 @@
 //! | `small_batches.rs` | cuts the input of a projection that makes long values |
 //! | `stand_in.rs` | is the operator that replaces an aggregate or a window |
 //! | `widths.rs` | estimates the size of an operator's rows |
-//! | `window.rs` | computes window functions one partition at a time |
-//! | `window_collections.rs` | computes window functions that collect their frames, a few results at a time |
-//! | `window_inputs.rs` | reduces rows to what those functions read |
-//! | `window_peers.rs` | computes running window functions without holding the rows of peers |
-//! | `window_totals.rs` | aggregates whole partitions without holding their values |
+//! | `window.rs` | holds the rows that wait for the results of window functions |
 
 mod aggregate;
 pub(crate) mod best_partners;
@@ -42,13 +38,8 @@ mod small_batches;
 mod stand_in;
 pub(crate) mod widths;
 mod window;
-mod window_collections;
-mod window_inputs;
-mod window_peers;
-mod window_totals;
 
 pub(crate) use stand_in::as_planned;
-pub(crate) use window_collections::may_exceed_a_batch;
 
 use crate::context::{BATCH_ROWS, with_config};
 use crate::memory::{SMALL_SHARE, budget_of};
@@ -66,12 +57,11 @@ use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec, NestedLoopJo
 use datafusion::physical_plan::limit::LocalLimitExec;
 use datafusion::physical_plan::memory::LazyMemoryExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
-use datafusion::physical_plan::windows::WindowAggExec;
 use datafusion::prelude::SessionConfig;
 use join::{LOOPED_ROWS_MAX, SpillingJoinExec, build_bytes_max};
 use row_counts::{expected_rows, rows_read, rows_sorted};
 use row_in::RowIn;
-use stand_in::{StandInExec, window_functions};
+use stand_in::StandInExec;
 use std::sync::Arc;
 use widths::{computed_bytes, output_bytes};
 
@@ -87,8 +77,6 @@ const TOP_ROWS_SHARE: usize = 32;
 /// A heap of more rows is slower than a full sort, unless the input has this many times as many rows.
 const HEAP_ROWS_MAX: usize = 512;
 const SORTED_PER_KEPT_ROW: usize = 4;
-/// DataFusion may hold the input of a window if that is expected to take at most this share of the memory limit.
-const WINDOW_SHARE: usize = 128;
 /// A join or an aggregate may have to spill if its tables are this many times smaller than its memory, because their rows may be longer
 /// than assumed.
 const HASH_TABLE_MARGIN: usize = 16;
@@ -133,14 +121,8 @@ pub(crate) fn within_memory(plan: Plan, limit_bytes: usize) -> Result<Transforme
         if let Some(whole) = aggregate::in_one_stage(&plan).filter(may_not_fit) {
             return Ok(Transformed::yes(StandInExec::over(whole, aggregate::rows)));
         }
-        if !window_functions(&plan).is_empty() {
-            let is_large = input_bytes(&plan) > limit_bytes / WINDOW_SHARE;
-            let spilling = move |plan: &Plan| is_large.then(|| spilling_window(plan)).flatten();
-            if window_collections::applies(&plan) {
-                let rows = move |it| window_collections::rows(it, |plan| spilling(&plan).unwrap_or(plan));
-                return Ok(Transformed::yes(StandInExec::over(plan, rows)));
-            }
-            return Ok(spilling(&plan).map_or(Transformed::no(plan), Transformed::yes));
+        if let Some(window) = window::in_place_of(&plan)? {
+            return Ok(Transformed::yes(window));
         }
         if let Some(sort) = plan.downcast_ref::<SortExec>()
             && let Some(rows) = sort.fetch().filter(|rows| *rows > BATCH_ROWS_MIN)
@@ -173,14 +155,6 @@ pub(crate) fn within_memory(plan: Plan, limit_bytes: usize) -> Result<Transforme
         }
         Ok(Transformed::no(plan))
     })
-}
-
-/// The operator for a window over many rows, unless the planned one holds only a few of them.
-fn spilling_window(plan: &Plan) -> Option<Plan> {
-    match plan.is::<WindowAggExec>() {
-        true => Some(StandInExec::over(plan.clone(), window::rows)),
-        false => window_peers::applies(plan).then(|| StandInExec::over(plan.clone(), window_peers::rows)),
-    }
 }
 
 /// Runs a plan that an operator starts by itself, as for an outer row or a step of a recursion. Such a plan is fitted only now.

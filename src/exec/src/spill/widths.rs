@@ -6,7 +6,7 @@ use crate::operators::work_table::WorkTableExec;
 use crate::plan_nodes::{Expression, Plan, Role, role};
 use crate::scan::CollectionScanExec;
 use crate::scan::value_widths::{VARYING_BYTES, fixed_width};
-use arrow::array::{Array, ArrayRef, AsArray, RecordBatch};
+use arrow::array::{AsArray, RecordBatch};
 use arrow::datatypes::{DataType, Int32Type, Schema};
 use datafusion::common::ScalarValue;
 use datafusion::common::tree_node::TreeNode;
@@ -15,9 +15,9 @@ use datafusion::physical_expr::ScalarFunctionExpr;
 use datafusion::physical_expr::expressions::{BinaryExpr, Column, Literal};
 use datafusion::physical_plan::placeholder_row::PlaceholderRowExec;
 use datafusion::physical_plan::projection::ProjectionExec;
-use quiver_base::{array_bytes, batch_bytes};
+use quiver_base::batch_bytes;
+use quiver_functions::RowSizes;
 use quiver_functions::pgvector::VECTOR_VIEW;
-use std::ops::Range;
 
 /// The assumed length of a text that is repeated.
 const REPEATED_BYTES: usize = 32;
@@ -29,24 +29,10 @@ pub(crate) fn row_bytes(schema: &Schema, varying: usize) -> usize {
     schema.fields().iter().map(|field| fixed_width(field.data_type()).unwrap_or(varying)).sum()
 }
 
-/// Estimates the size of some rows of an array.
-pub(super) fn bytes_of_rows(values: &ArrayRef) -> impl Fn(&Range<usize>) -> usize + '_ {
-    let mean = |values: &dyn Array| array_bytes(values) / values.len().max(1);
-    let (offsets, unit) = match values.data_type() {
-        DataType::Utf8 => (Some(values.as_string::<i32>().value_offsets()), 1),
-        DataType::Binary => (Some(values.as_binary::<i32>().value_offsets()), 1),
-        DataType::List(_) => {
-            (Some(values.as_list::<i32>().value_offsets()), mean(values.as_list::<i32>().values()))
-        }
-        _ => (None, mean(values)),
-    };
-    move |rows| rows.len() + unit * offsets.map_or(rows.len(), |it| (it[rows.end] - it[rows.start]) as usize)
-}
-
 /// Estimates the bytes of the longest row of a batch.
 pub(super) fn longest_row(rows: &RecordBatch) -> usize {
-    let sizes: Vec<_> = rows.columns().iter().map(bytes_of_rows).collect();
-    (0..rows.num_rows()).map(|row| sizes.iter().map(|of| of(&(row..row + 1))).sum()).max().unwrap_or(0)
+    let sizes: Vec<_> = rows.columns().iter().map(|it| RowSizes::of(it)).collect();
+    (0..rows.num_rows()).map(|row| sizes.iter().map(|it| it.bytes(&(row..row + 1))).sum()).max().unwrap_or(0)
 }
 
 /// Whether so many copies of one of some rows may be too large for an operator that makes them at once, outside of the memory limit.

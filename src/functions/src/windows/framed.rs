@@ -1,24 +1,23 @@
 //! Window functions over frames of RANGE with offsets, by PostgreSQL's arithmetic of every type, and over frames whose offsets are
 //! computed. A partition is computed at once: its rows come sorted, with their sort key and the offsets beside the arguments.
 
-use super::collecting::NUMBERS_OF_FRAME;
+use super::aggregation::{Aggregation, Movement, Pieces, RowFrame};
+use super::held_values::HeldValues;
+use super::sliding::AggregateCall;
 use crate::datetime::series::later;
 use crate::ordering::length;
 use crate::relabelled;
-use arrow::array::{
-    Array, ArrayRef, AsArray, BooleanArray, FixedSizeListArray, UInt32Array, UInt64Array, new_empty_array,
-};
-use arrow::compute::{filter, partition, take};
+use arrow::array::{Array, ArrayRef, AsArray, Int64Array, UInt64Array, new_empty_array};
+use arrow::compute::{cast, concat, partition, take};
 use arrow::datatypes::{
-    DataType, Field, FieldRef, Float64Type, Int64Type, IntervalMonthDayNano, IntervalMonthDayNanoType,
-    Schema, Time64MicrosecondType, TimestampMicrosecondType, UInt64Type,
+    DataType, FieldRef, Float64Type, Int64Type, IntervalMonthDayNano, IntervalMonthDayNanoType, Schema,
+    Time64MicrosecondType, TimestampMicrosecondType,
 };
-use datafusion::common::ScalarValue;
 use datafusion::error::Result as DfResult;
-use datafusion::logical_expr::function::{AccumulatorArgs, PartitionEvaluatorArgs, WindowUDFFieldArgs};
+use datafusion::logical_expr::function::{PartitionEvaluatorArgs, WindowUDFFieldArgs};
 use datafusion::logical_expr::{
-    Accumulator, AggregateUDF, LimitEffect, PartitionEvaluator, Signature, Volatility,
-    WindowFunctionDefinition, WindowUDF, WindowUDFImpl,
+    AggregateUDF, LimitEffect, PartitionEvaluator, Signature, Volatility, WindowFunctionDefinition,
+    WindowUDF, WindowUDFImpl,
 };
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::Column;
@@ -83,11 +82,11 @@ pub fn framed(
     has_filter: bool,
 ) -> Option<WindowFunctionDefinition> {
     let inner = match function {
-        WindowFunctionDefinition::AggregateUDF(aggregate) => Inner::Aggregate(aggregate.clone()),
+        WindowFunctionDefinition::AggregateUDF(aggregate) => OfFrame::Aggregate(aggregate.clone()),
         WindowFunctionDefinition::WindowUDF(function) => match function.name() {
-            "first_value" => Inner::First,
-            "last_value" => Inner::Last,
-            "nth_value" => Inner::Nth,
+            "first_value" => OfFrame::First,
+            "last_value" => OfFrame::Last,
+            "nth_value" => OfFrame::Nth,
             _ => return None,
         },
     };
@@ -96,54 +95,108 @@ pub fn framed(
     Some(WindowFunctionDefinition::WindowUDF(Arc::new(WindowUDF::new_from_impl(framed))))
 }
 
-/// The position of the argument that is the condition of FILTER, if a function is the result of [`framed`] and has one.
-pub fn filter_of_framed(function: &WindowFunctionDefinition) -> Option<usize> {
-    let WindowFunctionDefinition::WindowUDF(function) = function else { return None };
-    function.inner().downcast_ref::<Framed>().filter(|it| it.has_filter).map(|it| it.args)
-}
-
+/// What a function computes of a frame.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Inner {
+#[allow(missing_docs)] // the names of the functions
+pub enum OfFrame {
     Aggregate(Arc<AggregateUDF>),
     First,
     Last,
     Nth,
-    /// The frames themselves, for a function that [collects](super::collecting).
-    Frames,
 }
 
+/// A result of [`framed`]. Its arguments are its own, the condition of FILTER if it has one, and then those of the frame.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Framed {
-    pub inner: Inner,
+pub struct Framed {
+    /// The function.
+    pub inner: OfFrame,
+    /// Its frame.
     pub frame: Frame,
     /// How many arguments are the function's own.
     pub args: usize,
     /// Whether the one after them says which rows count.
     pub has_filter: bool,
-    pub signature: Signature,
+    signature: Signature,
 }
 
 impl Framed {
+    /// Recognises a result of [`framed`].
+    pub fn of(function: &WindowUDF) -> Option<&Framed> {
+        function.inner().downcast_ref()
+    }
+
     fn result_field(&self, fields: &[FieldRef]) -> DfResult<FieldRef> {
         match &self.inner {
-            Inner::Aggregate(aggregate) => aggregate.return_field(&fields[..self.args]),
-            Inner::Frames => {
-                let numbers = DataType::new_fixed_size_list(DataType::UInt64, NUMBERS_OF_FRAME, false);
-                Ok(Arc::new(Field::new("frames", numbers, true)))
-            }
+            OfFrame::Aggregate(aggregate) => aggregate.return_field(&fields[..self.args]),
             _ => Ok(Arc::new(fields[0].as_ref().clone().with_nullable(true))),
         }
     }
 }
 
+impl Frame {
+    /// The frame of each row of a partition before any exclusion, given the arguments of the frame.
+    pub fn ranges(&self, args: &[ArrayRef], rows: usize) -> DfResult<Vec<Range<usize>>> {
+        let offsets = &args[..args.len() - self.peer_keys];
+        match self.counts_groups {
+            true => by_groups(self, offsets, &self.peer_groups(args, rows)?, rows),
+            false => ranges(self, offsets, rows),
+        }
+        .map_err(to_datafusion)
+    }
+
+    fn peer_groups(&self, args: &[ArrayRef], rows: usize) -> DfResult<Vec<Range<usize>>> {
+        Ok(match &args[args.len() - self.peer_keys..] {
+            [] => std::iter::once(0..rows).collect(),
+            keys => partition(keys)?.ranges(),
+        })
+    }
+
+    /// The rows that EXCLUDE leaves of the frame of a row.
+    pub fn pieces(&self, frame: Range<usize>, row: usize, peers: &Range<usize>) -> Pieces {
+        let within = |at: usize| at.max(frame.start).min(frame.end);
+        let (gap, kept) = match self.exclusion {
+            None => return [frame, 0..0, 0..0],
+            Some(Exclusion::CurrentRow) => (row..row + 1, 0..0),
+            Some(Exclusion::Group) => (peers.clone(), 0..0),
+            Some(Exclusion::Ties) => (peers.clone(), within(row)..within(row + 1)),
+        };
+        [frame.start..within(gap.start), kept, within(gap.end)..frame.end]
+    }
+
+    /// How the frames of a partition are related.
+    pub fn movement(&self) -> Movement {
+        match (self.exclusion, self.start) {
+            (Some(_), _) => Movement::Excluding,
+            (None, Edge::Unbounded) => Movement::Growing,
+            (None, _) => Movement::Sliding,
+        }
+    }
+}
+
+/// The row at a position in a frame. The first has 1, and the last -1.
+pub fn nth_row(frame: Pieces, nth: i64) -> Option<usize> {
+    let [before, own, after] = frame;
+    let (mut rows, skipped) = (before.chain(own).chain(after), nth.unsigned_abs().checked_sub(1)? as usize);
+    if nth > 0 { rows.nth(skipped) } else { rows.nth_back(skipped) }
+}
+
+/// The positions that the second argument of `nth_value` gives. They must be positive.
+pub fn nth_positions(argument: &ArrayRef) -> DfResult<Int64Array> {
+    let positions = cast(argument, &DataType::Int64)?.as_primitive::<Int64Type>().clone();
+    if positions.iter().flatten().any(|nth| nth <= 0) {
+        let message = "argument of nth_value must be greater than zero";
+        return Err(to_datafusion(Error::new(SqlState::INVALID_ARGUMENT_FOR_NTH_VALUE, message)));
+    }
+    Ok(positions)
+}
+
 impl WindowUDFImpl for Framed {
     fn name(&self) -> &str {
         match &self.inner {
-            Inner::Aggregate(aggregate) => aggregate.name(),
-            Inner::First => "first_value",
-            Inner::Last => "last_value",
-            Inner::Nth => "nth_value",
-            Inner::Frames => "frames",
+            OfFrame::Aggregate(aggregate) => aggregate.name(),
+            OfFrame::First => "first_value",
+            OfFrame::Last => "last_value",
+            OfFrame::Nth => "nth_value",
         }
     }
 
@@ -165,6 +218,7 @@ impl WindowUDFImpl for Framed {
     }
 }
 
+/// Computes a partition for DataFusion's own operator, which runs in the few plans that are not fitted to the memory limit.
 #[derive(Debug)]
 struct Evaluator {
     function: Framed,
@@ -177,147 +231,45 @@ impl PartitionEvaluator for Evaluator {
         if rows == 0 {
             return Ok(new_empty_array(self.result.data_type()));
         }
-        let own = self.function.args + usize::from(self.function.has_filter);
-        let frame = &self.function.frame;
-        let (args, keys) = values[own..].split_at(values.len() - own - frame.peer_keys);
-        let groups =
-            if keys.is_empty() { std::iter::once(0..rows).collect() } else { partition(keys)?.ranges() };
-        let ranges = if frame.counts_groups {
-            by_groups(frame, args, &groups, rows)
-        } else {
-            ranges(frame, args, rows)
-        };
-        let ranges = ranges.map_err(to_datafusion)?;
+        let Framed { inner, frame, args, has_filter, .. } = &self.function;
+        let of_frame = &values[args + usize::from(*has_filter)..];
+        let (ranges, groups) = (frame.ranges(of_frame, rows)?, frame.peer_groups(of_frame, rows)?);
         let peers = groups.iter().flat_map(|group| group.clone().map(move |row| (row, group)));
-        let frames = peers.map(|(row, peers)| pieces(&ranges[row], frame.exclusion, row, peers));
-        let made = match &self.function.inner {
-            Inner::Aggregate(aggregate) => self.aggregated(aggregate, values, frames)?,
-            Inner::Frames => {
-                let first = values[0].as_primitive::<UInt64Type>().value(0);
-                let numbers =
-                    frames.flat_map(|[a, b, c]| [0, a.start, a.end, b.start, b.end, c.start, c.end]);
-                let numbers = Arc::new(UInt64Array::from_iter_values(numbers.map(|it| first + it as u64)));
-                let item = Arc::new(Field::new_list_field(DataType::UInt64, false));
-                Arc::new(FixedSizeListArray::try_new(item, NUMBERS_OF_FRAME, numbers, None)?)
-            }
-            inner => {
-                let places = frames
-                    .enumerate()
-                    .map(|(row, pieces)| place(inner, values, row, pieces))
-                    .collect::<Result<Vec<_>>>();
-                take(&values[0], &UInt32Array::from(places.map_err(to_datafusion)?), None)?
-            }
+        let frames = peers.map(|(row, peers)| frame.pieces(ranges[row].clone(), row, peers));
+        let positions = match inner {
+            OfFrame::Aggregate(aggregate) => return self.aggregated(aggregate, values, frames.collect()),
+            OfFrame::First => Int64Array::from_value(1, rows),
+            OfFrame::Last => Int64Array::from_value(-1, rows),
+            OfFrame::Nth => nth_positions(&values[1])?,
         };
-        relabelled(made, self.result.data_type())
+        let picked = frames.zip(&positions).map(|(frame, nth)| Some(nth_row(frame, nth?)? as u64));
+        relabelled(take(&values[0], &picked.collect::<UInt64Array>(), None)?, self.result.data_type())
     }
-}
-
-/// A frame as three ranges of rows, in order. Without EXCLUDE, only the first has rows.
-pub(super) type Pieces = [Range<usize>; 3];
-
-fn pieces(frame: &Range<usize>, exclusion: Option<Exclusion>, row: usize, peers: &Range<usize>) -> Pieces {
-    let within = |at: usize| at.max(frame.start).min(frame.end);
-    let (gap, kept) = match exclusion {
-        None => return [frame.clone(), 0..0, 0..0],
-        Some(Exclusion::CurrentRow) => (row..row + 1, 0..0),
-        Some(Exclusion::Group) => (peers.clone(), 0..0),
-        Some(Exclusion::Ties) => (peers.clone(), within(row)..within(row + 1)),
-    };
-    [frame.start..within(gap.start), kept, within(gap.end)..frame.end]
-}
-
-/// The row of a frame whose value is the result.
-fn place(
-    inner: &Inner,
-    values: &[ArrayRef],
-    row: usize,
-    [before, own, after]: Pieces,
-) -> Result<Option<u32>> {
-    let mut rows = before.chain(own).chain(after);
-    let at = match inner {
-        Inner::First => rows.next(),
-        Inner::Last => rows.next_back(),
-        _ => {
-            let nth = arrow::compute::cast(&values[1].slice(row, 1), &SqlType::Int8.arrow_type())?;
-            let Some(nth) = nth.as_primitive::<Int64Type>().iter().next().flatten() else { return Ok(None) };
-            if nth <= 0 {
-                let message = "argument of nth_value must be greater than zero";
-                return Err(Error::new(SqlState::INVALID_ARGUMENT_FOR_NTH_VALUE, message));
-            }
-            usize::try_from(nth).ok().and_then(|nth| rows.nth(nth - 1))
-        }
-    };
-    Ok(at.and_then(|at| u32::try_from(at).ok()))
 }
 
 impl Evaluator {
     fn aggregated(
         &self,
-        aggregate: &Arc<AggregateUDF>,
+        aggregate: &AggregateUDF,
         values: &[ArrayRef],
-        frames: impl Iterator<Item = Pieces>,
+        frames: Vec<Pieces>,
     ) -> DfResult<ArrayRef> {
-        let count = self.function.args;
-        let fields = &self.fields[..count];
-        let schema = Schema::new(fields.to_vec());
-        let columns = fields.iter().enumerate();
-        let exprs: Vec<Arc<dyn PhysicalExpr>> = columns
-            .map(|(at, field)| Arc::new(Column::new(field.name(), at)) as Arc<dyn PhysicalExpr>)
-            .collect();
-        let accumulator = || {
-            aggregate.create_sliding_accumulator(AccumulatorArgs {
-                return_field: self.result.clone(),
-                schema: &schema,
-                ignore_nulls: false,
-                order_bys: &[],
-                is_reversed: false,
-                name: aggregate.name(),
-                is_distinct: false,
-                exprs: &exprs,
-                expr_fields: fields,
-            })
-        };
-        let counts = if self.function.has_filter { Some(values[count].as_boolean()) } else { None };
-        let part = |range: Range<usize>| -> DfResult<Vec<ArrayRef>> {
-            let slices = values[..count].iter().map(|array| array.slice(range.start, range.len()));
-            let Some(counts) = counts else { return Ok(slices.collect()) };
-            let counts: BooleanArray = counts.slice(range.start, range.len());
-            slices.map(|slice| Ok(filter(&slice, &counts)?)).collect()
-        };
-        let mut results = Vec::new();
-        let mut running: Box<dyn Accumulator> = accumulator()?;
-        let mut seen = 0..0;
-        for pieces in frames {
-            if self.function.frame.exclusion.is_some() {
-                // An accumulator can retract only its oldest rows, so a frame with a gap is computed from the start.
-                quiver_base::check_interrupts().map_err(to_datafusion)?;
-                running = accumulator()?;
-                for piece in pieces.into_iter().filter(|piece| !piece.is_empty()) {
-                    running.update_batch(&part(piece)?)?;
-                }
-                results.push(running.evaluate()?);
-                continue;
-            }
-            let range = &pieces[0];
-            let goes_on = range.start >= seen.start && range.end >= seen.end && range.start <= seen.end;
-            if range.is_empty() {
-                results.push(accumulator()?.evaluate()?);
-                continue;
-            }
-            if !goes_on || seen.is_empty() {
-                running = accumulator()?;
-                seen = range.start..range.start;
-            }
-            if range.end > seen.end {
-                running.update_batch(&part(seen.end..range.end)?)?;
-            }
-            if range.start > seen.start {
-                running.retract_batch(&part(seen.start..range.start)?)?;
-            }
-            seen = range.clone();
-            results.push(running.evaluate()?);
+        let Framed { frame, args, has_filter, .. } = &self.function;
+        let column = |at: usize| Arc::new(Column::new(self.fields[at].name(), at)) as Arc<dyn PhysicalExpr>;
+        let (columns, schema) =
+            ((0..*args).map(column).collect::<Vec<_>>(), Schema::new(self.fields.clone()));
+        let call = AggregateCall::new(aggregate, &columns, &Arc::new(schema), self.result.clone())?;
+        let (mut aggregation, mut held) = (Aggregation::new(call, frame.movement()), HeldValues::default());
+        held.push(0..frames.len(), values[..*args].to_vec(), has_filter.then(|| values[*args].as_boolean()))?;
+        let (mut results, mut done) = (Vec::new(), 0);
+        while done < frames.len() {
+            let frame =
+                |pieces: &Pieces| RowFrame { pieces: pieces.clone(), partition_rows: Some(frames.len()) };
+            let next = aggregation.results(&held, frames[done..].iter().map(frame))?;
+            done += next.len();
+            results.push(next);
         }
-        ScalarValue::iter_to_array(results)
+        Ok(concat(&results.iter().map(AsRef::as_ref).collect::<Vec<_>>())?)
     }
 }
 

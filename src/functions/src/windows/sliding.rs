@@ -1,67 +1,77 @@
-//! Aggregates over a moving frame: those that cannot take a row back are computed anew from the rows of each frame. Says too
-//! what the result's type is, where DataFusion's aggregate does not.
+//! Adapts an aggregate to windows: it may take the condition of a FILTER, rows can leave its frame, and it states the type of its result
+//! where DataFusion's aggregate does not.
 
 use super::booleans::Counted;
-use crate::is_collected;
-use arrow::array::ArrayRef;
-use arrow::compute::concat;
-use arrow::datatypes::{DataType, FieldRef, Schema};
+use arrow::array::{ArrayRef, AsArray};
+use arrow::compute::{concat, filter};
+use arrow::datatypes::{DataType, Field, FieldRef, SchemaRef};
 use datafusion::common::ScalarValue;
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
-use datafusion::logical_expr::{
-    Accumulator, AggregateUDF, AggregateUDFImpl, GroupsAccumulator, Signature, TypeSignature,
-};
-use datafusion::physical_expr::{PhysicalExpr, PhysicalSortExpr};
+use datafusion::logical_expr::type_coercion::functions::fields_with_udf;
+use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, Signature};
+use datafusion::physical_expr::PhysicalExpr;
 use quiver_base::{SqlType, check_interrupts};
 use quiver_types::to_datafusion;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// An aggregate for windows; `ty` is what its result is, where it does not say it. A call of one that collects may repeat the condition of
-/// its FILTER as a further argument, which its accumulators ignore.
+/// An aggregate for windows; `ty` is what its result is, where it does not say it.
 pub fn windowed(other: Arc<AggregateUDF>, ty: Option<SqlType>) -> Arc<AggregateUDF> {
-    let mut signature = other.signature().clone();
-    let collected = match signature.type_signature {
-        TypeSignature::Any(count) if is_collected(other.name()) => Some(count),
-        _ => None,
-    };
-    if let Some(count) = collected {
-        signature.type_signature = TypeSignature::OneOf([count, count + 1].map(TypeSignature::Any).into());
-    }
-    Arc::new(AggregateUDF::new_from_impl(Windowed { other, ty, signature, collected }))
+    let signature = other.signature().clone();
+    Arc::new(AggregateUDF::new_from_impl(Windowed { other, ty, signature, has_filter: false }))
 }
 
-/// The number of its own arguments, if a result of [`windowed`] collects them.
-pub(super) fn collected_arguments(function: &AggregateUDF) -> Option<usize> {
-    function.inner().downcast_ref::<Windowed>()?.collected
+/// A result of [`windowed`] that takes the condition of a FILTER as a further argument.
+pub fn with_filter(function: &AggregateUDF) -> Option<Arc<AggregateUDF>> {
+    let signature = Signature::user_defined(function.signature().volatility);
+    let plain = function.inner().downcast_ref::<Windowed>()?.clone();
+    Some(Arc::new(AggregateUDF::new_from_impl(Windowed { signature, has_filter: true, ..plain })))
+}
+
+/// Whether a function is a result of [`with_filter`].
+pub fn has_filter(function: &AggregateUDF) -> bool {
+    function.inner().downcast_ref::<Windowed>().is_some_and(|it| it.has_filter)
 }
 
 /// Undoes [`windowed`].
 pub(crate) fn parts_of(function: &AggregateUDF) -> Option<(&AggregateUDF, Option<&SqlType>)> {
-    function.inner().downcast_ref::<Windowed>().map(|it| (it.other.as_ref(), it.ty.as_ref()))
+    let plain = function.inner().downcast_ref::<Windowed>().filter(|it| !it.has_filter)?;
+    Some((&plain.other, plain.ty.as_ref()))
 }
 
-#[derive(Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Windowed {
     other: Arc<AggregateUDF>,
     ty: Option<SqlType>,
     signature: Signature,
-    /// The number of arguments, if the aggregate collects them.
-    collected: Option<usize>,
+    has_filter: bool,
 }
 
 impl Windowed {
     /// The arguments without the condition of a FILTER.
     fn own<'a, T>(&self, args: &'a [T]) -> &'a [T] {
-        self.collected.and_then(|count| args.get(..count)).unwrap_or(args)
+        &args[..args.len() - usize::from(self.has_filter)]
     }
 
-    fn of_own<'a>(&self, args: AccumulatorArgs<'a>) -> AccumulatorArgs<'a> {
-        AccumulatorArgs { exprs: self.own(args.exprs), expr_fields: self.own(args.expr_fields), ..args }
+    fn call(&self, args: &AccumulatorArgs<'_>) -> AggregateCall {
+        AggregateCall {
+            aggregate: self.other.clone(),
+            exprs: self.own(args.exprs).to_vec(),
+            fields: self.own(args.expr_fields).to_vec(),
+            schema: Arc::new(args.schema.clone()),
+            result: args.return_field.clone(),
+            is_distinct: args.is_distinct,
+            ignores_nulls: args.ignore_nulls,
+        }
+    }
+
+    fn filtered(&self, accumulator: Box<dyn Accumulator>) -> Box<dyn Accumulator> {
+        if self.has_filter { Box::new(Filtered(accumulator)) } else { accumulator }
     }
 }
 
+// DataFusion's own operator uses these accumulators, for example if the rows of several partitions arrive mixed.
 impl AggregateUDFImpl for Windowed {
     fn name(&self) -> &str {
         self.other.name()
@@ -72,7 +82,13 @@ impl AggregateUDFImpl for Windowed {
     }
 
     fn coerce_types(&self, types: &[DataType]) -> DfResult<Vec<DataType>> {
-        self.other.coerce_types(types)
+        if !self.has_filter {
+            return self.other.coerce_types(types);
+        }
+        let own: Vec<_> =
+            self.own(types).iter().map(|ty| Arc::new(Field::new("", ty.clone(), true))).collect();
+        let own = fields_with_udf(&own, self.other.as_ref())?;
+        Ok(own.iter().map(|field| field.data_type().clone()).chain([DataType::Boolean]).collect())
     }
 
     fn return_type(&self, args: &[DataType]) -> DfResult<DataType> {
@@ -87,7 +103,8 @@ impl AggregateUDFImpl for Windowed {
     }
 
     fn accumulator(&self, args: AccumulatorArgs<'_>) -> DfResult<Box<dyn Accumulator>> {
-        self.other.accumulator(self.of_own(args))
+        let (exprs, expr_fields) = (self.own(args.exprs), self.own(args.expr_fields));
+        Ok(self.filtered(self.other.accumulator(AccumulatorArgs { exprs, expr_fields, ..args })?))
     }
 
     fn state_fields(&self, args: StateFieldsArgs<'_>) -> DfResult<Vec<FieldRef>> {
@@ -95,27 +112,10 @@ impl AggregateUDFImpl for Windowed {
     }
 
     fn create_sliding_accumulator(&self, args: AccumulatorArgs<'_>) -> DfResult<Box<dyn Accumulator>> {
-        if let Some(counted) = Counted::of(self.name()) {
-            return Ok(Box::new(counted));
-        }
-        let (count, args) = (args.exprs.len(), self.of_own(args));
-        let maker = Maker::new(self.other.clone(), &args);
-        // DataFusion's own accumulator would refuse a further argument.
-        if count > args.exprs.len() {
-            return Ok(Box::new(Replayed { maker, rows: VecDeque::new() }));
-        }
-        // To subtract a float does not undo its addition: NaN would stay, and a large value would take the small ones with it.
-        let adds_floats = args.expr_fields.iter().any(|field| field.data_type().is_floating())
-            && !matches!(self.name(), "count" | "min" | "max");
-        let own = self.other.create_sliding_accumulator(args)?;
-        match own.supports_retract_batch() && !adds_floats {
-            true => Ok(own),
-            false => Ok(Box::new(Replayed { maker, rows: VecDeque::new() })),
-        }
-    }
-
-    fn create_groups_accumulator(&self, args: AccumulatorArgs<'_>) -> DfResult<Box<dyn GroupsAccumulator>> {
-        self.other.create_groups_accumulator(args)
+        let call = self.call(&args);
+        Ok(self.filtered(
+            call.retracting()?.unwrap_or_else(|| Box::new(Replayed { call, rows: VecDeque::new() })),
+        ))
     }
 
     fn default_value(&self, ty: &DataType) -> DfResult<ScalarValue> {
@@ -127,55 +127,121 @@ impl AggregateUDFImpl for Windowed {
     }
 }
 
-/// Makes accumulators for one call.
-#[derive(Debug)]
-struct Maker {
-    aggregate: Arc<AggregateUDF>,
-    return_field: FieldRef,
-    schema: Schema,
-    ignore_nulls: bool,
-    order_bys: Vec<PhysicalSortExpr>,
-    name: String,
+/// A call of an aggregate in a window, without its FILTER.
+#[derive(Clone, Debug)]
+pub struct AggregateCall {
+    pub(super) aggregate: Arc<AggregateUDF>,
     exprs: Vec<Arc<dyn PhysicalExpr>>,
-    expr_fields: Vec<FieldRef>,
+    fields: Vec<FieldRef>,
+    schema: SchemaRef,
+    pub(super) result: FieldRef,
+    /// Whether the call has DISTINCT.
+    pub is_distinct: bool,
+    /// Whether it has IGNORE NULLS.
+    pub ignores_nulls: bool,
 }
 
-impl Maker {
-    fn new(aggregate: Arc<AggregateUDF>, args: &AccumulatorArgs<'_>) -> Maker {
-        Maker {
-            aggregate,
-            return_field: args.return_field.clone(),
-            schema: args.schema.clone(),
-            ignore_nulls: args.ignore_nulls,
-            order_bys: args.order_bys.to_vec(),
-            name: args.name.to_owned(),
-            exprs: args.exprs.to_vec(),
-            expr_fields: args.expr_fields.to_vec(),
+impl AggregateCall {
+    /// A call with arguments over rows of a schema.
+    pub fn new(
+        function: &AggregateUDF,
+        exprs: &[Arc<dyn PhysicalExpr>],
+        schema: &SchemaRef,
+        result: FieldRef,
+    ) -> DfResult<AggregateCall> {
+        let wrapped = function.inner().downcast_ref::<Windowed>().map(|it| it.other.clone());
+        Ok(AggregateCall {
+            aggregate: wrapped.unwrap_or_else(|| Arc::new(function.clone())),
+            exprs: exprs.to_vec(),
+            fields: exprs.iter().map(|expr| expr.return_field(schema)).collect::<DfResult<_>>()?,
+            schema: schema.clone(),
+            result,
+            is_distinct: false,
+            ignores_nulls: false,
+        })
+    }
+
+    pub(super) fn args(&self) -> AccumulatorArgs<'_> {
+        AccumulatorArgs {
+            return_field: self.result.clone(),
+            schema: &self.schema,
+            ignore_nulls: self.ignores_nulls,
+            order_bys: &[],
+            is_reversed: false,
+            name: self.result.name(),
+            is_distinct: self.is_distinct,
+            exprs: &self.exprs,
+            expr_fields: &self.fields,
         }
     }
 
-    fn accumulator(&self) -> DfResult<Box<dyn Accumulator>> {
-        self.aggregate.accumulator(AccumulatorArgs {
-            return_field: self.return_field.clone(),
-            schema: &self.schema,
-            ignore_nulls: self.ignore_nulls,
-            order_bys: &self.order_bys,
-            is_reversed: false,
-            name: &self.name,
-            is_distinct: false,
-            exprs: &self.exprs,
-            expr_fields: &self.expr_fields,
-        })
+    pub(super) fn accumulator(&self) -> DfResult<Box<dyn Accumulator>> {
+        self.aggregate.accumulator(self.args())
+    }
+
+    /// An accumulator that can take its oldest rows back, if the aggregate has one.
+    pub(super) fn retracting(&self) -> DfResult<Option<Box<dyn Accumulator>>> {
+        let name = self.aggregate.name();
+        if let Some(counted) = Counted::of(name) {
+            return Ok(Some(Box::new(counted)));
+        }
+        // To subtract a float does not undo its addition: NaN would stay, and a large value would take the small ones with it.
+        if self.fields.iter().any(|field| field.data_type().is_floating())
+            && !matches!(name, "count" | "min" | "max")
+        {
+            return Ok(None);
+        }
+        Ok(Some(self.aggregate.create_sliding_accumulator(self.args())?)
+            .filter(|it| it.supports_retract_batch()))
+    }
+}
+
+/// Passes on the rows for which the last argument is true.
+#[derive(Debug)]
+struct Filtered(Box<dyn Accumulator>);
+
+fn counted(values: &[ArrayRef]) -> DfResult<Vec<ArrayRef>> {
+    let Some((condition, values)) = values.split_last() else { return Ok(Vec::new()) };
+    values.iter().map(|values| Ok(filter(values, condition.as_boolean())?)).collect()
+}
+
+impl Accumulator for Filtered {
+    fn update_batch(&mut self, values: &[ArrayRef]) -> DfResult<()> {
+        self.0.update_batch(&counted(values)?)
+    }
+
+    fn retract_batch(&mut self, values: &[ArrayRef]) -> DfResult<()> {
+        self.0.retract_batch(&counted(values)?)
+    }
+
+    fn supports_retract_batch(&self) -> bool {
+        self.0.supports_retract_batch()
+    }
+
+    fn evaluate(&mut self) -> DfResult<ScalarValue> {
+        self.0.evaluate()
+    }
+
+    fn merge_batch(&mut self, states: &[ArrayRef]) -> DfResult<()> {
+        self.0.merge_batch(states)
+    }
+
+    fn state(&mut self) -> DfResult<Vec<ScalarValue>> {
+        self.0.state()
+    }
+
+    fn size(&self) -> usize {
+        self.0.size()
     }
 }
 
 /// A frame of numbers in more batches is copied into one.
 const BATCHES_MAX: usize = 8;
 
-/// The rows of the frame, in batches as they came.
+/// Computes an aggregate that cannot take a row back from all rows of each frame, which it holds in batches as they came.
 #[derive(Debug)]
 struct Replayed {
-    maker: Maker,
+    call: AggregateCall,
     rows: VecDeque<Vec<ArrayRef>>,
 }
 
@@ -216,7 +282,7 @@ impl Accumulator for Replayed {
                 |at: usize| concat(&self.rows.iter().map(|batch| batch[at].as_ref()).collect::<Vec<_>>());
             self.rows = [(0..self.rows[0].len()).map(column).collect::<Result<_, _>>()?].into();
         }
-        let mut own = self.maker.accumulator()?;
+        let mut own = self.call.accumulator()?;
         self.rows.iter().try_for_each(|batch| own.update_batch(batch))?;
         own.evaluate()
     }

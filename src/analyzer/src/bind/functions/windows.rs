@@ -11,7 +11,7 @@ use datafusion::logical_expr::type_coercion::functions::fields_with_udf;
 use datafusion::logical_expr::{AggregateUDF, Expr, ExprSchemable, WindowFrame, WindowFunctionDefinition};
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_functions::{
-    Edge, Exclusion, Frame, framed, is_collected, keeping_item_labels, with_row_arguments,
+    Edge, Exclusion, Frame, framed, keeping_item_labels, with_filter, with_row_arguments,
 };
 use quiver_types::{from_datafusion, is_float, is_integer, is_number, without_modifier};
 
@@ -54,9 +54,12 @@ pub(in crate::bind) fn typed(
     let mut function = keys::in_window(function, typing)?;
     if let Some(frame) = frame {
         function = frame.around(function, typing)?;
-    } else if is_collected(function.fun.name()) && !ignores_nulls {
-        // The executor needs the condition to collect a frame, and DataFusion does not reveal that of a FILTER.
-        function.params.args.extend(function.params.filter.as_deref().cloned());
+    } else if let WindowFunctionDefinition::AggregateUDF(aggregate) = &mut function.fun
+        && let Some(condition) = function.params.filter.take()
+    {
+        *aggregate = with_filter(aggregate)
+            .ok_or_else(|| Error::internal("an aggregate is not adapted to windows"))?;
+        function.params.args.push(*condition);
     }
     let value = keeping_item_labels(Expr::WindowFunction(Box::new(function)), first.as_ref());
     Ok(match counts {

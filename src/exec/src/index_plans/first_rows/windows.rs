@@ -2,6 +2,7 @@
 
 use super::{Needed, leading_groups};
 use crate::plan_nodes::windows_of;
+use crate::windows::own_function;
 use arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::functions_window::nth_value::NthValue;
@@ -13,7 +14,6 @@ use datafusion::physical_expr::{PhysicalExpr, PhysicalSortExpr};
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::projection::ProjectionExec;
-use datafusion::physical_plan::windows::WindowUDFExpr;
 use std::sync::Arc;
 
 /// `WHERE row_number() OVER (PARTITION BY … ORDER BY …) <= k` needs the first k rows of each partition, and `rank()` those that tie with them.
@@ -22,7 +22,7 @@ pub(super) fn of_ranked(filter: &FilterExec) -> Option<Needed> {
     split_conjunction(filter.predicate()).into_iter().find_map(|condition| {
         let condition = condition.downcast_ref::<BinaryExpr>()?;
         let window = computed_by(condition.left(), filter.input())?;
-        function_of(window).filter(|function| matches!(function.fun().name(), "row_number" | "rank"))?;
+        own_function(window).filter(|function| matches!(function.fun().name(), "row_number" | "rank"))?;
         let rows = last_number(*condition.op(), condition.right().downcast_ref::<Literal>()?.value())?;
         let group_by: Vec<_> =
             window.partition_by().iter().cloned().map(PhysicalSortExpr::new_default).collect();
@@ -89,10 +89,10 @@ fn first_of_partitions(windows: &[Arc<dyn WindowExpr>], mut needed: Needed) -> O
 
 /// Whether a row's value depends on no row behind its peers.
 pub(crate) fn looks_back(window: &Arc<dyn WindowExpr>) -> bool {
-    let name = function_of(window).map(|function| function.fun().name());
+    let name = own_function(window).map(|function| function.fun().name());
     let is_aggregate = !window.as_any().is::<StandardWindowExpr>();
     // Quiver's own functions of the same names have frames that the plan does not show.
-    if is_aggregate || function_of(window).is_some_and(|function| function.fun().inner().is::<NthValue>()) {
+    if is_aggregate || own_function(window).is_some_and(|function| function.fun().inner().is::<NthValue>()) {
         return !matches!(window.get_window_frame().end_bound, WindowFrameBound::Following(_));
     }
     // Not `lag`: it keeps its name where it is turned round to run over rows in the opposite order.
@@ -106,11 +106,7 @@ pub(crate) fn is_lag(window: &Arc<dyn WindowExpr>) -> bool {
             .downcast_ref::<Literal>()
             .is_some_and(|offset| last_number(Operator::Eq, offset.value()).is_some())
     };
-    function_of(window).is_some_and(|function| {
+    own_function(window).is_some_and(|function| {
         function.fun().name() == "lag" && function.args().get(1).is_none_or(is_not_negative)
     })
-}
-
-fn function_of(window: &Arc<dyn WindowExpr>) -> Option<&WindowUDFExpr> {
-    window.as_any().downcast_ref::<StandardWindowExpr>()?.get_standard_func_expr().as_any().downcast_ref()
 }
