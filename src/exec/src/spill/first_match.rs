@@ -37,10 +37,8 @@ pub(super) fn condition(join: &NestedLoopJoinExec) -> Option<&JoinFilter> {
 
 /// One execution of such a join.
 pub(super) struct FirstMatch {
-    kind: JoinType,
     filter: JoinFilter,
-    projection: Option<Vec<usize>>,
-    output: SchemaRef,
+    output: Output,
     left: Vec<RecordBatch>,
     right: Plan,
     task: Arc<TaskContext>,
@@ -63,7 +61,7 @@ impl Outer {
     }
 }
 
-fn batch(schema: &SchemaRef, columns: Vec<ArrayRef>, rows: usize) -> Result<RecordBatch> {
+pub(super) fn batch(schema: &SchemaRef, columns: Vec<ArrayRef>, rows: usize) -> Result<RecordBatch> {
     let options = RecordBatchOptions::new().with_row_count(Some(rows));
     Ok(RecordBatch::try_new_with_options(schema.clone(), columns, &options)?)
 }
@@ -88,10 +86,12 @@ impl FirstMatch {
         memory.try_grow(batch_bytes(&left))?;
         let (count, size) = (left.num_rows(), task.session_config().batch_size());
         Ok(Arc::new(FirstMatch {
-            kind: *join.join_type(),
             filter,
-            projection: join.projection().as_deref().map(<[usize]>::to_vec),
-            output: join.schema(),
+            output: Output {
+                kind: *join.join_type(),
+                projection: join.projection().as_deref().map(<[usize]>::to_vec),
+                schema: join.schema(),
+            },
             left: (0..count).step_by(size).map(|at| left.slice(at, size.min(count - at))).collect(),
             right: join.right().clone(),
             task,
@@ -106,7 +106,7 @@ impl FirstMatch {
             let rows = stream::once(async move { right.execute(at, task) }).try_flatten();
             without_promises(
                 rows.and_then(move |rows| join.clone().search_left(rows)).boxed(),
-                self.output.clone(),
+                self.output.schema.clone(),
             )
         };
         UnionExec::try_new((0..self.right.output_partitioning().partition_count()).map(partition).collect())
@@ -134,7 +134,7 @@ impl FirstMatch {
         }
         futures::future::try_join(self.clone().search_right(outer.clone(), 0), try_join_all(searches))
             .await?;
-        let schema = self.output.clone();
+        let schema = self.output.schema.clone();
         Ok(without_promises(
             stream::iter(0..outer.len()).map(move |at| self.result(&outer[at])).boxed(),
             schema,
@@ -193,7 +193,7 @@ impl FirstMatch {
         pending: &UInt64Array,
         inner: &RecordBatch,
     ) -> Result<Vec<(bool, ArrayRef)>> {
-        let side = [JoinSide::Left, JoinSide::Right][outer_side(self.kind)];
+        let side = [JoinSide::Left, JoinSide::Right][outer_side(self.output.kind)];
         let columns = self.filter.column_indices().iter().map(|it| match it.side == side {
             true => Ok((true, take(outer.column(it.index), pending, None)?)),
             false => Ok((false, inner.column(it.index).clone())),
@@ -202,8 +202,22 @@ impl FirstMatch {
     }
 
     fn result(&self, outer: &Outer) -> Result<RecordBatch> {
-        let marks = BooleanArray::from(outer.matched.iter().map(|it| it.load(Relaxed)).collect::<Vec<_>>());
-        let mut columns = outer.rows.columns().to_vec();
+        self.output
+            .of(&outer.rows, outer.matched.iter().map(|it| it.load(Relaxed)).collect::<Vec<_>>().into())
+    }
+}
+
+/// What a join returns of its outer rows.
+pub(super) struct Output {
+    pub(super) kind: JoinType,
+    pub(super) projection: Option<Vec<usize>>,
+    pub(super) schema: SchemaRef,
+}
+
+impl Output {
+    /// The result for some outer rows, given which of them have a match.
+    pub(super) fn of(&self, outer: &RecordBatch, marks: BooleanArray) -> Result<RecordBatch> {
+        let mut columns = outer.columns().to_vec();
         let kept = match self.kind {
             JoinType::LeftSemi | JoinType::RightSemi => Some(marks),
             JoinType::LeftAnti | JoinType::RightAnti => Some(not(&marks)?),
@@ -215,7 +229,7 @@ impl FirstMatch {
         if let Some(projection) = &self.projection {
             columns = projection.iter().map(|at| columns[*at].clone()).collect();
         }
-        let rows = batch(&self.output, columns, outer.rows.num_rows())?;
+        let rows = batch(&self.schema, columns, outer.num_rows())?;
         Ok(match kept {
             Some(kept) => filter_record_batch(&rows, &kept)?,
             None => rows,

@@ -2,9 +2,9 @@
 //! planned. Otherwise both sides are joined in parts, and the order and the partitioning that the plan has promised are restored.
 //! A cross join has no keys to divide its rows by, and keeps its other side in memory instead. A nested loop runs in blocks.
 
-use super::best_partners::BestPartners;
 use super::collected_values::{batch_rows, sides_with_collected, with_first_rows};
 use super::first_match::{self, FirstMatch};
+use super::first_partner::{self, FirstPartner};
 use super::nested_loop::{BlockLoop, outer_side};
 use super::partitioned_join::PartitionedJoin;
 use super::parts::Divider;
@@ -24,6 +24,7 @@ use datafusion::error::{DataFusionError, Result};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_expr::expressions::UnKnownColumn;
 use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
+use datafusion::physical_plan::joins::utils::JoinFilter;
 use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec, NestedLoopJoinExec, PartitionMode};
 use datafusion::physical_plan::limit::LimitStream;
 use datafusion::physical_plan::metrics::{
@@ -33,6 +34,7 @@ use datafusion::physical_plan::repartition::RepartitionExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::statistics::{ChildStats, StatisticsArgs};
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::union::UnionExec;
 use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, Partitioning, PlanProperties,
     replace_children_if_necessary,
@@ -135,9 +137,16 @@ impl SpillingJoinExec {
         };
         if fits {
             let left: Vec<RecordBatch> = build.try_collect().await?;
-            let (mut sides, rows) =
-                self.measured(stream::iter(left.clone()).map(Ok).boxed(), probe, &divider).await?;
-            BestPartners::of(hash).map(|best| best.reduce(hash, &left, &mut sides)).transpose()?;
+            if let Some(condition) =
+                first_partner::condition(hash).filter(|_| self.has_collected == [false; 2])
+                && first_partner::has_equal_keys(hash, &left)?
+            {
+                return Ok((
+                    self.to_first_partner(hash, condition.clone(), left, probe, &divider).await?,
+                    None,
+                ));
+            }
+            let (sides, rows) = self.measured(stream::iter(left).map(Ok).boxed(), probe, &divider).await?;
             let join = hash.builder().reset_state().with_partition_mode(PartitionMode::CollectLeft);
             return Ok((join.with_new_children(sides)?.build_exec()?, rows));
         }
@@ -150,6 +159,42 @@ impl SpillingJoinExec {
         let join = PartitionedJoin { join, divider };
         let rows = without_promises(join.rows(build, probe), self.schema());
         Ok((self.with_promises_kept(rows, partitioning)?, None))
+    }
+
+    /// A join that stops at the first match of each outer row, if its inner side fits in memory.
+    async fn to_first_partner(
+        &self,
+        hash: &HashJoinExec,
+        condition: JoinFilter,
+        left: Vec<RecordBatch>,
+        right: Plan,
+        divider: &Divider,
+    ) -> Result<Plan> {
+        let (task, partitions) = (&divider.task, right.output_partitioning().partition_count());
+        if outer_side(*hash.join_type()) == 1 {
+            let join = FirstPartner::new(hash, condition, left, task)?;
+            let partition = |at| {
+                let (right, task) = (right.clone(), task.clone());
+                let outer = stream::once(async move { right.execute(at, task) }).try_flatten();
+                without_promises(join.clone().rows(outer.boxed()), self.schema())
+            };
+            return UnionExec::try_new((0..partitions).map(partition).collect());
+        }
+        let (inner, fits) =
+            divider.measured(CoalescePartitionsExec::new(right).execute(0, task.clone())?.boxed()).await?;
+        let rows = match fits {
+            true => {
+                let join = FirstPartner::new(hash, condition, inner.try_collect().await?, task)?;
+                without_promises(join.rows(stream::iter(left).map(Ok).boxed()), self.schema())
+            }
+            false => {
+                let sides =
+                    vec![in_memory(left, hash.left()), without_promises(inner, hash.right().schema())];
+                let join = hash.builder().reset_state().with_partition_mode(PartitionMode::CollectLeft);
+                join.with_new_children(sides)?.build_exec()?
+            }
+        };
+        self.with_promises_kept(rows, partitions)
     }
 
     /// The two sides of a join whose left one fits in memory, and the size of its batches if collected values are long.

@@ -4,10 +4,10 @@
 //! | file | job |
 //! |---|---|
 //! | `aggregate.rs` | computes collecting aggregates over a large input in parts |
-//! | `best_partners.rs` | drops the inner rows that cannot decide an EXISTS with an inequality |
 //! | `collected_values.rs` | finds the joins that copy the results of collecting aggregates |
 //! | `files.rs` | gives DataFusion's operators the session's temporary files |
 //! | `first_match.rs` | ends the nested loop of EXISTS at the first match of each row |
+//! | `first_partner.rs` | does the same for a hash join with a further condition |
 //! | `join.rs` | is the join that looks at the size of its build side first |
 //! | `long_lists.rs` | cuts the lists that are unnested |
 //! | `nested_loop.rs` | joins two large inputs without keys in blocks |
@@ -22,10 +22,10 @@
 //! | `window.rs` | holds the rows that wait for the results of window functions |
 
 mod aggregate;
-pub(crate) mod best_partners;
 pub(crate) mod collected_values;
 pub(crate) mod files;
 mod first_match;
+pub(crate) mod first_partner;
 pub(crate) mod join;
 pub(crate) mod long_lists;
 mod nested_loop;
@@ -46,7 +46,6 @@ use crate::memory::{SMALL_SHARE, budget_of};
 use crate::plan_nodes::{LOCK_ROWS, Node, Plan, Role, SHARED_QUERY, SMALL_BATCHES, SPILLING_AGGREGATE, role};
 use crate::scan::value_widths::fixed_width;
 use arrow::datatypes::DataType;
-use best_partners::BestPartners;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::error::Result;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
@@ -107,7 +106,7 @@ pub(crate) fn within_memory(plan: Plan, limit_bytes: usize) -> Result<Transforme
         let copies_collected = (plan.is::<HashJoinExec>() || plan.is::<NestedLoopJoinExec>())
             && collected_values::sides_with_collected(&plan).contains(&true);
         let has_needless_pairs = plan.downcast_ref::<HashJoinExec>().is_some_and(|join| {
-            BestPartners::of(join).is_some()
+            first_partner::condition(join).is_some()
                 && rows_read(join.left()).saturating_mul(rows_read(join.right())) > first_match::PAIRS_MAX
         });
         if plan.is::<HashJoinExec>() && may_not_fit(&plan)

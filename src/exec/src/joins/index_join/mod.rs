@@ -17,8 +17,8 @@ use crate::memory::budget_of;
 use crate::operators::found_rows::{followed_by, in_memory};
 use crate::plan_nodes::{Expression, Plan};
 use crate::scan::{CollectionScanExec, FOUND_AT_ONCE_MAX};
-use crate::spill::best_partners::BestPartners;
 use crate::spill::collected_values::sides_with_collected;
+use crate::spill::first_partner;
 use crate::spill::join::{SpillingJoinExec, build_bytes_max};
 use arrow::array::Array;
 use arrow::compute::concat;
@@ -342,7 +342,7 @@ impl Driver {
             .boxed());
         }
         let join = replace_children_if_necessary(exec.join.clone().reset_state()?, vec![outer, inner])?;
-        let has_needless_pairs = join.downcast_ref().and_then(BestPartners::of).is_some();
+        let has_needless_pairs = join.downcast_ref().and_then(first_partner::condition).is_some();
         let join = match pending.is_complete && !of_outer && !of_inner && !has_needless_pairs {
             true => join,
             false => SpillingJoinExec::with_collected([of_outer, of_inner], join),
