@@ -354,7 +354,7 @@ impl ExecutionPlan for CollectionScanExec {
                     (None, ..) => rows,
                     (_, Some(share), _) => (rows as f64 * share).ceil() as u64,
                     (.., Some(passing)) => passing.max(1),
-                    (.., None) => rows.div_ceil(5),
+                    (.., None) => rows.div_ceil(sample::UNKNOWN_FILTER_SHARE),
                 };
                 Some(passing.div_ceil(if args.partition().is_some() { self.partitions() as u64 } else { 1 })
                     as usize)

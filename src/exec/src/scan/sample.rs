@@ -22,6 +22,8 @@ use std::sync::{Arc, OnceLock, Weak};
 /// The sample consists of runs of adjacent rows, because each run decodes a block of each column.
 const RUNS: usize = 16;
 const RUN_ROWS: usize = 64;
+/// One of so many rows is assumed to pass a condition of which nothing is known.
+pub(super) const UNKNOWN_FILTER_SHARE: u64 = 5;
 
 /// The access of a scan to the statement that plans it. The references are weak, because a cached plan must not hold a snapshot.
 #[derive(Debug)]
@@ -80,8 +82,9 @@ impl CollectionScanExec {
             let (column, _) = sides.find(|(_, value)| collect_columns(value).is_empty())?;
             self.distinct_values(columns[column.downcast_ref::<Column>()?.index()])
         };
-        let most = split_conjunction(condition).into_iter().filter_map(distinct).reduce(f64::max)?;
-        Some(1.0 / most.max(1.0))
+        let parts: Vec<_> = split_conjunction(condition).into_iter().map(distinct).collect();
+        let most = parts.iter().flatten().copied().reduce(f64::max)?;
+        Some(1.0 / most.max(if parts.contains(&None) { UNKNOWN_FILTER_SHARE as f64 } else { 1.0 }))
     }
 
     /// The id of a column of the table, and whether it is a unique key by itself.
