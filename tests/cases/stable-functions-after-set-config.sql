@@ -14,3 +14,6 @@ select i,set_config('app.t',i::text,true),total() from generate_series(1,3) i;
 prepare each_tenant as select i,enter(i),tenant(),total() from generate_series(1,3) i;
 execute each_tenant; execute each_tenant; execute each_tenant;
 select tenant(),total();
+-- A condition is tested before the select list is computed.
+select t,set_config('app.t','1',true) from m where t=tenant();
+with c as (select set_config('app.t','2',true)) select count(*) from c,lateral (select from m where t=tenant() and c is not null) s;

@@ -40,21 +40,21 @@ pub struct FunctionSet {
     has_fixed_settings: AtomicBool,
     /// Whether a call was bound under that assumption.
     relies_on_fixed_settings: AtomicBool,
-    /// Whether the statement is known to change a setting.
-    changes_setting: AtomicBool,
+    /// Whether a part of the statement that has been bound so far changes a setting.
+    has_changed_setting: AtomicBool,
 }
 
 impl FunctionSet {
     /// The functions of one statement.
     pub fn new(context: Arc<FunctionContext>, engine: Arc<SessionState>) -> FunctionSet {
-        let (has_fixed_settings, relies_on_fixed_settings, changes_setting) = Default::default();
+        let (has_fixed_settings, relies_on_fixed_settings, has_changed_setting) = Default::default();
         FunctionSet {
             context,
             session: OnceLock::new(),
             engine,
             has_fixed_settings,
             relies_on_fixed_settings,
-            changes_setting,
+            has_changed_setting,
         }
     }
 
@@ -65,19 +65,30 @@ impl FunctionSet {
         self.has_fixed_settings.store(true, Ordering::Relaxed);
         let bound = bind()?;
         let was_right = self.has_fixed_settings.swap(false, Ordering::Relaxed);
-        if was_right || !self.relies_on_fixed_settings.load(Ordering::Relaxed) { Ok(bound) } else { bind() }
+        if was_right || !self.relies_on_fixed_settings.load(Ordering::Relaxed) {
+            Ok(bound)
+        } else {
+            self.running_earlier(false, bind)
+        }
     }
 
     /// Notes that the statement calls a function that changes a setting.
     pub fn note_changed_setting(&self) {
         self.has_fixed_settings.store(false, Ordering::Relaxed);
-        self.changes_setting.store(true, Ordering::Relaxed);
+        self.has_changed_setting.store(true, Ordering::Relaxed);
     }
 
-    /// Whether the statement is known to change a setting. If it turns out to do so later, it is bound again.
-    pub fn changes_setting(&self) -> bool {
-        self.relies_on_fixed_settings.store(true, Ordering::Relaxed);
-        self.changes_setting.load(Ordering::Relaxed)
+    /// Whether a part of the statement that has been bound so far changes a setting.
+    pub fn has_changed_setting(&self) -> bool {
+        self.has_changed_setting.load(Ordering::Relaxed)
+    }
+
+    /// Binds a part that runs before some that have been bound already. `had_changed` is what [`Self::has_changed_setting`] said before those.
+    pub fn running_earlier<T>(&self, had_changed: bool, bind: impl FnOnce() -> T) -> T {
+        let has_changed = self.has_changed_setting.swap(had_changed, Ordering::Relaxed);
+        let bound = bind();
+        self.has_changed_setting.fetch_or(has_changed, Ordering::Relaxed);
+        bound
     }
 
     /// The stable form of a function for these arguments, if it has one. `current_setting()` stays volatile if each row can name

@@ -92,8 +92,11 @@ impl Analyzer<'_> {
         self.scope.whole_rows = WholeRows::of(select, order);
         let plan = self.relations_of(&select.from)?;
         self.define_windows(&select.named_window)?;
+        let (functions, had_changed_setting) =
+            (&self.binder.functions, self.binder.functions.has_changed_setting());
         let mut targets = Targets::of(self.select_list(&select.projection, Clause::Select)?);
-        let mut plan = self.filtered(plan, select.selection.as_ref())?;
+        let mut plan = functions
+            .running_earlier(had_changed_setting, || self.filtered(plan, select.selection.as_ref()))?;
         let having =
             select.having.as_ref().map(|having| self.filter_condition(having, Clause::Having)).transpose()?;
         let mut order = self.order_by(order, &mut targets)?;

@@ -39,10 +39,10 @@ impl Binder {
         self.invocation_with(call, kind, false)
     }
 
-    /// Whether a STABLE function may read a setting that the statement changes, and so cannot run once in advance.
+    /// Whether a STABLE function may read a setting that an earlier part of the statement changes, and so cannot run once in advance.
     pub(super) fn must_see_new_setting(&self, routine: &Routine) -> bool {
         routine.volatility == RoutineVolatility::Stable
-            && self.functions.changes_setting()
+            && self.functions.has_changed_setting()
             && crate::routine_words::reads_setting(&self.database, routine)
     }
 
