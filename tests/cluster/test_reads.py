@@ -94,6 +94,8 @@ def test_the_statistics_of_a_table_count_scans_on_followers(cluster):
         for _ in range(3):
             connection.execute("SELECT n FROM scanned")
         cluster.wait_for("the follower has reported", lambda: value(connection, scans) == 3)
+        connection.execute("SELECT pg_stat_reset()")
+        assert value(connection, scans) == 0
 
 
 def test_pg_stat_statements_adds_up_all_nodes(cluster):

@@ -1,6 +1,7 @@
 //! What sessions have done in each database since this process began.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use crate::now_us;
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
 /// Counters of one database.
 #[derive(Debug, Default)]
@@ -8,6 +9,7 @@ pub struct DatabaseCounts {
     sessions: AtomicU64,
     commits: AtomicU64,
     rollbacks: AtomicU64,
+    reset_us: AtomicI64,
 }
 
 impl DatabaseCounts {
@@ -24,6 +26,16 @@ impl DatabaseCounts {
     /// Transactions that did not.
     pub fn rollbacks(&self) -> u64 {
         self.rollbacks.load(Ordering::Relaxed)
+    }
+
+    /// When the counts were last reset, in microseconds since 1970, or else 0.
+    pub fn reset_us(&self) -> i64 {
+        self.reset_us.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn reset(&self) {
+        [&self.sessions, &self.commits, &self.rollbacks].iter().for_each(|it| it.store(0, Ordering::Relaxed));
+        self.reset_us.store(now_us(), Ordering::Relaxed);
     }
 
     pub(super) fn connected(&self) {

@@ -11,6 +11,7 @@ mod sequence;
 mod session;
 mod signal;
 mod stat_statements;
+mod statistics;
 mod subscriptions;
 mod verification;
 
@@ -159,6 +160,7 @@ fn session_functions(context: &Arc<FunctionContext>) -> HashMap<String, Arc<Scal
         notify::functions(context),
         subscriptions::functions(context),
         stat_statements::functions(context),
+        statistics::functions(context),
     ];
     by_name(lists.into_iter().flatten())
 }

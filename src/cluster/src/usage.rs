@@ -170,6 +170,11 @@ impl Usage {
         change(relations.entry(key).or_default());
     }
 
+    /// Forgets what has been counted of the table or index with an oid.
+    pub fn reset(&self, database: DatabaseId, oid: u32) {
+        self.relations.write().remove(&key(database, oid));
+    }
+
     /// Since when there are counts, in microseconds since 1970.
     pub fn since_us(&self) -> i64 {
         self.since_us.load(Ordering::Relaxed)

@@ -299,7 +299,8 @@ impl Properties {
             }
             "nextval" | "pg_notify" | "pg_advisory_unlock" | "pg_advisory_unlock_all" | "pg_advisory_unlock_shared" | "pg_try_advisory_lock"
             | "pg_try_advisory_lock_shared" | "pg_try_advisory_xact_lock" | "pg_try_advisory_xact_lock_shared" | "setval"
-            | "pg_cancel_backend" | "pg_reload_conf" | "setseed" | "pg_terminate_backend" => {
+            | "pg_cancel_backend" | "pg_reload_conf" | "setseed" | "pg_terminate_backend" | "pg_stat_reset"
+            | "pg_stat_reset_single_table_counters" => {
                 Properties { effect: Effect::Changes, ..ON_LEADER }
             }
             "currval" | "lastval" | "pg_blocking_pids" | "pg_notification_queue_usage" | "pg_sequence_last_value"

@@ -25,6 +25,7 @@ const WITH_EFFECT: &[Definition] = &[
         "",
         "Sets the application name to be reported in statistics and logs.",
     )),
+    fixed("autovacuum", "on", "Shows that deleted rows are removed in the background."),
     works(
         "backslash_quote",
         Kind::Enum(&["safe_encoding", "on", "off"]),
@@ -153,6 +154,11 @@ const WITH_EFFECT: &[Definition] = &[
         "max_prepared_transactions",
         "0",
         "Sets the maximum number of simultaneously prepared transactions.",
+    ),
+    fixed(
+        "max_replication_slots",
+        "0",
+        "Sets the maximum number of simultaneously defined replication slots.",
     ),
     fixed("max_wal_senders", "0", "Sets the maximum number of simultaneously running WAL sender processes."),
     fixed(
@@ -307,6 +313,11 @@ const WITH_EFFECT: &[Definition] = &[
         "Causes '...' strings to treat backslashes literally.",
     )),
     works("statement_timeout", ms(0), "0", "Sets the maximum allowed duration of any statement."),
+    fixed(
+        "superuser_reserved_connections",
+        "0",
+        "Sets the number of connection slots reserved for superusers.",
+    ),
     works("tcp_keepalives_count", int(0, INT_MAX), "0", "Maximum number of TCP keepalive retransmits."),
     works("tcp_keepalives_idle", seconds(), "0", "Time between issuing TCP keepalives."),
     works("tcp_keepalives_interval", seconds(), "0", "Time between TCP keepalive retransmits."),
@@ -323,7 +334,10 @@ const WITH_EFFECT: &[Definition] = &[
         "UTC",
         "Sets the time zone for displaying and interpreting time stamps.",
     )),
+    fixed("track_activities", "on", "Collects information about executing commands."),
     fixed("track_commit_timestamp", "off", "Collects transaction commit time."),
+    fixed("track_counts", "on", "Collects statistics on database activity."),
+    fixed("track_functions", "none", "Collects function-level statistics on database activity."),
     works(
         "transaction_deferrable",
         Kind::Bool,

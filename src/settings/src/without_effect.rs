@@ -6,6 +6,24 @@ const COST: Kind = Kind::Real { min: 0.0, max: f64::MAX };
 const JIT_COST: Kind = Kind::Real { min: -1.0, max: f64::MAX };
 
 pub(super) const WITHOUT_EFFECT: &[Definition] = &[
+    ignored(
+        "autovacuum_analyze_scale_factor",
+        Kind::Real { min: 0.0, max: 100.0 },
+        "0.1",
+        "Number of tuple inserts, updates, or deletes prior to analyze as a fraction of reltuples.",
+    ),
+    ignored(
+        "autovacuum_analyze_threshold",
+        int(0, INT_MAX),
+        "50",
+        "Minimum number of tuple inserts, updates, or deletes prior to analyze.",
+    ),
+    ignored(
+        "autovacuum_freeze_max_age",
+        int(100_000, 2_000_000_000),
+        "200000000",
+        "Age at which to autovacuum a table to prevent transaction ID wraparound.",
+    ),
     ignored("autovacuum_naptime", seconds(), "60", "Time to sleep between autovacuum runs."),
     ignored(
         "autovacuum_vacuum_scale_factor",

@@ -199,7 +199,7 @@ pub(crate) fn databases(context: &CatalogContext, rows: &mut Rows<'_>) {
             // With recovery, which serves nobody here.
             ("conflicts", 0.into()),
             ("sessions", number(counts.sessions()).into()),
-            ("stats_reset", usage.since_us().into()),
+            ("stats_reset", usage.since_us().max(counts.reset_us()).into()),
         ]);
     }
 }
