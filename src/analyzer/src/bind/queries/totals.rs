@@ -41,9 +41,12 @@ pub(in crate::bind) fn with_grand_total(aggregate: Aggregate) -> DfResult<Logica
     }
     let one =
         LogicalPlanBuilder::empty(true).project(vec![lit(true).alias(names.claim("total"))])?.build()?;
+    // The join may become a lateral one, which does not notice when that column goes.
+    let lasting = (0..schema.fields().len()).filter(|at| *at != keys).map(column);
+    let groups = LogicalPlanBuilder::from(LogicalPlan::Aggregate(groups)).project(lasting)?.build()?;
     let joined = Join::try_new(
         Arc::new(one),
-        Arc::new(LogicalPlan::Aggregate(groups)),
+        Arc::new(groups),
         Vec::new(),
         None,
         JoinType::Left,
