@@ -10,3 +10,9 @@ select o.id, x.* from u o, lateral (select sum(id) filter (where id>o.n) over (o
 -- The rows of several partitions arrive mixed.
 create index on t(id);
 select id, sum(id) filter (where s is not null) over w, string_agg(s,'') filter (where id>1) over w from (select * from t order by id limit 8) t window w as (partition by id%2 order by id rows 1 preceding) order by id;
+select id, lag(id,1,nullif(g,0)+1) over w, lead(id,1,case when g=0 then 0 else 10/g end) over w, lag(id,nullif(g,1),100/(id-2)) over w from t window w as (partition by id/3 order by id) order by id;
+-- A volatile condition is evaluated once for each row.
+create sequence drawn;
+select count(10/id) filter (where nextval('drawn')%2=0) from t;
+select distinct count(10/id) filter (where nextval('drawn')%2=0) over () from t;
+select currval('drawn');

@@ -41,19 +41,38 @@ impl AnalyzerRule for OperandsOnce {
 
 /// The operands that have been replaced by columns.
 #[derive(Default)]
-struct Operands(Vec<Expr>);
+struct Operands {
+    /// The volatile conditions of FILTER, which the other operands may read.
+    filters: Vec<Expr>,
+    values: Vec<Expr>,
+}
 
 impl Operands {
     fn name(at: usize) -> String {
         format!("__quiver_operand_{at}")
     }
 
-    fn add(&mut self, value: Expr) -> Expr {
-        self.0.push(value);
-        ident(Operands::name(self.0.len() - 1))
+    fn filter_name(at: usize) -> String {
+        format!("__quiver_filter_{at}")
     }
 
-    /// The argument of an aggregate is not evaluated for a row that its filter rejects. That filter must not be volatile.
+    fn add(&mut self, value: Expr) -> Expr {
+        self.values.push(value);
+        ident(Operands::name(self.values.len() - 1))
+    }
+
+    /// The condition of a FILTER is also evaluated to protect each argument that can fail.
+    fn add_filter(&mut self, filter: &mut Expr) {
+        if varies_in_statement(filter) {
+            self.filters.push(std::mem::replace(filter, ident(Operands::filter_name(self.filters.len()))));
+        }
+    }
+
+    fn is_empty(&self) -> bool {
+        self.filters.is_empty() && self.values.is_empty()
+    }
+
+    /// The argument of an aggregate is not evaluated for a row that its filter rejects.
     fn add_argument(&mut self, value: Expr, filter: Option<&Expr>) -> Expr {
         self.add(match filter {
             Some(filter) => {
@@ -65,16 +84,23 @@ impl Operands {
 
     /// The functions of one window must have equal keys, so these share a column.
     fn add_key(&mut self, key: Expr) -> Expr {
-        match self.0.iter().position(|known| *known == key) {
+        match self.values.iter().position(|known| *known == key) {
             Some(at) => ident(Operands::name(at)),
             None => self.add(key),
         }
     }
 
     fn appended_to(self, input: &Arc<LogicalPlan>) -> Result<Arc<LogicalPlan>> {
-        let operands = self.0.into_iter().enumerate().map(|(at, value)| value.alias(Operands::name(at)));
-        let columns = input.schema().columns().into_iter().map(Expr::Column).chain(operands).collect();
-        Ok(Arc::new(LogicalPlan::Projection(Projection::try_new(columns, input.clone())?)))
+        let append = |input: Arc<LogicalPlan>, values: Vec<Expr>, name: fn(usize) -> String| {
+            if values.is_empty() {
+                return Ok(input);
+            }
+            let operands = values.into_iter().enumerate().map(|(at, value)| value.alias(name(at)));
+            let columns = input.schema().columns().into_iter().map(Expr::Column).chain(operands).collect();
+            Ok(Arc::new(LogicalPlan::Projection(Projection::try_new(columns, input)?)))
+        };
+        let with_filters: Result<_> = append(input.clone(), self.filters, Operands::filter_name);
+        append(with_filters?, self.values, Operands::name)
     }
 }
 
@@ -96,10 +122,11 @@ fn of_aggregate(node: &LogicalPlan, aggregate: &Aggregate) -> Result<Option<Logi
     let mut operands = Operands::default();
     let calls = changed_calls(node, &aggregate.aggr_expr, |call| {
         let Expr::AggregateFunction(AggregateFunction { params, .. }) = call else { return };
+        params.filter.iter_mut().for_each(|filter| operands.add_filter(filter));
         for arg in params.args.iter_mut().filter(|arg| varies_in_statement(arg)) {
             let is_in_key =
                 params.order_by.iter().any(|key| key.expr.exists(|part| Ok(part == arg)).unwrap_or(false));
-            if !is_in_key || params.filter.as_deref().is_some_and(Expr::is_volatile) {
+            if !is_in_key {
                 continue;
             }
             let column = operands.add_argument(arg.clone(), params.filter.as_deref());
@@ -114,7 +141,7 @@ fn of_aggregate(node: &LogicalPlan, aggregate: &Aggregate) -> Result<Option<Logi
             *arg = column;
         }
     });
-    if operands.0.is_empty() {
+    if operands.is_empty() {
         return Ok(None);
     }
     let input = operands.appended_to(&aggregate.input)?;
@@ -138,6 +165,7 @@ fn of_window(node: &LogicalPlan, window: &Window) -> Result<Option<LogicalPlan>>
         let params = &mut function.params;
         let keys = params.partition_by.iter_mut().chain(params.order_by.iter_mut().map(|key| &mut key.expr));
         keys.filter(|key| needs_column(key)).for_each(|key| *key = operands.add_key(std::mem::take(key)));
+        window_filter(function).into_iter().for_each(|(filter, _)| operands.add_filter(filter));
         // PostgreSQL also evaluates the argument of `first_value` or `lag` for each result.
         if !matches!(function.fun, WindowFunctionDefinition::AggregateUDF(_)) {
             return;
@@ -147,12 +175,11 @@ fn of_window(node: &LogicalPlan, window: &Window) -> Result<Option<LogicalPlan>>
             volatile.for_each(|arg| *arg = operands.add_argument(std::mem::take(arg), filter));
         };
         match window_filter(function) {
-            Some((filter, _)) if filter.is_volatile() => {}
             Some((filter, args)) => add(args, Some(filter)),
             None => add(&mut function.params.args, None),
         }
     });
-    if operands.0.is_empty() {
+    if operands.is_empty() {
         return Ok(None);
     }
     let with_operands = LogicalPlan::Window(Window::try_new(calls, operands.appended_to(&window.input)?)?);

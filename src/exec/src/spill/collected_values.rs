@@ -7,7 +7,6 @@ use crate::operators::found_rows::of_stream;
 use crate::plan_nodes::{Plan, Role, role};
 use crate::scan::value_widths::{VARYING_BYTES, fixed_width};
 use crate::windows::function_name;
-use arrow::datatypes::FieldRef;
 use arrow::record_batch::RecordBatch;
 use datafusion::common::tree_node::TreeNode;
 use datafusion::error::Result;
@@ -21,9 +20,6 @@ use futures::stream::FuturesUnordered;
 use quiver_base::batch_bytes;
 use quiver_functions::is_collected;
 use std::sync::Arc;
-
-/// The window functions that may give the value of one row to many others.
-const REPEATING: [&str; 5] = ["first_value", "last_value", "nth_value", "min", "max"];
 
 /// Whether the rows of a plan may have collected values.
 fn has_collected(plan: &Plan) -> bool {
@@ -51,15 +47,12 @@ pub(crate) fn sides_with_collected(join: &Plan) -> [bool; 2] {
 /// Whether the rows of a plan may have copies of long values, which a join or a window returns in small batches. An operator must not gather
 /// them into larger ones.
 pub(super) fn has_copies(plan: &Plan) -> bool {
-    let repeats_long_values = |function: &Arc<dyn WindowExpr>| {
-        let may_be_long =
-            |it: FieldRef| fixed_width(it.data_type()).is_none_or(|bytes| bytes > VARYING_BYTES);
-        function.field().is_ok_and(may_be_long)
-            && (is_collected(function_name(function)) || REPEATING.contains(&function_name(function)))
+    let may_be_long = |function: &Arc<dyn WindowExpr>| {
+        function.field().is_ok_and(|it| fixed_width(it.data_type()).is_none_or(|bytes| bytes > VARYING_BYTES))
     };
     let copies = |node: &Plan| {
         Ok(sides_with_collected(node).contains(&true)
-            || window_functions(as_planned(node)).iter().any(repeats_long_values))
+            || window_functions(as_planned(node)).iter().any(may_be_long))
     };
     has_varying_width(plan) && plan.exists(copies).unwrap_or_default()
 }

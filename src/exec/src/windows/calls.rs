@@ -29,9 +29,9 @@ pub(crate) struct Call {
 #[derive(Debug)]
 pub(super) enum Kind {
     Rank(Rank),
-    /// `lag` or `lead`. The distance to an earlier row is negative.
+    /// `lag` or `lead`.
     Shift {
-        distance: isize,
+        distance: Distance,
         default: Option<Expression>,
     },
     /// The value at a position of the frame. The last row has -1.
@@ -41,6 +41,14 @@ pub(super) enum Kind {
     Aggregate(AggregateCall),
     /// Any other function, whose own evaluator gets each whole partition.
     Other(WindowUDFExpr),
+}
+
+/// The distance from a row to the one whose value it gets. That to an earlier row is negative.
+#[derive(Debug)]
+pub(super) enum Distance {
+    Constant(isize),
+    /// The product of a value of the row and a sign.
+    Computed(Expression, isize),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,13 +71,16 @@ pub(super) enum Frames {
 const CURRENT_ROW: Frames = Frames::Plain(PlainFrame { counts_groups: false, start: Some(0), end: Some(0) });
 
 /// The functions of a planned window. The result is `None` for any other operator, and if DataFusion's must run: that can read the rows of
-/// several partitions mixed, and does not wait for the end of a partition if a function has IGNORE NULLS.
+/// several partitions mixed, and does not wait for the end of a partition if a function has IGNORE NULLS. Beside an aggregate, such a
+/// function does wait, because only this operator bounds the aggregate's results.
 pub(crate) fn calls_of(plan: &Plan) -> Result<Option<Vec<Arc<Call>>>> {
     let Some(functions @ [first, ..]) = windows_of(plan) else { return Ok(None) };
     let input = plan.children()[0].schema();
     let calls = functions.iter().map(|it| Call::of(it, &input).map(Arc::new)).collect::<Result<Vec<_>>>()?;
     let is_needed = |streaming: &BoundedWindowAggExec| {
-        streaming.input_order_mode != InputOrderMode::Sorted || calls.iter().any(|call| call.is_opaque())
+        streaming.input_order_mode != InputOrderMode::Sorted
+            || calls.iter().any(|call| call.is_opaque())
+                && !calls.iter().any(|call| matches!(call.kind, Kind::Aggregate(_)))
     };
     let stays = plan.downcast_ref().is_some_and(is_needed)
         || functions.iter().any(|it| it.order_by() != first.order_by());
@@ -123,7 +134,10 @@ impl Call {
         match (&self.kind, &self.frames) {
             (Kind::Other(_) | Kind::Rank(Rank::Percent | Rank::Cumulative), _)
             | (_, Frames::Computed(..)) => Reach::Partition,
-            (Kind::Shift { distance, .. }, _) => Reach::Rows((*distance).max(0).unsigned_abs()),
+            (Kind::Shift { distance: Distance::Constant(rows), .. }, _) => {
+                Reach::Rows((*rows).max(0).unsigned_abs())
+            }
+            (Kind::Shift { .. }, _) => Reach::Partition,
             (Kind::Pick(1), Frames::Plain(PlainFrame { start: None, end: None | Some(0..), .. })) => {
                 Reach::Rows(0)
             }
@@ -187,8 +201,11 @@ fn simple_kind(function: &WindowUDFExpr) -> Option<Kind> {
         "percent_rank" => Kind::Rank(Rank::Percent),
         "cume_dist" => Kind::Rank(Rank::Cumulative),
         name @ ("lag" | "lead") => {
-            let count = if count.is_some() { constant()? } else { 1 } * sign()?;
-            let distance = isize::try_from(if name == "lag" { -count } else { count }).ok()?;
+            let sign = (if name == "lag" { -sign()? } else { sign()? }) as isize;
+            let distance = match (count, constant()) {
+                (Some(count), None) => Distance::Computed(count.clone(), sign),
+                (_, constant) => Distance::Constant(sign * constant.unwrap_or(1) as isize),
+            };
             Kind::Shift { distance, default: function.args().get(2).cloned() }
         }
         // These two exchange their names when they are turned round.

@@ -1,15 +1,18 @@
 //! Computes one window function for the rows whose frames have arrived, and keeps what later rows need.
 
-use super::calls::{Call, Frames, Kind, Rank};
+use super::calls::{Call, Distance, Frames, Kind, Rank};
 use super::layout::{Layout, Place};
 use crate::plan_nodes::Expression;
-use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Float64Array, RecordBatch, Scalar, UInt64Array};
-use arrow::compute::concat;
+use arrow::array::{
+    Array, ArrayRef, AsArray, BooleanArray, Float64Array, Int64Array, RecordBatch, Scalar, UInt64Array,
+};
 use arrow::compute::kernels::zip::zip;
+use arrow::compute::{cast, concat};
+use arrow::datatypes::DataType;
 use datafusion::common::{ScalarValue, internal_err};
 use datafusion::error::Result;
-use datafusion::logical_expr::ColumnarValue;
 use datafusion::physical_expr::expressions::Column;
+use datafusion::physical_expr::utils::collect_columns;
 use datafusion::physical_expr::window::StandardWindowFunctionExpr;
 use datafusion::physical_expr_common::physical_expr::is_volatile;
 use datafusion::physical_plan::windows::WindowUDFExpr;
@@ -96,7 +99,7 @@ impl Function {
                 let positions = nth_positions(&nth.evaluate(rows)?.into_array(places.len())?)?;
                 values.picked(frames.zip(&positions).map(|(frame, nth)| nth_row(frame.pieces, nth?)), 0, ty)
             }
-            Kind::Shift { distance, default } => self.shifted(*distance, default.as_ref(), rows, places),
+            Kind::Shift { distance, default } => self.shifted(distance, default.as_ref(), rows, places),
             Kind::Other(function) => relabelled(self.of_partitions(function, places, layout)?, ty),
             Kind::Aggregate(_) => internal_err!("an aggregate has no state"),
         }
@@ -105,34 +108,43 @@ impl Function {
     /// `lag` and `lead`. As in PostgreSQL, the default is evaluated only for the rows that get it.
     fn shifted(
         &self,
-        distance: isize,
+        distance: &Distance,
         default: Option<&Expression>,
         rows: &RecordBatch,
         places: &[Place],
     ) -> Result<ArrayRef> {
-        let source = |place: &Place| {
-            place.row.checked_add_signed(distance).filter(|row| place.partition.contains(row))
+        let (distances, sign) = match distance {
+            Distance::Constant(distance) => (Int64Array::from_value(1, places.len()), *distance),
+            Distance::Computed(count, sign) => {
+                let counts = cast(&count.evaluate(rows)?.into_array(places.len())?, &DataType::Int64)?;
+                (counts.as_primitive().clone(), *sign)
+            }
         };
-        let ty = self.call.result.data_type();
-        let Some((default, first)) =
-            default.and_then(|it| Some((it, places.iter().position(|it| source(it).is_none())?)))
-        else {
-            return self.values.picked(places.iter().map(source), 0, ty);
+        let source = |(place, distance): (&Place, Option<i64>)| {
+            place
+                .row
+                .checked_add_signed(sign * distance? as isize)
+                .filter(|row| place.partition.contains(row))
         };
-        let sample = (!is_volatile(default)).then(|| default.evaluate(&rows.slice(first, 1))).transpose()?;
-        let constant = match sample {
-            Some(ColumnarValue::Scalar(constant)) => Some(relabelled(constant.to_array()?, ty)?),
-            _ => None,
-        };
-        let found =
-            self.values.picked(places.iter().map(source), constant.as_deref().map_or(0, array_bytes), ty)?;
+        let (sources, ty) = (|| places.iter().zip(&distances).map(source), self.call.result.data_type());
+        let Some(default) = default else { return self.values.picked(sources(), 0, ty) };
+        // A NULL distance gives NULL instead of the default.
         let lacks =
-            BooleanArray::from_iter(places[..found.len()].iter().map(|it| Some(source(it).is_none())));
-        let rows = rows.slice(0, found.len());
-        let defaults = match constant {
-            Some(constant) => return Ok(zip(&lacks, &Scalar::new(constant), &found)?),
-            None if default.is::<Column>() => default.evaluate(&rows)?,
-            None => default.evaluate_selection(&rows, &lacks)?,
+            sources().zip(&distances).map(|(source, distance)| Some(source.is_none() && distance.is_some()));
+        let lacks = BooleanArray::from_iter(lacks);
+        if lacks.true_count() == 0 {
+            return self.values.picked(sources(), 0, ty);
+        }
+        if collect_columns(default).is_empty() && !is_volatile(default) {
+            let constant = relabelled(default.evaluate(&rows.slice(0, 1))?.into_array(1)?, ty)?;
+            let found = self.values.picked(sources(), array_bytes(&constant), ty)?;
+            return Ok(zip(&lacks.slice(0, found.len()), &Scalar::new(constant), &found)?);
+        }
+        let found = self.values.picked(sources(), 0, ty)?;
+        let (rows, lacks) = (rows.slice(0, found.len()), lacks.slice(0, found.len()));
+        let defaults = match default.is::<Column>() {
+            true => default.evaluate(&rows)?,
+            false => default.evaluate_selection(&rows, &lacks)?,
         };
         Ok(zip(&lacks, &relabelled(defaults.into_array(found.len())?, ty)?, &found)?)
     }
@@ -167,7 +179,7 @@ impl Function {
         let is_plain = matches!(self.call.frames, Frames::Plain(_));
         let (first, except) = match (&self.call.kind, &mut self.aggregation) {
             (_, Some(aggregation)) => (aggregation.prepare(&self.values, frame)?, None),
-            (Kind::Shift { distance, .. }, _) => {
+            (Kind::Shift { distance: Distance::Constant(distance), .. }, _) => {
                 (next.row.saturating_add_signed(*distance).max(partition.start), None)
             }
             (Kind::Pick(nth @ 1..), _) if is_plain && self.call.movement() == Movement::Growing => {
@@ -176,6 +188,7 @@ impl Function {
             (Kind::Pick(nth @ ..=0), _) => {
                 (frame.end.saturating_sub(nth.unsigned_abs() as usize).max(frame.start), None)
             }
+            (Kind::Shift { .. }, _) => (partition.start, None),
             _ => (frame.start, None),
         };
         self.values.forget(first, except);

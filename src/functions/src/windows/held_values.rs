@@ -16,31 +16,41 @@ pub(super) const RESULT_BYTES: usize = 2 << 20;
 
 /// Estimates the size of any rows of an array in constant time.
 #[derive(Debug)]
-pub struct RowSizes {
-    offsets: Option<OffsetBuffer<i32>>,
-    /// The bytes for each step of the offsets, or for each row if there are none.
-    unit: usize,
+pub enum RowSizes {
+    /// Each row is taken to have the mean size.
+    Mean(usize),
+    /// The offsets of the rows in some items, such as the bytes of texts.
+    Lists(OffsetBuffer<i32>, Box<RowSizes>),
+    /// The fields of a record.
+    Fields(Vec<RowSizes>),
 }
 
 impl RowSizes {
     /// Measures an array.
     pub fn of(values: &dyn Array) -> RowSizes {
-        let mean = |values: &dyn Array| array_bytes(values) / values.len().max(1);
-        let (offsets, unit) = match values.data_type() {
-            DataType::Utf8 => (Some(values.as_string::<i32>().offsets()), 1),
-            DataType::Binary => (Some(values.as_binary::<i32>().offsets()), 1),
+        let lists = |offsets: &OffsetBuffer<i32>, items| RowSizes::Lists(offsets.clone(), Box::new(items));
+        match values.data_type() {
+            DataType::Utf8 => lists(values.as_string::<i32>().offsets(), RowSizes::Mean(1)),
+            DataType::Binary => lists(values.as_binary::<i32>().offsets(), RowSizes::Mean(1)),
             DataType::List(_) => {
-                (Some(values.as_list::<i32>().offsets()), mean(values.as_list::<i32>().values()))
+                lists(values.as_list::<i32>().offsets(), RowSizes::of(values.as_list::<i32>().values()))
             }
-            _ => (None, mean(values)),
-        };
-        RowSizes { offsets: offsets.cloned(), unit }
+            DataType::Struct(_) => {
+                RowSizes::Fields(values.as_struct().columns().iter().map(|it| RowSizes::of(it)).collect())
+            }
+            _ => RowSizes::Mean((array_bytes(values) / values.len().max(1)).max(1)),
+        }
     }
 
     /// The bytes of some rows.
     pub fn bytes(&self, rows: &Range<usize>) -> usize {
-        let units = self.offsets.as_ref().map_or(rows.len(), |it| (it[rows.end] - it[rows.start]) as usize);
-        rows.len() + self.unit * units
+        match self {
+            RowSizes::Mean(bytes) => rows.len() * bytes,
+            RowSizes::Lists(offsets, items) => {
+                rows.len() + items.bytes(&(offsets[rows.start] as usize..offsets[rows.end] as usize))
+            }
+            RowSizes::Fields(fields) => fields.iter().map(|field| field.bytes(rows)).sum(),
+        }
     }
 }
 
