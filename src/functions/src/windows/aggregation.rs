@@ -211,7 +211,8 @@ impl Aggregation {
             Movement::Growing => frame.partition_rows,
             _ => Some(frame.pieces.iter().map(Range::len).sum()),
         };
-        if !self.collects && !(self.has_groups && longest.is_some_and(|rows| rows <= SHORT_ROWS_MAX)) {
+        let is_short = self.has_groups && longest.is_some_and(|rows| rows <= SHORT_ROWS_MAX);
+        if !is_short && !self.collects {
             return None;
         }
         let (known, mut length, mut bytes) = (groups.parts.len(), 0, 0);
