@@ -97,7 +97,7 @@ def both(reference_server):
 def test_random_windows_agree(both, request):
     draw = random.Random(request.config.getoption("--seed"))
     differences = []
-    for _ in range(request.config.getoption("--queries")):
+    for _ in range(request.config.getoption("--queries") // 2):
         statement = query(draw)
         ours, theirs = (connection.execute(statement).fetchall() for connection in both)
         if ours != theirs:

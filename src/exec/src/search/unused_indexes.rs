@@ -8,6 +8,7 @@ use crate::expressions::distances::is_distance_function;
 use crate::operators::rounds::{SortedRoundsExec, TopKRoundsExec, has_volatile, is_repeatable};
 use crate::plan_nodes::{Expression, Plan, Role, role, windows_of};
 use crate::scan::CollectionScanExec;
+use crate::spill::as_planned;
 use crate::spill::join::SpillingJoinExec;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::physical_expr::{PhysicalSortExpr, ScalarFunctionExpr};
@@ -27,7 +28,7 @@ pub fn unused_indexes(plan: &Plan) -> Vec<String> {
 }
 
 fn collect_lines(node: &Plan, lines: &mut Vec<String>) {
-    let of_others = || node.downcast_ref().map_or_else(|| why_all_rows(node), why_sorted);
+    let of_others = || node.downcast_ref().map_or_else(|| why_all_rows(as_planned(node)), why_sorted);
     let line = node.downcast_ref().map_or_else(of_others, SearchExec::why_exact);
     lines.extend(line.filter(|line| !lines.contains(line)));
     // The second input of rounds runs only if the first one has not found enough rows.
@@ -137,7 +138,7 @@ fn why_sorted(sort: &SortExec) -> Option<String> {
         // That line names the aggregate or the join.
         Some(_) if has_node(sort.input(), |node| why_all_rows(node).is_some()) => return None,
         Some(_) if has_volatile(sort.input()) => "a volatile function or a row lock must see all rows",
-        Some(_) if has_node(sort.input(), |node| windows_of(node).is_some()) => {
+        Some(_) if has_node(sort.input(), |node| windows_of(as_planned(node)).is_some()) => {
             "a window function needs all rows"
         }
         Some(_)
