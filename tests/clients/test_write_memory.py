@@ -83,3 +83,39 @@ def test_millions_of_scattered_deletes_fit_and_survive_checkpoints(tmp_path):
             cluster.kill(node)
         cluster.start(node)
         assert cluster.execute(totals) == [(3_000_000, 6_000_000)]
+
+
+# Each writes or returns 160 MB, from rows of a few bytes.
+LONG = "repeat(md5('a'), 1250)"
+FILL = f"""CREATE FUNCTION fill() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN NEW.pad := {LONG}; RETURN NEW; END $$;
+    CREATE TRIGGER fill BEFORE {{}} ON t FOR EACH ROW EXECUTE FUNCTION fill()"""
+DEFAULT = f"ALTER TABLE t ALTER pad SET DEFAULT {LONG}"
+GENERATED = "ALTER TABLE t DROP pad, ADD pad text GENERATED ALWAYS AS (repeat(md5('a'), n)) STORED"
+NEW_ROWS = "SELECT generate_series(4001, 8000)"
+LENGTHENING = {
+    "update trigger": (FILL.format("UPDATE"), "UPDATE t SET n = 1"),
+    "insert trigger": (FILL.format("INSERT"), f"INSERT INTO t (id) {NEW_ROWS}"),
+    "default": (DEFAULT, f"INSERT INTO t (id) {NEW_ROWS}"),
+    "generated": (GENERATED, "UPDATE t SET n = 1250"),
+    "merge": (
+        DEFAULT,
+        f"MERGE INTO t USING ({NEW_ROWS}) s (id) ON t.id = s.id WHEN NOT MATCHED THEN INSERT VALUES (s.id)",
+    ),
+    "subquery": (f"CREATE TABLE one AS SELECT {LONG} AS pad", "UPDATE t SET pad = (SELECT pad FROM one)"),
+}
+
+
+@pytest.mark.parametrize("name", LENGTHENING)
+def test_a_statement_writes_far_more_than_it_reads(db, name):
+    setup, statement = LENGTHENING[name]
+    db.execute("CREATE TABLE t (id int PRIMARY KEY, n int, pad text); INSERT INTO t SELECT generate_series(1, 4000), 0")
+    db.execute(setup)
+    assert db.execute(statement).rowcount == 4000
+    assert db.execute("SELECT sum(octet_length(pad)) FROM t").fetchone() == (4000 * 40_000,)
+
+
+def test_a_copy_fills_in_long_defaults(db):
+    db.execute(f"CREATE TABLE t (id int, pad text DEFAULT {LONG})")
+    with db.cursor().copy("COPY t (id) FROM STDIN") as copy:
+        copy.write("".join(f"{n}\n" for n in range(4000)))
+    assert db.execute("SELECT count(DISTINCT id), sum(octet_length(pad)) FROM t").fetchone() == (4000, 4000 * 40_000)

@@ -22,6 +22,7 @@ pub struct RowStore {
     what: &'static str,
     memory_bytes_max: usize,
     bytes: usize,
+    rows: usize,
     files: Option<TemporaryFiles>,
     /// The file to which batches are appended.
     file: Option<Arc<TemporaryFile>>,
@@ -46,6 +47,7 @@ impl RowStore {
             what,
             memory_bytes_max,
             bytes: 0,
+            rows: 0,
             files,
             file: None,
             has_spilled: false,
@@ -61,6 +63,7 @@ impl RowStore {
     pub fn push(&mut self, batch: RecordBatch) -> Result<()> {
         let bytes = batch_bytes(&batch);
         self.bytes += bytes;
+        self.rows += batch.num_rows();
         let is_small = self.memory.bytes() + bytes <= self.memory_bytes_max;
         match &self.files {
             None => self.memory.try_grow(self.what, bytes)?,
@@ -99,6 +102,11 @@ impl RowStore {
     /// Whether no batch has been added.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
+    }
+
+    /// The rows of all batches that have been added.
+    pub fn row_count(&self) -> usize {
+        self.rows
     }
 
     /// The bytes that all batches would take in memory.

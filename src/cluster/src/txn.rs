@@ -456,6 +456,11 @@ impl Txn {
         self.buffer.shard(row.shard).is_some_and(|part| part.is_own(row.row))
     }
 
+    /// The bytes of all row versions that this transaction has written. A rollback to a savepoint does not reduce them.
+    pub fn added_bytes(&self) -> usize {
+        self.buffer.added_bytes
+    }
+
     /// Whether this transaction has deleted or replaced one of these row versions.
     pub fn has_ended(&self, rows: &[RowRef]) -> bool {
         rows.iter().any(|row| self.buffer.is_deleted(row.shard, row.row))

@@ -43,3 +43,4 @@ pub(crate) use references::{
 pub(crate) use row_by_row::{has_trigger_that_reads_sequences, is_observed, reads_moving_sequence};
 pub(crate) use target::{row_schema, target_columns};
 pub(crate) use write::Destination;
+pub(crate) use write::piece_size::PieceSize;

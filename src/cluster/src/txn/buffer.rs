@@ -20,6 +20,8 @@ pub(crate) struct Buffer {
     bytes: usize,
     /// The part of `bytes` that belongs to temporary tables.
     temporary_bytes: usize,
+    /// The bytes of all rows that have ever been added, wherever they are now.
+    pub(super) added_bytes: usize,
 }
 
 /// What the transaction's own reads see of it. A reader keeps one, so cloning it must stay cheap however many statements
@@ -301,6 +303,7 @@ impl Buffer {
         let bytes = batch_bytes(&rows.batch);
         self.shard_mut(shard).push(rows);
         self.bytes += bytes;
+        self.added_bytes += bytes;
         self.temporary_bytes += if is_temporary(shard) { bytes } else { 0 };
         self.ops.push(Op::Insert { shard, first, bytes });
     }

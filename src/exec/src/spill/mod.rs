@@ -62,7 +62,7 @@ use row_counts::{expected_rows, rows_read, rows_sorted};
 use row_in::RowIn;
 use stand_in::StandInExec;
 use std::sync::Arc;
-use widths::{computed_bytes, output_bytes};
+use widths::{computed_bytes, copied_subqueries, output_bytes};
 
 /// The batches of all tasks take this share of the limit. A merge of sorted files holds four batches of each file.
 const BATCH_SHARE: usize = 256;
@@ -148,6 +148,11 @@ pub(crate) fn within_memory(plan: Plan, limit_bytes: usize) -> Result<Transforme
         }
         if let Some(cut) = plan.downcast_ref().and_then(long_lists::cut_input) {
             return plan.map_children(|_| Ok(Transformed::yes(cut.clone())));
+        }
+        if !copied_subqueries(&plan).is_empty() && rows_read(&plan) > BATCH_ROWS_MIN {
+            let (projection, bytes_max) = (plan.clone(), limit_bytes / BATCH_SHARE * STREAMED_FACTOR);
+            let cut = |input| small_batches::for_subquery_values(input, projection.clone(), bytes_max);
+            return plan.map_children(|input| Ok(Transformed::yes(cut(input))));
         }
         if computed_bytes(&plan) * BATCH_ROWS > limit_bytes / BATCH_SHARE * STREAMED_FACTOR {
             return plan.map_children(|input| Ok(Transformed::yes(small_batches::of(input))));

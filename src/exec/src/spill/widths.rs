@@ -13,11 +13,13 @@ use datafusion::common::tree_node::TreeNode;
 use datafusion::logical_expr::Operator;
 use datafusion::physical_expr::ScalarFunctionExpr;
 use datafusion::physical_expr::expressions::{BinaryExpr, Column, Literal};
+use datafusion::physical_expr::scalar_subquery::ScalarSubqueryExpr;
 use datafusion::physical_plan::placeholder_row::PlaceholderRowExec;
 use datafusion::physical_plan::projection::ProjectionExec;
-use quiver_base::batch_bytes;
+use quiver_base::{array_bytes, batch_bytes};
 use quiver_functions::RowSizes;
 use quiver_functions::pgvector::VECTOR_VIEW;
+use std::sync::Arc;
 
 /// The assumed length of a text that is repeated.
 const REPEATED_BYTES: usize = 32;
@@ -95,6 +97,27 @@ fn computed_values(plan: &Plan, bytes: impl Fn(&DataType, &Expression) -> usize)
     let schema = plan.schema();
     let computed = projection.expr().iter().zip(schema.fields()).filter(|(it, _)| !it.expr.is::<Column>());
     computed.map(|(it, field)| bytes(field.data_type(), &it.expr)).filter(|it| *it > VARYING_BYTES).sum()
+}
+
+/// The subqueries of varying length that the values of varying length in a projection read.
+pub(super) fn copied_subqueries(plan: &Plan) -> Vec<&Expression> {
+    fn subqueries(value: &Expression) -> Vec<&Expression> {
+        let own = value.is::<ScalarSubqueryExpr>().then_some(value);
+        value.children().into_iter().flat_map(subqueries).chain(own).collect()
+    }
+    let Some(projection) = plan.downcast_ref::<ProjectionExec>() else { return Vec::new() };
+    let (input, output) = (projection.input().schema(), plan.schema());
+    let varies = |ty: &DataType| fixed_width(ty).is_none();
+    let values = projection.expr().iter().zip(output.fields()).filter(|(_, it)| varies(it.data_type()));
+    let found = values.flat_map(|(value, _)| subqueries(&value.expr));
+    found.filter(|it| it.data_type(&input).is_ok_and(|ty| varies(&ty))).collect()
+}
+
+/// The bytes of the values of [these subqueries](copied_subqueries), once they have run.
+pub(super) fn subquery_bytes(projection: &Plan) -> usize {
+    let nothing = RecordBatch::new_empty(Arc::new(Schema::empty()));
+    let value = |subquery: &Expression| subquery.evaluate(&nothing).ok()?.into_array(1).ok();
+    copied_subqueries(projection).into_iter().filter_map(value).map(|value| array_bytes(&value)).sum()
 }
 
 /// The length that a value gets from the constants in its expression, as opposed to the columns.

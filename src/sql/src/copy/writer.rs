@@ -1,8 +1,8 @@
 //! The last step of every COPY FROM: columns get their defaults, pass the WHERE clause and the checks, and enter the table.
 
 use crate::dml::{
-    DefaultValues, Defaults, Destination, References, Router, RowChecks, has_trigger_that_reads_sequences,
-    is_observed, reads_moving_sequence, row_schema, settle,
+    DefaultValues, Defaults, Destination, PieceSize, References, Router, RowChecks,
+    has_trigger_that_reads_sequences, is_observed, reads_moving_sequence, row_schema, settle,
 };
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, RecordBatch, RecordBatchOptions};
 use arrow::compute::kernels::merge::merge;
@@ -32,6 +32,8 @@ pub(super) struct TableWriter {
     filter: Option<Arc<dyn PhysicalExpr>>,
     /// Whether a default or a check calls a function that must see the rows before its own.
     is_row_by_row: bool,
+    /// Set by the first write.
+    size: Option<PieceSize>,
     rows: u64,
     /// Which of the given rows made the last write fail, if that is known.
     pub(super) refused_row: Option<usize>,
@@ -46,7 +48,8 @@ impl TableWriter {
     ) -> Result<TableWriter> {
         let table = target.table.clone();
         let insertion = Insertion { columns, arbiters: &[], updated: None };
-        let checks = RowChecks::of_insert(binder, target, insertion, |_| false)?;
+        let checks =
+            RowChecks::new(binder, &target.table)?.for_insert(binder, target, insertion, |_| false)?;
         binder.check_privileges()?;
         Ok(TableWriter {
             filter: selection.map(|selection| filter(binder, &table, selection)).transpose()?,
@@ -59,6 +62,7 @@ impl TableWriter {
                 || reads_moving_sequence(binder, &table, 0)
                 || has_trigger_that_reads_sequences(&binder.database, &table),
             table,
+            size: None,
             rows: 0,
             refused_row: None,
         })
@@ -73,27 +77,29 @@ impl TableWriter {
         wanted: &WantedDefaults,
     ) -> Result<()> {
         let calls = ctx.open_calls(true);
-        let written = match self.is_row_by_row {
-            true => Box::pin(self.write_single_rows(ctx, positions, given, wanted)).await,
-            false => Box::pin(self.write_batch(ctx, positions, given, wanted)).await,
-        };
+        let written = Box::pin(self.write_in_pieces(ctx, positions, given, wanted)).await;
         calls.close(ctx);
         written
     }
 
-    async fn write_single_rows(
+    async fn write_in_pieces(
         &mut self,
         ctx: &mut StatementContext<'_>,
         positions: &[usize],
         given: &[ArrayRef],
         wanted: &WantedDefaults,
     ) -> Result<()> {
-        for row in 0..given.first().map_or(0, |column| column.len()) {
-            let values: Vec<ArrayRef> = given.iter().map(|column| column.slice(row, 1)).collect();
-            let wanted = wanted.iter().map(|(position, rows)| (*position, rows.slice(row, 1))).collect();
-            self.write_batch(ctx, positions, &values, &wanted)
-                .await
-                .inspect_err(|_| self.refused_row = Some(row))?;
+        let (mut first, all) = (0, given.first().map_or(0, |column| column.len()));
+        while first < all {
+            let size = self.size.get_or_insert_with(|| PieceSize::new(ctx, self.is_row_by_row));
+            let rows = size.next(ctx, all - first);
+            let values: Vec<ArrayRef> = given.iter().map(|column| column.slice(first, rows)).collect();
+            let wanted = wanted.iter().map(|(position, all)| (*position, all.slice(first, rows))).collect();
+            self.write_batch(ctx, positions, &values, &wanted).await.inspect_err(|_| {
+                self.refused_row =
+                    if rows == 1 { Some(first) } else { self.refused_row.map(|at| first + at) };
+            })?;
+            first += rows;
         }
         Ok(())
     }
@@ -126,9 +132,6 @@ impl TableWriter {
         wanted: &WantedDefaults,
     ) -> Result<()> {
         let rows = given.first().map_or(0, |column| column.len());
-        if rows == 0 {
-            return Ok(());
-        }
         let (cluster, session) = (ctx.cluster.clone(), ctx.session.clone());
         let default_values = DefaultValues { cluster: &cluster, session: &session };
         let live = live_columns(&self.table).len();

@@ -15,7 +15,7 @@ use super::row_by_row::PostponedValues;
 use super::target::target_in;
 use super::triggers;
 use super::write::unread_columns::{deletes_by_keys, with_only_keys, without_unread_sources};
-use super::write::{Destination, Update, kept_columns, sets_keys};
+use super::write::{Destination, Update, may_lengthen_rows, sets_keys};
 use crate::outcome::Outcome;
 use crate::plan_cache::Reuse;
 use arrow::array::{Array, ArrayRef, RecordBatch, RecordBatchOptions};
@@ -27,7 +27,7 @@ use datafusion::sql::sqlparser::ast::{self, FromTable, SelectItem, UpdateTableFr
 use quiver_analyzer::bind::{Analyzer, Binder, LateBinder, WriteTarget};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::RowLock;
-use quiver_base::{ColumnId, Error, Result, SqlState, SqlType};
+use quiver_base::{ColumnId, Error, Result, SqlState, SqlType, batch_bytes};
 use quiver_catalog::{Table, TriggerEvent};
 use quiver_cluster::{RowRef, RowRefSet};
 use quiver_exec::TABLE_COLUMN;
@@ -190,6 +190,9 @@ fn finish(
     let plan = without_unread_sources(plan, &found, |column| {
         returning.as_ref().is_some_and(|it| it.may_read_column(column))
     })?;
+    let update = checks.as_ref().zip(new.as_ref());
+    let kept_columns =
+        update.map(|(checks, new)| checks.kept_columns(|at| new[at] != found.old[at])).unwrap_or_default();
     let references = References::of(&analyzer.binder.database, &table)?;
     let references = match &new {
         None => references,
@@ -197,9 +200,9 @@ fn finish(
         Some(_) if !table.triggers.is_empty() || table.partition_of.is_some() || table.is_partitioned() => {
             references
         }
-        Some(new) => {
+        Some(_) => {
             let live = live_columns(&table);
-            references.touched_by(|at| new[at] != found.old[at] || live[at].generated.is_some())
+            references.touched_by(|at| !kept_columns.contains(&live[at].id))
         }
     };
     let mut finder = RowFinder::new(analyzer.binder, &table, plan);
@@ -212,7 +215,7 @@ fn finish(
     Ok(BoundChange {
         postponed: postponed.transpose()?,
         references,
-        kept_columns: kept_columns(&table, |at| new.as_ref().is_none_or(|new| new[at] != found.old[at])),
+        kept_columns,
         check_options: ViewConditions::check_options(target)?,
         finder,
         current_of: None,
@@ -249,13 +252,18 @@ pub(crate) async fn run_change(
             Box::pin(cursor.rows(ctx, (&change.table, &change.finder), (params, types), sets_keys)).await?
         }
     };
+    pieces.measure(ctx, || {
+        !sets_keys
+            && (change.returning.is_some()
+                || change.is_update() && may_lengthen_rows(ctx, &change.table, &change.kept_columns))
+    });
     let is_import = change.is_update() && ctx.txn.begin_import_of_versions(&change.table, pieces.bytes());
     let (mut before, mut seen, mut count) = (None, RowRefSet::default(), 0);
     let mut returned = change.returning.as_ref().map(|it| (it, ctx.row_store("rows of RETURNING")));
     let first = change.postponed.as_ref().map(|it| (it, LateBinder::new(ctx)));
     let completer =
         first.as_ref().map(|(it, binder)| it.for_run(Run { binder, params, types })).transpose()?;
-    while let Some(found) = pieces.next_piece()? {
+    while let Some(found) = pieces.next_piece(ctx)? {
         let seen = (found.num_rows() > 1 || !pieces.is_whole()).then_some(&mut seen);
         let (rows, mut batch) =
             change.distinct(found, seen, ctx.modifying_cte.as_ref().map(|it| &it.ended))?;
@@ -279,8 +287,9 @@ pub(crate) async fn run_change(
             };
             let visible =
                 change.visible_rows(&rows_at(&batch, &written)?, columns, returning.input.fields().len())?;
-            returned
-                .push(Box::pin(returning.evaluate(ctx, Run { binder, params, types }, &visible)).await?)?;
+            let rows = Box::pin(returning.evaluate(ctx, Run { binder, params, types }, &visible)).await?;
+            pieces.size.note_returned(batch_bytes(&rows));
+            returned.push(rows)?;
         }
     }
     before.into_iter().for_each(|(_, savepoint)| ctx.txn.release(savepoint));

@@ -13,7 +13,7 @@ use datafusion::physical_expr::utils::collect_columns;
 use datafusion::physical_plan::PhysicalExpr;
 use quiver_analyzer::bind::{Binder, Clause, DomainChecks};
 use quiver_analyzer::context::StatementContext;
-use quiver_base::{Error, Result, SqlState, SqlType};
+use quiver_base::{ColumnId, Error, Result, SqlState, SqlType};
 use quiver_catalog::{ConstraintKind, IndexText, Table};
 use quiver_cluster::{Parcel, RefusedRow, Txn};
 use quiver_exec::IndexChecks;
@@ -154,15 +154,42 @@ impl RowChecks {
 
     /// The rows with their generated columns, checked.
     pub(crate) fn completed(&self, batch: RecordBatch) -> Result<RecordBatch> {
-        self.completed_in_part(batch, |_| true)
+        self.completed_in_part(batch, &[])
     }
 
-    /// The rows with their generated columns.
-    pub(super) fn with_generated(&self, mut batch: RecordBatch) -> Result<RecordBatch> {
+    /// The columns that keep their values when an UPDATE sets those at some positions. A generated column does if its inputs do.
+    pub(super) fn kept_columns(&self, is_set: impl Fn(usize) -> bool) -> Vec<ColumnId> {
+        // A model may also fill a value that is still missing.
+        let is_new = |at: usize| is_set(at) || self.embedded.iter().any(|(place, _)| *place == at);
+        let has_new_input = |at: usize| {
+            let own = self.generated.iter().filter(|(place, _)| *place == at);
+            own.flat_map(|(_, expr)| collect_columns(expr)).any(|input| is_new(input.index()))
+        };
+        let columns = live_columns(&self.table).into_iter().enumerate();
+        columns.filter(|(at, _)| !is_new(*at) && !has_new_input(*at)).map(|(_, column)| column.id).collect()
+    }
+
+    fn is_among(&self, place: usize, columns: &[ColumnId]) -> bool {
+        !columns.is_empty() && columns.contains(&live_columns(&self.table)[place].id)
+    }
+
+    /// Checks the domains of rows that BEFORE triggers have returned for an UPDATE. The triggers may have changed the inputs of generated
+    /// columns that are `kept`, so those are computed here.
+    pub(super) fn after_triggers(&self, batch: RecordBatch, kept: &[ColumnId]) -> Result<RecordBatch> {
+        let batch = self.with_generated(batch, |place| self.is_among(place, kept))?;
+        self.check_domains(&batch).map(|()| batch)
+    }
+
+    /// The rows with new values in the generated columns at some positions.
+    pub(super) fn with_generated(
+        &self,
+        mut batch: RecordBatch,
+        is_due: impl Fn(usize) -> bool,
+    ) -> Result<RecordBatch> {
         if !self.generated.is_empty() {
             let rows = batch.num_rows();
             let mut columns = batch.columns().to_vec();
-            for (place, expr) in &self.generated {
+            for (place, expr) in self.generated.iter().filter(|(place, _)| is_due(*place)) {
                 let value = expr.evaluate(&batch).and_then(|value| value.into_array(rows));
                 columns[*place] = cast(&value.map_err(from_datafusion)?, columns[*place].data_type())?;
             }
@@ -171,15 +198,10 @@ impl RowChecks {
         Ok(batch)
     }
 
-    /// The rows with their generated columns, checked, where some columns keep their values: domains are not checked for kept values.
-    pub(crate) fn completed_in_part(
-        &self,
-        batch: RecordBatch,
-        is_set: impl Fn(usize) -> bool,
-    ) -> Result<RecordBatch> {
-        let batch = self.with_generated(batch)?;
-        let is_new = |place: usize| is_set(place) || self.generated.iter().any(|(it, _)| *it == place);
-        for (place, domain) in self.domains.iter().filter(|(place, _)| is_new(*place)) {
+    /// As [`Self::completed`], but the columns `kept` are neither generated again nor checked against their domains.
+    pub(crate) fn completed_in_part(&self, batch: RecordBatch, kept: &[ColumnId]) -> Result<RecordBatch> {
+        let batch = self.with_generated(batch, |place| !self.is_among(place, kept))?;
+        for (place, domain) in self.domains.iter().filter(|(place, _)| !self.is_among(*place, kept)) {
             let values = batch.column(*place);
             match self.copied_domains.contains(place) {
                 true => domain.check(&filter(values, &is_not_null(values)?)?)?,
@@ -216,12 +238,12 @@ impl RowChecks {
         &self,
         parcel: &Parcel,
         batch: RecordBatch,
-        is_set: impl Fn(usize) -> bool,
+        kept: &[ColumnId],
     ) -> Result<RecordBatch> {
-        if let Ok(completed) = self.completed_in_part(batch.clone(), &is_set) {
+        if let Ok(completed) = self.completed_in_part(batch.clone(), kept) {
             return Ok(completed);
         }
-        self.completed_in_part(parcel.filled(&batch).await?, is_set)
+        self.completed_in_part(parcel.filled(&batch).await?, kept)
     }
 
     /// 23514, without the name of a constraint, for a row that lies outside the bounds of a partition.

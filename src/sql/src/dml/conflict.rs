@@ -12,7 +12,6 @@ use super::references::References;
 use super::store;
 use super::target::row_schema;
 use super::triggers::BeforeRows;
-use super::write::kept_columns;
 use crate::plan_cache::Reuse;
 use arrow::array::{Array, ArrayRef, AsArray, RecordBatch};
 use arrow::datatypes::{Field, Schema};
@@ -77,6 +76,7 @@ pub(super) fn bind_conflict(
     on: &OnInsert,
     index_target: Option<&IndexTarget>,
     target: &WriteTarget,
+    checks: &RowChecks,
     alias: &str,
 ) -> Result<BoundConflict> {
     let OnInsert::OnConflict(OnConflict { conflict_target, action }) = on else {
@@ -121,7 +121,7 @@ pub(super) fn bind_conflict(
                 None => None,
             };
             let kept_columns =
-                kept_columns(table, |at| assignments.iter().any(|(position, _)| *position == at));
+                checks.kept_columns(|at| assignments.iter().any(|(position, _)| *position == at));
             let (live, keys) = (live_columns(table), table.key_columns_except(&[]));
             let barriers = ViewConditions::barriers(target)?;
             let is_read = |at: usize| {
@@ -397,12 +397,12 @@ impl BoundUpdate {
         for ((position, _), value) in self.assignments.iter().zip(values) {
             columns[*position] = arrow::compute::cast(&value, columns[*position].data_type())?;
         }
-        let is_set = |at| self.assignments.iter().any(|(position, _)| *position == at);
+        let kept = &self.kept_columns;
         let mut new_rows = checks.rows(columns, rows.len())?;
         if let Some(before) = before {
             let (returned, left) =
                 Box::pin(before.fire_for_stored(ctx, &rows, [Some(&existing), Some(&new_rows)])).await?;
-            checks.check_domains(&returned)?;
+            let returned = checks.after_triggers(returned, kept)?;
             (rows, existing, new_rows) = (picked(&rows, &left), take_rows(&existing, &left)?, returned);
             kept_rows = left.iter().map(|at| kept_rows[*at]).collect();
             if rows.is_empty() {
@@ -414,8 +414,8 @@ impl BoundUpdate {
         }
         checks.check_policies(run.binder, Updated, &new_rows).await?;
         let new_rows = match ctx.txn.parcel() {
-            Some(parcel) => Box::pin(checks.completed_with_placeholders(parcel, new_rows, is_set)).await,
-            None => checks.completed_in_part(new_rows, is_set),
+            Some(parcel) => Box::pin(checks.completed_with_placeholders(parcel, new_rows, kept)).await,
+            None => checks.completed_in_part(new_rows, kept),
         };
         let mut new_rows = new_rows.map_err(moved)?;
         if let Some(leaf) = leaf {
@@ -423,8 +423,8 @@ impl BoundUpdate {
         }
         references.ending(ctx, &existing, Some(&new_rows))?;
         let now = match leaf {
-            Some(leaf) => leaf.update(ctx, &rows, (&existing, &new_rows), &self.kept_columns).await?,
-            None => store::update(ctx, table, &rows, &new_rows, &self.kept_columns).await?,
+            Some(leaf) => leaf.update(ctx, &rows, (&existing, &new_rows), kept).await?,
+            None => store::update(ctx, table, &rows, &new_rows, kept).await?,
         };
         references.written(ctx, Some(&existing), &new_rows).await?;
         if let Some(modifying_cte) = &mut ctx.modifying_cte {

@@ -2,6 +2,7 @@
 
 use super::held::Held;
 use super::row_by_row::is_observed;
+use super::write::piece_size::{PieceSize, UNSEEN_ROW_BYTES, rows_in_piece};
 use crate::plan_cache::{Caller, KeptPlan};
 use arrow::array::{Array, ArrayRef, AsArray, RecordBatch};
 use arrow::datatypes::{Int64Type, SchemaRef};
@@ -61,7 +62,7 @@ impl RowFinder {
             locked_rows(ctx, (&self.plan, &self.kept), (params, types), !self.has_effects, sets_keys).await?;
         savepoint.into_iter().for_each(|it| ctx.txn.release(it));
         let pieces = Pieces::new(ctx, rows, self.plan.schema().inner().clone());
-        Ok(Pieces { is_row_by_row: self.is_row_by_row, ..pieces })
+        Ok(if self.is_row_by_row { Pieces { size: PieceSize::OneRow, ..pieces } } else { pieces })
     }
 }
 
@@ -74,8 +75,8 @@ pub(super) struct Pieces {
     piece_bytes: usize,
     /// Holds the current piece.
     memory: Reservation,
-    /// Whether each piece is a single row.
-    is_row_by_row: bool,
+    /// Cuts a batch into several pieces.
+    pub(super) size: PieceSize,
     /// The rows that such pieces have left of their batch.
     rest: Option<RecordBatch>,
 }
@@ -92,8 +93,18 @@ impl Pieces {
             next: None,
             piece_bytes,
             memory: ctx.memory.empty(),
-            is_row_by_row: false,
+            size: PieceSize::Unlimited,
             rest: None,
+        }
+    }
+
+    /// Lets the pieces follow the size of what they produce, if they are many and writing them `may_lengthen` them.
+    pub(super) fn measure(&mut self, ctx: &StatementContext<'_>, may_lengthen: impl FnOnce() -> bool) {
+        if matches!(self.size, PieceSize::Unlimited)
+            && self.rows.row_count() > rows_in_piece(ctx, UNSEEN_ROW_BYTES)
+            && may_lengthen()
+        {
+            self.size = PieceSize::new(ctx, false);
         }
     }
 
@@ -104,18 +115,18 @@ impl Pieces {
 
     /// Whether one piece has all rows.
     pub(super) fn is_whole(&self) -> bool {
-        self.piece_bytes == usize::MAX && !self.is_row_by_row
+        self.piece_bytes == usize::MAX && matches!(self.size, PieceSize::Unlimited)
     }
 
-    pub(super) fn next_piece(&mut self) -> Result<Option<RecordBatch>> {
+    pub(super) fn next_piece(&mut self, ctx: &StatementContext<'_>) -> Result<Option<RecordBatch>> {
         let batch = self.rest.take().map_or_else(|| self.next_batch(), |rest| Ok(Some(rest)))?;
-        Ok(batch.map(|batch| match batch.num_rows() {
-            rows @ 2.. if self.is_row_by_row => {
-                self.rest = Some(batch.slice(1, rows - 1));
-                batch.slice(0, 1)
-            }
-            _ => batch,
-        }))
+        let Some(batch) = batch else { return Ok(None) };
+        let rows = self.size.next(ctx, batch.num_rows());
+        if rows == batch.num_rows() {
+            return Ok(Some(batch));
+        }
+        self.rest = Some(batch.slice(rows, batch.num_rows() - rows));
+        Ok(Some(batch.slice(0, rows)))
     }
 
     fn next_batch(&mut self) -> Result<Option<RecordBatch>> {

@@ -20,7 +20,7 @@ use super::row_by_row::{
 };
 use super::target::{assigned_part, row_schema, target_columns, with_stars_expanded};
 use super::values::{Cell, Evaluation, bind_cell, is_default, limit_kept_plans, repeated_call};
-use super::{all_rows, triggers};
+use super::{PieceSize, all_rows, triggers};
 use crate::dml::Held;
 use crate::dml::target::target;
 use crate::outcome::{Outcome, Tag};
@@ -212,8 +212,11 @@ pub(crate) fn bind_insert(binder: &Binder, insert: &ast::Insert) -> Result<Bound
         }
         None => None,
     };
+    let checks = RowChecks::new(binder, &table)?;
     let conflict = match &insert.on {
-        Some(on) => Some(bind_conflict(binder, on, binder.extensions.index_target(insert), &target, &alias)?),
+        Some(on) => {
+            Some(bind_conflict(binder, on, binder.extensions.index_target(insert), &target, &checks, &alias)?)
+        }
         None => None,
     };
     let (arbiters, updated) = conflict.as_ref().map(BoundConflict::keys_and_columns).unwrap_or_default();
@@ -232,7 +235,7 @@ pub(crate) fn bind_insert(binder: &Binder, insert: &ast::Insert) -> Result<Bound
     };
     // A trigger or an upsert may assign other values than the source has.
     let keeps_values = table.triggers.is_empty() && updated.is_none();
-    let mut checks = RowChecks::of_insert(
+    let mut checks = checks.for_insert(
         binder,
         &target,
         Insertion { columns: &written, arbiters, updated },
@@ -476,17 +479,20 @@ pub(crate) async fn run_insert(
                 }
             };
             let completer = insert.postponed.as_ref().map(|it| it.for_run(writer.run)).transpose()?;
-            let mut batches = rows.into_batches();
+            let (mut batches, mut size) = (rows.into_batches(), PieceSize::new(ctx, is_row_by_row));
             while let Some(batch) = batches.next().await {
                 let batch = batch.map_err(from_datafusion)?;
-                let size = if is_row_by_row { 1 } else { batch.num_rows().max(1) };
-                for first in (0..batch.num_rows()).step_by(size) {
-                    let mut rows = batch.slice(first, size);
+                let mut first = 0;
+                while first < batch.num_rows() {
+                    let mut rows = batch.slice(first, size.next(ctx, batch.num_rows() - first));
+                    first += rows.num_rows();
                     if let Some(completer) = &completer {
                         rows = Box::pin(completer.completed(ctx, &rows)).await?;
                     }
-                    let rows = query_batch(&writer, &ctx.lend(), &rows).await?;
+                    let (rows, returned) =
+                        (query_batch(&writer, &ctx.lend(), &rows).await?, writer.returned_bytes());
                     writer.write(ctx, rows).await?;
+                    size.note_returned(writer.returned_bytes() - returned);
                 }
             }
         }

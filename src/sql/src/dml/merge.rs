@@ -15,7 +15,7 @@ use super::target::{assigned_column, last_ident, target_columns, target_in, with
 use super::triggers;
 use super::values::is_default;
 use super::write::unread_columns::without_unread_sources;
-use super::write::{Destination, Update, kept_columns, sets_keys};
+use super::write::{Destination, Update, sets_keys};
 use crate::outcome::Outcome;
 use crate::plan_cache::Reuse;
 use arrow::array::{Array, ArrayRef, AsArray, RecordBatch};
@@ -129,12 +129,12 @@ pub(crate) fn bind_merge(
         true => analyzer.with_target_locked(plan, &table, lock, Some(Column::new_unqualified(ACTION_COLUMN))),
         false => plan,
     };
-    let kept_columns = kept_columns(&table, |at| updated.as_ref().is_some_and(|it| it.contains(&at)));
+    let mut checks = RowChecks::new(binder, &table)?;
+    let kept_columns = checks.kept_columns(|at| updated.as_ref().is_some_and(|it| it.contains(&at)));
     let (plan, policies) =
         analyzer.restrict_merge(plan, &target, [inserted, updated], deleted.is_some(), &*row_of(&table)?)?;
     let values = || actions.iter().flat_map(|it| it.values.iter().chain(it.shared.exprs()));
     let plan = without_unread_sources(plan, &places, |column| values().any(|value| value.may_read(column)))?;
-    let mut checks = RowChecks::new(binder, &table)?;
     checks.policies = RowPolicies::of(&table, policies)?;
     let mut finder = RowFinder::new(binder, &table, plan);
     // The values of an action are computed together, so all their functions see the same rows.
@@ -273,12 +273,14 @@ impl BoundMerge {
         let replaces_rows = has(TriggerEvent::Delete) && has(TriggerEvent::Insert);
         let sets_keys = sets_keys(&self.table, if replaces_rows { &[] } else { &self.kept_columns });
         let mut pieces = self.finder.rows(ctx, (params, types), sets_keys).await?;
+        // The new values and the defaults are computed for each piece.
+        pieces.measure(ctx, || !sets_keys);
         let is_import =
             has(TriggerEvent::Update) && ctx.txn.begin_import_of_versions(&self.table, pieces.bytes());
         let (mut before, mut seen, mut count) = (None, RowRefSet::default(), 0);
         // The savepoint keeps the earlier pieces out of the shards, which subqueries read.
         let savepoint = (!pieces.is_whole() && self.has_subqueries()).then(|| ctx.txn.savepoint());
-        while let Some(found) = pieces.next_piece()? {
+        while let Some(found) = pieces.next_piece(ctx)? {
             let changed =
                 self.changed_rows(&found, &mut seen, ctx.modifying_cte.as_ref().map(|it| &it.ended))?;
             ctx.txn.refresh_partitions(&self.table, &changed).await?;

@@ -143,9 +143,10 @@ pub(super) fn row_of(table: &Table) -> Result<DFSchemaRef> {
 }
 
 impl RowChecks {
-    /// The checks of an INSERT whose clauses `binder` has analysed. `has_default` says whether the statement gives DEFAULT for one of
+    /// The checks with the policies for an INSERT whose clauses `binder` has analysed. `has_default` says whether the statement gives DEFAULT for one of
     /// its columns, by their order in the statement.
-    pub(crate) fn of_insert(
+    pub(crate) fn for_insert(
+        mut self,
         binder: &Binder,
         target: &WriteTarget,
         insertion: Insertion<'_>,
@@ -160,9 +161,8 @@ impl RowChecks {
             }
         }
         let policies = target.insert_checks(insertion, || row_of(table))?;
-        let mut checks = RowChecks::new(binder, table)?;
-        checks.policies = RowPolicies::of(table, policies)?;
-        Ok(checks)
+        self.policies = RowPolicies::of(table, policies)?;
+        Ok(self)
     }
 
     /// Checks whole rows against the policies; 42501. Generated columns need not have their values yet.
@@ -174,7 +174,7 @@ impl RowChecks {
     ) -> Result<()> {
         match &self.policies {
             Some(policies) if rows.num_rows() > 0 => {
-                Box::pin(policies.check(binder, written, &self.with_generated(rows.clone())?)).await
+                Box::pin(policies.check(binder, written, &self.with_generated(rows.clone(), |_| true)?)).await
             }
             _ => Ok(()),
         }

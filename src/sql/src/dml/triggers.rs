@@ -17,7 +17,7 @@ use quiver_analyzer::routine_words::{
     has_repeatable_words, may_read, may_write, reached_words, words_reached_from,
 };
 use quiver_base::{ColumnId, Result};
-use quiver_catalog::{Database, Table, Trigger, TriggerEvent, TriggerFiring};
+use quiver_catalog::{Column, Database, Table, Trigger, TriggerEvent, TriggerFiring};
 use quiver_cluster::RowRef;
 use quiver_pg_catalog::dependencies::row_type;
 use quiver_pg_catalog::live_columns;
@@ -41,8 +41,14 @@ fn triggered(
         return None;
     }
     let (database, mut triggers) = (ctx.txn.database(), Vec::new());
+    // A BEFORE trigger may change the inputs of any generated column.
+    let may_be_new = |column: &Column| {
+        let mut all = std::iter::once(table).chain(database.ancestors(table)).flat_map(|it| &it.triggers);
+        let changes_rows = |it: &Arc<Trigger>| it.is_before && it.is_per_row && it.events.contains(&event);
+        !kept.contains(&column.id) || column.generated.is_some() && all.any(changes_rows)
+    };
     for level in std::iter::once(table).chain(database.ancestors(table)) {
-        let is_set = |id: &ColumnId| table.counterpart(level, *id).is_some_and(|it| !kept.contains(&it.id));
+        let is_set = |id: &ColumnId| table.counterpart(level, *id).is_some_and(may_be_new);
         let own = level.triggers.iter().filter(|it| {
             is_of_kind(it) && it.events.contains(&event) && (it.is_per_row || level.id == table.id)
         });

@@ -1,6 +1,7 @@
 //! The steps between a statement's rows and their storage, in PostgreSQL's order: BEFORE triggers, policies, generated columns and checks,
 //! routing to partitions, and foreign keys. INSERT, UPDATE, DELETE, MERGE, COPY and the actions of foreign keys all write through here.
 
+pub(super) mod piece_size;
 mod row_movement;
 pub(super) mod unread_columns;
 
@@ -18,7 +19,6 @@ use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, IndexId, Result};
 use quiver_catalog::{Table, TriggerEvent};
 use quiver_cluster::{ConflictMode, RowRef};
-use quiver_pg_catalog::live_columns;
 use std::sync::Arc;
 use unread_columns::batch_with_unread;
 
@@ -34,20 +34,10 @@ pub(crate) struct Destination<'a> {
 pub(super) struct Update<'a> {
     pub checks: &'a RowChecks,
     pub rows: RecordBatch,
-    /// The columns that the statement does not set.
+    /// The columns that the statement neither sets nor generates again.
     pub kept: &'a [ColumnId],
     /// Whether the caller reads the columns of the written rows.
     pub is_returned: bool,
-}
-
-/// The columns that keep their values when an UPDATE sets those at some positions.
-pub(super) fn kept_columns(table: &Table, is_set: impl Fn(usize) -> bool) -> Vec<ColumnId> {
-    live_columns(table)
-        .into_iter()
-        .enumerate()
-        .filter(|(at, it)| !is_set(*at) && it.generated.is_none())
-        .map(|(_, it)| it.id)
-        .collect()
 }
 
 /// Whether an UPDATE that keeps some columns may change the key of a unique index or of an exclusion constraint.
@@ -55,6 +45,12 @@ pub(super) fn sets_keys(table: &Table, kept: &[ColumnId]) -> bool {
     let mut keys =
         table.indexes.iter().filter(|index| index.refuses_conflicts()).flat_map(|index| &index.columns);
     keys.any(|key| key.expression.is_some() || !kept.contains(&key.column))
+}
+
+/// Whether an UPDATE that keeps some columns may store longer rows than those that its query has computed.
+pub(super) fn may_lengthen_rows(ctx: &StatementContext<'_>, table: &Arc<Table>, kept: &[ColumnId]) -> bool {
+    table.columns.iter().any(|column| column.generated.is_some() && !kept.contains(&column.id))
+        || BeforeRows::of(ctx, table, TriggerEvent::Update, &[]).is_some()
 }
 
 /// The columns of several groups of rows as those of one.
@@ -110,7 +106,7 @@ impl Destination<'_> {
         }
         checks.check_policies(binder, Written::Inserted, &rows).await?;
         match ctx.txn.parcel() {
-            Some(parcel) => Box::pin(checks.completed_with_placeholders(parcel, rows, |_| true)).await,
+            Some(parcel) => Box::pin(checks.completed_with_placeholders(parcel, rows, &[])).await,
             None => checks.completed(rows),
         }
     }
@@ -179,8 +175,10 @@ impl Destination<'_> {
             if left.is_empty() {
                 continue;
             }
-            update.iter().try_for_each(|it| it.checks.check_domains(&new))?;
-            let update = update.as_ref().map(|it| Update { rows: new, ..*it });
+            let update = match &update {
+                Some(it) => Some(Update { rows: it.checks.after_triggers(new, it.kept)?, ..*it }),
+                None => None,
+            };
             let old = rows_at(&old, &left)?.columns().to_vec();
             let (written, columns) = self.change_group(ctx, &picked(rows, &left), old, update).await?;
             positions.extend(written.iter().map(|at| first + left[*at]));
@@ -220,7 +218,7 @@ impl Destination<'_> {
         if checks.policies.is_some() {
             Box::pin(checks.check_policies(&LateBinder::new(ctx), Written::Updated, &new)).await?;
         }
-        let new = checks.completed_in_part(new, |at| !kept.contains(&live_columns(table)[at].id))?;
+        let new = checks.completed_in_part(new, kept)?;
         if let Some(old_rows) = &old_rows {
             references.ending(ctx, old_rows, Some(&new))?;
         }

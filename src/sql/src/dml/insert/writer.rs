@@ -6,6 +6,7 @@ use crate::dml::conflict::{BoundConflict, Upserted, Written};
 use crate::dml::evaluate::Run;
 use crate::dml::find::place_columns;
 use crate::dml::partitions::{Router, StoredRows, rows_at};
+use crate::dml::write::piece_size::{UNSEEN_ROW_BYTES, rows_in_piece};
 use crate::outcome::Outcome;
 use arrow::array::{ArrayRef, Int64Array, RecordBatch};
 use quiver_analyzer::context::StatementContext;
@@ -13,11 +14,6 @@ use quiver_base::{Result, RowStore, batch_bytes};
 use quiver_catalog::TriggerEvent;
 use quiver_cluster::RowRef;
 use std::sync::Arc;
-
-/// Rows of up to this share of the memory limit are written together.
-const PIECE_SHARE: usize = 32;
-/// An upsert assumes this size for the rows that it updates until it has seen some.
-const UNSEEN_ROW_BYTES: usize = 64 << 10;
 
 /// Writes the rows of one INSERT.
 pub(super) struct Writer<'a> {
@@ -71,8 +67,12 @@ impl<'a> Writer<'a> {
         if batch.num_rows() <= 1 || ctx.txn.parcel().is_some() {
             return batch.num_rows();
         }
-        let row_bytes = (batch_bytes(batch) / batch.num_rows()).max(self.stored_row_bytes).max(1);
-        (ctx.memory.least_limit_bytes() / PIECE_SHARE / row_bytes).max(1)
+        rows_in_piece(ctx, (batch_bytes(batch) / batch.num_rows()).max(self.stored_row_bytes))
+    }
+
+    /// The bytes of the rows that RETURNING has made so far.
+    pub(super) fn returned_bytes(&self) -> usize {
+        self.returned.as_ref().map_or(0, RowStore::bytes)
     }
 
     /// Notes the size of the rows that an upsert has updated.

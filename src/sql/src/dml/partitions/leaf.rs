@@ -9,7 +9,7 @@ use arrow::datatypes::SchemaRef;
 use quiver_analyzer::bind::Binder;
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, Error, IndexId, Result};
-use quiver_catalog::{Table, TriggerEvent};
+use quiver_catalog::{Column, Table, TriggerEvent};
 use quiver_cluster::{ConflictMode, InsertOutcome, RowRef};
 use quiver_pg_catalog::live_columns;
 use std::sync::Arc;
@@ -22,6 +22,8 @@ pub(in crate::dml) struct Leaf {
     named: Arc<Table>,
     named_schema: SchemaRef,
     checks: RowChecks,
+    /// The partition's columns that are not generated.
+    given: Vec<ColumnId>,
     /// For each live column of the partition its position in the named table, and the reverse.
     from_named: Vec<usize>,
     to_named: Vec<usize>,
@@ -48,6 +50,7 @@ impl Leaf {
             named: named.clone(),
             named_schema: row_schema(named),
             checks: RowChecks::new(binder, table)?,
+            given: table.columns.iter().filter(|it| it.generated.is_none()).map(|it| it.id).collect(),
             from_named: positions(table, named)?,
             to_named: positions(named, table)?,
         })
@@ -70,7 +73,7 @@ impl Leaf {
 
     /// The rows with the partition's generated columns, checked against its constraints. Domains have been checked for the named table.
     pub(in crate::dml) fn completed(&self, rows: &RecordBatch) -> Result<RecordBatch> {
-        self.in_named_order(&self.checks.completed_in_part(self.in_own_order(rows)?, |_| false)?)
+        self.in_named_order(&self.checks.completed_in_part(self.in_own_order(rows)?, &self.given)?)
     }
 
     /// The partition's indexes that belong to some of the named table.
@@ -142,8 +145,13 @@ impl Leaf {
         capture(ctx, &self.named, TriggerEvent::Update, [Some(old), Some(new)])?;
         let (old, new, references) =
             (self.in_own_order(old)?, self.in_own_order(new)?, self.references(ctx)?);
-        let kept: Vec<ColumnId> =
-            kept.iter().filter_map(|id| Some(self.table.counterpart(&self.named, *id)?.id)).collect();
+        // The partition may generate a column from other inputs than the named table does.
+        let own = |column: &Column| {
+            let own = self.table.counterpart(&self.named, column.id)?;
+            (own.generated == column.generated).then_some(own.id)
+        };
+        let kept: Vec<_> =
+            self.named.columns.iter().filter(|it| kept.contains(&it.id)).filter_map(own).collect();
         references.ending(ctx, &old, Some(&new))?;
 
         let made = store::update(ctx, &self.table, rows, &new, &kept).await?;

@@ -9,7 +9,7 @@ use super::{OwnKey, References, find, none_null, places, push, some_of};
 use crate::dml::find::{Pieces, store_for_changes};
 use crate::dml::insert::batch_of;
 use crate::dml::write::unread_columns::deletes_by_keys;
-use crate::dml::write::{Destination, Update, kept_columns, sets_keys};
+use crate::dml::write::{Destination, Update, may_lengthen_rows, sets_keys};
 use crate::dml::{DefaultValues, Defaults, Router, RowChecks, exclusions, triggers};
 use arrow::array::{Array, ArrayRef, BooleanArray, RecordBatch, UInt32Array, new_null_array};
 use arrow::compute::take;
@@ -228,13 +228,15 @@ impl Subject {
         let (own, places) = self.in_own_types(ctx, keys)?;
         let sets_some = to.is_none() && !self.key.set_columns.is_empty();
         let columns = if sets_some { &self.key.set_columns } else { &self.key.columns };
-        let (event, kept) = match (action, to) {
-            (ReferentialAction::Cascade, None) => (TriggerEvent::Delete, Vec::new()),
-            _ => {
-                let live = live_columns(&self.table);
-                (TriggerEvent::Update, kept_columns(&self.table, |at| columns.contains(&live[at].id)))
-            }
+        let (event, checks) = match (action, to) {
+            (ReferentialAction::Cascade, None) => (TriggerEvent::Delete, None),
+            _ => (TriggerEvent::Update, Some(RowChecks::new(&Binder::new(ctx, &[]), &self.table)?)),
         };
+        let live = live_columns(&self.table);
+        let kept = checks
+            .as_ref()
+            .map(|it| it.kept_columns(|at| columns.contains(&live[at].id)))
+            .unwrap_or_default();
         triggers::begin_statement(ctx, &self.table, event, &kept).await?;
         let is_update = event == TriggerEvent::Update;
         let referring =
@@ -249,11 +251,13 @@ impl Subject {
             .transpose()?;
         let (references, router) =
             (References::of(&ctx.txn.database(), &self.table)?, Router::of(&self.table));
-        let checks = RowChecks::new(&Binder::new(ctx, &[]), &self.table)?;
         let destination =
             Destination { table: &self.table, references: &references, router: router.as_ref() };
+        pieces.measure(ctx, || {
+            is_update && !sets_keys(&self.table, &kept) && may_lengthen_rows(ctx, &self.table, &kept)
+        });
         let is_import = is_update && ctx.txn.begin_import_of_versions(&self.table, pieces.bytes());
-        while let Some(piece) = pieces.next_piece()? {
+        while let Some(piece) = pieces.next_piece(ctx)? {
             let found = referring.matches(&piece)?;
             let old = referring.columns(&piece, &found)?;
             drop(piece);
@@ -267,7 +271,12 @@ impl Subject {
                 None => None,
             };
             let new = values.map(|values| self.with_values(&old, columns, values)).transpose()?;
-            let update = new.map(|rows| Update { checks: &checks, rows, kept: &kept, is_returned: false });
+            let update = new.zip(checks.as_ref()).map(|(rows, checks)| Update {
+                checks,
+                rows,
+                kept: &kept,
+                is_returned: false,
+            });
             Box::pin(destination.change(ctx, &found.rows, old, update)).await?;
         }
         if is_import {

@@ -41,7 +41,7 @@ impl Destination<'_> {
             }
             if let Some(arriving) = arriving.as_ref().filter(|_| moves(at)) {
                 new = arriving.fire(ctx, &partitions[at..=at], [None, Some(&new)]).await?.0;
-                update.checks.check_domains(&new)?;
+                new = update.checks.after_triggers(new, update.kept)?;
             }
             // As in PostgreSQL, a row that its new partition skips has still left the old one.
             let arrives = new.num_rows() > 0;
