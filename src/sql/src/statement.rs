@@ -39,12 +39,13 @@ use quiver_analyzer::context::{ParamValue, StatementContext};
 use quiver_backends::PlanCounts;
 use quiver_base::TableLock;
 use quiver_base::{Error, Result, SqlState, SqlType};
-use quiver_catalog::{Database, Table};
+use quiver_catalog::{Database, Table, enum_within};
 use quiver_exec::Rows;
 use quiver_parser::{Parsed, Statement, writes};
 use quiver_settings::StyleMark;
 use quiver_types::Clock;
 use quiver_types::decode::InputStyle;
+use quiver_types::oids::told_oid;
 use quiver_wire::backend::is_told;
 use std::ops::ControlFlow;
 use std::sync::{Arc, OnceLock};
@@ -129,29 +130,11 @@ impl Analyzed {
         self.plan.lock().as_ref().is_some_and(|plan| plan.is_current(ctx) && !plan.has_older_literals)
     }
 
-    /// A copy of the statement with the current labels of its enum types; `None` if nothing has changed.
+    /// A copy of the statement whose parameters have the current labels and attributes of their types; `None` if nothing has changed.
     pub(crate) fn renewed(&self, database: &Database) -> Option<Analyzed> {
-        let is_old = |ty: &SqlType| database.renewed_type(ty).is_some();
-        let fields = self.columns.iter().flat_map(|columns| columns.fields());
-        if !self.params.iter().any(is_old)
-            && !fields.filter_map(|it| SqlType::of_field(it)).any(|it| is_old(&it))
-        {
-            return None;
-        }
+        self.params.iter().find_map(|ty| database.renewed_type(ty))?;
         let params = self.params.iter().map(|ty| database.renewed_type(ty).unwrap_or_else(|| ty.clone()));
-        let columns = self.columns.as_ref().map(|columns| {
-            let field =
-                |field: &FieldRef| match SqlType::of_field(field).and_then(|ty| database.renewed_type(&ty)) {
-                    Some(ty) => {
-                        let mut metadata = field.metadata().clone();
-                        metadata.extend(ty.field("", true).metadata().clone());
-                        Arc::new(field.as_ref().clone().with_metadata(metadata))
-                    }
-                    None => field.clone(),
-                };
-            Arc::new(Schema::new(columns.fields().iter().map(field).collect::<Vec<_>>()))
-        });
-        Some(Analyzed { params: params.collect(), columns, plan: Arc::default(), ..self.clone() })
+        Some(Analyzed { params: params.collect(), plan: Arc::default(), ..self.clone() })
     }
 
     /// Whether both keep one plan.
@@ -179,7 +162,9 @@ impl Analyzed {
         let holds = |plan: &&Arc<Plan>| plan.has_same_names(ctx);
         let literals = self.plan.lock().as_ref().filter(holds).map(|plan| plan.literals);
         let (bound, _, reads) = bind_reading(ctx, statement, &declared, literals)?;
-        if self.is_told && !same_columns(columns(&bound).as_deref(), self.columns.as_deref()) {
+        if self.is_told
+            && !same_columns(columns(&bound).as_deref(), self.columns.as_deref(), is_same_to_client)
+        {
             return Err(changed_result());
         }
         let plan = Plan::new(ctx, bound, reads);
@@ -312,13 +297,27 @@ fn bind_by(binder: &Binder, statement: &ast::Statement) -> Result<Bound> {
     })
 }
 
-/// Whether results have the same names and types, of whichever tables.
-fn same_columns(one: Option<&Schema>, other: Option<&Schema>) -> bool {
+/// Whether a client cannot tell two result types apart. It knows a row type or a user-defined type only by its oid.
+pub(crate) fn is_same_to_client(one: &SqlType, other: &SqlType) -> bool {
+    let has_members = |ty: &SqlType| enum_within(ty).is_some() || matches!(ty.leaf(), SqlType::Record(_));
+    one == other || has_members(one) && has_members(other) && told_oid(one) == told_oid(other)
+}
+
+/// Whether results have the same names, and types that are the same by `is_same`, of whichever tables.
+fn same_columns(
+    one: Option<&Schema>,
+    other: Option<&Schema>,
+    is_same: fn(&SqlType, &SqlType) -> bool,
+) -> bool {
     let (Some(one), Some(other)) = (one, other) else { return one.is_none() && other.is_none() };
     let same = |(a, b): (&FieldRef, &FieldRef)| {
         let ty = SqlType::of_field(a);
         let has_modifier = ty.as_ref().is_some_and(|ty| *ty != quiver_types::without_modifier(ty));
-        a.name() == b.name() && ty == SqlType::of_field(b) && (!has_modifier || is_told(a) == is_told(b))
+        let has_same_type = match (&ty, &SqlType::of_field(b)) {
+            (Some(one), Some(other)) => is_same(one, other),
+            (one, other) => one == other,
+        };
+        a.name() == b.name() && has_same_type && (!has_modifier || is_told(a) == is_told(b))
     };
     one.fields().len() == other.fields().len() && one.fields().iter().zip(other.fields()).all(same)
 }

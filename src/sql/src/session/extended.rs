@@ -496,9 +496,12 @@ fn check_columns(told: &Option<SchemaRef>, found: &SchemaRef) -> Result<()> {
                     .iter()
                     .zip(found.fields())
                     .map(|(told, found)| (SqlType::of_field(told), SqlType::of_field(found)))
-                    .all(|(told, found)| {
-                        told == found
-                            || found.is_some() && told.and_then(|it| it.with_any_dimensions()) == found
+                    .all(|types| match types {
+                        (Some(told), Some(found)) => {
+                            statement::is_same_to_client(&told, &found)
+                                || told.with_any_dimensions() == Some(found)
+                        }
+                        (told, found) => told == found,
                     })
     });
     if same {

@@ -1,7 +1,7 @@
 //! Runs a query with AS OF SYSTEM TIME in a transaction of its own that sees that time. The query is analysed at each
 //! execution, because the catalog that it needs depends on the time.
 
-use super::{Analyzed, bind, changed_result, same_columns};
+use super::{Analyzed, bind, changed_result, is_same_to_client, same_columns};
 use crate::outcome::Outcome;
 use crate::privileges::see_catalog;
 use crate::system_time::{context_in, past_transaction};
@@ -51,7 +51,9 @@ pub(super) async fn execute(
         let ctx = &mut context_in(ctx, &mut txn);
         let declared: Vec<_> = described.params.iter().cloned().map(Some).collect();
         let analyzed = Box::pin(super::analyze(ctx, query.clone(), &declared)).await?;
-        if described.is_told && !same_columns(analyzed.columns.as_deref(), described.columns.as_deref()) {
+        if described.is_told
+            && !same_columns(analyzed.columns.as_deref(), described.columns.as_deref(), is_same_to_client)
+        {
             return Err(changed_result());
         }
         Box::pin(super::execute(ctx, &analyzed, params)).await

@@ -107,7 +107,7 @@ fn with_parameters<'a>(
     };
     let columns = columns(&bound);
     let differs = |wanted: &Outputs| {
-        !same_columns(columns.as_deref(), wanted.columns.as_deref())
+        !same_columns(columns.as_deref(), wanted.columns.as_deref(), PartialEq::eq)
             || binder.params.implicit_names() != wanted.implicit_names
     };
     if binder.params.differ_from_constants()

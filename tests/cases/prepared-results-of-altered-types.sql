@@ -1,0 +1,33 @@
+-- A client knows an enum or a row type by its oid, so a prepared statement keeps working when that type gets other members.
+CREATE TYPE mood AS ENUM ('sad', 'glad');
+CREATE TYPE pair AS (a int, m mood);
+CREATE TABLE t (id int, m mood, ms mood[], p pair);
+INSERT INTO t VALUES (1, 'sad', '{sad,glad}', (1, 'glad'));
+PREPARE each_kind AS SELECT m, ms, p, ARRAY[p], ROW(id, m), t FROM t ORDER BY id;
+PREPARE with_parameters(mood, mood[]) AS SELECT $1, $2, array_agg(m ORDER BY id) FROM t WHERE m = ANY ($2);
+PREPARE written AS UPDATE t SET id = id WHERE id = 1 RETURNING ms, p;
+PREPARE all_columns AS SELECT * FROM t WHERE id = 1;
+EXECUTE each_kind;
+EXECUTE each_kind;
+EXECUTE with_parameters('sad', '{sad}');
+EXECUTE written;
+ALTER TYPE mood ADD VALUE 'calm' BEFORE 'glad';
+INSERT INTO t VALUES (2, 'calm', '{calm}', (2, 'calm'));
+EXECUTE each_kind;
+EXECUTE with_parameters('calm', '{calm,sad}');
+EXECUTE written;
+ALTER TYPE mood RENAME VALUE 'sad' TO 'blue';
+ALTER TYPE mood RENAME TO temper;
+EXECUTE each_kind;
+EXECUTE with_parameters('blue', '{blue}');
+ALTER TYPE pair ADD ATTRIBUTE z text;
+EXECUTE each_kind;
+EXECUTE written;
+EXECUTE all_columns;
+ALTER TABLE t ADD COLUMN extra int DEFAULT 5;
+EXECUTE each_kind;
+-- These change what the client was told.
+EXECUTE all_columns;
+CREATE TYPE other AS ENUM ('blue', 'calm', 'glad');
+ALTER TABLE t ALTER COLUMN ms TYPE other[] USING ms::text[]::other[];
+EXECUTE written;
