@@ -110,6 +110,11 @@ impl PgCast {
         (&self.from, &self.to) == (&SqlType::Cidr, &SqlType::Inet)
     }
 
+    /// Whether the cast converts a number to a number.
+    pub fn is_between_numbers(&self) -> bool {
+        quiver_types::is_number(&self.from) && quiver_types::is_number(&self.to)
+    }
+
     /// Whether the cast reads a string with the input function of another type, which may reject it.
     pub fn parses(&self) -> bool {
         let is_string = |ty: &SqlType| quiver_types::is_text(ty.leaf()) || *ty.leaf() == SqlType::Citext;

@@ -257,7 +257,7 @@ fn can_run_again(plan: &Arc<dyn ExecutionPlan>, reuse: Reuse, scanned: &mut Vec<
     Node::of(plan).is_reusable
         && !sorts_distances(plan, reuse)
         // For the list of an outer row, a set for each batch costs less than a plan.
-        && (reuse == Reuse::ForEachRow || !has_parameter_list(plan))
+        && (reuse == Reuse::ForEachRow || !has_computed_list(plan))
         && plan.children().into_iter().all(|child| can_run_again(child, reuse, scanned))
 }
 
@@ -312,11 +312,12 @@ fn scans_table(plan: &Plan, reuse: Reuse) -> bool {
     scan.lookup.is_none() && (reuse == Reuse::ForEachStatement || may_have_index || reads_all_rows)
 }
 
-/// Whether an operator compares rows with a list of parameters, of which a custom plan makes a set once. Scans do so by themselves,
-/// and so does a comparison with the list of a subquery.
-fn has_parameter_list(plan: &Plan) -> bool {
+/// Whether an operator compares rows with a list that it computes from parameters for each batch, while a custom plan makes a set of it
+/// once. Scans do so by themselves, and so does a comparison with the list of a subquery or of a single parameter.
+fn has_computed_list(plan: &Plan) -> bool {
     let is_of_parameters = |list: &Expression| {
         collect_columns(list).is_empty()
+            && Param::of(list).is_none()
             && !list.exists(|it| Ok(it.is::<ScalarSubqueryExpr>())).unwrap_or(false)
     };
     let has_one = |expr: &Expression| OneOf::of(expr).is_some_and(|(_, list)| is_of_parameters(list));

@@ -22,7 +22,7 @@ pub(super) struct ReusablePlan {
     slots: Arc<Slots>,
     /// The operators that hold the values of its scalar subqueries.
     subqueries: Vec<SubqueriesExec>,
-    /// The calls that may hold a set of such a value.
+    /// The calls that may hold a set of such a value, or of a parameter.
     list_tests: Vec<Expression>,
 }
 

@@ -1,7 +1,7 @@
 //! The search operator, with its output expressions and its plan properties.
 
 use super::cpu_time::{Moment, Pace};
-use super::index_choice::has_index_for_custom_plans;
+use super::index_choice::needs_custom_plan;
 use super::metrics::SearchMetrics;
 use super::output::Outputs;
 use super::pattern::under_order;
@@ -28,6 +28,7 @@ use datafusion::error::{DataFusionError, Result};
 use datafusion::execution::memory_pool::MemoryConsumer;
 use datafusion::execution::memory_pool::MemoryPool;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::physical_expr::utils::split_conjunction;
 use datafusion::physical_expr::{EquivalenceProperties, LexOrdering, PhysicalExpr};
 use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType, SchedulingType};
 use datafusion::physical_plan::metrics::{MetricsSet, RecordOutput};
@@ -132,8 +133,10 @@ impl SearchExec {
 
     /// Whether it may miss a partial index if it is planned without the values of its parameters.
     pub(crate) fn needs_values_for_indexes(&self) -> bool {
+        let filters = self.search.predicate.iter().flat_map(|predicate| split_conjunction(predicate.expr()));
+        let filters: Vec<_> = filters.cloned().collect();
         self.search.has_partial_text_index()
-            || self.layout().is_some_and(|it| has_index_for_custom_plans(&self.search.source.table, it))
+            || self.layout().is_some_and(|it| needs_custom_plan(&self.search.source.table, it, &filters))
     }
 
     /// The search for the candidates of a first round, and the state that it shares with the later rounds.

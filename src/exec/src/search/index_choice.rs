@@ -72,10 +72,18 @@ fn conditions(index: &VectorIndexDef) -> &[Expression] {
     conjuncts.map_or(&[], Vec::as_slice)
 }
 
-/// Whether a table has a partial vector index that a [`LateChoice`] cannot choose.
-pub(super) fn has_index_for_custom_plans(table: &Table, layout: &TableLayout) -> bool {
-    let mut partial = layout.vector_indexes.iter().filter(|index| !conditions(index).is_empty());
-    partial.any(|index| table.is_partitioned() || computed(index).is_some())
+/// Whether a filter compares a parameter with a column of an index's condition.
+fn depends_on_parameter(index: &VectorIndexDef, filters: &[Expression]) -> bool {
+    let columns = |expr| collect_columns(expr).into_iter().map(|column| column.index());
+    let decisive: Vec<usize> = conditions(index).iter().flat_map(columns).collect();
+    let has_param = |filter: &&Expression| filter.exists(|it| Ok(Param::of(it).is_some())).unwrap_or(true);
+    filters.iter().filter(has_param).flat_map(columns).any(|it| decisive.contains(&it))
+}
+
+/// Whether a parameter decides about a partial vector index that a [`LateChoice`] cannot choose.
+pub(super) fn needs_custom_plan(table: &Table, layout: &TableLayout, filters: &[Expression]) -> bool {
+    let mut open = layout.vector_indexes.iter().filter(|index| depends_on_parameter(index, filters));
+    open.any(|index| table.is_partitioned() || computed(index).is_some())
 }
 
 /// The choice of an index that each execution repeats, because a parameter decides whether a partial index has the rows.
@@ -94,16 +102,11 @@ impl LateChoice {
         column: Option<ColumnId>,
         filters: &[Expression],
     ) -> Option<LateChoice> {
-        let columns = |expr| collect_columns(expr).into_iter().map(|column| column.index());
         let fits = |index: &&VectorIndexDef| {
             index.metric == metric
                 && matches!(index.of, Indexed::Column { column: own, .. } if Some(own) == column)
         };
-        let decisive: Vec<usize> =
-            layout.vector_indexes.iter().filter(fits).flat_map(conditions).flat_map(columns).collect();
-        let has_param =
-            |filter: &&Expression| filter.exists(|it| Ok(Param::of(it).is_some())).unwrap_or(true);
-        let is_open = filters.iter().filter(has_param).flat_map(columns).any(|it| decisive.contains(&it));
+        let is_open = layout.vector_indexes.iter().filter(fits).any(|it| depends_on_parameter(it, filters));
         is_open.then(|| LateChoice { measured: measured.clone(), metric, column })
     }
 

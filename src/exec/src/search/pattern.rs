@@ -22,7 +22,7 @@ use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::joins::HashJoinExec;
 use datafusion::physical_plan::projection::ProjectionExec;
 use quiver_functions::pgvector::{Distance, Measure};
-use quiver_functions::{MAXSIM, under_one_zero};
+use quiver_functions::{MAXSIM, PgCast, under_one_zero};
 use quiver_index::Metric;
 use std::sync::Arc;
 
@@ -193,7 +193,7 @@ impl NearestOrder {
         Self::of_bound(filter).is_some_and(|other| self.is_same(&other))
     }
 
-    /// The order whose first rows a filter accepts: `a <-> b < 1`, `1 - (a <=> b) >= 0.8`.
+    /// The order whose first rows a filter accepts: `a <-> b < 1`, `round((1 - (a <=> b))::numeric, 2) >= 0.8`.
     pub(super) fn of_bound(filter: &Arc<dyn PhysicalExpr>) -> Option<NearestOrder> {
         let comparison = filter.downcast_ref::<BinaryExpr>()?;
         let (left, right) = (comparison.left(), comparison.right());
@@ -206,8 +206,26 @@ impl NearestOrder {
         };
         // A bound that has to wait for a subquery is left to the filter.
         let waits = bound.exists(|part| Ok(part.is::<ScalarSubqueryExpr>())).unwrap_or(true);
-        Self::of(measured, falls).filter(|_| !waits)
+        let (mut measured, mut falls) = under_order(measured, falls);
+        while let Some(exact) = under_rounding(measured) {
+            (measured, falls) = under_order(exact, falls);
+        }
+        Self::of_call(measured, falls).filter(|_| !waits)
     }
+}
+
+/// The number that an expression rounds or converts to another type. Different numbers may become equal, but they keep their order.
+fn under_rounding(expr: &Arc<dyn PhysicalExpr>) -> Option<&Arc<dyn PhysicalExpr>> {
+    if let Some(cast) = expr.downcast_ref::<CastExpr>() {
+        return cast.cast_type().is_numeric().then(|| cast.expr());
+    }
+    let call = expr.downcast_ref::<ScalarFunctionExpr>()?;
+    let (number, scale) = call.args().split_first()?;
+    let rounds = match call.fun().inner().downcast_ref::<PgCast>() {
+        Some(cast) => cast.is_between_numbers(),
+        None => matches!(call.name(), "round" | "round_even" | "trunc" | "floor" | "ceil" | "ceiling"),
+    };
+    (rounds && scale.iter().all(is_constant)).then_some(number)
 }
 
 /// The expression inside what keeps or turns round an order, such as `1 - d`, `-d`, `d * 2` and casts between floats, and its direction.

@@ -50,7 +50,18 @@ impl Analyzer<'_> {
         ) {
             return self.query(query, Untyped::AsText);
         }
-        if let Some((_, rows)) = self.scope.subqueries.iter().find(|(known, _)| known == query) {
+        self.shared_rows(query, |_| true)
+    }
+
+    /// The rows of a subquery, with the plan that the same text has elsewhere at this level if that plan `may_be_shared`.
+    fn shared_rows(
+        &mut self,
+        query: &ast::Query,
+        may_be_shared: fn(&LogicalPlan) -> bool,
+    ) -> Result<AnalyzedQuery> {
+        let is_same =
+            |(known, rows): &&(ast::Query, AnalyzedQuery)| known == query && may_be_shared(&rows.plan);
+        if let Some((_, rows)) = self.scope.subqueries.iter().find(is_same) {
             let rows = rows.clone();
             // The names of a repeated subquery have positions of their own.
             if self.binder.is_resolving() {
@@ -59,7 +70,7 @@ impl Analyzer<'_> {
             return Ok(rows);
         }
         let rows = self.query(query, Untyped::AsText)?;
-        if !quiver_exec::is_volatile(&rows.plan) {
+        if may_be_shared(&rows.plan) && !quiver_exec::is_volatile(&rows.plan) {
             self.scope.subqueries.push((query.clone(), rows.clone()));
         }
         Ok(rows)
@@ -80,6 +91,10 @@ impl Analyzer<'_> {
 
     fn one_column(&mut self, query: &ast::Query) -> Result<LogicalPlan> {
         let rows = self.subquery_rows(query)?;
+        self.only_column(query, rows)
+    }
+
+    fn only_column(&mut self, query: &ast::Query, rows: AnalyzedQuery) -> Result<LogicalPlan> {
         self.meet(rows.collation_at(0).seen_from_outside())?;
         self.note_result_type(query, rows.domain_at(0));
         match rows.plan.schema().fields().len() {
@@ -90,7 +105,12 @@ impl Analyzer<'_> {
 
     pub(super) fn scalar_subquery(&mut self, query: &ast::Query) -> Result<Expr> {
         let calls = self.binder.reads.calls.lock().len();
-        let plan = self.one_column(query)?;
+        let rows = match self.scope.clause {
+            // A search recognises a bound on its distance only if WHERE and ORDER BY have the same query vector.
+            Clause::Where => self.shared_rows(query, |plan| !quiver_exec::is_correlated(plan))?,
+            _ => self.subquery_rows(query)?,
+        };
+        let plan = self.only_column(query, rows)?;
         // Most user-defined functions are volatile only by default, and a query that groups by their subquery repeats it.
         if self.binder.reads.calls.lock().len() > calls {
             return Ok(subquery_forms::value(plan));

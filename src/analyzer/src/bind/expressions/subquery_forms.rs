@@ -1,5 +1,5 @@
-//! The forms in which the engine takes subqueries. It joins IN and EXISTS where they are conditions of a filter; anywhere else IN is
-//! a comparison with an array, and EXISTS a count.
+//! The forms in which the engine takes subqueries. It joins IN and EXISTS where they are conditions on the rows of a filter; anywhere
+//! else IN is a comparison with an array, and EXISTS a count.
 
 use crate::bind::build::{
     UniqueNames, boxed, call, column, contains, filter, has_subquery, native, project, subquery,
@@ -155,28 +155,21 @@ pub(super) fn within(operand: Expr, plan: LogicalPlan, negated: bool, typing: &T
 }
 
 /// A filter's condition, such that joins keep the meaning of NULL. A conjunct that is IN stays one, or becomes EXISTS if it reads the
-/// outer row. IN and EXISTS inside anything else become values.
+/// outer row or tests a constant. IN and EXISTS inside anything else become values.
 pub(in crate::bind) fn in_condition(condition: Expr, schema: &dyn ExprSchema) -> Result<Expr> {
     let conjunct = |part| match part {
         Expr::InSubquery(within) => joined(within, schema),
         Expr::Not(inner) => match *inner {
             Expr::InSubquery(within) => joined(InSubquery { negated: !within.negated, ..within }, schema),
-            Expr::Exists(exists) => Ok(!tested(exists)?),
+            Expr::Exists(exists) => as_value(Expr::Exists(Exists { negated: !exists.negated, ..exists })),
             other => Ok(!values_within(other)?),
         },
-        Expr::Exists(exists) => tested(exists),
+        // If it reads no outer row, a join would only keep a scan or a search from evaluating it.
+        test @ Expr::Exists(_) => as_value(test),
         other => values_within(other),
     };
     let parts = split_conjunction_owned(condition).into_iter().map(conjunct).collect::<Result<Vec<_>>>()?;
     Ok(parts.into_iter().reduce(Expr::and).unwrap_or_else(|| lit(true)))
-}
-
-/// A join would read all rows of the subquery, and make the calls that follow its first row.
-fn tested(exists: Exists) -> Result<Expr> {
-    match is_volatile(&exists.subquery.subquery) {
-        true => as_value(Expr::Exists(exists)),
-        false => Ok(Expr::Exists(exists)),
-    }
 }
 
 fn values_within(expr: Expr) -> Result<Expr> {
@@ -189,23 +182,24 @@ fn values_within(expr: Expr) -> Result<Expr> {
 
 fn joined(mut within: InSubquery, schema: &dyn ExprSchema) -> Result<Expr> {
     *within.expr = values_within(*within.expr)?;
+    // Within EXISTS a volatile operand would be computed for each row of the subquery.
+    let stays_outside = within.expr.is_volatile()
+        || has_subquery(&within.expr)
+        || contains(&within.expr, |part| matches!(part, Expr::AggregateFunction(_)));
+    let may_vary = stays_outside || within.expr.contains_outer() || is_volatile(&within.subquery.subquery);
     // The engine's join for NOT IN wants a column at its left.
-    let has_column = !within.negated || within.expr.any_column_refs();
-    if has_column && !is_correlated(&within.subquery.subquery) {
+    let is_joined = within.expr.any_column_refs() || may_vary && !within.negated;
+    if is_joined && !is_correlated(&within.subquery.subquery) {
         return Ok(Expr::InSubquery(within));
     }
-    // Within EXISTS a volatile operand would be computed for each row of the subquery.
-    if within.expr.is_volatile()
-        || has_subquery(&within.expr)
-        || contains(&within.expr, |part| matches!(part, Expr::AggregateFunction(_)))
-    {
+    if stays_outside {
         return values_within(Expr::InSubquery(within));
     }
     let plan = Arc::unwrap_or_clone(within.subquery.subquery);
     let equal = seen_from_within(*within.expr, schema)?.eq(column(&plan, 0));
     // A row that is equal or may be: either keeps NOT IN from being true.
     let hit = if within.negated { equal.is_not_false() } else { equal };
-    Ok(Expr::Exists(Exists::new(subquery(filter(plan, hit)?), within.negated)))
+    as_value(Expr::Exists(Exists::new(subquery(filter(plan, hit)?), within.negated)))
 }
 
 /// IN as a comparison with an array of the subquery's rows, and EXISTS that reads no outer row as a count.

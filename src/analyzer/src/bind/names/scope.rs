@@ -226,7 +226,7 @@ pub(in crate::bind) struct Scope {
     pub has: Calls,
     /// The aggregates of its rows that stand in subqueries, each with the column by which the subquery reads it.
     pub passed_aggregates: Vec<(Column, Expr)>,
-    /// The subqueries of its targets, as they are written and as they are planned.
+    /// The subqueries that its clauses may share, as they are written and as they are planned.
     pub subqueries: Vec<(Query, AnalyzedQuery)>,
     /// Its volatile scalar subqueries so far.
     pub volatile_subqueries: Vec<datafusion::logical_expr::LogicalPlan>,

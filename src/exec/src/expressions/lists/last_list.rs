@@ -1,4 +1,4 @@
-//! Keeps the set of a subquery's list from one batch of rows to the next.
+//! Keeps the set of a subquery's or a parameter's list from one batch of rows to the next.
 
 use super::Members;
 use arrow::array::{Array, ArrayData, ListArray};

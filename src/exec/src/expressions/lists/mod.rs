@@ -30,7 +30,7 @@ const SHORT_MAX: usize = 20;
 /// `x = ANY (list)`, or `x <> ALL (list)` if negated, as a function of both. `each` does it where every row has a list of its own, and says what the
 /// function is called.
 pub fn one_of(each: Arc<ScalarUDF>, negated: bool) -> Arc<ScalarUDF> {
-    Arc::new(ScalarUDF::new_from_impl(OneOf { each, negated, subquery: None }))
+    Arc::new(ScalarUDF::new_from_impl(OneOf { each, negated, last_list: None }))
 }
 
 /// See [`one_of`].
@@ -38,8 +38,8 @@ pub fn one_of(each: Arc<ScalarUDF>, negated: bool) -> Arc<ScalarUDF> {
 pub(crate) struct OneOf {
     pub(crate) each: Arc<ScalarUDF>,
     pub(crate) negated: bool,
-    /// Set by the optimizer if the list comes from a subquery. An analysed statement outlives its executions, and must not keep their lists.
-    subquery: Option<LastList>,
+    /// Set by the optimizer if the list comes from a subquery or a parameter. An analysed statement outlives its executions, and must not keep their lists.
+    last_list: Option<LastList>,
 }
 
 impl OneOf {
@@ -60,10 +60,10 @@ impl OneOf {
         Some((call, call.args().get(1)?))
     }
 
-    /// Drops the set that a call in a physical plan has made of a subquery's list.
+    /// Drops the set that a call in a physical plan has made of its last list.
     pub(crate) fn forget_set(expr: &Arc<dyn PhysicalExpr>) {
         let own = Self::of(expr).and_then(|(call, _)| call.fun().inner().downcast_ref::<OneOf>());
-        own.and_then(|own| own.subquery.as_ref()).into_iter().for_each(LastList::clear);
+        own.and_then(|own| own.last_list.as_ref()).into_iter().for_each(LastList::clear);
     }
 
     /// A call in a physical plan whose list has become a literal, with the set in its place. `None` if it is none, or its values make no set.
@@ -115,9 +115,13 @@ impl ScalarUDFImpl for OneOf {
     }
 
     fn simplify(&self, args: Vec<Expr>, info: &SimplifyContext) -> Result<ExprSimplifyResult> {
-        if self.subquery.is_none() && args[1].exists(|part| Ok(matches!(part, Expr::ScalarSubquery(_))))? {
-            let own =
-                OneOf { each: self.each.clone(), negated: self.negated, subquery: Some(LastList::default()) };
+        let is_known_later = |part: &Expr| Ok(matches!(part, Expr::ScalarSubquery(_) | Expr::Placeholder(_)));
+        if self.last_list.is_none() && args[1].exists(is_known_later)? {
+            let own = OneOf {
+                each: self.each.clone(),
+                negated: self.negated,
+                last_list: Some(LastList::default()),
+            };
             return Ok(ExprSimplifyResult::Simplified(ScalarUDF::new_from_impl(own).call(args)));
         }
         let [value, Expr::Literal(ScalarValue::List(list), _)] = args.as_slice() else {
@@ -137,7 +141,7 @@ impl ScalarUDFImpl for OneOf {
             return Ok(ColumnarValue::Scalar(ScalarValue::Boolean(None)));
         }
         match self
-            .subquery
+            .last_list
             .as_ref()
             .unwrap_or(&LastList::default())
             .members(list, args.args[0].data_type())?

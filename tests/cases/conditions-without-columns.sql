@@ -1,0 +1,38 @@
+-- EXISTS and IN that read nothing of the filtered rows, and subqueries that WHERE shares with other clauses.
+CREATE TABLE t (id int PRIMARY KEY, v vector(2));
+INSERT INTO t SELECT i, ARRAY[i, 0] FROM generate_series(1, 6) i;
+CREATE TABLE admins (id int, name text);
+INSERT INTO admins VALUES (1, 'a'), (1, 'b'), (NULL, 'c');
+PREPARE gate(int) AS SELECT id FROM t WHERE EXISTS (SELECT FROM admins WHERE id = $1) ORDER BY v <-> '[0,0]' LIMIT 2;
+PREPARE closed(int) AS SELECT id FROM t WHERE NOT EXISTS (SELECT FROM admins WHERE id = $1) ORDER BY v <-> '[0,0]' LIMIT 2;
+PREPARE member(int) AS SELECT count(*) FROM t WHERE $1 IN (SELECT id FROM admins);
+PREPARE stranger(int, text) AS SELECT count(*) FROM t WHERE $1 NOT IN (SELECT id FROM admins WHERE name < $2);
+EXECUTE gate(1); EXECUTE gate(2); EXECUTE gate(1); EXECUTE gate(NULL);
+EXECUTE closed(1); EXECUTE closed(2); EXECUTE closed(1); EXECUTE closed(NULL);
+EXECUTE member(1); EXECUTE member(2); EXECUTE member(NULL); EXECUTE member(1);
+EXECUTE stranger(2, 'c'); EXECUTE stranger(2, 'd'); EXECUTE stranger(1, 'c'); EXECUTE stranger(NULL, 'a'); EXECUTE stranger(NULL, 'c');
+SELECT count(*) FROM t WHERE NOT (1 IN (SELECT id FROM admins)) OR id = 2;
+SELECT count(*) FROM t WHERE (1, 'b') IN (SELECT id, name FROM admins);
+SELECT count(*) FROM t WHERE 1 IN (SELECT id FROM admins ORDER BY name DESC LIMIT 1);
+SELECT count(*) FROM t WHERE 2 IN (SELECT count(*) FROM admins GROUP BY id);
+SELECT count(*) FROM t HAVING count(*) - 5 IN (SELECT id FROM admins) AND EXISTS (SELECT FROM admins);
+SELECT id FROM t WHERE EXISTS (SELECT FROM admins a WHERE a.id = t.id AND EXISTS (SELECT FROM admins) AND 6 IN (SELECT id FROM t));
+SELECT id FROM t WHERE EXISTS (SELECT FROM admins WHERE t.id IN (SELECT id FROM admins));
+SELECT count(*), count(a.name) FROM t LEFT JOIN admins a ON a.id = t.id AND NOT EXISTS (SELECT FROM admins WHERE name = 'c');
+SELECT 1 / (id - id) FROM t WHERE EXISTS (SELECT FROM admins WHERE name = 'z');
+WITH RECURSIVE r (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM r WHERE n < 3 AND EXISTS (SELECT FROM admins)) SELECT sum(n) FROM r;
+WITH first AS (SELECT id FROM t WHERE id > 9) SELECT id FROM first UNION ALL SELECT max(id) FROM t WHERE NOT EXISTS (SELECT FROM first);
+INSERT INTO admins SELECT id, 'd' FROM t WHERE NOT EXISTS (SELECT FROM admins WHERE name = 'd');
+INSERT INTO admins SELECT id, 'd' FROM t WHERE NOT EXISTS (SELECT FROM admins WHERE name = 'd');
+UPDATE admins SET name = 'e' WHERE name = 'd' AND NOT EXISTS (SELECT FROM admins WHERE name = 'e');
+SELECT count(*) FROM admins WHERE name = 'e';
+DELETE FROM admins WHERE 'e' IN (SELECT name FROM admins);
+SELECT count(*) FROM admins;
+PREPARE similar_rows(int) AS SELECT id, v <-> (SELECT v FROM t WHERE id = $1) FROM t WHERE v <-> (SELECT v FROM t WHERE id = $1) < 1.5
+  ORDER BY v <-> (SELECT v FROM t WHERE id = $1), id LIMIT 5;
+EXECUTE similar_rows(1); EXECUTE similar_rows(4); EXECUTE similar_rows(9);
+SELECT id, (SELECT max(id) FROM t) FROM t WHERE id = (SELECT max(id) FROM t) OR id + 5 = (SELECT max(id) FROM t) ORDER BY 1;
+SELECT id, (SELECT max(u.id) FROM t u WHERE u.id < t.id) FROM t WHERE (SELECT max(u.id) FROM t u WHERE u.id < t.id) > 3 ORDER BY 1;
+CREATE SEQUENCE s;
+SELECT (SELECT nextval('s')) > 0 FROM t WHERE (SELECT nextval('s')) > 0 AND id = 1;
+SELECT currval('s');
