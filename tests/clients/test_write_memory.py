@@ -94,6 +94,7 @@ GENERATED = "ALTER TABLE t DROP pad, ADD pad text GENERATED ALWAYS AS (repeat(md
 NEW_ROWS = "SELECT generate_series(4001, 8000)"
 LENGTHENING = {
     "update trigger": (FILL.format("UPDATE"), "UPDATE t SET n = 1"),
+    "key on an expression": (FILL.format("UPDATE") + "; CREATE UNIQUE INDEX ON t ((-id))", "UPDATE t SET n = 1"),
     "insert trigger": (FILL.format("INSERT"), f"INSERT INTO t (id) {NEW_ROWS}"),
     "default": (DEFAULT, f"INSERT INTO t (id) {NEW_ROWS}"),
     "generated": (GENERATED, "UPDATE t SET n = 1250"),
@@ -119,3 +120,43 @@ def test_a_copy_fills_in_long_defaults(db):
     with db.cursor().copy("COPY t (id) FROM STDIN") as copy:
         copy.write("".join(f"{n}\n" for n in range(4000)))
     assert db.execute("SELECT count(DISTINCT id), sum(octet_length(pad)) FROM t").fetchone() == (4000, 4000 * 40_000)
+
+
+@pytest.mark.parametrize(
+    "statement",
+    [
+        "UPDATE t SET n = 1 RETURNING {}",
+        "DELETE FROM t RETURNING {}",
+        "INSERT INTO t SELECT id + 1000 FROM t RETURNING {}",
+        "INSERT INTO t SELECT id FROM t ON CONFLICT (id) DO UPDATE SET n = {}",
+        "MERGE INTO t USING t s ON s.id = t.id WHEN MATCHED THEN UPDATE SET n = {}",
+    ],
+)
+def test_the_pieces_of_a_statement_share_its_subqueries(db, statement):
+    db.execute("CREATE SEQUENCE s; CREATE TABLE t (id int PRIMARY KEY, n bigint)")
+    for execution in (1, 2, 3):
+        db.execute("DELETE FROM t; INSERT INTO t SELECT generate_series(1, 1000)")
+        db.execute(statement.format("(SELECT nextval('s'))"), prepare=True)
+        assert db.execute("SELECT currval('s')").fetchone() == (execution,)
+
+
+def test_a_subquery_fails_in_the_first_piece_that_needs_it(db):
+    db.execute("CREATE TABLE t AS SELECT generate_series(1, 1000) AS id, 0 AS n")
+    with pytest.raises(psycopg.errors.DivisionByZero):
+        db.execute("DELETE FROM t RETURNING CASE WHEN id = 1000 THEN (SELECT 1 / min(n) FROM t) END")
+
+
+@pytest.mark.parametrize(
+    "statement",
+    ["UPDATE t SET n = 1 RETURNING id", "MERGE INTO t USING t s ON s.id = t.id WHEN MATCHED THEN UPDATE SET n = 1"],
+)
+def test_a_policy_does_not_see_the_earlier_pieces(db, statement):
+    db.execute("""CREATE TABLE t AS SELECT generate_series(1, 1000) AS id, 0 AS n;
+        CREATE ROLE writer; GRANT ALL ON t TO writer; ALTER TABLE t ENABLE ROW LEVEL SECURITY;
+        CREATE POLICY reads ON t FOR SELECT USING (true);
+        CREATE POLICY writes ON t FOR UPDATE USING (true)
+            WITH CHECK (NOT EXISTS (SELECT FROM t o WHERE o.n = 1 AND o.id = t.id % 7 + 1));
+        SET ROLE writer""")
+    assert db.execute(statement).rowcount == 1000
+    with pytest.raises(psycopg.errors.InsufficientPrivilege):
+        db.execute(statement)

@@ -4,10 +4,11 @@ use arrow::record_batch::RecordBatch;
 use datafusion::common::exec_datafusion_err;
 use datafusion::error::Result;
 use datafusion::execution::SendableRecordBatchStream;
-use futures::TryStreamExt;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use futures::{StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
 use quiver_base::RowStore;
-use quiver_types::to_datafusion;
+use quiver_types::{from_datafusion, to_datafusion};
 use std::sync::{Arc, Weak};
 
 /// A result, or `None` if its query has not begun. One reader at a time pulls further rows.
@@ -70,9 +71,16 @@ impl SharedResult {
     /// The batch at a position, which is at most one beyond those that are known.
     pub(crate) async fn batch(&mut self, position: usize) -> Result<Option<RecordBatch>> {
         if let Some(rest) = self.rest.as_mut().filter(|_| position == self.batches.len()) {
-            match rest.try_next().await? {
-                Some(batch) => self.batches.push(batch).map_err(to_datafusion)?,
-                None => self.rest = None,
+            match rest.try_next().await {
+                Ok(Some(batch)) => self.batches.push(batch).map_err(to_datafusion)?,
+                Ok(None) => self.rest = None,
+                // This reader may not need the value, and the next one must not take the error for the end of the rows.
+                Err(error) => {
+                    let (error, schema) = (from_datafusion(error), rest.schema());
+                    let again = stream::repeat(error.clone()).map(|it| Err(to_datafusion(it)));
+                    *rest = Box::pin(RecordBatchStreamAdapter::new(schema, again));
+                    return Err(to_datafusion(error));
+                }
             }
         }
         (position < self.batches.len()).then(|| self.batches.get(position).map_err(to_datafusion)).transpose()

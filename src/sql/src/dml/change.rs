@@ -263,26 +263,27 @@ pub(crate) async fn run_change(
     let first = change.postponed.as_ref().map(|it| (it, LateBinder::new(ctx)));
     let completer =
         first.as_ref().map(|(it, binder)| it.for_run(Run { binder, params, types })).transpose()?;
+    // Subqueries read the tables as they were before the write. The savepoint keeps the new rows out of the shards meanwhile.
+    let savepoint = change.reads_after_write().then(|| ctx.txn.savepoint());
     while let Some(found) = pieces.next_piece(ctx)? {
         let seen = (found.num_rows() > 1 || !pieces.is_whole()).then_some(&mut seen);
         let (rows, mut batch) =
             change.distinct(found, seen, ctx.modifying_cte.as_ref().map(|it| &it.ended))?;
         ctx.txn.refresh_partitions(&change.table, &rows).await?;
-        // Subqueries read the tables as they were before the write. The savepoint keeps the new rows out of the shards meanwhile.
-        if before.is_none() && change.reads_after_write() {
-            before = Some((LateBinder::new(ctx), ctx.txn.savepoint()));
+        if before.is_none() && (savepoint.is_some() || change.has_policy_checks()) {
+            before = Some(LateBinder::new(ctx));
         }
         if let Some(completer) = &completer {
             batch = Box::pin(completer.completed(ctx, &batch)).await?;
         }
-        let (written, columns) = change.write(ctx, &rows, &batch).await?;
+        let (written, columns) = change.write(ctx, before.as_ref(), &rows, &batch).await?;
         count += written.len();
-        if let Some((binder, _)) = &before {
+        if let Some(binder) = &before {
             Box::pin(change.check_options.check(binder, &columns, written.len())).await?;
         }
         if let Some((returning, returned)) = &mut returned {
             let binder = match &before {
-                Some((binder, _)) => binder,
+                Some(binder) => binder,
                 None => &LateBinder::new(ctx),
             };
             let visible =
@@ -292,7 +293,7 @@ pub(crate) async fn run_change(
             returned.push(rows)?;
         }
     }
-    before.into_iter().for_each(|(_, savepoint)| ctx.txn.release(savepoint));
+    savepoint.into_iter().for_each(|it| ctx.txn.release(it));
     if is_import {
         Box::pin(ctx.txn.end_import()).await?;
     }
@@ -315,7 +316,13 @@ impl BoundChange {
     }
 
     fn reads_after_write(&self) -> bool {
-        !self.check_options.is_empty() || self.returning.as_ref().is_some_and(Returning::has_subquery)
+        !self.check_options.is_empty()
+            || self.returning.as_ref().is_some_and(Returning::has_subquery)
+            || self.checks.as_ref().is_some_and(RowChecks::policies_read_table)
+    }
+
+    fn has_policy_checks(&self) -> bool {
+        self.checks.as_ref().is_some_and(|checks| checks.policies.is_some())
     }
 
     /// For how long it means the same.
@@ -360,6 +367,7 @@ impl BoundChange {
     async fn write(
         &self,
         ctx: &mut StatementContext<'_>,
+        binder: Option<&LateBinder>,
         rows: &[RowRef],
         batch: &RecordBatch,
     ) -> Result<(Vec<usize>, Vec<ArrayRef>)> {
@@ -377,6 +385,7 @@ impl BoundChange {
         let update = match self.checks.as_ref().zip(self.new.as_ref()) {
             Some((checks, new)) => Some(Update {
                 checks,
+                binder,
                 rows: checks.rows(columns(new)?, rows.len())?,
                 kept: &self.kept_columns,
                 is_returned: self.returning.is_some() || !self.check_options.is_empty(),

@@ -173,8 +173,8 @@ impl RowChecks {
         !columns.is_empty() && columns.contains(&live_columns(&self.table)[place].id)
     }
 
-    /// Checks the domains of rows that BEFORE triggers have returned for an UPDATE. The triggers may have changed the inputs of generated
-    /// columns that are `kept`, so those are computed here.
+    /// Prepares the rows that the BEFORE triggers of an UPDATE have returned. A trigger may have changed any column, so this computes the
+    /// generated columns among `kept`, which later steps skip, and checks all domains.
     pub(super) fn after_triggers(&self, batch: RecordBatch, kept: &[ColumnId]) -> Result<RecordBatch> {
         let batch = self.with_generated(batch, |place| self.is_among(place, kept))?;
         self.check_domains(&batch).map(|()| batch)

@@ -6,17 +6,17 @@ use crate::over_params::OverParams;
 use crate::plan_cache::{Caller, KeptPlan, Reuse};
 use arrow::array::{ArrayRef, Int64Array, RecordBatch};
 use arrow::datatypes::{DataType, Field, FieldRef, Schema, SchemaRef};
-use datafusion::common::tree_node::TreeNode;
+use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{Column, DFSchema, DFSchemaRef};
 use datafusion::datasource::provider_as_source;
-use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
+use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, Subquery};
 use datafusion::physical_expr::expressions::lit;
 use datafusion::physical_plan::PhysicalExpr;
 use datafusion::scalar::ScalarValue;
 use futures::{FutureExt, TryStreamExt};
 use quiver_analyzer::bind::{LateBinder, has_subquery};
 use quiver_base::{Error, Result, SqlType};
-use quiver_exec::WorkTable;
+use quiver_exec::{WorkTable, is_correlated, shared_in_one_plan, shared_input};
 use quiver_functions::Footprint;
 use quiver_types::from_datafusion;
 use std::borrow::Cow;
@@ -60,6 +60,7 @@ struct RowQuery {
 impl RowExpr {
     pub(super) fn new(expr: Expr) -> RowExpr {
         let has_subquery = has_subquery(&expr);
+        let expr = if has_subquery { with_shared_subqueries(expr) } else { expr };
         let has_params = expr.exists(|expr| Ok(matches!(expr, Expr::Placeholder(_)))).unwrap_or(true);
         RowExpr {
             has_subquery,
@@ -179,6 +180,22 @@ impl RowExpr {
         }
         Ok(values)
     }
+}
+
+/// The expression with scalar subqueries that run once in a statement, unless they are correlated. A statement that writes its rows in
+/// several pieces evaluates the expression for each piece.
+fn with_shared_subqueries(expr: Expr) -> Expr {
+    let share = |mut part: Expr| {
+        if let Expr::ScalarSubquery(Subquery { subquery, .. }) = &mut part
+            && !is_correlated(subquery)
+            && shared_input(subquery).is_none()
+        {
+            *subquery = Arc::new(shared_in_one_plan(subquery.as_ref().clone()));
+        }
+        Ok(Transformed::yes(part))
+    };
+    // The closure never fails.
+    expr.clone().transform_up(share).map_or(expr, |shared| shared.data)
 }
 
 /// One array for each expression, as long as `rows`, which `schema` describes.

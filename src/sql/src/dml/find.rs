@@ -98,7 +98,7 @@ impl Pieces {
         }
     }
 
-    /// Lets the pieces follow the size of what they produce, if they are many and writing them `may_lengthen` them.
+    /// Sizes the pieces by what they produce, if there are many rows and `may_lengthen` says that writing can make them longer.
     pub(super) fn measure(&mut self, ctx: &StatementContext<'_>, may_lengthen: impl FnOnce() -> bool) {
         if matches!(self.size, PieceSize::Unlimited)
             && self.rows.row_count() > rows_in_piece(ctx, UNSEEN_ROW_BYTES)

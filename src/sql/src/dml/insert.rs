@@ -99,7 +99,9 @@ impl BoundInsert {
     }
 
     fn reads_after_write(&self) -> bool {
-        !self.check_options.is_empty() || self.returning.as_ref().is_some_and(Returning::has_subquery)
+        !self.check_options.is_empty()
+            || self.returning.as_ref().is_some_and(Returning::has_subquery)
+            || self.checks.policies_read_table()
     }
 
     fn conflict_target<'a>(&'a self, leaf: Option<&'a Leaf>) -> Target<'a> {

@@ -279,7 +279,8 @@ impl BoundMerge {
             has(TriggerEvent::Update) && ctx.txn.begin_import_of_versions(&self.table, pieces.bytes());
         let (mut before, mut seen, mut count) = (None, RowRefSet::default(), 0);
         // The savepoint keeps the earlier pieces out of the shards, which subqueries read.
-        let savepoint = (!pieces.is_whole() && self.has_subqueries()).then(|| ctx.txn.savepoint());
+        let reads_later = !pieces.is_whole() && self.has_subqueries() || self.checks.policies_read_table();
+        let savepoint = reads_later.then(|| ctx.txn.savepoint());
         while let Some(found) = pieces.next_piece(ctx)? {
             let changed =
                 self.changed_rows(&found, &mut seen, ctx.modifying_cte.as_ref().map(|it| &it.ended))?;
@@ -394,6 +395,7 @@ impl BoundMerge {
         let update = (event == TriggerEvent::Update).then_some(Update {
             is_returned: false,
             checks: &self.checks,
+            binder: Some(binder),
             rows: new,
             kept: &self.kept_columns,
         });

@@ -5,13 +5,16 @@ use super::checks::RowChecks;
 use super::evaluate::{RowExpr, Run, evaluate_over};
 use super::target::qualified;
 use arrow::array::{ArrayRef, AsArray, RecordBatch, RecordBatchOptions};
+use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchemaRef};
+use datafusion::datasource::source_as_provider;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use quiver_analyzer::bind::{
-    Analyzer, Binder, Insertion, LateBinder, PolicyCheck, PolicyChecks, WriteTarget,
+    Analyzer, Binder, Insertion, LateBinder, PolicyCheck, PolicyChecks, WriteTarget, subquery_of,
 };
 use quiver_base::{Error, Result, SqlState};
 use quiver_catalog::Table;
+use quiver_exec::CollectionTable;
 use quiver_pg_catalog::live_columns;
 use std::sync::Arc;
 
@@ -34,6 +37,8 @@ pub(super) struct RowPolicies {
     row: DFSchemaRef,
     /// The conditions for each kind of [`Written`] rows, with their messages.
     conditions: [Vec<(RowExpr, String)>; 4],
+    /// Whether one has a subquery that may read the rows which the statement writes.
+    reads_table: bool,
 }
 
 impl RowPolicies {
@@ -42,9 +47,10 @@ impl RowPolicies {
         if lists.iter().all(Vec::is_empty) {
             return Ok(None);
         }
+        let reads_table = lists.iter().flatten().any(|check| may_scan(&check.condition, table));
         let ready = |check: PolicyCheck| (RowExpr::new(check.condition), check.message);
         let conditions = lists.map(|list| list.into_iter().map(ready).collect());
-        Ok(Some(Box::new(RowPolicies { row: row_of(table)?, conditions })))
+        Ok(Some(Box::new(RowPolicies { row: row_of(table)?, conditions, reads_table })))
     }
 
     /// Whether a condition may read the column at a position.
@@ -59,6 +65,27 @@ impl RowPolicies {
             None => Ok(()),
         }
     }
+}
+
+/// Whether a subquery of a condition scans a table, or one that may belong to the same tree of partitions.
+fn may_scan(condition: &Expr, table: &Table) -> bool {
+    let is_in_tree = |table: &Table| table.is_partitioned() || table.partition_of.is_some();
+    let visit = |node: &LogicalPlan| {
+        let LogicalPlan::TableScan(scan) = node else { return Ok(TreeNodeRecursion::Continue) };
+        let source = source_as_provider(&scan.source)?;
+        let is_written =
+            |it: &CollectionTable| it.table.id == table.id || is_in_tree(&it.table) && is_in_tree(table);
+        Ok(if source.downcast_ref().is_some_and(is_written) {
+            TreeNodeRecursion::Stop
+        } else {
+            TreeNodeRecursion::Continue
+        })
+    };
+    let visit_subquery = |part: &Expr| {
+        subquery_of(part)
+            .map_or(Ok(TreeNodeRecursion::Continue), |it| it.subquery.apply_with_subqueries(visit))
+    };
+    !matches!(condition.apply(visit_subquery), Ok(TreeNodeRecursion::Continue))
 }
 
 /// The text that goes with the first condition that is not true for all rows.
@@ -143,8 +170,8 @@ pub(super) fn row_of(table: &Table) -> Result<DFSchemaRef> {
 }
 
 impl RowChecks {
-    /// The checks with the policies for an INSERT whose clauses `binder` has analysed. `has_default` says whether the statement gives DEFAULT for one of
-    /// its columns, by their order in the statement.
+    /// Adds the policies for an INSERT whose clauses `binder` has analysed. `has_default` says whether the statement gives DEFAULT for one
+    /// of its columns, by their order in the statement.
     pub(crate) fn for_insert(
         mut self,
         binder: &Binder,
@@ -163,6 +190,11 @@ impl RowChecks {
         let policies = target.insert_checks(insertion, || row_of(table))?;
         self.policies = RowPolicies::of(table, policies)?;
         Ok(self)
+    }
+
+    /// Whether a policy has a subquery that may read the rows which the statement writes.
+    pub(super) fn policies_read_table(&self) -> bool {
+        self.policies.as_ref().is_some_and(|policies| policies.reads_table)
     }
 
     /// Checks whole rows against the policies; 42501. Generated columns need not have their values yet.

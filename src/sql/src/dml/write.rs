@@ -17,7 +17,7 @@ use arrow::compute::concat;
 use quiver_analyzer::bind::LateBinder;
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{ColumnId, IndexId, Result};
-use quiver_catalog::{Table, TriggerEvent};
+use quiver_catalog::{Column, Table, TriggerEvent};
 use quiver_cluster::{ConflictMode, RowRef};
 use std::sync::Arc;
 use unread_columns::batch_with_unread;
@@ -33,6 +33,8 @@ pub(crate) struct Destination<'a> {
 /// The new values of the rows of an UPDATE.
 pub(super) struct Update<'a> {
     pub checks: &'a RowChecks,
+    /// Evaluates the policies, if the statement has any, over the tables as they were before its first write.
+    pub binder: Option<&'a LateBinder>,
     pub rows: RecordBatch,
     /// The columns that the statement neither sets nor generates again.
     pub kept: &'a [ColumnId],
@@ -42,9 +44,9 @@ pub(super) struct Update<'a> {
 
 /// Whether an UPDATE that keeps some columns may change the key of a unique index or of an exclusion constraint.
 pub(super) fn sets_keys(table: &Table, kept: &[ColumnId]) -> bool {
-    let mut keys =
-        table.indexes.iter().filter(|index| index.refuses_conflicts()).flat_map(|index| &index.columns);
-    keys.any(|key| key.expression.is_some() || !kept.contains(&key.column))
+    let is_set = |column: &&Column| !column.dropped && !kept.contains(&column.id);
+    let mut keys = table.indexes.iter().filter(|index| index.refuses_conflicts());
+    keys.any(|index| table.columns.iter().filter(is_set).any(|column| index.reads(column.id)))
 }
 
 /// Whether an UPDATE that keeps some columns may store longer rows than those that its query has computed.
@@ -201,7 +203,7 @@ impl Destination<'_> {
         ctx.modifying_cte.iter_mut().for_each(|modifying_cte| modifying_cte.ended.extend(rows));
         let needs_old = !references.is_empty() || router.is_some();
         let old_rows = needs_old.then(|| batch_with_unread(table, old.clone(), rows.len())).transpose()?;
-        let Some(Update { checks, rows: mut new, kept, is_returned }) = update else {
+        let Some(Update { checks, binder, rows: mut new, kept, is_returned }) = update else {
             if let Some(old_rows) = &old_rows {
                 references.ending(ctx, old_rows, None)?;
             }
@@ -215,8 +217,8 @@ impl Destination<'_> {
             let old = batch_of(table, old, rows.len())?;
             new = Box::pin(checks.with_embedded(ctx, new, &[&old])).await?;
         }
-        if checks.policies.is_some() {
-            Box::pin(checks.check_policies(&LateBinder::new(ctx), Written::Updated, &new)).await?;
+        if let Some(binder) = binder {
+            Box::pin(checks.check_policies(binder, Written::Updated, &new)).await?;
         }
         let new = checks.completed_in_part(new, kept)?;
         if let Some(old_rows) = &old_rows {

@@ -273,6 +273,7 @@ impl Subject {
             let new = values.map(|values| self.with_values(&old, columns, values)).transpose()?;
             let update = new.zip(checks.as_ref()).map(|(rows, checks)| Update {
                 checks,
+                binder: None,
                 rows,
                 kept: &kept,
                 is_returned: false,

@@ -5,15 +5,17 @@
 use quiver_analyzer::context::StatementContext;
 
 /// A piece should produce at most this share of the memory limit.
-const PIECE_SHARE: usize = 32;
+const PRODUCED_SHARE: usize = 32;
 /// The size that is assumed for rows which have not been seen.
 pub(in crate::dml) const UNSEEN_ROW_BYTES: usize = 64 << 10;
+/// Rows are assumed to have at least this size, which limits the excess if long rows follow short ones.
+const ROW_BYTES_MIN: usize = 4 << 10;
 /// A piece has at most this many times as many rows as the previous one was allowed, because later rows may be longer.
 const GROWTH: usize = 8;
 
 /// How many rows of a size fit in a piece.
 pub(in crate::dml) fn rows_in_piece(ctx: &StatementContext<'_>, row_bytes: usize) -> usize {
-    (ctx.memory.least_limit_bytes() / PIECE_SHARE / row_bytes.max(1)).max(1)
+    (ctx.memory.least_limit_bytes() / PRODUCED_SHARE / row_bytes.max(1)).max(1)
 }
 
 /// The sizes of the pieces of one statement.
@@ -58,7 +60,7 @@ impl PieceSize {
         if let Some((rows, before)) = measured.previous
             && let Some(row_bytes) = (produced - before).checked_div(rows)
         {
-            measured.row_bytes = row_bytes.max(measured.row_bytes / GROWTH);
+            measured.row_bytes = row_bytes.max(measured.row_bytes / GROWTH).max(ROW_BYTES_MIN);
         }
         let rows = remaining.min(rows_in_piece(ctx, measured.row_bytes));
         measured.previous = Some((rows, produced));
