@@ -303,7 +303,7 @@ impl<'a> Writer<'a> {
     ) -> Writer<'a> {
         let overflow = whole.len() > places && whole != "0";
         let mut fraction = fraction.into_bytes();
-        if template.unpadded {
+        if template.unpadded && !overflow {
             let zeros = template.parts.iter().skip_while(|part| **part != Part::Point).skip(1);
             let digits: Vec<bool> = zeros
                 .filter_map(|part| match part {
@@ -382,6 +382,7 @@ impl<'a> Writer<'a> {
                 Part::Minus => self.put_sign('-', self.negative),
                 Part::Plus => self.put_sign('+', !self.negative),
                 Part::PlusMinus => self.out.push(if self.negative { '-' } else { '+' }),
+                Part::Ordinal { .. } if self.overflow => {}
                 Part::Ordinal { upper } => self.put_ordinal(upper),
                 Part::Currency => self.out.push(' '),
                 Part::Text(text) => self.out.push_str(&text),
