@@ -6,6 +6,7 @@ use crate::known_rows::{series_rows, unnested_rows};
 use crate::plan_nodes::{Expression, INDEX_OFFSET, Plan, Role, WHOLE_GROUPS, role};
 use crate::scan::CollectionScanExec;
 use crate::scan::parameterized::{ENTRY_COST, SEARCH_COST};
+use crate::scan::sample::is_gate;
 use crate::settings::RuleSet;
 use datafusion::common::tree_node::TreeNode;
 use datafusion::common::{JoinSide, JoinType, Statistics};
@@ -142,7 +143,7 @@ impl Estimator {
             estimate.origins =
                 projection.expr().iter().map(|output| inputs[0].origin(&output.expr)).collect();
         } else if let Some(filter) = plan.downcast_ref::<FilterExec>() {
-            estimate.rows *= PASSING_SHARE;
+            estimate.rows *= if is_gate(filter.predicate()) { 1.0 } else { PASSING_SHARE };
             estimate.origins = projected(&inputs[0].origins, filter.projection().as_deref());
         } else if let Some(aggregate) = plan.downcast_ref::<AggregateExec>() {
             let keys = aggregate.group_expr().expr().iter().map(|(key, _)| key);

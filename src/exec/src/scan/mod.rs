@@ -18,7 +18,7 @@ mod range_conditions;
 mod ranked;
 mod read;
 pub(crate) mod recorded_reads;
-mod sample;
+pub(crate) mod sample;
 pub(crate) mod sort_bound;
 mod stored_form;
 pub(crate) mod table;

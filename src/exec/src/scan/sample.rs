@@ -9,9 +9,11 @@ use crate::scan::join_keys::unique_key;
 use arrow::compute::concat_batches;
 use arrow::record_batch::RecordBatch;
 use arrow::row::{RowConverter, SortField};
+use datafusion::common::tree_node::TreeNode;
 use datafusion::logical_expr::Operator;
 use datafusion::physical_expr::expressions::{BinaryExpr, Column};
-use datafusion::physical_expr::utils::collect_columns;
+use datafusion::physical_expr::scalar_subquery::ScalarSubqueryExpr;
+use datafusion::physical_expr::utils::{collect_columns, conjunction_opt};
 use datafusion::physical_expr::{PhysicalExpr, split_conjunction};
 use parking_lot::Mutex;
 use quiver_base::ColumnId;
@@ -63,6 +65,14 @@ impl CollectionScanExec {
         };
         sampler.passing_share.get_or_init(|| {
             let statement = sampler.statement.upgrade().filter(|_| self.lookup.is_none())?;
+            // A condition such as an uncorrelated EXISTS is expected to hold, because the choice of a plan matters only then.
+            let (gates, rest): (Vec<_>, Vec<_>) =
+                split_conjunction(predicate.expr()).into_iter().cloned().partition(is_gate);
+            let predicate = &match conjunction_opt(rest) {
+                Some(_) if gates.is_empty() => predicate.clone(),
+                Some(rest) => Predicate::new(rest, &self.table_schema, &self.table_columns).ok()?,
+                None => return Some(1.0),
+            };
             let prepare = || predicate.prepare(statement.as_ref()).ok();
             let filter = sampler.expected.upgrade().map_or_else(prepare, |expected| expected.with(prepare));
             let Some(filter) = filter else { return self.share_of_equalities(predicate) };
@@ -136,6 +146,12 @@ impl CollectionScanExec {
     pub(crate) fn planning_statement(&self) -> Option<Weak<dyn Statement>> {
         self.sampler.as_ref().map(|sampler| sampler.statement.clone())
     }
+}
+
+/// Whether a condition reads a subquery and no column, so that it passes all rows or none.
+pub(crate) fn is_gate(condition: &Arc<dyn PhysicalExpr>) -> bool {
+    collect_columns(condition).is_empty()
+        && condition.exists(|it| Ok(it.is::<ScalarSubqueryExpr>())).unwrap_or_default()
 }
 
 /// The estimator of Haas and Stokes, which PostgreSQL uses too. A value counts once in each run, because adjacent rows often share one.

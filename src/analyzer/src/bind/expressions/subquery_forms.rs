@@ -164,7 +164,7 @@ pub(in crate::bind) fn in_condition(condition: Expr, schema: &dyn ExprSchema) ->
             Expr::Exists(exists) => as_value(Expr::Exists(Exists { negated: !exists.negated, ..exists })),
             other => Ok(!values_within(other)?),
         },
-        // If it reads no outer row, a join would only keep a scan or a search from evaluating it.
+        // An uncorrelated EXISTS becomes a value, which a scan or a search can test.
         test @ Expr::Exists(_) => as_value(test),
         other => values_within(other),
     };
@@ -186,6 +186,7 @@ fn joined(mut within: InSubquery, schema: &dyn ExprSchema) -> Result<Expr> {
     let stays_outside = within.expr.is_volatile()
         || has_subquery(&within.expr)
         || contains(&within.expr, |part| matches!(part, Expr::AggregateFunction(_)));
+    // With any other operand and subquery, the test has one result, for which the first match suffices.
     let may_vary = stays_outside || within.expr.contains_outer() || is_volatile(&within.subquery.subquery);
     // The engine's join for NOT IN wants a column at its left.
     let is_joined = within.expr.any_column_refs() || may_vary && !within.negated;
@@ -202,6 +203,17 @@ fn joined(mut within: InSubquery, schema: &dyn ExprSchema) -> Result<Expr> {
     as_value(Expr::Exists(Exists::new(subquery(filter(plan, hit)?), within.negated)))
 }
 
+/// A plan that has a row exactly if `plan` has one, without the sorts and the DISTINCT at its top.
+fn any_rows(plan: Arc<LogicalPlan>) -> Arc<LogicalPlan> {
+    match plan.as_ref() {
+        _ if is_volatile(&plan) => plan,
+        LogicalPlan::Projection(projection) => any_rows(projection.input.clone()),
+        LogicalPlan::Distinct(distinct) => any_rows(distinct.input().clone()),
+        LogicalPlan::Sort(sort) if sort.fetch.is_none() => any_rows(sort.input.clone()),
+        _ => plan,
+    }
+}
+
 /// IN as a comparison with an array of the subquery's rows, and EXISTS that reads no outer row as a count.
 pub(super) fn as_value(test: Expr) -> Result<Expr> {
     let total = |input: Arc<LogicalPlan>, aggregate: Expr| {
@@ -210,7 +222,8 @@ pub(super) fn as_value(test: Expr) -> Result<Expr> {
     };
     Ok(match test {
         Expr::Exists(Exists { subquery, negated }) if !is_correlated(&subquery.subquery) => {
-            let first = Limit { skip: None, fetch: Some(boxed(lit(1_i64))), input: subquery.subquery };
+            let first =
+                Limit { skip: None, fetch: Some(boxed(lit(1_i64))), input: any_rows(subquery.subquery) };
             let rows = total(Arc::new(LogicalPlan::Limit(first)), count(lit(1)))?;
             if negated { rows.eq(lit(0_i64)) } else { rows.gt(lit(0_i64)) }
         }

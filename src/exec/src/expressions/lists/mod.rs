@@ -38,7 +38,8 @@ pub fn one_of(each: Arc<ScalarUDF>, negated: bool) -> Arc<ScalarUDF> {
 pub(crate) struct OneOf {
     pub(crate) each: Arc<ScalarUDF>,
     pub(crate) negated: bool,
-    /// Set by the optimizer if the list comes from a subquery or a parameter. An analysed statement outlives its executions, and must not keep their lists.
+    /// Set by the optimizer if the list comes from a subquery or a parameter. The analyser does not set it, because its statement
+    /// would then hold a list after the execution has ended.
     last_list: Option<LastList>,
 }
 
