@@ -160,3 +160,19 @@ def test_a_policy_does_not_see_the_earlier_pieces(db, statement):
     assert db.execute(statement).rowcount == 1000
     with pytest.raises(psycopg.errors.InsufficientPrivilege):
         db.execute(statement)
+
+
+@pytest.mark.parametrize(
+    ("row", "error"),
+    [
+        ("0,x", psycopg.errors.CheckViolation),
+        ("5,x", psycopg.errors.UniqueViolation),
+        (",x", psycopg.errors.NotNullViolation),
+    ],
+)
+def test_a_copy_names_the_line_of_a_row_that_a_later_piece_refuses(db, row, error):
+    db.execute("CREATE TABLE t (id int PRIMARY KEY CHECK (id > 0), note text)")
+    lines = ["id,note", '1,"two\nlines"', *(f"{n},x" for n in range(2, 9000)), row, "9000,x"]
+    with pytest.raises(error) as refused, db.cursor().copy("COPY t FROM STDIN (FORMAT csv, HEADER)") as copy:
+        copy.write("\n".join(lines))
+    assert refused.value.diag.context == "COPY t, line 9002"

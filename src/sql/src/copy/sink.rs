@@ -60,6 +60,8 @@ pub(crate) struct CopyIn {
     begun: Vec<u8>,
     /// Input lines so far, the header too.
     line: u64,
+    /// The line of each row in the current batch.
+    row_lines: Vec<u64>,
     header: Header,
     ends: LineEnds,
     started: bool,
@@ -99,6 +101,7 @@ impl CopyIn {
             buffer: BytesMut::new(),
             begun: Vec::new(),
             line: 0,
+            row_lines: Vec::new(),
             ends: LineEnds::default(),
             started: false,
             ended: false,
@@ -128,6 +131,7 @@ impl CopyIn {
                 Format::Binary => self.tuple(last)?,
             };
             self.batch_bytes += before - self.buffer.len();
+            self.row_lines.resize(self.builder_rows(), self.line);
             if !more {
                 if self.buffer.len() > ROW_BYTES_MAX {
                     return Err(Error::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "COPY row is too long"));
@@ -405,7 +409,22 @@ impl CopyIn {
         let wanted: WantedDefaults =
             wanted.into_iter().map(|(position, rows)| (position, rows.into())).collect();
         let given: Vec<ArrayRef> = self.builders.iter_mut().map(ColumnBuilder::finish).collect();
-        self.writer.write(ctx, &self.positions, &given, &wanted).await
+        self.write_rows(ctx, &given, &wanted).await
+    }
+
+    /// Writes the columns of the current batch. The error for a refused row names its line.
+    async fn write_rows(
+        &mut self,
+        ctx: &mut StatementContext<'_>,
+        given: &[ArrayRef],
+        wanted: &WantedDefaults,
+    ) -> Result<()> {
+        let lines = std::mem::take(&mut self.row_lines);
+        let written = self.writer.write(ctx, &self.positions, given, wanted).await;
+        written.map_err(|error| match self.writer.refused_row.and_then(|row| lines.get(row)) {
+            Some(line) => error.raised_in(&format!("COPY {}, line {line}", self.writer.table.name)),
+            None => error,
+        })
     }
 
     /// Writes the buffered rows, which have markers for their vectors.
@@ -422,7 +441,7 @@ impl CopyIn {
                 given[*index] = Arc::new(placeholders(&self.types[*index].arrow_type(), &tickets)?);
             }
             (self.batch_bytes, first_row) = (0, first_row + rows);
-            self.writer.write(ctx, &self.positions, &given, &WantedDefaults::new()).await?;
+            self.write_rows(ctx, &given, &WantedDefaults::new()).await?;
         }
         if self.buffer.is_empty() { Ok(()) } else { Err(Error::internal("a parcel ends within a row")) }
     }
