@@ -99,7 +99,7 @@ use datafusion::logical_expr::{
     ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
 use pieces::Pace;
-use quiver_base::{MemoryBudget, Result, SqlType, check_interrupts};
+use quiver_base::{Error, MemoryBudget, Result, SqlType, check_interrupts};
 use quiver_types::nan::with_canonical_nans;
 use quiver_types::{CastContext, CastStyle, Clock, cast_array, is_unknown_field, only_value, to_datafusion};
 use recipe::{Recipe, Style, Type};
@@ -391,6 +391,11 @@ impl Args<'_> {
     /// An argument as it came.
     pub fn array(&self, index: usize) -> &ArrayRef {
         &self.arrays[index]
+    }
+
+    /// An argument of a row type. It fails for the untyped NULL with which the optimizer tests whether a condition rejects NULLs.
+    pub fn records(&self, index: usize) -> Result<&StructArray> {
+        self.arrays[index].as_struct_opt().ok_or_else(|| Error::internal("an argument is not a row"))
     }
 
     /// Whether an argument is one row that stands for all, where the function keeps constants.

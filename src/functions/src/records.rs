@@ -2,7 +2,7 @@
 
 use super::relabelled;
 use super::{Args, Function};
-use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, StructArray};
+use arrow::array::{Array, ArrayRef, BooleanArray, StructArray};
 use arrow::buffer::NullBuffer;
 use arrow::datatypes::{DataType, FieldRef};
 use datafusion::common::internal_err;
@@ -24,7 +24,7 @@ pub fn make_row(ty: RecordType, absent: bool) -> Arc<ScalarUDF> {
 /// The function that takes the field at a position from rows.
 pub fn row_field(at: usize, name: &str, ty: SqlType) -> Function {
     Function::new(&format!("field {name}"), Volatility::Immutable, ty, move |args| {
-        let rows = args.array(0).as_struct();
+        let rows = args.records(0)?;
         Ok(match rows.nulls() {
             Some(nulls) => arrow::compute::nullif(rows.column(at), &BooleanArray::new(!nulls.inner(), None))?,
             None => rows.column(at).clone(),
@@ -102,7 +102,7 @@ impl MakeRow {
 pub fn row_is_null(negated: bool) -> Function {
     let name = if negated { "row_is_not_null" } else { "row_is_null" };
     Function::new(name, Volatility::Immutable, SqlType::Bool, move |args: &Args<'_>| {
-        let rows = args.array(0).as_struct();
+        let rows = args.records(0)?;
         let is = |row: usize| match rows.is_null(row) {
             true => !negated,
             false => rows.columns().iter().all(|column| column.is_null(row) != negated),

@@ -16,7 +16,7 @@ use std::sync::Arc;
 pub fn from_row(record: &RecordType, style: &Arc<CastStyle>) -> Function {
     let (record, style) = (record.clone(), style.clone());
     Function::new("hstore of row", Volatility::Stable, SqlType::Hstore, move |args| {
-        let rows = args.array(0).as_struct();
+        let rows = args.records(0)?;
         let columns = rows.columns().iter().zip(&record.fields);
         let encoders = columns.map(|(column, (_, ty))| ColumnEncoder::new(ty, column, &style.output));
         let encoders = encoders.collect::<Result<Vec<_>>>()?;
@@ -38,7 +38,7 @@ pub fn populate(record: &RecordType, style: &Arc<CastStyle>) -> Function {
     let ty = SqlType::Record(Box::new(record.clone()));
     let (record, style) = (record.clone(), style.clone());
     Function::new(&format!("populate row {}", told_oid(&ty)), Volatility::Stable, ty, move |args| {
-        let (rows, style) = (args.array(0).as_struct(), style.at_run());
+        let (rows, style) = (args.records(0)?, style.at_run());
         let values =
             args.array(1).as_binary::<i32>().iter().map(|bytes| bytes.map(Hstore::decode).transpose());
         let values = values.collect::<Result<Vec<_>>>()?;
