@@ -110,7 +110,7 @@ impl Execution<'_> {
         // How many rows a bound accepts is known only afterwards.
         self.reserve_first(search.wanted.limit().unwrap_or(0))?;
         let vector = match &search.ranking {
-            Ranking::Vectors(vectors) => vectors.query()?,
+            Ranking::Vectors(vectors) => self.query_vector(vectors)?,
             _ => None,
         };
         let mut wanted = search.wanted;
@@ -167,12 +167,21 @@ impl Execution<'_> {
         }
     }
 
+    /// The query vector, or `None` if it is NULL. Its error is raised only if a row passes the filter, because a sort would not compute
+    /// it otherwise.
+    pub(super) fn query_vector(&self, vectors: &VectorRanking) -> Result<Option<QueryVector>> {
+        match vectors.query() {
+            Err(_) if self.any_hits(1)?.len() == 0 => Ok(None),
+            query => query,
+        }
+    }
+
     /// Fetches the next rows, and searches for further ones if the sequence has none left.
     pub(super) fn next_rows(&self, mut remaining: Remaining) -> Result<(RecordBatch, Option<Remaining>)> {
         let Remaining { sequence, next } = &mut remaining;
         let (source, wanted) = (&self.search.source, self.search.wanted);
         if let Ranking::Vectors(vectors) = &self.search.ranking
-            && let Some(query) = vectors.query()?
+            && let Some(query) = self.query_vector(vectors)?
         {
             let search = |stage| vectors.hits(self, &query, wanted.page, stage);
             sequence.reach(Wanted { k: *next + 1, ..wanted }, &search)?;

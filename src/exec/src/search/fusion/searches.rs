@@ -66,7 +66,7 @@ fn ranked(ranking: &Ranking, run: &Execution<'_>, parameters: &Parameters) -> Re
     let mut hits = match ranking {
         Ranking::Words(words) => words.hits(run, wanted)?.unwrap_or_default(),
         Ranking::Vectors(vectors) => {
-            let Some(query) = vectors.query()? else { return Ok(Hits::default()) };
+            let Some(query) = run.query_vector(vectors)? else { return Ok(Hits::default()) };
             let groups = run.search.groups_for(run.statement, Some(vectors))?;
             let run = Execution { groups: &groups, ..*run };
             let search = |stage| {
