@@ -37,3 +37,5 @@ SELECT id, (SELECT max(u.id) FROM t u WHERE u.id < t.id) FROM t WHERE (SELECT ma
 CREATE SEQUENCE s;
 SELECT (SELECT nextval('s')) > 0 FROM t WHERE (SELECT nextval('s')) > 0 AND id = 1;
 SELECT currval('s');
+SELECT count(*) FROM t WHERE nextval('s') IN (SELECT generate_series(1, 5));
+SELECT currval('s');

@@ -188,8 +188,9 @@ fn joined(mut within: InSubquery, schema: &dyn ExprSchema) -> Result<Expr> {
         || contains(&within.expr, |part| matches!(part, Expr::AggregateFunction(_)));
     // With any other operand and subquery, the test has one result, for which the first match suffices.
     let may_vary = stays_outside || within.expr.contains_outer() || is_volatile(&within.subquery.subquery);
-    // The engine's join for NOT IN wants a column at its left.
-    let is_joined = within.expr.any_column_refs() || may_vary && !within.negated;
+    // Without a column at its left, the engine has no join for NOT IN, and computes the operand of IN for each pair of rows.
+    let is_joined =
+        within.expr.any_column_refs() || may_vary && !within.negated && !within.expr.is_volatile();
     if is_joined && !is_correlated(&within.subquery.subquery) {
         return Ok(Expr::InSubquery(within));
     }
