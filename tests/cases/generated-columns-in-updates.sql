@@ -62,3 +62,25 @@ UPDATE p SET c = 1;
 SELECT noted();
 UPDATE p SET k = 2 WHERE k = 1;
 SELECT * FROM p ORDER BY k, a, b;
+-- Policies see the new values of generated columns, however they read them.
+DROP ROLE IF EXISTS generating_writer;
+CREATE ROLE generating_writer;
+CREATE TABLE guarded (a int, b int, c int, ga int GENERATED ALWAYS AS (a + 1) STORED, gb int GENERATED ALWAYS AS (b + 1) STORED,
+  gc int GENERATED ALWAYS AS (c + 1) STORED);
+ALTER TABLE guarded ENABLE ROW LEVEL SECURITY;
+GRANT ALL ON guarded, owners TO generating_writer;
+CREATE POLICY each_way ON guarded USING (true)
+  WITH CHECK (ga < 9 AND EXISTS (SELECT FROM owners o WHERE o.id IN (SELECT i.id FROM owners i WHERE i.id = gb)));
+SET ROLE generating_writer;
+INSERT INTO guarded VALUES (0, 0, 0);
+UPDATE guarded SET a = 8;
+UPDATE guarded SET b = 1;
+UPDATE guarded SET b = 2, c = 50 RETURNING *;
+RESET ROLE;
+ALTER POLICY each_way ON guarded WITH CHECK ((to_jsonb(guarded) ->> 'gc')::int < 99);
+SET ROLE generating_writer;
+UPDATE guarded SET c = 98;
+INSERT INTO guarded VALUES (1, 1, 97) RETURNING *;
+RESET ROLE;
+DROP OWNED BY generating_writer;
+DROP ROLE generating_writer;

@@ -16,6 +16,7 @@ use quiver_base::{Error, Result, SqlState};
 use quiver_catalog::Table;
 use quiver_exec::CollectionTable;
 use quiver_pg_catalog::live_columns;
+use std::collections::HashSet;
 use std::sync::Arc;
 
 /// The rows that a check is for.
@@ -39,6 +40,8 @@ pub(super) struct RowPolicies {
     conditions: [Vec<(RowExpr, String)>; 4],
     /// Whether one has a subquery that may read the rows which the statement writes.
     reads_table: bool,
+    /// The names of the row's columns that they read.
+    read_columns: HashSet<String>,
 }
 
 impl RowPolicies {
@@ -48,9 +51,10 @@ impl RowPolicies {
             return Ok(None);
         }
         let reads_table = lists.iter().flatten().any(|check| may_scan(&check.condition, table));
+        let read_columns = lists.iter().flatten().flat_map(|check| column_names(&check.condition)).collect();
         let ready = |check: PolicyCheck| (RowExpr::new(check.condition), check.message);
         let conditions = lists.map(|list| list.into_iter().map(ready).collect());
-        Ok(Some(Box::new(RowPolicies { row: row_of(table)?, conditions, reads_table })))
+        Ok(Some(Box::new(RowPolicies { row: row_of(table)?, conditions, reads_table, read_columns })))
     }
 
     /// Whether a condition may read the column at a position.
@@ -67,25 +71,45 @@ impl RowPolicies {
     }
 }
 
+/// Calls `visit` for each node of the subqueries of a condition, however deeply they are nested.
+fn visit_subqueries(condition: &Expr, mut visit: impl FnMut(&LogicalPlan)) {
+    let mut visit_node = |node: &LogicalPlan| {
+        visit(node);
+        Ok(TreeNodeRecursion::Continue)
+    };
+    // The closures never fail.
+    let _ = condition.apply(|part| match subquery_of(part) {
+        Some(query) => query.subquery.apply_with_subqueries(&mut visit_node),
+        None => Ok(TreeNodeRecursion::Continue),
+    });
+}
+
+/// The names of the columns that a condition may read from its row.
+fn column_names(condition: &Expr) -> Vec<String> {
+    let mut names: Vec<_> = condition.column_refs().into_iter().map(|it| it.name.clone()).collect();
+    visit_subqueries(condition, |node| {
+        for outer in node.all_out_ref_exprs() {
+            if let Expr::OuterReferenceColumn(_, column) = outer {
+                names.push(column.name);
+            }
+        }
+    });
+    names
+}
+
 /// Whether a subquery of a condition scans a table, or one that may belong to the same tree of partitions.
 fn may_scan(condition: &Expr, table: &Table) -> bool {
     let is_in_tree = |table: &Table| table.is_partitioned() || table.partition_of.is_some();
-    let visit = |node: &LogicalPlan| {
-        let LogicalPlan::TableScan(scan) = node else { return Ok(TreeNodeRecursion::Continue) };
-        let source = source_as_provider(&scan.source)?;
-        let is_written =
-            |it: &CollectionTable| it.table.id == table.id || is_in_tree(&it.table) && is_in_tree(table);
-        Ok(if source.downcast_ref().is_some_and(is_written) {
-            TreeNodeRecursion::Stop
-        } else {
-            TreeNodeRecursion::Continue
-        })
-    };
-    let visit_subquery = |part: &Expr| {
-        subquery_of(part)
-            .map_or(Ok(TreeNodeRecursion::Continue), |it| it.subquery.apply_with_subqueries(visit))
-    };
-    !matches!(condition.apply(visit_subquery), Ok(TreeNodeRecursion::Continue))
+    let is_written =
+        |it: &CollectionTable| it.table.id == table.id || is_in_tree(&it.table) && is_in_tree(table);
+    let mut is_scanned = false;
+    visit_subqueries(condition, |node| {
+        if let LogicalPlan::TableScan(scan) = node {
+            is_scanned |=
+                source_as_provider(&scan.source).is_ok_and(|it| it.downcast_ref().is_some_and(is_written));
+        }
+    });
+    is_scanned
 }
 
 /// The text that goes with the first condition that is not true for all rows.
@@ -206,7 +230,8 @@ impl RowChecks {
     ) -> Result<()> {
         match &self.policies {
             Some(policies) if rows.num_rows() > 0 => {
-                Box::pin(policies.check(binder, written, &self.with_generated(rows.clone(), |_| true)?)).await
+                let is_read = |place| policies.read_columns.contains(policies.row.field(place).name());
+                Box::pin(policies.check(binder, written, &self.with_generated(rows.clone(), is_read)?)).await
             }
             _ => Ok(()),
         }

@@ -22,7 +22,7 @@ pub(in crate::dml) struct Leaf {
     named: Arc<Table>,
     named_schema: SchemaRef,
     checks: RowChecks,
-    /// The partition's columns that are not generated.
+    /// The partition's columns that have their values from the named table. It generates the others by expressions of its own.
     given: Vec<ColumnId>,
     /// For each live column of the partition its position in the named table, and the reverse.
     from_named: Vec<usize>,
@@ -45,12 +45,14 @@ impl Leaf {
                 "a partition whose embedded column differs from that of its parent",
             ));
         }
+        let is_given =
+            |own: &&Column| named.counterpart(table, own.id).is_none_or(|it| it.generated == own.generated);
         Ok(Leaf {
             table: table.clone(),
             named: named.clone(),
             named_schema: row_schema(named),
             checks: RowChecks::new(binder, table)?,
-            given: table.columns.iter().filter(|it| it.generated.is_none()).map(|it| it.id).collect(),
+            given: table.columns.iter().filter(is_given).map(|it| it.id).collect(),
             from_named: positions(table, named)?,
             to_named: positions(named, table)?,
         })
@@ -145,13 +147,8 @@ impl Leaf {
         capture(ctx, &self.named, TriggerEvent::Update, [Some(old), Some(new)])?;
         let (old, new, references) =
             (self.in_own_order(old)?, self.in_own_order(new)?, self.references(ctx)?);
-        // The partition may generate a column from other inputs than the named table does.
-        let own = |column: &Column| {
-            let own = self.table.counterpart(&self.named, column.id)?;
-            (own.generated == column.generated).then_some(own.id)
-        };
-        let kept: Vec<_> =
-            self.named.columns.iter().filter(|it| kept.contains(&it.id)).filter_map(own).collect();
+        let kept = kept.iter().filter_map(|id| Some(self.table.counterpart(&self.named, *id)?.id));
+        let kept: Vec<ColumnId> = kept.filter(|id| self.given.contains(id)).collect();
         references.ending(ctx, &old, Some(&new))?;
 
         let made = store::update(ctx, &self.table, rows, &new, &kept).await?;
