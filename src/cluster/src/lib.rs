@@ -110,9 +110,10 @@ pub use txn::read::ReadView;
 pub use txn::references::KeyCheck;
 pub use txn::refused_row::RefusedRow;
 pub use txn::row_locks::{Locked, RowLocker, ShardReplaced};
+pub use txn::savepoints::{Savepoint, Undoable};
 pub use txn::snapshots::ExportedSnapshot;
 pub use txn::temporary::TemporarySpace;
-pub use txn::{ConflictMode, InsertOutcome, Prior, RowRef, Savepoint, Txn, TxnOptions, Undoable};
+pub use txn::{ConflictMode, InsertOutcome, Prior, RowRef, Txn, TxnOptions};
 pub use usage::{RelationUsage, Usage};
 pub use workers::{
     Coordinator, NodeShare, QueryNodes, Run, ScanShare, Site, SpreadHits, SpreadMode, SpreadSearch,

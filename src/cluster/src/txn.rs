@@ -28,6 +28,7 @@ mod reader;
 pub(crate) mod references;
 pub(crate) mod refused_row;
 pub(crate) mod row_locks;
+pub(crate) mod savepoints;
 pub(crate) mod snapshots;
 pub(crate) mod temporary;
 mod validation;
@@ -37,7 +38,6 @@ use crate::cluster::Cluster;
 use crate::config::Durability;
 use crate::data::{DataGroup, FIRST_TEMPORARY_SHARD};
 use crate::leases::Lease;
-use crate::locks::{LockSavepoint, Resource};
 use crate::read_snapshots::Reads;
 use crate::serializable::Footprint;
 use crate::txn::read::SnapshotSource;
@@ -46,11 +46,12 @@ use own_keys::OwnKeys;
 use parking_lot::Mutex;
 use quiver_base::{
     ColumnId, Cut, DatabaseId, Error, GroupId, IndexId, Isolation, MemoryBudget, Reservation, Result, RowId,
-    ShardId, SqlState, TableId, TableLock, Term, TxnId,
+    ShardId, SqlState, TableId, Term, TxnId,
 };
 use quiver_catalog::{Catalog, CatalogEdit, CatalogObject, Database, Table};
 use quiver_storage::TableLayout;
 use row_locks::TxnLocks;
+use savepoints::{Mark, Undoable};
 use std::any::Any;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -110,10 +111,6 @@ pub struct InsertOutcome {
     /// Positions left out because a key was taken, ascending.
     pub conflicts: Vec<(usize, Prior)>,
 }
-
-/// A point to roll back to.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Savepoint(pub(crate) usize);
 
 /// A transaction. Dropping it rolls back. Its reads, locks and checks happen where the leader of its database's group is.
 #[derive(Debug)]
@@ -188,23 +185,6 @@ pub struct Txn {
     cloned_indexes: hashbrown::HashSet<(ShardId, IndexId)>,
     /// What a serializable transaction has read and written, from its snapshot on.
     footprint: Option<Arc<Mutex<Footprint>>>,
-}
-
-/// What a savepoint goes back to.
-#[derive(Clone, Copy, Debug)]
-struct Mark {
-    writes: usize,
-    edits: usize,
-    undoable: usize,
-    locks: LockSavepoint,
-}
-
-/// A list of actions that a session keeps for its transaction, and that a rollback to a savepoint shortens.
-pub trait Undoable: Send + Sync + std::fmt::Debug {
-    /// The number of actions.
-    fn position(&self) -> usize;
-    /// Forgets the actions from a position on.
-    fn truncate(&self, position: usize);
 }
 
 /// How long a rollback waits for the bucket to take the entry that discards its staged rows.
@@ -514,48 +494,6 @@ impl Txn {
         let offset = if schema == quiver_catalog::TEMPORARY_SCHEMA { FIRST_TEMPORARY_SHARD } else { 0 };
         let first = offset + self.cluster.ids.allocate_shards(count as u64);
         (first..first + count as u64).map(ShardId).collect()
-    }
-
-    /// Makes the savepoints of this transaction apply to a list of its session.
-    pub fn with_undoable(mut self, actions: Arc<dyn Undoable>) -> Txn {
-        self.undoable = Some(actions);
-        self
-    }
-
-    /// A point to come back to.
-    pub fn savepoint(&mut self) -> Savepoint {
-        let undoable = self.undoable.as_ref().map_or(0, |actions| actions.position());
-        let (writes, edits, locks) = (self.buffer.position(), self.edits.len(), self.locks.set.savepoint());
-        self.savepoints.push(Mark { writes, edits, undoable, locks });
-        Savepoint(self.savepoints.len() - 1)
-    }
-
-    /// Undoes what came after, and releases the locks that were taken since. The savepoint stays.
-    pub fn rollback_to(&mut self, savepoint: Savepoint) {
-        let Some(mark) = self.savepoints.get(savepoint.0).copied() else { return };
-        self.savepoints.truncate(savepoint.0 + 1);
-        self.buffer.truncate(mark.writes);
-        self.release_buffer_memory();
-        self.own_keys.truncate(mark.writes);
-        self.undo_edits(mark.edits);
-        self.duplicates.reopen();
-        if let Some(actions) = &self.undoable {
-            actions.truncate(mark.undoable);
-        }
-        // A reader shares the locks of the transaction that it was made from.
-        if !self.is_reader {
-            // As in PostgreSQL, the use of a sequence outlasts the savepoint.
-            self.locks.set.rollback_to(mark.locks, |resource, mode| {
-                mode == TableLock::RowExclusive.into()
-                    && matches!(resource, Resource::Table(_, id) if self.database.sequences.contains_key(&id))
-            });
-        }
-    }
-
-    /// Forgets a savepoint and those after it; what was written since stays. While one is kept, rows stay in the buffer: what has
-    /// gone to the log cannot be taken back in part.
-    pub fn release(&mut self, savepoint: Savepoint) {
-        self.savepoints.truncate(savepoint.0);
     }
 
     /// Forgets everything.

@@ -1,0 +1,71 @@
+//! The savepoints of a transaction, and what a rollback to one undoes.
+
+use super::Txn;
+use crate::locks::{LockSavepoint, Resource};
+use quiver_base::TableLock;
+use std::sync::Arc;
+
+/// A point to roll back to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Savepoint(pub(crate) usize);
+
+/// What a savepoint goes back to.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Mark {
+    writes: usize,
+    edits: usize,
+    undoable: usize,
+    locks: LockSavepoint,
+}
+
+/// A list of actions that a session keeps for its transaction, and that a rollback to a savepoint shortens.
+pub trait Undoable: Send + Sync + std::fmt::Debug {
+    /// The number of actions.
+    fn position(&self) -> usize;
+    /// Forgets the actions from a position on.
+    fn truncate(&self, position: usize);
+}
+
+impl Txn {
+    /// Makes the savepoints of this transaction apply to a list of its session.
+    pub fn with_undoable(mut self, actions: Arc<dyn Undoable>) -> Txn {
+        self.undoable = Some(actions);
+        self
+    }
+
+    /// A point to come back to.
+    pub fn savepoint(&mut self) -> Savepoint {
+        let undoable = self.undoable.as_ref().map_or(0, |actions| actions.position());
+        let (writes, edits, locks) = (self.buffer.position(), self.edits.len(), self.locks.set.savepoint());
+        self.savepoints.push(Mark { writes, edits, undoable, locks });
+        Savepoint(self.savepoints.len() - 1)
+    }
+
+    /// Undoes what came after, and releases the locks that were taken since. The savepoint stays.
+    pub fn rollback_to(&mut self, savepoint: Savepoint) {
+        let Some(mark) = self.savepoints.get(savepoint.0).copied() else { return };
+        self.savepoints.truncate(savepoint.0 + 1);
+        self.buffer.truncate(mark.writes);
+        self.release_buffer_memory();
+        self.own_keys.truncate(mark.writes);
+        self.undo_edits(mark.edits);
+        self.duplicates.reopen();
+        if let Some(actions) = &self.undoable {
+            actions.truncate(mark.undoable);
+        }
+        // A reader shares the locks of the transaction that it was made from.
+        if !self.is_reader {
+            // As in PostgreSQL, the use of a sequence outlasts the savepoint.
+            self.locks.set.rollback_to(mark.locks, |resource, mode| {
+                mode == TableLock::RowExclusive.into()
+                    && matches!(resource, Resource::Table(_, id) if self.database.sequences.contains_key(&id))
+            });
+        }
+    }
+
+    /// Forgets a savepoint and those after it; what was written since stays. While one is kept, rows stay in the buffer: what has
+    /// gone to the log cannot be taken back in part.
+    pub fn release(&mut self, savepoint: Savepoint) {
+        self.savepoints.truncate(savepoint.0);
+    }
+}
