@@ -8,6 +8,7 @@ pub(crate) mod each_group;
 pub(crate) mod extreme_items;
 pub(crate) mod float_extreme;
 pub(crate) mod float_sum;
+mod group_extremes;
 pub(crate) mod group_value;
 pub(crate) mod hypothetical;
 pub(crate) mod interval_extreme;

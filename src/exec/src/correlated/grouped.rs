@@ -145,7 +145,7 @@ fn collects_in_order(aggregate: &Aggregate) -> bool {
 
 /// What an aggregate gives for no rows; `None` if that is not known.
 pub(super) fn of_no_rows(expr: &Expr) -> Option<ScalarValue> {
-    const NULL: [&str; 21] = [
+    const NULL: [&str; 23] = [
         "array_agg",
         "avg",
         "bit_and",
@@ -156,7 +156,9 @@ pub(super) fn of_no_rows(expr: &Expr) -> Option<ScalarValue> {
         "first_value",
         "last_value",
         "max",
+        "max_interval",
         "min",
+        "min_interval",
         "stddev",
         "stddev_pop",
         "stddev_samp",

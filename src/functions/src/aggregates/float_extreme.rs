@@ -1,16 +1,16 @@
 //! `min` and `max`, for which NaN is greater than every other float. DataFusion's own begin each group at the last finite number,
 //! let a NaN replace any value and any value a NaN, and take a NaN whose sign is set for the least.
 
-use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Float64Array};
-use arrow::compute::cast;
+use super::group_extremes::best_of_each_group;
+use arrow::array::ArrayRef;
 use arrow::datatypes::{DataType, Float64Type};
 use datafusion::common::ScalarValue;
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::function::AccumulatorArgs;
 use datafusion::logical_expr::utils::AggregateOrderSensitivity;
 use datafusion::logical_expr::{
-    Accumulator, AggregateUDF, AggregateUDFImpl, EmitTo, GroupsAccumulator, ReversedUDAF, SetMonotonicity,
-    Signature, StatisticsArgs,
+    Accumulator, AggregateUDF, AggregateUDFImpl, GroupsAccumulator, ReversedUDAF, SetMonotonicity, Signature,
+    StatisticsArgs,
 };
 use quiver_types::nan::{canonical_float8, with_canonical_nans};
 use std::cmp::Ordering;
@@ -66,7 +66,12 @@ impl AggregateUDFImpl for Extreme {
             return self.0.create_groups_accumulator(args);
         }
         let better = if self.is_descending() == Some(true) { Ordering::Greater } else { Ordering::Less };
-        Ok(Box::new(Groups { better, ty: args.return_type().clone(), best: Vec::new() }))
+        let choose = move |best: Option<f64>, value| {
+            let value = canonical_float8(value);
+            best.filter(|best| value.total_cmp(best) != better).unwrap_or(value)
+        };
+        // A double holds every real.
+        Ok(best_of_each_group::<Float64Type>(args.return_type(), choose))
     }
 
     fn is_descending(&self) -> Option<bool> {
@@ -121,65 +126,5 @@ impl Accumulator for OneNan {
 
     fn size(&self) -> usize {
         self.0.size()
-    }
-}
-
-/// The best value of each group so far. A double holds every real.
-struct Groups {
-    better: Ordering,
-    ty: DataType,
-    best: Vec<Option<f64>>,
-}
-
-fn counts(filter: Option<&BooleanArray>, row: usize) -> bool {
-    filter.is_none_or(|filter| filter.is_valid(row) && filter.value(row))
-}
-
-impl GroupsAccumulator for Groups {
-    fn update_batch(
-        &mut self,
-        values: &[ArrayRef],
-        groups: &[usize],
-        filter: Option<&BooleanArray>,
-        total: usize,
-    ) -> DfResult<()> {
-        self.best.resize(total, None);
-        let values = cast(&values[0], &DataType::Float64)?;
-        for (row, (value, group)) in values.as_primitive::<Float64Type>().iter().zip(groups).enumerate() {
-            let Some(value) = value.filter(|_| counts(filter, row)).map(canonical_float8) else { continue };
-            let best = &mut self.best[*group];
-            if best.is_none_or(|best| value.total_cmp(&best) == self.better) {
-                *best = Some(value);
-            }
-        }
-        Ok(())
-    }
-
-    fn merge_batch(&mut self, states: &[ArrayRef], groups: &[usize], total: usize) -> DfResult<()> {
-        self.update_batch(states, groups, None, total)
-    }
-
-    fn evaluate(&mut self, emit_to: EmitTo) -> DfResult<ArrayRef> {
-        Ok(cast(&Float64Array::from(emit_to.take_needed(&mut self.best)), &self.ty)?)
-    }
-
-    fn state(&mut self, emit_to: EmitTo) -> DfResult<Vec<ArrayRef>> {
-        Ok(vec![self.evaluate(emit_to)?])
-    }
-
-    fn convert_to_state(
-        &self,
-        values: &[ArrayRef],
-        filter: Option<&BooleanArray>,
-    ) -> DfResult<Vec<ArrayRef>> {
-        if filter.is_none() {
-            return Ok(vec![values[0].clone()]);
-        }
-        let left_out: BooleanArray = (0..values[0].len()).map(|row| Some(!counts(filter, row))).collect();
-        Ok(vec![arrow::compute::nullif(&values[0], &left_out)?])
-    }
-
-    fn size(&self) -> usize {
-        self.best.capacity() * size_of::<Option<f64>>()
     }
 }

@@ -1,12 +1,15 @@
-//! The least and the greatest of intervals over a window's frame: by their length.
+//! `min` and `max` of intervals, which compare their lengths.
 
+use super::group_extremes::best_of_each_group;
 use crate::ordering::length;
 use arrow::array::{ArrayRef, AsArray};
 use arrow::datatypes::{DataType, IntervalMonthDayNano, IntervalMonthDayNanoType, IntervalUnit};
 use datafusion::common::ScalarValue;
 use datafusion::error::Result as DfResult;
 use datafusion::logical_expr::function::AccumulatorArgs;
-use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, Signature, Volatility};
+use datafusion::logical_expr::{
+    Accumulator, AggregateUDF, AggregateUDFImpl, GroupsAccumulator, Signature, Volatility,
+};
 use std::sync::Arc;
 
 /// `max` of intervals, or `min`.
@@ -23,7 +26,8 @@ struct Extreme {
 
 impl AggregateUDFImpl for Extreme {
     fn name(&self) -> &str {
-        if self.greatest { "max" } else { "min" }
+        // The optimizer's rules for `min` and `max` would sort intervals in Arrow's order.
+        if self.greatest { "max_interval" } else { "min_interval" }
     }
 
     fn signature(&self) -> &Signature {
@@ -37,6 +41,29 @@ impl AggregateUDFImpl for Extreme {
     fn accumulator(&self, _: AccumulatorArgs<'_>) -> DfResult<Box<dyn Accumulator>> {
         Ok(Box::new(Best { greatest: self.greatest, value: None }))
     }
+
+    fn groups_accumulator_supported(&self, _: AccumulatorArgs<'_>) -> bool {
+        true
+    }
+
+    fn create_groups_accumulator(&self, args: AccumulatorArgs<'_>) -> DfResult<Box<dyn GroupsAccumulator>> {
+        let greatest = self.greatest;
+        let choose = move |best, value| better(greatest, best, value);
+        Ok(best_of_each_group::<IntervalMonthDayNanoType>(args.return_type(), choose))
+    }
+}
+
+/// The longer or the shorter of two intervals. Of equal ones, PostgreSQL returns the later.
+fn better(
+    greatest: bool,
+    best: Option<IntervalMonthDayNano>,
+    value: IntervalMonthDayNano,
+) -> IntervalMonthDayNano {
+    let stays = |best: &IntervalMonthDayNano| match greatest {
+        true => length(*best) > length(value),
+        false => length(*best) < length(value),
+    };
+    best.filter(stays).unwrap_or(value)
 }
 
 #[derive(Debug)]
@@ -48,14 +75,7 @@ struct Best {
 impl Accumulator for Best {
     fn update_batch(&mut self, values: &[ArrayRef]) -> DfResult<()> {
         for value in values[0].as_primitive::<IntervalMonthDayNanoType>().iter().flatten() {
-            // Of equal ones the last that came.
-            let better = self.value.is_none_or(|best| match self.greatest {
-                true => length(value) >= length(best),
-                false => length(value) <= length(best),
-            });
-            if better {
-                self.value = Some(value);
-            }
+            self.value = Some(better(self.greatest, self.value, value));
         }
         Ok(())
     }

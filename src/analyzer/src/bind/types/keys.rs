@@ -92,7 +92,7 @@ fn own_sum(name: &str, args: &[Expr], typing: &Typing<'_>) -> Result<Option<Arc<
     })
 }
 
-/// min and max of intervals are the last by their keys; counts of different ones count keys.
+/// Adapts an aggregate to values that are compared by a key: `min` and `max` order by that key, and `count(DISTINCT …)` counts keys.
 pub(in crate::bind) fn in_aggregate(mut function: AggregateFunction, typing: &Typing<'_>) -> Result<Expr> {
     // The keys of a DISTINCT must be its arguments themselves, where it is the engine that finds what is different.
     if !function.params.distinct || is_collected(function.func.name()) {
@@ -113,6 +113,11 @@ pub(in crate::bind) fn in_aggregate(mut function: AggregateFunction, typing: &Ty
         return Ok(Expr::AggregateFunction(function));
     };
     match function.func.name() {
+        name @ ("min" | "max") if matches!(ty, SqlType::Interval(_)) => {
+            function.func = interval_extreme_aggregate(name == "max");
+            function.params.distinct = false;
+            function.params.order_by.clear();
+        }
         // The bytes of numerics sort by value, and then by scale.
         "min" | "max" if has_key(&ty) && !ty.is_variable_numeric() => {
             let asc = function.func.name() == "max";
