@@ -246,7 +246,8 @@ impl Properties {
             "date_part" | "date_trunc" | "timezone" => Properties { fails: Fails::OnInvalidUnit, reads: Reads::Style, ..DEFAULT },
             "array_to_json" | "format" | "generate_series_list" | "json_build_array" | "json_build_object" | "json_object"
             | "json_build_array_without_nulls" | "json_build_object_without_nulls" | "jsonb_build_array_without_nulls"
-            | "jsonb_build_object_without_nulls"
+            | "jsonb_build_object_without_nulls" | "json_build_object_unique" | "json_build_object_unique_without_nulls"
+            | "jsonb_build_object_unique" | "jsonb_build_object_unique_without_nulls"
             | "jsonb_build_array" | "jsonb_build_object" | "jsonb_object" | "row_to_json" | "to_char" | "to_date" | "to_json"
             | "date_bin" | "hstore of row" | "make_timestamptz" | "overlaps"
             | "to_jsonb" | "to_number" | "to_timestamp" => Properties { reads: Reads::Style, ..DEFAULT },

@@ -65,7 +65,7 @@ pub use only::is_only;
 pub use place::{first_parameter, located, placed, with_parameters_replaced};
 pub use row_expansion::expanded_row;
 pub use rows_from::ROWS_FROM;
-pub use sql_json::JsonTest;
+pub use sql_json::{JsonSuffix, JsonTest};
 pub use statement::{Parsed, Statement, is_write, refuse_writes, writes};
 pub use storage::{ColumnSetting, Parameter, ParameterChange, StorageChange};
 pub use system_time::{HistoricalQuery, SystemTime};

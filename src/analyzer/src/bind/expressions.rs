@@ -92,6 +92,11 @@ impl Analyzer<'_> {
             Ast::BinaryOp { left, op, right } if let Some(test) = quiver_parser::JsonTest::of(op, right) => {
                 self.json_test(left, &test)
             }
+            Ast::BinaryOp { left, op, right }
+                if let Some(suffix) = quiver_parser::JsonSuffix::of(op, right) =>
+            {
+                self.json_value(left, &suffix)
+            }
             Ast::BinaryOp { left, op, right } => self.binary(left, op, right),
             Ast::IsNull(operand) => self.null_test(operand, false),
             Ast::IsNotNull(operand) => self.null_test(operand, true),

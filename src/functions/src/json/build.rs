@@ -8,6 +8,7 @@ use datafusion::logical_expr::Volatility;
 use quiver_base::{Error, MultiArrays, RecordType, Result, SqlState, SqlType};
 use quiver_types::decode::{canonical_jsonb, put_string};
 use quiver_types::{CastContext, CastStyle, cast_array, to_text_array};
+use std::collections::HashSet;
 use std::sync::Arc;
 
 /// A column's values as JSON texts; NULL stays NULL.
@@ -137,7 +138,7 @@ fn or_null(text: &Option<String>) -> &str {
     text.as_deref().unwrap_or("null")
 }
 
-fn build_object<const SKIPS_NULLS: bool>(
+fn build_object<const SKIPS_NULLS: bool, const HAS_UNIQUE_KEYS: bool>(
     args: &Args<'_>,
     ty: &SqlType,
     style: &CastStyle,
@@ -152,6 +153,7 @@ fn build_object<const SKIPS_NULLS: bool>(
     let mut out = Vec::with_capacity(args.rows());
     for row in 0..args.rows() {
         let mut pairs = Vec::with_capacity(columns.len() / 2);
+        let mut keys = HashSet::new();
         for pair in columns.chunks_exact(2) {
             let key = pair[0][row].as_deref().ok_or_else(|| match ty {
                 SqlType::Jsonb => Error::new(SqlState::INVALID_PARAMETER_VALUE, "key must not be null"),
@@ -160,6 +162,11 @@ fn build_object<const SKIPS_NULLS: bool>(
             if key.starts_with(['[', '{']) {
                 let message = "key value must be scalar, not array, composite, or json";
                 return Err(Error::new(SqlState::INVALID_PARAMETER_VALUE, message));
+            }
+            if HAS_UNIQUE_KEYS && !keys.insert(as_key(key)) {
+                let named = if *ty == SqlType::Jsonb { String::new() } else { format!(": {}", as_key(key)) };
+                let message = format!("duplicate JSON object key value{named}");
+                return Err(Error::new(SqlState::DUPLICATE_JSON_OBJECT_KEY_VALUE, message));
             }
             if !SKIPS_NULLS || pair[1][row].is_some() {
                 pairs.push(format!("{} : {}", as_key(key), or_null(&pair[1][row])));
@@ -287,10 +294,12 @@ pub(crate) fn functions(context: &SessionContext) -> Vec<Function> {
                 body,
             ));
         };
-        add("json_build_object", build_object::<false>);
+        add("json_build_object", build_object::<false, false>);
         add("json_build_array", build_array::<false>);
-        // ABSENT ON NULL in the constructors of SQL/JSON.
-        add("json_build_object_without_nulls", build_object::<true>);
+        // ABSENT ON NULL and WITH UNIQUE KEYS in the constructors of SQL/JSON.
+        add("json_build_object_without_nulls", build_object::<true, false>);
+        add("json_build_object_unique", build_object::<false, true>);
+        add("json_build_object_unique_without_nulls", build_object::<true, true>);
         add("json_build_array_without_nulls", build_array::<true>);
         add("json_object", object_of_arrays);
         add("to_json", |args, ty, style| finish(json_texts(args.array(0), args.ty(0), style)?, ty));

@@ -17,7 +17,7 @@ const VALUES: [&str; 7] = [
     "current_catalog",
 ];
 
-/// Functions of SQL/XML and SQL/JSON, whose arguments have a grammar of their own. The check skips these arguments.
+/// Functions of SQL/XML and SQL/JSON, whose arguments have a grammar of their own. The check skips these arguments, except for a query.
 const UNCHECKED: [&str; 19] = [
     "json",
     "json_array",
@@ -59,7 +59,14 @@ impl Cursor<'_> {
         }
         if let Some(name) = self.take_any(&UNCHECKED) {
             self.lacks(start, name.to_uppercase());
-            self.skip_parentheses()?;
+            let has_query =
+                name == "json_array" && self.is_any(&["( select", "( with", "( table", "( values ("]);
+            self.expect("(")?;
+            if has_query {
+                self.skip_select()?;
+            }
+            self.skip_to_close();
+            self.expect(")")?;
             return self.skip_call_clauses().map(|()| true);
         }
         let arguments: fn(&mut Self) -> Result<()> = match self.keyword(0) {

@@ -341,6 +341,9 @@ impl Printer<'_> {
                 Some(SqlType::Bool),
                 Shape::Operator,
             ),
+            _ if quiver_parser::JsonSuffix::of(op, right).is_some() => {
+                simple(format!("{} {op} {right}", self.print(left).text), None)
+            }
             BinaryOperator::NotEq => self.operator(left, "<>", right),
             other => self.operator(left, &other.to_string(), right),
         }

@@ -10,7 +10,32 @@ use datafusion::sql::sqlparser::ast::{
     self, FunctionArg, FunctionArgExpr, FunctionArgumentClause, FunctionArguments, Ident, JsonNullClause,
 };
 use quiver_base::{Error, Result, SqlState, SqlType};
-use quiver_parser::JsonTest;
+use quiver_parser::{JsonSuffix, JsonTest};
+
+/// The words after the last member of an object, among which are those of the whole constructor.
+fn last_suffix(args: &[FunctionArg]) -> Option<JsonSuffix> {
+    match args.last()? {
+        FunctionArg::ExprNamed {
+            arg: FunctionArgExpr::Expr(ast::Expr::BinaryOp { op, right, .. }), ..
+        } => JsonSuffix::of(op, right),
+        _ => None,
+    }
+}
+
+/// What the clauses of a constructor ask for.
+struct Constructor {
+    is_object: bool,
+    has_unique_keys: bool,
+    skips_nulls: bool,
+    ty: SqlType,
+}
+
+impl Constructor {
+    /// The prefix of the function that does the work.
+    fn prefix(&self) -> &'static str {
+        if self.ty == SqlType::Jsonb { "jsonb" } else { "json" }
+    }
+}
 
 impl Analyzer<'_> {
     pub(super) fn json_test(&mut self, value: &ast::Expr, test: &JsonTest<'_>) -> Result<Expr> {
@@ -34,19 +59,30 @@ impl Analyzer<'_> {
         Ok(if test.is_negated { not(holds) } else { holds })
     }
 
+    /// A value in a constructor that has words after it.
+    pub(super) fn json_value(&mut self, value: &ast::Expr, suffix: &JsonSuffix) -> Result<Expr> {
+        let (value, typing) = (self.expr(value)?, self.typing());
+        let value = typing.adapt(value, &SqlType::Text)?;
+        let mismatch = |message| Err(Error::new(SqlState::DATATYPE_MISMATCH, message));
+        match typing.of(&value)? {
+            _ if !suffix.is_document => Ok(value),
+            SqlType::Bytea => {
+                typing.cast(typing.call("convert_from", vec![value, untyped("UTF8")])?, &SqlType::Json)
+            }
+            _ if suffix.has_encoding => mismatch("JSON ENCODING clause is only allowed for bytea input type"),
+            SqlType::Json | SqlType::Jsonb => Ok(value),
+            ty if quiver_types::is_text(&ty) => typing.cast(value, &SqlType::Json),
+            _ => mismatch("cannot use non-string types with explicit FORMAT JSON clause"),
+        }
+    }
+
     /// JSON_ARRAYAGG or JSON_OBJECTAGG.
-    fn json_aggregate(
-        &mut self,
-        node: &ast::Function,
-        is_object: bool,
-        skips_nulls: bool,
-        ty: &SqlType,
-    ) -> Result<Expr> {
+    fn json_aggregate(&mut self, node: &ast::Function, constructor: &Constructor) -> Result<Expr> {
         let mut plain = node.clone();
         let FunctionArguments::List(list) = &mut plain.args else {
             return Err(Error::internal("a call has no arguments"));
         };
-        let args = match (&list.args[..], is_object) {
+        let args = match (&list.args[..], constructor.is_object) {
             _ if list.duplicate_treatment.is_some() || !node.within_group.is_empty() => None,
             ([FunctionArg::ExprNamed { name, arg: FunctionArgExpr::Expr(value), .. }], true) => {
                 Some(vec![name.clone(), value.clone()])
@@ -74,21 +110,29 @@ impl Analyzer<'_> {
             args.into_iter().map(|arg| FunctionArg::Unnamed(FunctionArgExpr::Expr(typed(arg)))).collect();
         list.clauses.retain(|clause| matches!(clause, FunctionArgumentClause::OrderBy(_)));
         let name = format!(
-            "{}{}_agg{}",
-            if *ty == SqlType::Jsonb { "jsonb" } else { "json" },
-            if is_object { "_object" } else { "" },
-            if skips_nulls { "_strict" } else { "" },
+            "{}{}_agg{}{}",
+            constructor.prefix(),
+            if constructor.is_object { "_object" } else { "" },
+            if constructor.has_unique_keys { "_unique" } else { "" },
+            if constructor.skips_nulls { "_strict" } else { "" },
         );
         plain.name = vec![Ident::new("pg_catalog"), Ident::new(name)].into();
         let value = self.function(&plain)?;
-        self.typing().cast(value, ty)
+        self.typing().cast(value, &constructor.ty)
     }
 
     /// The value of a call, or `None` if it is no such constructor.
     pub(super) fn json_constructor(&mut self, node: &ast::Function) -> Result<Option<Expr>> {
-        let (FunctionArguments::List(list), [name]) = (&node.args, &node.name.0[..]) else { return Ok(None) };
+        let [name] = &node.name.0[..] else { return Ok(None) };
         let is = |word| {
             name.as_ident().is_some_and(|it| it.quote_style.is_none() && it.value.eq_ignore_ascii_case(word))
+        };
+        let list = match &node.args {
+            FunctionArguments::List(list) => list,
+            FunctionArguments::Subquery(query) if is("json_array") => {
+                return self.json_array_subquery(query).map(Some);
+            }
+            _ => return Ok(None),
         };
         // With plain arguments, `json_object` is the function over arrays.
         let has_keys = list.args.iter().all(|it| matches!(it, FunctionArg::ExprNamed { .. }));
@@ -97,21 +141,27 @@ impl Analyzer<'_> {
         if !is_object && !is_aggregate && !is("json_array") {
             return Ok(None);
         }
-        let (mut skips_nulls, mut ty) = (!is_object, SqlType::Json);
+        let JsonSuffix { has_unique_keys, skips_nulls, .. } = last_suffix(&list.args).unwrap_or_default();
+        let mut constructor = Constructor {
+            is_object,
+            has_unique_keys,
+            skips_nulls: skips_nulls || !is_object,
+            ty: SqlType::Json,
+        };
         for clause in &list.clauses {
             match clause {
                 FunctionArgumentClause::JsonNullClause(it) => {
-                    skips_nulls = *it == JsonNullClause::AbsentOnNull
+                    constructor.skips_nulls = *it == JsonNullClause::AbsentOnNull
                 }
                 FunctionArgumentClause::JsonReturningClause(it) => {
-                    ty = self.binder.type_names().sql_type(&it.data_type)?
+                    constructor.ty = self.binder.type_names().sql_type(&it.data_type)?
                 }
                 FunctionArgumentClause::OrderBy(_) if is_aggregate => {}
                 other => return Err(Error::unsupported(format!("{other} in {name}"))),
             }
         }
         if is_aggregate {
-            return self.json_aggregate(node, is_object, skips_nulls, &ty).map(Some);
+            return self.json_aggregate(node, &constructor).map(Some);
         }
         let mut args = Vec::new();
         for arg in &list.args {
@@ -131,11 +181,12 @@ impl Analyzer<'_> {
         let typing = self.typing();
         let args = args.into_iter().map(|it| typing.adapt(it, &SqlType::Text)).collect::<Result<_>>()?;
         let function = format!(
-            "{}_build_{}{}",
-            if ty == SqlType::Jsonb { "jsonb" } else { "json" },
+            "{}_build_{}{}{}",
+            constructor.prefix(),
             if is_object { "object" } else { "array" },
-            if skips_nulls { "_without_nulls" } else { "" },
+            if has_unique_keys { "_unique" } else { "" },
+            if constructor.skips_nulls { "_without_nulls" } else { "" },
         );
-        typing.cast(typing.call(&function, args)?, &ty).map(Some)
+        typing.cast(typing.call(&function, args)?, &constructor.ty).map(Some)
     }
 }

@@ -1,4 +1,4 @@
-//! Subqueries in expressions: as a value, EXISTS, IN, ARRAY, and compared with a row.
+//! Subqueries in expressions: as a value, EXISTS, IN, ARRAY, JSON_ARRAY, and compared with a row.
 
 use super::{rows, subquery_forms};
 use crate::bind::analyzer::{AnalyzedQuery, Analyzer, Untyped};
@@ -11,9 +11,10 @@ use crate::bind::names::columns::seen_from_within;
 use crate::bind::operators::records;
 use crate::bind::queries::grouping::total;
 use crate::bind::types::collations::Derivation;
+use crate::bind::types::typing::Typing;
 use datafusion::common::Column;
 use datafusion::logical_expr::expr::{AggregateFunctionParams, Case, Exists};
-use datafusion::logical_expr::{Distinct, DistinctOn, Expr, LogicalPlan, lit};
+use datafusion::logical_expr::{AggregateUDF, Distinct, DistinctOn, Expr, LogicalPlan, lit};
 use datafusion::sql::sqlparser::ast::{self, BinaryOperator};
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_functions::{array_agg, array_of_nothing, extreme_items, typed_as};
@@ -188,6 +189,25 @@ impl Analyzer<'_> {
 
     /// `ARRAY(SELECT x … ORDER BY y)` is `(SELECT array_agg(x ORDER BY y) …)`, with an empty array for NULL.
     fn array_of(&self, plan: LogicalPlan) -> Result<Expr> {
+        let items = self.collected(plan, array_agg(), |item, _| Ok(item))?;
+        Ok(call(array_of_nothing(), vec![items]))
+    }
+
+    /// `JSON_ARRAY(SELECT x …)` is `(SELECT json_agg_strict(x) …)`.
+    pub(super) fn json_array_subquery(&mut self, query: &ast::Query) -> Result<Expr> {
+        let plan = self.one_column(query)?;
+        let collector = self.aggregate_named("json_agg_strict");
+        let collector = collector.ok_or_else(|| Error::internal("json_agg_strict is missing"))?;
+        self.collected(plan, collector, |item, typing| typing.call("to_json", vec![item]))
+    }
+
+    /// The subquery that gives the `argument` for each value of a plan's only column to an aggregate, in the plan's order.
+    fn collected(
+        &self,
+        plan: LogicalPlan,
+        aggregate: Arc<AggregateUDF>,
+        argument: fn(Expr, &Typing<'_>) -> Result<Expr>,
+    ) -> Result<Expr> {
         let item = column(&plan, 0);
         // With the order in the aggregate, a correlated subquery can become a join.
         let sorted = match &plan {
@@ -211,15 +231,16 @@ impl Analyzer<'_> {
             LogicalPlan::Sort(sort) => (Arc::unwrap_or_clone(sort.input.clone()), sort.expr.clone()),
             _ => (plan, Vec::new()),
         };
+        let typing = self.binder.typing(plan.schema().as_ref());
         let params = AggregateFunctionParams {
-            args: vec![item],
+            args: vec![argument(item, &typing)?],
             distinct: false,
             filter: None,
             order_by,
             null_treatment: None,
         };
-        let items = aggregates::typed(array_agg(), params, &self.binder.typing(plan.schema().as_ref()))?;
-        Ok(call(array_of_nothing(), vec![subquery_forms::value(total(plan, items)?)]))
+        let items = aggregates::typed(aggregate, params, &typing)?;
+        Ok(subquery_forms::value(total(plan, items)?))
     }
 
     /// A subquery's rows, and the comparison of a row of this level with each of them.
