@@ -148,7 +148,7 @@ function swatch({ colour }) {
 /**
  * The map with its legend, and beside it either the rows of the sample or the selected row.
  * @param {AbortSignal} sampleSignal
- * @param {{column: VectorColumn, items: Item[], layout: Awaited<ReturnType<project>>, distance: Distance}} sample
+ * @param {{column: VectorColumn, items: Item[], layout: Awaited<ReturnType<typeof project>>, distance: Distance}} sample
  * @param {HTMLSelectElement} colour
  * @param {HTMLSelectElement} label
  */
