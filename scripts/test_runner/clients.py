@@ -32,17 +32,29 @@ class Client:
     # The directory of the programs in Debian's package, as a pattern.
     debian_directory: str
     conda_package: str | None
+    # A command that fails if the programs are too old.
+    version_check: Sequence[str] = ()
 
     def is_there(self) -> bool:
-        return all(works(program, option) for program, option in self.programs.items())
+        runs = all(works(program, option) for program, option in self.programs.items())
+        return runs and (not self.version_check or works(*self.version_check))
 
 
 POSTGRES_PROGRAMS = dict.fromkeys(["psql", "pg_dump", "pg_dumpall", "pg_restore"], "--version")
+NODE_VERSION = 26
+# Debian's Node.js is older, and does not run from another directory because it loads parts of itself from absolute paths.
+NODE = Client(
+    {"node": "--version", "npm": "--version"},
+    None,
+    "",
+    f"nodejs={NODE_VERSION}",
+    ["node", "--eval", f"process.exitCode = Number(parseInt(process.versions.node) < {NODE_VERSION})"],
+)
+NEEDS_NODE = f"needs Node.js {NODE_VERSION} or later with npm (https://nodejs.org), or micromamba to install it"
 CLIENTS = [
     Client(POSTGRES_PROGRAMS, "postgresql-client", "usr/lib/postgresql/*/bin", "postgresql=16"),
     Client({"java": "-version", "javac": "-version"}, "default-jdk-headless", "usr/lib/jvm/java-*/bin", "openjdk=17"),
-    # Debian's Node.js loads parts of itself from absolute paths, so it does not run from another directory.
-    Client({"node": "--version", "npm": "--version"}, None, "", "nodejs=20"),
+    NODE,
     Client({"curl": "--version"}, "curl", "usr/bin", "curl"),
     Client({"openssl": "version"}, "openssl", "usr/bin", "openssl=3"),
 ]
@@ -164,6 +176,6 @@ def install_programs(runner: Runner) -> None:
     if "QUIVER_JDBC_JAR" not in os.environ and not ("/" / JDBC_JAR).exists() and shutil.which("apt-get"):
         with contextlib.suppress(StepFailed):
             os.environ["QUIVER_JDBC_JAR"] = str(unpack_debian_package(runner, "libpostgresql-jdbc-java") / JDBC_JAR)
-    if shutil.which("npm"):
+    if NODE.is_there():
         install_npm_packages(runner, ROOT / "tests" / "clients" / "node", NODE_DRIVERS)
     os.environ["QUIVER_NODE_MODULES"] = str(NODE_DRIVERS / "node_modules")

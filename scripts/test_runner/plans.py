@@ -42,8 +42,8 @@ def lint_python(runner: Runner) -> None:
 
 
 def lint_console(runner: Runner) -> None:
-    if not shutil.which("npm"):
-        runner.skip("the lints of the console", "needs npm (apt-get install nodejs npm)")
+    if not clients.NODE.is_there():
+        runner.skip("the lints of the console", clients.NEEDS_NODE)
         return
     # The linters look for their packages beside the sources, so they check a copy.
     source, packages, copy = ROOT / "src" / "quiver" / "console", INSTALLED / "console-linters", INSTALLED / "console"
@@ -145,8 +145,8 @@ def tools() -> list[Step]:
     dumps = ["tests/differential/test_pg_dump.py", "tests/released/test_dumps.py"]
 
     def test_applications(runner: Runner) -> None:
-        if not shutil.which("npm"):
-            runner.skip("the applications and dumps", "needs npm (apt-get install nodejs npm)")
+        if not clients.NODE.is_there():
+            runner.skip("the applications and dumps", clients.NEEDS_NODE)
             return
         runner.run("tests/tools/install", TARGET)
         pytest("tests/tools", *dumps, workers=2, venv=TARGET / "tools", QUIVER_APPS=str(TARGET / "apps"))(runner)

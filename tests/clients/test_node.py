@@ -6,17 +6,14 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from harness import needs, waiting
+from harness import waiting
 
 FOLDER = Path(__file__).parent / "node"
 MODULES = Path(os.environ.get("QUIVER_NODE_MODULES", FOLDER / "node_modules")).resolve()
-pytestmark = [
-    needs.program("node"),
-    pytest.mark.skipif(
-        not MODULES.is_dir(),
-        reason="needs the Node.js drivers (apt-get install npm, then npm ci --prefix tests/clients/node)",
-    ),
-]
+pytestmark = pytest.mark.skipif(
+    not (shutil.which("node") and MODULES.is_dir()),
+    reason="needs Node.js 26 or later (https://nodejs.org) and its drivers (npm ci --prefix tests/clients/node)",
+)
 
 
 @pytest.mark.parametrize("program", ["pg.js", "pg-vectors.js", "postgres.js", "postgres-vectors.js"])

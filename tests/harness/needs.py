@@ -14,8 +14,6 @@ PACKAGES = {
     "ip": "iproute2",
     "java": "default-jdk-headless",
     "javac": "default-jdk-headless",
-    "node": "nodejs",
-    "npm": "npm",
     "openssl": "openssl",
     "setpriv": "util-linux",
 }
