@@ -20,7 +20,16 @@ SELECT JSON_OBJECT('1' : 1, 1 : 2 WITH UNIQUE KEYS);
 SELECT JSON_OBJECT('a' : 1, 'a' : NULL ABSENT ON NULL WITH UNIQUE KEYS RETURNING jsonb);
 SELECT JSON_OBJECTAGG(id : name ABSENT ON NULL WITH UNIQUE KEYS RETURNING jsonb), JSON_OBJECTAGG(id : 'x' WITH UNIQUE RETURNING jsonb) FROM t;
 SELECT JSON_OBJECTAGG(id / 2 : name ABSENT ON NULL WITH UNIQUE KEYS) FROM t;
-SELECT JSON_ARRAY(1 WITH UNIQUE KEYS);
+-- Without RETURNING, a jsonb value makes the result jsonb.
+SELECT JSON_OBJECT('b' : '1'::jsonb, 'a' : 2) || '{"c": 3}', pg_typeof(JSON_ARRAY('1'::json)), pg_typeof(JSON_ARRAY('1'::jsonb RETURNING json));
+SELECT pg_typeof(JSON_ARRAYAGG(doc::jsonb)), pg_typeof(JSON_OBJECTAGG(id : doc::jsonb)), pg_typeof(JSON_ARRAYAGG(doc::json)) FROM t;
+SELECT JSON_ARRAYAGG(doc::jsonb) OVER (ORDER BY id) @> '[[1]]', JSON_ARRAY(SELECT doc::jsonb) IS NOT DISTINCT FROM '[]' FROM t ORDER BY id;
+SELECT pg_typeof((SELECT JSON_ARRAYAGG(t.doc::jsonb))), JSON_ARRAY(1 RETURNING bytea) FROM t;
+CREATE DOMAIN with_a AS jsonb CHECK (VALUE ? 'a');
+SELECT JSON_OBJECT('a' : 1 RETURNING with_a), pg_typeof(JSON_OBJECT('a' : 1 RETURNING with_a));
+SELECT JSON_OBJECT('b' : 1 RETURNING with_a);
+SELECT JSON_ARRAYAGG(id RETURNING with_a) FROM t;
+SELECT JSON_ARRAY(SELECT 1 RETURNING with_a);
 -- Stored definitions keep the clauses, and depend on what the query reads.
 CREATE VIEW v AS SELECT id, JSON_ARRAY(SELECT u.name FROM t u WHERE u.id <= t.id ORDER BY u.id RETURNING jsonb),
     JSON_ARRAY(doc FORMAT JSON) AS docs, JSON_OBJECT('a' : 1, coalesce(name, 'b') || id : doc FORMAT JSON ABSENT ON NULL WITH UNIQUE KEYS) FROM t;

@@ -29,7 +29,7 @@ impl JsonTest<'_> {
     /// The test that an operator and its right operand stand for, if any.
     pub fn of<'a>(op: &BinaryOperator, right: &'a Expr) -> Option<JsonTest<'a>> {
         let (BinaryOperator::Custom(op), Expr::Value(right)) = (op, right) else { return None };
-        let Value::Number(words, _) = &right.value else { return None };
+        let ("IS" | "IS NOT", Value::Number(words, _)) = (op.as_str(), &right.value) else { return None };
         let kind = words.strip_prefix("JSON")?.trim_end_matches(UNIQUE_KEYS).trim_start();
         Some(JsonTest { is_negated: op == "IS NOT", kind, has_unique_keys: words.ends_with(UNIQUE_KEYS) })
     }
@@ -190,6 +190,8 @@ fn array_of_query(parser: &mut Parser<'_>, name: Ident) -> Result<Expr, ParserEr
     let returned = returned_type(parser)?;
     parser.expect_token(&Token::RParen)?;
     Ok(match returned {
+        // No cast gives the bytes of a document.
+        Some(DataType::Bytea) => return parser.expected_ref("another type", parser.peek_token_ref()),
         Some(data_type) => {
             Expr::Cast { kind: CastKind::Cast, expr: Box::new(call), data_type, array: false, format: None }
         }

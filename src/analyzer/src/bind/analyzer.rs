@@ -40,6 +40,8 @@ pub struct Analyzer<'a> {
     pub(super) is_stored: bool,
     /// The domains that calls and subqueries return, by the addresses of their nodes.
     pub(super) result_domains: HashMap<usize, u32>,
+    /// The types of the values that JSON aggregates collect, by the addresses of their calls.
+    pub(super) collected_types: HashMap<usize, quiver_base::SqlType>,
 }
 
 /// A query after analysis.
@@ -99,6 +101,7 @@ impl<'a> Analyzer<'a> {
             passed_scans: Vec::new(),
             is_stored: false,
             result_domains: HashMap::new(),
+            collected_types: HashMap::new(),
         }
     }
 

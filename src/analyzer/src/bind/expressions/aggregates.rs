@@ -2,6 +2,7 @@
 //! already, and most ordered-set aggregates read a sorted array.
 
 use super::calls::Call;
+use super::declared_domains::address;
 use crate::bind::analyzer::Analyzer;
 use crate::bind::build::{boxed, untyped};
 use crate::bind::clause::Clause;
@@ -156,6 +157,7 @@ impl Analyzer<'_> {
             }
         }
         if let Some(collector) = collector {
+            let collected = args.last().map(|value| typing.of(value)).transpose()?;
             if let [key, value] = args.as_mut_slice() {
                 if let Expr::Literal(..) = value {
                     *value = typing.adapt(std::mem::take(value), &SqlType::Text)?;
@@ -166,6 +168,7 @@ impl Analyzer<'_> {
             if let Some(value) = args.pop() {
                 args.push(typing.call(to_json, vec![value])?);
             }
+            self.collected_types.extend(collected.map(|ty| (address(call.node), ty)));
         }
         let null_treatment = call.node.null_treatment.map(Into::into);
         Ok(AggregateFunctionParams { args, distinct: call.distinct, filter, order_by, null_treatment })

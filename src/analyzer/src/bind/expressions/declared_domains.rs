@@ -23,7 +23,7 @@ pub(in crate::bind) fn common_domain(values: impl IntoIterator<Item = Option<u32
     values.into_iter().reduce(|all, next| all.filter(|_| all == next))?
 }
 
-fn address<T>(node: &T) -> usize {
+pub(super) fn address<T>(node: &T) -> usize {
     std::ptr::from_ref(node).addr()
 }
 

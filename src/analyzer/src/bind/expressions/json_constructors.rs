@@ -2,9 +2,11 @@
 
 use super::bare;
 use super::calls::plain_argument;
+use super::declared_domains::address;
 use super::literals::string;
 use crate::bind::analyzer::Analyzer;
 use crate::bind::build::untyped;
+use crate::bind::types::domains::checked;
 use datafusion::logical_expr::{Expr, lit, not};
 use datafusion::sql::sqlparser::ast::{
     self, FunctionArg, FunctionArgExpr, FunctionArgumentClause, FunctionArguments, Ident, JsonNullClause,
@@ -27,13 +29,18 @@ struct Constructor {
     is_object: bool,
     has_unique_keys: bool,
     skips_nulls: bool,
-    ty: SqlType,
+    /// The type after RETURNING, and the domain that is named there.
+    returned: Option<(SqlType, Option<u32>)>,
 }
 
 impl Constructor {
-    /// The prefix of the function that does the work.
-    fn prefix(&self) -> &'static str {
-        if self.ty == SqlType::Jsonb { "jsonb" } else { "json" }
+    /// The type that the document is built in. Without RETURNING, a `jsonb` value makes it `jsonb`.
+    fn built_type(&self, values: &[SqlType]) -> SqlType {
+        let is_jsonb = match &self.returned {
+            Some((ty, _)) => *ty == SqlType::Jsonb,
+            None => values.contains(&SqlType::Jsonb),
+        };
+        if is_jsonb { SqlType::Jsonb } else { SqlType::Json }
     }
 }
 
@@ -111,14 +118,38 @@ impl Analyzer<'_> {
         list.clauses.retain(|clause| matches!(clause, FunctionArgumentClause::OrderBy(_)));
         let name = format!(
             "{}{}_agg{}{}",
-            constructor.prefix(),
+            constructor.built_type(&[]),
             if constructor.is_object { "_object" } else { "" },
             if constructor.has_unique_keys { "_unique" } else { "" },
             if constructor.skips_nulls { "_strict" } else { "" },
         );
         plain.name = vec![Ident::new("pg_catalog"), Ident::new(name)].into();
         let value = self.function(&plain)?;
-        self.typing().cast(value, &constructor.ty)
+        let collected = self.collected_types.remove(&address(&plain));
+        let value = self.typing().cast(value, &constructor.built_type(collected.as_slice()))?;
+        self.as_returned(node, value, constructor)
+    }
+
+    /// Converts a document to the type after RETURNING.
+    fn as_returned(
+        &mut self,
+        node: &ast::Function,
+        document: Expr,
+        constructor: &Constructor,
+    ) -> Result<Expr> {
+        let Some((ty, domain)) = &constructor.returned else { return Ok(document) };
+        self.note_result_type(node, *domain);
+        let typing = self.typing();
+        let value = match ty {
+            SqlType::Bytea => {
+                typing.call("convert_to", vec![typing.cast(document, &SqlType::Text)?, untyped("UTF8")])?
+            }
+            _ => typing.cast(document, ty)?,
+        };
+        if domain.is_none() || self.binder.is_resolving() {
+            return Ok(value);
+        }
+        checked(self.binder, value, ty, *domain)
     }
 
     /// The value of a call, or `None` if it is no such constructor.
@@ -146,7 +177,7 @@ impl Analyzer<'_> {
             is_object,
             has_unique_keys,
             skips_nulls: skips_nulls || !is_object,
-            ty: SqlType::Json,
+            returned: None,
         };
         for clause in &list.clauses {
             match clause {
@@ -154,7 +185,9 @@ impl Analyzer<'_> {
                     constructor.skips_nulls = *it == JsonNullClause::AbsentOnNull
                 }
                 FunctionArgumentClause::JsonReturningClause(it) => {
-                    constructor.ty = self.binder.type_names().sql_type(&it.data_type)?
+                    let types = self.binder.type_names();
+                    constructor.returned =
+                        Some((types.sql_type(&it.data_type)?, types.declared_domain(&it.data_type)));
                 }
                 FunctionArgumentClause::OrderBy(_) if is_aggregate => {}
                 other => return Err(Error::unsupported(format!("{other} in {name}"))),
@@ -179,14 +212,15 @@ impl Analyzer<'_> {
             }
         }
         let typing = self.typing();
-        let args = args.into_iter().map(|it| typing.adapt(it, &SqlType::Text)).collect::<Result<_>>()?;
+        let args = args.into_iter().map(|it| typing.adapt(it, &SqlType::Text)).collect::<Result<Vec<_>>>()?;
         let function = format!(
             "{}_build_{}{}{}",
-            constructor.prefix(),
+            constructor.built_type(&typing.all_of(&args)?),
             if is_object { "object" } else { "array" },
             if has_unique_keys { "_unique" } else { "" },
             if constructor.skips_nulls { "_without_nulls" } else { "" },
         );
-        typing.cast(typing.call(&function, args)?, &constructor.ty).map(Some)
+        let document = typing.call(&function, args)?;
+        self.as_returned(node, document, &constructor).map(Some)
     }
 }

@@ -198,7 +198,9 @@ impl Analyzer<'_> {
         let plan = self.one_column(query)?;
         let collector = self.aggregate_named("json_agg_strict");
         let collector = collector.ok_or_else(|| Error::internal("json_agg_strict is missing"))?;
-        self.collected(plan, collector, |item, typing| typing.call("to_json", vec![item]))
+        let is_jsonb = SqlType::of_field(plan.schema().field(0)) == Some(SqlType::Jsonb);
+        let array = self.collected(plan, collector, |item, typing| typing.call("to_json", vec![item]))?;
+        self.typing().cast(array, if is_jsonb { &SqlType::Jsonb } else { &SqlType::Json })
     }
 
     /// The subquery that gives the `argument` for each value of a plan's only column to an aggregate, in the plan's order.
