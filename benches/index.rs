@@ -7,7 +7,7 @@ use quiver_index::{
     VectorColumn, VectorIndex, distance, exact_search, search_segment, sifted_search,
 };
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::hint::black_box;
 
 const DIM: u16 = 128;

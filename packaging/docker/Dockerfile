@@ -1,5 +1,5 @@
 # Build from the root of the repository: docker build -f packaging/docker/Dockerfile -t quiver:0.3.0 .
-FROM rust:1.95.0-bookworm AS build
+FROM rust:1.100.1-bookworm AS build
 WORKDIR /quiver
 COPY Cargo.toml Cargo.lock ./
 COPY benches benches

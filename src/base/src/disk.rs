@@ -202,7 +202,7 @@ impl DiskSpace {
     fn count(&self, bytes: u64) {
         let _counted = self
             .free
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |free| Some(free.saturating_sub(bytes)));
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, |free| Some(free.saturating_sub(bytes)));
     }
 
     /// How much has to be freed before so many bytes more leave the reserve alone. The rows in memory count twice, because a flush and a

@@ -22,10 +22,14 @@ impl Hstore {
                 let text = strings.get(std::mem::replace(&mut start, end)..end)?;
                 Some((entry[ENTRY_BYTES - 1] == 0).then(|| text.to_owned()))
             };
-            let pair = |both: &[u8]| Some((string(&both[..ENTRY_BYTES])??, string(&both[ENTRY_BYTES..])?));
+            let pair = |both: &[u8; 2 * ENTRY_BYTES]| {
+                Some((string(&both[..ENTRY_BYTES])??, string(&both[ENTRY_BYTES..])?))
+            };
             entries
                 .get(1 + size_of::<u32>()..)?
-                .chunks_exact(2 * ENTRY_BYTES)
+                .as_chunks::<{ 2 * ENTRY_BYTES }>()
+                .0
+                .iter()
                 .map(pair)
                 .collect::<Option<_>>()
         };

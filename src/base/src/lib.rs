@@ -62,6 +62,7 @@ pub use multiranges::Multirange;
 pub use network::Network;
 pub use plain_texts::{lsn_of_bytes, mac_address_text, money_text, parse_lsn, show_lsn};
 pub use qualified_name::split_name;
+use quiver_workspace_hack as _;
 pub use records::RecordType;
 pub use row_store::RowStore;
 pub use scheduling::{STACK_BYTES, Turns, allow_blocking, may_block, take_turns, yield_to_others};

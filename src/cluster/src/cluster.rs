@@ -230,7 +230,7 @@ impl Cluster {
         let raft = self.replica.proposer.raft().ok()?;
         let of_store = self.history.failure().or_else(|| self.bucket.get()?.failure());
         if let Some(error) = of_store.or_else(|| self.replica.nodes.as_ref()?.failure()) {
-            return Some(error).filter(|_| !self.replica.is_stopping());
+            return (!self.replica.is_stopping()).then_some(error);
         }
         raft.failure().filter(|_| {
             self.replica.nodes.is_some() && !self.replica.is_stopping() && !self.replica.is_sole_voter()

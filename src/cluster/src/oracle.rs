@@ -30,7 +30,7 @@ impl Oracle {
     pub(crate) fn next(&self) -> Option<Timestamp> {
         let bound = self.bound.load(Ordering::Acquire);
         self.last
-            .fetch_update(Ordering::AcqRel, Ordering::Acquire, |last| (last < bound).then_some(last + 1))
+            .try_update(Ordering::AcqRel, Ordering::Acquire, |last| (last < bound).then_some(last + 1))
             .ok()
             .map(|last| Timestamp(last + 1))
     }

@@ -121,7 +121,7 @@ impl RecursionExec {
         if self.has_effects
             || self
                 .streamed_runs
-                .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |runs| runs.checked_sub(1))
+                .try_update(Ordering::Relaxed, Ordering::Relaxed, |runs| runs.checked_sub(1))
                 .is_ok()
         {
             return None;

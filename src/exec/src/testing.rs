@@ -296,7 +296,7 @@ pub(crate) const DIM: usize = 8;
 
 impl Docs {
     pub(crate) fn random(rows: usize, seed: u64) -> Docs {
-        use rand::{Rng, SeedableRng};
+        use rand::{RngExt, SeedableRng};
         let mut random = rand::rngs::StdRng::seed_from_u64(seed);
         let mut vector = |_| {
             let values = (0..DIM).map(|_| random.random_range(-1.0..1.0f32)).collect();

@@ -354,7 +354,12 @@ fn from_hex(text: &str) -> Result<Vec<u8>> {
     if digits.len() % 2 == 1 {
         return Err(invalid("invalid hexadecimal data: odd number of digits".to_owned()));
     }
-    Ok(digits.chunks_exact(2).map(|pair| u8::try_from(pair[0] * 16 + pair[1]).unwrap_or(0)).collect())
+    Ok(digits
+        .as_chunks::<2>()
+        .0
+        .iter()
+        .map(|pair| u8::try_from(pair[0] * 16 + pair[1]).unwrap_or(0))
+        .collect())
 }
 
 fn from_escaped(text: &str) -> Result<Vec<u8>> {

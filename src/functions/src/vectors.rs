@@ -196,7 +196,7 @@ fn sortable(value: f32) -> [u8; 4] {
 fn put_dense(vector: &[f32], key: &mut Vec<u8>) {
     let start = key.len();
     key.resize(start + 5 * vector.len(), 1);
-    for (marked, value) in key[start..].chunks_exact_mut(5).zip(vector) {
+    for (marked, value) in key[start..].as_chunks_mut::<5>().0.iter_mut().zip(vector) {
         marked[1..].copy_from_slice(&sortable(*value));
     }
     key.push(0);

@@ -112,7 +112,7 @@ fn sweep(
             let answers = queries.chunks_exact(queries.len() / count).map(|query| search(query, K.max(*ef)));
             let answers: Vec<Vec<u32>> = answers.collect();
             *best = best.min(began.elapsed().as_secs_f64());
-            let found = answers.iter().zip(truth.chunks_exact(K));
+            let found = answers.iter().zip(truth.as_chunks::<K>().0);
             *hits = found.map(|(rows, truth)| rows.iter().filter(|row| truth.contains(row)).count()).sum();
         }
     }

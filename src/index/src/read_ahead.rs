@@ -33,7 +33,7 @@ impl RecentMisses {
     fn note(&self, has_missed: bool) {
         let next = |left: u8| if has_missed { Some(CACHED_BATCHES) } else { left.checked_sub(1) };
         // The update is refused at zero, so the searches of a cached file do not write to shared memory.
-        let _ = self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next);
+        let _ = self.0.try_update(Ordering::Relaxed, Ordering::Relaxed, next);
     }
 }
 

@@ -7,8 +7,9 @@ use bytes::Bytes;
 use quiver_base::{Error, Result, SqlState, check_interrupts};
 use reqwest::header::{CONTENT_TYPE, LOCATION, RETRY_AFTER};
 use reqwest::{Client, Method, Response, StatusCode};
-use std::sync::OnceLock;
+use rustls::{ClientConfig, RootCertStore};
 use std::sync::mpsc::{RecvTimeoutError, sync_channel};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use tokio::runtime::Runtime;
 
@@ -36,6 +37,17 @@ impl Drop for Http {
             runtime.shutdown_background();
         }
     }
+}
+
+/// Trusts the certificates of the system. reqwest's own configuration fails on a system without any, even for plain HTTP.
+fn tls_config() -> Result<ClientConfig> {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+    #[expect(deprecated, reason = "Cargo.toml says why Quiver uses ring")]
+    let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+        .with_safe_default_protocol_versions()
+        .map_err(|cause| Error::internal(format!("could not set up TLS: {cause}")))?;
+    Ok(builder.with_root_certificates(roots).with_no_client_auth())
 }
 
 /// A response whose body has not been read.
@@ -153,7 +165,8 @@ impl Http {
 
     fn client(&self) -> Result<&(Runtime, Client)> {
         let make = || {
-            let builder = Client::builder().connect_timeout(CONNECT_TIMEOUT);
+            let builder =
+                Client::builder().connect_timeout(CONNECT_TIMEOUT).tls_backend_preconfigured(tls_config()?);
             let builder = builder.redirect(reqwest::redirect::Policy::none());
             let client = builder.user_agent(concat!("quiver/", env!("CARGO_PKG_VERSION"))).build();
             let client =

@@ -2,6 +2,7 @@
 
 mod thread_cache;
 
+use libmimalloc_sys::mi_option_purge_delay;
 use mimalloc::MiMalloc;
 use quiver_base::{Error, MemoryBudget, Result, resident_bytes};
 use std::alloc::{GlobalAlloc, Layout};
@@ -103,9 +104,6 @@ const UNRESERVED_FADES: Duration = Duration::from_secs(5);
 /// their cached blocks keep in use.
 const HUGE_PAGES_LIMIT_MIN: usize = 1 << 30;
 
-/// mimalloc's `mi_option_purge_delay`, in milliseconds, for which its crate has no name.
-const PURGE_DELAY: libmimalloc_sys::mi_option_t = 15;
-
 /// Gives freed memory back for as long as the process lives.
 ///
 /// The allocator does so only when memory is asked for again, so an idle server would keep what a load or an index build had used.
@@ -121,13 +119,13 @@ pub(crate) fn trim_in_background(memory_limit_bytes: usize) -> Result<()> {
         Duration::from_millis((memory_limit_bytes / LIMIT_BYTES_PER_MS).min(TRIM_EVERY_MS_MAX) as u64);
     // SAFETY: these functions set and read a number. The environment takes precedence over the default.
     let usual_delay = unsafe {
-        libmimalloc_sys::mi_option_set_default(PURGE_DELAY, 2 * every.as_millis() as libc::c_long);
-        libmimalloc_sys::mi_option_get(PURGE_DELAY)
+        libmimalloc_sys::mi_option_set_default(mi_option_purge_delay, 2 * every.as_millis() as libc::c_long);
+        libmimalloc_sys::mi_option_get(mi_option_purge_delay)
     };
     let mut pressure = Pressure::new(memory_limit_bytes as u64, resident_bytes().unwrap_or(0));
     let trim = move || {
         let (mut trimmed, mut pause, mut before) = (Instant::now(), WATCH_EVERY, 0);
-        for check in 1.. {
+        for check in 1..u64::MAX {
             thread::sleep(pause);
             let resident = resident_bytes().unwrap_or(0);
             let is_high = pressure.is_high_at(resident);
@@ -135,11 +133,11 @@ pub(crate) fn trim_in_background(memory_limit_bytes: usize) -> Result<()> {
             unsafe {
                 if is_high || trimmed.elapsed() >= every {
                     // Without a delay the allocator assumes that nothing waits to be purged, and would not look.
-                    libmimalloc_sys::mi_option_set(PURGE_DELAY, usual_delay);
+                    libmimalloc_sys::mi_option_set(mi_option_purge_delay, usual_delay);
                     libmimalloc_sys::mi_collect(true);
                     trimmed = Instant::now();
                 }
-                libmimalloc_sys::mi_option_set(PURGE_DELAY, if is_high { 0 } else { usual_delay });
+                libmimalloc_sys::mi_option_set(mi_option_purge_delay, if is_high { 0 } else { usual_delay });
             }
             COLLECTION.store(if is_high { check } else { 0 }, Ordering::Relaxed);
             if let Some(budget) = BUDGET.get() {
@@ -237,13 +235,5 @@ mod tests {
         let mut pressure = Pressure::new(1_600, 50);
         let answers = [1_700, 1_751, 1_700, 1_650, 1_700].map(|bytes| pressure.is_high_at(bytes));
         assert_eq!(answers, [false, true, true, false, false]);
-    }
-
-    #[test]
-    fn the_number_of_the_option_is_that_of_the_purge_delay() {
-        // SAFETY: reads and sets numbers. The neighbours have other values, the delay is the only one of a second.
-        unsafe {
-            assert_eq!(libmimalloc_sys::mi_option_get(PURGE_DELAY), 1_000);
-        }
     }
 }

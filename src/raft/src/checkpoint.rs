@@ -182,7 +182,8 @@ impl Peers {
             return None;
         }
         let number = |pair: &[u8]| u64::from_le_bytes(pair.try_into().expect("8 bytes"));
-        let nodes = bytes[17..end].chunks_exact(16).map(|p| (number(&p[..8]), number(&p[8..]))).collect();
+        let nodes =
+            bytes[17..end].as_chunks::<16>().0.iter().map(|p| (number(&p[..8]), number(&p[8..]))).collect();
         Some((Peers { nodes, highest_replica }, bytes.slice(end + 4..)))
     }
 }

@@ -53,6 +53,7 @@ impl Tls {
             return Err(refused(&what, &"it is an X.509 version 1 certificate, and version 3 is required")
                 .with_hint("Issue it with a subjectAltName extension that names the host of --rpc."));
         }
+        #[expect(deprecated, reason = "Cargo.toml says why Quiver uses ring")]
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let node_verifier = WebPkiServerVerifier::builder_with_provider(roots.clone(), provider.clone());
         let node_verifier = node_verifier.build().map_err(|cause| setup(&cause))?;

@@ -31,7 +31,7 @@ use crate::version::manifest;
 use crate::{
     JobInputs, LoggedWrite, Publish, PublishOutcome, ShardWrite, Snapshot, StorageEnv, TableLayout, memtable,
 };
-use parking_lot::{Mutex, RwLock};
+use parking_lot::{Mutex, RecursiveRwLock, RwLock};
 use quiver_base::{
     Error, IndexId, Reservation, Result, RowId, SegmentId, ShardId, Timestamp, TxnId, batch_bytes,
 };
@@ -68,7 +68,7 @@ pub struct Shard {
     arrivals: Mutex<Arrivals>,
     lineage: Mutex<Lineage>,
     /// Shared by running jobs, whose objects no manifest names yet; alone for who deletes objects that none names.
-    writing_objects: RwLock<()>,
+    writing_objects: RecursiveRwLock<()>,
     /// One collector at a time.
     collecting: Mutex<()>,
     /// Locked before `changing` and `version` where both are.
@@ -111,7 +111,7 @@ impl Shard {
             changing,
             arrivals: Mutex::new(Arrivals::new(Instant::now())),
             lineage: Mutex::default(),
-            writing_objects: RwLock::new(()),
+            writing_objects: RecursiveRwLock::new(()),
             collecting: Mutex::new(()),
             local: Mutex::new(local),
         })
@@ -386,7 +386,7 @@ impl Shard {
         if job.shard != self.id {
             return Err(Error::internal("a job of another shard"));
         }
-        let _writing = self.writing_objects.read_recursive();
+        let _writing = self.writing_objects.read();
         if self.local.lock().destroyed {
             return Err(Error::internal("the shard was dropped"));
         }

@@ -59,6 +59,7 @@ impl Tls {
         let end_point = chain.first().and_then(|certificate| end_point(certificate));
         let certificate = chain.first().cloned();
         let key = private_key(&files.key)?;
+        #[expect(deprecated, reason = "Cargo.toml says why Quiver uses ring")]
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let mismatch = |cause: &dyn std::fmt::Display| {
             let what = format!(

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_functions::{Args, Function};
 use rand::seq::SliceRandom;
-use rand::{RngCore, SeedableRng};
+use rand::{Rng, SeedableRng};
 use rand_xoshiro::Xoroshiro128StarStar;
 use std::f64::consts::TAU;
 use std::sync::Arc;
@@ -32,7 +32,7 @@ struct Source {
 impl Source {
     fn next(&mut self) -> f64 {
         self.returned.pop().unwrap_or_else(|| {
-            let bits = self.seeded.as_mut().map_or_else(rand::random, RngCore::next_u64);
+            let bits = self.seeded.as_mut().map_or_else(rand::random, Rng::next_u64);
             (bits >> (64 - FRACTION_BITS)) as f64 / (1_u64 << FRACTION_BITS) as f64
         })
     }

@@ -200,7 +200,7 @@ impl Database {
 
     /// The keys of this database's schemas, relations, types and routines.
     pub fn securables(&self) -> impl Iterator<Item = Securable> {
-        let views = self.views.keys().filter(|id| !self.tables.contains_key(id));
+        let views = self.views.keys().filter(|id| !self.tables.contains_key(*id));
         let relations = self.tables.keys().chain(self.sequences.keys()).chain(views);
         let types = self.types.keys().chain(self.domains.keys()).chain(self.composites.keys());
         let schemas = self.schemas.keys().map(|id| Securable::Schema(*id));

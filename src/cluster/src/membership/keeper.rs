@@ -282,7 +282,7 @@ impl Membership {
                 continue;
             }
             let votes_on_data = data.iter().all(|status| votes(status, replica));
-            let learns = data.iter().chain(Some(meta).filter(|_| votes_on_data));
+            let learns = data.iter().chain(votes_on_data.then_some(meta));
             for status in learns.filter(|status| status.learners.contains(&replica)) {
                 if !nodes.has_caught_up(node, status.group, status.commit) || nodes.is_streaming(node) {
                     continue;

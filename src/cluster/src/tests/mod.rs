@@ -177,8 +177,8 @@ impl Txn {
                 for scanned in snapshot.scan_part(&layout, &request, &part)? {
                     let ids = scanned.batch.column(0).as_any().downcast_ref::<Int64Array>().unwrap();
                     let names = scanned.batch.column(1).as_any().downcast_ref::<StringArray>().unwrap();
-                    for at in 0..ids.len() {
-                        let row = RowRef { shard: *shard, row: scanned.row_ids[at] };
+                    for (at, id) in scanned.row_ids.iter().enumerate() {
+                        let row = RowRef { shard: *shard, row: *id };
                         rows.push((ids.value(at), names.value(at).to_owned(), row));
                     }
                 }

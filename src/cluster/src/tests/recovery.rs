@@ -118,7 +118,7 @@ async fn a_data_folder_serves_one_process() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_random_history_with_crashes_matches_a_model() {
     use rand::rngs::StdRng;
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
     for seed in 0..3 {
         let mut random = StdRng::seed_from_u64(seed);
         let mut node = Node::with(|config| {

@@ -140,7 +140,7 @@ impl CollectionScanExec {
         filter: Option<Arc<dyn RowFilter>>,
     ) -> Result<Option<Vec<RecordBatch>>> {
         // The time for a look would be lost again and again where there are always many rows.
-        let skips = self.skips.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
+        let skips = self.skips.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
         if skips.is_ok() {
             return Ok(None);
         }

@@ -9,7 +9,7 @@ use datafusion::logical_expr::physical_planning_context::PhysicalPlanningContext
 use datafusion::logical_expr::{Operator, binary_expr, cast, col, lit};
 use datafusion::physical_expr::create_physical_expr;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::sync::Arc;
 
 const NUMBERS: [Option<i32>; 4] = [None, Some(0), Some(1), Some(2)];

@@ -16,7 +16,7 @@ use quiver_cluster::{Cluster, ClusterConfig, ConflictMode, RowRef, Txn, TxnOptio
 use quiver_index::{HnswParams, Metric, VectorIndexKind};
 use quiver_types::vector;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tempfile::TempDir;

@@ -154,7 +154,7 @@ fn build_object<const SKIPS_NULLS: bool, const HAS_UNIQUE_KEYS: bool>(
     for row in 0..args.rows() {
         let mut pairs = Vec::with_capacity(columns.len() / 2);
         let mut keys = HashSet::new();
-        for pair in columns.chunks_exact(2) {
+        for pair in columns.as_chunks::<2>().0 {
             let key = pair[0][row].as_deref().ok_or_else(|| match ty {
                 SqlType::Jsonb => Error::new(SqlState::INVALID_PARAMETER_VALUE, "key must not be null"),
                 _ => null_key(),
@@ -230,7 +230,7 @@ fn object_of_arrays(args: &Args<'_>, ty: &SqlType, _style: &CastStyle) -> Result
         let texts = |items: &StringArray| items.iter().map(|it| it.map(str::to_owned)).collect::<Vec<_>>();
         let pairs: Vec<(Option<String>, Option<String>)> = match items.as_slice() {
             [all] if all.len() % 2 == 0 => {
-                texts(all).chunks_exact(2).map(|pair| (pair[0].clone(), pair[1].clone())).collect()
+                texts(all).as_chunks::<2>().0.iter().map(|pair| (pair[0].clone(), pair[1].clone())).collect()
             }
             [keys, values] if keys.len() == values.len() => {
                 texts(keys).into_iter().zip(texts(values)).collect()

@@ -177,7 +177,7 @@ fn whole_power(base: &Numeric, exponent: i32, written: &Numeric) -> Result<Numer
         if x.scale() > Some(needed) { x.rounded(needed.cast_signed(), Rounding::Nearest) } else { x }
     };
     let mut product = Numeric::ONE;
-    for bit in (0..i32::BITS - exponent.unsigned_abs().leading_zeros()).rev() {
+    for bit in (0..exponent.unsigned_abs().bit_width()).rev() {
         check_interrupts()?;
         product = product.times(&product);
         product =

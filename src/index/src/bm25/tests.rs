@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use quiver_base::{MemoryBudget, Result, SqlState};
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::sync::Arc;
 
 #[derive(Debug)]

@@ -7,7 +7,7 @@ use crate::{
     BuildControl, HnswGraph, HnswParams, Mapped, VectorIndex, compare_scores, exact_search, range_segment,
 };
 use proptest::prelude::{any, prop_assert, prop_assert_eq, proptest};
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 const METRICS: [Metric; 5] = [Metric::L2, Metric::InnerProduct, Metric::Cosine, Metric::L1, Metric::Jaccard];
 

@@ -12,10 +12,9 @@ pub(crate) fn widen(half: u16) -> f32 {
 #[inline(always)]
 fn fold<T: Copy>(a: &[f32], b: &[T], to_f32: impl Fn(T) -> f32, term: impl Fn(f32, f32) -> f32) -> f32 {
     let mut sums = [0.0f32; LANES];
-    let (blocks_a, blocks_b) = (a.chunks_exact(LANES), b.chunks_exact(LANES));
-    let rest: f32 =
-        blocks_a.remainder().iter().zip(blocks_b.remainder()).map(|(x, y)| term(*x, to_f32(*y))).sum();
-    for (block_a, block_b) in blocks_a.zip(blocks_b) {
+    let ((blocks_a, rest_a), (blocks_b, rest_b)) = (a.as_chunks::<LANES>(), b.as_chunks::<LANES>());
+    let rest: f32 = rest_a.iter().zip(rest_b).map(|(x, y)| term(*x, to_f32(*y))).sum();
+    for (block_a, block_b) in blocks_a.iter().zip(blocks_b) {
         for lane in 0..LANES {
             sums[lane] += term(block_a[lane], to_f32(block_b[lane]));
         }

@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used)] // tests
 
 use super::*;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 fn lengths() -> impl Iterator<Item = usize> {
     (0..=130).chain([384, 768, 1536, 16_000])

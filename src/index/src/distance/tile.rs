@@ -71,7 +71,7 @@ pub(super) fn dot4_short(codes: [&[u8]; 4], other: &[u8]) -> [i16; 4] {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use rand::{Rng, SeedableRng, rngs::StdRng};
+    use rand::{RngExt, SeedableRng, rngs::StdRng};
 
     #[test]
     fn all_kernels_give_exact_products_although_their_sums_wrap() {

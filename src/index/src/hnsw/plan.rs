@@ -118,8 +118,8 @@ impl Plan {
         survivors: u32,
         rival: Option<Rival>,
     ) -> Plan {
-        let scan_candidates = Some(ef.max(k.saturating_mul(2).saturating_add(SCAN_SPARE)))
-            .filter(|_| header.is_halved() && survivors < header.rows / 2)
+        let scan_candidates = (header.is_halved() && survivors < header.rows / 2)
+            .then(|| ef.max(k.saturating_mul(2).saturating_add(SCAN_SPARE)))
             .filter(|count| survivors as usize / SCANNED_PER_CANDIDATE >= *count);
         let ef = effort(header, k, ef);
         // Nanoseconds of one comparison, measured: rows are read one after the other, nodes here and there.

@@ -7,7 +7,7 @@ use super::*;
 use crate::{Effort, Neighbor, Strategy, VectorIndex, compare_scores, exact_search, search_segment};
 use proptest::prelude::{Just, any, prop_assert, prop_assert_eq, prop_oneof, proptest};
 use proptest::strategy::Strategy as _;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use std::collections::HashSet;
 use std::sync::atomic::Ordering;
 

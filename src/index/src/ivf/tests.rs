@@ -6,7 +6,7 @@ use crate::mapped::as_bytes;
 use crate::{Strategy, exact_search};
 use quiver_base::Error;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::cell::Cell;
 
 const ALL_METRICS: [Metric; 5] =

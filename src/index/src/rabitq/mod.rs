@@ -255,7 +255,9 @@ impl Query {
 
 impl Factors {
     fn write(self, out: &mut [u8]) {
-        for (place, factor) in out.chunks_exact_mut(4).zip([self.term, self.scale, self.error, self.reach]) {
+        for (place, factor) in
+            out.as_chunks_mut::<4>().0.iter_mut().zip([self.term, self.scale, self.error, self.reach])
+        {
             place.copy_from_slice(&factor.to_le_bytes());
         }
     }

@@ -69,7 +69,7 @@ pub(crate) fn statements(context: &CatalogContext, rows: &mut Rows<'_>) {
             ("userid", key.role.into()),
             ("dbid", key.database.0.into()),
             ("toplevel", true.into()),
-            ("queryid", Some(key.shape).filter(|_| sees).into()),
+            ("queryid", sees.then_some(key.shape).into()),
             ("query", text.into()),
             ("calls", number(counts.calls)),
             ("total_exec_time", Cell::Float(counts.total)),

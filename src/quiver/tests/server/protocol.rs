@@ -337,7 +337,7 @@ async fn a_socket_that_is_polled_misses_nothing() {
     until_polled(&server, &mut session).await;
     // In two pieces, the second of which comes while the socket is polled or much later.
     let text = texts(&["SELECT 2"]);
-    let message = [&[b'Q'][..], &(text.len() as u32 + 4).to_be_bytes(), &text].concat();
+    let message = [&b"Q"[..], &(text.len() as u32 + 4).to_be_bytes(), &text].concat();
     for turn in 0..40 {
         let (first, second) = message.split_at(1 + turn % (message.len() - 1));
         session.stream.write_all(first).await.expect("sent");

@@ -219,6 +219,7 @@ async fn encrypted(
     let mut roots = rustls::RootCertStore::empty();
     let path = certificates.path("ca.crt");
     roots.add(rustls::pki_types::CertificateDer::from_pem_file(path).expect("read")).expect("an authority");
+    #[expect(deprecated, reason = "Cargo.toml says why Quiver uses ring")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = rustls::ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()

@@ -73,7 +73,7 @@ impl Trees {
         let edited: Vec<TableId> =
             ctx.txn.tables_edited_since(self.edit_count).into_iter().filter(is_in_tree).collect();
         let orphans =
-            edited.iter().filter(|id| !after.tables.contains_key(id)).flat_map(|id| after.descendants(*id));
+            edited.iter().filter(|id| !after.tables.contains_key(*id)).flat_map(|id| after.descendants(*id));
         let orphans: Vec<Arc<Table>> = orphans.collect();
         if !orphans.is_empty() {
             super::drop::drop_found_tables(ctx, orphans, self.cascade).await?;

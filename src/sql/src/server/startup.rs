@@ -14,7 +14,7 @@ use quiver_wire::backend;
 use quiver_wire::client::Login;
 use quiver_wire::connection::Connection;
 use quiver_wire::frontend::{Body, violation};
-use rand::Rng;
+use rand::RngExt;
 
 const CANCEL_REQUEST: u32 = 80_877_102;
 const SSL_REQUEST: u32 = 80_877_103;

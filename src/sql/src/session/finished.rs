@@ -3,7 +3,7 @@
 use super::Session;
 use crate::metrics::StatementKind;
 use quiver_settings::Settings;
-use rand::Rng;
+use rand::RngExt;
 use std::fmt::{Display, Formatter};
 use std::time::{Duration, Instant};
 

@@ -335,7 +335,12 @@ pub(super) fn digest_of_meta(meta: &SegmentMeta, table_digest: u128, usage: Usag
 fn digest_of_rows(rows: &RowSet) -> u128 {
     let (mut digest, mut bytes) = (Xxh3::with_seed(rows.rows().into()), [0; 4096]);
     for words in rows.words().chunks(bytes.len() / 8) {
-        bytes.chunks_exact_mut(8).zip(words).for_each(|(to, word)| to.copy_from_slice(&word.to_le_bytes()));
+        bytes
+            .as_chunks_mut::<8>()
+            .0
+            .iter_mut()
+            .zip(words)
+            .for_each(|(to, word)| to.copy_from_slice(&word.to_le_bytes()));
         digest.update(&bytes[..words.len() * 8]);
     }
     digest.digest128()

@@ -15,7 +15,7 @@ use quiver_base::MemoryBudget;
 use quiver_index::{Effort, HnswParams, IvfParams, Metric, VectorIndexKind};
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::collections::{BTreeMap, HashSet};
 use std::path::Path;
 use std::time::Duration;

@@ -107,6 +107,7 @@ struct Files {
 
 impl Files {
     fn config(&self, mode: &str, versions: &[&'static SupportedProtocolVersion]) -> Result<ClientConfig> {
+        #[expect(deprecated, reason = "Cargo.toml says why Quiver uses ring")]
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let verifier = if self.root.exists() {
             let revoked = if self.revoked.exists() {

@@ -5,6 +5,8 @@ mod tokio_checks;
 mod tokio_vectors;
 mod vector_samples;
 
+use quiver_workspace_hack as _;
+
 /// A run's error: the checks only pass on what the clients say.
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
 

@@ -154,10 +154,7 @@ impl TopKRoundsExec {
         // The complete plan may find other rows than the rounds of an approximate search, so earlier executions must not decide which
         // of them a page comes from.
         if self.search.is_none()
-            && self
-                .skips
-                .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1))
-                .is_ok()
+            && self.skips.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok()
         {
             // The complete plan may fail on a row that no round looks at.
             if let Ok(Some(rows)) = run(&self.complete) {

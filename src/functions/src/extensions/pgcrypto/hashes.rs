@@ -1,9 +1,9 @@
 //! The hash functions of `digest`, `hmac` and the derivation of OpenPGP keys.
 
 use super::{invalid, lowered};
-use hmac::digest::core_api::BlockSizeUser;
+use hmac::digest::block_api::BlockSizeUser;
 use hmac::digest::{Digest, DynDigest};
-use hmac::{Mac, SimpleHmac};
+use hmac::{KeyInit, Mac, SimpleHmac};
 use quiver_base::Result;
 
 /// A hash function.
@@ -59,5 +59,5 @@ fn computed<D: Digest + BlockSizeUser>(data: &[u8], key: Option<&[u8]>) -> Vec<u
 
 /// Computes `md5(text)` for a single value.
 pub fn md5_hex(text: &str) -> String {
-    format!("{:x}", md5::Md5::digest(text))
+    format!("{:032x}", u128::from_be_bytes(md5::Md5::digest(text).into()))
 }

@@ -5,7 +5,7 @@
 use super::*;
 use crate::Rival;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 const DIM: usize = 24;
 const BATCH: usize = 64;
@@ -38,7 +38,7 @@ fn grown(metric: Metric, rows: &[Option<Vec<f32>>]) -> MemtableGraph {
 }
 
 fn link(graph: &MemtableGraph, rows: &[Option<Vec<f32>>]) {
-    for batch in rows.chunks_exact(BATCH) {
+    for batch in rows.as_chunks::<BATCH>().0 {
         let batch: Vec<Option<&[f32]>> = batch.iter().map(Option::as_deref).collect();
         graph.extend(&batch, &BuildControl::unlimited()).unwrap();
     }
@@ -189,7 +189,7 @@ fn a_batch_that_was_stopped_goes_on() {
     let graph = graph.unwrap().unwrap();
     let stopped = BuildControl::unlimited();
     stopped.cancel.store(true, Ordering::Relaxed);
-    for batch in rows.chunks_exact(BATCH) {
+    for batch in rows.as_chunks::<BATCH>().0 {
         let batch: Vec<Option<&[f32]>> = batch.iter().map(Option::as_deref).collect();
         let first = graph.next_batch();
         assert!(graph.extend(&batch, &stopped).is_err() && graph.next_batch() == first);

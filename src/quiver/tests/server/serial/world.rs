@@ -1,6 +1,6 @@
 //! What the sessions change, as a plain value that an order of statements can be tried on: a few tables in two schemas, a view, a sequence, a role.
 
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use std::collections::BTreeMap;

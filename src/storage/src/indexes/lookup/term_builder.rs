@@ -6,6 +6,7 @@ use crate::indexes::scratch::{RUN_BYTES_MIN, Scratch, run_bytes_max};
 use crate::objects::{ObjectWriter, Objects};
 use bytes::Bytes;
 use hashbrown::HashMap;
+use hashbrown::hash_map::EntryRef;
 use quiver_base::{Error, MemoryBudget, Reservation, Result, SqlState};
 use quiver_index::Mapped;
 use std::cmp::Reverse;
@@ -82,7 +83,10 @@ impl TermIndexBuilder {
 
     /// Adds a term of a row. Rows must ascend, and a row has each term once.
     pub(super) fn add(&mut self, term: &[u8], row: u32, positions: Positions<'_>) -> Result<()> {
-        let list = self.lists.entry_ref(term).or_default();
+        let list = match self.lists.entry_ref(term) {
+            EntryRef::Occupied(entry) => entry.into_mut(),
+            EntryRef::Vacant(entry) => entry.insert_with_key(term.into(), GrowingList::default()),
+        };
         if list.len == 0 {
             // The hash table is about half full.
             self.unreserved += term.len() + 2 * size_of::<(Box<[u8]>, GrowingList)>();

@@ -15,7 +15,7 @@ use arrow::datatypes::{Float32Type, Schema};
 use arrow::record_batch::RecordBatch;
 use quiver_base::{IndexId, MemoryBudget, RowId, ShardId, SqlType, Timestamp};
 use quiver_index::{HnswParams, Metric, VectorIndexKind};
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tempfile::TempDir;
 
 const SEGMENTS: u64 = 5;

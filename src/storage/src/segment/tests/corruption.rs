@@ -8,7 +8,7 @@ use arrow::datatypes::Float32Type;
 use quiver_base::{Result, SqlState};
 use quiver_index::{HnswParams, IvfParams, Metric, VectorIndexKind};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use roaring::RoaringBitmap;
 
 fn table(rows: i32) -> (TableLayout, RecordBatch) {

@@ -392,7 +392,7 @@ impl FailingLater {
     fn change(&self) -> std::io::Result<()> {
         use std::sync::atomic::Ordering::Relaxed;
         self.left
-            .fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1))
+            .try_update(Relaxed, Relaxed, |left| left.checked_sub(1))
             .map(drop)
             .map_err(|_| std::io::ErrorKind::StorageFull.into())
     }

@@ -5,7 +5,7 @@ use crate::testing::{BODY, KEY, KeyBetween, Row, rows};
 use crate::{FirstRows, IndexScan, OrderDef, OrderKey, OwnRows, Snapshot};
 use hashbrown::HashSet;
 use quiver_base::{IndexId, MemoryBudget, RowId};
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 use std::cmp::Ordering;
 use std::sync::Arc;
