@@ -203,7 +203,7 @@ def main() -> None:
                     connection.execute(f"BACKUP TO '{place}'")
 
             def base(copy: pathlib.Path = copy) -> None:
-                command = [base_backup, "-d", postgresql.url(), "-D", copy, "-c", "fast"]
+                command = [str(base_backup), "-d", postgresql.url(), "-D", str(copy), "-c", "fast"]
                 subprocess.run(command, check=True)
 
             note("BACKUP, s", *beside(quiver, back_up))
