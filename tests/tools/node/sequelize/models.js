@@ -1,8 +1,6 @@
 // The models of the Sequelize program and their associations.
 import {DataTypes, Sequelize, Op} from 'sequelize';
-import pgvector from 'pgvector/sequelize';
-
-pgvector.registerTypes(Sequelize);
+import 'pgvector/sequelize';
 
 export const sequelize = new Sequelize(process.env.PGDATABASE, process.env.PGUSER, process.env.PGPASSWORD, {
   dialect: 'postgres',

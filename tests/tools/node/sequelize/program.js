@@ -1,6 +1,6 @@
 // Sequelize: sync, what it alters when run again, associations, drop; then umzug's migrations up and down.
 import assert from 'node:assert/strict';
-import pgvector from 'pgvector/sequelize';
+import {cosineDistance} from 'pgvector/sequelize';
 import {Op} from 'sequelize';
 import {SequelizeStorage, Umzug} from 'umzug';
 import {ask, objects} from '../database.js';
@@ -110,7 +110,7 @@ const page = await Article.findAndCountAll({
   limit: 1,
 });
 assert.deepEqual([page.count, page.rows.map((row) => row.author.name)], [2, ["nobody's"]]);
-const near = await Article.findOne({order: pgvector.cosineDistance('embedding', [0.1, 1, 0], sequelize)});
+const near = await Article.findOne({order: cosineDistance('embedding', [0.1, 1, 0], sequelize)});
 assert.equal(near.title, 'Trees');
 
 await assert.rejects(Author.create({email: 'ADA@example.org'}), {name: 'SequelizeUniqueConstraintError'});
