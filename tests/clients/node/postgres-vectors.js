@@ -4,7 +4,10 @@ import postgres from 'postgres';
 import pgvector, {SparseVector} from 'pgvector';
 import {bits, byDistance, distances, query, vectors} from './samples.js';
 
-const sql = postgres({max: 2, onnotice: () => {}});
+// postgres.js looks for array types only from oid 16384 on, so it finds those of Quiver's vectors only if their types are named.
+const asText = (name) => [name, {to: name, from: [name], serialize: String, parse: String}];
+const types = Object.fromEntries(['vector', 'halfvec', 'sparsevec'].map(asText));
+const sql = postgres({max: 2, onnotice: () => {}, types});
 
 await sql`CREATE TABLE items (id int PRIMARY KEY, vector vector(3), halfvec halfvec(3), sparsevec sparsevec(3), bit bit(5))`;
 const rows = vectors.map((vector, index) => ({
