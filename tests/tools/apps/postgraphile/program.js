@@ -4,6 +4,10 @@ import {once} from 'node:events';
 import {createServer} from 'node:http';
 import pg from 'pg';
 import {postgraphile} from 'postgraphile';
+import {makePgService} from 'postgraphile/adaptors/pg';
+import {grafserv} from 'postgraphile/grafserv/node';
+import {PostGraphileAmberPreset} from 'postgraphile/presets/amber';
+import {makeV4Preset} from 'postgraphile/presets/v4';
 
 const pool = new pg.Pool({connectionString: process.env.DATABASE_URL});
 await pool.query(`
@@ -29,8 +33,14 @@ await pool.query(`
   ALTER TABLE blog.posts ENABLE ROW LEVEL SECURITY;
   CREATE POLICY published ON blog.posts USING (status = 'published')`);
 
-const options = {dynamicJson: true, ignoreRBAC: false, ignoreIndexes: false, pgSettings: ({headers}) => ({role: headers.role})};
-const server = createServer(postgraphile(pool, 'blog', options)).listen(0, '127.0.0.1');
+const api = postgraphile({
+  // The second preset reads `@omit`, and keeps the name of a column `id`.
+  extends: [PostGraphileAmberPreset, makeV4Preset({dynamicJson: true, ignoreRBAC: false, ignoreIndexes: false})],
+  pgServices: [makePgService({pool, schemas: ['blog']})],
+  grafast: {context: ({node}) => ({pgSettings: {role: node.req.headers.role}})},
+  grafserv: {maskError: (error) => error},
+});
+const server = createServer(api.createServ(grafserv).createHandler()).listen(0, '127.0.0.1');
 await once(server, 'listening');
 
 async function graphql(query, headers = {}) {
@@ -79,5 +89,6 @@ assert.deepEqual(await graphql('mutation {deleteAuthorById(input: {id: 1}) {auth
 assert.deepEqual(await graphql('{allPosts {totalCount}}'), {totalCount: 0});
 
 server.close();
+await api.release();
 await pool.query('DROP SCHEMA blog CASCADE; DROP ROLE postgraphile_visitor');
 await pool.end();

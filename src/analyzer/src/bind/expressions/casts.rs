@@ -14,7 +14,25 @@ use datafusion::sql::sqlparser::ast::{self, ArrayElemTypeDef, DataType};
 use quiver_base::numeric::Fixed;
 use quiver_base::{Result, SqlType};
 use quiver_catalog::CastUse;
+use quiver_parser::{folded, idents};
 use quiver_types::{is_float, is_text, is_vector_like};
+
+/// The type in which the catalogs show `aclitem`, `pg_node_tree` or `anyarray`.
+fn catalog_stand_in(written: &DataType) -> Option<SqlType> {
+    match written {
+        DataType::Array(ArrayElemTypeDef::SquareBracket(item, _)) => {
+            catalog_stand_in(item).map(|it| SqlType::Array(Box::new(it)))
+        }
+        DataType::Custom(name, modifiers) if modifiers.is_empty() => {
+            let path: Vec<String> = idents(name).iter().map(folded).collect();
+            let (last, schema) = path.split_last()?;
+            let is_built_in = schema.iter().all(|it| it == "pg_catalog");
+            (is_built_in && matches!(last.as_str(), "aclitem" | "pg_node_tree" | "anyarray"))
+                .then_some(SqlType::Text)
+        }
+        _ => None,
+    }
+}
 
 impl Analyzer<'_> {
     pub(super) fn cast(&mut self, operand: &ast::Expr, written: &DataType) -> Result<Expr> {
@@ -23,7 +41,10 @@ impl Analyzer<'_> {
             return Fields::of_type(fields, *precision).cast(operand, &self.typing());
         }
         let types = self.binder.type_names();
-        let to = types.sql_type(written)?;
+        let to = match types.sql_type(written) {
+            Ok(to) => to,
+            Err(error) => return self.cast_to_catalog_type(operand, written)?.ok_or(error),
+        };
         // The row type of a table changes with the table.
         if quiver_catalog::row_within(&to)
             .is_some_and(|oid| !self.binder.database.composites.contains_key(&oid))
@@ -58,6 +79,20 @@ impl Analyzer<'_> {
         // A cast to an array type keeps the dimensions of its operand.
         let ty = if let DataType::Array(_) = written { self.typing().of(&value)? } else { to };
         checked(self.binder, value, &ty, types.declared_domain(written))
+    }
+
+    /// A cast to a type that the catalogs show as text. Introspection queries write it around NULL and around columns that have
+    /// the type in PostgreSQL. Returns `None` for other operands, because Quiver cannot check their text.
+    fn cast_to_catalog_type(&mut self, operand: &ast::Expr, written: &DataType) -> Result<Option<Expr>> {
+        let Some(shown_as) = catalog_stand_in(written) else { return Ok(None) };
+        Ok(match bare(operand) {
+            ast::Expr::Value(it) if it.value == ast::Value::Null => Some(self.cast_to(operand, &shown_as)?),
+            ast::Expr::Identifier(_) | ast::Expr::CompoundIdentifier(_) => {
+                let column = self.expr(operand)?;
+                (self.typing().of(&column)? == shown_as).then_some(column)
+            }
+            _ => None,
+        })
     }
 
     /// TRY_CAST, which gives NULL for what Arrow cannot convert. PostgreSQL has none; released versions had it.
