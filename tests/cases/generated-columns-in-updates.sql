@@ -84,3 +84,16 @@ INSERT INTO guarded VALUES (1, 1, 97) RETURNING *;
 RESET ROLE;
 DROP OWNED BY generating_writer;
 DROP ROLE generating_writer;
+-- A row that moves gets the generated values of its new partition, whichever side has an expression of its own.
+CREATE TABLE moving (id int, x int, g int GENERATED ALWAYS AS (x * 2) STORED) PARTITION BY RANGE (id);
+CREATE TABLE moving_low PARTITION OF moving FOR VALUES FROM (0) TO (10);
+CREATE TABLE moving_high PARTITION OF moving (g GENERATED ALWAYS AS (x * 3) STORED) FOR VALUES FROM (10) TO (20);
+INSERT INTO moving VALUES (11, 1), (2, 5);
+UPDATE moving SET id = (id + 10) % 20;
+SELECT * FROM moving ORDER BY id;
+MERGE INTO moving USING (VALUES (12)) s (id) ON moving.id = s.id WHEN MATCHED THEN UPDATE SET id = 3;
+SELECT * FROM moving ORDER BY id;
+CREATE FUNCTION unchanged() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RETURN NEW; END $$;
+CREATE TRIGGER arriving BEFORE INSERT ON moving FOR EACH ROW EXECUTE FUNCTION unchanged();
+UPDATE moving SET id = 13 WHERE id = 3 RETURNING *;
+UPDATE moving SET id = 3 WHERE id = 13 RETURNING *;

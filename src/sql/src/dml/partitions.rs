@@ -326,7 +326,9 @@ async fn insert_into(
         Some(row) => error.with_source(RefusedRow(*row)),
         None => error,
     };
-    let rows = leaf.completed(&rows_at(rows, &positions)?).map_err(among_all)?;
+    let rows = rows_at(rows, &positions)?;
+    let rows = if old.is_some() { leaf.completed_after_move(&rows) } else { leaf.completed(&rows) };
+    let rows = rows.map_err(among_all)?;
     let outcome = match old {
         Some(old) => leaf.move_in(ctx, &rows_at(old, &positions)?, &rows).await,
         None => leaf.insert(ctx, &rows, ConflictMode::Error).await,

@@ -24,6 +24,8 @@ pub(in crate::dml) struct Leaf {
     checks: RowChecks,
     /// The partition's columns that have their values from the named table. It generates the others by expressions of its own.
     given: Vec<ColumnId>,
+    /// The partition's columns that are not generated.
+    plain: Vec<ColumnId>,
     /// For each live column of the partition its position in the named table, and the reverse.
     from_named: Vec<usize>,
     to_named: Vec<usize>,
@@ -53,6 +55,7 @@ impl Leaf {
             named_schema: row_schema(named),
             checks: RowChecks::new(binder, table)?,
             given: table.columns.iter().filter(is_given).map(|it| it.id).collect(),
+            plain: table.columns.iter().filter(|it| it.generated.is_none()).map(|it| it.id).collect(),
             from_named: positions(table, named)?,
             to_named: positions(named, table)?,
         })
@@ -76,6 +79,11 @@ impl Leaf {
     /// The rows with the partition's generated columns, checked against its constraints. Domains have been checked for the named table.
     pub(in crate::dml) fn completed(&self, rows: &RecordBatch) -> Result<RecordBatch> {
         self.in_named_order(&self.checks.completed_in_part(self.in_own_order(rows)?, &self.given)?)
+    }
+
+    /// The same for rows that move here. Their generated values may come from the expressions of the partition that they leave.
+    pub(super) fn completed_after_move(&self, rows: &RecordBatch) -> Result<RecordBatch> {
+        self.in_named_order(&self.checks.completed_in_part(self.in_own_order(rows)?, &self.plain)?)
     }
 
     /// The partition's indexes that belong to some of the named table.
