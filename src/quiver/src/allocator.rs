@@ -2,7 +2,7 @@
 
 mod thread_cache;
 
-use libmimalloc_sys::mi_option_purge_delay;
+use libmimalloc_sys::{mi_option_arena_purge_min_size, mi_option_purge_delay};
 use mimalloc::MiMalloc;
 use quiver_base::{Error, MemoryBudget, Result, resident_bytes};
 use std::alloc::{GlobalAlloc, Layout};
@@ -46,10 +46,10 @@ fn collect_once(requested: u64) {
     }
 }
 
-/// mimalloc, entered by its shortest path where the alignment is that of a word. Its crate always asks for an alignment.
+/// mimalloc, behind a cache of small blocks for each thread.
 struct Allocator;
 
-// SAFETY: every block of mimalloc is aligned to a word, and any of its functions takes a block that another has given out.
+// SAFETY: every block of mimalloc is aligned to a word, and `mi_free` and its reallocation take a block of any size and alignment.
 unsafe impl GlobalAlloc for Allocator {
     #[inline]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
@@ -77,7 +77,7 @@ unsafe impl GlobalAlloc for Allocator {
         // SAFETY: see `alloc`.
         unsafe {
             if !thread_cache::keep(block, layout) {
-                MiMalloc.dealloc(block, layout);
+                libmimalloc_sys::mi_free(block.cast());
             }
         }
     }
@@ -103,6 +103,8 @@ const UNRESERVED_FADES: Duration = Duration::from_secs(5);
 /// Under a lower limit, the partly used huge pages of all threads would be a large share of it, and so would the pages that
 /// their cached blocks keep in use.
 const HUGE_PAGES_LIMIT_MIN: usize = 1 << 30;
+/// The smallest piece of memory that goes back to the system without huge pages.
+const PURGE_KILOBYTES_MIN: libc::c_long = 64;
 
 /// Gives freed memory back for as long as the process lives.
 ///
@@ -160,6 +162,9 @@ pub(crate) fn report_to(budget: &Arc<MemoryBudget>) {
 }
 
 fn avoid_huge_pages() {
+    // mimalloc does not notice the flag below, and would only give back whole huge pages.
+    // SAFETY: this sets a number.
+    unsafe { libmimalloc_sys::mi_option_set_default(mi_option_arena_purge_min_size, PURGE_KILOBYTES_MIN) };
     // SAFETY: this sets a flag of the process. A kernel that refuses it leaves everything as it was.
     #[cfg(target_os = "linux")]
     unsafe {
