@@ -373,7 +373,7 @@ impl<'a> Writer<'a> {
                 Part::Point => {
                     self.begin(before, &mut started);
                     after_point = true;
-                    if self.after > 0 || self.overflow && self.template.fraction_places() > 0 {
+                    if self.after > 0 || self.overflow {
                         self.out.push('.');
                     }
                 }
