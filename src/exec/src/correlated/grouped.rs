@@ -135,7 +135,16 @@ fn collects_in_order(aggregate: &Aggregate) -> bool {
     let shows = |expr: &Expr| match expr.clone().unalias() {
         Expr::AggregateFunction(function) => !matches!(
             function.func.name(),
-            "count" | "sum" | "total" | "avg" | "min" | "max" | "bool_and" | "bool_or"
+            "count"
+                | "sum"
+                | "total"
+                | "avg"
+                | "min"
+                | "max"
+                | "min_interval"
+                | "max_interval"
+                | "bool_and"
+                | "bool_or"
         ),
         _ => true,
     };
