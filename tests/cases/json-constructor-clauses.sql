@@ -20,6 +20,12 @@ SELECT JSON_OBJECT('1' : 1, 1 : 2 WITH UNIQUE KEYS);
 SELECT JSON_OBJECT('a' : 1, 'a' : NULL ABSENT ON NULL WITH UNIQUE KEYS RETURNING jsonb);
 SELECT JSON_OBJECTAGG(id : name ABSENT ON NULL WITH UNIQUE KEYS RETURNING jsonb), JSON_OBJECTAGG(id : 'x' WITH UNIQUE RETURNING jsonb) FROM t;
 SELECT JSON_OBJECTAGG(id / 2 : name ABSENT ON NULL WITH UNIQUE KEYS) FROM t;
+SELECT JSON_ARRAY(1 WITH UNIQUE KEYS);
+SELECT JSON_OBJECT('a' : 1 FORMAT XML);
+-- TABLE makes the parser check the whole statement against PostgreSQL's grammar.
+SELECT JSON_OBJECT('k':id, name VALUE 'x' ABSENT ON NULL WITH UNIQUE KEYS RETURNING text FORMAT JSON), JSON_OBJECT('{a,1}'), JSON_ARRAY(),
+    JSON_ARRAY(doc FORMAT JSON, NULL NULL ON NULL), JSON_ARRAYAGG(id ORDER BY id RETURNING jsonb) FILTER (WHERE true)
+FROM (TABLE t) t WHERE id = 1 GROUP BY id, name, doc;
 -- Without RETURNING, a jsonb value makes the result jsonb.
 SELECT JSON_OBJECT('b' : '1'::jsonb, 'a' : 2) || '{"c": 3}', pg_typeof(JSON_ARRAY('1'::json)), pg_typeof(JSON_ARRAY('1'::jsonb RETURNING json));
 SELECT pg_typeof(JSON_ARRAYAGG(doc::jsonb)), pg_typeof(JSON_OBJECTAGG(id : doc::jsonb)), pg_typeof(JSON_ARRAYAGG(doc::json)) FROM t;

@@ -17,14 +17,10 @@ const VALUES: [&str; 7] = [
     "current_catalog",
 ];
 
-/// Functions of SQL/XML and SQL/JSON, whose arguments have a grammar of their own. The check skips these arguments, except for a query.
-const UNCHECKED: [&str; 19] = [
+/// Functions of SQL/XML and SQL/JSON, whose arguments have a grammar of their own. The check skips these arguments.
+const UNCHECKED: [&str; 15] = [
     "json",
-    "json_array",
-    "json_arrayagg",
     "json_exists",
-    "json_object",
-    "json_objectagg",
     "json_query",
     "json_serialize",
     "json_table",
@@ -59,13 +55,13 @@ impl Cursor<'_> {
         }
         if let Some(name) = self.take_any(&UNCHECKED) {
             self.lacks(start, name.to_uppercase());
-            let has_query =
-                name == "json_array" && self.is_any(&["( select", "( with", "( table", "( values ("]);
+            self.skip_parentheses()?;
+            return self.skip_call_clauses().map(|()| true);
+        }
+        if let Some(name) = self.take_any(&["json_array", "json_arrayagg", "json_object", "json_objectagg"]) {
+            self.lacks(start, format!("this form of {}", name.to_uppercase()));
             self.expect("(")?;
-            if has_query {
-                self.skip_select()?;
-            }
-            self.skip_to_close();
+            self.skip_json_arguments(name)?;
             self.expect(")")?;
             return self.skip_call_clauses().map(|()| true);
         }
@@ -86,6 +82,45 @@ impl Cursor<'_> {
         self.expect("(")?;
         arguments(self)?;
         self.expect(")").map(|()| true)
+    }
+
+    /// The arguments of an SQL/JSON constructor.
+    fn skip_json_arguments(&mut self, name: &str) -> Result<()> {
+        // A query may begin with a parenthesis, and FORMAT after one would be taken for an alias.
+        let has_query = self.is_any(&["select", "with", "table", "values ("]);
+        if name == "json_array" && (has_query || self.is("(")) {
+            if has_query {
+                self.skip_select()?;
+            }
+            self.skip_to_close();
+            return Ok(());
+        }
+        let is_object = name.starts_with("json_object");
+        if !self.is_any(&[")", "returning"]) {
+            self.list(|cursor| {
+                cursor.skip_argument()?;
+                if is_object && cursor.take_any(&["value", ":"]).is_some() {
+                    cursor.skip_expression()?;
+                }
+                cursor.skip_json_format()
+            })?;
+        }
+        if name == "json_arrayagg" {
+            self.skip_order_by()?;
+        }
+        self.take_any(&["null on null", "absent on null"]);
+        if is_object && self.take_any(&["with unique", "without unique"]).is_some() {
+            self.take("keys");
+        }
+        if self.take("returning") {
+            self.skip_type()?;
+            self.skip_json_format()?;
+        }
+        Ok(())
+    }
+
+    fn skip_json_format(&mut self) -> Result<()> {
+        if self.take("format json") && self.take("encoding") { self.skip_column_name() } else { Ok(()) }
     }
 
     fn skip_cast_arguments(&mut self) -> Result<()> {
