@@ -10,6 +10,6 @@ SELECT n, (SELECT max(span) FROM spans WHERE g = n) FROM generate_series(1, 4) n
 SELECT id, min(span) OVER (ORDER BY id ROWS 1 PRECEDING) FROM spans ORDER BY id;
 SELECT max(span) IS NULL, pg_typeof(max(span::interval second(0))) FROM spans WHERE false;
 SELECT count(*), max(longest), min(longest) FROM (
-    SELECT max(CASE WHEN n < 20000 THEN interval '1 day' ELSE n * interval '3 seconds' END) AS longest
+    SELECT max(CASE WHEN n < 20000 THEN interval '1 day 1 second' ELSE n * interval '3 seconds' END) AS longest
     FROM generate_series(0, 39999) n GROUP BY n % 20000
 ) groups;
