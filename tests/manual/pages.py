@@ -49,11 +49,11 @@ def examples(text: str) -> list[Example]:
     found = []
     for block, following in zip(blocks, [*blocks[1:], None], strict=False):
         line = text.count("\n", 0, block.start()) + 1
+        if NOT_RUN.search(text, 0, block.start()):
+            continue
         if block["language"] not in RUNNABLE:
             # A block tagged `bash` or `psql` would silently escape the test.
             assert block["language"] in {"", "text", "toml"}, f"line {line}: unknown language {block['language']}"
-            continue
-        if NOT_RUN.search(text, 0, block.start()):
             continue
         is_adjacent = following is not None and not text[block.end() : following.start()].strip()
         output = following["code"] if following and is_adjacent and following["language"] == "text" else None
