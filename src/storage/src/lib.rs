@@ -61,12 +61,11 @@ pub use rows::logged::LoggedWrite;
 pub use rows::mapped_rows::MappedRows;
 pub use rows::{RowBatch, ShardWrite};
 pub use search::{
-    Blob, FilterMethod, FilteredQuery, Hit, RemoteAnswer, RemoteQuery, RemoteSegment, RequestedShard,
-    ScanSegment, SearchResult, SearchStats, SegmentCache, SegmentRequest, SegmentSize, SharedQuery,
-    SharedShard, Strategies, Traversals, VectorQuery, remote_segments, search_each,
+    Blob, FilterMethod, FilteredQuery, Hit, PartitionLayout, RemoteAnswer, RemoteQuery, RemoteSegment,
+    RequestedShard, ScanSegment, SearchResult, SearchStats, SearchedShard, SegmentCache, SegmentRequest,
+    SegmentSize, ShardHit, ShardHits, SharedQuery, SharedShard, Strategies, TextQuery, Traversals,
+    VectorQuery, remote_segments, search_without_helpers, side_by_side,
 };
-pub use search::{PartitionLayout, search_partitions, search_without_helpers, side_by_side};
-pub use search::{TextQuery, search_text_each, search_text_partitions};
 pub use segment::{
     BuiltIndex, DeletesRef, IndexedRows, KeyMatch, Opened, RowIds, Segment, SegmentMeta, SegmentStatistics,
     SegmentWriter,

@@ -1,5 +1,5 @@
-//! The k nearest rows of a snapshot: each part finds its own k, then they are merged. Rows whose vector is NULL come
-//! after all others, as PostgreSQL sorts them.
+//! Nearest-neighbour searches: their queries and results, and the search of one part of a shard. [`table`] combines the parts of all
+//! shards. Rows whose vector is NULL come after all others, as PostgreSQL sorts them.
 
 mod allowed;
 mod cold;
@@ -8,45 +8,44 @@ mod key_group;
 mod memory;
 mod memtable_index;
 mod parallel;
-mod partitions;
 mod paused;
 mod remote;
 mod segment;
 mod segment_cache;
+mod shards;
 mod source;
+mod table;
 mod text;
 mod traversals;
 
 pub use filter_cost::{FilterMethod, FilteredQuery};
-pub use partitions::{PartitionLayout, search_partitions};
 pub use remote::{
     Blob, RemoteAnswer, RemoteQuery, RemoteSegment, ScanSegment, SegmentRequest, SegmentSize, SharedQuery,
     SharedShard, remote_segments,
 };
 pub use segment_cache::{RequestedShard, SegmentCache};
-pub use text::{TextQuery, search_text_each, search_text_partitions};
+pub use shards::{PartitionLayout, SearchedShard, ShardHit, ShardHits};
+pub use text::TextQuery;
 pub use traversals::Traversals;
 
-use crate::damage::surviving;
 use crate::objects::RemoteReads;
 use crate::snapshot::part::Part;
 use crate::snapshot::{Locator, Snapshot};
 use crate::visibility::Alive;
-use crate::{RowFilter, TableLayout, VectorForm};
+use crate::{RowFilter, TableLayout};
 use allowed::{allowed_rows, filter_key};
-use cold::concurrently;
-use parallel::{Searching, is_helper};
 pub use parallel::{search_without_helpers, side_by_side};
 use paused::PausedSegment;
 use quiver_base::{ColumnId, Error, IndexId, Result, RowId, SqlState};
-use quiver_index::{AskedCodes, Effort, Metric, SparseVector, Strategy, VectorIndexKind};
+use quiver_index::{AskedCodes, Effort, Metric, SparseVector, Strategy};
 use serde::{Deserialize, Serialize};
 use source::Source;
+use table::TableSearch;
 
-use std::cell::{Cell, OnceCell};
+use std::cell::Cell;
 use std::cmp::{Ordering, Reverse};
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 /// A nearest-neighbour search.
 #[derive(Clone, Debug)]
@@ -174,9 +173,6 @@ const COMPARED_PER_CANDIDATE: u64 = 20;
 /// this many times as long, or twice that with a filter. Measured with 580,000 rows of 384 dimensions.
 const LARGE_GRAPH_NUMBERS: u64 = 100 << 20;
 const LARGE_GRAPH_COST: u64 = 10;
-/// The parts in the first wave of a concurrent search besides those that resume, and the factor by which each further wave is larger.
-const FIRST_WAVE_PARTS: usize = 2;
-const WAVE_GROWTH: usize = 4;
 
 impl SearchStats {
     /// What two searches did together.
@@ -205,161 +201,57 @@ struct WholeSearch {
     is_filtered: bool,
 }
 
-/// A search under way.
-pub(crate) struct Search<'a> {
-    pub(crate) snapshot: &'a Snapshot,
-    pub(crate) layout: &'a TableLayout,
-    pub(crate) query: &'a VectorQuery,
+/// The search of one part of a shard, or of the graphs over its rows in memory.
+struct Search<'a> {
+    snapshot: &'a Snapshot,
+    layout: &'a TableLayout,
+    /// Takes the place of [`VectorQuery::index`].
+    index: Option<IndexId>,
+    query: &'a VectorQuery,
     source: Source<'a>,
     whole: WholeSearch,
-    pub(crate) stats: SearchStats,
-    hits: Vec<Hit>,
-    /// Rows that qualify, by part, for a second look at NULLs.
-    qualified: Vec<(usize, Alive)>,
+    stats: SearchStats,
     /// What was read of lists and vectors that stay in a remote store.
     remote: Cell<RemoteReads>,
-    /// The query as codes of rows in memory are asked for it, once one has been.
-    asked_codes: OnceCell<Option<AskedCodes>>,
+    /// The query in the form that the codes of unindexed rows need. All parts share it.
+    asked_codes: &'a OnceLock<Option<AskedCodes>>,
     /// Rows in memory before this number have been searched through graphs.
     searched_to: u64,
-    /// Rows that may be an answer, by part, as far as that is known before a part's turn comes.
-    known: Vec<Option<Alive>>,
-    /// The bound from the paused traversals, or from the parts that were searched before this search of one part began.
-    earlier_bound: Option<f64>,
+    /// The allowed rows of the shard's parts, as far as they were known before this search began.
+    known: &'a [Option<Alive>],
+    /// The allowed rows of the parts for which this search has found them.
+    filtered: Vec<(usize, Alive)>,
+    /// The distance of the k-th row that other parts have.
+    bound: Option<f64>,
     /// The allowed rows of the parts from which the bound comes.
     rows_passed: u64,
-    /// The traversal that this search of one part resumes.
+    /// Whether there are several shards, and this is the first part of its own to be searched.
+    is_first_of_shard: bool,
+    /// The traversal that this search resumes.
     paused: Option<&'a PausedSegment>,
 }
 
-/// The k nearest rows of each of several shards, side by side as far as processors are idle. Blocking.
-pub fn search_each(
-    snapshots: &[&Snapshot],
-    layout: &TableLayout,
-    query: &VectorQuery,
-) -> Result<Vec<SearchResult>> {
-    let cold = snapshots.iter().filter(|snapshot| snapshot.cold_segments(layout, query) > 0).count();
-    concurrently(cold, snapshots.len(), |shard| snapshots[shard].search(layout, query))
-}
-
 impl Snapshot {
-    /// The k nearest rows. Blocking.
+    /// The k nearest rows of this shard alone. Blocks.
     pub fn search(&self, layout: &TableLayout, query: &VectorQuery) -> Result<SearchResult> {
-        self.search_within(layout, query, self.whole_search(query.filter.is_some()))
+        let shard = SearchedShard { snapshot: self, layout, index: query.index };
+        shard.nearest_rows(query, self.whole_search(query.filter.is_some()))
     }
 
     fn whole_search(&self, is_filtered: bool) -> WholeSearch {
         let rows = self.parts().iter().map(|part| u64::from(part.rows())).sum();
         WholeSearch { rows, is_filtered }
     }
+}
 
-    fn search_within(
-        &self,
-        layout: &TableLayout,
-        query: &VectorQuery,
-        whole: WholeSearch,
-    ) -> Result<SearchResult> {
-        let source = Source::of(layout, query)?;
-        source.check_dimensions(layout, query)?;
-        let _searching = (!is_helper()).then(Searching::begin);
-        let mut search = Search::new(self, layout, query, source, whole);
-        if query.k > 0 {
-            surviving(|| search.parts().and_then(|()| search.add_nulls()), || self.damage())??;
-        }
-        Ok(search.finish())
+impl SearchedShard<'_> {
+    fn nearest_rows(self, query: &VectorQuery, whole: WholeSearch) -> Result<SearchResult> {
+        let ShardHits { hits, stats } = TableSearch::new(&[self], |_| whole, query)?.run()?;
+        Ok(SearchResult { hits: hits.into_iter().map(|it| it.hit).collect(), stats })
     }
 }
 
-impl<'a> Search<'a> {
-    fn new(
-        snapshot: &'a Snapshot,
-        layout: &'a TableLayout,
-        query: &'a VectorQuery,
-        source: Source<'a>,
-        whole: WholeSearch,
-    ) -> Search<'a> {
-        Search {
-            snapshot,
-            layout,
-            query,
-            source,
-            whole,
-            stats: SearchStats::default(),
-            hits: Vec::new(),
-            qualified: Vec::with_capacity(snapshot.parts().len()),
-            remote: Cell::default(),
-            asked_codes: OnceCell::new(),
-            searched_to: 0,
-            known: Vec::new(),
-            earlier_bound: None,
-            rows_passed: 0,
-            paused: None,
-        }
-    }
-
-    /// All parts: one after the other, or side by side where that saves enough to be worth a thread.
-    fn parts(&mut self) -> Result<()> {
-        let parts = self.snapshot.parts();
-        let linked_to_row =
-            self.memtable_index().last().map_or(0, |memtable_index| memtable_index.numbers().end);
-        let searched = || (0..parts.len()).filter(|at| !self.snapshot.is_known_empty(*at));
-        let costs = || searched().map(|at| self.cost(&parts[at], linked_to_row));
-        let saved = costs().sum::<u64>() - costs().max().unwrap_or(0);
-        let cold = self.snapshot.cold_segments(self.layout, self.query);
-        if saved < THREAD_WORTH && cold < 2 {
-            let order = largest_first(parts);
-            let is_segment = |part: &usize| matches!(parts[*part], Part::Segment(_));
-            let (segments, memory) = order.split_at(order.partition_point(is_segment));
-            segments.iter().try_for_each(|part| self.part(*part))?;
-            self.in_memtable_indexes()?;
-            return memory.iter().try_for_each(|part| self.part(*part));
-        }
-        self.in_memtable_indexes()?;
-        // The parts of a wave get the bound of the waves before it. A bound that threads shared would make the answer depend on
-        // their timing. Remote segments form one wave, because each wave would wait for its round trips.
-        let mut order = largest_first(parts);
-        let index = self.query.index.and_then(|index| self.layout.vector_index(index));
-        let is_graph = index.is_some_and(|index| matches!(index.kind, VectorIndexKind::Hnsw(_)));
-        let uses_bounds =
-            is_graph && self.source.form() == VectorForm::Dense && !self.query.exact && cold < 2;
-        let paused = if uses_bounds { self.begin_traversals()? } else { Vec::new() };
-        order.sort_by_key(|part| paused.get(*part).is_none_or(Option::is_none));
-        let first_wave = paused.iter().flatten().count() + FIRST_WAVE_PARTS;
-        let (mut rest, mut size) = (order.as_slice(), if uses_bounds { first_wave } else { order.len() });
-        while !rest.is_empty() {
-            let (wave, later) = rest.split_at(size.min(rest.len()));
-            self.wave(wave, cold, &paused)?;
-            (rest, size) = (later, size * WAVE_GROWTH);
-        }
-        Ok(())
-    }
-
-    /// Searches some parts concurrently.
-    fn wave(&mut self, parts: &[usize], cold: usize, paused: &[Option<PausedSegment>]) -> Result<()> {
-        let (snapshot, layout, query, source) = (self.snapshot, self.layout, self.query, self.source);
-        let (whole, searched_to, known, bound) = (self.whole, self.searched_to, &self.known, self.bound());
-        let rows_passed = self.rows_passed;
-        let searched = concurrently(cold, parts.len(), |at| {
-            let (part, mut search) = (parts[at], Search::new(snapshot, layout, query, source, whole));
-            (search.searched_to, search.earlier_bound, search.rows_passed) =
-                (searched_to, bound, rows_passed);
-            search.known.resize(part, None);
-            search.known.push(known.get(part).cloned().flatten());
-            search.paused = paused.get(part).and_then(Option::as_ref);
-            search.part(part)?;
-            Ok((search.hits, search.qualified, search.stats, search.remote.get()))
-        })?;
-        for (hits, qualified, stats, remote) in searched {
-            self.count(remote);
-            self.hits.extend(hits);
-            self.rows_passed += qualified.iter().map(|(_, allowed)| u64::from(allowed.len())).sum::<u64>();
-            self.qualified.extend(qualified);
-            self.stats.add(&stats);
-            self.shorten();
-        }
-        Ok(())
-    }
-
+impl Search<'_> {
     /// About how many numbers a part's search reads. Rows in memory before `linked_to_row` have a graph, which takes little.
     fn cost(&self, part: &Part, linked_to_row: u64) -> u64 {
         let row = self.query.query.len().max(1) as u64;
@@ -390,91 +282,41 @@ impl<'a> Search<'a> {
         waits && matches!(self.source, Source::Column(_)) && self.asked_codes().is_some()
     }
 
-    fn part(&mut self, part: usize) -> Result<()> {
+    /// The nearest rows of a part, or those of them that are within the bound.
+    fn part(&mut self, part: usize) -> Result<Vec<Hit>> {
         let container = &self.snapshot.parts()[part];
         if let Part::Segment(sealed) = container
             && (sealed.segment.is_local() || !self.open_remote(part, &sealed.segment)?)
             && let Some(hits) = self.of_one_key(part, sealed)?
         {
-            self.hits.extend(hits);
-            self.shorten();
-            return Ok(());
+            return Ok(hits);
         }
-        let known = self.known.get_mut(part).and_then(Option::take);
-        let allowed = known.map_or_else(|| self.allowed(part), Ok)?;
-        if allowed.len() > 0 {
-            let hits = match container {
-                Part::Memory(chunk) => {
-                    let from = chunk.searched(self.searched_to);
-                    self.in_memory(part as u32, container, from, &allowed)?
-                }
-                Part::Segment(sealed) => self.in_segment(part as u32, sealed, &allowed)?,
-            };
-            self.hits.extend(hits);
-            self.shorten();
+        let allowed = self.allowed(part)?;
+        match container {
+            _ if allowed.len() == 0 => Ok(Vec::new()),
+            Part::Memory(chunk) => {
+                self.in_memory(part as u32, container, chunk.searched(self.searched_to), &allowed)
+            }
+            Part::Segment(sealed) => self.in_segment(part as u32, sealed, &allowed),
         }
-        self.rows_passed += u64::from(allowed.len());
-        self.qualified.push((part, allowed));
-        Ok(())
     }
 
-    /// Rows of a part that are visible and pass the filter.
+    /// The rows of a part that are visible and pass the filter.
     fn allowed(&mut self, part: usize) -> Result<Alive> {
-        allowed_rows(self.snapshot, self.layout, self.query.filter.as_deref(), part, &mut self.stats)
-    }
-
-    /// How far the farthest of the best k so far is, once there are k.
-    fn bound(&self) -> Option<f64> {
-        let distances = self.hits.iter().map(|hit| hit.distance.unwrap_or(f64::NAN));
-        let farthest = |a: f64, b: f64| if a > b || a.is_nan() { a } else { b };
-        let own = (self.hits.len() >= self.query.k).then(|| distances.reduce(farthest)).flatten();
-        own.into_iter().chain(self.earlier_bound).reduce(f64::min)
-    }
-
-    /// Keeps the best k.
-    fn shorten(&mut self) {
-        if self.hits.len() > self.query.k {
-            self.hits.sort_unstable_by(compare_hits);
-            self.hits.truncate(self.query.k);
+        let own = self.filtered.last().filter(|(at, _)| *at == part).map(|(_, allowed)| allowed);
+        if let Some(known) = own.or(self.known[part].as_ref()) {
+            return Ok(known.clone());
         }
-    }
-
-    /// Fills up with rows whose vector is NULL.
-    fn add_nulls(&mut self) -> Result<()> {
-        self.hits.sort_unstable_by(compare_hits);
-        let missing = self.query.k - self.hits.len();
-        if missing == 0 {
-            return Ok(());
-        }
-        let mut nulls: Vec<(RowId, Locator)> = Vec::new();
-        for (part, allowed) in self.qualified.iter().filter(|(_, allowed)| allowed.len() > 0) {
-            let container = &self.snapshot.parts()[*part];
-            let rows = self.null_rows(container, allowed)?;
-            let located = rows.iter().map(|row| Locator { part: *part as u32, row: *row });
-            nulls.extend(container.row_ids(&rows)?.into_iter().zip(located));
-        }
-        nulls.sort_unstable_by_key(|(row, _)| *row);
-        nulls.truncate(missing);
-        let hits = nulls.into_iter().map(|(row_id, locator)| Hit { distance: None, row_id, locator });
-        self.hits.extend(hits);
-        Ok(())
-    }
-
-    fn finish(mut self) -> SearchResult {
-        let RemoteReads { requests, bytes } = self.remote.get();
-        (self.stats.remote_reads, self.stats.remote_bytes) = (requests, bytes);
-        SearchResult { hits: self.hits, stats: self.stats }
+        let filter = self.query.filter.as_deref();
+        let allowed = allowed_rows(self.snapshot, self.layout, filter, part, &mut self.stats)?;
+        self.filtered.push((part, allowed.clone()));
+        Ok(allowed)
     }
 }
 
-/// Segments before rows in memory, large ones before small: what is found in one tells what is too far in the next.
-fn largest_first(parts: &[Part]) -> Vec<usize> {
-    let mut order: Vec<usize> = (0..parts.len()).collect();
-    order.sort_by_key(|part| match &parts[*part] {
-        Part::Segment(sealed) => (false, Reverse(sealed.meta().rows)),
-        Part::Memory(rows) => (true, Reverse(rows.chunk.len() as u32)),
-    });
-    order
+/// The key by which parts take their turns: segments before rows in memory, and large ones first, because they give the closest bound.
+fn largest_first(part: &Part) -> (bool, Reverse<u32>) {
+    (matches!(part, Part::Memory(_)), Reverse(part.rows()))
 }
 
 /// Ascending distance, NaN after all numbers; equal distances by row id, so that the answer does not depend on where

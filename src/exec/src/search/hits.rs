@@ -1,10 +1,11 @@
 //! The rows that a search has found in any number of partitions, until their columns are fetched.
 
-use super::shards::{ShardHit, Source, TableView, Wanted, compare_distances};
+use super::shards::{Source, TableView, Wanted, compare_distances};
 use arrow::array::UInt32Array;
 use arrow::compute::concat_batches;
 use arrow::record_batch::RecordBatch;
 use quiver_base::{Result, RowId, ShardId};
+use quiver_storage::ShardHit;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;

@@ -5,11 +5,10 @@
 
 use super::partitions::ShardGroup;
 use super::shards::{Nearest, TableView, compare_distances};
-use super::vectors::search_shards;
 use crate::context::Statement;
 use parking_lot::Mutex;
 use quiver_base::{IndexId, Result, RowId, STACK_BYTES, ShardId, yield_to_others};
-use quiver_storage::{VectorQuery, search_without_helpers};
+use quiver_storage::{SharedQuery, VectorQuery, search_without_helpers};
 use rustix::time::{ClockId, clock_gettime};
 use std::collections::HashSet;
 use std::hash::{BuildHasher, RandomState};
@@ -94,7 +93,7 @@ fn rows(nearest: &Nearest, view: &TableView, k: usize) -> Vec<Row> {
 
 /// The share of the exact answer that was found, or `None` if that answer is empty. A tie with its last row counts as found.
 fn recall(view: &TableView, exact: &VectorQuery, found: &[Row]) -> Result<Option<f64>> {
-    let expected = rows(&search_shards(view, exact)?, view, exact.k);
+    let expected = rows(&view.search(SharedQuery::Vector(exact))?, view, exact.k);
     let Some((_, bound)) = expected.last() else { return Ok(None) };
     let ids: HashSet<_> = expected.iter().map(|(id, _)| id).collect();
     let correct = found.iter().filter(|(id, distance)| {

@@ -7,7 +7,7 @@ use super::output::Outputs;
 use super::partitions::ShardGroup;
 use super::ranking::Ranking;
 use super::sequence::{Resumption, Sequence, Stage};
-use super::shards::{Nearest, ShardHit, Source, Wanted};
+use super::shards::{Nearest, Source, Wanted};
 use super::vectors::{QueryVector, VectorRanking};
 use super::words::WordRanking;
 use crate::context::{BATCH_ROWS, Statement};
@@ -20,7 +20,7 @@ use datafusion::execution::memory_pool::MemoryReservation;
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::utils::conjunction;
 use quiver_base::{IndexId, Result};
-use quiver_storage::Hit;
+use quiver_storage::{Hit, ShardHit};
 use quiver_types::from_datafusion;
 use std::sync::Arc;
 

@@ -14,8 +14,8 @@ use quiver_base::{ColumnId, Result, RowId, ShardId, TableId};
 use quiver_catalog::Table;
 use quiver_cluster::{NodeShare, SpreadSearch, SpreadStats};
 use quiver_storage::{
-    Hit, PartitionLayout, RowFilter, ScanRequest, SearchResult, SearchStats, SharedQuery, Snapshot,
-    TableLayout,
+    PartitionLayout, RowFilter, ScanRequest, SearchStats, SearchedShard, ShardHit, ShardHits, SharedQuery,
+    Snapshot, TableLayout,
 };
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -38,13 +38,6 @@ pub(super) fn score_column(table: &Schema) -> Expression {
     Arc::new(Column::new("score", table.fields().len()))
 }
 
-/// A hit and its shard's position in the table.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct ShardHit {
-    pub(crate) shard: usize,
-    pub(crate) hit: Hit,
-}
-
 /// A statement's snapshots of one table.
 #[derive(Clone, Debug)]
 pub(crate) struct TableView {
@@ -65,6 +58,15 @@ impl TableView {
     pub(super) fn snapshots(&self) -> impl Iterator<Item = (&Snapshot, &TableLayout)> {
         let layout = |at: usize| self.partitions.get(at).map_or(&*self.layout, |own| &*own.layout);
         self.shards.iter().enumerate().map(move |(at, (_, snapshot))| (&**snapshot, layout(at)))
+    }
+
+    /// Searches all shards on this node.
+    pub(super) fn search(&self, query: SharedQuery<'_>) -> Result<Nearest> {
+        let index = |at: usize| self.partitions.get(at).map_or(query.index(), |own| own.index);
+        let shard = |(at, (snapshot, layout))| SearchedShard { snapshot, layout, index: index(at) };
+        let ShardHits { hits, stats } =
+            query.search(&self.snapshots().enumerate().map(shard).collect::<Vec<_>>())?;
+        Ok(Nearest { hits, stats, ..Nearest::default() })
     }
 
     pub(crate) fn row_count(&self) -> u64 {
@@ -107,20 +109,6 @@ pub(crate) struct Nearest {
     pub(crate) rounds: Vec<usize>,
     /// Whether the hits were found with a bitmap of the filter.
     pub(crate) by_bitmap: bool,
-}
-
-impl Nearest {
-    /// The first k hits among the results of all shards.
-    pub(super) fn of_shards(found: Vec<SearchResult>, k: usize) -> Nearest {
-        let (mut hits, mut stats) = (vec![], SearchStats::default());
-        for (shard, result) in found.into_iter().enumerate() {
-            hits.extend(result.hits.into_iter().map(|hit| ShardHit { shard, hit }));
-            stats.add(&result.stats);
-        }
-        hits.sort_by(|a, b| compare_distances(a.hit.distance, b.hit.distance));
-        hits.truncate(k);
-        Nearest { hits, stats, ..Nearest::default() }
-    }
 }
 
 /// What a search that was spread over query nodes has beside its hits.

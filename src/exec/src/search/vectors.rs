@@ -8,7 +8,7 @@ use super::pattern::{Measurement, NearestOrder};
 use super::recheck;
 use super::run::Execution;
 use super::sequence::Stage;
-use super::shards::{Nearest, TableView};
+use super::shards::Nearest;
 use crate::SearchSettings;
 use crate::expressions::columns::{ScanColumn, same};
 use crate::expressions::resolve::without_rows;
@@ -21,7 +21,7 @@ use datafusion::physical_expr::expressions::Column;
 use quiver_base::{Error, IndexId, Result, SqlState};
 use quiver_functions::VectorItems;
 use quiver_index::{Effort, Element, Metric, SparseVector, VectorIndexKind};
-use quiver_storage::{SharedQuery, Snapshot, Traversals, VectorQuery, search_each, search_partitions};
+use quiver_storage::{SharedQuery, Traversals, VectorQuery};
 use quiver_types::from_datafusion;
 use quiver_types::vector::Vectors;
 use std::cell::OnceCell;
@@ -273,7 +273,7 @@ impl VectorRanking {
                 fetched,
                 tested,
             )?;
-            let nearest = spread.map_or_else(|| search_shards(view, query), Ok)?;
+            let nearest = spread.map_or_else(|| view.search(SharedQuery::Vector(query)), Ok)?;
             Ok(Nearest { by_bitmap: query.filter.is_some(), ..nearest })
         };
         // An exact search compares fewer vectors with a bitmap, and a partial index may only be searched with one.
@@ -352,16 +352,4 @@ impl VectorRanking {
         }
         Ok(())
     }
-}
-
-pub(super) fn search_shards(view: &TableView, query: &VectorQuery) -> Result<Nearest> {
-    let snapshots: Vec<&Snapshot> = view.shards.iter().map(|(_, snapshot)| snapshot.as_ref()).collect();
-    let found = match (snapshots.as_slice(), view.partitions.as_slice()) {
-        ([only], _) => vec![only.search(&view.layout, query)?],
-        (all, []) => search_each(all, &view.layout, query)?,
-        (all, partitions) => {
-            search_partitions(&all.iter().copied().zip(partitions).collect::<Vec<_>>(), query)?
-        }
-    };
-    Ok(Nearest::of_shards(found, query.k))
 }

@@ -278,8 +278,9 @@ impl MemtableGraph {
         let rival_score = rival.map_or(f32::INFINITY, |rival| rival.score);
         let (mut ef, mut met) = (first_ef, 0);
         loop {
-            let looked_from =
-                rival.map_or(ef, |rival| (ef as f64 * rival.looked_from) as usize).max(wanted.k);
+            // No build has checked this graph, so other shards do not shorten its traversal.
+            let share = rival.filter(|it| !it.is_of_other_shards).map_or(1.0, |it| it.looked_from);
+            let looked_from = ((ef as f64 * share) as usize).max(wanted.k);
             let ending = Ending { rival: rival_score, looked_from, ..Ending::LAST };
             let found = beam(&self.levels[0], asked, &[start], ef, ending, scratch);
             let top = self.compare(wanted, asked, found, rival_score, score);

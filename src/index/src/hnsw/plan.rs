@@ -25,7 +25,7 @@ const HALVED_NODE: f64 = 0.8;
 const GIVEN_UP: f64 = 0.7;
 /// How many times its expected cost a walk may have in any case: what is expected is right on average only.
 const LENIENT: f64 = 1.25;
-/// How many times as many candidates a walk beside other segments is expected to look from as it does in any case.
+/// A traversal beside other segments is expected to expand at most this many times the candidates that it expands in any case.
 const EXPECTED_LOOKED_FROM: usize = 2;
 /// Where more rows are allowed than this share, a walk that compares the others, too, is as quick and finds more.
 const TWO_HOP_SHARE_MAX: f64 = 0.2;
@@ -142,8 +142,18 @@ impl Plan {
         let two_hop =
             share < TWO_HOP_SHARE_MAX && holds_together(header.degree(), share) && wider <= SORTED_BEAM_MAX;
         let (unfiltered_ef, ef) = (ef, if two_hop { wider } else { ef_for_size(header, ef, share) });
-        let looked_from = rival.map_or(ef, |rival| k.max((ef as f64 * rival.looked_from) as usize).min(ef));
-        let expanded = ef.min(EXPECTED_LOOKED_FROM * looked_from);
+        let of_other_shards = rival.filter(|rival| rival.is_of_other_shards);
+        let looked_from = match rival {
+            // Where the build's own searches have missed neighbours, the later candidates still add to the recall.
+            Some(_) if of_other_shards.is_some() && (header.growth == 0.0 || header.widths[0] > 1.0) => ef,
+            Some(rival) => k.max((ef as f64 * rival.looked_from) as usize).min(ef),
+            None => ef,
+        };
+        // The more rows the rival comes from, the fewer of these are nearer. A narrower filter may have a `within_rival` instead.
+        let nearer =
+            of_other_shards.filter(|_| share >= MOST_ROWS).and_then(|it| expected_nearer(k, survivors, it));
+        let expanded = nearer.map_or(usize::MAX, |nearer| within_rival::expanded(looked_from, nearer));
+        let expanded = expanded.min(EXPECTED_LOOKED_FROM * looked_from).min(ef);
         let walked = match two_hop {
             true => expanded as f64 * TWO_HOP_NODES * f64::from(header.params.m),
             false => walked(header.params.m, expanded, share),
@@ -185,10 +195,14 @@ impl Plan {
     }
 }
 
+/// How many of some rows are nearer than the rival, which is the k-th of the rows that have passed, if both are distributed alike.
+fn expected_nearer(k: usize, rows: u32, rival: Rival) -> Option<usize> {
+    Some((k as u64).saturating_mul(rows.into()).checked_div(rival.rows_passed)? as usize)
+}
+
 /// Sizes a traversal of the nodes that are nearer than the rival. Returns it with its expected comparisons, if they are fewer than `otherwise`.
 fn reach(header: &Header, (k, ef): (usize, usize), rival: Rival, otherwise: f64) -> Option<(Reach, f64)> {
-    // The rival is the k-th of the rows that have passed, and the nodes of this graph are assumed to be distributed like them.
-    let nearer = (k as u64).saturating_mul(header.nodes.into()).checked_div(rival.rows_passed)? as usize;
+    let nearer = expected_nearer(k, header.nodes, rival)?;
     let least = REACH_MIN.max(k).max((ef as f64 * rival.looked_from * REACH_WIDTH) as usize);
     let expected = within_rival::expanded(least, nearer);
     let most = expected.saturating_mul(REACH_MARGIN);

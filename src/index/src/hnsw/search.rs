@@ -18,7 +18,7 @@ use super::sketch::{Certainty, answers, likely, scalar_codes, sketch, upper_halv
 use super::stopping_rule::StoppingRule;
 use super::two_hop::two_hop_beam;
 use super::walk::{Candidate, Ending, FrozenLinks, beam_of_some, beam_onward, filtered_beam, greedy};
-use super::within_rival::beam_within_rival;
+use super::within_rival::{EXPANDED_PER_NEARER, beam_within_rival};
 use super::{HnswGraph, NodesCoder, SearchAids};
 use crate::bound_pruning::{BLOCK, Sketch, allowed_rows, pruned_outcome};
 use crate::scorer::RowScorer;
@@ -415,8 +415,10 @@ fn walk(
     let left_out = left_out(header, question.query) - scorer.limit(0.0);
     let stopping_rule = StoppingRule::new(header.growth, question.k, ef, left_out, scorer.blurred());
     let rival = question.effort.rival.map_or(f32::INFINITY, |rival| scorer.limit(rival.score));
+    // Deleted rows around the query would otherwise use up the candidates that are expanded in any case.
+    let per_nearer = question.effort.rival.filter(|it| it.is_of_other_shards).map(|_| EXPANDED_PER_NEARER);
     let ending =
-        Ending { rival, looked_from: plan.looked_from, per_nearer: None, stopping_rule: Some(stopping_rule) };
+        Ending { rival, looked_from: plan.looked_from, per_nearer, stopping_rule: Some(stopping_rule) };
     let found_by_heap;
     let (found, strategy): (&[Candidate], Strategy) = match question.allowed {
         None if ef <= SORTED_BEAM_MAX => {

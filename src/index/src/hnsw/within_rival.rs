@@ -10,7 +10,7 @@ use super::walk::{Candidate, Ending, FrozenLinks, nth, sorted_walk};
 use crate::bound_pruning::BLOCK;
 
 /// The traversal expands this many candidates for each node that is nearer than the rival, because some of those lie behind farther ones.
-const EXPANDED_PER_NEARER: f32 = 1.5;
+pub(super) const EXPANDED_PER_NEARER: f32 = 1.5;
 
 /// The size of such a traversal, in candidates.
 #[derive(Clone, Copy, Debug)]

@@ -2,19 +2,17 @@
 //! reading the allowed vectors by the bytes that each would fetch.
 
 use super::allowed::allowed_rows;
-use super::parallel::side_by_side;
 use super::segment::identified;
 use super::source::Source;
 use super::{Hit, Search, SearchStats, VectorQuery};
+use crate::Segment;
 use crate::caches::block_lru::Access;
 use crate::io_threads::overlapped;
 use crate::objects::{ObjectRef, RemoteReads};
 use crate::segment::{ColdSource, ColdVectors, Prefetch, Reading};
-use crate::snapshot::Snapshot;
 use crate::snapshot::part::Part;
 use crate::version::sealed::Sealed;
 use crate::visibility::Alive;
-use crate::{Segment, TableLayout};
 use quiver_base::{ColumnId, Result};
 use quiver_index::{Breadth, ColdLayout, SearchOutcome, Strategy, TopK, VectorIndexKind};
 use std::cell::RefCell;
@@ -52,31 +50,16 @@ struct ColdIndex<'a> {
     kind: VectorIndexKind,
 }
 
-/// Searches shards or segments concurrently: all of them if several are `cold`, and otherwise as far as CPUs are idle.
-pub(super) fn concurrently<T: Send>(
-    cold: usize,
-    pieces: usize,
-    work: impl Fn(usize) -> Result<T> + Sync,
-) -> Result<Vec<T>> {
-    if cold > 1 { overlapped(pieces, work) } else { side_by_side(pieces, work) }
-}
-
-impl Snapshot {
-    /// The number of segments whose searched vectors are in a remote store only.
-    pub(super) fn cold_segments(&self, layout: &TableLayout, query: &VectorQuery) -> usize {
-        let Some(Ok(source)) = (!self.is_local()).then(|| Source::of(layout, query)) else { return 0 };
-        let is_cold = |(at, part): &(usize, &Part)| match part {
-            Part::Segment(sealed) if !self.is_known_empty(*at) => source
-                .flat_object(sealed.meta())
-                .or_else(|| sealed.meta().graph(query.index?))
-                .is_some_and(|it| !sealed.segment.env().objects.is_at_hand(&it.path)),
-            _ => false,
-        };
-        self.parts().iter().enumerate().filter(is_cold).count()
-    }
-}
-
 impl Search<'_> {
+    /// Whether a part is a segment whose searched vectors are in a remote store only.
+    pub(super) fn is_cold(&self, part: usize) -> bool {
+        let Part::Segment(sealed) = &self.snapshot.parts()[part] else { return false };
+        let file = || self.source.flat_object(sealed.meta()).or_else(|| sealed.meta().graph(self.index?));
+        !sealed.segment.is_local()
+            && !self.snapshot.is_known_empty(part)
+            && file().is_some_and(|it| !sealed.segment.env().objects.is_at_hand(&it.path))
+    }
+
     /// Fetches in one round trip the footers, heads and small files that the search of a segment would otherwise wait for one by
     /// one. The filter is evaluated while the heads arrive. Returns whether the segment is searched by range.
     pub(super) fn open_remote(&mut self, part: usize, segment: &Segment) -> Result<bool> {
@@ -141,8 +124,7 @@ impl Search<'_> {
         self.count(reading.total());
         if let Some((allowed, stats)) = filtered.into_inner() {
             self.stats.add(&stats);
-            self.known.resize(snapshot.parts().len(), None);
-            self.known[part] = Some(allowed);
+            self.filtered.push((part, allowed));
         }
         Ok(cold.is_some())
     }

@@ -49,8 +49,8 @@ impl Search<'_> {
         let hits = self.in_group(part as u32, sealed, &group, graph, alive.as_ref())?;
         graphs.map_or(Ok(()), |graphs| graphs.intact())?;
         let passed = alive.map_or(group.len(), |alive| alive.len() as usize);
-        // Rows whose vector is NULL fill up a short result, and are found by the bitmap.
-        let hits = hits.filter(|hits| hits.len() >= self.query.k.min(passed));
+        // Rows whose vector is NULL fill up a short result, and are found by the bitmap. With a bound, other parts have k rows.
+        let hits = hits.filter(|hits| self.bound.is_some() || hits.len() >= self.query.k.min(passed));
         if hits.is_some() {
             self.stats.segments += 1;
             self.stats.rows_passed += passed as u64;

@@ -67,7 +67,7 @@ impl<'a> Search<'a> {
     pub(super) fn memtable_index(&self) -> Vec<&'a MemtableIndex> {
         let Source::Column(column) = self.source else { return Vec::new() };
         let (snapshot, query) = (self.snapshot, self.query);
-        let serves = |memtable_index: &&'a MemtableIndex| match query.index {
+        let serves = |memtable_index: &&'a MemtableIndex| match self.index {
             Some(index) => memtable_index.index == index,
             None => (memtable_index.column, memtable_index.metric) == (column, query.metric),
         };
@@ -83,14 +83,11 @@ impl<'a> Search<'a> {
     }
 
     /// Searches them, and notes up to which number rows need not be looked at any more.
-    pub(super) fn in_memtable_indexes(&mut self) -> Result<()> {
+    pub(super) fn in_memtable_indexes(&mut self) -> Result<Vec<Hit>> {
         let (memtable_index, Source::Column(column)) = (self.memtable_index(), self.source) else {
-            return Ok(());
+            return Ok(Vec::new());
         };
-        if memtable_index.is_empty() {
-            return Ok(());
-        }
-        let containers = self.containers(column)?;
+        let (containers, mut hits) = (self.containers(column)?, Vec::new());
         let Range { start: mut done, end } = containers.numbers();
         for memtable_index in memtable_index {
             let own = memtable_index.numbers();
@@ -99,17 +96,17 @@ impl<'a> Search<'a> {
                 continue;
             }
             // Between two graphs may be rows that none has.
-            if own.start > done || !self.in_memtable_index(memtable_index, column, &containers, &numbers) {
+            if own.start > done {
                 break;
             }
+            let Some(found) = self.in_memtable_index(memtable_index, column, &containers, &numbers) else {
+                break;
+            };
+            hits.extend(found);
             done = numbers.end;
         }
         self.searched_to = done;
-        self.known = vec![None; self.snapshot.parts().len()];
-        for container in containers.list {
-            self.known[container.part as usize] = Some(container.allowed);
-        }
-        Ok(())
+        Ok(hits)
     }
 
     /// The committed chunks, with all values of `column` in memory.
@@ -128,14 +125,14 @@ impl<'a> Search<'a> {
         Ok(Containers { list, all })
     }
 
-    /// Finds the nearest of some rows of a graph; false if they have to be looked at one by one.
+    /// Finds the nearest of some rows of a graph. Returns `None` if they have to be looked at one by one.
     fn in_memtable_index(
         &mut self,
         memtable_index: &MemtableIndex,
         column: ColumnId,
         containers: &Containers<'_>,
         numbers: &Range<u64>,
-    ) -> bool {
+    ) -> Option<Vec<Hit>> {
         let (metric, query) = (self.query.metric, self.query.query.as_slice());
         let vector = |number: u64| {
             let (container, row) = containers.find(number)?;
@@ -157,19 +154,15 @@ impl<'a> Search<'a> {
             keep: if is_everything { None } else { Some(&keep) },
         };
         let score = |row: u32| Some(metric.score(query, vector(memtable_index.first + u64::from(row))?.2));
-        let Some((nearest, compared)) = memtable_index.graph.search(query, &wanted, score) else {
-            return false;
-        };
+        let (nearest, compared) = memtable_index.graph.search(query, &wanted, score)?;
         let hit = |row: u32| {
             let (container, row, vector) = vector(memtable_index.first + u64::from(row))?;
             let distance = Some(metric.distance_between(query, vector));
             let row_id = container.chunk.chunk.row_ids()[row as usize];
             Some(Hit { distance, row_id, locator: Locator { part: container.part, row } })
         };
-        self.hits.extend(nearest.iter().filter_map(|neighbor| hit(neighbor.row)));
-        self.shorten();
         self.stats.rows_visited += compared;
         self.stats.strategies.note(Strategy::Graph);
-        true
+        Some(nearest.iter().filter_map(|neighbor| hit(neighbor.row)).collect())
     }
 }

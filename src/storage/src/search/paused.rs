@@ -1,7 +1,8 @@
 //! The first phase of a search over many graphs, in which all traversals begin and then agree on a bound. See [`PausedTraversal`].
 
-use super::Search;
 use super::parallel::side_by_side;
+use super::table::{Place, TableSearch};
+use super::{Search, VectorQuery};
 use crate::Opened;
 use crate::snapshot::part::Part;
 use crate::visibility::Alive;
@@ -23,50 +24,46 @@ pub(super) struct PausedSegment {
     vectors: Arc<Opened<VectorColumn>>,
 }
 
-impl Search<'_> {
-    /// Begins the traversals of the local segments, and sets the bound if they have found k rows. Returns them by part.
-    pub(super) fn begin_traversals(&mut self) -> Result<Vec<Option<PausedSegment>>> {
-        let (snapshot, layout, query, source, whole) =
-            (self.snapshot, self.layout, self.query, self.source, self.whole);
-        let parts = snapshot.parts();
-        if is_dominated(parts.iter().map(Part::rows)) {
-            return Ok(Vec::new());
-        }
-        let filtered = side_by_side(parts.len(), |part| {
-            let mut search = Search::new(snapshot, layout, query, source, whole);
-            Ok((search.has_local_graph(part).then(|| search.allowed(part)).transpose()?, search.stats))
+impl TableSearch<'_> {
+    /// Begins the traversals of the local segments in the shards that have many, and sets the bound if they have found k rows.
+    pub(super) fn begin_traversals(&mut self) -> Result<()> {
+        let mut places = self.segments.clone();
+        let rows = |shard: usize| self.shards[shard].snapshot.parts().iter().map(Part::rows);
+        let has_many: Vec<bool> = (0..self.shards.len()).map(|shard| !is_dominated(rows(shard))).collect();
+        places.retain(|it| has_many[it.shard] && self.search(it.shard).has_local_graph(it.part));
+        // Candidates with equal scores are taken in this order.
+        places.sort_unstable_by_key(|it| (it.shard, it.part));
+        let filtered = side_by_side(places.len(), |at| {
+            self.step(places[at].shard, |search| search.allowed(places[at].part).map(|_| Vec::new()))
         })?;
-        self.known.resize(parts.len(), None);
-        for ((allowed, stats), known) in filtered.iter().zip(&mut self.known) {
-            *known = allowed.clone().or(known.take());
-            self.stats.add(stats);
-        }
-        let passed = filtered.iter().filter_map(|(allowed, _)| allowed.as_ref().map(Alive::len));
-        if is_dominated(passed.clone()) {
-            return Ok(Vec::new());
-        }
-        let rows_passed = passed.map(u64::from).sum();
-        let mut segments = side_by_side(parts.len(), |part| match &filtered[part].0 {
-            Some(allowed) => Search::new(snapshot, layout, query, source, whole).begin_traversal(
-                part,
-                allowed,
-                rows_passed,
-            ),
+        filtered.into_iter().for_each(|step| self.add(step));
+        let passed = |it: &Place| self.allowed(*it).map_or(0, Alive::len);
+        let of_shards = places.chunk_by(|a, b| a.shard == b.shard);
+        let places: Vec<Place> =
+            of_shards.filter(|own| !is_dominated(own.iter().map(passed))).flatten().copied().collect();
+        let rows_passed = places.iter().map(|it| u64::from(passed(it))).sum();
+        let mut segments = side_by_side(places.len(), |at| match self.allowed(places[at]) {
+            Some(allowed) => {
+                self.search(places[at].shard).begin_traversal(places[at].part, allowed, rows_passed)
+            }
             None => Ok(None),
         })?;
         let mut traversals: Vec<_> =
             segments.iter_mut().flatten().map(|it| (&mut it.traversal, &**it.vectors)).collect();
-        let rival = PausedTraversal::common_rival(&mut traversals, query.metric, &query.query, query.k);
-        self.earlier_bound =
-            rival.filter(|score| score.is_finite()).map(|score| query.metric.distance(score));
-        Ok(segments)
+        let VectorQuery { metric, query, k, .. } = self.query;
+        let rival = PausedTraversal::common_rival(&mut traversals, *metric, query, *k);
+        self.paused_bound = rival.filter(|score| score.is_finite()).map(|score| metric.distance(score));
+        self.paused = places.into_iter().zip(segments).filter_map(|(at, it)| Some((at, it?))).collect();
+        Ok(())
     }
+}
 
+impl Search<'_> {
     /// Whether a part is searched through the graph of all its rows, in files that are at hand. A filter may select the graph of one partition key instead.
     fn has_local_graph(&self, part: usize) -> bool {
         let Part::Segment(sealed) = &self.snapshot.parts()[part] else { return false };
         let (meta, objects) = (sealed.meta(), &sealed.segment.env().objects);
-        let files = [self.source.flat_object(meta), self.query.index.and_then(|index| meta.graph(index))];
+        let files = [self.source.flat_object(meta), self.index.and_then(|index| meta.graph(index))];
         !(self.whole.is_filtered && meta.grouped_by.is_some())
             && files.iter().all(|file| {
                 file.is_some_and(|file| sealed.segment.is_local() || objects.is_at_hand(&file.path))
@@ -89,8 +86,12 @@ impl Search<'_> {
             // The more nodes lie within the bound, the more of them are hidden behind farther ones. With this factor, the recall was
             // the same for filters that pass 3 to 50 % of nine segments of a million rows.
             let width = (10.0 * f64::from(rows) / rows_passed as f64).cbrt().max(1.0);
-            let rival =
-                Rival { score: f32::INFINITY, looked_from: self.looked_from(rows) * width, rows_passed };
+            let rival = Rival {
+                score: f32::INFINITY,
+                looked_from: self.looked_from(rows) * width,
+                rows_passed,
+                is_of_other_shards: false,
+            };
             let effort = Effort { rival: Some(rival), ..self.effort_among(rows) };
             let saved = self.saved_traversals(sealed, None);
             let rows = (allowed.as_filter(), saved.as_deref());
@@ -110,7 +111,7 @@ impl Search<'_> {
         let VectorIndex::Hnsw(graph) = &***index else { return Ok(None) };
         if traversal.has_most_results(self.query.k) {
             // The bound comes from this segment itself, and would end its search before its stopping rule does.
-            self.earlier_bound = None;
+            self.bound = None;
             return Ok(None);
         }
         let effort = self.effort_among(vectors.rows());
@@ -119,6 +120,3 @@ impl Search<'_> {
         index.intact().and(vectors.intact()).map(|()| outcome)
     }
 }
-
-#[cfg(test)]
-mod tests;

@@ -7,7 +7,7 @@
 use super::allowed::allowed_rows;
 use super::parallel::side_by_side;
 use super::source::Source;
-use super::{Hit, SearchStats, TextQuery, VectorQuery, WholeSearch};
+use super::{Hit, SearchStats, ShardHit, TextQuery, VectorQuery, WholeSearch};
 use crate::damage::surviving;
 use crate::snapshot::part::Part;
 use crate::visibility::Alive;
@@ -346,9 +346,6 @@ fn digest_of_rows(rows: &RowSet) -> u128 {
     digest.digest128()
 }
 
-/// A hit, after the position of its shard.
-type ShardHit = (usize, Hit);
-
 /// The nearest rows of the segments that a query node was asked for.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct RemoteAnswer {
@@ -374,7 +371,8 @@ impl RemoteAnswer {
             ShardWrite::decode(&self.rows.0)?.inserts.pop().filter(|it| it.row_ids.len() == self.hits.len());
         let rows = rows.ok_or_else(|| Error::corrupt("a query node's hits and rows differ in number"))?;
         let hit = |(row, (row_id, (shard, distance))): (u32, (&RowId, &(u32, Option<f64>)))| {
-            (*shard as usize, Hit { distance: *distance, row_id: *row_id, locator: Locator { part: 0, row } })
+            let hit = Hit { distance: *distance, row_id: *row_id, locator: Locator { part: 0, row } };
+            ShardHit { shard: *shard as usize, hit }
         };
         let hits = (0..).zip(rows.row_ids.iter().zip(&self.hits)).map(hit).collect();
         Ok((Arc::new(Snapshot::of_rows(rows, memory)), hits))

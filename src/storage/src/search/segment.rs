@@ -112,7 +112,7 @@ impl Search<'_> {
 
     /// Whether a segment is to get the index that is asked for.
     pub(super) fn waits_for_index(&self, segment: &Segment) -> bool {
-        self.query.index.is_some_and(|index| segment.meta().graph(index).is_none())
+        self.index.is_some_and(|index| segment.meta().graph(index).is_none())
     }
 
     fn sifted(
@@ -128,7 +128,7 @@ impl Search<'_> {
 
     /// A score that none of the best k so far is above, once there are k.
     pub(super) fn rival_score(&self) -> Option<f32> {
-        self.bound().map(|distance| self.query.metric.score_bound(distance))
+        self.bound.map(|distance| self.query.metric.score_bound(distance))
     }
 
     /// Looks at all rows: pieces of many rows side by side.
@@ -168,8 +168,9 @@ impl Search<'_> {
         let effort = self.query.effort;
         // A filter may leave all results in one part. Its traversal then goes on, because they are nearer than the rival.
         let ef = if self.whole.is_filtered { effort.ef } else { ef_among(effort.ef, rows, self.whole.rows) };
+        let (rows_passed, is_of_other_shards) = (self.rows_passed, self.is_first_of_shard);
         let rival =
-            |score| Rival { score, looked_from: self.looked_from(rows), rows_passed: self.rows_passed };
+            |score| Rival { score, looked_from: self.looked_from(rows), rows_passed, is_of_other_shards };
         Effort { ef, rival: self.rival_score().map(rival), ..effort }
     }
 
@@ -247,11 +248,8 @@ impl Search<'_> {
 
     /// Searches an index file by range. Returns `None` if there is none, or if it has to be opened whole.
     fn in_index_ranges(&self, segment: &Segment, allowed: &Alive) -> Result<Option<SearchOutcome>> {
-        let VectorQuery { metric, query, sparse, k, effort, exact, index: Some(index), .. } = self.query
-        else {
-            return Ok(None);
-        };
-        let Some(file) = segment.ranged_index(|meta| meta.graph(*index))? else { return Ok(None) };
+        let VectorQuery { metric, query, sparse, k, effort, exact, .. } = self.query;
+        let Some(file) = segment.ranged_index(|meta| meta.graph(self.index?))? else { return Ok(None) };
         let (read, allowed) = (|ranges: &[_]| file.read_into_memory(ranges), allowed.as_filter());
         match sparse {
             Some(query) => SparseIndex::search_ranges(file.directory(), read, (*metric, query), *k, allowed),
@@ -289,7 +287,7 @@ impl Search<'_> {
                 && index.metric == self.query.metric
                 && segment.meta().graph(index.id).is_some()
         };
-        self.query.index.or_else(|| Some(self.layout.vector_indexes.iter().find(built)?.id))
+        self.index.or_else(|| Some(self.layout.vector_indexes.iter().find(built)?.id))
     }
 
     pub(super) fn graph(&self, segment: &Segment) -> Result<Option<Arc<Opened<VectorIndex>>>> {

@@ -4,7 +4,7 @@ use super::parallel::side_by_side_if_long;
 use super::remote::{
     Blob, RemoteAnswer, RemoteQuery, RemoteRanking, ScanSegment, SegmentRequest, Usage, digest_of_meta,
 };
-use super::{Hit, SearchResult, SearchStats, TextQuery, VectorQuery, compare_distances};
+use super::{SearchResult, SearchedShard, ShardHit, ShardHits, TextQuery, VectorQuery, WholeSearch};
 use crate::objects::ObjectRef;
 use crate::segment::is_ranged;
 use crate::version::sealed::Sealed;
@@ -68,7 +68,7 @@ impl SegmentCache {
         whole.try_for_each(|object| self.env.objects.map(object).map(drop))
     }
 
-    /// Searches some segments. Returns `None` if a digest came alone that is not known here. Blocks.
+    /// Searches some segments of shards that come in the order of their positions. Returns `None` if a digest came alone that is not known here. Blocks.
     ///
     /// `interrupt` stops the search but not the downloads before it. Otherwise a node whose first answers all come too late would stay cold.
     pub fn search(
@@ -99,10 +99,7 @@ impl SegmentCache {
                     fetched: ahead.unwrap_or_default(),
                     traversals: None,
                 };
-                let search = |snapshot: &Snapshot, shard: &RequestedShard| {
-                    let query = VectorQuery { index: shard.index, ..query.clone() };
-                    snapshot.search_within(&shard.layout, &query, shard.segments[0].whole)
-                };
+                let search = |shard: SearchedShard<'_>, whole| shard.nearest_rows(&query, whole);
                 self.answer(
                     shards,
                     (k, &fetched),
@@ -116,10 +113,15 @@ impl SegmentCache {
                 let load = |meta: &SegmentMeta, _: &RequestedShard| {
                     self.load(meta.text_files().filter(|file| meta.outline(file).is_none()))
                 };
-                let search = |snapshot: &Snapshot, shard: &RequestedShard| {
+                let search = |shard: SearchedShard<'_>, _| {
                     let index = shard.index.ok_or_else(|| Error::internal("a BM25 search names no index"))?;
-                    let (scorer, filter) = (scorer.clone(), filter.clone());
-                    snapshot.search_text(&shard.layout, &TextQuery { index, scorer, k, filter, fills })
+                    shard.best_texts(&TextQuery {
+                        index,
+                        scorer: scorer.clone(),
+                        k,
+                        filter: filter.clone(),
+                        fills,
+                    })
                 };
                 self.answer(shards, (k, &fetched), load, search, interrupt)
             }
@@ -148,11 +150,11 @@ impl SegmentCache {
         shards: &[RequestedShard],
         (k, fetched): (usize, &[ColumnId]),
         load: impl Fn(&SegmentMeta, &RequestedShard) -> Result<()>,
-        search: impl Fn(&Snapshot, &RequestedShard) -> Result<SearchResult> + Sync,
+        search: impl Fn(SearchedShard<'_>, WholeSearch) -> Result<SearchResult> + Sync,
         interrupt: InterruptFlag,
     ) -> Result<Option<RemoteAnswer>> {
         let layout = &shards.first().ok_or_else(|| Error::internal("a search of no shard"))?.layout;
-        let (mut segments, mut positions, mut snapshots, mut cached_segments) = (vec![], vec![], vec![], 0);
+        let (mut segments, mut snapshots, mut cached_segments) = (vec![], vec![], 0);
         for shard in shards {
             let first = segments.len();
             for request in &shard.segments {
@@ -165,30 +167,25 @@ impl SegmentCache {
                 };
                 let Some(allowed) = self.allowed(request, sealed.meta().rows)? else { return Ok(None) };
                 segments.push((sealed, allowed));
-                positions.push(shard.position);
             }
             snapshots.push((first as u32, Snapshot::of_segments(segments[first..].to_vec())));
         }
-        let search = |at: usize| search(&snapshots[at].1, &shards[at]);
+        let search = |at: usize| {
+            let RequestedShard { layout, index, segments, .. } = &shards[at];
+            search(SearchedShard { snapshot: &snapshots[at].1, layout, index: *index }, segments[0].whole)
+        };
+        // The shards do not share a bound, so that the answer does not depend on which node has which shard.
         let found = interruptible(Some(interrupt), || side_by_side_if_long(shards.len(), search))?;
-        let (mut hits, mut stats) = (Vec::<Hit>::new(), SearchStats::default());
-        for ((first, _), result) in snapshots.iter().zip(found) {
-            let among_all =
-                |hit: Hit| Hit { locator: Locator { part: hit.locator.part + first, ..hit.locator }, ..hit };
-            hits.extend(result.hits.into_iter().map(among_all));
-            stats.add(&result.stats);
-        }
-        // Ties are cut as the gateway cuts them, so that the answer does not depend on which node has which shard.
-        let position = |hit: &Hit| positions[hit.locator.part as usize];
-        hits.sort_unstable_by(|a, b| {
-            compare_distances(a, b).then((position(a), a.row_id).cmp(&(position(b), b.row_id)))
-        });
-        hits.truncate(k);
-        let locators: Vec<Locator> = hits.iter().map(|hit| hit.locator).collect();
+        let ShardHits { hits, stats } = ShardHits::merged(found, k);
+        let among_all = |ShardHit { shard, hit }: &ShardHit| Locator {
+            part: hit.locator.part + snapshots[*shard].0,
+            ..hit.locator
+        };
+        let locators: Vec<Locator> = hits.iter().map(among_all).collect();
         let batch = Snapshot::of_segments(segments).fetch(layout, &locators, fetched)?;
-        let rows = Arc::new(RowBatch { batch, row_ids: hits.iter().map(|hit| hit.row_id).collect() });
+        let rows = Arc::new(RowBatch { batch, row_ids: hits.iter().map(|it| it.hit.row_id).collect() });
         Ok(Some(RemoteAnswer {
-            hits: hits.iter().map(|hit| (position(hit), hit.distance)).collect(),
+            hits: hits.iter().map(|it| (shards[it.shard].position, it.hit.distance)).collect(),
             rows: Blob(ShardWrite { inserts: vec![rows], deletes: Vec::new() }.encode()?),
             stats,
             cached_segments,

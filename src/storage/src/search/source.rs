@@ -22,10 +22,6 @@ pub(super) enum Source<'a> {
 }
 
 impl<'a> Source<'a> {
-    pub(super) fn of(layout: &'a TableLayout, query: &VectorQuery) -> Result<Source<'a>> {
-        Source::of_index(layout, query.index, query.column)
-    }
-
     /// The vectors of an index, or those of `column` without one.
     pub(super) fn of_index(
         layout: &'a TableLayout,

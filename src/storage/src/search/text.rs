@@ -1,8 +1,8 @@
 //! BM25 over a snapshot: the statistics of its visible rows, and its k best rows for statistics that the caller has summed over the table.
 
 use super::allowed::allowed_rows;
-use super::parallel::{Searching, is_helper, side_by_side_if_long};
-use super::{Hit, PartitionLayout, SearchResult, compare_hits, largest_first};
+use super::parallel::{Searching, is_helper};
+use super::{Hit, SearchResult, SearchedShard, compare_hits, largest_first};
 use crate::ScoreCondition;
 use crate::damage::surviving;
 use crate::indexes::text_index::TextFile;
@@ -31,25 +31,11 @@ pub struct TextQuery {
     pub fills: bool,
 }
 
-/// The k best rows of each of several shards. Blocks.
-pub fn search_text_each(
-    snapshots: &[&Snapshot],
-    layout: &TableLayout,
-    query: &TextQuery,
-) -> Result<Vec<SearchResult>> {
-    side_by_side_if_long(snapshots.len(), |shard| snapshots[shard].search_text(layout, query))
-}
-
-/// The k best rows of each shard of several partitions, each through its partition's index. Blocks.
-pub fn search_text_partitions(
-    shards: &[(&Snapshot, &PartitionLayout)],
-    query: &TextQuery,
-) -> Result<Vec<SearchResult>> {
-    side_by_side_if_long(shards.len(), |at| {
-        let (snapshot, partition) = shards[at];
-        let index = partition.index.unwrap_or(query.index);
-        snapshot.search_text(&partition.layout, &TextQuery { index, ..query.clone() })
-    })
+impl SearchedShard<'_> {
+    pub(super) fn best_texts(self, query: &TextQuery) -> Result<SearchResult> {
+        let index = self.index.unwrap_or(query.index);
+        self.snapshot.search_text(self.layout, &TextQuery { index, ..query.clone() })
+    }
 }
 
 /// The k best rows, and all that tie with the last of them. An index breaks ties by position, and the result by row id. Where these
@@ -129,7 +115,9 @@ impl Snapshot {
         }
         // The k-th score so far. Later parts return no row below it.
         let mut floor = 0.0;
-        for part in largest_first(self.parts()).into_iter().filter(|_| query.k > 0) {
+        let mut order: Vec<usize> = (0..self.parts().len()).filter(|_| query.k > 0).collect();
+        order.sort_by_key(|part| largest_first(&self.parts()[*part]));
+        for part in order {
             let allowed = allowed_rows(self, layout, query.filter.as_deref(), part, &mut stats)?;
             if allowed.len() == 0 {
                 continue;

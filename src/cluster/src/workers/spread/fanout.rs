@@ -10,8 +10,7 @@ use crate::workers::placement::owners;
 use crate::workers::protocol::{SearchReply, SearchRequest, ShardRequest};
 use quiver_base::{Error, Result, RowId, check_interrupts};
 use quiver_storage::{
-    Hit, RemoteAnswer, RemoteSegment, SegmentSize, SharedQuery, Snapshot, search_each, search_partitions,
-    search_text_each, search_text_partitions,
+    RemoteAnswer, RemoteSegment, SearchedShard, SegmentSize, ShardHit, ShardHits, SharedShard, Snapshot,
 };
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -283,9 +282,9 @@ impl<'a> Fanout<'a> {
         // The rows are counted from `open` on, whatever the limit.
         drop(self.nodes.memory.try_reserve("rows of a query node", answer.bytes())?);
         let (rows, mut hits) = answer.open(&self.nodes.memory)?;
-        hits.sort_by_key(|(shard, _)| *shard);
-        for hits in hits.chunk_by(|a, b| a.0 == b.0) {
-            self.add(hits[0].0, &rows, hits.iter().map(|(_, hit)| *hit));
+        hits.sort_by_key(|it| it.shard);
+        for hits in hits.chunk_by(|a, b| a.shard == b.shard) {
+            self.add(&rows, hits);
         }
         Ok(())
     }
@@ -299,30 +298,30 @@ impl<'a> Fanout<'a> {
 
     /// Searches the segments that `has_segment` names by shard and part on this node, and the rows in memory if `with_memory` is set.
     fn search_here(&mut self, with_memory: bool, has_segment: impl Fn((usize, u32)) -> bool) -> Result<()> {
-        let SpreadSearch { snapshots, layout, partitions, query, .. } = self.search;
+        let SpreadSearch { snapshots, query, .. } = self.search;
         let narrowed = |(shard, snapshot): (usize, &&Arc<Snapshot>)| {
             Some((shard, snapshot.narrowed(with_memory, |part| has_segment((shard, part)))?))
         };
         let (shards, narrowed): (Vec<usize>, Vec<Snapshot>) =
             snapshots.iter().enumerate().filter_map(narrowed).unzip();
-        let of_table = || narrowed.iter().collect::<Vec<_>>();
-        let of_partitions =
-            || narrowed.iter().zip(shards.iter().map(|shard| &partitions[*shard])).collect::<Vec<_>>();
-        let found = match (query, partitions) {
-            (SharedQuery::Vector(query), []) => search_each(&of_table(), layout, query)?,
-            (SharedQuery::Vector(query), _) => search_partitions(&of_partitions(), query)?,
-            (SharedQuery::Text(query), []) => search_text_each(&of_table(), layout, query)?,
-            (SharedQuery::Text(query), _) => search_text_partitions(&of_partitions(), query)?,
-        };
-        for (shard, result) in shards.into_iter().zip(found) {
-            self.stats.search.add(&result.stats);
-            self.add(shard, snapshots[shard], result.hits.into_iter());
+        let searched = shards.iter().zip(&narrowed).map(|(shard, snapshot)| {
+            let SharedShard { layout, index, .. } = self.description.shards[*shard];
+            SearchedShard { snapshot, layout, index }
+        });
+        let ShardHits { mut hits, stats } = query.search_separately(&searched.collect::<Vec<_>>())?;
+        self.stats.search.add(&stats);
+        hits.iter_mut().for_each(|it| it.shard = shards[it.shard]);
+        hits.sort_by_key(|it| it.shard);
+        for hits in hits.chunk_by(|a, b| a.shard == b.shard) {
+            self.add(snapshots[hits[0].shard], hits);
         }
         Ok(())
     }
 
-    fn add(&mut self, shard: usize, rows: &Arc<Snapshot>, hits: impl Iterator<Item = Hit>) {
-        let hits: Vec<Hit> = hits.filter(|hit| self.seen.insert((shard, hit.row_id))).collect();
+    /// Adds the hits of one shard, whose columns `rows` has.
+    fn add(&mut self, rows: &Arc<Snapshot>, hits: &[ShardHit]) {
+        let shard = hits[0].shard;
+        let hits = hits.iter().map(|it| it.hit).filter(|hit| self.seen.insert((shard, hit.row_id))).collect();
         self.found.push(SpreadHits { shard, rows: rows.clone(), hits });
     }
 }

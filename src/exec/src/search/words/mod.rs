@@ -30,7 +30,7 @@ use datafusion::physical_expr::expressions::Column;
 use datafusion::physical_expr::utils::{collect_columns, split_conjunction};
 use quiver_base::{ColumnId, IndexId, Result};
 use quiver_catalog::{Index, Table};
-use quiver_storage::{SharedQuery, TableLayout, TextQuery, search_text_each, search_text_partitions};
+use quiver_storage::{SharedQuery, TableLayout, TextQuery};
 use quiver_types::from_datafusion;
 use std::any::Any;
 use std::borrow::Cow;
@@ -224,7 +224,7 @@ fn best_of(
             run.outputs.fetched(),
             tested,
         )?;
-        let nearest = spread.map_or_else(|| search_shards(view, query), Ok)?;
+        let nearest = spread.map_or_else(|| view.search(SharedQuery::Text(query)), Ok)?;
         Ok(Nearest { by_bitmap: query.filter.is_some(), ..nearest })
     };
     match group.predicate.as_deref().zip(query.filter.as_deref()) {
@@ -242,13 +242,4 @@ fn best_of(
         }
         _ => search(None),
     }
-}
-
-fn search_shards(view: &TableView, query: &TextQuery) -> Result<Nearest> {
-    let snapshots = view.shards.iter().map(|(_, snapshot)| snapshot.as_ref());
-    let found = match view.partitions.as_slice() {
-        [] => search_text_each(&snapshots.collect::<Vec<_>>(), &view.layout, query)?,
-        partitions => search_text_partitions(&snapshots.zip(partitions).collect::<Vec<_>>(), query)?,
-    };
-    Ok(Nearest::of_shards(found, query.k))
 }

@@ -104,7 +104,8 @@ fn what_others_have_ends_a_search_sooner_and_leaves_out_what_is_farther() {
     let query = rows[100].clone().unwrap();
     let score = |row| scores(Metric::L2, &query, &rows, row);
     let (nearest, met) = graph.search(&query, &wanted(10, 1_920), score).unwrap();
-    let rival = Rival { score: nearest[3].score, looked_from: 0.25, rows_passed: 0 };
+    let rival =
+        Rival { score: nearest[3].score, looked_from: 0.25, rows_passed: 0, is_of_other_shards: false };
     let effort = Effort { rival: Some(rival), ..Effort::new(60, 1) };
     let (nearer, met_then) = graph.search(&query, &Wanted { effort, ..wanted(10, 1_920) }, score).unwrap();
     assert_eq!(nearer, nearest[..4]);
@@ -273,7 +274,15 @@ fn deleted_rows_hide_no_others() {
         let alive = Wanted { keep: Some(&is_alive), allowed: 2_900, ..wanted(10, 3_200) };
         let truth = exact(Metric::L2, &query, &rows, 10, is_alive);
         // Others have farther ones, or none.
-        for rival in [None, Some(Rival { score: truth[9].score * 2.0, looked_from: 0.25, rows_passed: 0 })] {
+        for rival in [
+            None,
+            Some(Rival {
+                score: truth[9].score * 2.0,
+                looked_from: 0.25,
+                rows_passed: 0,
+                is_of_other_shards: false,
+            }),
+        ] {
             let wanted = Wanted { effort: Effort { rival, ..alive.effort }, ..alive };
             let found = graph.search(&query, &wanted, score).map(|(nearest, _)| nearest);
             let is_right = |nearest: &Vec<Neighbor>| *nearest == truth;

@@ -19,7 +19,12 @@ fn a_rival_ends_the_walk() {
         HnswGraph::build(&vectors, metric, params, None, &control, &mut graph).unwrap();
         let graph = VectorIndex::open(Mapped::from_bytes(graph)).unwrap();
         let search = |query: &[f32], score: Option<f32>| {
-            let rival = score.map(|score| Rival { score, looked_from: 0.25, rows_passed: 0 });
+            let rival = score.map(|score| Rival {
+                score,
+                looked_from: 0.25,
+                rows_passed: 0,
+                is_of_other_shards: false,
+            });
             let effort = Effort { rival, ..Effort::new(60, 1) };
             search_segment(&vectors, Some(&graph), metric, query, 10, effort, None, false)
         };
@@ -53,7 +58,12 @@ fn what_is_farther_is_left_out_exactly() {
         let graph = VectorIndex::Hnsw(build(&vectors, metric));
         for query in clustered(&mut rng, 20, 48, 20).iter().flatten() {
             let truth = exact_search(&vectors, metric, query, 10, None);
-            let rival = Some(Rival { score: truth[3].score, looked_from: 1.0, rows_passed: 0 });
+            let rival = Some(Rival {
+                score: truth[3].score,
+                looked_from: 1.0,
+                rows_passed: 0,
+                is_of_other_shards: false,
+            });
             let effort = Effort { rival, ..Effort::new(1500, 1) };
             let outcome = search_segment(&vectors, Some(&graph), metric, query, 10, effort, None, false);
             assert_eq!(outcome.strategy, Strategy::ExactByCodes);
@@ -79,7 +89,12 @@ fn a_rival_ends_a_filtered_walk() {
             allowed.insert(row);
         }
         let search = |query: &[f32], score: Option<f32>| {
-            let rival = score.map(|score| Rival { score, looked_from: 0.25, rows_passed: 0 });
+            let rival = score.map(|score| Rival {
+                score,
+                looked_from: 0.25,
+                rows_passed: 0,
+                is_of_other_shards: false,
+            });
             let effort = Effort { rival, ..Effort::new(40, 1) };
             search_segment(&vectors, Some(&graph), Metric::L2, query, 10, effort, Some(&allowed), false)
         };
@@ -113,7 +128,12 @@ fn beside_third_row(
     for query in queries.iter().flatten() {
         let allowed = allowed(query);
         let truth = exact_search(vectors, graph.metric(), query, 3, Some(&allowed));
-        let rival = Some(Rival { score: truth[2].score * 1.0001, looked_from: 0.5, rows_passed });
+        let rival = Some(Rival {
+            score: truth[2].score * 1.0001,
+            looked_from: 0.5,
+            rows_passed,
+            is_of_other_shards: false,
+        });
         let outcome =
             graph.search(vectors, query, 10, Effort { rival, ..Effort::new(40, 1) }, Some(&allowed));
         assert!(outcome.neighbors.iter().all(|it| allowed.contains(it.row)));

@@ -1,21 +1,21 @@
-//! Searches of a shard with many graphs, compared with exact searches.
+//! Searches of many graphs in one shard or in several, compared with exact searches.
 
 #![allow(clippy::unwrap_used)] // tests
 
-use super::super::source::Source;
 use super::*;
 use crate::objects::RealFs;
 use crate::testing::{KEY, KeyBetween, VECTOR, column};
 use crate::{
-    Indexed, Job, JobControl, JobKind, Objects, PublishOutcome, RowBatch, Shard, ShardWrite, Snapshot,
-    StorageEnv, StorageOptions, TableLayout, VectorIndexDef, VectorQuery,
+    Indexed, Job, JobControl, JobKind, Objects, PublishOutcome, RowBatch, Shard, ShardWrite, SharedQuery,
+    Snapshot, StorageEnv, StorageOptions, TableLayout, VectorIndexDef, VectorQuery,
 };
 use arrow::array::{ArrayRef, FixedSizeListArray, Int64Array};
 use arrow::datatypes::{Float32Type, Schema};
 use arrow::record_batch::RecordBatch;
 use quiver_base::{IndexId, MemoryBudget, RowId, ShardId, SqlType, Timestamp};
-use quiver_index::{HnswParams, Metric, VectorIndexKind};
+use quiver_index::{Effort, HnswParams, Metric, VectorIndexKind};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
+use std::sync::Arc;
 use tempfile::TempDir;
 
 const SEGMENTS: u64 = 5;
@@ -39,8 +39,12 @@ struct Table {
 }
 
 impl Table {
-    /// `row` gives the key and the vector for a row's number. Every 50th vector is NULL, and every seventh row is deleted.
     fn new(metric: Metric, row: impl Fn(u64) -> (i64, Vec<f32>)) -> Table {
+        Table::of_segments(SEGMENTS, metric, row)
+    }
+
+    /// `row` gives the key and the vector for a row's number. Every 50th vector is NULL, and every seventh row is deleted.
+    fn of_segments(segments: u64, metric: Metric, row: impl Fn(u64) -> (i64, Vec<f32>)) -> Table {
         let columns =
             vec![column(KEY, "key", &SqlType::Int8), column(VECTOR, "vector", &SqlType::Vector(Some(DIM)))];
         let schema = Arc::new(Schema::new(Vec::from_iter(columns.iter().map(|it| it.field.clone()))));
@@ -54,7 +58,7 @@ impl Table {
             ShardId(1),
             StorageEnv::new(objects, MemoryBudget::unlimited(), StorageOptions::default()),
         );
-        for segment in 0..SEGMENTS {
+        for segment in 0..segments {
             let (numbers, ts) =
                 (segment * SEGMENT_ROWS..(segment + 1) * SEGMENT_ROWS, Timestamp(segment + 1));
             let (keys, vectors): (Vec<_>, Vec<_>) = numbers.clone().map(&row).unzip();
@@ -69,7 +73,7 @@ impl Table {
                 shard.run_job(&flush, &layout, ts, &JobControl { threads: 1, ..JobControl::default() });
             assert_eq!(shard.publish(&publish.unwrap()), PublishOutcome::Done);
         }
-        let deletes = (7..SEGMENTS * SEGMENT_ROWS).step_by(7).map(RowId).collect();
+        let deletes = (7..segments * SEGMENT_ROWS).step_by(7).map(RowId).collect();
         shard.commit(Timestamp(100), ShardWrite { inserts: vec![], deletes }, None);
         Table { snapshot: shard.snapshot(Timestamp(100), None), layout, _directory: directory }
     }
@@ -90,12 +94,17 @@ impl Table {
         }
     }
 
+    fn shard(&self) -> SearchedShard<'_> {
+        SearchedShard { snapshot: &self.snapshot, layout: &self.layout, index: Some(IndexId(7)) }
+    }
+
     /// The number of traversals that pause in a search of a range of keys.
     fn paused(&self, keys: (i64, i64)) -> u64 {
         let query = self.query(0, 10, keys);
-        let (source, whole) = (Source::of(&self.layout, &query).unwrap(), self.snapshot.whole_search(true));
-        let mut search = Search::new(&self.snapshot, &self.layout, &query, source, whole);
-        search.begin_traversals().unwrap().iter().flatten().count() as u64
+        let shards = [self.shard()];
+        let mut search = TableSearch::new(&shards, |_| self.snapshot.whole_search(true), &query).unwrap();
+        search.begin_traversals().unwrap();
+        search.paused.len() as u64
     }
 
     /// Checks that searches are complete, repeatable and nearly exact.
@@ -165,4 +174,39 @@ fn a_filter_may_reject_the_rows_around_the_query() {
     let table = Table::new(Metric::L2, |row| (row as i64 % 3 * 10, point(row, row % 3)));
     assert_eq!(table.paused((10, 30)), SEGMENTS);
     table.assert_searches((10, 30));
+}
+
+#[test]
+fn shards_share_their_bound() {
+    let shard = |number: u64| {
+        Table::of_segments(1, Metric::L2, |row| (row as i64, point(number * SEGMENT_ROWS + row, 0)))
+    };
+    let tables: Vec<Table> = (0..SEGMENTS).map(shard).collect();
+    let shards: Vec<_> = tables.iter().map(Table::shard).collect();
+    let search = |query: &VectorQuery| SharedQuery::Vector(query).search(&shards).unwrap();
+    let rows = |found: &ShardHits| Vec::from_iter(found.hits.iter().map(|it| (it.shard, it.hit.row_id)));
+    let (mut together, mut separate, mut right) = (0, 0, 0);
+    for number in 0..QUERIES {
+        let query = VectorQuery { filter: None, ..tables[0].query(number, 10, (0, 0)) };
+        let found = search(&query);
+        assert_eq!(rows(&found), rows(&search(&query)));
+        together += found.stats.rows_visited;
+        let alone = |it: &Table| it.snapshot.search(&it.layout, &query).unwrap().stats.rows_visited;
+        separate += tables.iter().map(alone).sum::<u64>();
+        let by_query_nodes = SharedQuery::Vector(&query).search_separately(&shards).unwrap();
+        assert_eq!(by_query_nodes.stats.rows_visited, tables.iter().map(alone).sum::<u64>());
+        let truth = rows(&search(&VectorQuery { exact: true, ..query }));
+        right += rows(&found).iter().filter(|row| truth.contains(row)).count() as u64;
+    }
+    assert!(10 * together < 9 * separate, "{together} against {separate}");
+    assert!(right * 100 >= 98 * 10 * QUERIES, "{right}");
+
+    // Each shard has three rows with these keys, and the vector of one of them is NULL.
+    let few = search(&tables[0].query(0, 12, (49, 51)));
+    let nulls = few.hits.iter().map(|it| it.hit.distance.is_none().then_some(it.shard));
+    assert_eq!(Vec::from_iter(nulls), [vec![None; 10], vec![Some(0), Some(1)]].concat());
+
+    let copies = [shards[0]; 4];
+    let ties = SharedQuery::Vector(&tables[0].query(0, 6, (0, 1 << 20))).search(&copies).unwrap();
+    assert_eq!(Vec::from_iter(ties.hits.iter().map(|it| it.shard)), [0, 1, 2, 3, 0, 1]);
 }
