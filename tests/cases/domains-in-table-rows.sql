@@ -19,3 +19,24 @@ $$ DECLARE r t%ROWTYPE; BEGIN SELECT * INTO r FROM t; r.b := 2; RETURN jsonb_pop
 SELECT stored(), x::t, jsonb_populate_record(x, '{"b": 4}') FROM t x;
 SELECT ROW(500, 1, NULL)::t;
 DELETE FROM t RETURNING a;
+
+-- A variable of a table's row type checks the values that are assigned to it.
+CREATE FUNCTION assigned(how text, n int) RETURNS text LANGUAGE plpgsql AS $$
+DECLARE r t%ROWTYPE;
+BEGIN
+    CASE how
+        WHEN 'field' THEN r.a := n;
+        WHEN 'list' THEN r.list := ARRAY[1, n];
+        WHEN 'row' THEN r := ROW(n, 1, NULL);
+        WHEN 'into' THEN SELECT n, 1 INTO r;
+        WHEN 'fields' THEN SELECT 1, n INTO r.b, r.a;
+        WHEN 'loop' THEN FOR r IN SELECT n, 1 LOOP END LOOP;
+    END CASE;
+    RETURN r;
+EXCEPTION WHEN check_violation THEN RETURN 'refused';
+END $$;
+SELECT how, assigned(how, 1), assigned(how, -1) FROM unnest('{field,list,row,into,fields,loop}'::text[]) how;
+SELECT count(*) FROM generate_series(-20, 79) n WHERE assigned('field', n) = 'refused';
+CREATE FUNCTION negate() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN NEW.a := -NEW.a; NEW.a := -NEW.a; RETURN NEW; END $$;
+CREATE TRIGGER negate BEFORE INSERT ON t FOR EACH ROW EXECUTE FUNCTION negate();
+INSERT INTO t VALUES (1, 1, NULL);

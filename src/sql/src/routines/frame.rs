@@ -8,7 +8,7 @@ use super::lockstep::{Costs, Joined, check_effect};
 use super::results::Results;
 use super::sql::{Prepared, ResultRows};
 use super::value::{Value, fields_of, mismatch, repeated};
-use arrow::array::ArrayRef;
+use arrow::array::{ArrayRef, AsArray};
 use arrow::datatypes::DataType;
 use parking_lot::Mutex;
 use quiver_analyzer::bind::{Binder, DomainChecks, catalog_context, result_columns};
@@ -18,7 +18,7 @@ use quiver_catalog::{Language, Routine};
 use quiver_exec::scalar::{Kind, Native, Scalar, TEXT_BYTES_MAX};
 use quiver_parser::plpgsql::{Declaration, Program, Slot, Sql, Target};
 use quiver_pg_catalog::routine_signature;
-use quiver_types::oids::type_oid;
+use quiver_types::oids::{told_oid, type_oid};
 use quiver_types::without_modifier;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,6 +32,8 @@ pub(super) const UNCOUNTED_BYTES: usize = TEXT_BYTES_MAX;
 struct Declared {
     null: Value,
     domain: Option<Arc<DomainChecks>>,
+    /// The checks of the columns, if it is the row type of a table.
+    columns: Option<Arc<DomainChecks>>,
     /// Whether a check of the domain calls a routine, which may read any table.
     calls_routine: bool,
     /// Whether a check calls a function that may change something.
@@ -43,16 +45,20 @@ impl Declared {
     fn new(ctx: &StatementContext<'_>, site: &Arc<CallSite>, ty: &SqlType, oid: u32) -> Result<Declared> {
         let database = ctx.txn.database();
         let declared = database.domains.contains_key(&quiver_catalog::domain_of(oid)).then_some(oid);
-        let (mut domain, mut calls_routine, mut has_effects) = (None, false, false);
-        if declared.is_some() || !database.inner_domains(ty, None).is_empty() {
+        let (mut domain, mut columns, mut calls_routine, mut has_effects) = (None, None, false, false);
+        let may_have_columns = matches!(ty, SqlType::Record(_)) && !database.domains.is_empty();
+        if declared.is_some() || may_have_columns || !database.inner_domains(ty, None).is_empty() {
             let binder = Binder::new(ctx, &[]).calling_through(site.clone());
             domain = DomainChecks::of(&binder, ty, declared)?;
             calls_routine = binder.reads.calls(|_| true);
             has_effects = binder.reads.has_effects() || binder.reads.calls(Routine::is_volatile);
+            // This comes last, because it leaves out the conditions that call the interpreter or have effects.
+            columns = DomainChecks::of_stored_row(&binder, ty)?;
         }
         Ok(Declared {
             null: Value::null(&Arc::new(ty.clone())),
             domain: domain.map(Arc::new),
+            columns: columns.map(Arc::new),
             calls_routine,
             has_effects,
         })
@@ -60,12 +66,26 @@ impl Declared {
 
     fn admit(&self, value: &Value, ctx: &StatementContext<'_>) -> Result<Value> {
         let array = value.cast(&self.null.ty, ctx)?;
-        if let Some(domain) = &self.domain {
-            check_effect(ctx, || self.has_effects)?;
-            let _calls = ctx.open_calls(true);
-            domain.check_assigned(&array)?;
-        }
+        self.check(self.domain.as_deref(), &array, ctx)?;
+        // As in PostgreSQL, a row that has the table's type already is not checked again.
+        self.check(
+            self.columns.as_deref().filter(|_| told_oid(&value.ty) != told_oid(&self.null.ty)),
+            &array,
+            ctx,
+        )?;
         Ok(Value { ty: self.null.ty.clone(), array })
+    }
+
+    fn check(
+        &self,
+        checks: Option<&DomainChecks>,
+        values: &ArrayRef,
+        ctx: &StatementContext<'_>,
+    ) -> Result<()> {
+        let Some(checks) = checks else { return Ok(()) };
+        check_effect(ctx, || self.has_effects)?;
+        let _calls = ctx.open_calls(true);
+        checks.check_assigned(values)
     }
 }
 
@@ -525,7 +545,14 @@ impl<'a> Frame<'a> {
 
     pub(super) fn assign(&mut self, target: &Target, value: &Value) -> Result<()> {
         match target.field.as_ref().map(|_| self.locate(target)).transpose()? {
-            Some((record, Some(at))) => self.set(target.slot, &record.with_field(at, value, &self.ctx)?),
+            Some((record, Some(at))) => {
+                let record = record.with_field(at, value, &self.ctx)?;
+                if let Some(declared) = &self.compiled.declared[target.slot] {
+                    let checks = declared.columns.as_ref().and_then(|it| it.of_field(at));
+                    declared.check(checks, record.array.as_struct().column(at), &self.ctx)?;
+                }
+                self.set(target.slot, &record)
+            }
             _ => self.set(target.slot, value),
         }
     }

@@ -84,9 +84,33 @@ impl DomainChecks {
         Ok((!parts.is_empty()).then(|| DomainChecks { ty: ty.clone(), own: None, parts }))
     }
 
+    /// Compiles the conditions that the columns of every stored row of a table fulfil, if `ty` is its row type. A variable can be checked
+    /// against these wherever its values come from. The others are NOT VALID, or may have changed their result since a row was stored.
+    pub fn of_stored_row(binder: &Binder, ty: &SqlType) -> Result<Option<DomainChecks>> {
+        if ty.is_array() || table_of(binder, ty).is_none() {
+            return Ok(None);
+        }
+        Ok(Self::of_new_value(binder, ty, None)?.and_then(Self::lasting))
+    }
+
+    fn lasting(self) -> Option<DomainChecks> {
+        let own = self.own.and_then(|mut own| {
+            own.checks.retain(|check| check.is_lasting);
+            // An outer join can put NULL into a column of any domain.
+            (!own.checks.is_empty()).then_some(Conditions { not_null: false, ..own })
+        });
+        let parts: Vec<_> = self.parts.into_iter().filter_map(|(at, it)| Some((at, it.lasting()?))).collect();
+        (own.is_some() || !parts.is_empty()).then_some(DomainChecks { ty: self.ty, own, parts })
+    }
+
     /// Fails unless a new condition for a domain can be evaluated.
     pub fn validate(binder: &Binder, domain: &Domain, sql: &str) -> Result<()> {
         compiled(binder, domain, sql, false).map(drop)
+    }
+
+    /// The checks of a row's field at a position.
+    pub fn of_field(&self, at: usize) -> Option<&DomainChecks> {
+        self.parts.iter().find(|(place, _)| *place == at).map(|(_, checks)| checks)
     }
 
     /// The highest volatility among the conditions.
@@ -128,8 +152,16 @@ struct Conditions {
     not_null: bool,
     /// Of one column, which conditions call VALUE.
     schema: SchemaRef,
-    checks: Vec<(String, Arc<dyn PhysicalExpr>)>,
+    checks: Vec<Condition>,
     volatility: Volatility,
+}
+
+#[derive(Debug)]
+struct Condition {
+    name: String,
+    expr: Arc<dyn PhysicalExpr>,
+    /// Whether all stored values of the domain fulfil it.
+    is_lasting: bool,
 }
 
 impl Conditions {
@@ -141,11 +173,12 @@ impl Conditions {
         for level in chain.iter().rev() {
             let first = checks.len();
             for check in &level.checks {
-                let (condition, own) = compiled(binder, domain, &check.sql, true)?;
-                checks.push((check.name.clone(), condition));
+                let (expr, own) = compiled(binder, domain, &check.sql, true)?;
+                let is_lasting = own == Volatility::Immutable && !check.is_unvalidated;
+                checks.push(Condition { name: check.name.clone(), expr, is_lasting });
                 volatility = volatility.max(own);
             }
-            checks[first..].sort_by(|a, b| a.0.cmp(&b.0));
+            checks[first..].sort_by(|a, b| a.name.cmp(&b.name));
         }
         let not_null = chain.iter().any(|it| it.not_null);
         Ok(Conditions {
@@ -167,8 +200,8 @@ impl Conditions {
             return Ok(());
         }
         let batch = RecordBatch::try_new(self.schema.clone(), vec![values.clone()])?;
-        for (constraint, check) in &self.checks {
-            let passes = check.evaluate(&batch).and_then(|it| it.into_array(values.len()));
+        for Condition { name: constraint, expr, .. } in &self.checks {
+            let passes = expr.evaluate(&batch).and_then(|it| it.into_array(values.len()));
             if passes.map_err(from_datafusion)?.as_boolean().iter().any(|passes| passes == Some(false)) {
                 let message = format!("value for domain {name} violates check constraint \"{constraint}\"");
                 return Err(Error::new(SqlState::CHECK_VIOLATION, message)
