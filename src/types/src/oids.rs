@@ -171,6 +171,14 @@ pub fn shows_name(ty: &SqlType) -> bool {
     }
 }
 
+/// Whether the text of a value may have such a name, also in a field of a row.
+pub fn prints_names(ty: &SqlType) -> bool {
+    match ty.leaf() {
+        SqlType::Record(row) => row.fields.iter().any(|(_, ty)| prints_names(ty)),
+        leaf => shows_name(leaf),
+    }
+}
+
 /// typlen: bytes of a fixed-length type, -1 for variable length.
 pub fn type_len(ty: &SqlType) -> i16 {
     match ty {
