@@ -251,6 +251,15 @@ def reference_answers(binaries: Path, statements: list[Statement], cache: Path) 
     return [Answer(*fields) for fields in json.loads(path.read_text())]
 
 
+def check_versions(binaries: Path, directory: Path) -> None:
+    """A minor release adds tests for the bugs that it fixes, and an older server would give wrong answers to compare with."""
+    configure = directory.resolve().parents[2] / "configure.ac"
+    tests = re.search(r"AC_INIT\(\[PostgreSQL\], \[(.+?)\]", configure.read_text()) if configure.exists() else None
+    server = subprocess.check_output([binaries / "postgres", "--version"], text=True).split()[2]
+    if tests and tests[1] != server:
+        sys.exit(f"The tests are those of PostgreSQL {tests[1]}, but the server in {binaries} is version {server}.")
+
+
 def own_cause(difference: Difference) -> str:
     """A description that differences of the same kind share."""
     statement, expected, actual = difference
@@ -325,6 +334,7 @@ def main() -> None:
     )
     arguments = parser.parse_args()
 
+    check_versions(arguments.postgresql, arguments.directory)
     schedule = (arguments.directory / "parallel_schedule").read_text()
     names = " ".join(re.findall(r"(?m)^test:(.*)", schedule)).split()
     if arguments.files:
