@@ -202,7 +202,7 @@ fn shards_share_their_bound() {
     assert!(right * 100 >= 98 * 10 * QUERIES, "{right}");
 
     // Each shard has three rows with these keys, and the vector of one of them is NULL.
-    let few = search(&tables[0].query(0, 12, (49, 51)));
+    let few = search(&tables[0].query(0, 12, (49, 52)));
     let nulls = few.hits.iter().map(|it| it.hit.distance.is_none().then_some(it.shard));
     assert_eq!(Vec::from_iter(nulls), [vec![None; 10], vec![Some(0), Some(1)]].concat());
 
