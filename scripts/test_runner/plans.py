@@ -112,10 +112,8 @@ def tests() -> list[Step]:
     usual = ["-k", f"not ({SLOW_DUMPS})"]
     # These cases expect the use of an index, which an optional rule chooses.
     by_index = "page-fails-on-later-row or hybrid-index-lost or search-index-limits"
-    # Without those rules, this case takes a third of the step's time.
-    slow = "" if os.environ.get("QUIVER_LONG") else " or routines-in-queries"
     # These cases test rules without which their statements take quadratic time and come near the limit of a case.
-    left_out = f"{by_index}{slow} or subqueries-for-many-rows or values-of-many-rows"
+    left_out = f"{by_index} or subqueries-for-many-rows or values-of-many-rows"
     unoptimized = pytest("-k", f"not ({left_out})", "tests/cases", QUIVER_TEST_TOPOLOGY="unoptimized")
     share = [] if os.environ.get("QUIVER_LONG") else ["-k", "apps- or search- or hybrid-"]
     parameterized = pytest(*share, "tests/cases", QUIVER_TEST_TOPOLOGY="parameterized")

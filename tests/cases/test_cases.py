@@ -1,15 +1,33 @@
 """Small inputs that real tools and applications send: migration tools, ORMs, BI tools, dumps. Beside each is PostgreSQL's answer."""
 
+import os
 import pathlib
 import subprocess
+import zlib
 
 import pytest
+from harness import runs
 
 HERE = pathlib.Path(__file__).parent
 SECONDS = 300
+SLOW_WITHOUT_OPTIMIZATIONS = {
+    "functions-of-many-rows",
+    "indexes-across-types",
+    "joins-by-ranges",
+    "keys-in-subqueries",
+    "loops-of-many-rows",
+    "routines-in-queries",
+}
 
 
-@pytest.mark.parametrize("name", sorted(path.stem for path in HERE.glob("*.sql")))
+def is_in_this_run(name: str) -> bool:
+    """Without optimizations, a usual run has half of the quick cases. A checksum selects them, so a new case moves no other."""
+    if runs.IS_LONG or os.environ.get("QUIVER_TEST_TOPOLOGY") != "unoptimized":
+        return True
+    return name not in SLOW_WITHOUT_OPTIMIZATIONS and zlib.crc32(name.encode()) % 2 == 0
+
+
+@pytest.mark.parametrize("name", sorted(path.stem for path in HERE.glob("*.sql") if is_in_this_run(path.stem)))
 def test_answers_are_those_of_postgresql(server, name: str) -> None:
     run = subprocess.run(
         [HERE / "run", str(server.port), f"{name}.sql"],
