@@ -2,6 +2,7 @@
 
 use super::CollectionScanExec;
 use super::in_order::Found;
+use super::partitions::Leaves;
 use super::read::{Flow, Out, Reader, joined};
 use crate::context::{BATCH_ROWS, Statement};
 use arrow::record_batch::RecordBatch;
@@ -59,8 +60,10 @@ pub(crate) const FOUND_AT_ONCE_MAX: usize = 4_096;
 /// Runs that do not look for few rows after one has found many.
 const SKIPS_AFTER_MANY: u32 = 16;
 
-/// The most table partitions that are read without a thread of their own.
+/// The most table partitions whose rows are read without a thread of their own.
 const PARTITIONS_INLINE_MAX: usize = 8;
+/// A scan that can end early tries more, because a table that is partitioned by time has empty partitions for the future.
+const PARTITIONS_TRIED_MAX: usize = 32;
 
 /// A snapshot of each shard.
 type Shards = Vec<(ShardId, Arc<Snapshot>)>;
@@ -95,16 +98,30 @@ impl CollectionScanExec {
     }
 
     fn partitions_inline(&self, query: &Arc<dyn Statement>) -> Result<Option<Vec<RecordBatch>>> {
-        let (scans, mut found, mut left) = (self.partition_scans(query.as_ref())?, Vec::new(), self.limit());
-        if scans.len() > PARTITIONS_INLINE_MAX {
+        let (leaves, mut found, mut left) = (Leaves::of(self, query.as_ref())?, Vec::new(), self.limit());
+        if left.is_none() && leaves.always_read() > PARTITIONS_INLINE_MAX {
             return Ok(None);
         }
-        for scan in scans {
+        let (mut progress, mut tried, mut with_rows) = (leaves.progress(), 0, 0);
+        for number in 0..leaves.count() {
             if left == Some(0) {
                 break;
             }
-            let Some(batches) = scan.with_limit(left).rows_inline(query.clone())? else { return Ok(None) };
-            left = left.map(|left| left - batches.iter().map(RecordBatch::num_rows).sum::<usize>());
+            if !progress.needs(number) {
+                continue;
+            }
+            if tried == PARTITIONS_TRIED_MAX {
+                return Ok(None);
+            }
+            let scan = leaves.scan(number)?.with_limit(left);
+            let Some(batches) = scan.rows_inline(query.clone())? else { return Ok(None) };
+            let rows: usize = batches.iter().map(RecordBatch::num_rows).sum();
+            (tried, with_rows) = (tried + 1, with_rows + usize::from(rows > 0));
+            if with_rows > PARTITIONS_INLINE_MAX {
+                return Ok(None);
+            }
+            progress.add(number, rows);
+            left = left.map(|left| left - rows);
             found.extend(batches);
         }
         Ok(Some(found))

@@ -1,7 +1,7 @@
 //! Reads a whole table in the order of a btree index, a batch at a time. Merge joins read their sides this way.
 
 use super::CollectionScanExec;
-use super::partitions::{column_in, index_in};
+use super::partitions::{Leaves, column_in, index_in};
 use crate::context::{Statement, running_statement};
 use arrow::array::{Array, UInt32Array};
 use arrow::compute::SortOptions;
@@ -94,7 +94,8 @@ impl OrderedScanExec {
         };
         let tables: Vec<OrderedScanExec> = match root.is_partitioned() {
             true => {
-                self.scan.partition_scans(statement)?.into_iter().map(in_partition).collect::<Result<_>>()?
+                let leaves = Leaves::of(&self.scan, statement)?;
+                (0..leaves.count()).map(|number| in_partition(leaves.scan(number)?)).collect::<Result<_>>()?
             }
             false => vec![self.clone()],
         };

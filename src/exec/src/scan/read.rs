@@ -4,6 +4,7 @@
 use super::CollectionScanExec;
 use super::in_order::Found;
 use super::inline::at_hand;
+use super::partitions::Leaves;
 use crate::context::{BATCH_ROWS, Statement, running_statement};
 use crate::expressions::columns::ScanColumn;
 use crate::scan::filter::Predicate;
@@ -191,24 +192,33 @@ impl Reader<'_> {
     /// Reads the leaf partitions one after the other. The tasks of the scan take whole partitions by turns if there are many, or if each
     /// yields only its first rows, and otherwise share every partition as they would share a table.
     fn read_partitions(&mut self) -> Result<()> {
-        let mut scans = self.scan.partition_scans(self.query.as_ref())?;
+        let leaves = Leaves::of(&self.scan, self.query.as_ref())?;
+        let mut own = (0..leaves.count()).step_by(1);
         if self.scan.wanted.is_some()
             || self.scan.ranking.is_some()
-            || scans.len() >= self.tasks * PARTITIONS_PER_TASK_MIN
+            || leaves.count() >= self.tasks * PARTITIONS_PER_TASK_MIN
         {
-            scans = scans.into_iter().skip(self.partition).step_by(self.tasks).collect();
+            own = (self.partition..leaves.count()).step_by(self.tasks);
             (self.partition, self.tasks) = (0, 1);
         }
         // The snapshots keep the rows of a partition that is dropped while an earlier one is read.
-        let snapshots =
-            scans.iter().map(|scan| scan.snapshots(self.query.as_ref())).collect::<Result<Vec<_>>>()?;
-        for (scan, snapshots) in scans.into_iter().zip(snapshots) {
+        let bind = |number| {
+            let scan = leaves.scan(number)?;
+            Ok((number, scan.snapshots(self.query.as_ref())?, scan))
+        };
+        let (scans, mut progress) = (own.map(bind).collect::<Result<Vec<_>>>()?, leaves.progress());
+        for (number, snapshots, scan) in scans {
             if self.left == 0 || self.is_full || matches!(&self.out, Out::Sent(out) if out.is_closed()) {
                 break;
             }
+            if !progress.needs(number) {
+                continue;
+            }
             self.query.check_cancel()?;
             (self.scan, self.snapshots) = (Cow::Owned(scan), Some(snapshots));
+            let left = self.left;
             self.read_table()?;
+            progress.add(number, left - self.left);
         }
         Ok(())
     }

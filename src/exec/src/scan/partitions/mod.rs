@@ -4,21 +4,20 @@
 //! Expressions refer to columns by their position in the parent's schema, so binding changes only the ids of columns and indexes.
 
 mod estimate;
+mod leaves;
 mod pruning;
 
 pub(crate) use estimate::{SampledPartitions, rough_rows};
+pub(crate) use leaves::Leaves;
 pub(crate) use pruning::{PrunedNames, Selected, prune};
 
 use super::CollectionScanExec;
 use super::filter::Predicate;
-use super::key_lookup::KeyLookup;
 use crate::context::Statement;
 use crate::expressions::columns::ScanColumn;
-use arrow::compute::take;
 use quiver_base::{ColumnId, Error, IndexId, Result, SqlState, TableId};
 use quiver_catalog::{Column, Table};
 use quiver_storage::{OrderKey, Snapshot};
-use quiver_types::from_datafusion;
 use std::sync::Arc;
 
 /// A table's columns and a predicate over them, by the ids of one partition.
@@ -118,47 +117,6 @@ pub(crate) fn stores_alike(one: &Table, other: &Table) -> bool {
 pub(crate) type StoredRows = (Arc<Table>, Vec<Arc<Snapshot>>);
 
 impl CollectionScanExec {
-    /// A copy of this scan of a partitioned table for each leaf partition that this execution has to read.
-    pub(super) fn partition_scans(&self, statement: &dyn Statement) -> Result<Vec<CollectionScanExec>> {
-        let lookup = self.lookup.as_ref().filter(|lookup| !lookup.is_too_long());
-        let predicate = self.predicate.as_ref().filter(|_| !lookup.is_some_and(|lookup| lookup.is_all()));
-        let binding = Binding::new(&self.table_columns, predicate, statement)?;
-        if let Some((lookup, index)) = lookup.and_then(|lookup| Some((lookup, lookup.index?))) {
-            return self.lookup_scans(statement, &binding, lookup, index);
-        }
-        let bind = |selected: Selected| {
-            let scan = self.bound_to(statement, &binding, selected.table)?;
-            // An index that has the first rows may need the filter to fix its leading keys.
-            let predicate = scan.predicate.clone().filter(|_| !selected.is_covered || self.wanted.is_some());
-            Ok(CollectionScanExec { lookup: lookup.cloned(), predicate, ..scan })
-        };
-        prune(statement, &self.table, binding.predicate.as_ref(), &[])?.into_iter().map(bind).collect()
-    }
-
-    /// A unique key includes the partition key, so each key is looked up in one partition only.
-    fn lookup_scans(
-        &self,
-        statement: &dyn Statement,
-        binding: &Binding,
-        lookup: &KeyLookup,
-        index: IndexId,
-    ) -> Result<Vec<CollectionScanExec>> {
-        let (Some(view), Some(keys)) = (statement.view(), lookup.arrays().map_err(from_datafusion)?) else {
-            return Ok(Vec::new());
-        };
-        let indexed = self.table.indexes.iter().filter(|it| it.id == index).flat_map(|it| &it.columns);
-        let columns: Vec<ColumnId> = indexed.map(|key| key.column).collect();
-        let mut scans = Vec::new();
-        for (partition, positions) in
-            view.database_with_partitions(&self.table)?.route_keys(&self.table, &columns, &keys)?
-        {
-            let own = keys.iter().map(|values| Ok(take(values, &positions, None)?)).collect::<Result<_>>()?;
-            let lookup = lookup.in_partition(index_in(statement, &partition, &self.table, index)?, own);
-            scans.push(self.bound_to(statement, binding, partition)?.with_lookup(Some(lookup)));
-        }
-        Ok(scans)
-    }
-
     /// This scan of a partitioned table as a scan of one leaf partition, without a key look-up.
     pub(super) fn bound_to(
         &self,

@@ -4,10 +4,12 @@ use super::column_in;
 use crate::context::Statement;
 use crate::scan::filter::Predicate;
 use quiver_base::Result;
-use quiver_catalog::{Database, KeyColumn, KeyValues, PartitionDirectory, Table};
+use quiver_catalog::{Database, KeyColumn, KeyValues, PartitionDirectory, PartitionStrategy, Table};
 use quiver_cluster::ReadView;
-use quiver_storage::{Allowed, Constraint, RowFilter};
+use quiver_storage::{Allowed, Constraint, OrderKey, RowFilter};
+use std::cmp::Reverse;
 use std::fmt;
+use std::ops::Range;
 use std::sync::Arc;
 
 /// EXPLAIN names at most this many partitions.
@@ -19,6 +21,8 @@ pub(crate) struct Selected {
     pub(crate) table: Arc<Table>,
     /// Whether the partition's bounds imply the whole filter.
     pub(crate) is_covered: bool,
+    /// The positions of selected leaves whose rows all sort strictly before the rows of this one. It is empty without a sort.
+    pub(crate) preceding: Range<usize>,
 }
 
 /// The leaf partitions of `root` that can hold a row which passes a [resolved](Predicate::resolved) predicate and meets the constraints of an
@@ -28,6 +32,17 @@ pub(crate) fn prune(
     root: &Table,
     predicate: Option<&Arc<Predicate>>,
     outer: &[Constraint],
+) -> Result<Vec<Selected>> {
+    prune_for_sort(statement, root, predicate, outer, &[])
+}
+
+/// As [`prune`], but ranges of the leading keys of `sort` are in the order of that sort.
+pub(super) fn prune_for_sort(
+    statement: &dyn Statement,
+    root: &Table,
+    predicate: Option<&Arc<Predicate>>,
+    outer: &[Constraint],
+    sort: &[OrderKey],
 ) -> Result<Vec<Selected>> {
     let Some(view) = statement.view() else { return Ok(Vec::new()) };
     let filter = predicate.and_then(|predicate| predicate.known());
@@ -39,9 +54,10 @@ pub(crate) fn prune(
         root,
         predicate,
         filter,
+        sort,
         selected: Vec::new(),
     };
-    pruner.visit(root, &all, unproven.as_ref());
+    pruner.visit(root, &all, unproven.as_ref(), 0..0);
     Ok(pruner.selected)
 }
 
@@ -51,6 +67,7 @@ struct Pruner<'a> {
     root: &'a Table,
     predicate: Option<&'a Arc<Predicate>>,
     filter: Option<&'a dyn RowFilter>,
+    sort: &'a [OrderKey],
     selected: Vec<Selected>,
 }
 
@@ -67,11 +84,35 @@ fn key_values(allowed: &Allowed) -> Option<KeyValues<'_>> {
 
 impl Pruner<'_> {
     /// `unproven`: if the filter says no more than its constraints, those that the bounds above `level` do not imply.
-    fn visit(&mut self, level: &Table, all: &[&Constraint], unproven: Option<&Vec<&Constraint>>) {
+    /// `above`: the leaves that precede all rows of `level`.
+    fn visit(
+        &mut self,
+        level: &Table,
+        all: &[&Constraint],
+        unproven: Option<&Vec<&Constraint>>,
+        above: Range<usize>,
+    ) {
         let Some(directory) = self.database.partition_directory(level.id) else { return };
         let root = self.root;
         let first_key = level.partition_keys().first().and_then(|key| root.counterpart(level, key.column));
-        for number in self.numbers(level, directory, all) {
+        let mut numbers = self.numbers(level, directory, all);
+        let descending = self.sorts_descending(level);
+        // The default partition has rows from anywhere in the order, so it stays last and no range of its level precedes it.
+        let ranges = directory.members().len() - usize::from(directory.default_partition().is_some());
+        if descending == Some(true) {
+            numbers.sort_unstable_by_key(|number| (*number >= ranges, Reverse(*number)));
+        }
+        // Only a contiguous run of leaves is recorded. After a gap, the run of the outer level is kept, which skips more.
+        let start = if above.is_empty() {
+            Some(self.selected.len())
+        } else {
+            (above.end == self.selected.len()).then_some(above.start)
+        };
+        for number in numbers {
+            let preceding = match start {
+                Some(start) if descending.is_some() && number < ranges => start..self.selected.len(),
+                _ => above.clone(),
+            };
             let is_implied = |it: &Constraint| {
                 first_key.is_some_and(|key| key.id == it.column)
                     && key_values(&it.allowed).is_some_and(|values| directory.implies(number, &values))
@@ -80,12 +121,25 @@ impl Pruner<'_> {
                 unproven.map(|unproven| unproven.iter().copied().filter(|it| !is_implied(it)).collect());
             let table = &directory.members()[number];
             if table.is_partitioned() {
-                self.visit(table, all, left.as_ref());
+                self.visit(table, all, left.as_ref(), preceding);
             } else {
                 let is_covered = left.is_some_and(|left| left.is_empty());
-                self.selected.push(Selected { table: table.clone(), is_covered });
+                self.selected.push(Selected { table: table.clone(), is_covered, preceding });
             }
         }
+    }
+
+    /// The direction of the sort if it begins with all keys of a level of range partitions, each in the same direction.
+    fn sorts_descending(&self, level: &Table) -> Option<bool> {
+        let partitioning =
+            level.partitioning.as_ref().filter(|it| it.strategy == PartitionStrategy::Range)?;
+        let leading = self.sort.get(..partitioning.keys.len())?;
+        let descending = leading.first()?.descending;
+        let is_key = |(sorted, key): (&OrderKey, &KeyColumn)| {
+            sorted.descending == descending
+                && self.root.counterpart(level, key.column).is_some_and(|own| own.id == sorted.column)
+        };
+        leading.iter().zip(&partitioning.keys).all(is_key).then_some(descending)
     }
 
     /// The direct partitions of one level that the constraints allow.
