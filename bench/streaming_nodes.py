@@ -3,7 +3,8 @@
     target/bench/bin/python bench/streaming_nodes.py PROGRAM [--rows COUNT] [--baseline PROGRAM]
 
 Three replicas and four data nodes use a bucket with a latency of 30 ms. Four clients write batches of 1,000 rows of 768 dimensions, first through
-a follower without the bypass, and then through four streaming nodes. The figures include the merges, up to the end of a VACUUM.
+a follower without the bypass, and then through four streaming nodes. The figures include the merges, a VACUUM and the deletion of its
+garbage. That of a follower also includes the time until it has downloaded the result.
 Needs `ss` (Debian: iproute2). Exits with 1 if any node then takes more than a third of the first leader's time, or
 if the leader receives more than 300 bytes a row from other nodes.
 """
@@ -17,7 +18,7 @@ import struct
 import subprocess
 import sys
 import tempfile
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 
 import numpy as np
@@ -25,7 +26,7 @@ import psycopg
 from harness import nodes, throttled_s3
 from scale import head, row, usage
 
-DIM, BATCH, LATENCY = 768, 1_000, 0.03
+DIM, BATCH, LATENCY, PATIENCE = 768, 1_000, 0.03, 120
 STREAMING, DATA = [4, 5, 6, 7], [11, 12, 13, 14]
 SHARE_MAX, BYTES_MAX = 1 / 3, 300
 VECTORS = [
@@ -63,6 +64,14 @@ def received_from_nodes(node: nodes.Node, bucket: throttled_s3.Bucket) -> int:
     return sum(map(int, re.findall(r"bytes_received:(\d+)", "".join(own))))
 
 
+def segments_of(paths: Iterable[str | pathlib.Path]) -> set[str]:
+    return {path.parent.name for path in map(pathlib.Path, paths) if path.suffix == ".parquet"}
+
+
+def has_cached(node: nodes.Node, segments: set[str]) -> bool:
+    return segments <= segments_of(nodes.file_sizes(node.folder / "data" / "cache"))
+
+
 @contextlib.contextmanager
 def started(program: str, is_streaming: bool, bypass: list[str]) -> Iterator[tuple[nodes.Cluster, throttled_s3.Bucket]]:
     with tempfile.TemporaryDirectory() as folder, throttled_s3.bucket(pathlib.Path(folder, "s3")) as bucket:
@@ -92,7 +101,12 @@ def measure(cluster: nodes.Cluster, bucket: throttled_s3.Bucket, write: Write, r
         list(pool.map(load, range(len(sessions))))
     received = received_from_nodes(everyone[leader], bucket) - received
     cluster.execute("VACUUM t")
+    live = {str(segment) for (segment,) in cluster.execute("SELECT segment FROM quiver.segments")}
+    cluster.wait_for("garbage collection", lambda: segments_of(bucket.stored()) == live, PATIENCE)
     spent = {number: (usage(node)[0] - before[number]) * 1e6 / rows for number, node in everyone.items()}
+    for number in roles["follower"]:
+        cluster.wait_for("the follower's downloads", partial(has_cached, everyone[number], live), PATIENCE)
+        spent[number] = (usage(everyone[number])[0] - before[number]) * 1e6 / rows
     assert cluster.leader() == leader and cluster.execute("SELECT count(*) FROM t") == [(rows,)]
     return {role: max(spent[it] for it in numbers) for role, numbers in roles.items()} | {"bytes": received / rows}
 

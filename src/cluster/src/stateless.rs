@@ -266,7 +266,9 @@ impl Host for StatelessNode {
                     self.participant.serve(stream).await
                 }
                 WorkerRole::Query => self.searcher.serve(stream).await,
-                WorkerRole::Data => self.executor.serve(&self.env, &self.layouts, self.threads, stream).await,
+                WorkerRole::Data => {
+                    self.executor.serve_and_evict(&self.env, &self.layouts, self.threads, stream).await
+                }
             };
             if let Err(error) = served {
                 tracing::debug!(address = hello.address, %error, "a call failed");

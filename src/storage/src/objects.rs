@@ -8,6 +8,7 @@ mod answers;
 mod blocks;
 mod cache;
 mod copies;
+mod download;
 mod external;
 mod holds;
 mod integrity;
@@ -446,26 +447,24 @@ impl Objects {
     /// Deletes an object, or sees to it that it goes once nobody [holds](Objects::hold) it. One that is not there is no error. What is mapped stays
     /// readable.
     pub fn delete(&self, path: &str) -> Result<()> {
-        check_path(path)?;
-        if self.holds.defer(path) {
-            return Ok(());
-        }
-        self.delete_now(path)
+        self.delete_unless_held([path.to_owned()])
     }
 
-    fn delete_now(&self, path: &str) -> Result<()> {
-        self.drop_cached(&[path.to_owned()]);
-        self.here.lock().remove(path);
-        match &self.store {
-            Store::Local(store) => store.delete(path),
-            Store::Remote(store) => store.delete(path),
-        }
+    /// As [`Objects::delete`] for several objects, with few requests where the store allows it. After an error, any of them may be left.
+    pub fn delete_unless_held(&self, paths: impl IntoIterator<Item = String>) -> Result<()> {
+        let mut paths = Vec::from_iter(paths);
+        paths.iter().try_for_each(|path| check_path(path))?;
+        paths.retain(|path| !self.holds.defer(path));
+        self.delete_all(&paths)
     }
 
-    /// Deletes many objects, with few requests where the store allows it. Holds are not consulted: this is for backup destinations, which have none.
+    /// As [`Objects::delete_unless_held`], but regardless of holds.
     pub fn delete_all(&self, paths: &[String]) -> Result<()> {
         paths.iter().try_for_each(|path| check_path(path))?;
         self.drop_cached(paths);
+        for path in paths {
+            self.here.lock().remove(path);
+        }
         match &self.store {
             Store::Local(store) => paths.iter().try_for_each(|path| store.delete(path)),
             Store::Remote(store) => store.delete_all(paths),

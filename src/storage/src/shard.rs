@@ -6,6 +6,7 @@ mod garbage;
 mod import;
 mod integrity;
 pub(crate) mod inventory;
+mod prefetch;
 pub(crate) mod prewarm;
 pub(crate) mod temporary;
 mod unchanged;
@@ -36,6 +37,7 @@ use quiver_base::{
     Error, IndexId, Reservation, Result, RowId, SegmentId, ShardId, Timestamp, TxnId, batch_bytes,
 };
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Instant;
 
 /// Numbers about a shard, for views, EXPLAIN and scheduling.
@@ -67,6 +69,8 @@ pub struct Shard {
     changing: Mutex<Reservation>,
     arrivals: Mutex<Arrivals>,
     lineage: Mutex<Lineage>,
+    /// Whether a statement has read the shard in this process.
+    is_read: AtomicBool,
     /// Shared by running jobs, whose objects no manifest names yet; alone for who deletes objects that none names.
     writing_objects: RecursiveRwLock<()>,
     /// One collector at a time.
@@ -111,6 +115,7 @@ impl Shard {
             changing,
             arrivals: Mutex::new(Arrivals::new(Instant::now())),
             lineage: Mutex::default(),
+            is_read: AtomicBool::new(false),
             writing_objects: RecursiveRwLock::new(()),
             collecting: Mutex::new(()),
             local: Mutex::new(local),
@@ -434,17 +439,6 @@ impl Shard {
                 return Ok(());
             }
         }
-    }
-
-    /// Brings what any search reads from a remote store into this node's cache, as far as there is room.
-    pub fn warm(&self) -> Result<()> {
-        let version = self.version();
-        self.prefetch(version.segments.iter().flat_map(|sealed| sealed.meta().searched_objects()))
-    }
-
-    fn prefetch<'a>(&self, objects: impl Iterator<Item = &'a ObjectRef>) -> Result<()> {
-        let mut kept = objects.filter(|object| object.bytes < self.env.options.cold_bytes_min);
-        kept.try_for_each(|object| self.env.objects.prefetch(object))
     }
 
     /// Has the columns of the segments that a publish has added decoded in the background, as far as the cache has room. Blocks.

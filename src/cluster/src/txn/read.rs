@@ -135,7 +135,10 @@ impl SnapshotSource {
 
     fn without_buffered(&self, shard: ShardId, read_ts: Timestamp) -> Arc<Snapshot> {
         match self.group.shard(shard) {
-            Some(shard) => shard.snapshot(read_ts, self.staged),
+            Some(shard) => {
+                shard.note_read();
+                shard.snapshot(read_ts, self.staged)
+            }
             None => Snapshot::empty(read_ts),
         }
     }

@@ -65,19 +65,20 @@ impl Executor {
         has_time
     }
 
-    /// Serves the connection of one job. Index builds use up to `threads` threads.
-    pub(crate) async fn serve(
+    /// Serves the connection of one job, and returns the objects that its accepted result replaces. Index builds use up to `threads` threads.
+    async fn serve(
         &self,
         env: &Arc<StorageEnv>,
         layouts: &Arc<Layouts>,
         threads: usize,
         stream: Stream,
-    ) -> Result<()> {
+    ) -> Result<Vec<String>> {
         let (mut from, mut to) = tokio::io::split(stream);
         let order: JobOrder =
             read_up_to(&mut from, MESSAGE_BYTES_MAX).await?.ok_or_else(|| lost("the peer closed it"))?;
         let control = JobControl { threads, ..JobControl::default() };
         let (env, layouts, own, yields) = (env.clone(), layouts.clone(), control.clone(), order.yields);
+        let replaced = order.inputs.replaced_objects();
         let work = move || {
             let table: Table = serde_json::from_str(&order.table)
                 .map_err(|cause| Error::internal(format!("a job's table cannot be read: {cause}")))?;
@@ -99,20 +100,38 @@ impl Executor {
             }
         };
         self.ended.fetch_add(1, Ordering::Relaxed);
-        match output {
-            Ok(output) => self.offer(output, &mut from, &mut to).await,
-            Err(error) => write(&mut to, &JobNews::Failed(error.into())).await,
-        }
+        let is_accepted = match output {
+            Ok(output) => self.offer(output, &mut from, &mut to).await?,
+            Err(error) => write(&mut to, &JobNews::Failed(error.into())).await.map(|()| false)?,
+        };
+        Ok(if is_accepted { replaced } else { Vec::new() })
+    }
+
+    /// As [`Self::serve`], on a data node. No manifest tells such a node which of its cached objects have become garbage, so it evicts
+    /// the input of each merge.
+    pub(crate) async fn serve_and_evict(
+        &self,
+        env: &Arc<StorageEnv>,
+        layouts: &Arc<Layouts>,
+        threads: usize,
+        stream: Stream,
+    ) -> Result<()> {
+        let (replaced, objects) = (self.serve(env, layouts, threads, stream).await?, env.objects.clone());
+        blocking(move || {
+            objects.drop_cached(&replaced);
+            Ok(())
+        })
+        .await
     }
 
     /// Offers a job's result to the leader. A leader that has died, or been replaced, may have looked for leftover objects already, so the objects
-    /// stay only if it answers.
+    /// stay only if it answers. Returns whether it has.
     async fn offer(
         &self,
         output: JobOutput,
         from: &mut (impl AsyncRead + Unpin),
         to: &mut (impl AsyncWrite + Unpin),
-    ) -> Result<()> {
+    ) -> Result<bool> {
         let accepted = async {
             write(to, &JobNews::Finished(output.publish.clone()?)).await?;
             let answer = tokio::time::timeout(ACCEPT_MAX, read::<Accept>(from)).await;
@@ -124,11 +143,11 @@ impl Executor {
                 drop(output);
                 Ok(())
             };
-            return blocking(delete).await.and(told);
+            return blocking(delete).await.and(told).map(|()| false);
         }
         output.hand_over();
         self.done.fetch_add(1, Ordering::Relaxed);
-        write(to, &JobNews::HandedOver).await
+        write(to, &JobNews::HandedOver).await.map(|()| true)
     }
 }
 
@@ -155,6 +174,8 @@ impl Workers {
         let group = self.replica.data.values().next().filter(|_| self.takes_jobs());
         let group = group
             .ok_or_else(|| Error::new(SqlState::CANNOT_CONNECT_NOW, "the node is not accepting jobs now"))?;
-        self.executor.serve(&group.env, &self.layouts, self.replica.config.background_threads, stream).await
+        // A replica reads the replaced objects until it applies the publish, and evicts them then.
+        let threads = self.replica.config.background_threads;
+        self.executor.serve(&group.env, &self.layouts, threads, stream).await.map(drop)
     }
 }

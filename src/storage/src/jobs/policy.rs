@@ -40,6 +40,10 @@ const MERGE_PATIENCE: u32 = 10;
 /// While rows arrive, a segment gets cold lists only after so many times `settle_after`. Most are merged away before that.
 const COLD_LISTS_PATIENCE: u32 = 300;
 
+/// The share of dead rows past which a segment is rewritten during a bulk load. A load that replaces all rows then copies each old one
+/// about once, and not four times as with a fifth.
+const LOAD_DEAD_SHARE_MAX: f64 = 0.5;
+
 /// The key indexes that a shard keeps in memory, for segments that are older than a key, may take this share of the memory limit.
 const UNFILED_KEYS_SHARE: usize = 64;
 /// The bytes of a row in a key index.
@@ -209,8 +213,11 @@ impl Policy<'_> {
     /// Whether a segment is worth a rewrite that drops `deleted` rows besides those of its published bitmap.
     fn has_many_dead(&self, sealed: &Sealed, deleted: usize) -> bool {
         let meta = sealed.meta();
-        f64::from(meta.rows - meta.live_rows()) + deleted as f64
-            > f64::from(meta.rows) * self.env.options.dead_share_max
+        let share_max = match self.pace {
+            Pace::Load => self.env.options.dead_share_max.max(LOAD_DEAD_SHARE_MAX),
+            _ => self.env.options.dead_share_max,
+        };
+        f64::from(meta.rows - meta.live_rows()) + deleted as f64 > f64::from(meta.rows) * share_max
     }
 
     /// Whether a table with a time to live has come to rest with mostly dead rows in memory. Only a flush frees them.

@@ -53,6 +53,13 @@ impl JobInputs {
         Ok(JobInputs { shard: job.shard, kind: job.kind, as_of, segments, sizing: Some(sizing) })
     }
 
+    /// The objects that the result of the job replaces.
+    pub fn replaced_objects(&self) -> Vec<String> {
+        let is_merge = matches!(self.kind, JobKind::Compact | JobKind::Rewrite);
+        let objects = self.segments.iter().filter(|_| is_merge).flat_map(|(meta, _)| meta.objects());
+        objects.map(|object| object.path.clone()).collect()
+    }
+
     /// Does the job and makes its objects durable. Blocks.
     pub fn run(self, env: &Arc<StorageEnv>, layout: &TableLayout, control: &JobControl) -> JobOutput {
         let JobInputs { shard, kind, as_of, segments, sizing } = self;
@@ -105,7 +112,7 @@ impl JobOutput {
 
 impl Drop for JobOutput {
     fn drop(&mut self) {
-        if let Err(error) = self.written.iter().try_for_each(|path| self.env.objects.delete(path)) {
+        if let Err(error) = self.env.objects.delete_unless_held(self.written.drain(..)) {
             tracing::warn!(
                 %error,
                 "background job: could not delete the objects of an unfinished job; the leader will clean \

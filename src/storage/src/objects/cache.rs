@@ -177,7 +177,7 @@ impl Objects {
     }
 
     /// Removes objects from the cache, not from the store.
-    pub(crate) fn drop_cached(&self, paths: &[String]) {
+    pub fn drop_cached(&self, paths: &[String]) {
         for path in paths {
             self.maps.forget(path);
             if let Store::Remote(store) = &self.store {

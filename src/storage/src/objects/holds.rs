@@ -95,23 +95,19 @@ impl Objects {
 
     /// Deletes the objects that were to go and are no longer held. Blocks.
     pub fn delete_free(&self) {
-        let mut free = {
+        let free = {
             let mut state = self.holds.state.lock();
             if state.retry_at.is_some() {
                 return;
             }
             state.take_free()
         };
-        while let Some(path) = free.last() {
-            if let Err(error) = self.delete_now(path) {
-                tracing::warn!(%error, "object store: could not delete an unused object; retrying later");
-                let mut state = self.holds.state.lock();
-                // No hold that began after the deletion needs these objects.
-                state.deferred.extend(free.into_iter().map(|path| (path, 0)));
-                state.retry_at = Some(Instant::now() + RETRY_AFTER);
-                return;
-            }
-            free.pop();
+        if let Err(error) = self.delete_all(&free) {
+            tracing::warn!(%error, "object store: could not delete an unused object; retrying later");
+            let mut state = self.holds.state.lock();
+            // No hold that began after the deletion needs these objects.
+            state.deferred.extend(free.into_iter().map(|path| (path, 0)));
+            state.retry_at = Some(Instant::now() + RETRY_AFTER);
         }
     }
 }

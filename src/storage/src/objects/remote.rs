@@ -1,11 +1,10 @@
 //! Objects behind a network: where they are in the store, reads in parts, and the folder they are cached in.
 
+use super::ObjectsOptions;
 use super::abandoned::Abandoned;
 use super::local::{RealFs, TempFile, list_files, sweep};
-use super::maps::MapTable;
 use super::requests::{Asked, Patience, RemoteObjects, Requests, hedged};
 use super::upload::Notes;
-use super::{ObjectRef, ObjectsOptions};
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
 use object_store::ObjectStoreExt;
@@ -13,9 +12,7 @@ use object_store::path::Path as StorePath;
 use quiver_base::{Error, Result, SqlState};
 use std::fmt;
 use std::fs;
-use std::future::Future;
 use std::ops::Range;
-use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -23,7 +20,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 
 const TEMP_DIR: &str = ".tmp";
 /// Parts of one object on their way at once.
-const PARTS_IN_FLIGHT: usize = 4;
+pub(super) const PARTS_IN_FLIGHT: usize = 4;
 /// Parts of objects on their way at once for searches, and their bytes.
 const RANGES_IN_FLIGHT: usize = 128;
 const KILOBYTES_IN_FLIGHT: usize = 64 * 1024;
@@ -45,7 +42,7 @@ pub(super) struct RemoteStore {
     pub(super) prefix: String,
     options: ObjectsOptions,
     gate: Arc<Gate>,
-    downloads: Abandoned<String, ()>,
+    pub(super) downloads: Abandoned<String, ()>,
     reads: Abandoned<Ranges, Vec<Bytes>>,
     pub(super) requests: Requests,
     pub(super) notes: Arc<Notes>,
@@ -206,56 +203,10 @@ impl RemoteStore {
         in_steps(range, self.part_bytes())
     }
 
-    /// Fetches an object into the cache folder and enters it in `maps`. The download goes on if the caller is cancelled.
-    pub(super) fn download(&self, object: &ObjectRef, maps: &Arc<MapTable>) -> Result<()> {
-        let download = match self.downloads.take(&object.path).filter(|download| !download.has_ended()) {
-            Some(download) => download,
-            // An abandoned download has ended since the caller looked.
-            None if maps.is_cached(&object.path) => return Ok(()),
-            None => self.requests.start(self.fetch(object.clone(), maps.clone())?)?,
-        };
-        self.downloads.wait(&self.requests, object.path.clone(), object.bytes, download)
-    }
-
-    fn fetch(
-        &self,
-        object: ObjectRef,
-        maps: Arc<MapTable>,
-    ) -> Result<impl Future<Output = Result<()>> + use<>> {
-        let (temp, target) = (Arc::new(self.create_temp()?), self.cache_path(&object.path));
-        let (asked, parts) = (self.asking("reading", &object.path), self.parts(0..object.bytes));
-        Ok(async move {
-            let caching = format!("caching object \"{}\"", object.path);
-            let fetch_part = |part: Range<u64>| {
-                let (asked, temp, caching) = (asked.clone(), temp.clone(), caching.clone());
-                async move {
-                    let bytes = part_of(asked, part.clone()).await?;
-                    let written =
-                        tokio::task::spawn_blocking(move || temp.file.write_all_at(&bytes, part.start));
-                    written.await.unwrap_or_else(|panic| Err(panic.into())).map_err(|e| Error::io(caching, e))
-                }
-            };
-            let fetched = futures::stream::iter(parts).map(fetch_part).buffer_unordered(PARTS_IN_FLIGHT);
-            fetched.try_collect::<()>().await?;
-            move_file(&temp.path, &target).map_err(|e| Error::io(&caching, e))?;
-            maps.add_cached(&object.path, object.bytes);
-            Ok(())
-        })
-    }
-
-    pub(super) fn delete(&self, path: &str) -> Result<()> {
-        let deleted =
-            self.ask(self.asking("deleting", path), |store, at| async move { store.delete(&at).await });
-        match deleted {
-            Err(e) if e.state() == SqlState::UNDEFINED_FILE => Ok(()),
-            other => other,
-        }
-    }
-
     pub(super) fn delete_all(&self, paths: &[String]) -> Result<()> {
         for batch in paths.chunks(DELETES_AT_ONCE) {
             let keys: Vec<StorePath> = batch.iter().map(|path| self.store_path(path)).collect();
-            self.ask(self.asking("deleting", &batch[0]), move |store, _| {
+            let deleted = self.ask(self.asking("deleting", &batch[0]), move |store, _| {
                 let mut answers = store.delete_stream(futures::stream::iter(keys.clone()).map(Ok).boxed());
                 async move {
                     while let Some(answer) = answers.next().await {
@@ -266,7 +217,11 @@ impl RemoteStore {
                     }
                     Ok(())
                 }
-            })?;
+            });
+            match deleted {
+                Err(error) if error.state() == SqlState::UNDEFINED_FILE => {}
+                other => other?,
+            }
         }
         Ok(())
     }
@@ -323,7 +278,7 @@ pub fn stored_key(prefix: &str) -> String {
     StorePath::from(prefix).into()
 }
 
-fn move_file(from: &Path, to: &Path) -> std::io::Result<()> {
+pub(super) fn move_file(from: &Path, to: &Path) -> std::io::Result<()> {
     to.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::rename(from, to))
 }
 
@@ -331,6 +286,11 @@ fn move_file(from: &Path, to: &Path) -> std::io::Result<()> {
 pub(super) fn in_steps(range: Range<u64>, step: u64) -> Vec<Range<u64>> {
     let starts = (range.start..range.end).step_by(step as usize);
     starts.map(|at| at..range.end.min(at + step)).collect()
+}
+
+/// Makes a request for so many bytes, and hedges it if they are few.
+pub(super) async fn hedged_if_small<F: Future>(bytes: u64, first: F, second: F) -> F::Output {
+    if bytes <= HEDGED_BYTES_MAX { hedged(first, second).await } else { first.await }
 }
 
 /// Reads a part of an object, all of it.
@@ -342,8 +302,7 @@ async fn part_of(asked: Asked, range: Range<u64>) -> Result<Bytes> {
                 let (store, at, range) = (store.clone(), at.clone(), range.clone());
                 async move { store.get_range(&at, range).await }
             };
-            let (first, second) = (read(), read());
-            async move { if wanted <= HEDGED_BYTES_MAX { hedged(first, second).await } else { first.await } }
+            hedged_if_small(wanted, read(), read())
         })
         .await?;
     if bytes.len() as u64 != wanted {

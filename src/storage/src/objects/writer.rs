@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 /// What is written at once, from a multiple of it on: Linux keeps such a piece in one huge page, if the file system can (ext4 from 6.16 on, XFS), and
 /// maps it so. A walk through a graph touches hundreds of pages.
-const PIECE_BYTES: usize = 2 << 20;
+pub(super) const PIECE_BYTES: usize = 2 << 20;
 /// The disk gets a local object in steps of this size while it is being written, so that the final fsync has little to wait for.
 const WRITEBACK_BYTES: u64 = 8 << 20;
 

@@ -526,6 +526,22 @@ fn deleted_rows_that_somebody_may_see_count_as_rows() {
 }
 
 #[test]
+fn a_bulk_load_rewrites_a_segment_only_once_half_of_it_is_dead() {
+    let rewritten = |dead: u64, pace| {
+        let shard = trickling(&[1_000]);
+        shard.commit(
+            Timestamp(50_000),
+            ShardWrite { inserts: vec![], deletes: (1..=dead).map(RowId).collect() },
+            None,
+        );
+        let job = shard.work(&layout(), &[], &[JobKind::BuildIndex], Timestamp(50_000), pace);
+        job.is_some_and(|job| job.kind == JobKind::Compact)
+    };
+    assert_eq!([300, 600].map(|dead| rewritten(dead, Pace::Load)), [false, true]);
+    assert_eq!([100, 300].map(|dead| rewritten(dead, Pace::Settled)), [false, true]);
+}
+
+#[test]
 fn searches_at_once_find_what_each_finds_alone() {
     let shard = Shard::new(ShardId(1), env());
     let mut list: Vec<Row> = (1..=600).map(|id| Row::new(id, (id * 37 % 600) as i64)).collect();

@@ -121,33 +121,18 @@ pub(crate) fn collect(
     let held: HashSet<String> = paths_of(false).collect();
     let unneeded = paths_of(true).filter(|path| !named.contains(path) && !held.contains(path));
     let permitted: HashSet<String> = permitted(env, unneeded.collect())?.into_iter().collect();
-    let mut deleted = 0;
-    let mut kept = Vec::new();
-    let mut failed = None;
-    for (mut entry, is_free) in retired.drain(..).zip(are_free) {
-        if !is_free || failed.is_some() {
-            kept.push(entry);
-            continue;
-        }
-        let gone = entry.paths.iter().filter(|path| permitted.contains(*path));
-        match gone.map(|path| env.objects.delete(path)).collect::<Result<Vec<()>>>() {
-            Ok(paths) => deleted += paths.len(),
-            Err(error) => {
-                entry.segment = Weak::new();
-                failed = Some(error);
-                kept.push(entry);
-            }
-        }
-    }
-    *retired = kept;
-    failed.map_or(Ok(deleted), Err)
+    let (count, deleted) = (permitted.len(), env.objects.delete_unless_held(permitted));
+    let mut are_free = are_free.into_iter();
+    retired.retain(|_| are_free.next() != Some(true) || deleted.is_err());
+    deleted.map(|()| count)
 }
 
 /// Deletes what a job that ended in nothing has written.
 pub(crate) fn discard(env: &StorageEnv, publish: &Publish, named: &HashSet<String>) -> Result<usize> {
     let orphans = publish.objects().into_iter().filter(|object| !named.contains(&object.path));
-    let deleted = orphans.map(|object| env.objects.delete(&object.path)).collect::<Result<Vec<()>>>()?;
-    Ok(deleted.len())
+    let paths: Vec<String> = orphans.map(|object| object.path.clone()).collect();
+    let count = paths.len();
+    env.objects.delete_unless_held(paths).map(|()| count)
 }
 
 /// Deletes those of a shard's stored objects that nothing names: leftovers of jobs that a crash cut off.
@@ -159,6 +144,6 @@ pub(crate) fn sweep(env: &StorageEnv, stored: &[ObjectInfo], named: &HashSet<Str
 /// Deletes objects as far as that is permitted, and returns how many.
 pub(crate) fn delete(env: &StorageEnv, paths: Vec<String>) -> Result<usize> {
     let paths = permitted(env, paths)?;
-    paths.iter().try_for_each(|path| env.objects.delete(path))?;
-    Ok(paths.len())
+    let count = paths.len();
+    env.objects.delete_unless_held(paths).map(|()| count)
 }

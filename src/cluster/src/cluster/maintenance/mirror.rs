@@ -126,7 +126,7 @@ impl Mirror {
                 }
                 false => {
                     shard.leave_garbage();
-                    if self.searches_here(id) { shard.warm().map(|()| true) } else { Ok(true) }
+                    if self.searches_here(id) { shard.prefetch_searched() } else { Ok(true) }
                 }
             });
             match done {

@@ -79,6 +79,18 @@ fn small_and_large_objects_come_back() {
 }
 
 #[test]
+fn parts_of_several_pieces_are_downloaded_to_their_places() {
+    let remote = Remote::new();
+    let options = || ObjectsOptions { part_bytes: (5 << 20) + 3, ..ObjectsOptions::new(remote.dir.path()) };
+    let open = || Objects::remote(remote.store.clone(), "prefix", options()).unwrap();
+    let content: Vec<u8> = (0..(10 << 20) + 77).map(|at| (at % 251) as u8).collect();
+    let object = open().put("a/large", &content).unwrap();
+    fs::remove_file(remote.cached(&object)).unwrap();
+    remote.store.inject(Fault::LoseAnswer, 2);
+    assert!(**open().map(&object).unwrap() == content[..]);
+}
+
+#[test]
 fn failures_that_pass_are_not_noticed() {
     let remote = Remote::new();
     let objects = remote.open(u64::MAX);
