@@ -1,7 +1,9 @@
 //! Which statement a thread works for, and whether that is to stop. What computes for long asks here between its steps, so that nobody has
-//! to hand a flag down to it. Who sets the flag, and why, is the session's business.
+//! to hand a flag down to it. Who sets the flag, and why, is the session's business. The work for a statement also has a
+//! [memo](with_memo), which ends with that work.
 
 use super::{Error, Result, SqlState};
+use std::any::Any;
 use std::cell::RefCell;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -11,8 +13,11 @@ use std::task::{Context, Poll};
 /// Set when a statement is to stop.
 pub type InterruptFlag = Arc<AtomicBool>;
 
+type Memo = Option<Box<dyn Any + Send>>;
+
 thread_local! {
     static CURRENT: RefCell<Option<InterruptFlag>> = const { RefCell::new(None) };
+    static MEMO: RefCell<Memo> = const { RefCell::new(None) };
 }
 
 /// Fails with 57014 if the statement that this thread works for is to stop. Costs a nanosecond or two.
@@ -28,18 +33,30 @@ pub fn interrupt_flag() -> Option<InterruptFlag> {
     CURRENT.with_borrow(Clone::clone)
 }
 
+/// Gives `act` the value that its last call within the same future or [piece of work](interruptible) has left. The memo holds one
+/// value, so a call with another type starts anew. Outside of a statement, nothing is kept.
+pub fn with_memo<M: Any + Default + Send, T>(act: impl FnOnce(&mut M) -> T) -> T {
+    let mut memo: Box<M> = MEMO.take().and_then(|it| it.downcast().ok()).unwrap_or_default();
+    let result = act(&mut memo);
+    if CURRENT.with_borrow(Option::is_some) {
+        MEMO.set(Some(memo));
+    }
+    result
+}
+
 /// Does work for the statement with that flag.
 pub fn interruptible<T>(flag: Option<InterruptFlag>, work: impl FnOnce() -> T) -> T {
-    let _entered = Entered(CURRENT.replace(flag));
+    let _entered = Entered(CURRENT.replace(flag), MEMO.take());
     work()
 }
 
 /// Back to the statement of before when it is dropped, also by a panic.
-struct Entered(Option<InterruptFlag>);
+struct Entered(Option<InterruptFlag>, Memo);
 
 impl Drop for Entered {
     fn drop(&mut self) {
         CURRENT.set(self.0.take());
+        MEMO.set(self.1.take());
     }
 }
 
@@ -48,12 +65,13 @@ impl Drop for Entered {
 pub struct Interruptible<F> {
     flag: Option<InterruptFlag>,
     future: F,
+    memo: Memo,
 }
 
 impl<F> Interruptible<F> {
     /// Of the statement with that flag.
     pub fn new(flag: Option<InterruptFlag>, future: F) -> Interruptible<F> {
-        Interruptible { flag, future }
+        Interruptible { flag, future, memo: None }
     }
 }
 
@@ -61,8 +79,12 @@ impl<F: Future + Unpin> Future for Interruptible<F> {
     type Output = F::Output;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
-        let flag = self.flag.clone();
-        interruptible(flag, || Pin::new(&mut self.future).poll(cx))
+        interruptible(self.flag.clone(), || {
+            MEMO.set(self.memo.take());
+            let polled = Pin::new(&mut self.future).poll(cx);
+            self.memo = MEMO.take();
+            polled
+        })
     }
 }
 
@@ -97,6 +119,25 @@ mod tests {
             assert!(interrupt_flag().is_some_and(|flag| Arc::ptr_eq(&flag, &outer)));
         });
         assert!(check_interrupts().is_ok() && interrupt_flag().is_none());
+    }
+
+    #[test]
+    fn a_memo_lasts_as_long_as_its_work() {
+        let count = || {
+            with_memo(|calls: &mut u32| {
+                *calls += 1;
+                *calls
+            })
+        };
+        let flag = || Some(InterruptFlag::default());
+        assert_eq!([count(), count()], [1, 1]);
+        assert_eq!(interruptible(flag(), || [count(), interruptible(flag(), count), count()]), [1, 1, 2]);
+        let third_poll = std::future::poll_fn(|_| if count() < 3 { Poll::Pending } else { Poll::Ready(()) });
+        let mut future = Interruptible::new(flag(), third_poll);
+        let mut poll =
+            || Pin::new(&mut future).poll(&mut Context::from_waker(std::task::Waker::noop())).is_ready();
+        assert_eq!([poll(), poll(), poll()], [false, false, true]);
+        assert_eq!(count(), 1);
     }
 
     #[test]

@@ -52,7 +52,7 @@ pub use ids::{
     Term, Timestamp, TxnId,
 };
 pub use interrupts::{
-    InterruptFlag, InterruptPace, Interruptible, check_interrupts, interrupt_flag, interruptible,
+    InterruptFlag, InterruptPace, Interruptible, check_interrupts, interrupt_flag, interruptible, with_memo,
 };
 pub use intervals::{IntervalField, IntervalFields, IntervalModifier};
 pub use memory::{MemoryBudget, MemoryCache, MemoryQuota, Reservation, resident_bytes};

@@ -1,8 +1,9 @@
 //! The columns of `json_to_record` and its relatives. Each function takes an object and a key, and returns the member in the text form of
 //! the column's type.
 
+use super::documents::member;
 use super::raw::{as_text, as_written, elements};
-use super::{Show, each_text, member};
+use super::{Show, each_text};
 use crate::Function;
 use arrow::array::{Array, ArrayRef, AsArray, StringArray};
 use datafusion::logical_expr::Volatility;
@@ -31,7 +32,7 @@ fn column(name: &str, show: Show) -> Function {
                 let message = "cannot make a record of a JSON value that is not an object";
                 return Err(Error::new(SqlState::INVALID_PARAMETER_VALUE, message));
             }
-            member(object, keys.value(row))?.filter(|value| *value != "null").map_or(Ok(None), show)
+            member(object, keys.value(row)).filter(|value| *value != "null").map_or(Ok(None), show)
         })
     })
 }
@@ -120,7 +121,7 @@ fn literal(
         SqlType::Record(row) if value.starts_with('{') => {
             let fields = row.fields.iter().enumerate().map(|(at, (name, ty))| {
                 let base = base.and_then(|base| base.as_struct_opt()?.columns().get(at));
-                Ok(literal(member(value, name)?, base, ty, style)?.map_or_else(String::new, |it| quoted(&it)))
+                Ok(literal(member(value, name), base, ty, style)?.map_or_else(String::new, |it| quoted(&it)))
             });
             Some(format!("({})", fields.collect::<Result<Vec<_>>>()?.join(",")))
         }
