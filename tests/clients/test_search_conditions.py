@@ -89,3 +89,34 @@ def test_a_list_parameter_above_a_search_keeps_the_plan(docs):
     found = [ids(docs, f"EXECUTE s('{it}')") for it in lists]
     assert found == [[99, 102], [100], [99, 100, 102], [], [99, 100]]
     assert ids(docs, "SELECT generic_plans FROM pg_prepared_statements WHERE name = 's'") == [4]
+
+
+@pytest.mark.parametrize(
+    ("query", "found"),
+    [
+        ("SELECT id FROM docs WHERE owner = $2 ORDER BY coalesce(1 - (v <-> $1), 0) + id * 0.001 DESC", 101),
+        ("SELECT id FROM docs WHERE owner = 1 ORDER BY coalesce(v <-> $1, 9) * $2 + id * 0.001", 101),
+        ("SELECT id FROM docs WHERE owner = $2 ORDER BY CASE WHEN v IS NULL THEN 9 ELSE v <-> $1 END", 101),
+        ("SELECT id FROM (SELECT id, v <-> $1 d FROM docs WHERE owner = $2) s ORDER BY d / max(d) OVER ()", 101),
+        ("SELECT owner FROM docs WHERE id > $2 GROUP BY owner ORDER BY avg(v <-> $1)", 2),
+    ],
+)
+def test_a_score_that_no_search_serves_keeps_its_plan(docs, query, found):
+    docs.execute(f"PREPARE s(vector, int) AS {query} LIMIT 1")
+    assert [ids(docs, "EXECUTE s('[100.3,0.1]', 1)") for _ in range(3)] == [[found]] * 3
+    assert ids(docs, "SELECT generic_plans FROM pg_prepared_statements WHERE name = 's'") == [2]
+
+
+@pytest.mark.parametrize("key", ["$2 * (v <-> $1)", "CASE WHEN $2 > 0 THEN v <-> $1 ELSE id END"])
+def test_a_parameter_that_may_allow_a_search_gets_custom_plans(docs, key):
+    docs.execute(f"PREPARE s(vector, float8) AS SELECT id FROM docs ORDER BY {key} LIMIT 1")
+    assert [ids(docs, "EXECUTE s('[100.3,0.1]', 1)") for _ in range(3)] == [[100]] * 3
+    assert ids(docs, "SELECT generic_plans FROM pg_prepared_statements WHERE name = 's'") == [0]
+
+
+@pytest.mark.parametrize(("column", "has_rounds", "found"), [("id", False, [30, 29]), ("owner", True, [99, 102])])
+def test_a_recursion_that_chooses_rows_by_their_key_runs_once(docs, column, has_rounds, found):
+    query = f"""WITH RECURSIVE r (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM r WHERE n < 30)
+        SELECT id FROM r JOIN docs ON {column} = n ORDER BY {NEAR} LIMIT 2"""
+    assert ("TopKRounds" in explain(docs, query)) == has_rounds
+    assert ids(docs, query) == found

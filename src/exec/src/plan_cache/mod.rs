@@ -6,6 +6,7 @@ mod generic;
 pub(crate) mod inner_query;
 mod inner_rows;
 pub(crate) mod late_plans;
+mod missed_searches;
 pub(crate) mod pages;
 mod reusable;
 pub(crate) mod shared;
@@ -13,7 +14,7 @@ mod slots;
 mod values;
 
 use crate::operators::subqueries::SubqueriesExec;
-use crate::plan_nodes::{Expression, Node, Plan, Role, SHARED_QUERY, has_expression, role};
+use crate::plan_nodes::{Expression, Node, Plan, Role, has_expression, role};
 use generic::{Execution, Scanned};
 pub use generic::{GenericPlan, Rows};
 use reusable::ReusablePlan;
@@ -23,20 +24,18 @@ use values::has_volatile_values;
 use crate::context::Statement;
 use crate::effects::shared_query::may_outlive_its_plan;
 use crate::effects::waiting::{in_task_of_its_own, may_wait};
-use crate::expressions::distances::is_distance_function;
 use crate::expressions::lists::OneOf;
 use crate::expressions::params::Param;
 use crate::inline::{self, Run};
 use crate::logical_passes::late_columns::fetched_late;
 use crate::logical_passes::optimized;
-use crate::operators::apply::LateralApplyExec;
 use crate::recursion::short_recursion;
 use crate::scalar::one_row::projected;
 use crate::scan::CollectionScanExec;
 use crate::scan::PARALLEL_SCAN_ROWS_MIN;
 use crate::scan::key_lookup::KeyLookup;
 use crate::scan::partitions::rough_rows;
-use crate::search::{SearchExec, computed, sorts_looked_up_rows};
+use crate::search::{SearchExec, sorts_looked_up_rows};
 use crate::simplify::has_count;
 use crate::spill::widths::{computed_bytes, wide_projections};
 use crate::{Engine, QueryContext};
@@ -47,7 +46,6 @@ use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{Case, Expr, LogicalPlan};
 use datafusion::physical_expr::ScalarFunctionExpr;
-use datafusion::physical_expr::expressions::{CaseExpr, Column};
 use datafusion::physical_expr::scalar_subquery::ScalarSubqueryExpr;
 use datafusion::physical_expr::utils::collect_columns;
 use datafusion::physical_expr_common::physical_expr::is_volatile;
@@ -255,22 +253,10 @@ fn can_run_again(plan: &Arc<dyn ExecutionPlan>, reuse: Reuse, scanned: &mut Vec<
             && search.children().into_iter().all(|child| can_run_again(child, reuse, scanned));
     }
     Node::of(plan).is_reusable
-        && !sorts_distances(plan, reuse)
+        && !missed_searches::may_miss_search(plan, reuse)
         // For the list of an outer row, a set for each batch costs less than a plan.
         && (reuse == Reuse::ForEachRow || !has_computed_list(plan))
         && plan.children().into_iter().all(|child| can_run_again(child, reuse, scanned))
-}
-
-/// Whether the nearest rows are sought by a sort alone: with the values of a run there may be a search for them.
-fn sorts_distances(plan: &Arc<dyn ExecutionPlan>, reuse: Reuse) -> bool {
-    let is_search = |node: &Arc<dyn ExecutionPlan>| {
-        node.is::<SearchExec>() || node.downcast_ref().is_some_and(LateralApplyExec::searches)
-    };
-    let searches = || plan.exists(|node| Ok(is_search(node))).unwrap_or_default();
-    plan.downcast_ref::<SortExec>().is_some_and(|sort| sort.fetch().is_some() && !has_mixed_score(sort))
-        && measures(plan)
-        && !searches()
-        && scans_table(plan, reuse)
 }
 
 /// The look-ups below the operators that keep the nearest rows. `is_ranked` says that there is one above the plan.
@@ -280,36 +266,6 @@ fn ranked_lookups(plan: &Plan, is_ranked: bool) -> Vec<Arc<KeyLookup>> {
     let own =
         plan.downcast_ref::<CollectionScanExec>().filter(|_| is_ranked).and_then(|scan| scan.lookup.clone());
     plan.children().into_iter().flat_map(|input| ranked_lookups(input, is_ranked)).chain(own).collect()
-}
-
-/// Whether the first key of a sort combines a distance with another column, as `distance - 0.1 * popularity` does. No search has that order.
-fn has_mixed_score(sort: &SortExec) -> bool {
-    let (mut has_distance, mut has_column) = (false, false);
-    let visited = computed(&sort.expr().first().expr, sort.input()).apply(|part| {
-        let call = part.downcast_ref::<ScalarFunctionExpr>();
-        let is_distance = call.is_some_and(|call| is_distance_function(call.fun()));
-        has_distance |= is_distance;
-        has_column |= part.is::<Column>();
-        // A parameter may choose one operand of these, and drop the others.
-        let is_choice = part.is::<CaseExpr>() || call.is_some_and(|call| call.name() == "coalesce");
-        Ok(if is_distance || is_choice { TreeNodeRecursion::Jump } else { TreeNodeRecursion::Continue })
-    });
-    let mut rows = sort.input();
-    while let Some(projection) = rows.downcast_ref::<ProjectionExec>() {
-        rows = projection.input();
-    }
-    visited.is_ok() && has_distance && has_column && !computes_from_parameters(rows)
-}
-
-/// Whether a plan reads a table that a search could read in its place. No search replaces a lookup by key. An exact search of some rows
-/// of a table gains too little to pay for a plan for each outer row.
-fn scans_table(plan: &Plan, reuse: Reuse) -> bool {
-    let Some(scan) = plan.downcast_ref::<CollectionScanExec>() else {
-        return plan.name() != SHARED_QUERY && plan.children().into_iter().any(|it| scans_table(it, reuse));
-    };
-    let may_have_index = scan.table.is_partitioned() || scan.table.indexes.iter().any(|it| it.is_vector());
-    let reads_all_rows = scan.predicate.is_none() && scan.join_keys.is_none();
-    scan.lookup.is_none() && (reuse == Reuse::ForEachStatement || may_have_index || reads_all_rows)
 }
 
 /// Whether an operator compares rows with a list that it computes from parameters for each batch, while a custom plan makes a set of it
@@ -322,34 +278,6 @@ fn has_computed_list(plan: &Plan) -> bool {
     };
     let has_one = |expr: &Expression| OneOf::of(expr).is_some_and(|(_, list)| is_of_parameters(list));
     has_expression(plan, |expr| expr.exists(|part| Ok(has_one(part))).unwrap_or(true))
-}
-
-/// Whether a column of a plan, or of a plan below it, may be a constant once the parameters are known.
-fn computes_from_parameters(plan: &Plan) -> bool {
-    let is_parameter = |expr: &Expression| {
-        Ok(expr.downcast_ref::<ScalarFunctionExpr>().is_some_and(|call| call.fun().inner().is::<Param>()))
-    };
-    let has_one = |node: &Plan| {
-        Ok(role(node) == Role::Projects
-            && has_expression(node, |expr| expr.exists(is_parameter).unwrap_or(true)))
-    };
-    plan.exists(has_one).unwrap_or(true)
-}
-
-fn measures(plan: &Plan) -> bool {
-    // A search has been found there; a bound on a distance is no order.
-    if plan.is::<SearchExec>() || plan.is::<CollectionScanExec>() {
-        return false;
-    }
-    let is_measure = |expr: &Expression| {
-        let call = expr.downcast_ref::<ScalarFunctionExpr>().filter(|call| is_distance_function(call.fun()));
-        // No value of a parameter makes a search of the distance between two stored vectors.
-        Ok(call.is_some_and(|call| {
-            computes_from_parameters(plan) || call.args().iter().any(|it| collect_columns(it).is_empty())
-        }))
-    };
-    has_expression(plan, |expr| expr.exists(is_measure).unwrap_or(true))
-        || plan.children().into_iter().any(measures)
 }
 
 /// Whether any operator of a plan calls a function that must not be called twice in place of once.
