@@ -2,6 +2,7 @@
 //! found by an index, quick searches, and joins of these. It collects no metrics.
 
 mod joins;
+mod unnest;
 
 use self::joins::joined;
 use crate::QueryContext;
@@ -168,7 +169,8 @@ fn of_other(plan: &Plan, run: &Run<'_>) -> Result<Option<Vec<RecordBatch>>> {
         if found.iter().any(|batch| unnested_bytes(unnest, batch) > JOINED_BYTES_MAX) {
             return Ok(None);
         }
-        return over(found, plan, run);
+        return unnest::unnested(unnest, &found)?
+            .map_or_else(|| over(found, plan, run), |rows| Ok(Some(rows)));
     }
     if plan.is::<LazyMemoryExec>() {
         // The copy has its own metrics, which would otherwise grow with each run of a cached plan.

@@ -28,7 +28,8 @@ pub fn unused_indexes(plan: &Plan) -> Vec<String> {
 }
 
 fn collect_lines(node: &Plan, lines: &mut Vec<String>) {
-    let of_others = || node.downcast_ref().map_or_else(|| why_all_rows(as_planned(node)), why_sorted);
+    let planned = as_planned(node);
+    let of_others = || planned.downcast_ref().map_or_else(|| why_all_rows(planned), why_sorted);
     let line = node.downcast_ref().map_or_else(of_others, SearchExec::why_exact);
     lines.extend(line.filter(|line| !lines.contains(line)));
     // The second input of rounds runs only if the first one has not found enough rows.

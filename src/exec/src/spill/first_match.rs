@@ -4,16 +4,18 @@
 use super::nested_loop::outer_side;
 use super::stand_in::Batches;
 use crate::operators::found_rows::without_promises;
-use crate::plan_nodes::Plan;
+use crate::plan_nodes::{Expression, Plan};
 use arrow::array::{ArrayRef, AsArray, BooleanArray, UInt64Array};
 use arrow::compute::{concat_batches, filter_record_batch, not, take};
 use arrow::datatypes::SchemaRef;
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use datafusion::common::runtime::SpawnedTask;
+use datafusion::common::tree_node::TreeNode;
 use datafusion::common::{JoinSide, JoinType, ScalarValue};
 use datafusion::error::{DataFusionError, Result};
 use datafusion::execution::TaskContext;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
+use datafusion::physical_expr::ScalarFunctionExpr;
 use datafusion::physical_plan::joins::NestedLoopJoinExec;
 use datafusion::physical_plan::joins::utils::JoinFilter;
 use datafusion::physical_plan::union::UnionExec;
@@ -25,7 +27,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 /// With up to this many pairs of rows, the planned join is quick enough.
-pub(super) const PAIRS_MAX: usize = 1 << 18;
+const PAIRS_MAX: usize = 1 << 18;
+/// The same for a condition that calls a function, such as a distance or a pattern match, which takes far longer than a comparison.
+const CALLED_PAIRS_MAX: usize = 1 << 13;
 /// The first round compares this many inner rows, and each further round this many times more, up to a batch.
 const GROWTH: usize = 4;
 
@@ -33,6 +37,12 @@ const GROWTH: usize = 4;
 pub(super) fn condition(join: &NestedLoopJoinExec) -> Option<&JoinFilter> {
     use JoinType::{Full, Inner, Left, Right};
     join.filter().filter(|_| !matches!(join.join_type(), Inner | Left | Right | Full))
+}
+
+/// The most pairs of rows for which the planned join with this condition is quick enough.
+pub(super) fn pairs_max(condition: &JoinFilter) -> usize {
+    let is_call = |part: &Expression| Ok(part.is::<ScalarFunctionExpr>() && !part.children().is_empty());
+    if condition.expression().exists(is_call).unwrap_or(false) { CALLED_PAIRS_MAX } else { PAIRS_MAX }
 }
 
 /// One execution of such a join.

@@ -21,7 +21,7 @@ const OUTPUT_SHARE: usize = 256;
 const OUTPUT_BYTES_MIN: usize = 256 << 10;
 
 /// The columns that an operator unnests, if all of them can be cut.
-fn list_columns(unnest: &UnnestExec) -> Option<Vec<usize>> {
+pub(crate) fn list_columns(unnest: &UnnestExec) -> Option<Vec<usize>> {
     let (schema, lists) = (unnest.input().schema(), unnest.list_column_indices());
     let plain = lists.iter().map(|list| {
         let at = list.index_in_input_schema;
@@ -121,7 +121,8 @@ impl Lists {
     }
 }
 
-fn length(lists: &ListArray, row: usize) -> usize {
+/// The number of items in a row, of which NULL has none.
+pub(crate) fn length(lists: &ListArray, row: usize) -> usize {
     if lists.is_null(row) { 0 } else { lists.value_length(row) as usize }
 }
 

@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `aggregate.rs` | computes collecting aggregates over a large input in parts |
 //! | `collected_values.rs` | finds the joins that copy the results of collecting aggregates |
+//! | `computed_keys.rs` | computes the keys of a sort with a limit only once |
 //! | `files.rs` | gives DataFusion's operators the session's temporary files |
 //! | `first_match.rs` | ends the nested loop of EXISTS at the first match of each row |
 //! | `first_partner.rs` | does the same for a hash join with a further condition |
@@ -23,6 +24,7 @@
 
 mod aggregate;
 pub(crate) mod collected_values;
+mod computed_keys;
 pub(crate) mod files;
 mod first_match;
 pub(crate) mod first_partner;
@@ -98,16 +100,20 @@ pub(crate) fn within_memory(plan: Plan, limit_bytes: usize) -> Result<Transforme
                 || join.left().schema().fields().iter().any(|field| fixed_width(field.data_type()).is_none())
         });
         let is_large_loop = plan.downcast_ref::<NestedLoopJoinExec>().is_some_and(|join| {
-            let can_stop_early = first_match::condition(join).is_some()
-                && rows_read(join.left()).saturating_mul(rows_read(join.right())) > first_match::PAIRS_MAX;
+            let can_stop_early = first_match::condition(join).is_some_and(|condition| {
+                rows_read(join.left()).saturating_mul(rows_read(join.right()))
+                    > first_match::pairs_max(condition)
+            });
             (can_stop_early || may_not_fit(&plan)) && expected_rows(join.left()) != Some(1)
                 || RowIn::of(join).is_some() && rows_read(join.left()) > LOOPED_ROWS_MAX
         });
         let copies_collected = (plan.is::<HashJoinExec>() || plan.is::<NestedLoopJoinExec>())
             && collected_values::sides_with_collected(&plan).contains(&true);
         let has_needless_pairs = plan.downcast_ref::<HashJoinExec>().is_some_and(|join| {
-            first_partner::condition(join).is_some()
-                && rows_read(join.left()).saturating_mul(rows_read(join.right())) > first_match::PAIRS_MAX
+            first_partner::condition(join).is_some_and(|condition| {
+                rows_read(join.left()).saturating_mul(rows_read(join.right()))
+                    > first_match::pairs_max(condition)
+            })
         });
         if plan.is::<HashJoinExec>() && may_not_fit(&plan)
             || has_needless_pairs
@@ -131,6 +137,9 @@ pub(crate) fn within_memory(plan: Plan, limit_bytes: usize) -> Result<Transforme
             let whole = SortExec::new(sort.expr().clone(), sort.input().clone())
                 .with_preserve_partitioning(sort.preserve_partitioning());
             return Ok(Transformed::yes(Arc::new(LocalLimitExec::new(Arc::new(whole), rows)) as Plan));
+        }
+        if let Some(sort) = computed_keys::in_place_of(&plan)? {
+            return Ok(Transformed::yes(sort));
         }
         // A filter gathers its rows into batches of a size that is fixed when it is planned. It passes on larger ones as they are.
         if let Some(filter) =

@@ -1,8 +1,9 @@
 //! The operator that takes the place of a planned one, such as a window. It has the plan's inputs and promises, and computes each
-//! partition by a method that needs less memory.
+//! partition by a method that needs less memory or time.
 
 use crate::plan_nodes::{Expression, Plan, SMALL_BATCHES, SPILLING_AGGREGATE, SPILLING_WINDOW, windows_of};
 use arrow::record_batch::RecordBatch;
+use datafusion::common::Statistics;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::error::Result;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
@@ -11,9 +12,11 @@ use datafusion::physical_plan::coop::{CooperativeExec, make_cooperative};
 use datafusion::physical_plan::metrics::{
     BaselineMetrics, ExecutionPlanMetricsSet, MetricsSet, RecordOutput, SpillMetrics,
 };
+use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{
-    DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, replace_children_if_necessary,
+    ChildStats, DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, StatisticsArgs,
+    replace_children_if_necessary,
 };
 use futures::TryStreamExt;
 use futures::stream::BoxStream;
@@ -74,6 +77,7 @@ impl ExecutionPlan for StandInExec {
     fn name(&self) -> &str {
         match window_functions(&self.planned) {
             [] if self.planned.is::<CooperativeExec>() => SMALL_BATCHES,
+            [] if self.planned.is::<SortExec>() => self.planned.name(),
             [] => SPILLING_AGGREGATE,
             _ => SPILLING_WINDOW,
         }
@@ -110,6 +114,22 @@ impl ExecutionPlan for StandInExec {
         let measured = BaselineMetrics::new(&self.metrics, partition);
         let rows = rows.map_ok(move |rows| rows.record_output(&measured));
         Ok(make_cooperative(Box::pin(RecordBatchStreamAdapter::new(self.schema(), rows))))
+    }
+
+    fn child_stats_requests(&self, partition: Option<usize>) -> Vec<ChildStats> {
+        self.planned.child_stats_requests(partition)
+    }
+
+    fn statistics_from_inputs(
+        &self,
+        inputs: &[Arc<Statistics>],
+        args: &StatisticsArgs,
+    ) -> Result<Arc<Statistics>> {
+        // The limit of a sort is a certain bound. The other operators have only estimates, on which fitting a plan must not rely.
+        match self.planned.is::<SortExec>() {
+            true => self.planned.statistics_from_inputs(inputs, args),
+            false => Ok(Arc::new(Statistics::new_unknown(&self.schema()))),
+        }
     }
 
     fn metrics(&self) -> Option<MetricsSet> {
