@@ -81,6 +81,11 @@ pub(in crate::ddl) fn change_type(
             format!("Column \"{}\" is used by generated column \"{}\".", column.name, generated.name);
         return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_detail(detail));
     }
+    if column.generated.is_some() && using.is_some_and(|using| !is_cast_of(using, &column.name, data_type)) {
+        let message = "cannot specify USING when altering type of generated column";
+        let detail = format!("Column \"{}\" is a generated column.", column.name);
+        return Err(Error::new(SqlState::INVALID_COLUMN_DEFINITION, message).with_detail(detail));
+    }
     if using.is_none() && is_widening(&column.ty, &new) {
         maker.table.columns[place].ty = new;
         return Ok(());
@@ -127,6 +132,16 @@ pub(in crate::ddl) fn change_type(
         maker.new_keys.extend(index.is_exclusion().then_some(index.id));
     }
     Ok(())
+}
+
+/// Whether USING only casts a column to its new type, as migration tools write for every change of a type.
+fn is_cast_of(using: &ast::Expr, column: &str, new: &DataType) -> bool {
+    match using {
+        ast::Expr::Identifier(name) => folded(name) == column,
+        ast::Expr::Nested(inner) => is_cast_of(inner, column, new),
+        ast::Expr::Cast { expr, data_type, .. } => data_type == new && is_cast_of(expr, column, new),
+        _ => false,
+    }
 }
 
 /// A constant beside a column has taken the column's type, and keeps it when the column gets another.
