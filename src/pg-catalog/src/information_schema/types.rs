@@ -6,8 +6,8 @@ use crate::context::rows::{Cell, Rows};
 use crate::deparse::index_text::{condition_of_value, default_text};
 use crate::live_columns;
 use crate::privileges::Visibility;
-use quiver_base::SqlType;
-use quiver_catalog::{Column, Domain, Privileges, Securable, Table};
+use quiver_base::{SqlType, TableId};
+use quiver_catalog::{Column, Domain, Privileges, Securable};
 
 type Cells<const N: usize> = [(&'static str, Cell); N];
 
@@ -37,18 +37,24 @@ fn udt_cells(context: &CatalogContext, ty: &SqlType) -> Cells<3> {
     ]
 }
 
-fn column_cells(context: &CatalogContext, table: &Table, column: &Column) -> Cells<4> {
-    [
-        ("table_catalog", context.database.name.as_str().into()),
-        ("table_schema", context.schema_name(table.schema).into()),
-        ("table_name", table.name.as_str().into()),
-        ("column_name", column.name.as_str().into()),
-    ]
-}
-
-fn columns(context: &CatalogContext) -> impl Iterator<Item = (&Table, &Column)> {
+/// The columns of all tables and views, each with its relation and the cells that name it.
+fn columns(context: &CatalogContext) -> impl Iterator<Item = (TableId, Column, Cells<4>)> {
     let tables = context.tables().filter(|it| !it.is_materialized());
-    tables.flat_map(|table| live_columns(table).into_iter().map(move |column| (&**table, column)))
+    let tables =
+        tables.map(|it| (it.id, it.schema, &it.name, live_columns(it).into_iter().cloned().collect()));
+    let views = context.database.views.values().filter(|it| !context.database.tables.contains_key(&it.id));
+    let views = views.map(|it| (it.id, it.schema, &it.name, crate::described_columns(&context.database, it)));
+    tables.chain(views).flat_map(move |(id, schema, relation, columns): (_, _, _, Vec<Column>)| {
+        columns.into_iter().map(move |column| {
+            let cells = [
+                ("table_catalog", context.database.name.as_str().into()),
+                ("table_schema", context.schema_name(schema).into()),
+                ("table_name", relation.as_str().into()),
+                ("column_name", column.name.as_str().into()),
+            ];
+            (id, column, cells)
+        })
+    })
 }
 
 pub(crate) fn domains(context: &CatalogContext, rows: &mut Rows<'_>) {
@@ -98,20 +104,18 @@ pub(crate) fn domain_udt_usage(context: &CatalogContext, rows: &mut Rows<'_>) {
 
 pub(crate) fn column_domain_usage(context: &CatalogContext, rows: &mut Rows<'_>) {
     let access = context.access();
-    for (table, column) in columns(context) {
+    for (_, column, named) in columns(context) {
         let domain = column.domain.and_then(|oid| context.database.domains.get(&oid));
         if let Some(domain) = domain.filter(|it| access.has_privileges_of(it.owner)) {
-            rows.push_all(
-                domain_cells(context, domain).into_iter().chain(column_cells(context, table, column)),
-            );
+            rows.push_all(domain_cells(context, domain).into_iter().chain(named));
         }
     }
 }
 
 pub(crate) fn column_udt_usage(context: &CatalogContext, rows: &mut Rows<'_>) {
     let visible = Visibility::of(context);
-    for (table, column) in columns(context).filter(|(table, _)| visible.owns(table.id)) {
-        rows.push_all(udt_cells(context, &column.ty).into_iter().chain(column_cells(context, table, column)));
+    for (_, column, named) in columns(context).filter(|(relation, ..)| visible.owns(*relation)) {
+        rows.push_all(udt_cells(context, &column.ty).into_iter().chain(named));
     }
 }
 

@@ -56,9 +56,10 @@ impl<'a, const WITH_PUBLIC: bool> Grants<'a, WITH_PUBLIC> {
         columns.into_iter().zip(values).collect()
     }
 
-    /// The selected tables and views with their live columns.
+    /// The selected tables and views with their live columns. The SQL standard has no materialized views.
     fn relations(&self, rows: &Rows<'_>) -> Vec<(TableId, Vec<(ColumnId, &'a str)>)> {
-        let tables = rows.selection().tables(self.context).into_iter().map(|table| {
+        let tables = rows.selection().tables(self.context).into_iter().filter(|it| !it.is_materialized());
+        let tables = tables.map(|table| {
             let columns = table.columns.iter().filter(|column| !column.dropped);
             (table.id, columns.map(|column| (column.id, column.name.as_str())).collect())
         });
@@ -142,7 +143,8 @@ pub(crate) fn routine_privileges<const WITH_PUBLIC: bool>(context: &CatalogConte
     let database = &context.database;
     let of_extensions =
         crate::extension_functions::listed(database).filter_map(|(it, _)| it.protected(database));
-    for it in all.filter_map(|row| FUNCTIONS.protected(database, row)).chain(of_extensions) {
+    let own = database.routines.iter().filter_map(|it| database.protected(Securable::Function(it.oid)));
+    for it in all.filter_map(|row| FUNCTIONS.protected(database, row)).chain(of_extensions).chain(own) {
         let Securable::Function(oid) = it.securable else { continue };
         let specific = Protected { name: format!("{}_{oid}", it.name), ..it.clone() };
         let mut identity = grants.identity(&it, ["routine_catalog", "routine_schema", "routine_name"]);
