@@ -56,3 +56,13 @@ CREATE TRIGGER show_row BEFORE INSERT OR UPDATE ON whole FOR EACH ROW EXECUTE FU
 INSERT INTO whole VALUES (1, 'A', 'B'), (4, 'A', 'B'), (2, 'A', 'B'), (3, 'A', 'B'), (5, 'A', 'B') RETURNING *;
 UPDATE whole SET a = 'a', b = 'b';
 SELECT * FROM whole ORDER BY id;
+-- A STABLE trigger does not see the earlier rows of its statement.
+CREATE TABLE counted (id int, earlier int);
+CREATE FUNCTION count_rows() RETURNS trigger LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    NEW.earlier := (SELECT count(*) FROM counted);
+    RETURN NEW;
+END $$;
+CREATE TRIGGER count_rows BEFORE INSERT ON counted FOR EACH ROW EXECUTE FUNCTION count_rows();
+INSERT INTO counted VALUES (1), (2), (3) RETURNING *;
+INSERT INTO counted SELECT generate_series(4, 6) RETURNING *;

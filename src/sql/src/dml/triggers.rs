@@ -254,11 +254,13 @@ impl BeforeRows {
         }
         let database = ctx.txn.database();
         for trigger in &self.own.triggers {
-            let body = database.routines.get(trigger.function).map(|it| &it.body);
-            let texts = body.into_iter().chain(&trigger.condition).collect();
+            let function = database.routines.get(trigger.function);
+            let texts = function.map(|it| &it.body).into_iter().chain(&trigger.condition).collect();
             let Some(words) = words_reached_from(&database, texts) else { return 1 };
+            // A STABLE function must not see the earlier rows of its statement.
+            let is_volatile = function.is_none_or(|it| it.is_volatile()) || trigger.condition.is_some();
             let has_query = words.contains("from") || words.contains("table");
-            if may_write(&words) || has_query && may_read(&database, &words, &self.own.table) {
+            if may_write(&words) || is_volatile && has_query && may_read(&database, &words, &self.own.table) {
                 return 1;
             }
             // A policy or RETURNING may read a setting, and each trigger fires for all rows before the next one does.

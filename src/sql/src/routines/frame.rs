@@ -105,6 +105,8 @@ pub(super) struct Compiled {
     pub value_type: DataType,
     /// The type of each variable, once its declaration has run. A `record` has none, and takes the type of each value.
     declared: Vec<Option<Declared>>,
+    /// The variables that have turned out to be a `record`.
+    records: Vec<Slot>,
     /// The variable and the type of each argument.
     inputs: Vec<(Slot, Arc<SqlType>)>,
     result: Declared,
@@ -143,6 +145,7 @@ impl Compiled {
             statements: vec![None; program.fragments.len()],
             value_type: callee.value_type().arrow_type(),
             declared,
+            records: Vec::new(),
             inputs,
             result,
             row_type: Arc::new(SqlType::Record(Box::new(callee.row_type()))),
@@ -460,11 +463,16 @@ impl<'a> Frame<'a> {
     pub(super) fn resolve(&mut self, declaration: &Declaration) -> Result<()> {
         let &Declaration { slot, ref ty, like, .. } = declaration;
         let declared = match like {
-            _ if self.compiled.declared[slot].is_some() => return Ok(()),
+            _ if self.compiled.declared[slot].is_some() || self.compiled.records.contains(&slot) => {
+                return Ok(());
+            }
             Some(other) => self.compiled.declared[other].clone(),
             None => match Binder::new(&self.ctx, &[]).variable_type(ty)? {
                 (oid, Some(ty)) => Some(Declared::new(&self.ctx, &self.ctx.calls.site, &ty, oid)?),
-                (Routine::RECORD, None) => None,
+                (Routine::RECORD, None) => {
+                    self.compiled.records.push(slot);
+                    None
+                }
                 _ => return Err(Error::unsupported("a variable of a pseudo-type")),
             },
         };
