@@ -101,7 +101,9 @@ use datafusion::logical_expr::{
 use pieces::Pace;
 use quiver_base::{Error, MemoryBudget, Result, SqlType, check_interrupts};
 use quiver_types::nan::with_canonical_nans;
-use quiver_types::{CastContext, CastStyle, Clock, cast_array, is_unknown_field, only_value, to_datafusion};
+use quiver_types::{
+    CastContext, CastStyle, Clock, cast_array, is_unknown_field, only_value, to_datafusion, with_own_items,
+};
 use recipe::{Recipe, Style, Type};
 use std::collections::HashMap;
 use std::hash::{Hash, Hasher};
@@ -307,7 +309,9 @@ impl ScalarUDFImpl for Function {
         }
         check_interrupts().map_err(to_datafusion)?;
         let is_kept = |arg: &ColumnarValue| self.keeps_constants && matches!(arg, ColumnarValue::Scalar(_));
-        let array = |arg: &ColumnarValue| arg.to_array(if is_kept(arg) { 1 } else { rows });
+        let array = |arg: &ColumnarValue| {
+            with_own_items(&arg.to_array(if is_kept(arg) { 1 } else { rows })?).map_err(to_datafusion)
+        };
         let arrays = args.args.iter().map(array).collect::<DfResult<Vec<_>>>()?;
         let types = types(&args.arg_fields);
         let body = || (self.body)(&Args { arrays: &arrays, types: &types, rows });

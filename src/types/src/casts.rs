@@ -13,7 +13,6 @@ use crate::{
     numeric_casts, without_modifier, zoned_time,
 };
 use arrow::array::*;
-use arrow::buffer::OffsetBuffer;
 use arrow::compute::{CastOptions, cast_with_options};
 use arrow::datatypes::{
     DataType, Date32Type, Float32Type, Float64Type, Int32Type, Int64Type, IntervalMonthDayNano,
@@ -543,14 +542,11 @@ fn list_to_list(
     context: CastContext,
     style: &CastStyle,
 ) -> Result<ArrayRef> {
+    let array = crate::with_own_items(array)?;
     let Some(list) = array.as_list_opt::<i32>() else {
-        return native(array, &SqlType::Array(Box::new(to.clone())));
+        return native(&array, &SqlType::Array(Box::new(to.clone())));
     };
-    // Of a slice of a column, the values are those of all its rows.
-    let first = list.value_offsets()[0];
-    let own = list.values().slice(first as usize, (list.value_offsets()[list.len()] - first) as usize);
-    let items = cast_array(&own, from, to, context, style)?;
+    let items = cast_array(list.values(), from, to, context, style)?;
     let field = Arc::new(to.field("item", true));
-    let offsets = OffsetBuffer::from_lengths(list.offsets().lengths());
-    Ok(Arc::new(ListArray::try_new(field, offsets, items, list.nulls().cloned())?))
+    Ok(Arc::new(ListArray::try_new(field, list.offsets().clone(), items, list.nulls().cloned())?))
 }

@@ -19,6 +19,7 @@ mod network;
 mod numeric_casts;
 pub mod oids;
 pub mod regexp;
+mod slices;
 pub mod snapshot;
 pub mod tokens;
 pub mod vector;
@@ -33,3 +34,4 @@ pub use kinds::{
     holds_numerics, is_float, is_integer, is_number, is_oid, is_text, is_unknown_field, is_vector_like,
     literal_type, only_value, rounds_by_modifier, without_modifier,
 };
+pub use slices::with_own_items;

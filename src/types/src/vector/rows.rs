@@ -1,10 +1,10 @@
 //! One way to read dense vectors out of whatever Arrow type carries them.
 
 use super::{Dense, parse};
+use crate::with_own_items;
 use arrow::array::{
     Array, ArrayRef, AsArray, BinaryViewArray, BinaryViewBuilder, FixedSizeListArray, Float32Array, ListArray,
 };
-use arrow::buffer::OffsetBuffer;
 use arrow::compute::cast;
 use arrow::datatypes::{DataType, Field, Float16Type, Float32Type};
 use datafusion::common::ScalarValue;
@@ -87,7 +87,7 @@ impl Vectors {
                 return Err(Error::new(SqlState::DATA_EXCEPTION, "array must be 1-D"));
             }
             DataType::List(item) if matches!(SqlType::of_field(item), Some(SqlType::Numeric(_))) => {
-                let (_, offsets, items, nulls) = with_own_items(array.as_list())?.into_parts();
+                let (_, offsets, items, nulls) = with_own_items(array)?.as_list::<i32>().clone().into_parts();
                 let numerics = Numerics::new(&items)?;
                 let reals: Float32Array =
                     (0..items.len()).map(|at| Some(numerics.get(at)?.to_f32())).collect();
@@ -96,11 +96,7 @@ impl Vectors {
             }
             DataType::List(_) | DataType::LargeList(_) | DataType::FixedSizeList(_, _) => {
                 let target = DataType::List(Arc::new(Field::new("item", DataType::Float32, true)));
-                let reals = match array.as_list_opt() {
-                    Some(list) => cast(&with_own_items(list)?, &target),
-                    None => cast(array, &target),
-                };
-                Self::list(reals?.as_list())?
+                Self::list(cast(&with_own_items(array)?, &target)?.as_list())?
             }
             DataType::BinaryView => Self::viewed(array.as_binary_view()),
             DataType::Utf8 => Self::parsed(array.as_string::<i32>().iter())?,
@@ -187,14 +183,6 @@ impl Vectors {
     fn parsed<'a>(texts: impl Iterator<Item = Option<&'a str>>) -> Result<Kind> {
         Ok(Kind::Parsed(texts.map(|text| text.map(parse).transpose()).collect::<Result<_>>()?))
     }
-}
-
-/// A slice of lists, such as the rows of one group, has the items of all rows. This leaves out the others, so that they are not converted.
-fn with_own_items(list: &ListArray) -> Result<ListArray> {
-    let (field, offsets, items, nulls) = list.clone().into_parts();
-    let (start, end) = (offsets[0] as usize, offsets[list.len()] as usize);
-    let offsets = OffsetBuffer::from_lengths(offsets.lengths());
-    Ok(ListArray::try_new(field, offsets, items.slice(start, end - start), nulls)?)
 }
 
 /// The floats in some bytes, or `None` if these are not aligned.
