@@ -13,7 +13,6 @@
 use super::candidates::CANDIDATES_MAX;
 use super::carried_distance::with_carried_distances;
 use super::groups::Grouped;
-use super::keys::are_unique;
 use super::members::{Members, expected_rows};
 use super::sequence::Resumption;
 use super::shards::Wanted;
@@ -264,24 +263,9 @@ impl Step<'_> {
                 branch.candidates = branch.candidates.filter(|_| finds_by_index(&members));
                 branch.is_selective |= is_selective(&members, goal.wanted.page);
                 (branch.first, branch.fallback_rows) = (Some(search), Some(members.expected()));
-            } else if !may_copy && self.has_one_partner_each(&branch.all)? {
-                // Each round would compute the whole other side again, while the complete plan adds one distance to each of its rows.
-                (branch.candidates, branch.resumption) = (None, None);
             }
         }
         branch.below(|input| self.over(input))
-    }
-
-    /// Whether this is an inner join or a semi-join that finds at most one row of `input` for each row of its other side.
-    fn has_one_partner_each(&self, input: &Plan) -> Result<bool> {
-        let needs_partner = |join: &&HashJoinExec| {
-            matches!(join.join_type(), JoinType::Inner | JoinType::LeftSemi | JoinType::RightSemi)
-        };
-        let join = self.plan.downcast_ref::<HashJoinExec>().filter(needs_partner);
-        match join.and_then(|join| Members::of(join, self.side)) {
-            Some(members) => are_unique(&[members.key], &self.keys[0], input),
-            None => Ok(false),
-        }
     }
 
     /// A search among the rows of `input` that have a partner in an inner join. Each of them is in the result at least once.
