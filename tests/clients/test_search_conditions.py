@@ -114,9 +114,7 @@ def test_a_parameter_that_may_allow_a_search_gets_custom_plans(docs, key):
     assert ids(docs, "SELECT generic_plans FROM pg_prepared_statements WHERE name = 's'") == [0]
 
 
-@pytest.mark.parametrize(("column", "has_rounds", "found"), [("id", False, [30, 29]), ("owner", True, [99, 102])])
-def test_a_recursion_that_chooses_rows_by_their_key_runs_once(docs, column, has_rounds, found):
-    query = f"""WITH RECURSIVE r (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM r WHERE n < 30)
-        SELECT id FROM r JOIN docs ON {column} = n ORDER BY {NEAR} LIMIT 2"""
-    assert ("TopKRounds" in explain(docs, query)) == has_rounds
-    assert ids(docs, query) == found
+def test_a_filter_that_may_fix_the_first_sort_key_gets_custom_plans(docs):
+    docs.execute("PREPARE s(vector, int[]) AS SELECT id FROM docs WHERE model = ANY($2) ORDER BY model, v <-> $1 LIMIT 1")
+    assert [ids(docs, "EXECUTE s('[100.3,0.1]', '{1}')") for _ in range(3)] == [[99]] * 3
+    assert ids(docs, "SELECT generic_plans FROM pg_prepared_statements WHERE name = 's'") == [0]

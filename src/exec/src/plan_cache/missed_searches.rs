@@ -1,7 +1,8 @@
 //! Finds the generic plans that sort a table by a distance, although a custom plan might search an index instead.
 //!
 //! The planner recognises a search whatever the query vector is. The values in the filter of a scan matter only if they choose a partial
-//! index or a partition. Any other parameter can hide a search, as the weight in `$2 * distance` does, whose sign decides the direction.
+//! index or a partition, or fix a sort key before the distance. Any other parameter can hide a search, as the weight in `$2 * distance`
+//! does, whose sign decides the direction.
 
 use super::Reuse;
 use crate::bm25::Score;
@@ -22,11 +23,20 @@ pub(super) fn may_miss_search(plan: &Plan, reuse: Reuse) -> bool {
     let is_search = |node: &Plan| {
         Ok(node.is::<SearchExec>() || node.downcast_ref().is_some_and(LateralApplyExec::searches))
     };
-    plan.downcast_ref::<SortExec>().is_some_and(|sort| sort.fetch().is_some() && !has_mixed_score(sort))
+    let Some(sort) = plan.downcast_ref::<SortExec>().filter(|sort| sort.fetch().is_some()) else {
+        return false;
+    };
+    !has_mixed_score(sort)
         && measures(plan)
         && !plan.exists(is_search).unwrap_or_default()
         && scans_table(plan, reuse)
-        && has_deciding_parameter(plan)
+        && has_deciding_parameter(plan, has_leading_key(sort))
+}
+
+/// Whether another key precedes the distance in a sort. A filter may leave that key only one value.
+fn has_leading_key(sort: &SortExec) -> bool {
+    let first = computed(&sort.expr().first().expr, sort.input());
+    sort.expr().len() > 1 && !has_part(&first, |part| distance_operands(part).is_some())
 }
 
 /// Whether the first key of a sort combines a distance with another column, as `distance - $2 * popularity` does. No search has that order.
@@ -74,7 +84,7 @@ fn scans_table(plan: &Plan, reuse: Reuse) -> bool {
 }
 
 /// Whether a plan has a parameter other than a query vector, or a value in a filter that cannot choose an index.
-fn has_deciding_parameter(plan: &Plan) -> bool {
+fn has_deciding_parameter(plan: &Plan, has_leading_key: bool) -> bool {
     fn is_in(expr: &Expression) -> bool {
         // The query of a BM25 score may name its index.
         let is_distance = distance_operands(expr).is_some()
@@ -85,11 +95,13 @@ fn has_deciding_parameter(plan: &Plan) -> bool {
         is_parameter(expr) || expr.children().into_iter().any(|operand| !is_query(operand) && is_in(operand))
     }
     let Some(scan) = plan.downcast_ref::<CollectionScanExec>() else {
-        return has_expression(plan, is_in) || plan.children().into_iter().any(has_deciding_parameter);
+        return has_expression(plan, is_in)
+            || plan.children().into_iter().any(|input| has_deciding_parameter(input, has_leading_key));
     };
     let chooses_index =
         scan.table.is_partitioned() || scan.table.indexes.iter().any(|it| it.predicate.is_some());
-    chooses_index && scan.predicate.as_ref().is_some_and(|it| has_part(it.expr(), is_parameter))
+    (chooses_index || has_leading_key)
+        && scan.predicate.as_ref().is_some_and(|it| has_part(it.expr(), is_parameter))
 }
 
 /// Whether a column of a plan, or of a plan below it, may be a constant once the parameters are known.
