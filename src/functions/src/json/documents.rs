@@ -5,7 +5,7 @@
 //! makes an *outline* with the places of the parts for each one that it reads again and again.
 
 use super::contains::is_text;
-use super::raw::{as_text, elements, members};
+use super::raw::{as_text, elements, elements_from, members};
 use crate::Args;
 use arrow::array::{Array, StringArray};
 use arrow::buffer::Buffer;
@@ -18,6 +18,11 @@ use std::sync::Arc;
 const REMEMBERED_BYTES_MIN: usize = 2 << 10;
 /// Enough for a document, the parts on a path into it, and a second document.
 const REMEMBERED_MAX: usize = 6;
+/// They keep at most this much memory alive, or this many times as much as the largest of them does, which the statement has held itself.
+const REMEMBERED_BYTES_MAX: usize = 4 << 20;
+const TIMES_THE_LARGEST: usize = 3;
+/// The outline of an array leaves out the items that begin within this many bytes after the last one that it has.
+const MARK_EVERY_BYTES: u32 = 128;
 /// Making an outline takes about as long as this many reads.
 const READS_BEFORE_OUTLINE: usize = 3;
 
@@ -37,7 +42,8 @@ pub(super) struct Document<'a> {
 
 /// The places of the parts of an array or an object.
 enum Outline {
-    Items(Vec<Range<u32>>),
+    /// The number of items, and the place in the array and the offset in the text of some of them.
+    Items(usize, Vec<(u32, u32)>),
     /// Each name with its value, in the order of [`sort_key`]. Equal names are in the order of the text.
     Members(Vec<[Range<u32>; 2]>),
 }
@@ -84,9 +90,9 @@ impl Documents {
             let mut known = match recent.iter().rposition(is_it) {
                 Some(at) => recent.remove(at),
                 None => {
-                    recent.drain(..recent.len().saturating_sub(REMEMBERED_MAX - 1));
                     let start = self.texts.value_offsets()[row] as usize;
                     let text = self.texts.values().slice_with_length(start, text.len());
+                    make_room(recent, text.capacity());
                     Remembered { text, reads: 0, outline: None }
                 }
             };
@@ -96,6 +102,20 @@ impl Documents {
             }
             recent.push_mut(known).outline.clone()
         })
+    }
+}
+
+/// Forgets the oldest documents, so that another one fits. A document keeps the whole buffer of its batch alive.
+fn make_room(recent: &mut Vec<Remembered>, bytes: usize) {
+    let sizes =
+        |recent: &[Remembered]| recent.iter().map(|it| it.text.capacity()).chain([bytes]).collect::<Vec<_>>();
+    let fit = |sizes: Vec<usize>| {
+        let bytes_max =
+            sizes.iter().fold(REMEMBERED_BYTES_MAX, |max, size| max.max(TIMES_THE_LARGEST * size));
+        sizes.len() <= REMEMBERED_MAX && sizes.iter().sum::<usize>() <= bytes_max
+    };
+    while !fit(sizes(recent)) {
+        recent.remove(0);
     }
 }
 
@@ -119,7 +139,11 @@ impl<'a> Document<'a> {
     pub(super) fn item(&self, place: i64) -> Option<&'a str> {
         let place = usize::try_from(if place < 0 { place + self.item_count() as i64 } else { place }).ok()?;
         match self.outline.as_deref() {
-            Some(Outline::Items(items)) => items.get(place).map(|item| part(self.text, item)),
+            Some(Outline::Items(_, marks)) => {
+                let &(marked, offset) =
+                    marks[..marks.partition_point(|(it, _)| *it as usize <= place)].last()?;
+                elements_from(self.text, offset as usize).nth(place - marked as usize)
+            }
             Some(Outline::Members(_)) => None,
             None => is_array(self.text).then(|| elements(self.text).ok()?.nth(place))?,
         }
@@ -128,7 +152,7 @@ impl<'a> Document<'a> {
     /// The length of an array, and 0 for anything else.
     pub(super) fn item_count(&self) -> usize {
         match self.outline.as_deref() {
-            Some(Outline::Items(items)) => items.len(),
+            Some(Outline::Items(count, _)) => *count,
             _ if is_array(self.text) => elements(self.text).map_or(0, Iterator::count),
             _ => 0,
         }
@@ -155,7 +179,14 @@ impl Outline {
             start..start + part.len() as u32
         };
         let Ok(members) = members(document) else {
-            return Outline::Items(elements(document).into_iter().flatten().map(place).collect());
+            let (mut count, mut marks) = (0, Vec::new());
+            for Range { start, .. } in elements(document).into_iter().flatten().map(place) {
+                if marks.last().is_none_or(|(_, marked)| start - marked >= MARK_EVERY_BYTES) {
+                    marks.push((count as u32, start));
+                }
+                count += 1;
+            }
+            return Outline::Items(count, marks);
         };
         let mut members: Vec<_> = members.map(|(name, value)| [place(name), place(value)]).collect();
         // The names of a `jsonb` are in this order already.
@@ -190,17 +221,35 @@ mod tests {
     #[test]
     fn an_outline_finds_what_reading_finds() {
         let object = r#" {"b": 1, "aa": [2], "a": "x", "\u0062": {"b": 3}, "\u0000": 4, "": null, "é\"": 5}"#;
-        for text in [object, r#"[1, "a", {"a": 2}] "#, "{}", "[]", "7", r#""a""#] {
+        let long = format!("{:?}", Vec::from_iter((0..150).map(|at| "x".repeat(at * at % 170))));
+        for text in [object, &long, r#"[1, "a", {"a": 2}] "#, "{}", "[]", "7", r#""a""#] {
             let read = Document { text, outline: None };
             let outlined = Document { text, outline: Some(Arc::new(Outline::of(text))) };
             for key in ["a", "aa", "ab", "b", "c", "", "é\"", "1"] {
                 assert_eq!(outlined.member(key), read.member(key), "{key} of {text}");
             }
-            for place in -5..5 {
+            for place in -155..155 {
                 assert_eq!(outlined.item(place), read.item(place), "{place} of {text}");
             }
             assert_eq!(outlined.item_count(), read.item_count());
         }
         assert_eq!(member(object, "b"), Some(r#"{"b": 3}"#));
+    }
+
+    #[test]
+    fn large_documents_displace_the_oldest() {
+        let left = |megabytes: &[usize], new: usize| {
+            let remembered = |size: &usize| Remembered {
+                text: Buffer::from_vec(vec![0_u8; size << 20]),
+                reads: 0,
+                outline: None,
+            };
+            let mut recent = megabytes.iter().map(remembered).collect();
+            make_room(&mut recent, new << 20);
+            Vec::from_iter(recent.iter().map(|it| it.text.len() >> 20))
+        };
+        assert_eq!(left(&[0; 6], 0), [0; 5]);
+        assert_eq!(left(&[8, 7, 1], 1), [8, 7, 1]);
+        assert_eq!(left(&[6, 7, 8], 8), [7, 8]);
     }
 }

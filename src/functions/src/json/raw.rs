@@ -17,6 +17,11 @@ pub(crate) fn elements(text: &str) -> Result<Parts<'_>> {
     }
 }
 
+/// The items of an array from the one that begins at an offset.
+pub(super) fn elements_from(text: &str, offset: usize) -> Parts<'_> {
+    Parts { text, at: offset }
+}
+
 /// The keys and values of an object.
 pub(crate) fn members(text: &str) -> Result<impl Iterator<Item = (&str, &str)> + Clone> {
     let text = text.trim_ascii_start();
