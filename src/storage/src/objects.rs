@@ -455,10 +455,18 @@ impl Objects {
         let mut paths = Vec::from_iter(paths);
         paths.iter().try_for_each(|path| check_path(path))?;
         paths.retain(|path| !self.holds.defer(path));
-        self.delete_all(&paths)
+        self.delete_garbage(&paths)
     }
 
-    /// As [`Objects::delete_unless_held`], but regardless of holds.
+    /// Garbage in a bucket that no longer exists counts as deleted.
+    fn delete_garbage(&self, paths: &[String]) -> Result<()> {
+        match self.delete_all(paths) {
+            Err(error) if error.state() == SqlState::UNDEFINED_FILE => Ok(()),
+            other => other,
+        }
+    }
+
+    /// Deletes objects regardless of holds, with few requests where the store allows it.
     pub fn delete_all(&self, paths: &[String]) -> Result<()> {
         paths.iter().try_for_each(|path| check_path(path))?;
         self.drop_cached(paths);

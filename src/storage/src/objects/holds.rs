@@ -102,7 +102,7 @@ impl Objects {
             }
             state.take_free()
         };
-        if let Err(error) = self.delete_all(&free) {
+        if let Err(error) = self.delete_garbage(&free) {
             tracing::warn!(%error, "object store: could not delete an unused object; retrying later");
             let mut state = self.holds.state.lock();
             // No hold that began after the deletion needs these objects.

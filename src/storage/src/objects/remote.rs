@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
 use object_store::ObjectStoreExt;
 use object_store::path::Path as StorePath;
-use quiver_base::{Error, Result, SqlState};
+use quiver_base::{Error, Result};
 use std::fmt;
 use std::fs;
 use std::ops::Range;
@@ -206,7 +206,7 @@ impl RemoteStore {
     pub(super) fn delete_all(&self, paths: &[String]) -> Result<()> {
         for batch in paths.chunks(DELETES_AT_ONCE) {
             let keys: Vec<StorePath> = batch.iter().map(|path| self.store_path(path)).collect();
-            let deleted = self.ask(self.asking("deleting", &batch[0]), move |store, _| {
+            self.ask(self.asking("deleting", &batch[0]), move |store, _| {
                 let mut answers = store.delete_stream(futures::stream::iter(keys.clone()).map(Ok).boxed());
                 async move {
                     while let Some(answer) = answers.next().await {
@@ -217,11 +217,7 @@ impl RemoteStore {
                     }
                     Ok(())
                 }
-            });
-            match deleted {
-                Err(error) if error.state() == SqlState::UNDEFINED_FILE => {}
-                other => other?,
-            }
+            })?;
         }
         Ok(())
     }
