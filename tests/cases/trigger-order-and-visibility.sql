@@ -66,3 +66,7 @@ END $$;
 CREATE TRIGGER count_rows BEFORE INSERT ON counted FOR EACH ROW EXECUTE FUNCTION count_rows();
 INSERT INTO counted VALUES (1), (2), (3) RETURNING *;
 INSERT INTO counted SELECT generate_series(4, 6) RETURNING *;
+-- A volatile function that it calls does.
+CREATE FUNCTION rows_so_far() RETURNS int LANGUAGE plpgsql AS $$ BEGIN RETURN count(*) FROM counted; END $$;
+CREATE OR REPLACE FUNCTION count_rows() RETURNS trigger LANGUAGE plpgsql STABLE AS $$ BEGIN NEW.earlier := rows_so_far(); RETURN NEW; END $$;
+INSERT INTO counted SELECT generate_series(7, 9) RETURNING *;

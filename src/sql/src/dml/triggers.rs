@@ -257,8 +257,9 @@ impl BeforeRows {
             let function = database.routines.get(trigger.function);
             let texts = function.map(|it| &it.body).into_iter().chain(&trigger.condition).collect();
             let Some(words) = words_reached_from(&database, texts) else { return 1 };
-            // A STABLE function must not see the earlier rows of its statement.
-            let is_volatile = function.is_none_or(|it| it.is_volatile()) || trigger.condition.is_some();
+            // A STABLE function must not see the earlier rows of its statement, but a volatile one that it calls must.
+            let called = words.iter().flat_map(|word| database.routines.named(word));
+            let is_volatile = function.into_iter().chain(called).any(|it| it.is_volatile());
             let has_query = words.contains("from") || words.contains("table");
             if may_write(&words) || is_volatile && has_query && may_read(&database, &words, &self.own.table) {
                 return 1;

@@ -81,7 +81,7 @@ pub(in crate::ddl) fn change_type(
             format!("Column \"{}\" is used by generated column \"{}\".", column.name, generated.name);
         return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_detail(detail));
     }
-    if column.generated.is_some() && using.is_some_and(|using| !is_cast_of(using, &column.name, data_type)) {
+    if column.generated.is_some() && using.is_some_and(|using| !is_cast_of(ctx, using, &column.name, &new)) {
         let message = "cannot specify USING when altering type of generated column";
         let detail = format!("Column \"{}\" is a generated column.", column.name);
         return Err(Error::new(SqlState::INVALID_COLUMN_DEFINITION, message).with_detail(detail));
@@ -135,11 +135,15 @@ pub(in crate::ddl) fn change_type(
 }
 
 /// Whether USING only casts a column to its new type, as migration tools write for every change of a type.
-fn is_cast_of(using: &ast::Expr, column: &str, new: &DataType) -> bool {
+fn is_cast_of(ctx: &StatementContext<'_>, using: &ast::Expr, column: &str, new: &SqlType) -> bool {
+    let is_new =
+        |ty: SqlType| ty == *new || ty == without_modifier(new) || ty == SqlType::Text && is_text(new);
     match using {
         ast::Expr::Identifier(name) => folded(name) == column,
-        ast::Expr::Nested(inner) => is_cast_of(inner, column, new),
-        ast::Expr::Cast { expr, data_type, .. } => data_type == new && is_cast_of(expr, column, new),
+        ast::Expr::Nested(inner) => is_cast_of(ctx, inner, column, new),
+        ast::Expr::Cast { expr, data_type, .. } => {
+            type_names(ctx).stored_type(data_type).is_ok_and(is_new) && is_cast_of(ctx, expr, column, new)
+        }
         _ => false,
     }
 }
