@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 /// The distance of two sparse vectors of one dimension.
 pub(super) fn sparse_distance(metric: Metric, a: &SparseRef<'_>, b: &SparseRef<'_>) -> f64 {
-    let sum = |term: fn(f32, f32) -> f32| pairs(a, b).map(|(a, b)| term(a, b)).sum::<f32>();
+    let sum = |term: fn(f32, f32) -> f32| sum_of_pairs(a, b, term);
     let squares =
         |value: &SparseRef<'_>| f64::from(value.iter().map(|(_, value)| value * value).sum::<f32>());
     match metric {
@@ -30,6 +30,11 @@ pub(super) fn sparse_distance(metric: Metric, a: &SparseRef<'_>, b: &SparseRef<'
             1.0 - similarity.clamp(-1.0, 1.0)
         }
     }
+}
+
+/// The sum starts at 0, as pgvector's does. That of `Iterator::sum` starts at -0, which would show in the result.
+fn sum_of_pairs(a: &SparseRef<'_>, b: &SparseRef<'_>, term: fn(f32, f32) -> f32) -> f32 {
+    pairs(a, b).fold(0.0, |sum, (a, b)| sum + term(a, b))
 }
 
 /// Elements at every place where one of two vectors has one.
@@ -118,7 +123,7 @@ impl Measure {
                     match (left.sparse(row)?, right.sparse(row)?) {
                         (Some(a), Some(b)) => {
                             check_same_dim(name, a.dim() as usize, b.dim() as usize)?;
-                            Some(f64::from(pairs(&a, &b).map(|(a, b)| (a - b) * (a - b)).sum::<f32>()))
+                            Some(f64::from(sum_of_pairs(&a, &b, |a, b| (a - b) * (a - b))))
                         }
                         _ => None,
                     }

@@ -170,7 +170,7 @@ fn integers(value: &ColumnarValue, rows: usize) -> quiver_base::Result<ArrayRef>
 }
 
 fn norm(values: impl Iterator<Item = f32>) -> f64 {
-    values.map(|value| f64::from(value) * f64::from(value)).sum::<f64>().sqrt()
+    values.fold(0.0_f64, |sum, value| sum + f64::from(value) * f64::from(value)).sqrt()
 }
 
 /// Of length one; a zero vector stays as it is.
