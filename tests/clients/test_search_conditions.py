@@ -115,6 +115,8 @@ def test_a_parameter_that_may_allow_a_search_gets_custom_plans(docs, key):
 
 
 def test_a_filter_that_may_fix_the_first_sort_key_gets_custom_plans(docs):
-    docs.execute("PREPARE s(vector, int[]) AS SELECT id FROM docs WHERE model = ANY($2) ORDER BY model, v <-> $1 LIMIT 1")
+    docs.execute(
+        "PREPARE s(vector, int[]) AS SELECT id FROM docs WHERE model = ANY($2) ORDER BY model, v <-> $1 LIMIT 1"
+    )
     assert [ids(docs, "EXECUTE s('[100.3,0.1]', '{1}')") for _ in range(3)] == [[99]] * 3
     assert ids(docs, "SELECT generic_plans FROM pg_prepared_statements WHERE name = 's'") == [0]

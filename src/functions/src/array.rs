@@ -1,6 +1,7 @@
 //! Arrays: comparison with ANY and ALL, subscripts, and PostgreSQL's names for what DataFusion calls otherwise.
 
 pub(crate) mod assign;
+pub(crate) mod buckets;
 pub(crate) mod containment;
 pub(crate) mod each_item;
 pub(crate) mod empty_array;
@@ -304,6 +305,8 @@ fn places<T>(
         | SqlType::Citext
         | SqlType::Range(_)
         | SqlType::Multirange(_)
+        | SqlType::Vector(_)
+        | SqlType::Halfvec(_)
         | SqlType::Numeric(_) => (comparable(items, &item)?, comparable(wanted, &item)?),
         _ => (unsigned_zeros(&items), unsigned_zeros(&wanted)),
     };

@@ -475,6 +475,7 @@ pub fn fixed() -> &'static HashMap<String, Arc<ScalarUDF>> {
             extensions::trigram::functions(),
             text_search::functions(),
             vec![
+                array::buckets::function(),
                 between::between_once(),
                 tuple_id::function(),
                 json::validity::function(),

@@ -27,7 +27,6 @@ pub(super) fn functions() -> Vec<Function> {
         collation_for(),
         sign(),
         width_bucket(),
-        Function::new("width_bucket_text", Volatility::Immutable, SqlType::Int4, width_bucket_text),
         array_fill(),
         trim_array(),
         Function::new("encode", Volatility::Immutable, SqlType::Text, encode),
@@ -64,33 +63,12 @@ fn sign() -> Function {
     })
 }
 
-/// `width_bucket(value, low, high, count)` and `width_bucket(value, thresholds)`.
+/// `width_bucket(value, low, high, count)`.
 fn width_bucket() -> Function {
     Function::new("width_bucket", Volatility::Immutable, SqlType::Int4, |args| {
         let values = args.float8(0)?;
         let invalid =
             |message: &str| Error::new(SqlState::INVALID_ARGUMENT_FOR_WIDTH_BUCKET_FUNCTION, message);
-        if args.count() == 2 {
-            let thresholds = args.cast(1, &SqlType::Array(Box::new(SqlType::Float8)))?;
-            let lists = thresholds.as_list::<i32>();
-            let buckets = (0..args.rows()).map(|row| {
-                if values.is_null(row) || lists.is_null(row) {
-                    return Ok(None);
-                }
-                let list = lists.value(row);
-                if list.null_count() > 0 {
-                    let message = "thresholds array must not contain NULLs";
-                    return Err(Error::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));
-                }
-                let list = list.as_primitive::<arrow::datatypes::Float64Type>();
-                Ok(i32::try_from(
-                    list.values()
-                        .partition_point(|it| *it <= values.value(row) || values.value(row).is_nan()),
-                )
-                .ok())
-            });
-            return Ok(Arc::new(buckets.collect::<Result<Int32Array>>()?));
-        }
         let (low, high, count) = (args.float8(1)?, args.float8(2)?, args.int8(3)?);
         let mut out = PrimitiveBuilder::<Int32Type>::with_capacity(args.rows());
         for row in 0..args.rows() {
@@ -125,38 +103,10 @@ fn width_bucket() -> Function {
                     ((share * count as f64) as i64).min(count - 1) + 1
                 }
             };
-            out.append_value(i32::try_from(bucket).unwrap_or(i32::MAX));
+            out.append_value(i32::try_from(bucket).map_err(|_| quiver_types::out_of_range(&SqlType::Int4))?);
         }
         Ok(Arc::new(out.finish()))
     })
-}
-
-/// `width_bucket(text, thresholds)`: found by halves, as the thresholds may be in no order.
-fn width_bucket_text(args: &Args<'_>) -> Result<ArrayRef> {
-    let values = args.text(0)?;
-    let lists = args.cast(1, &SqlType::Array(Box::new(SqlType::Text)))?;
-    let lists = lists.as_list::<i32>();
-    let bucket = |row: usize| -> Result<Option<i32>> {
-        if values.is_null(row) || lists.is_null(row) {
-            return Ok(None);
-        }
-        let list = lists.value(row);
-        let list = list.as_string::<i32>();
-        if list.null_count() > 0 {
-            let message = "thresholds array must not contain NULLs";
-            return Err(Error::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));
-        }
-        let (mut low, mut high) = (0, list.len());
-        while low < high {
-            let middle = (low + high) / 2;
-            match values.value(row) < list.value(middle) {
-                true => high = middle,
-                false => low = middle + 1,
-            }
-        }
-        Ok(i32::try_from(low).ok())
-    };
-    Ok(Arc::new((0..args.rows()).map(bucket).collect::<Result<Int32Array>>()?))
 }
 
 /// `array_fill(value, ARRAY[n])`.

@@ -64,9 +64,8 @@ fn overloads() -> Vec<Function> {
         log("log10"),
         of_values("power", |[base, exponent]| powers::power(base, exponent)),
         of_values("pow", |[base, exponent]| powers::power(base, exponent)),
-        Function::new("width_bucket", Volatility::Immutable, SqlType::Int4, |args| match args.count() {
-            2 => buckets_among(args),
-            _ => integers(args, |values| bucket(values).map(Some)),
+        Function::new("width_bucket", Volatility::Immutable, SqlType::Int4, |args| {
+            integers(args, |values| bucket(values).map(Some))
         }),
         Function::typed(
             "trim_scales",
@@ -246,25 +245,4 @@ fn bucket([value, low, high, count]: &[Numeric; 4]) -> Result<i32> {
         }
     };
     Err(Error::new(SqlState::INVALID_ARGUMENT_FOR_WIDTH_BUCKET_FUNCTION, problem))
-}
-
-/// `width_bucket(value, thresholds)`.
-fn buckets_among(args: &Args<'_>) -> Result<ArrayRef> {
-    let (values, lists) = (numerics(args, 0)?, args.cast(1, &SqlType::Array(Box::new(NUMERIC)))?);
-    let bucket = |(row, thresholds): (usize, Option<ArrayRef>)| {
-        let Some((value, thresholds)) = values.get(row).zip(thresholds) else { return Ok(None) };
-        if thresholds.null_count() > 0 {
-            return Err(Error::new(
-                SqlState::NULL_VALUE_NOT_ALLOWED,
-                "thresholds array must not contain NULLs",
-            ));
-        }
-        let (mut low, mut high, thresholds) = (0, thresholds.len(), Numerics::new(&thresholds)?);
-        while low < high {
-            let middle = low.midpoint(high);
-            if Some(&value) < thresholds.get(middle).as_ref() { high = middle } else { low = middle + 1 }
-        }
-        Ok(i32::try_from(low).ok())
-    };
-    Ok(Arc::new(lists.as_list::<i32>().iter().enumerate().map(bucket).collect::<Result<Int32Array>>()?))
 }

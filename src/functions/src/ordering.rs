@@ -51,8 +51,9 @@ pub fn extreme(greatest: bool, ty: &SqlType) -> Function {
 /// Whether values of the type compare by keys.
 pub fn has_key(ty: &SqlType) -> bool {
     match ty {
-        SqlType::Interval(_) | SqlType::Jsonb | SqlType::Tsquery | SqlType::Record(_) => true,
-        SqlType::Array(item) => !quiver_types::is_vector_like(item),
+        SqlType::Interval(_) | SqlType::Jsonb | SqlType::Tsquery | SqlType::Record(_) | SqlType::Array(_) => {
+            true
+        }
         ty => ty.is_variable_numeric() || ty.has_canonical_form(),
     }
 }
@@ -298,7 +299,9 @@ fn array_keys(arrays: &ArrayRef, ty: &SqlType) -> Result<ArrayRef> {
         if let SqlType::Array(item) = leaf_type {
             leaf_type = item;
         }
-        let Some(inner) = leaves.as_list_opt::<i32>().cloned() else { break };
+        // A vector without dimensions is an Arrow list too, but it is one item.
+        let inner = leaves.as_list_opt::<i32>().filter(|_| !quiver_types::is_vector_like(leaf_type));
+        let Some(inner) = inner.cloned() else { break };
         leaves = inner.values().clone();
         levels.push(inner);
     }
@@ -396,10 +399,9 @@ pub(super) fn comparable(values: ArrayRef, ty: &SqlType) -> Result<ArrayRef> {
             let floats: Float64Array = floats.as_primitive::<Float64Type>().unary(one_form);
             Arc::new(floats)
         }
-        SqlType::Vector(_) | SqlType::Halfvec(_) => order_keys(&values, ty)?,
+        ty if quiver_types::is_vector_like(ty) => order_keys(&values, ty)?,
         SqlType::Record(_) => row_keys(&values, ty)?,
-        SqlType::MultiArray(_) => array_keys(&values, ty)?,
-        SqlType::Array(item) if !quiver_types::is_vector_like(item) => array_keys(&values, ty)?,
+        SqlType::Array(_) | SqlType::MultiArray(_) => array_keys(&values, ty)?,
         _ => values,
     })
 }

@@ -65,7 +65,7 @@ const CALLED_TYPES: [&str; 35] = [
 const OF_ENGINE: [&str; 4] = ["starts_with", "array_append", "array_prepend", "array_cat"];
 
 /// Functions that only the analyser may call, because they do not check their arguments.
-const INTERNAL: [&str; 8] = [
+const INTERNAL: [&str; 9] = [
     "collation_compare",
     "collation_key",
     "collation_value",
@@ -74,6 +74,7 @@ const INTERNAL: [&str; 8] = [
     "tsquery_key",
     "tsvector_length",
     quiver_functions::pgvector::VECTOR_VIEW,
+    "width_bucket_array",
 ];
 
 /// A call as it is written.

@@ -23,15 +23,16 @@ fn catalog_stand_in(written: &DataType) -> Option<SqlType> {
         DataType::Array(ArrayElemTypeDef::SquareBracket(item, _)) => {
             catalog_stand_in(item).map(|it| SqlType::Array(Box::new(it)))
         }
-        DataType::Custom(name, modifiers) if modifiers.is_empty() => {
-            let path: Vec<String> = idents(name).iter().map(folded).collect();
-            let (last, schema) = path.split_last()?;
-            let is_built_in = schema.iter().all(|it| it == "pg_catalog");
-            (is_built_in && matches!(last.as_str(), "aclitem" | "pg_node_tree" | "anyarray"))
-                .then_some(SqlType::Text)
-        }
-        _ => None,
+        _ => matches!(built_in_name(written)?.as_str(), "aclitem" | "pg_node_tree" | "anyarray")
+            .then_some(SqlType::Text),
     }
+}
+
+/// The name of a type that is written without a modifier, and without a schema other than `pg_catalog`.
+fn built_in_name(written: &DataType) -> Option<String> {
+    let DataType::Custom(name, modifiers) = written else { return None };
+    let mut path: Vec<String> = idents(name).iter().map(folded).collect();
+    path.pop().filter(|_| modifiers.is_empty() && path.iter().all(|it| it == "pg_catalog"))
 }
 
 impl Analyzer<'_> {
@@ -84,7 +85,7 @@ impl Analyzer<'_> {
     /// A cast to a type that the catalogs show as text. Introspection queries write it around NULL and around columns that have
     /// the type in PostgreSQL. Returns `None` for other operands, because Quiver cannot check their text.
     fn cast_to_catalog_type(&mut self, operand: &ast::Expr, written: &DataType) -> Result<Option<Expr>> {
-        let Some(shown_as) = catalog_stand_in(written) else { return Ok(None) };
+        let Some(shown_as) = catalog_stand_in(written) else { return self.cast_to_record(operand, written) };
         Ok(match bare(operand) {
             ast::Expr::Value(it) if it.value == ast::Value::Null => Some(self.cast_to(operand, &shown_as)?),
             ast::Expr::Identifier(_) | ast::Expr::CompoundIdentifier(_) => {
@@ -93,6 +94,15 @@ impl Analyzer<'_> {
             }
             _ => None,
         })
+    }
+
+    /// A cast of a row to the pseudo-type `record`, which changes nothing. Returns `None` for any other cast.
+    fn cast_to_record(&mut self, operand: &ast::Expr, written: &DataType) -> Result<Option<Expr>> {
+        if built_in_name(written).as_deref() != Some("record") {
+            return Ok(None);
+        }
+        let row = self.expr(operand)?;
+        Ok(matches!(self.typing().of(&row)?, SqlType::Record(_)).then_some(row))
     }
 
     /// TRY_CAST, which gives NULL for what Arrow cannot convert. PostgreSQL has none; released versions had it.

@@ -16,7 +16,7 @@ use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_functions::{extreme, has_key, matching_arrays, numeric_function};
 use quiver_parser::{is_lost_in_choice, needs_label};
 use quiver_types::catalog::is_function;
-use quiver_types::{holds_numerics, is_integer, is_number, is_vector_like, without_modifier};
+use quiver_types::{holds_numerics, is_integer, is_number, is_text, is_vector_like, without_modifier};
 use std::sync::Arc;
 
 /// Returns the call that a name and its arguments stand for, or `None` if the function is not one of the module's.
@@ -145,11 +145,11 @@ fn resolved(name: &str, func: Arc<ScalarUDF>, args: Vec<Expr>, typing: &Typing<'
     // A function that gives the rows of a set as a list has a type of its own.
     let result = resolved.result.filter(|_| !name.ends_with("_list"));
     let args = placeholders_as(resolved.args, typing, &SqlType::Text)?;
-    let func = resolve::of_bytes_or_pattern(name, &args, typing)?.unwrap_or(func);
     let func = match numeric_function(name).zip(args.first()) {
         Some((own, first)) if matches!(typing.of(first)?, SqlType::Numeric(_)) => own,
         _ => func,
     };
+    let func = resolve::of_bytes_or_pattern(name, &args, typing)?.unwrap_or(func);
     let unchecked = result.is_none().then(|| typing.all_of(&args)).transpose()?;
     let is_engines = !is_function(quiver_backends::functions::postgresql_name(name))
         && typing.binder.engine.functions().scalar_functions().get(name) == Some(&func);
@@ -177,8 +177,15 @@ fn over_plain_arrays(func: Arc<ScalarUDF>, args: Vec<Expr>, typing: &Typing<'_>)
         _ => return Ok(called(func, args)),
     };
     let args = args.into_iter().map(|arg| typing.with_own_scales(arg)).collect::<Result<Vec<_>>>()?;
-    let types: Vec<SqlType> = typing.all_of(&args)?.iter().map(without_modifier).collect();
-    let Some(array) = types.iter().find(|ty| matches!(ty, SqlType::Array(_)) && needs_label(ty)) else {
+    let types = typing.all_of(&args)?;
+    // The label of `varchar(3)` or `timestamp(0)` is lost where the engine adds an item to a single array. Two arrays of `varchar` are
+    // joined to a `text[]`, as in released versions.
+    let adds_item = gives_array && func.name() != "array_concat";
+    let is_labelled = |ty: &SqlType| {
+        needs_label(ty)
+            || adds_item && (is_text(ty.leaf()) && *ty.leaf() != SqlType::Text || *ty != without_modifier(ty))
+    };
+    let Some(array) = types.iter().find(|ty| matches!(ty, SqlType::Array(_)) && is_labelled(ty)) else {
         return Ok(called(func, args));
     };
     let plain = |(arg, ty): (Expr, &SqlType)| match ty.arrow_type() {
@@ -189,7 +196,7 @@ fn over_plain_arrays(func: Arc<ScalarUDF>, args: Vec<Expr>, typing: &Typing<'_>)
         _ => arg,
     };
     let call = called(func, args.into_iter().zip(&types).map(plain).collect());
-    Ok(if gives_array { relabelled(call, array, typing.style) } else { call })
+    Ok(if gives_array { relabelled(call, &without_modifier(array), typing.style) } else { call })
 }
 
 /// A call that gives one of its arguments, with the type of these.

@@ -4,6 +4,7 @@
 use crate::bind::legacy::with_varchar_arrays;
 use crate::bind::types::casts::{cast_expr, literal, without_text_label};
 use crate::bind::types::dimensions::is_multi;
+use crate::bind::types::keys::check_comparable;
 use crate::bind::types::typing::{Typing, is_untyped, no_operator};
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::expr::Placeholder;
@@ -53,7 +54,7 @@ fn is_unpadded(from: &SqlType, to: &SqlType) -> bool {
     matches!(from, SqlType::Bpchar(_)) && *to == SqlType::Text
 }
 
-/// The function that a name of text functions stands for where the first argument is bytes or a tsvector, or the second a pattern.
+/// The function that a name stands for where the first argument is bytes or a tsvector, or the second a pattern or thresholds.
 pub(in crate::bind) fn of_bytes_or_pattern(
     name: &str,
     args: &[Expr],
@@ -63,7 +64,10 @@ pub(in crate::bind) fn of_bytes_or_pattern(
     Ok(match (name, types.as_slice()) {
         ("substring", [SqlType::Bytea, ..]) => exact("bytea_substr"),
         ("length", [SqlType::Tsvector]) => exact("tsvector_length"),
-        ("width_bucket", [_, SqlType::Array(item)]) if is_text(item) => exact("width_bucket_text"),
+        ("width_bucket", [ty, _]) => {
+            check_comparable(ty, "a comparison function")?;
+            exact("width_bucket_array")
+        }
         // `concat` joins the texts of any values. `bytea_concat` is the operator `||`.
         ("concat", _) => None,
         (name, [SqlType::Bytea, ..]) => exact(&format!("bytea_{name}")),

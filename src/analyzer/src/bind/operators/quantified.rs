@@ -59,7 +59,7 @@ pub(in crate::bind) fn quantified(
         return conditions::within(InList { expr: boxed(left), list, negated: name == "<>" }, typing);
     }
     if is_vector_like(&item) && !matches!(name, "=" | "<>") {
-        return Err(Error::unsupported(format!("{operator} with ANY or ALL of {item}")));
+        return super::pairwise::quantified(left, operator, quantifier, right, typing);
     }
     let (left, right) = match is_pattern {
         true => (typing.adapt(left, &operand_type(&item))?, right),

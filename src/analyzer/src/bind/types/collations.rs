@@ -6,12 +6,14 @@
 use super::casts::literal;
 use super::typing::Typing;
 use crate::bind::context::Binder;
+use crate::bind::functions::resolve;
 use arrow::datatypes::Field;
 use datafusion::common::ScalarValue;
+use datafusion::logical_expr::expr::Placeholder;
 use datafusion::logical_expr::{Expr, lit};
 use datafusion::sql::sqlparser::ast::ObjectName;
 use quiver_base::{Error, Result, SqlState, SqlType};
-use quiver_functions::{exact, quote_ident};
+use quiver_functions::{each_item, exact, quote_ident};
 use quiver_parser::{at_name, folded, idents};
 use quiver_pg_catalog::schema_objects::collation_named;
 use quiver_types::catalog::Collation;
@@ -291,6 +293,21 @@ pub(in crate::bind) fn function(name: &str, args: &[Expr], typing: &Typing<'_>) 
             Ok(Some(text(Some(&quote_ident(defined.map_or(collation.name(), |it| &it.name))))))
         }
         ("pg_collation_for", _, [_]) => Ok(Some(text(None))),
+        ("width_bucket", _, [value, thresholds]) => {
+            let (ty, array) = (typing.of(value)?, typing.of(thresholds)?);
+            let ty = if ty == SqlType::Unknown { array.leaf() } else { &ty };
+            if !is_text(ty) || !typing.is_collated("<", ty)? {
+                return Ok(None);
+            }
+            let args = resolve::arguments(name, args.to_vec(), typing)?.args;
+            let value = typing.cast(args[0].clone(), &SqlType::Text)?;
+            let thresholds = typing.cast(args[1].clone(), &SqlType::Array(Box::new(SqlType::Text)))?;
+            let field = Arc::new(SqlType::Text.field("item", true));
+            let item = Expr::Placeholder(Placeholder::new_with_field(field.name().clone(), Some(field)));
+            let keys = each_item(typing.collation.key(item)?, "item", &SqlType::Text, SqlType::Text)?;
+            let args = vec![typing.collation.key(value)?, keys.udf().call(vec![thresholds])];
+            own_call("width_bucket_array", args).map(Some)
+        }
         ("greatest" | "least", _, [_, ..]) => {
             let args = typing.unify(args.to_vec(), &name.to_uppercase())?;
             let ty = typing.of(&args[0])?;
