@@ -23,7 +23,7 @@ pub use builder::{ColumnBuilder, DateOrder, InputStyle, utf8, value_from_binary,
 pub use datetime::zone_by_name;
 pub(crate) use datetime::{at_instant, on_day};
 pub use interval::with_units;
-pub use json::{canonical_jsonb, check_json, put_string};
+pub use json::{canonical_jsonb, check_json, put_string, unescaped_length};
 pub use json_tree::Json;
 pub use number::{bool_word, parse_float8, parse_int};
 pub use precision::{rounded, truncated_interval};

@@ -86,8 +86,8 @@ fn objects(
         members.push((key, json_texts(column, ty, style)?));
     }
     let object = |row: usize| {
-        let members = members.iter().map(|(key, values)| format!("{key}:{}", or_null(&values[row])));
-        format!("{{{}}}", members.collect::<Vec<_>>().join(separator))
+        let parts = members.iter().flat_map(|(key, values)| [separator, key, ":", or_null(&values[row])]);
+        ["{"].into_iter().chain(parts.skip(1)).chain(["}"]).collect::<Vec<_>>().concat()
     };
     Ok((0..rows.len()).map(|row| rows.is_valid(row).then(|| object(row))).collect())
 }

@@ -1,6 +1,7 @@
 //! Takes JSON apart as it is written, without a tree and without copies. The text is JSON: whoever made it has checked.
 
 use quiver_base::{Error, Result, SqlState};
+use quiver_types::decode::unescaped_length;
 use std::borrow::Cow;
 
 fn wrong(message: &str) -> Error {
@@ -63,10 +64,11 @@ impl<'a> Iterator for Parts<'a> {
 /// The place behind the string whose first quote is at `start`.
 pub(super) fn string_end(bytes: &[u8], start: usize) -> usize {
     let mut at = start + 1;
-    while let Some(byte) = bytes.get(at) {
-        match byte {
-            b'"' => return at + 1,
-            b'\\' => at += 2,
+    while let Some(rest) = bytes.get(at..) {
+        at += unescaped_length(rest);
+        match bytes.get(at) {
+            Some(b'"') => return at + 1,
+            Some(b'\\') => at += 2,
             _ => at += 1,
         }
     }

@@ -3,7 +3,8 @@
 
 use quiver_base::numeric::Numeric;
 use quiver_base::{Error, Result, SqlState};
-use std::collections::BTreeMap;
+use std::borrow::Cow;
+use std::ops::Range;
 
 /// Deeper nesting is refused, so that reading it cannot exhaust the stack.
 const DEPTH_MAX: usize = 1_000;
@@ -23,11 +24,13 @@ struct Parser<'a> {
     at: usize,
     canonical: bool,
     depth: usize,
+    /// The members of all objects that are open. Each has its key, and the place of its key and value in the output.
+    members: Vec<(Cow<'a, str>, Range<usize>)>,
 }
 
 impl<'a> Parser<'a> {
     fn new(text: &'a str, canonical: bool) -> Self {
-        Parser { text, at: 0, canonical, depth: 0 }
+        Parser { text, at: 0, canonical, depth: 0, members: Vec::new() }
     }
 
     fn document(mut self) -> Result<String> {
@@ -42,13 +45,7 @@ impl<'a> Parser<'a> {
         match self.peek() {
             Some(b'{') => self.nested(out, Self::object),
             Some(b'[') => self.nested(out, Self::array),
-            Some(b'"') => {
-                let value = self.string()?;
-                if self.canonical {
-                    put_string(&value, out);
-                }
-                Ok(())
-            }
+            Some(b'"') => self.string(out).map(drop),
             Some(b'-' | b'0'..=b'9') => self.number(out),
             _ => self.word(out),
         }
@@ -65,8 +62,10 @@ impl<'a> Parser<'a> {
         Ok(())
     }
 
+    /// Writes the members as they come, and sorts them afterwards if that is necessary.
     fn object(&mut self, out: &mut String) -> Result<()> {
-        let mut members: BTreeMap<(usize, String), String> = BTreeMap::new();
+        self.put("{", out);
+        let first = self.members.len();
         self.space();
         if self.peek() == Some(b'}') {
             self.at += 1;
@@ -76,42 +75,30 @@ impl<'a> Parser<'a> {
                 if self.peek() != Some(b'"') {
                     return Err(self.unexpected("string"));
                 }
-                let key = self.string()?;
+                let start = out.len();
+                let key = self.string(out)?;
                 self.space();
                 self.expect(b':', "\":\"")?;
-                let mut value = String::new();
-                self.value(&mut value)?;
+                self.put(": ", out);
+                self.value(out)?;
                 if self.canonical {
-                    members.insert((key.len(), key), value);
+                    self.members.push((key, start..out.len()));
                 }
                 self.space();
                 if self.comma_or(b'}')? {
                     break;
                 }
+                self.put(", ", out);
             }
         }
-        if self.canonical {
-            out.push('{');
-            for (position, ((_, key), value)) in members.iter().enumerate() {
-                if position > 0 {
-                    out.push_str(", ");
-                }
-                put_string(key, out);
-                out.push_str(": ");
-                out.push_str(value);
-            }
-            out.push('}');
-        }
+        sort_members(&mut self.members[first..], out);
+        self.members.truncate(first);
+        self.put("}", out);
         Ok(())
     }
 
     fn array(&mut self, out: &mut String) -> Result<()> {
-        let put = |text: &str, out: &mut String, canonical: bool| {
-            if canonical {
-                out.push_str(text);
-            }
-        };
-        put("[", out, self.canonical);
+        self.put("[", out);
         self.space();
         if self.peek() == Some(b']') {
             self.at += 1;
@@ -122,11 +109,17 @@ impl<'a> Parser<'a> {
                 if self.comma_or(b']')? {
                     break;
                 }
-                put(", ", out, self.canonical);
+                self.put(", ", out);
             }
         }
-        put("]", out, self.canonical);
+        self.put("]", out);
         Ok(())
+    }
+
+    fn put(&self, text: &str, out: &mut String) {
+        if self.canonical {
+            out.push_str(text);
+        }
     }
 
     /// Whether the end came, and not a comma.
@@ -157,9 +150,7 @@ impl<'a> Parser<'a> {
             let after = self.text.as_bytes().get(self.at + word.len());
             if self.text[self.at..].starts_with(word) && !after.is_some_and(|byte| is_word(*byte)) {
                 self.at += word.len();
-                if self.canonical {
-                    out.push_str(word);
-                }
+                self.put(word, out);
                 return Ok(());
             }
         }
@@ -172,22 +163,36 @@ impl<'a> Parser<'a> {
         let inside = |byte: &u8| is_word(*byte) || matches!(byte, b'+' | b'-' | b'.');
         let length = bytes[start..].iter().take_while(|byte| inside(byte)).count();
         let token = &self.text[start..start + length];
-        if !is_number(token) {
-            return Err(self.invalid_token(token));
-        }
+        let Some(exponent) = exponent_of(token.as_bytes()) else { return Err(self.invalid_token(token)) };
         self.at += length;
         if self.canonical {
-            put_number(token, out)?;
+            put_number(token, !exponent.is_empty(), out)?;
         }
         Ok(())
     }
 
-    fn string(&mut self) -> Result<String> {
+    /// Reads a string, writes its canonical form and returns its value.
+    fn string(&mut self, out: &mut String) -> Result<Cow<'a, str>> {
+        let (text, quote) = (self.text, self.at);
+        let end = quote + 1 + unescaped_length(&text.as_bytes()[quote + 1..]);
+        if text.as_bytes().get(end) == Some(&b'"') {
+            self.at = end + 1;
+            self.put(&text[quote..=end], out);
+            return Ok(Cow::Borrowed(&text[quote + 1..end]));
+        }
+        let value = self.string_with_escapes()?;
+        if self.canonical {
+            put_string(&value, out);
+        }
+        Ok(Cow::Owned(value))
+    }
+
+    fn string_with_escapes(&mut self) -> Result<String> {
         let mut value = String::new();
         self.at += 1;
         loop {
             let rest = &self.text[self.at..];
-            let plain = rest.find(|c: char| c == '"' || c == '\\' || c < ' ').unwrap_or(rest.len());
+            let plain = unescaped_length(rest.as_bytes());
             value.push_str(&rest[..plain]);
             self.at += plain;
             match self.peek() {
@@ -199,7 +204,7 @@ impl<'a> Parser<'a> {
                 Some(byte) => {
                     return Err(error(format!("Character with value 0x{byte:02x} must be escaped.")));
                 }
-                None => return Err(self.invalid_token(&self.text[self.text.len() - rest.len()..])),
+                None => return Err(self.invalid_token(rest)),
             }
         }
     }
@@ -302,27 +307,47 @@ fn is_word(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || byte == b'_' || byte >= 0x80
 }
 
-/// JSON's grammar for numbers.
-fn is_number(token: &str) -> bool {
-    let digits = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-    let body = token.strip_prefix('-').unwrap_or(token);
-    let (mantissa, exponent) = match body.split_once(['e', 'E']) {
-        Some((mantissa, exponent)) => (mantissa, Some(exponent)),
-        None => (body, None),
+/// Sorts the members at the end of `out` by the lengths and bytes of their keys, and keeps the last of those with equal keys.
+fn sort_members(members: &mut [(Cow<'_, str>, Range<usize>)], out: &mut String) {
+    let order = |one: &str, other: &str| one.len().cmp(&other.len()).then_with(|| one.cmp(other));
+    if members.is_sorted_by(|one, other| order(&one.0, &other.0).is_lt()) {
+        return;
+    }
+    let start = members[0].1.start;
+    let unsorted = out.split_off(start);
+    members.sort_by(|one, other| order(&one.0, &other.0));
+    for (.., place) in members.chunk_by(|one, other| one.0 == other.0).filter_map(<[_]>::last) {
+        if out.len() > start {
+            out.push_str(", ");
+        }
+        out.push_str(&unsorted[place.start - start..place.end - start]);
+    }
+}
+
+/// The exponent of a number, which may be empty. Returns `None` if the token is no number in JSON's grammar.
+fn exponent_of(token: &[u8]) -> Option<&[u8]> {
+    fn after_digits(bytes: &[u8]) -> Option<&[u8]> {
+        let count = bytes.iter().take_while(|byte| byte.is_ascii_digit()).count();
+        (count > 0).then(|| &bytes[count..])
+    }
+    let after_whole = match token.strip_prefix(b"-").unwrap_or(token) {
+        [b'0', rest @ ..] => rest,
+        whole => after_digits(whole)?,
     };
-    let (whole, fraction) = match mantissa.split_once('.') {
-        Some((whole, fraction)) => (whole, Some(fraction)),
-        None => (mantissa, None),
-    };
-    digits(whole)
-        && (whole == "0" || !whole.starts_with('0'))
-        && fraction.is_none_or(digits)
-        && exponent.is_none_or(|exponent| digits(exponent.strip_prefix(['+', '-']).unwrap_or(exponent)))
+    let exponent = after_whole.strip_prefix(b".").map_or(Some(after_whole), after_digits)?;
+    match exponent {
+        [] => Some(exponent),
+        [b'e' | b'E', b'+' | b'-', digits @ ..] | [b'e' | b'E', digits @ ..] => {
+            after_digits(digits)?.is_empty().then_some(exponent)
+        }
+        _ => None,
+    }
 }
 
 /// As numeric prints it: no exponent, the scale as written.
-fn put_number(token: &str, out: &mut String) -> Result<()> {
-    if !token.contains(['e', 'E']) && token.trim_end_matches(['0', '.']) != "-" {
+fn put_number(token: &str, has_exponent: bool, out: &mut String) -> Result<()> {
+    let is_negative_zero = token.starts_with("-0") && token.trim_end_matches(['0', '.']) == "-";
+    if !has_exponent && !is_negative_zero {
         out.push_str(token);
         return Ok(());
     }
@@ -332,21 +357,82 @@ fn put_number(token: &str, out: &mut String) -> Result<()> {
     Ok(())
 }
 
-/// A JSON string with PostgreSQL's escapes.
-pub fn put_string(value: &str, out: &mut String) {
-    out.push('"');
-    for c in value.chars() {
-        match c {
-            '"' => out.push_str("\\\""),
-            '\\' => out.push_str("\\\\"),
-            '\n' => out.push_str("\\n"),
-            '\r' => out.push_str("\\r"),
-            '\t' => out.push_str("\\t"),
-            '\u{8}' => out.push_str("\\b"),
-            '\u{c}' => out.push_str("\\f"),
-            c if c < ' ' => out.push_str(&format!("\\u{:04x}", u32::from(c))),
-            c => out.push(c),
+/// The number of bytes before the first quote, backslash or control character. Strings make up most of a large document, so this
+/// function tests eight bytes at once.
+#[inline]
+pub fn unescaped_length(bytes: &[u8]) -> usize {
+    let repeated = |byte: u8| u64::from_ne_bytes([byte; 8]);
+    // This sets the high bit of the first byte that is below the limit. A borrow may also mark later bytes.
+    let below = |word: u64, limit: u8| word.wrapping_sub(repeated(limit)) & !word & repeated(0x80);
+    let (words, rest) = bytes.as_chunks::<8>();
+    for (at, word) in words.iter().map(|word| u64::from_le_bytes(*word)).enumerate() {
+        let found = below(word, b' ') | below(word ^ repeated(b'"'), 1) | below(word ^ repeated(b'\\'), 1);
+        if found != 0 {
+            return 8 * at + found.trailing_zeros() as usize / 8;
         }
     }
+    8 * words.len() + rest.iter().take_while(|byte| !matches!(byte, b'"' | b'\\' | ..b' ')).count()
+}
+
+/// A JSON string with PostgreSQL's escapes.
+pub fn put_string(mut value: &str, out: &mut String) {
     out.push('"');
+    loop {
+        let (plain, rest) = value.split_at(unescaped_length(value.as_bytes()));
+        out.push_str(plain);
+        match rest.as_bytes().first() {
+            None => return out.push('"'),
+            Some(b'"') => out.push_str("\\\""),
+            Some(b'\\') => out.push_str("\\\\"),
+            Some(b'\n') => out.push_str("\\n"),
+            Some(b'\r') => out.push_str("\\r"),
+            Some(b'\t') => out.push_str("\\t"),
+            Some(0x8) => out.push_str("\\b"),
+            Some(0xc) => out.push_str("\\f"),
+            Some(byte) => out.push_str(&format!("\\u{byte:04x}")),
+        }
+        value = &rest[1..];
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn finds_the_first_special_byte_at_any_place() {
+        for (filler, byte, at) in [b'!', b'#', b']', 0x80, 0xdc, 0xff]
+            .into_iter()
+            .flat_map(|filler| (0..=u8::MAX).flat_map(move |byte| (0..19).map(move |at| (filler, byte, at))))
+        {
+            let mut bytes = [filler; 19];
+            bytes[at] = byte;
+            let is_special = byte == b'"' || byte == b'\\' || byte < b' ';
+            assert_eq!(unescaped_length(&bytes), if is_special { at } else { 19 }, "{bytes:?}");
+        }
+    }
+
+    #[test]
+    fn members_are_sorted_at_every_level() {
+        for (text, canonical) in [
+            (r#"{"a":1,"b":{},"aa":[]}"#, r#"{"a": 1, "b": {}, "aa": []}"#),
+            (r#"{"b":1,"\u0062":{"y":1,"x":2,"y":3},"":0}"#, r#"{"": 0, "b": {"x": 2, "y": 3}}"#),
+            (
+                r#"[{"a":1,"a":2},{"\n":"\u0001\/é","\t":-0.0}]"#,
+                r#"[{"a": 2}, {"\t": 0.0, "\n": "\u0001/é"}]"#,
+            ),
+        ] {
+            assert_eq!(canonical_jsonb(text).expect("JSON"), canonical);
+        }
+    }
+
+    #[test]
+    fn numbers_follow_the_grammar() {
+        for number in ["0", "-0", "10.50", "-0.01", "1e5", "1.5E-3", "0e+0"] {
+            assert!(check_json(number).is_ok(), "{number}");
+        }
+        for other in ["-", "01", "1.", "1.e1", "1e", "1e+", "1e+-1", "1e1.5", "1.2.3", "1x", "--1"] {
+            assert!(check_json(other).is_err(), "{other}");
+        }
+    }
 }
