@@ -258,8 +258,7 @@ impl Engine {
 
 /// Evaluates expressions over a batch: one array each, as long as the batch.
 pub fn evaluate(exprs: &[Arc<dyn PhysicalExpr>], batch: &RecordBatch) -> Result<Vec<ArrayRef>> {
-    let evaluate_one = |expr: &Arc<dyn PhysicalExpr>| expr.evaluate(batch)?.into_array(batch.num_rows());
-    exprs.iter().map(|expr| evaluate_one(expr).map_err(from_datafusion)).collect()
+    exprs.iter().map(|expr| crate::scalar::one_row::evaluated(expr, batch).map_err(from_datafusion)).collect()
 }
 
 fn runtime(pool: Arc<BudgetPool>) -> Result<Arc<RuntimeEnv>> {

@@ -73,6 +73,16 @@ impl Scalar {
         })
     }
 
+    /// The value of a text in its usual spelling.
+    fn parsed(text: &str, kind: Kind) -> Option<Scalar> {
+        match kind {
+            Kind::Bool => text.parse().ok().map(Scalar::Bool),
+            Kind::Int2 | Kind::Int4 | Kind::Int8 => Scalar::Int(text.parse().ok()?).cast(kind),
+            Kind::Float8 => text.parse().ok().filter(|it: &f64| it.is_normal()).map(Scalar::Float),
+            Kind::Numeric(_) | Kind::Text => None,
+        }
+    }
+
     /// The value as another kind. `None` if it is out of range, or needs a real cast.
     #[inline]
     pub fn cast(self, to: Kind) -> Option<Scalar> {
@@ -191,6 +201,8 @@ enum Node {
     Item(usize, Box<Native>),
     /// The number of items of an array variable, and the result for an empty one.
     Length(usize, Scalar),
+    /// The member of a JSON variable to which some keys lead, as text.
+    Member(Variable, Vec<Native>),
     Cast(Box<Native>),
     /// An operator that gives NULL for a NULL operand.
     Strict(Operator, Box<[Native; 2]>),
@@ -223,8 +235,7 @@ impl Native {
     fn row<'a>(&self, input: Input<'a>) -> Option<(&'a ArrayRef, usize)> {
         let (own, array, row) = match (&self.node, input) {
             (Node::Field(_, ty, at), Input::Array(own, array)) => {
-                return ((Arc::ptr_eq(own, ty) || own == ty) && array.is_valid(0))
-                    .then(|| (array.as_struct().column(*at), 0));
+                return Some((field_of(own, array, ty, *at)?, 0));
             }
             (_, Input::Array(own, array)) => (&**own, array, 0),
             (_, Input::Item(own, array, row)) => (own, array, row),
@@ -250,11 +261,14 @@ impl Native {
                 0 => Some(*empty),
                 length => Scalar::Int(length.try_into().ok()?).cast(self.kind),
             },
-            Node::Number(_) | Node::Text(_) | Node::Call(Call::Text(_), _) => None,
+            Node::Number(_) | Node::Text(_) | Node::Member(..) | Node::Call(Call::Text(_), _) => None,
             Node::Call(Call::Scalar(call), arguments) => call(arguments, inputs)?.cast(self.kind),
             Node::CompareTexts(operator, both) => {
                 let order = both[0].text(inputs)?.cmp(&both[1].text(inputs)?);
                 Scalar::Int(order as i64).apply(*operator, Scalar::Int(0))
+            }
+            Node::Cast(value) if value.kind == Kind::Text && self.kind != Kind::Text => {
+                Scalar::parsed(&value.text(inputs)?, self.kind)
             }
             Node::Cast(value) => value.evaluate(inputs)?.cast(self.kind),
             Node::Strict(operator, both) => {
@@ -268,6 +282,9 @@ impl Native {
                 let right = both[1].evaluate(inputs)?;
                 Some(if left == Scalar::Null && right != decisive { left } else { right })
             }
+            Node::IsNull(value) if matches!(value.node, Node::Member(..)) => {
+                value.text(inputs).map(|_| Scalar::Bool(false))
+            }
             Node::IsNull(value) => Some(Scalar::Bool(value.evaluate(inputs)? == Scalar::Null)),
             Node::Case(branches) => {
                 for [condition, value] in branches {
@@ -279,6 +296,17 @@ impl Native {
             }
         }
     }
+}
+
+/// A field of a record of the type `own`, unless the record is NULL or the expression was translated for another type.
+fn field_of<'a>(
+    own: &Arc<SqlType>,
+    record: &'a ArrayRef,
+    expected: &Arc<SqlType>,
+    at: usize,
+) -> Option<&'a ArrayRef> {
+    ((Arc::ptr_eq(own, expected) || own == expected) && record.is_valid(0))
+        .then(|| record.as_struct().column(at))
 }
 
 /// The operator that an arithmetic function with this symbol computes.

@@ -61,6 +61,14 @@ pub fn json_operator(symbol: &str) -> Result<Function> {
     Ok(function.made_by(Recipe::Json(symbol.to_owned())))
 }
 
+/// The result of `document -> key … ->> key` for single values, unless it is NULL or an error.
+pub fn json_member_text<'a>(
+    document: &'a str,
+    mut keys: impl Iterator<Item = Option<Cow<'a, str>>>,
+) -> Option<Cow<'a, str>> {
+    as_text(keys.try_fold(document, |object, key| documents::member(object, &key?))?).ok()?
+}
+
 /// A text for each document; NULL stays NULL.
 pub(super) fn each_text(
     args: &Args<'_>,

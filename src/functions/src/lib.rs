@@ -61,8 +61,8 @@ pub use datetime::dates::extract;
 pub use datetime::zones::interval_math;
 pub use extensions::trigram::unaccent_by_dictionary;
 pub use footprint::Footprint;
-pub use json::json_operator;
 pub use json::record::populate;
+pub use json::{json_member_text, json_operator};
 pub use math::{date_math, int_math};
 pub use numeric::{
     NUMERIC_KEY, Neighbour, is_numeric_neighbour, numeric_aggregate, numeric_function, numeric_neighbour,

@@ -10,7 +10,6 @@ use datafusion::scalar::ScalarValue;
 use quiver_analyzer::bind::{Binder, has_subquery};
 use quiver_base::{Result, SqlType};
 use quiver_functions::Properties;
-use quiver_types::from_datafusion;
 use std::sync::Arc;
 
 /// A compiled expression.
@@ -70,6 +69,6 @@ impl OverParams {
     fn over(&self, columns: Vec<ArrayRef>, rows: usize) -> Result<ArrayRef> {
         let options = RecordBatchOptions::new().with_row_count(Some(rows));
         let batch = RecordBatch::try_new_with_options(self.row.clone(), columns, &options)?;
-        self.value.evaluate(&batch).and_then(|it| it.into_array(rows)).map_err(from_datafusion)
+        Ok(quiver_exec::evaluate(std::slice::from_ref(&self.value), &batch)?.swap_remove(0))
     }
 }

@@ -73,6 +73,7 @@ impl Native {
                 }
                 // The analyser wraps the operands of a comparison in this, so that -0 equals 0. Here it does anyway.
                 [value] if call.func.name() == "one_zero" => return of(value),
+                [_, _] if call.func.name() == "json_get_text" => member(expr, variable)?,
                 [left, right] if let Some(operator) = operator_of(&call.func) => {
                     let widened = |it: Native| match kind {
                         Kind::Float8 if it.kind != kind => Native { kind, node: Node::Cast(Box::new(it)) },
@@ -102,4 +103,18 @@ impl Native {
         };
         Some(Native { kind, node })
     }
+}
+
+/// Translates `variable -> key … ->> key`, if all keys are texts.
+fn member(mut expr: &Expr, variable: &dyn Fn(&str) -> Option<Variable>) -> Option<Node> {
+    let mut keys = Vec::new();
+    while let Expr::ScalarFunction(call) = expr
+        && (keys.is_empty() || call.func.name() == "json_get")
+        && let [document, key] = call.args.as_slice()
+    {
+        keys.insert(0, Native::of(key, variable).filter(|key| key.kind == Kind::Text)?);
+        expr = document;
+    }
+    let Expr::Placeholder(document) = expr else { return None };
+    Some(Node::Member(variable(&document.id)?, keys))
 }

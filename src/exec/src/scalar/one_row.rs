@@ -30,13 +30,22 @@ pub(crate) fn projected(projection: &ProjectionExec, rows: &RecordBatch) -> Resu
 }
 
 /// The values of any expression for any rows.
-fn evaluated(expr: &Expression, rows: &RecordBatch) -> Result<ArrayRef> {
-    let is_call = rows.num_rows() == 1 && expr.is::<ScalarFunctionExpr>();
-    let native = is_call.then(|| integer(expr, rows)).flatten();
-    match native.and_then(|it| Some((it.kind, it.integer(&NoVariables)?))) {
-        Some((Kind::Int4, value)) => Ok(Arc::new(Int32Array::from(vec![value as i32]))),
-        Some((Kind::Int8, value)) => Ok(Arc::new(Int64Array::from(vec![value]))),
+pub(crate) fn evaluated(expr: &Expression, rows: &RecordBatch) -> Result<ArrayRef> {
+    match computed(expr, rows) {
+        Some(ScalarValue::Int32(Some(value))) => Ok(Arc::new(Int32Array::from(vec![value]))),
+        Some(ScalarValue::Int64(Some(value))) => Ok(Arc::new(Int64Array::from(vec![value]))),
         _ => expr.evaluate(rows)?.into_array(rows.num_rows()),
+    }
+}
+
+/// The result of integer arithmetic, if the batch has one row.
+pub(crate) fn computed(expr: &Expression, rows: &RecordBatch) -> Option<ScalarValue> {
+    let is_call = rows.num_rows() == 1 && expr.is::<ScalarFunctionExpr>();
+    let native = is_call.then(|| integer(expr, rows))??;
+    match (native.kind, native.integer(&NoVariables)?) {
+        (Kind::Int4, value) => Some(ScalarValue::Int32(Some(value as i32))),
+        (Kind::Int8, value) => Some(ScalarValue::Int64(Some(value))),
+        _ => None,
     }
 }
 

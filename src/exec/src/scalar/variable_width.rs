@@ -1,9 +1,11 @@
 //! Evaluates native expressions of the types `text` and `numeric`. NULL and long values take the general path, which counts their memory.
 
-use super::{Call, Input, Inputs, Kind, Native, Node};
+use super::{Call, Input, Inputs, Kind, Native, Node, Variable, field_of};
 use arrow::array::{Array, AsArray};
 use datafusion::logical_expr::Operator;
+use quiver_base::SqlType;
 use quiver_base::numeric::{Numeric, Numerics, RESULT_SCALE_MAX};
+use quiver_functions::json_member_text;
 use std::borrow::Cow;
 
 /// The longest text that the evaluator computes. Its memory is not counted.
@@ -19,6 +21,9 @@ impl Native {
             _ if self.kind != Kind::Text => self.number(inputs)?.to_string().into(),
             Node::Text(text) => text.into(),
             Node::Call(Call::Text(call), arguments) => call(arguments, inputs)?.into(),
+            Node::Member(variable, keys) => {
+                json_member_text(document(variable, inputs)?, keys.iter().map(|key| key.text(inputs)))?
+            }
             Node::Cast(value) => value.text(inputs)?,
             Node::Strict(Operator::StringConcat, both) => {
                 [both[0].text(inputs)?, both[1].text(inputs)?].concat().into()
@@ -41,10 +46,16 @@ impl Native {
         };
         let number = match &self.node {
             Node::Number(number) => number.clone(),
-            Node::Cast(value) => match modifier {
-                Some((precision, scale)) => value.number(inputs)?.constrained(precision, scale).ok()?,
-                None => value.number(inputs)?,
-            },
+            Node::Cast(value) => {
+                let number = match value.kind {
+                    Kind::Text => value.text(inputs)?.parse().ok()?,
+                    _ => value.number(inputs)?,
+                };
+                match modifier {
+                    Some((precision, scale)) => number.constrained(precision, scale).ok()?,
+                    None => number,
+                }
+            }
             Node::Strict(operator, both) => {
                 let (left, right) = (both[0].number(inputs)?, both[1].number(inputs)?);
                 match operator {
@@ -63,4 +74,15 @@ impl Native {
         };
         matches!(number, Numeric::Small(_, ..=RESULT_SCALE_MAX)).then_some(number)
     }
+}
+
+/// The text of a JSON variable. A long document takes the general path, which remembers the places of its parts.
+fn document<'a>(variable: &Variable, inputs: &'a dyn Inputs) -> Option<&'a str> {
+    let (Variable::Whole(slot) | Variable::Field(slot, ..)) = variable;
+    let Input::Array(own, array) = inputs.get(*slot)? else { return None };
+    let documents = match variable {
+        Variable::Whole(_) => matches!(**own, SqlType::Json | SqlType::Jsonb).then_some(array)?,
+        Variable::Field(_, ty, at) => field_of(own, array, ty, *at)?,
+    };
+    documents.as_string_opt::<i32>()?.iter().next()?.filter(|text| text.len() <= TEXT_BYTES_MAX)
 }
