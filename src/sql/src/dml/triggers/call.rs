@@ -75,43 +75,39 @@ impl Call {
             })
         });
         let tables = if holders.is_empty() { std::slice::from_ref(&due.table) } else { holders };
-        let names = texts(tables.iter().map(|it| it.name.as_str()));
-        let text_array = SqlType::Array(Box::new(SqlType::Text));
-        let arguments = match trigger.arguments.is_empty() {
-            true => new_null_array(&text_array.arrow_type(), 1),
-            false => list_of(&text_array, &[texts(trigger.arguments.iter().map(String::as_str))])?,
-        };
         let mut values = Vec::new();
         // Every variable is set up for every row, so those that the body never names are left out.
         let body = routine.body.to_ascii_lowercase();
-        let mut define = |name: &str, ty: SqlType, value: ArrayRef| {
+        let mut define = |name: &str, ty: SqlType, value: &dyn Fn() -> ArrayRef| {
             if body.contains(name) {
                 predefined.push((name.to_owned(), ty));
-                values.push(value);
+                values.push(value());
             }
         };
-        define("tg_name", SqlType::Name, texts([trigger.name.as_str()]));
-        define("tg_when", SqlType::Text, texts([trigger.timing()]));
-        define("tg_level", SqlType::Text, texts([trigger.level()]));
-        define("tg_op", SqlType::Text, texts([due.event.keyword()]));
-        define(
-            "tg_relid",
-            SqlType::Oid,
-            Arc::new(Int64Array::from_iter_values(tables.iter().map(|it| it.id.0.into()))),
-        );
-        define("tg_relname", SqlType::Name, names.clone());
-        define("tg_table_name", SqlType::Name, names);
-        define(
-            "tg_table_schema",
-            SqlType::Name,
-            texts(tables.iter().map(|it| database.schemas.get(&it.schema).map_or("", |schema| &schema.name))),
-        );
-        define(
-            "tg_nargs",
-            SqlType::Int4,
-            Arc::new(Int32Array::from(vec![i32::try_from(trigger.arguments.len()).ok()])),
-        );
-        define("tg_argv", text_array, arguments);
+        let names = || texts(tables.iter().map(|it| it.name.as_str()));
+        define("tg_name", SqlType::Name, &|| texts([trigger.name.as_str()]));
+        define("tg_when", SqlType::Text, &|| texts([trigger.timing()]));
+        define("tg_level", SqlType::Text, &|| texts([trigger.level()]));
+        define("tg_op", SqlType::Text, &|| texts([due.event.keyword()]));
+        define("tg_relid", SqlType::Oid, &|| {
+            Arc::new(Int64Array::from_iter_values(tables.iter().map(|it| it.id.0.into())))
+        });
+        define("tg_relname", SqlType::Name, &names);
+        define("tg_table_name", SqlType::Name, &names);
+        define("tg_table_schema", SqlType::Name, &|| {
+            texts(tables.iter().map(|it| database.schemas.get(&it.schema).map_or("", |schema| &schema.name)))
+        });
+        define("tg_nargs", SqlType::Int4, &|| {
+            Arc::new(Int32Array::from(vec![i32::try_from(trigger.arguments.len()).ok()]))
+        });
+        if body.contains("tg_argv") {
+            let text_array = SqlType::Array(Box::new(SqlType::Text));
+            let arguments = match trigger.arguments.is_empty() {
+                true => new_null_array(&text_array.arrow_type(), 1),
+                false => list_of(&text_array, &[texts(trigger.arguments.iter().map(String::as_str))])?,
+            };
+            define("tg_argv", text_array, &|| arguments.clone());
+        }
         let mut scanned = Vec::new();
         for (at, name) in trigger.transition_tables.iter().enumerate() {
             let Some(name) = name else { continue };
