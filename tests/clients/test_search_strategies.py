@@ -54,6 +54,15 @@ def test_only_a_selective_filter_becomes_a_bitmap(docs):
     assert far_away.endswith("then bitmap")
 
 
+def test_a_filter_on_long_documents_is_worth_a_larger_sample(docs):
+    docs.execute("UPDATE docs SET meta = jsonb_build_object('n', id % 61, 'text', repeat('x', 1000))")
+    docs.execute("VACUUM FULL docs")
+    query = """SELECT id FROM docs WHERE jsonb_path_match(meta, '$.n == $value', '{{"value": {}}}')"""
+    for value in range(6):
+        [strategy] = strategies(docs, query.format(value))
+        assert "bitmap" not in strategy
+
+
 def test_a_repeated_filter_gets_a_bitmap_and_keeps_it(docs):
     query = f"SELECT id FROM docs WHERE {COSTLY}"
     found = [reported(docs, query, f"ORDER BY v <-> '[{near},0]' LIMIT 5")[0] for near in range(12)]

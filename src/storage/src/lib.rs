@@ -61,10 +61,10 @@ pub use rows::logged::LoggedWrite;
 pub use rows::mapped_rows::MappedRows;
 pub use rows::{RowBatch, ShardWrite};
 pub use search::{
-    Blob, FilterMethod, FilteredQuery, Hit, PartitionLayout, RemoteAnswer, RemoteQuery, RemoteSegment,
-    RequestedShard, ScanSegment, SearchResult, SearchStats, SearchedShard, SegmentCache, SegmentRequest,
-    SegmentSize, ShardHit, ShardHits, SharedQuery, SharedShard, Strategies, TextQuery, Traversals,
-    VectorQuery, remote_segments, search_without_helpers, side_by_side,
+    Blob, FilterMethod, FilterSample, FilteredQuery, Hit, PartitionLayout, RemoteAnswer, RemoteQuery,
+    RemoteSegment, RequestedShard, ScanSegment, SearchResult, SearchStats, SearchedShard, SegmentCache,
+    SegmentRequest, SegmentSize, ShardHit, ShardHits, SharedQuery, SharedShard, Strategies, TextQuery,
+    Traversals, VectorQuery, remote_segments, search_without_helpers, side_by_side,
 };
 pub use segment::{
     BuiltIndex, DeletesRef, IndexedRows, KeyMatch, Opened, RowIds, Segment, SegmentMeta, SegmentStatistics,

@@ -18,7 +18,7 @@ mod table;
 mod text;
 mod traversals;
 
-pub use filter_cost::{FilterMethod, FilteredQuery};
+pub use filter_cost::{FilterMethod, FilterSample, FilteredQuery};
 pub use remote::{
     Blob, RemoteAnswer, RemoteQuery, RemoteSegment, ScanSegment, SegmentRequest, SegmentSize, SharedQuery,
     SharedShard, remote_segments,

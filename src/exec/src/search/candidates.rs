@@ -15,7 +15,7 @@ use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use datafusion::physical_expr_common::physical_expr::is_volatile;
 use quiver_base::Result;
 use quiver_index::Effort;
-use quiver_storage::{FilterMethod, FilteredQuery, RowFilter, SearchStats};
+use quiver_storage::{FilterMethod, FilterSample, FilteredQuery, RowFilter, SearchStats};
 use std::sync::Arc;
 
 /// The estimated time to evaluate a simple filter for one row of a bitmap, in nanoseconds.
@@ -26,6 +26,8 @@ const DICTIONARY_ROW_NANOS: u64 = 3;
 const CALL_NANOS: u64 = 15;
 /// The same for a call on a text, an array or a JSON document.
 const LONG_CALL_NANOS: u64 = 100;
+/// The time that each byte of a row's texts and documents adds, if a call reads one of them.
+const TEXT_BYTE_NANOS: u64 = 2;
 /// The time to find one more candidate in an index and to read its columns.
 const CANDIDATE_NANOS: u64 = 2_000;
 /// That time grows in proportion for vectors of more dimensions than these.
@@ -37,12 +39,14 @@ const SEGMENT_WEIGHT_MAX: u64 = 6;
 /// A bitmap that takes less than this is always built. Each round is charged as much beside its candidates, so that a repeated
 /// filter soon gets its bitmap.
 const ROUND_NANOS: u64 = 200_000;
-/// A bitmap that takes longer than this is worth a second, larger sample.
-const LARGE_SAMPLE_NANOS: u64 = 20_000_000;
+/// The larger samples that follow an inconclusive one, as their rows in each place, and the time of a bitmap that is worth each.
+const LARGER_SAMPLES: [(u32, u64); 2] = [(8, 4_000_000), (32, 20_000_000)];
 /// The most candidates of one round.
 pub(super) const CANDIDATES_MAX: usize = 8_192;
-/// Candidates are tested in batches of this size, until enough have passed.
-const TESTED_ROWS: usize = 256;
+/// Candidates are tested in batches, until enough have passed. A batch takes about this long, within these numbers of rows.
+const TESTED_NANOS: u64 = 100_000;
+const TESTED_ROWS_MIN: u64 = 16;
+const TESTED_ROWS_MAX: u64 = 256;
 
 /// The same recall of more rows needs an `ef` that grows with this power of their number. On WordNet, 0.75 holds it from 10 to 320 rows.
 const EF_EXPONENT: f64 = 0.8;
@@ -78,6 +82,15 @@ pub(super) struct FilteredSearch<'a> {
     pub(super) search: &'a dyn Fn(Option<usize>) -> Result<Nearest>,
 }
 
+/// What a search expects of its filter.
+struct Estimate {
+    /// The candidates of the first round.
+    candidates: usize,
+    /// The time to test one row, and to build the bitmap.
+    row_nanos: u64,
+    bitmap_nanos: u64,
+}
+
 impl FilteredSearch<'_> {
     /// The nearest rows that pass `filter`, which is the query's own.
     pub(super) fn run(&self, filter: &dyn RowFilter) -> Result<Nearest> {
@@ -101,7 +114,9 @@ impl FilteredSearch<'_> {
     /// `is_repeated` tells that candidates have answered the same search before, and so have to answer it again.
     fn by_cheaper_method(&self, filter: &dyn RowFilter, is_repeated: bool) -> Result<Nearest> {
         let (k, shards) = (self.k, &self.view.shards);
-        let Some((mut wanted, budget)) = self.first_round(filter, is_repeated) else {
+        let Some(Estimate { candidates: mut wanted, row_nanos, bitmap_nanos }) =
+            self.estimate(filter, is_repeated)
+        else {
             return (self.search)(None);
         };
         let (mut stats, mut rounds) = (SearchStats::default(), Vec::new());
@@ -110,8 +125,9 @@ impl FilteredSearch<'_> {
         let nanos = self.vector.map_or(CANDIDATE_NANOS, |vector| candidate_nanos(vector.len(), rows));
         // The first shard keeps the account of the whole table.
         let is_cheaper = |wanted: usize| {
-            let cost = ROUND_NANOS + wanted as u64 * nanos;
-            is_repeated || shards[0].1.charge_filter(&self.view.layout, filter, cost, ROUND_NANOS + budget)
+            let cost = ROUND_NANOS + wanted as u64 * (nanos + row_nanos);
+            is_repeated
+                || shards[0].1.charge_filter(&self.view.layout, filter, cost, ROUND_NANOS + bitmap_nanos)
         };
         let mut found = None;
         while found.is_none() && wanted <= CANDIDATES_MAX && is_cheaper(wanted) {
@@ -119,7 +135,7 @@ impl FilteredSearch<'_> {
             let is_all = nearest.hits.len() < wanted;
             rounds.push(wanted);
             // An index may rule out the row on which the filter has failed, so the bitmap decides whether that is an error.
-            if self.keep_passing(&mut nearest, filter).is_err() {
+            if self.keep_passing(&mut nearest, filter, row_nanos).is_err() {
                 break;
             }
             if nearest.hits.len() == k || is_all {
@@ -134,9 +150,8 @@ impl FilteredSearch<'_> {
         Ok(Nearest { rounds, ..nearest })
     }
 
-    /// The candidates of the first round and the estimated cost of the bitmap. `None` if the bitmap is cached or cheap, or if the
-    /// filter is too selective for a sample to tell how many candidates it needs.
-    fn first_round(&self, filter: &dyn RowFilter, is_repeated: bool) -> Option<(usize, u64)> {
+    /// Returns `None` if the bitmap is cached or cheap, or if the filter is too selective for a sample to tell how many candidates it needs.
+    fn estimate(&self, filter: &dyn RowFilter, is_repeated: bool) -> Option<Estimate> {
         let (layout, snapshots) = (&self.view.layout, || self.view.snapshots().map(|(snapshot, _)| snapshot));
         let without_bitmap =
             || snapshots().map(|snapshot| snapshot.rows_without_bitmap(layout, filter)).sum();
@@ -152,24 +167,30 @@ impl FilteredSearch<'_> {
         // A repeated search must decide as it did before the fields were cached.
         let share =
             snapshots().next().filter(|_| !is_repeated).map_or(1.0, |it| it.tested_share(layout, filter));
-        let row_nanos =
-            row_nanos(&all_inlined(self.predicate.0.expr().clone()).ok()?, self.predicate.1, share);
-        let pays = |rows: &u64| rows * row_nanos > ROUND_NANOS;
+        let predicate = all_inlined(self.predicate.0.expr().clone()).ok()?;
+        let nanos_with = |text_bytes| row_nanos(&predicate, self.predicate.1, share, text_bytes);
+        let least_nanos = nanos_with(0);
+        let pays = |rows: &u64| rows * least_nanos > ROUND_NANOS;
         let by_index =
             || self.view.snapshots().map(|(it, own)| it.passing_rows(own, filter).ok()?).sum::<Option<u64>>();
         let rows = Some(rows).filter(pays).map(|rows| by_index().map_or(rows, |found| found.min(rows)));
-        let budget = rows.filter(pays)? * row_nanos;
-        let sample =
-            |run| snapshots().next()?.sample(layout, filter, run).ok().filter(|(passed, _)| *passed > 1);
-        let (passed, tested) = sample(2).or_else(|| (budget > LARGE_SAMPLE_NANOS).then(|| sample(32))?)?;
-        Some((candidates_for(self.k, passed, tested), budget))
+        let rows = rows.filter(pays)?;
+        let sample = |run| snapshots().next()?.sample(layout, filter, run).ok();
+        let first = sample(2)?;
+        let row_nanos = nanos_with(first.text_bytes);
+        let bitmap_nanos = rows * row_nanos;
+        let larger = LARGER_SAMPLES.iter().filter(|(_, worth)| bitmap_nanos > *worth);
+        let mut samples = std::iter::once(first).chain(larger.map_while(|(run, _)| sample(*run)));
+        let FilterSample { passed, tested, .. } = samples.find(|it| it.passed > 1)?;
+        Some(Estimate { candidates: candidates_for(self.k, passed, tested), row_nanos, bitmap_nanos })
     }
 
     /// Keeps the first k hits that pass.
-    fn keep_passing(&self, nearest: &mut Nearest, filter: &dyn RowFilter) -> Result<()> {
+    fn keep_passing(&self, nearest: &mut Nearest, filter: &dyn RowFilter, row_nanos: u64) -> Result<()> {
+        let batch_rows = (TESTED_NANOS / row_nanos).clamp(TESTED_ROWS_MIN, TESTED_ROWS_MAX) as usize;
         let view = nearest.spread.as_ref().map_or(self.view, |spread| &spread.view);
         let mut kept = Vec::new();
-        for hits in nearest.hits.chunks(TESTED_ROWS) {
+        for hits in nearest.hits.chunks(batch_rows) {
             let passes = filter.evaluate(&view.fetch(hits, filter.columns())?)?;
             let passing = (0..hits.len()).filter(|at| passes.is_valid(*at) && passes.value(*at));
             kept.extend(passing.map(|at| hits[at]).take(self.k - kept.len()));
@@ -189,8 +210,11 @@ fn candidate_nanos(dimensions: usize, segments: impl Iterator<Item = u64>) -> u6
     (rows / CANDIDATE_ROWS).max(1) * CANDIDATE_NANOS * dimensions / CANDIDATE_DIMENSIONS
 }
 
-/// The estimated time to evaluate a predicate for one row, if its conditions on fields are evaluated for a `share` of the rows.
-fn row_nanos(predicate: &Arc<dyn PhysicalExpr>, table: &Schema, share: f64) -> u64 {
+/// The estimated time to evaluate a predicate for one row, if its conditions on fields are evaluated for a `share` of the rows, and
+/// it reads `text_bytes` of texts and documents in a row.
+fn row_nanos(predicate: &Arc<dyn PhysicalExpr>, table: &Schema, share: f64, text_bytes: u64) -> u64 {
+    let is_text = |column: &Column| table.field(column.index()).data_type().is_string();
+    let mut reads_whole_text = false;
     let call_nanos = |column: &Column| match table.field(column.index()).data_type().is_primitive() {
         true => CALL_NANOS,
         false => LONG_CALL_NANOS,
@@ -208,10 +232,11 @@ fn row_nanos(predicate: &Arc<dyn PhysicalExpr>, table: &Schema, share: f64) -> u
         }
         if expr.is::<ScalarFunctionExpr>() || expr.is::<LikeExpr>() || expr.is::<InListExpr>() {
             nanos += scaled(expr, collect_columns(expr).iter().map(call_nanos).max().unwrap_or(0));
+            reads_whole_text |= expr.children().into_iter().any(|it| it.downcast_ref().is_some_and(is_text));
         }
         Ok(TreeNodeRecursion::Continue)
     });
-    nanos
+    nanos + if reads_whole_text { text_bytes * TEXT_BYTE_NANOS } else { 0 }
 }
 
 fn reads_only_fields(expr: &Arc<dyn PhysicalExpr>) -> bool {

@@ -6,6 +6,7 @@ use crate::caches::filter_cache::FilterCache;
 use crate::snapshot::Snapshot;
 use crate::snapshot::part::Part;
 use crate::{Allowed, Constraint, RowFilter, TableLayout};
+use arrow::array::AsArray;
 use arrow::datatypes::ToByteSlice;
 use quiver_base::Result;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -32,6 +33,17 @@ pub enum FilterMethod {
     Candidates,
     /// It has searched within a bitmap of the rows that pass.
     Bitmap,
+}
+
+/// The result of testing a filter on some rows.
+#[derive(Clone, Copy, Debug)]
+pub struct FilterSample {
+    /// The number of rows.
+    pub tested: usize,
+    /// How many of them have passed.
+    pub passed: usize,
+    /// The mean size of the texts and JSON documents that the filter reads in a row.
+    pub text_bytes: u64,
 }
 
 impl Snapshot {
@@ -104,12 +116,17 @@ impl Snapshot {
         tested / all
     }
 
-    /// Tests a filter on up to `run` adjacent visible rows at each of 32 places. Returns how many rows passed and how many were
-    /// tested. Blocking.
-    pub fn sample(&self, layout: &TableLayout, filter: &dyn RowFilter, run: u32) -> Result<(usize, usize)> {
+    /// Tests a filter on up to `run` adjacent visible rows at each of 32 places. Blocking.
+    pub fn sample(&self, layout: &TableLayout, filter: &dyn RowFilter, run: u32) -> Result<FilterSample> {
         let rows = self.sample_runs(SAMPLE_PLACES, run as usize)?;
-        let passes = filter.evaluate(&self.fetch(layout, &rows, filter.columns())?)?;
-        Ok((passes.true_count(), rows.len()))
+        let values = self.fetch(layout, &rows, filter.columns())?;
+        let texts = values.columns().iter().filter_map(|column| column.as_string_opt::<i32>());
+        let text_bytes: usize = texts.flat_map(|column| column.offsets().lengths()).sum();
+        Ok(FilterSample {
+            tested: rows.len(),
+            passed: filter.evaluate(&values)?.true_count(),
+            text_bytes: (text_bytes / rows.len().max(1)) as u64,
+        })
     }
 
     /// Adds `cost` to the work that searches have spent on a filter without building its bitmaps, and returns whether the sum is
