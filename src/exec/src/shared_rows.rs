@@ -14,7 +14,12 @@ use std::sync::{Arc, Weak};
 /// A result, or `None` if its query has not begun. One reader at a time pulls further rows.
 type Slot = Arc<tokio::sync::Mutex<Option<SharedResult>>>;
 
-type Results = Mutex<Vec<(u64, Slot)>>;
+#[derive(Default)]
+struct Results {
+    slots: Mutex<Vec<(u64, Slot)>>,
+    /// What the unfinished queries need. It is dropped after them, because it is declared after them.
+    kept: Mutex<Vec<Box<dyn Send>>>,
+}
 
 /// The results of one statement, by the ids of their queries.
 #[derive(Clone)]
@@ -44,14 +49,24 @@ impl SharedRows {
         }
     }
 
-    pub(crate) fn result(&self, id: u64) -> Result<Slot> {
-        let results = match &self.0 {
-            Handle::Owning(results) => results.clone(),
+    /// Keeps a value for as long as any of these queries may be continued.
+    pub fn keep(&self, value: impl Send + 'static) -> Result<()> {
+        self.results()?.kept.lock().push(Box::new(value));
+        Ok(())
+    }
+
+    fn results(&self) -> Result<Arc<Results>> {
+        match &self.0 {
+            Handle::Owning(results) => Ok(results.clone()),
             Handle::Inner(results) => {
-                results.upgrade().ok_or_else(|| exec_datafusion_err!("the statement has ended"))?
+                results.upgrade().ok_or_else(|| exec_datafusion_err!("the statement has ended"))
             }
-        };
-        let mut results = results.lock();
+        }
+    }
+
+    pub(crate) fn result(&self, id: u64) -> Result<Slot> {
+        let results = self.results()?;
+        let mut results = results.slots.lock();
         let at = results.iter().position(|(known, _)| *known == id).unwrap_or_else(|| {
             results.push((id, Slot::default()));
             results.len() - 1

@@ -35,6 +35,7 @@ pub struct GenericPlan {
     /// The only row of a query that reads nothing, once it was asked for, if it is small. `None` if the row can change.
     pub(super) constant: Option<OnceLock<RecordBatch>>,
     pub(super) execution: Execution,
+    pub(super) may_be_continued: bool,
     /// The projections whose values may be too long for the inline executor.
     pub(super) wide: Vec<Plan>,
     /// What its BM25 scores read their statistics through, if it has any.
@@ -104,6 +105,11 @@ impl GenericPlan {
     /// The rows that the limit at the top of the plan returns, if an execution can choose others in their place.
     pub fn page(&self) -> Option<std::ops::Range<usize>> {
         super::pages::page_of(&self.reusable.plan)
+    }
+
+    /// Whether another plan of the statement may continue one of its WITH queries. It then needs its values until the statement ends.
+    pub fn may_be_continued(&self) -> bool {
+        self.may_be_continued
     }
 
     /// Whether it is a row of expressions over nothing, as of `SELECT 1`: see [`Self::row`].

@@ -81,6 +81,11 @@ impl Engine {
         }
         let waits = may_wait(plan);
         let (bound, scorers) = self.with_scores(state, plan)?.unzip();
+        let may_be_continued = has_node(plan, may_outlive_its_plan).map_err(from_datafusion)?;
+        // The scorers hold the statement, and the statement would hold the plan.
+        if may_be_continued && scorers.is_some() {
+            return Ok(None);
+        }
         let optimized = optimized(state, bound.as_ref().unwrap_or(plan)).map_err(from_datafusion)?;
         if optimized
             .exists(|node| Ok(parameters_may_remove(node) || parameters_choose_order(node)))
@@ -122,6 +127,7 @@ impl Engine {
             projection,
             constant: is_constant.then(OnceLock::new),
             execution,
+            may_be_continued,
             wide,
             scorers,
             scanned,
@@ -192,14 +198,17 @@ fn needs_custom_plan(plan: &LogicalPlan) -> DfResult<bool> {
     let is_volatile_list = |node: &LogicalPlan| {
         matches!(node, LogicalPlan::Values(list) if list.values.len() > 1) && has_volatile_values(node)
     };
-    // The slots of a plan are emptied when it ends.
-    let visited =
-        plan.apply_with_subqueries(|node| match may_outlive_its_plan(node) || is_volatile_list(node) {
-            true => Ok(TreeNodeRecursion::Stop),
-            false => Ok(TreeNodeRecursion::Continue),
-        })?;
     // Planning evaluates LIMIT and OFFSET.
-    Ok(visited == TreeNodeRecursion::Stop || has_count(plan, Expr::is_volatile)?)
+    Ok(has_node(plan, is_volatile_list)? || has_count(plan, Expr::is_volatile)?)
+}
+
+/// Whether a query or one of its subqueries has a certain node.
+fn has_node(plan: &LogicalPlan, is_wanted: impl Fn(&LogicalPlan) -> bool) -> DfResult<bool> {
+    let visited = plan.apply_with_subqueries(|node| match is_wanted(node) {
+        true => Ok(TreeNodeRecursion::Stop),
+        false => Ok(TreeNodeRecursion::Continue),
+    })?;
+    Ok(visited == TreeNodeRecursion::Stop)
 }
 
 /// Whether a filter on parameters alone discards the result of an aggregate, as in the branch of a UNION that has another tag. A generic

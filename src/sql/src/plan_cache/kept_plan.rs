@@ -7,7 +7,6 @@ use super::page::{Page, rows_for, serves};
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::error::Result as DfResult;
-use datafusion::execution::SendableRecordBatchStream;
 use datafusion::logical_expr::expr::Placeholder;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::{conjunction, split_conjunction};
@@ -120,13 +119,12 @@ impl KeptPlan {
         let values = kept.values(caller, values, types)?.filter(|values| kept.ready.suits(values));
         let Some(values) = values else { return Ok(Err(Miss::NeedsCustomPlan)) };
         self.kept.fetch_add(1, Ordering::Relaxed);
-        Ok(Ok(match context {
-            None => Rows::Batches(vec![kept.ready.row(values)?]),
-            Some(context) => match caller.engine().run_generic(&kept.ready, context, values, page)? {
-                Rows::Stream(stream) => Rows::Stream(guard.until_end_of(stream)),
-                all => all,
-            },
-        }))
+        let Some(context) = context else { return Ok(Ok(Rows::Batches(vec![kept.ready.row(values)?]))) };
+        let shared = kept.ready.may_be_continued().then(|| context.shared.clone());
+        let rows = caller.engine().run_generic(&kept.ready, context, values, page)?;
+        let Some(shared) = shared else { return Ok(Ok(holding(rows, guard))) };
+        shared.keep(guard).map_err(from_datafusion)?;
+        Ok(Ok(holding(rows, shared)))
     }
 
     /// Runs a query: by the plan that is here, by one that is made to be kept, or by one for this run.
@@ -219,16 +217,16 @@ struct PlanGuard {
     refused: bool,
 }
 
-impl PlanGuard {
-    fn until_end_of(self, stream: SendableRecordBatchStream) -> SendableRecordBatchStream {
-        let schema = stream.schema();
-        // The stream first: what it has begun must be over before another run fills the slots.
-        let both = futures::stream::unfold((stream, self), |(mut stream, guard)| async move {
-            let batch = stream.next().await?;
-            Some((batch, (stream, guard)))
-        });
-        Box::pin(RecordBatchStreamAdapter::new(schema, both))
-    }
+/// Rows that keep their plan in use until they have been read. `holder` is the plan's guard, or keeps it.
+fn holding(rows: Rows, holder: impl Send + 'static) -> Rows {
+    let Rows::Stream(stream) = rows else { return rows };
+    let schema = stream.schema();
+    // The stream first: what it has begun must be over before another run fills the slots.
+    let both = futures::stream::unfold((stream, holder), |(mut stream, holder)| async move {
+        let batch = stream.next().await?;
+        Some((batch, (stream, holder)))
+    });
+    Rows::Stream(Box::pin(RecordBatchStreamAdapter::new(schema, both)))
 }
 
 impl Drop for PlanGuard {
