@@ -30,3 +30,11 @@ SELECT json_agg(DISTINCT x), jsonb_agg(DISTINCT x ORDER BY x DESC) ->> 1 FROM (V
 WITH RECURSIVE r (a, c) AS (SELECT a, c FROM t WHERE id = 1 UNION SELECT t.a, t.c FROM r, t WHERE id < 4) SELECT count(*) FROM r;
 WITH RECURSIVE r (i) AS (SELECT interval '1 day' UNION SELECT x FROM r, (VALUES (interval '24 hours'), ('30 days'), ('1 mon')) v (x))
 SELECT count(*) FROM r;
+
+-- The elements of vectors have two zeros too.
+CREATE TABLE signed_vectors (v vector(2), h halfvec(2));
+INSERT INTO signed_vectors VALUES ('[-0,1]', '[-0,1]'), ('[0,1]', '[0,1]'), (NULL, NULL);
+SELECT count(*) FROM signed_vectors a, signed_vectors b WHERE a.v IS NOT DISTINCT FROM b.v AND NOT a.h IS DISTINCT FROM b.h;
+SELECT count(nullif(v, '[0,1]')), count(nullif(h, '[0,1]')), count(nullif(v, '[0,2]')) FROM signed_vectors;
+SELECT count(DISTINCT ARRAY[v]), count(*) FILTER (WHERE ARRAY[h] = ARRAY['[0,1]'::halfvec]) FROM signed_vectors;
+SELECT count(*) FROM signed_vectors GROUP BY ARRAY[v] ORDER BY 1;

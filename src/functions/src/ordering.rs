@@ -62,11 +62,14 @@ pub fn has_key(ty: &SqlType) -> bool {
 pub fn has_several_forms(ty: &SqlType) -> bool {
     match ty {
         SqlType::Array(item) => {
-            matches!(**item, SqlType::Float4 | SqlType::Float8 | SqlType::Bpchar(_))
-                || has_several_forms(item)
+            has_two_zeros(item) || matches!(**item, SqlType::Bpchar(_)) || has_several_forms(item)
         }
         ty => has_key(ty),
     }
+}
+
+fn has_two_zeros(ty: &SqlType) -> bool {
+    matches!(ty, SqlType::Float4 | SqlType::Float8 | SqlType::Vector(_) | SqlType::Halfvec(_))
 }
 
 /// What a value of the type compares by; `None` if by itself.
@@ -137,15 +140,13 @@ pub fn grouping_key(value: &Expr, ty: &SqlType) -> Option<Expr> {
     fn needs_key(ty: &SqlType) -> bool {
         match ty {
             SqlType::Array(item) => needs_key_inside(item),
-            SqlType::Record(record) => (record.fields.iter()).any(|(_, ty)| {
-                matches!(ty, SqlType::Vector(_) | SqlType::Halfvec(_)) || needs_key_inside(ty)
-            }),
+            SqlType::Record(record) => record.fields.iter().any(|(_, ty)| needs_key_inside(ty)),
             ty => has_key(ty),
         }
     }
     // DataFusion knows that a float has two zeros only where the float is the whole key.
     fn needs_key_inside(ty: &SqlType) -> bool {
-        matches!(ty, SqlType::Float4 | SqlType::Float8 | SqlType::Bpchar(None)) || needs_key(ty)
+        has_two_zeros(ty) || *ty == SqlType::Bpchar(None) || needs_key(ty)
     }
     match ty {
         // Groups need no order, so the documents are not parsed.

@@ -4,6 +4,7 @@ use super::{bare, calls, literals, rows, subquery_forms};
 use crate::bind::analyzer::Analyzer;
 use crate::bind::build::{boxed, has_subquery, native, untyped};
 use crate::bind::clause::Clause;
+use crate::bind::functions::vectors::equality_operand;
 use crate::bind::operators::binary::binary;
 use crate::bind::operators::quantified::quantified;
 use crate::bind::operators::{between, choices, conditions};
@@ -105,8 +106,10 @@ impl Analyzer<'_> {
             _ => vec![(self.expr(left)?, self.expr(right)?)],
         };
         let typing = self.typing();
-        let test =
-            |(left, right)| typing.pair(left, right, "=").map(|(left, right, ..)| native(left, op, right));
+        let test = |(left, right)| {
+            let (left, right, ..) = typing.pair(left, right, "=")?;
+            Ok(native(equality_operand(left, &typing)?, op, equality_operand(right, &typing)?))
+        };
         let tests = pairs.into_iter().map(test).collect::<Result<Vec<_>>>()?;
         let is_distinct = op == Operator::IsDistinctFrom;
         let all = conditions::in_turns(tests, if is_distinct { disjunction } else { conjunction });

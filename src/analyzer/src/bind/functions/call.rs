@@ -271,6 +271,7 @@ fn nullif(func: Arc<ScalarUDF>, args: Vec<Expr>, typing: &Typing<'_>) -> Result<
     if value.is_volatile() && value == left {
         return choice(func, vec![left, right], typing);
     }
+    let (left, right) = (vectors::equality_operand(left, typing)?, vectors::equality_operand(right, typing)?);
     let equal = Expr::BinaryExpr(BinaryExpr::new(Box::new(left), Operator::Eq, Box::new(right)));
     let null = typing.adapt(Expr::Literal(ScalarValue::Null, None), &ty)?;
     let case = Expr::Case(Case {

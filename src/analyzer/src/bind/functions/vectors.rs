@@ -193,6 +193,14 @@ pub(in crate::bind) fn sort_key(expr: Expr, typing: &Typing<'_>) -> Result<Expr>
     }
 }
 
+/// An operand of DataFusion's own test for equality, which would tell the two zeros of a vector's elements apart.
+pub(in crate::bind) fn equality_operand(expr: Expr, typing: &Typing<'_>) -> Result<Expr> {
+    match typing.of(&expr) {
+        Ok(SqlType::Vector(_) | SqlType::Halfvec(_)) => sort_key(expr, typing),
+        _ => Ok(expr),
+    }
+}
+
 /// Sort keys that order vectors and bit strings as PostgreSQL does.
 pub(in crate::bind) fn sort_keys(order: Vec<Sort>, typing: &Typing<'_>) -> Result<Vec<Sort>> {
     order.into_iter().map(|key| Ok(Sort { expr: sort_key(key.expr, typing)?, ..key })).collect()
