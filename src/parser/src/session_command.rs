@@ -21,6 +21,10 @@ pub enum SessionCommand {
     Commit { chain: bool },
     /// ROLLBACK, ABORT.
     Rollback { chain: bool },
+    /// PREPARE TRANSACTION.
+    PrepareTransaction,
+    /// COMMIT PREPARED or ROLLBACK PREPARED.
+    EndPrepared { verb: &'static str, id: String },
     /// SAVEPOINT.
     Savepoint(String),
     /// RELEASE SAVEPOINT.
@@ -78,6 +82,16 @@ pub enum SessionCommand {
     Fetch { name: String, direction: Direction, moves: bool },
     /// CLOSE name, or ALL (`None`).
     Close(Option<String>),
+}
+
+impl SessionCommand {
+    /// Whether a failed transaction block accepts the command.
+    pub fn leaves_failed_block(&self) -> bool {
+        matches!(
+            self,
+            Self::Commit { .. } | Self::Rollback { .. } | Self::RollbackTo(_) | Self::PrepareTransaction
+        )
+    }
 }
 
 /// What BEGIN and SET TRANSACTION say; `None`: nothing.

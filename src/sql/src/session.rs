@@ -28,6 +28,7 @@ mod serve;
 mod simple;
 mod statement_memory;
 mod transaction;
+mod two_phase;
 mod upstream;
 
 pub(crate) use busy_poll::Talker;

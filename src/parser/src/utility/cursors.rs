@@ -3,12 +3,13 @@
 use crate::cursor::{Cursor, Kind};
 use crate::session_command::{Direction, SessionCommand};
 use crate::{Parsed, Statement};
-use quiver_base::{Error, Result};
+use quiver_base::Result;
 
 impl Cursor<'_> {
     pub(super) fn prepare(&mut self) -> Result<SessionCommand> {
         if self.is("transaction") && self.is_kind(1, Kind::String) {
-            return Err(Error::unsupported("PREPARE TRANSACTION"));
+            self.expect("transaction")?;
+            return self.string().map(|_| SessionCommand::PrepareTransaction);
         }
         let (name, types) = (self.name()?, self.list_of_texts()?);
         self.expect("as")?;

@@ -56,20 +56,23 @@ impl Cursor<'_> {
     }
 
     /// The rest of COMMIT or ROLLBACK. Returns true for AND CHAIN.
-    fn chain(&mut self, verb: &str) -> Result<bool> {
-        if self.is("prepared") {
-            return Err(Error::unsupported(format!("{verb} PREPARED")));
-        }
+    fn chain(&mut self) -> bool {
         self.take_any(&["transaction", "work"]);
-        Ok(self.take_any(&["and chain", "and no chain"]) == Some("and chain"))
+        self.take_any(&["and chain", "and no chain"]) == Some("and chain")
     }
 
     pub(super) fn commit(&mut self) -> Result<SessionCommand> {
-        Ok(SessionCommand::Commit { chain: self.chain("COMMIT")? })
+        if let Some(id) = self.clause("prepared", Self::string)? {
+            return Ok(SessionCommand::EndPrepared { verb: "COMMIT", id });
+        }
+        Ok(SessionCommand::Commit { chain: self.chain() })
     }
 
     pub(super) fn rollback(&mut self) -> Result<SessionCommand> {
-        let chain = self.chain("ROLLBACK")?;
+        if let Some(id) = self.clause("prepared", Self::string)? {
+            return Ok(SessionCommand::EndPrepared { verb: "ROLLBACK", id });
+        }
+        let chain = self.chain();
         Ok(self
             .clause("to", Self::savepoint_name)?
             .map_or(SessionCommand::Rollback { chain }, SessionCommand::RollbackTo))

@@ -43,8 +43,7 @@ impl Session {
         describe: bool,
         step: Step,
     ) -> Result<()> {
-        use SessionCommand::{Commit, Rollback, RollbackTo};
-        if self.transaction.failed && !matches!(command, Commit { .. } | Rollback { .. } | RollbackTo(_)) {
+        if self.transaction.failed && !command.leaves_failed_block() {
             return Err(super::transaction::aborted());
         }
         self.read_catalog_for(conn, &command).await?;
@@ -131,6 +130,8 @@ impl Session {
                 self.begin_chained(modes)?;
                 "ROLLBACK"
             }
+            SessionCommand::PrepareTransaction => self.prepare_transaction().await.map(|()| "ROLLBACK")?,
+            SessionCommand::EndPrepared { verb, id } => return Err(self.cannot_end_prepared(verb, &id, step)),
             SessionCommand::Savepoint(name) => {
                 self.savepoint(name).await?;
                 "SAVEPOINT"

@@ -342,15 +342,7 @@ impl Session {
 
     /// Checks that a statement may run: in a failed block only its end may.
     pub(super) fn check_not_failed(&self, statement: &Statement) -> Result<()> {
-        let leaves = match statement {
-            Statement::Session(command) => matches!(
-                **command,
-                SessionCommand::Commit { .. }
-                    | SessionCommand::Rollback { .. }
-                    | SessionCommand::RollbackTo(_)
-            ),
-            _ => false,
-        };
+        let leaves = matches!(statement, Statement::Session(command) if command.leaves_failed_block());
         if self.transaction.failed && !leaves { Err(aborted()) } else { Ok(()) }
     }
 }
