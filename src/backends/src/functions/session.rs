@@ -152,10 +152,10 @@ pub(super) fn functions(context: &Arc<FunctionContext>) -> Vec<Function> {
     list.push(Function::new("current_query", Volatility::Volatile, SqlType::Text, move |args| {
         Ok(constant(args, &own.current_query()))
     }));
-    // Statistics are always read afresh, so there is no snapshot to discard.
-    list.push(Function::new("pg_stat_clear_snapshot", Volatility::Volatile, SqlType::Void, |args| {
-        Ok(constant(args, ""))
-    }));
+    // Statistics are shared at once and always read afresh, so there is nothing to flush and no snapshot to discard.
+    for name in ["pg_stat_clear_snapshot", "pg_stat_force_next_flush"] {
+        list.push(Function::new(name, Volatility::Volatile, SqlType::Void, |args| Ok(constant(args, ""))));
+    }
     list.extend(address_and_port(["inet_client_addr", "inet_client_port"], session.client));
     list.extend(address_and_port(["inet_server_addr", "inet_server_port"], session.server));
     for name in ["current_user", "user", "current_role"] {
