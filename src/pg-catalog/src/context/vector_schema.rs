@@ -10,6 +10,7 @@ use quiver_catalog::{Database, PG_CATALOG_SCHEMA, PUBLIC_SCHEMA, Schema};
 use quiver_functions::extension_function;
 use quiver_parser::folded;
 use quiver_types::oids::type_of_oid;
+use std::sync::Arc;
 
 /// The schema of the extension. If that was dropped while no schema `public` existed, the next one with this name takes its place.
 pub(crate) fn schema(database: &Database) -> Option<&Schema> {
@@ -56,9 +57,16 @@ pub(crate) fn of_type(database: &Database, oid: u32) -> Option<&Schema> {
 }
 
 /// The last part of a name that is a function of the extension, qualified by the extension's schema.
+///
+/// A database begins with the extension in `public`, where `CREATE EXTENSION vector SCHEMA other` leaves it. As long as it is there, any
+/// schema therefore qualifies its functions, as it does its types and operators.
 pub fn vector_function<'n>(database: &Database, name: &'n ObjectName) -> Option<&'n Ident> {
     let [qualifier, function] = name.0.as_slice() else { return None };
     let (qualifier, function) = (qualifier.as_ident()?, function.as_ident()?);
-    let is_own = |name: String| extension_function(&name).is_some() || matches!(name.as_str(), "avg" | "sum");
-    (schema(database)?.name == folded(qualifier) && is_own(folded(function))).then_some(function)
+    let (home, qualifier, name) = (&schema(database)?.name, folded(qualifier), folded(function));
+    let is_own = || extension_function(&name).is_some() || matches!(name.as_str(), "avg" | "sum");
+    let stands_for_home =
+        |other: &Arc<Schema>| home == "public" && database.routines.along(&[other.id], &name).is_empty();
+    (is_own() && (*home == qualifier || database.schema_named(&qualifier).is_some_and(stands_for_home)))
+        .then_some(function)
 }
