@@ -320,6 +320,23 @@ def test_another_server_restores_types_and_roles_by_name(tmp_path: pathlib.Path)
         assert db.execute("SELECT roles::text FROM pg_policies").fetchall() == [("{clerk}",)]
 
 
+def test_a_column_of_a_row_type_is_restored_while_its_table_has_the_same_columns(tmp_path: pathlib.Path) -> None:
+    statement = f"RESTORE TABLE history FROM '{tmp_path}/place' AS "
+    with connected(tmp_path / "data") as db:
+        db.execute("CREATE TABLE orders (id int, item text); CREATE TABLE history (old orders)")
+        db.execute("INSERT INTO history VALUES ('(1,pen)')")
+        db.execute(f"BACKUP TO '{tmp_path}/place'")
+        db.execute("DROP TABLE history")
+        db.execute(statement + "restored")
+        db.execute("ALTER TABLE orders ADD COLUMN price int")
+        with pytest.raises(psycopg.errors.UndefinedObject, match='column "old"'):
+            db.execute(statement + "outdated")
+    with connected(tmp_path / "data") as db:
+        assert db.execute("SELECT old::text FROM restored").fetchall() == [("(1,pen,)",)]
+        with pytest.raises(psycopg.errors.FeatureNotSupported, match=r"restored\.old"):
+            db.execute("ALTER TABLE orders DROP COLUMN item")
+
+
 def test_rows_that_have_expired_since_are_restored_with_a_suspended_time_to_live(tmp_path: pathlib.Path) -> None:
     place = tmp_path / "place"
     with connected(tmp_path / "data") as db:

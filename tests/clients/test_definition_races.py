@@ -91,3 +91,13 @@ def test_a_reference_by_id_does_not_delay_a_rename(server, admin, race):
         other.execute("CREATE TABLE used.plain (a int)")
         admin.execute("SET LOCAL lock_timeout = '1s'; ALTER SCHEMA used RENAME TO moved")
     assert last_rows(admin, "SELECT count(*) FROM moved.plain") == [(0,)]
+
+
+def test_a_column_of_a_row_type_follows_a_concurrent_change_of_its_table(admin, race):
+    declare = "CREATE TABLE defined.{} (r used.t)"
+    assert race(declare.format("earlier"), "ALTER TABLE used.t ADD COLUMN b int") is None
+    assert race("ALTER TABLE used.t ADD COLUMN c int", declare.format("later")) is None
+    for table in ["earlier", "later"]:
+        assert admin.execute(f"INSERT INTO defined.{table} VALUES ('(1,2,3)') RETURNING (r).c").fetchall() == [(3,)]
+    admin.execute("DROP TABLE defined.earlier, defined.later")
+    assert race(declare.format("last"), "ALTER TABLE used.t DROP COLUMN a") == "0A000"

@@ -296,6 +296,10 @@ pub struct Column {
     /// COLLATE, or the collation of its domain, unless it is the default: `Collation::stored_form` of `quiver_types`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub collation: Option<String>,
+    /// Whether it was declared with the row type of a table or a view, which restricts the changes of that relation. A column that got
+    /// such a type from a query does not, because released versions accept those changes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub declares_row_type: bool,
 }
 
 /// A default expression.

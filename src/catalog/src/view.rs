@@ -67,6 +67,7 @@ impl Column {
             generated: None,
             domain: None,
             collation: None,
+            declares_row_type: false,
         });
         columns.collect()
     }

@@ -154,6 +154,7 @@ impl Fixture {
             generated: None,
             domain: None,
             collation: None,
+            declares_row_type: false,
         };
         let columns: Vec<Column> = (1..).zip(columns).map(column).collect();
         let id = self.next_shard as u32 + 20_000;

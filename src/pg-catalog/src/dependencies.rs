@@ -10,4 +10,4 @@ mod holders;
 mod objects;
 
 pub use holders::{Dependent, Holder, Site, domain_texts, routine_texts, table_texts, view_texts};
-pub use objects::{Change, Object, columns, is_same_type, row_type, type_of_routine};
+pub use objects::{Change, Object, columns, is_same_type, relation_within, row_type, type_of_routine};

@@ -55,6 +55,7 @@ pub(crate) async fn execute(ctx: &mut StatementContext<'_>, statement: &Ddl) -> 
     let before = ctx.txn.database();
     let outcome = Box::pin(change_named(ctx, statement)).await?;
     Box::pin(dependencies::follow(ctx, Intent::of(statement), &before)).await?;
+    Box::pin(types::row_types::check(ctx, &before)).await?;
     tables::table_options::refuse_dependents_of_expiry(ctx)?;
     temporary::refuse_permanent_dependents(ctx)?;
     authorization.finish(ctx, statement).await?;

@@ -39,7 +39,7 @@ pub(crate) enum Version {
     /// subscriptions. Exclusion constraints, `btree_gist`, and gist and spgist indexes over ranges and scalars. Multiranges, `money`, MAC
     /// addresses and geometric types. Aggregates, domains over user-defined types, and disabled foreign keys.
     /// User-defined collations and operators, and statistics objects. Indexes that call functions of enum types. Arrays of times with
-    /// a precision.
+    /// a precision. Columns of the row type of a relation.
     Ninth,
 }
 
@@ -334,9 +334,11 @@ impl Stored for Column {
             generated,
             domain,
             collation,
+            declares_row_type,
         } = self;
         let own = Version::Second.when(generated.is_some() || domain.is_some());
-        let own = own.max(Version::Ninth.when(domain.map(quiver_catalog::domain_of) != *domain));
+        let is_domain_array = domain.map(quiver_catalog::domain_of) != *domain;
+        let own = own.max(Version::Ninth.when(is_domain_array || *declares_row_type));
         let own = own.max(Version::Seventh.when(collation.is_some()));
         own.max(ty.format()).max(newest(default)).max(newest(identity))
     }

@@ -111,6 +111,7 @@ pub(crate) async fn create(txn: &mut Txn, name: &str, shards: usize) -> Arc<Tabl
         generated: None,
         domain: None,
         collation: None,
+        declares_row_type: false,
     };
     let (table, index) = (TableId(txn.new_oid()), IndexId(txn.new_oid()));
     let key = KeyColumn::ascending;

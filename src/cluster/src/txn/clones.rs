@@ -201,5 +201,6 @@ fn dropped_column(id: u16) -> Column {
         generated: None,
         domain: None,
         collation: None,
+        declares_row_type: false,
     }
 }

@@ -121,6 +121,7 @@ async fn create(txn: &mut Txn, shards: usize) -> Arc<Table> {
         generated: None,
         domain: None,
         collation: None,
+        declares_row_type: false,
     };
     let index = |id, name: &str, method, column, unique| Index {
         id,

@@ -311,6 +311,7 @@ fn index_column(table: &Table, key: &KeyColumn) -> Option<Column> {
         generated: None,
         domain: None,
         collation: None,
+        declares_row_type: false,
     })
 }
 

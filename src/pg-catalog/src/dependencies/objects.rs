@@ -205,6 +205,14 @@ pub fn row_type(table: &Table) -> SqlType {
     )
 }
 
+/// The table or view whose row type a type is, or is an array of.
+pub fn relation_within(database: &Database, ty: &SqlType) -> Option<TableId> {
+    match Object::of_type(database, quiver_catalog::row_within(ty)?)? {
+        Object::Relation(id) => Some(id),
+        _ => None,
+    }
+}
+
 /// The type of the values of a parameter or a result. `None` for a pseudo-type that has no values of its own, or a dropped type.
 pub fn type_of_routine(database: &Database, oid: u32) -> Option<SqlType> {
     let (item, is_array) = if let Some(domain) = database.domains.get(&quiver_catalog::domain_of(oid)) {

@@ -7,6 +7,7 @@ use arrow::array::{Array, ArrayRef, AsArray, ListArray, StructArray, new_null_ar
 use arrow::datatypes::{DataType, Int64Type};
 use quiver_base::{EnumType, Error, Result, SqlState, SqlType};
 use quiver_catalog::{Catalog, Database, Domain, PUBLIC_ROLE, Table};
+use quiver_pg_catalog::dependencies::{relation_within, type_of_routine};
 use quiver_wire::notice::Notice;
 use std::sync::Arc;
 
@@ -86,6 +87,9 @@ impl Counterparts {
                 let form =
                     |ty: &SqlType| (std::mem::discriminant(ty), ty.range_kind().map(|it| it.element()));
                 new.user_type(found?.ty.oid).filter(|it| form(it) == form(ty))?
+            }
+            SqlType::Record(row) if relation_within(old, ty).is_some() => {
+                type_of_routine(new, row.oid?).filter(|now| self.is_same_cluster && now == ty)?
             }
             SqlType::Record(row) => {
                 let was = old.composites.get(&row.oid?)?;

@@ -27,6 +27,7 @@ use quiver_parser::ddl::{
 };
 use quiver_parser::{folded, serial};
 use quiver_pg_catalog::dependencies::Site;
+use quiver_pg_catalog::dependencies::relation_within;
 use quiver_pg_catalog::live_columns;
 use quiver_types::{CastContext, from_datafusion, is_oid, literal_type, without_modifier};
 use quiver_wire::notice::Notice;
@@ -151,6 +152,7 @@ impl TableMaker {
             generated: None,
             domain: None,
             collation: None,
+            declares_row_type: false,
         });
         Ok(id)
     }
@@ -173,6 +175,7 @@ impl TableMaker {
         let column = self.column_mut(id);
         (column.not_null, column.domain) = (serial_type.is_some(), domain);
         column.collation = type_names(ctx).collation(&definition.data_type);
+        column.declares_row_type = relation_within(&ctx.txn.database(), &ty).is_some();
         self.new_domains |= domain.is_some() || !ctx.txn.database().inner_domains(&ty, None).is_empty();
         if serial_type.is_some() {
             let (sequence, sql) = self.own_sequence(ctx, id, &name, &ty, &SequenceSpec::default())?;

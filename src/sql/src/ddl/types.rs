@@ -3,6 +3,7 @@
 pub(in crate::ddl) mod composites;
 pub(in crate::ddl) mod domains;
 pub(in crate::ddl) mod ranges;
+pub(in crate::ddl) mod row_types;
 
 use super::constraint::skipping;
 use super::done;
@@ -18,7 +19,7 @@ use quiver_analyzer::bind::{RelationName, find_composite, find_type};
 use quiver_analyzer::context::StatementContext;
 use quiver_base::ranges::DefinedRange;
 use quiver_base::{EnumType, Error, Result, SqlState, SqlType};
-use quiver_catalog::{CatalogEdit, Composite, Database, Table, UserType, View};
+use quiver_catalog::{CatalogEdit, Composite, Database, Domain, Table, UserType, View};
 use quiver_functions::quote_ident;
 use quiver_parser::ddl::{DomainChange, LabelPosition, TypeChange};
 use quiver_parser::folded;
@@ -202,10 +203,11 @@ fn add_label(
     }
 }
 
-/// Renews the copies of enum and composite types that other objects hold. `before` is the database as the statement found it.
+/// Renews the copies of enums, composite types and row types that other objects hold. `before` is the database as the statement found it.
 pub(super) async fn renew_copies(ctx: &mut StatementContext<'_>, before: &Database) -> Result<()> {
-    let now = ctx.txn.database();
-    if now.types.ptr_eq(&before.types)
+    let (now, rows) = (ctx.txn.database(), row_types::ExtendedRows::of(ctx, before)?);
+    if rows.is_empty()
+        && now.types.ptr_eq(&before.types)
         && now.composites.ptr_eq(&before.composites)
         && now.schemas.ptr_eq(&before.schemas)
     {
@@ -222,10 +224,16 @@ pub(super) async fn renew_copies(ctx: &mut StatementContext<'_>, before: &Databa
         ctx.txn.edit(respelled).await?;
     }
     let (now, mut edits) = (ctx.txn.database(), Vec::new());
-    let renew = |ty: &mut SqlType| *ty = now.renewed_type(ty).unwrap_or_else(|| ty.clone());
-    let is_outdated = |ty: &SqlType| now.renewed_type(ty).is_some();
+    let renewed = |ty: &SqlType| {
+        let extended = rows.renewed(ty);
+        let current = now.renewed_type(extended.as_ref().unwrap_or(ty)).or(extended);
+        // The definition of a composite type in the catalog still has the old row types.
+        rows.renewed(current.as_ref().unwrap_or(ty)).or(current)
+    };
+    let renew = |ty: &mut SqlType| *ty = renewed(ty).unwrap_or_else(|| ty.clone());
+    let is_outdated = |ty: &SqlType| renewed(ty).is_some();
     for old in now.composites.values() {
-        if let Some(SqlType::Record(row)) = now.renewed_type(&old.sql_type()) {
+        if let Some(SqlType::Record(row)) = renewed(&old.sql_type()) {
             composites::check_size(&row)?;
             edits.push(CatalogEdit::PutComposite(
                 now.id,
@@ -243,10 +251,8 @@ pub(super) async fn renew_copies(ctx: &mut StatementContext<'_>, before: &Databa
         edits.push(put(ctx, table));
     }
     for old in now.domains.values() {
-        let renewed = now
-            .renewed_type(&old.base)
-            .map(|base| quiver_catalog::Domain { base, ..quiver_catalog::Domain::clone(old) });
-        edits.extend(renewed.map(|it| CatalogEdit::PutDomain(now.id, Arc::new(it))));
+        let domain = renewed(&old.base).map(|base| Domain { base, ..Domain::clone(old) });
+        edits.extend(domain.map(|it| CatalogEdit::PutDomain(now.id, Arc::new(it))));
     }
     for old in now.views.values().filter(|view| view.columns.iter().any(|(_, ty)| is_outdated(ty))) {
         let mut view = View::clone(old);

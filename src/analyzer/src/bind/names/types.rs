@@ -5,9 +5,10 @@ use datafusion::sql::sqlparser::ast::{
     ArrayElemTypeDef, DataType, Function, FunctionArguments, ObjectNamePart,
 };
 use quiver_base::{Error, RecordType, Result, SqlType};
-use quiver_catalog::{Composite, Database, Domain, UserType, row_within};
+use quiver_catalog::{Composite, Database, Domain, UserType};
 use quiver_parser::{is_always_built_in, sql_type_or};
 use quiver_pg_catalog::dependencies::Object;
+use quiver_pg_catalog::dependencies::relation_within;
 use quiver_pg_catalog::live_columns;
 use quiver_types::oids;
 use std::sync::Arc;
@@ -45,16 +46,18 @@ impl TypeNames {
         Ok(found.with_any_dimensions().filter(|_| has_two_brackets).unwrap_or(found))
     }
 
-    /// The type of a column or an attribute. Its values are stored, so it cannot follow the changes of a table's columns.
+    /// The type of a column, an attribute or a domain.
     pub fn stored_type(&self, written: &DataType) -> Result<SqlType> {
         let ty = self.sql_type(written)?;
         let built_in = || TypeNames::new(self.database.clone(), Vec::new()).sql_type(written).ok();
-        match row_within(&ty).map(|oid| self.database.composites.get(&oid)) {
+        match ty.leaf() {
             // A table named `money` does not keep a column from having the built-in type.
-            Some(None) if let Some(ty) = built_in().filter(|it| it.leaf().is_specialized()) => Ok(ty),
-            Some(None) => Err(Error::unsupported(format!("a column of the row type {written}"))
-                .with_hint("Create a composite type with CREATE TYPE.")),
-            Some(Some(found)) if found.row.fields.is_empty() => {
+            _ if relation_within(&self.database, &ty).is_some()
+                && let Some(ty) = built_in().filter(|it| it.leaf().is_specialized()) =>
+            {
+                Ok(ty)
+            }
+            SqlType::Record(row) if row.fields.is_empty() => {
                 Err(Error::unsupported("a column of a composite type without attributes"))
             }
             _ => Ok(ty),

@@ -5,6 +5,7 @@ use datafusion::sql::sqlparser::ast::ObjectName;
 use quiver_analyzer::context::StatementContext;
 use quiver_base::{Error, IndexId, Result, SqlState, TableId};
 use quiver_catalog::{CatalogEdit, ConstraintKind, Table, enum_within};
+use quiver_pg_catalog::dependencies::type_of_routine;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -68,7 +69,7 @@ pub(in crate::ddl) fn own_parts(
 ) -> Result<Table> {
     let database = ctx.txn.database();
     for column in table.columns.iter_mut().filter(|column| !column.dropped) {
-        let is_lost = |oid| database.composites.get(&oid).is_none_or(|it| it.sql_type() != *column.ty.leaf());
+        let is_lost = |oid| type_of_routine(&database, oid).is_none_or(|it| it != *column.ty.leaf());
         if enum_within(&column.ty).is_some_and(|oid| !database.types.contains_key(&oid))
             || quiver_catalog::row_within(&column.ty).is_some_and(is_lost)
         {

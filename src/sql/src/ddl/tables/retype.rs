@@ -24,6 +24,7 @@ use quiver_base::{ColumnId, Error, Result, SqlState, SqlType};
 use quiver_catalog::{CatalogEdit, ConstraintKind, Index, IndexMethod, Table};
 use quiver_cluster::ConflictMode;
 use quiver_parser::folded;
+use quiver_pg_catalog::dependencies::relation_within;
 use quiver_pg_catalog::live_columns;
 use quiver_types::{CastContext, from_datafusion, is_text, without_modifier};
 use std::ops::ControlFlow;
@@ -72,6 +73,7 @@ pub(in crate::ddl) fn change_type(
     let place = usize::from(id.0) - 1;
     let domain = type_names(ctx).declared_domain(data_type);
     maker.table.columns[place].domain = domain;
+    maker.table.columns[place].declares_row_type = relation_within(&ctx.txn.database(), &new).is_some();
     maker.new_domains |= domain.is_some() || !ctx.txn.database().inner_domains(&new, None).is_empty();
     super::storage::reset_for_new_type(&mut maker.table, id);
     let column = maker.table.columns[place].clone();

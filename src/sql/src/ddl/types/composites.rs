@@ -101,7 +101,7 @@ fn attribute_type(ctx: &StatementContext<'_>, composite: u32, written: &DataType
 }
 
 /// Whether a type is a composite type or contains it at any depth.
-fn holds(ty: &SqlType, oid: u32) -> bool {
+pub(super) fn holds(ty: &SqlType, oid: u32) -> bool {
     matches!(ty.leaf(), SqlType::Record(row) if row.oid == Some(oid) || row.fields.iter().any(|(_, ty)| holds(ty, oid)))
 }
 
