@@ -9,6 +9,7 @@
 //! | `mentions.rs` | Finds the names that need no scope: types, and objects in string constants |
 //! | `bodies.rs` | Resolves the statements of a routine's body |
 //! | `constants.rs` | Keeps the meaning of string constants |
+//! | `expansions.rs` | Spells out the fields of rows |
 //! | `printer.rs` | Writes a resolved definition with the current names of its objects |
 
 mod bodies;
@@ -56,7 +57,8 @@ pub struct Resolved {
 impl Resolved {
     /// The objects without which the definition has no meaning.
     pub fn needs(&self) -> BTreeSet<Object> {
-        self.notes.uses.iter().filter_map(|it| it.target.object()).collect()
+        let used = self.notes.uses.iter().filter_map(|it| it.target.object());
+        used.chain(self.notes.keys.iter().copied()).collect()
     }
 
     /// The tables and views in its FROM clauses.
@@ -80,6 +82,11 @@ impl Resolved {
                         .iter()
                         .enumerate()
                         .all(|(at, it)| change.successor(*it).is_some_and(|it| new.get(at) == Some(&it))),
+                    // The row does not need its columns, so they can be dropped.
+                    (Target::Fields(old), Target::Fields(new)) => {
+                        let mut old = old.iter();
+                        new.iter().all(|name| old.any(|it| it == name))
+                    }
                     _ => old.target == new.target,
                 }
         };
@@ -162,8 +169,14 @@ impl Binder {
     ) -> Option<Resolved> {
         self.resolve(site, &old.sql).ok().filter(|new| old.is_equivalent(new, change)).or_else(|| {
             let binder = earlier.0.for_site(earlier.1);
-            let labels = constants::with_renamed_labels(&binder, earlier.1, old, change.now);
-            self.respelled(site, old, &binder.search_path, change, &labels)
+            let respelled = |old: &Resolved| {
+                let labels = constants::with_renamed_labels(&binder, earlier.1, old, change.now);
+                self.respelled(site, old, &binder.search_path, change, &labels)
+            };
+            respelled(old).or_else(|| {
+                let tree = expansions::with_joins_as_subqueries(old)?;
+                respelled(&binder.resolve_text(earlier.1, &text(earlier.1, &tree), true).ok()?)
+            })
         })
     }
 

@@ -11,9 +11,10 @@ use crate::bind::queries::from::renamed;
 use crate::context::Variables;
 use datafusion::logical_expr::Expr;
 use datafusion::sql::sqlparser::ast::{
-    self, Assignment, AssignmentTarget, ConflictTarget, FromTable, Ident, Join, JoinConstraint, JoinOperator,
-    MergeAction, MergeClauseKind, MergeInsertKind, ObjectName, OnConflict, OnConflictAction, OnInsert, Query,
-    SelectItem, SetExpr, TableAlias, TableFactor, TableObject, TableWithJoins, UpdateTableFromKind,
+    self, AccessExpr, Assignment, AssignmentTarget, ConflictTarget, FromTable, Ident, Join, JoinConstraint,
+    JoinOperator, MergeAction, MergeClauseKind, MergeInsertKind, ObjectName, OnConflict, OnConflictAction,
+    OnInsert, Query, SelectItem, SetExpr, Subscript, TableAlias, TableFactor, TableObject, TableWithJoins,
+    UpdateTableFromKind,
 };
 use quiver_base::{Error, Result, SqlType};
 use quiver_catalog::{Database, Routine};
@@ -74,6 +75,21 @@ pub(super) fn analyze(binder: &Binder, tree: &ast::Expr) -> Result<()> {
 
 fn is_write(query: &Query) -> bool {
     matches!(*query.body, SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_) | SetExpr::Merge(_))
+}
+
+/// The column that the target of an assignment names, and whether it is assigned as a whole. The tree has the target as a single word, so a
+/// name in one of its subscripts could not follow a change.
+fn assigned_part(target: &ObjectName) -> Result<(Ident, bool)> {
+    let (column, path) = assigned_path(target)?;
+    let is_constant = |part: &ast::Expr| matches!(part, ast::Expr::Value(_));
+    let has_name = |step: &AccessExpr| match step {
+        AccessExpr::Subscript(Subscript::Index { index }) => !is_constant(index),
+        AccessExpr::Subscript(Subscript::Slice { lower_bound, upper_bound, .. }) => {
+            !lower_bound.iter().chain(upper_bound).all(is_constant)
+        }
+        AccessExpr::Dot(_) => false,
+    };
+    if path.iter().any(has_name) { Err(not_resolved()) } else { Ok((column, path.is_empty())) }
 }
 
 /// The target of an INSERT as an item of FROM.
@@ -178,7 +194,7 @@ impl Analyzer<'_> {
         names: &[ObjectName],
         source: impl FnOnce(&mut Self, &[usize]) -> Result<usize>,
     ) -> Result<()> {
-        let named = names.iter().map(|name| self.assigned_column(&assigned_path(name)?.0));
+        let named = names.iter().map(|name| self.assigned_column(&assigned_part(name)?.0));
         let columns: Vec<usize> = match names {
             [] => self.target_relation()?.listed().collect(),
             _ => named.collect::<Result<_>>()?,
@@ -249,12 +265,12 @@ impl Analyzer<'_> {
         for Assignment { target, value } in assignments {
             match target {
                 AssignmentTarget::ColumnName(name) => {
-                    let (name, path) = assigned_path(name)?;
+                    let (name, is_whole) = assigned_part(name)?;
                     let at = self.assigned_column(&name)?;
-                    self.assigned_value(value, path.is_empty().then_some(at))?;
+                    self.assigned_value(value, is_whole.then_some(at))?;
                 }
                 AssignmentTarget::Tuple(names) => {
-                    let columns = names.iter().map(|name| self.assigned_column(&assigned_path(name)?.0));
+                    let columns = names.iter().map(|name| self.assigned_column(&assigned_part(name)?.0));
                     let columns = columns.collect::<Result<Vec<_>>>()?;
                     if let ast::Expr::Subquery(query) = value {
                         self.assigned_query(query, &columns)?;

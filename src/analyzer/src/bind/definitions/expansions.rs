@@ -1,17 +1,47 @@
-//! Spells out `(row).*` as `(row).a, (row).b`, so that a definition depends on these fields and does not gain those that are added later.
+//! Spells out the fields of rows, so that a definition does not gain those that are added later. `(row).*` becomes `(row).a, (row).b`, and
+//! a join whose whole row is read becomes a subquery.
 
-use super::notes::Notes;
+use super::Resolved;
+use super::notes::{Notes, Target, alias_and_place};
 use super::printer::ident;
 use datafusion::sql::sqlparser::ast::{
     AccessExpr, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Query, Select, SelectItem,
-    SelectItemQualifiedWildcardKind, SetExpr, Spanned, Statement, VisitMut, VisitorMut,
+    SelectItemQualifiedWildcardKind, SetExpr, Spanned, Statement, TableFactor, VisitMut, VisitorMut,
 };
-use quiver_parser::expanded_row;
+use datafusion::sql::sqlparser::tokenizer::Span;
+use quiver_parser::{expanded_row, query_of, select_all};
 use std::ops::ControlFlow;
 
 /// Rewrites a tree whose analysis has made these notes.
 pub(super) fn spell_out(tree: &mut Expr, notes: &Notes) {
     let _ = tree.visit(&mut Expander(notes));
+}
+
+/// The tree with `LATERAL (SELECT * FROM a JOIN b) j` for each `(a JOIN b) j` whose whole row it reads, or `None` if it has no such join.
+pub(super) fn with_joins_as_subqueries(definition: &Resolved) -> Option<Expr> {
+    let Notes { uses, relations, .. } = &definition.notes;
+    let rows = uses.iter().filter(|it| matches!(it.target, Target::Fields(_)));
+    let joins = rows.filter_map(|it| relations.get(it.relation?)).filter(|it| !it.origins.is_empty());
+    let places: Vec<Span> = joins.filter_map(|it| it.place).collect();
+    let mut tree = (!places.is_empty()).then(|| definition.tree.clone())?;
+    let _ = tree.visit(&mut JoinsAt(places));
+    Some(tree)
+}
+
+struct JoinsAt(Vec<Span>);
+
+impl VisitorMut for JoinsAt {
+    type Break = ();
+
+    fn post_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<()> {
+        if alias_and_place(factor).1.is_some_and(|place| self.0.contains(&place))
+            && let TableFactor::NestedJoin { table_with_joins, alias } = factor
+        {
+            let subquery = Box::new(query_of(select_all(vec![(**table_with_joins).clone()])));
+            *factor = TableFactor::Derived { lateral: true, subquery, alias: alias.take(), sample: None };
+        }
+        ControlFlow::Continue(())
+    }
 }
 
 struct Expander<'a>(&'a Notes);

@@ -1,11 +1,11 @@
 //! Finds the names in a definition that can be resolved without a scope: those of types and collations, and those of any object in a
 //! string constant.
 
-use super::printer::qualified;
+use super::printer::{implicit_names, named, qualified};
 use crate::bind::names::relations::relation_name;
 use crate::bind::names::types::{TypeNames, can_be_hidden, constructed_type};
 use datafusion::sql::sqlparser::ast::{
-    self, ArrayElemTypeDef, DataType, Expr, TableFactor, VisitMut, VisitorMut,
+    self, ArrayElemTypeDef, DataType, Expr, Select, SelectItem, TableFactor, VisitMut, VisitorMut,
 };
 use quiver_base::{SqlType, TableId, split_name};
 use quiver_catalog::Database;
@@ -46,7 +46,7 @@ pub(super) fn visit<'n>(
             *text = new;
         }
     });
-    let mut types = Types { database, path, respell, is_in_constant: true };
+    let mut types = Types { database, path, respell, is_in_constant: true, output_names: Vec::new() };
     visit_named_constants(tree, |constant| match constant {
         NamedConstant::Type(ty) => types.data_type(ty),
         NamedConstant::Routine(name, arguments) => {
@@ -156,6 +156,8 @@ struct Types<'a, F> {
     respell: F,
     /// The analyser looks the names in constants up along the session's path, so they always get their schemas.
     is_in_constant: bool,
+    /// For each SELECT that is being visited, the former names of its items that have no alias. A cast may name one after its type.
+    output_names: Vec<Vec<Option<String>>>,
 }
 
 impl<'n, F: FnMut(Object) -> Option<(&'n str, &'n str)>> Types<'_, F> {
@@ -184,6 +186,20 @@ impl<'n, F: FnMut(Object) -> Option<(&'n str, &'n str)>> Types<'_, F> {
 
 impl<'n, F: FnMut(Object) -> Option<(&'n str, &'n str)>> VisitorMut for Types<'_, F> {
     type Break = ();
+
+    fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<()> {
+        self.output_names.push(implicit_names(&select.projection));
+        ControlFlow::Continue(())
+    }
+
+    fn post_visit_select(&mut self, select: &mut Select) -> ControlFlow<()> {
+        for (item, name) in select.projection.iter_mut().zip(self.output_names.pop().unwrap_or_default()) {
+            if let (SelectItem::UnnamedExpr(expr), Some(name)) = (&*item, name) {
+                *item = named(expr.clone(), &name);
+            }
+        }
+        ControlFlow::Continue(())
+    }
 
     fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
         if let Expr::Collate { collation, .. } = expr

@@ -13,13 +13,15 @@ use quiver_parser::folded;
 use quiver_pg_catalog::dependencies::{Object, columns};
 use quiver_pg_catalog::live_columns;
 use quiver_types::oids::{relation_of_row_type, told_oid};
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 /// What the analysis of one definition has found.
 #[derive(Debug, Default)]
 pub(in crate::bind) struct Notes {
     /// Each use of an object or a column, in the order of the analysis. Two texts with the same uses mean the same.
     pub(super) uses: Vec<Use>,
+    /// The primary keys by which the definition groups. They are not among the uses, because a whole row needs one for each of its columns.
+    pub(super) keys: BTreeSet<Object>,
     pub(super) relations: Vec<NotedRelation>,
     /// The names that refer to a relation of the query, as a qualifier or as its whole row.
     pub(super) references: HashMap<Span, usize>,
@@ -58,6 +60,8 @@ pub(super) enum Target {
     /// A column that the catalog does not store, such as one of a subquery.
     Named(String),
     WholeRow,
+    /// The whole row of a join or a subquery, and the names of its fields. Unlike the row of a table, it does not gain or rename fields.
+    Fields(Vec<String>),
     /// The columns that a row constructor fills by position. The definition does not need them, but they must keep their places.
     Positions(Vec<Object>),
 }
@@ -173,17 +177,16 @@ impl Binder {
 
     /// Notes that a query relies on the primary key of a table.
     pub(in crate::bind) fn note_key(&self, table: TableId, constraint: u32) {
-        self.note(|notes| {
-            notes
-                .uses
-                .push(Use { relation: None, target: Target::Object(Object::Constraint(table, constraint)) })
-        });
+        self.note(|notes| notes.keys.extend([Object::Constraint(table, constraint)]));
     }
 
     /// Notes that a name is that of a table's constraint.
     pub(super) fn note_constraint(&self, name: &Ident, table: TableId, constraint: u32) {
-        self.note_key(table, constraint);
-        self.note(|notes| notes.attributes.extend([(name.span, Object::Constraint(table, constraint))]));
+        self.note(|notes| {
+            let constraint = Object::Constraint(table, constraint);
+            notes.uses.push(Use { relation: None, target: Target::Object(constraint) });
+            notes.attributes.insert(name.span, constraint);
+        });
     }
 
     /// Notes that the items of a row constructor become the fields of a record.
@@ -380,8 +383,12 @@ impl Analyzer<'_> {
         let Some(notes) = &self.binder.notes else { return read() };
         let count = notes.lock().uses.len();
         let result = read();
-        let whole = Use { relation: relation.and_then(|it| it.noted), target: Target::WholeRow };
-        notes.lock().uses.splice(count.., [whole]);
+        let (mut notes, relation) = (notes.lock(), relation.and_then(|it| it.noted));
+        let target = match relation.map(|at| &notes.relations[at]).filter(|it| it.row.is_none()) {
+            Some(derived) => Target::Fields(derived.columns.iter().map(|(name, _)| name.clone()).collect()),
+            None => Target::WholeRow,
+        };
+        notes.uses.splice(count.., [Use { relation, target }]);
         result
     }
 

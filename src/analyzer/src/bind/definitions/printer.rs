@@ -70,11 +70,20 @@ fn path_expr(mut path: Vec<Ident>) -> Expr {
 }
 
 /// An item of a select list that has a certain name.
-fn named(expr: Expr, name: &str) -> SelectItem {
+pub(super) fn named(expr: Expr, name: &str) -> SelectItem {
     match column_name(&expr) == name {
         true => SelectItem::UnnamedExpr(expr),
         false => SelectItem::ExprWithAlias { expr, alias: ident(name) },
     }
+}
+
+/// The names of the items of a select list that have no alias.
+pub(super) fn implicit_names(items: &[SelectItem]) -> Vec<Option<String>> {
+    let name = |item: &SelectItem| match item {
+        SelectItem::UnnamedExpr(expr) => Some(column_name(expr)),
+        _ => None,
+    };
+    items.iter().map(name).collect()
 }
 
 struct Printer<'a> {
@@ -193,14 +202,6 @@ impl Printer<'_> {
             }
             _ => {}
         }
-    }
-
-    fn remember_outputs(&mut self, items: &[SelectItem]) {
-        let name = |item: &SelectItem| match item {
-            SelectItem::UnnamedExpr(expr) => Some(column_name(expr)),
-            _ => None,
-        };
-        self.output_names.push(items.iter().map(name).collect());
     }
 
     /// Spells out the stars of a list whose items have been visited, and gives the items their former names.
@@ -457,7 +458,7 @@ impl VisitorMut for Printer<'_> {
             _ => {}
         }
         if let Some(items) = returning(statement) {
-            self.remember_outputs(items);
+            self.output_names.push(implicit_names(items));
         }
         ControlFlow::Continue(())
     }
@@ -485,7 +486,7 @@ impl VisitorMut for Printer<'_> {
     }
 
     fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<()> {
-        self.remember_outputs(&select.projection);
+        self.output_names.push(implicit_names(&select.projection));
         ControlFlow::Continue(())
     }
 
