@@ -56,13 +56,11 @@ SELECT old FROM history WHERE n = 3;
 ROLLBACK;
 SELECT old FROM history WHERE n = 3;
 
--- A copy of the column has the same dependency.
-CREATE TABLE alike (LIKE history);
+-- The columns go with the table.
 DROP TABLE nested;
 DROP TABLE sales;
 DROP TABLE sales CASCADE;
 SELECT * FROM history ORDER BY n;
-SELECT * FROM alike;
 
 -- A relation is free again once its users are gone.
 CREATE TABLE pair (a int, b text);
@@ -71,8 +69,37 @@ CREATE TABLE holder (p pair, f first);
 INSERT INTO holder VALUES ('(1,x)', '(2)');
 CREATE OR REPLACE VIEW first AS SELECT a, a + 1 AS next FROM pair;
 SELECT * FROM holder;
-ALTER TABLE pair ALTER COLUMN b TYPE varchar(5);
+CREATE TABLE alike (LIKE holder);
 ALTER TABLE holder DROP COLUMN p;
+ALTER TABLE pair ALTER COLUMN b TYPE varchar(5);
+DROP TABLE alike;
 ALTER TABLE pair ALTER COLUMN b TYPE varchar(5);
 DROP VIEW first;
 DROP TABLE holder, pair CASCADE;
+
+-- Parameters and indexes follow an added field.
+CREATE TABLE point2 (x int, y int);
+CREATE TYPE size2 AS (x int, y int);
+CREATE TABLE shapes (id int, p point2, s size2);
+CREATE INDEX ON shapes ((p IS NOT NULL));
+CREATE INDEX ON shapes (id) WHERE s IS NOT NULL;
+PREPARE add_shape AS INSERT INTO shapes VALUES ($1, $2, '(1,2)');
+EXECUTE add_shape (1, '(1,2)');
+VACUUM shapes;
+ALTER TABLE point2 ADD COLUMN z int;
+EXECUTE add_shape (2, '(1,2,3)');
+ALTER TYPE size2 ADD ATTRIBUTE z int;
+SELECT id FROM shapes WHERE (p IS NOT NULL) = false;
+SELECT * FROM shapes ORDER BY id;
+CREATE VIEW itself AS SELECT 1 AS a;
+CREATE OR REPLACE VIEW itself AS SELECT 1 AS a, NULL::itself AS b;
+
+-- The row of a partition becomes one of its parent by the names of its columns.
+CREATE TABLE parent (a text, b text, n int) PARTITION BY LIST (n);
+CREATE TABLE child (n int, b text, a text);
+ALTER TABLE parent ATTACH PARTITION child DEFAULT;
+CREATE TABLE seen (p parent);
+CREATE FUNCTION see() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN INSERT INTO seen VALUES (NEW); RETURN NULL; END $$;
+CREATE TRIGGER see AFTER INSERT ON parent FOR EACH ROW EXECUTE FUNCTION see();
+INSERT INTO parent VALUES ('A', 'B', 1);
+SELECT child::parent, seen.p FROM child, seen;

@@ -42,6 +42,7 @@ use quiver_base::{Error, Result, SqlState, SqlType};
 use quiver_catalog::{Database, Table, enum_within};
 use quiver_exec::Rows;
 use quiver_parser::{Parsed, Statement, writes};
+use quiver_pg_catalog::dependencies::{relation_within, type_of_routine};
 use quiver_settings::StyleMark;
 use quiver_types::Clock;
 use quiver_types::decode::InputStyle;
@@ -132,8 +133,12 @@ impl Analyzed {
 
     /// A copy of the statement whose parameters have the current labels and attributes of their types; `None` if nothing has changed.
     pub(crate) fn renewed(&self, database: &Database) -> Option<Analyzed> {
-        self.params.iter().find_map(|ty| database.renewed_type(ty))?;
-        let params = self.params.iter().map(|ty| database.renewed_type(ty).unwrap_or_else(|| ty.clone()));
+        let renewed = |ty: &SqlType| match relation_within(database, ty) {
+            Some(_) => type_of_routine(database, told_oid(ty)).filter(|now| now.leaf() != ty.leaf()),
+            None => database.renewed_type(ty),
+        };
+        self.params.iter().find_map(renewed)?;
+        let params = self.params.iter().map(|ty| renewed(ty).unwrap_or_else(|| ty.clone()));
         Some(Analyzed { params: params.collect(), plan: Arc::default(), ..self.clone() })
     }
 

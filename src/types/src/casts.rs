@@ -7,6 +7,7 @@ use crate::decode::{ColumnBuilder, InputStyle, parse_oid, rounded};
 use crate::encode::{ColumnEncoder, OutputStyle};
 use crate::errors::out_of_range;
 use crate::oids::type_oid;
+use crate::row_casts::{can_cast_rows, cast_rows};
 use crate::vector::{cast_vectors, has_cast};
 use crate::{
     geometry, hstore, is_integer, is_number, is_oid, is_text, is_vector_like, mac_address, money, network,
@@ -19,7 +20,7 @@ use arrow::datatypes::{
     IntervalMonthDayNanoType, Time64MicrosecondType, TimestampMicrosecondType,
 };
 use quiver_base::ranges::Range;
-use quiver_base::{Error, MultiArrays, Multirange, RecordType, Result, SqlState, SqlType};
+use quiver_base::{Error, MultiArrays, Multirange, Result, SqlState, SqlType};
 use std::borrow::Cow;
 use std::fmt;
 use std::sync::Arc;
@@ -115,7 +116,10 @@ pub fn cast_array(
             cast_array(&lists, &SqlType::Array(Box::new(from.leaf().clone())), to, context, style)
         }
         (SqlType::Array(a), SqlType::Array(b)) => list_to_list(array, a, b, context, style),
-        (SqlType::Record(a), SqlType::Record(_)) => rows_to_rows(array, a, to, context, style),
+        (SqlType::Record(a), SqlType::Record(b)) => match (array.as_struct_opt(), to.arrow_type()) {
+            (Some(rows), DataType::Struct(fields)) => cast_rows(rows, a, (b, fields), context, style),
+            _ => native(array, to),
+        },
         (SqlType::Int2Vector | SqlType::OidVector, SqlType::Array(_))
         | (SqlType::Array(_), SqlType::Int2Vector | SqlType::OidVector) => native(array, to),
         _ if is_string(from) && is_string(to) => string_to_string(array, from, to, context, style),
@@ -238,10 +242,7 @@ pub fn can_cast(from: &SqlType, to: &SqlType) -> bool {
     use SqlType::{Array, Int2Vector, OidVector, Record};
     match (from, to) {
         _ if from == to || has_cast(from, to) => true,
-        (Record(a), Record(b)) => {
-            a.fields.len() == b.fields.len()
-                && a.fields.iter().zip(&b.fields).all(|(a, b)| can_cast(&a.1, &b.1))
-        }
+        (Record(a), Record(b)) => can_cast_rows(a, b),
         (Array(a), Array(b)) if matches!(**b, Record(_)) => can_cast(a, b),
         (Int2Vector | OidVector, Array(_)) | (Array(_), Int2Vector | OidVector) => true,
         (from, to) => can_coerce(type_oid(from), type_oid(to), Reach::Explicit),
@@ -513,26 +514,6 @@ fn to_local(array: &ArrayRef, zone: Zone) -> Result<ArrayRef> {
         })
         .collect();
     Ok(Arc::new(local))
-}
-
-/// Rows field by field.
-fn rows_to_rows(
-    array: &ArrayRef,
-    from: &RecordType,
-    to: &SqlType,
-    context: CastContext,
-    style: &CastStyle,
-) -> Result<ArrayRef> {
-    let (SqlType::Record(wanted), DataType::Struct(fields), Some(rows)) =
-        (to, to.arrow_type(), array.as_struct_opt())
-    else {
-        return native(array, to);
-    };
-    let types = from.fields.iter().zip(&wanted.fields);
-    let columns = rows.columns().iter().zip(types);
-    let columns = columns.map(|(column, (from, to))| cast_array(column, &from.1, &to.1, context, style));
-    let columns = columns.collect::<Result<Vec<_>>>()?;
-    Ok(Arc::new(StructArray::try_new_with_length(fields, columns, rows.nulls().cloned(), rows.len())?))
 }
 
 fn list_to_list(

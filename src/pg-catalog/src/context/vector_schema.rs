@@ -6,7 +6,7 @@ use arrow::compute::cast;
 use arrow::datatypes::{DataType, UInt32Type};
 use datafusion::sql::sqlparser::ast::{Ident, ObjectName};
 use quiver_base::{Result, SqlType};
-use quiver_catalog::{Database, PG_CATALOG_SCHEMA, PUBLIC_SCHEMA, Schema};
+use quiver_catalog::{Database, FIRST_USER_OID, PG_CATALOG_SCHEMA, PUBLIC_SCHEMA, Schema};
 use quiver_functions::extension_function;
 use quiver_parser::folded;
 use quiver_types::oids::type_of_oid;
@@ -59,14 +59,17 @@ pub(crate) fn of_type(database: &Database, oid: u32) -> Option<&Schema> {
 /// The last part of a name that is a function of the extension, qualified by the extension's schema.
 ///
 /// A database begins with the extension in `public`, where `CREATE EXTENSION vector SCHEMA other` leaves it. As long as it is there, any
-/// schema therefore qualifies its functions, as it does its types and operators.
+/// user's schema therefore qualifies its functions, as it does its types and operators.
 pub fn vector_function<'n>(database: &Database, name: &'n ObjectName) -> Option<&'n Ident> {
     let [qualifier, function] = name.0.as_slice() else { return None };
     let (qualifier, function) = (qualifier.as_ident()?, function.as_ident()?);
     let (home, qualifier, name) = (&schema(database)?.name, folded(qualifier), folded(function));
     let is_own = || extension_function(&name).is_some() || matches!(name.as_str(), "avg" | "sum");
-    let stands_for_home =
-        |other: &Arc<Schema>| home == "public" && database.routines.along(&[other.id], &name).is_empty();
+    let stands_for_home = |other: &Arc<Schema>| {
+        home == "public"
+            && other.id >= FIRST_USER_OID
+            && database.routines.along(&[other.id], &name).is_empty()
+    };
     (is_own() && (*home == qualifier || database.schema_named(&qualifier).is_some_and(stands_for_home)))
         .then_some(function)
 }

@@ -11,7 +11,7 @@
 //! | `cascade.rs` | Refuses the statement, or drops the dependents |
 //! | `record.rs` | Resolves new definitions to ids, and locks their objects |
 //! | `earlier.rs` | Follows the changes since a backup or a moment of the past |
-//! | `indexes.rs` | Rebuilds the indexes whose functions have changed |
+//! | `indexes.rs` | Rebuilds the indexes whose functions or row types have changed |
 //! | `view_domains.rs` | Takes the domains that a replaced view has lost from the views above it |
 
 mod altered;

@@ -1,11 +1,43 @@
-//! Rebuilds the indexes whose functions have changed, so that a query has the same result with and without them.
+//! Rebuilds the indexes whose functions or row types have changed, so that a query has the same result with and without them.
 
 use quiver_analyzer::context::StatementContext;
-use quiver_base::{Error, IndexId, Result, SqlState};
-use quiver_catalog::{Database, Table};
-use std::collections::BTreeMap;
+use quiver_base::{Error, IndexId, Result, SqlState, SqlType};
+use quiver_catalog::{CatalogEdit, Database, Table};
+use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) async fn renew(ctx: &mut StatementContext<'_>, before: &Database) -> Result<()> {
+    renew_for_functions(ctx, before).await?;
+    renew_for_fields(ctx, before).await
+}
+
+/// An expression such as `c::text` or `c IS NOT NULL` has another value once the type of `c` has gained a field.
+async fn renew_for_fields(ctx: &mut StatementContext<'_>, before: &Database) -> Result<()> {
+    fn count_fields(ty: &SqlType) -> usize {
+        let SqlType::Record(row) = ty.leaf() else { return 0 };
+        row.fields.iter().map(|(_, ty)| 1 + count_fields(ty)).sum()
+    }
+    let (now, mut tables, mut new_ids) = (ctx.txn.database(), Vec::new(), BTreeMap::new());
+    let stored = ctx.txn.statement_edits().iter().filter_map(|edit| match edit {
+        CatalogEdit::PutTable(_, table) => Some(table.id),
+        _ => None,
+    });
+    for id in BTreeSet::from_iter(stored) {
+        let Some((old, new)) = before.tables.get(&id).zip(now.tables.get(&id)) else { continue };
+        let columns = old.columns.iter().zip(&new.columns);
+        let extended =
+            columns.filter(|(old, new)| (1..count_fields(&new.ty)).contains(&count_fields(&old.ty)));
+        let (extended, known): (Vec<_>, _) = (extended.map(|(_, new)| new.id).collect(), new_ids.len());
+        for index in &new.indexes {
+            if index.texts().flat_map(|it| &it.columns).any(|it| extended.contains(it)) {
+                new_ids.insert(index.id, IndexId(ctx.txn.new_oid()));
+            }
+        }
+        tables.extend((new_ids.len() > known).then(|| Table::clone(new)));
+    }
+    crate::ddl::text_search::rebuild_indexes(ctx, tables, new_ids, "type").await
+}
+
+async fn renew_for_functions(ctx: &mut StatementContext<'_>, before: &Database) -> Result<()> {
     let now = ctx.txn.database();
     // A function's body may have a conversion that a new cast replaces. That is refused when the body is bound again.
     let has_new_cast = now.casts().any(|(oid, _)| !before.objects.contains_key(&oid));

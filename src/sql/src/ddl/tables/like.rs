@@ -98,7 +98,7 @@ impl Copying<'_> {
         self.copies.push(((PG_CLASS, source.id.0, column.id.0.into()), self.column_comment(id)));
         let copy = self.maker.column_mut(id);
         (copy.not_null, copy.domain) = (column.not_null, column.domain);
-        copy.collation = column.collation.clone();
+        (copy.collation, copy.declares_row_type) = (column.collation.clone(), column.declares_row_type);
         copy.default = column.default.clone().filter(|_| self.including.defaults);
         copy.generated = column.generated.clone().filter(|_| self.including.generated);
         let database = ctx.txn.database();

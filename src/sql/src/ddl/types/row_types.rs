@@ -9,6 +9,7 @@ use quiver_base::{Error, RecordType, Result, SqlState, SqlType, TableId};
 use quiver_catalog::{CatalogEdit, CatalogObject, Column, Database, Securable, TEMPORARY_SCHEMA};
 use quiver_pg_catalog::dependencies::{Object, is_same_type, relation_within, type_of_routine};
 use quiver_pg_catalog::live_columns;
+use quiver_types::catalog::Collation;
 use quiver_types::oids::row_type;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,7 +22,7 @@ impl ExtendedRows {
         let (now, mut rows) = (ctx.txn.database(), BTreeMap::new());
         for (id, [old, new]) in altered_rows(ctx, before) {
             let oid = row_type(id.0);
-            if now.tables.contains_key(&id) && new.fields.iter().any(|(_, ty)| holds(ty, oid)) {
+            if new.fields.iter().any(|(_, ty)| holds(ty, oid)) {
                 let message = format!("composite type {} cannot be made a member of itself", name(&now, id));
                 return Err(Error::new(SqlState::INVALID_TABLE_DEFINITION, message));
             }
@@ -60,7 +61,7 @@ impl ExtendedRows {
 pub(in crate::ddl) async fn check(ctx: &mut StatementContext<'_>, before: &Database) -> Result<()> {
     let now = ctx.txn.database();
     for (id, [old, new]) in altered_rows(ctx, before) {
-        if keeps_values(before, &now, id, [&old, &new]) {
+        if keeps_values(before, &now, id, [&old, &new]) && !has_gained_value(before, &now, id) {
             if old != new && first_user(&now, id).is_some() {
                 check_usable(&now, id)?;
             }
@@ -113,19 +114,28 @@ fn altered_rows(ctx: &StatementContext<'_>, before: &Database) -> BTreeMap<Table
 fn keeps_values(before: &Database, now: &Database, id: TableId, [old, new]: [&RecordType; 2]) -> bool {
     let keeps_fields = old.fields.len() <= new.fields.len()
         && old.fields.iter().zip(&new.fields).all(|((_, old), (_, new))| is_same_type(old, new));
-    let has_value = |it: &Column| it.default.is_some() || it.generated.is_some() || it.identity.is_some();
     let keeps_columns = before.tables.get(&id).zip(now.tables.get(&id)).is_none_or(|(old, new)| {
-        new.columns.iter().enumerate().all(|(at, column)| match old.columns.get(at) {
-            Some(old) => (old.dropped, old.domain) == (column.dropped, column.domain),
-            None => column.dropped || !has_value(column),
+        old.columns.iter().zip(&new.columns).all(|(old, new)| {
+            (old.dropped, old.domain, &old.collation) == (new.dropped, new.domain, &new.collation)
         })
     });
     // The text of a default lists the old fields.
     let is_in_default = || {
-        let mut columns = now.tables.values().flat_map(|table| &table.columns);
-        columns.any(|it| !it.dropped && has_value(it) && holds(&it.ty, row_type(id.0)))
+        let columns = now.tables.values().flat_map(|table| &table.columns).filter(|it| has_value(it));
+        let domains = now.domains.values().filter(|it| it.default.is_some());
+        columns.map(|it| &it.ty).chain(domains.map(|it| &it.base)).any(|ty| holds(ty, row_type(id.0)))
     };
     keeps_fields && keeps_columns && (old.fields.len() == new.fields.len() || !is_in_default())
+}
+
+/// Whether a table has a new column whose value in existing rows is not NULL. The stored values of its row type would not get that value.
+fn has_gained_value(before: &Database, now: &Database, id: TableId) -> bool {
+    let tables = before.tables.get(&id).zip(now.tables.get(&id));
+    tables.is_some_and(|(old, new)| new.columns.iter().skip(old.columns.len()).any(has_value))
+}
+
+fn has_value(column: &Column) -> bool {
+    !column.dropped && (column.default.is_some() || column.generated.is_some() || column.identity.is_some())
 }
 
 /// The name of an object that is declared with the row type of a relation.
@@ -165,16 +175,26 @@ fn declared_relations(database: &Database, edit: &CatalogEdit) -> Option<(u32, B
     Some((schema, types.into_iter().filter_map(|ty| relation_within(database, ty)).collect()))
 }
 
-/// Refuses a row type that is too large to be stored, or that has domains. A write checks only the domains in composite types.
+/// Refuses a row type that is too large to be stored, or that has more than the types of its fields. Their domains would not be checked,
+/// and their collations would not be used.
 fn check_usable(database: &Database, id: TableId) -> Result<()> {
     let Some(row) = row_of(database, id) else { return Ok(()) };
     let columns = database.tables.get(&id).map(|table| live_columns(table)).unwrap_or_default();
-    if columns.iter().any(|it| it.domain.is_some())
-        || database.views.get(&id).is_some_and(|view| !view.domains.is_empty())
-        || row.fields.iter().any(|(_, ty)| !database.inner_domains(ty, None).is_empty())
-    {
-        let feature = format!("a column of the row type {}, which contains a domain,", name(database, id));
-        return Err(Error::unsupported(feature).with_hint("Create a composite type with CREATE TYPE."));
-    }
-    check_size(&row)
+    let view = database.views.get(&id);
+    let has_domain = columns.iter().any(|it| it.domain.is_some())
+        || view.is_some_and(|view| !view.domains.is_empty())
+        || row.fields.iter().any(|(_, ty)| !database.inner_domains(ty, None).is_empty());
+    let of_view = view.into_iter().flat_map(|view| &view.collations).map(|(_, stored)| stored);
+    let mut collations = columns.iter().filter_map(|it| it.collation.as_ref()).chain(of_view);
+    let part = match has_domain {
+        true => "a domain",
+        false if collations.any(|it| Collation::stored(it).is_some_and(|it| it.language_tag().is_some())) => {
+            "the collation of a language"
+        }
+        false => return check_size(&row),
+    };
+    Err(Error::unsupported(format!(
+        "a column of the row type {}, which contains {part},",
+        name(database, id)
+    )))
 }
