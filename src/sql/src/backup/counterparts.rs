@@ -35,7 +35,7 @@ impl Counterparts {
         let mut table = source.clone();
         for column in table.columns.iter_mut().filter(|column| !column.dropped) {
             crate::ddl::adopt_collation(column, &self.databases[0], &self.databases[1])?;
-            let problem = format!("the type of column \"{}\" does not exist", column.name);
+            let problem = format!("the type of column \"{}\" has changed or does not exist", column.name);
             column.ty = self.ty(&column.ty).ok_or_else(|| refusal(SqlState::UNDEFINED_OBJECT, problem))?;
             let Some(old) = column.domain else { continue };
             column.domain = self.domain(old);

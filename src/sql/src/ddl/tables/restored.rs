@@ -73,7 +73,7 @@ pub(in crate::ddl) fn own_parts(
         if enum_within(&column.ty).is_some_and(|oid| !database.types.contains_key(&oid))
             || quiver_catalog::row_within(&column.ty).is_some_and(is_lost)
         {
-            let message = format!("the type of column \"{}\" does not exist", column.name);
+            let message = format!("the type of column \"{}\" has changed or does not exist", column.name);
             return Err(Error::new(SqlState::UNDEFINED_OBJECT, message).with_hint(
                 "Restore the whole backup into a separate data directory, and copy the table from there.",
             ));
