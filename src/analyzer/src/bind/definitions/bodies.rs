@@ -16,6 +16,7 @@ use datafusion::sql::sqlparser::ast::{
     OnInsert, Query, SelectItem, SetExpr, Subscript, TableAlias, TableFactor, TableObject, TableWithJoins,
     UpdateTableFromKind,
 };
+use datafusion::sql::sqlparser::tokenizer::{Location, Span};
 use quiver_base::{Error, Result, SqlType};
 use quiver_catalog::{Database, Routine};
 use quiver_parser::{
@@ -77,19 +78,17 @@ fn is_write(query: &Query) -> bool {
     matches!(*query.body, SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_) | SetExpr::Merge(_))
 }
 
-/// The column that the target of an assignment names, and whether it is assigned as a whole. The tree has the target as a single word, so a
-/// name in one of its subscripts could not follow a change.
-fn assigned_part(target: &ObjectName) -> Result<(Ident, bool)> {
-    let (column, path) = assigned_path(target)?;
-    let is_constant = |part: &ast::Expr| matches!(part, ast::Expr::Value(_));
-    let has_name = |step: &AccessExpr| match step {
-        AccessExpr::Subscript(Subscript::Index { index }) => !is_constant(index),
-        AccessExpr::Subscript(Subscript::Slice { lower_bound, upper_bound, .. }) => {
-            !lower_bound.iter().chain(upper_bound).all(is_constant)
+/// The column that the target of an assignment names, and the path to a part of it. The tree may have the whole target as a single word, so
+/// each field gets a position of its own that no other name has.
+pub(super) fn located_path(target: &ObjectName) -> Result<(Ident, Vec<AccessExpr>)> {
+    let (mut column, mut path) = assigned_path(target)?;
+    column.span = idents(target).first().map_or(Span::empty(), |first| first.span);
+    for (step, number) in path.iter_mut().zip(1..) {
+        if let AccessExpr::Dot(ast::Expr::Identifier(field)) = step {
+            field.span = Span::new(column.span.start, Location::new(0, number));
         }
-        AccessExpr::Dot(_) => false,
-    };
-    if path.iter().any(has_name) { Err(not_resolved()) } else { Ok((column, path.is_empty())) }
+    }
+    Ok((column, path))
 }
 
 /// The target of an INSERT as an item of FROM.
@@ -173,11 +172,11 @@ impl Analyzer<'_> {
         self.target_names(&[TableWithJoins { relation, joins: Vec::new() }], None)?;
         // The source does not see the target.
         let target = std::mem::take(&mut self.scope.visible);
-        self.inserted_names(&insert.columns, |this, columns| match insert.source.as_deref() {
+        self.inserted_names(&insert.columns, |this, types| match insert.source.as_deref() {
             Some(Query { body, with: None, .. }) if let SetExpr::Values(values) = &**body => {
-                this.assigned_values(values, columns)
+                this.assigned_values(values, types)
             }
-            Some(query) => this.assigned_query(query, columns),
+            Some(query) => this.assigned_query(query, types),
             None => Ok(0),
         })?;
         self.scope.visible = target;
@@ -188,18 +187,18 @@ impl Analyzer<'_> {
         Ok(returned)
     }
 
-    /// Notes the columns that get values. `source` analyses the values for the columns at some positions, and returns their number.
+    /// Notes the columns that get values. `source` analyses the values for targets of some types, and returns their number.
     fn inserted_names(
         &mut self,
         names: &[ObjectName],
-        source: impl FnOnce(&mut Self, &[usize]) -> Result<usize>,
+        source: impl FnOnce(&mut Self, &[Option<SqlType>]) -> Result<usize>,
     ) -> Result<()> {
-        let named = names.iter().map(|name| self.assigned_column(&assigned_part(name)?.0));
-        let columns: Vec<usize> = match names {
-            [] => self.target_relation()?.listed().collect(),
-            _ => named.collect::<Result<_>>()?,
+        let target = self.target_relation()?;
+        let (columns, types): (Vec<_>, Vec<_>) = match names {
+            [] => target.listed().map(|at| (at, SqlType::of_field(&target.fields[at]))).unzip(),
+            _ => names.iter().map(|name| self.assigned_part(name)).collect::<Result<_>>()?,
         };
-        let width = source(self, &columns)?;
+        let width = source(self, &types)?;
         for at in columns.into_iter().take(width) {
             self.note_read(self.target_relation()?, at);
         }
@@ -255,7 +254,7 @@ impl Analyzer<'_> {
                 kind: MergeInsertKind::Values(values),
                 ..
             }) if !columns.iter().any(is_nothing) => {
-                self.inserted_names(columns, |this, columns| this.assigned_values(values, columns))
+                self.inserted_names(columns, |this, types| this.assigned_values(values, types))
             }
             _ => Ok(()),
         }
@@ -265,19 +264,18 @@ impl Analyzer<'_> {
         for Assignment { target, value } in assignments {
             match target {
                 AssignmentTarget::ColumnName(name) => {
-                    let (name, is_whole) = assigned_part(name)?;
-                    let at = self.assigned_column(&name)?;
-                    self.assigned_value(value, is_whole.then_some(at))?;
+                    let (_, ty) = self.assigned_part(name)?;
+                    self.assigned_value(value, ty)?;
                 }
                 AssignmentTarget::Tuple(names) => {
-                    let columns = names.iter().map(|name| self.assigned_column(&assigned_part(name)?.0));
-                    let columns = columns.collect::<Result<Vec<_>>>()?;
+                    let types = names.iter().map(|name| Ok(self.assigned_part(name)?.1));
+                    let types = types.collect::<Result<Vec<_>>>()?;
                     if let ast::Expr::Subquery(query) = value {
-                        self.assigned_query(query, &columns)?;
+                        self.assigned_query(query, &types)?;
                         continue;
                     }
-                    for (value, at) in row_values(value).ok_or_else(not_resolved)?.into_iter().zip(columns) {
-                        self.assigned_value(value, Some(at))?;
+                    for (value, ty) in row_values(value).ok_or_else(not_resolved)?.into_iter().zip(types) {
+                        self.assigned_value(value, ty)?;
                     }
                 }
             }
@@ -309,38 +307,67 @@ impl Analyzer<'_> {
         Ok(at)
     }
 
-    /// Analyses a value, which is stored in the target's column at a position if that is given.
-    fn assigned_value(&mut self, value: &ast::Expr, column: Option<usize>) -> Result<()> {
+    /// Notes the names in the target of an assignment. Returns the position of its column, and the type of the assigned part if it is known.
+    fn assigned_part(&self, target: &ObjectName) -> Result<(usize, Option<SqlType>)> {
+        let (column, path) = located_path(target)?;
+        let at = self.assigned_column(&column)?;
+        let mut ty = SqlType::of_field(&self.target_relation()?.fields[at]);
+        let is_constant = |part: &ast::Expr| matches!(part, ast::Expr::Value(_));
+        for step in &path {
+            ty = match (step, ty) {
+                (AccessExpr::Dot(ast::Expr::Identifier(name)), Some(SqlType::Record(row))) => {
+                    let field = row.fields.iter().position(|(own, _)| *own == folded(name));
+                    let field = field.ok_or_else(not_resolved)?;
+                    self.binder.note_attribute(name, &row, field);
+                    Some(row.fields[field].1.clone())
+                }
+                (AccessExpr::Dot(_), _) => None,
+                (AccessExpr::Subscript(Subscript::Index { index }), ty) if is_constant(index) => {
+                    ty.map(|ty| ty.leaf().clone())
+                }
+                (AccessExpr::Subscript(Subscript::Slice { lower_bound, upper_bound, .. }), ty)
+                    if lower_bound.iter().chain(upper_bound).all(is_constant) =>
+                {
+                    ty
+                }
+                // The printer cannot write a name within a subscript.
+                (AccessExpr::Subscript(_), _) => return Err(not_resolved()),
+            };
+        }
+        Ok((at, ty))
+    }
+
+    /// Analyses a value for a target of a type.
+    fn assigned_value(&mut self, value: &ast::Expr, ty: Option<SqlType>) -> Result<()> {
         if matches!(value, ast::Expr::Identifier(it) if it.quote_style.is_none() && folded(it) == "default") {
             return Ok(());
         }
         let value = self.expression(value, Clause::Update)?;
-        column.map_or(Ok(()), |at| self.stored_in(value, at))
+        self.stored_as(value, ty)
     }
 
-    /// Analyses rows for the target's columns at some positions, and returns their width.
-    fn assigned_values(&mut self, values: &ast::Values, columns: &[usize]) -> Result<usize> {
+    /// Analyses rows for targets of some types, and returns their width.
+    fn assigned_values(&mut self, values: &ast::Values, types: &[Option<SqlType>]) -> Result<usize> {
         for row in &values.rows {
             row.content
                 .iter()
-                .zip(columns)
-                .try_for_each(|(value, at)| self.assigned_value(value, Some(*at)))?;
+                .zip(types)
+                .try_for_each(|(value, ty)| self.assigned_value(value, ty.clone()))?;
         }
         Ok(values.rows.first().map_or(0, |row| row.content.len()))
     }
 
     /// Does the same for the rows of a query.
-    fn assigned_query(&mut self, query: &Query, columns: &[usize]) -> Result<usize> {
+    fn assigned_query(&mut self, query: &Query, types: &[Option<SqlType>]) -> Result<usize> {
         let rows = self.query(query, Untyped::Kept)?;
         for (position, value) in rows.untyped {
-            columns.get(position).map_or(Ok(()), |at| self.stored_in(value, *at))?;
+            self.stored_as(value, types.get(position).cloned().flatten())?;
         }
         Ok(rows.names.len())
     }
 
-    /// Gives a constant the type of the target's column at a position, if its meaning depends on that type.
-    fn stored_in(&self, value: Expr, at: usize) -> Result<()> {
-        let ty = SqlType::of_field(&self.target_relation()?.fields[at]);
+    /// Gives a constant the type of its target, if its meaning depends on that type.
+    fn stored_as(&self, value: Expr, ty: Option<SqlType>) -> Result<()> {
         ty.filter(may_change).map_or(Ok(()), |ty| self.typing().adapt(value, &ty).map(drop))
     }
 }

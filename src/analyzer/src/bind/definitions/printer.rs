@@ -4,20 +4,20 @@
 mod aliases;
 
 use super::Resolved;
-use super::bodies::insert_target;
+use super::bodies::{insert_target, located_path};
 use super::notes::{NotedCall, NotedColumn, NotedRelation, Notes, alias_and_place, place_of};
 use crate::bind::expressions::rows::row_values;
 use crate::bind::names::types::TypeNames;
 use datafusion::sql::sqlparser::ast::{
     self, AccessExpr, Assignment, AssignmentTarget, CastKind, ConflictTarget, DataType, Expr, FunctionArg,
-    FunctionArgExpr, FunctionArguments, Ident, MergeAction, ObjectName, ObjectNamePart, OnConflict,
-    OnConflictAction, OnInsert, Query, Select, SelectItem, SelectItemQualifiedWildcardKind, SetExpr, Spanned,
-    Statement, TableFactor, TableObject, VisitMut, VisitorMut,
+    FunctionArgExpr, FunctionArguments, Ident, MergeAction, ObjectName, OnConflict, OnConflictAction,
+    OnInsert, Query, Select, SelectItem, SelectItemQualifiedWildcardKind, SetExpr, Spanned, Statement,
+    TableFactor, TableObject, VisitMut, VisitorMut,
 };
 use datafusion::sql::sqlparser::tokenizer::Span;
 use quiver_base::SqlType;
 use quiver_functions::quote_ident;
-use quiver_parser::{column_name, idents, parse_expression, row_call};
+use quiver_parser::{column_name, idents, parse_expression, row_call, text_of};
 use quiver_pg_catalog::dependencies::type_of_routine;
 use quiver_pg_catalog::dependencies::{Change, Object, columns};
 use quiver_pg_catalog::vector_function;
@@ -232,11 +232,25 @@ impl Printer<'_> {
         }
     }
 
+    /// Writes the fields among the steps of a path.
+    fn fields(&self, steps: &mut [AccessExpr]) {
+        for step in steps {
+            if let AccessExpr::Dot(Expr::Identifier(field)) = step {
+                self.attribute(field);
+            }
+        }
+    }
+
     fn assigned_columns(&self, names: &mut [ObjectName]) {
         for name in names {
-            if let Some(ObjectNamePart::Identifier(column)) = name.0.first_mut() {
-                self.attribute(column);
+            let Ok((mut column, mut access_chain)) = located_path(name) else { continue };
+            self.attribute(&mut column);
+            if !access_chain.is_empty() {
+                self.fields(&mut access_chain);
+                let root = Box::new(Expr::Identifier(column));
+                column = Ident::new(text_of(&Expr::CompoundFieldAccess { root, access_chain }));
             }
+            *name = vec![column].into();
         }
     }
 
@@ -416,11 +430,7 @@ impl Printer<'_> {
 
     /// Writes `name[…]`, `relation.name[…]` and `(value).field`.
     fn access(&self, root: &mut Expr, steps: &mut Vec<AccessExpr>) {
-        for step in steps.iter_mut() {
-            if let AccessExpr::Dot(Expr::Identifier(field)) = step {
-                self.attribute(field);
-            }
-        }
+        self.fields(steps);
         let Expr::Identifier(first) = root else { return };
         let name = |step: &AccessExpr| match step {
             AccessExpr::Dot(Expr::Identifier(name)) => Some(name.clone()),
