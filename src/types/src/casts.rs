@@ -1,5 +1,7 @@
 //! Casts of whole columns between SQL types, with PostgreSQL's rounding, limits and words. Knows no expressions.
 
+mod rows;
+
 use crate::calendar::{DAY_US, is_day, is_instant};
 use crate::calendar::{Zone, instant_of_local_us, offset_at_s};
 use crate::catalog::{Reach, can_coerce};
@@ -7,7 +9,6 @@ use crate::decode::{ColumnBuilder, InputStyle, parse_oid, rounded};
 use crate::encode::{ColumnEncoder, OutputStyle};
 use crate::errors::out_of_range;
 use crate::oids::type_oid;
-use crate::row_casts::{can_cast_rows, cast_rows};
 use crate::vector::{cast_vectors, has_cast};
 use crate::{
     geometry, hstore, is_integer, is_number, is_oid, is_text, is_vector_like, mac_address, money, network,
@@ -21,6 +22,7 @@ use arrow::datatypes::{
 };
 use quiver_base::ranges::Range;
 use quiver_base::{Error, MultiArrays, Multirange, Result, SqlState, SqlType};
+use rows::{can_cast_rows, cast_rows};
 use std::borrow::Cow;
 use std::fmt;
 use std::sync::Arc;

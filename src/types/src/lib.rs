@@ -19,7 +19,6 @@ mod network;
 mod numeric_casts;
 pub mod oids;
 pub mod regexp;
-mod row_casts;
 mod slices;
 pub mod snapshot;
 pub mod tokens;

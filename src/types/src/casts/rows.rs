@@ -1,6 +1,6 @@
 //! Casts between row types.
 
-use crate::casts::{CastContext, CastStyle, can_cast, cast_array};
+use super::{CastContext, CastStyle, can_cast, cast_array};
 use arrow::array::{Array, ArrayRef, StructArray};
 use arrow::datatypes::Fields;
 use quiver_base::{Error, RecordType, Result, SqlState};
@@ -27,14 +27,14 @@ fn sources(from: &RecordType, to: &RecordType) -> Option<Vec<usize>> {
 }
 
 /// Whether each field can be cast to its counterpart.
-pub(crate) fn can_cast_rows(from: &RecordType, to: &RecordType) -> bool {
+pub(super) fn can_cast_rows(from: &RecordType, to: &RecordType) -> bool {
     sources(from, to).is_some_and(|sources| {
         sources.into_iter().zip(&to.fields).all(|(at, (_, ty))| can_cast(&from.fields[at].1, ty))
     })
 }
 
 /// Casts rows field by field to a type, which is given with its Arrow fields.
-pub(crate) fn cast_rows(
+pub(super) fn cast_rows(
     rows: &StructArray,
     from: &RecordType,
     (to, fields): (&RecordType, Fields),
