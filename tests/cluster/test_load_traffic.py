@@ -49,7 +49,8 @@ def test_garbage_leaves_the_caches_and_the_bucket_with_few_requests(tmp_path: pa
         bucket.requests.clear()
         cluster.execute("DROP TABLE t")
         cluster.wait_for("the removal of all objects", lambda: not bucket.stored("shards/"))
-        assert sum(it.kind == "DELETE" for it in bucket.requests) < len(objects)
+        # The leader prunes its history records and checkpoints at times of its own.
+        assert 0 < sum(it.kind == "DELETE" and "shards/" in it.key for it in bucket.requests) < len(objects)
 
 
 def test_an_idle_follower_waits_before_it_downloads_a_new_segment(tmp_path: pathlib.Path) -> None:

@@ -24,7 +24,10 @@ Answer = tuple[int, dict[str, str], bytes]
 
 @dataclass(frozen=True)
 class Request:
-    """A request that was answered. `kind` is GET, HEAD, PUT, LIST or DELETE, and `key` is the prefix for a listing."""
+    """A request that was answered. `kind` is GET, HEAD, PUT, LIST or DELETE.
+
+    `key` is the prefix for a listing, and the first key for a deletion of several.
+    """
 
     kind: str
     key: str
@@ -32,6 +35,10 @@ class Request:
     size: int
     began: float
     ended: float
+
+
+def listed_keys(body: bytes) -> list[str]:
+    return [unescape(key) for key in re.findall("<Key>(.*?)</Key>", body.decode())]
 
 
 def round_trips(requests: list[Request]) -> int:
@@ -144,6 +151,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
         answer = b"" if kind == "HEAD" else answer
         bucket.carry(len(answer))
         size = answer.count(b"<Key>") if kind == "LIST" else len(body) + len(answer)
+        if "delete" in query:
+            key = next(iter(listed_keys(body)), "")
         bucket.requests.append(Request(kind, key, size, began, time.monotonic()))
         if bucket.loses_answer():
             self.close_connection = True
@@ -179,7 +188,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
         if "uploadId" in query:
             self.server.uploads.pop(query["uploadId"], None)
             return 204, {}, b""
-        keys = [key] if key else [unescape(key) for key in re.findall("<Key>(.*?)</Key>", body.decode())]
+        keys = [key] if key else listed_keys(body)
         for deleted in keys:
             self.server.objects.pop(deleted, None)
         text = "".join(f"<Deleted><Key>{escape(key)}</Key></Deleted>" for key in keys)
