@@ -3,7 +3,6 @@
 
 use crate::expressions::lists::{OneOf, widens};
 use crate::expressions::params::Param;
-use crate::scalar::one_row;
 use arrow::array::ArrayRef;
 use arrow::compute::{CastOptions, cast_with_options, filter, is_not_null};
 use arrow::datatypes::{DataType, Schema};
@@ -138,9 +137,6 @@ pub(crate) fn without_rows(expr: &Arc<dyn PhysicalExpr>) -> Result<ScalarValue> 
     }
     let options = RecordBatchOptions::new().with_row_count(Some(1));
     let row = RecordBatch::try_new_with_options(Arc::new(Schema::empty()), Vec::new(), &options)?;
-    if let Some(value) = one_row::computed(expr, &row) {
-        return Ok(value);
-    }
     // There is nothing to look for in what has no parts.
     let expr = if expr.children().is_empty() { expr.clone() } else { with_values(expr.clone())? };
     match expr.evaluate(&row)? {

@@ -31,17 +31,16 @@ pub(crate) fn projected(projection: &ProjectionExec, rows: &RecordBatch) -> Resu
 
 /// The values of any expression for any rows.
 pub(crate) fn evaluated(expr: &Expression, rows: &RecordBatch) -> Result<ArrayRef> {
-    match computed(expr, rows) {
+    match (rows.num_rows() == 1).then(|| computed(expr, rows.columns())).flatten() {
         Some(ScalarValue::Int32(Some(value))) => Ok(Arc::new(Int32Array::from(vec![value]))),
         Some(ScalarValue::Int64(Some(value))) => Ok(Arc::new(Int64Array::from(vec![value]))),
         _ => expr.evaluate(rows)?.into_array(rows.num_rows()),
     }
 }
 
-/// The result of integer arithmetic, if the batch has one row.
-pub(crate) fn computed(expr: &Expression, rows: &RecordBatch) -> Option<ScalarValue> {
-    let is_call = rows.num_rows() == 1 && expr.is::<ScalarFunctionExpr>();
-    let native = is_call.then(|| integer(expr, rows))??;
+/// The result of integer arithmetic over the columns of one row.
+pub(crate) fn computed(expr: &Expression, row: &[ArrayRef]) -> Option<ScalarValue> {
+    let native = expr.is::<ScalarFunctionExpr>().then(|| integer(expr, row))??;
     match (native.kind, native.integer(&NoVariables)?) {
         (Kind::Int4, value) => Some(ScalarValue::Int32(Some(value as i32))),
         (Kind::Int8, value) => Some(ScalarValue::Int64(Some(value))),
@@ -53,7 +52,7 @@ pub(crate) fn computed(expr: &Expression, rows: &RecordBatch) -> Option<ScalarVa
 pub(crate) fn compared(condition: &Expression, rows: &RecordBatch) -> Option<bool> {
     let binary = (rows.num_rows() == 1).then(|| condition.downcast_ref::<BinaryExpr>())??;
     let operator = Some(*binary.op()).filter(|it| matches!(it, Eq | NotEq | Lt | LtEq | Gt | GtEq))?;
-    let value = |side: &Expression| integer(side, rows)?.evaluate(&NoVariables);
+    let value = |side: &Expression| integer(side, rows.columns())?.evaluate(&NoVariables);
     let Scalar::Bool(holds) = value(binary.left())?.apply(operator, value(binary.right())?)? else {
         return None;
     };
@@ -70,9 +69,9 @@ impl Inputs for NoVariables {
 }
 
 /// Translates an integer expression over one row.
-fn integer(expr: &Expression, row: &RecordBatch) -> Option<Native> {
+fn integer(expr: &Expression, row: &[ArrayRef]) -> Option<Native> {
     if let Some(column) = expr.downcast_ref::<Column>() {
-        let column = row.columns().get(column.index())?;
+        let column = row.get(column.index())?;
         return Some(Native {
             kind: kind_of(column.data_type())?,
             node: Node::Constant(Scalar::of(column, 0)?),

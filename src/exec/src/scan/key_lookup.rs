@@ -3,6 +3,7 @@
 use crate::expressions::lists::{Listed, OneOf, distinct, leaves, widens};
 use crate::expressions::params::{Param, ParamReader};
 use crate::expressions::resolve::{narrowed, narrowed_all, without_rows};
+use crate::scalar::one_row;
 use arrow::array::{Array, ArrayRef, AsArray, UInt32Array, new_empty_array};
 use arrow::compute::{concat, filter, is_not_null, take};
 use arrow::datatypes::{DataType, Field, Int64Type, Schema};
@@ -65,7 +66,7 @@ impl KeyValue {
         match self {
             KeyValue::Constant(value) => Ok(value.clone()),
             KeyValue::Param(reader) => Ok(reader.value()),
-            KeyValue::Computed(expr) => without_rows(expr),
+            KeyValue::Computed(expr) => one_row::computed(expr, &[]).map_or_else(|| without_rows(expr), Ok),
             KeyValue::AnyOf(_) | KeyValue::Items(_) | KeyValue::Places(..) => {
                 internal_err!("expected a single value, but found several")
             }
