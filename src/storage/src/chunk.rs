@@ -1,5 +1,5 @@
-//! An immutable run of memtable rows with their commit timestamps. Knows nothing of deletes: who sees which row is
-//! decided by [`crate::visibility`].
+//! An immutable run of memtable rows with their commit timestamps. Deletes are kept elsewhere: [`crate::visibility`] decides
+//! which rows a reader sees.
 
 pub(crate) mod code_cache;
 pub(crate) mod computed_cache;
@@ -27,15 +27,15 @@ use quiver_base::{ColumnId, MemoryBudget, Reservation, Result, RowId, Timestamp,
 use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 
-/// From so many bytes on a chunk is not joined with others any more.
+/// A chunk of at least this many bytes is no longer merged with its neighbours.
 pub(crate) const KEPT_BYTES: usize = if cfg!(test) { 2 << 10 } else { 4 << 20 };
 
-/// When rows were committed.
+/// The commit timestamps of a chunk's rows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Born {
-    /// All at once. Timestamp zero stands for a transaction's own rows, which it sees at any time.
+    /// All rows have the same timestamp. Zero marks a transaction's own rows, which it sees at any read timestamp.
     All(Timestamp),
-    /// Each row on its own, never descending.
+    /// One timestamp for each row, in non-descending order.
     Each(Vec<Timestamp>),
 }
 
@@ -68,10 +68,10 @@ pub(crate) struct Chunk {
     born: Born,
     columns: ColumnIds,
     ids: Range<u64>,
-    /// Positions in order of row id; `None` if that is the order they have.
+    /// The positions sorted by row id, or `None` if the rows are already in that order.
     order: OnceLock<Option<Vec<u32>>>,
     keys: KeyCache,
-    /// Indexes of codes that filters find rows by, once made.
+    /// The lookup indexes that filters use to find rows, once they have been built.
     lookups: ChunkLookups,
     codes: CodeCache,
     pub(crate) computed: ComputedCache,
@@ -83,7 +83,7 @@ pub(crate) struct Chunk {
 }
 
 impl Chunk {
-    /// Rows that have been accepted: their memory is counted, whatever the limit.
+    /// A chunk of rows that have already been accepted. Their memory is counted even if it exceeds the limit.
     pub(crate) fn new(rows: Arc<RowBatch>, born: Born, memory: &Arc<MemoryBudget>) -> Chunk {
         let mut chunk = Chunk::uncounted(rows, born, memory);
         chunk.memory.grow_unchecked(chunk.bytes);
@@ -97,12 +97,12 @@ impl Chunk {
         chunk
     }
 
-    /// The part of [`Chunk::bytes`] that it counts against the memory limit.
+    /// The part of [`Chunk::bytes`] that counts against the memory limit.
     pub(crate) fn resident_bytes(&self) -> usize {
         self.memory.bytes()
     }
 
-    /// Rows whose memory someone else counts: those a transaction still holds.
+    /// A chunk whose memory is counted elsewhere, as for the rows that a transaction still holds.
     pub(crate) fn uncounted(rows: Arc<RowBatch>, born: Born, memory: &Arc<MemoryBudget>) -> Chunk {
         let first = rows.row_ids.iter().map(|id| id.0).min().unwrap_or(0);
         let end = rows.row_ids.iter().map(|id| id.0 + 1).max().unwrap_or(0);
@@ -126,7 +126,7 @@ impl Chunk {
         }
     }
 
-    /// Rows.
+    /// The number of rows.
     pub(crate) fn len(&self) -> usize {
         self.rows.row_ids.len()
     }
@@ -146,7 +146,7 @@ impl Chunk {
         &self.born
     }
 
-    /// Where a row id is.
+    /// The position of the row with this id.
     pub(crate) fn position(&self, id: RowId) -> Option<u32> {
         if !self.ids.contains(&id.0) {
             return None;
@@ -174,7 +174,7 @@ impl Chunk {
         self.columns.iter().map(|(id, at)| (*id, &fields[*at]))
     }
 
-    /// A column of a range of rows, as the layout wants it.
+    /// The values of a column for a range of rows, in the type that the layout specifies.
     pub(crate) fn column(&self, layout: &TableLayout, id: ColumnId, rows: Range<usize>) -> Result<ArrayRef> {
         if let Some(computed) = layout.computed(id) {
             let inputs = computed.of.columns().iter().map(|id| self.column(layout, *id, rows.clone()));
@@ -184,9 +184,10 @@ impl Chunk {
         conform(definition(layout, id)?, stored, rows.len())
     }
 
-    /// A column of chosen rows, as the layout wants it.
+    /// The values of a column for the given rows, in the type that the layout specifies.
     pub(crate) fn take(&self, layout: &TableLayout, id: ColumnId, rows: &[u32]) -> Result<ArrayRef> {
-        // As it lies: the chunk is in memory anyway, and a copy of one value takes longer. Not lists: a slice of them has the items of all rows.
+        // Slice a single row: the chunk is in memory anyway, and copying the value takes longer. Lists are copied, because a
+        // slice of a list array still holds the items of all rows.
         if let [row] = rows
             && self.stored(id)?.is_some_and(|array| !array.data_type().is_nested())
         {
@@ -209,17 +210,17 @@ impl Chunk {
         })
     }
 
-    /// When its rows expire.
+    /// The cache of which rows have expired.
     pub(crate) fn expiry(&self) -> &ExpiryCache {
         &self.expiry
     }
 
-    /// What its indexes count against.
+    /// The memory budget that the chunk's indexes count against.
     pub(crate) fn budget(&self) -> &Arc<MemoryBudget> {
         self.memory.budget()
     }
 
-    /// Codes of a column's vectors by position, if there can be some.
+    /// The quantized codes of a column's vectors, by position. Returns `None` if they cannot be built.
     pub(crate) fn codes(&self, column: ColumnId) -> Option<Arc<ColumnCodes>> {
         let memory = self.budget();
         self.codes.get(column, || ColumnCodes::of_column(self.stored_in_memory(column)?, memory))
@@ -230,22 +231,22 @@ impl Chunk {
         self.codes.made(column)
     }
 
-    /// What filters let through of it, if it stays as it is for a while: small ones are joined soon.
+    /// The cache of filter results. A small chunk has none, because it will soon be merged.
     pub(crate) fn filters(&self) -> Option<&FilterCache> {
         (self.bytes >= KEPT_BYTES).then(|| &**self.filters.get_or_init(|| FilterCache::new(self.budget())))
     }
 
-    /// Columns that have some.
+    /// The columns that have quantized codes.
     pub(crate) fn coded_columns(&self) -> Vec<ColumnId> {
         self.codes.columns()
     }
 
-    /// Whether two neighbours can be one.
+    /// Whether both chunks have the same columns, so that they can be merged.
     pub(crate) fn has_columns_of(&self, other: &Chunk) -> bool {
         Arc::ptr_eq(&self.schema, &other.schema) || self.schema == other.schema
     }
 
-    /// The rows from one on, in fresh memory if that can be had.
+    /// The rows from position `from` on. They are copied to new memory if possible, and otherwise share the chunk's buffers.
     pub(crate) fn tail(chunk: &Chunk, from: usize, memory: &Arc<MemoryBudget>) -> Chunk {
         let range = from..chunk.len();
         Chunk::concat(&[(chunk, range.clone())], memory).unwrap_or_else(|_| {
@@ -255,7 +256,7 @@ impl Chunk {
         })
     }
 
-    /// Rows of several chunks of equal columns, the given ranges one after the other, in fresh memory.
+    /// Copies the given row ranges, in order, into a new chunk. All chunks must have the same columns.
     pub(crate) fn concat(parts: &[(&Chunk, Range<usize>)], memory: &Arc<MemoryBudget>) -> Result<Chunk> {
         let unfetched = parts.iter().flat_map(|(chunk, _)| chunk.unfetched()).collect();
         let (rows, born) = gather(parts)?;

@@ -1,9 +1,9 @@
-//! A value whose clones are one as long as none of them changes.
+//! A value that its clones share until one of them changes it.
 
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
-/// Versions of a shard share the parts that they have in common: a change of one part copies that part only.
+/// Lets the versions of a shard share their common parts, so that a change copies only the part that it affects.
 #[derive(Clone, Debug)]
 pub(crate) struct CopyOnWrite<T>(Arc<T>);
 

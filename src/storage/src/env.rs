@@ -1,4 +1,4 @@
-//! What all shards of a process share, and the tunables.
+//! The caches and other state that all shards of a process share, and the storage options.
 
 use crate::Objects;
 use crate::caches::block_lru::SCAN_SHARE;
@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-/// What all shards of a process share.
+/// The state that all shards of a process share.
 #[derive(Debug)]
 pub struct StorageEnv {
     /// Object storage.
@@ -33,21 +33,21 @@ pub struct StorageEnv {
     pub(crate) open_files: Arc<OpenFiles>,
     pub(crate) deletion_guard: OnceLock<Arc<dyn DeletionGuard>>,
     pub(crate) pins: Arc<crate::version::pins::Pins>,
-    /// Shards whose manifests have changed since this node last looked after their objects.
+    /// The shards whose manifests have changed since this node last fetched and collected their objects.
     changed: Mutex<Changed>,
     has_mixed_releases: AtomicBool,
 }
 
 #[derive(Debug, Default)]
 struct Changed {
-    /// Changes so far.
+    /// The number of changes so far.
     count: u64,
-    /// Which was the last of a shard.
+    /// The number of each shard's latest change.
     shards: BTreeMap<ShardId, u64>,
 }
 
 impl StorageEnv {
-    /// Joins them, and makes the caches of decoded columns and of parts of remote objects.
+    /// Creates the environment, including the caches of decoded columns and of parts of remote objects.
     pub fn new(objects: Arc<Objects>, memory: Arc<MemoryBudget>, options: StorageOptions) -> Arc<StorageEnv> {
         let columns = ColumnCache::new(options.column_cache_bytes, memory.clone());
         let ranges = RangeCache::new(options.range_cache_bytes, memory.clone(), objects.clone());
@@ -76,7 +76,7 @@ impl StorageEnv {
         (self.options.range_cache_bytes as u64 / SCAN_SHARE / 2).clamp(1 << 20, 32 << 20)
     }
 
-    /// Makes garbage collection ask `guard` before it deletes objects. The first guard stays.
+    /// Makes garbage collection consult `guard` before it deletes objects. Only the first call has an effect.
     pub fn guard_deletions(&self, guard: Arc<dyn DeletionGuard>) {
         self.deletion_guard.get_or_init(|| guard);
     }
@@ -91,7 +91,7 @@ impl StorageEnv {
         self.has_mixed_releases.load(Ordering::Relaxed)
     }
 
-    /// A shard may name objects that this node lacks, or have let go of some.
+    /// Records that a shard may refer to objects that this node lacks, or may have stopped referring to some.
     pub fn note_changed(&self, shard: ShardId) {
         let mut changed = self.changed.lock();
         changed.count += 1;
@@ -99,12 +99,12 @@ impl StorageEnv {
         changed.shards.insert(shard, count);
     }
 
-    /// Shards whose objects have still to be looked after, with what to say when that is done.
+    /// The shards whose objects still need maintenance, each with the change number to pass to `forget_changed` afterwards.
     pub fn changed_shards(&self) -> Vec<(ShardId, u64)> {
         self.changed.lock().shards.iter().map(|(shard, count)| (*shard, *count)).collect()
     }
 
-    /// A shard's objects were looked after as they were when it was listed.
+    /// Records that the maintenance of a shard's objects is done. The shard stays listed if it has changed since `listed`.
     pub fn forget_changed(&self, shard: ShardId, listed: u64) {
         let shards = &mut self.changed.lock().shards;
         if shards.get(&shard) == Some(&listed) {
@@ -112,7 +112,7 @@ impl StorageEnv {
         }
     }
 
-    /// How often a block of a column was found decoded, and how often not, so far.
+    /// The hits and misses of the cache of decoded columns so far.
     pub fn column_cache_counts(&self) -> (u64, u64) {
         self.columns.counts()
     }
@@ -121,22 +121,23 @@ impl StorageEnv {
 /// Tunables with defaults for production; tests make them small.
 #[derive(Clone, Debug)]
 pub struct StorageOptions {
-    /// Unflushed bytes of one shard past which it is flushed.
+    /// A shard is flushed when its unflushed rows exceed this many bytes.
     pub memtable_bytes_max: usize,
-    /// Rows that come no faster than this are indexed as they come, small segments first; faster ones once memory is full of them, as that takes
-    /// less work in all.
+    /// Rows that arrive no faster than this are indexed as they arrive, starting with small segments. Faster writes are indexed
+    /// once the memtable is full, which takes less work overall.
     pub trickle_bytes_per_second: usize,
-    /// Unflushed bytes of one shard past which it is flushed while rows come so slowly, of rows without a graph: searches look at them one by one.
+    /// While rows arrive that slowly, a shard is flushed when its unflushed rows without a graph exceed this many bytes, because
+    /// searches have to scan those rows.
     pub trickle_bytes_max: usize,
-    /// Segments smaller than this are merged before they get a graph; below it rows are searched exactly.
+    /// Segments with fewer rows are searched exactly, and are merged before they get a graph.
     pub index_rows_min: usize,
-    /// So many segments of similar size are merged while rows are loaded; otherwise any two.
+    /// The number of segments of similar size that are merged during a bulk load. At other times two are enough.
     pub compaction_fan_in: usize,
     /// Largest segment that compaction makes, in rows.
     pub segment_rows_max: usize,
-    /// Unpublished tombstones of a shard past which delete bitmaps are written.
+    /// Delete bitmaps are written when a shard has more unpublished tombstones than this.
     pub tombstones_max: usize,
-    /// Share of dead rows (0 to 1) past which a segment is rewritten.
+    /// A segment is rewritten when its share of dead rows (0 to 1) exceeds this.
     pub dead_share_max: f64,
     /// Rows of a Parquet row group.
     pub row_group_rows: usize,
@@ -144,12 +145,12 @@ pub struct StorageOptions {
     pub column_cache_bytes: usize,
     /// Bytes of the block cache in memory.
     pub range_cache_bytes: usize,
-    /// Files of segments that stay open while nobody reads them. Each is a memory mapping.
+    /// The number of segment files that stay open while they are not being read. Each is a memory mapping.
     pub open_files_max: usize,
     /// Objects of this many bytes or more are not fetched ahead, and such vectors stay in a remote store however often an `ivfflat`
     /// index searches them.
     pub cold_bytes_min: u64,
-    /// How long nothing must have been written before what is there is brought into its final form.
+    /// How long a shard must go without writes before background maintenance brings its data into its final form.
     pub settle_after: Duration,
 }
 

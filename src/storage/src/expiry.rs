@@ -1,5 +1,5 @@
-//! Finds the rows that have outlived their table's time to live. Each chunk and segment remembers, for each block of rows, until when its
-//! set of expired rows is right. A reader only looks at the blocks in which a row has expired since the previous reader.
+//! Finds the rows that have outlived their table's time to live. Each chunk and segment records, for each block of rows, how long
+//! its set of expired rows stays valid. A reader examines only the blocks in which a row has expired since the previous reader.
 
 use crate::columns::{batch_of, schema_of};
 use crate::{ColumnDef, ComputedValues, TableLayout};
@@ -13,7 +13,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The rows of a block.
+/// The number of rows in a block.
 const BLOCK_ROWS: u32 = 4096;
 
 /// Computes when the rows of a table expire.
@@ -77,7 +77,7 @@ pub(crate) trait Expiring {
     fn row_count(&self) -> u32;
     /// Some columns of a range of rows.
     fn inputs(&self, layout: &TableLayout, columns: &[ColumnId], rows: Range<u32>) -> Result<RecordBatch>;
-    /// Returns the result of `compute` through the column cache, or `None` if the part has no place there.
+    /// Returns the result of `compute` through the column cache, or `None` if the part does not use that cache.
     fn derived(
         &self,
         name: &str,
@@ -111,9 +111,9 @@ pub(crate) struct ExpiryCache {
 struct Schedule {
     rule: u64,
     blocks: Vec<Block>,
-    /// The times at which all blocks are right.
+    /// The period in which the state of every block is valid.
     valid_us: Range<i64>,
-    /// It is allocated when the first row expires.
+    /// The expired rows. The set is allocated when the first row expires.
     expired: Option<Arc<RowSet>>,
     /// Expired rows could not be deleted without the schedule, so its memory is counted but never refused.
     memory: Reservation,
@@ -121,9 +121,9 @@ struct Schedule {
 
 #[derive(Clone, Debug, Default)]
 struct Block {
-    /// From the expiration of its last expired row to that of its next one. `None` before the block is first read.
+    /// The period from the block's latest expiration to its next one. `None` before the block is first read.
     valid_us: Option<Range<i64>>,
-    /// The expiration times, if its rows are in memory and some have expired while readers were watching.
+    /// The expiration times. They are kept only for rows in memory, once the block has been read a second time.
     times: Option<ArrayRef>,
 }
 
@@ -134,7 +134,7 @@ impl Schedule {
         Schedule { rule: rule.number, blocks, valid_us: 0..0, expired: None, memory }
     }
 
-    /// Moves the set to a time, which is earlier than the previous one for a reader with an old snapshot.
+    /// Updates the set to the reader's time. For a reader with an old snapshot, that time is earlier than the previous one.
     fn expired_at(&mut self, part: &impl Expiring, expiry: &Expiry) -> Result<Option<Arc<RowSet>>> {
         if !self.valid_us.contains(&expiry.now_us) {
             // After an error, some blocks have moved and others have not.
@@ -152,7 +152,7 @@ impl Schedule {
         Ok(self.expired.clone().filter(|expired| !expired.is_empty()))
     }
 
-    /// Moves the rows of one block to the reader's time, and returns the times at which they are right.
+    /// Updates one block to the reader's time, and returns the period in which the result is valid.
     fn move_block(&mut self, at: usize, part: &impl Expiring, expiry: &Expiry) -> Result<Range<i64>> {
         let first = at as u32 * BLOCK_ROWS;
         let rows = first..part.row_count().min(first.saturating_add(BLOCK_ROWS));

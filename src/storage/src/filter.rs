@@ -1,4 +1,4 @@
-//! How a predicate or an indexed expression reaches storage without storage knowing what evaluates it.
+//! The traits through which storage evaluates predicates and indexed expressions without depending on the query engine.
 
 use crate::{Constraint, LexemeQuery, LookupDef, TableLayout};
 use arrow::array::{ArrayRef, BooleanArray, Float64Array};
@@ -13,21 +13,21 @@ use std::sync::Arc;
 
 /// A predicate over rows, evaluated inside a scan before any top-k is taken.
 pub trait RowFilter: Any + Send + Sync + Debug {
-    /// The columns that [`RowFilter::evaluate`] wants, in the order it wants them.
+    /// The input columns of [`RowFilter::evaluate`], in the order in which it expects them.
     fn columns(&self) -> &[ColumnId];
     /// True for rows that pass; NULL counts as false. The batch has exactly the columns asked for.
     fn evaluate(&self, batch: &RecordBatch) -> Result<BooleanArray>;
     /// Whether any row of a container with these statistics can pass. True when in doubt. One answer per container.
     fn may_match(&self, stats: &dyn ColumnStats) -> Vec<bool>;
-    /// What the predicate confines columns to: a row that passes meets all of them.
+    /// The constraints that the predicate puts on columns. A row that passes meets all of them.
     fn constraints(&self) -> &[Constraint] {
         &[]
     }
-    /// What the predicate confines a value computed by an index to, as if that value were a column.
+    /// The constraints that the predicate puts on an indexed expression, as if its value were a column.
     fn constraints_on(&self, _value: &dyn ComputedValues, _column: ColumnId) -> Vec<Constraint> {
         Vec::new()
     }
-    /// Whether every row passes that meets the [constraints](RowFilter::constraints).
+    /// Whether every row that meets the [constraints](RowFilter::constraints) passes.
     fn is_exact(&self) -> bool {
         false
     }
@@ -91,7 +91,7 @@ pub struct LexemeFilter {
     pub rest: Option<Arc<dyn RowFilter>>,
 }
 
-/// Says that an index has tested the conditions on tsvectors or on scores, which therefore need no recheck.
+/// Records that an index has tested the conditions on tsvectors or on scores, which therefore need no recheck.
 #[derive(Clone, Debug)]
 pub struct Matched {
     /// The filter's other conditions.
@@ -123,7 +123,7 @@ pub struct ScoreCondition {
 quiver_base::opaque_debug!(ScoreFilter);
 quiver_base::opaque_debug!(ScoreCondition);
 
-/// What a filter says of stored columns, then of computed ones.
+/// A filter's constraints on stored columns, followed by those on computed columns.
 pub(crate) fn all_constraints<'a>(filter: &'a dyn RowFilter, layout: &TableLayout) -> Cow<'a, [Constraint]> {
     let mut constraints = Cow::Borrowed(filter.constraints());
     for computed in &layout.computed {
@@ -135,21 +135,21 @@ pub(crate) fn all_constraints<'a>(filter: &'a dyn RowFilter, layout: &TableLayou
     constraints
 }
 
-/// Bytes of vectors, and their number, that are computed at once.
+/// The limits on the bytes and on the number of vectors that are computed in one batch.
 const COMPUTED_BYTES: u64 = 8 << 20;
 const COMPUTED_ROWS_MAX: u32 = 4096;
 
-/// Vectors that an index holds and no column does: the values of an expression.
+/// An indexed expression that returns vectors. The index stores them, and no column does.
 pub trait ComputedVectors: Any + Send + Sync + Debug {
-    /// The columns that [`ComputedVectors::evaluate`] wants, in the order it wants them.
+    /// The input columns of [`ComputedVectors::evaluate`], in the order in which it expects them.
     fn columns(&self) -> &[ColumnId];
     /// Dimensions of every vector.
     fn dim(&self) -> u32;
-    /// What dense vectors are made of: what is kept of them.
+    /// The element type in which dense vectors are stored.
     fn element(&self) -> Element;
-    /// What a row has.
+    /// The form of each row's value.
     fn form(&self) -> VectorForm;
-    /// Rows to compute at once, so that their vectors take little memory.
+    /// The number of rows to compute in one batch, so that their vectors take little memory.
     fn batch_rows(&self) -> u32 {
         let row_bytes = match self.form() {
             VectorForm::Dense => u64::from(self.dim()) * 4,
@@ -158,12 +158,12 @@ pub trait ComputedVectors: Any + Send + Sync + Debug {
         };
         u32::try_from(COMPUTED_BYTES / row_bytes.max(1)).unwrap_or(u32::MAX).clamp(1, COMPUTED_ROWS_MAX)
     }
-    /// The value of each row, in its [`VectorForm`]. NULL for rows that are not in the index, and for those (dead or not yet
-    /// visible ones may be among them) that the expression fails on. The batch has exactly the columns asked for.
+    /// Returns the value of each row, in its [`VectorForm`]. The value is NULL for rows that are not in the index, and for rows
+    /// on which the expression fails, which may be dead or not yet visible. The batch has exactly the requested columns.
     fn evaluate(&self, batch: &RecordBatch) -> Result<ArrayRef>;
 }
 
-/// What a row of a vector index has.
+/// The form of a row's value in a vector index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum VectorForm {
     /// One vector, as a fixed-size list of floats.

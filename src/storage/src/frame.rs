@@ -1,17 +1,17 @@
-//! The frame around every byte string that storage writes outside segment files: magic, version, body, crc32c.
-//! Knows nothing of what is inside.
+//! The frame around every byte string that storage writes outside segment files: magic, version, body, crc32c. The caller defines
+//! the contents of the body.
 
 use crate::objects::ObjectWriter;
 use quiver_base::{Error, Result};
 
-/// What a frame holds, and in which version.
+/// The kind of data that a frame holds, and its format version.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Format {
     /// First four bytes.
     pub(crate) magic: [u8; 4],
     /// The only version that this build reads and writes.
     pub(crate) version: u32,
-    /// For error messages.
+    /// The name of the format in error messages.
     pub(crate) name: &'static str,
 }
 
@@ -29,7 +29,7 @@ impl Format {
         out
     }
 
-    /// Seals a frame.
+    /// Completes a frame by appending its checksum.
     pub(crate) fn finish(&self, mut frame: Vec<u8>) -> Vec<u8> {
         let checksum = crc32c::crc32c(&frame);
         frame.extend_from_slice(&checksum.to_le_bytes());
@@ -81,7 +81,7 @@ impl FrameWriter<'_> {
         Ok(())
     }
 
-    /// Seals the frame.
+    /// Completes the frame by appending its checksum.
     pub(crate) fn finish(mut self) -> Result<()> {
         let checksum = crc32c::crc32c_append(self.checksum, &self.piece);
         self.piece.extend(checksum.to_le_bytes());
@@ -89,7 +89,7 @@ impl FrameWriter<'_> {
     }
 }
 
-/// Takes fields off the front of a body.
+/// Reads the fields of a frame's body in order.
 #[derive(Debug)]
 pub(crate) struct Reader<'a> {
     rest: &'a [u8],

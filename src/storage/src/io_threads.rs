@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::Builder;
 use tokio::sync::Semaphore;
 
-/// The threads that may help all calls of [`overlapped`] together, and one of them.
+/// The limits on helper threads: for all calls of [`overlapped`] together, and for a single call.
 static HELPERS: Semaphore = Semaphore::const_new(64);
 const HELPERS_PER_CALL: usize = 15;
 /// The jobs that may wait in a [`BackgroundQueue`].

@@ -1,5 +1,5 @@
-//! What the catalog tells storage about a table, with every read and every job. Storage keeps no schema of its own:
-//! stored batches and files carry column ids, and a layout says how to read them today.
+//! The description of a table that the catalog passes to storage with every read and every job. Storage keeps no schema of its
+//! own: stored batches and files carry column ids, and a layout says how to read them under the current schema.
 
 use crate::columns::{batch_of, schema_of};
 use crate::{ComputedValues, ComputedVectors, LookupDef, OrderDef, RowFilter, TextIndexDef};
@@ -14,18 +14,18 @@ use std::sync::Arc;
 pub struct ColumnDef {
     /// The column's attnum, by which stored data is found.
     pub id: ColumnId,
-    /// Today's name, Arrow type and metadata (with [`quiver_base::FIELD_ID_KEY`] set to the id).
+    /// The current name, Arrow type and metadata (with [`quiver_base::FIELD_ID_KEY`] set to the id).
     pub field: FieldRef,
     /// The value, one row long, of rows written before the column existed; NULL if absent.
     pub missing: Option<ArrayRef>,
 }
 
-/// A column that no row stores: what an index over an expression has as its key.
+/// A column that is not stored: the key of an expression index.
 #[derive(Clone, Debug)]
 pub struct ComputedColumn {
-    /// As any other column is described, with an id that no stored one has.
+    /// The column's definition. Its id differs from that of every stored column.
     pub def: ColumnDef,
-    /// What computes it.
+    /// The expression that computes the column.
     pub of: Arc<dyn ComputedValues>,
 }
 
@@ -41,15 +41,15 @@ impl ComputedColumn {
 pub struct VectorIndexDef {
     /// The index's oid.
     pub id: IndexId,
-    /// Which vectors are in it.
+    /// The vectors that the index contains.
     pub of: Indexed,
-    /// The distance it is built for.
+    /// The distance metric that the index is built for.
     pub metric: Metric,
     /// Kind and build parameters.
     pub kind: VectorIndexKind,
 }
 
-/// What a vector index is over.
+/// The source of a vector index's vectors.
 #[derive(Clone, Debug)]
 pub enum Indexed {
     /// A `vector(n)` column: all of its rows, or those that pass a filter.
@@ -61,12 +61,12 @@ pub enum Indexed {
     },
     /// Vectors that are computed from a row's columns. Segments keep them in a file of the index's own.
     Computed(Arc<dyn ComputedVectors>),
-    /// Nobody can say yet: what there is of the index is kept, and nothing is built or searched.
+    /// The expression has not been compiled. The existing files of the index are kept, but nothing is built or searched.
     Unknown,
 }
 
 impl VectorIndexDef {
-    /// The column of an index over all rows of one.
+    /// The indexed column, if the index covers all rows of a stored column.
     pub(crate) fn whole_column(&self) -> Option<ColumnId> {
         match &self.of {
             Indexed::Column { column, rows: None } => Some(*column),
@@ -75,8 +75,7 @@ impl VectorIndexDef {
     }
 }
 
-/// Columns that identify a row: of a primary key, a UNIQUE constraint or a unique index. Rows with a NULL among them
-/// are not in it.
+/// The columns of a primary key, a UNIQUE constraint or a unique index. A row that has a NULL in any of them has no key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyDef {
     /// The constraint's index oid.
@@ -101,11 +100,11 @@ pub struct TableLayout {
     pub text_indexes: Vec<TextIndexDef>,
     /// Keys.
     pub keys: Vec<KeyDef>,
-    /// Indexes that rows of a filter are found by.
+    /// Indexes that find the rows that pass a filter.
     pub lookups: Vec<LookupDef>,
-    /// Indexes in whose order rows are read.
+    /// Indexes that return rows in order.
     pub orders: Vec<OrderDef>,
-    /// Keys and first columns of indexes that are computed.
+    /// The computed columns that keys and indexes use.
     pub computed: Vec<ComputedColumn>,
     /// The column by which new segments group their rows.
     pub partition_key: Option<ColumnId>,

@@ -1,4 +1,4 @@
-//! Values that are made when they are first wanted, each by one thread while others who want it wait.
+//! A map of lazily computed values. One thread computes each value, while other threads that need it wait.
 
 use hashbrown::{Equivalent, HashMap};
 use parking_lot::Mutex;
@@ -6,7 +6,7 @@ use quiver_base::Result;
 use std::hash::Hash;
 use std::sync::{Arc, OnceLock};
 
-/// A map whose values make themselves. A failure is not kept: the next who asks tries again.
+/// A map whose values are computed on first use. Errors are not cached, so the next caller tries again.
 #[derive(Debug)]
 pub(crate) struct Lazy<K, V> {
     slots: Mutex<HashMap<K, Arc<Slot<V>>>>,
@@ -41,7 +41,7 @@ impl<K: Eq + Hash, V: Clone> Lazy<K, V> {
         self.slots.lock().get(key)?.value.get().cloned()
     }
 
-    /// Lets go of values whose keys are not wanted any more.
+    /// Drops the values whose keys `keep` rejects.
     pub(crate) fn retain(&self, mut keep: impl FnMut(&K) -> bool) {
         self.slots.lock().retain(|key, _| keep(key));
     }

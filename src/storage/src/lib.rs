@@ -1,5 +1,5 @@
-//! What a shard is: recent rows in memory, sealed segments in object storage, and immutable snapshots over both.
-//! Knows Arrow, Parquet and object_store; knows no SQL, no Raft and no DataFusion.
+//! The storage of a shard: recent rows in memory, sealed segments in object storage, and immutable snapshots over both. This
+//! crate builds on Arrow, Parquet and object_store, and does not depend on SQL, Raft or DataFusion.
 
 mod caches;
 mod chunk;

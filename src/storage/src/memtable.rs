@@ -13,26 +13,27 @@ use std::ops::Range;
 use std::sync::Arc;
 
 const CHUNK_ROWS_MAX: usize = 32_768;
-/// Rows of vectors are copied once or twice on the thread that applies them, while their writer waits.
+/// Limits the size of a merged chunk, because the apply thread copies its rows once or twice while their writer waits.
 const CHUNK_BYTES_MAX: usize = 1 << 20;
-/// Chunks that stay for long become one of so many bytes, beside those who write: a search looks at each of them.
+/// Long-lived chunks are merged to this size in the background, because a search has to visit every chunk.
 const JOINED_BYTES: usize = 2 * KEPT_BYTES;
-/// Few rows may be longer together.
+/// The higher size limit for a merged chunk that has few rows.
 const FEW_ROWS_BYTES_MAX: usize = 4 << 20;
-/// Few rows become one chunk once they are so many: to join two takes longer than to look into both.
+/// Chunks with few rows are merged only when there are this many, because merging two takes longer than searching both.
 const FEW_CHUNKS: usize = 4;
 
 /// A chunk and the deletes of its rows.
 pub(crate) type MemChunk = CopyOnWrite<ChunkRows>;
 
-/// What of it changes together.
+/// The contents of a `MemChunk`, which are copied together on a change.
 #[derive(Clone, Debug)]
 pub(crate) struct ChunkRows {
     /// The rows.
     pub(crate) chunk: Arc<Chunk>,
     /// Their deletes.
     pub(crate) deletes: Deletes,
-    /// The number of the first row, counted from the first that ever came; of a transaction's own rows beyond all others.
+    /// The sequence number of the first row, counted from the first row that the memtable ever received. A transaction's own rows
+    /// have a number above all others.
     pub(crate) first: u64,
 }
 
@@ -42,12 +43,12 @@ impl ChunkRows {
         CopyOnWrite::from(ChunkRows { chunk, deletes: Deletes::default(), first })
     }
 
-    /// The numbers of its rows.
+    /// The sequence numbers of the chunk's rows.
     pub(crate) fn numbers(&self) -> Range<u64> {
         self.first..self.first.saturating_add(self.chunk.len() as u64)
     }
 
-    /// How many of its first rows have numbers below this one.
+    /// The number of rows in the chunk whose sequence numbers are below `to`.
     pub(crate) fn searched(&self, to: u64) -> u32 {
         to.saturating_sub(self.first).min(self.chunk.len() as u64) as u32
     }
@@ -57,9 +58,9 @@ impl ChunkRows {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Memtable {
     chunks: Vec<MemChunk>,
-    /// The number of the next row.
+    /// The sequence number of the next row.
     next: u64,
-    /// Graphs over the first of these rows.
+    /// The graph indexes over the oldest of these rows.
     pub(crate) memtable_indexes: Arc<MemtableIndexes>,
 }
 
@@ -79,7 +80,7 @@ impl Memtable {
         self.chunks.iter().map(|entry| entry.chunk.bytes()).sum()
     }
 
-    /// The numbers of its rows.
+    /// The sequence numbers of the memtable's rows.
     pub(crate) fn numbers(&self) -> Range<u64> {
         self.chunks.first().map_or(self.next, |entry| entry.first)..self.next
     }
@@ -89,7 +90,7 @@ impl Memtable {
         if chunk.len() == 0 {
             return;
         }
-        // The newest may be a single row, which has none.
+        // Look beyond the newest chunk, which may be a single row and then has no codes.
         let mut coded = self.chunks.iter().rev().map(|entry| entry.chunk.coded_columns());
         let coded = coded.find(|columns| !columns.is_empty()).unwrap_or_default();
         let first = self.next;
@@ -98,14 +99,15 @@ impl Memtable {
         let from = self.joined_from();
         let joined = &self.chunks[from..];
         let has_few_rows = joined.iter().map(|entry| entry.chunk.len()).sum::<usize>() <= FEW_ROWS;
-        // A merge that fails leaves chunks that are as good.
+        // A failed merge is harmless, because the unmerged chunks stay valid.
         if joined.len() >= if has_few_rows { FEW_CHUNKS } else { 2 }
             && let Some(merged) = merge(&self.chunks[from..], memory)
         {
             self.chunks.truncate(from);
             self.chunks.push(merged);
         }
-        // Where rows are searched, the next search is not to wait for the codes of the few that came. Many are a load.
+        // If the table is being searched, quantize a small chunk now, so that the next search does not wait for its codes. A
+        // large chunk indicates a bulk load.
         if let Some(newest) = self.chunks.last()
             && newest.chunk.bytes() <= CHUNK_BYTES_MAX
         {
@@ -113,7 +115,8 @@ impl Memtable {
         }
     }
 
-    /// The first of the newest chunks that are to become one: each older one has no more rows than all that are newer.
+    /// The index of the first of the newest chunks to merge. A chunk is included if it has no more rows than all newer ones
+    /// together.
     fn joined_from(&self) -> usize {
         let mut from = self.chunks.len();
         let (mut rows, mut bytes) = (0, 0);
@@ -131,7 +134,7 @@ impl Memtable {
         0
     }
 
-    /// Neighbours that are worth being one chunk, though not while their writer waits.
+    /// Adjacent chunks that are worth merging in the background, though not while their writer waits.
     pub(crate) fn to_join(&self) -> Option<&[MemChunk]> {
         let (mut from, mut bytes) = (0, 0);
         for (at, entry) in self.chunks.iter().enumerate() {
@@ -151,7 +154,7 @@ impl Memtable {
         None
     }
 
-    /// Puts one chunk in the place of several; false if they are not all there any more.
+    /// Replaces `parts` with the merged chunk. Returns false if any of them is no longer in the memtable.
     pub(crate) fn join(&mut self, parts: &[MemChunk], joined: &Arc<Chunk>) -> bool {
         let is_first = |entry: &MemChunk| parts.first().is_some_and(|part| part.first == entry.first);
         let Some(from) = self.chunks.iter().position(is_first) else { return false };
@@ -172,7 +175,7 @@ impl Memtable {
         }
     }
 
-    /// Where a row is: the chunk's place in the list and the position in it.
+    /// Finds a row, and returns the index of its chunk and its position in that chunk.
     pub(crate) fn position(&self, row: RowId) -> Option<(usize, u32)> {
         let found = |(at, entry): (usize, &MemChunk)| Some((at, entry.chunk.position(row)?));
         self.chunks.iter().enumerate().rev().find_map(found)
@@ -185,7 +188,7 @@ impl Memtable {
         true
     }
 
-    /// The list without rows committed at or before `to`, and what was taken out, with its deletes.
+    /// Removes the rows committed at or before `to`. Returns the chunks that held them, with their deletes.
     pub(crate) fn cut(&mut self, to: Timestamp, memory: &Arc<MemoryBudget>) -> Vec<MemChunk> {
         let mut taken = Vec::new();
         let mut kept = Vec::new();
@@ -205,19 +208,19 @@ impl Memtable {
     }
 }
 
-/// Each row is copied once, however many chunks become one.
+/// Merges chunks in one step, so that each row is copied only once.
 fn merge(chunks: &[MemChunk], memory: &Arc<MemoryBudget>) -> Option<MemChunk> {
     Some(joined_deletes(chunks, Arc::new(concat(chunks, memory).ok()?)))
 }
 
-/// The rows of neighbours as one chunk.
+/// Copies the rows of adjacent chunks into one chunk.
 pub(crate) fn concat(chunks: &[MemChunk], memory: &Arc<MemoryBudget>) -> Result<Chunk> {
     let parts: Vec<(&Chunk, Range<usize>)> =
         chunks.iter().map(|entry| (&*entry.chunk, 0..entry.chunk.len())).collect();
     Chunk::concat(&parts, memory)
 }
 
-/// That chunk with their deletes.
+/// Combines the merged `chunk` with the deletes of the `chunks` that it was made from.
 fn joined_deletes(chunks: &[MemChunk], chunk: Arc<Chunk>) -> MemChunk {
     let (mut deleted, mut shift) = (Vec::new(), 0);
     for entry in chunks {

@@ -1,4 +1,4 @@
-//! The one door to object storage: durable puts, checked reads, mapped reads. Knows paths and bytes, no format.
+//! The interface to object storage: durable puts, verified reads and mapped reads. It handles paths and bytes, not file formats.
 //!
 //! Every method blocks its thread, so call them from threads that may block. They are safe anywhere else, too: remote
 //! requests run on a small runtime of their own, so a blocked worker of another runtime cannot stop them.
@@ -59,14 +59,14 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tempfile::NamedTempFile;
 
-/// An object as a manifest names it. What is read under this name is checked against it.
+/// A manifest's reference to an object. Reads verify the object against this length and checksum.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ObjectRef {
     /// The object's path under the store's prefix.
     pub path: String,
     /// The object's length in bytes.
     pub bytes: u64,
-    /// Checksum of all of it.
+    /// The checksum of the whole object.
     pub crc32c: u32,
 }
 
@@ -85,16 +85,16 @@ pub const CACHE_BYTES_MAX: u64 = 64 << 30;
 /// Limits of an [`Objects`].
 #[derive(Clone, Debug)]
 pub struct ObjectsOptions {
-    /// Where objects of a remote store are kept to be mapped, and where they are built before they are sent.
+    /// The directory that caches the objects of a remote store for mapping, and in which new objects are built before upload.
     pub cache_dir: PathBuf,
-    /// Bytes of the cache past which objects that nobody reads are dropped.
+    /// Objects that are not being read are evicted when the cache exceeds this many bytes.
     pub cache_bytes_max: u64,
-    /// How often a remote request is tried at least, if it fails in a way that may pass.
+    /// The minimum number of attempts at a remote request that fails with a transient error.
     pub tries_min: u32,
-    /// For how long it is tried again, if somebody waits for it who can do without or ask again.
+    /// How long a read is retried. Its caller is waiting, and can do without the result or repeat the request.
     pub read_patience: Duration,
-    /// For how long a write is: the work of a merge or an index build is lost with it. Stores that are asked for much at once refuse some of it for
-    /// minutes, until they have more servers for it.
+    /// How long a write is retried. A failed write loses the work of a merge or an index build, and a store under heavy load may
+    /// throttle requests for minutes, until it has scaled up.
     pub write_patience: Duration,
     /// Deadline of one try of a remote request of at most [`ObjectsOptions::part_bytes`].
     pub request_timeout: Duration,
@@ -124,7 +124,7 @@ pub struct Objects {
     maps: Arc<MapTable>,
     copies: OnceLock<Arc<dyn Copies>>,
     holds: Holds,
-    /// Paths of objects that this node has on a disk of its own, as far as it has looked. Empty without other nodes that have the same objects.
+    /// The paths of the objects that this node has found on its own disk so far. Empty unless other nodes keep copies.
     here: Mutex<HashSet<String>>,
     disk: OnceLock<Arc<DiskSpace>>,
     trim: cache::Trim,
@@ -173,7 +173,7 @@ impl Objects {
         Ok(objects)
     }
 
-    /// [`Objects::open_with`] for who only reads: the store may refuse everything else.
+    /// [`Objects::open_with`] for a caller that only reads. The store may refuse every other operation.
     pub fn open_to_read(url: &str, options: ObjectsOptions) -> Result<Arc<Objects>> {
         Objects::open_unprobed(url, options, |root| match root.is_dir() {
             true => Ok(LocalStore::read_only(root)),
@@ -228,7 +228,7 @@ impl Objects {
         }
     }
 
-    /// A store in a local folder, over a given file layer. Not probed.
+    /// A store in a local directory, over a given file layer. Not probed.
     pub fn local(root: &Path, fs: Arc<dyn LocalFs>) -> Result<Arc<Objects>> {
         Ok(Objects::of_local(LocalStore::open(root, fs)?))
     }
@@ -250,7 +250,7 @@ impl Objects {
         matches!(self.store, Store::Local(_))
     }
 
-    /// What is written to this disk from now on leaves room for the log.
+    /// Sets the disk space monitor, so that later writes to this disk leave room for the log.
     pub fn set_disk(&self, disk: Arc<DiskSpace>) {
         if self.disk.set(disk).is_err() {
             tracing::warn!(
@@ -260,17 +260,17 @@ impl Objects {
         }
     }
 
-    /// Whether segments of so many bytes may be written anew before the old ones go.
+    /// Whether the disk has room to rewrite segments of this size before the old ones are deleted.
     pub(crate) fn has_room_for_merge(&self, bytes: u64) -> bool {
         self.disk.get().is_none_or(|disk| disk.has_room_for_merge(bytes))
     }
 
-    /// Whether so many bytes may be written without touching the disk's reserve.
+    /// Whether this many bytes can be written without using the disk's reserve.
     pub(crate) fn has_room_beside_reserve(&self, bytes: u64) -> bool {
         self.disk.get().is_none_or(|disk| disk.shortage(bytes) == 0)
     }
 
-    /// A full disk, before it is, for an object that has so many bytes and is to get some more.
+    /// Fails with `StorageFull`, before the disk is really full, if an object of `written` bytes may not grow by `more`.
     pub(crate) fn check_room(&self, written: u64, more: usize) -> std::io::Result<()> {
         match self.disk.get().is_none_or(|disk| disk.takes_object_bytes(written, more as u64)) {
             true => Ok(()),
@@ -306,7 +306,7 @@ impl Objects {
     /// Writes, reads and deletes a small object.
     fn probe(self: &Arc<Self>) -> Result<()> {
         let path = format!("probe-{}", uuid::Uuid::new_v4().simple());
-        // First: some S3 servers make a bucket that is written to, and none lists one that is not there.
+        // List first: some S3 servers create a bucket that is written to, but none lists a bucket that does not exist.
         self.list(&path)?;
         let written = self.put(&path, b"quiver")?;
         let read = self.read(&written);
@@ -321,8 +321,8 @@ impl Objects {
         writer.finish()
     }
 
-    /// Writes a small object, durably, unless there is one at this path. Of several who try at once, in whatever process, one is told `true`. 0A000 if
-    /// the store cannot do that.
+    /// Writes a small object durably, unless one exists at this path. Among concurrent callers in any processes, only one gets
+    /// `true`. Fails with 0A000 if the store does not support conditional writes.
     pub fn put_new(&self, path: &str, bytes: &[u8]) -> Result<bool> {
         check_path(path)?;
         match &self.store {
@@ -331,7 +331,7 @@ impl Objects {
         }
     }
 
-    /// Ends requests that are tried again, and refuses new ones: the process is to stop.
+    /// Stops retries and refuses new requests, because the process is shutting down.
     pub fn close(&self) {
         if let Store::Remote(store) = &self.store {
             store.close();
@@ -348,7 +348,7 @@ impl Objects {
         Ok(ObjectWriter::new(self.clone(), path, temp))
     }
 
-    /// A file where objects are built; removed when dropped.
+    /// Creates a temporary file in the directory where objects are built. The file is removed when dropped.
     pub fn scratch_file(&self) -> Result<NamedTempFile> {
         let dir = match &self.store {
             Store::Local(store) => store.temp_dir(),
@@ -378,7 +378,7 @@ impl Objects {
         }
     }
 
-    /// Reads an object whole and checks it; damage is XX001 and names it.
+    /// Reads a whole object and verifies it. Damage causes error XX001, which names the object.
     pub fn read(&self, object: &ObjectRef) -> Result<Bytes> {
         self.fetch_missing(object)?;
         let bytes = self.get(&object.path)?;
@@ -387,10 +387,10 @@ impl Objects {
         Ok(bytes)
     }
 
-    /// Maps an object into memory: in place if it is local, else from the cache after one download, however many ask.
-    /// All of it is checked the first time that this process maps it; damage is XX001 and names it.
+    /// Maps an object into memory: in place if it is local, otherwise from the cache after one download that all callers share.
+    /// The whole object is verified the first time that this process maps it. Damage causes error XX001, which names the object.
     ///
-    /// A cached file stays as long as the answer lives, whatever has been cloned out of it.
+    /// A cached file is kept as long as the returned map lives, regardless of what has been cloned out of the map.
     pub fn map(&self, object: &ObjectRef) -> Result<Arc<ObjectMap>> {
         let map = self.map_unchecked(object)?;
         if self.maps.is_verified(&object.path) {
@@ -407,7 +407,7 @@ impl Objects {
     /// [`Objects::map`] for large objects of which little may be read: a local one is checked block by block, as it is read.
     /// `blocks` are from [`ObjectWriter::finish_with_blocks`].
     pub fn map_blocks(&self, object: &ObjectRef, blocks: &[u32]) -> Result<BlockMap> {
-        // What has come through a cache has been read as a whole anyway.
+        // An object that came through the cache has already been read in full.
         let lazily = matches!(self.store, Store::Local(_)) && blocks::count(object.bytes) == blocks.len();
         if !lazily || self.maps.is_verified(&object.path) {
             return Ok(BlockMap::checked(object, self.map(object)?));
@@ -444,8 +444,8 @@ impl Objects {
         Ok(mapped)
     }
 
-    /// Deletes an object, or sees to it that it goes once nobody [holds](Objects::hold) it. One that is not there is no error. What is mapped stays
-    /// readable.
+    /// Deletes an object, or defers the deletion until nobody [holds](Objects::hold) it. A missing object is not an error.
+    /// Existing mappings stay readable.
     pub fn delete(&self, path: &str) -> Result<()> {
         self.delete_unless_held([path.to_owned()])
     }
@@ -479,7 +479,7 @@ impl Objects {
         }
     }
 
-    /// Reads an object from where it is stored, not from a cache, and checks it; damage is XX001 and names it.
+    /// Reads an object from the store, bypassing the cache, and verifies it. Damage causes error XX001, which names the object.
     pub fn verify(&self, object: &ObjectRef) -> Result<()> {
         const STEP_BYTES: u64 = 8 << 20;
         self.fetch_missing(object)?;
@@ -492,7 +492,7 @@ impl Objects {
         check_crc(object, crc)
     }
 
-    /// Makes what a writer wrote an object.
+    /// Turns a writer's temporary file into an object.
     fn finish(&self, written: &ObjectRef, temp: &Path, file: &File) -> Result<()> {
         writer::note_written(&written.path);
         match &self.store {

@@ -1,6 +1,6 @@
 //! The random numbers in the ids of segments and the names of objects. A simulation can make them repeat, because they end up in its log.
 
-/// A number that no other call returns, in all likelihood.
+/// A random number that is almost certainly unique.
 pub(crate) fn unique() -> u64 {
     #[cfg(feature = "testing")]
     if let Some(last) = LAST.get() {

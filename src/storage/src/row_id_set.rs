@@ -1,5 +1,5 @@
-//! A set of row ids for the rows that a transaction has ended. It takes less than a byte for each row if most neighbours are members too,
-//! and is as quick to create as a hash set, which matters to short transactions.
+//! A set of row ids for the rows that a transaction has deleted. It takes less than a byte for each row if most neighbours are
+//! members too, and is as quick to create as a hash set, which matters to short transactions.
 
 use hashbrown::HashMap;
 use quiver_base::RowId;

@@ -1,4 +1,4 @@
-//! Rows on their way into a shard, and the bytes they travel as.
+//! The rows that a transaction writes to a shard, and their serialized form.
 
 pub(crate) mod format;
 mod joined_array;
@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 /// Rows as Arrow IPC streams.
 const IPC_FORMAT: Format = Format { magic: *b"QVSW", version: 1, name: "shard write" };
-/// Rows as `row_format` has them.
+/// Rows in the compact encoding of the `format` module.
 const ROWS_FORMAT: Format = Format { magic: *b"QVSR", version: 1, name: "shard write" };
 
 /// Rows without a commit timestamp yet: as a transaction holds them and as the log carries them.
@@ -25,7 +25,7 @@ const ROWS_FORMAT: Format = Format { magic: *b"QVSR", version: 1, name: "shard w
 pub struct RowBatch {
     /// User columns only; each field's metadata holds its column id under [`quiver_base::FIELD_ID_KEY`].
     pub batch: RecordBatch,
-    /// One id a row, ascending.
+    /// One id for each row, in ascending order.
     pub row_ids: Vec<RowId>,
 }
 
@@ -36,22 +36,22 @@ impl RowBatch {
     }
 }
 
-/// What one transaction does to one shard.
+/// The changes that one transaction makes to one shard.
 #[derive(Clone, Debug, Default)]
 pub struct ShardWrite {
     /// New row versions.
     pub inserts: Vec<Arc<RowBatch>>,
-    /// Row versions that end.
+    /// The row versions to delete.
     pub deletes: Vec<RowId>,
 }
 
 impl ShardWrite {
-    /// Whether it does nothing.
+    /// Whether the write changes nothing.
     pub fn is_empty(&self) -> bool {
         self.inserts.is_empty() && self.deletes.is_empty()
     }
 
-    /// Versioned, checksummed bytes.
+    /// Serializes the write, with a format version and a checksum.
     pub fn encode(&self) -> Result<Vec<u8>> {
         let batches = self.inserts.iter().map(|rows| with_companions(&rows.batch));
         let batches = batches.collect::<Result<Vec<_>>>()?;
@@ -90,7 +90,7 @@ impl ShardWrite {
     }
 }
 
-/// About how many bytes such a stream has beside those of the columns: room for all of it is made at once.
+/// The approximate overhead of an Arrow IPC stream in bytes, per batch and per column, so that one allocation is enough.
 const AROUND_BATCH: usize = 1024;
 const AROUND_COLUMN: usize = 512;
 

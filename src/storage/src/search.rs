@@ -50,24 +50,24 @@ use std::sync::{Arc, OnceLock};
 /// A nearest-neighbour search.
 #[derive(Clone, Debug)]
 pub struct VectorQuery {
-    /// The vector column; of no meaning if `index` is one over computed vectors.
+    /// The vector column. It is ignored if `index` is over computed vectors.
     pub column: ColumnId,
-    /// The index to search through; if none is named, any over the whole column. One over some rows must be named only with a
-    /// filter that lets no other rows through.
+    /// The index to search, or `None` for any index over the whole column. A partial index may be named only with a filter that
+    /// passes no rows outside that index.
     pub index: Option<IndexId>,
-    /// The distance.
+    /// The distance metric.
     pub metric: Metric,
     /// The query vector. For an index over lists of vectors, all query vectors one after another.
     pub query: Vec<f32>,
-    /// The query vector, if vectors are sparse; `query` then says nothing.
+    /// The query vector, if vectors are sparse. `query` is then ignored.
     pub sparse: Option<SparseVector>,
-    /// How many rows.
+    /// The number of rows to return.
     pub k: usize,
     /// hnsw.ef_search and ivfflat.probes.
     pub effort: Effort,
     /// Ignore indexes.
     pub exact: bool,
-    /// Rows to choose from.
+    /// The filter that returned rows must pass.
     pub filter: Option<Arc<dyn RowFilter>>,
     /// The columns that the caller will fetch for the hits. A filtered search of a remote segment reads them ahead.
     pub fetched: Vec<ColumnId>,
@@ -78,7 +78,8 @@ pub struct VectorQuery {
 /// A row that a search found.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Hit {
-    /// As SQL shows it. NULL vectors come last, with `None`, and only if fewer than k rows have one.
+    /// The distance as SQL shows it, or `None` for a NULL vector. Such rows come last, and only if fewer than k rows have a
+    /// vector.
     pub distance: Option<f64>,
     /// The row.
     pub row_id: RowId,
@@ -86,34 +87,35 @@ pub struct Hit {
     pub locator: Locator,
 }
 
-/// What a search did, for EXPLAIN ANALYZE.
+/// The work that a search has done, for EXPLAIN ANALYZE.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct SearchStats {
-    /// Segments looked into.
+    /// Segments searched.
     pub segments: u64,
     /// Segments skipped by statistics.
     pub segments_pruned: u64,
-    /// Memtable rows looked at one by one, by codes or as they are.
+    /// Memtable rows scanned, by their quantized codes or their full vectors.
     pub memtable_rows: u64,
-    /// Vectors compared in segments, and by walks through graphs over memtable rows.
+    /// Vectors compared in segments and in traversals of the memtable's graphs.
     pub rows_visited: u64,
     /// Rows that passed the filter, where it was counted.
     pub rows_passed: u64,
-    /// What walking the graphs of segments was expected to cost where a filter left a choice, in vectors compared.
+    /// The estimated cost of traversing the graphs of segments, in vector comparisons, where a filter allowed a choice of
+    /// strategy.
     pub walk_expected: u64,
-    /// And what looking at every row that passed, in the same unit.
+    /// The estimated cost of comparing every row that passed the filter instead, in the same unit.
     pub exact_expected: u64,
-    /// How segments were searched, and graphs over memtable rows.
+    /// The strategies with which segments and the memtable's graphs were searched.
     pub strategies: Strategies,
     /// Decoded-column and bitmap cache hits.
     pub cache_hits: u64,
-    /// And misses.
+    /// Decoded-column and bitmap cache misses.
     pub cache_misses: u64,
-    /// An index that named rows for the filter, if one did.
+    /// An index that selected rows for the filter, if any did.
     pub filtered_by: Option<IndexId>,
     /// Requests for parts of lists and vectors in a remote store.
     pub remote_reads: u64,
-    /// Bytes that they brought.
+    /// The bytes that those requests returned.
     pub remote_bytes: u64,
 }
 
@@ -152,30 +154,30 @@ impl fmt::Display for Strategies {
 pub struct SearchResult {
     /// At most k; fewer only if fewer rows qualify.
     pub hits: Vec<Hit>,
-    /// What it took.
+    /// The work that the search has done.
     pub stats: SearchStats,
 }
 
-/// A thread is worth it where it reads so many numbers that another would have to read otherwise: most of a millisecond. This crate's tests
-/// have few rows and go both ways.
+/// The work that justifies another thread, counted in vector elements read. It takes most of a millisecond. This crate's tests
+/// have few rows, so they use a low value to cover both paths.
 const THREAD_WORTH: u64 = if cfg!(test) { 100 } else { 4 << 20 };
-/// As how many of these numbers a node of a graph counts beside what it is compared by, and how many numbers of its code count as one.
-/// Measured: 40 ns a node with codes of 384 bytes, a fifth to a third of one a number.
+/// The fixed cost of visiting a graph node, in vector elements, and how many elements of a quantized code cost as much as one
+/// full element. Measured: 40 ns per node with codes of 384 bytes, and 0.2 to 0.33 ns per full element.
 const NODE_NUMBERS: u64 = 80;
 const CODED_NUMBERS: u64 = 8;
-/// By how much less a row takes that is looked at by a code of its own (24 ns of 68).
+/// How many times faster a row is compared by its quantized code than by its full vector (24 ns instead of 68).
 const ROW_CODED: u64 = 2;
-/// Nanoseconds of work that are worth a thread which waits for work already.
+/// The nanoseconds of work that justify using a thread that is already idle.
 const PIECE_NS: f64 = if cfg!(test) { 100.0 } else { 150_000.0 };
-/// Vectors that the walk of a graph compares for each candidate that it keeps, or fewer.
+/// An upper estimate of the vectors that a graph traversal compares for each candidate that it keeps.
 const COMPARED_PER_CANDIDATE: u64 = 20;
-/// A graph of more than this many numbers is far larger than the processor's caches. Its traversal is also longer, and takes about
-/// this many times as long, or twice that with a filter. Measured with 580,000 rows of 384 dimensions.
+/// A graph of more than this many vector elements is far larger than the CPU's caches. Its traversal is also longer, and takes
+/// about `LARGE_GRAPH_COST` times as long, or twice that with a filter. Measured with 580,000 rows of 384 dimensions.
 const LARGE_GRAPH_NUMBERS: u64 = 100 << 20;
 const LARGE_GRAPH_COST: u64 = 10;
 
 impl SearchStats {
-    /// What two searches did together.
+    /// Adds the counts of another search.
     pub fn add(&mut self, other: &SearchStats) {
         self.segments += other.segments;
         self.segments_pruned += other.segments_pruned;
@@ -211,28 +213,28 @@ struct Search<'a> {
     source: Source<'a>,
     whole: WholeSearch,
     stats: SearchStats,
-    /// What was read of lists and vectors that stay in a remote store.
+    /// The reads of lists and vectors that stay in a remote store.
     remote: Cell<RemoteReads>,
     /// The query in the form that the codes of unindexed rows need. All parts share it.
     asked_codes: &'a OnceLock<Option<AskedCodes>>,
-    /// Rows in memory before this number have been searched through graphs.
+    /// Memtable rows with sequence numbers below this have been searched through graphs.
     searched_to: u64,
     /// The allowed rows of the shard's parts, as far as they were known before this search began.
     known: &'a [Option<Alive>],
     /// The allowed rows of the parts for which this search has found them.
     filtered: Vec<(usize, Alive)>,
-    /// The distance of the k-th row that other parts have.
+    /// The distance of the k-th nearest row found in other parts.
     bound: Option<f64>,
     /// The allowed rows of the parts from which the bound comes.
     rows_passed: u64,
-    /// Whether there are several shards, and this is the first part of its own to be searched.
+    /// Whether there are several shards, and this is the first part of its shard to be searched.
     is_first_of_shard: bool,
     /// The traversal that this search resumes.
     paused: Option<&'a PausedSegment>,
 }
 
 impl Snapshot {
-    /// The k nearest rows of this shard alone. Blocks.
+    /// Returns the k nearest rows of this shard alone. Blocks the thread.
     pub fn search(&self, layout: &TableLayout, query: &VectorQuery) -> Result<SearchResult> {
         let shard = SearchedShard { snapshot: self, layout, index: query.index };
         shard.nearest_rows(query, self.whole_search(query.filter.is_some()))
@@ -252,7 +254,8 @@ impl SearchedShard<'_> {
 }
 
 impl Search<'_> {
-    /// About how many numbers a part's search reads. Rows in memory before `linked_to_row` have a graph, which takes little.
+    /// Estimates how many vector elements the search of a part reads. Memtable rows before `linked_to_row` are left out, because
+    /// their graph is cheap to search.
     fn cost(&self, part: &Part, linked_to_row: u64) -> u64 {
         let row = self.query.query.len().max(1) as u64;
         match part {
@@ -273,7 +276,7 @@ impl Search<'_> {
         }
     }
 
-    /// Whether a part's rows, which no index has, are looked at by codes of theirs, if there is memory for these.
+    /// Whether a part's unindexed rows are compared by their quantized codes, provided that there is memory for the codes.
     fn has_row_codes(&self, part: &Part) -> bool {
         let waits = match part {
             Part::Memory(_) => true,
@@ -314,7 +317,8 @@ impl Search<'_> {
     }
 }
 
-/// The key by which parts take their turns: segments before rows in memory, and large ones first, because they give the closest bound.
+/// The sort key for the order in which parts are searched: segments before rows in memory, and large parts first, because they
+/// give the tightest bound.
 fn largest_first(part: &Part) -> (bool, Reverse<u32>) {
     (matches!(part, Part::Memory(_)), Reverse(part.rows()))
 }

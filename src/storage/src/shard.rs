@@ -1,4 +1,4 @@
-//! The door to one shard: apply, snapshot, background work.
+//! The interface to one shard: applying writes, taking snapshots and running background work.
 
 mod backlog;
 mod clone;
@@ -40,7 +40,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Instant;
 
-/// Numbers about a shard, for views, EXPLAIN and scheduling.
+/// Statistics of a shard, for views, EXPLAIN and scheduling.
 #[derive(Clone, Debug, Default)]
 pub struct ShardStats {
     /// Rows that are visible now.
@@ -71,23 +71,24 @@ pub struct Shard {
     lineage: Mutex<Lineage>,
     /// Whether a statement has read the shard in this process.
     is_read: AtomicBool,
-    /// Shared by running jobs, whose objects no manifest names yet; alone for who deletes objects that none names.
+    /// Running jobs hold this lock shared, because no manifest lists their objects yet. Deleting unlisted objects requires it
+    /// exclusively.
     writing_objects: RecursiveRwLock<()>,
-    /// One collector at a time.
+    /// Allows one garbage collection at a time.
     collecting: Mutex<()>,
-    /// Locked before `changing` and `version` where both are.
+    /// Must be locked before `changing` and `version` if either is needed too.
     local: Mutex<Local>,
 }
 
-/// What is true of this process only. Locked for moments: apply takes it too.
+/// The state that is local to this process and not replicated. Hold its lock only briefly, because apply takes it too.
 #[derive(Debug)]
 struct Local {
     retired: Vec<Retired>,
     /// Results of jobs that wait for their publish.
     unpublished: Vec<Publish>,
-    /// Objects may be left over from a job that ended in nothing.
+    /// Whether a failed or discarded job may have left objects behind.
     to_sweep: bool,
-    /// No job may make objects any more.
+    /// Whether the shard has been dropped, so that no job may create objects any more.
     destroyed: bool,
 }
 
@@ -98,7 +99,8 @@ impl Shard {
         Shard::of(id, env, Version::default())
     }
 
-    /// A shard from [`Shard::encode_state`]'s bytes. Opens no object: damage there shows, by name, on first use or by [`Shard::verify`].
+    /// Restores a shard from [`Shard::encode_state`]'s bytes. It opens no object, so a damaged object is reported, by name, on
+    /// first use or by [`Shard::verify`].
     pub fn restore(env: Arc<StorageEnv>, state: &[u8]) -> Result<Arc<Shard>> {
         let (id, version) = manifest::decode(&env, state)?;
         env.note_changed(id);
@@ -122,7 +124,7 @@ impl Shard {
         })
     }
 
-    /// Manifest, unflushed and staged rows, tombstones. The state is fixed when this is called, encoded when the closure runs.
+    /// Returns a closure that encodes the manifest, the unflushed and staged rows, and the tombstones, as they were at this call.
     pub fn encode_state(&self) -> Box<dyn FnOnce() -> Vec<u8> + Send> {
         let (id, version) = (self.id, self.version());
         Box::new(move || manifest::encode(id, &version).expect("these rows came as Arrow IPC"))
@@ -135,13 +137,14 @@ impl Shard {
 
     // Called from apply: memory only, cannot fail.
 
-    /// Makes a write visible at `ts`, which is above all before it. Also what `txn` has staged, if given.
+    /// Makes a write visible at `ts`, which must be above all earlier timestamps. If `staged` names a transaction, the writes
+    /// that it has staged become visible too.
     pub fn commit(&self, ts: Timestamp, write: impl Into<LoggedWrite>, staged: Option<TxnId>) {
         let write = write.into();
         let commit = |version: &mut Version| version.commit(ts, &write, staged, &self.env);
         match staged {
             None => self.change(commit),
-            // Its rows are moved, not copied: memory for both is not to be had.
+            // Staged rows are moved rather than copied, because there may not be enough memory for two copies.
             Some(_) => self.change_in_place(commit),
         }
         self.note_arrival(&write.write, &write.inherited);
@@ -156,7 +159,7 @@ impl Shard {
 
     /// Drops what a transaction staged.
     pub fn abort(&self, txn: TxnId) {
-        // Held throughout, so that what leaves the manifest is at once on the list.
+        // The lock is held throughout, so that a segment leaves the manifest and joins the retired list atomically.
         let mut local = self.local.lock();
         let (staged, version) = self.change(|version| (version.staged.remove(&txn), version.clone()));
         // A spill whose proposal had an unknown outcome can no longer take effect.
@@ -168,7 +171,7 @@ impl Shard {
         self.env.note_changed(self.id);
     }
 
-    /// Swaps what a job made into the manifest, or does nothing if it no longer fits.
+    /// Installs a job's result in the manifest, or does nothing if the result is stale.
     pub fn publish(&self, publish: &Publish) -> PublishOutcome {
         let mut local = self.local.lock();
         local.unpublished.retain(|own| own != publish);
@@ -191,7 +194,7 @@ impl Shard {
 
     // Reads.
 
-    /// An immutable view at `read_ts`, with what `own` has staged.
+    /// An immutable view at `read_ts`, including the writes that transaction `own` has staged.
     pub fn snapshot(&self, read_ts: Timestamp, own: Option<TxnId>) -> Arc<Snapshot> {
         Snapshot::new(&self.version(), read_ts, own)
     }
@@ -201,14 +204,14 @@ impl Shard {
         self.version().max_row_id
     }
 
-    /// Whether each row version is neither deleted nor unknown in the newest state. What lock holders ask after waiting. A row
-    /// whose delete bitmap cannot be read counts as gone: its reader fails on the bitmap too.
+    /// Whether each row version exists and is not deleted in the newest state. Transactions check this after waiting for a lock.
+    /// A row whose delete bitmap cannot be read counts as deleted, since its reader fails on that bitmap too.
     pub fn are_live(&self, rows: &[RowId]) -> Vec<bool> {
         let version = self.version();
         rows.iter().map(|row| version.is_live(*row).unwrap_or(false)).collect()
     }
 
-    /// Numbers for views and scheduling.
+    /// Statistics for views and scheduling.
     pub fn stats(&self) -> ShardStats {
         let version = self.version();
         let sealed = version.segments.iter().map(|sealed| u64::from(sealed.live_rows()));
@@ -241,8 +244,8 @@ impl Shard {
 
     // Background work, on the leader only; blocking.
 
-    /// The most useful job now, given that none of `running` may be doubled and none of kinds `without_thread` can run. Reads at or above
-    /// `oldest_read_ts` must stay right.
+    /// The most useful job to start now. It duplicates none of the `running` jobs, and its kind is not in `without_thread`. Reads
+    /// at or above `oldest_read_ts` must stay correct.
     pub fn pending_work(
         &self,
         layout: &TableLayout,
@@ -253,8 +256,8 @@ impl Shard {
         self.work(layout, running, without_thread, oldest_read_ts, self.pace())
     }
 
-    /// As [`Shard::pending_work`], while a statement waits for what is in segments: rows that come stay in memory until it is full, as new
-    /// segments would be more to wait for.
+    /// As [`Shard::pending_work`], while a statement waits for work on the segments. New rows stay in the memtable until it is
+    /// full, because new segments would prolong the wait.
     pub fn pending_work_meanwhile(
         &self,
         layout: &TableLayout,
@@ -265,7 +268,8 @@ impl Shard {
         self.work(layout, running, without_thread, oldest_read_ts, Pace::Load)
     }
 
-    /// As [`Shard::pending_work`], for what is in segments and without waiting whether more is written: for CREATE INDEX and VACUUM.
+    /// As [`Shard::pending_work`], for the existing segments and without waiting for further writes. CREATE INDEX and VACUUM use
+    /// it.
     pub fn pending_work_now(
         &self,
         layout: &TableLayout,
@@ -306,14 +310,14 @@ impl Shard {
         some.then_some(Job { kind: JobKind::Flush, shard: self.id, input: JobInput::Memtable })
     }
 
-    /// A flush of everything in memory, if there are so many rows that a search over them should walk a graph (for CREATE INDEX).
+    /// A flush of the whole memtable, if it has enough rows to warrant a graph (for CREATE INDEX).
     pub fn index_flush_job(&self) -> Option<Job> {
         let many = self.version().memtable.rows() >= self.env.options.index_rows_min;
         if many { self.flush_job() } else { None }
     }
 
-    /// A merge of all segments into one (for VACUUM FULL, REINDEX and tests). A single one is written anew, too, and all indexes are: they may be damaged, or
-    /// have grown badly. `None` if there is none.
+    /// A merge of all segments into one (for VACUUM FULL, REINDEX and tests), or `None` if there are no segments. Even a single
+    /// segment is rewritten, and all indexes are rebuilt, because they may be damaged or may have degraded.
     pub fn compact_job(&self) -> Option<Job> {
         let segments: Vec<SegmentId> =
             self.version().segments.iter().map(|sealed| sealed.meta().id).collect();
@@ -380,7 +384,8 @@ impl Shard {
         ids.iter().filter_map(|id| version.segment(*id)).map(|sealed| sealed.meta().object_bytes()).sum()
     }
 
-    /// Runs `work` over the newest version and the timestamp up to which every reader sees deletes, and secures the objects that it returns.
+    /// Runs `work` with the newest version and the timestamp up to which every reader sees deletes. Then makes the objects that
+    /// it has written durable.
     fn with_job(
         &self,
         job: &Job,
@@ -418,18 +423,19 @@ impl Shard {
         done
     }
 
-    /// Links rows in memory that have no graph yet: does a job of kind [`JobKind::Link`], which changes nothing that other processes know of.
+    /// Runs a job of kind [`JobKind::Link`]: adds unindexed memtable rows to their graphs, and merges small chunks. Its effects
+    /// are local to this process.
     pub fn link(&self, layout: &TableLayout, control: &JobControl) -> Result<()> {
         while self.version().memtable.link(layout, &self.env, control)? {}
         loop {
             let version = self.version();
             let Some(parts) = version.memtable.to_join() else { return Ok(()) };
             let joined = Arc::new(memtable::concat(parts, &self.env.memory)?);
-            // Who writes next is not to wait for what looks up its keys.
+            // Build the key indexes now, so that the next writer does not wait for them.
             for key in &layout.keys {
                 joined.keys(layout, key)?;
             }
-            // If a writer has joined some of them meanwhile there will be a next time.
+            // If a writer has merged some of these chunks meanwhile, a later job tries again.
             let join = |version: &mut Version| {
                 let is_joined = version.memtable.join(parts, &joined);
                 version.relocate_inherited();
@@ -441,7 +447,8 @@ impl Shard {
         }
     }
 
-    /// Has the columns of the segments that a publish has added decoded in the background, as far as the cache has room. Blocks.
+    /// Starts decoding the columns of a publish's new segments in the background, as far as the cache has room. Blocks the
+    /// thread.
     pub fn read_ahead(&self, publish: &Publish) {
         let version = self.version();
         let is_added = |id| publish.added().iter().any(|added| added.id == id);
@@ -452,7 +459,7 @@ impl Shard {
             .for_each(|sealed| sealed.segment.read_ahead());
     }
 
-    /// What the manifest names, staged rows included.
+    /// The objects that the manifest lists, including those of staged rows.
     pub fn objects(&self) -> Vec<ObjectRef> {
         self.version().all_segments().flat_map(|sealed| sealed.meta().objects().cloned()).collect()
     }
@@ -466,12 +473,13 @@ impl Shard {
         self.version.read().clone()
     }
 
-    /// Whether rows come slowly, and work on them should leave processors to others: the next rows will find it done anyway.
+    /// Whether rows arrive slowly. Background work should then leave CPUs to other work, since it finishes before the next rows
+    /// anyway.
     pub fn is_trickling(&self) -> bool {
         self.pace() == Pace::Trickle
     }
 
-    /// Whether so many rows are in memory that they are to leave it without waiting for a graph.
+    /// Whether the memtable is so large that it should be flushed without waiting for a graph.
     pub fn is_overfull(&self) -> bool {
         self.version().memtable.bytes() >= OVERFULL * self.env.options.memtable_bytes_max
     }
@@ -497,7 +505,7 @@ impl Shard {
         self.arrivals.lock().note(bytes, Instant::now());
     }
 
-    /// Makes the next version beside readers of this one: none of them waits while rows are copied.
+    /// Applies a change to a copy of the version and then installs the copy, so that readers do not wait while rows are copied.
     fn change<T>(&self, change: impl FnOnce(&mut Version) -> T) -> T {
         let mut memory = self.changing.lock();
         let mut next = Version::clone(&self.version());

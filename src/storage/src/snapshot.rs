@@ -1,4 +1,4 @@
-//! An immutable view of one shard: scan, look up by key, search by vector, fetch winners.
+//! An immutable view of one shard, which supports scans, key lookups, vector searches and fetching the rows found.
 
 mod candidates;
 mod cold_indexes;
@@ -36,7 +36,7 @@ use part::Part;
 use quiver_base::{ColumnId, Error, MemoryBudget, Result, RowId, Timestamp, TxnId};
 use std::sync::{Arc, OnceLock};
 
-/// Where a row of one snapshot is. Means nothing to another snapshot.
+/// The location of a row in one snapshot. It is not valid in any other snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Locator {
     /// Which part of the snapshot.
@@ -45,14 +45,14 @@ pub struct Locator {
     pub row: u32,
 }
 
-/// What to scan.
+/// The parameters of a scan.
 #[derive(Clone, Debug)]
 pub struct ScanRequest {
     /// Columns of the answer, in this order.
     pub columns: Vec<ColumnId>,
-    /// Rows to keep.
+    /// The filter that returned rows must pass.
     pub filter: Option<Arc<dyn RowFilter>>,
-    /// At most this many rows a batch.
+    /// The maximum number of rows in a batch.
     pub batch_rows: usize,
 }
 
@@ -67,7 +67,8 @@ pub struct ScanPart {
     pub start: u32,
     /// How many rows, dead ones included.
     pub rows: u32,
-    /// The rows out of them that an index says can pass the filter; all of them if no index says.
+    /// The rows of the piece that may pass the filter according to an index. `None` if no index applies, so that all rows may
+    /// pass.
     pub candidates: Option<Arc<[u32]>>,
     /// Set if the candidates are known to meet some conditions of the filter.
     pub matched: Option<Matched>,
@@ -78,7 +79,7 @@ pub struct ScanPart {
 pub struct ScanBatch {
     /// The columns asked for, typed and named by the layout.
     pub batch: RecordBatch,
-    /// One a row.
+    /// The id of each row.
     pub row_ids: Vec<RowId>,
 }
 
@@ -114,17 +115,18 @@ impl std::ops::Deref for OwnRows {
 #[derive(Debug)]
 pub struct Snapshot {
     read_ts: Timestamp,
-    /// Rows that were there at that time are gone.
+    /// Whether merges may have removed rows that were visible at `read_ts`.
     is_outdated: bool,
-    /// Only `alive` says which rows are visible: they are some of those that its timestamp shows, or another node has chosen them.
+    /// Whether `alive` alone determines which rows are visible, because they are a subset of those at `read_ts` or because
+    /// another node has chosen them.
     is_narrowed: bool,
     parts: Vec<Part>,
     tombstones: Tombstones,
-    /// Rows that the reading transaction has ended itself.
+    /// The rows that the reading transaction itself has deleted.
     hidden: OwnDeletes,
     /// Rows that have outlived the table's time to live.
     expired: Option<Box<ExpiredRows>>,
-    /// What is visible of each part, once asked for: with the hidden rows, and without.
+    /// The visible rows of each part, computed on first use: first including the `hidden` rows, then excluding them.
     alive: Vec<[OnceLock<Alive>; 2]>,
     /// Graphs over rows in memory.
     memtable_indexes: Arc<Vec<Arc<MemtableIndex>>>,
@@ -166,12 +168,12 @@ impl Snapshot {
         }
     }
 
-    /// A view of a shard that holds nothing: of a table that its own transaction made.
+    /// A view of an empty shard, for a table that the reading transaction has created.
     pub fn empty(read_ts: Timestamp) -> Arc<Snapshot> {
         Arc::new(Snapshot::of(read_ts, Vec::new(), Tombstones::default(), Default::default()))
     }
 
-    /// Whether merges have removed rows that were still there at its time. A node that leads keeps them for its readers.
+    /// Whether merges have removed rows that were visible at the read timestamp. The leader keeps such rows for its own readers.
     pub fn is_outdated(&self) -> bool {
         self.is_outdated
     }
@@ -196,7 +198,7 @@ impl Snapshot {
         })
     }
 
-    /// Whether it is one node's share of a snapshot.
+    /// Whether this is one node's share of a snapshot.
     pub(crate) fn is_narrowed(&self) -> bool {
         self.is_narrowed
     }
@@ -206,7 +208,8 @@ impl Snapshot {
         self.read_ts
     }
 
-    /// Visible rows. Exact, from counts; no row data is read. If a delete bitmap cannot be read, what the manifest says.
+    /// The exact number of visible rows, computed without reading row data. If a delete bitmap cannot be read, the manifest's
+    /// count is used.
     pub fn row_count(&self) -> u64 {
         let rows = |part: usize| match (self.visible_rows(part), &self.parts[part]) {
             (Ok(rows), _) => u64::from(rows),
@@ -267,7 +270,7 @@ impl Snapshot {
         Ok(rows)
     }
 
-    /// Whether everything is in memory or in files of this machine: no read waits for another one.
+    /// Whether all data is in memory or in local files, so that no read waits for another machine.
     pub fn is_local(&self) -> bool {
         self.parts.iter().all(|part| match part {
             Part::Memory(_) => true,
@@ -275,7 +278,7 @@ impl Snapshot {
         })
     }
 
-    /// Graphs over rows in memory, in the order of these.
+    /// The graphs over memtable rows, in row order.
     pub(crate) fn memtable_indexes(&self) -> &[Arc<MemtableIndex>] {
         &self.memtable_indexes
     }
@@ -284,7 +287,7 @@ impl Snapshot {
         &self.parts
     }
 
-    /// The first damage of a file that is open.
+    /// The first damage that has been found in an open file.
     pub(crate) fn damage(&self) -> Option<Error> {
         self.parts.iter().find_map(|part| match part {
             Part::Memory(_) => None,
@@ -292,7 +295,8 @@ impl Snapshot {
         })
     }
 
-    /// The rows of a part that are visible, or that the reading transaction has [ended](Self::is_hidden): for who looks at few of them.
+    /// The rows of a part that are visible or that the reading transaction has [deleted](Self::is_hidden). It suits callers that
+    /// examine only a few rows.
     fn committed(&self, part: usize) -> Result<&Alive> {
         let [known, _] = &self.alive[part];
         if let Some(alive) = known.get() {
@@ -302,7 +306,7 @@ impl Snapshot {
         Ok(known.get_or_init(|| alive))
     }
 
-    /// Whether the reading transaction has ended a row.
+    /// Whether the reading transaction has deleted a row.
     fn is_hidden(&self, at: Locator) -> Result<bool> {
         if self.hidden.is_empty() {
             return Ok(false);
@@ -310,7 +314,7 @@ impl Snapshot {
         Ok(self.part(at.part)?.row_id(at.row)?.is_some_and(|id| self.hidden.contains(id)))
     }
 
-    /// Keeps the items whose rows the reading transaction has not ended.
+    /// Keeps the items whose rows the reading transaction has not deleted.
     fn without_hidden<T>(
         &self,
         items: impl IntoIterator<Item = T>,

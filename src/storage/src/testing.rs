@@ -18,7 +18,7 @@ pub(crate) const BODY: ColumnId = ColumnId(2);
 pub(crate) const VECTOR: ColumnId = ColumnId(3);
 pub(crate) const EXTRA: ColumnId = ColumnId(4);
 pub(crate) const DIM: usize = 4;
-/// What rows written before the extra column was added have in it.
+/// The value of the extra column in rows that were written before it was added.
 pub(crate) const EXTRA_MISSING: i64 = 7;
 
 /// A row of the test table.
@@ -105,7 +105,7 @@ pub(crate) fn rows(rows: &[Row]) -> Arc<RowBatch> {
     Arc::new(RowBatch { batch, row_ids: rows.iter().map(|row| RowId(row.id)).collect() })
 }
 
-/// Vectors half as long as a column's; none for those that begin with a number above a bound.
+/// Computes a column's vectors scaled by one half. The result is NULL if the first element is above a limit.
 #[derive(Debug)]
 pub(crate) struct Halved {
     columns: [ColumnId; 1],
@@ -113,7 +113,7 @@ pub(crate) struct Halved {
 }
 
 impl Halved {
-    /// Vectors that begin with more are not in the index.
+    /// A vector whose first element is greater than this is not in the index.
     pub(crate) const FIRST_MAX: f32 = 200.0;
 
     pub(crate) fn of(column: ColumnId, dim: u16) -> Arc<dyn ComputedVectors> {

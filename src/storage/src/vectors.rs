@@ -1,4 +1,4 @@
-//! Vectors of rows in memory as slices of the arrays that hold them.
+//! Gives access to the vectors of rows in memory, as slices of the Arrow arrays that hold them.
 
 use arrow::array::{Array, ArrayRef, AsArray, Float32Array, ListArray};
 use arrow::datatypes::{DataType, Float32Type};
@@ -6,7 +6,7 @@ use quiver_base::sparse::SparseRef;
 use quiver_base::{Error, Result};
 use quiver_index::SparseVector;
 
-/// A vector column: rows of one dimension, or of any.
+/// A vector column, of fixed or variable dimension.
 pub(crate) struct Vectors<'a> {
     column: &'a dyn Array,
     values: &'a [f32],

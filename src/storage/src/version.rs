@@ -1,4 +1,4 @@
-//! What a shard holds at one position of the log: an immutable value that snapshots share and apply replaces.
+//! The contents of a shard at one log position: an immutable value that snapshots share and that apply replaces.
 
 pub(crate) mod gc;
 mod inheritance;
@@ -27,9 +27,9 @@ pub(crate) struct Version {
     pub(crate) segments: Vec<Sealed>,
     /// Committed rows that no segment holds.
     pub(crate) memtable: Memtable,
-    /// When rows that are still stored were deleted, unless a published bitmap says so.
+    /// The deletion timestamps of rows that are still stored and are not yet in a published delete bitmap.
     pub(crate) tombstones: Tombstones,
-    /// Parts of transactions that have not ended.
+    /// The staged writes of open transactions.
     pub(crate) staged: BTreeMap<TxnId, Staged>,
     /// The newest commit.
     pub(crate) newest_ts: Timestamp,
@@ -37,20 +37,20 @@ pub(crate) struct Version {
     pub(crate) flushed_ts: Timestamp,
     /// The largest row id seen.
     pub(crate) max_row_id: RowId,
-    /// What had ended by then may be gone: nobody reads at an earlier time.
+    /// Rows deleted at or before this timestamp may have been removed, so no read may use an earlier one.
     pub(crate) horizon: Timestamp,
     /// Set while rows in the memtable have inherited values.
     pub(crate) inheriting: Option<InheritingCommits>,
 }
 
-/// What one transaction has staged.
+/// The writes that one transaction has staged.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Staged {
     /// Rows that were written out before the transaction ended.
     pub(crate) segments: Vec<Sealed>,
     /// How many batches those rows came in.
     pub(crate) spilled_batches: u64,
-    /// Rows after those, visible to the transaction only; one chunk a batch.
+    /// The later rows, one chunk for each batch. Only the transaction sees them.
     pub(crate) chunks: Vec<Arc<Chunk>>,
     /// The ids of the rows that it deletes. Its snapshots share this set.
     pub(crate) deletes: Arc<RoaringTreemap>,
@@ -66,7 +66,7 @@ impl Staged {
 }
 
 impl Version {
-    /// Makes a write visible, and what its transaction staged before.
+    /// Makes a write visible, together with the writes that its transaction has staged.
     pub(crate) fn commit(
         &mut self,
         ts: Timestamp,
@@ -98,7 +98,7 @@ impl Version {
         }
     }
 
-    /// Keeps a part of a transaction.
+    /// Stores a part of an open transaction's writes.
     pub(crate) fn stage(
         &mut self,
         txn: TxnId,
@@ -147,12 +147,12 @@ impl Version {
         self.segments.iter().find(|sealed| sealed.meta().id == id)
     }
 
-    /// Every segment, those of transactions that have not ended too.
+    /// All segments, including those of open transactions.
     pub(crate) fn all_segments(&self) -> impl Iterator<Item = &Sealed> {
         self.segments.iter().chain(self.staged.values().flat_map(|staged| &staged.segments))
     }
 
-    /// A row ends once: one that is unknown, or dead already, stays as it is.
+    /// Marks a row as deleted at `ts`. Does nothing if the row is unknown or already deleted.
     pub(crate) fn delete(&mut self, row: RowId, ts: Timestamp) {
         if self.tombstones.contains(row) {
             return;

@@ -1,5 +1,5 @@
-//! Which rows of a chunk or segment a reader sees: those committed by its timestamp and not deleted by it.
-//! Knows positions and timestamps, not where rows are stored.
+//! Determines which rows of a chunk or segment a reader sees: those committed and not yet deleted at its read timestamp. It works
+//! with positions and timestamps, regardless of where the rows are stored.
 
 use imbl::Vector;
 use parking_lot::Mutex;
@@ -10,15 +10,15 @@ use std::cmp::Ordering;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// Deletes of one container's rows that no published bitmap holds, by slot, in commit order. Clones share the
-/// cached set of living rows, which follows the newest deletes without being made anew.
+/// The deletes of one container's rows that are in no published bitmap, by slot, in commit order. Clones share the cached set of
+/// live rows, which is updated incrementally as deletes arrive.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Deletes {
     runs: Vector<Run>,
     cache: Arc<Mutex<Option<Cached>>>,
 }
 
-/// What a container has to read in order to apply its deletes. The defaults are those of rows in memory.
+/// The stored data that a container needs in order to apply its deletes. The default methods suit rows in memory.
 pub(crate) trait Stored {
     /// The positions of the rows whose deletes have been published.
     fn published_deletes(&self) -> Result<Option<Arc<RoaringBitmap>>> {
@@ -36,7 +36,7 @@ pub(crate) struct InMemory;
 
 impl Stored for InMemory {}
 
-/// Those of 64 neighbouring rows that one commit has deleted.
+/// The rows that one commit has deleted within a window of 64 adjacent slots.
 #[derive(Clone, Copy, Debug)]
 struct Run {
     first: u32,
@@ -72,9 +72,9 @@ struct Cached {
 /// The rows of a container that a reader sees.
 #[derive(Clone, Debug)]
 pub(crate) enum Alive {
-    /// All of them.
+    /// All rows are visible. The number is their count.
     All(u32),
-    /// These.
+    /// Only the rows in this set are visible.
     Some(Arc<RowSet>),
 }
 
@@ -103,7 +103,7 @@ impl Alive {
         }
     }
 
-    /// How many are seen.
+    /// The number of visible rows.
     pub(crate) fn len(&self) -> u32 {
         match self {
             Alive::All(rows) => *rows,
@@ -143,12 +143,12 @@ impl Deletes {
         self.runs.iter().flat_map(|run| run.slots().map(|row| (row, run.ts)))
     }
 
-    /// How many there are.
+    /// The number of deletes.
     pub(crate) fn len(&self) -> usize {
         self.runs.back().map_or(0, Run::end)
     }
 
-    /// How many of them every reader at or above `oldest_read_ts` sees.
+    /// The number of deletes that every reader at or above `oldest_read_ts` sees.
     pub(crate) fn settled_by(&self, oldest_read_ts: Timestamp) -> usize {
         self.applied_by(oldest_read_ts)
     }

@@ -9,7 +9,7 @@ pub(crate) type BlockId = (u64, u64, u64);
 /// Why a block is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Access {
-    /// As one of many that are read once.
+    /// By a scan, which reads many blocks once each.
     Scan,
     /// By a search or a lookup.
     Point,

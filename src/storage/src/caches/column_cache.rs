@@ -1,5 +1,5 @@
-//! Decoded columns of segments, kept up to a bound, each block once however many want it. Knows blocks by number; knows
-//! no files.
+//! A bounded cache of the decoded columns of segments. Concurrent readers of a block share one decoding. Blocks are identified by
+//! number, and the caller reads the files.
 
 use arrow::array::{Array, ArrayRef};
 use quick_cache::Weighter;
@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Blocks are about this large, for sizing the cache's tables.
 const BLOCK_BYTES_GUESS: usize = 32 * 1024;
-/// An eviction visits every block, so it frees at least one part in this many.
+/// An eviction visits every block, so it frees at least the cache's size divided by this.
 const EVICTED_SHARE: usize = 8;
 
 thread_local! {
@@ -28,12 +28,12 @@ pub fn values_decoded_without_room() -> usize {
 /// A run of rows of one column. For a field of documents, `row_group` is the first row and `block` is the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct BlockKey {
-    /// The open segment: a number given in this process.
+    /// The number that this process has given to the open segment.
     pub(crate) segment: u64,
-    /// The column's place in the file.
+    /// The column's position in the file.
     pub(crate) column: u32,
     pub(crate) row_group: u32,
-    /// Which run of the row group.
+    /// The number of the run within the row group.
     pub(crate) block: u32,
 }
 
@@ -71,19 +71,19 @@ impl ColumnCache {
         cache
     }
 
-    /// A block, if it is there.
+    /// Returns a block if it is cached.
     pub(crate) fn get(&self, key: &BlockKey) -> Option<ArrayRef> {
         let found = self.blocks.get(key).map(|block| block.array);
         self.count(found.is_some());
         found
     }
 
-    /// Whether a block is there. This does not count as a use.
+    /// Whether a block is cached. This does not count as a use.
     pub(crate) fn contains(&self, key: &BlockKey) -> bool {
         self.blocks.peek(key).is_some()
     }
 
-    /// A block; made by `decode` if it is not there, once for all who ask meanwhile.
+    /// Returns a block, and calls `decode` if it is not cached. Concurrent callers share one call.
     pub(crate) fn get_or_decode(
         &self,
         key: &BlockKey,
@@ -108,7 +108,7 @@ impl ColumnCache {
         }
     }
 
-    /// Adds a block that has been decoded on the way.
+    /// Adds a block that was decoded as a by-product of another read.
     pub(crate) fn insert(&self, key: BlockKey, array: &ArrayRef) {
         if let Some(block) = self.charge(array) {
             self.blocks.insert(key, block);
@@ -116,7 +116,7 @@ impl ColumnCache {
         }
     }
 
-    /// Whether so much more fits without taking the place of other blocks.
+    /// Whether this many more bytes fit without evicting other blocks.
     pub(crate) fn has_room(&self, bytes: u64) -> bool {
         self.blocks.weight().saturating_add(bytes) <= self.blocks.capacity()
     }
@@ -135,7 +135,7 @@ impl ColumnCache {
         }
     }
 
-    /// Drops what is kept of a segment that nobody reads any more.
+    /// Drops the blocks of a segment that is no longer read.
     pub(crate) fn forget(&self, segment: u64) {
         self.blocks.retain(|key, _| key.segment != segment);
     }
@@ -150,7 +150,7 @@ impl ColumnCache {
         (self.hits.load(Ordering::Relaxed), self.misses.load(Ordering::Relaxed))
     }
 
-    /// When memory is short, the cache stops growing.
+    /// Reserves memory for a block. Returns `None` if memory is short, so that the cache stops growing.
     fn charge(&self, array: &ArrayRef) -> Option<Block> {
         let bytes = array.get_array_memory_size() + size_of::<(BlockKey, Block)>();
         let memory = Arc::new(self.memory.reserve_spare(bytes)?);

@@ -1,5 +1,5 @@
-//! Which rows of a segment pass a predicate, kept for the predicates asked for last. A predicate whose rows are scanned again
-//! and again also keeps a copy of their codes.
+//! Caches which rows of a segment pass each of the most recently used predicates. If a predicate's rows are scanned repeatedly,
+//! the cache also keeps a copy of their quantized codes.
 
 use crate::FilterMethod;
 use parking_lot::Mutex;
@@ -12,11 +12,11 @@ use std::time::{Duration, Instant};
 use xxhash_rust::xxh3::xxh3_64;
 
 const ENTRIES_MAX: usize = 32;
-/// Predicates without a bitmap whose cost is remembered.
+/// The number of predicates without a bitmap whose cost is remembered.
 const CHARGES_MAX: usize = 128;
-/// The searches that are remembered for each method of applying a filter.
+/// The number of searches that are remembered for each method of applying a filter.
 const SEARCHES_MAX: usize = 1_024;
-/// The codes of a predicate's rows are gathered at this scan. Gathering them takes as long as a few scans.
+/// The codes of a predicate's rows are gathered after this many scans. Gathering them takes as long as a few scans.
 const GATHERED_AT_SCAN: u32 = 8;
 /// Codes are gathered while the caches of all segments stay within this share of the memory limit. They displace no other codes, because
 /// predicates that take turns would then gather their codes again and again.
@@ -66,11 +66,11 @@ impl MemoryCache for FilterCaches {
     }
 }
 
-/// The last few predicates of one segment or chunk.
+/// The cached results of the most recent predicates on one segment or chunk.
 #[derive(Debug)]
 pub(crate) struct FilterCache {
     memory: Arc<MemoryBudget>,
-    /// For a segment, the caches that this one is evicted with, and this one itself.
+    /// For a segment: the group of caches that this cache is evicted with, and a weak reference to this cache.
     group: Option<(Arc<FilterCaches>, Weak<FilterCache>)>,
     is_listed: AtomicBool,
     /// Least recently used first.
@@ -124,7 +124,7 @@ impl FilterCache {
         FilterCache { memory: memory.clone(), group, is_listed, entries, charges, methods }
     }
 
-    /// The rows that pass, if known.
+    /// The rows that pass a predicate, if they are cached.
     pub(crate) fn get(&self, key: &str) -> Option<Arc<RowSet>> {
         let mut entries = self.entries.lock();
         let at = entries.iter().position(|entry| entry.key == key)?;
@@ -134,7 +134,8 @@ impl FilterCache {
         Some(rows)
     }
 
-    /// Keeps them, in place of the one unused for longest; not if memory is short.
+    /// Caches the rows that pass a predicate, and evicts the least recently used entry if necessary. Does nothing if memory is
+    /// short.
     pub(crate) fn put(&self, key: &str, rows: Arc<RowSet>) {
         let bytes = rows.rows() as usize / 8 + key.len();
         let Some(memory) = self.reserve(bytes) else { return };

@@ -1,6 +1,6 @@
-//! The bound on open files of segments. Each open file is a memory mapping, and Linux allows a process 65,530 of these by default. Past the bound, the
-//! clock algorithm closes files that were not used lately; they are opened again when they are next wanted. The cache of a remote store turns the same
-//! clock to get back within its bound.
+//! Limits the number of open segment files. Each open file is a memory mapping, and Linux allows a process 65,530 of these by
+//! default. Above the limit, the clock algorithm closes files that have not been used recently, and they are reopened on demand.
+//! The cache of a remote store advances the same clock to get back within its size limit.
 
 use hashbrown::HashMap;
 use parking_lot::Mutex;
@@ -11,14 +11,14 @@ use std::hash::Hash;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-/// One opening examines at most so many files, so that it takes a bounded time even if all are in use.
+/// Opening a file examines at most this many others, so that it takes a bounded time even if all are in use.
 const EXAMINED_MAX: usize = 64;
 
 /// For how long a file must have been unused before it is closed.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct IdleMin {
     pub(crate) large: Duration,
-    /// For files that one request brings back.
+    /// The time for files that a single request can fetch again.
     pub(crate) small: Duration,
 }
 
@@ -47,7 +47,7 @@ impl OpenFiles {
         }
     }
 
-    /// How many files are on the clock.
+    /// The number of files on the clock.
     pub(crate) fn count(&self) -> usize {
         self.clock.lock().len()
     }
@@ -82,7 +82,7 @@ struct Slot<T> {
     file: Option<Arc<T>>,
     is_whole: fn(&T) -> bool,
     was_used: bool,
-    /// When it was opened, or the clock last found it used. Readers only set the flag, which is cheaper.
+    /// When the file was opened, or when the clock last found it used. Readers only set `was_used`, which is cheaper.
     used_at: Instant,
     is_on_clock: bool,
     is_small: bool,
@@ -91,7 +91,8 @@ struct Slot<T> {
 impl<T: Debug + Send + Sync> Close for Mutex<Slot<T>> {
     fn close_if_unused(&self, idle_min: IdleMin) -> bool {
         let Some(mut slot) = self.try_lock() else { return false };
-        // A file stays while a reader holds it, and a damaged one until it is wanted again: readers find damage by asking the open files.
+        // A file stays open while a reader holds it. A damaged file stays open until it is next requested, because readers detect
+        // damage by checking the open files.
         let stays = |file: &Arc<T>| Arc::strong_count(file) > 1 || !(slot.is_whole)(file);
         let is_in_use = slot.was_used || slot.file.as_ref().is_some_and(stays);
         if is_in_use {
@@ -106,7 +107,8 @@ impl<T: Debug + Send + Sync> Close for Mutex<Slot<T>> {
     }
 }
 
-/// One segment's files of one kind. Each is opened when it is first wanted, by one thread while others who want it wait. A failure is not kept.
+/// One segment's files of one kind. One thread opens each file on first use, while other threads that need it wait. Errors are
+/// not cached.
 #[derive(Debug)]
 pub(crate) struct Files<K, T> {
     slots: Mutex<HashMap<K, Arc<Mutex<Slot<T>>>>>,
@@ -119,7 +121,7 @@ impl<K: Eq + Hash, T: Debug + Send + Sync + 'static> Files<K, T> {
         Files { slots: Mutex::default(), all: all.clone(), are_small }
     }
 
-    /// Returns the open file, or opens it. One that is not whole any more is opened anew.
+    /// Returns the open file, or opens it. A file for which `is_whole` reports damage is reopened.
     pub(crate) fn get_while(
         &self,
         key: K,
@@ -152,13 +154,13 @@ impl<K: Eq + Hash, T: Debug + Send + Sync + 'static> Files<K, T> {
         Ok(file)
     }
 
-    /// The files that are open, except one that somebody is looking for just now.
+    /// The open files, except any that another thread has locked at this moment.
     pub(crate) fn made(&self) -> Vec<Arc<T>> {
         let slots = self.slots.lock();
         slots.values().filter_map(|slot| slot.try_lock()?.file.clone()).collect()
     }
 
-    /// Lets go of the files whose keys are not wanted any more.
+    /// Drops the files whose keys `keep` rejects.
     pub(crate) fn retain(&self, mut keep: impl FnMut(&K) -> bool) {
         self.slots.lock().retain(|key, _| keep(key));
     }

@@ -1,5 +1,6 @@
-//! Codes of vectors that no index holds yet, made when first searched, and of rows that come to such: of a memtable chunk's, and of a small
-//! segment's. Derived from the rows, so never replicated.
+//! Caches the quantized codes of vectors that no index holds yet, for a memtable chunk or a small segment. The first search
+//! builds them, and later chunks of the same memtable get them on arrival. They are derived from the rows, so they are never
+//! replicated.
 
 use crate::chunk::Chunk;
 use arrow::array::{Array, ArrayRef, AsArray};
@@ -10,10 +11,10 @@ use quiver_index::{Element, RowCodes, VectorColumn};
 use std::ops::Range;
 use std::sync::Arc;
 
-/// Of fewer rows each is compared as it lies.
+/// With fewer rows than this, the full vectors are compared directly.
 const ROWS_MIN: usize = if cfg!(test) { 4 } else { 32 };
 
-/// A larger segment's index takes long to build, and its codes would take memory for as long.
+/// Larger segments get no codes: their index takes long to build, and the codes would occupy memory for all that time.
 const SEGMENT_ROWS_MAX: usize = 1 << 16;
 
 /// Codes of one column, and the memory that they take.
@@ -24,7 +25,8 @@ pub(crate) struct ColumnCodes {
 }
 
 impl ColumnCodes {
-    /// Of a chunk's column. `None` where vectors differ in dimension, where there is no memory to be had, and for few rows.
+    /// Quantizes a chunk's column. Returns `None` if the column has no fixed dimension, if memory is short, or if there are few
+    /// rows.
     pub(crate) fn of_column(stored: &ArrayRef, memory: &Arc<MemoryBudget>) -> Option<Arc<ColumnCodes>> {
         if stored.len() < ROWS_MIN {
             return None;
@@ -34,7 +36,8 @@ impl ColumnCodes {
         Some(Arc::new(made))
     }
 
-    /// Of a segment's vectors. `None` where there is no memory to be had for them, and for few rows or many.
+    /// Quantizes a segment's vectors. Returns `None` for bit vectors, if memory is short, or if there are too few or too many
+    /// rows.
     pub(crate) fn of_segment(vectors: &VectorColumn, memory: &Arc<MemoryBudget>) -> Option<Arc<ColumnCodes>> {
         let rows = vectors.rows() as usize;
         if !(ROWS_MIN..=SEGMENT_ROWS_MAX).contains(&rows) || vectors.element() == Element::Bit {
@@ -46,7 +49,8 @@ impl ColumnCodes {
         Some(Arc::new(made))
     }
 
-    /// Room for codes of so many rows; none while half of all memory is in use, since others cannot do without.
+    /// Allocates room for the codes of `rows` rows. Returns `None` if more than half of the memory would be in use, because codes
+    /// are optional and other work needs the memory.
     fn with_room(dim: usize, rows: usize, memory: &Arc<MemoryBudget>) -> Option<ColumnCodes> {
         let bytes = RowCodes::bytes_of(dim, rows);
         if memory.used_bytes().saturating_add(bytes) > memory.limit_bytes() / 2 {
@@ -65,10 +69,10 @@ pub(crate) struct CodeCache {
     columns: Mutex<Vec<(ColumnId, Made)>>,
 }
 
-/// How far a column's codes are.
+/// The state of a column's codes.
 #[derive(Debug)]
 enum Made {
-    /// Somebody makes them. To wait for that would take longer than to do without.
+    /// Another thread is building the codes. Waiting for it would take longer than searching without them.
     Soon,
     Now(Arc<ColumnCodes>),
 }
@@ -83,7 +87,8 @@ impl Made {
 }
 
 impl CodeCache {
-    /// A column's codes, which are made if there are none yet; `None` if none can be made at the moment, or another caller is making them.
+    /// Returns a column's codes, and builds them if necessary. Returns `None` if they cannot be built now, or if another caller
+    /// is building them.
     pub(crate) fn get(
         &self,
         column: ColumnId,
@@ -114,12 +119,12 @@ impl CodeCache {
         CodeCache { columns: Mutex::new(joined.collect()) }
     }
 
-    /// What there is already.
+    /// A column's codes, if they have already been built.
     pub(crate) fn made(&self, column: ColumnId) -> Option<Arc<ColumnCodes>> {
         self.columns.lock().iter().find(|(id, _)| *id == column)?.1.now().cloned()
     }
 
-    /// Columns of which there are some.
+    /// The columns whose codes have been built.
     pub(crate) fn columns(&self) -> Vec<ColumnId> {
         let columns = self.columns.lock();
         columns.iter().filter(|(_, made)| made.now().is_some()).map(|(id, _)| *id).collect()
@@ -143,7 +148,7 @@ fn join(
     Some(Arc::new(joined))
 }
 
-/// Room for codes of so many rows of such a column.
+/// Allocates room for the codes of `rows` rows with the dimension of `stored`.
 fn room(stored: &ArrayRef, rows: usize, memory: &Arc<MemoryBudget>) -> Option<ColumnCodes> {
     let dim = stored.as_fixed_size_list_opt()?.value_length() as usize;
     ColumnCodes::with_room(dim, rows, memory)
@@ -153,7 +158,7 @@ fn push_rows(codes: &mut RowCodes, stored: &ArrayRef, rows: Range<usize>) -> Opt
     let list = stored.as_fixed_size_list_opt()?;
     let dim = list.value_length() as usize;
     let values = list.values().as_primitive_opt::<Float32Type>()?.values();
-    // A row that is NULL has some numbers, too, and is not asked for.
+    // A NULL row also has values in the buffer. It gets a code, which is never used.
     rows.for_each(|row| codes.push(values.get(row * dim..(row + 1) * dim).unwrap_or_default()));
     Some(())
 }

@@ -1,5 +1,6 @@
-//! The dense vectors that an index computes, such as those of a `halfvec` column, for rows that have no file of them: a memtable chunk, or
-//! a segment that is small or waits for its index. The first search computes them, and later searches read them as they read a file.
+//! Caches the dense vectors that an index computes, such as those of a `halfvec` column, for rows that have no vector file: a
+//! memtable chunk, or a segment that is small or waits for its index. The first search computes them, and later searches read
+//! them like a file.
 
 use super::code_cache::ColumnCodes;
 use crate::ComputedVectors;
@@ -12,7 +13,7 @@ use std::sync::Arc;
 
 /// Computing more rows would delay the first search too long.
 const ROWS_MAX: u32 = 1 << 16;
-/// Nothing is cached while more than one part in this many of the memory is in use, because the cache cannot be asked to shrink.
+/// Nothing is cached while memory use exceeds the limit divided by this, because this cache cannot be evicted.
 const MEMORY_PARTS: usize = 2;
 
 /// The vectors of one index.

@@ -1,4 +1,4 @@
-//! The values of a chunk that still lie in the segments of the row versions from which they are inherited.
+//! Fetches a chunk's inherited values, which are still stored in the segments of the earlier row versions.
 //!
 //! Applying the log does no I/O, so such a value has a placeholder until the first read of its column fetches it.
 
@@ -17,14 +17,14 @@ use std::fmt::Debug;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-/// A reader waits this long for another one's fetch. It then begins its own, which it can cancel.
+/// How long a reader waits for another reader's fetch. It then begins its own fetch, which it can cancel.
 const SHARED_FETCH_WAIT: Duration = Duration::from_millis(200);
 
-/// A segment, as far as inherited values need it.
+/// The operations on a segment that inherited values need.
 pub(crate) trait StoredValues: Debug + Send + Sync {
     /// One column of some rows, which may be dead. Blocks.
     fn values(&self, column: &ColumnDef, rows: &[RowId], verification: Verification) -> Result<ArrayRef>;
-    /// Whether it stores a column in a file of this machine.
+    /// Whether the segment stores a column in a local file.
     fn is_at_hand(&self, column: ColumnId) -> bool;
 }
 
@@ -42,7 +42,7 @@ pub(crate) enum ValueSource {
     Memory(ArrayRef, usize),
     /// In a row of a segment.
     Segment(Arc<dyn StoredValues>, RowId),
-    /// Nowhere. Only the staged rows of a transaction that can no longer commit outlive their origins.
+    /// The origin no longer exists. This happens only to the staged rows of a transaction that can no longer commit.
     Missing,
 }
 
@@ -62,7 +62,7 @@ pub(super) struct InheritedColumn {
 struct PartialColumn {
     /// All rows, with placeholders.
     values: ArrayRef,
-    /// In the order of their row ids.
+    /// The values that are still placeholders, in the order of their row ids.
     unfetched: Vec<LocatedValue>,
     /// Lets concurrent readers share one fetch.
     fetching: Mutex<()>,
@@ -79,7 +79,7 @@ impl InheritedColumn {
 }
 
 impl Chunk {
-    /// Gives a new chunk those of `values` that belong to its rows. The values that are in memory are copied at once.
+    /// Gives a new chunk those of `values` that belong to its rows. The values that are in memory are copied immediately.
     pub(crate) fn inheriting(mut self, mut values: Vec<LocatedValue>) -> Chunk {
         values.retain(|(value, _)| self.position(value.row).is_some());
         if values.is_empty() {
@@ -197,7 +197,8 @@ impl Chunk {
             match fetch(&definition, sources.clone(), Verification::None) {
                 Ok(fetched) if fetched.have_checksums_of(values) => fetched,
                 Err(error) if error.state() != SqlState::DATA_CORRUPTED => return Err(error),
-                // An intact file decides, because the leader may have computed the checksum from a damaged one.
+                // Verify the files and read again. An intact file is trusted, because the leader may have computed the checksum
+                // from a damaged copy.
                 _ => fetch(&definition, sources, Verification::WholeFiles)?,
             };
         let mut order: Vec<(usize, usize)> = (0..column.len()).map(|row| (arrays.len(), row)).collect();
@@ -217,7 +218,7 @@ pub(crate) struct FetchedValues {
 }
 
 impl FetchedValues {
-    /// Whether the values that came from segments are those that the leader has compared.
+    /// Whether the values that came from segments match the checksums that the leader has logged.
     fn have_checksums_of(&self, values: &[LocatedValue]) -> bool {
         values.iter().zip(&self.places).all(|((value, source), (array, row))| {
             matches!(source, ValueSource::Memory(..))

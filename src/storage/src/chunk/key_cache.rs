@@ -1,4 +1,4 @@
-//! Hash indexes of a memtable chunk's keys, made when first asked for. Derived from the rows, so never replicated.
+//! The hash indexes of a memtable chunk's keys, built on first use. They are derived from the rows, so they are never replicated.
 
 use crate::KeyDef;
 use arrow::array::ArrayRef;
@@ -8,7 +8,7 @@ use quiver_base::key::{KeyEncoder, key_hash};
 use quiver_base::{MemoryBudget, Reservation, Result};
 use std::sync::{Arc, OnceLock};
 
-/// One index per key, in a list that only grows: who looks a key up takes no lock and counts no reference.
+/// One index per key, in an append-only list, so that a lookup takes no lock and changes no reference count.
 #[derive(Debug, Default)]
 pub(crate) struct KeyCache(OnceLock<Box<Hashed>>);
 
@@ -20,7 +20,8 @@ struct Hashed {
 }
 
 impl KeyCache {
-    /// The index of a key; `columns` reads the key's columns if there is none yet. They are kept if they are the chunk's own.
+    /// Returns the index of a key, and builds it from `columns` if necessary. The index keeps the columns only if they
+    /// `are_stored`.
     pub(crate) fn get(
         &self,
         key: &KeyDef,
@@ -35,7 +36,7 @@ impl KeyCache {
                 None => {
                     let mut index = HashedKeys::new(columns()?, are_stored)?;
                     index.memory = Some(memory.reserve_unchecked(index.bytes()));
-                    // Another reader may have put one there first, of this key or of another.
+                    // Another reader may have filled this slot first, with the index of this key or of another key.
                     place.0.get_or_init(|| {
                         Box::new(Hashed { key: key.clone(), index, next: KeyCache::default() })
                     })
@@ -49,18 +50,18 @@ impl KeyCache {
     }
 }
 
-/// No row.
+/// Marks the end of a chain of rows.
 const NONE: u32 = u32::MAX;
 
-/// Row positions by the hash of their key; rows with a NULL in it are left out. A row that is updated again and again has as many versions, of
-/// which whoever asks wants a late one.
+/// Row positions by the hash of their key. Rows with a NULL in the key are left out. A frequently updated row has many versions,
+/// and a lookup usually wants a recent one, so each chain begins with the newest.
 #[derive(Debug)]
 pub(crate) struct HashedKeys {
-    /// The keys themselves, an array a column; none if they are computed, as they would take memory of their own.
+    /// The key values, one array per column. `None` for computed keys, which would take additional memory.
     pub(crate) columns: Option<Vec<ArrayRef>>,
     /// The last row with each hash.
     last: HashTable<(u64, u32)>,
-    /// By position: the row before it with the same hash. Empty if all are different.
+    /// For each position, the previous row with the same hash. Empty if all hashes differ.
     before: Vec<u32>,
     memory: Option<Reservation>,
 }

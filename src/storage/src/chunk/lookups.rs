@@ -1,4 +1,5 @@
-//! Indexes over rows in memory: the codes that a segment would have in a file, made once that is worth it.
+//! The lookup indexes and ordered indexes of a memtable chunk. They hold what a segment has in its index files, and are built
+//! once they are worth their cost.
 
 use super::Chunk;
 use crate::indexes::lookup::{Coded, LookupBuilder, LookupIndex, Lookups};
@@ -8,17 +9,17 @@ use quiver_base::Result;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 
-/// Of so few rows all are looked at.
+/// A chunk with fewer rows is scanned instead of indexed.
 const ROWS_MIN: usize = if cfg!(test) { 16 } else { 128 };
-/// To index a column takes as long as to look at its values so many times.
+/// Indexing a column takes as long as scanning it this many times.
 const LOOKS_PER_INDEX: u32 = 32;
 
-/// What is made of a chunk's rows.
+/// The indexes that have been built over a chunk's rows.
 #[derive(Debug, Default)]
 pub(crate) struct ChunkLookups {
     made: OnceLock<Box<Lookups>>,
     orders: OnceLock<Box<Orders>>,
-    /// How often all rows were looked at instead.
+    /// How often the rows have been scanned for lack of an index.
     looks: AtomicU32,
 }
 
@@ -38,7 +39,7 @@ impl Coded for Chunk {
         if self.len() < ROWS_MIN && !is_parsed {
             return Ok(None);
         }
-        // To look at what is computed takes longer than to index it.
+        // Scanning a computed column takes longer than indexing it, so only stored values wait for repeated scans.
         let is_cheap = def.kind == LookupKind::Values && layout.computed(def.column).is_none();
         if is_cheap && self.lookups.looks.fetch_add(1, Ordering::Relaxed) < LOOKS_PER_INDEX {
             return Ok(None);
@@ -54,7 +55,7 @@ impl Coded for Chunk {
 }
 
 impl Chunk {
-    /// Whether filters have looked at all rows so often that an ordered index pays.
+    /// Counts a scan, and returns whether the rows have been scanned often enough to justify an ordered index.
     pub(crate) fn is_worth_sorting(&self) -> bool {
         self.len() >= ROWS_MIN && self.lookups.looks.fetch_add(1, Ordering::Relaxed) >= LOOKS_PER_INDEX
     }

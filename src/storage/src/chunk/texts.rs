@@ -10,7 +10,7 @@ use quiver_index::bm25::NO_ROW;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// The indexes that have some or all of a chunk's rows.
+/// The BM25 index files that cover some or all of a chunk's rows.
 #[derive(Debug, Default)]
 pub(crate) struct ChunkTexts {
     /// Locked only briefly, because the thread that applies the log reads it.
@@ -19,7 +19,7 @@ pub(crate) struct ChunkTexts {
     building: Mutex<()>,
 }
 
-/// Consecutive rows of a chunk that a file has.
+/// Consecutive rows of a chunk that one index file covers.
 #[derive(Clone, Debug)]
 struct Piece {
     index: IndexId,

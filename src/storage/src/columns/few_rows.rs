@@ -1,5 +1,5 @@
-//! Arrays of a few plain values. Arrow's general ways describe, box and check for each array more than a few values take to copy, and most writes
-//! are of one row.
+//! Builds small arrays of simple types directly. Most writes have one row, and Arrow's general functions spend more time
+//! describing, boxing and validating an array than copying a few values.
 
 use arrow::array::types::ByteArrayType;
 use arrow::array::{
@@ -13,10 +13,10 @@ use arrow::datatypes::{
 use std::ops::Range;
 use std::sync::Arc;
 
-/// So many are few.
+/// The largest number of rows that counts as few.
 pub(crate) const FEW_ROWS: usize = 64;
 
-/// Calls a function with the Arrow type of a number or a time; has another answer for other types.
+/// Calls a generic function with the Arrow type of a number or a time. Evaluates to `$otherwise` for other types.
 macro_rules! of_number {
     ($ty:expr, $function:ident $arguments:tt, $otherwise:expr) => {
         match $ty {
@@ -35,7 +35,7 @@ macro_rules! of_number {
 /// Part of an array.
 pub(crate) type Part<'a> = (&'a ArrayRef, Range<usize>);
 
-/// Parts of arrays of one type, one after the other. `None` for types that Arrow has to join.
+/// Concatenates parts of arrays of one type. Returns `None` for types that need Arrow's general functions.
 pub(crate) fn joined(ty: &DataType, parts: &[Part<'_>]) -> Option<ArrayRef> {
     let of_texts = match ty {
         DataType::Utf8 => joined_bytes::<Utf8Type>,
@@ -94,7 +94,7 @@ fn texts<T: ByteArrayType<Offset = i32>>(
     Some(Arc::new(GenericByteArray::<T>::try_new(ends, bytes, nulls).ok()?))
 }
 
-/// Values that lie one after the other. `None` for types that are no numbers or times.
+/// Builds an array from the bytes of consecutive values. Returns `None` for types other than numbers and times.
 pub(crate) fn of_bytes(ty: &DataType, values: &[u8], nulls: Option<NullBuffer>) -> Option<ArrayRef> {
     of_number!(ty, primitives_of_bytes(ty, values, nulls), None)
 }
@@ -107,7 +107,8 @@ fn primitives_of_bytes<T: ArrowPrimitiveType>(
     primitives::<T>(ty, Buffer::from(values).into(), nulls)
 }
 
-/// Texts, or strings of bytes, from where each ends and all their bytes. `None` if that does not fit together, and for other types.
+/// Builds an array of texts or byte strings from their offsets and bytes. Returns `None` if these are invalid, and for other
+/// types.
 pub(crate) fn of_texts(
     ty: &DataType,
     ends: Vec<i32>,

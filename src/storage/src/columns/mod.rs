@@ -1,4 +1,4 @@
-//! Stored columns by column id, and their conversion to what today's layout says they are.
+//! Finds stored columns by column id, and converts them to the types of the current layout.
 
 pub(crate) mod few_rows;
 pub(crate) mod numerics;
@@ -20,10 +20,10 @@ pub(crate) fn column_id(field: &Field) -> Option<ColumnId> {
     field.metadata().iter().find(|(key, _)| *key == FIELD_ID_KEY)?.1.parse().ok().map(ColumnId)
 }
 
-/// Columns by id, with their places.
+/// Column ids, each with its position in a schema.
 pub(crate) type ColumnIds = Arc<[(ColumnId, usize)]>;
 
-/// Schemas whose ids a thread remembers: one write to a table after the other has the same.
+/// The number of schemas whose ids each thread caches. Consecutive writes to a table have the same schema.
 const SCHEMAS_MAX: usize = 32;
 
 thread_local! {
@@ -51,7 +51,7 @@ pub(crate) fn definition(layout: &TableLayout, id: ColumnId) -> Result<&ColumnDe
     layout.column(id).ok_or_else(|| Error::internal(format!("column {id} is not in the layout")))
 }
 
-/// A stored column as the layout wants it; `None` is a column that was added after the rows were written.
+/// Converts a stored column to the layout's type. `stored` is `None` for a column that was added after the rows were written.
 pub(crate) fn conform(def: &ColumnDef, stored: Option<ArrayRef>, rows: usize) -> Result<ArrayRef> {
     let wanted = def.field.data_type();
     match (stored, &def.missing) {

@@ -1,5 +1,6 @@
-//! Graphs over rows in memory, which grow while rows trickle in: searches need not look at each of these rows. Made from the rows, so never replicated; the
-//! versions of a shard share them. Rows go by their numbers here, in the order in which they came.
+//! HNSW graphs over memtable rows, which grow while rows arrive slowly, so that searches need not scan those rows. The graphs are
+//! derived from the rows and never replicated, and the versions of a shard share them. Rows are identified by their sequence
+//! numbers.
 
 use crate::memtable::Memtable;
 use crate::vectors::Vectors;
@@ -14,32 +15,33 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-/// Rows of one graph, at most: what comes then waits until these are in a segment.
+/// The maximum number of rows in one graph. Further rows get no graph until these have been flushed.
 const ROWS_MAX: usize = if cfg!(test) { 128 } else { 65_536 };
-/// Rows that are linked at a time; fewer are looked at one by one meanwhile.
+/// The number of rows that are linked into a graph at a time. Until a batch is complete, searches scan its rows.
 const BATCH_ROWS: u32 = if cfg!(test) { 16 } else { 256 };
-/// So many rows that are being written to a segment are linked all the same: what comes after them is searched through a graph only if they are, too.
+/// Up to this many rows are still linked although they are being flushed. Searches use a graph only if all earlier rows have one
+/// too.
 const LEAVING_MAX: u64 = 4 * BATCH_ROWS as u64;
-/// Graphs of one shard, at most. More than one for each index while a flush runs, and where some have failed.
+/// The maximum number of graphs in one shard. An index has more than one while a flush runs, and after failed flushes.
 const GRAPHS_MAX: usize = 8;
 
-/// A graph over rows that came one after the other.
+/// A graph over consecutive memtable rows.
 #[derive(Debug)]
 pub(crate) struct MemtableIndex {
-    /// The index that it stands in for.
+    /// The vector index that this graph belongs to.
     pub(crate) index: IndexId,
-    /// What that is over.
+    /// The indexed column.
     pub(crate) column: ColumnId,
     pub(crate) metric: Metric,
-    /// The number of its first row.
+    /// The sequence number of the graph's first row.
     pub(crate) first: u64,
-    /// Where the rows of the next one begin.
+    /// The sequence number at which the next graph begins, or `u64::MAX` while this graph is open for more rows.
     end: AtomicU64,
     pub(crate) graph: MemtableGraph,
 }
 
 impl MemtableIndex {
-    /// The numbers of its rows.
+    /// The sequence numbers of the graph's rows.
     pub(crate) fn numbers(&self) -> Range<u64> {
         let linked = self.first + u64::from(self.graph.rows());
         self.first..linked.min(self.end.load(Ordering::Acquire))
@@ -54,11 +56,12 @@ impl MemtableIndex {
 #[derive(Debug, Default)]
 pub(crate) struct MemtableIndexes {
     graphs: Mutex<Arc<Vec<Arc<MemtableIndex>>>>,
-    /// There was no memory for more, or no telling what vectors rows have. Asked again when rows have left.
+    /// Set if the graphs cannot grow, for example for lack of memory or because rows lack the vector column. Each flush clears
+    /// it.
     is_stuck: AtomicBool,
-    /// Rows before this number are being written to a segment, or were.
+    /// Rows before this sequence number are being flushed or have been flushed.
     sealed: AtomicU64,
-    /// Rows before this number have left memory.
+    /// Rows before this sequence number have left the memtable.
     left: AtomicU64,
 }
 
@@ -68,7 +71,7 @@ impl MemtableIndexes {
         self.graphs.lock().clone()
     }
 
-    /// Rows from this number on are for the next graphs: those before it are being written to a segment.
+    /// Closes the open graphs at `end`, because the rows before it are being flushed. Later rows go to new graphs.
     pub(crate) fn seal(&self, end: u64) {
         self.is_stuck.store(false, Ordering::Relaxed);
         self.sealed.fetch_max(end, Ordering::AcqRel);
@@ -79,7 +82,8 @@ impl MemtableIndexes {
         }
     }
 
-    /// Drops graphs of rows that have left memory: those before this number. Of what still grows half is enough, or searches would have to look past too many.
+    /// Drops the graphs whose rows are all before `before` and so have left the memtable. An open graph is dropped once half of
+    /// its rows have left, because searches would have to skip too many.
     pub(crate) fn forget(&self, before: u64) {
         self.is_stuck.store(false, Ordering::Relaxed);
         self.left.fetch_max(before, Ordering::AcqRel);
@@ -92,14 +96,14 @@ impl MemtableIndexes {
         });
     }
 
-    /// Drops graphs whose indexes are no more.
+    /// Drops the graphs of indexes that no longer exist.
     pub(crate) fn keep(&self, layout: &TableLayout) {
         drop_if(&mut self.graphs.lock(), |memtable_index| {
             layout.vector_index(memtable_index.index).is_none()
         });
     }
 
-    /// How far rows from this number on have a graph for an index.
+    /// The sequence number up to which the graphs of an index cover all rows, starting at `from`.
     fn linked_to(&self, index: IndexId, from: u64) -> u64 {
         let graphs = self.now();
         let own = graphs
@@ -115,7 +119,7 @@ impl MemtableIndexes {
         last.filter(|memtable_index| memtable_index.is_open())
     }
 
-    /// Where the next batch of an index begins, if rows from this number on are in memory.
+    /// The sequence number at which the next batch of an index begins. `from` is the first row in the memtable.
     fn next_row(&self, index: IndexId, from: u64) -> u64 {
         if let Some(open) = self.open(index) {
             return open.first + u64::from(open.graph.next_batch());
@@ -125,7 +129,7 @@ impl MemtableIndexes {
         if sealed > linked_to + LEAVING_MAX { sealed } else { linked_to }
     }
 
-    /// The graph that the batch from `first` on goes to; a new one if there is none. `None` if it has to wait.
+    /// The graph for the batch that begins at `first`, which is created if necessary. Returns `None` if the batch has to wait.
     fn next(
         &self,
         index: &Growable,
@@ -161,10 +165,10 @@ fn drop_if(graphs: &mut Arc<Vec<Arc<MemtableIndex>>>, is_gone: impl Fn(&Memtable
     }
 }
 
-/// What a graph leaves to the segment that its rows go to.
+/// The links of a memtable graph, which are reused to build the index of the segment that its rows are flushed to.
 pub(crate) struct LeftLinks {
     links: MemtableLinks,
-    /// The position in the segment of each of its rows.
+    /// The position in the segment of each of the graph's rows.
     rows: Vec<u32>,
     _memory: Reservation,
 }
@@ -175,7 +179,7 @@ impl LeftLinks {
     }
 }
 
-/// An index that rows in memory can have a graph for.
+/// A vector index for which the memtable can build a graph.
 struct Growable {
     id: IndexId,
     column: ColumnId,
@@ -198,7 +202,7 @@ impl Growable {
     }
 }
 
-/// Rows in memory that searches look at one by one.
+/// The memtable rows that have no graph, which searches have to scan.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Bare {
     pub(crate) bytes: usize,
@@ -230,7 +234,8 @@ impl Memtable {
         }
     }
 
-    /// Links a batch of rows that have no graph yet for each index, if there are enough and there is memory for it; whether there were any.
+    /// Links one batch of new rows into the graph of each index, if there are enough rows and enough memory. Returns whether any
+    /// were linked.
     pub(crate) fn link(&self, layout: &TableLayout, env: &StorageEnv, control: &JobControl) -> Result<bool> {
         let mut linked = false;
         for index in layout.vector_indexes.iter().filter_map(|index| Growable::of(index, layout)) {
@@ -314,7 +319,8 @@ impl Memtable {
         Ok(true)
     }
 
-    /// Vectors of some rows, each `None` for NULL and where the row has left memory. `None` for all if some are older than the column, or than its type.
+    /// The vectors of a range of rows, with `None` for a NULL and for a row that has left the memtable. Returns `None` altogether
+    /// if some rows were written before the column was added or got its current type.
     fn vectors(&self, index: &Growable, numbers: Range<u64>) -> Result<Option<Vec<Option<&[f32]>>>> {
         let gone = self.numbers().start.clamp(numbers.start, numbers.end) - numbers.start;
         let mut vectors = Vec::with_capacity((numbers.end - numbers.start) as usize);

@@ -1,5 +1,5 @@
-//! Rows as the log carries them: the values of each column one after the other, with the column's id and type before them. For a few rows this
-//! takes a tenth of the bytes and of the time that an Arrow IPC stream does, whose schema is longer than they are.
+//! The compact encoding of rows in the log: the id and type of each column, followed by the values of each column in turn. For a
+//! few rows it takes a tenth of the bytes and time of an Arrow IPC stream, whose schema would be longer than the rows.
 
 use crate::columns::few_rows;
 use crate::columns::{batch_of, column_id};
@@ -13,10 +13,11 @@ use quiver_base::{Error, FIELD_ID_KEY, Result, SqlType};
 use std::cell::RefCell;
 use std::sync::Arc;
 
-/// Bytes that describe a column: its id, the number of its type, and what that leaves open.
+/// The bytes that describe a column: its id, its type number and the type's parameter.
 const COLUMN_BYTES: usize = 2 + 1 + 4;
 
-/// The number of a type and its length or digits. The numbers are in the log: never reuse one. `None` for types that go as Arrow IPC.
+/// The number of a type, and its length or its precision and scale. The numbers are stored in the log, so never reuse one.
+/// Returns `None` for types that are encoded as Arrow IPC.
 fn type_number(ty: &DataType) -> Option<(u8, u32)> {
     let digits = |precision: u8, scale: i8| u32::from(precision) << 8 | u32::from(scale.cast_unsigned());
     Some(match ty {
@@ -36,7 +37,8 @@ fn type_number(ty: &DataType) -> Option<(u8, u32)> {
         DataType::FixedSizeBinary(width) => (14, u32::try_from(*width).ok()?),
         DataType::Decimal128(precision, scale) => (15, digits(*precision, *scale)),
         DataType::Decimal256(precision, scale) => (16, digits(*precision, *scale)),
-        // As `SqlType` has those of vectors: items of another name are of another type to Arrow.
+        // Only the item field that `SqlType` gives to vectors qualifies, because Arrow treats items with another name as another
+        // type.
         DataType::FixedSizeList(item, length)
             if item.name() == "item" && item.is_nullable() && item.metadata().is_empty() =>
         {
@@ -78,11 +80,11 @@ fn type_of(number: u8, detail: u32) -> Option<DataType> {
     })
 }
 
-/// Whether rows of these columns can be written so.
+/// Whether a batch can be written in this encoding.
 pub(crate) fn fits(batch: &RecordBatch) -> bool {
     let mut columns = batch.schema_ref().fields().iter().zip(batch.columns());
     columns.all(|(field, values)| {
-        // Vectors have no NULL among their items, but where the whole vector is NULL.
+        // The encoding cannot represent NULL items, except within a vector that is NULL as a whole.
         let has_items = values.as_fixed_size_list_opt().is_none_or(|lists| {
             lists.values().null_count() <= lists.null_count() * lists.value_length() as usize
         });
@@ -90,7 +92,7 @@ pub(crate) fn fits(batch: &RecordBatch) -> bool {
     })
 }
 
-/// Appends rows that [`fits`] lets through.
+/// Appends a batch that [`fits`] accepts.
 pub(crate) fn put_rows(out: &mut Vec<u8>, batch: &RecordBatch) -> Result<()> {
     let unfit = || Error::internal("a column type cannot be encoded in the log");
     out.extend_from_slice(&(batch.num_columns() as u32).to_le_bytes());
@@ -113,7 +115,7 @@ pub(crate) fn put_rows(out: &mut Vec<u8>, batch: &RecordBatch) -> Result<()> {
     Ok(())
 }
 
-/// Bytes of each value of a type whose values are all of one length.
+/// The size in bytes of each value of a fixed-width type.
 fn width(ty: &DataType) -> Option<usize> {
     match ty {
         DataType::FixedSizeBinary(width) => usize::try_from(*width).ok(),
@@ -154,7 +156,7 @@ fn put_values(out: &mut Vec<u8>, column: &ArrayRef) -> Result<()> {
     Ok(())
 }
 
-/// Reads so many rows of [`put_rows`] back.
+/// Reads a batch of `rows` rows that [`put_rows`] has written.
 pub(crate) fn take_rows(reader: &mut Reader<'_>, rows: usize) -> Result<RecordBatch> {
     let columns = reader.u32()? as usize;
     let schema = schema_of(reader.bytes(columns.saturating_mul(COLUMN_BYTES))?)?;
@@ -191,7 +193,7 @@ fn take_column(reader: &mut Reader<'_>, ty: &DataType, rows: usize) -> Result<Ar
     }
 }
 
-/// Where each text ends, and the bytes of all.
+/// Reads the offsets and the bytes of a column of texts.
 fn take_texts<'a>(reader: &mut Reader<'a>, rows: usize) -> Result<(Vec<i32>, &'a [u8])> {
     let ends = reader.bytes(rows.saturating_mul(size_of::<i32>()))?;
     let ends = ends.as_chunks::<4>().0.iter().map(|end| i32::from_le_bytes(*end));
@@ -223,7 +225,7 @@ fn broken(cause: arrow::error::ArrowError) -> Error {
     Error::corrupt(format!("row batch: {cause}"))
 }
 
-/// Schemas that are remembered, by their description: one entry after the other has the same.
+/// The number of decoded schemas that each thread caches. Consecutive log entries usually have the same schema.
 const SCHEMAS_MAX: usize = 256;
 
 thread_local! {

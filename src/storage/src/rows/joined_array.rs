@@ -13,7 +13,7 @@ use std::ops::Range;
 /// Arrow needs aligned buffers.
 const ALIGNMENT: u64 = 64;
 
-/// An array that is being joined, with those of its items or fields.
+/// An array that is being concatenated, with a child array for its items or for each of its fields.
 pub(super) struct JoinedArray {
     ty: DataType,
     len: usize,
@@ -119,7 +119,7 @@ impl JoinedArray {
         self.values.put(&data.buffers()[1][covered], file)
     }
 
-    /// Gives each measured buffer its place in the file, and begins again.
+    /// Allocates a region of the file to each measured buffer, and resets the array for the second pass.
     pub(super) fn place_in(&mut self, file: &TemporaryFile) -> Result<()> {
         for region in [&mut self.offsets, &mut self.values] {
             *region = Region { start: file.extend(region.len.next_multiple_of(ALIGNMENT))?.start, len: 0 };

@@ -76,7 +76,7 @@ impl From<ShardWrite> for LoggedWrite {
 }
 
 impl LoggedWrite {
-    /// Versioned, checksummed bytes. A write that inherits nothing has those of [`ShardWrite::encode`].
+    /// Serializes the write, with a format version and a checksum. A write that inherits nothing uses [`ShardWrite::encode`].
     pub fn encode(&self) -> Result<Vec<u8>> {
         if self.inherited.is_empty() {
             return self.write.encode();

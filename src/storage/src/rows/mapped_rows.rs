@@ -1,4 +1,5 @@
-//! Moves rows that have no place in a segment out of the server's memory: they are written to an unnamed file, which is then mapped.
+//! Moves rows that cannot be stored in a segment out of the server's memory: they are written to an unnamed file, which is then
+//! mapped.
 //!
 //! The result is an ordinary batch whose buffers lie in the operating system's page cache, so its readers need no change. The file is
 //! removed when the last slice of its rows is dropped.
@@ -31,7 +32,7 @@ static MAPPINGS: AtomicUsize = AtomicUsize::new(0);
 #[derive(Debug, Default)]
 pub struct MappedRows {
     by_address: Mutex<BTreeMap<usize, Weak<Mapping>>>,
-    /// Whether a file that is gone had a read fault. Its zeros may have been copied anywhere.
+    /// Whether a file that has since been dropped had a read fault. The zeros read from it may have been copied anywhere.
     has_failed: Arc<AtomicBool>,
 }
 

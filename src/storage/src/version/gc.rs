@@ -9,20 +9,21 @@ use quiver_base::{Result, ShardId};
 use std::collections::HashSet;
 use std::sync::{Arc, Weak};
 
-/// Has the last word on deletions of objects that are not this process's own unpublished work. A manifest says only what one log needs; a
-/// store outside the data folder may also hold objects of a later history of that log.
+/// Approves the deletion of every object other than this process's own unpublished work. A manifest lists only what one log
+/// needs, but a store outside the data directory may also hold objects of a later history of that log.
 pub trait DeletionGuard: std::fmt::Debug + Send + Sync {
     /// Returns those of `paths` that may be deleted now. An error postpones all of them. Blocks.
     fn permit(&self, paths: Vec<String>) -> Result<Vec<String>>;
 }
 
 impl StorageEnv {
-    /// Removes from a list of objects to delete those that a shard or a snapshot still names. They are released when none does any more.
+    /// Removes from a list of objects to delete those that a shard or a snapshot still references. Each is released when its last
+    /// reference is dropped.
     pub fn defer_pinned(&self, paths: &mut Vec<String>) {
         self.pins.defer(paths);
     }
 
-    /// Deletes objects that nothing names any more, as far as the guard permits, and returns their number. Blocks.
+    /// Deletes unreferenced objects, as far as the guard permits, and returns their number. Blocks.
     pub fn delete_unused(&self, paths: Vec<String>) -> Result<usize> {
         delete(self, paths)
     }
@@ -53,7 +54,7 @@ pub(crate) fn evict(env: &StorageEnv, mut paths: Vec<String>) {
     env.objects.drop_cached(&paths);
 }
 
-/// The paths that may be deleted now. The guard is not asked if there are none, because asking costs requests to the store.
+/// The paths that may be deleted now. The guard is not consulted for an empty list, because that costs requests to the store.
 fn permitted(env: &StorageEnv, mut paths: Vec<String>) -> Result<Vec<String>> {
     env.defer_pinned(&mut paths);
     match env.deletion_guard.get() {
@@ -62,20 +63,20 @@ fn permitted(env: &StorageEnv, mut paths: Vec<String>) -> Result<Vec<String>> {
     }
 }
 
-/// Objects that may be deleted when nobody holds what named them.
+/// The objects of a former manifest entry. They may be deleted once no reader holds that entry.
 #[derive(Debug)]
 pub(crate) struct Retired {
     paths: Vec<String>,
     /// This version of the segment.
     segment: Weak<Segment>,
-    /// Every version of it: a snapshot may hold an older one that names the same objects.
+    /// Stands for every version of the segment, because a snapshot may hold an older version that references the same objects.
     all: Weak<FilterCache>,
     /// Whether the segment lives on and only some objects were replaced.
     replaced: bool,
 }
 
 impl Retired {
-    /// What a publish took out of the manifest.
+    /// Retires the objects of a segment that a publish has removed or replaced.
     pub(crate) fn new(sealed: &Sealed, version: &Version) -> Retired {
         Retired {
             paths: sealed.meta().objects().map(|object| object.path.clone()).collect(),
@@ -100,19 +101,20 @@ pub(crate) fn prefix(shard: ShardId) -> String {
     format!("shards/{shard}")
 }
 
-/// Paths that a version names.
+/// The paths of the objects that a version references.
 pub(crate) fn named(version: &Version) -> HashSet<String> {
     let objects = version.all_segments().flat_map(|sealed| sealed.meta().objects());
     objects.map(|object| object.path.clone()).collect()
 }
 
-/// Deletes what is retired and held by nobody; what cannot be deleted now stays on the list. Returns how many objects went.
+/// Deletes the retired objects that no reader holds, and returns their number. Entries that are still held stay on the list, as
+/// do all entries after an error.
 pub(crate) fn collect(
     env: &StorageEnv,
     retired: &mut Vec<Retired>,
     named: &HashSet<String>,
 ) -> Result<usize> {
-    // Decided once: a reader may let go while the guard is asked.
+    // Decide this only once, because a reader may release an entry while the guard is consulted.
     let are_free: Vec<bool> = retired.iter().map(|entry| !entry.is_held()).collect();
     let paths_of = |free: bool| {
         let entries = retired.iter().zip(&are_free).filter(move |(_, is_free)| **is_free == free);
@@ -127,7 +129,7 @@ pub(crate) fn collect(
     deleted.map(|()| count)
 }
 
-/// Deletes what a job that ended in nothing has written.
+/// Deletes the objects of a job whose result was not published.
 pub(crate) fn discard(env: &StorageEnv, publish: &Publish, named: &HashSet<String>) -> Result<usize> {
     let orphans = publish.objects().into_iter().filter(|object| !named.contains(&object.path));
     let paths: Vec<String> = orphans.map(|object| object.path.clone()).collect();
@@ -135,7 +137,7 @@ pub(crate) fn discard(env: &StorageEnv, publish: &Publish, named: &HashSet<Strin
     env.objects.delete_unless_held(paths).map(|()| count)
 }
 
-/// Deletes those of a shard's stored objects that nothing names: leftovers of jobs that a crash cut off.
+/// Deletes a shard's stored objects that no manifest references. Jobs that a crash has interrupted leave such objects behind.
 pub(crate) fn sweep(env: &StorageEnv, stored: &[ObjectInfo], named: &HashSet<String>) -> Result<usize> {
     let orphans = stored.iter().filter(|object| !named.contains(&object.path));
     delete(env, orphans.map(|object| object.path.clone()).collect())

@@ -76,7 +76,7 @@ impl Version {
         self.with_inherited(Chunk::new(Arc::new(chunk.rows().slice(0..rows)), born, chunk.budget()), &values)
     }
 
-    /// Locates the values again whose segments are no longer part of this version.
+    /// Locates again the unfetched values whose segments are no longer part of this version.
     pub(crate) fn relocate_inherited(&mut self) {
         let current: HashSet<_> = self.segments.iter().map(|it| Arc::as_ptr(&it.pinned)).collect();
         let is_replaced = |(_, source): &LocatedValue| match source {

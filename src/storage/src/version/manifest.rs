@@ -1,4 +1,4 @@
-//! A shard's state as bytes, for checkpoints: the manifest of its segments, and everything that is only in memory.
+//! Serializes a shard's state for checkpoints: the manifest of its segments, and everything that is only in memory.
 //! Equal histories give equal bytes, however the rows happen to be divided into chunks, once all inherited values are fetched.
 //!
 //! ```text
@@ -25,7 +25,7 @@ use std::sync::Arc;
 const FORMAT: Format = Format { magic: *b"QVST", version: 1, name: "shard state" };
 /// Commit timestamps from this one on are microseconds since 1970. Smaller ones come from a counter, which never gets this far.
 pub const FIRST_CLOCK_TS: Timestamp = Timestamp(1 << 50);
-/// Rows that are written as one batch; few in tests, so that they see several.
+/// The maximum number of rows that are written as one batch. It is small in tests, so that they cover several batches.
 const GROUP_ROWS_MAX: usize = if cfg!(test) { 32 } else { 8192 };
 
 #[derive(Serialize, Deserialize)]
@@ -107,7 +107,7 @@ fn stored_deletes(staged: &Staged) -> (Vec<RowId>, Vec<(u64, u64)>) {
     (Vec::new(), masks)
 }
 
-/// The bytes of a version.
+/// Serializes a version.
 pub(crate) fn encode(shard: ShardId, version: &Version) -> Result<Vec<u8>> {
     let metas = |segments: &[Sealed]| segments.iter().map(|sealed| sealed.meta().clone()).collect();
     let staged_facts = |(txn, staged): (&TxnId, &Staged)| {
@@ -135,7 +135,7 @@ pub(crate) fn encode(shard: ShardId, version: &Version) -> Result<Vec<u8>> {
     };
     let facts = rmp_serde::to_vec(&facts).map_err(|e| Error::internal(format!("shard state: {e}")))?;
     let mut out = FORMAT.start();
-    // About all there will be: to make room again and again would take memory several times.
+    // Reserve the approximate final size, because growing the buffer repeatedly would need several times the memory.
     let staged: usize = version.staged.values().map(Staged::bytes).sum();
     out.reserve(facts.len() + (version.memtable.bytes() + staged) / 32 * 33);
     put_block(&mut out, &facts);
@@ -164,7 +164,7 @@ fn stored_horizon(shard: ShardId, version: &Version) -> Option<Timestamp> {
         .then_some(version.newest_ts)
 }
 
-/// The objects that `encode`'s bytes name.
+/// The objects that a state serialized by `encode` references.
 pub fn objects_of_state(bytes: &[u8]) -> Result<Vec<ObjectRef>> {
     let facts: Facts = rmp_serde::from_slice(FORMAT.open(bytes)?.block()?)
         .map_err(|cause| Error::corrupt(format!("shard state: {cause}")))?;
@@ -214,8 +214,9 @@ pub(crate) fn decode(env: &Arc<StorageEnv>, bytes: &[u8]) -> Result<(ShardId, Ve
 
 type Group<'a> = Vec<(&'a Chunk, Range<usize>)>;
 
-/// Memtable rows in commit order, cut where columns change and after every [`GROUP_ROWS_MAX`] rows: by what they are, not by
-/// the chunks they are in. A chunk with unfetched values stays apart, because its placeholders do not show how long a group would become.
+/// Groups the memtable rows in commit order. A group ends where the columns change and after [`GROUP_ROWS_MAX`] rows, regardless
+/// of chunk boundaries. A chunk with unfetched values stays apart, because its placeholders do not show how long a group would
+/// become.
 fn groups(version: &Version) -> Vec<Group<'_>> {
     let mut groups: Vec<Group<'_>> = Vec::new();
     let mut room = 0;
@@ -242,7 +243,7 @@ fn groups(version: &Version) -> Vec<Group<'_>> {
     groups
 }
 
-/// Writes a group, in halves if its text is more than one array can hold. Returns how many it became.
+/// Writes a group, and halves it if its texts exceed what one array can hold. Returns the number of groups written.
 fn put_group(out: &mut Vec<u8>, group: Group<'_>) -> Result<u64> {
     let (start, rows) = (out.len(), group.iter().map(|(_, range)| range.len()).sum::<usize>());
     let Err(error) = put_rows(out, &group) else { return Ok(1) };

@@ -1,4 +1,4 @@
-//! A segment as one version of a shard has it: with the deletes that its published bitmap does not hold.
+//! A segment within one version of a shard, together with the deletes that are not yet in its published bitmap.
 
 use super::pinned_segment::PinnedSegment;
 use crate::caches::filter_cache::FilterCache;
@@ -14,16 +14,16 @@ use std::time::Instant;
 /// A segment and the deletes of its rows.
 pub(crate) type Sealed = CopyOnWrite<SealedRows>;
 
-/// What of it changes together.
+/// The contents of a `Sealed`, which are copied together on a change.
 #[derive(Clone, Debug)]
 pub(crate) struct SealedRows {
     /// The rows.
     pub(crate) segment: Arc<Segment>,
     /// Deletes newer than the published bitmap, by [slot](crate::RowIds::slot).
     pub(crate) deletes: Deletes,
-    /// What filters let through. Shared by every version of the segment, so it lives as long as any reader of it.
+    /// The cached filter results. Every version of the segment shares them, so they live as long as any reader of the segment.
     pub(crate) filters: Arc<FilterCache>,
-    /// When its rows expire. Shared like `filters`.
+    /// The cache of which rows have expired. It is shared like `filters`.
     pub(crate) expiry: Arc<ExpiryCache>,
     /// When this process learnt of the segment.
     pub(crate) known_since: Instant,
