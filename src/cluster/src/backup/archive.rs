@@ -1,5 +1,7 @@
-//! Sends the log after the backups, piece by piece, on the leader. Entries that are not sent yet stay in the log within a bound, past which the
-//! archive begins anew with a backup. The objects that the entries publish follow through `copier`.
+//! Archives the leader's log, piece by piece, for point-in-time recovery.
+//!
+//! Entries that have not been sent yet are kept in the log, up to a limit. Beyond that limit, the archive starts over with a new
+//! backup. `copier` copies the objects that the entries publish.
 
 use super::copier::{Batch, ObjectCopier};
 use super::destination::{check_destination, url_of};
@@ -23,35 +25,35 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-/// From the start of one round to the start of the next.
+/// The time from the start of one round to the start of the next.
 const ROUND: Duration = Duration::from_secs(1);
 /// The longest pause after a failure.
 const BACK_OFF_MAX: Duration = Duration::from_secs(10);
-/// What a node that stops still gives to sending the last entries.
+/// How long a node that shuts down may spend on sending the last entries.
 const LAST_ROUND_MAX: Duration = Duration::from_secs(10);
-/// Between looks at the progress of the first backup, and at that of the last objects.
+/// The interval for polling the progress of the first backup, and of the last objects at shutdown.
 const POLL: Duration = Duration::from_millis(100);
-/// Bytes of a group's entries in one piece, and a single larger one.
+/// The most bytes of one group's entries in a piece. A single entry may be larger.
 const PIECE_BYTES: usize = 16 << 20;
-/// How far the log may run ahead of its objects. A restore holds the rows of that stretch in memory.
+/// How far the archived log may run ahead of its objects. A restore holds the rows of that part of the log in memory.
 const LOG_AHEAD_BYTES_MAX: u64 = 1 << 30;
 
-/// Archives the log while this node leads.
+/// Archives the log while this node is the leader.
 #[derive(Debug)]
 pub(crate) struct Archiver {
     log: tokio::sync::Mutex<Option<Arc<ArchivedLog>>>,
     pub(super) monitor: Arc<ArchiveMonitor>,
-    /// The last piece that completed a moment, while the archive has no gap.
+    /// The last piece that completed a point in time. It is set only while the archive has no gap.
     last_complete: Arc<Mutex<Option<LogStart>>>,
 }
 
-/// An archive without a gap.
+/// An archived log without a gap.
 #[derive(Debug)]
 struct ArchivedLog {
     place: BackupStore,
     /// The cluster's own objects.
     source: Arc<Objects>,
-    /// The backup with which it began.
+    /// The id of the backup with which this log began.
     chain: String,
     copier: ObjectCopier,
     monitor: Arc<ArchiveMonitor>,
@@ -69,7 +71,8 @@ struct Cursor {
     /// A piece whose upload has failed, and the entries at which it ends. It may have arrived all the same, and an append-only bucket would refuse
     /// other bytes under its name, so it is sent again unchanged.
     unsent: Option<(LogPiece, Bytes, Positions)>,
-    /// Objects that the copier has not been given yet, the hold that keeps them, and the bytes of the pieces that publish them.
+    /// The objects that have not been passed to the copier yet, the hold that prevents their deletion, and the size of the pieces
+    /// that publish them.
     published: Vec<ObjectRef>,
     hold: Hold,
     log_bytes: u64,
@@ -87,7 +90,7 @@ impl Archiver {
         Archiver { log: Default::default(), monitor, last_complete: Arc::default() }
     }
 
-    /// Begins to archive if a place is set; ends with the cluster.
+    /// Starts archiving if a destination is configured. The tasks end when the cluster does.
     pub(crate) fn start(cluster: &Arc<Cluster>) {
         let Some(place) = cluster.replica.config.archive.clone() else { return };
         if let Some(retention) = cluster.replica.config.archive_retention {
@@ -96,7 +99,7 @@ impl Archiver {
         drop(tokio::spawn(run(Arc::downgrade(cluster), place)));
     }
 
-    /// Sends what is left, before the node stops.
+    /// Sends the remaining entries before the node stops.
     pub(crate) async fn finish(cluster: &Arc<Cluster>) {
         let deadline = tokio::time::Instant::now() + LAST_ROUND_MAX;
         let last = async {
@@ -108,7 +111,7 @@ impl Archiver {
             }
         };
         match tokio::time::timeout_at(deadline, last).await {
-            // A restore does without the objects that do not make it in time.
+            // A restore can do without the objects that are not copied in time.
             Ok(Ok(log)) => {
                 while log.as_ref().is_some_and(|log| !log.copier.is_idle())
                     && tokio::time::Instant::now() < deadline
@@ -128,7 +131,7 @@ impl Archiver {
         }
     }
 
-    /// The piece from which on a restore has to read the log behind a backup that is frozen after this call.
+    /// The piece at which a restore must start reading the log, for a backup whose state is frozen after this call.
     pub(super) fn log_start(&self) -> Option<LogStart> {
         self.last_complete.lock().clone()
     }
@@ -147,7 +150,7 @@ impl Archiver {
     }
 }
 
-/// The pause after another failure in a row.
+/// The pause after another consecutive failure.
 pub(super) fn next_pause(last: Duration) -> Duration {
     (last * 2).clamp(ROUND, BACK_OFF_MAX)
 }
@@ -179,7 +182,7 @@ async fn run(cluster: Weak<Cluster>, place: String) {
         };
         match sent {
             Ok(()) => back_off = Duration::ZERO,
-            // It begins with the backup that is being made.
+            // Another backup is in progress. The archive is opened in a later round.
             Err(error) if error.state() == SqlState::OBJECT_IN_USE => {}
             Err(error) => {
                 let unsent =
@@ -191,7 +194,7 @@ async fn run(cluster: Weak<Cluster>, place: String) {
                      --archive destination)"
                 );
                 match error.state() {
-                    // A new backup takes the place of what is missing.
+                    // The archive has a gap, so it starts over with a new backup.
                     SqlState::SNAPSHOT_TOO_OLD => archiver.close(&mut log, &cluster),
                     _ => back_off = next_pause(back_off),
                 }
@@ -201,7 +204,8 @@ async fn run(cluster: Weak<Cluster>, place: String) {
 }
 
 impl ArchivedLog {
-    /// Goes on where the archive ends, if that is part of this node's log and the log still reaches back to there, or with a new backup.
+    /// Continues the archive at its end, if that end belongs to this node's log and the log still reaches back to it. Otherwise
+    /// starts with a new backup.
     async fn open(cluster: &Arc<Cluster>, place: &str) -> Result<ArchivedLog> {
         let (url, id, scratch) =
             (url_of(place)?, cluster.replica.cluster_id(), cluster.backups.scratch_dir().join("archive"));
@@ -262,12 +266,12 @@ impl ArchivedLog {
         })
     }
 
-    /// Sends everything up to this moment.
+    /// Sends all entries that have been applied so far, unless the log is too far ahead of its objects.
     async fn go_on(self: &Arc<Self>, cluster: &Arc<Cluster>) -> Result<()> {
         if self.copier.log_bytes_ahead() > LOG_AHEAD_BYTES_MAX {
             return Ok(());
         }
-        // What is published from here on is sent in the next round.
+        // Objects that are published from now on are sent in the next round.
         let next_hold = cluster.replica.objects().hold();
         let (raft, begun, log) = (cluster.replica.proposer.raft()?, Instant::now(), self.clone());
         let (now, positions) = raft.positions().await?;
@@ -287,7 +291,7 @@ impl ArchivedLog {
         .await
     }
 
-    /// Sends the entries up to `positions`, which are those of the moment `now`.
+    /// Sends the entries up to `positions`, which are the groups' positions at the time `now`.
     fn send(
         &self,
         cursor: &mut Cursor,
@@ -337,7 +341,7 @@ impl ArchivedLog {
         Ok(())
     }
 
-    /// Fails if the archive has no backup any more that this log follows.
+    /// Fails if the archive no longer has a backup on which this log is based.
     fn check_backup(&self, cursor: &mut Cursor) -> Result<()> {
         if !self.place.has(&cursor.backup)? {
             let newer = self.place.ids()?.pop().filter(|id| *id > cursor.backup);
@@ -350,7 +354,7 @@ impl ArchivedLog {
     }
 }
 
-/// Makes the backup with which the archive begins. The log behind it is kept meanwhile, or the archive would start with a gap.
+/// Takes the backup with which the archive begins. The log after it is retained meanwhile, or the archive would start with a gap.
 async fn first_backup(cluster: &Arc<Cluster>, place: &str) -> Result<TakenBackup> {
     let (raft, monitor) = (cluster.replica.proposer.raft()?, &cluster.backups.archiver.monitor);
     hold_log(&raft, &raft.positions().await?.1.into_iter().collect());
@@ -373,7 +377,7 @@ struct ArchiveEnd {
     /// The newest backup, and its objects.
     backup: String,
     backed_up: HashSet<ObjectRef>,
-    /// Of its last piece.
+    /// The number of the last piece.
     number: u64,
     last_complete: Option<LogPiece>,
     ends: Positions,
@@ -398,17 +402,17 @@ impl ArchiveEnd {
     }
 }
 
-/// Whether a time was told by a clock that has been set back since.
+/// Whether a timestamp comes from a clock that has since been set back.
 fn is_ahead(micros: u64, now: u64) -> bool {
     micros > now + SET_BACK_MIN
 }
 
-/// Something is missing in the archive.
+/// The error for a gap in the archive.
 fn gap(message: String) -> Error {
     Error::new(SqlState::SNAPSHOT_TOO_OLD, message)
 }
 
-/// Where the archive ends: at its last piece, or at the newest backup. `None` if it has to begin anew.
+/// Finds the end of the archive: its last piece, or the newest backup. Returns `None` if the archive has to start over.
 fn find_end(place: &BackupStore) -> Result<Option<ArchiveEnd>> {
     let Some(newest) = place.ids()?.pop() else { return Ok(None) };
     match end_behind(place, &newest) {
@@ -432,7 +436,8 @@ fn end_behind(place: &BackupStore, id: &str) -> Result<Option<ArchiveEnd>> {
         last_entries: backup.last_entries,
         ..ArchiveEnd::of_backup(backup.id, ends, backup.objects)
     };
-    // Pieces that complete no moment count only in the backup's own log, where an append-only bucket would refuse their names a second time.
+    // Pieces that complete no point in time count only in the backup's own log, where an append-only bucket would refuse to reuse
+    // their names.
     let log = log.filter(|log| log.chain == id || !log.complete().is_empty());
     let Some((log, last)) = log.as_ref().and_then(|log| Some((log, log.pieces.last()?))) else {
         return Ok(Some(end));
@@ -454,7 +459,7 @@ fn end_behind(place: &BackupStore, id: &str) -> Result<Option<ArchiveEnd>> {
     }))
 }
 
-/// Whether the log of this node has everything behind these entries.
+/// Whether this node's log has all entries after these positions.
 fn reaches(raft: &RaftNode, ends: &Positions) -> bool {
     ends.iter().all(|(group, end)| {
         let applied = raft.applied_index(*group).unwrap_or_default();
@@ -487,7 +492,8 @@ fn hold_log(raft: &RaftNode, ends: &Positions) {
     ends.iter().for_each(|(group, end)| raft.hold_log(*group, Some(*end)));
 }
 
-/// Whether another node leads, and therefore archives. A node keeps its whole log from its start until then, or until it archives itself.
+/// Whether another node is the leader, and therefore archives. After its start, a node retains its whole log until that is the
+/// case or until it archives itself.
 fn has_other_leader(cluster: &Cluster) -> bool {
     let status = cluster.replica.proposer.raft().ok().and_then(|raft| raft.status(GroupId::META));
     status.is_some_and(|status| status.leader.is_some_and(|leader| leader != status.replica))
@@ -499,7 +505,7 @@ fn release_log(cluster: &Cluster) {
     }
 }
 
-/// The next entries of all groups; `ends` moves behind them.
+/// Reads the next entries of all groups, and advances `ends` past them.
 fn read(raft: &RaftNode, ends: &mut Positions, positions: &[(GroupId, LogIndex)]) -> Result<Records> {
     let mut records = Vec::new();
     for (group, through) in positions {

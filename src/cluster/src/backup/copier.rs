@@ -1,7 +1,7 @@
 //! Copies published objects to the archive, on a thread of its own, so that the log never waits for a large merge.
 //!
-//! The archiver hands over the objects of each round with a hold that keeps them from being deleted. When they are copied, the watermark moves to the
-//! end of that round. A restore leaves out the publishes behind the watermark whose objects did not arrive.
+//! The archiver hands over the objects of each round with a hold that prevents their deletion. Once they are copied, the
+//! watermark moves to the end of that round. A restore skips the publishes after the watermark whose objects did not arrive.
 
 use super::archive::next_pause;
 use super::piece::Positions;
@@ -15,19 +15,19 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-/// The objects that a stretch of the log publishes.
+/// The objects that a range of the log publishes.
 #[derive(Debug)]
 pub(super) struct Batch {
     pub(super) objects: Vec<ObjectRef>,
-    /// It was taken before the first of them was published.
+    /// Prevents the deletion of the objects. It was taken before the first of them was published.
     pub(super) hold: Hold,
-    /// Where the stretch ends, and its bytes.
+    /// The end of the range. `log_bytes` is its size.
     pub(super) ends: Positions,
     pub(super) log_bytes: u64,
     pub(super) since: Instant,
 }
 
-/// The copying thread ends when this is dropped.
+/// A handle to the copying thread, which ends when the handle is dropped.
 #[derive(Debug)]
 pub(super) struct ObjectCopier(Arc<Shared>);
 
@@ -44,11 +44,11 @@ struct Shared {
 
 #[derive(Debug)]
 struct Queue {
-    /// All rounds since the batch that is being copied, as one batch.
+    /// All rounds after the batch that is being copied, merged into one batch.
     waiting: Option<Batch>,
     is_copying: bool,
     watermark: Positions,
-    /// Bytes of the archived log behind the watermark.
+    /// The size of the archived log after the watermark.
     log_bytes: u64,
 }
 
@@ -85,7 +85,7 @@ impl ObjectCopier {
         self.0.changed.notify_all();
     }
 
-    /// The entries as of which the archive has all objects.
+    /// The log positions up to which the archive has all objects.
     pub(super) fn watermark(&self) -> Positions {
         self.0.queue.lock().watermark.clone()
     }
@@ -164,7 +164,8 @@ impl Shared {
         }
     }
 
-    /// Copies the objects that the archive lacks, as far as they still exist: one that a later publish has replaced is needed for no later moment.
+    /// Copies the objects that the archive lacks, if they still exist. An object that a later publish has replaced is not needed
+    /// to restore any later point in time.
     fn copy(&self, objects: &[ObjectRef]) -> Result<()> {
         let is_needed = |path: &str| {
             let shards = self.groups.iter().flat_map(|group| group.shards());
@@ -176,11 +177,11 @@ impl Shared {
         };
         let failed = |object: &ObjectRef, error: Error| {
             match error.state() {
-                // The same is said if no node that has it answers.
+                // The same error occurs if no node that has the object responds.
                 SqlState::UNDEFINED_FILE if !is_needed(&object.path) => {
                     tracing::debug!(%error, "an object was replaced before it could be archived");
                 }
-                // The rest of the archive is as good without it.
+                // The rest of the archive is usable without this object.
                 SqlState::DATA_CORRUPTED => {
                     self.monitor.note_failure(object.path.clone());
                     tracing::error!(

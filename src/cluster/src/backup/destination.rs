@@ -1,11 +1,11 @@
-//! Checks the destination of a backup before anything is written: its form, and that a directory outlives the server that writes to it.
+//! Checks a backup destination before anything is written. It must be well-formed, and a directory must outlive the server.
 
 use quiver_base::{Error, Result, SqlState};
 use quiver_storage::Objects;
 use quiver_storage::objects::{ObjectsOptions, has_credentials, redact_url};
 use std::path::{Component, Path, PathBuf};
 
-/// `/folder` is short for `file:///folder`.
+/// Returns the URL of a destination. `/directory` is short for `file:///directory`.
 pub(super) fn url_of(place: &str) -> Result<String> {
     if place.starts_with('/') {
         return Ok(format!("file://{}", place.trim_end_matches('/')));
@@ -27,7 +27,7 @@ pub(crate) async fn check_archive(place: &str) -> Result<()> {
     let opened = tokio::task::spawn_blocking(move || {
         let scratch = std::env::temp_dir().join(format!("quiver-{}", uuid::Uuid::new_v4().simple()));
         let opened = Objects::open_to_read(&url, ObjectsOptions::new(&scratch)).map(drop);
-        // It exists only if the URL names a bucket.
+        // The scratch directory exists only if the URL names a bucket.
         drop(std::fs::remove_dir_all(&scratch));
         opened
     });
@@ -61,7 +61,7 @@ pub(super) fn check_destination(url: &str, data_dir: &Path) -> Result<bool> {
     Ok(matches!(mount.kind, "tmpfs" | "ramfs"))
 }
 
-/// A path without symbolic links and `..`. Its end need not exist yet.
+/// Resolves symbolic links and `..` in a path. Its last components need not exist yet.
 fn resolved(path: &Path) -> PathBuf {
     path.components().fold(PathBuf::new(), |mut path, component| {
         if component == Component::ParentDir {
@@ -88,7 +88,7 @@ impl Mount<'_> {
     }
 }
 
-/// The mount that holds a path: the innermost one, and of several at one point the last.
+/// The mount that contains a path: the innermost one, and the last one if several share a mount point.
 fn mount_of<'a>(mounts: &'a str, path: &Path) -> Option<Mount<'a>> {
     let parse = |line: &'a str| {
         let (own, file_system) = line.split_once(" - ")?;

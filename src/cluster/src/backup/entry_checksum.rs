@@ -1,7 +1,7 @@
 //! Tells whether a backup or an archived log belongs to this node's history.
 //!
-//! Two copies of a data folder write different entries at the same indexes. If one of them continued the archive of the other, a restore would mix
-//! the rows of both.
+//! Two copies of a data directory write different entries at the same indexes. If one of them continued the archive of the other,
+//! a restore would mix the rows of both.
 
 use quiver_base::{GroupId, LogIndex, Result};
 use quiver_raft::RaftNode;
@@ -13,7 +13,8 @@ use xxhash_rust::xxh3::xxh3_64;
 pub(super) struct EntryChecksum {
     group: GroupId,
     index: LogIndex,
-    /// The parts of an entry end in their own CRC32C, which gives all entries of one length the same CRC32C.
+    /// CRC32C would not work here: the parts of an entry end in their own CRC32C, so all entries of one length have the same
+    /// CRC32C.
     xxh3: u64,
 }
 

@@ -10,14 +10,14 @@ use quiver_base::{Error, Result, SqlState};
 use quiver_storage::{ObjectRef, Objects, Publish};
 use std::sync::Arc;
 
-/// The publish of an entry, if its rows were never in the log.
+/// Returns the publish in a log entry, if its rows were never in the log.
 fn unlogged_rows(data: &Bytes) -> Option<Publish> {
     let command = Command::decode(data).ok().filter(|it| it.kind == Kind::Publish && it.staged)?;
     Publish::decode(&command.blobs.first()?.1).ok()
 }
 
-/// Copies the objects without which the entries must not be archived. Returns false if the entries cannot be archived, because they
-/// have an import or an object is gone. Blocks.
+/// Copies the objects that must be in the archive before the entries are. Returns false if the entries cannot be archived,
+/// because they contain an import or an object is gone. Blocks.
 pub(super) fn copy_unlogged_rows(
     records: &Records,
     source: &Objects,

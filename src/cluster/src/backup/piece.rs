@@ -1,9 +1,11 @@
-//! Pieces of the archived log: their names, their contents, and which of them follow each other without a gap.
+//! Encodes, decodes and names the pieces of the archived log, and finds gaps between them.
 //!
-//! A piece is a part frame `QVL1` with a part for each group: group u64, the index behind which it begins u64, then for each entry the time at which it
-//! was applied u64 (microseconds since 1970; 0 if that is not known), its length u32 and the entry as Raft has it. A second part for each group has
-//! the highest bit of the group set and no entries. Its index is the group's object watermark: the archive had all objects that the state as of that
-//! entry names when the piece was written.
+//! A piece is a part frame `QVL1` with one part for each group. The part has the group (u64) and the index after which its
+//! entries begin (u64). For each entry, there follow the time at which it was applied (u64, in microseconds since 1970, or 0 if
+//! unknown), its length (u32), and the entry as Raft encodes it.
+//!
+//! A second part for each group has the highest bit of the group set, and no entries. Its index is the group's object watermark:
+//! when the piece was written, the archive had all objects that the state at that entry refers to.
 
 use crate::state_bytes;
 use bytes::Bytes;
@@ -12,27 +14,27 @@ use quiver_raft::LogRecord;
 use std::collections::BTreeMap;
 
 const MAGIC: &[u8; 4] = b"QVL1";
-/// Set in the group of a part that holds a watermark. Earlier releases take it for a group that they do not have.
+/// Set in the group id of a part that holds a watermark. Earlier releases treat such a part as a group that they do not have.
 const WATERMARK: u64 = 1 << 63;
 
-/// An entry of each group.
+/// A log position for each group.
 pub(crate) type Positions = BTreeMap<GroupId, LogIndex>;
 
-/// For each group, the index behind which its entries begin, and these entries.
+/// For each group, the index after which its entries begin, and the entries.
 pub(crate) type Records = Vec<(GroupId, LogIndex, Vec<LogRecord>)>;
 
 /// Entries with the times at which they were applied.
 type TimedEntries = Vec<(u64, Bytes)>;
 
-/// A piece of the archived log, by its name.
+/// A piece of the archived log, as its file name describes it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct LogPiece {
-    /// The meta group's term in which it was written: a later leader goes on where the archive ends.
+    /// The meta group's term in which the piece was written. A later leader continues where the archive ends.
     pub(super) term: u64,
     pub(super) number: u64,
-    /// Everything up to this time is archived with it; 0: the next piece belongs to the same moment.
+    /// With this piece, everything up to this time is archived. It is 0 if the next piece belongs to the same point in time.
     pub(super) until: u64,
-    /// The length of the piece, which is no part of its name.
+    /// The length of the piece, which is not part of its name.
     pub(super) bytes: u64,
 }
 
@@ -57,12 +59,13 @@ pub(super) struct LogTail {
     pub(super) chain: String,
     /// Pieces up to this number hold nothing that is newer than the backup.
     pub(super) after: u64,
-    /// In the order in which they are read.
+    /// The pieces, in the order in which they are read.
     pub(super) pieces: Vec<LogPiece>,
 }
 
 impl LogTail {
-    /// Whether a piece is missing: each has the number behind the one before, or one that a leader wrote which did not know of its successor.
+    /// Whether a piece is missing. A piece's number is at most one above that of the previous piece. Numbers can repeat, because
+    /// a deposed leader may write pieces before it learns of its successor.
     pub(super) fn has_gap(&self) -> bool {
         self.gapless().len() < self.pieces.len()
     }
@@ -73,22 +76,22 @@ impl LogTail {
         &self.pieces[..end.unwrap_or(self.pieces.len())]
     }
 
-    /// Pieces up to the last moment that is archived as a whole.
+    /// The pieces up to the last point in time that is completely archived.
     pub(super) fn complete(&self) -> &[LogPiece] {
         let pieces = self.gapless();
         let end = pieces.iter().rposition(|piece| piece.until > 0).map_or(0, |last| last + 1);
         &pieces[..end]
     }
 
-    /// Up to when everything is archived.
+    /// The time up to which everything is archived.
     pub(super) fn archived_until(&self) -> Option<u64> {
         self.complete().last().map(|piece| piece.until)
     }
 }
 
-/// What a piece contains.
+/// The decoded contents of a piece.
 pub(crate) struct PieceContent {
-    /// For each group, the index behind which its entries begin, and these entries.
+    /// For each group, the index after which its entries begin, and the entries.
     pub(crate) groups: Vec<(GroupId, LogIndex, TimedEntries)>,
     /// Empty in the pieces of earlier releases, which sent all objects before the piece that names them.
     pub(super) watermark: Positions,

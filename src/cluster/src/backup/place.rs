@@ -1,4 +1,5 @@
-//! A place with backups: a folder or a bucket's prefix, which several clusters may share. docs/internals/formats.md has the bytes.
+//! Reads and writes a backup destination: a directory or a bucket's prefix, which several clusters may share.
+//! docs/internals/formats.md describes the formats.
 //!
 //! ```text
 //! <cluster>/objects/shards/…            objects, under the paths that manifests give them
@@ -26,40 +27,40 @@ use std::time::Duration;
 const MAGIC: &[u8; 4] = b"QVB1";
 /// How the time of a backup is written in its id.
 const ID_FORMAT: &str = "%Y%m%dT%H%M%S%3fZ";
-/// The object of a backup that makes it one.
+/// The name of a backup's manifest. A backup exists only once this object does.
 const HEAD: &str = "backup";
 const OBSOLETE: &str = "obsolete";
 const OBSOLETE_MAGIC: &[u8; 4] = b"QVX1";
-/// How long the archiver tries a request again. It reports the failure then, and goes on trying by itself.
+/// How long the archiver retries one request. It then reports the failure, and retries in its own loop.
 const ARCHIVE_PATIENCE: Duration = Duration::from_secs(5);
 
-/// What is in a backup.
+/// The manifest of a backup.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Backup {
     /// The backup's name.
     pub(crate) id: String,
     /// The release that made it.
     pub(crate) release: String,
-    /// Everything that took effect before this time is in it, and nothing else; in microseconds since 1970.
+    /// The time of the backup, in microseconds since 1970. It contains exactly the changes that took effect before then.
     pub(crate) at: u64,
-    /// The node that made it, and its replica of every group.
+    /// The node that took the backup. `replica` is its replica id in every group.
     pub(crate) node: NodeId,
     pub(crate) replica: ReplicaId,
     /// The state of each group, as of one of its entries.
     pub(crate) groups: Vec<(GroupId, LogIndex, ObjectRef)>,
-    /// What the groups' manifests name.
+    /// The objects that the groups' manifests refer to.
     pub(crate) objects: Vec<ObjectRef>,
-    /// Bytes of objects that were new.
+    /// The bytes that this backup added to the destination.
     pub(crate) new_bytes: u64,
     /// The last piece of the archived log before the backup, if the leader knew one. Earlier pieces need not be listed.
     #[serde(default)]
     pub(crate) log_start: Option<LogStart>,
-    /// The last entry of each group's state, as far as the log still had it. Backups of earlier releases have none.
+    /// The last entry of each group's state, if the log still had it. Backups of earlier releases have none.
     #[serde(default)]
     pub(super) last_entries: Vec<EntryChecksum>,
 }
 
-/// A piece of the archived log that completes a moment.
+/// A piece of the archived log that completes a point in time.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct LogStart {
     /// The backup with which its log began.
@@ -71,28 +72,28 @@ pub(crate) struct LogStart {
 /// A backup as it is listed.
 #[derive(Clone, Debug)]
 pub struct BackupInfo {
-    /// Where it lies.
+    /// The destination that holds the backup.
     pub place: String,
-    /// The backup's name, unique in its place.
+    /// The backup's name, which is unique in its destination.
     pub id: String,
     /// The cluster that was backed up.
     pub cluster: String,
-    /// The moment that it is of, in microseconds since 1970.
+    /// The time of the backup, in microseconds since 1970.
     pub at: u64,
-    /// The last moment up to which the log is archived behind it.
+    /// The time up to which the log after the backup is archived.
     pub archived_until: Option<u64>,
-    /// Bytes of all that it needs.
+    /// The size of all files that the backup needs.
     pub bytes: u64,
-    /// Bytes that it added to the place.
+    /// The bytes that the backup added to the destination.
     pub new_bytes: u64,
     /// The release that made it.
     pub release: String,
 }
 
-/// One cluster's part of a place.
+/// One cluster's part of a backup destination.
 #[derive(Clone, Debug)]
 pub(crate) struct BackupStore {
-    /// For messages: credentials are hidden in it.
+    /// The URL with its credentials hidden, for messages.
     url: String,
     cluster: String,
     root: Arc<Objects>,
@@ -100,13 +101,14 @@ pub(crate) struct BackupStore {
     pub(crate) objects: Arc<Objects>,
 }
 
-/// Options of a store that nothing is read from twice: no cache.
+/// Options without a cache, for a store from which nothing is read twice.
 fn options(scratch: &Path) -> ObjectsOptions {
     ObjectsOptions { cache_bytes_max: 0, ..ObjectsOptions::new(scratch) }
 }
 
 impl BackupStore {
-    /// Opens a cluster's part of a place to write to it. `scratch` is a folder for what is on its way, on the `disk` of this node. Blocks.
+    /// Opens a cluster's part of a destination for writing. `scratch` is a directory for temporary files on this node's `disk`.
+    /// Blocks.
     pub(crate) fn open(
         place: &str,
         cluster: u64,
@@ -116,7 +118,7 @@ impl BackupStore {
         BackupStore::open_with(place, cluster, disk, |name| options(&scratch.join(name)))
     }
 
-    /// As [`BackupStore::open`] for the archiver.
+    /// Like [`BackupStore::open`], but with the archiver's limit on retries.
     pub(super) fn open_archive(
         place: &str,
         cluster: u64,
@@ -145,7 +147,8 @@ impl BackupStore {
         Ok(BackupStore { url: redact_url(&url).into_owned(), cluster, root, objects })
     }
 
-    /// The parts of a place, to be read. `cache_bytes` are what may be kept of its objects on this machine. Blocks.
+    /// Opens every cluster's part of a destination for reading. Up to `cache_bytes` of a part's objects are cached locally.
+    /// Blocks.
     pub(crate) fn all(place: &str, scratch: &Path, cache_bytes: u64) -> Result<Vec<BackupStore>> {
         let url = url_of(place)?;
         let root = Objects::open_to_read(&url, options(&scratch.join("root")))?;
@@ -163,7 +166,7 @@ impl BackupStore {
         clusters.into_iter().map(open).collect()
     }
 
-    /// Whose part it is.
+    /// The id of the cluster that this part belongs to, in hexadecimal.
     pub(crate) fn cluster(&self) -> &str {
         &self.cluster
     }
@@ -177,7 +180,7 @@ impl BackupStore {
         self.root.read(object)
     }
 
-    /// Makes a backup of what has been written for it.
+    /// Completes a backup by writing its manifest.
     pub(crate) fn finish(&self, backup: &Backup) -> Result<()> {
         let part = rmp_serde::to_vec_named(backup)
             .map_err(|cause| Error::internal("cannot encode the backup manifest").with_source(cause))?;
@@ -185,13 +188,13 @@ impl BackupStore {
         self.put(&format!("backups/{}/{HEAD}", backup.id), bytes).map(drop)
     }
 
-    /// The names of all backups. They rise with time.
+    /// The ids of all backups, the oldest first.
     pub(crate) fn ids(&self) -> Result<Vec<String>> {
         let files = self.backup_files()?.into_iter();
         Ok(files.filter(|(_, name)| name == HEAD).map(|(id, _)| id).collect())
     }
 
-    /// The backup and the name of each file of all backups, also of unfinished ones.
+    /// The backup id and the file name of every file of every backup, including unfinished ones.
     fn backup_files(&self) -> Result<Vec<(String, String)>> {
         let prefix = format!("{}/backups", self.cluster);
         let split = |path: &str| {
@@ -201,7 +204,7 @@ impl BackupStore {
         Ok(self.root.list(&prefix)?.iter().filter_map(|object| split(&object.path)).collect())
     }
 
-    /// Deletes the files of all backups before one. Their heads go first, so that no backup is listed that lacks a file.
+    /// Deletes the files of all backups before `oldest_kept`. The manifests go first, so that no listed backup lacks a file.
     pub(super) fn delete_backups_before(&self, oldest_kept: &str) -> Result<()> {
         let expired = self.backup_files()?.into_iter().filter(|(id, _)| id.as_str() < oldest_kept);
         let paths = expired.map(|(id, name)| format!("{}/backups/{id}/{name}", self.cluster));
@@ -210,7 +213,7 @@ impl BackupStore {
         self.root.delete_all(&others)
     }
 
-    /// Records the objects that no moment from a backup on needs.
+    /// Records the objects that are not needed to restore this backup or any later point in time.
     pub(super) fn put_obsolete_objects(&self, id: &str, paths: Vec<String>) -> Result<()> {
         let bytes = state_bytes::encode(OBSOLETE_MAGIC, paths.into_iter().map(String::into_bytes));
         self.put(&format!("backups/{id}/{OBSOLETE}"), bytes).map(drop)
@@ -226,7 +229,8 @@ impl BackupStore {
         Ok(paths.map(|path| String::from_utf8_lossy(path).into_owned()).collect())
     }
 
-    /// A name for a backup of this moment. It is the time for who reads it, and rises from backup to backup, whatever clocks do.
+    /// Returns an id for a backup taken at `at`. The id shows that time, but always sorts after the existing ids, even if the
+    /// clock has been set back.
     pub(crate) fn new_id(&self, at: u64) -> Result<String> {
         let id = time_of(at).format(ID_FORMAT).to_string();
         let last = self.ids()?.pop().filter(|last| *last >= id);
@@ -234,7 +238,7 @@ impl BackupStore {
         Ok(last.map_or(id, |last| (last + TimeDelta::milliseconds(1)).format(ID_FORMAT).to_string()))
     }
 
-    /// Whether a backup is still there.
+    /// Whether a backup still exists.
     pub(crate) fn has(&self, id: &str) -> Result<bool> {
         match self.root.get_range(&format!("{}/backups/{id}/{HEAD}", self.cluster), 0..4) {
             Err(error) if error.state() == SqlState::UNDEFINED_FILE => Ok(false),
@@ -265,7 +269,7 @@ impl BackupStore {
         self.root.get_range(&self.log_path(chain, &piece.name()), 0..piece.bytes)
     }
 
-    /// The backups with which a log without a gap began, the oldest first.
+    /// The ids of the backups with which a gapless log began, the oldest first.
     pub(super) fn chains(&self) -> Result<Vec<String>> {
         let mut chains = self.root.list_directories(&format!("{}/log", self.cluster))?;
         chains.retain(|chain| time_of_id(chain).is_some());
@@ -290,7 +294,7 @@ impl BackupStore {
         self.root.delete_all(&expired.map(|piece| self.log_path(chain, &piece.name())).collect::<Vec<_>>())
     }
 
-    /// The log that goes on after a backup: the newest that began with it or with an earlier one.
+    /// The log that follows a backup: the newest log that began with this backup or an earlier one.
     pub(super) fn log_after(&self, backup: &Backup) -> Result<Option<LogTail>> {
         let chain = self.chains()?.into_iter().rfind(|chain| *chain <= backup.id);
         chain.map(|chain| self.tail(chain, backup)).transpose()
@@ -309,7 +313,7 @@ impl BackupStore {
     /// The backups, the newest first.
     pub(crate) fn infos(&self) -> Result<Vec<BackupInfo>> {
         let (chains, mut infos) = (self.chains()?, Vec::new());
-        // Each log is listed only behind its newest backup.
+        // Each log is listed only from its newest backup on.
         let mut ends: BTreeMap<&String, Option<u64>> = BTreeMap::new();
         for id in self.ids()?.into_iter().rev() {
             let backup = match self.backup(&id) {
@@ -342,7 +346,7 @@ impl BackupStore {
 }
 
 impl BackupStore {
-    /// What is known of a backup whose list cannot be read.
+    /// Describes a backup whose manifest cannot be read.
     fn damaged(&self, id: String) -> BackupInfo {
         BackupInfo {
             place: self.url.clone(),
@@ -362,17 +366,17 @@ pub(super) fn time_of_id(id: &str) -> Option<u64> {
     NaiveDateTime::parse_from_str(id, ID_FORMAT).ok().map(|at| at.and_utc().timestamp_micros() as u64)
 }
 
-/// Microseconds since 1970 as a time.
+/// Converts microseconds since 1970 to a date and time.
 fn time_of(micros: u64) -> NaiveDateTime {
     chrono::DateTime::from_timestamp_micros(micros as i64).unwrap_or_default().naive_utc()
 }
 
-/// Microseconds since 1970 as PostgreSQL shows a time in UTC.
+/// Formats microseconds since 1970 as PostgreSQL shows a timestamp in UTC.
 pub fn show_moment(micros: u64) -> String {
     time_of(micros).format("%Y-%m-%d %H:%M:%S%.6f+00").to_string()
 }
 
-/// All backups in a place, the oldest first. `scratch` is a folder for what is on its way. Blocks.
+/// Lists all backups in a destination, the oldest first. `scratch` is a directory for temporary files. Blocks.
 pub fn list_backups(place: &str, scratch: &Path) -> Result<Vec<BackupInfo>> {
     let mut found = Vec::new();
     for place in BackupStore::all(place, scratch, 0)? {

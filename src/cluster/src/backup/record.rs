@@ -13,12 +13,12 @@ use tokio::task::JoinHandle;
 /// The leader lists the destinations this often, to find the backups that were taken by other leaders or before it started.
 const LIST_EVERY: Duration = Duration::from_secs(600);
 
-/// What this node knows of the cluster's backups.
+/// This node's statistics on the cluster's backups.
 #[derive(Debug, Default)]
 pub(crate) struct BackupRecord {
     taken: AtomicU64,
     failed: AtomicU64,
-    /// In microseconds since 1970, or 0.
+    /// The time of the newest backup in microseconds since 1970, or 0.
     newest_us: AtomicU64,
     listing: Mutex<Option<(Instant, JoinHandle<()>)>>,
 }
@@ -74,7 +74,7 @@ impl Backups {
             let scratch = self.scratch_dir().join("newest");
             let task = tokio::task::spawn_blocking(move || {
                 for place in places {
-                    // A destination may have been given up, or be a directory on another node.
+                    // A destination may no longer be in use, or may be a directory on another node.
                     if let Err(error) = record.list(&place, cluster, &scratch) {
                         tracing::debug!(%error, "a backup destination could not be listed");
                     }

@@ -1,5 +1,6 @@
-//! The state of a backup in memory, or that of a later moment: the archived log is applied to it by the state machines that applied it when it was
-//! written. Objects stay in their place until something reads them.
+//! Loads the state of a backup into memory, and replays the archived log on it to reach a later point in time.
+//!
+//! The replay uses the same state machines as a running server. Objects stay in the backup destination until they are read.
 
 use super::piece::{LogPiece, read_piece};
 use super::place::{Backup, BackupStore, show_moment};
@@ -23,18 +24,19 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::mpsc::{SyncSender, sync_channel};
 
-/// Rows that are read at once.
+/// The number of rows in each batch that is read.
 const BATCH_ROWS: usize = 8_192;
-/// Pieces of the log that are read concurrently, and their bytes.
+/// Limits on the number and the bytes of the log pieces that are read concurrently.
 const PIECES_AT_ONCE: usize = 64;
 const PIECE_BYTES_AT_ONCE: u64 = 32 << 20;
 
-/// Which state is wanted.
+/// The state to restore.
 #[derive(Clone, Debug, Default)]
 pub struct Wanted {
-    /// A backup by its name; else the newest that is not too new.
+    /// The id of a backup. With `None`, the newest backup that is not later than `until` is used.
     pub backup: Option<String>,
-    /// The moment, in microseconds since 1970; `None`: that of the backup. One behind the end of the archived log is its end.
+    /// The target time in microseconds since 1970, or `None` for the time of the backup. A time after the end of the archived log
+    /// means that end.
     pub until: Option<u64>,
     /// Whether the time to live of the restored tables is suspended.
     pub suspends_expiry: bool,
@@ -48,17 +50,17 @@ pub struct OpenedBackup {
     meta: Arc<MetaGroup>,
     unarchived: Arc<Unarchived>,
     data: BTreeMap<GroupId, Arc<DataGroup>>,
-    /// The moment that its state is of, in microseconds since 1970.
+    /// The time of the loaded state, in microseconds since 1970.
     pub at: u64,
-    /// The moment up to which the log behind the backup is archived. It is the backup's own moment if no log was wanted.
+    /// The time up to which the log after the backup is archived. It is the backup's own time if no replay was requested.
     pub archived_until: u64,
-    /// The next backup in the place, if it was passed over because it is newer than the wanted moment.
+    /// The next backup in the destination, if it was skipped because it is newer than the target time.
     pub(crate) next_backup: Option<String>,
 }
 
 impl OpenedBackup {
-    /// Reads a backup, and the log behind it as far as that is wanted. `scratch` is a folder for what is on its way, of which `cache_bytes` may
-    /// stay as long as this lives. Blocks.
+    /// Reads a backup, and replays the log after it up to the target time. `scratch` is a directory for temporary files, in which
+    /// up to `cache_bytes` are cached while the result lives. Blocks.
     pub fn open(
         place: &str,
         wanted: &Wanted,
@@ -103,7 +105,7 @@ impl OpenedBackup {
         Ok(opened)
     }
 
-    /// Applies what is archived up to a moment.
+    /// Applies the archived log up to the time `until`.
     fn replay(&mut self, until: u64) -> Result<()> {
         let Some(log) = self.place.log_after(&self.backup)? else { return Ok(()) };
         let (chain, pieces) = (&log.chain, log.complete());
@@ -118,7 +120,7 @@ impl OpenedBackup {
                 "restore: a file of the archived log is missing, so later changes cannot be restored"
             );
         }
-        // The last one is read in any case: it shows whether something before it was taken for older than it is.
+        // The last piece is always read, because it reveals whether an earlier piece was skipped for a wrong timestamp.
         let first = first_behind(pieces, self.backup.at).min(pieces.len().saturating_sub(1));
         if let Some(last) = pieces[first..].iter().find(|piece| piece.until > until).or(pieces.last()) {
             self.unarchived.set_watermark(read_piece(&self.place.read_log(chain, last)?)?.watermark);
@@ -132,8 +134,8 @@ impl OpenedBackup {
         self.check()
     }
 
-    /// Fails if changes are missing between the end of the archived log and the next backup, and the wanted moment lies between the two.
-    /// Without an archive, a moment only chooses the newest backup before it.
+    /// Fails if changes are missing between the end of the archived log and the next backup, and the target time lies between the
+    /// two. Without an archive, the target time only selects the newest backup before it.
     fn refuse_gap(&self, until: u64) -> Result<()> {
         let Some(next) = self.next_backup.as_ref().filter(|_| until > self.archived_until) else {
             return Ok(());
@@ -148,7 +150,7 @@ impl OpenedBackup {
         Ok(())
     }
 
-    /// Applies pieces of the log as far as they are not applied already; false if one is missing before them.
+    /// Applies the entries of these pieces that are not applied yet. Returns false if earlier entries are missing.
     fn apply(&mut self, chain: &str, pieces: &[LogPiece], until: u64) -> Result<bool> {
         let place = self.place.clone();
         std::thread::scope(|scope| {
@@ -167,7 +169,7 @@ impl OpenedBackup {
         let mut finished = BTreeSet::new();
         let mut since = self.backup.at;
         for ((at, piece), bytes) in pieces.iter().enumerate().zip(contents) {
-            // Entries of unknown times were applied between these two.
+            // Entries without a time were applied between `since` and `end`.
             let end = pieces[at..].iter().map(|piece| piece.until).find(|end| *end > 0).unwrap_or(u64::MAX);
             let mut has_new = false;
             for (group, after, entries) in read_piece(&bytes?)?.groups {
@@ -182,7 +184,7 @@ impl OpenedBackup {
                 let last_unknown = entries.iter().rposition(|(applied_at, _)| *applied_at == 0);
                 let end = last_unknown.and_then(|at| entries.get(at + 1)).map_or(end, |next| end.min(next.0));
                 for (index, (applied_at, entry)) in (after.0 + 1..).zip(entries) {
-                    // What is in the state already ends nothing, whatever clocks said.
+                    // An entry that the state already includes never ends the replay, whatever its timestamp is.
                     if index <= replayed.index().0 {
                         continue;
                     }
@@ -220,7 +222,7 @@ impl OpenedBackup {
         distinct(self.data.values().flat_map(|group| group.shards()).flat_map(|shard| shard.objects()))
     }
 
-    /// What existed.
+    /// The catalog of the loaded state.
     pub fn catalog(&self) -> Arc<Catalog> {
         self.meta.catalog()
     }
@@ -245,7 +247,7 @@ impl OpenedBackup {
             && let Some(meta) = self.groups.get_mut(&GroupId::META)
         {
             let blobs = vec![(0, Bytes::from(encode_content(&edits, Version::of_edits(&edits))?))];
-            // The retained past of a database lists its changes in the order of time.
+            // The retained history of a database lists its changes in timestamp order.
             let ts = match catalog.pasts.is_empty() {
                 true => Timestamp::ZERO,
                 false => clock().max(Timestamp(catalog.last_recorded().0 + 1)),
@@ -257,8 +259,8 @@ impl OpenedBackup {
         self.check().map(|()| edits.len())
     }
 
-    /// Hands out the rows that a table had, with the columns that it had. Rows that have expired since are left out unless `keeps_expired` is
-    /// set, and their number is returned in either case. `cluster` compiles the time to live. Blocks.
+    /// Passes the rows of a table to `take`, with the columns that the table had then. Rows that have expired since are left out
+    /// unless `keeps_expired` is set. Returns their number in either case. `cluster` compiles the time to live. Blocks.
     pub fn read_rows(
         &mut self,
         cluster: &Cluster,
@@ -293,7 +295,7 @@ impl OpenedBackup {
         Ok(expired)
     }
 
-    /// Transactions that had been decided, and whose rows were still on their way.
+    /// Commits the transactions that had been decided, but whose rows the data group had not committed yet.
     fn finish_decided(&mut self, id: GroupId) -> Result<()> {
         let (Some(group), Some(replayed)) = (self.data.get(&id), self.groups.get_mut(&id)) else {
             return Ok(());
@@ -310,7 +312,7 @@ impl OpenedBackup {
     }
 }
 
-/// Reads pieces concurrently, batch by batch, until nobody takes them any more.
+/// Reads pieces concurrently, batch by batch, until the receiver is dropped.
 fn read_ahead(
     place: &BackupStore,
     chain: &str,
@@ -337,7 +339,7 @@ fn read_ahead(
     }
 }
 
-/// The place's backup that is wanted, and the id of the next one if that is too new.
+/// Finds the requested backup in a destination. Also returns the id of the next backup, if that one is too new.
 fn find(
     place: &str,
     wanted: &Wanted,
@@ -389,14 +391,15 @@ fn find(
     )
 }
 
-/// A moment after the end of the archived log, of which changes are known to be missing.
+/// The error for a target time after the end of the archived log, if later changes are known to be missing.
 fn in_gap(end: u64, next_backup: Option<u64>) -> Error {
     let later = next_backup.map(|at| format!(", or to {} or later", show_moment(at))).unwrap_or_default();
     Error::new(SqlState::INVALID_PARAMETER_VALUE, "the archived log has a gap at the requested time")
         .with_hint(format!("Restore to {} or earlier{later}.", show_moment(end)))
 }
 
-/// A moment shortly before a crash or an outage of the archive: the server that knew the times has ended.
+/// The error for a target time among entries whose times are lost. That happens shortly before a crash or during an outage of the
+/// archive, because only the server that applied the entries knew their times.
 fn not_known(since: u64, end: u64) -> Error {
     let message = "the archive does not record which changes were committed at the requested time";
     Error::new(SqlState::INVALID_PARAMETER_VALUE, message).with_hint(format!(
@@ -406,8 +409,8 @@ fn not_known(since: u64, end: u64) -> Error {
     ))
 }
 
-/// Where pieces begin that have anything which came after a moment, if clocks went right. A piece without an end is as new as the next one that has
-/// one.
+/// The index of the first piece that may have entries after the time `at`, if the clocks were right. A piece without an end time
+/// counts as being as new as the next piece that has one.
 fn first_behind(pieces: &[LogPiece], at: u64) -> usize {
     pieces.iter().rposition(|piece| piece.until > 0 && piece.until <= at).map_or(0, |last| last + 1)
 }

@@ -1,7 +1,7 @@
-//! Deletes from the archive what no moment of the retention period needs (`--archive-retention`).
+//! Deletes archived data that is not needed to restore any time within the retention period (`--archive-retention`).
 //!
-//! The newest backup from before the period stays, with all later ones and the log behind it. So that older data can expire at all, the leader makes
-//! a backup whenever the newest one is a day old, or as old as a shorter period.
+//! The newest backup from before the period is kept, with all later backups and the log after it. Data can only expire if there
+//! are newer backups, so the leader takes one whenever the newest is a day old, or as old as the period if that is shorter.
 
 use super::now_micros;
 use super::piece::LogPiece;
@@ -17,10 +17,10 @@ const BACKUP_EVERY_MAX: Duration = Duration::from_secs(24 * 3600);
 /// The bounds of the time between two checks, which is a quarter of the period.
 const CHECK_EVERY_MIN: Duration = Duration::from_secs(1);
 const CHECK_EVERY_MAX: Duration = Duration::from_secs(600);
-/// A clock that moves by more than this against the monotonic one has been set.
+/// If the system clock moves by more than this relative to the monotonic clock, it has been set.
 const CLOCK_STEP_MICROS: u64 = 60_000_000;
 
-/// Applies the retention period while this node archives; ends with the cluster.
+/// Enforces the retention period while this node archives. The task ends when the cluster does.
 pub(super) async fn run(cluster: Weak<Cluster>, place: String, retention: Duration) {
     let mut pruned_before = None;
     loop {
@@ -84,8 +84,8 @@ fn backup_times(store: &BackupStore, future: u64) -> Result<Vec<(String, u64)>> 
     store.ids()?.into_iter().map(with_time).collect()
 }
 
-/// Deletes what only the moments before a backup need. A run that is cut off at any point leaves every listed backup whole, and the next run
-/// finishes the work.
+/// Deletes the data that is only needed for times before a backup. A run that is interrupted at any point leaves every listed
+/// backup complete, and the next run finishes the work.
 fn prune_before(store: &BackupStore, oldest: &Backup) -> Result<()> {
     store.delete_backups_before(&oldest.id)?;
     let mut chains = store.chains()?;

@@ -1,4 +1,4 @@
-//! Makes a backup of the running cluster, on the node that leads it.
+//! Takes a backup of the running cluster on the leader.
 
 use super::Backups;
 use super::destination::{check_destination, url_of};
@@ -19,36 +19,36 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-/// How far a backup is, and how to stop it.
+/// The progress of a backup, and its cancellation flag.
 #[derive(Debug, Default)]
 pub struct BackupProgress {
-    /// Who waits for it: a session's number, or 0.
+    /// The number of the session that waits for the backup, or 0.
     pub session: i32,
-    /// Bytes that are to be copied; 0 until that is known.
+    /// The bytes to copy, or 0 until that is known.
     pub total: AtomicU64,
-    /// Bytes that are.
+    /// The bytes copied so far.
     pub done: AtomicU64,
     is_cancelled: Arc<AtomicBool>,
 }
 
-/// What a backup has become.
+/// The result of a finished backup.
 #[derive(Clone, Debug)]
 pub struct TakenBackup {
     /// The backup's name.
     pub id: String,
-    /// The moment that it is of, in microseconds since 1970.
+    /// The time of the backup, in microseconds since 1970.
     pub at: u64,
-    /// Objects that it needs, and how many of them were new to the place.
+    /// The number of objects that the backup needs, and how many of them were new to the destination.
     pub objects: (u64, u64),
-    /// Bytes that it needs, and how many of them were new.
+    /// The bytes that the backup needs, and how many of them were new.
     pub bytes: (u64, u64),
     /// Whether the destination is a file system in memory, which a restart of the machine empties.
     pub is_in_memory: bool,
-    /// The last entry of each group that is in it.
+    /// The last entry of each group that the backup includes.
     pub(crate) positions: Vec<(GroupId, LogIndex)>,
 }
 
-/// One backup at a time.
+/// Marks a backup as running until it is dropped. Only one backup runs at a time.
 struct Running<'a>(&'a Mutex<Option<Arc<BackupProgress>>>);
 
 impl Drop for Running<'_> {
@@ -57,7 +57,7 @@ impl Drop for Running<'_> {
     }
 }
 
-/// Stops work that nobody waits for any more.
+/// Cancels the work when its caller stops waiting.
 struct CancelOnDrop<'a>(&'a BackupProgress);
 
 impl Drop for CancelOnDrop<'_> {
@@ -67,7 +67,7 @@ impl Drop for CancelOnDrop<'_> {
 }
 
 impl BackupProgress {
-    /// Of a backup that a session waits for.
+    /// Creates the progress of a backup that a session waits for.
     pub fn of_session(session: i32) -> Arc<BackupProgress> {
         Arc::new(BackupProgress { session, ..BackupProgress::default() })
     }
@@ -82,12 +82,12 @@ impl BackupProgress {
 }
 
 impl Backups {
-    /// The backup that is being made.
+    /// The progress of the running backup, if there is one.
     pub fn running(&self) -> Option<Arc<BackupProgress>> {
         self.running.lock().clone()
     }
 
-    /// Places that backups of this cluster were made in.
+    /// The destinations to which backups of this cluster have been written.
     pub fn destinations(&self) -> Vec<String> {
         let unrecorded = self.unrecorded_destinations.lock().clone();
         let mut places = self.replica.meta.view().backup_places.to_vec();
@@ -99,12 +99,12 @@ impl Backups {
         places
     }
 
-    /// A folder for what is on its way to a place with backups, or comes from one.
+    /// The directory for temporary files of transfers to and from a backup destination.
     pub fn scratch_dir(&self) -> std::path::PathBuf {
         self.replica.config.data_dir.join("backup")
     }
 
-    /// Makes a backup in a folder or a bucket. Writers go on meanwhile. Dropping the future stops it.
+    /// Takes a backup into a directory or a bucket, without blocking writes. Dropping the future cancels the backup.
     pub async fn back_up(&self, place: &str, progress: Arc<BackupProgress>) -> Result<TakenBackup> {
         let result = self.take_backup(place, progress).await;
         self.record.note(place, &result);
@@ -142,10 +142,10 @@ impl Backups {
             .is_some_and(|archive| url_of(archive).is_ok_and(|archive| archive == url));
         let has_retention = is_archive && self.replica.config.archive_retention.is_some();
         let log_start = self.archiver.log_start();
-        // What the groups name when they are frozen cannot have been deleted since.
+        // The hold is taken first, so that no object that the frozen groups refer to can be deleted.
         let hold = self.replica.objects().hold();
         let (at, frozen) = self.replica.proposer.raft()?.freeze().await?;
-        // Whoever led until then led alone: all that was acknowledged anywhere before is in it.
+        // Confirms that this node was the only leader until the freeze, so the backup has every commit acknowledged before it.
         for group in self.replica.data.values() {
             self.leadership.wait_readable(group).await?;
         }
@@ -201,7 +201,8 @@ impl Backups {
         Ok(taken)
     }
 
-    /// Whether no node may be of a release that stops at what is said of backups. Those since then report their reserve.
+    /// Whether all nodes are known to run a release that can apply log entries about backups. An older release stops at such an
+    /// entry. The newer releases are recognized by reporting their disk reserve.
     fn all_know_backups(&self) -> bool {
         let Some(nodes) = &self.replica.nodes else { return true };
         let reports = nodes.reports.lock();
@@ -237,7 +238,7 @@ impl Backups {
     }
 }
 
-/// A group's state in its place.
+/// A group's state, as stored in the destination.
 struct StoredGroup {
     group: GroupId,
     index: LogIndex,
@@ -245,7 +246,7 @@ struct StoredGroup {
     objects: Vec<ObjectRef>,
 }
 
-/// Encodes one group after the other: all of them may be much.
+/// Encodes and writes the groups one at a time, because all of them together may need a lot of memory.
 fn put_groups(place: &BackupStore, id: &str, frozen: Vec<FrozenGroup>) -> Result<Vec<StoredGroup>> {
     let put = |frozen: FrozenGroup| {
         let (group, index) = (frozen.group(), frozen.index());
@@ -260,7 +261,7 @@ fn put_groups(place: &BackupStore, id: &str, frozen: Vec<FrozenGroup>) -> Result
     frozen.into_iter().map(put).collect()
 }
 
-/// Copies objects that the place has not got. Returns how many there were, and their bytes.
+/// Copies the objects that the destination lacks. Returns their number and their bytes.
 fn copy_new(
     objects: &Objects,
     place: &BackupStore,
@@ -282,18 +283,18 @@ fn copy_new(
     Ok((new.len() as u64, bytes))
 }
 
-/// Lets a copy between folders rest while statements run, for much longer than it works: the system writes what is copied on threads that do not
-/// yield, and searches would wait for these.
+/// Throttles a copy between local directories while statements run, by pausing much longer than it works. The kernel writes the
+/// copied data on its own threads, which do not yield and would delay searches.
 struct Pace<'a> {
     rests: bool,
     groups: &'a [Arc<DataGroup>],
     last: Mutex<(Instant, u64)>,
 }
 
-/// Rests for each step that a copy works.
+/// The length of a pause, as a multiple of the preceding work.
 const RESTS: u32 = 4;
 
-/// Longer steps waited for a disk.
+/// The longest pause. A step that would call for a longer one has been waiting for a disk.
 const REST_MAX: Duration = Duration::from_millis(100);
 
 impl Pace<'_> {
@@ -315,7 +316,7 @@ impl Pace<'_> {
     }
 }
 
-/// Runs work on a thread of its own that yields the processors to searches. Cancelling it ends what it waits for.
+/// Runs work on its own low-priority thread, which yields the CPUs to searches. Cancelling the work interrupts its waits.
 pub(super) async fn gently<T: Send + 'static>(
     progress: &Arc<BackupProgress>,
     work: impl FnOnce(&BackupProgress) -> Result<T> + Send + 'static,
@@ -332,7 +333,7 @@ pub(super) async fn gently<T: Send + 'static>(
     .await
 }
 
-/// As [`gently`], but at the usual priority: the archive has to keep up with the sessions that write.
+/// Like [`gently`], but at normal priority, because the archive has to keep up with the sessions that write.
 pub(super) async fn on_thread<T: Send + 'static>(
     progress: &Arc<BackupProgress>,
     work: impl FnOnce(&BackupProgress) -> Result<T> + Send + 'static,

@@ -1,8 +1,9 @@
 //! Replays a data group's log without the publishes whose objects had not reached the archive.
 //!
-//! A publish only moves rows that the log has already into other files. Without it the rows stay where they were, as if the job had not
-//! finished, and later publishes that build on it are stale. A flush after a skipped spill would still fit, and would drop the rows of that
-//! spill from memory, so it is left out too. The publish of an [upload](super::imports) is never left out.
+//! A publish only moves rows that are already in the log into other files. Without it, the rows stay where they were, as if the
+//! job had not finished, and later publishes that build on it are stale. A flush after a skipped spill would still apply, and
+//! would drop the rows of that spill from memory, so it is skipped too. The publish of an [upload](super::imports) is never
+//! skipped.
 
 use super::piece::Positions;
 use crate::command::{Command, Kind};
@@ -14,16 +15,16 @@ use quiver_storage::{Objects, Publish};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// What the state machines of one replay share.
+/// The state that the state machines of one replay share.
 #[derive(Debug)]
 pub(super) struct Unarchived {
     archive: Arc<Objects>,
-    /// Only publishes behind it are checked. An earlier one is applied even without its objects, because these have been replaced since, and leaving
-    /// it out would keep all later rows of its shard in memory.
+    /// Only publishes after the watermark are checked. An earlier publish is applied even without its objects, because they have
+    /// been replaced since, and skipping it would keep all later rows of its shard in memory.
     watermark: Mutex<Positions>,
-    /// The shards of which a spill has been left out.
+    /// The shards for which a spill has been skipped.
     unspilled: Mutex<BTreeSet<ShardId>>,
-    /// Applying an entry cannot fail, so a failed look at the archive is kept here.
+    /// Applying an entry cannot fail, so the error of a failed request to the archive is stored here.
     failure: Mutex<Option<Error>>,
 }
 

@@ -1,4 +1,5 @@
-//! The gateway's end of the bypass: keeps the vectors that its sessions withhold, and hands them out or uploads them for the leader.
+//! The gateway's side of the vector bypass. It keeps the vectors that its sessions withhold from the leader, and returns or
+//! uploads them when the leader requests it.
 
 use super::placeholders::{to_bytes, unpack};
 use super::{Bypass, MESSAGE_BYTES_MAX, Reply, Request, STORE_WAIT_MAX, Upload};
@@ -15,7 +16,7 @@ use std::time::{Duration, Instant};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// The parcels of one session: one that the leader works on, and one that is being filled.
+/// The most parcels that a session has: one that the leader works on, and one that is being filled.
 const PARCELS_MAX: usize = 2;
 /// How long a session waits for the leader to release a parcel before it forwards whole rows.
 const RELEASE_WAIT_MAX: Duration = Duration::from_secs(30);
@@ -38,7 +39,7 @@ pub struct ParcelKeeper {
     pub bytes_min: usize,
 }
 
-/// The content of a parcel.
+/// The contents of a parcel: the withheld vectors of one write.
 #[derive(Debug)]
 pub struct WithheldVectors {
     floats: Vec<f32>,
@@ -51,8 +52,8 @@ pub struct WithheldVectors {
 }
 
 impl WithheldVectors {
-    /// Gives the next ticket to the elements that `read` appends. Returns false, without using a ticket, if `read` does or if there is
-    /// no memory. `original` is the value as the client has sent it, if the leader may ask for that.
+    /// Assigns the next ticket to the elements that `read` appends. Returns false, without using a ticket, if `read` returns
+    /// false or memory runs out. `original` is the value as the client sent it, if the leader may request that.
     pub fn push(&mut self, original: Option<Bytes>, read: impl FnOnce(&mut Vec<f32>) -> bool) -> bool {
         let (start, original_bytes) = (self.floats.len(), original.as_ref().map_or(0, Bytes::len));
         let is_read = read(&mut self.floats);
@@ -69,7 +70,7 @@ impl WithheldVectors {
         true
     }
 
-    /// The memory of the values so far.
+    /// The memory that the values take so far.
     pub fn bytes(&self) -> usize {
         size_of_val(self.floats.as_slice()) + size_of_val(self.ends.as_slice()) + self.original_bytes
     }
@@ -142,7 +143,8 @@ impl Bypass {
         );
     }
 
-    /// A keeper for a session that this node forwards. `None` without a shared object store, or if the bypass is turned off.
+    /// Creates a keeper for a session that this node forwards. Returns `None` without a shared object store, or if the bypass is
+    /// off.
     pub fn parcel_keeper(self: &Arc<Self>) -> Option<ParcelKeeper> {
         let bytes_min = self.replica.config.nodes.as_ref()?.bypass_bytes_min?;
         let node = self.replica.nodes.as_ref().filter(|_| self.replica.config.object_store.is_some())?.node.0;
@@ -181,8 +183,8 @@ impl Bypass {
         Ok(())
     }
 
-    /// If the caller has given up or been replaced, the sweep for leftover objects may already be over. The objects therefore stay only
-    /// if it accepts them while it still leads.
+    /// Serves an upload request. The objects are kept only if the caller accepts them while it is still the leader. If it has
+    /// given up or been replaced, the sweep for orphaned objects may already be over.
     async fn serve_upload(
         self: &Arc<Self>,
         upload: Upload,
@@ -202,7 +204,7 @@ impl Bypass {
                 (writing.await, false)
             }
         };
-        // This error lies in the table or its rows. Only a fault of the store pauses the bypass for all tables.
+        // An error here is caused by the table or its rows. Only a failure of the store pauses the bypass for all tables.
         let output = output.inspect_err(|_| _ = self.failed_uploads.fetch_add(1, Ordering::Relaxed))?;
         let accepted = match output.publish.clone() {
             // A leader that gives up sooner does so because its statement was cancelled.
@@ -230,7 +232,7 @@ impl Bypass {
         Ok(Reply::Done)
     }
 
-    /// Blocks.
+    /// Writes the rows of an upload, with their withheld vectors, as segments. Blocks.
     fn write_upload(
         &self,
         upload: &Upload,

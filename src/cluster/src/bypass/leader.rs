@@ -1,4 +1,5 @@
-//! The leader's end of the bypass: asks the gateway of a session for the vectors that it has withheld, or for segments with them.
+//! The leader's side of the vector bypass. It requests the withheld vectors from a session's gateway, or has the gateway upload
+//! them as segments.
 
 use super::placeholders::{fill, from_bytes, pack, tickets};
 use super::{Bypass, MESSAGE_BYTES_MAX, Reply, Request, STORE_WAIT_MAX, Upload};
@@ -27,7 +28,7 @@ const RELEASE_PAUSE: Duration = Duration::from_secs(2);
 pub struct GatewayLink {
     nodes: Arc<Nodes>,
     node: NodeId,
-    /// There are at most as many as the session has had requests at the same time.
+    /// The idle connections. There are at most as many as the session has had concurrent requests.
     idle: Mutex<Vec<Stream>>,
 }
 
@@ -65,7 +66,8 @@ impl GatewayLink {
         }
     }
 
-    /// Sends a request that may be repeated. An idle connection may have been cut meanwhile, so a failure on one is not final.
+    /// Sends an idempotent request. An idle connection may have been closed meanwhile, so a failure on one is retried on a new
+    /// connection.
     async fn ask(&self, request: &Request) -> Result<Reply> {
         loop {
             let is_new = self.idle.lock().is_empty();
@@ -128,7 +130,7 @@ impl Parcel {
         fill(batch, |ticket| vectors.get(&ticket).map(Vec::as_slice))
     }
 
-    /// Has the gateway write rows as segments. Gives up if that takes too long or `cancel` is set. Blocks.
+    /// Makes the gateway write the rows as segments. Gives up if that takes too long or `cancel` is set. Blocks.
     pub(crate) fn upload(
         &self,
         table: &Table,

@@ -1,5 +1,7 @@
-//! A placeholder has the type and the dimension of the vector that it stands for, so it passes through code that only moves values.
-//! Its first element is NaN, which no vector may contain, and the next three hold its ticket.
+//! Placeholders for the vectors that a gateway withholds.
+//!
+//! A placeholder has the type and the dimension of the vector that it stands for, so it passes through code that only moves
+//! values. Its first element is NaN, which no vector may contain, and the next three hold its ticket.
 //!
 //! Between nodes, a column with placeholders is *packed* as a binary one. Each value is a ticket, or the elements of a real vector.
 
@@ -12,7 +14,7 @@ use std::sync::Arc;
 
 /// Shorter vectors are never withheld.
 pub const PLACEHOLDER_DIM_MIN: usize = 16;
-/// A half float holds every integer of this many bits.
+/// A half-precision float represents every integer of this many bits exactly.
 const DIGIT_BITS: u32 = 11;
 
 /// A column of the Arrow type of a `vector(n)` or a `halfvec(n)`, with a placeholder for each ticket and NULL for each `None`. The
@@ -72,7 +74,7 @@ pub(super) fn from_bytes(bytes: &[u8]) -> impl Iterator<Item = f32> {
     bytes.as_chunks::<4>().0.iter().map(|element| f32::from_le_bytes(*element))
 }
 
-/// `None` for a column without placeholders.
+/// Packs a column. Returns `None` if it has no placeholders.
 fn pack_column(column: &dyn Array) -> Result<Option<BinaryArray>> {
     if tickets_in(column).next().is_none() {
         return Ok(None);

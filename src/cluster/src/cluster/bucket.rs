@@ -39,16 +39,16 @@ use writer::OpenLog;
 pub use rebuild::fill_from_bucket;
 pub(super) use rebuild::start_from_bucket;
 
-/// After a request to the bucket has taken this long, statements that depend on it fail.
+/// Once a request to the bucket has taken this long, statements that depend on it fail.
 const STALL: Duration = Duration::from_secs(10);
 
-/// How long the test of a write may take.
+/// How long a test write may take.
 const TEST_WAIT: Duration = Duration::from_secs(5);
 
 /// The file that says which fence this data directory wrote last.
 const RECEIPT_FILE: &str = "FENCE";
 
-/// A node's part in the checkpoints and the log in its object store.
+/// A node's state for the checkpoints and the log in its object store.
 #[derive(Debug)]
 pub(crate) struct Bucket {
     store: RecoveryStore,
@@ -56,7 +56,7 @@ pub(crate) struct Bucket {
     /// The log that this node has written last. It is `None` with [`Durability::Disk`].
     log: RwLock<Option<Arc<OpenLog>>>,
     failure: OnceLock<Error>,
-    /// Held during the test of a write.
+    /// Held during a test write.
     testing: Arc<tokio::sync::Mutex<()>>,
 }
 
@@ -85,7 +85,7 @@ impl Bucket {
 /// The bucket of this node, for the statements and deletions that depend on its log or its checkpoint.
 pub(crate) struct BucketHandle {
     replica: Arc<Replica>,
-    /// Not set if the objects are in the data directory.
+    /// Unset if the objects are in the data directory.
     opened: OnceLock<Arc<Bucket>>,
 }
 
@@ -141,11 +141,11 @@ impl BucketHandle {
         self.log().map_or(Duration::ZERO, |log| log.waited())
     }
 
-    /// Tests whether the store takes a write of this node. `None` if it gives no answer in good time.
+    /// Tests whether the store accepts a write from this node. Returns `None` if the store does not respond in time.
     pub(crate) async fn test_write(&self) -> Option<bool> {
         let bucket = self.get()?.clone();
         let written = async {
-            // A request to a silent store outlasts the wait, and such requests must not pile up.
+            // A request to an unresponsive store outlasts the timeout, and such requests must not pile up.
             let turn = bucket.testing.clone().lock_owned().await;
             blocking(move || (bucket.store.test_write(), turn).0).await.is_ok()
         };
@@ -163,8 +163,9 @@ impl BucketHandle {
             .sample(&[], log.waited().as_secs_f64());
     }
 
-    /// Waits for work that needs the log, unless the bucket stops accepting the log. The work is then dropped, and `state` says what
-    /// has become of it. Work that would begin during such an outage fails at once with 58030.
+    /// Waits for work that needs the log, unless the bucket stops accepting the log. The work is then dropped, and the error has
+    /// the SQLSTATE `state`, which describes the outcome. Work that would begin during such an outage fails immediately
+    /// with 58030.
     pub(crate) async fn unless_stalled<T>(
         &self,
         state: SqlState,

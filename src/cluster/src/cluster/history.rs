@@ -1,9 +1,9 @@
-//! Keeps an older history of a cluster from deleting what a later one wrote to an object store outside the data folder.
+//! Keeps an older history of a cluster from deleting what a later one wrote to an object store outside the data directory.
 //!
-//! A data folder can go back in time while its store does not. Garbage collection would then take the newer objects for leftovers of a crash.
-//! So the leader keeps a record in the store of how far its history got. It checks and renews the record when its term begins, before each
-//! publish, before each deletion, and every few seconds while the log grows. A leader that finds a record which is not part of its own history
-//! changes nothing in the store and stops.
+//! A data directory can go back in time while its store does not. Garbage collection would then mistake the newer objects for
+//! leftovers of a crash. The leader therefore keeps a record of its history's progress in the store. It checks and renews the
+//! record when its term begins, before each publish, before each deletion, and every few seconds while the log grows. A leader
+//! that finds a record that is not part of its own history changes nothing in the store, and stops.
 
 mod kept;
 mod ledger;
@@ -26,24 +26,24 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
-/// Between records of a log that grows without publishes. It bounds the age of a copy that is not recognised.
+/// The interval between records while the log grows without publishes. It bounds the age of a copy that goes undetected.
 const RENEW: Duration = Duration::from_secs(10);
-/// How long a fail-over or a shutdown waits for the store. Publishes and deletions wait for it in any case.
+/// How long a failover or a shutdown waits for the store. Publishes and deletions always wait for it.
 const WAIT_MAX: Duration = Duration::from_secs(1);
-/// How long a finished job waits for a store in trouble before its work is given up, and the pause between attempts.
+/// How long a finished job waits for a failing store before its result is discarded, and the pause between attempts.
 const JOB_PATIENCE: Duration = Duration::from_secs(300);
 const JOB_RETRY: Duration = Duration::from_millis(500);
 
-/// This node's part in the history records of the object store.
+/// Checks and renews the history records in the object store for this node.
 pub(crate) struct History {
     replica: Arc<Replica>,
     bucket: Arc<BucketHandle>,
     leadership: Arc<Leadership>,
-    /// Not set if the objects are in the data folder, where they go back in time with it.
+    /// Unset if the objects are in the data directory, because they then go back in time with it.
     ledger: OnceLock<Mutex<Ledger>>,
-    /// The node was opened by `quiver recover`, which decides itself what to do about the records.
+    /// Whether the node was opened by `quiver recover`, which handles the records itself.
     is_recovering: AtomicBool,
-    /// The terms in which this node last began to serve, and how far earlier leaders had got.
+    /// The terms in which this node last began to serve, and the progress of the earlier leaders.
     inherited: Mutex<Option<(ServingTerms, Progress)>>,
     renewal: Mutex<Renewal>,
     /// Held by the background task that renews the record.
@@ -55,13 +55,13 @@ pub(crate) struct History {
 
 #[derive(Debug, Default)]
 struct Renewal {
-    /// What the last attempt recorded; `None` if it failed.
+    /// The progress that the last attempt recorded, or `None` if it failed.
     recorded: Option<Progress>,
-    /// When the next background attempt may begin; `None`: at once.
+    /// When the next background attempt may begin. `None` means immediately.
     not_before: Option<Instant>,
 }
 
-/// A cluster's leader at one moment.
+/// This node's state as the leader at one moment.
 struct Leader<'a> {
     history: &'a History,
     inherited: Progress,
@@ -109,7 +109,7 @@ impl DeletionGuard for Guard {
         let Some(ledger) = history.ledger.get() else { return Ok(paths) };
         let mut ledger = ledger.lock();
         match history.record_in(&mut ledger)? {
-            // The check is what protects other histories. A store that is full takes no record until something is deleted.
+            // It is the check that protects other histories. A full store accepts no record until something is deleted.
             Recorded::Written | Recorded::Unwritten(_) => {}
             Recorded::Overtaken(why) => return Err(history.overtaken(&why)),
         }
@@ -147,17 +147,17 @@ impl History {
         self.failure.get().cloned()
     }
 
-    /// How far earlier leaders had got when this node last began to serve.
+    /// The progress of the earlier leaders when this node last began to serve.
     pub(crate) fn inherited(&self) -> Option<Progress> {
         self.inherited.lock().as_ref().map(|(_, progress)| progress.clone())
     }
 
-    /// Has the next round of background work renew the record.
+    /// Makes the next round of background maintenance renew the record.
     pub(crate) fn renew_soon(&self) {
         self.renewal.lock().not_before = None;
     }
 
-    /// Waits for a renewal that is under way.
+    /// Waits for a renewal that is in progress.
     pub(crate) async fn finish(&self) {
         drop(self.renewing.lock().await);
     }
@@ -200,7 +200,8 @@ impl History {
         self.failure().map_or(Ok(()), Err)
     }
 
-    /// Records that this history may name the objects which a job has written, so that no older one takes them for leftovers.
+    /// Records that this history may refer to the objects that a job has written, so that no older history deletes them as
+    /// leftovers.
     pub(crate) async fn record_before_publish(self: &Arc<Self>, cancel: &Arc<AtomicBool>) -> Result<()> {
         if self.ledger.get().is_none() {
             return Ok(());
@@ -223,7 +224,8 @@ impl History {
         }
     }
 
-    /// Renews the record in the background, if it is time to and the log has grown. Called in each round of the leader.
+    /// Renews the record in the background, if that is due and the log has grown. The leader calls this in each maintenance
+    /// round.
     pub(crate) fn renew_record_if_due(self: &Arc<Self>) {
         let is_early = self.renewal.lock().not_before.is_some_and(|at| at > Instant::now());
         if is_early || self.is_recorded() {
@@ -264,8 +266,8 @@ impl History {
         }
     }
 
-    /// Makes this history the store's newest one, and keeps the objects that another one may need. Returns the objects that the manifests name
-    /// and the store lacks. Blocks.
+    /// Makes this history the store's newest one, and protects the objects that another history may need. Returns the objects
+    /// that the manifests name and the store lacks. Blocks.
     pub(crate) fn take_store_over(&self) -> Result<Vec<String>> {
         let Some(ledger) = self.ledger.get() else { return Ok(Vec::new()) };
         Ok(ledger.lock().take_over(&self.leader()?)?.missing)
@@ -308,7 +310,7 @@ impl History {
             }
             Recorded::Overtaken(why) => why,
         };
-        // A deposed leader finds the records of its successor, which is no fault.
+        // A deposed leader finds the records of its successor, which is not an error.
         let raft = self.replica.proposer.raft()?;
         futures::future::try_join_all(self.replica.groups().map(|group| raft.read_index(group))).await?;
         if self.replica.terms() != terms {
@@ -318,7 +320,7 @@ impl History {
         tracing::error!(detail = why, hint = error.hint(), "{error}");
         let mut failure = error;
         if let Some(nodes) = self.replica.nodes.as_ref().filter(|_| !self.replica.is_sole_voter()) {
-            // This state makes the next start wait for a node that has the later history, and learn anew from it.
+            // This SQLSTATE makes the next start wait for a node that has the later history, and copy its state from that node.
             failure = Error::new(SqlState::SNAPSHOT_TOO_OLD, failure.message().to_owned());
             nodes.standing.fail(failure.clone());
         }
@@ -347,17 +349,17 @@ impl History {
         let mut renewal = self.renewal.lock();
         renewal.recorded = matches!(recorded, Ok(Recorded::Written)).then_some(leader.current);
         if matches!(recorded, Ok(Recorded::Overtaken(_))) {
-            // The background task asks a quorum and stops the node.
+            // The background task confirms the leadership with a quorum, and stops the node.
             renewal.not_before = None;
         }
         recorded
     }
 
-    /// This node as the leader that it became in `begin_history`; 57P03 if those terms have ended.
+    /// This node's state as the leader of the terms passed to `begin_term`. Fails with 57P03 if those terms have ended.
     fn leader(&self) -> Result<Leader<'_>> {
         let (terms, inherited) = self.inherited.lock().clone().ok_or_else(not_leading)?;
         let current = self.progress()?;
-        // Checked afterwards, so that `current` has no entry of a successor.
+        // The terms are checked afterwards, so that `current` includes no entry of a successor.
         if self.replica.terms() != Some(terms) {
             return Err(not_leading());
         }
@@ -390,7 +392,7 @@ impl History {
         )
     }
 
-    /// Renews the record for an upload. Uploads that wait at the same time share one renewal.
+    /// Renews the record for an upload. Concurrent uploads share one renewal.
     pub(crate) async fn record_upload(self: &Arc<Self>, cancel: &Arc<AtomicBool>) -> Result<()> {
         let finished_at = Instant::now();
         let mut recorded_at = self.upload_recorded_at.lock().await;

@@ -1,4 +1,4 @@
-//! Whether this node is the leader, and the checks that make its reads linearizable.
+//! Tracks whether this node is the leader, and provides the checks that make its reads linearizable.
 
 pub(crate) mod election;
 
@@ -24,20 +24,21 @@ impl Leadership {
         Leadership { replica, bucket, serving_terms: watch::Sender::new(ServingTerms::new()) }
     }
 
-    /// Whether sessions are served here.
+    /// Whether this node serves sessions as the leader.
     pub fn is_serving(&self) -> bool {
         let serving_terms = self.serving_terms.borrow();
         !serving_terms.is_empty() && self.replica.terms().is_some_and(|terms| terms == *serving_terms)
     }
 
-    /// Tells when this node begins or ends to serve sessions; the value is whether it does.
+    /// Waits until this node serves as the leader if `wanted` is true, and until it does not otherwise.
     pub async fn wait_until_serving_is(&self, wanted: bool) {
         let mut serving_terms = self.serving_terms.subscribe();
         // The sender lives as long as the cluster.
         let _ = serving_terms.wait_for(|serving_terms| serving_terms.is_empty() != wanted).await;
     }
 
-    /// Returns once everything that was acknowledged anywhere before the call can be read here; 57P03 if this node does not lead.
+    /// Waits until every commit that was acknowledged before the call can be read here. Fails with 57P03 if this node is not the
+    /// leader.
     pub(crate) async fn wait_readable(&self, group: &DataGroup) -> Result<()> {
         group.leader_term()?;
         if self.replica.reads_alone(group) {
@@ -50,7 +51,7 @@ impl Leadership {
         Box::pin(self.read_index(group)).await
     }
 
-    /// Returns if a quorum says that this node leads, whatever its clock does.
+    /// Confirms with a quorum that this node is the leader, without relying on its clock.
     pub(crate) async fn read_index(&self, group: &DataGroup) -> Result<()> {
         if !self.is_serving() {
             return Err(Error::new(
@@ -63,12 +64,12 @@ impl Leadership {
         meta.and(data).map(drop)
     }
 
-    /// 57P03 on a node that follows: what sessions share in memory is on the leader.
+    /// Fails with 57P03 on a follower, because the state that sessions share in memory is on the leader.
     pub fn require_leader(&self) -> Result<()> {
         self.replica.meta.leader_term().map(drop)
     }
 
-    /// Fails unless this node still leads a group, whoever believes what. Blocks.
+    /// Fails unless this node is still the leader of a group. A quorum confirms that if other nodes vote. Blocks.
     pub(crate) fn confirm_leader(&self, group: &DataGroup) -> Result<()> {
         group.leader_term()?;
         match self.replica.is_sole_voter() {
@@ -77,12 +78,12 @@ impl Leadership {
         }
     }
 
-    /// Whether that node leads, as far as this one knows.
+    /// Whether `node` is the leader, as far as this node knows.
     pub fn is_led_by(&self, node: NodeId) -> bool {
         self.replica.nodes.as_ref().is_some_and(|nodes| *nodes.leader.borrow() == Some(node))
     }
 
-    /// Returns once another node than this one leads: what it serves goes on nowhere else.
+    /// Waits until a node other than `node` is the leader. The sessions that `node` served cannot continue anywhere else.
     pub async fn leader_is_not(&self, node: NodeId) {
         let Some(nodes) = &self.replica.nodes else { return std::future::pending().await };
         let mut leader = nodes.leader.subscribe();

@@ -1,5 +1,7 @@
-//! Background work on the leader: finds what shards need, runs it on blocking threads, proposes the result, drops what nobody
-//! names any more. Writers wait here when memory is short. Knows no format: storage does the work.
+//! Schedules background maintenance on the leader. It finds the jobs that shards need, runs them on blocking threads, proposes
+//! their results, and deletes unreferenced objects. Writers wait here when memory is short.
+//!
+//! The storage crate does the actual work, so this module does not depend on any file format.
 
 mod agenda;
 mod backlog;
@@ -34,17 +36,18 @@ use verification::VerificationPasses;
 pub(super) use disks::DiskAdmission;
 pub(super) use mirror::Mirror;
 
-/// How long a round waits if nobody wakes it.
+/// The pause between rounds, unless the scheduler is woken.
 const ROUND: Duration = Duration::from_millis(200);
 /// The pause after a round that has failed.
 const AFTER_FAILURE: Duration = Duration::from_secs(1);
-/// Between looks at the memory of a writer that waits for some.
+/// How often a writer that waits for memory checks again.
 const ADMISSION_POLL: Duration = Duration::from_millis(10);
 /// The longest that a writer waits for a spill before it stages its next rows.
 const SPILL_WAIT_MAX: Duration = Duration::from_secs(2);
-/// It stops waiting sooner if it finds no flush or spill running this many times in a row.
+/// A writer stops waiting sooner if it finds no flush or spill running this many times in a row.
 const IDLE_POLLS_MAX: usize = 5;
-/// The committed and staged rows of all shards may take this share of the memory limit before the largest shards give theirs up.
+/// The largest shards are flushed or spilled once the committed and staged rows of all shards exceed the memory limit divided by
+/// this.
 const UNFLUSHED_SHARE: usize = 3;
 
 /// A job that is running now, for pg_stat_progress_create_index.
@@ -54,17 +57,17 @@ pub struct RunningJob {
     pub database: DatabaseId,
     /// The table.
     pub table: TableId,
-    /// What is done.
+    /// The work that the job does.
     pub job: Job,
-    /// Rows done, rows in all, and how to stop it.
+    /// The job's progress in rows, and its cancellation flag.
     pub control: JobControl,
     /// A number that no other job of this process has.
     pub id: u64,
-    /// When it began, in microseconds since 1970.
+    /// When the job began, in microseconds since 1970.
     pub started_us: i64,
-    /// Nobody waits for it: it is stopped when somebody begins to wait for such work.
+    /// Whether the job gives way: no statement waits for it, and it is cancelled when one begins to wait for work on its shard.
     yields: bool,
-    /// It runs on a thread that yields the processors to all others.
+    /// Whether the job runs on a low-priority thread, which yields the CPUs to all other threads.
     is_gentle: bool,
 }
 
@@ -83,13 +86,13 @@ impl RunningJob {
     }
 }
 
-/// Maintenance that a statement or another node asks for. Its jobs use most parts of the node, so this borrows the whole node.
+/// Maintenance that a statement or another node requests. Its jobs use most parts of the node, so this borrows the whole node.
 #[derive(Clone, Copy, Debug)]
 pub struct Maintenance<'a> {
     pub(super) cluster: &'a Arc<Cluster>,
 }
 
-/// The scheduler of background work.
+/// The scheduler of background maintenance.
 #[derive(Debug)]
 pub(crate) struct Scheduler {
     state: Mutex<State>,
@@ -98,19 +101,19 @@ pub(crate) struct Scheduler {
     verification: VerificationPasses,
     /// Threads for merges.
     threads: Arc<Semaphore>,
-    /// Index builds have half as many of their own: a merge of large segments takes long, and what has no index is searched row by row
-    /// meanwhile.
+    /// Separate threads for index builds, half as many as for merges. A merge of large segments takes long, and segments without
+    /// an index would be searched row by row meanwhile.
     build_threads: Arc<Semaphore>,
     build_memory: BuildMemory,
-    /// Flushes have one of their own, so that back-pressure can always end.
+    /// Flushes have their own thread, so that backpressure can always end.
     flush_thread: Arc<Semaphore>,
-    /// One sweep at a time.
+    /// Allows one garbage collection at a time.
     sweeping: Arc<Semaphore>,
     thread_count: usize,
     wake: Notify,
-    /// Counts jobs that ended.
+    /// The number of jobs that have ended.
     ended: watch::Sender<u64>,
-    /// A writer is waiting for memory: flush or spill the largest shard.
+    /// Set while a writer waits for memory. The next round then flushes or spills the largest shard.
     pressure: AtomicBool,
     stopping: AtomicBool,
     task: Mutex<Option<JoinHandle<()>>>,
@@ -119,16 +122,16 @@ pub(crate) struct Scheduler {
 #[derive(Debug, Default)]
 struct State {
     running: Vec<RunningJob>,
-    /// Shards whose work statements wait for, and how many do.
+    /// The shards whose jobs statements wait for, with the number of those statements.
     awaited: HashMap<ShardId, usize>,
     next_id: u64,
-    /// Shards that need a job, and since when they have not finished one.
+    /// The shards that need a job, with the time since which they have waited without finishing one.
     waiting: HashMap<ShardId, Instant>,
     /// Shards whose last job failed, with the time at which they may try again and the kind of that job.
     backing_off: HashMap<ShardId, (Instant, JobKind)>,
-    /// Shards that no table names, with the reads that may still want them.
+    /// The shards that belong to no table, each with a mark of the reads that may still use it.
     orphans: HashMap<ShardId, u64>,
-    /// When objects of dropped shards are looked for again.
+    /// When the next sweep for objects of dropped shards is due.
     sweep_at: Option<Instant>,
     /// After a failure, when the deletion of released objects is tried again.
     release_at: Option<Instant>,
@@ -162,7 +165,7 @@ impl Scheduler {
         }
     }
 
-    /// Starts rounds; they end when the cluster is dropped or stopped.
+    /// Starts the maintenance rounds. They end when the cluster is dropped or stopped.
     pub(crate) fn start(cluster: &Arc<Cluster>) {
         let scheduler = cluster.scheduler.clone();
         let weak = Arc::downgrade(cluster);
@@ -173,7 +176,7 @@ impl Scheduler {
                 let Some(cluster) = weak.upgrade() else { return };
                 note_releases(&cluster.replica);
                 let own = scheduler.clone();
-                // A bug in one round must not be the end of all flushes.
+                // A panic in one round must not stop all later flushes.
                 if let Err(panic) = tokio::spawn(async move { own.round(&cluster).await }).await {
                     tracing::error!(
                         %panic,
@@ -183,7 +186,7 @@ impl Scheduler {
                     tokio::time::sleep(AFTER_FAILURE).await;
                 }
             }
-            // A renewal writes to the data folder, which is about to be unlocked.
+            // A renewal writes to the data directory, which is about to be unlocked.
             if let Some(cluster) = weak.upgrade() {
                 cluster.history.finish().await;
             }
@@ -195,7 +198,7 @@ impl Scheduler {
         self.stopping.load(Ordering::Acquire)
     }
 
-    /// Looks again soon.
+    /// Starts the next round without waiting for its interval.
     pub(crate) fn wake(&self) {
         self.wake.notify_one();
     }
@@ -271,7 +274,7 @@ impl Scheduler {
         agenda.unflushed.total() as usize > cluster.memory().limit_bytes() / UNFLUSHED_SHARE
     }
 
-    /// Waits while all shards together have many rows in memory, and flushes or spills are making them fewer.
+    /// Waits while all shards together have many rows in memory, and flushes or spills are reducing them.
     pub(crate) async fn keep_pace_with_flushes(&self, cluster: &Cluster) {
         let frees_memory = |it: &RunningJob| matches!(it.job.kind, JobKind::Flush | JobKind::Spill);
         let (deadline, mut idle_polls) = (Instant::now() + SPILL_WAIT_MAX, 0);
@@ -297,7 +300,7 @@ impl Scheduler {
         }
     }
 
-    /// Waits while memory is short and flushing can help; 53400 past the limit.
+    /// Waits while memory is short and flushing can help. Fails with 53400 if that takes too long.
     pub(crate) async fn admit_write(&self, cluster: &Cluster) -> Result<()> {
         let memory = cluster.memory();
         let high = memory.limit_bytes() / 10 * 9;
@@ -312,7 +315,7 @@ impl Scheduler {
                 agenda.unflushed.total()
             };
             if (unflushed as usize) < memory.limit_bytes() / 16 {
-                // It is not rows that fill the memory: the reservation decides.
+                // Something other than rows fills the memory, so the writer's own reservation decides.
                 return Ok(());
             }
             if Instant::now() >= deadline {

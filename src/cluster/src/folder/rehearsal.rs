@@ -1,14 +1,15 @@
-//! A temporary copy of a data folder's log, on which `quiver recover` finds out what it would lose before it changes anything.
+//! Makes a temporary copy of a data directory's log, on which `quiver recover` finds out what it would lose before it changes
+//! anything.
 
 use super::{Folder, PARTS, cannot};
 use quiver_base::Result;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-/// The copy's name within the data folder.
+/// The copy's name within the data directory.
 const NAME: &str = "rehearsal";
 
-/// A data folder without objects, which is removed when this is dropped.
+/// A copy of the data directory without its objects. It is removed when this is dropped.
 #[derive(Debug)]
 pub(crate) struct Rehearsal(PathBuf);
 
@@ -30,7 +31,7 @@ impl Drop for Rehearsal {
 }
 
 impl Folder {
-    /// Copies everything but objects and cache. It replaces a copy that a crash has left.
+    /// Copies everything except the objects and the cache. Replaces a copy that a crash has left behind.
     pub(crate) fn copy_for_rehearsal(&self) -> Result<Rehearsal> {
         let rehearsal = Rehearsal(self.dir.join(NAME));
         let fill = |to: &Path| {

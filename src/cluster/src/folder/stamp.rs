@@ -1,4 +1,4 @@
-//! Finds out whether files in a node's log folder were replaced by copies, whichever program copied them.
+//! Detects whether files in a node's log directory were replaced by copies, whichever program copied them.
 //!
 //! A program can copy contents and modification times, but it cannot choose when a file was created. The file `STAMP` contains its own creation
 //! time, and the node replaces it with a new file at each start and stop, and several times a second while the log grows. An older stamp that is
@@ -17,7 +17,7 @@ use std::time::UNIX_EPOCH;
 const FILE: &str = "STAMP";
 const TEMPORARY: &str = "STAMP.tmp";
 const TITLE: &str = "Quiver stamp 1";
-/// A file in the same folder that every start of a node rewrites.
+/// A file in the same directory that every start of a node rewrites.
 const REWRITTEN: &str = "INCARNATIONS";
 
 /// Replaces the stamp. Without `is_durable` a power cut may leave an older or an empty one, which raises no false alarm.
@@ -38,7 +38,7 @@ pub(crate) fn renew(dir: &Path, is_durable: bool) -> io::Result<()> {
     if is_durable { File::open(dir)?.sync_all() } else { Ok(()) }
 }
 
-/// Whether files in the folder were replaced by copies since the node last ran.
+/// Whether files in the directory were replaced by copies since the node last ran.
 pub(crate) fn is_put_back(dir: &Path) -> bool {
     is_in_another_file(&dir.join(FILE)) || has_backdated_file(dir)
 }

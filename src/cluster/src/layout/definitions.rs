@@ -1,4 +1,4 @@
-//! A table's definition on its way to a query node, which makes the same layout of it as the gateway has.
+//! Sends a table's definition to a query node, which derives the same layout from it as the gateway.
 
 use super::{IndexCompiler, Layouts};
 use hashbrown::HashMap;
@@ -10,17 +10,17 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_128;
 
-/// The definitions that a query node remembers.
+/// The most definitions that a query node caches.
 const RECEIVED_MAX: usize = 16_384;
 
 /// A table as the catalog stores it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Definition {
-    /// Covers all that the layout depends on.
+    /// A hash of everything that the layout depends on.
     pub(crate) digest: u128,
-    /// It is left out for a node that probably knows the digest.
+    /// The table as JSON. It is omitted for a node that probably knows the digest.
     json: Option<String>,
-    /// The indexes that are left out of it, because only a replica can compile them.
+    /// The indexes that the definition omits, because only a replica can compile them.
     #[serde(skip)]
     pub(crate) left_out: Vec<IndexId>,
 }
@@ -77,7 +77,7 @@ impl ReceivedTables {
         ReceivedTables { layouts, by_digest: Mutex::default() }
     }
 
-    /// Returns `None` if the digest came alone and is not known here.
+    /// Returns the table and its layout, or `None` if only the digest was sent and this node does not know it.
     pub(crate) fn get(&self, definition: &Definition) -> Result<Option<ReceivedTable>> {
         if let Some(known) = self.by_digest.lock().get(&definition.digest) {
             return Ok(Some(known.clone()));

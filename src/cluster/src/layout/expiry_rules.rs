@@ -1,5 +1,5 @@
-//! Compiles and caches the time to live of each table. It is no part of the layout, so that query and data nodes, which cannot compile
-//! expressions, still work for such a table.
+//! Compiles and caches the time to live of each table. It is not part of the layout, so that query and data nodes, which cannot
+//! compile expressions, can still work on such a table.
 
 use super::{KeyPart, LAYOUTS_MAX, Layouts, column_def};
 use hashbrown::HashMap;

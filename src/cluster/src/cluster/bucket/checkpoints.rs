@@ -18,14 +18,15 @@ use std::time::{Duration, Instant};
 
 /// The time between checks whether a checkpoint is due.
 const ROUND: Duration = Duration::from_millis(100);
-/// The time between the checkpoints of a growing log, if no log follows them.
+/// The time between checkpoints while the log grows, if the bucket holds no log (disk durability).
 const PERIOD: Duration = Duration::from_secs(60);
 /// The pause after a checkpoint, as a multiple of the time that it took. The shorter one applies if deletions or a long log wait.
 const PAUSE_FACTOR: u32 = 50;
 const URGENT_PAUSE_FACTOR: u32 = 4;
 /// An upload that a slow store has delayed must not cause a longer pause than this.
 const PAUSE_MAX: Duration = Duration::from_secs(600);
-/// The pause grows by this much with each failure. After a full store has refused so many uploads in a row, deletions stop waiting.
+/// The pause grows by `RETRY` with each failure. After a full store has refused `REFUSALS_MAX` uploads in a row, deletions stop
+/// waiting for a checkpoint.
 const RETRY: Duration = Duration::from_secs(1);
 const REFUSALS_MAX: u32 = 3;
 /// A checkpoint is due when a start would have to read this many pieces, or this many bytes and more than the checkpoint has.
@@ -52,21 +53,21 @@ struct State {
     bytes: u64,
     /// When the last attempt ended or the term began, and how long that attempt took.
     last: Option<(Instant, Duration)>,
-    /// The attempts in a row that have failed.
+    /// The number of consecutive failed attempts.
     failures: u32,
-    /// The attempts in a row in which the store had no room for the checkpoint.
+    /// The number of consecutive attempts in which the store had no room for the checkpoint.
     refusals: u32,
     /// The sequence number of the last attempt. A failed upload may still arrive, and must not replace a later one.
     sequence: u64,
 }
 
 impl Checkpoints {
-    /// Forgets what an earlier term knew. The objects that it did not delete are found by the sweeps of the new one.
+    /// Resets the state of an earlier term. The sweeps of the new term find the objects that were not deleted.
     pub(super) fn begin_term(&self) {
         *self.state.lock() = State { last: Some((Instant::now(), Duration::ZERO)), ..State::default() };
     }
 
-    /// Returns the name of the checkpoint after those of a listing.
+    /// Returns the name for the next checkpoint, which sorts after those in the listing.
     fn begin_upload(&self, listing: &Listing, header: &Header, log: u64) -> CheckpointName {
         let mut state = self.state.lock();
         // An upload that seems to fail may have arrived, so nothing is known of the newest checkpoint until one succeeds.
@@ -111,7 +112,7 @@ impl BucketSync {
             let sync = self.clone();
             let responds = blocking(move || sync.history.confirm());
             tokio::time::timeout(RESPONSE_WAIT, responds).await.map_err(silent)??;
-            // The task keeps its turn until the upload has ended, even if the caller stops waiting.
+            // The task holds the upload lock until the upload has ended, even if the caller stops waiting.
             let (sync, bucket) = (self.clone(), bucket.clone());
             let task = tokio::spawn(async move { sync.checkpoint_and_delete(&bucket).await });
             let ended = tokio::time::timeout(UPLOAD_WAIT, task).await.map_err(silent)?;
@@ -166,7 +167,7 @@ impl BucketSync {
         let gives_up = {
             let mut state = bucket.checkpoints.state.lock();
             state.last = Some((Instant::now(), begun.elapsed()));
-            // It is reset once the deletions have succeeded, too.
+            // The count is reset once both the upload and the deletions have succeeded.
             state.failures += 1;
             state.refusals >= REFUSALS_MAX
         };
@@ -181,7 +182,8 @@ impl BucketSync {
         uploaded.map(|_| bucket.checkpoints.state.lock().failures = 0)
     }
 
-    /// A full store accepts no checkpoint until something is deleted. With `gives_up`, the stale checkpoint is deleted first. Blocks.
+    /// Deletes the objects whose deletion was postponed. With `gives_up`, the stale checkpoint is deleted first, because a full
+    /// store accepts no checkpoint until something is deleted. Blocks.
     fn delete_postponed(&self, bucket: &Bucket, paths: HashSet<String>, gives_up: bool) -> Result<()> {
         if gives_up {
             let listing = bucket.store.list()?;
@@ -216,7 +218,7 @@ impl BucketSync {
         log: Option<u64>,
     ) -> Result<Ends> {
         let (raft, sync, store) = (self.replica.proposer.raft()?, self.clone(), bucket.store.clone());
-        // The listing comes first, so that it has nothing of a leader that this node does not know of yet.
+        // The listing comes first, so that it contains nothing from a leader that this node does not know of yet.
         let listing =
             blocking(move || store.list().and_then(|it| sync.history.confirm().map(|()| it))).await?;
         let mut header = self.header(&raft)?;

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 #[derive(Debug, Default)]
 pub(super) struct Lease {
-    /// When it ends, in microseconds since the machine started.
+    /// The end of the lease, in microseconds since the machine started.
     until: AtomicU64,
     renewing: Arc<tokio::sync::Mutex<()>>,
 }
@@ -76,7 +76,7 @@ impl BucketHandle {
         let (bucket, renewing) = (bucket.clone(), log.lease.renewing.clone());
         if log.lease.holds_at(now) {
             if let Ok(turn) = renewing.try_lock_owned() {
-                // A failure shows when the lease has ended.
+                // A failure is reported once the lease has ended.
                 drop(tokio::task::spawn_blocking(move || (bucket.confirm(&log), turn).0));
             }
             return Ok(());

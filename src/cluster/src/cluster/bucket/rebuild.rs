@@ -26,14 +26,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// The pieces that are read concurrently, and their bytes.
+/// Limits on the number and the bytes of the pieces that are read concurrently.
 const PIECES_AT_ONCE: usize = 64;
 const PIECE_BYTES_AT_ONCE: u64 = 64 << 20;
-/// How often the bucket is listed again, if a checkpoint of the fenced server replaces the objects that are being read.
+/// How often a read is attempted, each time with a new listing, if a checkpoint of the fenced server replaces the objects.
 const TRIES: usize = 3;
 
 impl ClusterConfig {
-    /// Whether this server takes its state from the bucket. A node that names others takes it from them.
+    /// Whether this server takes its state from the bucket. A node whose `--join` names other nodes takes it from them.
     pub(super) fn can_start_from_bucket(&self) -> bool {
         let names_others =
             self.nodes.as_ref().is_some_and(|it| it.join.iter().any(|to| *to != it.rpc.address));
@@ -71,7 +71,7 @@ pub(in crate::cluster) async fn start_from_bucket(config: &ClusterConfig) -> Res
     .await
 }
 
-/// Fills an empty data directory with what its object store has. Returns the moment of that state, in microseconds since 1970.
+/// Fills an empty data directory from its object store. Returns the time of that state, in microseconds since 1970.
 /// [`recover_as_single_node`](crate::recover_as_single_node) must follow.
 pub async fn fill_from_bucket(config: ClusterConfig) -> Result<u64> {
     blocking(move || {
@@ -115,7 +115,8 @@ impl Source {
             .map(|(listing, head)| (listing, head.map(|head| head.last)))
     }
 
-    /// Reads objects of a listing. A checkpoint of the last writer may delete them meanwhile, or between two pages of the listing.
+    /// Calls `read` with a listing, and retries with a new listing if objects are missing. A checkpoint of the last writer may
+    /// delete them meanwhile, or between two pages of the listing.
     fn with_listing<T>(
         &self,
         mut listing: Listing,
@@ -140,7 +141,8 @@ impl Source {
         let url = redact_url(self.config.object_store.as_deref().unwrap_or_default());
         let (owner, node) = (ownership::read_owner(&self.objects, &url)?, self.folder.node);
         if owner == 0 {
-            // The receipt makes a later start in the default mode upload a checkpoint, so that its rows are not taken for none.
+            // The receipt makes a later start in the default mode upload a checkpoint, so that the store is not mistaken for an
+            // unused one.
             let token = Receipt::open(&self.config.data_dir, RECEIPT_FILE)?.prepare(1, 0)?;
             self.store.found(&Header {
                 cluster: node.0,
@@ -163,7 +165,7 @@ impl Source {
         }
     }
 
-    /// Fences the writer with this header, and writes the directory. Returns the moment of its state.
+    /// Fences the writer that has this header, and writes the data directory. Returns the time of the restored state.
     fn rebuild(&mut self, mut listing: Listing, writer: Option<Header>) -> Result<u64> {
         let mut fence = None;
         if let Some(writer) = writer {
@@ -172,7 +174,7 @@ impl Source {
                 .begin_anew(writer.node, Joined { cluster: writer.cluster, replica: writer.replica })?;
             let number = listing.log.last().map_or(0, |last| last.number) + 1;
             let token = Receipt::open(&self.config.data_dir, RECEIPT_FILE)?.prepare(number, 0)?;
-            // `is_alone` tells the leader of a cluster that this is no late fence of one of its own nodes.
+            // `is_alone` tells the leader of a cluster that this is not a late fence from one of its own nodes.
             let header = Header { token, is_alone: true, is_closed: false, ..writer };
             let (own_number, later) = self.store.fence(&listing, &header)?;
             // Another server may have started between the first listing and the fence.

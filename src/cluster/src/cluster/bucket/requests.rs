@@ -6,21 +6,21 @@ use quiver_storage::Objects;
 use std::fmt::Debug;
 use std::sync::Arc;
 
-/// An object store, by paths below `recovery/`.
+/// An object store, addressed by paths below `recovery/`.
 pub(super) trait Requests: Debug + Send + Sync {
     /// The sorted paths and sizes of the objects below a directory, after the path `after`.
     fn list(&self, directory: &str, after: Option<&str>) -> Result<Vec<(String, u64)>>;
-    /// A known size saves a request.
+    /// Reads an object. Passing its size in `bytes` saves a request.
     fn get(&self, path: &str, bytes: Option<u64>) -> Result<Bytes>;
     fn put(&self, path: &str, bytes: &[u8]) -> Result<()>;
-    /// Returns false if the object exists. The first attempt of a repeated request may have created it.
+    /// Creates an object, or returns false if it exists. The first attempt of a retried request may have created it.
     fn put_new(&self, path: &str, bytes: &[u8]) -> Result<bool>;
     fn delete(&self, paths: &[String]) -> Result<()>;
     /// Whether the objects are files of this machine.
     fn is_local(&self) -> bool {
         false
     }
-    /// Ends the requests in progress.
+    /// Aborts the requests in progress.
     fn close(&self) {}
 }
 

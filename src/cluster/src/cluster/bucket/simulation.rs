@@ -1,4 +1,5 @@
-//! Single servers that take a bucket over from each other, in simulated time. Any of them may be paused at any request, and answers get lost.
+//! Simulates single servers that take a bucket over from each other. A server may be paused at any request, and responses get
+//! lost.
 //!
 //! Fences, pieces, leases, checkpoints and pruning are the real ones. Raft and the tables are left out: the state is a list of commits.
 //! Every acknowledged commit must be in the state of every read that begins later.
@@ -20,11 +21,11 @@ use std::time::Duration;
 use world::{Turn, World, now};
 
 const SERVERS: usize = 4;
-/// The commits and reads of a server that nobody stops.
+/// The number of operations that a server runs unless it is fenced.
 const STEPS: u64 = 60;
 const GROUP: GroupId = GroupId(1);
 
-/// What clients were told.
+/// The results that clients have seen.
 #[derive(Default)]
 struct History {
     /// Each commit with its position in the state.
@@ -135,7 +136,7 @@ impl Server<'_> {
 fn run(seed: u64, bug: Option<Bug>, ignores_conditions: bool) -> Vec<(usize, u64)> {
     let mut dice = Dice::new(seed);
     let mut starts: Vec<Duration> = (0..SERVERS).map(|_| Duration::from_millis(dice.below(12_000))).collect();
-    // The last server has the bucket to itself, and shows what is left of all commits.
+    // The last server has the bucket to itself, and shows whether all commits have survived.
     starts.push(Duration::from_secs(3_600));
     let (world, history) = (World::new(dice, &starts, ignores_conditions), &Mutex::new(History::default()));
     std::thread::scope(|scope| {
@@ -160,7 +161,7 @@ fn run(seed: u64, bug: Option<Bug>, ignores_conditions: bool) -> Vec<(usize, u64
                         Err(error) if ignores_conditions => {
                             assert_eq!(error.state(), SqlState::CONFIG_FILE_ERROR)
                         }
-                        // A rival has pruned what this server was reading, or has kept it from placing its fence.
+                        // A competing server has pruned what this one was reading, or has kept it from placing its fence.
                         Err(error) if number < SERVERS => {
                             let states = [SqlState::UNDEFINED_FILE, SqlState::OBJECT_IN_USE];
                             assert!(states.contains(&error.state()), "{error}");

@@ -1,4 +1,5 @@
-//! The objects under `recovery/` in an object store: checkpoints, pieces of the log, and fences. Every method blocks.
+//! Reads and writes the objects under `recovery/` in an object store: checkpoints, pieces of the log, and fences. Every method
+//! blocks.
 //!
 //! A piece and a fence share the names `log/<number>`, and each is created with a conditional write. A writer takes the numbers after
 //! its own fence, so the first object that a successor creates is in its way. Fences are never deleted, because a paused writer could
@@ -20,14 +21,14 @@ use std::time::Duration;
 
 const LOG_MAGIC: &[u8; 4] = b"QVG1";
 const CHECKPOINT_MAGIC: &[u8; 4] = b"QVR1";
-/// A fence has a header and nothing else, so a listing tells it from a piece by its length.
+/// The size of a fence. A fence has only a header, so a listing distinguishes it from a piece by its length.
 const FENCE_BYTES: u64 = 8 + 8 + 7 * 8 + 4;
-/// How far ahead a fence is placed at most, to get in front of a busy writer.
+/// The largest step by which a fence is placed ahead, to get in front of a busy writer.
 const FENCE_STEP_MAX: u64 = 64;
 const FENCE_TRIES: usize = 20;
-/// How often a fence is placed again, if it has landed behind the writer.
+/// How often fencing is attempted if the fence lands behind the writer.
 const FENCE_ROUNDS: usize = 3;
-/// How long a failing request is repeated. Callers repeat their own work, and a shutdown must not wait for long.
+/// How long a failing request is retried. Callers retry their own work, and a shutdown must not wait for long.
 const PATIENCE: Duration = Duration::from_secs(3);
 /// The object with which a node tests whether it can write.
 const TEST_OBJECT: &str = "test";
@@ -37,7 +38,7 @@ const FULL: [&str; 2] = ["507 Insufficient Storage", "QuotaExceeded"];
 /// The index and the term of the last stored entry of each group. The term is 0 if the writer did not know it.
 pub(super) type Ends = BTreeMap<GroupId, (LogIndex, Term)>;
 
-/// Who wrote an object, and when.
+/// Identifies the writer of an object, and the time of the write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Header {
     pub(super) cluster: u64,
@@ -47,7 +48,7 @@ pub(super) struct Header {
     pub(super) term: Term,
     /// A random value that the writer stored in its data directory before it wrote its fence.
     pub(super) token: u64,
-    /// In microseconds since 1970.
+    /// The time of the write, in microseconds since 1970.
     pub(super) at: u64,
     /// Whether the writer was the only replica.
     pub(super) is_alone: bool,
@@ -136,7 +137,7 @@ impl CheckpointName {
 /// The objects under `recovery/` at one moment.
 #[derive(Debug)]
 pub(super) struct Listing {
-    /// The oldest comes first.
+    /// The checkpoints, the oldest first.
     pub(super) checkpoints: Vec<CheckpointName>,
     pub(super) log: Vec<LogObject>,
 }
@@ -191,7 +192,7 @@ impl RecoveryStore {
         RecoveryStore(requests)
     }
 
-    /// Ends the requests in progress.
+    /// Aborts the requests in progress.
     pub(super) fn close(&self) {
         self.0.close();
     }
@@ -225,25 +226,27 @@ impl RecoveryStore {
         })
     }
 
-    /// Whether somebody has placed a fence after this number.
+    /// Whether the log has a fence after this number.
     pub(super) fn has_fence_after(&self, number: u64) -> Result<bool> {
         let found = self.0.list("log", Some(&log_path(number)))?;
         Ok(found.iter().filter_map(|(path, bytes)| log_object(path, *bytes)).any(|it| it.is_fence()))
     }
 
-    /// Creates the first object of the log, unless another server has. It is a fence with the term 0, and precedes the store's mark.
+    /// Creates the first object of the log, unless another server has done so. It is a fence with the term 0, and is written
+    /// before the store is marked as owned.
     pub(super) fn found(&self, header: &Header) -> Result<()> {
         self.create(1, &encode_fence(header)).map(drop)
     }
 
-    /// The server that has [founded](Self::found) a database here, if the store has nothing of it but fences.
+    /// The header of the server that has [founded](Self::found) a database here, if the store has nothing but fences of that
+    /// database.
     pub(super) fn unfinished_founder(&self, listing: &Listing) -> Result<Option<Header>> {
         let first = listing.log.first().filter(|first| first.number == 1 && listing.has_only_fences());
         let first = first.map(|first| self.read_log(*first)).transpose()?;
         Ok(first.map(|first| first.header).filter(|header| header.term == Term(0)))
     }
 
-    /// Stops all earlier writers. Returns the number of the fence, and a listing that has everything that they wrote.
+    /// Stops all earlier writers. Returns the number of the fence, and a listing that includes everything that they wrote.
     pub(super) fn fence(&self, listing: &Listing, header: &Header) -> Result<(u64, Listing)> {
         let mut later: Option<Listing> = None;
         for _ in 0..FENCE_ROUNDS {
@@ -255,7 +258,7 @@ impl RecoveryStore {
             if is_last {
                 return Ok((number, listing));
             }
-            // Either a successor has come, or the number was free because a busy writer had pruned it since the listing.
+            // Either a successor has started, or the number was free because a busy writer had pruned it since the listing.
             if listing.log.iter().any(|it| it.is_fence() && it.number > number) {
                 break;
             }
@@ -362,7 +365,7 @@ fn encode_fence(header: &Header) -> Vec<u8> {
     state_bytes::encode(LOG_MAGIC, std::iter::once(header.encode()))
 }
 
-/// The bytes of a piece. `ends` include its entries.
+/// Encodes a piece. `ends` are the log positions after its entries.
 pub(super) fn encode_piece(header: &Header, ends: &Ends, records: &Records) -> Vec<u8> {
     let ends: Vec<u64> = ends.iter().flat_map(|(group, (index, term))| [group.0, index.0, term.0]).collect();
     let parts = [header.encode(), words(&ends), write_piece(records, &Positions::new()).into()];

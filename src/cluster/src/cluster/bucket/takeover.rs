@@ -1,4 +1,4 @@
-//! What a new leader does about the bucket before it serves, and what it does before it stops.
+//! Takes over the bucket before a new leader serves, and closes the log in the bucket at shutdown.
 
 use super::lease::Lease;
 use super::store::{Ends, Header, Listing, Piece, RecoveryStore};
@@ -23,7 +23,7 @@ const CLOSE_WAIT: Duration = Duration::from_secs(3);
 pub(super) struct Head {
     /// The header of the last piece or fence.
     pub(super) last: Header,
-    /// How far the last piece reaches. It is empty if there is no piece yet.
+    /// The log positions at which the last piece ends. It is empty if there is no piece yet.
     ends: Ends,
 }
 
@@ -48,7 +48,7 @@ impl BucketSync {
             return Box::pin(self.take_log(bucket, terms)).await;
         }
         self.history.begin_term(terms).await?;
-        // The log in the bucket ends here. A checkpoint without a log keeps a later start from taking it for complete.
+        // The log in the bucket ends here. A checkpoint without a log keeps a later start from treating that log as complete.
         let receipt = self.replica.config.data_dir.join(RECEIPT_FILE);
         if receipt.exists() {
             self.upload_checkpoint(bucket, None).await?;
@@ -110,7 +110,7 @@ impl BucketSync {
         let has_lease = head.as_ref().is_some_and(|head| head.last.is_alone && !head.last.is_closed);
         let ends = match head.map(|head| head.ends).filter(|ends| reaches(&raft, ends)) {
             Some(ends) => {
-                // Without these, a server that restarts often would never shorten the log.
+                // Without the earlier counts, a server that restarts often would never prune the log.
                 log.unpruned.0.store(pieces, Ordering::Relaxed);
                 log.unpruned.1.store(bytes, Ordering::Relaxed);
                 ends
@@ -160,7 +160,7 @@ impl BucketSync {
         Error::new(state, format!("data directory \"{dir}\" lacks commits that are in its object store"))
     }
 
-    /// This node as the writer of an object.
+    /// The header for an object that this node writes now.
     pub(super) fn header(&self, raft: &RaftNode) -> Result<Header> {
         Ok(Header {
             cluster: self.replica.cluster_id(),
@@ -201,7 +201,7 @@ impl BucketSync {
     }
 }
 
-/// Whether this node has committed an entry. One that has left its log is older than its checkpoint.
+/// Whether this node has committed an entry. An entry that has been truncated from the log is older than the node's checkpoint.
 fn has_entry(raft: &RaftNode, group: GroupId, (index, term): (LogIndex, Term)) -> bool {
     let is_committed = raft.status(group).is_some_and(|status| status.commit >= index);
     let found = raft.read_log(group, LogIndex(index.0.saturating_sub(1)), index, 1).ok().flatten();

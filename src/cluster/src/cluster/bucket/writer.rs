@@ -17,7 +17,7 @@ use tokio::sync::oneshot;
 const PIECE_BYTES: usize = 8 << 20;
 /// The time between checks whether the term has ended, and between attempts after a failure.
 const ROUND: Duration = Duration::from_millis(200);
-/// The part of a request's time for which the next piece waits for the sessions that the last one has released.
+/// The next piece waits for the sessions that the last piece has released, for at most that request's duration divided by this.
 const LINGER_PART: u32 = 8;
 
 /// The log in the bucket, while one leader writes it.
@@ -25,10 +25,10 @@ const LINGER_PART: u32 = 8;
 pub(super) struct OpenLog {
     /// The number of the last object that this writer has created, and the entries up to which the log reaches with it.
     pub(super) end: Mutex<(u64, Ends)>,
-    /// The pieces, and their bytes, since the last checkpoint.
+    /// The number and the bytes of the pieces since the last checkpoint.
     pub(super) unpruned: (AtomicU64, AtomicU64),
     pub(super) lease: Lease,
-    /// Times the lease.
+    /// The clock that times the lease.
     pub(super) clock: fn() -> Duration,
     /// Whether the log has shown that this data directory has the newest history of a single server.
     pub(super) proves_history: bool,
@@ -136,7 +136,7 @@ impl Writer {
 
     fn catch_up(&self) -> Result<()> {
         self.release()?;
-        // Raft answers this after it has taken the limits, so nothing is applied that the pieces below lack.
+        // Raft responds to this only after it has accepted the apply limits, so nothing is applied that the pieces below lack.
         futures::executor::block_on(self.raft.positions())?;
         loop {
             let (bytes, ends) = self.next_piece(false)?;
@@ -169,7 +169,7 @@ impl Writer {
         self.bucket.failure().map_or(Ok(()), Err)
     }
 
-    /// Stops Raft if entries would wait for this writer for ever. Their proposers learn that the outcome is unknown.
+    /// Stops Raft if entries would wait for this writer forever. Their proposers learn that the outcome is unknown.
     fn end(&self, error: &Error) {
         if !self.log.is_stopping() && self.leads() {
             self.bucket.failure.get_or_init(|| error.clone());
@@ -207,7 +207,8 @@ impl Writer {
         Ok(self.log.append(&self.bucket.store, bytes, ends)? && self.release().map(|()| true)?)
     }
 
-    /// Handles a fence in the way. In a cluster it may be the late work of a deposed leader, which is then fenced in turn.
+    /// Handles a fence at the next number. In a cluster it may be a late write of a deposed leader, and a new fence is then
+    /// placed after it.
     fn fence_again(&self) -> Result<()> {
         let store = &self.bucket.store;
         if self.log.is_stopping() {
@@ -236,7 +237,8 @@ impl Writer {
         })
     }
 
-    /// Sessions that commit in a loop would otherwise form two parties, of which each waits for the other's request.
+    /// Waits briefly for the next commits of the sessions that were just released. Sessions that commit in a loop would otherwise
+    /// form two groups, each waiting for the other's request.
     fn linger(&self, released: u64, time: Duration) {
         let (waiting, deadline) = (self.pending(), Instant::now() + time);
         let expected = waiting + released;

@@ -1,8 +1,8 @@
 //! Lists of objects that garbage collection must leave alone, because another history may need them. An operator releases the objects by
 //! deleting the lists.
 //!
-//! A list is the text object `kept/<random name>`: a title line with the version, one path on each line, and a line with the crc32c of all
-//! before it.
+//! A list is the text object `kept/<random name>`. It has a title line with the version, one line for each path, and a line with
+//! the crc32c of everything before it.
 
 use quiver_base::{Error, Result};
 use quiver_storage::Objects;

@@ -1,4 +1,5 @@
-//! Compares one data folder with the history records of its object store, and appends to them. Knows no Raft; every method blocks.
+//! Compares one data directory with the history records of its object store, and appends to them. It does not depend on Raft.
+//! Every method blocks.
 
 use super::kept;
 use super::receipt::Receipt;
@@ -13,15 +14,15 @@ use std::sync::Arc;
 /// How often a leader reads the newest record again after another writer took the next number.
 const TRIES: usize = 5;
 
-/// What a leader knows of its own history.
+/// A leader's view of its own history.
 pub(super) trait Standpoint {
-    /// How far it was when its term began. Records of earlier leaders cannot be further.
+    /// The progress when the leader's term began. Records of earlier leaders cannot be ahead of it.
     fn inherited(&self) -> &Progress;
-    /// How far it is now.
+    /// The current progress.
     fn current(&self) -> &Progress;
-    /// The objects that its manifests name.
+    /// The objects that the leader's manifests name.
     fn named(&self) -> HashSet<String>;
-    /// Those, and the objects that it is about to publish or to delete.
+    /// The named objects, and those that the leader is about to publish or delete.
     fn known(&self) -> HashSet<String>;
     /// Whether no other node votes, so that a refusal to start takes nothing down that was running.
     fn is_alone(&self) -> bool;
@@ -35,7 +36,7 @@ pub(super) enum Recorded {
     Written,
     /// No later history has used the store, but the record could not be written.
     Unwritten(Error),
-    /// The store belongs to a later history. The value says how that shows.
+    /// The store belongs to a later history. The string describes the evidence.
     Overtaken(String),
 }
 
@@ -43,9 +44,9 @@ pub(super) enum Recorded {
 #[derive(Debug)]
 pub(super) struct Survey {
     pub(super) stored: Vec<String>,
-    /// Named by a manifest and not stored.
+    /// The objects that a manifest names and the store lacks.
     pub(super) missing: Vec<String>,
-    /// Stored and not known: either leftovers of a crash, or the work of another history.
+    /// The stored objects that this history does not know. They are leftovers of a crash, or belong to another history.
     pub(super) unknown: Vec<String>,
 }
 
@@ -65,7 +66,7 @@ pub(super) struct Ledger {
 }
 
 impl Ledger {
-    /// The ledger of the node with this data folder.
+    /// Opens the ledger of the node with this data directory.
     pub(super) fn open(objects: Arc<Objects>, dir: &Path, cluster: u64, node: NodeId) -> Result<Ledger> {
         let receipt = Receipt::open(dir, HISTORY_FILE)?;
         Ok(Ledger {
@@ -79,7 +80,7 @@ impl Ledger {
         })
     }
 
-    /// Checks that no later history has used the store, and records how far this one is.
+    /// Checks that no later history has used the store, and records the progress of this one.
     pub(super) fn record(&mut self, own: &dyn Standpoint) -> Result<Recorded> {
         for _ in 0..TRIES {
             let newest = self.newest()?;
@@ -90,7 +91,7 @@ impl Ledger {
                 return Ok(Recorded::Overtaken(why));
             }
             if newest.as_ref().is_none_or(|newest| self.is_from_the_past(newest)) {
-                // Nothing says who wrote the objects: a release without records, or a history whose records were lost.
+                // The writer of the objects is unknown. It is a release without records, or a history whose records were lost.
                 let survey = self.survey(own)?;
                 if let Some(why) = survey.describe_missing() {
                     if own.is_alone() {
@@ -113,8 +114,8 @@ impl Ledger {
         Err(contended())
     }
 
-    /// Keeps the unknown objects of a store that lacks named ones, because they may be what a later history merged those into. Call it between
-    /// `record` and a deletion.
+    /// Protects the unknown objects of a store that lacks named ones, because a later history may have merged the missing objects
+    /// into them. Call it between `record` and a deletion.
     ///
     /// The record of another node is compared by log positions alone, and older copies of a whole cluster can reach these through elections.
     pub(super) fn keep_if_incomplete(&mut self, own: &dyn Standpoint) -> Result<()> {
@@ -133,14 +134,14 @@ impl Ledger {
         Ok(())
     }
 
-    /// Makes this history the store's newest one, whatever the records say. What another history may need is kept.
+    /// Makes this history the store's newest one, whatever the records say. Objects that another history may need are protected.
     pub(super) fn take_over(&mut self, own: &dyn Standpoint) -> Result<Survey> {
         for _ in 0..TRIES {
             let (newest, survey) = (self.newest()?, self.survey(own)?);
             let is_behind = newest.as_ref().is_some_and(|newest| !self.has_reached(newest, own));
             // A later history also needs the objects that it shares with this one.
             let is_shared = !survey.unknown.is_empty() && (is_behind || !survey.missing.is_empty());
-            // The list comes first: with the record, the next start feels free to delete.
+            // The list is written first, because once the record exists, the next start may delete objects.
             self.keep(if is_shared { survey.stored.clone() } else { survey.unknown.clone() })?;
             if self.append(newest.as_ref(), own.current())? {
                 return Ok(survey);
@@ -149,7 +150,7 @@ impl Ledger {
         Err(contended())
     }
 
-    /// Says what this history would give up by taking the store over, if that includes objects. Changes nothing.
+    /// Describes what this history would give up by taking the store over, if that includes objects. Changes nothing.
     pub(super) fn loss(&mut self, own: &dyn Standpoint) -> Result<Option<String>> {
         let (newest, survey) = (self.newest()?, self.survey(own)?);
         let later = survey.unknown.iter().filter(|path| !self.kept.contains(*path)).count();
@@ -171,7 +172,7 @@ impl Ledger {
         Ok(newest)
     }
 
-    /// Whether the folder has seen later records than the store's newest one: the store is the older copy.
+    /// Whether this directory has seen later records than the store's newest one, which means that the store is the older copy.
     fn is_from_the_past(&self, newest: &Record) -> bool {
         newest.number + 1 < self.receipt.number
     }
@@ -180,7 +181,7 @@ impl Ledger {
         if newest.node != self.node {
             return own.inherited().reaches(&newest.progress);
         }
-        // A copy of the folder that went its own way can have a log of any length, so only the token tells.
+        // A copy of the directory that has diverged can have a log of any length, so only the token identifies it.
         (self.receipt.has(newest.token) || self.is_from_the_past(newest))
             && own.current().reaches(&newest.progress)
     }
@@ -202,7 +203,7 @@ impl Ledger {
     }
 
     fn survey(&self, own: &dyn Standpoint) -> Result<Survey> {
-        // Before the listing: what is published meanwhile need not be in it.
+        // Read before the listing, because an object that is published meanwhile may be missing from the listing.
         let named = own.named();
         let stored: Vec<String> =
             self.objects.list("shards")?.into_iter().map(|object| object.path).collect();

@@ -1,8 +1,11 @@
-//! The data folder's proof that it wrote the newest history record. The token of a record is stored here before the record is written, so a
-//! crash between the two steps leaves a folder that accepts the store either way, while an older copy of the folder knows neither token.
+//! The data directory's proof that it wrote the newest history record.
 //!
-//! The file `HISTORY`: magic `QVHR`, version u32, record number u64, its token u64, the token of the record before it u64, crc32c of all before
-//! it; little endian. It is overwritten in place: it fits into one sector, and a full disk must not keep objects from being deleted.
+//! The token of a record is stored here before the record is written. After a crash between the two steps, the directory accepts
+//! the store with or without that record, while an older copy of the directory knows neither token.
+//!
+//! The file `HISTORY` is little endian. It has the magic `QVHR`, the version (u32), the record's number (u64), its token (u64),
+//! the token of the previous record (u64), and the crc32c of all that. It is overwritten in place, because it fits into one
+//! sector and a full disk must not keep objects from being deleted.
 
 use quiver_base::{Error, Result};
 use std::fs::{File, OpenOptions};
@@ -12,19 +15,19 @@ use std::path::{Path, PathBuf};
 
 const HEAD: &[u8; 8] = b"QVHR\x01\0\0\0";
 
-/// The record that this folder wrote last, or was about to write.
+/// The record that this directory wrote last, or was about to write.
 #[derive(Debug)]
 pub(in crate::cluster) struct Receipt {
     dir: PathBuf,
     file: &'static str,
-    /// The record's number; 0 if the folder has written none.
+    /// The record's number, or 0 if the directory has written none.
     pub(in crate::cluster) number: u64,
     token: u64,
     previous: u64,
 }
 
 impl Receipt {
-    /// Reads the receipt in a file of the data folder.
+    /// Reads the receipt from a file in the data directory.
     pub(in crate::cluster) fn open(dir: &Path, file: &'static str) -> Result<Receipt> {
         let path = dir.join(file);
         let bytes = match std::fs::read(&path) {
@@ -45,12 +48,12 @@ impl Receipt {
         Ok(Receipt { dir: dir.to_owned(), file, number, token, previous })
     }
 
-    /// Whether this folder knows the record with this token.
+    /// Whether this directory knows the record with this token.
     pub(in crate::cluster) fn has(&self, token: u64) -> bool {
         [self.token, self.previous].contains(&token)
     }
 
-    /// Returns the token for record `number`, which is durable by then. `previous` is the token of the store's newest record.
+    /// Stores a token for record `number` durably, and returns it. `previous` is the token of the store's newest record.
     pub(in crate::cluster) fn prepare(&mut self, number: u64, previous: u64) -> Result<u64> {
         // An earlier attempt to write this record may still arrive, so it keeps its token.
         if (self.number, self.previous) == (number, previous) {

@@ -1,8 +1,9 @@
-//! The records in an object store that say how far the history of its cluster got.
+//! Reads and writes the history records in an object store, which state how far the cluster's log has been applied.
 //!
-//! A record is the object `history/<number>`, with the number in 20 digits: a frame of `state_bytes` with magic `QVH1` around a [`Record`] as
-//! MessagePack with names. The highest number counts. Each is written with a conditional put, so that of two servers only one can write the
-//! next record, and a request that arrives late cannot replace a newer one.
+//! A record is the object `history/<number>`, with the number in 20 digits. It is a `state_bytes` frame with the magic `QVH1`
+//! around a [`Record`] in MessagePack with field names. The record with the highest number is the current one. Each is written
+//! with a conditional put, so that only one of two servers can write the next record, and a late request cannot replace a newer
+//! one.
 
 use crate::state_bytes;
 use quiver_base::{Error, GroupId, LogIndex, NodeId, Result, SqlState, Timestamp};
@@ -28,14 +29,14 @@ pub(crate) struct Progress {
 }
 
 impl Progress {
-    /// Whether it is at least as far as `other` in every respect.
+    /// Whether this progress is at least as far as `other` in every respect.
     pub(super) fn reaches(&self, other: &Progress) -> bool {
         other.applied.iter().all(|(group, index)| self.applied.get(group) >= Some(index))
             && other.commits.iter().all(|(group, commit)| self.commits.get(group) >= Some(commit))
             && self.catalog >= other.catalog
     }
 
-    /// The applied entries of all groups together.
+    /// The total number of applied entries in all groups.
     pub(super) fn entries(&self) -> u64 {
         self.applied.values().map(|index| index.0).sum()
     }
@@ -46,15 +47,15 @@ impl Progress {
     }
 }
 
-/// One statement of a leader about its history.
+/// A leader's record of its history's progress.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Record {
-    /// One more than that of the record before it.
+    /// The number of the previous record plus one.
     pub(super) number: u64,
     pub(super) cluster: u64,
     /// The leader that wrote it.
     pub(super) node: NodeId,
-    /// A random value that the writer put into its data folder first. It tells that folder from copies of it.
+    /// A random value that the writer first stored in its data directory. It distinguishes that directory from its copies.
     pub(super) token: u64,
     /// When it was written, in seconds since 1970. Only messages use it.
     pub(super) written_at: i64,
@@ -84,7 +85,7 @@ impl Record {
         record.filter(|record| record.number == number).map(Some).ok_or_else(unreadable)
     }
 
-    /// Writes the record unless its number is taken. Returns whether the store says that it did.
+    /// Writes the record unless its number is taken. Returns whether the store confirmed the write.
     pub(super) fn write(&self, objects: &Arc<Objects>) -> Result<bool> {
         let body = rmp_serde::to_vec_named(self).expect("maps and numbers always encode");
         let (path, bytes) = (path(self.number), state_bytes::encode(MAGIC, std::iter::once(body)));

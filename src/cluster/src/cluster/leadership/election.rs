@@ -1,6 +1,9 @@
-//! Makes this node the leader. One node leads all groups: the data groups follow the meta group's leader. It starts serving once it has
-//! applied everything that earlier leaders acknowledged, and has finished what they left open. Only then are sessions served and background
-//! work begun. Its state in memory (locks, ranges of sequences, row ids, timestamps) is valid for the terms in which it started serving.
+//! Makes this node the leader.
+//!
+//! One node is the leader of all groups: the meta group's leader claims the data groups. It starts serving once it has applied
+//! everything that earlier leaders acknowledged, and has resolved the transactions that they left open. Only then does it serve
+//! sessions and start background maintenance. Its in-memory state (locks, ranges of sequences, row ids, timestamps) is valid only
+//! for the terms in which it started serving.
 
 use crate::Cluster;
 use crate::command::{Command, Kind};
@@ -14,9 +17,9 @@ use std::sync::Weak;
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// Between looks at who leads, if no term changes here.
+/// The interval between checks of the leadership while no term changes on this node.
 const ROUND: Duration = Duration::from_millis(50);
-/// Between looks at what a log that is replayed says of other nodes.
+/// The interval between checks whether the log that is being replayed adds other voters.
 const REPLAY_POLL: Duration = Duration::from_millis(5);
 /// How long a start waits for its groups to have a leader.
 const ELECTION_WAIT: Duration = Duration::from_secs(60);
@@ -41,8 +44,8 @@ impl Election<'_> {
         self.start_serving().await
     }
 
-    /// Takes the lead if no other node votes. Whether that is so shows once the log has been replayed: others may have come since the last
-    /// checkpoint.
+    /// Becomes the leader if no other node votes, and returns whether it did. That is certain only once the log has been
+    /// replayed, because other nodes may have joined since the last checkpoint.
     pub(crate) async fn lead_alone(self) -> Result<bool> {
         let others_vote = async {
             while self.cluster.replica.is_sole_voter() {
@@ -53,7 +56,7 @@ impl Election<'_> {
             biased;
             () = others_vote => Ok(false),
             led = self.lead() => {
-                // What was replayed meanwhile may have told of others.
+                // The entries that were replayed meanwhile may have added other voters.
                 if led.is_err() && !self.cluster.replica.is_sole_voter() {
                     return Ok(false);
                 }
@@ -64,7 +67,7 @@ impl Election<'_> {
         }
     }
 
-    /// Makes the first catalog if there is none, ends what earlier leaders left open, and serves.
+    /// Creates the first catalog if there is none, resolves the transactions that earlier leaders left open, and starts serving.
     async fn start_serving(self) -> Result<()> {
         let Cluster { replica, leadership, log, ids, .. } = self.cluster;
         let not_leading =
@@ -96,7 +99,7 @@ impl Election<'_> {
         Ok(())
     }
 
-    /// Follows the terms of all groups: starts serving when this node leads, and stops when it does not.
+    /// Watches the terms of all groups. Starts serving when this node becomes the leader, and stops when it loses the leadership.
     pub(crate) async fn watch(cluster: Weak<Cluster>) {
         let Some(first) = cluster.upgrade() else { return };
         let mut terms: Vec<watch::Receiver<Term>> = std::iter::once(first.replica.meta.term.subscribe())
@@ -106,7 +109,7 @@ impl Election<'_> {
         let mut events = crate::monitoring::EventLog::default();
         loop {
             let changed = futures::future::select_all(terms.iter_mut().map(|term| Box::pin(term.changed())));
-            // Whatever ends the wait, everything is looked at.
+            // The same checks follow a change and a timeout.
             let _ = tokio::time::timeout(ROUND, changed).await;
             let Some(cluster) = cluster.upgrade() else { return };
             let Some(nodes) = cluster.replica.nodes.clone() else { return };
@@ -131,12 +134,12 @@ impl Election<'_> {
         let is_unfit =
             || nodes.is_draining() || replica.has_failed() || self.cluster.disks.leaves_room_to_others();
         if raft.is_leader(GroupId::META) && is_unfit() {
-            // Another one serves, if there is one.
+            // Hands the leadership over to another node, if there is one.
             self.cluster.membership.hand_over_once(nodes).await?;
         }
         let terms = replica.terms();
         if leadership.serving_terms.borrow().as_slice() != terms.as_deref().unwrap_or_default() {
-            // What was served in other terms is over, also if this node leads again already.
+            // Serving in the earlier terms has ended, even if this node is already the leader again.
             leadership
                 .serving_terms
                 .send_if_modified(|serving_terms| !std::mem::take(serving_terms).is_empty());
@@ -150,7 +153,7 @@ impl Election<'_> {
             return Ok(());
         }
         for (id, _) in replica.data.iter().filter(|(_, group)| group.leader_term().is_err()) {
-            // It takes some messages: the next rounds see whether it has worked.
+            // The claim takes several messages. The next rounds see whether it has succeeded.
             if let Err(error) = raft.claim_leadership(*id).await {
                 tracing::debug!(%error, group = %id, "a group cannot be led yet");
             }

@@ -1,5 +1,7 @@
-//! Which shards a round of background work looks at, and how many bytes they hold in memory. A shard is on the agenda from a change until a round
-//! finds that it needs nothing more, so the cost of a round depends on what is written and not on how many tables exist.
+//! Tracks which shards a round of background maintenance examines, and how many bytes they hold in memory.
+//!
+//! A shard is on the agenda from a change until a round finds that it needs nothing more. The cost of a round therefore depends
+//! on the writes, and not on the number of tables.
 
 use crate::cluster::Cluster;
 use crate::data::DataGroup;
@@ -7,18 +9,18 @@ use quiver_base::{GroupId, ShardId};
 use std::collections::{BTreeSet, HashMap};
 use std::time::{Duration, Instant};
 
-/// A shard that waits for time to pass, or for a reader to end, is looked at again after this pause at first.
+/// The shortest pause before a shard that waits for time to pass, or for a reader to end, is examined again.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
-/// The pause grows to this fraction of the time since the shard changed, up to `PAUSE_MAX`.
+/// The pause grows to the time since the shard changed divided by this, up to `PAUSE_MAX`.
 const QUIET_SHARE: u32 = 20;
 const PAUSE_MAX: Duration = Duration::from_secs(10);
-/// A round looks at no more shards than this beside those that have just changed.
+/// The most shards that a round examines in addition to those that have just changed.
 const QUEUED_PER_ROUND: usize = 500;
-/// So many shards are looked at each second, in turn, even if they have not changed. This finds work that has become possible without a
-/// change of the shard, such as a merge for which the disk had no room.
+/// The number of shards that are examined each second, in rotation, even if they have not changed. This patrol finds work that
+/// has become possible without a change of the shard, such as a merge for which the disk had no room.
 const PATROLLED_PER_SECOND: usize = 10;
 
-/// When a shard has to be looked at again if it does not change.
+/// When a shard has to be examined again if it does not change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Again {
     NextRound,
@@ -26,18 +28,18 @@ pub(super) enum Again {
     Never,
 }
 
-/// The shards that need a look.
+/// The shards that have to be examined.
 #[derive(Debug, Default)]
 pub(super) struct Agenda {
     /// Shards that have changed since the last round. They do not wait in the queue.
     changed: BTreeSet<ShardId>,
     entries: HashMap<ShardId, Entry>,
-    /// Entries by when they are due. Each stays here until its look has ended, so a round that fails loses none.
+    /// The entries, ordered by when they are due. Each stays here until it has been examined, so a round that fails loses none.
     queue: BTreeSet<(Instant, ShardId)>,
-    /// When the patrol last moved, and the shard that it came to.
+    /// When the patrol last advanced, and the shard that it reached.
     patrol: Option<(Instant, ShardId)>,
     pub(super) unflushed: Unflushed,
-    /// How many shards each round has looked at.
+    /// How many shards each round has examined.
     #[cfg(test)]
     pub(super) looks: Vec<usize>,
 }
@@ -49,7 +51,7 @@ struct Entry {
 }
 
 impl Agenda {
-    /// Takes over the changes that were applied since the last call.
+    /// Adds the changes that were applied since the last call.
     pub(super) fn catch_up(&mut self, cluster: &Cluster) {
         let now = Instant::now();
         let of_catalog = cluster.replica.meta.changes.take();
@@ -86,7 +88,7 @@ impl Agenda {
         }
     }
 
-    /// The shards that a round looks at. The round reports on each with [`Agenda::looked_at`].
+    /// The shards that a round examines. The round reports on each with [`Agenda::looked_at`].
     pub(super) fn due(&mut self, cluster: &Cluster) -> BTreeSet<ShardId> {
         self.catch_up(cluster);
         let now = Instant::now();
@@ -105,10 +107,10 @@ impl Agenda {
         due
     }
 
-    /// Notes the result of a look that began at `begun`.
+    /// Records the result of examining a shard, which began at `begun`.
     pub(super) fn looked_at(&mut self, id: ShardId, begun: Instant, again: Again) {
         let changed_at = self.entries.get(&id).map_or(begun, |entry| entry.changed_at);
-        // A writer that waits for memory may have taken over a change which the look has not seen.
+        // A writer that waits for memory may have added a change that the round has not seen.
         if changed_at > begun {
             return;
         }
@@ -145,22 +147,22 @@ struct Bytes {
 }
 
 impl Unflushed {
-    /// Committed and staged rows of all groups.
+    /// The bytes of committed and staged rows in all groups.
     pub(super) fn total(&self) -> u64 {
         self.total
     }
 
-    /// Committed rows of the group that has the most.
+    /// The bytes of committed rows in the group that has the most.
     pub(super) fn of_fullest_group(&self) -> u64 {
         self.committed.values().copied().max().unwrap_or(0)
     }
 
-    /// Staged rows of the shard that has the most.
+    /// The bytes of staged rows in the shard that has the most.
     pub(super) fn most_staged(&self) -> u64 {
         self.shards.values().map(|bytes| bytes.staged).max().unwrap_or(0)
     }
 
-    /// Staged rows of all shards.
+    /// The bytes of staged rows in all shards.
     pub(super) fn all_staged(&self) -> u64 {
         self.total - self.committed.values().sum::<u64>()
     }

@@ -1,4 +1,4 @@
-//! Measures how far background work is behind.
+//! Measures the backlog of background maintenance.
 
 use super::{Maintenance, Scheduler};
 use quiver_base::ShardId;

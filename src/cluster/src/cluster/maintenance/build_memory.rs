@@ -1,5 +1,5 @@
-//! Admission of the jobs that build graphs. The build for a segment of full size takes two fifths of the memory limit, so several of them
-//! at once would fail or leave nothing to statements.
+//! Limits the memory of concurrent graph builds. The build for a full-size segment takes two fifths of the memory limit, so
+//! several concurrent builds would fail or leave no memory for statements.
 
 use quiver_base::{Error, Result, SqlState};
 use quiver_storage::JobControl;
@@ -7,7 +7,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-/// Builds are weighed in this many parts of the memory limit. One that needs less than a part does not wait.
+/// The memory limit is divided into this many parts, in which builds are measured. A build that needs less than a part does not
+/// wait.
 const PARTS: usize = 32;
 /// The parts that the builds of a node may take together.
 const PARTS_MAX: usize = PARTS / 2;

@@ -1,4 +1,4 @@
-//! Room on the disks of all nodes: the leader refuses rows before a majority has no room for them.
+//! Watches the disk space of all nodes, so that the leader refuses new rows before a majority runs out of room for them.
 
 use super::{ADMISSION_POLL, Maintenance};
 use crate::replica::Replica;
@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-/// Rows are in the log and in a segment for a while.
+/// Rows take disk space twice for a while: in the log and in a segment.
 const COPIES: u64 = 2;
 /// The rows in memory are counted once in each round of maintenance. Within this many bytes of their bound, each writer counts them again.
 const RECOUNT_BYTES: u64 = 256 << 20;
@@ -15,23 +15,23 @@ const RECOUNT_BYTES: u64 = 256 << 20;
 const CHECKPOINT_WAIT_MAX: Duration = Duration::from_secs(20);
 const CHECKPOINT_PAUSE: Duration = Duration::from_millis(200);
 
-/// What the leader knows of the other voters' disks.
+/// The leader's view of the other voters' disks.
 #[derive(Clone, Copy, Debug, Default)]
 struct OtherDisks {
-    /// Nodes that refuse rows for want of room.
+    /// The number of nodes that refuse rows for lack of space.
     short: usize,
-    /// Nodes that take rows and answer.
+    /// The number of nodes that respond and accept rows.
     roomy: usize,
-    /// Nodes that answer and will take rows for longer than this node.
+    /// The number of nodes that respond and will accept rows for longer than this node.
     ample: usize,
 }
 
 /// Admits rows while enough nodes have disk space for them.
 pub(crate) struct DiskAdmission {
     replica: Arc<Replica>,
-    /// So many other nodes have no room for rows that no majority has.
+    /// Whether so many other nodes lack space for rows that no majority has any.
     others_are_short: AtomicBool,
-    /// Rows were refused for want of room when somebody last looked.
+    /// Whether rows were refused for lack of space at the last check.
     was_short: AtomicBool,
 }
 
@@ -41,11 +41,11 @@ impl DiskAdmission {
         DiskAdmission { replica, others_are_short, was_short }
     }
 
-    /// Looks at the disks, and says so when rows begin or cease to be refused.
+    /// Checks the disks, and logs when the node starts or stops refusing rows.
     pub(super) fn update(&self) {
         self.replica.disk.tend();
         let others = self.other_disks();
-        // With this node they have to be a majority. Without a short one it is not the disks that are in the way.
+        // The nodes with space must form a majority with this node. If no node is short of space, the disks are not the obstacle.
         let are_short = others.short > 0 && others.roomy < self.other_votes_needed();
         self.others_are_short.store(are_short, Ordering::Release);
         let is_short = are_short || self.replica.disk.is_short();
@@ -69,7 +69,7 @@ impl DiskAdmission {
         }
     }
 
-    /// 53100 if rows of so many bytes would take what is kept for making room, here or on so many nodes that no majority has any.
+    /// Fails with 53100 if rows of this size would use up the disk reserve on this node, or if no majority of nodes has space.
     fn admit_rows(&self, bytes: usize) -> Result<()> {
         if self.others_are_short.load(Ordering::Acquire) {
             return Err(self.replica.disk.refusal("the disks of too many nodes are nearly full"));
@@ -77,12 +77,12 @@ impl DiskAdmission {
         self.replica.disk.admit(bytes as u64 * COPIES)
     }
 
-    /// Whether another node should lead: rows are refused for want of room here, and it has some.
+    /// Whether another node should be the leader, because this node refuses rows for lack of space and the other has room.
     pub(crate) fn leaves_room_to_others(&self) -> bool {
         self.replica.disk.is_short() && self.other_disks().ample > 0
     }
 
-    /// How many votes a leader needs beside its own.
+    /// How many votes a leader needs besides its own.
     fn other_votes_needed(&self) -> usize {
         let status = self.replica.proposer.raft().ok().and_then(|raft| raft.status(GroupId::META));
         status.map_or(0, |status| status.voters.len() / 2)
@@ -104,7 +104,7 @@ impl DiskAdmission {
 }
 
 impl Maintenance<'_> {
-    /// Admits new rows of so many bytes, or fails with 53100. If the rows in memory are too many for the free space, this waits for
+    /// Admits new rows of this size, or fails with 53100. If the rows in memory are too many for the free space, this waits for
     /// their flushes first.
     pub(crate) async fn admit_rows(self, bytes: usize) -> Result<()> {
         let (cluster, disk) = (self.cluster, &self.cluster.replica.disk);

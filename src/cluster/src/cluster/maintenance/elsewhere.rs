@@ -1,4 +1,4 @@
-//! Has a data node or a follower do a merge or an index build. If none can, or they fail, the leader does it itself.
+//! Offloads a merge or an index build to a data node or a follower. If none is available, or they fail, the leader runs the job.
 
 use super::RunningJob;
 use super::jobs::TableShard;
@@ -12,16 +12,17 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 use tokio::sync::OwnedSemaphorePermit;
 
-/// A job stays here if its segments are smaller than this share of a full memtable: to move them would take longer than the work.
+/// A job runs locally if its segments are smaller than a full memtable divided by this. Moving them would take longer than the
+/// job.
 const SMALL_SHARE: u64 = 16;
-/// Nodes that are tried for one job. A failure may lie in the job itself.
+/// The most nodes that are tried for one job, because the job itself may cause the failure.
 const TRIES: usize = 2;
-/// How long a job that no statement waits for waits for a busy data node.
+/// How long a job waits for a busy data node, if no statement waits for the job.
 const WAIT_MAX: Duration = Duration::from_secs(10);
 const WAIT_POLL: Duration = Duration::from_millis(50);
 
-/// Returns the job's result, or `None` if it is to run here. `permit` is the job's thread of this node, which is free for other jobs while a data
-/// node works.
+/// Returns the job's result, or `None` if the job has to run locally. `permit` is the job's thread on this node, which is
+/// released for other jobs while a data node works.
 pub(super) async fn run_elsewhere(
     cluster: &Arc<Cluster>,
     place: &TableShard,

@@ -1,4 +1,4 @@
-//! One job from its claim to its publish.
+//! Runs one maintenance job, from claiming it to publishing its result.
 
 mod index_builds;
 
@@ -21,12 +21,12 @@ use std::time::{Duration, Instant};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinHandle;
 
-/// How long a shard rests after a job failed.
+/// How long a shard backs off after a job has failed.
 const BACK_OFF: Duration = Duration::from_secs(5);
-/// How long a shard rests after a job found the disk full: the job may have spent minutes building an index first.
+/// How long a shard backs off after a job found the disk full. The job may have spent minutes building an index first.
 const FULL_BACK_OFF: Duration = Duration::from_secs(30);
 
-/// A shard and whose it is.
+/// A shard with its database, table and layout.
 #[derive(Clone, Debug)]
 pub(super) struct TableShard {
     pub(super) database: DatabaseId,
@@ -35,7 +35,7 @@ pub(super) struct TableShard {
     pub(super) layout: Arc<TableLayout>,
 }
 
-/// Stops a job whose asker has gone.
+/// Cancels a job when its caller stops waiting.
 struct CancelOnDrop(JobControl);
 
 impl Drop for CancelOnDrop {
@@ -44,11 +44,11 @@ impl Drop for CancelOnDrop {
     }
 }
 
-/// A statement waits for work on a shard, until this is dropped: none of it yields to others meanwhile.
+/// Marks, until it is dropped, that a statement waits for work on a shard. The shard's jobs run at full priority meanwhile.
 struct Awaited<'a>(&'a Scheduler, ShardId);
 
 impl<'a> Awaited<'a> {
-    /// What runs already and yields is stopped. It is done anew, as fast as it can be.
+    /// Cancels the shard's running low-priority jobs, so that they are started again at full priority.
     fn new(scheduler: &'a Scheduler, shard: ShardId) -> Awaited<'a> {
         let mut state = scheduler.state.lock();
         *state.awaited.entry(shard).or_default() += 1;
@@ -72,7 +72,8 @@ impl Drop for Awaited<'_> {
 }
 
 impl Scheduler {
-    /// Takes the job that `pick` finds, given those that run on the shard already and whether a statement waits for its work.
+    /// Claims the job that `pick` chooses. `pick` receives the shard's running jobs, and whether a statement waits for work on
+    /// the shard.
     pub(super) fn claim(
         &self,
         place: &TableShard,
@@ -86,7 +87,7 @@ impl Scheduler {
         let yields =
             !is_awaited && !matches!(job.kind, JobKind::Flush | JobKind::Spill | JobKind::WriteDeletes);
         let is_trickling = place.shard.is_trickling();
-        // What trickles in is flushed long before memory is full.
+        // Rows that trickle in are flushed long before memory is full.
         let is_gentle = yields || (job.kind == JobKind::Flush && !is_awaited && is_trickling);
         let threads = if yields && is_trickling { self.thread_count.div_ceil(2) } else { self.thread_count };
         let control = JobControl { threads, ..JobControl::default() };
@@ -104,7 +105,7 @@ impl Scheduler {
         Some(running)
     }
 
-    /// What a job of some kind takes one of.
+    /// The semaphore from which a job of this kind takes its thread.
     fn threads_for(&self, kind: JobKind) -> &Arc<Semaphore> {
         match kind {
             JobKind::Flush | JobKind::Spill | JobKind::WriteDeletes => &self.flush_thread,
@@ -113,9 +114,10 @@ impl Scheduler {
         }
     }
 
-    /// Kinds of jobs that there is no thread for now, of a shard on which these run.
+    /// The kinds of jobs for which no thread is free now, for a shard with these `running` jobs.
     fn without_thread(&self, shard: &Shard, running: &[Job]) -> Vec<JobKind> {
-        // While rows trickle in, merges leave half of the processors to searches; who merges already may have a small one beside a large one.
+        // While rows trickle in, merges leave half of the CPUs to searches. A shard that is merging already may run a small merge
+        // alongside its large one.
         let merges = [JobKind::Compact, JobKind::Rewrite, JobKind::FlushIndexed];
         let is_merging = running.iter().any(|job| merges.contains(&job.kind));
         let merges_max = match shard.is_trickling() {
@@ -129,7 +131,8 @@ impl Scheduler {
         JobKind::ALL.into_iter().filter(lacks).collect()
     }
 
-    /// Stops a flush that waits for a graph: memory is wanted for other rows. What takes its place does not.
+    /// Cancels a flush that waits for a graph, because its memory is needed for other rows. The flush that replaces it builds no
+    /// graph.
     pub(super) fn hurry(&self, shard: &Shard) {
         let state = self.state.lock();
         let of_shard = state.running.iter().filter(|running| running.job.shard == shard.id());
@@ -138,8 +141,8 @@ impl Scheduler {
         }
     }
 
-    /// Starts the most useful job of a shard that a thread is free for. Returns whether there was one, or may be one of a kind that none
-    /// is free for.
+    /// Starts a shard's most useful job for which a thread is free. Returns whether the shard had a job, or may have one of a
+    /// kind for which no thread is free.
     pub(super) fn start_pending(
         self: &Arc<Self>,
         cluster: &Arc<Cluster>,
@@ -154,7 +157,7 @@ impl Scheduler {
         if place.shard.is_overfull() {
             self.hurry(&place.shard);
         }
-        // Who follows has the leader's segments, and makes only what a process has for itself.
+        // A follower receives the leader's segments, and builds only the graphs over the rows in its own memory.
         let follows = !cluster.leadership.is_serving();
         let is_short = cluster.replica.disk.is_short();
         let (mut permit, mut found) = (None, false);
@@ -164,7 +167,7 @@ impl Scheduler {
                 true => JobKind::ALL.into_iter().filter(|kind| *kind != JobKind::Link).collect(),
                 false => self.without_thread(shard, running),
             };
-            // Indexes take room, and merges give some back.
+            // Index builds take disk space, whereas merges free some.
             let waits = [JobKind::BuildIndex, JobKind::FlushIndexed].into_iter().filter(|_| is_short);
             let without_thread: Vec<JobKind> = without_thread.into_iter().chain(waits).collect();
             found = !follows && !without_thread.is_empty();
@@ -182,7 +185,7 @@ impl Scheduler {
         found
     }
 
-    /// Runs a claimed job to its end, whoever waits for it.
+    /// Runs a claimed job to its end, even if no caller waits for it.
     pub(super) fn spawn(
         self: &Arc<Self>,
         cluster: &Arc<Cluster>,
@@ -211,7 +214,7 @@ impl Scheduler {
         let job = &running.job;
         if matches!(error.state(), SqlState::QUERY_CANCELED | SqlState::ADMIN_SHUTDOWN) {
             tracing::debug!(?job, "background work was stopped");
-            // For a statement that waits for it: it goes on at once.
+            // The job gave way to a statement that waits for the work, so the shard continues without backing off.
             if running.yields {
                 return;
             }
@@ -244,8 +247,8 @@ impl Scheduler {
         Ok(())
     }
 
-    /// Runs one job of a shard now. `pick` is asked again whenever another job of the shard has ended, until it finds something or
-    /// nothing runs. Returns whether it ran one.
+    /// Runs one job of a shard now, and returns whether there was one. `pick` is called again whenever another job of the shard
+    /// has ended, until it finds a job or none is running.
     async fn drive(
         self: &Arc<Self>,
         cluster: &Arc<Cluster>,
@@ -285,7 +288,7 @@ impl Scheduler {
     }
 }
 
-/// The work, its publish, and the objects that are garbage after it.
+/// Runs a job, publishes its result, and deletes the objects that it has made garbage.
 async fn run(
     cluster: &Arc<Cluster>,
     group: &Arc<DataGroup>,
@@ -380,7 +383,8 @@ impl Maintenance<'_> {
         self.cluster.scheduler.state.lock().running.clone()
     }
 
-    /// VACUUM: flush, write delete bitmaps, merge until nothing is left to do. `full`: into one segment a shard.
+    /// Implements VACUUM: flushes, writes delete bitmaps, and merges until nothing is left to do. With `full`, each shard is
+    /// merged into one segment.
     pub async fn compact(self, database: DatabaseId, table: TableId, full: bool) -> Result<()> {
         for (group, place) in self.table_shards(database, table)? {
             let _awaited = Awaited::new(&self.cluster.scheduler, place.shard.id());
@@ -398,7 +402,7 @@ impl Maintenance<'_> {
         Ok(())
     }
 
-    /// Does what a shard needs until it needs nothing.
+    /// Runs jobs on a shard until it needs no more.
     async fn settle(self, group: &Arc<DataGroup>, place: &TableShard) -> Result<()> {
         let pending = |running: &[Job]| {
             let oldest = oldest_needed(&self.cluster.replica, group, place.database);
@@ -408,7 +412,7 @@ impl Maintenance<'_> {
         Ok(())
     }
 
-    /// The table's shards that somebody has written to.
+    /// The table's shards that have been written to.
     fn table_shards(self, database: DatabaseId, table: TableId) -> Result<Vec<(Arc<DataGroup>, TableShard)>> {
         let catalog = self.cluster.catalog();
         let found = catalog.databases.get(&database).and_then(|d| Some((d, d.tables.get(&table)?)));
@@ -424,7 +428,7 @@ impl Maintenance<'_> {
     }
 }
 
-/// A table's shards as far as the group has them.
+/// Those shards of a table that exist in the group.
 pub(super) fn written_shards(
     cluster: &Cluster,
     database: DatabaseId,

@@ -1,5 +1,5 @@
-//! What a node does for its copy of the data, so that it can take over at any moment: it has every object that the manifests name, none that
-//! they do not, and graphs over the rows that are in memory only.
+//! Maintains a node's copy of the data, so that the node can become the leader at any moment. The node has exactly the objects
+//! that the manifests name, and graphs over the rows that are only in memory.
 
 use super::Maintenance;
 use crate::cluster::leadership::Leadership;
@@ -14,13 +14,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::Semaphore;
 
-/// Between looks at the objects of the shards that have changed.
+/// The interval between checks of the objects of the shards that have changed.
 const MIRROR_ROUND: Duration = Duration::from_secs(1);
-/// Between looks at all objects on this node's disk.
+/// The interval between checks of all objects on this node's disk.
 const DISK_ROUND: Duration = Duration::from_secs(600);
 /// Delay after a failed check of the objects on this node's disk: the leader may have been unavailable to say what it needs.
 const DISK_AGAIN: Duration = Duration::from_secs(10);
-/// Objects named in one question.
+/// The most objects that one request to the leader names.
 const NAMES_MAX: usize = 1_000;
 
 /// Keeps this node's objects in step with the manifests.
@@ -35,11 +35,11 @@ pub(crate) struct Mirror {
 
 #[derive(Default)]
 struct State {
-    /// When this node last looked whether it has all objects.
+    /// When this node last checked whether it has all objects.
     mirrored_at: Option<Instant>,
-    /// Whether it led then.
+    /// Whether this node was the leader in the last round.
     mirrored_as: Option<bool>,
-    /// When it is to compare all of its disk with the manifests again.
+    /// When the next comparison of the whole disk with the manifests is due.
     look_over_at: Option<Instant>,
 }
 
@@ -54,14 +54,14 @@ impl Mirror {
         }
     }
 
-    /// Looks after the objects of this node, if it is time to.
+    /// Starts a pass over this node's objects, if one is due.
     pub(super) fn start_if_due(self: &Arc<Self>, serves: bool) {
         if self.state.lock().mirrored_as.replace(serves) != Some(serves) {
-            // Who leads leaves other things to be done than who follows.
+            // A leader and a follower leave different work undone, so a change of role marks all shards as changed.
             self.replica.data.values().for_each(|group| group.note_changed());
         }
         if serves && !self.replica.objects().has_copies() {
-            // The leader has deleted the objects of the shards that it dropped. Their rows in memory go here.
+            // The leader has deleted the objects of the shards that it dropped. This frees their rows in memory.
             self.replica.data.values().for_each(|group| drop(group.take_dropped()));
             return;
         }
@@ -81,7 +81,7 @@ impl Mirror {
         }));
     }
 
-    /// Compares what is on this node's disk with the manifests, seldom.
+    /// Compares the objects on this node's disk with the manifests, if that is due.
     fn look_over_disk_if_due(&self) {
         if self.state.lock().look_over_at.is_some_and(|due| due > Instant::now()) {
             return;
@@ -96,8 +96,9 @@ impl Mirror {
         self.state.lock().look_over_at = Some(Instant::now() + pause);
     }
 
-    /// Fetches objects that are missing here. On a node that does not lead, also deletes those that have left the manifests; in a store that
-    /// nodes share the leader deletes, and what searches read first is brought into this node's cache. Looks only at shards that have changed. Blocks.
+    /// Fetches the objects that are missing here. A follower also deletes those that have left the manifests. With a shared
+    /// store, only the leader deletes, and this node prefetches the data that searches read first into its cache. Examines only
+    /// the shards that have changed. Blocks.
     fn mirror_objects(&self) {
         let (objects, serves) = (self.replica.objects(), self.leadership.is_serving());
         for dropped in self.replica.data.values().flat_map(|group| group.take_dropped()) {
@@ -115,11 +116,11 @@ impl Mirror {
         for (id, listed) in env.changed_shards() {
             let done = self.replica.shard(id).map_or(Ok(true), |shard| match objects.has_copies() {
                 true => {
-                    // One that nobody has keeps no other one from coming.
+                    // An object that no node has must not keep the others from being fetched.
                     let all = shard.objects();
                     all.iter().map(|object| objects.have_here(object)).fold(Ok(()), Result::and)?;
                     if !serves {
-                        // Only what this node's own readers held could still be in use.
+                        // Only this node's own readers can still be using the retired objects.
                         shard.collect_retired(&|| Ok(()))?;
                     }
                     Ok(serves || !shard.has_retired())
@@ -155,7 +156,8 @@ impl Mirror {
         !self.replica.is_streaming() && !self.workers.query_nodes().is_some_and(is_spread)
     }
 
-    /// Objects that the manifests name and that are not known to be here. Asks no disk: heartbeats wait for it.
+    /// The number of objects that the manifests name and that are not known to be here. It does not access the disk, because
+    /// heartbeats wait for it.
     pub(crate) fn missing_objects(&self) -> usize {
         let objects = self.replica.objects();
         if !objects.has_copies() {
@@ -169,7 +171,8 @@ impl Mirror {
             .count()
     }
 
-    /// Whether what took the place of objects is still to come from other nodes: until then nothing is deleted.
+    /// Whether the replacements of a shard's retired objects have yet to arrive from other nodes. Nothing is deleted until they
+    /// have.
     pub(super) fn awaits_objects(&self, shard: &Shard) -> bool {
         let objects = self.replica.objects();
         objects.has_copies()
@@ -177,12 +180,12 @@ impl Mirror {
             && shard.objects().iter().any(|object| !objects.is_known_here(&object.path))
     }
 
-    /// Fetches objects whose files have vanished. On a node that follows, also deletes those that neither it nor the leader needs: what came here and was
-    /// never published, or was let go of before this node knew of it. Only the leader can tell such from what it is still working on: an index is built
-    /// for hours after its rows were sent here. Blocks.
+    /// Fetches objects whose files have vanished. A follower also deletes the objects that neither it nor the leader needs: those
+    /// that arrived but were never published, or were retired before this node knew of them. Only the leader can distinguish them
+    /// from the output of a running job, because an index build can go on for hours after its rows were sent here. Blocks.
     fn look_over_disk(&self) -> Result<()> {
         let objects = self.replica.objects();
-        // Listed first: what is written or named later is not among it.
+        // The listing comes first, so that it includes no object that is written or published later.
         let stored: HashSet<String> = objects.list("shards")?.into_iter().map(|object| object.path).collect();
         let mut needed = HashSet::new();
         for shard in self.replica.shards() {
@@ -205,9 +208,10 @@ impl Mirror {
 }
 
 impl Maintenance<'_> {
-    /// Answers a node that has objects which none of its manifests names.
+    /// Tells another node which of these objects it may delete. None of that node's manifests names them.
     pub(crate) async fn unneeded_among(self, paths: Vec<String>) -> Answer {
-        // What another leader has written since is not among them, and what earlier ones have published takes effect here.
+        // Confirming the leadership ensures that no later leader wrote these objects, and that the publishes of earlier leaders
+        // are applied here.
         for group in self.cluster.replica.data.values() {
             let confirmed = match self.cluster.replica.is_sole_voter() {
                 true => group.leader_term().map(drop),
@@ -221,7 +225,8 @@ impl Maintenance<'_> {
         let cluster = self.cluster.clone();
         let unneeded = tokio::task::spawn_blocking(move || {
             let objects = cluster.replica.objects();
-            // A follower that does a job has its objects before this node does. Asked first, so that a job that ends meanwhile is among the needed.
+            // A follower that runs a job has its objects before this node does. The running jobs are read first, so that the
+            // output of a job that ends meanwhile is among the needed objects.
             let running = cluster.maintenance().running_jobs();
             let folders: Vec<String> = running.iter().map(|it| format!("shards/{}/", it.job.shard)).collect();
             let needed: HashSet<String> =

@@ -1,4 +1,5 @@
-//! Shards that no table names any more: of dropped and truncated tables, and of transactions that did not commit.
+//! Drops the shards that no longer belong to any table: those of dropped or truncated tables, and of transactions that did not
+//! commit.
 
 use super::Scheduler;
 use super::retained::reserve_abandoned_ids;
@@ -15,7 +16,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-/// How long a store is left alone that could not delete what nobody needs.
+/// The pause before the next sweep, after the store has failed to delete unused objects.
 const SWEEP_AGAIN: Duration = Duration::from_secs(60);
 
 impl Scheduler {
@@ -26,7 +27,7 @@ impl Scheduler {
         group: &Arc<DataGroup>,
         unowned: Vec<Arc<Shard>>,
     ) {
-        // What is an orphan to this leader may be in use by the next.
+        // A shard that is an orphan to this leader may be in use under the next one.
         let Ok(term) = group.leader_term() else { return };
         reserve_abandoned_ids(cluster, group, &unowned).await;
         let orphans = self.ripe_orphans(cluster, group, unowned);
@@ -68,7 +69,7 @@ impl Scheduler {
         }
     }
 
-    /// Objects of dropped shards could not be deleted: they are looked for again.
+    /// Schedules another sweep, after objects of dropped shards could not be deleted.
     pub(crate) fn sweep_later(&self) {
         self.sweep_at(Instant::now() + SWEEP_AGAIN);
     }
@@ -78,7 +79,7 @@ impl Scheduler {
         self.state.lock().sweep_at = Some(at);
     }
 
-    /// Looks for them when it is time.
+    /// Starts the sweep for objects of dropped shards, if it is due.
     pub(super) fn sweep_again(&self, cluster: &Arc<Cluster>) {
         let is_due = self.state.lock().sweep_at.take_if(|at| *at <= Instant::now()).is_some();
         if !is_due {
@@ -103,7 +104,7 @@ impl Scheduler {
         shards: Vec<Arc<Shard>>,
     ) -> Vec<Arc<Shard>> {
         let unresolved = group.unresolved();
-        // Read last: a shard that is in use and in no unfinished transaction is in a catalog that is as new as this one.
+        // The catalog is read last, so that it has every shard that is in use and belongs to no unfinished transaction.
         let catalog = cluster.catalog();
         let written: HashSet<ShardId> =
             unresolved.values().flat_map(|txn| txn.shards.iter().copied()).collect();

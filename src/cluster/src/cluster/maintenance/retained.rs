@@ -1,4 +1,4 @@
-//! Decides how long data is kept for clones and for reads of the past, and lets go of it afterwards.
+//! Decides how long data is retained for clones and for reads of the past, and releases it afterwards.
 
 use super::Scheduler;
 use crate::cluster::Cluster;
@@ -55,7 +55,8 @@ pub(super) fn oldest_needed(replica: &Replica, group: &DataGroup, database: Data
     group.leases.oldest(|| group.last_commit()).min(replica.meta.catalog().retained_from(database, clock()))
 }
 
-/// Ends the retention of dropped tables through the log, so that no later leader, whatever its clock says, takes them for readable.
+/// Ends the retention of dropped tables through the log, so that no later leader treats them as readable, whatever its clock
+/// says.
 pub(super) async fn trim_pasts_if_due(cluster: &Cluster) {
     if cluster.catalog().pasts.values().all(|past| past.expired(clock()).is_none()) {
         return;
@@ -69,8 +70,8 @@ pub(super) async fn trim_pasts_if_due(cluster: &Cluster) {
     }
 }
 
-/// A shard is dropped only once the catalog knows that its id is used, which the next DDL statement would tell it. A clone that was
-/// rolled back must not keep objects and rows until then.
+/// Marks the shard ids of clones that were rolled back as used in the catalog. A shard is dropped only once its id is marked,
+/// which the next DDL statement would do. The clone must not keep its objects and rows until then.
 pub(super) async fn reserve_abandoned_ids(cluster: &Cluster, group: &DataGroup, unowned: &[Arc<Shard>]) {
     let (unresolved, next_shard) = (group.unresolved(), cluster.catalog().next_shard);
     let is_abandoned = |shard: &&Arc<Shard>| {

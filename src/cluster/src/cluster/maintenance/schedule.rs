@@ -1,4 +1,5 @@
-//! The look at the shards that are on the agenda: starts the jobs that they need, finds their garbage, and decides when each needs another look.
+//! Examines the shards on the agenda: starts the jobs that they need, finds their garbage, and decides when to examine each
+//! again.
 
 use super::Scheduler;
 use super::agenda::Again;
@@ -15,19 +16,20 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
-/// Rows in memory of one group, at most, in shards that are full: a checkpoint holds them all.
+/// The limit on one group's rows in memory, as a number of full memtables. A checkpoint has to include all of them.
 const UNFLUSHED_SHARDS: usize = 16;
-/// Committed or staged rows that take less than this share of the memory limit are not worth the small segments that they would make.
+/// Committed or staged rows that take less than the memory limit divided by this are not worth the small segments that they would
+/// make.
 const WORTHWHILE_SHARE: usize = 16;
 /// A shortage of memory starts no further spill while this many run.
 const SPILLS_MAX: usize = 2;
 
 impl Scheduler {
-    /// One round of a node that leads: starts what shards need, as far as there are threads, and removes what nobody needs.
+    /// Runs one round on the leader: starts the jobs that shards need, as far as threads are free, and removes garbage.
     pub(super) async fn schedule(self: &Arc<Self>, cluster: &Arc<Cluster>) {
         let (garbage, unowned) = self.look_at_due(cluster, true);
         self.collect_garbage(cluster, garbage);
-        // What large transactions have staged for tables that only they know.
+        // Large transactions stage rows for tables that they have created, which the committed catalog does not have.
         let uncommitted = cluster.recovery.uncommitted_tables();
         for group in cluster.replica.data.values() {
             for (database, table) in &uncommitted {
@@ -56,7 +58,8 @@ impl Scheduler {
         }
     }
 
-    /// Looks at the shards that are due. If this node `leads`, returns those that may have garbage, and those that belong to no table.
+    /// Examines the shards that are due. If this node `leads`, returns those that may have garbage, and those that belong to no
+    /// table.
     pub(super) fn look_at_due(
         self: &Arc<Self>,
         cluster: &Arc<Cluster>,
@@ -102,7 +105,7 @@ impl Scheduler {
         }
         let Some(place) = table_shard(cluster, catalog, shard.clone()) else { return Again::Never };
         let oldest = oldest_needed(&cluster.replica, group, place.database);
-        // Asked first: a shard that comes to rest during the look may need what it did not need before.
+        // Checked first, because a shard that comes to rest during this call may need a job that it did not need before.
         let is_at_rest = shard.is_at_rest(oldest) && !self.state.lock().awaited.contains_key(&shard.id());
         let layout = place.layout.clone();
         if self.start_pending(cluster, group, place)
@@ -113,8 +116,8 @@ impl Scheduler {
         if is_at_rest { Again::Never } else { Again::AfterPause }
     }
 
-    /// Deletes objects that have left the manifests, and those of aborted transactions and of jobs that a crash cut off. If an earlier collection
-    /// still runs, the shards wait for their next look.
+    /// Deletes the objects that have left the manifests, and those of aborted transactions and of jobs that a crash interrupted.
+    /// If an earlier collection is still running, the shards wait until they are examined again.
     fn collect_garbage(&self, cluster: &Arc<Cluster>, shards: Vec<Located>) {
         if shards.is_empty() {
             return;
@@ -144,7 +147,8 @@ impl Scheduler {
         failed.map(|(id, _)| *id).collect()
     }
 
-    /// The shards with the most staged rows give them up. A load into many partitions fills memory before any of them is due for a spill.
+    /// Spills the shards with the most staged rows. A load into many partitions fills memory before any of them is due for a
+    /// spill.
     fn spill_largest(self: &Arc<Self>, cluster: &Arc<Cluster>) {
         let (catalog, uncommitted, unable) =
             (cluster.catalog(), cluster.recovery.uncommitted_tables(), self.unable_to_flush());
@@ -168,7 +172,7 @@ impl Scheduler {
         }
     }
 
-    /// The shard with the most committed rows in memory gives them up.
+    /// Flushes the shard with the most committed rows in memory.
     fn flush_largest(self: &Arc<Self>, cluster: &Arc<Cluster>) {
         let (catalog, unable) = (cluster.catalog(), self.unable_to_flush());
         let may_run = |id: &ShardId| catalog.keeper_of(*id).is_some() && !unable.contains(id);
@@ -176,7 +180,7 @@ impl Scheduler {
         let Some((group, shard)) = largest.and_then(|id| cluster.replica.locate(id)) else { return };
         let Some(place) = table_shard(cluster, &catalog, shard) else { return };
         self.hurry(&place.shard);
-        // Beside a flush that was stopped just now: else that would begin anew first.
+        // This flush may run alongside the one that was just cancelled, which would otherwise be restarted first.
         let flush = |running: &[Job], _| {
             let flushing = running.iter().any(|job| job.kind == JobKind::Flush);
             if flushing { None } else { place.shard.flush_job() }
@@ -203,7 +207,7 @@ mod tests {
     use std::sync::Arc;
 
     const TABLES: usize = 300;
-    /// The patrol, and the few shards that a test changes.
+    /// The most shards that a round may examine: those of the patrol, and the few that a test changes.
     const LOOKS_MAX: usize = 12;
 
     /// A node with many tables of one row each, once its agenda is empty.

@@ -58,7 +58,7 @@ impl World {
     }
 }
 
-/// A server's place in the world, and its connection to the bucket.
+/// A server's handle to the simulated world, and its connection to the bucket.
 #[derive(Clone)]
 pub(super) struct Turn {
     world: Arc<World>,
@@ -89,7 +89,7 @@ impl Turn {
         self.world.state.lock().dice.below(bound)
     }
 
-    /// A message is on its way, or the server is paused.
+    /// Simulates the latency of a message, or occasionally a pause of the server.
     pub(super) fn delay(&self) {
         let millis = if self.below(60) == 0 { 500 + self.below(4_000) } else { 1 + self.below(20) };
         self.sleep(Duration::from_millis(millis));
@@ -128,7 +128,7 @@ impl Requests for Turn {
                 let is_free = self.world.ignores_conditions || !objects.contains_key(path);
                 is_free.then(|| objects.insert(path.to_owned(), Bytes::copy_from_slice(bytes))).is_some()
             });
-            // Otherwise the answer is lost, and the client repeats the request.
+            // Otherwise the response is lost, and the client repeats the request.
             if self.below(10) > 0 {
                 return Ok(is_created);
             }

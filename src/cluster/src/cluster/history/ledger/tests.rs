@@ -1,4 +1,4 @@
-//! A simulation of data folders that are copied, started in any order and run side by side on one store.
+//! Simulates data directories that are copied, started in any order, and run concurrently on one store.
 #![allow(clippy::unwrap_used)] // tests
 
 use super::*;
@@ -9,7 +9,7 @@ use std::path::PathBuf;
 
 const NODE: NodeId = NodeId(1);
 
-/// A data folder with its server.
+/// A data directory with its server.
 #[derive(Clone)]
 struct Folder {
     dir: PathBuf,
@@ -101,7 +101,7 @@ impl World {
         Ledger::open(self.objects.clone(), &folder.dir, folder.cluster, NODE).unwrap()
     }
 
-    /// The ledger, if the store accepts the folder.
+    /// Writes a record. Returns the ledger if the store accepts the directory.
     fn record(&self, folder: &Folder) -> Option<Ledger> {
         let mut ledger = self.ledger(folder);
         match ledger.record(folder).unwrap() {
@@ -111,7 +111,7 @@ impl World {
         }
     }
 
-    /// Collects garbage as a leader does. Returns whether the store accepts the folder.
+    /// Collects garbage as a leader does. Returns whether the store accepts the directory.
     fn sweep(&self, folder: &Folder) -> bool {
         let listed = self.stored();
         let Some(ledger) = self.record(folder) else { return false };
@@ -130,7 +130,7 @@ fn run(seed: u64) {
         let at = if dice.chance(50) { newest } else { dice.below(folders.len() as u64) as usize };
         let mut folder = folders[at].clone();
         let is_accepted = match dice.below(10) {
-            // Commits, and the elections of starts that are refused, do not ask the store.
+            // Commits, and the elections of starts that are refused, do not contact the store.
             0 | 1 => {
                 folder.append();
                 None

@@ -25,7 +25,8 @@ impl IndexPart {
         }
     }
 
-    /// Segments are merged before they get graphs, because a search walks every graph. An index of values waits for no merge.
+    /// Segments are merged before they get graphs, because a search walks every graph. An index of values does not wait for
+    /// merges.
     fn next_job(&self, running: &[Job]) -> Option<Job> {
         let TableShard { shard, layout, .. } = &self.place;
         if !self.is_vector {
