@@ -18,7 +18,7 @@ pub(super) fn allowed_rows(
     part: usize,
     stats: &mut SearchStats,
 ) -> Result<Alive> {
-    // The visible rows are asked for last, because another thread may be fetching them from a remote store meanwhile.
+    // The visible rows are read last, because another thread may be fetching them from a remote store meanwhile.
     let (alive, container) = (|| snapshot.alive(part), &snapshot.parts()[part]);
     let has_rows = filter.is_some() && snapshot.visible_rows(part)? > 0;
     let Some(filter) = filter.filter(|_| has_rows) else { return alive().cloned() };
@@ -43,8 +43,8 @@ struct Filtering<'a> {
 }
 
 impl Filtering<'_> {
-    /// Looks at all rows, so that the answer serves later readers too, unless the filter fails on one: then only at those that
-    /// this reader sees.
+    /// Evaluates the filter on all rows, so that the cached result also serves later readers. If the filter fails on a row, it is
+    /// evaluated again on only the rows that this reader sees.
     fn passing_cached<'s>(
         &mut self,
         cache: &FilterCache,
@@ -66,7 +66,7 @@ impl Filtering<'_> {
         Ok(rows)
     }
 
-    /// Rows that pass the filter, of those alive or of all, and how many pieces were looked at.
+    /// Returns the rows that pass the filter, out of `alive` or out of all rows, and the number of pieces that were examined.
     fn passing(&mut self, alive: Option<&Alive>) -> Result<(Arc<RowSet>, usize)> {
         let (rows, pieces, index) = passing(self.container, self.layout, self.filter, alive)?;
         self.stats.filtered_by = self.stats.filtered_by.or(index);

@@ -20,7 +20,7 @@ use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 
-/// So many bytes arrive in about the time of the round trip that lists need for reranking.
+/// This many bytes arrive in about the time of the extra round trip that lists need for reranking.
 const ROUND_TRIP_BYTES: u64 = 1 << 20;
 /// The bytes that are fetched for the columns of candidates, before it is known which of them are hits.
 const CANDIDATE_BYTES_MAX: u64 = 4 << 20;
@@ -36,7 +36,7 @@ struct ColdFiles<'a> {
     /// The column, unless the index has vectors of its own.
     column: Option<ColumnId>,
     dim: u16,
-    /// Absent if the search is exact.
+    /// `None` if the search is exact.
     index: Option<ColdIndex<'a>>,
 }
 
@@ -45,7 +45,7 @@ struct ColdIndex<'a> {
     /// The file that a warm search uses.
     warm: &'a ObjectRef,
     lists: &'a ObjectRef,
-    /// The most lists that the file can have.
+    /// An upper bound on the number of lists in the file.
     count: u32,
     kind: VectorIndexKind,
 }

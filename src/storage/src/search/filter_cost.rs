@@ -29,18 +29,18 @@ impl FilteredQuery {
 /// How a search has applied its filter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FilterMethod {
-    /// It has tested the nearest rows of all.
+    /// The search has found the nearest rows without the filter, and then tested them.
     Candidates,
-    /// It has searched within a bitmap of the rows that pass.
+    /// The search has been restricted to a bitmap of the rows that pass.
     Bitmap,
 }
 
 /// The result of testing a filter on some rows.
 #[derive(Clone, Copy, Debug)]
 pub struct FilterSample {
-    /// The number of rows.
+    /// The number of rows tested.
     pub tested: usize,
-    /// How many of them have passed.
+    /// The number of rows that passed.
     pub passed: usize,
     /// The mean size of the texts and JSON documents that the filter reads in a row.
     pub text_bytes: u64,
@@ -70,7 +70,7 @@ impl Snapshot {
         }
     }
 
-    /// The largest part keeps the accounts of the whole shard.
+    /// The cache that records filter costs and methods for the whole shard, which is that of its largest part.
     fn accounts(&self) -> Option<&FilterCache> {
         self.parts().iter().max_by_key(|part| part.rows())?.filters()
     }

@@ -32,7 +32,7 @@ impl Search<'_> {
         };
         let index = self.index_for(&sealed.segment).filter(|_| !self.query.exact);
         let index = index.and_then(|index| self.layout.vector_index(index));
-        // Lists beat an exact search over a large group, and can be read in parts from a remote store.
+        // IVFFlat lists are faster than an exact search over a large group, and can be read in parts from a remote store.
         let is_large = group.len() >= sealed.segment.env().options.index_rows_min;
         let has_lists = index.is_some_and(|index| matches!(index.kind, VectorIndexKind::IvfFlat(_)));
         if has_lists && (is_large || !sealed.segment.is_local()) {
@@ -40,7 +40,7 @@ impl Search<'_> {
         }
         let graphs = index.map(|index| sealed.segment.group_graphs(index.id)).transpose()?.flatten();
         let graph = graphs.as_ref().map(|graphs| graphs.containing(&group)).transpose()?.flatten();
-        // The graph of all rows serves a large group that has none of its own.
+        // A large group without a graph of its own is searched through the graph of all rows.
         if graphs.is_some() && graph.is_none() && is_large {
             return Ok(None);
         }
@@ -49,7 +49,8 @@ impl Search<'_> {
         let hits = self.in_group(part as u32, sealed, &group, graph, alive.as_ref())?;
         graphs.map_or(Ok(()), |graphs| graphs.intact())?;
         let passed = alive.map_or(group.len(), |alive| alive.len() as usize);
-        // Rows whose vector is NULL fill up a short result, and are found by the bitmap. With a bound, other parts have k rows.
+        // A short result is completed with rows whose vector is NULL, which only the bitmap search finds. That is unnecessary if
+        // there is a bound, because other parts then have k rows.
         let hits = hits.filter(|hits| self.bound.is_some() || hits.len() >= self.query.k.min(passed));
         if hits.is_some() {
             self.stats.segments += 1;
@@ -59,7 +60,7 @@ impl Search<'_> {
     }
 
     /// The nearest allowed rows of a segment, if they all belong to one group that has a graph. This serves filters with further
-    /// conditions, and those of which a query node gets only a bitmap.
+    /// conditions, and filters that reach a query node only as a bitmap.
     pub(super) fn in_group_of(
         &mut self,
         part: u32,

@@ -1,5 +1,5 @@
-//! Exact search over rows that no segment holds, with the kernels that segments are searched with. Codes of these rows tell which of them need
-//! not be compared at all.
+//! Exact search over memtable rows, with the same kernels as for segments. The rows' quantized codes rule out rows that need no
+//! full comparison.
 
 use super::source::Source;
 use super::{Hit, Search, VectorQuery, compare_hits, different_dimensions};
@@ -16,7 +16,7 @@ use quiver_index::{AskedCodes, MaxSim, Metric, RowScorer, SparseVector, TopK};
 use std::sync::Arc;
 
 impl Search<'_> {
-    /// The k nearest rows of a chunk, of those from `from` on.
+    /// The k nearest rows of a chunk, among those from position `from` on.
     pub(super) fn in_memory(
         &mut self,
         part: u32,
@@ -49,7 +49,7 @@ impl Search<'_> {
         Ok(all)
     }
 
-    /// The codes of a chunk's rows and the query made ready for them, if there are some that say something of it.
+    /// The codes of a chunk's rows and the query prepared for them, if codes exist and can be used for this query.
     fn codes(&self, chunk: &Part) -> Option<(Arc<ColumnCodes>, &AskedCodes)> {
         let (Part::Memory(own), Source::Column(column)) = (chunk, self.source) else { return None };
         let asked = self.asked_codes()?;
@@ -57,13 +57,13 @@ impl Search<'_> {
         (found.codes.dim() == self.query.query.len()).then_some((found, asked))
     }
 
-    /// The query made ready for codes, unless these say nothing of it.
+    /// The query prepared for comparison with codes. Returns `None` if codes cannot be used for it.
     pub(super) fn asked_codes(&self) -> Option<&AskedCodes> {
         let asked = || AskedCodes::new(self.query.metric, &self.query.query);
         self.asked_codes.get_or_init(asked).as_ref()
     }
 
-    /// As [`exact`](Self::exact), with the codes of all these rows.
+    /// As [`exact`](Self::exact), but uses the rows' codes to skip those that cannot be among the nearest.
     fn exact_by_codes(
         &self,
         column: &ArrayRef,
@@ -139,7 +139,7 @@ impl Search<'_> {
         Ok((nearest.into_hits(&vectors, rows), compared))
     }
 
-    /// None yet, of the rows of one chunk.
+    /// An empty collector for the nearest rows of one chunk.
     fn nearest(&self) -> Nearest<'_> {
         let VectorQuery { metric, query, k, .. } = self.query;
         let bound = self.rival_score().unwrap_or(f32::INFINITY);
@@ -147,7 +147,7 @@ impl Search<'_> {
     }
 }
 
-/// The nearest rows of a chunk so far, leaving out those that are farther than k of other chunks.
+/// The nearest rows of a chunk so far. It leaves out rows that are farther than the k-th row found in other parts.
 struct Nearest<'a> {
     metric: Metric,
     query: &'a [f32],
@@ -156,20 +156,20 @@ struct Nearest<'a> {
 }
 
 impl Nearest<'_> {
-    /// Compares a row; whether it is one of them.
+    /// Compares a row, and returns whether it is among the nearest so far.
     fn push(&mut self, vector: &[f32], id: (RowId, u32)) -> bool {
         self.push_score(self.metric.score(self.query, vector), id)
     }
 
     fn push_score(&mut self, score: f32, id: (RowId, u32)) -> bool {
-        // False of what is no number, too: the order of rows decides then, as of what is as far.
+        // This is false for NaN as well as for an equal score. The order of the rows decides in both cases.
         let is_farther = score > self.bound;
         !is_farther && self.top.push(score, id)
     }
 
-    /// A score that none of them is above.
+    /// The highest score that a row can have and still be among the nearest.
     fn bound(&self) -> f32 {
-        // The least that is a number.
+        // `min` ignores a NaN.
         self.top.bound().map_or(self.bound, |farthest| farthest.min(self.bound))
     }
 
@@ -246,11 +246,11 @@ impl Search<'_> {
     }
 }
 
-/// Which rows of a snapshot an array holds.
+/// Identifies the rows of a snapshot that an array holds.
 pub(super) struct Rows<'a> {
     pub(super) part: u32,
     pub(super) first: u32,
-    /// How many of the first have been searched.
+    /// The number of leading rows that have already been searched.
     pub(super) skipped: u32,
     pub(super) ids: &'a [RowId],
 }

@@ -1,4 +1,4 @@
-//! Search among rows in memory through the graphs that grow over them. What these do not hold is looked at row by row afterwards.
+//! Searches memtable rows through their graphs. The rows that no graph holds are scanned afterwards.
 
 use super::source::Source;
 use super::{Hit, Search};
@@ -16,19 +16,19 @@ use std::ops::Range;
 struct Container<'a> {
     part: u32,
     chunk: &'a MemChunk,
-    /// Rows that may be an answer.
+    /// The rows that the search may return.
     allowed: Alive,
 }
 
-/// All of them, in the order of their numbers.
+/// All committed chunks, in the order of their sequence numbers.
 struct Containers<'a> {
     list: Vec<Container<'a>>,
-    /// Whether every row may be an answer.
+    /// Whether the search may return every row.
     all: bool,
 }
 
 impl<'a> Containers<'a> {
-    /// Where a row is.
+    /// The chunk and the position of the row with this sequence number.
     fn find(&self, number: u64) -> Option<(&Container<'a>, u32)> {
         let next = self.list.partition_point(|container| container.chunk.first <= number);
         let found = self.list.get(next.checked_sub(1)?)?;
@@ -44,7 +44,7 @@ impl<'a> Containers<'a> {
         first.map_or(0, |first| first.chunk.first)..last.map_or(0, |last| last.chunk.numbers().end)
     }
 
-    /// How many of these rows may be an answer.
+    /// The number of rows in a range that the search may return.
     fn allowed(&self, numbers: &Range<u64>) -> u64 {
         if self.all {
             return numbers.end - numbers.start;
@@ -82,7 +82,7 @@ impl<'a> Search<'a> {
         memtable_indexes().filter(|memtable_index| Some(memtable_index.index) == index).collect()
     }
 
-    /// Searches them, and notes up to which number rows need not be looked at any more.
+    /// Searches the memtable's graphs, and records in `searched_to` the sequence number up to which rows need no scan.
     pub(super) fn in_memtable_indexes(&mut self) -> Result<Vec<Hit>> {
         let (memtable_index, Source::Column(column)) = (self.memtable_index(), self.source) else {
             return Ok(Vec::new());
@@ -95,7 +95,7 @@ impl<'a> Search<'a> {
             if numbers.is_empty() {
                 continue;
             }
-            // Between two graphs may be rows that none has.
+            // There may be rows between two graphs that neither holds.
             if own.start > done {
                 break;
             }
@@ -125,7 +125,7 @@ impl<'a> Search<'a> {
         Ok(Containers { list, all })
     }
 
-    /// Finds the nearest of some rows of a graph. Returns `None` if they have to be looked at one by one.
+    /// Finds the nearest rows in a range of a graph's rows. Returns `None` if they have to be scanned instead.
     fn in_memtable_index(
         &mut self,
         memtable_index: &MemtableIndex,

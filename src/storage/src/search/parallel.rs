@@ -1,5 +1,5 @@
-//! Threads for searches that take long: as many as there are idle processors, so that many searches at once do not fight over them.
-//! Knows no vectors.
+//! Runs the pieces of a long search on helper threads. A search uses only as many helpers as there are idle CPUs, so that
+//! concurrent searches do not compete for them.
 
 use parking_lot::Mutex;
 use quiver_base::Result;
@@ -10,20 +10,21 @@ use std::sync::LazyLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-/// Threads that are searching now.
+/// The number of threads that are searching now.
 static SEARCHING: AtomicUsize = AtomicUsize::new(0);
 
 static PROCESSORS: LazyLock<usize> =
     LazyLock::new(|| std::thread::available_parallelism().map_or(1, NonZero::get));
 
-/// Threads that wait for pieces: to wake one takes a few microseconds, to start one some tens. More than processors, as a search must not wait
-/// for the end of another one's piece; those that have nothing to do cost nothing. `None` if the system gives none.
+/// The pool of helper threads. Waking one takes a few microseconds, whereas starting one takes tens. It has more threads than
+/// CPUs, so that a search never waits for another search's piece, and idle threads cost nothing. `None` if no threads can be
+/// created.
 static THREADS: LazyLock<Option<ThreadPool>> = LazyLock::new(|| {
     let builder = ThreadPoolBuilder::new().stack_size(quiver_base::STACK_BYTES).num_threads(2 * *PROCESSORS);
     builder.thread_name(|number| format!("quiver-search-{number}")).build().ok()
 });
 
-/// A thread that searches, for as long as it does.
+/// A guard that counts its thread as searching until it is dropped.
 #[derive(Debug)]
 pub(super) struct Searching(());
 
@@ -40,7 +41,7 @@ impl Drop for Searching {
     }
 }
 
-/// Whether this is a thread that waits for pieces: it is counted already.
+/// Whether the current thread is a helper, which is already counted as searching.
 pub(super) fn is_helper() -> bool {
     rayon::current_thread_index().is_some()
 }
@@ -52,7 +53,7 @@ pub fn search_without_helpers() {
     HAS_HELPERS.set(false);
 }
 
-/// Processors that no search uses, and that may help this thread.
+/// The number of CPUs that no search uses and that may help this thread.
 pub(super) fn idle() -> usize {
     if !HAS_HELPERS.get() {
         return 0;
@@ -60,7 +61,8 @@ pub(super) fn idle() -> usize {
     PROCESSORS.saturating_sub(SEARCHING.load(Ordering::Relaxed))
 }
 
-/// Does pieces of work, whose results come in their order, on this thread and on others for as many processors as are idle.
+/// Runs pieces of work in parallel, on this thread and on one helper for each idle CPU. The results are in the order of the
+/// pieces.
 pub fn side_by_side<T: Send>(pieces: usize, work: impl Fn(usize) -> Result<T> + Sync) -> Result<Vec<T>> {
     on_threads(idle().min(pieces.saturating_sub(1)), pieces, work)
 }
@@ -89,7 +91,7 @@ fn on_threads<T: Send>(
     if helpers == 0 {
         return (0..pieces).map(work).collect();
     }
-    // A thread of the pool that waits in it would take up another search's piece.
+    // A helper runs the pieces itself, because it would pick up another search's piece while it waited in the pool.
     let Some(threads) = THREADS.as_ref().filter(|_| !is_helper()) else {
         return (0..pieces).map(work).collect();
     };

@@ -12,7 +12,7 @@ use quiver_index::{
 };
 use std::sync::Arc;
 
-/// Whether one part has over a third of some rows. Its search then gives a close bound by itself.
+/// Whether one part has over a third of the given rows. Its search then gives a tight bound by itself.
 fn is_dominated(rows: impl Iterator<Item = u32> + Clone) -> bool {
     rows.clone().max().is_none_or(|largest| 3 * u64::from(largest) > rows.map(u64::from).sum())
 }
@@ -59,7 +59,8 @@ impl TableSearch<'_> {
 }
 
 impl Search<'_> {
-    /// Whether a part is searched through the graph of all its rows, in files that are at hand. A filter may select the graph of one partition key instead.
+    /// Whether a part is searched through the graph of all its rows, in files that are available locally. A filter may select the
+    /// graph of one partition key instead.
     fn has_local_graph(&self, part: usize) -> bool {
         let Part::Segment(sealed) = &self.snapshot.parts()[part] else { return false };
         let (meta, objects) = (sealed.meta(), &sealed.segment.env().objects);

@@ -1,8 +1,8 @@
 //! The gateway's half of a search or scan that query nodes share, and the messages of both halves.
 //!
-//! The gateway decides which rows of each segment are visible, and sends them as a bitmap. A query node therefore knows nothing of
-//! timestamps, deletes or transactions. A filter that the node cannot evaluate is part of that bitmap. Manifest entries and bitmaps are
-//! named by digests, and travel only to a node that lacks them.
+//! The gateway decides which rows of each segment are visible, and sends them as a bitmap. A query node therefore does not deal
+//! with timestamps, deletes or transactions. A filter that the node cannot evaluate is part of that bitmap. Manifest entries and
+//! bitmaps are identified by digests, and are sent only to a node that lacks them.
 
 use super::allowed::allowed_rows;
 use super::parallel::side_by_side;
@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use xxhash_rust::xxh3::Xxh3;
 
-/// What placement knows of a segment.
+/// The size of a segment, for placing it on a query node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SegmentSize {
     /// The segment.
@@ -56,13 +56,13 @@ pub(super) enum RemoteRanking {
         metric: Metric,
         /// The values of a dense or a sparse vector, as little-endian floats.
         values: Blob,
-        /// The dimensions and the places of a sparse vector.
+        /// The dimension of a sparse vector, and the indices of its values.
         sparse: Option<(u32, Vec<u32>)>,
         ef: usize,
         probes: usize,
         exact: bool,
     },
-    /// The weights travel with the query, so a node needs no statistics.
+    /// The weights are sent with the query, so a node needs no statistics.
     Text { scorer: Scorer, fills: bool },
 }
 
@@ -76,7 +76,7 @@ pub enum SharedQuery<'a> {
 }
 
 impl<'a> SharedQuery<'a> {
-    /// The number of rows.
+    /// The number of rows to return.
     pub fn k(self) -> usize {
         match self {
             SharedQuery::Vector(query) => query.k,
@@ -92,7 +92,7 @@ impl<'a> SharedQuery<'a> {
         }
     }
 
-    /// The rows to choose from.
+    /// The filter that returned rows must pass.
     pub fn filter(self) -> Option<&'a dyn RowFilter> {
         match self {
             SharedQuery::Vector(query) => query.filter.as_deref(),
@@ -143,7 +143,7 @@ pub struct SharedShard<'a> {
     pub layout: &'a TableLayout,
     /// The index that is searched.
     pub index: Option<IndexId>,
-    /// Differs between tables whose layouts differ.
+    /// A digest that differs between tables whose layouts differ.
     pub table_digest: u128,
 }
 
@@ -156,7 +156,7 @@ pub struct RemoteSegment {
     pub part: u32,
     meta: Arc<SegmentMeta>,
     meta_digest: u128,
-    /// The rows that may be an answer, with their digest; `None` if all may.
+    /// The rows that the search may return, with their digest. `None` if all rows are allowed, or if `is_empty` is set.
     allowed: Option<(Arc<RowSet>, u128)>,
     is_empty: bool,
     whole: WholeSearch,
@@ -174,12 +174,12 @@ pub struct SegmentRequest {
 }
 
 impl RemoteSegment {
-    /// What placement knows of it.
+    /// The segment's size, for placement.
     pub fn size(&self) -> SegmentSize {
         SegmentSize::of(&self.meta)
     }
 
-    /// Whether none of its rows may be an answer.
+    /// Whether the search may return none of the segment's rows.
     pub fn is_empty(&self) -> bool {
         self.is_empty
     }
@@ -194,7 +194,8 @@ impl RemoteSegment {
         std::iter::once(self.meta_digest).chain(self.allowed.as_ref().map(|(_, digest)| *digest))
     }
 
-    /// The request for a node. Only the digest travels of what `is_known` says that it has.
+    /// Builds the request for a node. If `is_known` says that the node has the manifest entry or the bitmap, only its digest is
+    /// sent.
     pub fn request(&self, is_known: impl Fn(u128) -> bool) -> Result<SegmentRequest> {
         Ok(SegmentRequest {
             whole: self.whole,
@@ -216,7 +217,8 @@ fn compressed(rows: &RowSet) -> Result<Blob> {
     zstd::bulk::compress(&bytes, 1).map(Blob).map_err(|cause| Error::io("compressing a bitmap", cause))
 }
 
-/// A segment that a query node is asked to scan. A scan takes so much longer than its request that no digests stand in for anything.
+/// A segment that a query node is asked to scan. It is always described in full rather than by digests, because a scan takes much
+/// longer than its request.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct ScanSegment {
     pub(super) meta: SegmentMeta,
@@ -300,7 +302,7 @@ pub fn remote_segments(
     Ok((described.into_iter().map(|(segment, _)| segment).collect(), stats))
 }
 
-/// The bitmap that has to travel; `None` if no rows or all rows are allowed.
+/// The bitmap that has to be sent, with its digest. `None` if no rows or all rows are allowed.
 fn allowed_with_digest(rows: Alive) -> Option<(Arc<RowSet>, u128)> {
     match rows {
         Alive::Some(set) if !set.is_empty() && set.len() < set.rows() => {
@@ -310,7 +312,7 @@ fn allowed_with_digest(rows: Alive) -> Option<(Arc<RowSet>, u128)> {
     }
 }
 
-/// The reasons for which a query node opens a segment. Each fetches other files ahead.
+/// The reasons for which a query node opens a segment. Each prefetches different files.
 #[derive(Clone, Copy)]
 pub(super) enum Usage {
     /// A search through an index, or without one.
@@ -346,14 +348,14 @@ fn digest_of_rows(rows: &RowSet) -> u128 {
     digest.digest128()
 }
 
-/// The nearest rows of the segments that a query node was asked for.
+/// The nearest rows in the segments that a query node was asked to search.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct RemoteAnswer {
     /// Shard and distance of each row.
     pub(super) hits: Vec<(u32, Option<f64>)>,
     /// Their ids and columns, as a [`ShardWrite`] of one batch.
     pub(super) rows: Blob,
-    /// What the search took.
+    /// The work that the search has done.
     pub stats: SearchStats,
     /// How many of the segments the node had in its cache.
     pub cached_segments: u32,

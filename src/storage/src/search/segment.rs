@@ -1,4 +1,4 @@
-//! Search in a sealed segment: through an index if it has one for the distance asked for, else exactly.
+//! Searches a sealed segment: through an index if it has one for the requested metric, and otherwise exactly.
 
 use super::memory::Rows;
 use super::parallel::{idle, side_by_side};
@@ -18,9 +18,10 @@ use quiver_index::{
 };
 use std::sync::{Arc, OnceLock};
 
-/// A segment's share of all rows up to which it hardly has any of the nearest.
+/// A segment with at most the total number of rows divided by this rarely holds any of the nearest rows.
 const FEW_OF_ALL: u64 = 16;
-/// The share of its candidates that a walk looks from although they are farther than what other segments have; there, and otherwise.
+/// The share of its candidates that a traversal still expands although they are farther than the results of other segments: in
+/// such a small segment, and in any other.
 const LOOKED_FROM_IN_FEW: f64 = 0.25;
 const LOOKED_FROM: f64 = 0.5;
 
@@ -96,7 +97,8 @@ impl Search<'_> {
         self.stats.strategies.note(outcome.strategy);
     }
 
-    /// Codes of a segment that has not got the index of this search yet. Of what is to have none they would take memory for good.
+    /// The codes of a segment that still waits for the index of this search. Other segments get none, because their codes would
+    /// occupy memory permanently.
     fn segment_codes(
         &self,
         segment: &Segment,
@@ -110,7 +112,7 @@ impl Search<'_> {
         Some((segment.codes(column, vectors)?, asked))
     }
 
-    /// Whether a segment is to get the index that is asked for.
+    /// Whether the search names an index that has not been built for this segment yet.
     pub(super) fn waits_for_index(&self, segment: &Segment) -> bool {
         self.index.is_some_and(|index| segment.meta().graph(index).is_none())
     }
@@ -126,19 +128,19 @@ impl Search<'_> {
         sifted_search(vectors, (&codes.codes, asked), (*metric, query), *k, allowed, self.rival_score())
     }
 
-    /// A score that none of the best k so far is above, once there are k.
+    /// An upper bound on the scores of the best k rows so far, once there are k.
     pub(super) fn rival_score(&self) -> Option<f32> {
         self.bound.map(|distance| self.query.metric.score_bound(distance))
     }
 
-    /// Looks at all rows: pieces of many rows side by side.
+    /// Compares all allowed rows, in parallel pieces if there are many.
     pub(super) fn exact_outcome(
         &self,
         vectors: &VectorColumn,
         allowed: Option<&RowSet>,
     ) -> Result<SearchOutcome> {
         let rows = allowed.map_or(vectors.rows(), RowSet::len);
-        // As many f32 would be as long.
+        // The size of the vectors, counted in `f32` elements.
         let numbers = u64::from(rows) * vectors.element().row_bytes(vectors.dim()) as u64 / 4;
         self.in_pieces(numbers / THREAD_WORTH, self.query.effort, vectors, None, allowed)
     }
@@ -180,7 +182,8 @@ impl Search<'_> {
         if is_minor(rows, self.whole.rows, largest) { LOOKED_FROM_IN_FEW } else { LOOKED_FROM }
     }
 
-    /// Looks at all rows in so many pieces, or as many as there are processors for them: each begins anew to look for a bound.
+    /// Compares all allowed rows in up to `pieces` parallel pieces. It uses no more pieces than there are CPUs for them, because
+    /// each piece has to find its own bound.
     fn in_pieces(
         &self,
         pieces: u64,
@@ -202,7 +205,7 @@ impl Search<'_> {
                 &all
             }
         };
-        // Among some of the rows only, a walk is no shorter.
+        // Use the query's full `ef`, because a traversal is no shorter when only some rows are allowed.
         let effort = Effort { ef: query.effort.ef, ..effort };
         let found = side_by_side(pieces as usize, |piece| {
             Ok(outcome(query, effort, vectors, index, Some(&allowed.share(piece as u32, pieces))))
@@ -280,7 +283,7 @@ impl Search<'_> {
         Ok(Some(outcome))
     }
 
-    /// The index asked for; else one of the whole column for the distance asked for that has been built.
+    /// The requested index. If the query names none, a built index over the whole column with the query's metric.
     pub(super) fn index_for(&self, segment: &Segment) -> Option<IndexId> {
         let built = |index: &&VectorIndexDef| {
             index.whole_column() == Some(self.query.column)
@@ -294,8 +297,8 @@ impl Search<'_> {
         self.index_for(segment).map_or(Ok(None), |index| segment.graph(index))
     }
 
-    /// Exact search over vectors that have no flat file: those that differ in dimension, are younger than the segment, or are computed
-    /// and not yet indexed.
+    /// Exact search over vectors that have no flat file: those that differ in dimension, belong to a column added after the
+    /// segment was written, or are computed and not yet indexed.
     fn in_rows(&mut self, part: u32, sealed: &Sealed, allowed: &Alive) -> Result<Vec<Hit>> {
         self.stats.strategies.note(Strategy::Exact);
         let (mut all, container) = (Vec::new(), Part::Segment(sealed.clone()));
@@ -352,8 +355,9 @@ impl Search<'_> {
     }
 }
 
-/// Candidates that a walk keeps for the recall that `ef` has in one graph over `all` rows. Walks grow with the logarithm of the rows; measured on WordNet
-/// (docs/internals/vector-index.md), 1,300 to 41,600 of 115,659 rows need 0.5 to 0.8 of the candidates, this gives 0.5 to 0.87.
+/// The number of candidates that a traversal of `rows` rows needs for the recall that `ef` has in one graph over `all` rows.
+/// Traversals grow with the logarithm of the rows. Measured on WordNet (docs/internals/vector-index.md), 1,300 to 41,600 of
+/// 115,659 rows need 0.5 to 0.8 of the candidates, and this formula gives 0.5 to 0.87.
 fn ef_among(ef: usize, rows: u32, all: u64) -> usize {
     let log = |rows: u64| (rows.max(3) as f64).ln();
     let share = log(rows.into()) / log(all.max(rows.into()));

@@ -20,12 +20,12 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Entries of each cache. An open segment maps a few files, and a process may map 65,530.
+/// The maximum number of entries in each cache. An open segment maps a few files, and a process may map 65,530.
 const ENTRIES_MAX: u64 = 8_192;
 /// Bitmaps take up to this share of the memory limit.
 const BITMAP_SHARE: usize = 8;
-/// Nobody tells a query node that a segment was merged away, so it closes those that it has not been asked for in this long. Their files stay in
-/// the cache folder until room is needed.
+/// A query node is not told when a segment has been merged away, so it closes segments that have not been requested for this
+/// long. Their files stay in the cache directory until room is needed.
 const IDLE_MAX: Duration = Duration::from_secs(600);
 
 /// The open segments of a query node, and the bitmaps of rows that searches have been confined to.
@@ -56,19 +56,20 @@ impl SegmentCache {
         SegmentCache { env, segments: Lru::new(bytes_max), bitmaps }
     }
 
-    /// Closes what has not been used for a long time.
+    /// Drops the segments and bitmaps that have not been used for a long time.
     pub fn drop_idle(&self) {
         self.segments.drop_idle();
         self.bitmaps.drop_idle();
     }
 
-    /// Brings objects into the cache folder, except those of which searches read parts. Blocks.
+    /// Downloads objects into the cache directory, except large ones that searches read by range. Blocks.
     pub fn load<'a>(&self, objects: impl IntoIterator<Item = &'a ObjectRef>) -> Result<()> {
         let mut whole = objects.into_iter().filter(|object| object.bytes < self.env.options.cold_bytes_min);
         whole.try_for_each(|object| self.env.objects.map(object).map(drop))
     }
 
-    /// Searches some segments of shards that come in the order of their positions. Returns `None` if a digest came alone that is not known here. Blocks.
+    /// Searches the requested segments. The shards must be in the order of their positions. Returns `None` if a request has only
+    /// the digest of something that is not cached here. Blocks.
     ///
     /// `interrupt` stops the search but not the downloads before it. Otherwise a node whose first answers all come too late would stay cold.
     pub fn search(
@@ -215,7 +216,7 @@ impl SegmentCache {
         Ok((Arc::new(Snapshot::of_segments(segments)), cached))
     }
 
-    /// Opens the segment that a request describes, if it does.
+    /// Opens the segment that a request describes. Returns `None` if the request has only its digest.
     fn open(
         &self,
         request: &SegmentRequest,
@@ -252,7 +253,7 @@ fn decompressed(bitmap: &Blob, rows: u32) -> Result<Arc<RowSet>> {
     Ok(Arc::new(RowSet::from_words(rows, words.collect())))
 }
 
-/// Values by digest, bounded in weight and number. The least recently used ones leave first.
+/// Values by digest, bounded in weight and number. The least recently used ones are evicted first.
 #[derive(Debug)]
 struct Lru<V> {
     /// The entries, and the sum of their weights.
@@ -291,7 +292,7 @@ impl<V: Clone> Lru<V> {
         let mut by_age: Vec<(Instant, u128)> =
             entries.iter().map(|(digest, entry)| (entry.used, *digest)).collect();
         by_age.sort_unstable();
-        // Some more than necessary leave, so that not every new entry sorts all others.
+        // Evict somewhat more than necessary, so that not every insertion has to sort all entries.
         for (_, oldest) in by_age.into_iter().filter(|(_, other)| *other != digest) {
             if *total <= self.weight_max - self.weight_max / 32 {
                 break;

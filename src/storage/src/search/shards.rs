@@ -43,7 +43,7 @@ pub struct ShardHit {
 pub struct ShardHits {
     /// At most k, in ascending order of distance with NULLs last. Equal distances are ordered by shard and row id.
     pub hits: Vec<ShardHit>,
-    /// What the search took.
+    /// The work that the search has done.
     pub stats: SearchStats,
 }
 

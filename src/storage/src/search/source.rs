@@ -1,4 +1,4 @@
-//! Whose vectors a search compares: a column's, or those that an index computes.
+//! The source of the vectors that a search compares: a column, or an index that computes them.
 
 use super::{VectorQuery, different_dimensions};
 use crate::chunk::computed_cache::CachedVectors;
@@ -15,9 +15,9 @@ use std::sync::Arc;
 /// The vectors of a search.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Source<'a> {
-    /// A column's.
+    /// The vectors of a stored column.
     Column(ColumnId),
-    /// An index's own.
+    /// The vectors that an index computes.
     Computed(IndexId, &'a dyn ComputedVectors),
 }
 
@@ -67,7 +67,7 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// A range of rows in pieces whose vectors can be had at once.
+    /// Splits a range of rows into pieces whose vectors can be read or computed in one batch.
     pub(super) fn pieces(&self, rows: Range<u32>) -> Vec<Range<u32>> {
         let Source::Computed(_, computed) = self else { return std::iter::once(rows).collect() };
         let size = computed.batch_rows();
@@ -114,7 +114,7 @@ impl<'a> Source<'a> {
         cache.get(*index, |index| layout.vector_index(index).is_some(), compute)
     }
 
-    /// The object of their flat file, if the segment has one.
+    /// The object that holds these vectors as a flat file, if the segment has one.
     pub(super) fn flat_object<'m>(&self, meta: &'m SegmentMeta) -> Option<&'m ObjectRef> {
         match self {
             Source::Column(column) => meta.vector_file(*column),
@@ -122,7 +122,7 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// Their flat file, if the segment has one.
+    /// Opens the flat file of these vectors, if the segment has one.
     pub(super) fn flat_file(&self, segment: &Segment) -> Result<Option<Arc<Opened<VectorColumn>>>> {
         match self {
             Source::Column(column) => segment.vectors(*column),

@@ -1,5 +1,5 @@
-//! One vector search over the parts of all shards. The parts take turns, and each gets the distance of the k-th row that the earlier ones
-//! have found. Most parts of a large table hold no result, and that bound lets them tell so early.
+//! One vector search over the parts of all shards. The parts are searched in turn, and each gets a bound: the distance of the
+//! k-th row found so far. Most parts of a large table hold no result, and the bound lets their searches stop early.
 
 use super::parallel::{Searching, is_helper, side_by_side, side_by_side_if_long};
 use super::paused::PausedSegment;
@@ -29,22 +29,22 @@ pub(super) struct Place {
     pub(super) part: usize,
 }
 
-/// How far the search of a shard has got.
+/// The progress of the search in one shard.
 struct Progress<'a> {
     source: Source<'a>,
     whole: WholeSearch,
     /// The allowed rows of each part, once they are known.
     allowed: Vec<Option<Alive>>,
-    /// Rows in memory before this number have been searched through graphs.
+    /// Memtable rows with sequence numbers below this have been searched through graphs.
     searched_to: u64,
-    /// The segment that has its turn first.
+    /// The segment that is searched first.
     first_segment: Option<usize>,
 }
 
 /// The outcome of a [`Search`].
 pub(super) struct Step {
     shard: usize,
-    /// The part whose turn this was, if it was one.
+    /// The part that this step has searched, or `None` for other kinds of step.
     turn: Option<usize>,
     hits: Vec<Hit>,
     filtered: Vec<(usize, Alive)>,
@@ -52,8 +52,8 @@ pub(super) struct Step {
     stats: SearchStats,
 }
 
-/// How many parts are searched at once. The parts of a wave get the bound of the waves before it, because a bound that threads shared
-/// would make the answer depend on their timing.
+/// The number of parts that are searched concurrently. The parts of a wave get the bound of the waves before it, because a bound
+/// that threads shared would make the answer depend on their timing.
 #[derive(Clone, Copy)]
 struct Waves {
     size: usize,
@@ -67,20 +67,20 @@ pub(super) struct TableSearch<'a> {
     pub(super) shards: &'a [SearchedShard<'a>],
     pub(super) query: &'a VectorQuery,
     progress: Vec<Progress<'a>>,
-    /// The segments and the chunks in memory, in the order of their turns.
+    /// The segments and the chunks in memory, in the order in which they are searched.
     pub(super) segments: Vec<Place>,
     chunks: Vec<Place>,
     asked_codes: OnceLock<Option<AskedCodes>>,
     pub(super) paused: BTreeMap<Place, PausedSegment>,
     /// The bound that the paused traversals have agreed on.
     pub(super) paused_bound: Option<f64>,
-    /// The allowed rows of the parts that have had their turn.
+    /// The number of allowed rows in the parts that have been searched.
     rows_passed: u64,
     found: ShardHits,
 }
 
 impl<'a> TableSearch<'a> {
-    /// `whole` describes a shard, of whose segments a query node has only some.
+    /// `whole` describes each shard as a whole, because a query node has only some of its segments.
     pub(super) fn new(
         shards: &'a [SearchedShard<'a>],
         whole: impl Fn(usize) -> WholeSearch,
@@ -143,7 +143,7 @@ impl<'a> TableSearch<'a> {
         self.in_waves(&chunks, &mut waves, Self::part)
     }
 
-    /// Decides whether the parts are searched one after another or side by side, and prepares for that. The answer depends on this
+    /// Decides whether the parts are searched sequentially or in parallel, and prepares for that. The answer depends on this
     /// choice, so the choice must not depend on idle CPUs or cached bitmaps.
     fn waves(&mut self) -> Result<Waves> {
         // Remote segments form one wave, because each wave would wait for its round trips.

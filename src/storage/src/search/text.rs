@@ -23,9 +23,9 @@ pub struct TextQuery {
     pub index: IndexId,
     /// The terms and their weights.
     pub scorer: Arc<Scorer>,
-    /// How many rows.
+    /// The number of rows to return.
     pub k: usize,
-    /// Rows to choose from.
+    /// The filter that returned rows must pass.
     pub filter: Option<Arc<dyn RowFilter>>,
     /// Whether fewer than k matches are followed by rows without a match, and then by rows whose text is NULL.
     pub fills: bool,
@@ -48,7 +48,7 @@ fn with_all_ties(search: impl Fn(usize, f64) -> Result<Matches>, k: usize, floor
     }
 }
 
-/// A part that a search has looked into.
+/// A part that has been searched.
 struct Searched {
     part: usize,
     file: Arc<TextFile>,
@@ -152,7 +152,8 @@ impl Snapshot {
         Ok(SearchResult { hits, stats })
     }
 
-    /// Of each part, the first `wanted` allowed rows that are not among the matches: those with a text, and then those without.
+    /// Returns from each part the first `wanted` allowed rows that are not among the matches: first those with a text, then those
+    /// without.
     fn unmatched(&self, searched: &[Searched], matches: &[Hit], wanted: usize) -> Result<Vec<Hit>> {
         let mut hits = Vec::new();
         let mut matched: Vec<(u32, u32)> =

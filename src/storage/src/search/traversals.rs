@@ -8,7 +8,8 @@ use quiver_index::SavedTraversals;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-/// The searches that share this must have the same snapshots, index and query vector, and either no filter or the same one.
+/// The saved traversals of one query. The searches that share them must have the same snapshots, index and query vector, and
+/// either no filter or the same one.
 #[derive(Debug, Default)]
 pub struct Traversals(Mutex<HashMap<GraphKey, Arc<SavedTraversals>>>);
 
@@ -19,7 +20,7 @@ struct GraphKey {
     segment: (SegmentId, String),
     /// The first row of the partition key that has this graph, or `None` for the graph of all rows.
     group: Option<u32>,
-    /// Whether searches without the filter have come first depends on the caches, so they must not affect those with it.
+    /// Whether unfiltered searches run first depends on the caches, so they must not affect the filtered ones.
     is_filtered: bool,
 }
 

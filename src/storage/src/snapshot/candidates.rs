@@ -1,4 +1,5 @@
-//! The rows of a part that indexes name for a filter: those of the index that names the fewest, or of one for each side of an OR.
+//! Uses indexes to find the rows of a part that may pass a filter. It picks the most selective index, or one for each side of an
+//! OR.
 
 use super::part::Part;
 use crate::filter::all_constraints;
@@ -16,10 +17,10 @@ use std::cell::OnceCell;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// With fewer candidates no other index is asked for its own.
+/// If an index yields no more candidates than this, no other index is consulted.
 const FEW_CANDIDATES: usize = 64;
 
-/// A filter as indexes are asked for it, for all parts of a snapshot.
+/// A filter that is prepared for index lookups in all parts of a snapshot.
 pub(super) struct IndexedFilter<'a> {
     layout: &'a TableLayout,
     pub(super) filter: &'a dyn RowFilter,
@@ -27,7 +28,7 @@ pub(super) struct IndexedFilter<'a> {
     alternatives: Cow<'a, [Vec<Constraint>]>,
     pub(super) lexemes: Option<Arc<LexemeFilter>>,
     pub(super) scores: Option<ScoreFilter>,
-    /// Ordered indexes of which the filter leaves out something.
+    /// The ordered indexes that can narrow the search, each with the key ranges that the filter allows.
     orders: OnceCell<Vec<(&'a OrderDef, KeyRanges)>>,
 }
 
@@ -86,7 +87,7 @@ impl<'a> IndexedFilter<'a> {
         Ok(rows)
     }
 
-    /// The rows that the conditions on other values than tsvectors leave, if an index names fewer than `bound`.
+    /// The rows that may meet the conditions other than those on tsvectors, if an index yields fewer than `bound`.
     fn fewer_by_values(&self, part: &Part, bound: usize) -> Result<Option<Vec<u32>>> {
         let others = self.constraints.iter().filter(|it| !matches!(it.allowed, Allowed::Lexemes(_)));
         let others = self.with_constraints(others.cloned().collect());
@@ -114,13 +115,13 @@ impl<'a> IndexedFilter<'a> {
         }
     }
 
-    /// How many rows of a part can pass; `None` if no index says.
+    /// The number of rows of a part that may pass. Returns `None` if no index applies.
     pub(super) fn count(&self, part: &Part) -> Result<Option<usize>> {
         let in_groups = self.groups(part)?.map(|groups| groups.iter().map(Range::len).sum());
         Ok(self.count_by_indexes(part)?.into_iter().chain(in_groups).min())
     }
 
-    /// The rows of the partition keys that the filter lists, unless an index names fewer rows.
+    /// The rows of the partition keys that the filter lists, unless an index yields fewer rows.
     pub(super) fn best_groups(&self, part: &Part) -> Result<Option<Vec<Range<u32>>>> {
         let Some(groups) = self.groups(part)? else { return Ok(None) };
         let rows: usize = groups.iter().map(Range::len).sum();
@@ -141,7 +142,7 @@ impl<'a> IndexedFilter<'a> {
         Ok(found.into_iter().chain(self.entries(part)?.map(|entries| entries.len())).min())
     }
 
-    /// The rows of a part that can pass; `None` if no index names few enough.
+    /// The rows of a part that may pass. Returns `None` if no index is selective enough.
     pub(super) fn candidates(&self, part: &Part) -> Result<Option<Candidates>> {
         let entries = self.entries(part)?.filter(|it| it.len() <= part.rows() as usize / ROWS_PER_CANDIDATE);
         let Some(entries) = entries else {
@@ -150,7 +151,7 @@ impl<'a> IndexedFilter<'a> {
                 found => Ok(found),
             };
         };
-        // A file of codes has the rows of one value in their order, so that it is the better of equals.
+        // A lookup file wins a tie, because it already has the rows of each value in position order.
         let others = || count_candidates(coded(part), self.layout, &self.constraints).ok().flatten();
         match entries.len() > FEW_CANDIDATES
             && !self.has_only_cold_rival(part, entries.id)
@@ -198,7 +199,7 @@ impl<'a> IndexedFilter<'a> {
         self.lookups().flat_map(files).map(|(.., object)| object)
     }
 
-    /// The rows that can pass any side of an OR; `None` unless an index names those of each.
+    /// The rows that may pass any side of an OR. Returns `None` unless an index applies to every side.
     fn of_alternatives(&self, part: &Part) -> Result<Option<Candidates>> {
         let mut all: Option<Candidates> = None;
         for constraints in self.alternatives.iter() {
@@ -213,7 +214,7 @@ impl<'a> IndexedFilter<'a> {
         Ok(all)
     }
 
-    /// The fewest entries that an ordered index has for the filter.
+    /// The entries that match the filter in the most selective ordered index.
     fn entries(&self, part: &Part) -> Result<Option<Entries>> {
         if matches!(part, Part::Memory(rows) if !rows.chunk.is_worth_sorting()) {
             return Ok(None);
@@ -221,7 +222,7 @@ impl<'a> IndexedFilter<'a> {
         let mut fewest: Option<Entries> = None;
         for (order, keys) in self.orders()? {
             let index = match part.order(self.layout, order) {
-                // What there is no memory for is read instead.
+                // If there is no memory for the index, the rows are scanned instead.
                 Err(error) if error.state() == SqlState::OUT_OF_MEMORY => continue,
                 index => index?,
             };

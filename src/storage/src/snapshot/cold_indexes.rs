@@ -9,11 +9,11 @@ use crate::{IndexScan, OrderDef, RowFilter, Segment, TableLayout};
 use quiver_base::{ColumnId, Result};
 use std::ops::Range;
 
-/// The rows that an index names in a segment are fetched in advance if they are at most so many.
+/// The rows that an index finds in a segment are prefetched if there are at most this many.
 const PREFETCHED_ROWS_MAX: usize = 64;
 
 impl Snapshot {
-    /// Fetches the parts of indexes that a scan of these shards needs, and the rows that they name if those are few. Blocks.
+    /// Fetches the parts of indexes that a scan of these shards needs, and the rows that they find if those are few. Blocks.
     pub fn prefetch_scan<'a>(
         shards: impl IntoIterator<Item = &'a Snapshot>,
         layout: &TableLayout,

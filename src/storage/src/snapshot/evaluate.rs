@@ -12,7 +12,7 @@ use quiver_index::RowSet;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// The values that a filter tests at once take up to this share of the memory limit.
+/// The values that a filter tests in one batch take at most the memory limit divided by this.
 const FILTERED_SHARE: usize = 32;
 /// A read of this few rows is not worth an estimate of its size.
 pub(super) const UNMEASURED_ROWS_MAX: usize = 32;
@@ -88,7 +88,7 @@ fn mask_of(
     };
     let reads_most = range.len() >= FIELD_ROWS_MIN && seen.is_none_or(|rows| 2 * rows.len() >= range.len());
     let (filter, batch) = match container {
-        // A document from which a field cannot be extracted may be one that the filter never gets to see.
+        // If a field cannot be extracted, fall back to the plain filter, which may never reach the offending document.
         Part::Segment(sealed)
             if reads_most
                 && let Some(over) = filter.over_fields()

@@ -1,4 +1,5 @@
-//! The first rows in an index's order: entries are read from where the order begins until enough of their rows are visible and pass the filter.
+//! Finds the first rows in an index's order. Entries are read in order until enough of their rows are visible and pass the
+//! filter.
 
 use super::{Locator, Snapshot};
 use crate::indexes::ordered::cursor::{Cursor, Rank, Rest, Run};
@@ -6,17 +7,17 @@ use crate::{IndexScan, RowFilter};
 use arrow::array::Array;
 use quiver_base::{Error, Result, RowId, check_interrupts};
 
-/// Entries whose rows are filtered together, at most.
+/// The maximum number of entries whose rows are filtered in one batch.
 const BATCH_ENTRIES_MAX: usize = 1_024;
-/// So many entries are always worth a look before a scan.
+/// This many entries are read before a full scan is considered instead.
 const ENTRIES_MIN: usize = 1_024;
-/// After so many entries, it is worth asking how many rows another index names for the filter.
+/// After this many entries, it is worth counting the rows that another index finds for the filter.
 const ENTRIES_BEFORE_COUNT: usize = 32;
-/// To follow an entry to its row takes as long as to scan and sort so many rows.
+/// Following an entry to its row takes as long as scanning and sorting this many rows.
 const ROWS_PER_ENTRY: usize = 8;
-/// To search for the next group, or to begin with a filter, takes as long as to follow so many entries.
+/// Seeking the next group, or starting to evaluate a filter, takes as long as following this many entries.
 const ENTRIES_PER_SEEK: usize = 8;
-/// More rows are left to a scan, which need not list them in memory.
+/// A larger result is left to a full scan, which need not list its rows in memory.
 const FOUND_MAX: usize = 1 << 18;
 
 type Rows = Vec<(RowId, Locator)>;
@@ -33,7 +34,7 @@ pub struct IndexReader<'a> {
 pub struct IndexPosition(Option<Vec<Rest>>);
 
 impl Snapshot {
-    /// Opens the index of a scan. Parts without a file for it are sorted in memory, once: 53200 if there is no room for that.
+    /// Opens the index of a scan. Parts that have no file for it are sorted in memory, once. Fails with 53200 if memory is short.
     pub fn index_reader(&self, scan: &IndexScan<'_>) -> Result<IndexReader<'_>> {
         Snapshot::prefetch_order([self], scan)?;
         let mut runs = Vec::with_capacity(self.parts().len());
@@ -46,8 +47,8 @@ impl Snapshot {
         Ok(IndexReader { snapshot: self, runs })
     }
 
-    /// Returns the next `count` visible rows in the index's order, fewer only at its end, and moves `position` past them. The scan must have no
-    /// filter, and keys of a fixed width: others may be cut.
+    /// Returns the next `count` visible rows in the index's order, or fewer at its end, and moves `position` past them. The scan
+    /// must have no filter, and its keys must have a fixed width, because other keys may be truncated.
     pub fn next_in_order(
         &self,
         scan: &IndexScan<'_>,
@@ -82,14 +83,14 @@ impl Snapshot {
 }
 
 impl IndexReader<'_> {
-    /// The wanted rows in the index's order, and all that the index cannot tell from the last one of a group. `None` if it does not know the
-    /// order, or another way is quicker.
+    /// The wanted rows in the index's order, including all rows that tie in the index with the last row of a group. Returns
+    /// `None` if the index cannot determine the order, or if another method is faster.
     pub fn first_rows(&self, scan: &IndexScan<'_>) -> Result<Option<Rows>> {
         Ok(self.rows_after(scan, 0)?.map(|(_, rows)| rows))
     }
 
-    /// The [first rows](Self::first_rows) without up to `offset` of them, and the number that are left out. These are fewer if the index
-    /// cannot tell them from the row after the offset.
+    /// The [first rows](Self::first_rows) without up to `offset` of them, and the number that are left out. Fewer are left out if
+    /// they tie in the index with the row after the offset.
     pub fn rows_after(&self, scan: &IndexScan<'_>, offset: usize) -> Result<Option<(usize, Rows)>> {
         let cursor = Cursor::new(scan, &self.runs);
         let (snapshot, filter) = (self.snapshot, scan.residual());
@@ -120,9 +121,10 @@ struct Read<'a> {
     /// The most leading rows that may be left out of `found`, and the number that have been.
     offset: usize,
     skipped: usize,
-    /// In entries. Those of skipped rows do not count, because any other way would fetch and sort their rows.
+    /// The work so far, in entries. Skipped rows do not count, because any other method would fetch and sort them.
     work: usize,
-    /// The rows that another index names, or `usize::MAX` if none does. They are counted once the scan turns out to be long.
+    /// The number of rows that another index finds, or `usize::MAX` if none applies. It is computed once the scan turns out to be
+    /// long.
     named: Option<usize>,
 }
 
@@ -192,7 +194,7 @@ impl<'a> Read<'a> {
         Ok(())
     }
 
-    /// Whether the work so far is less than that of a scan, or of the rows that another index names.
+    /// Whether the work so far is less than that of a full scan, and less than that of reading the rows that another index finds.
     fn is_worth_going_on(&mut self) -> Result<bool> {
         check_interrupts()?;
         if self.work < ENTRIES_BEFORE_COUNT {

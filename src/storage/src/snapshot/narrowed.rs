@@ -14,8 +14,8 @@ impl Snapshot {
         Snapshot::of(Timestamp::ZERO, parts, Default::default(), Default::default())
     }
 
-    /// Segments of which exactly the given rows are visible. Row ids are unique only within a shard, so a snapshot of several shards' segments
-    /// serves for nothing but to fetch rows by their locators.
+    /// A snapshot of segments in which exactly the given rows are visible. Row ids are unique only within a shard, so a snapshot
+    /// of several shards' segments can be used only to fetch rows by their locators.
     pub(crate) fn of_segments(segments: Vec<(Sealed, Alive)>) -> Snapshot {
         let (parts, alive) =
             segments.into_iter().map(|(sealed, rows)| (Part::Segment(sealed), known(rows))).unzip();
@@ -27,8 +27,8 @@ impl Snapshot {
         Snapshot::of_parts(vec![Part::own(Arc::new(Chunk::new(rows, Born::All(Timestamp::ZERO), memory)))])
     }
 
-    /// Returns a view in which only some segments, by part, have visible rows, and the rows in memory if `with_memory` is set; `None` if that
-    /// leaves no part. Its locators are those of this snapshot.
+    /// Returns a view that shows only the segments whose part numbers `has_segment` accepts, and the rows in memory if
+    /// `with_memory` is set. Returns `None` if that leaves no part. The view has the same locators as this snapshot.
     pub fn narrowed(&self, with_memory: bool, has_segment: impl Fn(u32) -> bool) -> Option<Snapshot> {
         let stays = |at: usize| match self.parts[at] {
             Part::Memory(_) => with_memory,

@@ -28,7 +28,7 @@ impl OwnDeletes {
         self.buffered.contains(&row) || self.staged.contains(row.0)
     }
 
-    /// A row that is in both sets comes twice.
+    /// The deleted rows. A row that is in both sets appears twice.
     pub(super) fn iter(&self) -> impl Iterator<Item = RowId> {
         self.staged.iter().map(RowId).chain(self.buffered.iter())
     }

@@ -1,4 +1,4 @@
-//! One container of a snapshot's rows, read the same way whatever it is.
+//! A part of a snapshot: a common interface for reading a memtable chunk or a segment.
 
 use crate::chunk::Chunk;
 use crate::columns::{batch_of, schema_of};
@@ -21,14 +21,14 @@ const DENSE_GAP_MAX: usize = 8;
 /// Rows with their deletes.
 #[derive(Clone, Debug)]
 pub(crate) enum Part {
-    /// In memory.
+    /// A chunk in memory.
     Memory(MemChunk),
-    /// In a segment.
+    /// A sealed segment.
     Segment(Sealed),
 }
 
 impl Part {
-    /// Rows of a transaction that has not ended.
+    /// The rows of an open transaction.
     pub(crate) fn own(chunk: Arc<Chunk>) -> Part {
         Part::Memory(ChunkRows::alive(chunk, u64::MAX))
     }
@@ -46,7 +46,7 @@ impl Part {
         matches!(self, Part::Segment(sealed) if sealed.segment.has_cold_rows())
     }
 
-    /// Where a row is in it.
+    /// The position of a row, if the part contains it.
     pub(crate) fn position(&self, row: RowId) -> Result<Option<u32>> {
         match self {
             Part::Memory(rows) => Ok(rows.chunk.position(row)),
@@ -54,7 +54,7 @@ impl Part {
         }
     }
 
-    /// The positions of those of some rows that it has.
+    /// The positions of those of the given rows that the part contains.
     pub(crate) fn positions(&self, ids: impl Iterator<Item = RowId>) -> Result<Vec<u32>> {
         match self {
             Part::Memory(rows) => Ok(ids.filter_map(|id| rows.chunk.position(id)).collect()),
@@ -137,7 +137,7 @@ impl Part {
         }
     }
 
-    /// Visible rows whose key is one of `keys`: the key's place in the list, and the row's position.
+    /// Finds the visible rows whose key is one of `keys`. Returns the key's position in the list and the row's position for each.
     pub(crate) fn with_keys(
         &self,
         layout: &TableLayout,
@@ -173,7 +173,7 @@ impl Part {
         }
     }
 
-    /// A column as it was when the rows were written.
+    /// The definition that a column had when the rows were written.
     pub(crate) fn stored_column(&self, id: ColumnId) -> Result<ColumnDef> {
         match self {
             Part::Memory(rows) => {
@@ -185,7 +185,7 @@ impl Part {
         }
     }
 
-    /// Columns of a range of rows, as the layout wants them.
+    /// Reads columns for a range of rows, in the types that the layout specifies.
     pub(crate) fn read(
         &self,
         layout: &TableLayout,
@@ -203,7 +203,7 @@ impl Part {
         }
     }
 
-    /// One column of a range of rows, as the layout wants it.
+    /// Reads one column for a range of rows, in the type that the layout specifies.
     pub(crate) fn column(&self, layout: &TableLayout, id: ColumnId, rows: Range<u32>) -> Result<ArrayRef> {
         match self {
             Part::Memory(own) => own.chunk.column(layout, id, rows.start as usize..rows.end as usize),
@@ -211,7 +211,7 @@ impl Part {
         }
     }
 
-    /// Columns of chosen rows, as the layout wants them.
+    /// Reads columns for the given rows, in the types that the layout specifies.
     pub(crate) fn take(
         &self,
         layout: &TableLayout,
@@ -237,7 +237,7 @@ pub(crate) struct EncodedKeys {
 }
 
 impl EncodedKeys {
-    /// Of values, one array a key column.
+    /// Encodes keys from one array for each key column.
     pub(crate) fn new(columns: &[ArrayRef]) -> Result<EncodedKeys> {
         let encoder = KeyEncoder::new(columns)?;
         let rows = columns.first().map_or(0, |column| column.len());
@@ -250,18 +250,18 @@ impl EncodedKeys {
         Ok(EncodedKeys { bytes, hashes })
     }
 
-    /// How many.
+    /// The number of keys.
     pub(crate) fn len(&self) -> usize {
         self.bytes.len()
     }
 
-    /// A key that has its answer is looked for no more.
+    /// Excludes a key that has been found from further searches.
     pub(crate) fn forget(&mut self, at: usize) {
         (self.bytes[at], self.hashes[at]) = (None, None);
     }
 }
 
-/// The last visible row with each key: of one that is updated again and again, those before it need no look.
+/// Finds the last visible row with each key in a chunk. The earlier versions of a frequently updated row are not examined.
 fn in_memory(
     chunk: &Chunk,
     layout: &TableLayout,

@@ -1,4 +1,4 @@
-//! Single rows: by key, by row id, and their columns.
+//! Finds individual rows by key or by row id, and fetches their columns.
 
 use super::part::{EncodedKeys, Part};
 use super::{Locator, Snapshot};
@@ -12,7 +12,7 @@ use arrow::record_batch::RecordBatch;
 use quiver_base::{ColumnId, Result, RowId};
 
 impl Snapshot {
-    /// The visible row with each key, if any. `values`: one array per key column, any number of rows. NULLs match nothing.
+    /// The visible row with each key, if any. `values` has one array per key column, with one row per key. NULLs match nothing.
     pub fn lookup(
         &self,
         layout: &TableLayout,
@@ -24,7 +24,8 @@ impl Snapshot {
         if !self.is_local() {
             self.prefetch_keys(layout, key, &keys)?;
         }
-        // Late rows first: below a live one there are only versions that have ended, and may be many.
+        // Search the newest parts first. Parts older than the live version hold only deleted versions, of which there may be
+        // many.
         for (part, container) in self.parts().iter().enumerate().rev() {
             let locator = |row| Locator { part: part as u32, row };
             let is_visible = |row| match container.row_id(row)? {
@@ -52,7 +53,7 @@ impl Snapshot {
         Ok(())
     }
 
-    /// Where rows are, if visible.
+    /// The location of each row, or `None` if it is not visible.
     pub fn find(&self, rows: &[RowId]) -> Result<Vec<Option<Locator>>> {
         rows.iter().map(|row| self.find_one(*row)).collect()
     }
@@ -115,7 +116,7 @@ impl Snapshot {
     }
 }
 
-/// Rows of several batches in a given order: (batch, row) each.
+/// Combines rows of several batches. Each entry of `order` is the number of a batch and a row in it.
 pub(crate) fn interleave_batches(
     schema: SchemaRef,
     batches: &[RecordBatch],

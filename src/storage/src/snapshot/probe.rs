@@ -53,7 +53,7 @@ struct Span {
     left: Range<usize>,
 }
 
-/// What the numbers of a span count.
+/// How the numbers in a span's range translate to row positions.
 #[derive(Debug)]
 enum Positions {
     Entries(Arc<OrderIndex>),

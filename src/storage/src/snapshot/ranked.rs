@@ -82,7 +82,7 @@ impl Snapshot {
         Ok(Some(located))
     }
 
-    /// Those of some rows that pass a filter.
+    /// The given rows that pass a filter.
     fn pass(
         &self,
         layout: &TableLayout,

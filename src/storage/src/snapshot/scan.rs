@@ -1,4 +1,4 @@
-//! Scans: pieces, and the rows of a piece that are visible and pass the filter.
+//! Divides a scan into pieces, and reads the rows of a piece that are visible and pass the filter.
 
 use super::candidates::IndexedFilter;
 use super::cold_indexes::prefetch_candidates;
@@ -15,12 +15,13 @@ use std::ops::Range;
 use std::sync::Arc;
 
 impl Snapshot {
-    /// Pieces that can be scanned independently; what the filter's statistics rule out is left out.
+    /// The pieces that can be scanned independently, without those that statistics rule out for the filter.
     pub fn scan_parts(&self, layout: &TableLayout, request: &ScanRequest) -> Result<Vec<ScanPart>> {
         Ok(self.scan_parts_by(layout, request)?.0)
     }
 
-    /// The independently scannable pieces that the filter's statistics do not rule out, and an index that named rows for the filter, if one did.
+    /// The independently scannable pieces that statistics do not rule out, and an index that selected rows for the filter, if any
+    /// did.
     pub fn scan_parts_by(
         &self,
         layout: &TableLayout,
@@ -51,7 +52,7 @@ impl Snapshot {
         Ok((pieces, by))
     }
 
-    /// About how many rows pass a filter, deleted ones included; `None` if no index says.
+    /// Estimates the number of rows that pass a filter, deleted ones included. Returns `None` if no index applies.
     pub fn passing_rows(&self, layout: &TableLayout, filter: &dyn RowFilter) -> Result<Option<u64>> {
         let filter = IndexedFilter::new(filter, layout);
         prefetch_candidates([self], layout, &filter, None)?;
@@ -59,7 +60,7 @@ impl Snapshot {
         for part in self.parts() {
             match (filter.count(part)?, part) {
                 (Some(found), _) => passing += found as u64,
-                // Few rows in memory have no index.
+                // A small chunk has no index, so all its rows count.
                 (None, Part::Memory(_)) => passing += u64::from(part.rows()),
                 (None, Part::Segment(_)) => return Ok(None),
             }
@@ -137,13 +138,13 @@ pub struct PartRows<'a> {
     container: &'a Part,
     layout: &'a TableLayout,
     columns: &'a [ColumnId],
-    /// Rows that are visible and pass, unless all do.
+    /// The rows that are visible and pass the filter. `None` if all rows do.
     chosen: Option<Vec<u32>>,
-    /// What is left: of the chosen rows, or of the container's.
+    /// The range that remains to be read: indices into `chosen` if that is set, and otherwise positions in the container.
     range: Range<u32>,
     rows_max: usize,
     bytes_max: usize,
-    /// Of the next batch.
+    /// The number of rows in the next batch.
     rows: usize,
     has_row_ids: bool,
 }
@@ -190,7 +191,7 @@ impl PartRows<'_> {
     }
 }
 
-/// Rows of a container that are looked at together.
+/// Rows of a container that are scanned together.
 struct Piece {
     /// The piece's position among all pieces of the container.
     at: u32,
@@ -206,13 +207,13 @@ impl Piece {
     }
 }
 
-/// So few rows are filtered sooner than a filter is made ready for statistics.
+/// Filtering this few rows takes less time than preparing the filter for pruning by statistics.
 const UNPRUNED_ROWS_MAX: usize = 1_024;
 /// Parsing one text takes about as long as reading the postings of a word for this many rows.
 const POSTINGS_PER_TEXT: usize = 1_024;
 
-/// The rows of a container that may pass: those that an index names, by row group, and that index; else the row groups whose statistics do not
-/// rule it out.
+/// The rows of a container that may pass the filter, by row group. If an index applies, returns its candidates and its id.
+/// Otherwise returns the row groups that statistics do not rule out.
 fn may_pass(
     container: &Part,
     layout: &TableLayout,
@@ -325,7 +326,7 @@ fn ranges_by_group(ranges: &[Range<u32>], groups: Vec<Range<u32>>) -> Vec<Piece>
     groups.into_iter().enumerate().filter_map(piece).collect()
 }
 
-/// Positions of the rows of a piece that are visible and pass; `None` if all are.
+/// The positions of the rows of a piece that are visible and pass the filter. `None` if all of them do.
 fn choose(
     container: &Part,
     layout: &TableLayout,
@@ -361,8 +362,8 @@ fn choose(
     Ok(rows.filter(|rows| rows.len() < range.len()))
 }
 
-/// The rows of a container that pass a filter: of those alive, or of all if `alive` is not given. Also returns how many pieces indexes
-/// and statistics left to look at, and the index that named rows.
+/// The rows of a container that pass a filter, out of `alive` or out of all rows if that is `None`. Also returns the number of
+/// pieces that indexes and statistics did not rule out, and the index that selected the rows.
 pub(crate) fn passing(
     container: &Part,
     layout: &TableLayout,

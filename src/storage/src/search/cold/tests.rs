@@ -1,4 +1,4 @@
-//! Cold searches, from a store behind a network: how many rounds they take, what they find, and what they do about damage.
+//! Tests of cold searches against a remote store: their round trips, their results and their handling of damage.
 
 #![allow(clippy::unwrap_used)] // tests
 
@@ -21,7 +21,7 @@ use tempfile::TempDir;
 const VECTOR: ColumnId = ColumnId(2);
 const ROWS: u64 = 4000;
 
-/// A shard of one indexed segment in a store that counts.
+/// A shard with one indexed segment, in a store that counts requests.
 struct Table {
     store: Arc<FaultyStore>,
     layout: TableLayout,
@@ -31,7 +31,7 @@ struct Table {
     vectors: ObjectRef,
 }
 
-/// Vectors rounded to what an element can be.
+/// Computes vectors that are rounded to an element type.
 #[derive(Debug)]
 struct Packed {
     columns: [ColumnId; 1],
@@ -75,7 +75,7 @@ impl Packed {
     }
 }
 
-/// The shard as some node has it.
+/// One node's instance of the shard.
 struct Reader {
     shard: Arc<Shard>,
     _cache: TempDir,
@@ -94,7 +94,7 @@ fn env(store: &Arc<FaultyStore>, cache: &TempDir) -> Arc<StorageEnv> {
     StorageEnv::new(objects, MemoryBudget::unlimited(), options)
 }
 
-/// Vectors around a few places; every 50th is missing, and many are the same.
+/// Vectors in a few clusters. Every 50th is NULL, and many are identical.
 fn vector(row: u64, dim: usize) -> Option<Vec<Option<f32>>> {
     let hash = |a: u64, b: u64| (a * 1_000_003 + b + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 40;
     let noise = |a: u64, b: u64| hash(a, b) as f32 / (1u64 << 24) as f32 - 0.5;
@@ -109,7 +109,7 @@ impl Table {
         Table::of(dim, metric, Indexed::Column { column: VECTOR, rows: None })
     }
 
-    /// An index over what is made of the column.
+    /// A table with an index over vectors that are computed from the column.
     fn computed(dim: usize, metric: Metric, element: Element) -> Table {
         let packed = Packed { columns: [VECTOR], dim: dim as u32, element };
         Table::of(dim, metric, Indexed::Computed(Arc::new(packed)))
@@ -214,7 +214,7 @@ fn a_cold_query_is_three_rounds_deep_and_a_warm_one_reads_nothing() {
             assert!(rounds <= depth, "{metric}, row {row}: {rounds} rounds");
             assert_eq!(found.stats.remote_reads, requests, "{metric}, row {row}");
             assert_eq!(found.stats.remote_bytes > 0, depth > 0, "{metric}, row {row}");
-            // In so small a segment what is wanted lies so near to each other that most of it is read.
+            // In such a small segment, the needed ranges are so close together that most of the bytes are read.
             assert!(found.stats.remote_bytes < table.lists.bytes + table.vectors.bytes);
             assert_eq!(found.stats.strategies.to_string(), "lists: 1");
             let near = table.search(&table.writer, &query).unwrap();
@@ -258,7 +258,7 @@ fn cold_vectors_of_f16_and_of_bits_are_those_that_lie_here() {
             let found = table.search(&reader, &query).unwrap();
             assert!(found.stats.remote_reads > 0, "{element:?} {metric}");
             let near = table.search(&table.writer, &query).unwrap();
-            // Of bits many are equally far.
+            // Compare distances rather than rows, because many bit vectors are equally far away.
             let distances =
                 |found: &SearchResult| found.hits.iter().map(|hit| hit.distance).collect::<Vec<_>>();
             assert_eq!(distances(&found), distances(&near), "{element:?} {metric}, row {row}");
@@ -297,7 +297,7 @@ fn filters_nulls_and_what_lists_cannot_answer() {
                 .any(|sealed| { sealed.segment.env().objects.is_at_hand(&table.vectors.path) })
         );
     }
-    // More than lists hold: everything is fetched and compared.
+    // The search asks for more rows than the lists hold, so all vectors are fetched and compared.
     let (reader, query) = (table.reader(), table.query(42, ROWS as usize, None));
     let found = table.search(&reader, &query).unwrap();
     assert_eq!(found.hits.len(), ROWS as usize);
@@ -323,7 +323,7 @@ fn a_failing_store_and_damage_are_errors_and_never_short_answers() {
         assert_eq!(rows(&table.search(&reader, &query).unwrap()), wanted, "a failure is not kept");
     }
 
-    // Behind the heads: 40 centres, or where no row has been.
+    // Damage the bytes behind each file's head, which has 40 centres for the lists, and then a byte within that head.
     for (object, from) in [(&table.vectors, 1000), (&table.lists, 40 * 32 * 4 + 1000), (&table.lists, 70)] {
         let path = format!("p/{}", object.path);
         let damage = || table.store.damage(&path, from);

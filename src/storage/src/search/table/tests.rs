@@ -23,7 +23,7 @@ const SEGMENT_ROWS: u64 = 12_000;
 const DIM: u16 = 20;
 const QUERIES: u64 = 30;
 
-/// A point of which eight dimensions matter. Those of different topics are far apart.
+/// A random point that varies mainly in eight dimensions. Points of different topics are far apart.
 fn point(seed: u64, topic: u64) -> Vec<f32> {
     let mut rng = StdRng::seed_from_u64(seed);
     let mut point: Vec<f32> =
