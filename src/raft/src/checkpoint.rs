@@ -1,5 +1,5 @@
-//! Checkpoints: a group's state at one applied index, durable, so that the log before it can go. The same
-//! bytes are the Raft snapshot a follower gets. Knows no log and no state machine.
+//! Encodes and stores checkpoints. A checkpoint is a durable copy of a group's state at one applied index, which allows the log
+//! before that index to be truncated. The same bytes serve as the Raft snapshot for a follower.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -27,18 +27,19 @@ pub trait CheckpointStore: Send + Sync {
 
 const MAGIC: &[u8; 8] = b"QVRCKPT\0";
 const VERSION: u32 = 1;
-/// magic, version u32, group u64, index u64, payload length u64.
+/// The size of the header: magic, version u32, group u64, index u64, payload length u64.
 const HEADER_LEN: usize = 8 + 4 + 8 + 8 + 8;
 const EXTENSION: &str = "checkpoint";
 
-/// Checkpoints as files `GROUP-INDEX.checkpoint` of one folder: header, payload, crc32c of both.
+/// Stores checkpoints as files named `GROUP-INDEX.checkpoint` in one directory. Each has a header, the payload and the crc32c
+/// of both.
 pub struct FileCheckpoints {
     dir: PathBuf,
     fs: Arc<dyn RaftFs>,
 }
 
 impl FileCheckpoints {
-    /// Opens or creates the folder; removes what a crash left half written.
+    /// Opens or creates the directory, and removes temporary files left by a crash.
     pub fn open(dir: impl Into<PathBuf>, fs: Arc<dyn RaftFs>) -> Result<FileCheckpoints> {
         let store = FileCheckpoints { dir: dir.into(), fs };
         store.fs.create_dir(&store.dir).map_err(|e| Error::io(store.dir.display(), e))?;
@@ -113,7 +114,7 @@ impl CheckpointStore for FileCheckpoints {
     }
 }
 
-/// Checks a checkpoint file and cuts its payload out.
+/// Validates a checkpoint file and extracts its payload.
 fn payload(mut file: Vec<u8>, group: GroupId, index: LogIndex, path: &Path) -> Result<Vec<u8>> {
     let damaged = |what: &str| Error::corrupt(format!("checkpoint {}: {what}", path.display()));
     if file.len() < HEADER_LEN + 4 || &file[..8] != MAGIC {
@@ -168,7 +169,7 @@ impl Peers {
         out.extend_from_slice(&crc.to_le_bytes());
     }
 
-    /// Returns the peers and what follows them.
+    /// Returns the peers and the bytes that follow them.
     fn decode(bytes: &Bytes) -> Option<(Peers, Bytes)> {
         let head = bytes.get(..17)?;
         if &head[..4] != PEERS_MAGIC || head[4] != PEERS_VERSION {
@@ -195,7 +196,7 @@ pub(crate) struct Checkpoint {
     pub(crate) term: u64,
     pub(crate) conf_state: ConfState,
     pub(crate) peers: Peers,
-    /// What the state machine encoded.
+    /// The state machine's encoded state.
     pub(crate) state: Bytes,
 }
 
@@ -222,7 +223,7 @@ impl Checkpoint {
     }
 }
 
-/// A snapshot as a checkpoint store keeps it.
+/// Encodes a snapshot for a checkpoint store.
 pub(crate) fn encode(snapshot: &Snapshot) -> Result<Vec<u8>> {
     snapshot.write_to_bytes().map_err(|e| Error::internal(format!("encoding a Raft snapshot: {e}")))
 }

@@ -1,4 +1,5 @@
-//! The time that leaders count their leases in. Nobody sets it, and it goes on while the machine sleeps.
+//! The clock that measures leader leases, and the wall clock for the times of entries. The lease clock cannot be set, and it
+//! keeps running while the machine is suspended.
 
 use std::fmt;
 use std::sync::Arc;
@@ -13,17 +14,17 @@ pub fn boot_time() -> Duration {
     Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
 }
 
-/// Tells the time since some moment. Clones are handles of the same clock.
+/// Returns the time since an arbitrary starting point. Clones share the same clock.
 #[derive(Clone)]
 pub struct Clock(Arc<dyn Fn() -> Duration + Send + Sync>);
 
 impl Clock {
-    /// The machine's.
+    /// The machine's boot-time clock.
     pub fn system() -> Clock {
         Clock::new(boot_time)
     }
 
-    /// Whatever tells the time.
+    /// A clock that calls `now` to read the time.
     pub fn new(now: impl Fn() -> Duration + Send + Sync + 'static) -> Clock {
         Clock(Arc::new(now))
     }
@@ -39,12 +40,13 @@ impl fmt::Debug for Clock {
     }
 }
 
-/// The time of day, in microseconds since 1970, that never stands still: what comes later has a later time. It goes back only with a clock that was
-/// set back by more than [`SET_BACK_MIN`].
+/// A strictly increasing wall clock, in microseconds since 1970. It goes backwards only if the system clock was set back by more
+/// than [`SET_BACK_MIN`].
 #[derive(Debug, Default)]
 pub(crate) struct WallClock(u64);
 
-/// Clocks are set right by small steps all the time; one that was this far ahead, in microseconds, had been wrong.
+/// The step, in microseconds, above which setting the system clock back means that it had been wrong. Smaller adjustments are
+/// routine and are smoothed over.
 pub const SET_BACK_MIN: u64 = 5_000_000;
 
 impl WallClock {

@@ -1,4 +1,4 @@
-//! What the event loop can be asked to do by the node's handle and by the worker, and what it asks the worker to do.
+//! The commands that the node's handle and the worker send to the event loop, and the jobs that the loop sends to the worker.
 
 use crossbeam_channel::Sender;
 use quiver_base::{GroupId, LogIndex, Result};
@@ -9,17 +9,17 @@ use crate::group::{
     ApplyLimit, ArrivalJob, Arrived, CheckpointJob, Group, LogEnd, MembershipRequest, Proposal,
 };
 
-/// Whoever waits for an answer of the event loop.
+/// The channel on which the event loop replies to a command.
 pub(crate) type Answer<T> = oneshot::Sender<Result<T>>;
 
-/// The last applied entry of each group at a moment, in microseconds since 1970.
+/// A time in microseconds since 1970, and the last applied entry of each group at that time.
 pub(crate) type Positions = (u64, Vec<(GroupId, LogIndex)>);
 
-/// What the event loop can be asked to do.
+/// A request to the event loop.
 pub(crate) enum Command {
-    /// Answered on a channel that may block an async caller's thread, as the disk did before.
+    /// Adds an open group. The reply uses a blocking channel; that is acceptable because the caller has just blocked on the disk.
     Add(Box<Group>, Sender<Result<()>>),
-    /// Sets the floor of a replica that may be an older copy. Answered like `Add`.
+    /// Sets the floor of a replica whose disk may be an older copy. The reply uses a blocking channel, as for `Add`.
     Floor(GroupId, LogEnd, Sender<Result<()>>),
     Propose(GroupId, Proposal),
     LimitApply(GroupId, ApplyLimit),
@@ -29,30 +29,31 @@ pub(crate) enum Command {
     ClaimLeadership(GroupId, Answer<()>),
     ReadIndex(GroupId, Answer<LogIndex>),
     Checkpoint(GroupId, Answer<LogIndex>),
-    /// What is applied in all groups at one moment, and when that is.
+    /// Returns the current time and the applied index of every group at that time.
     Positions(Answer<Positions>),
-    /// The state of all groups at one moment.
+    /// Freezes the state of all groups at the same moment.
     Freeze(Answer<(u64, Vec<CheckpointJob>)>),
     CheckpointDone(GroupId, LogIndex, Result<Snapshot>),
-    /// A leader's snapshot has been decoded and stored, or cannot be.
+    /// Reports the outcome of decoding and storing a leader's snapshot.
     Received(GroupId, LogIndex, Result<Box<Arrived>>),
-    /// The log has been looked through. It cannot drop a file while these groups keep old entries; whether the disk had no room to write them again.
+    /// Reports the end of a log purge: the groups whose old entries still prevent the removal of a file, and whether the disk
+    /// lacked the space to rewrite those entries.
     Purged(Vec<GroupId>, bool),
     Remove(GroupId, Answer<()>),
-    /// Nothing but what is left from before.
+    /// Wakes the Raft thread to finish work that a proposer's thread left over.
     GoOn,
     Stop,
 }
 
-/// What the worker can be asked to do. At most one job of each kind per group is under way, so the queue is bounded.
+/// A request to the worker. At most one job of each kind per group is in progress, so the queue is bounded.
 pub(crate) enum Job {
     Store(Box<CheckpointJob>),
-    /// A leader has sent a snapshot.
+    /// Decodes and stores a snapshot that a leader has sent.
     Receive(GroupId, Box<ArrivalJob>),
-    /// Everything before this checkpoint may go, and files of the log that hold nothing. To empty one, so many bytes may have to be written again.
+    /// Removes the group's checkpoints before this index, then purges the log like `PurgeLog`.
     Purge(GroupId, LogIndex, u64),
-    /// Files of the log that hold nothing may go.
+    /// Removes log files without live entries. Emptying a file may require rewriting up to this many bytes.
     PurgeLog(u64),
-    /// The group is gone, and so shall be its checkpoints, with any that is just being stored.
+    /// Removes all checkpoints of a destroyed group, including one that was still being stored.
     Destroy(GroupId, Answer<()>),
 }

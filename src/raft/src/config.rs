@@ -1,4 +1,4 @@
-//! Settings of one node's Raft: where it lives, how fast its clock ticks, and every bound.
+//! The Raft settings of one node: its directory, its timing and its limits.
 
 use std::hash::{BuildHasher, RandomState};
 use std::path::PathBuf;
@@ -9,63 +9,65 @@ use quiver_base::{DiskSpace, Error, NodeId, Result, SqlState};
 
 use crate::clock::Clock;
 
-/// Settings of [`RaftNode`](crate::RaftNode). `new` gives what production uses; tests shorten the clock.
+/// Settings of [`RaftNode`](crate::RaftNode). `new` returns the production values; tests use shorter ticks.
 #[derive(Clone, Debug)]
 pub struct RaftConfig {
-    /// This node. Written into the folder on first start and compared on every later one.
+    /// This node's id. It is written to the directory at the first start and checked at every later start.
     pub node: NodeId,
-    /// The folder of the identity file and of the log.
+    /// The directory that holds the identity file and the log.
     pub dir: PathBuf,
-    /// This replica is its groups' only member from now on, whatever the log says: most of the others are lost. What only they had is, too.
+    /// Makes this replica the only member of its groups, whatever the log says. This is for recovery after the majority has been
+    /// lost. Entries that only the other replicas had are lost too.
     pub alone: bool,
-    /// Whoever leads archives the log: times of entries are kept, and who follows keeps as many entries as a leader, since it may have to go on.
+    /// Whether the leader archives the log. If so, the times at which entries were applied are recorded, and a follower keeps as
+    /// many entries as a leader, because it may have to take over the archiving.
     pub is_archived: bool,
     /// The length of one tick of Raft's clock.
     pub tick: Duration,
-    /// What leases are counted by.
+    /// The clock that measures leader leases.
     pub clock: Clock,
-    /// A leader sends heartbeats every so many ticks.
+    /// The interval between a leader's heartbeats, in ticks.
     pub heartbeat_ticks: usize,
-    /// A follower that hears nothing for so many ticks (up to half as many more, drawn at random) campaigns.
+    /// The election timeout, in ticks. A follower that hears from no leader for this long, plus up to 50% at random, campaigns.
     pub election_ticks: usize,
-    /// What those draws follow: the same seed, the same draws. Another one in each process unless somebody sets it.
+    /// The seed for the random election timeouts. By default it differs in each process.
     pub seed: u64,
     /// The largest entry; a larger proposal is refused with 54000.
     pub max_entry_bytes: usize,
-    /// Proposals that may be queued or waiting for commit on this node, over all groups.
+    /// The maximum number of proposals that are queued or waiting for commit on this node, over all groups.
     pub max_inflight_proposals: usize,
     /// Bytes appended but not yet committed in one group; above it, proposals wait in the queue.
     pub max_uncommitted_bytes: usize,
-    /// How long a proposal may wait for a place in the queue before it fails with 53400.
+    /// How long a proposal may wait for room in the queue before it fails with 53400.
     pub enqueue_timeout: Duration,
-    /// How many ticks a proposal of a deposed leader waits for its fate before it fails with 08007.
+    /// How many ticks a deposed leader waits to learn the outcome of a proposal before the proposal fails with 08007.
     pub outcome_ticks: usize,
-    /// How many ticks after a snapshot was sent its follower must have it, or it is sent again.
+    /// How many ticks a follower has to receive a snapshot before the leader sends it again.
     pub snapshot_ticks: usize,
-    /// Applied bytes after which a group is checkpointed by itself. If the files of all groups together take more, groups are whose old entries
-    /// keep files from being removed.
+    /// A group is checkpointed automatically after it has applied this many bytes. If the log files of all groups together exceed
+    /// this size, the groups whose old entries prevent the removal of files are checkpointed as well.
     pub log_bytes_max: u64,
-    /// Bytes of entries behind a checkpoint that stay in the log at most, for followers that answer and are behind.
+    /// The maximum size of the entries that stay in the log after a checkpoint, for followers that are responsive but lagging.
     pub keep_bytes: u64,
-    /// Bytes of entries on their way to one follower, at most, and a single larger one.
+    /// The maximum size of the entries in flight to one follower. A single larger entry is still sent.
     pub max_inflight_bytes: u64,
     /// Size at which a log file is closed and the next begun.
     pub log_file_bytes: u64,
     /// Bytes of recent entries kept in memory per group.
     pub cache_bytes: usize,
-    /// Frames from other nodes that may wait to be stepped; what does not fit is dropped.
+    /// The maximum number of frames from other nodes that wait to be processed. Further frames are dropped.
     pub inbox_frames: usize,
-    /// Bytes of such frames.
+    /// The maximum total size of those frames.
     pub inbox_bytes: usize,
-    /// Room for the log: a follower takes no entries while it has none. `None`: nobody looks.
+    /// Tracks the disk space for the log. A follower accepts no entries while the disk is full. `None` disables the check.
     pub disk: Option<Arc<DiskSpace>>,
-    /// What the node does wrong.
+    /// A bug to inject, for tests of the simulation.
     #[cfg(any(test, feature = "testing"))]
     pub bug: Option<crate::testing::Bug>,
 }
 
 impl RaftConfig {
-    /// Production settings for this node in this folder.
+    /// Production settings for the given node and directory.
     pub fn new(node: NodeId, dir: impl Into<PathBuf>) -> Self {
         RaftConfig {
             node,
@@ -96,7 +98,7 @@ impl RaftConfig {
         }
     }
 
-    /// Settings with a clock of 10 ms and small files, for tests.
+    /// Settings with 10 ms ticks and small files, for tests.
     pub fn for_tests(node: NodeId, dir: impl Into<PathBuf>) -> Self {
         RaftConfig {
             tick: Duration::from_millis(10),

@@ -1,5 +1,5 @@
-//! What runs a node's event loop: a thread that waits for input and for the clock, proposers while it is idle, and a thread for the jobs beside it.
-//! Tests put something in the place of all that, which steps loop and jobs by hand.
+//! Runs a node's event loop on a thread that waits for input and ticks, or on a proposer's thread while the loop is idle. A
+//! second thread runs the background jobs. Tests substitute a driver that steps the loop and the jobs manually.
 
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
@@ -17,7 +17,7 @@ use crate::group_commit::{GroupCommit, end};
 use crate::jobs::Worker;
 use crate::log::panic_text;
 
-/// A node's Raft before anything runs it.
+/// The parts of a node's Raft, before a driver starts running them.
 pub(crate) struct Parts {
     pub(crate) event_loop: EventLoop,
     pub(crate) worker: Worker,
@@ -26,17 +26,17 @@ pub(crate) struct Parts {
 
 /// Runs the parts of one node.
 pub(crate) trait Driver: Send + Sync {
-    /// The caller is about to block until the event loop answers.
+    /// Called when the caller is about to block until the event loop replies.
     fn attend(&self);
-    /// Returns once the event loop, which was told to stop, has ended.
+    /// Waits for the event loop to end after it has been told to stop.
     fn join(&self);
-    /// Takes a proposal, or gives it back for the event loop's queue.
+    /// Tries to commit a proposal inline. Returns the proposal if it must go through the event loop's queue instead.
     fn try_commit_inline(&self, _group: GroupId, proposal: Proposal) -> Option<Proposal> {
         Some(proposal)
     }
 }
 
-/// Threads of the node's own.
+/// The production driver, which runs the node on dedicated threads.
 pub(crate) struct Threads {
     threads: Mutex<Vec<JoinHandle<()>>>,
     group_commit: GroupCommit,
@@ -53,7 +53,7 @@ impl Threads {
         let event_loop = Arc::new(Mutex::new(Some(event_loop)));
         let served = event_loop.clone();
         let raft = Box::new(move || {
-            // What it does for one batch of rows takes longer than a search.
+            // Processing one batch of rows takes longer than a search, so this thread asks the scheduler for long time slices.
             take_turns(Turns::Long);
             serve(&served);
         });
@@ -82,7 +82,7 @@ impl Driver for Threads {
     }
 }
 
-/// Runs the event loop to its end, which may come on a proposer's thread.
+/// Runs the event loop until it ends. It may also end on a proposer's thread.
 fn serve(event_loop: &Mutex<Option<EventLoop>>) {
     let Some((input, tick)) = event_loop.lock().as_ref().map(|it| (it.input(), it.config.tick)) else {
         return;
@@ -96,7 +96,7 @@ fn serve(event_loop: &Mutex<Option<EventLoop>>) {
         let now = Instant::now();
         let is_due = now >= next_tick;
         if is_due {
-            // A thread that was held up must not rush through ticks and call elections.
+            // After a stall, the thread must not catch up on the missed ticks in a burst, which would trigger elections.
             next_tick = (next_tick + tick).max(now);
         }
         let mut held = event_loop.lock();
@@ -108,7 +108,8 @@ fn serve(event_loop: &Mutex<Option<EventLoop>>) {
     }
 }
 
-/// Stores a checkpoint on a thread that yields: not the one for jobs, since purging the log holds what the Raft thread waits for.
+/// Stores a checkpoint on a separate low-priority thread. The job thread must keep its priority, because purging the log holds
+/// locks that the Raft thread waits for.
 fn gently(worker: &Worker, job: CheckpointJob) -> Result<Snapshot> {
     let store = || {
         yield_to_others();

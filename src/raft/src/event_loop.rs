@@ -1,5 +1,5 @@
-//! One loop that ticks, steps, persists, sends and applies for every group of the node, a step at a time. Knows groups only by
-//! their doors, and neither threads nor the time: a `Driver` has them.
+//! The event loop that ticks, steps, persists, sends and applies for every group of the node, one step at a time. It uses groups
+//! only through their methods, and leaves threads and timers to a `Driver`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
@@ -22,13 +22,14 @@ use crate::log::{SharedLog, panic_text};
 use crate::shared::{Outbox, Shared};
 use crate::wire::{self, Wire};
 
-/// Commands and frames taken in before the loop turns to its groups.
+/// The maximum number of commands, and of frames, that the loop takes in before it runs a turn.
 const INTAKE_MAX: usize = 4096;
-/// Bytes of frames taken in before the loop turns to its groups: they may all end in one batch.
+/// The maximum size of the frames that the loop takes in before it runs a turn, because they may all end up in one batch.
 const INTAKE_BYTES_MAX: usize = 64 << 20;
-/// A batch of at least this size is written before the next group adds to it; raft-engine ends at 2 GiB.
+/// A batch of at least this size is written before the next group adds to it; raft-engine's limit is 2 GiB.
 const BATCH_BYTES_MAX: usize = 1 << 30;
-/// raft-engine writes a group's old entries again if they are fewer than this, and those of others once they have held a file for long.
+/// raft-engine rewrites a group's old entries if there are fewer than this many. It rewrites those of other groups only after
+/// they have blocked the removal of a file for a long time.
 const REWRITTEN_ENTRIES_MAX: u64 = 32;
 
 pub(crate) struct EventLoop {
@@ -43,24 +44,24 @@ pub(crate) struct EventLoop {
     /// Groups that may have something to do in the next turn.
     pub(crate) active: BTreeSet<GroupId>,
     pub(crate) outbox: Outbox,
-    /// Looks through the log for files to remove that have not ended.
+    /// The number of log purges in progress.
     pub(crate) purges: usize,
-    /// When entries are applied.
+    /// Supplies the times at which entries are applied.
     pub(crate) clock: WallClock,
-    /// How large it was when the last one was asked for because it is too large.
+    /// The size of the log when its size last triggered a purge.
     pub(crate) purged_at_bytes: u64,
     /// The disk space for the entries that have been received since the last turn.
     pub(crate) claims: Vec<SpaceClaim>,
 }
 
-/// Where commands and frames come in.
+/// The channels on which commands and frames arrive.
 pub(crate) struct Input {
     commands: Receiver<Command>,
     inbox: Receiver<Bytes>,
 }
 
 impl Input {
-    /// Blocks until something has come in, at most until `deadline`.
+    /// Blocks until a command or a frame arrives, or until `deadline`.
     pub(crate) fn wait(&self, deadline: Instant) {
         let mut select = Select::new();
         select.recv(&self.commands);
@@ -70,8 +71,8 @@ impl Input {
 }
 
 impl EventLoop {
-    /// Does something with the loop. False if that was its end: it was told to stop, or the log or a group failed. Nothing more
-    /// is acknowledged then.
+    /// Runs `act` on the loop. Returns false if the loop has ended, because it was told to stop or because the log or a group
+    /// failed. Nothing is acknowledged after that.
     pub(crate) fn attempt(&mut self, act: impl FnOnce(&mut Self) -> Result<bool>) -> bool {
         let cause = match catch_unwind(AssertUnwindSafe(|| act(self))) {
             Ok(Ok(true)) => return true,
@@ -99,7 +100,7 @@ impl EventLoop {
         false
     }
 
-    /// What to wait for while it is idle.
+    /// The channels to wait on while the loop is idle.
     pub(crate) fn input(&self) -> Input {
         Input { commands: self.commands.clone(), inbox: self.inbox.clone() }
     }
@@ -114,7 +115,7 @@ impl EventLoop {
         !(self.is_idle() && self.commands.is_empty() && self.inbox.is_empty())
     }
 
-    /// A step for proposals that are in no queue of the loop.
+    /// Runs a turn for proposals that bypassed the command queue.
     pub(crate) fn propose(&mut self, proposals: impl Iterator<Item = (GroupId, Proposal)>) -> Result<bool> {
         proposals.for_each(|(id, proposal)| self.queue(id, proposal));
         self.turn()?;
@@ -128,7 +129,7 @@ impl EventLoop {
         }
     }
 
-    /// Takes in what waits, lets a tick pass if one is due, and turns all groups with work; false if told to stop.
+    /// Takes in pending input, ticks if a tick is due, and runs a turn for all groups with work. Returns false if told to stop.
     pub(crate) fn step(&mut self, is_tick_due: bool) -> Result<bool> {
         if !self.take_in()? {
             return Ok(false);
@@ -164,7 +165,7 @@ impl EventLoop {
         Ok(true)
     }
 
-    /// Steps a frame's messages; returns its size.
+    /// Steps a frame's messages and returns the frame's size.
     fn receive(&mut self, frame: &Bytes) -> Result<usize> {
         self.shared.inbox_bytes.fetch_sub(frame.len(), Ordering::Relaxed);
         match wire::decode(frame) {
@@ -188,7 +189,8 @@ impl EventLoop {
         Ok(frame.len())
     }
 
-    /// A follower without room is one that hears of no new entries: the others go on, and it does once it has room.
+    /// Claims disk space for a message's entries. Without space the message is dropped as if it had been lost: the other
+    /// replicas carry on, and this follower catches up once it has space again.
     fn claim_room_for(&mut self, message: &Message) -> bool {
         let Some(disk) = self.config.disk.as_ref().filter(|_| !message.entries.is_empty()) else {
             return true;
@@ -197,7 +199,7 @@ impl EventLoop {
         disk.claim_for_entries(bytes).map(|claim| self.claims.push(claim)).is_some()
     }
 
-    /// Carries a command out; false if it is to stop.
+    /// Executes a command. Returns false if the loop must stop.
     fn obey(&mut self, command: Command) -> Result<bool> {
         match command {
             Command::Stop => return Ok(false),
@@ -259,7 +261,7 @@ impl EventLoop {
         Ok(true)
     }
 
-    /// A group that takes part in the next turn.
+    /// Returns a group and schedules it for the next turn.
     fn touch(&mut self, id: GroupId) -> Result<&mut Group> {
         let group = self.groups.get_mut(&id).ok_or_else(|| self.shared.no_group(id))?;
         self.active.insert(id);
@@ -299,7 +301,7 @@ impl EventLoop {
         Ok(())
     }
 
-    /// All groups together have one log: each alone may be far from its own next checkpoint when it is full.
+    /// Limits the size of the shared log, which can be full while every single group is still far from its next checkpoint.
     fn keep_log_short(&mut self) {
         let bytes = self.log.disk_bytes();
         if bytes <= self.config.log_bytes_max {
@@ -320,7 +322,8 @@ impl EventLoop {
         }
     }
 
-    /// The log writes a group's last old entries again, if they are few, to get rid of the files that they are in: at most so many bytes.
+    /// An upper bound on the bytes that a purge rewrites. The log moves a group's old entries, if they are few, so that it can
+    /// remove the files that contain them.
     fn rewritten_by_purge(&self) -> u64 {
         self.groups.values().map(|group| group.few_entries_bytes(REWRITTEN_ENTRIES_MAX)).sum()
     }
@@ -338,7 +341,7 @@ impl EventLoop {
         }
     }
 
-    /// One turn of all groups with work: one batch, one fsync.
+    /// Runs one turn of all groups with work, using one batch and one fsync.
     fn turn(&mut self) -> Result<()> {
         let mut batch = LogBatch::default();
         let mut turns = Vec::with_capacity(self.active.len());

@@ -1,5 +1,5 @@
-//! The file layer under the log, the checkpoints and the identity file: small enough that a test can put
-//! one in its place that forgets what was not fsynced. Knows nothing of formats.
+//! The file layer under the log, the checkpoints and the identity file. It is small enough that tests can substitute an
+//! implementation that loses unsynced writes. It is independent of file formats.
 
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -15,7 +15,7 @@ pub trait RaftFile: Send + Sync {
     fn read_at(&self, offset: u64, buf: &mut [u8]) -> io::Result<usize>;
     /// Writes all of `bytes`.
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()>;
-    /// Cuts or extends the file to this length.
+    /// Truncates or extends the file to this length.
     fn set_len(&self, len: u64) -> io::Result<()>;
     /// Reserves space for the file up to this length; the file may grow to it.
     fn allocate(&self, len: u64) -> io::Result<()>;
@@ -35,9 +35,9 @@ pub trait RaftFs: Send + Sync {
     fn remove(&self, path: &Path) -> io::Result<()>;
     /// Renames a file, replacing what is at `to`.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
-    /// Creates a folder and its parents, durably.
+    /// Creates a directory and its parents, durably.
     fn create_dir(&self, path: &Path) -> io::Result<()>;
-    /// Returns once the folder's names survive a power cut.
+    /// Returns once the directory's entries survive a power cut.
     fn sync_dir(&self, path: &Path) -> io::Result<()>;
 }
 
@@ -122,7 +122,8 @@ impl RaftFs for DiskFs {
     }
 }
 
-/// The operating system's files for a log, which has to go on when the disk is full: its writes take what is kept for them, and then wait.
+/// The operating system's files, for a log that must keep working on a full disk. Its writes first use the reserved space and
+/// then wait for space to become free.
 #[derive(Clone, Debug)]
 pub struct ReservedFs(pub Arc<DiskSpace>);
 
@@ -192,7 +193,7 @@ pub(crate) fn read_all(file: &dyn RaftFile) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Writes a file so that after a power cut either the old or the new content is there, whole.
+/// Replaces a file atomically: after a power cut, it has either the complete old or the complete new content.
 pub(crate) fn replace(fs: &dyn RaftFs, path: &Path, parts: &[&[u8]]) -> io::Result<()> {
     let dir = path.parent().ok_or_else(|| io::Error::other("the file path has no parent directory"))?;
     let temporary = path.with_extension(TEMPORARY);
@@ -207,7 +208,7 @@ pub(crate) fn replace(fs: &dyn RaftFs, path: &Path, parts: &[&[u8]]) -> io::Resu
         file.sync()
     })();
     if let Err(error) = written {
-        // It may be the disk that is full. What cannot be removed goes at the next start.
+        // The disk may be full, so free the space. A file that cannot be removed now is removed at the next start.
         let _ = fs.remove(&temporary);
         return Err(error);
     }

@@ -1,5 +1,6 @@
-//! Proposals that their proposers carry out, if their threads may block: to hand one over to the Raft thread and back takes two changes of threads,
-//! half as long as the fsync. Who comes while another proposer is at it waits, and the first to wait carries out all that wait then, with one fsync.
+//! Group commit on the proposers' own threads, where those threads may block. Handing a proposal to the Raft thread and back
+//! costs two context switches, about half the time of the fsync. A proposer that arrives while another one is committing waits.
+//! The first waiter then commits all waiting proposals with one fsync.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -15,10 +16,11 @@ use crate::commands::Command;
 use crate::event_loop::EventLoop;
 use crate::group::Proposal;
 
-/// A slower disk would hold up the other sessions of a proposer's thread, and two changes of threads are little beside it.
+/// The slowest fsync for which proposers commit inline. A slower disk would delay the other sessions on a proposer's thread,
+/// and two context switches would be negligible in comparison.
 const QUICK_SYNC_MICROS: u64 = 1_000;
 
-/// A proposer sleeps no longer than this, as its thread can do nothing else meanwhile: a disk may stall.
+/// The longest time that a proposer sleeps. Its thread can do nothing else meanwhile, and a disk may stall.
 const SLEEP_MAX: Duration = Duration::from_millis(10);
 
 /// The event loop as the Raft thread and the proposers share it: `None` once it has ended.
@@ -26,14 +28,14 @@ pub(crate) type SharedEventLoop = Arc<Mutex<Option<EventLoop>>>;
 
 pub(crate) struct GroupCommit {
     event_loop: SharedEventLoop,
-    /// What the Raft thread is to do.
+    /// The Raft thread's command queue.
     commands: Sender<Command>,
     queue: Mutex<Queue>,
 }
 
 #[derive(Default)]
 struct Queue {
-    /// Whether a proposer is at the event loop, or was told to go there.
+    /// Whether a proposer is running the event loop or has been told to run it.
     is_led: bool,
     waiting: VecDeque<Waiting>,
 }
@@ -44,16 +46,16 @@ struct Waiting {
     proposer: Proposer,
 }
 
-/// A thread that sleeps until it is told what comes next.
+/// A proposer's thread, which sleeps until it is told what to do next.
 #[derive(Clone)]
 struct Proposer {
     thread: Thread,
     told: Arc<AtomicU8>,
 }
 
-/// Nothing yet.
+/// The proposer has not been told anything yet.
 const SLEEP: u8 = 0;
-/// To carry out what waits, its own proposal among it.
+/// Tells a proposer to commit all waiting proposals, including its own.
 const LEAD: u8 = 1;
 /// Tells a proposer that its proposal has been handled.
 const GO_ON: u8 = 2;
@@ -64,7 +66,7 @@ impl Proposer {
         self.thread.unpark();
     }
 
-    /// What it is told by the deadline.
+    /// Sleeps until the proposer is told something or the deadline passes, and returns the signal.
     fn sleep(&self, deadline: Instant) -> u8 {
         loop {
             let told = self.told.load(Ordering::Acquire);
@@ -82,7 +84,7 @@ impl GroupCommit {
         GroupCommit { event_loop, commands, queue: Mutex::default() }
     }
 
-    /// Carries a proposal out, or waits while another proposer does. Gives it back if the Raft thread has to.
+    /// Commits a proposal inline, or waits while another proposer does. Returns the proposal if the Raft thread must handle it.
     pub(crate) fn try_commit_inline(&self, group: GroupId, proposal: Proposal) -> Option<Proposal> {
         if !may_block() {
             return Some(proposal);
@@ -104,12 +106,12 @@ impl GroupCommit {
         None
     }
 
-    /// Takes back a proposal that nobody has begun with: its session is to wait where it can be told to stop.
+    /// Withdraws a proposal that no proposer has started on, so that its session can wait where it can be cancelled.
     fn withdraw(&self, proposer: &Proposer) -> Option<Proposal> {
         let mut queue = self.queue.lock();
         let is_own = |waiting: &Waiting| Arc::ptr_eq(&waiting.proposer.told, &proposer.told);
         let at = queue.waiting.iter().position(is_own)?;
-        // Told just now.
+        // The signal may have arrived just after the deadline.
         if proposer.told.load(Ordering::Acquire) == LEAD {
             drop(queue);
             self.lead(None);
@@ -118,8 +120,8 @@ impl GroupCommit {
         queue.waiting.remove(at).map(|waiting| waiting.proposal)
     }
 
-    /// Carries out a proposal and those that wait, if the event loop has nothing else to do. Otherwise it gives the one back, and leaves the others
-    /// to the Raft thread.
+    /// Commits `own` and the waiting proposals if the event loop is idle. Otherwise it returns `own` and hands the waiting
+    /// proposals to the Raft thread.
     fn lead(&self, own: Option<(GroupId, Proposal)>) -> Option<(GroupId, Proposal)> {
         let Some(held) = self.idle_loop() else {
             let waiting = {
@@ -145,7 +147,7 @@ impl GroupCommit {
         None
     }
 
-    /// The event loop, if nobody is at it and nothing waits that came before.
+    /// Locks the event loop if no other thread is running it, it has no earlier input, and the last fsync was fast.
     fn idle_loop(&self) -> Option<MutexGuard<'_, Option<EventLoop>>> {
         let held = self.event_loop.try_lock()?;
         let event_loop = held.as_ref()?;
@@ -169,18 +171,18 @@ impl GroupCommit {
         }
     }
 
-    /// Has the first that waits go on.
+    /// Tells the first waiting proposer to commit the next batch.
     fn pass_on(&self) {
         let mut queue = self.queue.lock();
         queue.is_led = !queue.waiting.is_empty();
-        // Under the lock: a proposal that is withdrawn meanwhile would leave nobody to lead.
+        // Signal under the lock. Otherwise the proposal could be withdrawn meanwhile, and no proposer would commit the others.
         if let Some(next) = queue.waiting.front() {
             next.proposer.clone().tell(LEAD);
         }
     }
 }
 
-/// Drops the event loop, and lets go of its lock first: a state machine may hold the last handle of the node.
+/// Drops the event loop after releasing its lock, because a state machine may hold the last handle to the node.
 pub(crate) fn end(mut held: MutexGuard<'_, Option<EventLoop>>) {
     let ended = held.take();
     drop(held);

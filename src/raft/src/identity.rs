@@ -1,4 +1,4 @@
-//! The node's identity file: which node a data folder belongs to, in which version. Knows no log.
+//! The node's identity file, which records the node that owns a data directory and the version of its format.
 //!
 //! 24 bytes: magic `QVRNODE\0`, version u32, node u64, crc32c of the 20 bytes before; little endian.
 
@@ -12,11 +12,11 @@ use crate::fs::{RaftFs, read_all, replace};
 const MAGIC: &[u8; 8] = b"QVRNODE\0";
 const VERSION: u32 = 1;
 const LEN: usize = 24;
-/// The identity file's name in the node's folder.
+/// The identity file's name in the node's directory.
 pub(crate) const FILE: &str = "NODE";
 
-/// Reads the identity file, or writes it into a folder that is new. A folder that has a log and no
-/// identity is damaged; one of another node, or of a newer Quiver, is not ours to touch.
+/// Checks the identity file, or writes it if the directory is new. A directory with a log but no identity file is corrupt. A
+/// directory that belongs to another node or to a newer version of Quiver is rejected unchanged.
 pub(crate) fn claim(fs: &dyn RaftFs, dir: &Path, node: NodeId, has_log: bool) -> Result<()> {
     let path = dir.join(FILE);
     match fs.open(&path, false) {

@@ -1,21 +1,27 @@
-//! Tells a node's folder from an older copy of it. Who votes with a folder that was restored from a copy has forgotten what it promised, and
-//! what others had acknowledged because of that is lost.
+//! Detects that a node's directory is an older copy. A node that votes with a restored directory has forgotten its promises
+//! (votes and acknowledged entries), so commits that were acknowledged on the strength of those promises could be lost.
 //!
-//! - Each start of a node is an **incarnation**: a number above all before it, and a random token. It is stored here first, then told to the
-//!   others, who store it before they take anything from the node. While the node runs, its number is raised now and then.
-//! - Until enough others have agreed, a started node neither votes nor answers: for them it is as if it were cut off. Who knows a later
-//!   incarnation does not agree: the folder is an older copy, and the node has to learn anew under another identity.
-//! - *Enough* is a majority together with the node itself, without which there is no leader anyway. Of a folder that the file system knows to
-//!   be a copy it is so many that one of them knows of every later incarnation.
-//! - A copy of a node that was running, or that had crashed, may lack promises of the same incarnation. It learns anew if the other nodes have a
-//!   leader. Otherwise it asks all voters where their logs end, and votes only above that floor ([`RaftNode::set_floor`](crate::RaftNode::set_floor)).
+//! - Each start of a node is an **incarnation**: a number greater than all earlier ones, and a random token. The node stores it
+//!   first and then announces it to the other nodes, which store it before they accept anything from the node. While the node
+//!   runs, it raises its number from time to time.
+//! - Until enough other nodes have confirmed the incarnation, the node neither votes nor responds, as if it were partitioned.
+//!   A node that knows of a later incarnation refuses to confirm: the directory is an older copy, and the node has to rejoin
+//!   as a learner under a new identity.
+//! - *Enough* normally means a majority that includes the node itself, without which there is no leader anyway. If the file
+//!   system shows that the directory is a copy, it means enough nodes that one of them must know of any later incarnation.
+//! - A copy of a node that was running, or that had crashed, may lack promises of the same incarnation. It rejoins as a learner
+//!   if the other nodes have a leader. Otherwise it asks all voters where their logs end, and votes only above that floor
+//!   ([`RaftNode::set_floor`](crate::RaftNode::set_floor)).
 //!
-//! Not found by this: a disk image, or a snapshot of a whole file system, that is put back while all who have heard of the node since are
-//! away. The remaining nodes then hold exactly the bytes that they would hold after an ordinary crash.
+//! One case is not detected: a disk image, or a snapshot of a whole file system, that is restored while all nodes that have
+//! heard from the node since are down. The remaining nodes then hold exactly the bytes they would hold after an ordinary crash.
 //!
-//! `INCARNATIONS`: magic `QVRINCAR`, version u32; the node's own number u64 and token u64, flags u8 (1 confirmed, 2 closed, 4 outdated), when its folder
-//! was made u64 (nanoseconds since 1970, 0 if the file system does not say, all ones if its files were put back); how many others u32, of each node u64, number u64, token u64, the
-//! length of its address u16 and the address; crc32c of all before it. Little endian.
+//! The file `INCARNATIONS` is little endian and contains, in order:
+//! - the magic `QVRINCAR` and the version u32;
+//! - the node's own number u64 and token u64, and flags u8 (1 confirmed, 2 closed, 4 outdated);
+//! - the directory's creation time u64 (nanoseconds since 1970, 0 if unknown, all ones if its files were restored);
+//! - the number of other nodes u32, and for each one: node u64, number u64, token u64, address length u16 and the address;
+//! - the crc32c of all preceding bytes.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -30,29 +36,30 @@ const FILE: &str = "INCARNATIONS";
 const SPARE: &str = "spare";
 const MAGIC: &[u8; 8] = b"QVRINCAR";
 const VERSION: u32 = 1;
-/// Stands for the creation time of a folder whose files were put back. It differs from every real one, so the folder stays a copy over restarts.
+/// Stands for the creation time of a directory whose files were restored. It differs from every real time, so the directory
+/// still counts as a copy after a restart.
 const PUT_BACK: u64 = u64::MAX;
 
 /// One start of a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Incarnation {
-    /// Above that of every earlier start.
+    /// A number that is greater than that of every earlier start.
     pub number: u64,
     /// A value that stays constant as long as the node runs.
     pub token: u64,
 }
 
-/// What is stored.
+/// The contents of the file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct State {
     own: Incarnation,
-    /// Enough others have agreed to it.
+    /// Enough other nodes have confirmed the current incarnation.
     is_confirmed: bool,
-    /// The last confirmed one was ended in good order: nothing was promised after what is in the folder.
+    /// The last confirmed incarnation shut down cleanly, so the directory contains every promise that it made.
     was_closed: bool,
-    /// Somebody knows a later one.
+    /// Another node knows of a later incarnation.
     is_outdated: bool,
-    /// When the folder was made.
+    /// The recorded creation time of the directory.
     made: u64,
     others: BTreeMap<NodeId, (Incarnation, String)>,
 }
@@ -62,13 +69,13 @@ pub struct Incarnations {
     fs: Arc<dyn RaftFs>,
     path: PathBuf,
     state: State,
-    /// When the folder was made that the node runs on.
+    /// The creation time of the directory that the node is running on now.
     made: u64,
 }
 
 impl Incarnations {
-    /// Begins an incarnation of the node whose folder this is. `made`: when the file system says that it was made, 0 if it does not.
-    /// `is_put_back`: files within the folder were replaced by copies.
+    /// Begins an incarnation of the node that owns `dir`. `made` is the directory's creation time according to the file system,
+    /// or 0 if unknown. `is_put_back` means that files within the directory were replaced by copies.
     pub fn begin(
         fs: Arc<dyn RaftFs>,
         dir: &Path,
@@ -80,7 +87,7 @@ impl Incarnations {
         let path = dir.join(FILE);
         let state = match fs.open(&path, false).and_then(|file| read_all(file.as_ref())) {
             Ok(bytes) => decode(&bytes, &path)?,
-            // Of an earlier release, or new: the first start counts as one that follows another.
+            // The directory is new or from an earlier release. Treat this start as if it followed a confirmed one.
             Err(e) if e.kind() == io::ErrorKind::NotFound => {
                 State { is_confirmed: true, made, ..State::default() }
             }
@@ -91,7 +98,7 @@ impl Incarnations {
         if is_put_back {
             begun.state.made = PUT_BACK;
         }
-        // One that nobody agreed to has promised nothing, and is gone on with.
+        // An unconfirmed incarnation has promised nothing, so it is continued rather than replaced.
         if begun.state.is_confirmed {
             begun.state.own = Incarnation { number: begun.state.own.number + 1, token };
             begun.state.is_confirmed = false;
@@ -105,7 +112,7 @@ impl Incarnations {
         Ok(begun)
     }
 
-    /// The folder is the first of a new cluster: what was known of the old one does not count.
+    /// Removes the file when the directory starts a new cluster, because the incarnations of the old cluster no longer matter.
     pub fn forget(fs: &dyn RaftFs, dir: &Path) -> Result<()> {
         match fs.remove(&dir.join(FILE)) {
             Err(e) if e.kind() != io::ErrorKind::NotFound => Err(Error::io(dir.display(), e)),
@@ -113,32 +120,33 @@ impl Incarnations {
         }
     }
 
-    /// The one that runs.
+    /// The node's current incarnation.
     pub fn own(&self) -> Incarnation {
         self.state.own
     }
 
-    /// Whether the file system says that the folder was copied since the last confirmed start.
+    /// Whether the file system shows that the directory was copied since the last confirmed start.
     pub fn is_copy(&self) -> bool {
         self.state.made == PUT_BACK || ![0, self.made].contains(&self.state.made) && self.made != 0
     }
 
-    /// Whether the node has to learn anew.
+    /// Whether the directory is outdated, so that the node has to rejoin as a learner.
     pub fn is_outdated(&self) -> bool {
         self.state.is_outdated
     }
 
-    /// Whether the folder is a copy that may lack promises which no later incarnation gives away. The node needs a floor to take part.
+    /// Whether the directory is a copy that may lack promises even though no node knows of a later incarnation. The node then
+    /// needs a floor to take part.
     pub fn needs_floor(&self) -> bool {
         self.is_copy() && !self.state.was_closed && !self.state.others.is_empty()
     }
 
-    /// Whether enough others have agreed.
+    /// Whether enough other nodes have confirmed the current incarnation.
     pub fn is_confirmed(&self) -> bool {
         self.state.is_confirmed
     }
 
-    /// How many others must agree where so many nodes vote.
+    /// How many other nodes must confirm the incarnation in a cluster with this many voters.
     pub fn needed(&self, voters: usize) -> usize {
         match voters {
             0 | 1 => 0,
@@ -147,8 +155,8 @@ impl Incarnations {
         }
     }
 
-    /// Enough others have agreed: the node takes part. A folder that needs a floor stays a copy until [`Incarnations::reach_floor`], because a
-    /// restart forgets the floor.
+    /// Records that enough other nodes have confirmed the incarnation, so the node may take part. A directory that needs a floor
+    /// still counts as a copy until [`Incarnations::reach_floor`], because a restart forgets the floor.
     pub fn confirm(&mut self) -> Result<()> {
         if !self.needs_floor() {
             self.state.made = self.made;
@@ -157,40 +165,41 @@ impl Incarnations {
         self.store()
     }
 
-    /// The logs of all groups have reached their floors: the folder is as good as the original.
+    /// Records that the logs of all groups have reached their floors, so the directory is as good as the original.
     pub fn reach_floor(&mut self) -> Result<()> {
         self.state.made = self.made;
         self.store()
     }
 
-    /// Somebody knows a later one: the node must take part no more.
+    /// Records that another node knows of a later incarnation, so this node must no longer take part.
     pub fn mark_outdated(&mut self) -> Result<()> {
         self.state.is_outdated = true;
         self.store()
     }
 
-    /// Raises the number, so that a copy which is taken before is told apart once others have heard of it. Others that do not belong to the
-    /// cluster are forgotten.
+    /// Raises the number, so that a copy taken earlier is detected once other nodes have heard the new number. Also forgets
+    /// nodes that no longer belong to the cluster.
     pub fn raise(&mut self, belongs: impl Fn(NodeId) -> bool) -> Result<()> {
         self.state.own.number += 1;
         self.state.others.retain(|node, _| belongs(*node));
         self.store()
     }
 
-    /// The node promises nothing more.
+    /// Records a clean shutdown. The node must make no promises after this call.
     pub fn close(&mut self) -> Result<()> {
         self.state.was_closed |= self.state.is_confirmed && !self.needs_floor();
         self.store()
     }
 
-    /// Notes what another node says of itself, durably. False if there was a later one: then it must not be listened to.
+    /// Durably records the incarnation that another node announces. Returns false if a later one is known; the node's messages
+    /// must then be ignored.
     pub fn hear(&mut self, node: NodeId, said: Incarnation, address: &str) -> Result<bool> {
         let mut said = said;
         if let Some((known, at)) = self.state.others.get(&node) {
             if known.token != said.token && said.number <= known.number {
                 return Ok(false);
             }
-            // What it has said may arrive late.
+            // Announcements of the same start may arrive out of order.
             said.number = said.number.max(known.number);
             if said == *known && at == address {
                 return Ok(true);
@@ -198,7 +207,7 @@ impl Incarnations {
         }
         let before = self.state.others.insert(node, (said, address.to_owned()));
         self.store().inspect_err(|_| {
-            // What is not durable must not be relied on.
+            // An incarnation that is not durable must not be relied on.
             match before {
                 Some(before) => drop(self.state.others.insert(node, before)),
                 None => drop(self.state.others.remove(&node)),
@@ -207,17 +216,17 @@ impl Incarnations {
         Ok(true)
     }
 
-    /// The token of the last start that is known of each other node.
+    /// The token of the last known start of each other node.
     pub fn tokens(&self) -> impl Iterator<Item = (NodeId, u64)> {
         self.state.others.iter().map(|(node, (known, _))| (*node, known.token))
     }
 
-    /// Where the others were last heard of.
+    /// The last known addresses of the other nodes.
     pub fn addresses(&self) -> impl Iterator<Item = &str> {
         self.state.others.values().map(|(_, address)| address.as_str())
     }
 
-    /// A start must not fail for want of room on the disk: what is written next has its room already, in the spare file.
+    /// Writes the file atomically. A start must not fail on a full disk, so a spare file preallocates space for the next write.
     fn store(&self) -> Result<()> {
         let bytes = encode(&self.state);
         let (fs, spare) = (self.fs.as_ref(), self.path.with_extension(SPARE));
@@ -230,7 +239,7 @@ impl Incarnations {
             fs.sync_dir(self.path.parent().unwrap_or(&self.path))
         };
         write().map_err(|e| Error::io(self.path.display(), e))?;
-        // On a disk that takes none the next time has to try without one.
+        // If the disk has no space for a new spare file, the next write has to try without one.
         let _none = fs.create(&spare).and_then(|file| file.write_at(0, &bytes));
         Ok(())
     }
@@ -294,7 +303,7 @@ fn read(rest: &mut &[u8]) -> Option<State> {
     Some(State { own, is_confirmed: is(1), was_closed: is(2), is_outdated: is(4), made, others })
 }
 
-/// A number of so many bytes.
+/// Reads a little-endian integer of `count` bytes.
 fn take(rest: &mut &[u8], count: usize) -> Option<u64> {
     let (bytes, after) = rest.split_at_checked(count)?;
     *rest = after;
@@ -313,7 +322,7 @@ mod tests {
         Incarnations::begin(Arc::new(DiskFs), dir, made, false, token).unwrap()
     }
 
-    /// What a file-system copy of a folder has.
+    /// Copies the incarnation file, as a file-system copy of the directory would.
     fn copy(from: &Path, to: &Path) {
         std::fs::create_dir_all(to).unwrap();
         std::fs::copy(from.join(FILE), to.join(FILE)).unwrap();
@@ -330,15 +339,15 @@ mod tests {
         assert!(other.hear(NODE, first.own(), "a:1").unwrap());
         first.confirm().unwrap();
         copy(&own, &older);
-        // It runs on for a while.
+        // The node keeps running for a while.
         first.raise(|_| true).unwrap();
         assert!(other.hear(NODE, first.own(), "a:1").unwrap());
         assert!(!other.hear(NODE, begin(&older, 0, 2).own(), "a:1").unwrap());
-        // The folder itself starts again, and is listened to; what its earlier start has sent is not.
+        // The original directory starts again and is accepted.
         let second = begin(&own, 0, 3);
         assert!(other.hear(NODE, second.own(), "a:1").unwrap());
         assert_eq!(other.tokens().collect::<Vec<_>>(), [(NODE, 3)]);
-        // The other one remembers it over its own starts.
+        // The other node remembers the incarnation across its own restarts.
         let mut other = begin(&dir.path().join("other"), 0, 10);
         assert!(!other.hear(NODE, begin(&older, 0, 2).own(), "a:1").unwrap());
         assert_eq!(other.addresses().collect::<Vec<_>>(), ["a:1"]);

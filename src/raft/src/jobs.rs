@@ -1,5 +1,5 @@
-//! What is done for the event loop away from it, since it takes long: checkpoints are encoded and stored, old files removed.
-//! Knows no groups.
+//! The worker that runs slow jobs outside the event loop: it encodes and stores checkpoints, decodes received snapshots and
+//! removes old files. It has no access to the groups themselves.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -14,11 +14,12 @@ use crate::commands::{Command, Job};
 use crate::group::CheckpointJob;
 use crate::log::{SharedLog, panic_text};
 
-/// How long a checkpoint waits for room on a full disk, and between tries: a merge that found none gives back what it took.
+/// How long a checkpoint waits for space on a full disk, in total and between attempts. Waiting helps because a merge that runs
+/// out of space releases the space that it had used.
 const ROOM_WAIT_MAX: Duration = Duration::from_secs(3);
 const ROOM_WAIT: Duration = Duration::from_millis(50);
 
-/// Does the jobs, and tells the event loop.
+/// Runs jobs and reports their outcomes to the event loop.
 pub(crate) struct Worker {
     pub(crate) checkpoints: Arc<dyn CheckpointStore>,
     pub(crate) log: Arc<SharedLog>,
@@ -27,7 +28,7 @@ pub(crate) struct Worker {
 }
 
 impl Worker {
-    /// Does one job. `store` runs the part that takes most of the processor's time.
+    /// Runs one job. `store` runs the CPU-intensive part, which is encoding and storing a checkpoint.
     pub(crate) fn run(&self, job: Job, store: impl FnOnce(CheckpointJob) -> Result<Snapshot>) {
         match job {
             Job::Store(job) => {
@@ -73,7 +74,8 @@ impl Worker {
         Ok(snapshot)
     }
 
-    /// Removes old files of the log. On a full disk that must not take the room that is kept for new entries: it waits until less is left in them.
+    /// Removes old log files. On a full disk, rewriting their entries must not use the space reserved for new entries, so the
+    /// purge is postponed until fewer live entries remain in them.
     fn purge_log(&self, rewritten: u64) {
         let claim = self.disk.as_ref().map(|disk| disk.claim_for_purge(rewritten));
         let has_room = claim.as_ref().is_none_or(Option::is_some);

@@ -1,40 +1,40 @@
-//! Multi-raft: many replicated logs on one node, in one file sequence, with one fsync for all of them.
+//! Multi-Raft: the replicated logs of all groups on a node share one sequence of files and one fsync per batch.
 //!
-//! # What is promised
+//! # Guarantees
 //!
-//! **Acknowledged means durable.** `propose` returns after the entry was fsynced on a quorum, and applied on
-//! this node. A power cut at any moment, on any number of nodes, loses none of it as long as the disks keep
-//! what they fsynced. An entry is applied only after it is committed and in this node's own log.
+//! **An acknowledged entry is durable.** `propose` returns after the entry has been fsynced on a quorum and applied on this
+//! node. A power failure at any moment, on any number of nodes, loses no acknowledged entry as long as the disks keep the data
+//! that they fsynced. An entry is applied only after it is committed and in this node's own log.
 //!
-//! **Every answer is true.** An error says which of three things happened: the entry is certainly not applied
-//! (57P03, this node does not lead; 53400, 54000, 22023; 40001, another leader's entry took its place), it is
-//! unknown (08007), or the node has stopped. A follower refuses; it never forwards. A closure given to
-//! `propose_with` runs right before its entry is appended, so what it stamps increases along the log.
+//! **Errors report the outcome accurately.** An error says which of three things happened: the entry is certainly not applied
+//! (57P03, this node is not the leader; 53400, 54000, 22023; 40001, another leader's entry replaced it), the outcome is
+//! unknown (08007), or the node has stopped. A follower rejects proposals; it never forwards them. A closure passed to
+//! `propose_with` runs right before its entry is appended, so timestamps that it assigns increase along the log.
 //!
-//! **A leader knows everything.** `BecameLeader` comes after an entry of the new term was applied, so all that
-//! earlier leaders acknowledged is in the state machine. `LostLeader` comes before an entry of a later leader.
-//! A leader that cannot reach a quorum for an election timeout steps down; `read_index` asks a quorum at once. While `holds_lease`, no other
-//! replica can have been elected: reads need not ask.
+//! **A leader is up to date.** `BecameLeader` is reported after an entry of the new term has been applied, so the state machine
+//! contains everything that earlier leaders acknowledged. `LostLeader` is reported before any entry of a later leader is applied.
+//! A leader that cannot reach a quorum for an election timeout steps down. `read_index` confirms the leadership with a quorum
+//! immediately. While `holds_lease` is true, no other replica can have been elected, so reads need no such confirmation.
 //!
-//! **The log is bounded.** Past `log_bytes_max` a group is checkpointed: frozen on the Raft thread, encoded and
-//! fsynced on another, then the log before it goes, but for a few entries for slow followers. A start is the
-//! newest checkpoint and the entries after it.
+//! **The log is bounded.** Past `log_bytes_max`, a group is checkpointed: its state is frozen on the Raft thread, then encoded
+//! and fsynced on another thread. The log before the checkpoint is then truncated, except for entries that slow followers still
+//! need. Recovery loads the newest checkpoint and replays the entries after it.
 //!
-//! **Damage stops the start, by name.** Only an incomplete batch at the very end of the log is cut: it was never
-//! acknowledged. A damaged file in the middle, a missing one, a damaged or missing checkpoint, a log and a
-//! checkpoint that do not fit together, a folder of another node or of a newer version: each is an error that
-//! names the file. After a failed fsync the node acknowledges nothing more and stops.
+//! **Corruption prevents startup, and the error names the file.** Recovery discards only an incomplete batch at the very end of
+//! the log, which was never acknowledged. All of these are errors: a damaged or missing log file, a damaged or missing
+//! checkpoint, a log and a checkpoint that do not match, and a directory that belongs to another node or a newer version.
+//! After a failed fsync, the node acknowledges nothing more and stops.
 //!
-//! **Queues are bounded.** Proposals wait for a place, then fail with 53400. Frames that find no room are dropped,
-//! as on any network.
+//! **Queues are bounded.** A proposal waits for room in the queue and fails with 53400 after a timeout. Incoming frames that do
+//! not fit in the inbox are dropped, as on any network.
 //!
-//! # What callers must keep to
+//! # Rules for callers
 //!
-//! A state machine is quick and makes no I/O: one thread drives all groups. A replica id is never used twice
-//! in a group; `create_group` is for new groups only, and a replica whose disk was lost comes back as a new one:
-//! `remove` the old, `join_group` on its node, `add_learner`, `promote`. A wire may lose frames, not change them.
+//! A state machine must be fast and do no I/O, because one thread drives all groups. A replica id is never reused within a
+//! group, and `create_group` is for new groups only. A replica whose disk was lost comes back as a new replica: `remove` the old
+//! one, call `join_group` on its node, then `add_learner` and `promote`. A `Wire` may lose frames but must not alter them.
 //!
-//! # How a turn goes
+//! # One turn of the event loop
 //!
 //! ```text
 //! commands, frames, ticks ─► step every group ─► Ready of each
@@ -42,7 +42,7 @@
 //!      committed entries are applied ─► waiters wake ─► next turn
 //! ```
 //!
-//! Knows no SQL, no storage and no network: entries are bytes, messages are frames.
+//! This crate is independent of SQL, table storage and the network: entries are opaque bytes, and messages travel as frames.
 
 mod checkpoint;
 mod clock;

@@ -1,4 +1,4 @@
-//! raft-rs logs through slog; its records go to tracing. Knows neither's settings.
+//! Forwards the slog records of raft-rs to tracing.
 
 use std::fmt::Write as _;
 
@@ -26,7 +26,7 @@ impl Drain for ToTracing {
     type Err = Never;
 
     fn log(&self, record: &Record<'_>, values: &OwnedKVList) -> Result<(), Never> {
-        // Elections are news to whoever watches a cluster, every message is not.
+        // raft-rs is verbose, so every record below a warning is logged at the debug level.
         let level = record.level();
         let important = level.is_at_least(Level::Warning);
         let enabled = if important {

@@ -1,4 +1,4 @@
-//! What a group's replicated state must be able to do. Knows nothing of logs or files.
+//! The interface that a group's replicated state machine implements. It is independent of logs and files.
 
 use std::any::Any;
 
@@ -10,18 +10,18 @@ use crate::shared::Slot;
 /// One committed entry, durable on a quorum and on this node.
 #[derive(Clone, Copy, Debug)]
 pub struct Entry<'a> {
-    /// The group whose log holds it.
+    /// The group whose log contains the entry.
     pub group: GroupId,
     /// The term in which a leader appended it.
     pub term: Term,
     /// The entry's position in the log.
     pub index: LogIndex,
-    /// What was proposed; never empty. Slices of it share its memory.
+    /// The proposed payload; never empty. Slices of it share its memory.
     pub data: &'a Bytes,
 }
 
 impl Entry<'_> {
-    /// Where it stands.
+    /// The entry's term and index.
     pub fn slot(&self) -> Slot {
         Slot { term: self.term, index: self.index }
     }
@@ -30,34 +30,35 @@ impl Entry<'_> {
 /// A change of this replica's role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Leadership {
-    /// This replica leads, and has applied an entry of `term`: everything any earlier leader had
-    /// acknowledged is in the state machine. From now on proposals are taken.
+    /// This replica is the leader and has applied an entry of `term`, so the state machine contains everything that earlier
+    /// leaders acknowledged. Proposals are accepted from now on.
     BecameLeader {
-        /// The term it leads.
+        /// The term in which this replica is the leader.
         term: Term,
     },
-    /// This replica leads no more. Follows every `BecameLeader`, before entries of a later leader are applied.
+    /// This replica is no longer the leader. Reported after every `BecameLeader`, before entries of a later leader are applied.
     LostLeader,
 }
 
-/// Encodes a snapshot, away from the Raft thread.
+/// Encodes a snapshot. Runs off the Raft thread.
 pub type SnapshotEncoder = Box<dyn FnOnce() -> Vec<u8> + Send>;
 
-/// A state that was decoded and waits to be swapped in. What it is only its state machine knows.
+/// A decoded state that is waiting to be installed. Only its state machine knows the concrete type.
 pub type DecodedState = Box<dyn Any + Send>;
 
-/// Decodes a snapshot and checks it, away from the Raft thread.
+/// Decodes and validates a snapshot. Runs off the Raft thread.
 pub type SnapshotDecoder = Box<dyn FnOnce(&Bytes) -> Result<DecodedState> + Send>;
 
-/// The replicated state of one group. Called by one thread at a time, the Raft thread or a proposer's, so every method must be quick:
-/// all groups of the node wait for it. A machine that holds a handle of the node keeps it from stopping by
-/// itself: then call `RaftNode::stop`.
+/// The replicated state of one group. One thread calls it at a time, either the Raft thread or a proposer's thread. Every method
+/// must be fast, because all groups of the node wait for it. A state machine that holds a handle to the node prevents the node
+/// from stopping on drop; call `RaftNode::stop` in that case.
 pub trait StateMachine: Send + 'static {
-    /// Applies one entry. Infallible, memory only: whatever may be refused was refused by the leader
-    /// before it proposed. Called once for each entry, in log order.
+    /// Applies one entry, in memory only. It cannot fail: the leader has rejected anything invalid before proposing it.
+    /// Called once for each entry, in log order.
     fn apply(&mut self, entry: Entry<'_>);
 
-    /// Whether the state is what the applied entries make it. One that is not is never stored: a start would go on from it as if it was.
+    /// Whether the state is the correct result of the applied entries. If not, it is never checkpointed, because recovery would
+    /// trust the checkpoint.
     fn is_intact(&self) -> bool {
         true
     }
@@ -65,16 +66,16 @@ pub trait StateMachine: Send + 'static {
     /// Freezes the state as of the last applied entry. The closure encodes it later, on another thread.
     fn snapshot(&mut self) -> SnapshotEncoder;
 
-    /// Replaces the whole state, at start.
+    /// Replaces the whole state with a snapshot. Called at startup.
     fn restore(&mut self, snapshot: &[u8]) -> Result<()>;
 
-    /// What decodes a snapshot that a leader has sent since this follower was too far behind for the log. A state that takes long to
-    /// decode needs one of its own: this leaves all work to `install`.
+    /// Returns the decoder for a snapshot that the leader sent because this follower was too far behind for the log. The default
+    /// leaves all the work to `install`, so a state that takes long to decode should override it.
     fn decoder(&mut self) -> SnapshotDecoder {
         Box::new(|snapshot| Ok(Box::new(snapshot.clone())))
     }
 
-    /// Replaces the whole state with what the decoder has made.
+    /// Replaces the whole state with the decoder's result.
     fn install(&mut self, state: DecodedState) -> Result<()> {
         match state.downcast::<Bytes>() {
             Ok(snapshot) => self.restore(&snapshot),
@@ -84,10 +85,10 @@ pub trait StateMachine: Send + 'static {
         }
     }
 
-    /// Tells of a change of role.
+    /// Notifies the state machine that this replica has gained or lost the leadership.
     fn leadership(&mut self, event: Leadership);
 
-    /// Tells whether this replica is the group's only voter: then whoever leads here leads everywhere. Said before another replica can
-    /// learn that it votes.
+    /// Notifies the state machine whether this replica is the group's only voter, in which case no other node can be the leader.
+    /// Called before another replica can learn that it has become a voter.
     fn sole_voter(&mut self, _is_sole: bool) {}
 }

@@ -1,5 +1,5 @@
-//! The handle of a node's Raft: opens the folder, has the event loop driven, and turns calls into commands
-//! and answers. Knows no turn of the loop.
+//! The handle to a node's Raft. It opens the directory, starts the event loop, and turns method calls into commands for the
+//! loop.
 
 mod backup;
 
@@ -32,45 +32,45 @@ use crate::machine::StateMachine;
 use crate::status::Status;
 use crate::wire::Wire;
 
-/// A group begins as if it had a snapshot here: then no new replica can mistake an empty log for the
-/// beginning, and each gets the members with its first snapshot.
+/// A new group starts as if it had a snapshot at this index. A new replica therefore cannot mistake an empty log for the start
+/// of the group, and it learns the membership from its first snapshot.
 const FIRST_INDEX: u64 = 1;
 const FIRST_TERM: u64 = 1;
 pub(crate) const LOG_DIR: &str = "log";
-/// Reads and control commands that may wait for the Raft thread's answer.
+/// The maximum number of reads and control commands that wait for a reply from the Raft thread.
 const CONTROL_PLACES: usize = 65536;
 
 /// One replica of a group and the node that holds it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Peer {
-    /// The replica; its id is never used again in its group.
+    /// The replica. Its id is never reused within its group.
     pub replica: ReplicaId,
-    /// Where it lives.
+    /// The node that holds the replica.
     pub node: NodeId,
 }
 
-/// This node's Raft. Clones are handles of the same one; the last one dropped stops it.
+/// This node's Raft. Clones are handles to the same instance, which stops when the last handle is dropped.
 #[derive(Clone)]
 pub struct RaftNode(Arc<Inner>);
 
 struct Inner {
     config: Arc<RaftConfig>,
     shared: Arc<Shared>,
-    /// Gone once stopped, so that the folder can be opened again while handles are still about.
+    /// `None` after the node has stopped, so that the directory can be reopened while handles still exist.
     log: Mutex<Option<Arc<SharedLog>>>,
     checkpoints: Arc<dyn CheckpointStore>,
     commands: Sender<Command>,
     inbox: Sender<Bytes>,
     places: Arc<Semaphore>,
-    /// For questions and control: they must get through when writes wait.
+    /// Separate permits for reads and control commands, which must get through even when writes are waiting.
     control_places: Arc<Semaphore>,
     driver: Box<dyn Driver>,
     logger: slog::Logger,
 }
 
 impl RaftNode {
-    /// Opens the node's folder, or makes it one, and starts the Raft thread. Groups stay closed until
-    /// `open_group`; messages for a closed group are dropped.
+    /// Opens or initializes the node's directory and starts the Raft thread. Groups stay closed until `open_group` is called;
+    /// messages for a closed group are dropped.
     pub fn open(
         config: RaftConfig,
         fs: Arc<dyn RaftFs>,
@@ -142,7 +142,7 @@ impl RaftNode {
         })))
     }
 
-    /// This node.
+    /// This node's id.
     pub fn node(&self) -> NodeId {
         self.0.config.node
     }
@@ -152,9 +152,9 @@ impl RaftNode {
         self.log().map(|log| log.groups()).unwrap_or_default()
     }
 
-    /// Begins a new group with these voters, of which this node holds one. Every voter's node does the
-    /// same once, with the same peers and a state machine in the same first state. Never for a replica
-    /// whose disk was lost: that one comes back under a new id, with `join_group`. Blocks on disk.
+    /// Creates a group with the given voters, one of which must be on this node. Every voter's node makes the same call once,
+    /// with the same peers and a state machine in the same initial state. Never call it for a replica whose disk was lost: that
+    /// replica comes back under a new id, with `join_group`. Blocks on disk I/O.
     pub fn create_group(
         &self,
         group: GroupId,
@@ -190,7 +190,7 @@ impl RaftNode {
         self.start(group, Some(first), machine, false)
     }
 
-    /// Makes this node the home of a new replica, which `add_learner` on the leader then fills. Blocks on disk.
+    /// Creates an empty replica on this node, which the leader fills after `add_learner`. Blocks on disk I/O.
     pub fn join_group(
         &self,
         group: GroupId,
@@ -211,8 +211,8 @@ impl RaftNode {
                 format!("node {} already has a replica of group {group}", self.node()),
             ));
         }
-        // A crash in `create_group` leaves a checkpoint of the beginning, and one in `destroy_group` that of a replica that is gone: a
-        // new one has another id. Any other had a log.
+        // A crash in `create_group` leaves the initial checkpoint behind. A crash in `destroy_group` leaves the checkpoint of a
+        // removed replica, whose id is lower than a new replica's. Any other checkpoint means that the log has been lost.
         let is_new =
             |found: &Checkpoint| joining.is_some_and(|replica| replica.0 > found.peers.highest_replica);
         match checkpoint::latest(self.0.checkpoints.as_ref(), group)? {
@@ -225,8 +225,8 @@ impl RaftNode {
         }
     }
 
-    /// Opens a stored group: newest checkpoint into the state machine, then the committed entries after
-    /// it, applied by the Raft thread. Blocks on disk.
+    /// Opens a stored group. The newest checkpoint is restored into the state machine, and the Raft thread then applies the
+    /// committed entries after it. Blocks on disk I/O.
     pub fn open_group(&self, group: GroupId, mut machine: Box<dyn StateMachine>) -> Result<()> {
         let checkpoint = checkpoint::latest(self.0.checkpoints.as_ref(), group)?;
         if let Some(checkpoint) = &checkpoint {
@@ -256,8 +256,9 @@ impl RaftNode {
         answer.recv().unwrap_or_else(|_| Err(inner.shared.failure()))
     }
 
-    /// Lets a replica whose disk may be an older copy vote safely. `floor` joins the log ends of all other voters, taken while none of them
-    /// led the group. Call it before the node sends or receives any frame. Blocks until the Raft thread has taken it.
+    /// Lets a replica whose disk may be an older copy vote safely. `floor` is the `LogEnd::join` of the log ends of all other
+    /// voters, collected while none of them was the group's leader. Call it before the node sends or receives any frame. Blocks
+    /// until the Raft thread has set the floor.
     pub fn set_floor(&self, group: GroupId, floor: LogEnd) -> Result<()> {
         let (done, answer) = bounded(1);
         self.command(Command::Floor(group, floor, done))?;
@@ -281,7 +282,7 @@ impl RaftNode {
         answer.await.unwrap_or_else(|_| Err(self.0.shared.failure()))
     }
 
-    /// A place among the node's proposals. Must run inside a tokio runtime with a clock when it has to wait.
+    /// Acquires a permit from `places`, or fails with 53400 after the timeout. Waiting requires a tokio runtime with timers.
     async fn place(&self, places: &Arc<Semaphore>, what: &str) -> Result<OwnedSemaphorePermit> {
         let places = places.clone();
         if let Ok(place) = places.clone().try_acquire_owned() {
@@ -300,17 +301,16 @@ impl RaftNode {
 
     /// Appends an entry to the group's log and waits until it is committed and applied on this node.
     ///
-    /// Errors: 57P03, this node does not lead (never forwarded, certainly not applied); 40001, leadership
-    /// was lost and the entry is certainly not applied; 08007, it may be applied or not; 53400, the queue
-    /// stayed full; 54000, too large. Dropping the future takes the entry back
-    /// only while it is queued.
+    /// Errors: 57P03, this node is not the leader (the entry is never forwarded and certainly not applied); 40001, leadership
+    /// was lost and the entry is certainly not applied; 08007, the entry may or may not be applied; 53400, the queue stayed
+    /// full; 54000, the entry is too large. Dropping the future withdraws the entry only while it is still queued.
     pub async fn propose(&self, group: GroupId, data: Bytes) -> Result<Applied> {
         let applied = self.propose_with(group, move |_| Some(data)).await?;
         applied.ok_or_else(|| Error::internal("a proposal was cancelled"))
     }
 
-    /// Like `propose`, with an entry made by a closure that runs right before the
-    /// append, in log order: what it stamps increases along the log. `None` cancels, and is the answer.
+    /// Like `propose`, but a closure builds the entry right before it is appended, in log order, so timestamps that the closure
+    /// assigns increase along the log. If the closure returns `None`, the proposal is cancelled and the result is `None`.
     pub async fn propose_with(
         &self,
         group: GroupId,
@@ -325,17 +325,17 @@ impl RaftNode {
         answer.await.unwrap_or_else(|_| Err(self.0.shared.failure()))
     }
 
-    /// Keeps this node from applying entries past a limit, as long as it leads in the limit's term.
+    /// Keeps this node from applying entries past a limit for as long as it is the leader in the limit's term.
     pub fn limit_apply(&self, group: GroupId, limit: ApplyLimit) -> Result<()> {
         self.command(Command::LimitApply(group, limit))
     }
 
-    /// Takes a frame that another node's `Wire` sent. Never blocks; drops it when too many wait.
+    /// Accepts a frame that another node's `Wire` sent. Never blocks; the frame is dropped if the inbox is full.
     pub fn receive(&self, frame: Bytes) {
         let inner = &self.0;
         let len = frame.len();
         let waiting = inner.shared.inbox_bytes.fetch_add(len, Ordering::Relaxed);
-        // One that is larger than the whole inbox, a snapshot for one, still passes when nothing waits.
+        // A frame that is larger than the whole inbox, such as a snapshot, is still accepted when the inbox is empty.
         let fits = waiting == 0 || waiting + len <= inner.config.inbox_bytes;
         if !fits || inner.inbox.try_send(frame).is_err() {
             inner.shared.inbox_bytes.fetch_sub(len, Ordering::Relaxed);
@@ -343,50 +343,51 @@ impl RaftNode {
         }
     }
 
-    /// Asks a quorum whether this node still leads the group, and answers with an applied index that
-    /// covers everything acknowledged before the call: the state machine may then be read.
+    /// Confirms with a quorum that this node is still the group's leader. Returns an applied index that covers everything
+    /// acknowledged before the call; the state machine may then be read.
     pub async fn read_index(&self, group: GroupId) -> Result<LogIndex> {
         self.ask(|done| Command::ReadIndex(group, done)).await
     }
 
-    /// Whether no other node can lead the group at this moment, so that everything acknowledged before the call can be read here. True
-    /// for a while after an answer of `read_index`, and for as long as somebody keeps asking.
+    /// Whether no other node can be the group's leader at this moment, so that everything acknowledged before the call can be
+    /// read here. A successful `read_index` starts the lease, and it is renewed for as long as this method keeps being called.
     pub fn holds_lease(&self, group: GroupId) -> bool {
         let statuses = self.0.shared.statuses.read();
         statuses.get(&group).is_some_and(|status| status.lease.holds(self.0.config.clock.now()))
     }
 
-    /// Stores a checkpoint of the group as of now or later, and cuts the log behind it.
+    /// Stores a checkpoint of the group's current or a later state, and truncates the log before it.
     pub async fn checkpoint(&self, group: GroupId) -> Result<LogIndex> {
         self.ask(|done| Command::Checkpoint(group, done)).await
     }
 
-    /// Tells the group's replica on this node to stand for leader.
+    /// Makes this node's replica of the group start an election.
     pub async fn campaign(&self, group: GroupId) -> Result<()> {
         self.ask(|done| Command::Campaign(group, done)).await
     }
 
-    /// Begins to take the leadership over: from who has it, or by an election if nobody has. Whether that succeeds shows in the status.
+    /// Starts taking over the leadership, by a transfer from the current leader or by an election if there is none. The group's
+    /// status shows whether that succeeds.
     pub async fn claim_leadership(&self, group: GroupId) -> Result<()> {
         self.ask(|done| Command::ClaimLeadership(group, done)).await
     }
 
-    /// Begins to hand the leadership over. Proposals wait meanwhile; it is given up after an election timeout.
+    /// Starts a leadership transfer. Proposals wait during the transfer, which is abandoned after an election timeout.
     pub async fn transfer_leader(&self, group: GroupId, to: ReplicaId) -> Result<()> {
         self.ask(|done| Command::Transfer(group, to.0, done)).await
     }
 
-    /// Adds a replica that listens. Its id must be above every id the group ever had.
+    /// Adds a learner. Its id must be greater than every id that the group has ever used.
     pub async fn add_learner(&self, group: GroupId, peer: Peer) -> Result<()> {
         self.change(group, Membership::AddLearner { replica: peer.replica, node: peer.node }).await
     }
 
-    /// Makes a learner that has caught up a voter; 55000 if it has not.
+    /// Promotes a learner to a voter. Fails with 55000 if the learner has not caught up.
     pub async fn promote(&self, group: GroupId, replica: ReplicaId) -> Result<()> {
         self.change(group, Membership::Promote { replica }).await
     }
 
-    /// Removes a replica for ever. On return its node may be switched off.
+    /// Removes a replica permanently. Its node may be switched off once this returns.
     pub async fn remove(&self, group: GroupId, replica: ReplicaId) -> Result<()> {
         self.change(group, Membership::Remove { replica }).await
     }
@@ -395,46 +396,46 @@ impl RaftNode {
         self.ask(|done| Command::Membership(group, MembershipRequest { change, done })).await
     }
 
-    /// Drops this node's replica with its log and checkpoints. Only after `remove` on the leader.
+    /// Deletes this node's replica with its log and checkpoints. Call it only after `remove` on the leader.
     pub async fn destroy_group(&self, group: GroupId) -> Result<()> {
         self.ask(|done| Command::Remove(group, done)).await
     }
 
-    /// The group as this node sees it.
+    /// The group's status as this node sees it.
     pub fn status(&self, group: GroupId) -> Option<Status> {
         let last_fsync_micros = self.log().map_or(0, |log| log.last_sync_micros());
         let statuses = self.0.shared.statuses.read();
         statuses.get(&group).map(|status| status.read(last_fsync_micros))
     }
 
-    /// All open groups.
+    /// The statuses of all open groups.
     pub fn statuses(&self) -> Vec<Status> {
         let last_fsync_micros = self.log().map_or(0, |log| log.last_sync_micros());
         let statuses = self.0.shared.statuses.read();
         statuses.values().map(|status| status.read(last_fsync_micros)).collect()
     }
 
-    /// Whether this node leads the group and takes proposals.
+    /// Whether this node is the group's leader and accepts proposals.
     pub fn is_leader(&self, group: GroupId) -> bool {
         self.leader_term(group).is_some()
     }
 
-    /// The term in which this node leads the group and takes proposals.
+    /// The current term, if this node is the group's leader and accepts proposals.
     pub fn leader_term(&self, group: GroupId) -> Option<Term> {
         self.0.shared.statuses.read().get(&group)?.leads_in()
     }
 
-    /// The last entry in the group's state machine.
+    /// The index of the last entry applied to the group's state machine.
     pub fn applied_index(&self, group: GroupId) -> Option<LogIndex> {
         Some(self.0.shared.statuses.read().get(&group)?.applied())
     }
 
-    /// Fsyncs of the log since the start.
+    /// The number of fsyncs of the log since startup.
     pub fn log_syncs(&self) -> u64 {
         self.log().map_or(0, |log| log.syncs())
     }
 
-    /// Bytes of the log's files, all groups together.
+    /// The total size in bytes of the log files, which all groups share.
     pub fn log_disk_bytes(&self) -> u64 {
         self.log().map_or(0, |log| log.disk_bytes())
     }
@@ -444,8 +445,8 @@ impl RaftNode {
         self.0.shared.failure.lock().clone()
     }
 
-    /// Stops the Raft thread, waits for it and closes the folder. Proposals that wait fail. Dropping the last
-    /// handle does the same.
+    /// Stops the Raft thread, waits for it and closes the directory. Pending proposals fail. Dropping the last handle has the
+    /// same effect.
     pub fn stop(&self) {
         self.0.stop();
     }

@@ -1,5 +1,5 @@
-//! From a backup to a node's folder: a group's state is read, entries that were archived after it are applied to it, and what comes out is written as
-//! if the node had stopped there. Runs no Raft.
+//! Restores a node's directory from a backup, without running Raft. It loads each group's state, applies the entries archived
+//! after that state, and writes the result as if the node had stopped at that point.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use crate::log::{GroupLog, GroupState, SharedLog};
 use crate::machine::{Entry, StateMachine};
 use crate::node::{LOG_DIR, Peer};
 
-/// A group of a backup with the state machine that has its state.
+/// A group from a backup, together with the state machine that holds its state.
 pub struct ReplayedGroup {
     group: GroupId,
     frame: Checkpoint,
@@ -25,7 +25,7 @@ pub struct ReplayedGroup {
 }
 
 impl ReplayedGroup {
-    /// Restores a state machine from what [`EncodedGroup::into_bytes`](crate::EncodedGroup::into_bytes) gave.
+    /// Restores a state machine from the result of [`EncodedGroup::into_bytes`](crate::EncodedGroup::into_bytes).
     pub fn open(group: GroupId, bytes: Bytes, mut machine: Box<dyn StateMachine>) -> Result<ReplayedGroup> {
         let snapshot = Snapshot::parse_from_carllerche_bytes(&bytes).map_err(Error::corrupt)?;
         let mut frame = Checkpoint::from_snapshot(&snapshot)?;
@@ -34,12 +34,13 @@ impl ReplayedGroup {
         Ok(ReplayedGroup { group, frame, machine })
     }
 
-    /// The last entry that is in the state.
+    /// The index of the last entry that the state includes.
     pub fn index(&self) -> LogIndex {
         LogIndex(self.frame.index)
     }
 
-    /// Applies the entry that follows; one that is in the state already changes nothing. `bytes` are a [`LogRecord`](crate::LogRecord)'s.
+    /// Applies the next entry, given as the `bytes` of a [`LogRecord`](crate::LogRecord). An entry that the state already
+    /// includes is ignored.
     pub fn apply(&mut self, bytes: &Bytes) -> Result<()> {
         let entry = LogEntry::parse_from_carllerche_bytes(bytes).map_err(Error::corrupt)?;
         if entry.index <= self.frame.index {
@@ -51,7 +52,7 @@ impl ReplayedGroup {
         }
         (self.frame.index, self.frame.term) = (entry.index, entry.term);
         if entry.get_entry_type() != EntryType::EntryNormal {
-            // Who else was there does not matter, but which replica ids are used up.
+            // The membership itself does not matter here, only which replica ids have been used.
             let change = ConfChange::parse_from_carllerche_bytes(&entry.data).map_err(Error::corrupt)?;
             self.frame.peers.highest_replica = self.frame.peers.highest_replica.max(change.node_id);
         } else if !entry.data.is_empty() {
@@ -72,7 +73,7 @@ impl ReplayedGroup {
         entry.map_or(true, |entry| entry.get_entry_type() == EntryType::EntryNormal && !entry.data.is_empty())
     }
 
-    /// Applies an entry that no log has, made for the term of the last one.
+    /// Applies an additional entry that is not in any log. `build` receives the term of the last entry.
     pub fn propose(&mut self, build: impl FnOnce(Term) -> Bytes) {
         self.frame.index += 1;
         self.tell(&build(Term(self.frame.term)));
@@ -84,7 +85,8 @@ impl ReplayedGroup {
     }
 }
 
-/// Writes the log folder and the checkpoints of a node that has these groups, as `replica` of each, and nothing else. Both folders must be new.
+/// Writes the log and the checkpoints of a node that has exactly these groups, with `replica` as its replica id in each. Both
+/// directories must be new.
 pub fn write_node(
     config: &RaftConfig,
     fs: &Arc<dyn RaftFs>,

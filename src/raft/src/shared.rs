@@ -1,4 +1,4 @@
-//! What the handle of a node, its Raft thread and its groups tell each other.
+//! The types that a node's handle, its Raft thread and its groups share.
 
 use crate::status::GroupStatus;
 use parking_lot::{Mutex, RwLock};
@@ -11,12 +11,12 @@ use std::sync::atomic::AtomicUsize;
 /// Messages by destination.
 pub(crate) type Outbox = BTreeMap<NodeId, Vec<(GroupId, Message)>>;
 
-/// The place in the log that an entry is about to take.
+/// The position in the log at which an entry is about to be appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Slot {
-    /// The term in which this node leads.
+    /// The term in which this node is the leader.
     pub term: Term,
-    /// The index it will have unless the closure cancels.
+    /// The index that the entry will have unless the closure cancels the proposal.
     pub index: LogIndex,
 }
 
@@ -29,17 +29,17 @@ pub struct Applied {
     pub term: Term,
 }
 
-/// What the handle and the Raft thread share.
+/// The state that the handle and the Raft thread share.
 pub(crate) struct Shared {
     pub(crate) node: NodeId,
     pub(crate) statuses: RwLock<BTreeMap<GroupId, Arc<GroupStatus>>>,
-    /// Bytes of frames that wait to be stepped.
+    /// The total size of the frames that are waiting in the inbox.
     pub(crate) inbox_bytes: AtomicUsize,
     pub(crate) failure: Mutex<Option<Error>>,
 }
 
 impl Shared {
-    /// From now on every call fails with this.
+    /// Records why the node stopped. Every later call fails with the first cause recorded.
     pub(crate) fn fail(&self, cause: Error) {
         self.failure.lock().get_or_insert(cause);
     }

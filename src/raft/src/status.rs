@@ -1,4 +1,4 @@
-//! What anybody may ask about a group without troubling the Raft thread. Knows no Raft.
+//! The published status of a group, which any thread can read without involving the Raft thread.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -7,7 +7,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use quiver_base::{GroupId, LogIndex, NodeId, ReplicaId, Term};
 
-/// Turns whose times are kept for an archive.
+/// The maximum number of turns whose apply times are kept for the archive.
 const APPLIED_AT_MAX: usize = 1 << 17;
 
 /// A group as this node sees it.
@@ -15,19 +15,19 @@ const APPLIED_AT_MAX: usize = 1 << 17;
 pub struct Status {
     /// The group.
     pub group: GroupId,
-    /// This node's replica of it.
+    /// This node's replica of the group.
     pub replica: ReplicaId,
     /// The current term.
     pub term: Term,
-    /// The replica that leads, if one is known.
+    /// The leader, if one is known.
     pub leader: Option<ReplicaId>,
-    /// The node of the replica that leads.
+    /// The leader's node.
     pub leader_node: Option<NodeId>,
-    /// The term in which this replica leads and takes proposals.
+    /// The current term, if this replica is the leader and accepts proposals.
     pub leads_in: Option<Term>,
     /// The highest index known to be on a quorum.
     pub commit: LogIndex,
-    /// The highest index in the state machine.
+    /// The highest index applied to the state machine.
     pub applied: LogIndex,
     /// The first index in the log.
     pub first_index: LogIndex,
@@ -37,13 +37,13 @@ pub struct Status {
     pub last_term: Term,
     /// The index of the newest durable checkpoint.
     pub checkpoint_index: LogIndex,
-    /// Bytes applied since the newest checkpoint was begun: what a restart would replay.
+    /// The bytes applied since the newest checkpoint began, which a restart would replay.
     pub log_bytes: u64,
     /// How long the node's last write to the log took, with its fsync.
     pub last_fsync_micros: u64,
     /// Replicas that vote.
     pub voters: Vec<ReplicaId>,
-    /// Replicas that only listen.
+    /// Replicas that receive the log but do not vote.
     pub learners: Vec<ReplicaId>,
     /// The other replicas, on the leader only.
     pub followers: Vec<Follower>,
@@ -58,14 +58,14 @@ pub struct Follower {
     pub node: NodeId,
     /// The index up to which the replica's log is known to match the leader's.
     pub matched: LogIndex,
-    /// It has answered within the last election timeout.
+    /// Whether the replica has responded within the last election timeout.
     pub is_active: bool,
 }
 
 /// When entries were applied.
 #[derive(Default)]
 struct AppliedAt {
-    /// Of the entries up to this one nobody knows it.
+    /// The apply times of the entries up to and including this index are unknown.
     unknown_through: u64,
     /// The last entry of each turn, and its time.
     turns: VecDeque<(u64, u64)>,
@@ -88,11 +88,11 @@ pub(crate) struct Published {
     pub(crate) followers: Vec<Follower>,
 }
 
-/// Until when reads need ask no quorum, on the leader's clock.
+/// The end of the leader's lease, on the leader's clock. Until then, reads need no confirmation from a quorum.
 #[derive(Default)]
 pub(crate) struct LeaseStatus {
     until_micros: AtomicU64,
-    /// Whether anybody has read by it since it was last looked at.
+    /// Whether a read has used the lease since the last renewal was triggered.
     is_used: AtomicBool,
 }
 
@@ -105,7 +105,7 @@ impl LeaseStatus {
         self.until_micros.store(0, Ordering::Release);
     }
 
-    /// Whether it holds, for somebody who is about to read.
+    /// Whether the lease is valid. If so, it is marked as used, because the caller is about to read.
     pub(crate) fn holds(&self, now: Duration) -> bool {
         let holds = (now.as_micros() as u64) < self.until_micros.load(Ordering::Acquire);
         if holds && !self.is_used.load(Ordering::Relaxed) {
@@ -114,20 +114,20 @@ impl LeaseStatus {
         holds
     }
 
-    /// Whether it ends before a time and was used since this was last true.
+    /// Whether the lease should be renewed: it ends before `at` and has been used since this method last returned true.
     pub(crate) fn is_wanted(&self, at: Duration) -> bool {
         self.until_micros.load(Ordering::Acquire) < at.as_micros() as u64
             && self.is_used.swap(false, Ordering::Relaxed)
     }
 }
 
-/// Written by the Raft thread, read by everybody.
+/// A group's status, written by the Raft thread and readable by any thread.
 pub(crate) struct GroupStatus {
     group: GroupId,
-    /// The term in which this replica leads and is ready; 0 if it does not.
+    /// The term in which this replica is the leader and accepts proposals; 0 if there is none.
     leads_in: AtomicU64,
     applied: AtomicU64,
-    /// Entries behind it stay in the log.
+    /// Entries after this index are retained in the log.
     held_after: AtomicU64,
     applied_at: Mutex<AppliedAt>,
     pub(crate) lease: LeaseStatus,
@@ -173,7 +173,8 @@ impl GroupStatus {
         }
     }
 
-    /// When entries up to this one were applied here says nothing: they were made under another leader, or by an earlier life of this process.
+    /// Marks the apply times up to `through` as unknown. They are meaningless for entries that were created under another leader
+    /// or before this process started.
     pub(crate) fn forget_times(&self, through: u64) {
         let mut times = self.applied_at.lock();
         times.unknown_through = times.unknown_through.max(through);

@@ -1,28 +1,29 @@
-//! How messages reach other nodes: opaque frames over a lossy door. Knows no sockets and no Raft rules.
+//! Encodes Raft messages as frames, and defines the lossy transport that carries the frames to other nodes. It is independent of
+//! sockets and of Raft's rules.
 //!
-//! Frame: `QVRF`, version u8, sender node u64, then for each message group u64, length u32 and the
-//! protobuf message, then crc32c of all before it; little endian.
+//! A frame is little endian: `QVRF`, version u8, sender node u64; then for each message its group u64, its length u32 and the
+//! protobuf message; then the crc32c of all preceding bytes.
 
 use bytes::Bytes;
 use protobuf::Message as _;
 use quiver_base::{Error, GroupId, NodeId, Result};
 use raft::prelude::Message;
 
-/// Sends frames to other nodes. Lossy by contract: a frame may be dropped, late, doubled or overtaken, and
-/// Raft copes; it must never be changed. `send` is called from the Raft thread and must not block: a wire
-/// whose queue is full drops. A frame is at most as large as a snapshot, a largest entry, or a few MiB.
+/// Sends frames to other nodes. Raft tolerates frames that are dropped, delayed, duplicated or reordered, but a frame must never
+/// be altered. `send` is called from the Raft thread and must not block, so a wire whose queue is full drops the frame. A frame
+/// is at most as large as a snapshot, the largest entry, or a few MiB.
 pub trait Wire: Send + Sync {
-    /// Sends a frame to the node; it ends in that node's [`RaftNode::receive`](crate::RaftNode::receive).
+    /// Sends a frame to the node, where it is passed to [`RaftNode::receive`](crate::RaftNode::receive).
     fn send(&self, to: NodeId, frame: Bytes);
 
-    /// Whether it is still busy with what it was given for this node. A snapshot on a slow link takes long, and must not be given a
+    /// Whether earlier frames for this node are still being sent. A snapshot takes long on a slow link, and must not be sent a
     /// second time meanwhile.
     fn is_sending(&self, _to: NodeId) -> bool {
         false
     }
 }
 
-/// The wire of a node that is alone.
+/// The wire of a single-node cluster. It discards all frames.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct NoWire;
 
@@ -34,9 +35,9 @@ const MAGIC: &[u8; 4] = b"QVRF";
 const VERSION: u8 = 1;
 const HEADER_LEN: usize = 4 + 1 + 8;
 
-/// Messages are put into one frame up to this size; a larger one travels alone.
+/// Messages are packed into one frame up to this size. A larger message gets a frame of its own.
 const FRAME_BYTES_MAX: usize = 4 << 20;
-/// group u64, length u32.
+/// The size of a message's header: group u64, length u32.
 const MESSAGE_HEADER_LEN: usize = 12;
 
 /// Puts messages for one node into frames.
@@ -76,7 +77,7 @@ fn encode_frame(from: NodeId, messages: &[(GroupId, Message)]) -> Result<Bytes> 
     Ok(frame.into())
 }
 
-/// Takes a frame apart. Entries' data shares the frame's memory.
+/// Decodes a frame. The data of its entries shares the frame's memory.
 pub(crate) fn decode(frame: &Bytes) -> Result<(NodeId, Vec<(GroupId, Message)>)> {
     parse(frame).ok_or_else(|| Error::corrupt("invalid Raft frame"))
 }

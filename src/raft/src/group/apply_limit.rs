@@ -36,7 +36,7 @@ impl Group {
         self.committed.limit = Some(limit);
     }
 
-    /// The limit, if this replica still leads in its term.
+    /// The limit, if this replica is still the leader in the limit's term.
     pub(super) fn apply_limit(&self) -> Option<&ApplyLimit> {
         let raft = &self.raw.raft;
         self.committed.limit.as_ref().filter(|it| raft.state == StateRole::Leader && raft.term == it.term.0)
@@ -70,7 +70,7 @@ impl Group {
         Ok(())
     }
 
-    /// Tells the thread that raises the limit of waiting entries. The group's status must show them by now.
+    /// Wakes the thread that raises the limit if entries are waiting. The group's status must already show those entries.
     pub(super) fn announce_delayed(&self) {
         if let Some(limit) = self.apply_limit().filter(|_| !self.committed.entries.is_empty()) {
             limit.raiser.unpark();

@@ -1,5 +1,5 @@
-//! Snapshots that come from a leader. Each is decoded, checked and stored away from the event loop, which goes on meanwhile; then
-//! Raft is shown the message, and the state is swapped in.
+//! Receives snapshots from a leader. The worker decodes, validates and stores each one while the event loop keeps running. Only
+//! then is the message passed to Raft and the state installed.
 
 use quiver_base::{Error, GroupId, LogIndex, Result};
 use raft::prelude::{Message, Snapshot};
@@ -15,7 +15,7 @@ pub(crate) struct ArrivalJob {
     decoder: SnapshotDecoder,
 }
 
-/// A snapshot that is durable here and can be swapped in.
+/// A snapshot that is durable on this node and ready to be installed.
 pub(crate) struct Arrived {
     checkpoint: Checkpoint,
     state: DecodedState,
@@ -26,7 +26,8 @@ impl ArrivalJob {
         LogIndex(self.snapshot.get_metadata().index)
     }
 
-    /// Does it. A crash afterwards finds a checkpoint that is ahead of the log, which then follows it.
+    /// Decodes and stores the snapshot. After a crash, recovery finds a checkpoint that is ahead of the log, and resets the log
+    /// to continue from it.
     pub(crate) fn run(self, group: GroupId, checkpoints: &dyn CheckpointStore) -> Result<Arrived> {
         let (index, checkpoint) = (self.index(), Checkpoint::from_snapshot(&self.snapshot)?);
         let state = (self.decoder)(&checkpoint.state)?;
@@ -45,8 +46,8 @@ fn is_same(one: &Message, other: &Message) -> bool {
 }
 
 impl Group {
-    /// Takes a snapshot from a leader, and what there is to do before Raft may see it. None if it is being done, or Raft has no use for
-    /// the snapshot: then it only answers.
+    /// Accepts a snapshot from a leader and returns the job that must finish before Raft may see it. Returns `None` if that job
+    /// is already running, or if Raft does not need the snapshot and only has to respond.
     pub(super) fn receive_snapshot(&mut self, message: Message) -> Option<ArrivalJob> {
         let raft = &self.raw.raft;
         let metadata = message.get_snapshot().get_metadata();
@@ -59,12 +60,12 @@ impl Group {
         }
         let is_known = self.arriving.as_ref().is_some_and(|arriving| is_same(arriving, &message));
         let snapshot = message.get_snapshot().clone();
-        // The newest message counts: Raft takes none of an earlier term.
+        // Keep the newest message, because Raft ignores one from an earlier term.
         self.arriving = Some(message);
         (!is_known).then(|| ArrivalJob { snapshot, decoder: self.machine.decoder() })
     }
 
-    /// The snapshot has been decoded and stored, or is of no use: then the leader sends another one, as if it had been lost.
+    /// Passes a decoded and stored snapshot to Raft. If the job failed, the snapshot counts as lost and the leader sends another.
     pub(crate) fn end_arrival(&mut self, index: LogIndex, outcome: Result<Arrived>) {
         let Some(message) = self.arriving.take_if(|it| it.get_snapshot().get_metadata().index == index.0)
         else {
@@ -83,7 +84,7 @@ impl Group {
         }
     }
 
-    /// Raft goes on from the snapshot that has arrived.
+    /// Installs the decoded snapshot that Raft has accepted.
     pub(super) fn install(&mut self, snapshot: &Snapshot, batch: &mut LogBatch) -> Result<()> {
         let index = snapshot.get_metadata().index;
         let Some(Arrived { checkpoint, state }) = self.arrived.take_if(|it| it.checkpoint.index == index)

@@ -1,4 +1,4 @@
-//! When a group is checkpointed, and what follows: the log before it goes, waiting followers get it.
+//! Decides when a group is checkpointed. After a checkpoint, it truncates the log and offers the snapshot to waiting followers.
 
 use std::mem;
 
@@ -15,7 +15,7 @@ use crate::machine::SnapshotEncoder;
 
 type Done = oneshot::Sender<Result<LogIndex>>;
 
-/// A checkpoint to encode and store, away from the Raft thread.
+/// A checkpoint to encode and store off the Raft thread.
 pub(crate) struct CheckpointJob {
     pub(crate) group: GroupId,
     pub(crate) index: LogIndex,
@@ -41,18 +41,18 @@ pub(super) struct Checkpointing {
     pub(super) last: u64,
     /// Bytes applied since the newest checkpoint was begun.
     pub(super) applied_bytes: u64,
-    /// Bytes that the running checkpoint covers; back on the account if it fails.
+    /// The applied bytes that the running checkpoint covers. They are added back to `applied_bytes` if it fails.
     running: Option<u64>,
     waiting_for_running: Vec<Done>,
     waiting_for_next: Vec<Done>,
     /// A follower needs the snapshot.
     wanted: bool,
-    /// The log needs room.
+    /// The shared log needs a checkpoint of this group to free space.
     wanted_by_log: bool,
     /// Ticks until the snapshot kept for followers is dropped from memory.
     keep_ticks: usize,
     retry_ticks: usize,
-    /// The log may go up to here with the next batch.
+    /// The next batch may truncate the log up to this index.
     pub(super) compact_to: Option<u64>,
 }
 
@@ -81,7 +81,7 @@ impl Checkpointing {
         self.applied_bytes = 0;
     }
 
-    /// Whether the snapshot kept in memory is due to go.
+    /// Counts down one tick, and returns whether the snapshot kept in memory should be dropped.
     pub(super) fn forget_snapshot(&mut self) -> bool {
         self.keep_ticks = self.keep_ticks.saturating_sub(1);
         self.keep_ticks == 0
@@ -95,7 +95,7 @@ impl Checkpointing {
 }
 
 impl Group {
-    /// Somebody wants a checkpoint of the state as it is now or later.
+    /// Requests a checkpoint of the current or a later state.
     pub(crate) fn want_checkpoint(&mut self, done: Done) {
         self.checkpointing.waiting_for_next.push(done);
     }
@@ -123,7 +123,8 @@ impl Group {
         Some(job)
     }
 
-    /// The state as of the last applied entry, to be encoded elsewhere. `None` for a replica that waits for its first snapshot.
+    /// Freezes the state as of the last applied entry, to be encoded on another thread. Returns `None` for a replica that is
+    /// waiting for its first snapshot.
     pub(crate) fn freeze(&mut self) -> Option<CheckpointJob> {
         let log = self.raw.store();
         let term = log.term(self.applied).ok().filter(|_| self.applied > 0)?;
@@ -138,7 +139,7 @@ impl Group {
         Some(CheckpointJob { group: self.id, index: LogIndex(self.applied), frame, encoder })
     }
 
-    /// The checkpoint is durable, or could not be stored.
+    /// Handles the outcome of storing a checkpoint.
     pub(crate) fn end_checkpoint(&mut self, index: LogIndex, outcome: Result<Snapshot>) {
         let state = &mut self.checkpointing;
         let covered_bytes = state.running.take().unwrap_or_default();
@@ -170,8 +171,9 @@ impl Group {
         self.publish_status();
     }
 
-    /// The log cannot remove files while this group has old entries. What the newest checkpoint has and no follower needs goes at once. If
-    /// the log `is_full`, followers must do with a snapshot, and another checkpoint is made for the rest.
+    /// Frees log space, because this group's old entries prevent the removal of files. Entries that the newest checkpoint covers
+    /// and no follower needs are truncated immediately. If the log `is_full`, lagging followers must use a snapshot instead, and
+    /// another checkpoint is requested for the remaining entries.
     pub(crate) fn make_room(&mut self, is_full: bool) {
         let last = self.checkpointing.last;
         let cut = if is_full { self.cut_behind_archive(last) } else { self.cut_behind(last) };
@@ -186,13 +188,13 @@ impl Group {
         }
     }
 
-    /// Whether entries are about to leave the log.
+    /// Whether a checkpoint or a truncation of the log is pending.
     pub(crate) fn is_making_room(&self) -> bool {
         let state = &self.checkpointing;
         state.running.is_some() || state.wanted_by_log || state.compact_to.is_some()
     }
 
-    /// Bytes of what the log has of the group, or of so many entries if it has more.
+    /// An upper bound on the size of the group's entries in the log, or of `entries` of them if it has more.
     pub(crate) fn few_entries_bytes(&self, entries: u64) -> u64 {
         let log = self.raw.store();
         let largest = log.largest_entry();
@@ -204,7 +206,7 @@ impl Group {
         self.checkpointing.applied_bytes
     }
 
-    /// Cuts the log behind the newest checkpoint; returns that checkpoint's index if it did.
+    /// Performs a pending truncation of the log. If there was one, returns the index of the newest checkpoint.
     pub(super) fn compact(&mut self, batch: &mut LogBatch) -> Option<LogIndex> {
         let to = self.checkpointing.compact_to.take()?;
         self.raw.mut_store().compact(batch, to);

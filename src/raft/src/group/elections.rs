@@ -1,4 +1,4 @@
-//! Who leads the group: when a replica stands for leader, and how the leadership is asked for or handed over.
+//! Leader elections: when a replica campaigns, and how the leadership is claimed or transferred.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
@@ -6,19 +6,20 @@ use quiver_base::{Error, GroupId, Result, SqlState};
 
 use super::Group;
 
-/// Draws how many ticks a follower waits for a leader. raft-rs draws them from a generator of its thread, which nobody can seed.
+/// Generates random election timeouts from a seed. raft-rs would use a thread-local generator, which cannot be seeded.
 pub(super) struct ElectionTimeouts {
     seed: u64,
     drawn: u64,
 }
 
 impl ElectionTimeouts {
-    /// Replicas that share a seed must not draw the same: they would stand at the same time for ever.
+    /// Mixes the group and the replica into the seed. Replicas with equal timeouts would campaign simultaneously for ever.
     pub(super) fn new(seed: u64, group: GroupId, replica: u64) -> Self {
         ElectionTimeouts { seed: hash((seed, group, replica)), drawn: 0 }
     }
 
-    /// From `election_ticks` to half as many more: ticks of different nodes seldom fall together, so two rarely stand at once.
+    /// Returns a timeout from `election_ticks` up to 50% more. That narrow range is enough because the ticks of different nodes
+    /// seldom coincide, so two replicas rarely campaign simultaneously.
     fn draw(&mut self, election_ticks: usize) -> usize {
         self.drawn += 1;
         election_ticks + hash((self.seed, self.drawn)) as usize % election_ticks.div_ceil(2)
@@ -32,9 +33,10 @@ fn hash(of: impl Hash) -> u64 {
 }
 
 impl Group {
-    /// Lets Raft's clock go on.
+    /// Advances Raft's clock by one tick.
     pub(super) fn tick_raft(&mut self) {
-        // Whatever made it draw a new timeout has also let the time begin anew, and it looks at the timeout in a tick only.
+        // raft-rs resets the elapsed time whenever it picks a new timeout, and reads the timeout only in a tick. Overriding the
+        // timeout here therefore replaces all of its random choices.
         if self.raw.raft.election_elapsed == 0 {
             let timeout = self.election_timeouts.draw(self.config.election_ticks);
             self.raw.raft.set_randomized_election_timeout(timeout);
@@ -42,19 +44,19 @@ impl Group {
         self.raw.tick();
     }
 
-    /// A replica that is its group's only voter need not wait for anyone's heartbeat.
+    /// Campaigns immediately if this replica is the group's only voter, because it need not wait for a heartbeat.
     pub(crate) fn campaign_if_alone(&mut self) -> Result<()> {
         let voters = &self.raw.store().conf_state.voters;
         if voters.as_slice() == [self.raw.raft.id] { self.campaign() } else { Ok(()) }
     }
 
-    /// Stands for leader. Only who votes may: of a group that it knows no voters of it would think that it was elected.
+    /// Starts an election. Only a voter may do so: a replica that knows no voters yet would consider itself elected.
     pub(crate) fn campaign(&mut self) -> Result<()> {
         if !self.raw.store().conf_state.voters.contains(&self.raw.raft.id) {
             let message = format!("this node does not vote in group {}", self.id);
             return Err(Error::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
         }
-        // One without others to vote with need not wait.
+        // The only voter need not wait, because no other replica can hold a lease.
         let is_sole = self.raw.store().conf_state.voters.as_slice() == [self.raw.raft.id];
         if self.has_promised() && !is_sole {
             let message = format!("group {} may have a leader that this node does not know of", self.id);
@@ -63,14 +65,14 @@ impl Group {
         self.raw.campaign().map_err(|e| self.raft_error(e))
     }
 
-    /// Asks whoever leads to hand over to this replica, or stands for leader if nobody does.
+    /// Asks the leader to transfer the leadership to this replica, or campaigns if there is no leader.
     pub(crate) fn claim_leadership(&mut self) -> Result<()> {
         let raft = &self.raw.raft;
         match raft.leader_id {
             leader if leader == raft.id => Ok(()),
             raft::INVALID_ID => self.campaign(),
             _ => {
-                // Raft passes it on to the leader.
+                // Raft forwards the request to the leader.
                 self.raw.transfer_leader(self.raw.raft.id);
                 Ok(())
             }

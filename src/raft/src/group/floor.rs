@@ -56,8 +56,9 @@ impl Group {
             && (Term(message.log_term), LogIndex(message.index)) < floor
     }
 
-    /// Fails with 72000 if a heartbeat shows that the disk went back in time: a leader tells a follower to commit only entries that this
-    /// follower has acknowledged. That also finds file system snapshots, which look like the original from the inside.
+    /// Fails with 72000 if a heartbeat shows that the disk went back in time: a leader tells a follower to commit only entries
+    /// that this follower has acknowledged. This also detects a restored file system snapshot, which otherwise looks like the
+    /// original.
     pub(crate) fn check_acknowledged(&self, message: &Message) -> Result<()> {
         let raft = &self.raw.raft;
         let is_heartbeat = message.get_msg_type() == MessageType::MsgHeartbeat

@@ -1,5 +1,5 @@
-//! What the leader knows of the other replicas, and what it does about it: how much is on its way to each, who waits for a snapshot,
-//! and which entries must stay in the log for those that are behind.
+//! The leader's tracking of the other replicas: how much data is in flight to each, which ones are waiting for a snapshot, and
+//! which entries must stay in the log for lagging followers.
 
 use std::collections::BTreeMap;
 
@@ -10,18 +10,19 @@ use raft::{ProgressState, SnapshotStatus, StateRole};
 use super::{Group, MESSAGE_BYTES_MAX};
 use crate::wire::Wire;
 
-/// Messages on their way to one follower, at most.
+/// The maximum number of messages in flight to one follower.
 pub(super) const INFLIGHT_MESSAGES_MAX: usize = 256;
-/// Who does not lead cannot know what others need, and may have to lead soon: it keeps this part of what a leader may.
+/// A follower retains `keep_bytes` divided by this. It cannot know which entries the others need, but may soon be the leader.
 const RECENT_PART: u64 = 8;
-/// Entries that wait to be archived, at most: an archive that takes nothing must not fill this node's disk.
+/// The maximum size of the entries retained for the archive. An unavailable archive destination must not fill this node's disk.
 const ARCHIVE_BYTES_MAX: u64 = 1 << 30;
 
 #[derive(Default)]
 pub(super) struct Followers {
-    /// Where replicas were heard from, and how many ticks ago. A new replica does not know the members yet.
+    /// The node from which each replica last sent a message, and how many ticks ago. A new replica needs this to respond,
+    /// because it does not know the members yet.
     heard: BTreeMap<u64, (NodeId, usize)>,
-    /// How many ticks ago replicas answered a heartbeat or entries. Raft's own flag is cleared at each check of the quorum.
+    /// How many ticks ago each replica responded to a heartbeat or an append. Raft's own flag is cleared at each quorum check.
     answered: BTreeMap<u64, usize>,
     /// Ticks until a snapshot that was sent counts as lost.
     snapshots: BTreeMap<u64, usize>,
@@ -38,7 +39,7 @@ impl Followers {
         }
     }
 
-    /// Whether a replica has answered this one within so many ticks.
+    /// Whether a replica has responded within the last `ticks_max` ticks.
     pub(super) fn has_answered(&self, replica: u64, ticks_max: usize) -> bool {
         self.answered.get(&replica).is_some_and(|ticks| *ticks <= ticks_max)
     }
@@ -82,7 +83,7 @@ impl Group {
         }
     }
 
-    /// Sees to it that what Raft sends next to a follower that is far behind stays within bounds. `new_bytes` are about to be appended.
+    /// Limits how much data Raft sends next to each follower that is far behind. `new_bytes` are about to be appended.
     pub(super) fn bound_inflight(&mut self, new_bytes: u64) {
         if self.raw.raft.state != StateRole::Leader {
             return;
@@ -103,8 +104,8 @@ impl Group {
         }
     }
 
-    /// The entry up to which the log may go behind a checkpoint at `index`. What a follower that answers still needs stays, up to a
-    /// bound; one that does not answer costs nothing.
+    /// The index up to which the log may be truncated after a checkpoint at `index`. Entries that a responsive follower still
+    /// needs are retained, up to a limit. Nothing is retained for an unresponsive follower.
     pub(super) fn cut_behind(&self, index: u64) -> u64 {
         let index = self.cut_behind_archive(index);
         let (raft, log) = (&self.raw.raft, self.raw.store());
@@ -120,12 +121,13 @@ impl Group {
             heard.is_some_and(|(_, ticks)| *ticks <= self.config.election_ticks)
         };
         let others = raft.prs().iter().filter(|(replica, _)| **replica != raft.id && is_live(replica));
-        // Who gets a snapshot needs what comes after it.
+        // A follower that is receiving a snapshot needs only the entries after it.
         let needed = others.map(|(_, progress)| progress.matched.max(progress.pending_snapshot)).min();
         index.min(needed.unwrap_or(index).max(log.last_with(self.config.keep_bytes)))
     }
 
-    /// The entry up to which the log may be truncated behind a checkpoint at `index`. Entries that wait to be archived stay, up to a bound.
+    /// The index up to which the archive allows the log to be truncated after a checkpoint at `index`. Entries that have not been
+    /// archived yet are retained, up to a limit.
     pub(super) fn cut_behind_archive(&self, index: u64) -> u64 {
         let (held, log) = (self.status.held_after(), self.raw.store());
         // `last_with` is approximate, and never names an index before the first entry that this process has seen.

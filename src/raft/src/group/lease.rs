@@ -1,12 +1,13 @@
-//! The leader's lease: until when no other replica can have been elected, so that reads need not ask a quorum each.
+//! The leader lease: a period in which no other replica can have been elected, so reads need not each contact a quorum.
 //!
-//! Who hears from a leader elects no other one for an election timeout. A quorum that answers a question has heard from its leader since the
-//! question was asked: the lease is counted from there. Four things could end it sooner, and each is seen to:
-//! - The lead is handed over: who is told to stand is elected at once. Its old leader has no lease for the rest of its term, as the
-//!   message may arrive late. Its reads ask a quorum until there is another term.
-//! - A voter starts again and does not know whom it had heard from: it elects nobody for an election timeout.
-//! - raft-rs forgets the leader as soon as it hears of a later term, in which nobody may lead: what was promised is kept here.
-//! - Clocks disagree: ticks never come faster than time passes (`driver`), and the lease is shorter than what voters wait.
+//! A replica that hears from a leader helps to elect no other leader for an election timeout. A quorum that responds to a
+//! read-index request has heard from its leader since the request was sent, so the lease starts at that time. Four things could
+//! end it sooner, and each is handled:
+//! - In a leadership transfer, the target is elected immediately. The old leader gives up its lease for the rest of its term,
+//!   because the message that starts the election may arrive late. Its reads contact a quorum until the term changes.
+//! - A voter that restarts does not know which leader it had heard from, so it does not vote for an election timeout.
+//! - raft-rs forgets the leader as soon as it hears of a later term, which may have no leader. This module keeps the promise.
+//! - Clocks drift. Ticks never come faster than real time (`driver`), and the lease is shorter than the time that voters wait.
 
 use std::time::Duration;
 
@@ -16,25 +17,25 @@ use raft::prelude::{Message, MessageType};
 use super::Group;
 use crate::config::RaftConfig;
 
-/// Three ticks that may follow each other at once, and one for clocks that run apart.
+/// The safety margin of the lease: three ticks that may come in immediate succession, and one for clock drift.
 const SPARE_TICKS: usize = 4;
 
 pub(super) struct Lease {
-    /// The term in which there is none any more.
+    /// The term in which this replica gave up its lease.
     given_up_in: u64,
-    /// Ticks until this replica may help to elect a leader: it has heard from one, or may have.
+    /// The ticks until this replica may help to elect a leader. It is above 0 if the replica has, or may have, heard from one.
     promised_ticks: usize,
 }
 
 impl Lease {
-    /// Of a replica that may have heard from a leader in an earlier life, or never.
+    /// Creates the lease state. `is_known` means that the replica may have heard from a leader before a restart.
     pub(super) fn new(config: &RaftConfig, is_known: bool) -> Lease {
         Lease { given_up_in: 0, promised_ticks: if is_known { config.election_ticks } else { 0 } }
     }
 }
 
 impl RaftConfig {
-    /// How long a quorum that has heard from its leader elects no other one, counted by the leader.
+    /// The length of a lease: how long the leader may assume that a quorum that has heard from it elects no other leader.
     fn lease_time(&self) -> Duration {
         let ticks = self.election_ticks.saturating_sub(SPARE_TICKS);
         #[cfg(any(test, feature = "testing"))]
@@ -44,14 +45,14 @@ impl RaftConfig {
 }
 
 impl Group {
-    /// A quorum has answered what it was asked at a time.
+    /// Extends the lease after a quorum has responded to a request that was sent at the time `asked`.
     pub(super) fn extend_lease(&mut self, asked: Duration) {
         if self.lease.given_up_in != self.raw.raft.term {
             self.status.lease.extend(asked + self.config.lease_time());
         }
     }
 
-    /// Asks the quorum again before the lease ends, if anybody reads.
+    /// Renews the lease before it expires, if reads are using it.
     pub(super) fn tick_lease(&mut self) {
         self.lease.promised_ticks = self.lease.promised_ticks.saturating_sub(1);
         let soon = self.config.clock.now() + self.config.lease_time() / 2;
@@ -70,8 +71,8 @@ impl Group {
         self.lease.promised_ticks > 0
     }
 
-    /// Notes what a message promises, and tells whether it may be stepped: a request for a vote may not, as long as this replica is to elect nobody.
-    /// One by whom the leader has told to stand may.
+    /// Records the promise that a leader's message implies, and returns whether the message may be stepped. A vote request is
+    /// rejected while this replica has promised not to vote, unless it is part of a leadership transfer.
     pub(super) fn keeps_promise(&mut self, message: &Message) -> bool {
         let is_current = message.term >= self.raw.raft.term;
         match message.get_msg_type() {
@@ -88,7 +89,7 @@ impl Group {
         }
     }
 
-    /// Before a message leaves: who is told to stand for leader may be elected at any time from here on.
+    /// Called before a message is sent. Once a replica is told to campaign it may be elected at any time, so the lease ends.
     pub(super) fn give_up_lease_if_handed_over(&mut self, message: &Message) {
         #[cfg(any(test, feature = "testing"))]
         if self.has_bug(super::Bug::KeptLease) {

@@ -1,4 +1,4 @@
-//! Who is in the group: learners come, are promoted, replicas go; one change at a time, through the log.
+//! Membership changes: adding learners, promoting them and removing replicas. Changes go through the log, one at a time.
 
 use protobuf::Message as _;
 use quiver_base::{Error, NodeId, ReplicaId, Result, SqlState};
@@ -8,7 +8,7 @@ use tokio::sync::oneshot;
 
 use super::{ByIndex, Group, displaced, unknown_outcome};
 
-/// A learner is promoted when it lacks at most so many entries.
+/// A learner may be promoted if it lags by at most this many entries.
 const PROMOTION_LAG_MAX: u64 = 1024;
 
 /// A change of the group's members.
@@ -19,14 +19,14 @@ pub(crate) enum Membership {
     Remove { replica: ReplicaId },
 }
 
-/// A change and who waits for it.
+/// A membership change and the channel for its outcome.
 pub(crate) struct MembershipRequest {
     pub(crate) change: Membership,
     pub(crate) done: oneshot::Sender<Result<()>>,
 }
 
-/// Changes on their way. The proposer is answered only once the commit index behind the change is stored:
-/// a replica that restarts must know the new members, because the old ones may be switched off by then.
+/// Membership changes in progress. The proposer gets its reply only after a commit index that covers the change is stored.
+/// A replica that restarts must know the new members, because the old ones may be switched off by then.
 #[derive(Default)]
 pub(super) struct PendingMembership {
     appended: ByIndex<(u64, oneshot::Sender<Result<()>>)>,
@@ -48,14 +48,14 @@ impl PendingMembership {
         !self.appended.is_empty()
     }
 
-    /// Something was applied at this index: a change that still waits there was pushed out of the log.
+    /// Called after an entry was applied at `index`. Fails any change still waiting there, because that entry has replaced it.
     pub(super) fn displace(&mut self, index: u64) {
         for (_, done) in self.appended.remove(&index).into_iter().flatten() {
             let _gone = done.send(Err(displaced()));
         }
     }
 
-    /// Nothing more will be heard of the changes up to this index.
+    /// Fails the changes up to and including `index`, whose outcome this node will not learn.
     pub(super) fn lose_through(&mut self, index: u64, error: &Error) {
         let later = index.checked_add(1).map(|next| self.appended.split_off(&next)).unwrap_or_default();
         for (_, done) in std::mem::replace(&mut self.appended, later).into_values().flatten() {
@@ -171,7 +171,7 @@ impl Group {
         Error::new(SqlState::UNDEFINED_OBJECT, format!("group {} has no {what} {replica}", self.id))
     }
 
-    /// Applies a committed change. Every replica decides alike whether it counts.
+    /// Applies a committed change. All replicas reach the same decision on whether it takes effect.
     pub(super) fn apply_membership(&mut self, entry: &Entry) -> Result<()> {
         let outcome = self.take_effect(entry)?;
         for (term, done) in self.membership.appended.remove(&entry.index).into_iter().flatten() {
@@ -182,7 +182,7 @@ impl Group {
         Ok(())
     }
 
-    /// The outer error stops the node: an entry of the log that cannot be read.
+    /// The outer error means that the log entry is unreadable, and stops the node. The inner error rejects only this change.
     fn take_effect(&mut self, entry: &Entry) -> Result<Result<()>> {
         let unreadable =
             || Error::corrupt(format!("group {}: entry {}: a membership change", self.id, entry.index));

@@ -1,6 +1,6 @@
-//! One group on this node: raft-rs, its log and its state machine, stepped by the node's loop. A turn is
-//! `prepare` (before the fsync), the loop's one fsync for all groups, `complete` (after it).
-//! Knows no threads and no channels but those of its waiters.
+//! One Raft group on this node: raft-rs, its log and its state machine, driven by the node's event loop. A turn consists of
+//! `prepare`, the loop's single fsync for all groups, and `complete`. A group starts no threads, and uses channels only to reply
+//! to its waiters.
 
 mod apply_limit;
 mod arrivals;
@@ -45,16 +45,16 @@ use crate::shared::Outbox;
 use crate::status::{Follower, GroupStatus};
 use crate::wire::Wire;
 
-/// Entries of up to this size together are handed to the state machine in one turn.
+/// The maximum total size of the entries that are handed to the state machine in one turn.
 const APPLY_BYTES_MAX: u64 = 16 << 20;
-/// Entries of up to this size together travel in one message.
+/// The maximum total size of the entries in one message.
 const MESSAGE_BYTES_MAX: u64 = 1 << 20;
 
 /// Work of one turn between `prepare` and `complete`.
 pub(crate) struct Turn {
     ready: Option<Ready>,
     membership: PendingMembership,
-    /// Checkpoints older than this may go once the batch is durable.
+    /// Checkpoints older than this index may be removed once the batch is durable.
     pub(crate) covered_by: Option<LogIndex>,
 }
 
@@ -68,7 +68,7 @@ pub(crate) struct Group {
     followers: Followers,
     /// The message with a snapshot that is being decoded.
     arriving: Option<Message>,
-    /// A snapshot that Raft has been shown and may go on from.
+    /// A decoded snapshot whose message has been passed to Raft, and which Raft may decide to install.
     arrived: Option<Arrived>,
     proposals: Proposals,
     committed: Committed,
@@ -78,14 +78,15 @@ pub(crate) struct Group {
     lease: Lease,
     /// The last entry that a candidate needs for this replica's vote: see `floor`.
     floor: Option<(Term, LogIndex)>,
-    /// The term whose leadership the state machine was told of.
+    /// The term of the last `BecameLeader` event, until `LostLeader` follows.
     announced: Option<u64>,
     applied: u64,
     status: Arc<GroupStatus>,
 }
 
 impl Group {
-    /// Puts a group together from its stored log and newest checkpoint, and replays nothing yet. `is_known` if it has been open before.
+    /// Builds a group from its stored log and newest checkpoint, without replaying anything yet. `is_known` means that the group
+    /// has been open on this node before.
     pub(crate) fn new(
         id: GroupId,
         mut log: GroupLog,
@@ -136,7 +137,7 @@ impl Group {
             config,
         };
         if group.config.is_archived {
-            // Until the archiver has reached its destination, nobody knows which entries are missing there.
+            // Until the archiver has reached its destination, it is unknown which entries are missing there.
             group.status.hold_after(Some(LogIndex(0)));
         }
         group.status.set_applied(applied);
@@ -146,7 +147,7 @@ impl Group {
         Ok(group)
     }
 
-    /// Tells the state machine whether others vote.
+    /// Tells the state machine whether this replica is the only voter.
     fn tell_voters(&mut self) {
         let is_sole = self.raw.store().conf_state.voters.as_slice() == [self.raw.raft.id];
         self.machine.sole_voter(is_sole);
@@ -164,10 +165,10 @@ impl Group {
         self.checkpointing.tick();
     }
 
-    /// Steps a message from another node. What does not belong here is dropped: the wire is lossy anyway. Returns what there is to do
-    /// before the rest can follow.
+    /// Steps a message from another node. Unacceptable messages are simply dropped, because the wire is lossy anyway. For a
+    /// snapshot, it may return a job that must finish before Raft sees the message.
     pub(crate) fn step(&mut self, from: NodeId, message: Message) -> Option<ArrivalJob> {
-        // Nobody asks a leader on behalf of others.
+        // Replicas never forward proposals or reads to the leader.
         let is_forwarded =
             matches!(message.get_msg_type(), MessageType::MsgPropose | MessageType::MsgReadIndex);
         if message.to != self.raw.raft.id
@@ -203,8 +204,8 @@ impl Group {
             || self.checkpointing.compact_to.is_some()
     }
 
-    /// Before the fsync: appends what is queued, puts entries and state into the batch, and hands out
-    /// messages that may leave before it (those of a leader).
+    /// The part of a turn before the fsync. It appends queued proposals, adds entries and state to the batch, and queues the
+    /// messages that may be sent before the fsync (those of a leader).
     pub(crate) fn prepare(&mut self, batch: &mut LogBatch, outbox: &mut Outbox) -> Result<Turn> {
         self.observe_role();
         self.begin_reads();
@@ -218,7 +219,7 @@ impl Group {
             if !ready.snapshot().is_empty() {
                 self.install(ready.snapshot(), batch)?;
             }
-            // Raft had no use for one that is still there.
+            // If a decoded snapshot is still here, Raft has rejected it.
             self.arrived = None;
             let log = self.raw.mut_store();
             if let Some(hard_state) = ready.hs() {
@@ -232,12 +233,13 @@ impl Group {
         Ok(Turn { ready, membership: self.membership.take_applied(), covered_by })
     }
 
-    /// The last entry in the state machine.
+    /// The index of the last entry applied to the state machine.
     pub(crate) fn applied(&self) -> LogIndex {
         LogIndex(self.applied)
     }
 
-    /// After the fsync: what was persisted counts, followers' answers leave, committed entries are applied, at `now`.
+    /// The part of a turn after the fsync. It reports the batch to Raft as persisted, queues a follower's responses, and applies
+    /// committed entries with `now` as their apply time.
     pub(crate) fn complete(&mut self, turn: Turn, now: u64, outbox: &mut Outbox) -> Result<()> {
         turn.membership.finish();
         let (mut committed, has_ready) = (Vec::new(), turn.ready.is_some());
@@ -253,7 +255,7 @@ impl Group {
             let (before, has_led) = (self.applied, self.announced.is_some());
             self.apply_committed(committed)?;
             if self.config.is_archived && self.applied > before {
-                // A follower applies later, and all at once what it had missed.
+                // A follower's apply times are useless: it applies later than the leader, and catches up in bulk.
                 match has_led {
                     true => self.status.note_applied_at(self.applied, now),
                     false => self.status.forget_times(self.applied),
@@ -296,7 +298,7 @@ impl Group {
         Ok(())
     }
 
-    /// Tells the state machine when this replica leads no more, before anything of a later leader is applied.
+    /// Tells the state machine if this replica has lost the leadership, before any entry of a later leader is applied.
     fn observe_role(&mut self) {
         let raft = &self.raw.raft;
         if let Some(term) = self.announced
@@ -326,7 +328,7 @@ impl Group {
         }
     }
 
-    /// The term in which this replica leads and may take proposals.
+    /// Returns the current term if this replica is the leader and may accept proposals; fails with 57P03 otherwise.
     fn require_leader(&self) -> Result<u64> {
         let raft = &self.raw.raft;
         match self.announced {
@@ -387,7 +389,7 @@ impl Group {
         });
     }
 
-    /// Ends all waiting: the node stops.
+    /// Fails all waiters because the node is stopping or the replica is being removed.
     pub(crate) fn shut_down(&mut self, cause: &Error) {
         if self.announced.take().is_some() {
             self.status.set_leads(None);
@@ -398,13 +400,13 @@ impl Group {
         self.checkpointing.fail(cause);
     }
 
-    /// Forgets the group's log, in the next batch.
+    /// Adds the deletion of the group's log to the batch.
     pub(crate) fn remove_from(&self, batch: &mut LogBatch) {
         self.raw.store().remove(batch);
     }
 }
 
-/// Another leader's entry took the place of ours: ours is nowhere.
+/// The error for a proposal whose entry was replaced by another leader's entry, and so can never commit.
 fn displaced() -> Error {
     Error::new(
         SqlState::SERIALIZATION_FAILURE,
@@ -413,7 +415,7 @@ fn displaced() -> Error {
     .with_hint("The transaction did not commit; it might succeed if retried.")
 }
 
-/// What an answer that never comes means to a proposal that was appended.
+/// The error for a proposal that was appended, but whose outcome this node will not learn.
 fn unknown_outcome(why: impl std::fmt::Display) -> Error {
     Error::new(
         SqlState::TRANSACTION_RESOLUTION_UNKNOWN,
@@ -422,5 +424,5 @@ fn unknown_outcome(why: impl std::fmt::Display) -> Error {
     .with_hint("The transaction may have committed or may still commit. Check before you repeat it.")
 }
 
-/// Waiters by log index; more than one when a deposed leader leads again.
+/// Waiters by log index. An index can have several if a deposed leader is elected again.
 type ByIndex<T> = BTreeMap<u64, Vec<T>>;

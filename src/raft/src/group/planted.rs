@@ -1,21 +1,21 @@
-//! Bugs that tests plant, to see that the simulation finds them. Production has neither this file nor the places that call it.
+//! Bugs that tests inject to check that the simulation finds them. Production builds contain neither this file nor its callers.
 
 use raft::prelude::{Message, MessageType};
 
 use super::Group;
 
-/// What a node does wrong.
+/// A bug that a test injects into a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Bug {
-    /// What goes to the log counts as durable before it is synced.
+    /// Writes to the log count as durable before they are synced.
     UnsyncedLog,
-    /// A candidate asks learners, too, and counts each that agrees as if a voter had.
+    /// A candidate also requests votes from learners, and counts their votes as those of voters.
     LearnersVote,
-    /// A leader trusts in its lease for longer than the others wait.
+    /// A leader's lease lasts longer than the other replicas' election timeout.
     LongLease,
-    /// A replica that has started again votes at once, whomever it had heard from.
+    /// A replica votes immediately, even if it may recently have heard from a leader, for example before a restart.
     EagerVoter,
-    /// A leader keeps its lease while it hands over.
+    /// A leader keeps its lease during a leadership transfer.
     KeptLease,
 }
 
@@ -38,7 +38,7 @@ impl Group {
         messages
     }
 
-    /// Takes a learner's vote for that of a voter.
+    /// Counts a learner's vote as a voter's.
     pub(super) fn count_learner(&self, mut message: Message) -> Message {
         let is_vote = matches!(
             message.get_msg_type(),

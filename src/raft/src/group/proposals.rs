@@ -1,4 +1,4 @@
-//! Proposals of one group: the queue, the waiters of appended entries, and what becomes of them.
+//! The proposals and read-index requests of one group: queues them, passes them to Raft and reports their outcomes.
 
 use std::collections::VecDeque;
 use std::mem;
@@ -13,17 +13,17 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use super::{ByIndex, Group, displaced, unknown_outcome};
 use crate::shared::{Applied, Slot};
 
-/// Bytes appended in one turn: the fsync for those that came first must not wait for gigabytes.
+/// The limit on the bytes appended in one turn, so that the fsync for the first proposals does not wait for gigabytes of others.
 const APPEND_BYTES_MAX: usize = 64 << 20;
 
-/// Makes the entry once its place in the log is known.
+/// Builds the entry once its position in the log is known.
 pub(crate) type Build = Box<dyn FnOnce(Slot) -> Option<Bytes> + Send>;
 
-/// What somebody wants appended.
+/// A request to append an entry.
 pub(crate) struct Proposal {
     pub(crate) build: Build,
     pub(crate) done: oneshot::Sender<Result<Option<Applied>>>,
-    /// The proposal's place among the node's proposals, held until it is settled.
+    /// The permit that counts this proposal against the node's limit. It is held until the outcome is known.
     pub(crate) place: OwnedSemaphorePermit,
 }
 
@@ -42,9 +42,9 @@ pub(super) struct Proposals {
     queue: VecDeque<Proposal>,
     waiters: ByIndex<Waiter>,
     waiting_bytes: usize,
-    /// Ticks since waiters were left behind by a lost leadership.
+    /// The ticks for which waiters have remained since this replica lost the leadership.
     orphaned_ticks: usize,
-    /// Reads since the last turn: one question to the quorum serves all of them.
+    /// The reads that arrived since the last turn. One read-index request serves all of them.
     pub(super) new_reads: Vec<ReadWaiter>,
     questions: Vec<Question>,
     /// Reads whose index is known but not applied yet.
@@ -52,7 +52,7 @@ pub(super) struct Proposals {
     last_question: u64,
 }
 
-/// A question to the quorum that is on its way.
+/// A read-index request that is waiting for a quorum's responses.
 struct Question {
     number: u64,
     asked: Duration,
@@ -72,7 +72,7 @@ impl Group {
                     && self.proposals.waiting_bytes < self.config.max_uncommitted_bytes)
     }
 
-    /// Appends the queue's proposals as one step of Raft. Never forwards: who does not lead refuses.
+    /// Appends the queued proposals in one Raft step. A replica that is not the leader rejects them; it never forwards them.
     pub(super) fn append_queued(&mut self) {
         if !self.can_append() {
             return;
@@ -155,7 +155,8 @@ impl Group {
         }
     }
 
-    /// An entry was applied: whoever waited at its index learns whether it was theirs.
+    /// Called after an entry was applied. Tells the proposers waiting at its index whether the entry was theirs, and completes
+    /// the reads that were waiting for that index.
     pub(super) fn settle_proposals(&mut self, index: u64, term: u64) {
         for waiter in self.proposals.waiters.remove(&index).into_iter().flatten() {
             self.proposals.waiting_bytes -= waiter.bytes;
@@ -189,7 +190,7 @@ impl Group {
         }
     }
 
-    /// Waiters of a lost leadership usually learn their fate from the next leader; not for ever.
+    /// Times out the waiters of a deposed leader. They usually learn their outcome from the next leader before that.
     pub(super) fn tick_proposals(&mut self) {
         let leads = self.raw.raft.state == StateRole::Leader;
         if leads || self.proposals.waiters.is_empty() && !self.membership.is_waiting() {
@@ -205,8 +206,8 @@ impl Group {
         }
     }
 
-    /// Asks a quorum whether this replica still leads; answers with an applied index that is as new as
-    /// everything acknowledged before the question.
+    /// Queues a read that confirms with a quorum that this replica is still the leader. The reply is an applied index that
+    /// covers everything acknowledged before the request.
     pub(crate) fn read_index(&mut self, done: oneshot::Sender<Result<LogIndex>>) {
         if let Err(refusal) = self.require_leader() {
             let _gone = done.send(Err(refusal));
@@ -219,7 +220,7 @@ impl Group {
         !self.proposals.new_reads.is_empty()
     }
 
-    /// Asks the quorum for all reads that came since the last turn.
+    /// Sends one read-index request for all reads that arrived since the last turn.
     pub(super) fn begin_reads(&mut self) {
         if !self.has_new_reads() {
             return;
@@ -235,7 +236,7 @@ impl Group {
         self.raw.read_index(number.to_le_bytes().to_vec());
     }
 
-    /// Asks the quorum without a reader that waits, unless a question is on its way already.
+    /// Sends a read-index request that no read is waiting for, to renew the lease, unless a request is already in flight.
     pub(super) fn ask_quorum_anyway(&mut self) {
         if self.proposals.questions.is_empty() {
             self.ask_quorum(Vec::new());

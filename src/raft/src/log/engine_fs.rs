@@ -1,9 +1,9 @@
-//! Puts `RaftFs` under raft-engine, and makes its failures safe. Knows no entries.
+//! Adapts `RaftFs` to raft-engine's file system interface, and makes I/O failures safe.
 //!
-//! raft-engine panics when an fsync fails. Instead the first failed write or fsync is remembered here,
-//! the fsync pretends to succeed, everything after it is refused, and the log asks for the failure before
-//! it reports anything as durable. Names of new and removed files are made durable at once: raft-engine does
-//! not do so for its first files, and after a power cut the files must be a sequence without holes.
+//! raft-engine panics when an fsync fails. To avoid that, this layer records the first failed write or fsync, pretends that the
+//! fsync succeeded, and refuses all later writes. The log checks for a recorded failure before it reports anything as durable.
+//! The directory is synced immediately after a file is created or removed: raft-engine does not do so for its first files, and
+//! after a power cut the files must form a sequence without gaps.
 
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::path::Path;
@@ -69,13 +69,13 @@ impl EngineFile {
 pub(crate) struct Cursor {
     file: Arc<EngineFile>,
     offset: u64,
-    /// Up to where the file was filled with zeros.
+    /// The offset up to which the file has been filled with zeros.
     zeroed: u64,
 }
 
-/// Batches up to this size are fsynced one by one, and wait for little else.
+/// The largest batch that counts as small. Small batches are fsynced one by one, and the fsync dominates their latency.
 const SMALL_BATCH_BYTES: usize = 16 << 10;
-/// How far before them the file is filled.
+/// How far ahead of a small batch the file is filled with zeros.
 const ZEROED_BYTES: u64 = 128 << 10;
 
 impl Cursor {
@@ -83,15 +83,15 @@ impl Cursor {
         Cursor { file, offset: 0, zeroed: 0 }
     }
 
-    /// Space that is only reserved reads as zeros, but an fsync of what is written there also has to note that it is in use, each time. So the
-    /// zeros are written ahead of small batches.
+    /// Writes zeros ahead of small batches. Space that is only reserved also reads as zeros, but every fsync of data written
+    /// there must update the file system's metadata to mark the space as used.
     fn zero_ahead(&mut self, batch_bytes: usize) {
         if batch_bytes > SMALL_BATCH_BYTES || self.offset + batch_bytes as u64 <= self.zeroed {
             return;
         }
         let reserved = self.file.file.size().unwrap_or_default();
         let end = reserved.min(self.offset + ZEROED_BYTES);
-        // A disk that takes no zeros takes no batch either, and that is what is told.
+        // An error is ignored: if the zeros cannot be written, the next batch cannot either, and that error is reported.
         if end > self.offset
             && self.file.file.write_at(self.offset, &vec![0; (end - self.offset) as usize]).is_ok()
         {
@@ -160,8 +160,8 @@ impl Handle for EngineFile {
         self.file.size().map(|size| size as usize)
     }
 
-    /// Never fails (see the head of this file). A second fsync after a failed one may wrongly succeed,
-    /// because the kernel drops the dirty pages: so there is no second one.
+    /// Never fails (see the module's documentation). No fsync is attempted after a failed one: it might wrongly succeed,
+    /// because the kernel drops the dirty pages.
     fn sync(&self) -> io::Result<()> {
         if self.failure.refuse_after().is_ok() {
             self.failure.syncs.fetch_add(1, Ordering::Relaxed);
@@ -184,8 +184,8 @@ impl Write for Cursor {
         self.file.failure.refuse_after()?;
         self.file.failure.note("writing the log", self.file.file.write_at(self.offset, bytes))?;
         if self.offset == 0 {
-            // raft-engine fsyncs the header of its first file together with the first batch; one that is
-            // torn must not stand before a batch that is whole.
+            // raft-engine would fsync the header of its first file together with the first batch. Sync it now, so that a torn
+            // header can never precede an intact batch.
             self.file.failure.note("fsync of a new log file", self.file.file.sync())?;
         }
         self.offset += bytes.len() as u64;
@@ -218,7 +218,7 @@ impl WriteExt for Cursor {
 
     fn allocate(&mut self, offset: usize, size: usize) -> io::Result<()> {
         self.file.failure.refuse_after()?;
-        // Only a reservation: a file system without it, or a full disk, shows at the write itself.
+        // This is only a reservation, so a failure is not recorded. A real problem, such as a full disk, fails the write itself.
         self.file.file.allocate((offset + size) as u64)
     }
 }

@@ -1,5 +1,5 @@
-//! One group's log as raft-rs wants to read it (`raft::Storage`), over the shared log. Recent entries and
-//! all terms are in memory, so that replication and apply read no disk. Knows no state machine.
+//! Implements `raft::Storage` for one group on top of the shared log. Recent entries and all terms are kept in memory, so
+//! replicating and applying entries normally need no disk reads.
 
 use std::cell::Cell;
 use std::collections::VecDeque;
@@ -20,7 +20,7 @@ use crate::checkpoint::Checkpoint;
 pub(super) const STATE_KEY: &[u8] = b"state";
 /// Entries are read back in pieces of this size when a group is opened.
 const SCAN_BYTES: usize = 4 << 20;
-/// raft-engine sums what it reads in 32 bits.
+/// The limit for one read, because raft-engine adds up the sizes of entries in 32 bits.
 const READ_BYTES_MAX: u64 = 1 << 30;
 
 /// The stored log of one group on this node.
@@ -38,21 +38,21 @@ pub(crate) struct GroupLog {
     cache: VecDeque<Entry>,
     cached_bytes: usize,
     cache_limit: usize,
-    /// What a follower that is too far behind gets, if it was made already.
+    /// The snapshot for a follower that is too far behind, if one has been made.
     pub(crate) snapshot: Option<Snapshot>,
-    /// A follower for which raft-rs asked for a snapshot that is not there.
+    /// Whether raft-rs has asked for a snapshot that was not available.
     snapshot_wanted: Cell<bool>,
 }
 
 impl GroupLog {
-    /// Stores the beginning of a group of which this node has nothing. Durable on return.
+    /// Durably stores the initial state of a group that is new on this node.
     pub(crate) fn create(shared: &SharedLog, group: GroupId, state: &GroupState) -> Result<()> {
         let mut batch = LogBatch::default();
         put_state(&mut batch, group, state)?;
         shared.write(&mut batch)
     }
 
-    /// Reads what the log knows of a group; `None` if nothing.
+    /// Loads a group's log. Returns `None` if nothing is stored for the group.
     pub(crate) fn open(shared: Arc<SharedLog>, group: GroupId, cache_limit: usize) -> Result<Option<Self>> {
         let damaged =
             |what: String| Error::corrupt(format!("log in {}: group {group}: {what}", shared.dir.display()));
@@ -98,7 +98,7 @@ impl GroupLog {
         Ok(Some(log))
     }
 
-    /// Brings the log together with the newest checkpoint, of which it must be the continuation.
+    /// Reconciles the log with the newest checkpoint, which the log must continue.
     pub(crate) fn meet(&mut self, checkpoint: Option<&Checkpoint>) -> Result<()> {
         let needed = self.state.truncated.0;
         let missing = |found: String| {
@@ -116,7 +116,7 @@ impl GroupLog {
         }
         self.conf_state = checkpoint.conf_state.clone();
         if self.term(checkpoint.index).ok() == Some(checkpoint.term) {
-            // Nobody but a follower that was away asks for what the checkpoint has.
+            // Only a lagging follower needs the entries that the checkpoint covers, so they are not worth caching.
             self.forget_cached(checkpoint.index);
             self.state.commit = self.state.commit.max(checkpoint.index);
             return Ok(());
@@ -127,14 +127,14 @@ impl GroupLog {
                 checkpoint.index
             ));
         }
-        // A snapshot of the leader was stored, and the power went before the log followed it.
+        // A leader's snapshot was stored, but the node crashed before the log was reset to continue from it.
         let mut batch = LogBatch::default();
         self.reset(&mut batch, checkpoint.index, checkpoint.term, checkpoint.conf_state.clone());
         self.flush_state(&mut batch, false)?;
         self.shared.write(&mut batch)
     }
 
-    /// Reads every entry once: learns the terms, fills the cache, and finds damage before it matters.
+    /// Reads every entry once, to collect the terms, fill the cache and detect corruption early.
     fn scan(&mut self, first: u64) -> Result<()> {
         let mut next = first;
         while next <= self.state.last {
@@ -193,7 +193,7 @@ impl GroupLog {
         }
     }
 
-    /// Appends entries, in place of any stored at or after the first one's index.
+    /// Appends entries, replacing any that are stored at or after the first one's index.
     pub(crate) fn append(&mut self, batch: &mut LogBatch, entries: Vec<Entry>) -> Result<()> {
         let Some(first) = entries.first().map(|e| e.index) else { return Ok(()) };
         batch
@@ -218,7 +218,7 @@ impl GroupLog {
         Ok(())
     }
 
-    /// Takes over Raft's hard state. The commit index alone need not be stored: it is found again.
+    /// Records Raft's hard state. A change of the commit index alone need not be stored, because Raft can recover it.
     pub(crate) fn set_hard_state(&mut self, hard: &HardState) {
         self.dirty |= hard.term != self.state.term || hard.vote != self.state.vote;
         self.state.term = hard.term;
@@ -232,7 +232,7 @@ impl GroupLog {
         self.dirty = true;
     }
 
-    /// Forgets all entries: the log goes on after this index.
+    /// Discards all entries. The log continues after `index`.
     pub(crate) fn reset(&mut self, batch: &mut LogBatch, index: u64, term: u64, conf_state: ConfState) {
         batch.add_command(self.group.0, Command::Compact { index: index.max(self.state.last) + 1 });
         self.state.truncated = (index, term);
@@ -279,7 +279,7 @@ impl GroupLog {
         self.sizes.after(index)
     }
 
-    /// An index with at most so many bytes after it, and little less.
+    /// An index after which the log holds at most `bytes` bytes, and not much less.
     pub(crate) fn last_with(&self, bytes: u64) -> u64 {
         self.sizes.last_with(bytes)
     }
@@ -294,9 +294,9 @@ impl GroupLog {
         batch.add_command(self.group.0, Command::Clean);
     }
 
-    /// Puts the state into the batch if it has to be durable, and always beside entries: then whoever has an
-    /// entry that was proposed after a change of members knows, after a restart too, that the change was
-    /// committed. A replica is never more than one change behind, so its old quorum meets the new one.
+    /// Adds the state to the batch if it must be durable, and always if the batch has entries. A replica that has an entry
+    /// proposed after a membership change then knows, even after a restart, that the change was committed. A replica is thus
+    /// never more than one change behind, so its old quorum overlaps the new one.
     pub(crate) fn flush_state(&mut self, batch: &mut LogBatch, has_entries: bool) -> Result<()> {
         if self.dirty || has_entries {
             put_state(batch, self.group, &self.state)?;
@@ -305,7 +305,7 @@ impl GroupLog {
         Ok(())
     }
 
-    /// Whether a follower waits for a snapshot; asking resets it.
+    /// Returns whether a follower is waiting for a snapshot, and clears that flag.
     pub(crate) fn take_snapshot_wanted(&self) -> bool {
         self.snapshot_wanted.replace(false)
     }
@@ -330,7 +330,8 @@ fn put_state(batch: &mut LogBatch, group: GroupId, state: &GroupState) -> Result
         .map_err(|e| Error::internal(format!("log batch: {e}")))
 }
 
-/// Where the log of a group ends whose state does not say it. What came back of entries that were cut has an earlier term than the cut.
+/// Finds the last index for a state of version 1, which does not record it. Truncated entries that have reappeared are
+/// recognized by having an earlier term than the truncation point.
 fn last_of_old_state(
     shared: &SharedLog,
     group: GroupId,
@@ -340,7 +341,7 @@ fn last_of_old_state(
     let (index, term) = state.truncated;
     let Some((first, last)) = stored.filter(|(_, last)| *last > index) else { return Ok(index) };
     if first > index + 1 {
-        // Told as damage by who needs the beginning.
+        // The caller reports the missing first entries as corruption.
         return Ok(last);
     }
     let next = apart(|| shared.engine.get_entry::<EntryCodec>(group.0, index + 1));
@@ -348,8 +349,9 @@ fn last_of_old_state(
     Ok(if next.is_some_and(|entry| entry.term >= term) { last } else { index })
 }
 
-/// raft-engine forgets that entries were cut once it removes the file that says so. If a quiet group has no later ones, the old entries are
-/// there again after a start, and it panics at the next that does not follow them. So they are cut again.
+/// Truncates entries again that have reappeared. raft-engine forgets a truncation once it removes the file that records it. If
+/// a quiet group has no later entries, the old ones reappear after a restart, and raft-engine panics at the next append that
+/// does not follow them.
 fn drop_returned(
     shared: &SharedLog,
     group: GroupId,
@@ -427,7 +429,7 @@ impl Storage for GroupLog {
         let usable = |snapshot: &&Snapshot| {
             let meta = snapshot.get_metadata();
             let members = meta.get_conf_state();
-            // A replica refuses a snapshot that does not know it; the log must follow on without a gap.
+            // A replica rejects a snapshot that does not list it as a member. The log must continue the snapshot without a gap.
             meta.index >= request_index
                 && meta.index >= self.state.truncated.0
                 && (members.voters.contains(&to) || members.learners.contains(&to))
@@ -456,8 +458,8 @@ fn take_bytes(entries: impl Iterator<Item = Entry>, max_bytes: u64) -> Vec<Entry
     taken
 }
 
-/// Reads on a thread of its own. raft-engine keeps the last block that a thread has read, by its place in a file, and gives it to whoever reads that
-/// place of another log next: another node's, or that of an earlier life of this one.
+/// Runs a read on a new thread. raft-engine caches the last block that each thread has read, keyed only by its file position.
+/// It would return that block for the same position in another log: another node's, or this node's before it was reopened.
 pub(super) fn apart<T: Send>(read: impl FnOnce() -> T + Send) -> T {
     thread::scope(|scope| scope.spawn(read).join().unwrap_or_else(|panic| resume_unwind(panic)))
 }

@@ -1,5 +1,5 @@
-//! The node's log: all groups in one raft-engine, one write and one fsync for a batch of all of them.
-//! Knows no Raft rules and no state machines.
+//! The node's log. All groups share one raft-engine instance, so a batch for all of them takes one write and one fsync. It is
+//! independent of Raft's rules and of state machines.
 
 mod engine_fs;
 mod group_log;
@@ -26,7 +26,7 @@ pub(crate) use self::group_log::GroupLog;
 pub(crate) use self::state::GroupState;
 use crate::fs::RaftFs;
 
-/// How often entries are read before their corruption is believed.
+/// How many times a read of entries is attempted before a corruption error is reported.
 const FETCH_TRIES: usize = 4;
 
 /// Tells raft-engine how to read an entry's index.
@@ -46,13 +46,13 @@ pub(crate) struct SharedLog {
     failure: Arc<Failure>,
     dir: PathBuf,
     last_sync_micros: AtomicU64,
-    /// A bug that tests plant.
+    /// Skips fsyncs, which is a bug that tests inject.
     #[cfg(any(test, feature = "testing"))]
     pub(crate) skips_sync: AtomicBool,
 }
 
 impl SharedLog {
-    /// Opens or creates the log in this folder.
+    /// Opens or creates the log in this directory.
     pub(crate) fn open(dir: &Path, file_bytes: u64, fs: Arc<dyn RaftFs>) -> Result<Arc<SharedLog>> {
         let failure = Arc::new(Failure::default());
         fs.create_dir(dir).map_err(|e| Error::io(dir.display(), e))?;
@@ -63,16 +63,17 @@ impl SharedLog {
             })?,
             recovery_mode: RecoveryMode::TolerateTailCorruption,
             recovery_threads: 1,
-            // Vectors do not compress, and what does is compressed by who proposes it.
+            // Vectors do not compress, and proposers compress the data that does.
             batch_compression_threshold: ReadableSize(0),
             target_file_size: ReadableSize(file_bytes),
             purge_threshold: ReadableSize(file_bytes * 2),
-            // A recycled file is renamed, and its old content may look like a tail: not worth its fsyncs.
+            // A recycled file is renamed, and its old content may look like a tail of the log. The fsyncs that recycling
+            // saves are not worth that risk.
             enable_log_recycle: false,
             ..Config::default()
         };
         let engine_fs = Arc::new(EngineFs { fs, failure: failure.clone() });
-        // raft-engine panics on some kinds of damage, a hole in a group's entries for one.
+        // raft-engine panics on some kinds of damage, such as a gap in a group's entries.
         let opened = catch_unwind(AssertUnwindSafe(|| Engine::open_with_file_system(config, engine_fs)));
         let engine = match opened {
             Ok(result) => result.map_err(|e| engine_error(dir, e))?,
@@ -90,7 +91,7 @@ impl SharedLog {
         }))
     }
 
-    /// Makes a batch durable. After an error the log takes nothing more.
+    /// Makes a batch durable. After an I/O error, the log accepts no more writes.
     pub(crate) fn write(&self, batch: &mut LogBatch) -> Result<()> {
         let started = Instant::now();
         let written = self.engine.write(batch, self.syncs_batches());
@@ -126,7 +127,8 @@ impl SharedLog {
         self.engine.get(group.0, group_log::STATE_KEY).is_some()
     }
 
-    /// Entries of a group from `low` on, before `high`; `None` if the first one is not there. Reads on a thread of its own: see `group_log`.
+    /// Reads a group's entries from `low` up to but excluding `high`. Returns `None` if the entry at `low` is not in the log.
+    /// The read runs on a new thread; see `group_log::apart`.
     pub(crate) fn read_entries(
         &self,
         group: GroupId,
@@ -138,15 +140,15 @@ impl SharedLog {
             return Ok(None);
         }
         match group_log::apart(|| self.fetch(group, low, high, Some(bytes_max))) {
-            // They were cut meanwhile.
+            // The entries have been truncated in the meantime.
             Err(raft_engine::Error::EntryCompacted | raft_engine::Error::EntryNotFound) => Ok(None),
             Err(error) => Err(engine_error(&self.dir, error).context(format!("group {group}"))),
             Ok(entries) => Ok(entries.first().is_some_and(|entry| entry.index == low).then_some(entries)),
         }
     }
 
-    /// Reads entries from the files. raft-engine looks up their places first, and reports corruption if a [purge](Self::purge) on another
-    /// thread then moves them and removes their file. The next attempt finds the new places.
+    /// Reads entries from the files. raft-engine looks up their locations first, and reports corruption if a
+    /// [purge](Self::purge) on another thread then moves them and removes their file. The next attempt finds the new locations.
     fn fetch(
         &self,
         group: GroupId,
@@ -168,7 +170,7 @@ impl SharedLog {
         attempt()
     }
 
-    /// Removes files that hold nothing live; returns groups whose old entries keep a file alive.
+    /// Removes files without live entries. Returns the groups whose old entries prevent the removal of a file.
     pub(crate) fn purge(&self) -> Result<Vec<GroupId>> {
         let mut held_by = self.engine.purge_expired_files().map_err(|e| engine_error(&self.dir, e))?;
         held_by.sort_unstable();
@@ -185,7 +187,7 @@ impl SharedLog {
         self.failure.syncs()
     }
 
-    /// Bytes that the log's files take.
+    /// The total size of the log files in bytes.
     pub(crate) fn disk_bytes(&self) -> u64 {
         self.engine.get_used_size() as u64
     }
@@ -199,7 +201,7 @@ fn engine_error(dir: &Path, cause: raft_engine::Error) -> Error {
     }
 }
 
-/// What a panic said.
+/// The message of a panic.
 pub(crate) fn panic_text(panic: &(dyn std::any::Any + Send)) -> String {
     let text = panic.downcast_ref::<&str>().map(|s| (*s).to_owned());
     text.or_else(|| panic.downcast_ref::<String>().cloned()).unwrap_or_else(|| "panic".to_owned())

@@ -1,5 +1,6 @@
-//! Random work on the logs of several groups beside a model of each: whatever is cut, replaced, removed or moved by raft-engine, a start
-//! finds exactly what was there. Some groups say little, so that files go which have their last words.
+//! Runs random operations on the logs of several groups and compares each with a model. Whatever is truncated, replaced, removed
+//! or moved by raft-engine, a restart must find exactly the same entries. Some groups write rarely, so that the files with their
+//! last records are removed.
 #![allow(clippy::unwrap_used)] // tests
 
 use std::collections::BTreeMap;
@@ -18,7 +19,7 @@ use crate::testing::{Dice, run_seeds};
 const GROUPS: u64 = 4;
 const FILE_BYTES: u64 = 4 << 10;
 
-/// What a group's log has to be.
+/// The expected contents of a group's log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Model {
     truncated: (u64, u64),
@@ -56,7 +57,7 @@ struct Run {
 impl Run {
     fn append(&mut self, group: u64, count: u64) {
         let (log, model) = self.logs.get_mut(&group).unwrap();
-        // A new leader replaces what an earlier one had not committed, perhaps by fewer entries, and first by some of an earlier term.
+        // A new leader replaces uncommitted entries, possibly with fewer entries, the first of which may be of an earlier term.
         if self.dice.chance(20) {
             let kept = self.dice.below(model.entries.len() as u64 + 1) as usize;
             model.entries.truncate(kept);
@@ -80,7 +81,7 @@ impl Run {
         let (log, model) = self.logs.get_mut(&group).unwrap();
         let mut batch = LogBatch::default();
         if self.dice.chance(20) {
-            // A snapshot takes the place of everything, also of what comes after it.
+            // A snapshot replaces the whole log, including the entries after its index.
             let index = model.truncated.0 + 1 + self.dice.below(model.entries.len() as u64 + 9);
             *model = Model { truncated: (index, model.term + 1), entries: Vec::new(), term: model.term + 1 };
             log.reset(&mut batch, index, model.term, ConfState::default());
@@ -109,7 +110,7 @@ impl Run {
         self.shared.write(&mut batch).unwrap();
     }
 
-    /// Starts on what an earlier run has left.
+    /// Opens the log that an earlier run has left.
     fn start(dir: &Path, dice: Dice, models: BTreeMap<u64, Model>) -> Run {
         let shared = SharedLog::open(dir, FILE_BYTES, Arc::new(DiskFs)).unwrap();
         let groups: Vec<u64> = shared.groups().into_iter().map(|group| group.0).collect();
@@ -125,7 +126,7 @@ impl Run {
 
     fn work(&mut self) {
         for _ in 0..self.dice.below(60) {
-            // The first group has most to say.
+            // The first group gets most of the writes.
             let group = if self.dice.chance(70) { 0 } else { self.dice.below(GROUPS) };
             if !self.logs.contains_key(&group) {
                 self.create(group);

@@ -1,4 +1,4 @@
-//! How many bytes lie between two places of a group's log, without a look at its entries. Nearly right: there is one mark every 4 KiB.
+//! Estimates the number of bytes between two indexes of a group's log without reading the entries, from one mark every 4 KiB.
 
 use std::collections::VecDeque;
 
@@ -8,7 +8,7 @@ const STEP: u64 = 4 << 10;
 /// Marks along a log, ascending.
 #[derive(Default)]
 pub(super) struct Sizes {
-    /// An index, and the bytes of all entries up to it since the first that was noted.
+    /// Each mark is an index and the total size of the recorded entries up to and including it.
     marks: VecDeque<(u64, u64)>,
     last: u64,
     total: u64,
@@ -16,7 +16,7 @@ pub(super) struct Sizes {
 }
 
 impl Sizes {
-    /// The entry at `index` follows those before, of which some may be replaced by it.
+    /// Records the entry at `index`, which replaces any recorded entries at or after that index.
     pub(super) fn append(&mut self, index: u64, bytes: u64) {
         while self.marks.back().is_some_and(|(at, _)| *at >= index) {
             self.marks.pop_back();
@@ -30,28 +30,28 @@ impl Sizes {
         }
     }
 
-    /// Entries up to `index` are gone.
+    /// Forgets the entries up to `index`, which have been truncated.
     pub(super) fn cut(&mut self, index: u64) {
         while self.marks.get(1).is_some_and(|(at, _)| *at <= index) {
             self.marks.pop_front();
         }
     }
 
-    /// Bytes of what comes after `index`.
+    /// The approximate size of the entries after `index`.
     pub(super) fn after(&self, index: u64) -> u64 {
         let later = self.marks.partition_point(|(at, _)| *at <= index);
         let before = self.marks.get(later.saturating_sub(1)).map_or(self.total, |(_, total)| *total);
         self.total - before
     }
 
-    /// An index that has at most `bytes` after it, and little less.
+    /// An index after which the log holds at most `bytes` bytes, and not much less.
     pub(super) fn last_with(&self, bytes: u64) -> u64 {
         let enough = self.total.saturating_sub(bytes);
         let at = self.marks.partition_point(|(_, total)| *total < enough);
         self.marks.get(at).map_or(self.last, |(index, _)| *index)
     }
 
-    /// The largest entry so far.
+    /// The size of the largest entry so far.
     pub(super) fn largest(&self) -> u64 {
         self.largest
     }
@@ -75,7 +75,7 @@ mod tests {
         assert!(near(sizes.after(700), 3_000_000));
         assert!(sizes.marks.len() < 402);
         assert_eq!(sizes.last_with(0), 1000);
-        // Another leader's entries take the place of the last ones.
+        // Another leader's entries replace the last ones.
         sizes.append(901, 10_000);
         assert!(near(sizes.after(700), 2_010_000), "{}", sizes.after(700));
         assert_eq!(sizes.largest(), 10_000);

@@ -1,25 +1,26 @@
-//! What the log has of a group beside its entries. Knows no entries.
+//! The metadata that the log stores for a group in addition to its entries.
 
 const VERSION: u8 = 2;
-/// How many numbers each version has.
+/// The number of u64 fields in each version.
 const NUMBERS: [usize; 2] = [6, 7];
 
-/// What is stored beside a group's entries: version u8, seven u64, crc32c; little endian. Version 1 has no `last`.
+/// A group's stored metadata: version u8, seven u64, crc32c; little endian. Version 1 has no `last`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct GroupState {
-    /// Who this replica is in the group.
+    /// This replica's id in the group.
     pub(crate) replica: u64,
     /// The last entry that is no longer in the log, and its term.
     pub(crate) truncated: (u64, u64),
     pub(crate) term: u64,
     pub(crate) vote: u64,
     pub(crate) commit: u64,
-    /// The last entry; `truncated` if there is none. What raft-engine has beyond it was cut or replaced.
+    /// The index of the last entry, or that of `truncated` if the log is empty. Any later entries in raft-engine have been
+    /// truncated or replaced.
     pub(crate) last: u64,
 }
 
 impl GroupState {
-    /// Of a group whose log begins after this entry, which is in a checkpoint.
+    /// The state of a group whose log begins after the given entry, which a checkpoint covers.
     pub(crate) fn after(replica: u64, index: u64, term: u64) -> GroupState {
         GroupState { replica, truncated: (index, term), term, vote: 0, commit: index, last: index }
     }
@@ -35,7 +36,7 @@ impl GroupState {
         bytes
     }
 
-    /// The state, and whether it says which entry is the last.
+    /// Returns the state, and whether its version records `last`.
     pub(super) fn decode(bytes: &[u8]) -> Option<(GroupState, bool)> {
         let (body, crc) = bytes.split_at_checked(bytes.len().checked_sub(4)?)?;
         let (version, numbers) = body.split_first()?;
@@ -73,7 +74,7 @@ mod tests {
             assert_eq!(GroupState::decode(&changed), None, "byte {at}");
             assert_eq!(GroupState::decode(&bytes[..at]), None, "cut at {at}");
         }
-        // Up to version 1 nothing says which entry is the last.
+        // Version 1 does not record the last entry.
         let mut first = bytes[..1 + 6 * 8].to_vec();
         first[0] = 1;
         first.extend_from_slice(&crc32c::crc32c(&first).to_le_bytes());

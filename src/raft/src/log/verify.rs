@@ -1,11 +1,11 @@
-//! Checks the log's files before raft-engine reads them, because it would cut more than we allow: every file
-//! before a hole in the sequence, and the last file behind the first damaged batch, whatever follows. Only an
-//! incomplete batch at the very end may be cut: it was never acknowledged, since every batch is fsynced before
-//! the next is written. A whole batch behind a broken one means that something acknowledged was damaged.
+//! Checks the log files before raft-engine reads them, because its recovery would discard too much: every file before a gap in
+//! the sequence, and everything in the last file after the first damaged batch. Only an incomplete batch at the very end may be
+//! discarded. It was never acknowledged, because every batch is fsynced before the next is written. An intact batch after a
+//! damaged one means that acknowledged data was damaged.
 //!
 //! raft-engine's format: a header of magic, version u64 and, in version 2, alignment u64; then batches of
 //! `{ u56 length | u8 compression | u64 footer offset | entries | crc32 | footer | crc32 }`, the last checksum
-//! xored with the file's number in version 2. A file whose header was torn by a power cut goes on in version 1.
+//! xored with the file's number in version 2. A file whose header was torn by a power cut is continued in version 1.
 
 use std::path::{Path, PathBuf};
 
@@ -14,15 +14,15 @@ use quiver_base::{Error, Result};
 use crate::fs::{RaftFs, read_all};
 
 const MAGIC: &[u8] = b"RAFT-LOG-FILE-HEADER-9986AB3E47F320B394C8E84916EB0ED5";
-/// magic, version u64.
+/// The size of a file's header: magic, version u64.
 const FILE_HEADER_LEN: usize = MAGIC.len() + 8;
 const ALIGNMENT_LEN: usize = 8;
 const BATCH_HEADER_LEN: usize = 16;
 const CHECKSUM_LEN: usize = 4;
-/// The only kind of batch we have written.
+/// The compression type of every batch that Quiver writes.
 const UNCOMPRESSED: u8 = 0;
 
-/// A queue of raft-engine: new batches, or old ones that were moved so that their file could go.
+/// One of raft-engine's two file queues: new batches, or old batches that were moved so that their file could be removed.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Queue {
     Append,
@@ -84,13 +84,13 @@ fn verify_file(bytes: &[u8], number: u32, queue: Queue, is_last: bool) -> Result
     if at == bytes.len() && at > 0 {
         return Ok(());
     }
-    // The rewrite queue is fsynced once for several batches, and what it holds stays in the append queue
-    // until then: a whole batch may follow a broken one.
+    // The rewrite queue is fsynced once for several batches, and its entries stay in the append queue until then. In that
+    // queue, an intact batch may therefore follow a damaged one.
     let damaged = !is_last || queue == Queue::Append && batch_follows(&bytes[at..], signature);
     if damaged { Err(at) } else { Ok(()) }
 }
 
-/// Where the batches begin, and what their checksums are signed with.
+/// Returns the offset of the first batch, and the signature that the checksums are xored with.
 fn header(bytes: &[u8], number: u32) -> Option<(usize, u32)> {
     let head = bytes.get(..FILE_HEADER_LEN).filter(|head| head.starts_with(MAGIC))?;
     match u64::from_be_bytes(head[MAGIC.len()..].try_into().ok()?) {

@@ -1,4 +1,4 @@
-//! What a backup takes of a running node: the state of all groups at one moment, and the entries of their logs that come after it.
+//! Lets a backup read from a running node: the state of all groups at one moment, and the log entries after that moment.
 
 use bytes::Bytes;
 use protobuf::Message as _;
@@ -19,22 +19,22 @@ impl FrozenGroup {
         self.0.group
     }
 
-    /// The last entry that is in the state.
+    /// The index of the last entry that the state includes.
     pub fn index(&self) -> LogIndex {
         self.0.index
     }
 
-    /// Encodes it, which takes as long as a checkpoint.
+    /// Encodes the state, which takes as long as encoding a checkpoint.
     pub fn encode(self) -> EncodedGroup {
         EncodedGroup(self.0.into_checkpoint())
     }
 }
 
-/// A group's state as a checkpoint has it.
+/// A group's state, encoded as in a checkpoint.
 pub struct EncodedGroup(Checkpoint);
 
 impl EncodedGroup {
-    /// What the state machine encoded.
+    /// The state machine's encoded state.
     pub fn state(&self) -> &Bytes {
         &self.0.state
     }
@@ -45,36 +45,36 @@ impl EncodedGroup {
     }
 }
 
-/// A committed entry as the log has it.
+/// A committed entry, read from the log.
 #[derive(Clone, Debug)]
 pub struct LogRecord {
     /// The entry's position in the log.
     pub index: LogIndex,
     /// The term in which it was appended.
     pub term: Term,
-    /// What was proposed; `None` for Raft's own entries.
+    /// The proposed payload; `None` for Raft's own entries.
     pub data: Option<Bytes>,
-    /// When it was applied here, in microseconds since 1970, if that is known.
+    /// When this node applied the entry, in microseconds since 1970, if that is known.
     pub applied_at: Option<u64>,
-    /// All of it, for [`ReplayedGroup::apply`](crate::ReplayedGroup::apply).
+    /// The whole encoded entry, for [`ReplayedGroup::apply`](crate::ReplayedGroup::apply).
     pub bytes: Vec<u8>,
 }
 
 impl RaftNode {
-    /// The state of all groups at one moment, between two entries, and when that is, in microseconds since 1970. Groups without any state are not
-    /// among them.
+    /// Freezes the state of all groups at one moment, between two entries. Returns that moment, in microseconds since 1970, and
+    /// the states. Groups that have no state yet are left out.
     pub async fn freeze(&self) -> Result<(u64, Vec<FrozenGroup>)> {
         let (at, frozen) = self.ask(Command::Freeze).await?;
         Ok((at, frozen.into_iter().map(FrozenGroup).collect()))
     }
 
-    /// The last applied entry of each group at one moment, and when that is, in microseconds since 1970.
+    /// Returns the current time, in microseconds since 1970, and the last applied entry of each group at that time.
     pub async fn positions(&self) -> Result<(u64, Vec<(GroupId, LogIndex)>)> {
         self.ask(Command::Positions).await
     }
 
-    /// Committed entries from behind `after` up to `through`, at least one unless there is none, then up to `bytes_max`. `None` if the log does not
-    /// reach back so far. Blocks on disk.
+    /// Reads the committed entries after `after`, up to and including `through`. The result is limited to `bytes_max` but has at
+    /// least one entry if there is any. Returns `None` if the log does not reach back that far. Blocks on disk I/O.
     pub fn read_log(
         &self,
         group: GroupId,
@@ -106,7 +106,7 @@ impl RaftNode {
         entries.into_iter().map(record).collect::<Result<_>>().map(Some)
     }
 
-    /// Keeps the entries behind `after` in the log, up to a bound, until this is called again; `None`: none are wanted.
+    /// Retains the entries after `after` in the log, up to a size limit, until the next call. `None` releases them.
     pub fn hold_log(&self, group: GroupId, after: Option<LogIndex>) {
         if let Some(status) = self.0.shared.statuses.read().get(&group) {
             status.hold_after(after);
