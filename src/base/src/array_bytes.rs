@@ -1,4 +1,4 @@
-//! How much memory the rows of an array take.
+//! Measures the memory that the rows of an Arrow array use.
 
 use crate::Result;
 use arrow::array::{Array, ArrayRef, AsArray, GenericByteViewArray};
@@ -6,19 +6,19 @@ use arrow::datatypes::{ByteViewType, DataType};
 use arrow::record_batch::RecordBatch;
 use std::sync::Arc;
 
-/// Bytes of all columns.
+/// The size of all columns of a batch, in bytes.
 pub fn batch_bytes(batch: &RecordBatch) -> usize {
     batch.columns().iter().map(|column| array_bytes(column)).sum()
 }
 
-/// Bytes of the rows, of shared buffers only the part that is used.
+/// The size of an array's rows, in bytes. Only the used part of a shared buffer counts.
 pub fn array_bytes(array: &dyn Array) -> usize {
     let nulls = array.nulls().map_or(0, |_| array.len().div_ceil(8));
     let of_values = |offsets: &[i32]| {
         let ends = offsets.first().zip(offsets.last()).map_or(0, |(first, last)| last - first);
         size_of_val(offsets) + ends as usize
     };
-    // Rows come one by one: these are known without a copy of what describes the array.
+    // Rows often arrive one at a time, so the common types are measured without the cost of building an `ArrayData`.
     match array.data_type() {
         DataType::Utf8 => nulls + of_values(array.as_string::<i32>().value_offsets()),
         DataType::Binary => nulls + of_values(array.as_binary::<i32>().value_offsets()),
@@ -52,7 +52,8 @@ fn viewed_bytes<T: ByteViewType>(array: &GenericByteViewArray<T>) -> usize {
     size_of_val(array.views().as_ref()) + array.total_buffer_bytes_used()
 }
 
-/// The same rows, with views that point only into buffers of their own. Rows that are taken out of a batch keep all of its buffers.
+/// Returns the same rows with views that point only into buffers of their own. Without this, rows that are taken out of a batch
+/// keep all of its buffers alive.
 pub fn with_compact_views(batch: &RecordBatch) -> Result<RecordBatch> {
     if !batch.columns().iter().any(|it| matches!(it.data_type(), DataType::Utf8View | DataType::BinaryView)) {
         return Ok(batch.clone());

@@ -1,16 +1,16 @@
-//! How a `bit` or `bit varying` value is carried: its length in bits u32, little-endian, then the bits, the first one in
-//! the highest place of the first byte; what is left of the last byte is zero. Equal values have equal bytes.
+//! The encoding of `bit` and `bit varying` values: the length in bits as a little-endian u32, followed by the bits. The first bit
+//! is the most significant bit of the first byte, and unused bits of the last byte are zero. Equal values have equal bytes.
 
 use crate::{Error, Result};
 use std::cmp::Ordering;
 
-/// Bytes before the bits.
+/// The size of the header that precedes the bits, in bytes.
 pub const HEADER: usize = 4;
 
-/// The longest string there can be, as in PostgreSQL.
+/// The maximum length of a bit string, as in PostgreSQL.
 pub const LENGTH_MAX: u32 = i32::MAX as u32 - 7;
 
-/// A value in its bytes.
+/// A bit string that borrows its encoded bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BitsRef<'a> {
     len: u32,
@@ -18,7 +18,7 @@ pub struct BitsRef<'a> {
 }
 
 impl<'a> BitsRef<'a> {
-    /// Reads what [`encode`] wrote; XX001 if the lengths do not fit together.
+    /// Reads the output of [`encode`]. Fails with XX001 if the lengths are inconsistent.
     pub fn read(stored: &'a [u8]) -> Result<BitsRef<'a>> {
         let corrupt = || Error::corrupt("a bit string of the wrong length");
         let (header, bytes) = stored.split_at_checked(HEADER).ok_or_else(corrupt)?;
@@ -29,12 +29,12 @@ impl<'a> BitsRef<'a> {
         Ok(BitsRef { len, bytes })
     }
 
-    /// Bits.
+    /// The number of bits.
     pub fn len(&self) -> u32 {
         self.len
     }
 
-    /// Whether there are none.
+    /// Whether the string has no bits.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
@@ -44,24 +44,24 @@ impl<'a> BitsRef<'a> {
         self.bytes
     }
 
-    /// One bit, counted from the left; false past the end.
+    /// The bit at a position, counted from the left. Returns false past the end.
     pub fn bit(&self, at: u32) -> bool {
         at < self.len && self.bytes[(at / 8) as usize] >> (7 - at % 8) & 1 == 1
     }
 
-    /// PostgreSQL's order: byte by byte, then the shorter one first.
+    /// Compares in PostgreSQL's order: byte by byte, and then the shorter string first.
     pub fn compare(&self, other: &BitsRef<'_>) -> Ordering {
         let common = self.bytes.len().min(other.bytes.len());
         self.bytes[..common].cmp(&other.bytes[..common]).then(self.len.cmp(&other.len))
     }
 }
 
-/// Bytes that so many bits take.
+/// The number of bytes that `len` bits occupy.
 pub fn byte_count(len: u32) -> usize {
     (len as usize).div_ceil(8)
 }
 
-/// The bytes of a value: as many of the packed bits as `len` says, zeros where there are fewer.
+/// Encodes the first `len` bits of `packed`. If `packed` has fewer bits, the rest are zero.
 pub fn encode(len: u32, packed: &[u8]) -> Vec<u8> {
     let count = byte_count(len);
     let mut stored = Vec::with_capacity(HEADER + count);

@@ -5,11 +5,11 @@ use arrow::array::{ArrayRef, RecordBatch};
 use std::any::Any;
 use std::fmt::Debug;
 
-/// Values that an index has as its key and no column does.
+/// Computes the key values of an index whose key is not simply a column of the table.
 pub trait ComputedValues: Any + Send + Sync + Debug {
-    /// The columns that [`ComputedValues::evaluate`] wants, in the order it wants them.
+    /// The columns that [`ComputedValues::evaluate`] needs, in the order in which it expects them.
     fn columns(&self) -> &[ColumnId];
-    /// A value a row. NULL for rows that are not in the index, and for those (dead or not yet visible ones may be among them) that the
-    /// expression fails on. The batch has exactly the columns asked for.
+    /// Returns one value for each row of `batch`, which has exactly the requested columns. The value is NULL for rows that
+    /// are not in the index, and for rows on which the expression fails, which may include dead or not yet visible rows.
     fn evaluate(&self, batch: &RecordBatch) -> Result<ArrayRef>;
 }

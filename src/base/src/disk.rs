@@ -1,7 +1,8 @@
-//! Room on the disk of a data folder: how much there is, and how much of it is kept for what makes room again.
+//! Tracks the free space on the disk of a data directory, and keeps a reserve for the operations that free space.
 //!
-//! Writes are refused while less than the reserve is free. What is left is for deletes, for background work, for checkpoints and for a start. A part of it
-//! is in a file, `RESERVE`, so that another program that fills the disk does not get that too: the log takes it back when it finds no room.
+//! Writes are refused while less than the reserve is free. The reserve is for deletes, background maintenance, checkpoints and
+//! start-up. Part of it is allocated to a file, `RESERVE`, so that another program that fills the disk cannot take it. The log
+//! shrinks that file when it finds the disk full.
 
 use crate::{Error, Result, SqlState};
 use fs2::FileExt;
@@ -14,32 +15,33 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-/// The reserve if nobody sets another one, and the share of a small disk.
+/// The default reserve. On a small disk, the default is the disk's size divided by `RESERVE_SHARE` instead.
 const RESERVE_BYTES: u64 = 256 << 20;
 const RESERVE_SHARE: u64 = 20;
-/// The part of the reserve that is in the file, and how much of the file is given back at once.
+/// The reserve file holds `1 / HELD_SHARE` of the reserve, and releases it in `STEPS` equal steps.
 const HELD_SHARE: u64 = 4;
 const STEPS: u64 = 8;
-/// How old a look at the disk may be that a write depends on. What was admitted since is counted.
+/// The maximum age of the free-space measurement on which a write relies. Bytes that were admitted since then are subtracted.
 const LOOK: Duration = Duration::from_millis(20);
-/// What is still written when next to nothing is free: an entry of the log that drops a table has some hundred bytes, a segment of few rows some thousand.
+/// The size of a write that is still accepted when the disk is almost full. A log entry that drops a table has a few hundred
+/// bytes, and a segment with few rows has a few thousand.
 const SMALL_BYTES: u64 = 64 << 10;
-/// How long the log waits for room that others have to make, and between tries.
+/// How long the log waits for space to be freed. `WAIT` is the pause between attempts.
 const WAIT_MAX: Duration = Duration::from_secs(600);
 const WAIT: Duration = Duration::from_millis(50);
-/// How long a small object waits for room that a merge, a flush and a checkpoint hold together for a moment.
+/// How long a small object waits for space. A merge, a flush and a checkpoint together may briefly use all of it.
 const SMALL_WAIT_MAX: Duration = Duration::from_secs(3);
 
-/// Room where a node keeps its data.
+/// The free space on the disks where a node keeps its data.
 #[derive(Debug)]
 pub struct DiskSpace {
-    /// What the temporary files of statements take.
+    /// The disk usage of the temporary files of statements.
     pub temporary: TemporaryUsage,
     places: Vec<PathBuf>,
     total: u64,
     reserve: u64,
     free: AtomicU64,
-    /// Bytes of rows that are in memory and in the log only. A flush or a checkpoint will write them again.
+    /// The bytes of the rows that are only in memory and in the log. A flush or a checkpoint will write them again.
     unflushed: AtomicU64,
     /// The bytes of all [claims](SpaceClaim).
     claimed: AtomicU64,
@@ -56,8 +58,8 @@ struct Held {
     bytes_max: u64,
 }
 
-/// Space that the log is about to write. Objects and further entries leave it alone until the claim is dropped, because a write of the
-/// log cannot be given up: on a full disk it would use up the reserve and then block the node.
+/// Space that the log is about to write to. Objects and further entries cannot use it until the claim is dropped, because a log
+/// write cannot be abandoned: on a full disk it would use up the reserve and then block the node.
 #[derive(Debug)]
 #[must_use]
 pub struct SpaceClaim {
@@ -71,7 +73,7 @@ impl Drop for SpaceClaim {
     }
 }
 
-/// What the temporary files on one disk have taken so far.
+/// Counters for the temporary files on one disk.
 #[derive(Debug, Default)]
 pub struct TemporaryUsage {
     /// The number of files that were created.
@@ -83,7 +85,8 @@ pub struct TemporaryUsage {
 }
 
 impl DiskSpace {
-    /// Looks after the disk of a data folder, and that of its objects if they are in another folder. `reserve` is in bytes; 0: none is kept.
+    /// Starts tracking the disk of a data directory, and the disk of its objects if they are in another directory.
+    /// `reserve` is in bytes; 0 keeps no reserve, and `None` selects the default.
     pub fn open(data_dir: &Path, objects: Option<&Path>, reserve: Option<u64>) -> Result<Arc<DiskSpace>> {
         let failed = |path: &Path, cause| {
             Error::io(format!("reading the free disk space of {}", path.display()), cause)
@@ -94,7 +97,7 @@ impl DiskSpace {
         let mut held = Held { bytes_max: reserve / HELD_SHARE, ..Held::default() };
         if reserve > 0 {
             let file = OpenOptions::new().create(true).truncate(false).write(true).open(&path);
-            // Without one, on a disk that takes no new file, there is nothing to give back.
+            // If the disk is too full to create the file, continue without it. There is then no space to release later.
             held.file = file.ok();
             held.bytes =
                 held.file.as_ref().and_then(|file| file.metadata().ok()).map_or(0, |meta| meta.len());
@@ -119,7 +122,7 @@ impl DiskSpace {
             held: Mutex::new(held),
             closing: AtomicBool::new(false),
         };
-        // A start writes a little before there is anybody who could make room.
+        // Start-up writes a little before any statement can run to free space.
         if disk.free() < disk.step() {
             disk.give_back();
         }
@@ -131,12 +134,12 @@ impl DiskSpace {
         &self.places[0]
     }
 
-    /// Bytes that are free, but for those in the file.
+    /// The free space in bytes, not counting the space in the reserve file.
     pub fn free(&self) -> u64 {
         if let Some(mut looked_at) = self.looked_at.try_lock()
             && looked_at.is_none_or(|at| at.elapsed() >= LOOK)
         {
-            // A disk that does not say is taken for one with room: writes will tell.
+            // If a disk does not report its free space, assume that it has room. Writes will fail if it does not.
             let free = self.places.iter().filter_map(|place| fs2::available_space(place).ok()).min();
             self.free.store(free.unwrap_or(u64::MAX), Ordering::Relaxed);
             *looked_at = Some(Instant::now());
@@ -153,13 +156,13 @@ impl DiskSpace {
         SpaceClaim { disk: self.clone(), bytes }
     }
 
-    /// Whether a folder is on the data folder's disk.
+    /// Whether a directory is on one of the disks that are tracked.
     pub fn has(&self, folder: &Path) -> bool {
         let device = |path: &Path| path.metadata().map(|meta| meta.dev()).ok();
         device(folder).is_some_and(|own| self.places.iter().any(|place| device(place) == Some(own)))
     }
 
-    /// Bytes that writes leave alone.
+    /// The size of the reserve, which ordinary writes may not use, in bytes.
     pub fn reserve(&self) -> u64 {
         self.reserve
     }
@@ -174,8 +177,9 @@ impl DiskSpace {
         self.unflushed.store(bytes, Ordering::Relaxed);
     }
 
-    /// Whether the rows in memory, with so many bytes more, exceed the space that is kept for them and do not fit twice beside the
-    /// reserve either. Writers must then wait for flushes, because a checkpoint could leave no room for a flush or for the next checkpoint.
+    /// Whether the rows in memory, plus `more` bytes, exceed the space that is kept for them, and also do not fit twice in
+    /// the free space beyond the reserve. Writers must then wait for flushes, because a checkpoint could leave no room for
+    /// a flush or for the next checkpoint.
     pub fn has_too_many_unflushed(&self, more: u64) -> bool {
         let unflushed = self.unflushed.load(Ordering::Relaxed).saturating_add(more);
         self.reserve > 0
@@ -183,30 +187,31 @@ impl DiskSpace {
             && self.free().saturating_sub(self.reserve) / 2 < unflushed
     }
 
-    /// The space that is kept for a checkpoint of the rows in memory. It is bounded, so that many small tables cannot claim a small disk.
+    /// The space that is kept for a checkpoint of the rows in memory. It is bounded, so that many small tables cannot claim
+    /// a small disk.
     fn checkpoint_bytes(&self) -> u64 {
         self.unflushed.load(Ordering::Relaxed).min(self.reserve / 2)
     }
 
-    /// Whether writes are to be refused.
+    /// Whether free space is so low that writes must be refused.
     pub fn is_short(&self) -> bool {
         self.shortage(0) > 0
     }
 
-    /// Whether next to nothing would be free after so many bytes more, so that all but small entries of the log are to be refused.
+    /// Whether the disk would be almost full after another `bytes`, so that only small log entries can be accepted.
     fn is_full_after(&self, bytes: u64) -> bool {
         self.unclaimed() < (self.reserve / 8).saturating_add(bytes)
     }
 
-    /// Notes what is about to be written, which the next look at the disk will tell.
+    /// Subtracts bytes that are about to be written from the free space, until the next measurement replaces it.
     fn count(&self, bytes: u64) {
         let _counted = self
             .free
             .try_update(Ordering::Relaxed, Ordering::Relaxed, |free| Some(free.saturating_sub(bytes)));
     }
 
-    /// How much has to be freed before so many bytes more leave the reserve alone. The rows in memory count twice, because a flush and a
-    /// checkpoint may write them at the same time.
+    /// How many bytes must be freed before another `bytes` can be written without using the reserve. The rows in memory count
+    /// twice, because a flush and a checkpoint may write them at the same time.
     pub fn shortage(&self, bytes: u64) -> u64 {
         let needed = bytes.saturating_add(2 * self.checkpoint_bytes());
         match self.reserve {
@@ -215,7 +220,7 @@ impl DiskSpace {
         }
     }
 
-    /// Lets rows of about so many bytes in; 53100 if they would touch the reserve.
+    /// Admits a write of about `bytes`. Fails with 53100 if the write would use the reserve.
     pub fn admit(&self, bytes: u64) -> Result<()> {
         if self.shortage(bytes) > 0 {
             return Err(self.refusal("the disk is nearly full"));
@@ -224,7 +229,7 @@ impl DiskSpace {
         Ok(())
     }
 
-    /// 53100 for an entry of the log that would take what is left for small ones.
+    /// Fails with 53100 if a large log entry would use the space that is left for small entries.
     pub fn admit_entry(&self, bytes: usize) -> Result<()> {
         match bytes as u64 > SMALL_BYTES && self.reserve > 0 && self.is_full_after(bytes as u64) {
             true => Err(self.refusal("the disk is full")),
@@ -232,7 +237,8 @@ impl DiskSpace {
         }
     }
 
-    /// Claims space for entries that a follower has received. Without space, the follower ignores them, and the leader sends them again.
+    /// Claims space for entries that a follower has received. Without space, the follower ignores them, and the leader
+    /// sends them again.
     pub fn claim_for_entries(self: &Arc<Self>, bytes: u64) -> Option<SpaceClaim> {
         let fits_in_reserve = || {
             let held = self.held.lock();
@@ -250,8 +256,9 @@ impl DiskSpace {
         self.has_room_for(bytes).then(|| self.claim(bytes))
     }
 
-    /// Whether an object that has so many bytes may get some more. Merges and copies for other nodes leave space for the log, a checkpoint and small
-    /// objects, so that a VACUUM of few rows works beside them. A small object may block for a few seconds.
+    /// Whether an object of `written` bytes may grow by `more`. Merges and copies for other nodes leave space for the log, a
+    /// checkpoint and small objects, so that a VACUUM of few rows can run concurrently. For a small object, this call may block
+    /// for a few seconds.
     pub fn takes_object_bytes(&self, written: u64, more: u64) -> bool {
         let has_room = match written.saturating_add(more) <= SMALL_BYTES {
             true => self.reserve == 0 || self.wait_until_not_full(more),
@@ -274,17 +281,18 @@ impl DiskSpace {
         true
     }
 
-    /// Whether work that writes so many bytes may go on.
+    /// Whether there is enough space for work that writes `bytes` to continue.
     pub fn has_room_for(&self, bytes: u64) -> bool {
         self.reserve == 0 || self.unclaimed() >= (self.reserve / 4).saturating_add(bytes)
     }
 
-    /// Whether segments may be written anew, which takes so many bytes until the old ones can go. Checkpoints and flushes need what it leaves.
+    /// Whether there is space for a merge, which needs `bytes` until the old segments can be deleted. The merge must leave enough
+    /// space for checkpoints and flushes.
     pub fn has_room_for_merge(&self, bytes: u64) -> bool {
         self.reserve == 0 || self.free() >= (self.reserve / 2 + self.checkpoint_bytes()).saturating_add(bytes)
     }
 
-    /// 53100 with what is free.
+    /// The error 53100, with the free and the reserved space in its detail.
     pub fn refusal(&self, why: &str) -> Error {
         let megabytes = |bytes: u64| bytes.div_ceil(1 << 20);
         Error::new(SqlState::DISK_FULL, format!("could not write: {why}"))
@@ -299,8 +307,8 @@ impl DiskSpace {
             )
     }
 
-    /// Does something that the log cannot do without. If the disk is full it gets what is in the file, piece by piece, and then waits for others to make
-    /// room: a log that has failed once takes nothing more.
+    /// Runs a file operation that the log depends on. If the disk is full, this releases the reserve file step by step, and then
+    /// waits for space to be freed. It retries because a log that has failed once accepts no more writes.
     pub fn insist<T>(&self, act: impl Fn() -> io::Result<T>) -> io::Result<T> {
         let began = Instant::now();
         loop {
@@ -318,7 +326,7 @@ impl DiskSpace {
         }
     }
 
-    /// The node is to stop: nobody waits for room any more.
+    /// Ends all waits for space, because the node is stopping.
     pub fn close(&self) {
         self.closing.store(true, Ordering::Release);
     }
@@ -327,7 +335,7 @@ impl DiskSpace {
         self.reserve / HELD_SHARE / STEPS
     }
 
-    /// Makes the file smaller; false if there is nothing left in it.
+    /// Shrinks the reserve file by one step. Returns false if no space could be released.
     fn give_back(&self) -> bool {
         let mut held = self.held.lock();
         let Some(file) = held.file.as_ref().filter(|_| held.bytes > 0) else { return false };
@@ -343,7 +351,7 @@ impl DiskSpace {
         true
     }
 
-    /// Fills the file up again if there is room. To be called now and then.
+    /// Grows the reserve file back to its full size if there is room. Call this periodically.
     pub fn tend(&self) {
         let mut held = self.held.lock();
         let lacks = held.bytes_max.saturating_sub(held.bytes);
@@ -389,7 +397,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let disk = DiskSpace::open(dir.path(), None, Some(1 << 20)).unwrap();
         assert!(disk.claim_for_entries(1 << 20).is_some() && disk.admit_entry(1 << 20).is_ok());
-        // Other processes can free space between two looks at the disk.
+        // Other processes can free space between two measurements.
         let refuses_all_that_is_free = |_| {
             let free = disk.free();
             disk.claim_for_entries(free).is_none()

@@ -1,39 +1,39 @@
-//! Enum types. A value is kept as a number whose order is that of the labels: whatever sorts, compares or looks up numbers does so with
-//! enums, and a label is renamed without a look at the rows.
+//! Enum types. A value is stored as a number, and the numbers are in the order of the labels. Code that sorts, compares or looks
+//! up numbers therefore also works for enums, and renaming a label does not touch any row.
 
 use serde::{Deserialize, Serialize};
 
-/// How far apart the values of labels that follow each other are at first: others fit between them.
+/// The initial distance between the values of adjacent labels, which leaves room to insert labels between them.
 const GAP: i64 = 1 << 40;
 
-/// Between the parts of a type's metadata: no label holds it, as PostgreSQL's text cannot.
+/// Separates the parts of a type's metadata. No label contains this character, because PostgreSQL's text cannot.
 const SEPARATOR: char = '\0';
 
 /// The first part of a type's metadata.
 const WORD: &str = "enum\0";
 
-/// An enum type, as columns and expressions have it.
+/// An enum type, as the type of a column or an expression.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct EnumType {
     /// The type's oid in pg_type.
     pub oid: u32,
     /// The type's name as statements spell it: quoted and qualified where necessary.
     pub name: String,
-    /// In order.
+    /// The labels, in sort order.
     pub labels: Vec<EnumLabel>,
 }
 
 /// A value of an enum type.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct EnumLabel {
-    /// The number that stands for it in columns.
+    /// The number that represents the label in columns.
     pub value: i64,
-    /// What clients say and see.
+    /// The text that clients send and receive.
     pub name: String,
 }
 
 impl EnumLabel {
-    /// enumsortorder: whole numbers for labels that the type began with, and what comes after them.
+    /// The value of `pg_enum.enumsortorder`. It is a whole number for the type's original labels and for labels added at the end.
     pub fn sort_order(&self) -> f32 {
         (self.value as f64 / GAP as f64) as f32
     }
@@ -47,7 +47,7 @@ impl EnumType {
         EnumType { oid, name, labels }
     }
 
-    /// The number behind a label.
+    /// The number that represents a label.
     pub fn value(&self, label: &str) -> Option<i64> {
         self.labels.iter().find(|it| it.name == label).map(|it| it.value)
     }
@@ -58,7 +58,7 @@ impl EnumType {
         Some(&self.labels[place].name)
     }
 
-    /// Adds a label at a place among the others; false if no number is left between its neighbours.
+    /// Inserts a label at the position `place`. Returns false if no number is left between its neighbours.
     pub fn insert(&mut self, place: usize, name: String) -> bool {
         let at = |place: usize| self.labels.get(place).map(|it| it.value);
         let value = match (place.checked_sub(1).and_then(at), at(place)) {
@@ -72,7 +72,7 @@ impl EnumType {
         true
     }
 
-    /// What a field says of the type.
+    /// The text that describes the type in the metadata of an Arrow field.
     pub(crate) fn metadata(&self) -> String {
         let mut text = format!("{WORD}{}{SEPARATOR}{}{SEPARATOR}", self.oid, self.name);
         for label in &self.labels {

@@ -1,8 +1,8 @@
-//! The one error type. Every error knows its SQLSTATE, so whoever raises it decides what a client sees.
+//! The workspace's error type. Every error carries a SQLSTATE, so the code that raises it decides what the client sees.
 
 use std::fmt;
 
-/// What every fallible function of the workspace returns.
+/// The result type of every fallible function in the workspace.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
 /// A five-character SQLSTATE, as in appendix A of PostgreSQL's manual.
@@ -15,7 +15,7 @@ macro_rules! states {
         impl SqlState {
             $($(#[$doc])* pub const $name: SqlState = SqlState::of_code($code).expect("a code has five characters");)*
 
-            /// The state with a name of that list, in any case.
+            /// Looks up a state by its condition name in PostgreSQL's list of error codes, ignoring case.
             pub fn of_condition(name: &str) -> Option<SqlState> {
                 const ALL: &[(&str, SqlState)] = &[$((stringify!($name), SqlState::$name)),*];
                 ALL.iter().find(|(known, _)| known.eq_ignore_ascii_case(name)).map(|(_, state)| *state)
@@ -173,7 +173,7 @@ states! {
     NO_DATA_FOUND = "P0002";
     TOO_MANY_ROWS = "P0003";
     ASSERT_FAILURE = "P0004";
-    /// A snapshot's lease ran out before its query ended.
+    /// The data of a read snapshot is no longer retained. Nodes also use this state for an outdated copy of a data directory.
     SNAPSHOT_TOO_OLD = "72000";
     CONFIG_FILE_ERROR = "F0000";
     INTERNAL_ERROR = "XX000";
@@ -215,7 +215,8 @@ impl fmt::Debug for SqlState {
 #[derive(Clone)]
 pub struct Error(Box<Inner>);
 
-/// What of a statement an error is about, where its message does not say it: whoever has the text finds the position by it.
+/// The part of a statement that an error is about, if the message does not identify it. The code that has the statement's text
+/// uses this to find the error's position.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Subject {
     /// A string literal with this text.
@@ -244,7 +245,7 @@ struct Inner {
 }
 
 impl Error {
-    /// An error with a state and the message a client reads.
+    /// An error with a state and a message for the client.
     pub fn new(state: SqlState, message: impl Into<String>) -> Self {
         Error(Box::new(Inner { state: Some(state), message: message.into(), ..Inner::default() }))
     }
@@ -254,12 +255,12 @@ impl Error {
         Self::new(SqlState::INTERNAL_ERROR, message)
     }
 
-    /// Damaged bytes, named: XX001.
+    /// An error about damaged data, which `what` describes: XX001.
     pub fn corrupt(what: impl fmt::Display) -> Self {
         Self::new(SqlState::DATA_CORRUPTED, format!("corrupt data: {what}"))
     }
 
-    /// Something PostgreSQL has and Quiver refuses: 0A000.
+    /// An error for a feature of PostgreSQL that Quiver does not support: 0A000.
     pub fn unsupported(what: impl fmt::Display) -> Self {
         Self::new(SqlState::FEATURE_NOT_SUPPORTED, format!("{what} is not supported"))
     }
@@ -285,13 +286,14 @@ impl Error {
         self
     }
 
-    /// Adds a CONTEXT line: where in data or other text it happened.
+    /// Adds a CONTEXT line, which says where in the data or in another text the error occurred.
     pub fn with_whereabouts(mut self, whereabouts: impl Into<String>) -> Self {
         self.0.whereabouts = Some(whereabouts.into());
         self
     }
 
-    /// The error as the caller of a function gets it: with one more line of context, and without positions, which refer to the function's text.
+    /// Converts the error for the caller of a function. This adds a line of context and removes the positions, which refer to the
+    /// function's text.
     pub fn raised_in(mut self, function: &str) -> Self {
         (self.0.position, self.0.place, self.0.subject) = (None, None, None);
         let inner = self.0.whereabouts.take();
@@ -300,7 +302,7 @@ impl Error {
         )
     }
 
-    /// Says what of the statement it is about, if nobody has.
+    /// Records the part of the statement that the error is about, unless it is already recorded.
     pub fn about(mut self, subject: Subject) -> Self {
         self.0.subject.get_or_insert(subject);
         self
@@ -312,13 +314,13 @@ impl Error {
         self
     }
 
-    /// Adds the 1-based line and column of the text that was parsed: who has the text makes a position of them.
+    /// Adds the 1-based line and column in the text that was parsed. The code that has the text converts them to a position.
     pub fn with_place(mut self, line: u64, column: u64) -> Self {
         self.0.place = Some((line, column));
         self
     }
 
-    /// Names the function of PostgreSQL's source that reports such an error, where drivers look at it.
+    /// Names the function in PostgreSQL's source that reports this kind of error, for errors where drivers check that field.
     pub fn with_routine(mut self, routine: &'static str) -> Self {
         self.0.routine = Some(routine);
         self
@@ -355,7 +357,7 @@ impl Error {
         self
     }
 
-    /// Puts words in front of the message.
+    /// Prefixes the message with `context` and a colon.
     pub fn context(mut self, context: impl fmt::Display) -> Self {
         self.0.message = format!("{context}: {}", self.0.message);
         self
@@ -381,7 +383,7 @@ impl Error {
     pub fn whereabouts(&self) -> Option<&str> {
         self.0.whereabouts.as_deref()
     }
-    /// What of the statement it is about, where the message does not say it.
+    /// The part of the statement that the error is about, if the message does not identify it.
     pub fn subject(&self) -> Option<&Subject> {
         self.0.subject.as_ref()
     }
@@ -413,7 +415,7 @@ impl Error {
     pub fn data_type(&self) -> Option<&str> {
         self.0.data_type.as_deref()
     }
-    /// The function of PostgreSQL's source that reports such an error; `None` where nobody looks at it.
+    /// The function in PostgreSQL's source that reports this kind of error. It is only set where drivers check it.
     pub fn routine(&self) -> Option<&'static str> {
         self.0.routine
     }

@@ -1,10 +1,10 @@
-//! Values of `hstore`. Their stored bytes are equal and sort as the values do in PostgreSQL: all keys and values one after the other, a
-//! zero byte, the number of pairs, and then for each key and value the offset of its end and whether it is NULL.
+//! Values of `hstore`. The stored bytes compare and sort as the values do in PostgreSQL. They consist of all keys and values in
+//! sequence, a zero byte, the number of pairs, and then for each key and value the offset of its end and whether it is NULL.
 
 use crate::{Error, Result};
 use std::fmt::{self, Write};
 
-/// The bytes that describe a key or a value.
+/// The size of the entry that describes one key or value.
 const ENTRY_BYTES: usize = 5;
 
 /// Keys with values that may be NULL. The keys are unique, and sorted by their length and then by their bytes.
@@ -66,7 +66,7 @@ fn order(key: &str) -> (usize, &str) {
     (key.len(), key)
 }
 
-/// Of several pairs with one key, the first is kept.
+/// If several pairs have the same key, the first pair is kept.
 impl<S: Into<String>> FromIterator<(S, Option<S>)> for Hstore {
     fn from_iter<I: IntoIterator<Item = (S, Option<S>)>>(pairs: I) -> Hstore {
         let mut pairs: Vec<(String, Option<String>)> =

@@ -1,4 +1,4 @@
-//! Newtypes for every integer that names something. No logic.
+//! Newtypes for the integers that serve as identifiers.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -19,9 +19,9 @@ macro_rules! ids {
 }
 
 ids! {
-    /// A server process. Stable for the life of its data folder.
+    /// A server process. The id is stable for the lifetime of its data directory.
     NodeId(u64);
-    /// A Raft peer: one copy of one group. A replica that lost its disk comes back under a new one.
+    /// A Raft peer: one copy of one group. A replica that has lost its disk rejoins under a new id.
     ReplicaId(u64);
     /// A Raft group. 0 is the meta group, which holds the catalog.
     GroupId(u64);
@@ -29,7 +29,7 @@ ids! {
     ShardId(u64);
     /// A segment of a shard. Never reused.
     SegmentId(u64);
-    /// A row version of a shard, given by the leader, kept through flush and compaction.
+    /// A row version in a shard. The leader assigns the id, and flushes and merges preserve it.
     RowId(u64);
     /// A database's oid.
     DatabaseId(u32);
@@ -55,8 +55,8 @@ impl GroupId {
 }
 
 impl Timestamp {
-    /// Before every commit.
+    /// A timestamp before every commit.
     pub const ZERO: Timestamp = Timestamp(0);
-    /// After every commit.
+    /// A timestamp after every commit.
     pub const MAX: Timestamp = Timestamp(u64::MAX);
 }

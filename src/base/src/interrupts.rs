@@ -1,6 +1,6 @@
-//! Which statement a thread works for, and whether that is to stop. What computes for long asks here between its steps, so that nobody has
-//! to hand a flag down to it. Who sets the flag, and why, is the session's business. The work for a statement also has a
-//! [memo](with_memo), which ends with that work.
+//! Tracks which statement a thread is working for, and whether that statement must stop. Long computations check here between
+//! their steps, so no flag has to be passed down to them. The session decides when to set the flag. The work for a statement also
+//! has a [memo](with_memo), which is dropped when that work ends.
 
 use super::{Error, Result, SqlState};
 use std::any::Any;
@@ -28,13 +28,13 @@ pub fn check_interrupts() -> Result<()> {
     }
 }
 
-/// The flag of the statement that this thread works for, to hand on to helpers.
+/// The flag of the statement that this thread works for, which the caller can pass to helper threads and tasks.
 pub fn interrupt_flag() -> Option<InterruptFlag> {
     CURRENT.with_borrow(Clone::clone)
 }
 
-/// Gives `act` the value that its last call within the same future or [piece of work](interruptible) has left. The memo holds one
-/// value, so a call with another type starts anew. Outside of a statement, nothing is kept.
+/// Calls `act` with the value that the previous call within the same future or [piece of work](interruptible) left. The memo
+/// holds one value, so a call with another type starts from the default. Outside of a statement, nothing is kept.
 pub fn with_memo<M: Any + Default + Send, T>(act: impl FnOnce(&mut M) -> T) -> T {
     let mut memo: Box<M> = MEMO.take().and_then(|it| it.downcast().ok()).unwrap_or_default();
     let result = act(&mut memo);
@@ -44,13 +44,13 @@ pub fn with_memo<M: Any + Default + Send, T>(act: impl FnOnce(&mut M) -> T) -> T
     result
 }
 
-/// Does work for the statement with that flag.
+/// Runs `work` on behalf of the statement that has this flag.
 pub fn interruptible<T>(flag: Option<InterruptFlag>, work: impl FnOnce() -> T) -> T {
     let _entered = Entered(CURRENT.replace(flag), MEMO.take());
     work()
 }
 
-/// Back to the statement of before when it is dropped, also by a panic.
+/// A guard that restores the previous statement's flag and memo when it is dropped, even during a panic.
 struct Entered(Option<InterruptFlag>, Memo);
 
 impl Drop for Entered {
@@ -60,7 +60,7 @@ impl Drop for Entered {
     }
 }
 
-/// A future that works for a statement wherever it is polled.
+/// A future that runs on behalf of a statement, on whichever thread polls it.
 #[derive(Debug)]
 pub struct Interruptible<F> {
     flag: Option<InterruptFlag>,
@@ -69,7 +69,7 @@ pub struct Interruptible<F> {
 }
 
 impl<F> Interruptible<F> {
-    /// Of the statement with that flag.
+    /// Wraps a future so that it runs on behalf of the statement that has this flag.
     pub fn new(flag: Option<InterruptFlag>, future: F) -> Interruptible<F> {
         Interruptible { flag, future, memo: None }
     }
@@ -88,7 +88,7 @@ impl<F: Future + Unpin> Future for Interruptible<F> {
     }
 }
 
-/// Asks every so many steps, for loops whose steps take less time than the question.
+/// Checks for interrupts once in a fixed number of steps, for loops whose steps are cheaper than the check.
 #[derive(Debug, Default)]
 pub struct InterruptPace(u32);
 

@@ -38,7 +38,8 @@ impl IntervalField {
     }
 }
 
-/// The fields that an interval type names. The last one is the unit of a bare number, and smaller fields are dropped from every value.
+/// The fields that an interval type names. The last one is the unit of a bare number, and smaller fields are dropped from
+/// every value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct IntervalFields {
     /// The largest field.

@@ -1,12 +1,13 @@
-//! The one encoding of key values to bytes, and its hash. Key files, shard routing and key locks rely on it, so it never
-//! changes: equal values of one key have equal bytes, different values different bytes.
+//! Encodes key values as bytes, and hashes them. Key files, shard routing and key locks rely on this encoding, so it must never
+//! change. Equal values of a key have equal bytes, and different values have different bytes.
 //!
-//! The values follow one another. Integers, dates and times: 8 bytes. Floats: 8 bytes, as f64. Numerics: 32. Intervals: 16.
-//! Booleans: 1. uuids: 16. Text, bytea, json, sparsevec, bit: length u32, bytes. Arrays and vectors: length u32, then for each item a byte,
-//! 0 for NULL, 1 before a value. All big-endian, signed integers with the sign bit flipped.
+//! The values of a key's columns are concatenated. Integers, dates and times take 8 bytes, floats 8 (as f64), numerics 32,
+//! intervals 16, booleans 1 and uuids 16. Text, bytea, json, sparsevec and bit values are a u32 length followed by the bytes.
+//! Arrays and vectors are a u32 length followed by the items, each either the byte 0 for NULL or the byte 1 and its value.
+//! All numbers are big-endian, and signed integers have their sign bit flipped.
 //!
-//! A numeric in the variable-length form has the 32 bytes of [`Fixed::RELEASED`], whatever its scale. If that form has no equal value,
-//! it has 32 bytes that no other value has, and then its own key as bytes.
+//! A numeric in the variable-length form is encoded as the 32 bytes of [`Fixed::RELEASED`], whatever its scale. If that form
+//! cannot represent it exactly, it is encoded as 32 bytes that no other value has, followed by its own key as a byte string.
 
 use crate::numeric::{Fixed, bytes};
 use crate::{Error, Result, SqlState};
@@ -26,13 +27,13 @@ pub struct KeyEncoder<'a> {
 }
 
 impl<'a> KeyEncoder<'a> {
-    /// Of these key columns. An error if a column's type cannot be in a key.
+    /// Creates an encoder for these key columns. Fails if a column's type cannot be part of a key.
     pub fn new(columns: &'a [ArrayRef]) -> Result<KeyEncoder<'a>> {
         let appends = columns.iter().map(|column| append(column)).collect::<Result<_>>()?;
         Ok(KeyEncoder { columns, appends })
     }
 
-    /// Adds the bytes of a row's key to `out`. False, with `out` as it was, if a value is NULL.
+    /// Appends the bytes of a row's key to `out`. If a value is NULL, returns false and leaves `out` unchanged.
     pub fn encode(&self, row: usize, out: &mut Vec<u8>) -> bool {
         if self.columns.iter().any(|column| column.is_null(row)) {
             return false;
@@ -50,7 +51,7 @@ impl std::fmt::Debug for KeyEncoder<'_> {
     }
 }
 
-/// The bytes of a row's key; `None` if a value is NULL. An error if a column's type cannot be in a key.
+/// The bytes of a row's key, or `None` if a value is NULL. Fails if a column's type cannot be part of a key.
 pub fn encode_key(columns: &[ArrayRef], row: usize) -> Result<Option<Vec<u8>>> {
     let mut key = Vec::new();
     Ok(KeyEncoder::new(columns)?.encode(row, &mut key).then_some(key))
@@ -163,7 +164,7 @@ fn append(column: &ArrayRef) -> Result<Append<'_>> {
     })
 }
 
-/// An interval as PostgreSQL compares it: a month has 30 days, a day 24 hours.
+/// An interval's length in nanoseconds, as PostgreSQL compares intervals: a month has 30 days, and a day has 24 hours.
 pub fn interval_nanos(value: IntervalMonthDayNano) -> i128 {
     let days = i128::from(value.months) * 30 + i128::from(value.days);
     days * 86_400_000_000_000 + i128::from(value.nanoseconds)
@@ -173,7 +174,7 @@ fn put_i64(value: i64, out: &mut Vec<u8>) {
     out.extend((value ^ i64::MIN).to_be_bytes());
 }
 
-/// All NaNs are equal, and so are the zeros.
+/// Appends a float. All NaNs get the same bytes, and so do positive and negative zero.
 fn put_f64(value: f64, out: &mut Vec<u8>) {
     let value = if value.is_nan() { f64::NAN } else { value + 0.0 };
     out.extend(value.to_bits().to_be_bytes());

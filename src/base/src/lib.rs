@@ -1,5 +1,5 @@
-//! Vocabulary that every part of Quiver shares: errors with SQLSTATEs, identifiers, SQL types and
-//! the memory budget, room on the disk, and how threads share processors. Knows no other crate of the workspace.
+//! The basic types that every part of Quiver shares: errors with SQLSTATEs, identifiers, SQL types, the memory budget, disk space
+//! accounting and thread scheduling. This crate depends on no other part of Quiver.
 
 mod array_bytes;
 pub mod bits;

@@ -1,6 +1,6 @@
-//! One memory limit for the process. Queries, memtables, index builds and caches reserve from it before they
-//! allocate; past it a reservation fails with 53200 and the caller backs off or gives up. Sessions with quotas see the same
-//! limit through a budget that counts against their quotas, too. Caches use only spare memory, and are evicted when another
+//! The memory budget of the process. Queries, memtables, index builds and caches reserve from it before they allocate. A
+//! reservation beyond the limit fails with 53200, and the caller backs off or gives up. A session with quotas uses a budget that
+//! shares the same limit and also counts against its quotas. Caches use only spare memory, and are evicted when another
 //! reservation needs it.
 
 use crate::{Error, Result, SqlState};
@@ -8,10 +8,10 @@ use parking_lot::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
-/// How often one reservation evicts caches. Another thread can take the freed memory before the reservation does.
+/// The maximum number of times that one reservation evicts caches. Another thread can take the freed memory first.
 const EVICTIONS_MAX: usize = 8;
 
-/// The anonymous memory of this process, which a container's limit cannot reclaim. Only Linux tells it.
+/// The anonymous memory of this process, which a container's limit cannot reclaim. The figure is only available on Linux.
 pub fn resident_bytes() -> Option<u64> {
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
     let kilobytes =
@@ -38,23 +38,23 @@ pub struct MemoryBudget {
 /// A cache whose entries hold reservations and can be dropped at any time. Any thread that reserves memory may call these
 /// methods, so a cache must not reserve memory while it holds its own locks.
 pub trait MemoryCache: Send + Sync {
-    /// The bytes that its entries have reserved.
+    /// The bytes that the cache's entries have reserved.
     fn reserved_bytes(&self) -> usize;
 
-    /// Drops entries of at least `bytes` in all, or every entry if it has fewer.
+    /// Drops entries that total at least `bytes`, or all entries if the cache is smaller than that.
     fn evict(&self, bytes: usize);
 }
 
 /// A limit for a part of the reservations.
 #[derive(Debug)]
 pub struct MemoryQuota {
-    /// Whose it is, as an error names them.
+    /// The holder of the quota, as error messages name it.
     pub holder: String,
-    /// The setting that has the limit.
+    /// The name of the setting that defines the limit.
     pub setting: &'static str,
     /// The limit in bytes.
     pub limit_bytes: usize,
-    /// What the holder has reserved, through any budget.
+    /// The bytes that the holder has reserved, through any budget.
     pub used_bytes: Arc<AtomicUsize>,
 }
 
@@ -69,7 +69,7 @@ impl MemoryQuota {
     }
 }
 
-/// Adds to a counter unless it would pass the limit. The error is its value then.
+/// Adds to a counter unless it would exceed the limit. In that case, the error is the counter's current value.
 fn add_within(used: &AtomicUsize, bytes: usize, limit: usize) -> std::result::Result<(), usize> {
     let mut before = used.load(Ordering::Relaxed);
     loop {
@@ -124,8 +124,8 @@ impl MemoryBudget {
         })
     }
 
-    /// A budget that shares this one's memory, and may pass its limit by a quarter. It is for flushes, which free more than they take,
-    /// and must proceed when other work has taken everything.
+    /// A budget that shares this one's memory, and may exceed its limit by a quarter. It is for flushes, which free more memory
+    /// than they use, and must proceed even when other work has reserved everything.
     pub fn with_overdraft(&self) -> Arc<Self> {
         Arc::new(MemoryBudget {
             limit_bytes: self.limit_bytes.saturating_add(self.limit_bytes / 4),
@@ -148,14 +148,14 @@ impl MemoryBudget {
                 && is_tight(self.used_bytes().saturating_sub(cached()), self.soft_limit_bytes())
     }
 
-    /// Records how much memory the process holds without a reservation. Caches shrink and operators spill to make up for it, for at most
-    /// half of the limit. No reservation is refused because of it.
+    /// Records how much memory the process holds without a reservation. Caches shrink and operators spill to compensate, by
+    /// at most half of the limit. No reservation is refused because of this memory.
     pub fn set_unreserved(&self, bytes: usize) {
         self.unreserved_bytes.store(bytes.min(self.limit_bytes / 2), Ordering::Relaxed);
         self.evict_excess();
     }
 
-    /// The limit for work that can do with less memory.
+    /// The limit for work that can manage with less memory, such as caches and operators that can spill.
     fn soft_limit_bytes(&self) -> usize {
         self.limit_bytes - self.unreserved_bytes.load(Ordering::Relaxed)
     }
@@ -166,7 +166,7 @@ impl MemoryBudget {
         self.caches.lock().push(cache);
     }
 
-    /// The quotas that its reservations count against.
+    /// The quotas that this budget's reservations count against.
     pub fn quotas(&self) -> &[MemoryQuota] {
         &self.quotas
     }
@@ -176,12 +176,12 @@ impl MemoryBudget {
         self.least_limit_bytes().min(self.spill_limit_bytes)
     }
 
-    /// The least of the limit and the quotas, in bytes.
+    /// The smallest of the limit and the quotas, in bytes.
     pub fn least_limit_bytes(&self) -> usize {
         self.quotas.iter().map(|quota| quota.limit_bytes).fold(self.limit_bytes, usize::min)
     }
 
-    /// No limit, for tests and tools.
+    /// A budget without a limit, for tests and tools.
     pub fn unlimited() -> Arc<Self> {
         Self::new(usize::MAX)
     }
@@ -191,7 +191,7 @@ impl MemoryBudget {
         self.limit_bytes
     }
 
-    /// What is reserved now, in bytes.
+    /// The bytes that are currently reserved.
     pub fn used_bytes(&self) -> usize {
         self.used_bytes.load(Ordering::Relaxed)
     }
@@ -220,7 +220,7 @@ impl MemoryBudget {
         }
     }
 
-    /// The limit for the next reservation. The quarter that an overdraft adds is used first, so that it takes nothing from other work.
+    /// The limit for the next reservation. Overdrafts use their extra quarter first, so that they take no memory from other work.
     fn ceiling_bytes(&self) -> usize {
         let overdrawn = if self.has_overdraft { 0 } else { self.overdrawn_bytes.load(Ordering::Relaxed) };
         self.limit_bytes.saturating_add(overdrawn.min(self.limit_bytes / 4))
@@ -236,7 +236,7 @@ impl MemoryBudget {
         self.caches.lock().iter().filter_map(Weak::upgrade).collect()
     }
 
-    /// By how many bytes a reservation of `bytes` would pass the limit.
+    /// The number of bytes by which a reservation of `bytes` would exceed the limit.
     fn shortfall(&self, bytes: usize) -> usize {
         self.used_bytes().saturating_add(bytes).saturating_sub(self.ceiling_bytes())
     }
@@ -250,12 +250,12 @@ impl MemoryBudget {
         }
     }
 
-    /// Adds `bytes` to the count if they fit, after evicting caches if that helps. The error is the count otherwise.
+    /// Adds `bytes` to the used bytes if they fit, after evicting caches if that helps. Otherwise, the error is the used bytes.
     fn add_evicting(&self, bytes: usize) -> std::result::Result<(), usize> {
         for _ in 0..EVICTIONS_MAX {
             let Err(used) = add_within(&self.used_bytes, bytes, self.ceiling_bytes()) else { return Ok(()) };
             let caches = self.live_caches();
-            // A request that fails in any case must not cost the other sessions their caches.
+            // Do not evict the caches of other sessions for a request that would fail anyway.
             if self.shortfall(bytes) > caches.iter().map(|cache| cache.reserved_bytes()).sum() {
                 return Err(used);
             }
@@ -264,14 +264,13 @@ impl MemoryBudget {
         add_within(&self.used_bytes, bytes, self.ceiling_bytes())
     }
 
-    /// A reservation of nothing, to grow later.
+    /// An empty reservation, which can grow later.
     pub fn empty(self: &Arc<Self>) -> Reservation {
         Reservation { budget: self.clone(), bytes: 0 }
     }
 
-    /// A reservation that may pass the limit: for what has been accepted already and must not fail, such as
-    /// applying a committed entry. It passes the limit only when the caches are empty, and new work is then refused until it is
-    /// given back.
+    /// A reservation that may exceed the limit, for work that has already been accepted and must not fail, such as applying a
+    /// committed entry. It exceeds the limit only when the caches are empty, and new work is then refused until it is released.
     pub fn reserve_unchecked(self: &Arc<Self>, bytes: usize) -> Reservation {
         self.add(bytes);
         Reservation { budget: self.clone(), bytes }
@@ -300,7 +299,7 @@ impl MemoryBudget {
     }
 }
 
-/// Reserved bytes; given back when dropped.
+/// Reserved memory, which is released when this value is dropped.
 #[derive(Debug)]
 pub struct Reservation {
     budget: Arc<MemoryBudget>,
@@ -308,9 +307,9 @@ pub struct Reservation {
 }
 
 impl Reservation {
-    /// Reserves `bytes` more, or fails with 53200 and keeps what it had.
+    /// Reserves another `bytes`, or fails with 53200 and leaves the reservation unchanged.
     pub fn try_grow(&mut self, what: &str, bytes: usize) -> Result<()> {
-        // Unchecked reservations may have passed the limit, which is no reason to refuse work that needs nothing.
+        // Unchecked reservations may have exceeded the limit, but that is no reason to refuse work that needs no memory.
         if bytes == 0 {
             return Ok(());
         }
@@ -319,13 +318,13 @@ impl Reservation {
         Ok(())
     }
 
-    /// Takes `bytes` more even past the limit; see [`MemoryBudget::reserve_unchecked`].
+    /// Reserves another `bytes`, even beyond the limit; see [`MemoryBudget::reserve_unchecked`].
     pub fn grow_unchecked(&mut self, bytes: usize) {
         self.budget.add(bytes);
         self.bytes += bytes;
     }
 
-    /// Holds exactly `bytes` from now on, even past the limit.
+    /// Resizes the reservation to exactly `bytes`, even beyond the limit.
     pub fn resize_unchecked(&mut self, bytes: usize) {
         match bytes.checked_sub(self.bytes) {
             Some(0) => {}
@@ -334,12 +333,12 @@ impl Reservation {
         }
     }
 
-    /// Where it was reserved.
+    /// The budget from which the memory was reserved.
     pub fn budget(&self) -> &Arc<MemoryBudget> {
         &self.budget
     }
 
-    /// Gives back `bytes`, at most what is held.
+    /// Releases `bytes`, or the whole reservation if it is smaller.
     pub fn shrink(&mut self, bytes: usize) {
         let bytes = bytes.min(self.bytes);
         if bytes == 0 {
@@ -353,7 +352,7 @@ impl Reservation {
         }
     }
 
-    /// What is held, in bytes.
+    /// The size of the reservation, in bytes.
     pub fn bytes(&self) -> usize {
         self.bytes
     }

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-/// The most bytes in one field of an error or a notice.
+/// The maximum size of one field of an error or a notice.
 const FIELD_BYTES_MAX: usize = 8_000;
 /// The bytes that are kept from the end of a longer field. Many messages give their reason after a quoted value.
 const TAIL_BYTES: usize = 500;

@@ -1,5 +1,5 @@
-//! Arrays whose number of dimensions belongs to the value. A struct carries each: its items as one list, in which the last subscript
-//! varies fastest, and the lengths of its dimensions. An empty array has no dimensions.
+//! Arrays in which each value has its own number of dimensions. A value is an Arrow struct of two lists: its items, with the last
+//! subscript varying fastest, and the lengths of its dimensions. An empty array has no dimensions.
 
 use crate::{Error, Result, SqlState, SqlType};
 use arrow::array::{Array, ArrayRef, AsArray, ListArray, StructArray, UInt32Array};
@@ -9,7 +9,7 @@ use arrow::datatypes::{DataType, Field, Fields, Int32Type};
 use std::ops::Range;
 use std::sync::Arc;
 
-/// The names of the struct's fields, by which it is told from a row.
+/// The names of the struct's fields, which distinguish it from the struct of a row value.
 const FIELD_NAMES: [&str; 2] = ["array items", "array dimensions"];
 
 /// A column of arrays of any dimensions.
@@ -29,7 +29,7 @@ pub struct ArrayPicks {
 }
 
 impl MultiArrays {
-    /// The most dimensions of an array, as in PostgreSQL.
+    /// The maximum number of dimensions of an array, as in PostgreSQL.
     pub const DIMENSIONS_MAX: usize = 6;
 
     /// Reads a column of [`SqlType::MultiArray`], or of an array type whose items may be arrays themselves.
@@ -91,7 +91,7 @@ impl MultiArrays {
         Ok(MultiArrays::new(ListArray::try_new(field, offsets, items, nulls)?, shapes))
     }
 
-    /// 54000 for more dimensions than an array can have.
+    /// Fails with 54000 if `count` exceeds the maximum number of dimensions.
     pub fn check_dimensions(count: usize) -> Result<()> {
         let max = MultiArrays::DIMENSIONS_MAX;
         if count <= max {
@@ -101,7 +101,7 @@ impl MultiArrays {
         Err(Error::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message))
     }
 
-    /// 0A000 for an array of several dimensions where a type or a function takes only one.
+    /// The error 0A000 for a multidimensional array where a type or a function accepts only one dimension.
     pub fn refusal() -> Error {
         Error::unsupported("a multidimensional array in place of a one-dimensional one").with_hint(
             "A column holds multidimensional arrays if its type is written with two pairs of brackets, such as integer[][].",
@@ -147,7 +147,7 @@ impl MultiArrays {
         if self.is_valid(row) { &lengths[places(&self.dimensions, row)] } else { &[] }
     }
 
-    /// The arrays as lists; 0A000 if one has several dimensions.
+    /// Returns the arrays as lists. Fails with 0A000 if an array has several dimensions.
     pub fn one_dimensional(self) -> Result<ListArray> {
         match (0..self.items.len()).all(|row| self.dimensions(row).len() <= 1) {
             true => Ok(self.items),

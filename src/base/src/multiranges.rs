@@ -1,12 +1,12 @@
 //! Values of multirange types: sorted lists of ranges that neither overlap nor touch.
 //!
-//! The stored bytes are the keys of the ranges and a terminator, which sort as the multiranges do. A `nummultirange` is followed by the
-//! scales of its bounds.
+//! The stored bytes are the keys of the ranges and a terminator, which sort as the multiranges do. A `nummultirange` is
+//! followed by the scales of its bounds.
 
 use crate::ranges::{Cut, Range, RangeKind};
 use crate::{Error, Result};
 
-/// Sorts before the first byte of any range, so that a multirange comes before those that begin with it.
+/// The terminator. It sorts before the first byte of any range, so a multirange sorts before longer ones that begin with it.
 const END: u8 = 0;
 
 /// The lower and the upper cut of each range.
@@ -31,12 +31,12 @@ impl FromIterator<Range> for Multirange {
 }
 
 impl Multirange {
-    /// Its ranges, in order.
+    /// The ranges, in order.
     pub fn ranges(&self) -> impl ExactSizeIterator<Item = Range> {
         self.0.iter().map(|cuts| Range(Some(cuts.clone())))
     }
 
-    /// The smallest range that contains it.
+    /// The smallest range that contains the multirange.
     pub fn span(&self) -> Range {
         let ends = self.0.first().zip(self.0.last());
         ends.map_or(Range(None), |([lower, _], [_, upper])| Range::between(lower, upper))
@@ -59,7 +59,7 @@ impl Multirange {
         self.intersection(&ends.zip(starts).map(|(lower, upper)| Range::between(lower, upper)).collect())
     }
 
-    /// Whether it has no element.
+    /// Whether the multirange has no elements.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

@@ -1,5 +1,5 @@
-//! Values of `inet` and `cidr`. Their stored bytes are equal and sort as the values do: the IP version, the network's address, the
-//! length of the mask, and the host's address.
+//! Values of `inet` and `cidr`. The stored bytes compare and sort as the values do. They consist of the IP version, the network's
+//! address, the length of the mask, and the host's address.
 
 use crate::{Error, Result};
 use std::net::{Ipv4Addr, Ipv6Addr};
@@ -7,7 +7,7 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 /// An IP address with the length of its netmask.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Network {
-    /// Whether the address is of IPv6.
+    /// Whether this is an IPv6 address.
     pub is_v6: bool,
     /// The address, in the lowest [`Network::width`] bits.
     pub address: u128,

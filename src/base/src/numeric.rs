@@ -20,9 +20,9 @@ use crate::{Error, Result, SqlState};
 use num_bigint::{BigInt, Sign};
 use std::cmp::Ordering;
 
-/// The most digits before the decimal point.
+/// The maximum number of digits before the decimal point.
 pub const WHOLE_DIGITS_MAX: u32 = 131_072;
-/// The most digits after the decimal point.
+/// The maximum number of digits after the decimal point.
 pub const SCALE_MAX: u32 = 16_383;
 /// The largest scale that a rounded result gets, such as a quotient or a logarithm.
 pub const RESULT_SCALE_MAX: u32 = 1_000;
@@ -42,9 +42,9 @@ const POWERS: [u128; 39] = {
 pub enum Numeric {
     /// `-Infinity`.
     NegativeInfinity,
-    /// The digits without the decimal point, and how many of them stand after it.
+    /// The digits without the decimal point, and the scale, which is the number of digits after the point.
     Small(i128, u32),
-    /// The same for digits that an `i128` does not hold.
+    /// Like `Small`, for digits that do not fit in an `i128`.
     Large(Box<BigInt>, u32),
     /// `Infinity`.
     Infinity,
@@ -52,20 +52,20 @@ pub enum Numeric {
     NaN,
 }
 
-/// Which neighbour replaces a number that has too many digits.
+/// The direction in which a number with too many digits is rounded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rounding {
-    /// The nearer one. A half is rounded away from zero.
+    /// To the nearest value. A half is rounded away from zero.
     Nearest,
-    /// The smaller one.
+    /// Towards negative infinity.
     Floor,
-    /// The greater one.
+    /// Towards positive infinity.
     Ceiling,
-    /// The one nearer to zero.
+    /// Towards zero.
     Truncate,
 }
 
-/// 22003 for a number with more digits than the type has.
+/// The error 22003 for a number with more digits than the type allows.
 pub fn overflow() -> Error {
     Error::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "value overflows numeric format")
 }
@@ -78,13 +78,13 @@ pub fn ten_to(exponent: u32) -> BigInt {
     }
 }
 
-/// `digits` with some zeros appended, if an `i128` holds that.
+/// `digits` with `zeros` zeros appended, if the result fits in an `i128`.
 #[inline]
 fn with_zeros(digits: i128, zeros: u32) -> Option<i128> {
     if zeros == 0 { Some(digits) } else { digits.checked_mul(*POWERS.get(zeros as usize)? as i128) }
 }
 
-/// The quotient and the remainder. Most operands have 64 bits, for which the processor has an instruction.
+/// The quotient and the remainder. Most operands fit in 64 bits, for which the CPU has a division instruction.
 #[inline]
 fn div_rem(dividend: u128, divisor: u128) -> (u128, u128) {
     if let (Ok(dividend), Ok(divisor)) = (u64::try_from(dividend), u64::try_from(divisor)) {
@@ -232,7 +232,7 @@ impl Numeric {
         Some(i64::from(log) - i64::from(*scale))
     }
 
-    /// The value as a `numeric(precision, scale)` stores it; 22003 if it does not fit.
+    /// The value as a `numeric(precision, scale)` stores it. Fails with 22003 if it does not fit.
     pub fn constrained(&self, precision: u16, scale: i16) -> Result<Numeric> {
         let rounded = self.rounded(scale.into(), Rounding::Nearest);
         let whole = i64::from(precision) - i64::from(scale);
@@ -250,7 +250,7 @@ impl Numeric {
             .with_detail(format!("A field with precision {precision}, scale {scale} {problem}.")))
     }
 
-    /// 22003 if the number has more digits before or after the decimal point than the type allows.
+    /// Fails with 22003 if the number has more digits before or after the decimal point than the type allows.
     #[inline]
     pub fn check_limits(&self) -> Result<()> {
         let is_too_long = match self {
@@ -295,7 +295,7 @@ impl Numeric {
         }
     }
 
-    /// The bytes that the value owns outside itself.
+    /// The bytes that the value has allocated on the heap.
     pub fn heap_bytes(&self) -> usize {
         match self {
             Numeric::Large(digits, _) => size_of::<BigInt>() + (digits.bits() / 8) as usize,

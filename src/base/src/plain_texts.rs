@@ -1,4 +1,5 @@
-//! The text forms of `money`, `pg_lsn` and MAC addresses, which depend on no setting. The messages about duplicate keys need them too.
+//! The text forms of `money`, `pg_lsn` and MAC addresses, which depend on no setting. The messages about duplicate keys
+//! need them too.
 
 use crate::{Error, Result, SqlState};
 
@@ -14,7 +15,7 @@ pub fn parse_lsn(text: &str) -> Result<u64> {
     })
 }
 
-/// The text of such a position.
+/// Formats a position in PostgreSQL's log.
 pub fn show_lsn(lsn: u64) -> String {
     format!("{:X}/{:X}", lsn >> 32, lsn & 0xffff_ffff)
 }
@@ -35,7 +36,7 @@ pub fn money_text(cents: i64) -> String {
     format!("{text}.{:02}", cents.unsigned_abs() % 100)
 }
 
-/// The bytes of a `macaddr` or a `macaddr8`, such as `08:00:2b:01:02:03`.
+/// Formats a `macaddr` or a `macaddr8`, such as `08:00:2b:01:02:03`.
 pub fn mac_address_text(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().join(":")
 }

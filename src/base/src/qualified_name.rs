@@ -1,8 +1,8 @@
-//! Reads a qualified name from a string, as the input functions of `regclass` and its kin do.
+//! Parses a qualified name from a string, as the input functions of `regclass` and similar types do.
 
 use crate::{Error, Result, SqlState};
 
-/// A possibly qualified name in SQL's spelling: parts folded to lower case unless quoted.
+/// Splits a possibly qualified SQL name into its parts. A part is folded to lower case unless it is quoted.
 pub fn split_name(text: &str) -> Result<Vec<String>> {
     let bad = || Error::new(SqlState::INVALID_NAME, format!("invalid name syntax: \"{text}\""));
     let mut parts = Vec::new();

@@ -16,8 +16,8 @@ pub enum RangeKind {
     Defined(Box<DefinedRange>),
 }
 
-/// A user-defined range type. Its oid encodes the subtype, so that polymorphic calls are resolved without the catalog. The next three oids
-/// are those of its arrays, its multiranges and their arrays.
+/// A user-defined range type. Its oid encodes the subtype, so that polymorphic calls are resolved without the catalog. The
+/// next three oids are those of its arrays, its multiranges and their arrays.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct DefinedRange {
     /// The oid of the range type.
@@ -66,7 +66,7 @@ impl DefinedRange {
         Some(if oid == range { SqlType::Range(kind) } else { SqlType::Multirange(kind) })
     }
 
-    /// The field metadata of the one of the two types that has an oid.
+    /// The field metadata of the range type or of the multirange type, whichever has this oid.
     pub(crate) fn metadata(&self, oid: u32) -> String {
         format!("range\0{oid}\0{}\0", self.names.join("\0"))
     }

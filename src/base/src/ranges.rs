@@ -1,8 +1,8 @@
 //! Values of range types.
 //!
-//! A bound is a cut between elements: just before a value, just after it, or beyond all values. A range holds everything between two
-//! cuts, so every operator only compares cuts. The stored bytes are the two cuts, which sort as the ranges do. A `numrange` is
-//! followed by the scales of its bounds.
+//! A bound is a cut between elements: just before a value, just after it, or beyond all values. A range holds everything
+//! between two cuts, so every operator only compares cuts. The stored bytes are the two cuts, which sort as the ranges do.
+//! A `numrange` is followed by the scales of its bounds.
 
 use crate::numeric::bytes as numeric;
 pub use crate::range_kinds::{DefinedRange, RangeKind};
@@ -244,7 +244,8 @@ impl Cut {
 }
 
 impl Range {
-    /// The range with a lower and an upper bound, of which `None` is unbounded; 22000 if they are in the wrong order.
+    /// Creates a range from its lower and upper bound, where `None` means unbounded. Fails with 22000 if the lower bound
+    /// is greater than the upper bound.
     pub fn new(
         kind: &RangeKind,
         [lower, upper]: [Option<Element>; 2],
@@ -277,7 +278,7 @@ impl Range {
         [matches!(self.0, Some([Cut::At(_, false), _])), matches!(self.0, Some([_, Cut::At(_, true)]))]
     }
 
-    /// The text form, given the texts of the bounds. That of a missing bound is ignored.
+    /// The text form, given the texts of the bounds. The text for a missing bound is ignored.
     pub fn text(&self, bounds: [&str; 2]) -> String {
         if self.0.is_none() {
             return "empty".to_owned();

@@ -1,24 +1,24 @@
-//! The type of rows as values, and the Arrow structs that carry them.
+//! The types of row values (records), and the Arrow structs that carry them.
 
 use crate::SqlType;
 use arrow::datatypes::Fields;
 use serde::{Deserialize, Serialize};
 
-/// Metadata key of a row's first field: the oid of the type of such rows, if that has a name.
+/// The metadata key on a row's first field that holds the oid of the row type, if the type has a name.
 const ROW_TYPE_KEY: &str = "quiver.row";
 
-/// The type of rows as values.
+/// The type of a row value.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct RecordType {
     /// The type's oid, if it has a name: a composite type, or the type of a relation's rows.
     pub oid: Option<u32>,
-    /// Names and types.
+    /// The name and the type of each field.
     #[serde(with = "stored_fields")]
     pub fields: Vec<(String, SqlType)>,
 }
 
 impl RecordType {
-    /// The Arrow fields. The first says what the type is called, as metadata of a value's own field gets lost on its way.
+    /// The Arrow fields. The first field carries the type's oid, because the metadata of the enclosing field can get lost.
     pub(crate) fn arrow_fields(&self) -> Fields {
         let named = |(at, (name, ty)): (usize, &(String, SqlType))| {
             let field = ty.field(name, true);

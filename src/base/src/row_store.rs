@@ -7,10 +7,11 @@ use arrow::record_batch::RecordBatch;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// By default, a store keeps this share of the memory limit in memory. A statement can have several stores, and copies their rows.
+/// By default, a store keeps this share of the memory limit in memory. A statement can have several stores, and copies
+/// their rows.
 const MEMORY_SHARE: usize = 8;
-/// A file is full at this size, or at this share of all rows if that is more. It is removed once its batches have been taken, so a
-/// statement that moves them into a table does not need their disk space twice.
+/// A file is full at this size, or at this share of all rows if that is more. It is removed once its batches have been
+/// taken, so a statement that moves them into a table does not need their disk space twice.
 const FILE_BYTES_MIN: usize = if cfg!(test) { 4_096 } else { 64 << 20 };
 const FILE_SHARE: usize = 8;
 
@@ -38,7 +39,7 @@ enum Entry {
 }
 
 impl RowStore {
-    /// An empty store. Without `files`, it fails with 53200 when memory runs out, and names its rows by `what`.
+    /// Creates an empty store. Without `files`, it fails with 53200 when memory runs out. `what` names the rows in that error.
     pub fn new(memory: &Arc<MemoryBudget>, what: &'static str, files: Option<TemporaryFiles>) -> RowStore {
         let memory_bytes_max = memory.spill_limit_bytes() / MEMORY_SHARE;
         RowStore {
@@ -71,7 +72,7 @@ impl RowStore {
             Some(files) => {
                 let files = files.clone();
                 let Err(refusal) = self.write(&files, &batch) else { return Ok(()) };
-                // A full disk must not stop a statement for which there is enough memory, least of all a DELETE.
+                // A full disk must not stop a statement for which there is enough memory, especially not a DELETE.
                 self.memory.try_grow(self.what, bytes).map_err(|_| refusal)?;
             }
         }
@@ -89,7 +90,7 @@ impl RowStore {
         writer.write(&crate::with_compact_views(batch)?)?;
         self.entries.push(Entry::InFile(file.clone(), file.append(&writer.into_inner()?)?));
         self.has_spilled = true;
-        // The file is there to relieve the memory, so this must not be refused.
+        // The batch was spilled to relieve memory pressure, so this small reservation must not fail.
         self.memory.grow_unchecked(size_of::<Entry>());
         Ok(())
     }
@@ -104,7 +105,7 @@ impl RowStore {
         self.entries.is_empty()
     }
 
-    /// The rows of all batches that have been added.
+    /// The number of rows in all batches that have been added.
     pub fn row_count(&self) -> usize {
         self.rows
     }
@@ -150,7 +151,7 @@ impl RowStore {
         (0..self.len()).map(|position| self.get(position))
     }
 
-    /// The same, but the memory of each batch is released when it is reached.
+    /// Consumes the store and returns all batches. The memory of each batch is released when it is reached.
     pub fn into_batches(mut self) -> impl Iterator<Item = Result<RecordBatch>> + Send {
         (0..self.len()).map(move |position| self.take(position))
     }

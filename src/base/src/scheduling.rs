@@ -1,30 +1,30 @@
-//! How the system shares processors out among threads: who goes first where there are fewer of them than work. Knows not what the threads do.
-//! Where the system knows nothing of it, or does not allow it, threads go on as they were.
+//! Gives the operating system's scheduler hints about which threads should run first when there is more work than CPUs.
+//! If the system does not support or allow a hint, the thread keeps its current scheduling.
 
 use std::cell::Cell;
 
-/// The address space for the stack of a thread that may evaluate a statement's expressions, which are walked recursively. The parser
-/// refuses a statement that needs more. Only the part that is used takes memory.
+/// The address space for the stack of a thread that may evaluate a statement's expressions, which are walked recursively.
+/// The parser refuses a statement that needs more. Only the part that is used takes memory.
 pub const STACK_BYTES: usize = 64 << 20;
 
-/// How long a thread may go on while others wait that have woken up.
+/// The length of a thread's time slice: how long it may keep running while other threads that have woken up are waiting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Turns {
-    /// As the system thinks best.
+    /// The system's default time slice.
     Usual,
-    /// Long ones, which threads with turns as usual may interrupt in return as soon as they wake up: for writes beside searches, whose
-    /// fraction of a millisecond is longer than a search. The share of the processors is the same. Threads that this one starts have usual
-    /// turns.
+    /// A long time slice. In return, threads with the default slice may preempt this thread as soon as they wake up. This is for
+    /// writes that run concurrently with searches, because a write's fraction of a millisecond is longer than a whole search.
+    /// The thread's share of CPU time does not change. Threads that it starts get the default slice.
     Long,
 }
 
 thread_local! {
-    /// What this thread has.
+    /// This thread's current time slice.
     static TURNS: Cell<Turns> = const { Cell::new(Turns::Usual) };
     static MAY_BLOCK: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Says that this thread may block for a short time, although it runs async code: nothing but a few sessions is on it.
+/// Allows this thread to block for a short time although it runs async code, because it serves only a few sessions.
 pub fn allow_blocking() {
     MAY_BLOCK.set(true);
 }
@@ -34,12 +34,12 @@ pub fn may_block() -> bool {
     MAY_BLOCK.get()
 }
 
-/// A thread that yields to all others, as do those that it starts: what nobody waits for.
+/// Lowers the priority of this thread and of the threads that it starts. This is for work that no client is waiting for.
 pub fn yield_to_others() {
     system::set_nice();
 }
 
-/// Says which turns this thread is to have from now on. Costs nothing where it has them.
+/// Sets this thread's time slice. The call makes no system call if the thread already has that slice.
 pub fn take_turns(turns: Turns) {
     if TURNS.replace(turns) != turns {
         system::set_turns(turns);
@@ -51,14 +51,15 @@ mod system {
     use super::Turns;
     use std::mem;
 
-    /// Nanoseconds; the scheduler's own is about three million (EEVDF, Linux 6.12 and later; before, there is none of a thread's own).
+    /// The long time slice, in nanoseconds. The scheduler's default is about 3 ms. Only EEVDF in Linux 6.12 and later supports a
+    /// slice for an individual thread.
     pub(super) const LONG: u64 = 20_000_000;
     const USUAL: u64 = 0;
-    /// A thread gets a tenth of what one at 0 gets beside it.
+    /// The nice value of a low-priority thread, which gets a tenth of the CPU time of a competing thread at nice 0.
     const YIELDING: libc::c_int = 10;
 
     pub(super) fn set_nice() {
-        // SAFETY: it reads three numbers; 0 is this thread.
+        // SAFETY: the call takes only three integers. The id 0 means this thread.
         unsafe { libc::setpriority(libc::PRIO_PROCESS, 0, YIELDING) };
     }
 
@@ -66,7 +67,7 @@ mod system {
         if let Some(mut attributes) = attributes() {
             attributes.sched_runtime = if turns == Turns::Long { LONG } else { USUAL };
             attributes.sched_flags |= libc::SCHED_FLAG_RESET_ON_FORK as u64;
-            // SAFETY: it reads a structure of the size that it names; 0 is this thread.
+            // SAFETY: the kernel reads only the structure, whose `size` field gives its length. The id 0 means this thread.
             unsafe { libc::syscall(libc::SYS_sched_setattr, 0, &raw const attributes, 0) };
         }
     }
@@ -74,9 +75,9 @@ mod system {
     /// This thread's scheduling attributes, if it has a time-sharing policy and not a real-time one.
     pub(super) fn attributes() -> Option<libc::sched_attr> {
         let size = size_of::<libc::sched_attr>() as u32;
-        // SAFETY: numbers only, for which zero is a value.
+        // SAFETY: the structure contains only integers, for which zero is a valid value.
         let mut attributes: libc::sched_attr = unsafe { mem::zeroed() };
-        // SAFETY: it writes as many bytes as it is told that there are; 0 is this thread.
+        // SAFETY: the kernel writes at most `size` bytes, which is the size of the structure. The id 0 means this thread.
         let failed = unsafe { libc::syscall(libc::SYS_sched_getattr, 0, &raw mut attributes, size, 0) };
         let usual =
             [libc::SCHED_OTHER, libc::SCHED_BATCH].contains(&(attributes.sched_policy as libc::c_int));
@@ -105,7 +106,7 @@ mod tests {
         std::thread::spawn(|| {
             let usual = turns();
             take_turns(Turns::Long);
-            // Zero on systems where a thread has no turns of its own.
+            // The value is zero on systems that have no time slices for individual threads.
             let long = turns();
             assert!(long == system::LONG || long == usual, "{long}");
             assert_eq!(std::thread::spawn(turns).join().unwrap(), usual);

@@ -3,8 +3,8 @@
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// A password, verifier, key or token. It has no `Display`, and its `Debug` output is a placeholder, so the only way to its value is
-/// [`Secret::expose`]. It is serialized exactly as the value inside it.
+/// A password, verifier, key or token. It has no `Display`, and its `Debug` output is a placeholder, so the only way to its
+/// value is [`Secret::expose`]. It is serialized exactly as the value inside it.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Secret<T>(T);
@@ -36,8 +36,9 @@ impl From<String> for Secret<String> {
 
 /// Implements `Debug` for a type by printing only its name.
 ///
-/// DataFusion formats plans and expressions with `{:?}` in its errors. Every type that a function, table provider or plan node can hold, and
-/// that leads to the catalog, to sessions or to stored rows, uses this macro instead of deriving `Debug`.
+/// DataFusion formats plans and expressions with `{:?}` in its errors. Every type that a function, table provider or plan
+/// node can hold, and that leads to the catalog, to sessions or to stored rows, uses this macro instead of deriving
+/// `Debug`.
 #[macro_export]
 macro_rules! opaque_debug {
     ($name:ident) => {

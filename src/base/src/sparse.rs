@@ -1,16 +1,16 @@
-//! How a `sparsevec` value is carried: its dimension u32, how many elements are not zero u32, their 0-based positions
-//! u32 each in ascending order, their values f32 each; little-endian. Zeros are never stored, so equal values have equal
+//! The encoding of `sparsevec` values: the dimension (u32), the number of non-zero elements (u32), their 0-based positions in
+//! ascending order (u32 each), and their values (f32 each), all little-endian. Zeros are never stored, so equal values have equal
 //! bytes.
 
 use crate::{Error, Result};
 use std::cmp::Ordering;
 
-/// The most elements that are not zero, as in pgvector.
+/// The maximum number of non-zero elements, as in pgvector.
 pub const NNZ_MAX: usize = 16_000;
 
 const HEADER: usize = 8;
 
-/// A value in its bytes.
+/// A sparse vector that borrows its encoded bytes.
 #[derive(Clone, Copy, Debug)]
 pub struct SparseRef<'a> {
     dim: u32,
@@ -19,7 +19,7 @@ pub struct SparseRef<'a> {
 }
 
 impl<'a> SparseRef<'a> {
-    /// Reads what [`encode`] wrote; XX001 if the lengths do not fit together.
+    /// Reads the output of [`encode`]. Fails with XX001 if the lengths are inconsistent.
     pub fn read(bytes: &'a [u8]) -> Result<SparseRef<'a>> {
         let corrupt = || Error::corrupt("a sparsevec of the wrong length");
         let (header, rest) = bytes.split_at_checked(HEADER).ok_or_else(corrupt)?;
@@ -32,12 +32,12 @@ impl<'a> SparseRef<'a> {
         Ok(SparseRef { dim, indices, values })
     }
 
-    /// Dimensions.
+    /// The number of dimensions.
     pub fn dim(&self) -> u32 {
         self.dim
     }
 
-    /// Elements that are not zero.
+    /// The number of non-zero elements.
     pub fn nnz(&self) -> usize {
         self.indices.len() / 4
     }
@@ -58,7 +58,7 @@ impl<'a> SparseRef<'a> {
         (0..this.nnz()).map(move |at| (this.index(at), this.value(at)))
     }
 
-    /// pgvector's order: as if all elements were there, then the smaller dimension first.
+    /// Compares in pgvector's order: element by element as for dense vectors, and then the smaller dimension first.
     pub fn compare(&self, other: &SparseRef<'_>) -> Ordering {
         let sign = |value: f32| if value < 0.0 { Ordering::Less } else { Ordering::Greater };
         let common = self.nnz().min(other.nnz());
@@ -87,7 +87,7 @@ fn word(bytes: &[u8], at: usize) -> u32 {
     u32::from_le_bytes([bytes[start], bytes[start + 1], bytes[start + 2], bytes[start + 3]])
 }
 
-/// The bytes of a value. The elements are in ascending order, inside the dimension, finite and not zero.
+/// Encodes a value. The elements must be in ascending order of position, within the dimension, finite and not zero.
 pub fn encode(dim: u32, elements: &[(u32, f32)]) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(HEADER + elements.len() * 8);
     bytes.extend(dim.to_le_bytes());

@@ -23,10 +23,10 @@ enum Stored {
     Plain(SqlType),
 }
 
-/// Writes one.
+/// Serializes a type, including its precision and interval fields.
 ///
 /// # Errors
-/// What the serializer says.
+/// Returns any error of the serializer.
 pub fn serialize<S: Serializer>(ty: &SqlType, serializer: S) -> Result<S::Ok, S::Error> {
     let stored = match (ty, ty.precision()) {
         (SqlType::Interval(Some(modifier)), precision) if modifier.fields.is_some() => {
@@ -39,10 +39,10 @@ pub fn serialize<S: Serializer>(ty: &SqlType, serializer: S) -> Result<S::Ok, S:
     stored.serialize(serializer)
 }
 
-/// Reads one.
+/// Deserializes a type, including its precision and interval fields.
 ///
 /// # Errors
-/// What the deserializer says.
+/// Returns any error of the deserializer, or an error if an array's type is unknown.
 pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<SqlType, D::Error> {
     Ok(match Stored::deserialize(deserializer)? {
         Stored::WithFields { modifier, .. } => SqlType::Interval(Some(modifier)),

@@ -1,4 +1,5 @@
-//! Files for the rows that a statement cannot keep in memory. They have no names, so neither a cancel nor a crash leaves one behind.
+//! Files for the rows that a statement cannot keep in memory. They have no names, so neither a cancel nor a crash leaves
+//! one behind.
 
 use crate::{DiskSpace, Error, Result, SqlState};
 use std::fs::File;
@@ -49,8 +50,8 @@ impl TemporaryFile {
         self.write_at(place.start, bytes).map(|()| place)
     }
 
-    /// Counts more bytes at the end of the file, which the caller then writes. Fails with 53400 beyond the session's limit, and with
-    /// 53100 at the disk's reserve.
+    /// Counts more bytes at the end of the file, which the caller then writes. Fails with 53400 beyond the session's limit,
+    /// and with 53100 at the disk's reserve.
     pub fn extend(&self, count: u64) -> Result<Range<u64>> {
         let TemporaryFiles { disk, session_bytes, limit_bytes } = &self.bytes.owner;
         if let Some(limit) = limit_bytes.filter(|it| session_bytes.load(Ordering::Relaxed) + count > *it) {

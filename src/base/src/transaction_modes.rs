@@ -1,12 +1,12 @@
 //! The isolation levels and lock modes that statements can ask for.
 
-/// How much of others' commits a transaction sees.
+/// The isolation level, which determines which commits of other transactions a transaction sees.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum Isolation {
-    /// A snapshot per statement; waits for locked rows and then sees their new versions.
+    /// Each statement has its own snapshot. It waits for locked rows and then sees their new versions.
     #[default]
     ReadCommitted,
-    /// One snapshot; the first committer wins, the other gets 40001.
+    /// The transaction has one snapshot. In a write conflict, the first committer wins and the other fails with 40001.
     RepeatableRead,
     /// One snapshot, and the commit fails with 40001 if another serializable transaction has changed the rows that were read.
     Serializable,
@@ -72,7 +72,7 @@ impl RowLock {
 /// What to do about a row that another transaction has locked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum LockWait {
-    /// Wait for it.
+    /// Wait until the lock is released.
     Block,
     /// SKIP LOCKED.
     Skip,

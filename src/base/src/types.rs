@@ -39,7 +39,7 @@ pub enum SqlType {
     Bpchar(Option<u32>),
     Bytea,
     Date,
-    /// With the digits of its seconds that are kept, as those below; serialized without: see [`crate::stored_type`].
+    /// The precision is the number of fractional digits, as in the next three types. Only [`crate::stored_type`] serializes it.
     Time(#[serde(skip)] Option<u8>),
     Timestamp(#[serde(skip)] Option<u8>),
     Timestamptz(#[serde(skip)] Option<u8>),
@@ -74,12 +74,12 @@ pub enum SqlType {
     Regoperator,
     Int2Vector,
     OidVector,
-    /// A literal whose type nobody has said yet.
+    /// A literal whose type has not been determined yet.
     Unknown,
     Void,
     /// A row.
     Record(Box<RecordType>),
-    /// One of named values, carried by numbers in their order.
+    /// An enum type, carried by numbers that sort in the order of the labels.
     Enum(Box<EnumType>),
     /// The lexemes of a document, carried by the bytes that the crate `text` defines.
     Tsvector,
@@ -105,8 +105,8 @@ pub enum SqlType {
     Timetz(#[serde(skip)] Option<u8>),
     /// Carried by the bytes of [`crate::Hstore`].
     Hstore,
-    /// An array in which each value has its own number of dimensions, carried as [`crate::MultiArrays`]. To clients it is the same type
-    /// as [`SqlType::Array`], whose values have one dimension for each level of nesting.
+    /// An array in which each value has its own number of dimensions, carried as [`crate::MultiArrays`]. To clients it is
+    /// the same type as [`SqlType::Array`], whose values have one dimension for each level of nesting.
     MultiArray(Box<SqlType>),
     /// Carried by the bytes of [`crate::Multirange`].
     Multirange(RangeKind),
@@ -127,14 +127,14 @@ pub enum SqlType {
 }
 
 impl SqlType {
-    /// The most dimensions of a vector, as in pgvector.
+    /// The maximum number of dimensions of a vector, as in pgvector.
     pub const VECTOR_DIM_MAX: u16 = 16_000;
-    /// The most dimensions of a sparsevec, as in pgvector.
+    /// The maximum number of dimensions of a sparsevec, as in pgvector.
     pub const SPARSEVEC_DIM_MAX: u32 = 1_000_000_000;
     /// The longest bit string that a column can be declared for, as in PostgreSQL.
     pub const BIT_LENGTH_MAX: u32 = 83_886_080;
 
-    /// The Arrow type that carries it.
+    /// The Arrow type that carries values of this type.
     pub fn arrow_type(&self) -> DataType {
         match self {
             SqlType::Bool => DataType::Boolean,
@@ -228,8 +228,8 @@ impl SqlType {
         matches!(self, SqlType::Array(_) | SqlType::MultiArray(_))
     }
 
-    /// The [`SqlType::MultiArray`] with the items of this array type. There is none for vectors, bit strings and items that refer to the
-    /// catalog.
+    /// The [`SqlType::MultiArray`] with the items of this array type. There is none for vectors, bit strings and items that
+    /// refer to the catalog.
     pub fn with_any_dimensions(&self) -> Option<SqlType> {
         use SqlType::{
             Bit, Enum, Halfvec, Int2Vector, OidVector, Record, Sparsevec, Unknown, Varbit, Vector,
@@ -275,7 +275,7 @@ impl SqlType {
             || matches!(self, SqlType::Lsn | SqlType::Snapshot | SqlType::TxidSnapshot)
     }
 
-    /// The digits of its seconds that a type of times keeps, if it says so.
+    /// The number of fractional digits of seconds that a time, timestamp or interval type keeps, if the type specifies it.
     pub fn precision(&self) -> Option<u8> {
         match self {
             SqlType::Time(p) | SqlType::Timetz(p) | SqlType::Timestamp(p) | SqlType::Timestamptz(p) => *p,
@@ -292,12 +292,12 @@ impl SqlType {
         }
     }
 
-    /// Whether this is a type of times with a precision or fields.
+    /// Whether this is a time, timestamp or interval type with a precision or fields.
     pub fn has_time_modifier(&self) -> bool {
         self.precision().is_some() || self.interval_fields().is_some()
     }
 
-    /// A type of times with other digits of its seconds; whatever else as it is. An interval loses its fields.
+    /// Sets the precision of a time, timestamp or interval type. An interval loses its fields. Other types are unchanged.
     pub fn with_precision(self, precision: Option<u8>) -> SqlType {
         match self {
             SqlType::Time(_) => SqlType::Time(precision),
@@ -309,7 +309,7 @@ impl SqlType {
         }
     }
 
-    /// A field of this type, with its SQL type in the metadata where Arrow's type does not say it.
+    /// An Arrow field of this type. The metadata holds the SQL type if the Arrow type does not determine it.
     pub fn field(&self, name: &str, nullable: bool) -> Field {
         let field = Field::new(name, self.arrow_type(), nullable);
         if Self::from_arrow(field.data_type()).as_ref() == Some(self) {
@@ -318,7 +318,7 @@ impl SqlType {
         field.with_metadata(HashMap::from([(SQL_TYPE_KEY.to_owned(), self.metadata())]))
     }
 
-    /// What the metadata of a field says of the type, for [`SqlType::parse`] to read back.
+    /// The text that describes the type in a field's metadata. [`SqlType::parse`] reads it back.
     pub fn metadata(&self) -> String {
         match self {
             SqlType::Enum(it) => it.metadata(),
@@ -329,8 +329,8 @@ impl SqlType {
         }
     }
 
-    /// The SQL type of a field: its metadata if it has some, else what the Arrow type stands for.
-    /// `None` for Arrow types that no SQL type is carried by.
+    /// The SQL type of a field, from its metadata if it has any, and otherwise from its Arrow type.
+    /// Returns `None` for Arrow types that do not carry any SQL type.
     pub fn of_field(field: &Field) -> Option<SqlType> {
         if let Some(ty) = field.metadata().get(SQL_TYPE_KEY).and_then(|text| SqlType::parse(text)) {
             return Some(ty);
@@ -382,7 +382,7 @@ impl SqlType {
         })
     }
 
-    /// Reads back what field metadata says: the display form, but of enums. Not a parser for SQL.
+    /// Parses field metadata, which is the display form except for enums, user-defined ranges and `MultiArray`. Not a SQL parser.
     pub fn parse(text: &str) -> Option<SqlType> {
         if let Some(item) = text.strip_suffix("[]") {
             return Some(SqlType::Array(Box::new(SqlType::parse(item)?)));
@@ -664,7 +664,7 @@ mod tests {
         {
             let bytes = rmp_serde::to_vec_named(&Column(ty.clone())).unwrap_or_default();
             assert_eq!(read(&bytes), Some(Column(ty.clone())));
-            // What was stored before there were digits is the type itself.
+            // Releases without precisions stored the plain type, which must still be readable.
             let plain = ty.with_precision(None);
             let bytes = rmp_serde::to_vec_named(&plain).unwrap_or_default();
             assert_eq!(read(&bytes), Some(Column(plain)));

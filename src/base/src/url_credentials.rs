@@ -1,10 +1,11 @@
 //! Finds credentials in URLs, so that they can be refused and kept out of messages, logs and statistics.
 //!
-//! Stores take their credentials from the environment. Any user information or query in the URL of a store is therefore treated as a secret.
+//! Stores take their credentials from the environment. Any user information or query in the URL of a store is therefore
+//! treated as a secret.
 
 use std::borrow::Cow;
 
-/// What is shown in place of a secret.
+/// The text that is shown in place of a secret.
 const HIDDEN: &str = "***";
 const STORE_SCHEMES: [&str; 5] = ["s3", "s3a", "gs", "az", "file"];
 
@@ -40,8 +41,8 @@ pub fn redact_urls(text: &str) -> Cow<'_, str> {
     redact_where(text, |_| true)
 }
 
-/// Redacts the URLs of object stores in a statement or a log line. URLs of other schemes are ordinary data and stay as they are, unless the text
-/// speaks of a backup or a restore: users also try `https://` URLs with a signature there.
+/// Redacts the URLs of object stores in a statement or a log line. URLs of other schemes are ordinary data and stay as they
+/// are, unless the text speaks of a backup or a restore: users also try `https://` URLs with a signature there.
 pub fn redact_store_urls(text: &str) -> Cow<'_, str> {
     if !text.contains("://") {
         return Cow::Borrowed(text);
@@ -74,7 +75,8 @@ fn redact_where(text: &str, is_wanted: impl Fn(&str) -> bool) -> Cow<'_, str> {
     if copied == 0 { Cow::Borrowed(text) } else { Cow::Owned(redacted + &text[copied..]) }
 }
 
-/// The length of the URL at the start of `text`. It ends at the closing quote if `before` is a quote, and at white space otherwise.
+/// The length of the URL at the start of `text`. It ends at the closing quote if `before` is a quote, and at white space
+/// otherwise.
 fn url_length(text: &str, before: Option<u8>) -> usize {
     let Some(quote @ (b'\'' | b'"')) = before else {
         return text.find(char::is_whitespace).unwrap_or(text.len());

@@ -1,5 +1,5 @@
-//! Values of `time with time zone`. Each is stored as one integer that is equal and sorts as the value does: the time at UTC, and then
-//! the offset from east to west.
+//! Values of `time with time zone`. Each is stored as one integer that compares and sorts as the value does: first by the time in
+//! UTC, and then by the offset from east to west.
 
 use crate::{Error, Result, SqlState};
 use std::fmt;
@@ -21,7 +21,7 @@ pub struct ZonedTime {
 }
 
 impl ZonedTime {
-    /// A time of day in a zone that is `offset_s` seconds east of UTC; 22009 for an offset of more than six days.
+    /// A time of day in a zone that is `offset_s` seconds east of UTC. Fails with 22009 if the offset exceeds about six days.
     pub fn new(time_us: i64, offset_s: i32) -> Result<ZonedTime> {
         let offset_s = i64::from(offset_s);
         if offset_s.abs() >= OFFSET_S_LIMIT {
@@ -30,7 +30,7 @@ impl ZonedTime {
         Ok(ZonedTime { time_us, offset_s })
     }
 
-    /// 22009.
+    /// The error 22009 for an offset that is out of range.
     pub fn offset_out_of_range() -> Error {
         Error::new(SqlState::INVALID_TIME_ZONE_DISPLACEMENT_VALUE, "time zone displacement out of range")
     }

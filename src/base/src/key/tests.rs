@@ -1,4 +1,4 @@
-//! Keys sort as their values do, and lead back to them.
+//! Tests that the key encoding never changes, and that keys are equal exactly when their values are.
 
 #![allow(clippy::unwrap_used)] // tests
 
@@ -83,7 +83,7 @@ fn equal_intervals_have_equal_keys() {
 }
 
 proptest! {
-    /// Two texts and an array side by side: no pair of different rows looks the same.
+    /// For a key of two texts and an array, different rows never have the same bytes.
     #[test]
     fn only_equal_rows_have_equal_keys(
         rows in proptest::collection::vec(

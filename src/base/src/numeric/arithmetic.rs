@@ -5,7 +5,7 @@ use crate::{Error, Result, SqlState};
 use arrow::datatypes::i256;
 use num_bigint::{BigInt, Sign};
 
-/// A quotient has at least about so many significant digits.
+/// The approximate minimum number of significant digits in a quotient.
 const QUOTIENT_DIGITS: i64 = 16;
 
 impl Rounding {
@@ -79,7 +79,7 @@ impl Numeric {
         Some((a * ten_to(scale - own), b * ten_to(scale - others), scale))
     }
 
-    /// The number with so many digits after the decimal point. A negative `scale` rounds to tens, hundreds and so on.
+    /// Rounds to `scale` digits after the decimal point. A negative `scale` rounds to tens, hundreds and so on.
     #[inline]
     pub fn rounded(&self, scale: i32, rounding: Rounding) -> Numeric {
         match u32::try_from(scale) {
@@ -129,8 +129,8 @@ impl Numeric {
         }
     }
 
-    /// Adds digits with a scale to a running sum. Returns false, and changes nothing, if the sum would need a larger scale or more
-    /// than 128 bits.
+    /// Adds digits with a scale to a running sum. Returns false, and changes nothing, if the sum would need a larger scale
+    /// or more than 128 bits.
     #[inline(always)]
     pub fn add_small(&mut self, digits: i128, scale: u32) -> bool {
         let Numeric::Small(sum, own) = self else { return false };

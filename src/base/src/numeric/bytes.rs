@@ -12,7 +12,7 @@ use num_bigint::BigInt;
 
 const NEGATIVE_INFINITY: u16 = 0;
 const ZERO: u16 = 0x8000;
-/// The header of a positive number whose first limb counts ones.
+/// The header of a positive number whose first limb has the exponent 0.
 const POSITIVE: u16 = 0xC000;
 const INFINITY: u16 = 0xFFFE;
 const NAN: u16 = 0xFFFF;
@@ -195,7 +195,7 @@ fn read_any(value: &[u8]) -> Numeric {
 struct Limbs<'a> {
     limbs: &'a [[u8; 8]],
     inverted: u64,
-    /// The power of ten that the last limb counts.
+    /// The power of ten by which the last limb is multiplied.
     exponent: i32,
 }
 

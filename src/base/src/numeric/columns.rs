@@ -21,14 +21,14 @@ pub struct Numerics {
 #[derive(Debug)]
 enum Values {
     Integers(ScalarBuffer<i64>),
-    /// With the limit of the form.
+    /// The third field caches the result of `Fixed::limit`.
     Narrow(ScalarBuffer<i128>, Fixed, u128),
     Wide(ScalarBuffer<i256>, Fixed),
     Variable(LargeBinaryArray),
 }
 
 impl Numerics {
-    /// An internal error if the array has other values.
+    /// Wraps an array. Fails with an internal error if the array holds neither numerics nor integers.
     pub fn new(array: &dyn Array) -> Result<Numerics> {
         let values = match (array.data_type(), Fixed::of(array.data_type())) {
             (DataType::LargeBinary, _) => Values::Variable(array.as_binary().clone()),
@@ -67,8 +67,8 @@ impl Numerics {
         })
     }
 
-    /// The digits and the scale of a row, if they can be read at once. A loop that tries this before [`Numerics::get`] keeps the
-    /// usual values in registers.
+    /// The digits and the scale of a row, if the fast path can read them. A loop that tries this before [`Numerics::get`] keeps
+    /// the common values in registers.
     #[inline(always)]
     pub fn get_short(&self, row: usize) -> Option<(i128, u32)> {
         let row = if self.is_constant { 0 } else { row };
@@ -113,7 +113,7 @@ pub struct NumericBuilder {
 
 #[derive(Debug)]
 enum Built {
-    /// With the limit of the form.
+    /// The third field caches the result of `Fixed::limit`.
     Narrow(Vec<i128>, Fixed, u128),
     Wide(Vec<i256>, Fixed),
     /// The offsets and the bytes.
@@ -140,7 +140,7 @@ impl NumericBuilder {
         NumericBuilder { modifier, values, nulls: NullBufferBuilder::new(rows) }
     }
 
-    /// Appends a value as a cast to the type gives it; 22003 if it does not fit.
+    /// Appends a value after casting it to the type. Fails with 22003 if it does not fit.
     #[inline]
     pub fn push(&mut self, value: &Numeric) -> Result<()> {
         match (&mut self.values, value, self.modifier) {
@@ -198,7 +198,7 @@ impl NumericBuilder {
         self.nulls.len()
     }
 
-    /// The array. The builder is empty again.
+    /// Returns the array and leaves the builder empty.
     pub fn finish(&mut self) -> ArrayRef {
         use std::mem::{replace, take};
         let nulls = self.nulls.finish();

@@ -105,7 +105,7 @@ impl Fixed {
     }
 }
 
-/// An integer in 256 bits, if they hold it.
+/// Converts an integer to 256 bits, if it fits.
 fn wide(digits: &BigInt) -> Option<i256> {
     let mut all = [if digits.sign() == Sign::Minus { 0xFF } else { 0 }; 32];
     let bytes = digits.to_signed_bytes_le();

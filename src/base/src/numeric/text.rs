@@ -68,7 +68,7 @@ fn number(digits: impl Iterator<Item = u8> + Clone, radix: u32, scale: i64) -> R
     Ok(Numeric::of_big(digits * ten_to(zeros), scale))
 }
 
-/// A number without its sign; `None` if the text is none.
+/// Parses a number without its sign. Returns `None` if the text is not a number.
 fn unsigned(text: &str) -> Option<Result<Numeric>> {
     let radix = match text.as_bytes() {
         [b'0', b'x' | b'X', ..] => 16,
@@ -99,7 +99,8 @@ fn unsigned(text: &str) -> Option<Result<Numeric>> {
     Some(number(digits_of(whole).chain(digits_of(fraction)), 10, scale))
 }
 
-/// Reads what PostgreSQL's input function reads. The caller applies [`Numeric::constrained`] or [`Numeric::check_limits`].
+/// Accepts the same texts as PostgreSQL's input function. The caller applies [`Numeric::constrained`] or
+/// [`Numeric::check_limits`].
 impl FromStr for Numeric {
     type Err = Error;
 
