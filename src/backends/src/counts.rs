@@ -1,4 +1,4 @@
-//! What sessions have done in each database since this process began.
+//! Counts the sessions and transactions of each database since this process started.
 
 use crate::now_us;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
@@ -13,22 +13,22 @@ pub struct DatabaseCounts {
 }
 
 impl DatabaseCounts {
-    /// Sessions that have logged in.
+    /// The number of sessions that have logged in.
     pub fn sessions(&self) -> u64 {
         self.sessions.load(Ordering::Relaxed)
     }
 
-    /// Transactions that committed, those around single statements included.
+    /// The number of committed transactions, including the implicit transactions of single statements.
     pub fn commits(&self) -> u64 {
         self.commits.load(Ordering::Relaxed)
     }
 
-    /// Transactions that did not.
+    /// The number of transactions that were rolled back.
     pub fn rollbacks(&self) -> u64 {
         self.rollbacks.load(Ordering::Relaxed)
     }
 
-    /// When the counts were last reset, in microseconds since 1970, or else 0.
+    /// When the counts were last reset, in microseconds since 1970, or 0 if they have never been reset.
     pub fn reset_us(&self) -> i64 {
         self.reset_us.load(Ordering::Relaxed)
     }

@@ -1,5 +1,5 @@
-//! Every function that a statement may call, by its name. Those that read the session, the cluster or its catalog are here; the
-//! others are in the crate `functions`.
+//! Looks up the functions that a statement may call by name. The functions that read the session, the cluster or its catalog
+//! are defined here; the others are in the crate `functions`.
 
 mod advisory;
 mod models;
@@ -29,12 +29,12 @@ use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-/// Every scalar function that a statement may call, found by name: the session's, ours, DataFusion's and the vector
-/// extension's.
+/// Every scalar function that a statement may call, by name: the session's functions, Quiver's own, DataFusion's and those of
+/// the vector extension.
 #[derive(Debug)]
 pub struct FunctionSet {
     context: Arc<FunctionContext>,
-    /// Made when the first name is asked for that is none of the others.
+    /// The functions that read the session. They are only created when a lookup first needs them.
     session: OnceLock<HashMap<String, Arc<ScalarUDF>>>,
     engine: Arc<SessionState>,
     /// Whether the statement is assumed not to change any setting while it runs.
@@ -46,7 +46,7 @@ pub struct FunctionSet {
 }
 
 impl FunctionSet {
-    /// The functions of one statement.
+    /// Creates the function set for one statement.
     pub fn new(context: Arc<FunctionContext>, engine: Arc<SessionState>) -> FunctionSet {
         let (has_fixed_settings, relies_on_fixed_settings, has_changed_setting) = Default::default();
         FunctionSet {
@@ -59,9 +59,9 @@ impl FunctionSet {
         }
     }
 
-    /// Runs `bind` on the assumption that the statement changes no setting, so that `current_setting()` is stable and can be used by
-    /// indexes and cached plans. If the statement turns out to call `set_config()` or a routine that
-    /// changes settings, it is bound again without the assumption.
+    /// Runs `bind` on the assumption that the statement changes no setting, so that `current_setting()` is stable and can
+    /// be used by indexes and cached plans. If the statement turns out to call `set_config()` or a routine that changes
+    /// settings, it is bound again without the assumption.
     pub fn assuming_fixed_settings<T>(&self, bind: impl Fn() -> Result<T>) -> Result<T> {
         self.has_fixed_settings.store(true, Ordering::Relaxed);
         let bound = bind()?;
@@ -84,7 +84,8 @@ impl FunctionSet {
         self.has_changed_setting.load(Ordering::Relaxed)
     }
 
-    /// Binds a part that runs before some that have been bound already. `had_changed` is what [`Self::has_changed_setting`] said before those.
+    /// Binds a part of the statement that runs before other parts that have already been bound. `had_changed` is the value that
+    /// [`Self::has_changed_setting`] returned before those parts were bound.
     pub fn running_earlier<T>(&self, had_changed: bool, bind: impl FnOnce() -> T) -> T {
         let has_changed = self.has_changed_setting.swap(had_changed, Ordering::Relaxed);
         let bound = bind();
@@ -105,12 +106,12 @@ impl FunctionSet {
         })
     }
 
-    /// A function that calls a model, with the number of its parameters.
+    /// Looks up a function that calls a model, and returns it with the number of its parameters.
     pub fn of_model(&self, name: &str) -> Option<(quiver_functions::Function, usize)> {
         models::function(&self.context, name)
     }
 
-    /// A function by its name in lower case.
+    /// Looks up a function by its lower-case name.
     pub fn get(&self, name: &str) -> Option<Arc<ScalarUDF>> {
         if let Some(function) = fixed().get(name) {
             return Some(function.clone());
@@ -165,8 +166,8 @@ fn session_functions(context: &Arc<FunctionContext>) -> HashMap<String, Arc<Scal
     by_name(lists.into_iter().flatten())
 }
 
-/// The name that PostgreSQL has for what the engine calls otherwise. A function that returns rows is planned as one that returns
-/// a list.
+/// Translates the engine's name for a function into PostgreSQL's name. A set-returning function is planned as a function that
+/// returns a list, with the suffix `_list`.
 pub fn postgresql_name(planned: &str) -> &str {
     match planned {
         "array_replace_all" => "array_replace",

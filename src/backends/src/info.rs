@@ -1,4 +1,4 @@
-//! What functions and other sessions may know about a session, and how they reach into it: cancel, terminate.
+//! The state of a session that SQL functions and other sessions can read, and the means to cancel or terminate the session.
 
 use super::counts::DatabaseCounts;
 use super::{Backends, watchdog};
@@ -20,11 +20,11 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-/// Who is connected, since when, what it does, and what nextval gave it.
+/// The shared state of one session: its identity, start time, current activity and last sequence values.
 pub struct SessionInfo {
     /// session_user.
     pub user: String,
-    /// The user's role; the bootstrap superuser's for names that are no role, which loopback lets in.
+    /// The oid of the user's role. A loopback client may log in with a name that is not a role, and gets the bootstrap superuser.
     pub role: u32,
     /// current_database().
     pub database: String,
@@ -32,7 +32,7 @@ pub struct SessionInfo {
     pub database_id: DatabaseId,
     /// pg_backend_pid().
     pub pid: i32,
-    /// What a cancel request must know.
+    /// The secret key that a cancel request must present.
     pub secret: Secret<Vec<u8>>,
     /// inet_client_addr().
     pub client: Option<SocketAddr>,
@@ -40,34 +40,34 @@ pub struct SessionInfo {
     pub server: Option<SocketAddr>,
     /// How the connection is encrypted.
     pub encryption: Option<Encryption>,
-    /// When it connected, in microseconds since 1970.
+    /// When the client connected, in microseconds since 1970.
     pub started_us: i64,
-    /// All sessions, this one among them.
+    /// All sessions of the server, including this one.
     pub backends: Weak<Backends>,
-    /// The bytes of its temporary files.
+    /// The total size of the session's temporary files.
     temporary_bytes: Arc<std::sync::atomic::AtomicU64>,
-    /// What sessions have done in its database.
+    /// The counters of the session's database.
     pub counts: Arc<DatabaseCounts>,
-    /// Its channels and notifications.
+    /// The session's channels and notifications.
     pub mailbox: Arc<crate::Mailbox>,
-    /// How others stop it.
+    /// Lets other sessions cancel or terminate this one.
     pub interrupt: Interrupt,
-    /// What it has locked by pg_advisory_lock.
+    /// The session's advisory locks, as taken by pg_advisory_lock.
     pub advisory: tokio::sync::Mutex<AdvisoryLocks>,
     /// The state of `random()`.
     pub random: crate::functions::RandomNumbers,
     transaction: Mutex<TxnHandle>,
-    /// What it has prepared and remembers, once it has logged in.
+    /// The session's prepared and cached statements. Set at login.
     statements: OnceLock<Arc<dyn ListsStatements>>,
     /// Cursors that were open when the running statement began.
     pub cursors: Mutex<Vec<ListedCursor>>,
-    /// The table whose vectors the session stores, if it is a worker's. It skips that table's policies and ordinary triggers.
+    /// For an embedding worker, the table whose vectors it stores. The session skips that table's policies and ordinary triggers.
     pub embedded_table: OnceLock<TableId>,
-    /// The vectors that such a worker is about to store, by [`quiver_models::Definition::key_of`] their texts.
+    /// The vectors that an embedding worker is about to store, keyed by [`quiver_models::Definition::key_of`] of their texts.
     pub ready_vectors: Mutex<HashMap<u128, quiver_models::Embedding>>,
     /// The last failure of a model.
     pub(crate) model_failure: Mutex<Option<crate::functions::ModelFailure>>,
-    /// Warnings of functions, for the client.
+    /// Warnings that functions have raised and that have not been sent to the client yet.
     warnings: Mutex<Vec<String>>,
     activity: Mutex<Activity>,
     /// The running query string, if `activity` has only its beginning.
@@ -77,13 +77,13 @@ pub struct SessionInfo {
     /// The snapshots that the open transaction has exported, with their identifiers.
     pub(crate) exported_snapshots: Mutex<Vec<(String, ExportedSnapshot)>>,
     sequences: Mutex<SequenceValues>,
-    /// Once it has logged in.
+    /// The session's settings. Set at login.
     settings: OnceLock<Settings>,
 }
 
 quiver_base::opaque_debug!(SessionInfo);
 
-/// Warnings of functions kept for one statement.
+/// The maximum number of warnings from functions that are kept for one statement.
 const WARNINGS_MAX: usize = 1_000;
 
 /// A cursor or portal as pg_cursors shows it.
@@ -122,7 +122,7 @@ pub struct ListedStatement {
     pub plans: PlanCounts,
 }
 
-/// Runs with the kept plan, and with one made for the run.
+/// How many executions of a statement used the cached plan, and how many were planned separately.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct PlanCounts {
     /// Executions that used the cached plan.
@@ -131,18 +131,18 @@ pub struct PlanCounts {
     pub made: u64,
 }
 
-/// The statements that a session keeps, for views over all sessions.
+/// Lists the statements that a session keeps, for the views that cover all sessions.
 pub trait ListsStatements: Send + Sync + std::fmt::Debug {
-    /// Prepared ones, the unnamed one left out, by name.
+    /// The prepared statements in order of name, without the unnamed statement.
     fn prepared(&self) -> Vec<ListedStatement>;
-    /// Statements that may keep a plan: prepared ones by name, then the others by text.
+    /// The statements that can have a cached plan: prepared statements in order of name, then the others in order of text.
     fn plans(&self) -> Vec<ListedPlan>;
 }
 
 /// A statement as quiver.plan_cache shows it.
 #[derive(Clone, Debug)]
 pub struct ListedPlan {
-    /// Of a prepared one.
+    /// The name, if this is a prepared statement.
     pub name: Option<String>,
     /// The text of the statement.
     pub statement: String,
@@ -151,24 +151,24 @@ pub struct ListedPlan {
 }
 
 impl SessionInfo {
-    /// Where its statements put the rows that do not fit in memory.
+    /// Returns the source of temporary files for the rows that the session's statements cannot keep in memory.
     pub fn temporary_files(&self, disk: &Arc<DiskSpace>, settings: &Settings) -> TemporaryFiles {
         let limit_kb = settings.with("temp_file_limit", |text| text.parse::<u64>().ok());
         let (disk, session_bytes) = (disk.clone(), self.temporary_bytes.clone());
         TemporaryFiles { disk, session_bytes, limit_bytes: limit_kb.map(|it| it << 10) }
     }
 
-    /// The handle of its open transaction.
+    /// The handle of the session's open transaction.
     pub fn transaction(&self) -> TxnHandle {
         self.transaction.lock().clone()
     }
 
-    /// Names the transaction that the session's functions act for from now on.
+    /// Sets the transaction in which the session's functions run from now on.
     pub fn set_transaction(&self, txn: &Txn) {
         *self.transaction.lock() = txn.handle();
     }
 
-    /// As the cluster knows it: whose transactions, locks and uncommitted sequences are its own.
+    /// The id by which the cluster identifies this session as the owner of transactions, locks and uncommitted sequences.
     pub fn owner(&self) -> u64 {
         self.pid.unsigned_abs().into()
     }
@@ -178,7 +178,7 @@ impl SessionInfo {
         self.statements.get().map(|statements| statements.prepared()).unwrap_or_default()
     }
 
-    /// Statements that may keep a plan: prepared ones by name, then the others by text.
+    /// The statements that can have a cached plan: prepared statements in order of name, then the others in order of text.
     pub fn listed_plans(&self) -> Vec<ListedPlan> {
         self.statements.get().map(|statements| statements.plans()).unwrap_or_default()
     }
@@ -189,12 +189,12 @@ impl SessionInfo {
     }
 }
 
-/// What pg_stat_activity tells about a session.
+/// A session's activity as pg_stat_activity shows it.
 #[derive(Clone, Debug, Default)]
 pub struct Activity {
     /// `active`, `idle`, `idle in transaction`, `idle in transaction (aborted)`.
     pub state: &'static str,
-    /// Since when, in microseconds since 1970.
+    /// When the state last changed, in microseconds since 1970.
     pub state_change_us: i64,
     /// The last query string.
     pub query: String,
@@ -208,7 +208,7 @@ struct SequenceValues {
     last: Option<TableId>,
 }
 
-/// Microseconds since 1970.
+/// The current time, in microseconds since 1970.
 pub fn now_us() -> i64 {
     SystemTime::now()
         .duration_since(UNIX_EPOCH)
@@ -217,10 +217,10 @@ pub fn now_us() -> i64 {
         .unwrap_or(0)
 }
 
-/// Who a new session is.
+/// The identity and connection details of a new session.
 #[derive(Clone, Debug)]
 pub struct Identity {
-    /// The role's name and oid.
+    /// The role's name.
     pub user: String,
     /// The role's oid.
     pub role: u32,
@@ -234,11 +234,11 @@ pub struct Identity {
     pub server: Option<SocketAddr>,
     /// How the connection is encrypted.
     pub encryption: Option<Encryption>,
-    /// What a cancel request must know.
+    /// The secret key that a cancel request must present.
     pub secret: Secret<Vec<u8>>,
-    /// Sessions at once of this role; negative: any number.
+    /// The maximum number of concurrent sessions of this role. A negative value means no limit.
     pub role_limit: i32,
-    /// Sessions at once in this database; negative: any number.
+    /// The maximum number of concurrent sessions in this database. A negative value means no limit.
     pub database_limit: i32,
 }
 
@@ -287,7 +287,7 @@ impl SessionInfo {
         }
     }
 
-    /// Of nobody: for what the server does by itself.
+    /// Describes an internal session without a client, for work that the server does on its own.
     pub fn of_server(database: &Database) -> SessionInfo {
         let identity = Identity {
             user: "postgres".to_owned(),
@@ -304,9 +304,9 @@ impl SessionInfo {
         SessionInfo::new(identity, 0, Weak::new(), Arc::<Locks>::default().advisory_locks(0), Arc::default())
     }
 
-    /// What it has set and prepared, from when it has logged in.
+    /// Publishes the session's settings and statements once it has logged in.
     pub fn show(&self, settings: &Settings, statements: Arc<dyn ListsStatements>) {
-        // Nobody logs in twice.
+        // A session logs in only once, so neither value has been set yet.
         let _ = self.settings.set(settings.clone());
         let _ = self.statements.set(statements);
     }
@@ -316,22 +316,22 @@ impl SessionInfo {
         self.statement_start_us.store(now_us(), Ordering::Relaxed);
     }
 
-    /// A transaction begins with the statement that needs it.
+    /// Records the start of a transaction. Its start time is that of the current statement.
     pub fn begin_transaction(&self) {
         self.transaction_start_us.store(self.statement_start_us(), Ordering::Relaxed);
     }
 
-    /// The open transaction has begun in the middle of its statement, after a COMMIT or a ROLLBACK in a procedure.
+    /// Records that a transaction has started in the middle of a statement, after a COMMIT or a ROLLBACK in a procedure.
     pub fn restart_transaction(&self) {
         self.transaction_start_us.store(now_us(), Ordering::Relaxed);
     }
 
-    /// The transaction has begun at that time, on another node.
+    /// Records the start time of a transaction that began on another node.
     pub fn resume_transaction(&self, begun_us: i64) {
         self.transaction_start_us.store(begun_us, Ordering::Relaxed);
     }
 
-    /// A WARNING for the client, from a function.
+    /// Queues a WARNING from a function for the client.
     pub fn warn(&self, message: String) {
         let mut warnings = self.warnings.lock();
         // A function may be called for a million rows.
@@ -345,7 +345,7 @@ impl SessionInfo {
         std::mem::take(&mut *self.warnings.lock())
     }
 
-    /// What it does now.
+    /// The session's current activity.
     pub fn activity(&self) -> Activity {
         self.activity.lock().clone()
     }
@@ -360,14 +360,14 @@ impl SessionInfo {
         activity.state_change_us = now_us();
     }
 
-    /// What all sessions share; 57P01 once the server has stopped.
+    /// Returns the state that all sessions share. Fails with 57P01 once the server has stopped.
     pub fn server(&self) -> Result<Arc<Backends>> {
         self.backends.upgrade().ok_or_else(|| Error::new(SqlState::ADMIN_SHUTDOWN, "the server is stopping"))
     }
 
     /// Marks the session as active and records the start of `query`, with credentials removed.
     pub fn set_query(&self, query: &str) {
-        /// As track_activity_query_size.
+        /// The default of PostgreSQL's track_activity_query_size.
         const QUERY_BYTES_MAX: usize = 1_024;
         let end = (0..=QUERY_BYTES_MAX.min(query.len())).rev().find(|end| query.is_char_boundary(*end));
         *self.long_query.lock() = (query.len() > QUERY_BYTES_MAX).then(|| query.to_owned());
@@ -391,19 +391,19 @@ impl SessionInfo {
         self.activity.lock().application_name = name.to_owned();
     }
 
-    /// Remembers what setval gave. It does not change which sequence lastval() reads.
+    /// Records the value that setval has set. This does not change which sequence lastval() reads.
     pub(crate) fn put_current_value(&self, sequence: TableId, value: i64) {
         self.sequences.lock().current.insert(sequence, value);
     }
 
-    /// Remembers what nextval gave.
+    /// Records the value that nextval has returned.
     pub fn set_current_value(&self, sequence: TableId, value: i64) {
         let mut values = self.sequences.lock();
         values.current.insert(sequence, value);
         values.last = Some(sequence);
     }
 
-    /// currval(): `None` if nextval was not called here yet.
+    /// The value of currval(), or `None` if this session has no value for the sequence yet.
     pub(crate) fn current_value(&self, sequence: TableId) -> Option<i64> {
         self.sequences.lock().current.get(&sequence).copied()
     }
@@ -422,21 +422,21 @@ impl SessionInfo {
 /// Why a session is asked to stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stop {
-    /// The running statement: 57014.
+    /// Cancel the running statement with 57014.
     Cancel,
-    /// The session, whose transaction has lasted too long: 25P04.
+    /// End the session with 25P04, because its transaction has lasted too long.
     TransactionTimeout,
-    /// The session: 57P01.
+    /// End the session with 57P01.
     Terminate,
 }
 
-/// How other sessions stop one.
+/// Delivers requests to cancel a session's statement or to end the session.
 #[derive(Debug, Default)]
 pub struct Interrupt {
-    /// 0 nothing, 1 cancel, 2 end because of the transaction, 3 terminate.
+    /// The pending request: 0 for none, 1 for a cancel, 2 for a transaction timeout, 3 for termination.
     wanted: AtomicU8,
     wake: Notify,
-    /// What runs. Also there between two of the statement's steps.
+    /// The running statement. It stays set between two steps of the statement.
     running: Mutex<Option<Running>>,
     /// The client's socket.
     socket: Mutex<Option<RawFd>>,
@@ -444,24 +444,24 @@ pub struct Interrupt {
     latest: Mutex<InterruptFlag>,
 }
 
-/// A statement that runs.
+/// The interrupt flag and the deadline of a running statement.
 #[derive(Clone, Debug, Default)]
 pub struct Running {
-    /// Tells all that works for it to stop.
+    /// Tells all threads and tasks that work for the statement to stop.
     pub flag: InterruptFlag,
-    /// When it is to end.
+    /// When the statement times out.
     pub deadline: Option<Instant>,
 }
 
 impl Running {
-    /// Whether its time is up.
+    /// Whether the deadline has passed.
     pub fn is_late(&self) -> bool {
         self.deadline.is_some_and(|deadline| deadline <= Instant::now())
     }
 }
 
 impl Interrupt {
-    /// Asks the session to stop. A cancel while it waits for its client's next command is forgotten.
+    /// Asks the session to stop. A cancel is ignored if the session is waiting for its client's next command.
     pub fn request(&self, stop: Stop) {
         let running = self.running.lock();
         match (stop, &*running) {
@@ -476,17 +476,17 @@ impl Interrupt {
         self.wake.notify_one();
     }
 
-    /// The flag of the statement that runs, also between two of its steps, when a query may go on in a task of its own.
+    /// The running statement's flag. It is also valid between two steps, when a query may continue in a task of its own.
     pub fn flag(&self) -> InterruptFlag {
         self.latest.lock().clone()
     }
 
-    /// Whether somebody has asked for a stop that was not answered yet.
+    /// Whether a stop request is pending.
     pub fn asked(&self) -> bool {
         self.wanted.load(Ordering::SeqCst) != 0
     }
 
-    /// What was asked for.
+    /// The pending stop request, if there is one.
     pub fn asked_for(&self) -> Option<Stop> {
         match self.wanted.load(Ordering::SeqCst) {
             0 => None,
@@ -496,7 +496,7 @@ impl Interrupt {
         }
     }
 
-    /// A step of a statement begins, or a portal goes on. A stop that was asked for since the last one is for it.
+    /// Starts a step of a statement, or resumes a portal. A stop that was requested since the previous step applies to this step.
     pub fn start(&self, step: Running) {
         self.latest.lock().clone_from(&step.flag);
         let mut running = self.running.lock();
@@ -506,7 +506,7 @@ impl Interrupt {
         *running = Some(step);
     }
 
-    /// Stops what runs if its time is up or nobody waits for it: for those who look on while it computes.
+    /// Interrupts the running statement if its deadline has passed or its client has disconnected. The watchdog calls this.
     pub(super) fn look(&self) {
         let running = self.running.lock();
         let Some(running) = &*running else { return };
@@ -516,22 +516,22 @@ impl Interrupt {
         }
     }
 
-    /// The client's socket, or that it may be closed from now on.
+    /// Registers the client's socket for the watchdog. Pass `None` before the socket is closed.
     pub fn set_socket(&self, socket: Option<RawFd>) {
         *self.socket.lock() = socket;
     }
 
-    /// The session waits for a command, or has answered the stop: a cancel that comes now is too late.
+    /// Records that the session is waiting for a command or has handled the stop. A cancel that arrives after this is ignored.
     pub fn finish(&self) {
         let mut running = self.running.lock();
         let _ = self.wanted.compare_exchange(1, 0, Ordering::SeqCst, Ordering::SeqCst);
-        // A cursor goes on with its flag, which may have been set while a slow client took its rows.
+        // A cursor keeps using its flag, which may have been set while a slow client was reading its rows.
         if let Some(running) = running.take().filter(|_| !self.asked()) {
             running.flag.store(false, Ordering::SeqCst);
         }
     }
 
-    /// Returns when the session is asked to stop.
+    /// Waits until the session is asked to stop.
     pub async fn wanted(&self) -> Stop {
         loop {
             match self.asked_for() {
@@ -541,7 +541,7 @@ impl Interrupt {
         }
     }
 
-    /// Returns when the session is to end.
+    /// Waits until the session is asked to end. A cancel does not end the wait.
     pub async fn terminated(&self) -> Stop {
         loop {
             match self.asked_for() {
@@ -551,7 +551,7 @@ impl Interrupt {
         }
     }
 
-    /// The transaction has ended after all.
+    /// Withdraws a pending transaction timeout, because the transaction has ended in the meantime.
     pub fn forget_transaction(&self) {
         let _ = self.wanted.compare_exchange(2, 0, Ordering::SeqCst, Ordering::SeqCst);
     }

@@ -1,4 +1,4 @@
-//! What a running plan reads of its session.
+//! Provides the session state that a running plan reads.
 
 use crate::SessionInfo;
 use quiver_base::{DiskSpace, TemporaryFiles};
@@ -18,7 +18,7 @@ pub struct StatementInputs {
     pub settings: Settings,
 }
 
-/// Functions see of a session how it writes and reads values, who asks, where names are looked for, and what day it is there.
+/// Functions can depend on the session's input and output formats, its user, its search path and the date in its time zone.
 impl SessionInputs for StatementInputs {
     fn text(&self) -> String {
         let settings = &self.settings;

@@ -1,5 +1,5 @@
-//! All sessions of the server by pid: what pg_stat_activity lists and where a cancel request finds its statement.
-//! `functions` has the SQL functions that read or signal sessions.
+//! The registry of the server's sessions, by pid. pg_stat_activity lists them, and a cancel request finds its session here.
+//! The module `functions` has the SQL functions that read or signal sessions.
 
 mod counts;
 pub mod functions;
@@ -35,18 +35,18 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The sessions.
+/// All sessions of the server, and the state that they share.
 #[derive(Debug)]
 pub struct Backends {
     connections_max: usize,
-    /// Who may connect; without rules the address decides.
+    /// The rules for host-based authentication. Without rules, the client's address decides how it is authenticated.
     hba: RwLock<Option<Arc<Hba>>>,
     sessions: Mutex<Sessions>,
-    /// What they run, for pg_stat_statements.
+    /// The statistics of the sessions' statements, for pg_stat_statements.
     pub statements: StatStatements,
-    /// The channels on which they listen.
+    /// The channels on which sessions listen.
     pub channels: Arc<Channels>,
-    /// The models that they call.
+    /// The models that sessions call.
     pub models: Models,
     /// The state of subscriptions and of columns that are embedded in the background.
     pub workers: Workers,
@@ -58,14 +58,14 @@ pub struct Backends {
 struct Sessions {
     by_pid: BTreeMap<i32, Arc<SessionInfo>>,
     last_pid: i32,
-    /// By database, those that are gone included.
+    /// The counters of each database, including databases that have been dropped.
     counts: HashMap<DatabaseId, Arc<DatabaseCounts>>,
-    /// Databases that are being dropped or renamed: nobody gets in.
+    /// Databases that refuse new sessions because they are being dropped or renamed.
     closed: Vec<DatabaseId>,
 }
 
 impl Backends {
-    /// None yet, and at most so many. `memory` grows with what is known of their statements.
+    /// Creates an empty registry for at most `connections_max` sessions. `memory` grows with the statistics of their statements.
     pub fn new(
         connections_max: usize,
         hba: Option<Arc<Hba>>,
@@ -87,7 +87,7 @@ impl Backends {
         backends
     }
 
-    /// The rules that count now.
+    /// The current rules for host-based authentication.
     pub fn hba(&self) -> Option<Arc<Hba>> {
         self.hba.read().clone()
     }
@@ -97,7 +97,7 @@ impl Backends {
         *self.hba.write() = hba;
     }
 
-    /// Adds a session; 53300 if there are too many.
+    /// Registers a session. Fails with 53300 if there are too many sessions.
     pub fn add(
         self: &Arc<Self>,
         identity: Identity,
@@ -123,21 +123,21 @@ impl Backends {
         Ok(Registered { info, backends: self.clone() })
     }
 
-    /// Lets nobody into a database until the result is dropped.
+    /// Refuses new sessions in a database until the returned guard is dropped.
     pub fn close_database(self: &Arc<Self>, database: DatabaseId) -> ClosedDatabase {
         self.sessions.lock().closed.push(database);
         ClosedDatabase { backends: self.clone(), database }
     }
 
-    /// Tells the sessions of a database, apart from `own`, to end.
+    /// Asks all sessions of a database except `own` to terminate.
     pub async fn end_others_in(&self, cluster: &Cluster, database: DatabaseId, own: i32) {
         let others: Vec<_> = self.sessions.lock().others_in(database, own).cloned().collect();
         futures::future::join_all(others.iter().map(|info| stop_anywhere(cluster, info, Stop::Terminate)))
             .await;
     }
 
-    /// Waits for the sessions of a database, apart from `own`, to end. Returns how many are left after five seconds, which is as long
-    /// as PostgreSQL waits.
+    /// Waits for the sessions of a database, apart from `own`, to end. Returns how many are left after five seconds, which
+    /// is as long as PostgreSQL waits.
     pub async fn wait_for_others_in(&self, database: DatabaseId, own: i32) -> usize {
         let others = || self.sessions.lock().others_in(database, own).count();
         for _ in 0..500 {
@@ -149,17 +149,17 @@ impl Backends {
         others()
     }
 
-    /// All of them.
+    /// Returns all sessions.
     pub fn list(&self) -> Vec<Arc<SessionInfo>> {
         self.sessions.lock().by_pid.values().cloned().collect()
     }
 
-    /// What sessions have done in a database.
+    /// Returns the counters of a database.
     pub fn counts(&self, database: DatabaseId) -> Arc<DatabaseCounts> {
         self.sessions.lock().counts.get(&database).cloned().unwrap_or_default()
     }
 
-    /// A cancel request of the protocol: silent if it does not know the secret.
+    /// Handles a cancel request of the wire protocol. A request with the wrong secret is silently ignored.
     pub fn cancel_by_secret(&self, pid: i32, secret: &[u8]) {
         if let Some(info) = self.find(pid)
             && equal(info.secret.expose(), secret)
@@ -168,13 +168,13 @@ impl Backends {
         }
     }
 
-    /// A session by its number.
+    /// Looks up a session by its pid.
     pub fn find(&self, pid: i32) -> Option<Arc<SessionInfo>> {
         self.sessions.lock().by_pid.get(&pid).cloned()
     }
 }
 
-/// Each node has so many numbers for its sessions, and there are so many nodes before numbers come again.
+/// The size of each node's range of pids. The ranges repeat after `NUMBERED_NODES` nodes.
 const PIDS: i32 = 1 << 20;
 const NUMBERED_NODES: u64 = 2_047;
 
@@ -183,7 +183,7 @@ fn first_pid(node: u64) -> i32 {
 }
 
 impl Sessions {
-    /// One that no session of the cluster has.
+    /// Returns a pid that no session of the cluster has.
     fn new_pid(&mut self, node: u64) -> i32 {
         let first = first_pid(node);
         loop {
@@ -217,13 +217,13 @@ impl Sessions {
     }
 }
 
-/// Compares without telling by time where the difference is.
+/// Compares in constant time, so that the timing does not reveal where the bytes differ.
 fn equal(one: &[u8], other: &[u8]) -> bool {
     one.len() == other.len()
         && one.iter().zip(other).fold(0, |difference, (one, other)| difference | (one ^ other)) == 0
 }
 
-/// A database that nobody gets into until this is dropped.
+/// A guard that makes a database refuse new sessions until it is dropped.
 #[derive(Debug)]
 pub struct ClosedDatabase {
     backends: Arc<Backends>,
@@ -239,7 +239,7 @@ impl Drop for ClosedDatabase {
     }
 }
 
-/// A session that is on the list until this is dropped.
+/// A guard that keeps a session registered until it is dropped.
 #[derive(Debug)]
 pub struct Registered {
     /// The session.
@@ -250,7 +250,7 @@ pub struct Registered {
 impl Drop for Registered {
     fn drop(&mut self) {
         self.info.interrupt.set_socket(None);
-        // Others may still look at the session for a moment; nobody waits for what it had locked.
+        // Other sessions may still hold a reference to this one for a moment. Release its locks now, so that they need not wait.
         if let Ok(mut advisory) = self.info.advisory.try_lock() {
             advisory.back_to(0);
             advisory.unlock_all();

@@ -1,7 +1,7 @@
 //! LISTEN and NOTIFY. A session collects the actions of its transaction, and they take effect when it commits.
 //!
-//! All of this happens in the leader's memory: a session on a follower stays with the leader while it listens. A change of leader ends
-//! such a session, so a client never misses a notification without noticing.
+//! All of this happens in the leader's memory: a session on a follower stays with the leader while it listens. A change of
+//! leader ends such a session, so a client never misses a notification without noticing.
 
 use indexmap::IndexSet;
 use parking_lot::Mutex;
@@ -13,13 +13,13 @@ use tokio::sync::Notify;
 
 const CHANNEL_BYTES_MAX: usize = 63;
 const PAYLOAD_BYTES_MAX: usize = 7_999;
-/// The most channels of one session.
+/// The maximum number of channels on which one session listens.
 const CHANNELS_MAX: usize = 100_000;
-/// The most memory for the actions of one transaction.
+/// The memory limit for the actions of one transaction.
 const PENDING_BYTES_MAX: usize = 128 << 20;
-/// The most memory for the notifications that one listener has not been sent. Listeners share each notification.
+/// The memory limit for the notifications that have not been sent to one listener yet. Listeners share each notification.
 const QUEUED_BYTES_MAX: usize = 2 * PENDING_BYTES_MAX;
-/// What an action takes beside its texts.
+/// The memory that an action uses in addition to its strings.
 const OVERHEAD_BYTES: usize = 96;
 
 /// A message for the listeners of a channel.
@@ -39,7 +39,8 @@ impl Notification {
     }
 }
 
-/// Equal notifications of a transaction count once. The other actions have their position, so that no two of them are equal.
+/// An action of a transaction. Duplicate notifications count once. LISTEN and UNLISTEN carry their position in the transaction,
+/// so that they are never treated as duplicates.
 #[derive(PartialEq, Eq, Hash)]
 enum Action {
     Listen(String, usize),
@@ -72,7 +73,7 @@ struct MailboxState {
     pending_bytes: usize,
     channels: IndexSet<String>,
     queued: VecDeque<Arc<Notification>>,
-    /// It stays above its limit once it has exceeded it.
+    /// The size of the queue. Once it has exceeded the limit it stays above it, which records that notifications were dropped.
     queued_bytes: usize,
 }
 
@@ -189,15 +190,15 @@ quiver_base::opaque_debug!(Channels);
 #[derive(Default)]
 struct ChannelsState {
     listeners: HashMap<(DatabaseId, String), HashMap<i32, Arc<Mailbox>>>,
-    /// The commits in the order in which they began. One that has ended has its notifications, which wait for the earlier ones.
+    /// The commits in the order in which they began. A finished commit holds its notifications until all earlier commits finish.
     commits: BTreeMap<u64, Option<Committed>>,
 }
 
 type Committed = (DatabaseId, Vec<Arc<Notification>>);
 
 impl Channels {
-    /// Gives a transaction its place in the order of delivery; `None` if it has no actions. Call it before the commit releases the
-    /// transaction's locks, so that a transaction that depends on this one comes later.
+    /// Gives a transaction its place in the order of delivery; `None` if it has no actions. Call it before the commit
+    /// releases the transaction's locks, so that a transaction that depends on this one comes later.
     pub fn begin_commit(self: &Arc<Self>, mailbox: &Arc<Mailbox>) -> Option<NotifyingCommit> {
         (mailbox.position() > 0).then(|| {
             let commits = &mut self.0.lock().commits;
@@ -238,7 +239,7 @@ impl Channels {
     }
 }
 
-/// A commit in progress. Dropping it delivers its notifications, of which it has none unless it has succeeded.
+/// A commit in progress. Dropping it delivers its notifications. It has no notifications unless the commit has succeeded.
 pub struct NotifyingCommit {
     channels: Arc<Channels>,
     mailbox: Arc<Mailbox>,

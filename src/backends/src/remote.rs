@@ -1,5 +1,6 @@
-//! Sessions of other nodes. The leader lists a follower's session, but only the follower knows what it reads there, and can stop it.
-//! Each node also counts its own statements for pg_stat_statements, which the leader adds up when the view is read.
+//! Lists and stops the sessions of other nodes. The leader lists a follower's session, but only the follower knows which reads
+//! the session runs there, and only the follower can stop them. Each node also counts its own statements for pg_stat_statements,
+//! and the leader adds the counts up when the view is read.
 
 use super::info::Activity;
 use super::{Backends, PIDS, SessionInfo, Stop};
@@ -11,29 +12,29 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Weak;
 
-/// The longest answer of a node. A session's query has up to a kilobyte, and more once it is escaped.
+/// The maximum size of a node's response. A session's query takes up to a kilobyte, and more once it is escaped.
 const ANSWER_BYTES_MAX: usize = 900 << 10;
-/// So many patterns of a reset fit one question.
+/// The maximum number of patterns in one request to reset statistics.
 const PATTERNS_MAX: usize = 8_192;
 const STATES: [&str; 4] = ["idle", "active", "idle in transaction", "idle in transaction (aborted)"];
 
 #[derive(Debug, Serialize, Deserialize)]
 enum Request {
-    /// Answered with a line for each session: a pid and its [`Status`].
+    /// Lists the sessions. The response has a line for each session, with its pid and its [`Status`].
     List,
-    /// Answered with whether there is such a session.
+    /// Stops a session. The response says whether the session exists.
     Stop {
         pid: i32,
         terminates: bool,
     },
-    /// Answered with the [`Page`] of counted statements that begins at this key.
+    /// Reads statement statistics. The response is the [`Page`] that begins at this key.
     Statements {
         from: Option<Key>,
     },
     ResetStatements(Vec<KeyPattern>),
 }
 
-/// As many of a node's counted statements as fit an answer, in the order of their keys.
+/// As many of a node's statement statistics as fit in one response, in the order of their keys.
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct Page {
     entries: Vec<(Key, String, Counts)>,
@@ -60,10 +61,10 @@ impl Page {
     }
 }
 
-/// What pg_stat_activity shows of a session's work.
+/// A session's activity as pg_stat_activity shows it.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Status {
-    /// A position in [`STATES`].
+    /// The state, as an index into [`STATES`].
     state: usize,
     /// When the state last changed, in microseconds since 1970.
     pub state_change_us: i64,
@@ -92,7 +93,8 @@ impl Status {
         STATES.get(self.state).unwrap_or(&STATES[0])
     }
 
-    /// Chooses between a session's status on the leader and that on its own node, by where it works or has worked last.
+    /// Chooses between a session's status on the leader and its status on its own node. The node on which the session is
+    /// active, or was last active, takes precedence.
     pub fn or_remote(self, remote: Option<Status>) -> Status {
         let Some(remote) = remote else { return self };
         let is_there =
@@ -101,7 +103,7 @@ impl Status {
     }
 }
 
-/// Answers other nodes about the sessions of this one.
+/// Answers requests from other nodes about the sessions of this node.
 #[derive(Debug)]
 pub struct LocalSessions(pub Weak<Backends>);
 
@@ -143,7 +145,7 @@ pub fn is_remote(cluster: &Cluster, pid: i32) -> bool {
     pid / PIDS != super::first_pid(cluster.membership().own_number()) / PIDS
 }
 
-/// The sessions of the other nodes that answer, by pid.
+/// The status of each session on the other nodes, by pid. Nodes that do not respond are left out.
 pub async fn remote_statuses(cluster: &Cluster) -> HashMap<i32, Status> {
     let answers = ask(cluster, &Request::List).await;
     answers
@@ -158,13 +160,13 @@ pub(crate) async fn stop_anywhere(cluster: &Cluster, session: &SessionInfo, stop
     let request = Request::Stop { pid: session.pid, terminates: stop != Stop::Cancel };
     let has_heard =
         is_remote(cluster, session.pid) && ask(cluster, &request).await.iter().any(|it| it == "true");
-    // A follower passes a cancel on to the leader by itself.
+    // A follower forwards a cancel to the leader itself.
     if !has_heard || stop != Stop::Cancel {
         session.interrupt.request(stop);
     }
 }
 
-/// The texts and counts of pg_stat_statements, of this node and of the others that answer.
+/// The texts and counts for pg_stat_statements, summed over this node and the other nodes that respond.
 pub async fn statements_of_all_nodes(
     cluster: &Cluster,
     backends: &Backends,
@@ -177,7 +179,7 @@ pub async fn statements_of_all_nodes(
         let answers = ask(cluster, &Request::Statements { from }).await;
         let pages: Vec<Page> =
             answers.iter().filter_map(|answer| serde_json::from_str(answer).ok()).collect();
-        // All nodes go on from where the shortest page ends.
+        // The next request to all nodes starts at the key where the shortest page ends.
         let next = pages.iter().filter_map(|page| page.next).min();
         let entries = pages.into_iter().flat_map(|page| page.entries);
         for (key, text, counts) in entries.filter(|(key, ..)| next.is_none_or(|next| *key < next)) {
@@ -193,7 +195,7 @@ pub async fn statements_of_all_nodes(
     }
 }
 
-/// Resets entries of pg_stat_statements on this node and on the others that answer.
+/// Resets entries of pg_stat_statements on this node and on the other nodes that respond.
 pub(crate) async fn reset_statements_everywhere(
     cluster: &Cluster,
     backends: &Backends,

@@ -1,5 +1,5 @@
-//! As whom a session acts: SET ROLE and SET SESSION AUTHORIZATION. Both are kept among the settings, so that transactions and
-//! savepoints undo them like any other.
+//! SET ROLE and SET SESSION AUTHORIZATION, which choose the role that a session acts as. Both values are stored as settings, so
+//! that transactions and savepoints roll them back like any other setting.
 
 use super::SessionInfo;
 use quiver_base::{Error, Result, SqlState};
@@ -8,8 +8,8 @@ use quiver_settings::{SetScope, Settings};
 
 pub use quiver_settings::NO_ROLE;
 
-/// The oid of the role that a session acts as: the owner of what it makes. A name that is no role, which loopback lets in, acts as
-/// the bootstrap superuser.
+/// The oid of the role that a session acts as, which owns the objects that the session creates. A loopback client that has logged
+/// in with a name that is not a role acts as the bootstrap superuser.
 pub fn current_role(catalog: &Catalog, settings: &Settings) -> u32 {
     settings.current_role(catalog)
 }
@@ -19,7 +19,7 @@ pub fn is_superuser(catalog: &Catalog, role: u32) -> bool {
     catalog.roles.get(&role).is_some_and(|role| role.superuser)
 }
 
-/// SET ROLE name, or back to the role with which the session began.
+/// Runs SET ROLE. Without a name, it returns to the role with which the session began.
 pub fn set_role(catalog: &Catalog, settings: &Settings, name: Option<&str>, scope: SetScope) -> Result<()> {
     settings.allow_role_change()?;
     let Some(name) = name else { return settings.reset("role", scope) };
@@ -41,7 +41,7 @@ pub fn set_role(catalog: &Catalog, settings: &Settings, name: Option<&str>, scop
     Ok(())
 }
 
-/// SET SESSION AUTHORIZATION name, or back to who logged in.
+/// Runs SET SESSION AUTHORIZATION. Without a name, it returns to the user who logged in.
 pub fn set_authorization(
     catalog: &Catalog,
     info: &SessionInfo,

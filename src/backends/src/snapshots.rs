@@ -4,7 +4,7 @@ use crate::{SessionInfo, now_us};
 use quiver_base::{Error, Result, SqlState};
 use quiver_cluster::ExportedSnapshot;
 
-/// The most snapshots that one transaction exports.
+/// The maximum number of snapshots that one transaction can export.
 const EXPORTED_MAX: usize = 10_000;
 
 impl SessionInfo {

@@ -1,5 +1,5 @@
-//! Looks at running statements from a thread of its own: one that computes without a pause sees neither its time pass nor its client leave.
-//! What waits is told at once by the session itself.
+//! Checks running statements from a separate thread. A CPU-bound statement notices neither its timeout nor that its client has
+//! disconnected. A statement that is waiting does not need this, because the session interrupts it immediately.
 
 use super::Backends;
 use std::os::fd::RawFd;
@@ -7,10 +7,10 @@ use std::sync::{Arc, Weak};
 use std::thread;
 use std::time::Duration;
 
-/// How late a statement that computes may learn that it is to stop.
+/// The interval between checks, which bounds how late a CPU-bound statement is told to stop.
 const LOOK: Duration = Duration::from_millis(50);
 
-/// Watches over the sessions as long as there are any to come.
+/// Starts the watchdog thread, which runs until `backends` is dropped.
 pub(super) fn start(backends: &Arc<Backends>) {
     let backends = Arc::downgrade(backends);
     let watching = thread::Builder::new().name("quiver-watchdog".to_owned()).spawn(move || watch(&backends));
@@ -31,14 +31,14 @@ fn watch(backends: &Weak<Backends>) {
     }
 }
 
-/// Whether a client has closed its side of a socket, whatever it sent before.
+/// Whether the client has closed its side of a socket, even if data that it sent earlier is still unread.
 pub(super) fn is_closed(socket: RawFd) -> bool {
     #[cfg(target_os = "linux")]
     const CLOSED: libc::c_short = libc::POLLRDHUP | libc::POLLHUP | libc::POLLERR;
     #[cfg(not(target_os = "linux"))]
     const CLOSED: libc::c_short = libc::POLLHUP | libc::POLLERR;
     let mut asked = libc::pollfd { fd: socket, events: CLOSED, revents: 0 };
-    // SAFETY: it reads and writes the one structure that it is given, and does not wait.
+    // SAFETY: `poll` reads and writes only the one structure that it is given, and does not block.
     let answered = unsafe { libc::poll(&raw mut asked, 1, 0) };
     answered > 0 && asked.revents & CLOSED != 0
 }
