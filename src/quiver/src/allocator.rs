@@ -1,4 +1,4 @@
-//! The allocator of the process, and giving back to the system what is no longer used. Knows nothing of who allocates.
+//! The global allocator of the process, and the background thread that returns unused memory to the operating system.
 
 mod thread_cache;
 
@@ -16,10 +16,10 @@ use thread_cache::block_size;
 #[global_allocator]
 static ALLOCATOR: Allocator = Allocator;
 
-/// Is zero while the process is within its limit, and otherwise changes each time that the size is checked.
+/// Requests heap collections. It is zero while the process is within its limit, and otherwise changes at each check of the size.
 static COLLECTION: AtomicU64 = AtomicU64::new(0);
 
-/// The budget that learns how much memory the process holds beyond its reservations.
+/// The budget that is told how much memory the process holds beyond its reservations.
 static BUDGET: OnceLock<Arc<MemoryBudget>> = OnceLock::new();
 
 thread_local! {
@@ -49,7 +49,8 @@ fn collect_once(requested: u64) {
 /// mimalloc, behind a cache of small blocks for each thread.
 struct Allocator;
 
-// SAFETY: every block of mimalloc is aligned to a word, and `mi_free` and its reallocation take a block of any size and alignment.
+// SAFETY: every block of mimalloc is aligned to a word, and `mi_free` and its reallocation take a block of any size and
+// alignment.
 unsafe impl GlobalAlloc for Allocator {
     #[inline]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
@@ -57,7 +58,7 @@ unsafe impl GlobalAlloc for Allocator {
             return block;
         }
         collect_if_requested();
-        // SAFETY: the caller's promises are passed on, here and below.
+        // SAFETY: the caller's guarantees are passed on to mimalloc, here and in the methods below.
         unsafe {
             match layout.align() <= size_of::<usize>() {
                 true => libmimalloc_sys::mi_malloc(block_size(layout.size())).cast(),
@@ -89,7 +90,7 @@ unsafe impl GlobalAlloc for Allocator {
     }
 }
 
-/// Freed memory is kept for a millisecond for each of these bytes of the memory limit, so that it stays a small part of the limit.
+/// Freed memory is kept for one millisecond per this many bytes of the memory limit, so that it stays a small part of the limit.
 const LIMIT_BYTES_PER_MS: usize = 400_000;
 const TRIM_EVERY_MS_MAX: usize = 10_000;
 
@@ -98,7 +99,7 @@ const WATCH_EVERY: Duration = Duration::from_millis(100);
 const WATCH_CLOSELY_EVERY: Duration = Duration::from_millis(10);
 /// The bytes by which a process can grow between two usual checks.
 const GROWTH_BYTES: u64 = 128 << 20;
-/// Memory that was held without a reservation is still allowed for after this long, by a share of 1/e.
+/// The time constant with which the estimate of unreserved memory decays: after this long, a share of 1/e remains.
 const UNRESERVED_FADES: Duration = Duration::from_secs(5);
 /// Under a lower limit, the partly used huge pages of all threads would be a large share of it, and so would the pages that
 /// their cached blocks keep in use.
@@ -106,11 +107,11 @@ const HUGE_PAGES_LIMIT_MIN: usize = 1 << 30;
 /// The smallest piece of memory that goes back to the system without huge pages.
 const PURGE_KILOBYTES_MIN: libc::c_long = 64;
 
-/// Gives freed memory back for as long as the process lives.
+/// Starts a thread that returns freed memory to the operating system for as long as the process lives.
 ///
-/// The allocator does so only when memory is asked for again, so an idle server would keep what a load or an index build had used.
-/// Its own purge is put off, because the system would have to clear the same memory again and again while rows arrive. Once the
-/// process outgrows its limit, memory goes back as soon as it is freed.
+/// mimalloc does so only at a later allocation, so an idle server would keep the memory that a load or an index build had used.
+/// mimalloc's own purge is delayed, because the system would have to clear the same memory again and again while rows arrive.
+/// Once the process outgrows its limit, memory is returned as soon as it is freed.
 pub(crate) fn trim_in_background(memory_limit_bytes: usize) -> Result<()> {
     if memory_limit_bytes < HUGE_PAGES_LIMIT_MIN {
         avoid_huge_pages();
@@ -134,7 +135,7 @@ pub(crate) fn trim_in_background(memory_limit_bytes: usize) -> Result<()> {
             // SAFETY: both functions may be called at any time from any thread.
             unsafe {
                 if is_high || trimmed.elapsed() >= every {
-                    // Without a delay the allocator assumes that nothing waits to be purged, and would not look.
+                    // With a delay of zero, the allocator assumes that nothing is waiting to be purged, and skips the purge.
                     libmimalloc_sys::mi_option_set(mi_option_purge_delay, usual_delay);
                     libmimalloc_sys::mi_collect(true);
                     trimmed = Instant::now();
@@ -156,7 +157,7 @@ pub(crate) fn trim_in_background(memory_limit_bytes: usize) -> Result<()> {
     thread.map(drop).map_err(|cause| Error::io("cannot start the thread that trims memory", cause))
 }
 
-/// Has the caches and the operators of a budget make room whenever the process outgrows its limit.
+/// Registers the budget whose caches and operators must release memory whenever the process outgrows its limit.
 pub(crate) fn report_to(budget: &Arc<MemoryBudget>) {
     BUDGET.get_or_init(|| budget.clone());
 }
@@ -178,7 +179,8 @@ fn avoid_huge_pages() {
     }
 }
 
-/// Decides whether the process has outgrown its limit. Two thresholds keep a size near the limit from changing the answer every time.
+/// Decides whether the process has outgrown its limit. Two thresholds keep a size near the limit from changing the answer
+/// every time.
 struct Pressure {
     low_bytes: u64,
     high_bytes: u64,
@@ -194,8 +196,8 @@ impl Pressure {
         Pressure { low_bytes, high_bytes, is_high: false, empty_bytes, unreserved_bytes: 0 }
     }
 
-    /// The memory to allow for besides the reservations. It is only measured just after a purge, because the resident size includes
-    /// freed memory at other times.
+    /// The memory to allow for besides the reservations. It is only measured just after a purge, because the resident size
+    /// includes freed memory at other times.
     fn unreserved(&mut self, purged_bytes: Option<u64>, reserved_bytes: u64, elapsed: Duration) -> u64 {
         let measured = purged_bytes.unwrap_or(0).saturating_sub(self.empty_bytes + reserved_bytes);
         let faded = self.unreserved_bytes as f64 * (-elapsed.div_duration_f64(UNRESERVED_FADES)).exp();

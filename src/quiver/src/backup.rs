@@ -1,5 +1,5 @@
-//! The commands for backups: `quiver backup` takes one through a server, `quiver backups` lists them, and `quiver restore` makes a data
-//! directory of one.
+//! The backup commands: `quiver backup` takes a backup through a server, `quiver backups` lists backups, and `quiver restore`
+//! creates a data directory from a backup.
 
 use crate::client::{self, Address};
 use crate::config::{Config, Options};
@@ -10,7 +10,7 @@ use quiver_base::{Error, MemoryBudget, Result};
 use quiver_cluster::{ClusterConfig, Wanted, list_backups, show_moment};
 use std::time::Duration;
 
-/// Between looks at how far a backup is.
+/// The interval between queries for a backup's progress.
 const POLL: Duration = Duration::from_millis(500);
 
 /// Where a backup goes.
@@ -51,7 +51,7 @@ pub(crate) struct Restore {
     pub(crate) options: Options,
 }
 
-/// Makes a backup through a connection.
+/// Takes a backup through a connection to a running server, and shows its progress.
 pub(crate) fn back_up(backup: &Backup) -> Result<()> {
     client::block_on(async {
         let (client, watcher) =
@@ -61,7 +61,7 @@ pub(crate) fn back_up(backup: &Backup) -> Result<()> {
             loop {
                 tokio::time::sleep(POLL).await;
                 let sql = "SELECT backup_streamed, backup_total FROM pg_stat_progress_basebackup";
-                // What it cannot be told now it is told next time.
+                // A failed progress query is ignored, because the next poll repeats it.
                 let rows = client::query(&watcher, sql).await.unwrap_or_default();
                 if let Some([done, total]) = rows.get(1).map(Vec::as_slice) {
                     bar.set_length(total.parse().unwrap_or_default());
@@ -80,7 +80,7 @@ pub(crate) fn back_up(backup: &Backup) -> Result<()> {
     })
 }
 
-/// Prints the backups in a place, without a server.
+/// Prints the backups in a backup destination. This needs no server.
 pub(crate) fn list(backups: &Backups) -> Result<()> {
     let scratch =
         tempfile::tempdir().map_err(|cause| Error::io("could not create a temporary directory", cause))?;
@@ -95,7 +95,7 @@ pub(crate) fn list(backups: &Backups) -> Result<()> {
     Ok(())
 }
 
-/// Makes a data folder of a backup.
+/// Creates a data directory from a backup.
 pub(crate) async fn restore(restore: &Restore, config: &Config) -> Result<()> {
     let until = restore.to.as_deref().map(quiver_sql::parse_moment).transpose()?;
     let memory = MemoryBudget::new(config.memory_limit_bytes);

@@ -1,4 +1,4 @@
-//! Commands and their arguments.
+//! Defines the commands and their arguments, and runs the selected command.
 
 use crate::config::{Config, Options};
 use crate::server::{self, Server};
@@ -54,7 +54,7 @@ struct Recovery {
     from_bucket: bool,
 }
 
-/// What is done with a data folder.
+/// The operation to run on a data directory.
 enum Task {
     Serve,
     Demo,
@@ -62,8 +62,8 @@ enum Task {
     Restore(Box<backup::Restore>),
 }
 
-/// How many threads run what statements start beside themselves: more than there are processors, so that queries which compute for
-/// long leave the others to the system's scheduler.
+/// The number of runtime threads for the tasks that statements spawn. There are more threads than CPUs, so that long CPU-bound
+/// queries do not block other queries: the operating system's scheduler shares the CPUs among them.
 fn workers() -> usize {
     let processors = std::thread::available_parallelism().map_or(2, std::num::NonZero::get);
     processors * 2 + 2
@@ -116,13 +116,13 @@ pub(crate) fn run(cli: Cli) -> Result<()> {
         if let Some(role) = config.worker_role {
             return tokio::select! {
                 failed = stateless::serve(&config, role) => failed,
-                // Nothing is lost: replicas ask others for the searches and jobs that end here.
+                // Nothing is lost, because replicas send the interrupted searches and jobs to other nodes.
                 () = signals.stop.cancelled() => Ok(()),
             };
         }
         let server = tokio::select! {
             server = Server::open(&config) => server?,
-            // As a crash would end it: nobody has been served yet.
+            // Stopping abruptly is safe here, because no client has been served yet.
             () = signals.stop.cancelled() => return Ok(()),
         };
         tokio::spawn(reload::on_signal(signals.reload.clone(), options, set_filter, server.reload()));
@@ -130,9 +130,9 @@ pub(crate) fn run(cli: Cli) -> Result<()> {
         let demo = matches!(task, Task::Demo).then(|| tokio::spawn(demo::run(address, console)));
         server.serve(signals.clone(), demo).await
     });
-    // A statement that computes without a pause is not waited for: what was acknowledged is in the log.
-    // The runtime is not shut down either. That would detach threads as they exit, and glibc's pthread_detach can then read a stack that has
-    // been unmapped.
+    // Do not wait for CPU-bound statements: every acknowledged write is already in the log.
+    // The runtime is not shut down either. That would detach threads as they exit, and glibc's pthread_detach can then read a
+    // stack that has been unmapped.
     std::mem::forget(runtime);
     match ended {
         Err(error) if error.state() == SqlState::SNAPSHOT_TOO_OLD => Err(start_again(&error)),
@@ -140,8 +140,8 @@ pub(crate) fn run(cli: Cli) -> Result<()> {
     }
 }
 
-/// The data folder is an older copy of the node's, from which the next start learns anew: nothing of this one may be left. Returns only why
-/// that is not possible.
+/// Replaces the process with a fresh one after the data directory has turned out to be an outdated copy. The next start
+/// resynchronizes the node, and no state of this process may remain. Returns only if the restart fails.
 fn start_again(cause: &Error) -> Error {
     eprintln!("quiver: restarting to resynchronize with the cluster: {cause}");
     let program = match std::env::current_exe() {

@@ -1,4 +1,4 @@
-//! A connection to a running server, for the commands that ask one.
+//! Connects to a running server, for the commands that act as its client.
 
 mod tls;
 
@@ -37,7 +37,7 @@ impl ServerFlag {
     }
 }
 
-/// A name as a quoted identifier.
+/// Quotes a name as an SQL identifier.
 pub(crate) fn quoted(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }
@@ -48,7 +48,7 @@ pub(crate) fn table_name(given: &str) -> Result<String> {
     Ok(parts.iter().map(|part| quoted(part)).collect::<Vec<_>>().join("."))
 }
 
-/// Runs what talks to a server.
+/// Runs a client command to completion on a single-threaded runtime.
 pub(crate) fn block_on<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -88,7 +88,7 @@ pub(crate) async fn connect(address: &Address) -> Result<Client> {
     }
 }
 
-/// An error comes with whether the server sent it.
+/// Makes one connection attempt. An error is paired with a flag that says whether the server sent it.
 async fn connect_once(config: &Config, connector: Connector) -> std::result::Result<Client, (Error, bool)> {
     // The driver's own timeout does not cover the handshakes.
     let timeout = config.get_connect_timeout().copied().unwrap_or(Duration::MAX);
@@ -110,7 +110,7 @@ async fn connect_once(config: &Config, connector: Connector) -> std::result::Res
     Ok(client)
 }
 
-/// The names of a result's columns, then its rows as text; nothing if it has no rows.
+/// Runs a query. Returns the column names followed by the rows as text, or an empty list if the result has no rows.
 pub(crate) async fn query(client: &Client, sql: &str) -> Result<Vec<Vec<String>>> {
     let mut rows = Vec::new();
     for message in client.simple_query(sql).await.map_err(|cause| failed(&cause))? {
@@ -137,7 +137,7 @@ pub(crate) fn failed(cause: &tokio_postgres::Error) -> Error {
     error.hint().into_iter().fold(told, |told, hint| told.with_hint(hint.to_owned()))
 }
 
-/// Columns below each other.
+/// Formats rows as a text table with aligned columns.
 pub(crate) fn table(rows: &[Vec<String>]) -> String {
     let columns = rows.first().map_or(0, Vec::len);
     let width = |at: usize| rows.iter().map(|row| row[at].chars().count()).max().unwrap_or(0);

@@ -1,8 +1,8 @@
-//! Asks Linux to map the program's code in huge pages. A short statement runs a few instructions on each of thousands of small pages,
-//! which is more than the processor's TLB holds.
+//! Asks Linux to map the binary's code in huge pages. A short statement runs a few instructions on each of thousands of small
+//! pages, which is more than the CPU's TLB holds.
 //!
-//! The pages remain those of the file, so processes share them and the kernel can reclaim them. `build.rs` gives the code the alignment
-//! that this needs.
+//! The pages remain those of the file, so processes share them and the kernel can reclaim them. `build.rs` gives the code
+//! the alignment that this needs.
 
 use std::ops::Range;
 use std::thread;
@@ -14,8 +14,8 @@ const MADV_COLLAPSE: libc::c_int = 25;
 /// The request may read all of the code from the disk, which would delay the start and the first statements.
 const DELAY: Duration = Duration::from_secs(3);
 
-/// Makes the request soon. The small pages remain if the kernel or the file system refuses it, or if the process has turned huge pages
-/// off because of a low memory limit.
+/// Makes the request soon. The small pages remain if the kernel or the file system refuses it, or if the process has turned
+/// huge pages off because of a low memory limit.
 pub(crate) fn request_in_background() {
     let thread = thread::Builder::new().name("quiver-code".to_owned()).spawn(|| {
         thread::sleep(DELAY);
@@ -29,7 +29,7 @@ pub(crate) fn request_in_background() {
 fn request_huge_pages() {
     let maps = std::fs::read_to_string("/proc/self/maps").unwrap_or_default();
     let Some(code) = mapping_with(&maps, (request_huge_pages as *const ()).addr()) else { return };
-    // A page that is busy fails the request, so each one has its own.
+    // One busy page fails a whole request, so each huge page is requested separately.
     for page in code.start.div_ceil(HUGE_PAGE_BYTES)..code.end / HUGE_PAGE_BYTES {
         let start = std::ptr::without_provenance_mut(page * HUGE_PAGE_BYTES);
         // SAFETY: the range is mapped, and the advice changes neither its contents nor its protection.

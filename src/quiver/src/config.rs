@@ -1,4 +1,5 @@
-//! Every setting of the process: from the command line, else the environment (`QUIVER_…`), else the file, else a default.
+//! The settings of the process. Each comes from the first source that has it: the command line, the environment (`QUIVER_…`),
+//! the configuration file, or the default.
 
 use crate::log_format::LogFormat;
 use clap::{Args, ValueEnum};
@@ -184,10 +185,10 @@ enum DurabilityOption {
     Bucket,
 }
 
-/// Settings in force.
+/// The effective settings, after all sources and defaults have been applied.
 #[derive(Clone, Debug)]
 pub(crate) struct Config {
-    /// `None` for a replica.
+    /// The role of a query node or a data node. It is `None` for a replica or a streaming node.
     pub(crate) worker_role: Option<WorkerRole>,
     pub(crate) cache_bytes: u64,
     pub(crate) data_dir: PathBuf,
@@ -222,7 +223,7 @@ pub(crate) struct Config {
 }
 
 impl Config {
-    /// Layers the sources and checks the result.
+    /// Merges the sources of settings and validates the result.
     pub(crate) fn load(given: Options) -> Result<Config> {
         let file = match &given.config {
             Some(path) => read_file(path)?,
@@ -327,7 +328,7 @@ impl Config {
         })?;
         at_least("cache-size", self.cache_bytes as usize, 1 << 20)?;
         at_least("max-connections", self.max_connections, 1)?;
-        // As PostgreSQL's longest value.
+        // One gigabyte is also the maximum size of a value in PostgreSQL.
         let up_to_gigabyte = |name: &str, value: usize| match value > 1 << 30 {
             true => Err(config_error(format!("{name} must be at most {}", 1 << 30))),
             false => at_least(name, value, 1 << 20),
@@ -342,7 +343,7 @@ impl Config {
         let nodes = nodes.ok_or_else(|| {
             config_error("role \"streaming\" requires rpc, join and object-store to be set")
         })?;
-        // The first address is where a new cluster begins.
+        // A new cluster is bootstrapped by the node at the first address.
         if nodes.join[0] == nodes.rpc.address {
             return Err(config_error("the first address of join must be a replica, not this streaming node"));
         }
@@ -364,7 +365,7 @@ fn tls_files(cert: Option<PathBuf>, key: Option<PathBuf>) -> Result<Option<TlsFi
     }
 }
 
-/// A list, or a text with commas as on the command line.
+/// Deserializes a list, or a comma-separated string as on the command line.
 fn addresses<'a, D: Deserializer<'a>>(from: D) -> std::result::Result<Option<Vec<String>>, D::Error> {
     #[derive(Deserialize)]
     #[serde(untagged)]
@@ -391,7 +392,7 @@ fn nodes(
     let is_given = join.is_some();
     let join: Vec<String> = join.unwrap_or_default().into_iter().filter(|it| !it.is_empty()).collect();
     if is_given && join.is_empty() {
-        // Without others it would begin a database of its own.
+        // With no node to join, this node would start a separate cluster.
         return Err(config_error("join must list at least one node address"));
     }
     match rpc {
@@ -419,7 +420,7 @@ fn read_file(path: &Path) -> Result<Options> {
     toml::from_str(&text).map_err(|cause| config_error(format!("{}: {}", path.display(), cause.message())))
 }
 
-/// `8GB`, `512MB`, `64kB` or plain bytes; units of 1,024 as in PostgreSQL.
+/// Parses a size such as `8GB`, `512MB`, `64kB` or a plain number of bytes. The units are powers of 1,024, as in PostgreSQL.
 fn parse_size(name: &str, text: &str) -> Result<usize> {
     let text = text.trim();
     let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic() || c == ' ');

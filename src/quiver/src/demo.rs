@@ -1,5 +1,5 @@
 //! `quiver demo`: loads the sample that ships in the binary through a real PostgreSQL connection, searches it and prints the
-//! answers. A client like any other: it knows nothing of the server it talks to but its address.
+//! results. The demo is an ordinary client, which needs only the server's address.
 
 use arrow::array::AsArray;
 use arrow::datatypes::{Float16Type, Int32Type, Int64Type};
@@ -34,7 +34,7 @@ const INDEX: &str =
 
 const TEXT_INDEX: &str = "CREATE INDEX IF NOT EXISTS wordnet_gloss_idx ON wordnet USING bm25 (gloss) WITH (text_config = 'english')";
 
-/// Searches, each with what it shows.
+/// The searches of the demo, each as a title and a statement.
 const SEARCHES: [(&str, &str); 5] = [
     (
         "Nearest neighbours of \"dog\"",
@@ -77,7 +77,7 @@ LIMIT 6",
     ),
 ];
 
-/// Loads the sample unless it is there, searches, prints. The server keeps serving afterwards.
+/// Loads the sample unless it is already loaded, runs the searches and prints their results. The server keeps serving afterwards.
 pub(crate) async fn run(address: SocketAddr, console: Option<SocketAddr>) -> Result<()> {
     let client = connect(address).await?;
     match is_loaded(&client).await? {
@@ -96,7 +96,7 @@ pub(crate) async fn run(address: SocketAddr, console: Option<SocketAddr>) -> Res
         address.ip(),
         address.port()
     );
-    // Without an indent, which Python would refuse where they are pasted.
+    // The Python lines are not indented, because Python would reject the indentation when they are pasted.
     println!(
         r#"From Python, after pip install "psycopg[binary]" pgvector:
 
@@ -172,7 +172,7 @@ fn binary_header() -> Bytes {
     header.freeze()
 }
 
-/// Rows in COPY's binary format; the vector as pgvector sends it: dimension, 0, big-endian floats.
+/// Encodes rows in COPY's binary format. The vector has pgvector's format: the dimension, a zero, and big-endian floats.
 fn binary_rows(batch: &RecordBatch) -> Result<Bytes> {
     let column = |name: &str| {
         batch
@@ -208,7 +208,7 @@ fn binary_rows(batch: &RecordBatch) -> Result<Bytes> {
     Ok(out.freeze())
 }
 
-/// Prints a statement and its answer as a table.
+/// Runs a statement, and prints it with its result as a table.
 async fn show(client: &Client, title: &str, sql: &str) -> Result<()> {
     println!("\n{title}:\n");
     for line in sql.lines() {
@@ -234,7 +234,7 @@ async fn show(client: &Client, title: &str, sql: &str) -> Result<()> {
     Ok(())
 }
 
-/// The first row is the heading.
+/// Prints rows as a table. The first row is the heading.
 fn print_table(rows: &[Vec<String>]) {
     let columns = rows.first().map_or(0, Vec::len);
     let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);

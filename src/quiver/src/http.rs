@@ -1,4 +1,4 @@
-//! /healthz (the process runs), /readyz (clients should connect here) and /metrics (Prometheus text).
+//! The monitoring endpoints: /healthz (the process is running), /readyz (clients should connect here) and /metrics (Prometheus).
 
 use axum::Router;
 use axum::extract::State;
@@ -8,14 +8,14 @@ use axum::routing::get;
 use quiver_cluster::Cluster;
 use std::sync::Arc;
 
-/// What the handlers look at.
+/// The state that the handlers read.
 #[derive(Clone)]
 pub(crate) struct Health {
     cluster: Arc<Cluster>,
 }
 
 impl Health {
-    /// Handlers over a node.
+    /// Creates the handlers' state for a node.
     pub(crate) fn new(cluster: Arc<Cluster>) -> Health {
         Health { cluster }
     }
@@ -30,7 +30,8 @@ impl Health {
     }
 }
 
-/// The status is for balancers. A node of several has a second line, for who restarts one after the other.
+/// Answers /readyz. The HTTP status is for load balancers. In a cluster of several nodes, a second line tells a rolling restart
+/// whether this node may be restarted now.
 async fn ready(State(health): State<Health>) -> impl IntoResponse {
     let (status, text) = match health.cluster.is_ready() {
         true => (StatusCode::OK, "ready"),

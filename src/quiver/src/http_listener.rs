@@ -16,7 +16,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tokio_util::either::Either;
 
-/// Further connections wait in the listener's backlog.
+/// The maximum number of open connections. Further connections wait in the listener's backlog.
 const CONNECTIONS_MAX: usize = 4096;
 /// How long a client may take to send its first byte, and then to complete the TLS handshake.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(30);

@@ -1,4 +1,4 @@
-//! The `quiver` program: reads arguments, runs a command, turns an error into a message and an exit code.
+//! The `quiver` binary: parses the arguments, runs a command, and turns an error into a message and an exit code.
 
 mod allocator;
 mod backup;

@@ -14,7 +14,7 @@ pub(crate) fn print(address: &Address) -> Result<()> {
     let rows = client::block_on(async {
         let client = client::connect(address).await?;
         match client::query(&client, &sql(", may_restart")).await {
-            // In the middle of an upgrade a server of version 0.1.0 may lead, which has no such column.
+            // During a rolling upgrade the leader may still run version 0.1.0, which has no such column.
             Err(_) => client::query(&client, &sql("")).await,
             rows => rows,
         }

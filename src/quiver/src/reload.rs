@@ -1,4 +1,5 @@
-//! SIGHUP: reads the configuration again and applies what can change while the server runs. Certificates are read whenever they change.
+//! Handles SIGHUP: reloads the configuration and applies the settings that can change while the server runs. Certificates need no
+//! signal, because they are reloaded whenever they change.
 
 use crate::config::{Config, Options};
 use crate::log_format::LogFormat;
@@ -14,9 +15,9 @@ const SHOWN_TARGETS: [&str; 2] = ["quiver::statement", "quiver::audit"];
 /// Sets the log's filter.
 pub(crate) type SetFilter = Box<dyn Fn(&str) -> Result<()> + Send + Sync>;
 
-/// Logs go to standard error; the one line for people and scripts, and the demo, go to standard output.
+/// Sets up logging to standard error. Standard output is left for the ready message and the demo.
 pub(crate) fn install_logging(filter: &str, format: LogFormat) -> Result<SetFilter> {
-    // Standard error may be gone, as that of a closed terminal: a line that cannot be written must not raise a panic.
+    // Standard error may be closed, for example with its terminal. A line that cannot be written must not cause a panic.
     let builder = tracing_subscriber::fmt()
         .log_internal_errors(false)
         .with_writer(std::io::stderr)
@@ -43,7 +44,7 @@ fn parse(filter: &str) -> Result<EnvFilter> {
     Ok(parsed)
 }
 
-/// Answers SIGHUP for as long as the server runs. What cannot be read changes nothing, and the log says why.
+/// Handles SIGHUP for as long as the server runs. If the configuration cannot be read, nothing changes and the error is logged.
 pub(crate) async fn on_signal(
     mut asked: watch::Receiver<u64>,
     options: Options,

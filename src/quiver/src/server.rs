@@ -1,4 +1,4 @@
-//! Builds a node from its configuration (cluster, then queries, then the two listeners) and stops it in reverse.
+//! Starts a node from its configuration (the cluster, the query engine, then the two listeners) and stops it in reverse order.
 
 use crate::config::Config;
 use crate::http::Health;
@@ -19,10 +19,10 @@ use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-/// Between looks whether the node is ready.
+/// The interval between checks of whether the node is ready.
 pub(crate) const READY_POLL: Duration = Duration::from_millis(20);
 
-/// Between looks whether it has failed.
+/// The interval between checks of whether the node has failed.
 const FAILURE_POLL: Duration = Duration::from_secs(1);
 
 /// An open node with its listeners bound, not yet serving.
@@ -36,7 +36,7 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    /// Opens the data folder and binds both addresses.
+    /// Opens the data directory and binds the PostgreSQL and HTTP addresses.
     pub(crate) async fn open(config: &Config) -> Result<Server> {
         let memory = MemoryBudget::spilling_early(config.memory_limit_bytes, config.spill_limit_bytes);
         crate::allocator::report_to(&memory);
@@ -54,8 +54,8 @@ impl Server {
             let listener = TcpListener::bind(config.http).await;
             listener.map_err(|cause| Error::io(format!("cannot listen on {}", config.http), cause))
         };
-        // This start fences the server that uses the bucket, or registers a learner, so a mistake in the configuration has to stop it
-        // before that.
+        // Opening the cluster fences the server that uses the bucket, or registers a learner. A mistake in the configuration must
+        // stop the start-up before that happens.
         let may_join = config.nodes.as_ref().is_some_and(|nodes| !nodes.join.is_empty());
         if config.durability == Durability::Bucket || may_join {
             SqlServer::check(&sql_config).await?;
@@ -68,12 +68,12 @@ impl Server {
         Ok(Server { cluster, sql, http, console, data_dir: config.data_dir.clone() })
     }
 
-    /// Changes what can change while it serves.
+    /// Returns a handle that applies reloaded settings while the server runs.
     pub(crate) fn reload(&self) -> Reload {
         self.sql.reload()
     }
 
-    /// Where PostgreSQL clients connect.
+    /// The address to which PostgreSQL clients connect.
     pub(crate) fn postgres_address(&self) -> SocketAddr {
         self.sql.local_addr()
     }
@@ -87,7 +87,8 @@ impl Server {
         Some(address)
     }
 
-    /// Says that it is ready, serves until it is told to stop, then lets what runs finish, flushes and closes.
+    /// Announces that the server is ready, and serves until it is told to stop. It then lets running statements finish, flushes
+    /// and closes.
     pub(crate) async fn serve(self, signals: Signals, demo: Option<JoinHandle<Result<()>>>) -> Result<()> {
         let http = self.http.local_addr().map_err(|cause| Error::io("http listener", cause))?;
         let ready = format!(
@@ -97,7 +98,7 @@ impl Server {
         );
         let cluster = self.cluster.clone();
         let announced = tokio::spawn(async move {
-            // A node of several may wait for the others: it is asked for its health meanwhile.
+            // A node may have to wait for the other nodes of its cluster, and must answer health checks in the meantime.
             while !cluster.is_ready() {
                 tokio::time::sleep(READY_POLL).await;
             }
@@ -124,7 +125,7 @@ impl Server {
                     if cluster.replica().has_other_nodes() {
                         cluster.bucket_sync().checkpoint_to_store().await;
                     }
-                    // Another node serves before this one stops to.
+                    // Hand over the leadership, so that another node is serving before this one stops.
                     cluster.membership().hand_over().await;
                 };
                 tokio::select! {
@@ -146,7 +147,7 @@ impl Server {
     }
 }
 
-/// Tells whoever has started the process that it is ready.
+/// Prints the ready message on standard output, for the user or the script that started the process.
 pub(crate) fn announce(ready: &str) {
     println!("{ready}");
     if let Err(error) = std::io::stdout().flush() {
@@ -154,7 +155,7 @@ pub(crate) fn announce(ready: &str) {
     }
 }
 
-/// What the cluster has to know.
+/// Derives the cluster's configuration from the settings of the process.
 pub(crate) fn cluster_config(config: &Config, memory: Arc<MemoryBudget>) -> ClusterConfig {
     ClusterConfig {
         data_dir: config.data_dir.clone(),
@@ -163,7 +164,7 @@ pub(crate) fn cluster_config(config: &Config, memory: Arc<MemoryBudget>) -> Clus
         cache_bytes_max: config.cache_bytes,
         memory,
         storage: StorageOptions {
-            // Several shards fill their memtables at once, and go on while they are flushed.
+            // Several shards fill their memtables concurrently, and keep accepting rows during a flush.
             memtable_bytes_max: config.memtable_bytes.min(config.memory_limit_bytes / 8),
             column_cache_bytes: config.memory_limit_bytes / 8,
             range_cache_bytes: config.memory_limit_bytes / 8,
@@ -186,7 +187,8 @@ pub(crate) fn cluster_config(config: &Config, memory: Arc<MemoryBudget>) -> Clus
     }
 }
 
-/// Makes the data folder the only node of a new cluster, and says so. An error if it lacks objects, unless that is accepted.
+/// Makes the data directory the only node of a new cluster, and prints the outcome. Fails if objects are missing, unless
+/// `accepts_missing` is set.
 pub(crate) async fn recover(config: &Config, accepts_missing: bool, from_bucket: bool) -> Result<()> {
     let memory = MemoryBudget::new(config.memory_limit_bytes);
     let cluster_config = ClusterConfig { nodes: None, ..cluster_config(config, memory) };
@@ -218,7 +220,7 @@ pub(crate) async fn recover(config: &Config, accepts_missing: bool, from_bucket:
     Ok(())
 }
 
-/// Resolves when the node can take no part in its cluster any more: whoever started it starts it again.
+/// Resolves when the node can no longer take part in its cluster. The process's supervisor is then expected to restart it.
 async fn failed(cluster: &Cluster) {
     while cluster.failure().is_none() {
         tokio::time::sleep(FAILURE_POLL).await;

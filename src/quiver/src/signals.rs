@@ -1,5 +1,5 @@
-//! What signals ask for, and the latest end of the process. On a thread of its own: statements that compute without a pause may keep every
-//! thread of the server's runtime busy, its timers with them.
+//! Handles signals, and enforces the deadline for shutdown. This runs on its own thread, because CPU-bound statements may keep
+//! every thread of the server's runtime busy, which also stalls its timers.
 
 use quiver_base::{Error, Result};
 use std::io::Write;
@@ -9,19 +9,20 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-/// How long an orderly end may take: another node takes the lead, statements have 30 seconds, a checkpoint is written.
+/// How long an orderly shutdown may take. Another node becomes the leader, statements get 30 seconds, and a checkpoint is
+/// written.
 const END_MAX: Duration = Duration::from_secs(90);
 /// How long an orderly shutdown may take once it does not wait for statements.
 const HURRIED_END_MAX: Duration = Duration::from_secs(30);
 
-/// What the process was asked for.
+/// The requests that signals have made of the process.
 #[derive(Clone, Debug)]
 pub(crate) struct Signals {
-    /// To end: SIGTERM, SIGINT, or a node that can take no part in its cluster.
+    /// Requests a shutdown. It is triggered by SIGTERM or SIGINT, or when the node can no longer take part in its cluster.
     pub(crate) stop: CancellationToken,
-    /// Not to wait for running statements: a second signal.
+    /// Requests that the shutdown not wait for running statements. It is triggered by a second stop signal.
     pub(crate) hurry: CancellationToken,
-    /// To read files again: SIGHUP. Counts.
+    /// The number of SIGHUP signals so far. Each requests a reload of the configuration.
     pub(crate) reload: watch::Receiver<u64>,
 }
 
@@ -31,7 +32,7 @@ struct Listener {
     hang_up: Signal,
 }
 
-/// Listens from now on, until the process ends.
+/// Starts the thread that listens for signals until the process ends.
 pub(crate) fn listen() -> Result<Signals> {
     let cannot = |cause| Error::io("cannot listen for signals", cause);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(cannot)?;
@@ -59,7 +60,7 @@ impl Listener {
                 _ = self.terminate.recv() => self.end(stop, hurry, &mut deadline),
                 _ = self.interrupt.recv() => self.end(stop, hurry, &mut deadline),
                 _ = self.hang_up.recv() => asks.send_modify(|count| *count += 1),
-                // The node has failed: who looks after the process is to start it again.
+                // The node has failed, and the process's supervisor should restart it.
                 () = stop.cancelled(), if deadline.is_none() => {
                     (deadline, code) = (Some(Instant::now() + END_MAX), 1);
                 }
@@ -68,7 +69,7 @@ impl Listener {
         }
     }
 
-    /// The first signal stops the server, the second cancels what it waits for, the third ends the process.
+    /// Handles a stop signal. The first stops the server, the second cancels running statements, and the third ends the process.
     fn end(&self, stop: &CancellationToken, hurry: &CancellationToken, deadline: &mut Option<Instant>) {
         if hurry.is_cancelled() {
             end_now("received a third stop signal", 0);
@@ -94,12 +95,12 @@ async fn at(deadline: Option<Instant>) {
     }
 }
 
-/// Ends the process as a crash would, and no worse: what was acknowledged is in the log on disk, and the next start reads it.
+/// Ends the process immediately. This is as safe as a crash: acknowledged writes are in the log, which the next start replays.
 fn end_now(reason: &str, code: i32) -> ! {
     let _nobody_reads_it = writeln!(
         std::io::stderr(),
         "quiver: {reason}: exiting without a checkpoint; the next start will replay the log"
     );
-    // SAFETY: ends the process without running anything of it: other threads still compute.
+    // SAFETY: `_exit` runs no destructors or exit handlers, which could race with the threads that are still computing.
     unsafe { libc::_exit(code) }
 }

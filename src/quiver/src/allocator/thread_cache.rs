@@ -1,7 +1,7 @@
 //! Keeps the small blocks that a thread has just freed, and hands out the most recent one first.
 //!
-//! mimalloc reuses a freed block only after all other free blocks of its page. A short statement would thus write to other cache lines
-//! at each execution, and to lines that a search has evicted in the meantime.
+//! mimalloc reuses a freed block only after all other free blocks of its page. A short statement would thus write to other
+//! cache lines at each execution, and to lines that a search has evicted in the meantime.
 
 use std::alloc::Layout;
 use std::cell::Cell;
@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 /// The sizes of cached blocks are multiples of this.
 const STEP_BYTES: usize = 16;
 const CLASSES: usize = 32;
-/// The most blocks of one size. A thread keeps at most 132 kB.
+/// The maximum number of cached blocks of one size. A thread keeps at most 132 kB.
 const BLOCKS_MAX: u8 = 16;
 
 static IS_ENABLED: AtomicBool = AtomicBool::new(false);
@@ -19,7 +19,7 @@ static IS_ENABLED: AtomicBool = AtomicBool::new(false);
 struct Cache {
     /// The first word of each block points to the next one of its size.
     heads: [Cell<*mut u8>; CLASSES],
-    /// The blocks that each list may still take. It is zero before the cache is opened and after it is closed.
+    /// The number of blocks that each list can still take. It is zero before the cache is opened and after it is closed.
     room: [Cell<u8>; CLASSES],
     was_opened: Cell<bool>,
 }
@@ -137,7 +137,7 @@ mod tests {
                 drop(black_box(freed));
                 let reused = black_box(Vec::<u8>::with_capacity(block_size(size)));
                 assert_eq!(reused.as_ptr().addr(), address);
-                // SAFETY: the block is one of mimalloc, and in use.
+                // SAFETY: mimalloc has allocated the block, and it is still in use.
                 assert!(
                     unsafe { libmimalloc_sys::mi_usable_size(reused.as_ptr().cast()) } >= reused.capacity()
                 );

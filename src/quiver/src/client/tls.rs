@@ -15,7 +15,7 @@ use tokio_postgres::Socket;
 use tokio_postgres::config::SslMode;
 use tokio_postgres::tls::{ChannelBinding, MakeTlsConnect, TlsConnect, TlsStream};
 
-/// The driver's name for an attempt.
+/// The driver's `SslMode` for a connection attempt.
 pub(super) fn ssl_mode(attempt: Attempt) -> SslMode {
     match attempt {
         Attempt::Plain => SslMode::Disable,
@@ -69,7 +69,7 @@ impl TlsConnect<Socket> for Connector {
     }
 }
 
-/// A connection behind its handshake.
+/// A connection whose TLS handshake is complete.
 pub(super) struct Encrypted(tokio_rustls::client::TlsStream<Socket>);
 
 impl TlsStream for Encrypted {

@@ -26,7 +26,7 @@ const LOGIN_BYTES_MAX: usize = 8 << 10;
 const QUERY_BYTES_MAX: usize = 16 << 20;
 /// How long a body may take to arrive.
 const BODY_WAIT_MAX: Duration = Duration::from_secs(60);
-/// Headers by which reverse proxies make themselves known.
+/// Headers that reveal a reverse proxy.
 const PROXY_HEADERS: [&str; 6] =
     ["forwarded", "via", "x-forwarded-for", "x-forwarded-host", "x-forwarded-proto", "x-real-ip"];
 

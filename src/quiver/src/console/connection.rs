@@ -103,7 +103,8 @@ impl Connection {
         }
     }
 
-    /// Sends a query, and passes the answers on until the server is ready again. Returns whether the connection can be used again.
+    /// Sends a query, and passes the answers on until the server is ready again. Returns whether the connection can be used
+    /// again.
     pub(super) async fn run(&mut self, query: &Query, browser: &mpsc::Sender<Bytes>) -> bool {
         // If the server has closed the connection, its last message says why, and is read next.
         let _ = self.stream.write_all(&query.messages).await;
@@ -211,7 +212,8 @@ pub(super) struct Query {
 }
 
 impl Query {
-    /// Without a list of parameters the text may hold several statements. With one, even an empty one, it holds a single statement.
+    /// Without a list of parameters the text may hold several statements. With one, even an empty one, it holds a single
+    /// statement.
     pub(super) fn new(sql: &str, parameters: Option<&[Option<String>]>) -> Result<Query, Report> {
         let mut messages = BytesMut::new();
         let Some(parameters) = parameters else {

@@ -18,11 +18,12 @@ use tokio_util::sync::CancellationToken;
 
 /// A login ends when it has not been used for this long.
 const IDLE_MAX: Duration = Duration::from_secs(3600);
-/// The interval between searches for such logins.
+/// The interval between sweeps that remove idle logins.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
-/// Further logins are refused.
+/// The maximum number of logins. Further logins are refused.
 const LOGINS_MAX: usize = 4096;
-/// A role's next login replaces its least recently used one, so that one role cannot lock the others out.
+/// The maximum number of logins of one role. The role's next login replaces its least recently used login, so that one role
+/// cannot lock the others out.
 const LOGINS_OF_ROLE_MAX: usize = 64;
 /// How long a query waits for the previous one on its connection.
 const TURN_WAIT_MAX: Duration = Duration::from_secs(30);
@@ -47,7 +48,7 @@ pub(super) struct Login {
 
 #[derive(Default)]
 struct Connections {
-    /// By purpose. A slot is empty until it is first needed, and after its connection has ended.
+    /// One connection for each `Purpose`. A slot is empty until it is first needed, and after its connection has ended.
     slots: [Arc<tokio::sync::Mutex<Option<Connection>>>; 2],
     editor_key: Option<CancelKey>,
     closed: CancellationToken,

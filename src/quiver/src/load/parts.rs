@@ -12,7 +12,7 @@ pub(super) struct Part {
     pub(super) file: Input,
     /// The name of the file's only column, if it is one of a directory with a NumPy file for each column.
     pub(super) column: Option<String>,
-    /// Each with the name of its column.
+    /// The NumPy files with further columns, each with the name of its column.
     pub(super) beside: Vec<(Input, String)>,
 }
 
@@ -65,7 +65,8 @@ fn inputs(name: &str) -> Result<Vec<Input>> {
     Location::parse(name)?.find()
 }
 
-/// Milvus writes a directory with one NumPy file for each field. Files whose names differ only in numbers are shards of one column instead.
+/// Milvus writes a directory with one NumPy file for each field. Files whose names differ only in numbers are shards of one
+/// column instead.
 fn of_directory(files: Vec<Input>) -> Vec<Part> {
     let mut directories: BTreeMap<String, Vec<(Input, String)>> = BTreeMap::new();
     for file in files {
@@ -96,7 +97,7 @@ enum Token {
     Word(String),
 }
 
-/// What tells each name from the others: its tokens without those with which all names begin or end.
+/// The tokens that distinguish each name from the others, without the prefix and the suffix that all names share.
 fn distinguishing(names: &[&str]) -> Vec<Vec<Token>> {
     let tokens = |name: &&str| -> Vec<Token> {
         let characters: Vec<char> = name.chars().collect();
@@ -112,7 +113,7 @@ fn distinguishing(names: &[&str]) -> Vec<Vec<Token>> {
         runs.filter_map(token).collect()
     };
     let mut all: Vec<Vec<Token>> = names.iter().map(tokens).collect();
-    // Each pass removes the common end, and turns the lists around.
+    // Each pass removes the common suffix and reverses the lists, so the second pass removes the common prefix.
     for _ in 0..2 {
         while all.iter().all(|tokens| !tokens.is_empty() && tokens.last() == all[0].last()) {
             all.iter_mut().for_each(|tokens| drop(tokens.pop()));

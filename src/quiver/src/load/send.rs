@@ -1,4 +1,5 @@
-//! Sends one file as an Arrow stream through COPY. The server converts the values, and its errors are traced back to the file's lines.
+//! Sends one file as an Arrow stream through COPY. The server converts the values, and its errors are traced back to the
+//! file's lines.
 
 use super::parts::Part;
 use super::source::Source;
@@ -17,12 +18,12 @@ use quiver_files::{Rows, is_ambiguous_date, read_ahead};
 use std::sync::Arc;
 use tokio_postgres::Client;
 
-/// This is below the least `--message-size` of a server.
+/// The maximum size of one COPY message. It is below the smallest `--message-size` that a server can have.
 const MESSAGE_BYTES: usize = 512 << 10;
-/// So many batches are decoded while an earlier one is sent.
+/// The number of batches that are decoded ahead while an earlier batch is being sent.
 const BATCHES_AHEAD: usize = 4;
 
-/// Returns the number of rows that the table has taken.
+/// Sends one part to the table, and returns the number of rows that were loaded.
 pub(super) async fn part(
     client: &Client,
     load: &Load,
@@ -80,7 +81,8 @@ pub(super) async fn part(
     sink.as_mut().finish().await.map_err(|cause| file.locate(lines.trace(&cause)))
 }
 
-/// The loaded columns. Views and dictionaries become plain values, because each batch would otherwise carry those of the whole file.
+/// The loaded columns. Views and dictionaries become plain values, because each batch would otherwise carry those of the
+/// whole file.
 fn sent_schema(schema: &Schema, targets: &[(usize, Column)]) -> SchemaRef {
     fn plain(ty: &DataType) -> DataType {
         match ty {
@@ -115,7 +117,8 @@ fn refuse_ambiguous_dates(rows: &Rows, targets: &[(usize, Column)]) -> Result<()
     Ok(())
 }
 
-/// The numbers and the lines of those rows of a text file that are not one line below the row before.
+/// Maps the row numbers of a text file to its line numbers. It stores a pair only for a row that does not start on the line after
+/// the start of the previous row.
 #[derive(Default)]
 struct Lines(Vec<(u64, u64)>);
 
@@ -132,7 +135,8 @@ impl Lines {
         self.0.iter().rfind(|(known, _)| *known <= row).map(|(known, line)| line + (row - known))
     }
 
-    /// The server's error, whose context is "COPY t, row 7", "COPY t, row 7, column c" or "COPY t, rows 1 to 9".
+    /// Converts the server's error, and replaces its row number with the file's line number if that is known. The error's context
+    /// is "COPY t, row 7", "COPY t, row 7, column c" or "COPY t, rows 1 to 9".
     fn trace(&self, cause: &tokio_postgres::Error) -> Error {
         let context = cause.as_db_error().and_then(|error| error.where_()).unwrap_or_default();
         let Some(place) = context.find(", row").map(|at| &context[at + 2..]) else { return failed(cause) };

@@ -1,4 +1,4 @@
-//! The rows of one file, with the columns of its NumPy files beside them, under the names that the command line gives their columns.
+//! Reads the rows of one file, adds the columns from its NumPy files, and renames the columns as the command line specifies.
 
 use super::parts::Part;
 use super::{Load, invalid};
@@ -23,7 +23,7 @@ pub(super) struct Source {
 struct Beside {
     file: Input,
     reader: Reader,
-    /// Values that have been read and have no rows yet.
+    /// Values that have been read but not yet matched with rows.
     pending: Vec<ArrayRef>,
 }
 
@@ -54,7 +54,7 @@ impl Source {
         let mut kept: Vec<usize> =
             (0..all.fields().len()).filter(|at| !load.ignore.contains(all.field(*at).name())).collect();
         if reader.format() == Format::Npy {
-            // The vectors come after the columns in the names of directories.
+            // The vectors come after the columns whose values are taken from directory names.
             kept.sort_by_key(|at| *at == 0);
         }
         reader.project(&kept);
