@@ -1,5 +1,6 @@
-//! Indexes that a filter's rows are found by: which values a filter confines a column to, the order of values as 64-bit codes, and
-//! the candidates among a segment's rows. Candidates are a superset; whoever asks evaluates the filter on them.
+//! Lookup indexes, which find candidate rows for a filter. This module defines a filter's constraints on a column, encodes values
+//! as 64-bit codes, and finds the candidates in a segment. Candidates are a superset, so the caller still evaluates the filter on
+//! them.
 
 use crate::lazy::Lazy;
 use crate::{Segment, TableLayout};
@@ -36,14 +37,14 @@ pub use lexemes::LexemeQuery;
 pub(crate) use lexemes::map_excerpts;
 use term_index::TermIndex;
 
-/// An index over one column, by which rows are found.
+/// An index over one column that finds rows for a filter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LookupDef {
     /// The index's oid.
     pub id: IndexId,
     /// The index's first column, or any column of a gin index.
     pub column: ColumnId,
-    /// What it has an entry for.
+    /// What the index has an entry for.
     pub kind: LookupKind,
 }
 
@@ -61,7 +62,7 @@ pub enum LookupKind {
 }
 
 impl LookupKind {
-    /// Whether rows of such a constraint are found by it.
+    /// Whether an index of this kind can find the rows for a constraint.
     pub fn serves(self, allowed: &Allowed) -> bool {
         match allowed {
             Allowed::Values(_) => matches!(self, LookupKind::Values | LookupKind::Trigrams),
@@ -86,14 +87,14 @@ pub enum LookupCode {
     Hash,
     /// Codes are hashes of items, several for a row.
     Items,
-    /// The file is an inverted one, of lexemes.
+    /// The file is an inverted index of lexemes.
     Lexemes,
-    /// The file is an inverted one, of trigrams.
+    /// The file is an inverted index of trigrams.
     Trigrams,
 }
 
 impl LookupCode {
-    /// The files that an index over a column of this type has. Hashes beside the order where many values may share a code.
+    /// The files that an index over a column of this type has. If many values may share an order code, it has a hash file too.
     pub(crate) fn of(kind: LookupKind, data_type: &DataType) -> &'static [LookupCode] {
         match kind {
             LookupKind::Items => return &[LookupCode::Items],
@@ -123,29 +124,29 @@ impl LookupCode {
     }
 }
 
-/// What a filter confines a column to.
+/// A restriction that a filter puts on the values of a column.
 #[derive(Clone, Debug)]
 pub struct Constraint {
     /// The column.
     pub column: ColumnId,
-    /// The values that it may have, of the column's type.
+    /// The allowed values, in the column's type.
     pub allowed: Allowed,
 }
 
 /// Values that a column may have.
 #[derive(Clone, Debug)]
 pub enum Allowed {
-    /// These; NULLs among them mean nothing.
+    /// One of these values. NULLs among them are ignored.
     Values(ArrayRef),
     /// Values between two bounds, each one row long; never NULL.
     Between(Bound<ArrayRef>, Bound<ArrayRef>),
     /// Ranges of this kind whose upper bound is not before the cut.
     Reaching(RangeKind, Cut),
-    /// Lists that have these items: all of them, or one. NULLs are among no list's items.
+    /// Lists that contain all of these items, or any of them. A NULL matches no item.
     Items(ArrayRef, Share),
     /// Documents that contain this one.
     Document(String),
-    /// Documents that have these keys at their top, all of them or one.
+    /// Documents that have all of these top-level keys, or any of them.
     Keys(Vec<String>, Share),
     /// Documents that contain some combination of these.
     Documents(Formula<String>),
@@ -153,13 +154,13 @@ pub enum Allowed {
     Lexemes(Arc<LexemeQuery>),
     /// Texts that match some combination of these patterns of ILIKE.
     Patterns(Formula<String>),
-    /// Texts whose trigram similarity to this one, or that of some of their words, is at least this.
+    /// Texts whose trigram similarity to this text, as a whole or for some of their words, reaches this threshold.
     Similar(String, f64),
     /// Vectors inside a radius.
     Near(Near),
-    /// NULL alone.
+    /// Only NULL.
     Null,
-    /// NULL, and what this allows.
+    /// NULL, or a value that the inner constraint allows.
     NullOr(Box<Allowed>),
 }
 
@@ -177,15 +178,15 @@ pub enum Formula<T> {
 /// Vectors inside a radius of a point.
 #[derive(Clone, Debug)]
 pub struct Near {
-    /// The distance.
+    /// The distance metric.
     pub metric: Metric,
     /// The point.
     pub query: Vec<f32>,
-    /// How far they may be, as SQL shows distances.
+    /// The greatest allowed distance, as SQL shows distances.
     pub radius: Bound<f64>,
 }
 
-/// How much of a list of items has to be there.
+/// Whether all items of a list must be present, or any of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Share {
     /// Every item.
@@ -201,7 +202,7 @@ pub(crate) struct Coder<'a> {
 }
 
 impl<'a> Coder<'a> {
-    /// For the values of a column. `None` if its type has no such codes.
+    /// Creates a coder for a column. Returns `None` if its type has no codes of this kind.
     pub(crate) fn new(column: &'a ArrayRef, code: LookupCode) -> Result<Option<Coder<'a>>> {
         let code = match code {
             LookupCode::Order => order(column),
@@ -284,22 +285,23 @@ fn of_integer(value: i64) -> u64 {
     (value ^ i64::MIN) as u64
 }
 
-/// Zeros are equal; otherwise the total order, which Arrow compares floats by.
+/// The order code of a float. Both zeros get the same code, and other values follow the total order by which Arrow compares
+/// floats.
 pub(crate) fn of_float(value: f64) -> u64 {
     let bits = (if value == 0.0 { 0.0 } else { value }).to_bits();
     if bits >> 63 == 1 { !bits } else { bits | 1 << 63 }
 }
 
-/// A float near the number: never smaller than that of a smaller number.
+/// Converts to a nearby float. The conversion is monotonic: a greater number never gets a smaller float.
 fn rounded(value: i256) -> f64 {
-    /// Up to here the upper half and what the lower half adds are exact enough to be added.
+    /// Up to this magnitude of the upper half, the sum of both halves is exact enough. Above it, the lower half is ignored.
     const HIGH_MAX: u128 = 1 << 52;
     let (low, high) = value.to_parts();
     let low = if high.unsigned_abs() > HIGH_MAX { 0.0 } else { low as f64 };
     high as f64 * 2f64.powi(128) + low
 }
 
-/// The first eight bytes.
+/// The order code of a byte string: its first eight bytes.
 fn of_bytes(bytes: &[u8]) -> u64 {
     let mut first = [0; 8];
     let len = bytes.len().min(8);
@@ -307,18 +309,18 @@ fn of_bytes(bytes: &[u8]) -> u64 {
     u64::from_be_bytes(first)
 }
 
-/// Of this many rows of a segment one may be a candidate; if more are, reading all rows is no slower.
+/// An index is used only if at most one in this many rows is a candidate. Beyond that, reading all rows is no slower.
 pub(crate) const ROWS_PER_CANDIDATE: usize = 16;
 
-/// Codes by index, column and kind.
+/// Opened lookup files by index, column and kind of code.
 pub(crate) type Lookups = Lazy<(IndexId, ColumnId, LookupCode), Arc<LookupIndex>>;
 
-/// Rows that may have indexes of codes.
+/// A segment or chunk whose rows may have lookup indexes.
 pub(crate) trait Coded {
-    /// How many rows.
+    /// The number of rows.
     fn rows(&self) -> usize;
 
-    /// The file of an index's column; `None` if it is better to look at the rows.
+    /// The lookup file of an index's column. Returns `None` if scanning the rows is cheaper.
     fn lookup(
         &self,
         layout: &TableLayout,
@@ -373,7 +375,7 @@ impl Coded for KeptOpen<'_> {
     }
 }
 
-/// The inverted file of an index of lexemes or trigrams; `None` if the rows have to be looked at.
+/// The inverted file of an index of lexemes or trigrams. Returns `None` if the rows have to be scanned.
 pub(crate) fn term_index(
     rows: &dyn Coded,
     layout: &TableLayout,
@@ -386,7 +388,7 @@ pub(crate) fn term_index(
     })
 }
 
-/// Rows whose index there is no memory for are read instead.
+/// Turns a lack of memory for an index into `None`, so that the rows are scanned instead.
 fn unless_out_of_memory<T>(found: Result<Option<T>>) -> Result<Option<T>> {
     found.or_else(|error| if error.state() == SqlState::OUT_OF_MEMORY { Ok(None) } else { Err(error) })
 }
@@ -395,11 +397,11 @@ fn unless_out_of_memory<T>(found: Result<Option<T>>) -> Result<Option<T>> {
 pub(crate) struct Candidates {
     /// Their positions, ascending.
     pub(crate) rows: Vec<u32>,
-    /// The index that names them; `None` if all vectors were compared.
+    /// The index that found the rows, or `None` if they were found without one of the table's indexes.
     pub(crate) index: Option<IndexId>,
 }
 
-/// How many rows can pass a filter with these constraints; `None` if no index of values says.
+/// An upper bound on the number of rows that meet these constraints. Returns `None` if no lookup index applies.
 pub(crate) fn count_candidates(
     rows: &dyn Coded,
     layout: &TableLayout,
@@ -416,7 +418,7 @@ pub(crate) fn count_candidates(
     Ok(least)
 }
 
-/// The rows that can pass a filter with these constraints; `None` if no index of values says.
+/// The rows that may meet these constraints. Returns `None` if no lookup index is selective enough.
 pub(crate) fn candidates(
     rows: &dyn Coded,
     layout: &TableLayout,
@@ -444,7 +446,7 @@ pub(crate) fn listed_keys<'a>(layout: &TableLayout, constraints: &'a [Constraint
     })
 }
 
-/// The rows in memory that have the partition keys which some constraints list; `None` if it is better to look at all rows.
+/// The rows in memory that have the partition keys that the constraints list. Returns `None` if scanning all rows is cheaper.
 pub(crate) fn partition_key_candidates(
     rows: &dyn Coded,
     layout: &TableLayout,
@@ -491,8 +493,8 @@ fn without_vector(segment: &Segment, column: ColumnId) -> Result<Option<Candidat
     vectors.intact().map(|()| Some(Candidates { rows, index: None }))
 }
 
-/// Rows whose vector is inside a radius: all of them, since a graph's codes only rule out what cannot be. `None` if they are to be looked for
-/// by reading.
+/// The rows whose vector is inside a radius. The result is complete, because a graph's codes rule out only rows that cannot
+/// qualify. Returns `None` if the rows have to be found by a scan.
 fn inside(
     segment: &Segment,
     layout: &TableLayout,
@@ -501,7 +503,7 @@ fn inside(
 ) -> Result<Option<Candidates>> {
     let Some(vectors) = segment.vectors(column)? else { return Ok(None) };
     if usize::from(vectors.dim()) != near.query.len() {
-        // Whoever compares says so.
+        // The scan reports the mismatch when it compares the vectors.
         return Ok(None);
     }
     let mut graph = None;

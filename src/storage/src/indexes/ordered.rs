@@ -32,7 +32,7 @@ pub struct OrderDef {
     pub file_id: IndexId,
     /// The index's keys, up to the first one of a type that it does not [take](Self::takes).
     pub keys: Vec<OrderKey>,
-    /// Of a partial index, a computed column that is NULL for the rows that it leaves out.
+    /// For a partial index, a computed column that is NULL for the rows that it leaves out.
     pub condition: Option<ColumnId>,
 }
 

@@ -31,7 +31,7 @@ const BLOCK_BYTES_MAX: usize = 64 << 10;
 const BLOCKS: usize = 4096;
 /// A reader that needs more than this share of the memory limit maps a whole copy instead.
 const MEMORY_SHARE: usize = 16;
-/// After so many round trips, a reader doubles the size of its requests with each further one.
+/// After this many round trips, a reader doubles the size of its requests with each further one.
 const EXACT_ROUND_TRIPS: u32 = 2;
 const WHAT: &str = "Reading parts of an index";
 

@@ -11,7 +11,7 @@ use std::sync::Arc;
 #[derive(Clone, Debug)]
 pub(crate) enum Codes {
     Whole(Arc<KeyIndex>),
-    /// With the number of rows in the segment.
+    /// A file that is read by range, and the number of rows in the segment.
     Ranged(Arc<SortedPages>, u32),
 }
 

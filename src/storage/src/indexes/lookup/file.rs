@@ -11,7 +11,7 @@ use arrow::array::{ArrayRef, AsArray};
 use quiver_base::{Error, MemoryBudget, Result};
 use std::sync::Arc;
 
-/// Collects the entries of a file while rows go by.
+/// Collects the entries of a file as rows are added.
 #[derive(Debug)]
 pub(crate) enum LookupBuilder {
     Codes(KeyIndexBuilder, LookupCode),
@@ -100,7 +100,7 @@ impl LookupIndex {
         })
     }
 
-    /// Opens a file for one reader, who reads it by range.
+    /// Opens a file that a single reader reads by range.
     pub(super) fn ranged(file: RangedFile, code: LookupCode, rows: u32) -> Result<LookupIndex> {
         let pages = SortedPages::open(file)?;
         Ok(match code {

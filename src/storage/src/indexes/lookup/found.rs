@@ -1,4 +1,5 @@
-//! What one index has for one constraint: first a bound of the number of rows, which is cheap to know, and then the rows.
+//! The search of one lookup index for one constraint. It first gives a cheap upper bound on the number of rows, and then the
+//! rows.
 
 use super::codes::Codes;
 use super::term_index::TermIndex;
@@ -14,7 +15,7 @@ use quiver_base::Result;
 use std::ops::{Bound, Range};
 use std::sync::Arc;
 
-/// So many values are looked for in any segment: most may be in none.
+/// A list of up to this many values is looked up however small the segment is, because most of them may be absent.
 const VALUES_MAX: usize = 1_000;
 
 /// A search in one file.
@@ -27,7 +28,7 @@ pub(super) enum Found {
 }
 
 impl Found {
-    /// Begins a search; `None` if the index says nothing about the constraint.
+    /// Begins a search. Returns `None` if the index cannot serve the constraint.
     pub(super) fn of(
         rows: &dyn Coded,
         layout: &TableLayout,
@@ -70,8 +71,8 @@ impl Found {
         }
     }
 
-    /// The greatest bound at which the index is better than a look at all rows. JSON paths and similarities are slow to evaluate, and
-    /// the bounds of their searches are loose.
+    /// The greatest bound at which the index is faster than a scan. JSON paths and similarities are slow to evaluate, and the
+    /// bounds of their searches are loose.
     pub(super) fn bound_max(&self, rows: usize) -> usize {
         match self {
             Found::Entries(_) => rows / ROWS_PER_CANDIDATE,
@@ -173,13 +174,13 @@ impl Formula<Range<usize>> {
     }
 }
 
-/// Entries of one file.
+/// The entries of one file that match a constraint.
 pub(super) struct Entries {
     index: Codes,
     entries: Vec<Range<usize>>,
     /// Rows without an entry.
     absent: Option<Arc<[u32]>>,
-    /// Each of these has to have a row too; positions ascend within one.
+    /// Further ranges of entries, each of which must also contain a row for it to match. Positions ascend within each range.
     also: Vec<Range<usize>>,
 }
 
@@ -217,12 +218,12 @@ fn entries(
     let codes = LookupCode::of(def.kind, column.field.data_type());
     let has_type = |array: &ArrayRef| array.data_type() == column.field.data_type();
     match allowed {
-        // As many values as that would have too many candidates.
+        // This many values would yield too many candidates.
         Allowed::Values(values) if values.len() > VALUES_MAX.max(rows.rows() / ROWS_PER_CANDIDATE) => {
             Ok(None)
         }
         Allowed::Values(values) if has_type(values) => {
-            // Values that share no code with others are found by the order as well.
+            // Use the hash file if there is one. Otherwise the order codes are distinct enough to find the values.
             let Some(code) = codes.last().copied() else { return Ok(None) };
             let Some(index) = key_index(rows, layout, def, code)? else { return Ok(None) };
             let Some(coder) = Coder::new(values, code)? else { return Ok(None) };
@@ -233,7 +234,7 @@ fn entries(
         }
         Allowed::Between(low, high) if codes.contains(&LookupCode::Order) => {
             let bound = |bound: &Bound<ArrayRef>, otherwise: u64| -> Result<Option<u64>> {
-                // Other values may share the code of one that is excluded.
+                // An excluded bound is treated as included, because other values may share its code.
                 let (Bound::Included(value) | Bound::Excluded(value)) = bound else {
                     return Ok(Some(otherwise));
                 };
@@ -268,7 +269,7 @@ fn entries(
     }
 }
 
-/// The codes of which rows must have a share; `None` if nothing can be said.
+/// The item codes for a constraint, and whether a row needs all or any of them. Returns `None` if the index cannot serve it.
 fn item_codes(data_type: &DataType, allowed: &Allowed) -> Result<Option<(Vec<u64>, Share)>> {
     let found = match (data_type, allowed) {
         (DataType::List(item), Allowed::Items(items, share)) if item.data_type() == items.data_type() => {

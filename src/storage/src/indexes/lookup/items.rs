@@ -1,5 +1,5 @@
-//! What an index of items has for a value: codes of a list's items; of a document (jsonb as its text), codes of its leaves with the
-//! path of keys that leads to them, and of the keys at its top. Knows no filters.
+//! Computes the codes that an index of items stores for a value. A list has a code for each item. A document (jsonb as its text)
+//! has a code for each leaf, together with the path of keys that leads to it, and a code for each top-level key.
 //!
 //! A document that contains another one has all of its leaves: levels of arrays are left out of paths, as in PostgreSQL's
 //! jsonb_path_ops.
@@ -8,19 +8,19 @@ use arrow::array::{Array, ArrayRef, AsArray, ListArray, StringArray};
 use quiver_base::Result;
 use quiver_base::key::key_hash;
 
-/// The code of whatever could not be read: always a candidate.
+/// The code of a document that could not be parsed. Its row is always a candidate.
 pub(super) const UNREADABLE: u64 = u64::MAX;
 
 /// Codes of a column's items by row.
 pub(crate) enum ItemCoder<'a> {
-    /// Of lists.
+    /// For a column of lists.
     Lists {
         /// The column.
         lists: &'a ListArray,
-        /// The code of an item by its place among all.
+        /// Returns the code of an item, given its position among the items of all lists.
         code: Box<dyn Fn(usize) -> u64 + 'a>,
     },
-    /// Of documents.
+    /// For a column of documents.
     Documents(&'a StringArray),
 }
 
@@ -73,7 +73,7 @@ fn chained(path: u64, tag: u8, bytes: &[u8]) -> u64 {
     all.extend(path.to_le_bytes());
     all.push(tag);
     all.extend(bytes);
-    // The last code is taken.
+    // The greatest code is reserved.
     key_hash(&all).min(UNREADABLE - 1)
 }
 
@@ -85,7 +85,7 @@ struct Document {
 
 /// An array or an object that has begun.
 struct Open {
-    /// Of the keys down to it.
+    /// The hash of the path of keys that leads to it.
     path: u64,
     is_object: bool,
 }
@@ -110,7 +110,7 @@ impl Document {
             } else {
                 self.leaf(&mut tokens, path, &open)?;
             }
-            // A value has ended, and with it perhaps what it is in.
+            // A value has ended, which may also end the arrays and objects around it.
             loop {
                 let Some(inner) = open.last() else { return tokens.is_at_end().then_some(()) };
                 if tokens.eat(",") {
@@ -125,7 +125,7 @@ impl Document {
         }
     }
 
-    /// Reads a key: the path of its value.
+    /// Reads an object's key, and returns the path of its value.
     fn enter(&mut self, tokens: &mut Tokens<'_>, open: &[Open]) -> Option<u64> {
         let name = tokens.string()?;
         if open.len() == 1 {
@@ -150,7 +150,7 @@ impl Document {
     }
 }
 
-/// One text of all that stand for the same number: its digits without zeros at either end, and the exponent of the first.
+/// The canonical text of a number: its digits without leading or trailing zeros, and the exponent of the first digit.
 fn number(text: &str) -> Option<String> {
     let (mantissa, exponent) = match text.split_once(['e', 'E']) {
         Some((mantissa, exponent)) => (mantissa, exponent.parse::<i64>().ok()?),

@@ -1,5 +1,5 @@
-//! Which rows of a segment may have a key: hashes and positions, sorted, searched as they lie. Knows no values; whoever asks
-//! compares those.
+//! Finds the rows of a segment that may have a key. The file holds sorted hashes and positions, and is searched in place. It
+//! holds no values, so the caller has to compare those.
 //!
 //! A frame whose body is: entries u64 | the segment's rows u64 | entries × hash u64, ascending | entries × position u32.
 //! Rows with a NULL among the key's values are not in it. Lookup files have the same form, with codes of values in place of hashes.
@@ -24,7 +24,7 @@ pub(crate) const POSITION_BYTES: usize = 4;
 const HEAD_BYTES: u64 = 24;
 const TAIL_BYTES: u64 = 4;
 
-/// Where the hashes and the positions of some entries lie in a file. Entries beyond the last are left out.
+/// The byte ranges of the hashes and of the positions of some entries in a file. Entries beyond the last are left out.
 pub(crate) fn entry_ranges(file_bytes: u64, entries: Range<u64>) -> [Range<u64>; 2] {
     let count = file_bytes.saturating_sub(HEAD_BYTES + TAIL_BYTES) / (HASH_BYTES + POSITION_BYTES) as u64;
     let arrays =
@@ -34,14 +34,14 @@ pub(crate) fn entry_ranges(file_bytes: u64, entries: Range<u64>) -> [Range<u64>;
     })
 }
 
-/// Collects hashes while rows go by.
+/// Collects hashes as rows are added.
 #[derive(Debug)]
 pub(crate) struct KeyIndexBuilder {
     entries: Vec<(u64, u32)>,
     memory: Reservation,
     /// Provides the scratch file, if the builder is for the file of a segment.
     objects: Option<Arc<Objects>>,
-    /// The entries that have left memory. Their hashes are big-endian, so that they sort as bytes.
+    /// The entries that have been spilled. Their hashes are big-endian, so that they sort as bytes.
     runs: Option<SortedRuns>,
 }
 
@@ -155,7 +155,7 @@ pub(crate) struct KeyIndex {
     hashes: Bytes,
     positions: Bytes,
     map: Option<Arc<ObjectMap>>,
-    /// Of the segment.
+    /// The number of rows in the segment.
     rows: u32,
     /// Rows without an entry.
     absent: OnceLock<Arc<[u32]>>,
@@ -170,7 +170,7 @@ impl KeyIndex {
         index.intact().map(|()| index)
     }
 
-    /// XX001 if its file is damaged: to be asked after what was found in it.
+    /// Fails with XX001 if the file is damaged. Call it after a search, before its result is used.
     pub(crate) fn intact(&self) -> Result<()> {
         self.map.as_ref().map_or(Ok(()), |map| map.intact())
     }
@@ -194,7 +194,7 @@ impl KeyIndex {
         Ok(index)
     }
 
-    /// How many entries it has.
+    /// The number of entries.
     fn len(&self) -> usize {
         self.hashes.len() / HASH_BYTES
     }
@@ -224,7 +224,8 @@ impl KeyIndex {
         low < entries.end && self.position(low) == row
     }
 
-    /// The rows without an entry, ascending, of an index with at most one a row; `None` if they are more than `most`.
+    /// The rows without an entry, in ascending order, or `None` if there are more than `most`. The index must have at most one
+    /// entry for each row.
     pub(crate) fn absent(&self, most: usize) -> Result<Option<Arc<[u32]>>> {
         let count = (self.rows as usize).saturating_sub(self.len());
         if count > most {
@@ -251,7 +252,8 @@ impl KeyIndex {
         self.first_at_least(low).min(end)..end
     }
 
-    /// Hashes are spread evenly, so the place is guessed, the guess widened until it is right, and then halved.
+    /// Finds the first entry whose hash is at least `hash`. Hashes are spread evenly, so it guesses the position, widens the
+    /// range until it contains the entry, and then does a binary search.
     fn first_at_least(&self, hash: u64) -> usize {
         let guess = ((u128::from(hash) * self.len() as u128) >> 64) as usize;
         let (mut low, mut high, mut step) = (guess, guess, 8);

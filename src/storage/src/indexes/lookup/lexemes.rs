@@ -134,10 +134,10 @@ fn joined(one: Operand, operator: &Node, other: Operand) -> Operand {
 
 /// A lexeme of one row.
 struct Occurrence<'a> {
-    /// The place of the lexeme's cursor.
+    /// The index of the lexeme's cursor.
     term: usize,
     positions: Positions<'a>,
-    /// The place of the row's next lexeme.
+    /// The index of the row's next occurrence.
     next: Option<u32>,
 }
 
@@ -227,7 +227,7 @@ struct Excerpts {
 }
 
 impl Excerpts {
-    /// Appends a tsvector of sorted lexemes, and returns its place.
+    /// Appends a tsvector of sorted lexemes, and returns its position in the batch.
     fn push<'a>(&mut self, lexemes: impl Iterator<Item = (&'a [u8], Positions<'a>)>) -> Result<usize> {
         self.binary.clear();
         self.binary.extend([0; 4]);

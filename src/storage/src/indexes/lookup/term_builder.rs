@@ -26,7 +26,7 @@ pub(crate) struct TermIndexBuilder {
     memory: Reservation,
     /// Provides the scratch files, if the builder is for the file of a segment.
     objects: Option<Arc<Objects>>,
-    /// The postings that have left memory, and where each run lies.
+    /// The spilled postings, and the byte range of each run.
     runs: Option<(Scratch, Vec<Range<usize>>)>,
 }
 

@@ -1,5 +1,5 @@
-//! An inverted file: the rows of a segment that have each term, with the term's positions in them. It is searched as it lies, and
-//! does not know what the terms mean.
+//! An inverted file: the rows of a segment that have each term, with the term's positions in them. It is searched in place, and
+//! treats terms as opaque bytes.
 //!
 //! The file is a frame whose body is: rows u32 | count bits u32 | terms u64 | (terms + 1) × record offset u64 | records, in the order
 //! of their terms. A record is: term length | term | postings | skips | postings. Lengths and counts are varints. A skip is the least
@@ -75,7 +75,7 @@ impl TermIndex {
         map.intact().map(|()| TermIndex { map: Some(map.clone()), ..index })
     }
 
-    /// Opens a file for one reader, who reads it by range.
+    /// Opens a file that a single reader reads by range.
     pub(super) fn ranged(pages: SortedPages, rows: u32, has_positions: bool) -> TermIndex {
         let (offsets, records, map, _memory) = Default::default();
         let count_bits = if has_positions { COUNT_BITS } else { 0 };
@@ -186,7 +186,7 @@ impl<'a> List<'a> {
     }
 }
 
-/// A place in a list. As an iterator it returns the remaining rows.
+/// A position in a posting list. As an iterator it returns the remaining rows.
 #[derive(Debug)]
 pub(super) struct Cursor<'a> {
     /// The list, without the skips that have been used.
@@ -208,9 +208,10 @@ impl<'a> Cursor<'a> {
         self.next().map(|row| (row, positions))
     }
 
-    /// Calls `found` for each of some ascending rows that the list has, with its place among them. Each side skips to the other.
+    /// Calls `found` for each of the ascending `rows` that the list contains, with its index in `rows`. Each side skips ahead to
+    /// the other.
     pub(super) fn intersect(&mut self, rows: &[u32], mut found: impl FnMut(usize, Positions<'a>)) {
-        /// So many rows are tried one by one before a binary search.
+        /// This many rows are tried one by one before a binary search.
         const NEAR: usize = 8;
         let mut at = 0;
         while let Some(&row) = rows.get(at) {

@@ -1,4 +1,4 @@
-//! Codes of values sort as the values do; candidates are all rows of a filter, and more.
+//! Tests that the order codes of values sort as the values do.
 
 use super::*;
 use arrow::array::{

@@ -1,4 +1,4 @@
-//! Chooses the index that has a query's first rows, and says how it is read for them.
+//! Chooses the ordered index that yields a query's first rows, and determines how to read it.
 
 use super::key::{Width, is_lossless};
 use super::{KeyRanges, OrderDef, OrderKey};
@@ -6,29 +6,30 @@ use crate::filter::all_constraints;
 use crate::{Allowed, Constraint, RowFilter, TableLayout};
 use quiver_base::{ColumnId, IndexId, Result};
 
-/// The rows that a query needs: the first ones in an order, of each of the first groups. `ORDER BY … LIMIT` has one group; `DISTINCT ON` needs one
-/// row of each; `GROUP BY … ORDER BY … LIMIT` all rows of some.
+/// The rows that a query needs: the first rows, in some order, of each of the first groups. `ORDER BY … LIMIT` has one group.
+/// `DISTINCT ON` needs one row of each group. `GROUP BY … ORDER BY … LIMIT` needs all rows of some groups.
 #[derive(Clone, Debug)]
 pub struct FirstRows<Key = OrderKey> {
-    /// What groups are told apart and sorted by.
+    /// The keys that distinguish and sort the groups.
     pub group_by: Vec<Key>,
-    /// How many groups; `usize::MAX`: all, in any order.
+    /// The number of groups, or `usize::MAX` for all groups in any order.
     pub groups: usize,
-    /// What the rows of a group are sorted by.
+    /// The keys that sort the rows within a group.
     pub order_by: Vec<Key>,
-    /// The sort has more keys, which no index can have.
+    /// Whether the sort has further keys, which no index can have.
     pub has_more_keys: bool,
-    /// How many rows of each group; `usize::MAX`: all.
+    /// The number of rows from each group, or `usize::MAX` for all.
     pub rows: usize,
 }
 
 impl<Key> FirstRows<Key> {
-    /// The first rows of all.
+    /// The first rows of a sort without groups.
     pub fn of_sort(order_by: Vec<Key>, rows: usize) -> FirstRows<Key> {
         FirstRows { group_by: Vec::new(), groups: 1, order_by, has_more_keys: false, rows }
     }
 
-    /// These first rows by the counterparts of their keys, or more rows if only the leading sort keys have one. `None` if a group key has none.
+    /// Translates the keys with `counterpart`. If only the leading sort keys have a counterpart, the result may describe more
+    /// rows. Returns `None` if a group key has none.
     pub fn map<Other>(self, counterpart: impl Fn(&Key) -> Option<Other>) -> Option<FirstRows<Other>> {
         let group_by = self.group_by.iter().map(&counterpart).collect::<Option<_>>()?;
         let order_by: Vec<Other> = self.order_by.iter().map_while(&counterpart).collect();
@@ -37,19 +38,20 @@ impl<Key> FirstRows<Key> {
     }
 }
 
-/// How an index has the wanted order. Places are those of its keys.
+/// How the keys of an index match the wanted order.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Fit {
-    /// Where the keys of groups begin, where those of their rows begin, and where these end. Ranges that differ in earlier keys are merged.
+    /// Three positions among the index's keys: the start of the group keys, the start of the row keys, and the end of the row
+    /// keys. Ranges that differ in earlier keys are merged.
     pub(super) places: [usize; 3],
     pub(super) backwards: bool,
-    /// NULLs of the rows' first key are wanted at the other end than the index has them.
+    /// Whether the NULLs of the first row key are wanted at the opposite end from where the index has them.
     pub(super) moves_nulls: bool,
-    /// How many keys of the sort the index has not got.
+    /// The number of sort keys that the index lacks.
     missing: usize,
 }
 
-/// What a filter says of a column.
+/// What a filter implies about a column.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Known {
     Nothing,
@@ -58,7 +60,8 @@ enum Known {
 }
 
 impl FirstRows {
-    /// An index that may have the rows and whether at its end, for a filter whose values are not known yet. `is_filtered`: the filter reads a column.
+    /// Guesses the index that will yield the rows, and whether it is read backwards, for a filter whose values are not known yet.
+    /// `is_filtered` says whether the filter reads a column.
     pub fn likely_index(
         &self,
         layout: &TableLayout,
@@ -71,7 +74,7 @@ impl FirstRows {
         fits.max_by_key(|(equal, _)| *equal).map(|(_, index)| index)
     }
 
-    /// How an index has the order if it is read by ranges with one value of each of its `equal` first keys.
+    /// How an index matches the wanted order, if it is read in ranges in which each of its first `equal` keys has a single value.
     fn fit(
         &self,
         layout: &TableLayout,
@@ -115,7 +118,7 @@ impl FirstRows {
         {
             match agrees(key, wanted) {
                 (true, true) => {}
-                // Right behind the values that a range has in common its NULLs lie together.
+                // The NULLs of a key are adjacent within a range if that key directly follows the keys with a single value.
                 (true, false) if at == equal && at == places[1] => moves_nulls = true,
                 _ => break,
             }
@@ -128,7 +131,7 @@ impl FirstRows {
     }
 }
 
-/// An index, and what is read of it for a query's first rows.
+/// An index, and the ranges of it that are read for a query's first rows.
 #[derive(Debug)]
 pub struct IndexScan<'a> {
     pub(crate) layout: &'a TableLayout,
@@ -136,17 +139,18 @@ pub struct IndexScan<'a> {
     pub(crate) order: &'a OrderDef,
     pub(super) ranges: KeyRanges,
     pub(super) fit: Fit,
-    /// Of the index's keys.
+    /// The width of each key of the index.
     pub(super) widths: Vec<Width>,
     filter: Option<&'a dyn RowFilter>,
     /// The constraints of an outer row, then those of the filter.
     constraints: Vec<Constraint>,
-    /// How many are of the outer row.
+    /// The number of constraints that come from the outer row.
     outer: usize,
 }
 
 impl<'a> IndexScan<'a> {
-    /// The best way to the first rows that pass a filter and meet the constraints of an `outer` row; `None` if no index has them.
+    /// Chooses the best index for the first rows that pass a filter and meet the constraints of an `outer` row. Returns `None` if
+    /// no index fits.
     pub fn choose(
         layout: &'a TableLayout,
         wanted: &'a FirstRows,
@@ -197,7 +201,8 @@ impl<'a> IndexScan<'a> {
         }))
     }
 
-    /// Moves on to another outer row, whose constraints differ in their values only. False if the index cannot be read alike for these.
+    /// Moves on to another outer row, whose constraints differ only in their values. Returns false if the index cannot be read in
+    /// the same way for these values.
     pub fn rebind(&mut self, outer: impl IntoIterator<Item = Constraint>) -> Result<bool> {
         self.constraints[..self.outer].iter_mut().zip(outer).for_each(|(old, new)| *old = new);
         let ranges = KeyRanges::of(self.layout, self.order, &self.constraints, &[])?;
@@ -211,7 +216,7 @@ impl<'a> IndexScan<'a> {
         self.order.id
     }
 
-    /// Whether it is read from its end.
+    /// Whether the index is read backwards.
     pub fn is_backwards(&self) -> bool {
         self.fit.backwards
     }

@@ -1,4 +1,4 @@
-//! Merges the sorted runs of a snapshot's parts into one order, in either direction. Knows nothing of filters or of how many rows are wanted.
+//! Merges the sorted runs of a snapshot's parts into one order, in either direction. The caller applies filters and limits.
 
 use super::key::{NULL_LAST, VALUE};
 use super::{IndexScan, OrderIndex};
@@ -21,7 +21,7 @@ pub(crate) struct Run<'a> {
 /// The entries of a part's run that a cursor has still to pass.
 pub(crate) type Rest = (u32, Arc<OrderIndex>, Range<usize>);
 
-/// Where an entry comes in the wanted order: the parts of its key that say so.
+/// The parts of an entry's key that determine its position in the wanted order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Rank<'a> {
     /// `None` if all rows are one group.
@@ -31,11 +31,11 @@ pub(crate) struct Rank<'a> {
     row: &'a [u8],
 }
 
-/// What is left of one range of a run. The greatest is the one that comes next.
+/// The unread entries of one range of a run. The greatest head in the heap is read next.
 struct Head<'a> {
     run: &'a Run<'a>,
     entries: Range<usize>,
-    /// Of its next entry.
+    /// The rank of the next entry.
     rank: Rank<'a>,
     backwards: bool,
 }
@@ -76,9 +76,9 @@ impl Eq for Head<'_> {}
 pub(crate) struct Cursor<'a> {
     scan: &'a IndexScan<'a>,
     heads: BinaryHeap<Head<'a>>,
-    /// A key was cut before the end of what is sorted by: the order is not known.
+    /// Set if a key was truncated before the end of the sort keys, so that the order is unknown.
     pub(crate) is_lost: bool,
-    /// Entries that were passed over with their groups.
+    /// The number of entries that were skipped together with their groups.
     pub(crate) skipped: usize,
 }
 
@@ -102,14 +102,14 @@ impl<'a> Cursor<'a> {
         cursor
     }
 
-    /// Goes on where an earlier cursor has stopped. `runs` has the run of each of its `rests`.
+    /// Continues where an earlier cursor has stopped. `runs` has the run of each of its `rests`.
     pub(crate) fn resume(scan: &'a IndexScan<'a>, runs: &'a [Run<'a>], rests: &[Rest]) -> Cursor<'a> {
         let mut cursor = Cursor { scan, heads: BinaryHeap::new(), is_lost: false, skipped: 0 };
         runs.iter().zip(rests).for_each(|(run, (.., entries))| cursor.add(run, entries.clone()));
         cursor
     }
 
-    /// What is left to read.
+    /// The entries that remain to be read.
     pub(crate) fn rests(&self) -> Vec<Rest> {
         self.heads.iter().map(|head| (head.run.part, head.run.index.clone(), head.entries.clone())).collect()
     }
@@ -138,9 +138,9 @@ impl<'a> Cursor<'a> {
         Some(found)
     }
 
-    /// Passes over what is left of a group, by a search in each run that has some of it.
+    /// Skips the rest of a group, by a search in each run that has entries of it.
     pub(crate) fn skip_group(&mut self, group: Option<&[u8]>) {
-        // Else a range has no other group.
+        // A range holds several groups only if the group keys extend beyond the keys with a single value.
         let has_others = self.scan.fit.places[1] > self.scan.ranges.equal;
         while let Some(mut head) = self.heads.peek_mut().filter(|head| head.rank.group == group) {
             self.skipped += head.entries.len();
@@ -168,12 +168,12 @@ impl<'a> Cursor<'a> {
 }
 
 impl IndexScan<'_> {
-    /// The ranges of keys that it reads.
+    /// The ranges of keys that the scan reads.
     pub(crate) fn key_ranges(&self) -> &[Range<Vec<u8>>] {
         &self.ranges.ranges
     }
 
-    /// Moves a head on to an entry whose row is alive. False if it has none.
+    /// Advances a head to the next entry of a live row. Returns false if there is none, or if its key was truncated too early.
     fn settle(&self, head: &mut Head<'_>, is_lost: &mut bool) -> bool {
         let Run { index, alive, .. } = head.run;
         while !head.entries.is_empty() {
@@ -188,7 +188,7 @@ impl IndexScan<'_> {
         false
     }
 
-    /// `None` if the key was cut too early.
+    /// The rank of a key. Returns `None` if the key was truncated too early.
     fn rank<'k>(&self, key: &'k [u8]) -> Option<Rank<'k>> {
         let [groups, rows, end] = self.fit.places;
         let group = self.skip(key, 0, 0..groups)?;
@@ -198,7 +198,7 @@ impl IndexScan<'_> {
         Some(Rank { group: (groups < rows).then(|| &key[group..row]), marker, row: &key[row..end] })
     }
 
-    /// Where the values at some places of a key end, the first of which begins at `start`.
+    /// The offset in `key` at which the values at the positions `places` end, given that the first of them begins at `start`.
     #[inline]
     fn skip(&self, key: &[u8], start: usize, mut places: Range<usize>) -> Option<usize> {
         places.try_fold(start, |start, at| {

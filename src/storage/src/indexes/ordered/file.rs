@@ -1,4 +1,4 @@
-//! A sorted run: the keys of a segment's or a chunk's rows with their positions, searched as they lie.
+//! A sorted run: the keys of a segment's or a chunk's rows with their positions, searched in place.
 //!
 //! A frame whose body is: entries u64 | bytes of each key u64, or 0 if they differ | entries × position u32 | if they differ, entries × end of
 //! the key u64 | the keys.
@@ -24,16 +24,17 @@ const FORMAT: Format = Format { magic: *b"QVOI", version: 2, name: "ordered inde
 const FILE_HEAD_BYTES: usize = 24;
 const END_BYTES: usize = 8;
 const POSITION_BYTES: usize = 4;
-/// So much of a key is sorted as one integer with the entry's number.
+/// This many bytes of a key are packed with the entry's number into one integer for sorting.
 const HEAD_BYTES: usize = 12;
 
-/// The names of the files in manifests. Releases that know no such files keep them, as an index whose kind has no others of this code.
+/// The column and code under which manifests list these files. Releases without ordered indexes keep such files, because they
+/// take them for a lookup file of the index.
 pub(crate) const ORDERED: (ColumnId, LookupCode) = (ColumnId(0), LookupCode::Order);
 
 /// Indexes that were made in memory.
 pub(crate) type Orders = Lazy<IndexId, Arc<OrderIndex>>;
 
-/// Collects keys while rows go by.
+/// Collects keys as rows are added.
 #[derive(Debug)]
 pub(crate) struct OrderBuilder {
     keys: Vec<u8>,
@@ -45,7 +46,7 @@ pub(crate) struct OrderBuilder {
     memory: Reservation,
     /// Provides the scratch file, if the builder is for the file of a segment.
     objects: Option<Arc<Objects>>,
-    /// The entries that have left memory.
+    /// The entries that have been spilled.
     runs: Option<SortedRuns>,
 }
 
@@ -81,7 +82,7 @@ impl OrderBuilder {
             self.positions.push(self.rows + row as u32);
         }
         self.rows += rows as u32;
-        // What is collected, the integers that are sorted, and the frame.
+        // Count the collected entries, the integers that are sorted, and the frame.
         let entry_bytes = END_BYTES + 2 * POSITION_BYTES + size_of::<u128>();
         let bytes = 2 * self.keys.len() + self.positions.len() * entry_bytes;
         if self.objects.is_some() && bytes > run_bytes_max(self.memory.budget()) {
@@ -197,7 +198,7 @@ fn write_merged(runs: &mut SortedRuns, out: &mut ObjectWriter) -> Result<()> {
     frame.finish()
 }
 
-/// Keeps what an index reads.
+/// Owns the memory or the file that an index reads.
 #[derive(Debug)]
 enum Source {
     Memory(#[allow(dead_code, reason = "counts as long as it lives")] Reservation),
@@ -209,7 +210,7 @@ enum Source {
 /// An opened run.
 #[derive(Debug)]
 pub(crate) struct OrderIndex {
-    /// Bytes of each key; 0 if `ends` say.
+    /// The length of each key in bytes, or 0 if the lengths differ and `ends` has them.
     width: usize,
     ends: Bytes,
     keys: Bytes,
@@ -225,7 +226,7 @@ impl OrderIndex {
         index.intact().map(|()| index)
     }
 
-    /// Opens a file for one reader, who reads it by range.
+    /// Opens a file that a single reader reads by range.
     pub(crate) fn ranged(file: RangedFile) -> Result<OrderIndex> {
         let (ends, keys, positions) = Default::default();
         Ok(OrderIndex {
@@ -285,7 +286,7 @@ impl OrderIndex {
         }
     }
 
-    /// XX001 if its file is damaged: to be asked after what was found in it.
+    /// Fails with XX001 if the file is damaged. Call it after a search, before its result is used.
     pub(crate) fn intact(&self) -> Result<()> {
         match &self.source {
             Source::Memory(_) => Ok(()),
@@ -302,7 +303,7 @@ impl OrderIndex {
         }
     }
 
-    /// How many entries it has.
+    /// The number of entries.
     pub(crate) fn len(&self) -> usize {
         self.pages().map_or(self.positions.len() / POSITION_BYTES, SortedPages::len)
     }
@@ -336,7 +337,7 @@ impl OrderIndex {
             return pages.partition_point(0..end, |key| *key < *keys.start)..end;
         }
         let Range { mut start, mut end } = 0..self.len();
-        // Both ends share the way down to the first entry between them.
+        // The searches for both ends share their steps until they reach an entry within the range.
         while start < end {
             let middle = start.midpoint(end);
             match self.key(middle) {
@@ -351,7 +352,7 @@ impl OrderIndex {
         start..start
     }
 
-    /// The first of some entries whose key is not before a place.
+    /// The first of `entries` for whose key `is_before` is false.
     pub(super) fn partition_point(&self, entries: Range<usize>, is_before: impl Fn(&[u8]) -> bool) -> usize {
         if let Some(pages) = self.pages() {
             return pages.partition_point(entries, is_before);

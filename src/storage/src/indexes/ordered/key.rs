@@ -1,7 +1,7 @@
 //! Keys of ordered indexes: the values of a row as bytes that compare as the values do.
 //!
-//! Each value is a marker, then its bytes, all of them inverted if the key is DESC. No value's bytes begin with those of another one, so the next
-//! key decides only between equal values.
+//! Each value is a marker followed by its bytes, which are inverted if the key is DESC. No encoded value is a prefix of another,
+//! so the next key decides only between equal values.
 
 use super::OrderKey;
 use crate::indexes::lookup::of_float;
@@ -15,16 +15,17 @@ use quiver_base::key::interval_nanos;
 use quiver_base::numeric::{self, Fixed};
 use quiver_base::{Error, Result};
 
-/// Longer keys are cut. They still lie in the right ranges; a query that needs the order of what was cut off sorts.
+/// Longer keys are truncated. They still fall in the right ranges, and a query that needs the order of the truncated part has to
+/// sort.
 pub(super) const KEY_BYTES_MAX: usize = 512;
 
 /// The marker of a NULL that comes before all values.
 const NULL_FIRST: u8 = 0;
 /// The marker of a value.
 pub(super) const VALUE: u8 = 1;
-/// The marker of a NULL that comes behind all values.
+/// The marker of a NULL that comes after all values.
 pub(super) const NULL_LAST: u8 = 2;
-/// Above all markers: appended to some values, it is behind every key that begins with them.
+/// A byte above all markers. Appended to a prefix of values, it sorts after every key that begins with that prefix.
 pub(super) const PAST: u8 = 3;
 /// Introduces the rest of a numeric that lies between two values of [`Fixed::RELEASED`], and sorts it after the first of them.
 const EXTENSION: u8 = 4;
@@ -32,11 +33,11 @@ const EXTENSION: u8 = 4;
 /// How many bytes follow a marker.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Width {
-    /// So many; zeros for NULL.
+    /// A fixed number of bytes, which are zeros for NULL.
     Fixed(usize),
-    /// Up to a zero; none for NULL.
+    /// The bytes up to a terminating zero, or none for NULL.
     Terminated,
-    /// Those of [`Fixed::RELEASED`], and perhaps an [`EXTENSION`] up to a zero.
+    /// The bytes of [`Fixed::RELEASED`], optionally followed by an [`EXTENSION`] up to a terminating zero.
     Numeric,
 }
 
@@ -63,7 +64,7 @@ impl Width {
         }
     }
 
-    /// The length of the value that `bytes` begin with, its marker included; `None` if it was cut.
+    /// The length of the value at the start of `bytes`, including its marker. Returns `None` if the value was truncated.
     pub(super) fn len(self, bytes: &[u8], descending: bool) -> Option<usize> {
         let end = if descending { u8::MAX } else { 0 };
         let terminated =
@@ -99,7 +100,7 @@ pub(super) fn encode_null(key: &OrderKey, data_type: &DataType, out: &mut Vec<u8
     }
 }
 
-/// Appends the value of a row. Of a long text it appends enough for the key to be cut.
+/// Appends the value of a row. A long text is appended only up to the length at which the key is truncated.
 pub(super) fn encode(key: &OrderKey, values: &dyn Array, row: usize, out: &mut Vec<u8>) -> Result<()> {
     if values.is_null(row) {
         encode_null(key, values.data_type(), out);
@@ -157,7 +158,7 @@ fn signed<const N: usize>(mut big_endian: [u8; N], out: &mut Vec<u8>) {
     out.extend_from_slice(&big_endian);
 }
 
-/// Zero ends the bytes, so 0 and 1 among them are written as 1, 1 and 1, 2.
+/// Appends bytes and a terminating zero. The bytes 0 and 1 are escaped as 1, 1 and 1, 2.
 fn terminated(bytes: &[u8], out: &mut Vec<u8>) {
     let mut rest = &bytes[..bytes.len().min(KEY_BYTES_MAX)];
     while let Some(at) = rest.iter().position(|byte| *byte < 2) {
@@ -169,7 +170,7 @@ fn terminated(bytes: &[u8], out: &mut Vec<u8>) {
     out.push(0);
 }
 
-/// The bytes that [`terminated`] has written at the beginning of a key; `None` if the key was cut.
+/// Decodes the bytes that [`terminated`] has written at the beginning of a key. Returns `None` if the key was truncated.
 pub(super) fn unterminated(key: &[u8]) -> Option<Vec<u8>> {
     let (mut rest, mut bytes) = (key.iter(), Vec::with_capacity(key.len()));
     loop {

@@ -1,4 +1,4 @@
-//! The ranges of an index's keys that a filter leaves: values of its first keys, then bounds of the next one.
+//! Computes the ranges of an index's keys that a filter allows: values for its leading keys, then bounds for the next key.
 
 use super::key::{KEY_BYTES_MAX, NULL_LAST, PAST, VALUE, Width, encode, encode_null, is_lossless};
 use super::reach::Reach;
@@ -13,23 +13,23 @@ use std::ops::{Bound, Range};
 /// Lists of values that would make more ranges are left to the filter.
 const RANGES_MAX: usize = 4_096;
 
-/// Where in an index the rows are that can meet some constraints.
+/// The key ranges of an index that hold the rows that may meet some constraints.
 #[derive(Debug)]
 pub(crate) struct KeyRanges {
-    /// Ascending; they do not overlap.
+    /// The ranges in ascending order. They do not overlap.
     pub(crate) ranges: Vec<Range<Vec<u8>>>,
-    /// Within each range so many first keys have one value.
+    /// The number of leading keys that have a single value within each range.
     pub(super) equal: usize,
     /// Whether the key after these has a bound.
     pub(super) is_bounded: bool,
-    /// A bit for each of the first constraints that all rows in the ranges meet.
+    /// A bit mask of the constraints that all rows in the ranges meet. Only the first 64 constraints have a bit.
     met: u64,
-    /// What the key after the equal ones must reach, if it is a range.
+    /// The point that the key after the equal ones must reach, if that key has a range type.
     pub(super) reach: Option<Reach>,
 }
 
 impl KeyRanges {
-    /// For rows that meet `all`, and one of the `alternatives` if there are any.
+    /// The ranges for the rows that meet `all` constraints, and one of the `alternatives` if there are any.
     pub(crate) fn of(
         layout: &TableLayout,
         order: &OrderDef,
@@ -104,12 +104,12 @@ impl KeyRanges {
         Ok(found)
     }
 
-    /// Greater where the filter says more of the keys.
+    /// A measure that is greater if the filter restricts more of the keys.
     pub(super) fn narrowness(&self) -> (usize, bool) {
         (self.equal, self.is_bounded)
     }
 
-    /// The number of first keys that have one value or a bound.
+    /// The number of leading keys that have a single value or a bound.
     pub(crate) fn confined_keys(&self) -> usize {
         self.equal + usize::from(self.is_bounded)
     }
@@ -119,7 +119,7 @@ impl KeyRanges {
         self.equal > 0 || self.is_bounded
     }
 
-    /// Whether all rows in the ranges meet the constraints at these places.
+    /// Whether all rows in the ranges meet the constraints with these numbers.
     pub(super) fn meets(&self, mut constraints: Range<usize>) -> bool {
         constraints.all(|at| self.met.unbounded_shr(at as u32) & 1 == 1)
     }
@@ -165,7 +165,7 @@ fn encoded(key: &OrderKey, values: &dyn Array, row: usize) -> Result<Vec<u8>> {
     encode(key, values, row, &mut bytes).map(|()| bytes)
 }
 
-/// The ranges in order, those that overlap as one.
+/// Sorts the ranges and merges those that overlap.
 fn merged(mut ranges: Vec<Range<Vec<u8>>>) -> Vec<Range<Vec<u8>>> {
     ranges.retain(|range| !range.is_empty());
     ranges.sort_unstable_by(|a, b| a.start.cmp(&b.start));

@@ -8,12 +8,12 @@ use super::{KeyRanges, OrderIndex};
 use quiver_base::ranges::{self, Cut, RangeKind};
 use std::ops::Range;
 
-/// The entries of a leaf, and the children of any other node.
+/// The number of entries in a leaf, and of children in any other node.
 const FANOUT: usize = 16;
-/// Fewer entries are tested sooner than the tree is built.
+/// Testing fewer entries than this takes less time than building the tree.
 const ENTRIES_MIN: usize = 256;
 
-/// What a search demands of an ascending key of a range type.
+/// The condition that a search puts on an ascending key of a range type.
 #[derive(Debug)]
 pub(super) struct Reach {
     /// The widths and directions of the keys before it.
@@ -59,7 +59,7 @@ impl UpperBounds {
         UpperBounds { key: reach.preceding.len(), levels }
     }
 
-    /// Appends those of some entries that lie below a node, in leaves that reach the cut.
+    /// Appends the `entries` that lie below a node, in leaves whose upper bound reaches `cut`.
     fn search(
         &self,
         (level, node): (usize, usize),

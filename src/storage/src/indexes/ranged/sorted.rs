@@ -18,7 +18,7 @@ const START_BYTES: usize = 32;
 const END_BYTES: usize = 8;
 const POSITION_BYTES: usize = 4;
 const PAGE_BYTES_MIN: usize = 4 << 10;
-/// A range of up to so many pages is read together with its two ends.
+/// A range of up to this many pages is read together with its two ends.
 const SHORT_RANGE_PAGES: usize = 8;
 
 /// Where the arrays of a file's entries begin. The offset of an array that the file lacks is 0.
@@ -74,7 +74,7 @@ impl SortedArrays {
             let row = if self.positions > 0 { position(&file[self.positions..], entry) } else { 0 };
             starts.push([entry, offset(entry), row as usize, first_keys.len()]);
             first_keys.extend_from_slice(key);
-            // A page and the directory are then about equally large, which makes their sum least.
+            // A page and the directory are then about equally large, which minimizes their sum.
             let limit =
                 bytes_before(entry) + (file.len() * (START_BYTES + key.len())).isqrt().max(PAGE_BYTES_MIN);
             entry = bisect(entry + 1..entries, |next| bytes_before(next + 1) <= limit);
@@ -155,13 +155,13 @@ impl SortedPages {
         self.array(page, Array::Keys).get(bytes).unwrap_or_default()
     }
 
-    /// The first of some entries whose key is not before a place.
+    /// The first of `entries` for whose key `is_before` is false.
     pub(crate) fn partition_point(&self, entries: Range<usize>, is_before: impl Fn(&[u8]) -> bool) -> usize {
         let entries = self.narrow(entries, |page| is_before(self.first_key(page)));
         bisect(entries, |entry| is_before(self.key(entry)))
     }
 
-    /// The entries that a search of the whole file for a place has to look at. Reads nothing.
+    /// The entries that a search of the whole file for the partition point of `is_before` has to examine. Reads nothing.
     pub(crate) fn around(&self, is_before: impl Fn(&[u8]) -> bool) -> Range<usize> {
         self.narrow(0..self.len(), |page| is_before(self.first_key(page)))
     }
@@ -203,8 +203,8 @@ impl SortedPages {
         }));
     }
 
-    /// Those of some entries that lie between the last start of a page that is before a place and the next one. Only pages that
-    /// begin among the entries are asked about.
+    /// Narrows `entries` to those between the start of the last page for which `is_before` holds and the start of the next page.
+    /// `is_before` is called only for pages that begin within `entries`.
     fn narrow(&self, entries: Range<usize>, is_before: impl Fn(usize) -> bool) -> Range<usize> {
         let pages = self.pages_before(entries.start)..self.pages_before(entries.end);
         let next = bisect(pages.clone(), is_before);
